@@ -72,6 +72,8 @@ type Image struct {
 	Remedies   []Remedy              `json:"-"`
 	// Violations is a copy of Assessment.Violations, for compatibility with existing JSON clients.
 	Violations []pullrules.Violation `json:"violations,omitempty"`
+	// Manifests holds the page's manifest and, for an index, that of the selected platform.
+	Manifests []rawManifest `json:"-"`
 	// SignsSubject is true if the page's manifest is itself a signature or an attestation. The
 	// field Signatures then says whether the manifest validly signs its subject (the field
 	// Subject).
@@ -150,6 +152,7 @@ func (h *Handler) image(r *route.Request) (*route.Page, error) {
 		return nil, err
 	}
 	v.Kind = a.Kind
+	v.Manifests = rawManifests(t)
 	if v.Kind != label.Image {
 		v.ArtifactType = m.ArtifactType
 	}

@@ -43,7 +43,7 @@ var boundedLists = map[string][]string{
 	"waiting.html":         {".Images"},
 	"image.html": {
 		".Violations", ".Rules", ".Exceptions", ".Commands", "slice .Commands 1", ".Platforms", ".Signatures", ".PlatformSignatures",
-		".Layers", ".Attached", ".Documents", ".History", ".Config", ".Annotations",
+		".Layers", ".Attached", ".Documents", ".History", ".Config", ".Annotations", ".Manifests",
 	},
 }
 

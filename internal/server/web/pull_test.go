@@ -50,7 +50,7 @@ func TestPullCommands(t *testing.T) {
 		"app:1": "By digest, or with podman", "app@" + string(image.Digest): "With podman", "artifact:1": "By digest", "artifact@" + string(v.Digest): "",
 	} {
 		body := s.expect(200, "/ui/image/"+path)
-		_, summary, _ := strings.Cut(body, "<summary>")
+		_, summary, _ := strings.Cut(body, "<details><summary>")
 		summary, _, _ = strings.Cut(summary, "</summary>")
 		require.Equal(t, want, summary, path)
 	}

@@ -25,7 +25,9 @@ type Target struct {
 	Image *Manifest
 	// Shown is the digest of the manifest in the field image. It is "" if the index lists no
 	// platform, or if the selected platform's manifest was never pushed.
-	Shown   digest.Digest
+	Shown digest.Digest
+	// Child is the stored manifest of the selected platform, or nil if there is none.
+	Child   *images.Manifest
 	Notices display.Notices
 }
 
@@ -111,7 +113,7 @@ func (in *Inspector) selectImage(ctx context.Context, t *Target, wanted string) 
 	t.Platforms = display.FirstRows(list, MaxPlatforms, "platforms", &t.Notices)
 	selected := &t.Platforms[at]
 	selected.Selected = true
-	_, image, err := in.readManifest(ctx, t.Repository, selected.Digest)
+	child, image, err := in.readManifest(ctx, t.Repository, selected.Digest)
 	switch {
 	case errors.Is(err, images.ErrManifestUnknown):
 		selected.Missing = true
@@ -125,6 +127,7 @@ func (in *Inspector) selectImage(ctx context.Context, t *Target, wanted string) 
 		t.Notices.Add("The entry %s is another index, whose images were not read. Open it by its digest, %s.", selected.Name, selected.Digest)
 	}
 	t.Image, t.Shown = image, selected.Digest
+	t.Child = child
 	return nil
 }
 
