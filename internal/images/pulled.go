@@ -183,6 +183,26 @@ func (s *Store) LastPull(ctx context.Context, repository string, d digest.Digest
 	return s.LastPullIn(ctx, pulled, repository, d)
 }
 
+// PullTimes returns a function that looks up the last pull of any of the given manifests, without
+// I/O. Unlike LastPull, it leaves it to the caller to name the children of an index.
+func (s *Store) PullTimes(ctx context.Context, repository string) (func(...digest.Digest) time.Time, error) {
+	pulled, err := s.records.List(ctx, db.PulledList(repository))
+	if err != nil {
+		return nil, err
+	}
+	return func(manifests ...digest.Digest) (last time.Time) {
+		for _, d := range manifests {
+			if s.hasUnstoredPull(repository, d) {
+				return s.opt.Now()
+			}
+			if e, ok := pulled.Get(db.PackDigest(d)); ok && e.Timestamp.Time().After(last) {
+				last = e.Timestamp.Time()
+			}
+		}
+		return last
+	}, nil
+}
+
 // LastPullIn is like LastPull, for a caller that has already read the repository's db.PulledList.
 func (s *Store) LastPullIn(ctx context.Context, pulled *store.List, repository string, top digest.Digest) (last time.Time, err error) {
 	if pulled.Empty() && !s.hasUnstoredPulls(repository) {

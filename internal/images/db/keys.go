@@ -154,6 +154,10 @@ func PulledList(repo string) string { return "pulled:" + repo }
 // later than its recorded time.
 const PulledPrecision = 24 * time.Hour
 
+// PullCountsKey returns the key of the record with a repository's pulls on each day. Package
+// pullcounts defines its content.
+func PullCountsKey(repo string) string { return "pull-counts:" + repo }
+
 // MirroredList is the key of the list of all manifests and blobs that were fetched from upstream
 // registries, with their sizes. QuotaItem.Entry returns the name of each entry. The timestamp of a
 // manifest's entry is the time of the manifest's last pull.

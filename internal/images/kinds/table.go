@@ -75,6 +75,8 @@ var table = []*Kind{
 	{Keys: []string{"upload:", "memory:"}, Treatment: Omitted},
 	// The state of users' sign-in sessions, and the secret that all registries share.
 	{Keys: []string{db.SharedSecretKey, "signin:", "signout:"}, Treatment: Omitted},
+	// The daily pull counts, which decide nothing.
+	{Keys: []string{"pull-counts:"}, Treatment: Omitted},
 	// The records of repository deletions, and the lists of what each deletion removed.
 	{Keys: []string{"removal:", "removed:"}, Treatment: Omitted},
 }

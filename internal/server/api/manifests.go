@@ -1,6 +1,7 @@
 package api
 
 import (
+	"bytes"
 	"errors"
 	"net/http"
 	"strconv"
@@ -10,6 +11,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 )
 
@@ -71,6 +73,7 @@ func (c *call) getManifest() error {
 		if c.w.err != nil {
 			return c.w.err
 		}
+		c.countPull(m)
 	}
 	c.recordPull(m)
 	e := Event{Action: ActionPull, Digest: m.Digest, MediaType: m.MediaType, Size: m.Size}
@@ -85,8 +88,26 @@ func (c *call) getManifest() error {
 // or a vulnerability scanner. The time of the last pull is used by retention rules, to schedule
 // vulnerability scans, and to list the images that violate pull rules.
 func (c *call) recordPull(m *images.Manifest) {
-	if !c.fromFollower() && !c.grant.OnlyScans && c.r.Header.Get(scans.Header) == "" {
+	if c.usesImages() {
 		c.h.store.Pulled(c.route.name, m.Digest)
+	}
+}
+
+// usesImages reports whether the client is neither a follower nor a scanner.
+func (c *call) usesImages() bool {
+	return !c.fromFollower() && !c.grant.OnlyScans && c.r.Header.Get(scans.Header) == ""
+}
+
+// countPull counts the download of a platform's manifest. The other requests of the same pull, for
+// the index and the attachments, do not count.
+func (c *call) countPull(m *images.Manifest) {
+	if c.w.head || !c.usesImages() || db.IsIndex(m.MediaType) {
+		return
+	}
+	// BuildKit's attestations may have no subject. Searching is much cheaper than parsing.
+	isAttestation := bytes.Contains(m.Content, []byte(`"application/vnd.in-toto+json"`))
+	if !isAttestation && m.Subject == "" && images.AttachedTo(c.tag) == "" {
+		c.h.opt.CountPull(c.route.name)
 	}
 }
 

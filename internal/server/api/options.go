@@ -81,6 +81,9 @@ type Options struct {
 	CheckPull func(r *http.Request, p Pull) error
 	// Event is called for each pull and change before the response ends. It must not block.
 	Event func(r *http.Request, e Event)
+	// CountPull is called once for each image that a client downloads, but not for followers and
+	// scanners. It must not block.
+	CountPull func(repository string)
 	// Refused is called with the reason for each request that Authorize allowed but a policy
 	// forbids.
 	Refused func(r *http.Request, e Event, reason string)
@@ -145,6 +148,9 @@ func (o *Options) fill() {
 	}
 	if o.CheckPull == nil {
 		o.CheckPull = func(*http.Request, Pull) error { return nil }
+	}
+	if o.CountPull == nil {
+		o.CountPull = func(string) {}
 	}
 	if o.Event == nil {
 		o.Event = func(*http.Request, Event) {}

@@ -30,7 +30,7 @@ func New(h *registry.Registry, state *ready.Readiness, m *status.Monitor, log *s
 	logins := login.NewSessions(h.Writes, h.Authorizer, h.Logins.Issuers, h.PublicURL, log)
 	opt := web.Options{
 		Images: h.Images, Collector: h.Collector, Usage: usage.New(h.Images), Sessions: logins,
-		Scans: scans.New(h.Images), Search: h.Search, Exceptions: h.Images,
+		Scans: scans.New(h.Images), Search: h.Search, Exceptions: h.Images, PullCounts: h.PullCounts,
 		ReadRunning: func(ctx context.Context) (*running.List, error) { return running.Read(ctx, h.Images) },
 		PublicPath:  logins.PublicPath, SharedStorage: h.Storage.Cluster != nil || h.Storage.Node == nil,
 		Cluster: func(ctx context.Context) web.Cluster { return describeStorage(ctx, h, state, m) },

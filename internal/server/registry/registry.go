@@ -13,6 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/pullcounts"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/delay"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
@@ -43,6 +44,7 @@ type Registry struct {
 	Records     *store.Records
 	Images      *images.Store
 	Collector   *gc.Collector
+	PullCounts  *pullcounts.Counter
 	PullRules   *pullrules.Checker
 	Logins      login.Methods
 	Writes      options.Writes
@@ -116,6 +118,8 @@ func New(ctx context.Context, s *config.Settings, parts Parts, opened *backend.S
 	if !options.ReadOnly(s.Config) {
 		h.closers = append(h.closers, storecheck.StartBackfill(h.Records), storecheck.StartRebalancing(h.Records))
 	}
+	h.PullCounts = pullcounts.New(h.Images)
+	h.closers = append(h.closers, h.PullCounts.Start())
 	h.API = ready.Gate(api.New(served, h.apiOptions(s, parts, log)), ready.RequireTrustedClock(h.Collector.Clock()))
 	h.compatible = ready.RequireCompatible(h.checkCompatibility, log)
 	checking := ready.TolerateStale(ctx, &s.Storage)
@@ -160,8 +164,17 @@ func (h *Registry) apiOptions(s *config.Settings, parts Parts, log *slog.Logger)
 		Running:           h.countEnvironments,
 		DeletedTags:       h.Audit != nil,
 		Event:             h.onEvent,
+		CountPull:         h.countPull,
 		Refused:           func(r *http.Request, e api.Event, reason string) { auditRefusal(h.Audit, r, e, reason) },
 	}
+}
+
+// countPull counts a pull under the name with which the repository is stored.
+func (h *Registry) countPull(repository string) {
+	if h.Proxy != nil {
+		repository, _ = h.Proxy.Mirrored(repository) // never fails
+	}
+	h.PullCounts.Add(repository)
 }
 
 // onEvent reports a pull or a change to the hooks, to the webhooks, and to the audit log.

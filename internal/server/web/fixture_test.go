@@ -21,6 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/pullcounts"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
@@ -34,6 +35,7 @@ import (
 // site is a Handler on an in-memory image store.
 type site struct {
 	t       testing.TB
+	storage countingStore
 	images  *images.Store
 	handler *Handler
 	people  *people
@@ -82,8 +84,9 @@ func newOldSite(t testing.TB, change ...func(*Options)) *site {
 
 func newSiteOfAge(t testing.TB, age time.Duration, change ...func(*Options)) *site {
 	s := &site{t: t, people: &people{everything("alice")}, log: new(bytes.Buffer)}
+	s.storage.Mem = kvtest.NewMem(1)
 	now := func() time.Time { return time.Now().Add(-time.Duration(s.ago.Load())) }
-	records, err := store.New(kvtest.NewMem(1), store.Options{ChunkSize: 4 << 20, Now: now})
+	records, err := store.New(&s.storage, store.Options{ChunkSize: 4 << 20, Now: now})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, records.Close()) })
 	s.ago.Store(int64(age))
@@ -94,6 +97,7 @@ func newSiteOfAge(t testing.TB, age time.Duration, change ...func(*Options)) *si
 	opt := Options{Images: s.images, Collector: gc.New(s.images, gc.Options{}), Usage: usage.New(s.images), Sessions: s.people, Host: "registry.example.com", Version: "1.2.3", Logger: slog.New(slog.NewTextHandler(s.log, nil))}
 	opt.Running.Store = s.images
 	opt.Exceptions = s.images
+	opt.PullCounts = pullcounts.New(s.images)
 	opt.Mirror.Store = s.images
 	opt.Commands.Store = s.images
 	opt.SetDismissed = func(context.Context, string, bool) (bool, error) { return true, nil }

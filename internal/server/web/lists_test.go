@@ -35,7 +35,7 @@ var boundedLists = map[string][]string{
 	"packages.html":        {".Platforms", ".Shown"},
 	"refusals.html":        {".Images", ".Violations"},
 	"repositories.html":    {".", ".Repositories"},
-	"repository.html":      {".Rows", ".Tags"},
+	"repository.html":      {".Rows", ".Tags", ".Pulls"},
 	"search.html":          {".Repositories", ".Hits"},
 	"space.html":           {".Namespaces", ".Repositories", ".Expiring"},
 	"vulnerabilities.html": {".Levels", ".Vulnerabilities", ".Exceptions"},

@@ -1121,6 +1121,8 @@ components:
         source: {type: string, description: "The annotation or label org.opencontainers.image.source, which can be any text."}
         public: {type: boolean, description: Clients can pull without a login.}
         reverse: {type: boolean}
+        pulls: {type: array, items: {$ref: "#/components/schemas/Day"}, description: "The last 90 days, oldest first."}
+        notices: {type: array, items: {type: string}, description: Says what could not be read.}
     UntaggedPage:
       description: A page of a repository's untagged images, newest first.
       type: object
@@ -1186,6 +1188,13 @@ components:
         left: {type: integer, description: The number of images for further requests.}
         bytes: {type: integer, description: The bytes that only the deleted images use.}
         until: {type: string, format: date-time, description: The end of the restore period.}
+    Day:
+      description: The approximate number of pulls of a repository on one day.
+      type: object
+      required: [date, pulls]
+      properties:
+        date: {type: string, description: "The date in UTC, such as 2027-01-31."}
+        pulls: {type: integer}
     TagLine:
       description: A tag in a list.
       type: object
@@ -1209,6 +1218,7 @@ components:
         verdict: {type: string, enum: [accepted, refused, undecided, upcoming, reported], description: The status of the first violation. Absent if the repository has no pull rules.}
         violations: {type: array, items: {$ref: "#/components/schemas/Violation"}}
         environments: {type: array, items: {type: string}, description: "The environments in which the image runs."}
+        pulled: {type: string, format: date-time, description: "The last pull of the image or of one of its platforms, up to a day too early. Absent if no pull was recorded."}
     Image:
       description: An image or an artifact. For an index, the details are those of the selected platform.
       type: object

@@ -12,8 +12,11 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/label"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/pullcounts"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
@@ -50,6 +53,9 @@ type RepositoryPage struct {
 	Waiting WaitingImages `json:"-"`
 	// Untagged takes the place of the tags if there are none.
 	Untagged *UntaggedPage `json:"-"`
+	// Pulls has the approximate pulls on each of the last 90 days, oldest first.
+	Pulls   []pullcounts.Day `json:"pulls,omitempty"`
+	Notices display.Notices  `json:"notices,omitempty"`
 }
 
 // TagLine is a tag in a list.
@@ -67,6 +73,7 @@ type TagLine struct {
 	// only Set and By, not these two fields.
 	Pushed   time.Time `json:"pushed"`
 	PushedBy string    `json:"pushed_by,omitempty"`
+	Pulled   time.Time `json:"pulled,omitzero"` // the image's last pull, up to a day too early
 
 	Assessment
 }
@@ -151,6 +158,7 @@ func (h *Handler) repository(r *route.Request) (*route.Page, error) {
 			v.Kind = newest.Kind
 		}
 	}
+	h.addPulls(r.Context(), v)
 	if v.Waiting, err = h.waitingIn(r, name); err != nil {
 		return nil, err
 	}
@@ -197,18 +205,23 @@ func (h *Handler) tagLines(ctx context.Context, viewer *access.Viewer, repositor
 	if err != nil {
 		return nil, err
 	}
+	lastPull, err := h.opt.Images.PullTimes(ctx, repository)
+	if err != nil {
+		return nil, err
+	}
+	current, err := h.readTags(ctx, repository, tags)
+	if err != nil {
+		return nil, err
+	}
 	lines := make([]TagLine, len(tags))
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(16)
 	for i, entry := range tags {
+		tag, exists := current[entry.Name]
+		if !exists {
+			continue
+		}
 		g.Go(func() error {
-			tag, err := h.opt.Images.Tag(ctx, repository, entry.Name)
-			if errors.Is(err, images.ErrTagUnknown) {
-				return nil
-			}
-			if err != nil {
-				return err
-			}
 			a, err := h.inspector.Artifact(ctx, repository, tag.Digest)
 			if errors.Is(err, images.ErrManifestUnknown) {
 				return nil
@@ -219,7 +232,7 @@ func (h *Handler) tagLines(ctx context.Context, viewer *access.Viewer, repositor
 			lines[i] = TagLine{
 				Tag: tag.Name, Digest: tag.Digest, Kind: a.Kind, Platforms: a.Platforms, Bytes: a.Bytes, Set: tag.Set, By: tag.By,
 				Pushed: entry.Set, PushedBy: tag.Pusher(), Immutable: h.opt.Images.Immutable(repository, tag.Name),
-				Partial: a.Partial,
+				Partial: a.Partial, Pulled: lastPull(a.Manifests...),
 			}
 			lines[i].Assessment, err = assessor.assess(ctx, imageRef{repository, tag.Name, tag.Digest}, signatures[tag.Digest] != "")
 			if errors.Is(err, images.ErrManifestUnknown) {
@@ -231,6 +244,17 @@ func (h *Handler) tagLines(ctx context.Context, viewer *access.Viewer, repositor
 	}
 	err = g.Wait()
 	return slices.DeleteFunc(lines, func(l TagLine) bool { return l.Tag == "" }), err
+}
+
+// readTags returns those of the listed tags that still exist, by name.
+func (h *Handler) readTags(ctx context.Context, repository string, entries []images.TagEntry) (map[string]*db.Tag, error) {
+	names := make([]string, len(entries))
+	for i, entry := range entries {
+		names[i] = entry.Name
+	}
+	tags := make(map[string]*db.Tag)
+	err := h.opt.Images.EachTag(ctx, repository, names, func(t *db.Tag) { tags[t.Name] = t })
+	return tags, err
 }
 
 // first partially sorts tags, so that tags[:n] holds the n smallest entries in order. It uses

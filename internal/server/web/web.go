@@ -24,6 +24,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/pullcounts"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/delay"
@@ -47,6 +49,8 @@ type Images interface {
 	TagsOf(ctx context.Context, repository string, limit int, manifests ...digest.Digest) (map[digest.Digest]images.TagNames, error)
 	Immutable(repository, tag string) bool
 	LastPull(ctx context.Context, repository string, d digest.Digest) (time.Time, error)
+	PullTimes(ctx context.Context, repository string) (func(...digest.Digest) time.Time, error)
+	EachTag(ctx context.Context, repository string, names []string, f func(*db.Tag)) error
 	History(ctx context.Context, repository, tag string) ([]images.TagVersion, error)
 	Sharing(ctx context.Context, repository string, d digest.Digest, limit int, maySee func(repository string) bool) (images.Sharing, error)
 	Undelete(ctx context.Context, request images.Undelete) (images.Undeleted, error)
@@ -63,6 +67,8 @@ type Options struct {
 	Search    *search.Index // closed by Handler.Close
 	Sessions  Sessions
 	Running   RunningOptions
+	// PullCounts provides the charts of pulls. If it is nil, the pages have none.
+	PullCounts *pullcounts.Counter
 	// PublicPath returns the path before /ui/ in the browser's URL, such as "/registry", without a
 	// trailing slash. If it is nil, there is no such path.
 	PublicPath func(*http.Request) string

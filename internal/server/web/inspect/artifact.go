@@ -122,8 +122,9 @@ func (m *Manifest) Size() (bytes int64) {
 type Artifact struct {
 	Kind      string
 	Platforms []string
-	Bytes     int64 // the bytes that a pull transfers; for an index, the size of its largest image
-	Partial   bool  // platforms and bytes cover only the first maxChildren entries of an index
+	Bytes     int64           // the bytes that a pull transfers; for an index, the size of its largest image
+	Partial   bool            // platforms and bytes cover only the first maxChildren entries of an index
+	Manifests []digest.Digest // the manifest itself, and the first maxChildren entries of an index
 	documents []Document
 	Scannable Scannable
 	Notices   display.Notices // messages about the signatures and documents that could not be read
@@ -133,7 +134,7 @@ type Artifact struct {
 
 // weight estimates the memory of an artifact, in units of about a kilobyte.
 func (a *Artifact) weight() int {
-	return a.Weight() + len(a.documents)/4 + (len(a.Platforms)+len(a.Scannable.digests)+len(a.Scannable.absent))/8
+	return a.Weight() + len(a.documents)/4 + (len(a.Platforms)+len(a.Manifests)+len(a.Scannable.digests)+len(a.Scannable.absent))/8
 }
 
 // artifactKey is the key in the cache of manifest summaries. It includes the trust store, so that
@@ -175,7 +176,7 @@ func (in *Inspector) summarize(ctx context.Context, repository string, d digest.
 	if err != nil {
 		return Artifact{}, false, err
 	}
-	a = Artifact{Bytes: parsed.Size()}
+	a = Artifact{Bytes: parsed.Size(), Manifests: []digest.Digest{d}}
 	if parsed.Problem != nil {
 		a.Notices.Add(unreadManifest, display.Short(d), parsed.Problem)
 	}
@@ -206,6 +207,7 @@ func (in *Inspector) summarize(ctx context.Context, repository string, d digest.
 	isPlatform := PlatformTest(parsed.Manifests)
 	for i := range parsed.Manifests[:min(len(parsed.Manifests), maxChildren)] {
 		child := &parsed.Manifests[i]
+		a.Manifests = append(a.Manifests, child.Digest)
 		_, image, err := in.readManifest(ctx, repository, child.Digest)
 		switch {
 		case err == nil:

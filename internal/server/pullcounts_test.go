@@ -1,0 +1,58 @@
+package server_test
+
+import (
+	"encoding/json"
+	"net/http"
+	"testing"
+
+	"github.com/opencontainers/go-digest"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web"
+)
+
+func TestOnlyDownloadsOfImagesAreCounted(t *testing.T) {
+	t.Parallel()
+	r := runWithScanner(t, "")
+	pushImage(t, r.url, "alice", "shop/app", "1")
+	manifests := r.url + "/v2/shop/app/manifests/"
+	alice := as(t, "alice")
+	requirePulls := func(want int) {
+		t.Helper()
+		var page web.RepositoryPage
+		alice.GetJSON(r.url+"/ui/repository/shop/app", &page)
+		require.Equal(t, want, page.Chart().Total)
+	}
+
+	alice.Expect(http.StatusOK, "HEAD", manifests+"1", nil)
+	alice.Expect(http.StatusOK, "GET", manifests+"1", nil, scans.Header, "1")
+	alice.Expect(http.StatusOK, "GET", manifests+"1", nil, images.FollowerHeader, "1")
+	as(t, "scanner").Expect(http.StatusOK, "GET", manifests+"1", nil)
+	requirePulls(0)
+
+	content := alice.Expect(http.StatusOK, "GET", manifests+"1", nil).Content
+	requirePulls(1)
+
+	image := v1.Descriptor{MediaType: v1.MediaTypeImageManifest, Digest: digest.FromBytes(content), Size: int64(len(content))}
+	var referrer v1.Manifest
+	require.NoError(t, json.Unmarshal(content, &referrer))
+	referrer.Subject = &image
+	statement := referrer.Config
+	statement.MediaType = "application/vnd.in-toto+json"
+	for tag, document := range map[string]any{
+		"index":       registrytest.IndexOf(image),
+		"referrer":    referrer,
+		"attestation": registrytest.ManifestOf(referrer.Config, statement),
+		"sha256-" + image.Digest.Encoded() + ".sig": registrytest.ManifestOf(referrer.Config),
+	} {
+		body, err := json.Marshal(document)
+		require.NoError(t, err)
+		alice.Expect(http.StatusCreated, "PUT", manifests+tag, body)
+		alice.Expect(http.StatusOK, "GET", manifests+tag, nil)
+	}
+	requirePulls(1)
+}
