@@ -53,6 +53,9 @@ type RepositoryPage struct {
 	Waiting WaitingImages `json:"-"`
 	// Untagged takes the place of the tags if there are none.
 	Untagged *UntaggedPage `json:"-"`
+	// Readme belongs to the tag ReadmeOf, which Command pulls.
+	Readme   inspect.Readme `json:"-"`
+	ReadmeOf string         `json:"-"`
 	// Pulls has the approximate pulls on each of the last 90 days, oldest first.
 	Pulls   []pullcounts.Day `json:"pulls,omitempty"`
 	Notices display.Notices  `json:"notices,omitempty"`
@@ -157,6 +160,9 @@ func (h *Handler) repository(r *route.Request) (*route.Page, error) {
 			v.Source = t.Annotation(config, v1.AnnotationSource)
 			v.Kind = newest.Kind
 		}
+		if !r.WantsJSON() {
+			h.addReadme(r.Context(), v, newest)
+		}
 	}
 	h.addPulls(r.Context(), v)
 	if v.Waiting, err = h.waitingIn(r, name); err != nil {
@@ -169,6 +175,15 @@ func (h *Handler) repository(r *route.Request) (*route.Page, error) {
 	}
 	v.Paging = pages(r.URL.Query(), from, len(tags), pageSize)
 	return &route.Page{Title: name, Section: "repositories", Template: "repository.html", View: v}, nil
+}
+
+func (h *Handler) addReadme(ctx context.Context, v *RepositoryPage, tag TagLine) {
+	readme, err := h.inspector.Readme(ctx, v.Name, tag.Digest)
+	if err != nil {
+		v.Notices.Add("The README of %s cannot be shown, because %s.", tag.Tag, inspect.WhyUnreadable(err))
+	}
+	v.Readme = readme
+	v.ReadmeOf = tag.Tag
 }
 
 // representative returns the tag whose pull command and description the page shows. That is the

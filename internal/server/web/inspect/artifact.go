@@ -126,6 +126,7 @@ type Artifact struct {
 	Partial   bool            // platforms and bytes cover only the first maxChildren entries of an index
 	Manifests []digest.Digest // the manifest itself, and the first maxChildren entries of an index
 	documents []Document
+	readme    readmeFile
 	Scannable Scannable
 	Notices   display.Notices // messages about the signatures and documents that could not be read
 
@@ -188,6 +189,7 @@ func (in *Inspector) summarize(ctx context.Context, repository string, d digest.
 	}
 	a.Kind = classify(parsed, claimsSignature, a.Signatures)
 	a.listDocuments(m, parsed)
+	a.readme = readmeIn(parsed)
 
 	addPlatform := func(name string, image *Manifest) {
 		if name == "" && image != nil {

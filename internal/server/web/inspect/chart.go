@@ -6,10 +6,13 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
+// chartArchive is the media type of the layer with the files of a Helm chart.
+const chartArchive = "application/vnd.cncf.helm.chart.content.v1.tar+gzip"
+
 // chartSuffixes maps the layer types of a Helm chart to the endings of their file names.
 var chartSuffixes = map[string]string{
-	"application/vnd.cncf.helm.chart.content.v1.tar+gzip": ".tgz",
-	"application/vnd.cncf.helm.chart.provenance.v1.prov":  ".tgz.prov",
+	chartArchive: ".tgz",
+	"application/vnd.cncf.helm.chart.provenance.v1.prov": ".tgz.prov",
 }
 
 // ChartFields reads the metadata of a Helm chart. Helm stores no file names in the annotations of

@@ -31,10 +31,11 @@ type Inspector struct {
 	opt       Options
 	artifacts memo.Cache[artifactKey, Artifact]
 	abouts    memo.Cache[string, About] // by REPOSITORY@DIGEST
+	readmes   memo.Cache[readmeKey, Readme]
 
 	// To rule out deadlocks, a goroutine must acquire these semaphores in the order of the fields.
 	summaries *semaphore.Weighted // limits how many manifests are summarized at once
-	documents *semaphore.Weighted // limits how many SBOMs and provenance files are parsed at once
+	documents *semaphore.Weighted // limits how many SBOMs, provenance files, and READMEs are parsed at once
 	blobBytes *semaphore.Weighted // limits the bytes of configuration blobs in memory
 	manifests *semaphore.Weighted // limits how many manifests are decoded at once
 }
@@ -48,5 +49,6 @@ func New(opt Options) *Inspector {
 	}
 	in.artifacts.Capacity = maxArtifacts
 	in.abouts.Capacity = maxAbouts
+	in.readmes.Capacity = maxReadmes
 	return in
 }
