@@ -362,6 +362,7 @@ var mayDiffer = regexp.MustCompile(strings.Join([]string{
 	`will be free by \S+`,                                             // the same as "free_by"
 	`"bytes": \d+,\s+"images": \d+`,                                   // the images that use a layer, including deleted images
 	`"not_before": "[^"]*"|expires after \S+`,                         // timers that the dry run itself starts
+	`"disk": \{[^}]*\}`,                                               // the machine's disk
 	`"with_packages": \d+`,                                            // lists of packages
 }, "|"))
 

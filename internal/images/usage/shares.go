@@ -7,6 +7,7 @@ import "context"
 type Shares struct {
 	List  []Space // sorted by name
 	Total Space
+	Trash int64 // the bytes of removed content that stays until downloads have finished
 	// Complete is false if tracking the shared blobs would have needed more than maxSets sets of
 	// repositories. The method By then gives wrong results.
 	Complete bool
@@ -79,9 +80,11 @@ func (t *setTree) with(parent, repository int32) int32 {
 func (c *Reporter) Shares(ctx context.Context) (shares *Shares, err error) {
 	err = c.Estimating().WithUntagged().throttled(func(c *Reporter) error {
 		m, err := c.measure(ctx, "", true, maxSets)
-		if err == nil {
-			shares = newShares(m.list, m.total, m.tree)
+		if err != nil {
+			return err
 		}
+		shares = newShares(m.list, m.total, m.tree)
+		shares.Trash, err = c.records.Trash(ctx)
 		return err
 	})
 	return shares, err

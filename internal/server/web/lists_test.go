@@ -37,7 +37,7 @@ var boundedLists = map[string][]string{
 	"repositories.html":    {".", ".Repositories"},
 	"repository.html":      {".Rows", ".Tags", ".Pulls"},
 	"search.html":          {".Repositories", ".Hits"},
-	"space.html":           {".Namespaces", ".Repositories", ".Expiring"},
+	"space.html":           {".Parts", ".Parts", ".Namespaces", ".Repositories", ".Expiring"},
 	"vulnerabilities.html": {".Levels", ".Vulnerabilities", ".Exceptions"},
 	"untagged.html":        {".Quotas", ".Images"},
 	"waiting.html":         {".Images"},

@@ -2056,6 +2056,7 @@ components:
         expiring: {type: array, items: {$ref: "#/components/schemas/Expired"}, description: The images that retention rules delete next.}
         more_expiring: {type: integer}
         notices: {type: array, items: {type: string}, description: Says what was cut or could not be read.}
+        disk: {$ref: "#/components/schemas/DiskUsage"}
     Budget:
       description: The images under a retention rule with the key `bytes`.
       type: object
@@ -2067,6 +2068,17 @@ components:
         protected: {type: integer, description: The size of the images that stay regardless of the limit.}
         oldest_use: {type: string, format: date-time, description: The last use of the least recently used image that the budget keeps.}
         incomplete: {type: string, description: "Says what is damaged. The sizes are then 0, and the rule keeps everything."}
+    DiskUsage:
+      description: The parts of this machine's disk in bytes, which add up to size. On Elliptics groups, other, free, and size are 0. Only administrators get it.
+      type: object
+      required: [images, deleted, trash, other, free, size]
+      properties:
+        images: {type: integer, description: Excludes evicted layers.}
+        deleted: {type: integer, description: Deleted images and unfinished pushes.}
+        trash: {type: integer, description: Removed layers and duplicate uploads.}
+        other: {type: integer, description: "Metadata, space that awaits compaction, and the files of other programs."}
+        free: {type: integer}
+        size: {type: integer}
     SpaceTotal:
       description: The size of the whole registry. Only administrators get it.
       type: object

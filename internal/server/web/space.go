@@ -22,6 +22,8 @@ type SpacePage struct {
 	// Total is the usage of the entire registry. Data that several repositories share is counted
 	// once. Only administrators see this field.
 	Total *SpaceTotal `json:"total,omitempty"`
+	// Disk says what fills the disk. Only administrators see this field.
+	Disk *DiskUsage `json:"disk,omitempty"`
 	// Quotas are the quotas of the repositories that the viewer may push to, the fullest first.
 	Quotas     []reports.Quota `json:"quotas,omitempty"`
 	MoreQuotas int             `json:"more_quotas,omitempty"`
@@ -119,6 +121,7 @@ func (h *Handler) spacePage(r *route.Request) (*route.Page, error) {
 			if h.opt.Bucket != nil {
 				v.Total.Evicted = h.opt.Bucket().EvictedBytes
 			}
+			v.Disk = divideDisk(v.Total, shares.Trash, h.ownDisk(r.Context()))
 			if h.opt.Cache != nil {
 				s := h.opt.Cache()
 				v.Total.Mirrored, v.Total.MirrorSpace = s.Bytes, s.Space
