@@ -3,6 +3,7 @@ package images
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -104,9 +105,9 @@ type Sharing struct {
 }
 
 // Sharing reports how many manifests of the repository use the blob d, and which other repositories
-// have the blob. It counts at most limit manifests, and lists at most limit repositories.
-// Repositories for which maySee returns false do not affect the result.
-func (s *Store) Sharing(ctx context.Context, repository string, d digest.Digest, limit int, maySee func(repository string) bool) (sharing Sharing, err error) {
+// have the blob. It counts at most limit manifests, and examines at most limit repositories until
+// it has found enough. Repositories for which maySee returns false do not affect the result.
+func (s *Store) Sharing(ctx context.Context, repository string, d digest.Digest, limit, enough int, maySee func(repository string) bool) (sharing Sharing, err error) {
 	backrefs, err := s.records.List(ctx, db.BackrefList(repository, d))
 	if err != nil {
 		return sharing, err
@@ -130,11 +131,16 @@ func (s *Store) Sharing(ctx context.Context, repository string, d digest.Digest,
 	}
 	// Read each repository's link to the blob, to check that the repository still has the blob. A
 	// back-reference does not prove that, because it outlives the link.
-	err = s.eachRecord(ctx, names, func(name string) string { return db.LinkKey(name, d) }, func(name string, link *format.Record) error {
-		if db.Visible(link) || db.Revivable(link) {
-			sharing.Repositories = append(sharing.Repositories, name)
+	for batch := range slices.Chunk(names, enough) {
+		err = s.eachRecord(ctx, batch, func(name string) string { return db.LinkKey(name, d) }, func(name string, link *format.Record) error {
+			if db.Visible(link) || db.Revivable(link) {
+				sharing.Repositories = append(sharing.Repositories, name)
+			}
+			return nil
+		})
+		if err != nil || len(sharing.Repositories) >= enough {
+			break
 		}
-		return nil
-	})
+	}
 	return sharing, err
 }

@@ -68,7 +68,7 @@ func TestCostOfPages(t *testing.T) {
 	}{
 		{"/ui/", 55, 55},
 		{"/ui/repository/large", 115, 65},
-		{"/ui/image/large:latest", 280, 25},
+		{"/ui/image/large:latest", 200, 25},
 	} {
 		get := func() { s.expect(http.StatusOK, page.path) }
 		measure(page.path+", first view", get)

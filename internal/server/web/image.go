@@ -272,7 +272,7 @@ func (h *Handler) contents(ctx context.Context, viewer *access.Viewer, v *Image,
 		l := &v.Layers[i]
 		l.Share, l.IsFile = 100*l.Bytes/max(v.Bytes, 1), v.Kind != label.Image && l.Bytes <= maxFile
 		g.Go(func() error {
-			s, err := h.opt.Images.Sharing(ctx, v.Repository, l.Digest, 10*maxSharing, viewer.MayPull)
+			s, err := h.opt.Images.Sharing(ctx, v.Repository, l.Digest, 10*maxSharing, maxSharing+1, viewer.MayPull)
 			if err != nil {
 				return err
 			}
