@@ -17,23 +17,30 @@ func (db *DB) AllTagsExist(ctx context.Context, reviews []Review) []bool {
 	for i, review := range reviews {
 		lists[i] = BackrefList(review.Repository, review.Digest)
 	}
-	type tagOf struct {
-		name   string
-		review int // an index into reviews
-	}
-	var tags []tagOf
+	type tagName struct{ repository, tag string }
+	var tags []tagName
+	// A moving tag has pointed to many manifests, and its history is costly to parse.
+	reviewsOf := make(map[tagName][]int)
+	examined := 0
 	var keys []string
 	exist := make([]bool, len(reviews))
 	err := db.records.EachList(ctx, lists, func(i int, backrefs *store.List) error {
-		exist[i] = len(keys)+backrefs.Len() <= maxTagsRead
+		exist[i] = examined+backrefs.Len() <= maxTagsRead
 		if !exist[i] {
 			return nil
 		}
 		for e := range backrefs.All() {
-			if _, tag, err := ParseBackref(e.Name); err == nil && tag != "" {
-				tags = append(tags, tagOf{tag, i})
-				keys = append(keys, TagKey(reviews[i].Repository, tag))
+			_, tag, err := ParseBackref(e.Name)
+			if err != nil || tag == "" {
+				continue
 			}
+			name := tagName{reviews[i].Repository, tag}
+			if reviewsOf[name] == nil {
+				tags = append(tags, name)
+				keys = append(keys, TagKey(name.repository, tag))
+			}
+			reviewsOf[name] = append(reviewsOf[name], i)
+			examined++
 		}
 		return nil
 	})
@@ -44,9 +51,11 @@ func (db *DB) AllTagsExist(ctx context.Context, reviews []Review) []bool {
 	if err != nil {
 		return make([]bool, len(reviews))
 	}
-	for i, tag := range tags {
-		if t, err := ParseTag(reviews[tag.review].Repository, tag.name, records[i]); err != nil || t.Digest == "" {
-			exist[tag.review] = false
+	for i, name := range tags {
+		if t, err := ParseTag(name.repository, name.tag, records[i]); err != nil || t.Digest == "" {
+			for _, review := range reviewsOf[name] {
+				exist[review] = false
+			}
 		}
 	}
 	return exist
