@@ -29,6 +29,8 @@ shot() {
 		--window-size="1280,$2" --screenshot="docs/images/$1.png" "http://$address/ui/$3"
 }
 shot repositories 700 ''
-shot image 930 image/shop/checkout:latest
+shot repository 1080 repository/shop/checkout
+shot space 400 space
+shot image 1000 image/shop/checkout:latest
 shot deleted 520 deleted
 shot untagged 700 untagged/ci/nightly

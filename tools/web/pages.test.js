@@ -25,6 +25,9 @@ before(async () => {
   const sbom = JSON.stringify({ spdxVersion: "SPDX-2.3", packages: [{ name: evil, versionInfo: "1" }, { name: "zlib", versionInfo: "1.3" }] });
   await registry.push("shop/checkout", { subject: image, artifactType: "application/spdx+json", layers: [sbom] });
   const newer = await registry.push("shop/checkout", { tags: ["1.1", "latest"], layers: ["a newer layer"], labels: { "org.opencontainers.image.description": evil, "org.opencontainers.image.source": evil } });
+  const readme = `## Usage\n\n${evil} ![logo](/logo.png)\n\n#### Values\n\n| key | default |\n| :-: | --: |\n| a | ${"b".repeat(200)} |\n\n    ${"c".repeat(200)}`;
+  await registry.push("shop/checkout", { subject: newer, artifactType: "text/markdown", layerType: "text/markdown", layers: [readme] });
+  assert.ok((await fetch(registry.url + "/v2/shop/checkout/manifests/latest")).ok);
   const findings = Array.from({ length: 15 }, (_, i) => ({
     id: `CVE-2026-${44220 + i}`, aliases: ["GHSA-jfh8-c2jp-5v3q"], severity: ["critical", "high", "medium", "low", "unknown"][i % 5],
     package: i === 5 ? evil : "org.apache.logging.log4j:log4j-core", version: "2.14.1", fix: i % 2 ? undefined : "2.15.0",
@@ -286,6 +289,20 @@ test("without scripts", async (t) => {
   await page.getByRole("button", { name: "Filter" }).click();
   await page.waitForURL(/q=checkout/);
   assert.equal(await page.locator("tbody tr").count(), 1);
+});
+
+test("find the use, the README, the version, and the manifest without scripts", async (t) => {
+  const page = await open(t, "/ui/", { javaScriptEnabled: false });
+  await page.getByRole("link", { name: "Pulled" }).click();
+  await page.waitForURL(/sort=pulled/);
+  await page.locator("tbody a").first().click();
+  await page.getByText("1 pull in 90 days").waitFor();
+  await page.getByRole("heading", { name: "Usage" }).waitFor();
+  assert.equal(await page.locator("img").count(), 0);
+  await page.getByRole("link", { name: "latest" }).click();
+  await page.getByText("Also tagged 1.1").waitFor();
+  await page.getByText("Raw manifest").click();
+  await page.getByText('"schemaVersion": 2').waitFor();
 });
 
 test("delete an image with two tags, and undo", async (t) => {

@@ -11,7 +11,7 @@ let program = process.env.ELLIPTICS_REGISTRY ?? "";
 
 /** @typedef {{ url: string, stop: () => Promise<void>, push: Push }} Registry */
 /** @typedef {(repository: string, image: Image) => Promise<string>} Push */
-/** @typedef {{ tags?: string[], layers?: string[], labels?: Record<string, string>, commands?: string[], architecture?: string, subject?: string, artifactType?: string, user?: string }} Image */
+/** @typedef {{ tags?: string[], layers?: string[], labels?: Record<string, string>, commands?: string[], architecture?: string, subject?: string, artifactType?: string, layerType?: string, user?: string }} Image */
 
 /** Starts a registry in a new directory.
  * @param {string} [configuration] YAML; DIR stands for the directory, and PORT for the port
@@ -109,7 +109,7 @@ async function push(url, repository, image) {
   const manifest = JSON.stringify({
     schemaVersion: 2, mediaType: "application/vnd.oci.image.manifest.v1+json", artifactType: image.artifactType,
     config: await blob(JSON.stringify(config), "application/vnd.oci.image.config.v1+json"),
-    layers: await Promise.all(layers.map((l) => blob(l, "application/vnd.oci.image.layer.v1.tar+gzip"))),
+    layers: await Promise.all(layers.map((l) => blob(l, image.layerType ?? "application/vnd.oci.image.layer.v1.tar+gzip"))),
     subject: image.subject && { mediaType: "application/vnd.oci.image.manifest.v1+json", digest: image.subject, size: 1 },
   });
   for (const reference of image.tags ?? [digestOf(manifest)]) {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"flag"
+	"math/rand/v2"
 	"net"
 	"net/http"
 	"path"
@@ -18,6 +19,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/pullcounts"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/reports"
 )
 
@@ -36,15 +39,13 @@ func TestShow(t *testing.T) {
 		Exceptions: []policy.Exception{{ID: lodash.ID, Until: exceptionsEnd}},
 	}, policy.PullRule{Name: "platform", Repositories: policy.Patterns{"platform/**"}, Severity: scan.Critical, Grace: 7 * 24 * time.Hour, Enforce: true})
 	s := newOldSite(t, rules, func(o *Options) {
-		o.Status = func(context.Context) problem.Status { return problem.NewStatus(nil, make([]problem.Machine, 3)) }
+		o.Status = func(context.Context) problem.Status { return problem.NewStatus(nil, nil) }
 		o.RecentStatus = o.Status
 		o.Cluster = func(context.Context) Cluster {
 			return Cluster{
-				Status: "ok", Needed: 2,
-				Replicas: []Replica{{1, "up"}, {2, "up"}, {3, "up"}},
-				Nodes:    []Node{{Address: "10.0.0.1:1025", Up: true, Groups: []uint32{1}}, {Address: "10.0.0.2:1025", Up: true, Groups: []uint32{2}}, {Address: "10.0.0.3:1025", Up: true, Groups: []uint32{3}}},
-				Disks:    []Disk{{Group: 1, Used: 412e9, Free: 1.6e12, Size: 2e12}},
-				Checks:   []Check{{Command: "fsck", Ended: time.Now().Add(-30 * time.Hour)}, {Command: "scrub", Ended: time.Now().Add(-4 * 24 * time.Hour), Repaired: 3}},
+				Status: "ok", Needed: 1, Replicas: []Replica{{1, "up"}},
+				Disks:  []Disk{{Group: 1, Used: 200 << 20, Free: 270 << 20, Size: 512 << 20}},
+				Checks: []Check{{Command: "fsck", Ended: time.Now().Add(-30 * time.Hour)}, {Command: "scrub", Ended: time.Now().Add(-4 * 24 * time.Hour), Repaired: 3}},
 			}
 		}
 		o.Collector = expiring{o.Collector}
@@ -57,6 +58,9 @@ func TestShow(t *testing.T) {
 	}
 	s.fill(200, 280_000)
 	s.scanAndRun()
+	s.describeAndPull("shop/checkout")
+	s.chart("charts/shop", "2.4.0", map[string]string{"README.md": sampleReadme})
+	s.blob("ci/nightly", imagestest.Random(18<<20, 1), "")
 	for build := range byte(5) {
 		s.image("ci/nightly", "ci-shop", amd64, []string{"COPY . /app"}, [][]byte{bytes.Repeat([]byte{build}, 3<<20)}, "latest")
 	}
@@ -73,6 +77,31 @@ var descriptions = map[string]string{
 	"checkout": "Takes orders from the cart", "frontend": "The storefront", "search": "Product search", "payments": "Charges and refunds",
 	"invoices": "Renders invoices as PDF", "stock": "Tracks the warehouses", "mail": "Sends order confirmations",
 	"nightly": "Builds of the main branch", "login": "Customer accounts", "gateway": "The public API", "ingest": "Loads supplier catalogs", "scheduler": "Runs periodic jobs",
+}
+
+const sampleReadme = "# Checkout\n\nTakes orders from the cart, and hands them to `payments`. " +
+	"The [runbook](https://wiki.example.com/checkout) explains its alerts.\n\n" +
+	"## Run it\n\n```sh\ndocker run -p 8080:8080 registry.example.com/shop/checkout\n```\n\n" +
+	"## Settings\n\n| Variable | Default | Meaning |\n| --- | --- | --- |\n" +
+	"| `CURRENCY` | `EUR` | The currency of all prices |\n| `CART_TTL` | `30m` | How long a cart reserves its items |\n"
+
+// describeAndPull gives a repository a README, and pulls that grow and pause on weekends.
+func (s *site) describeAndPull(repository string) {
+	m, err := s.images.Tagged(s.t.Context(), repository, "latest")
+	require.NoError(s.t, err)
+	s.attachFile(repository, imagestest.PointTo(m), m.Pushed.Format(time.RFC3339), "README.md", sampleReadme)
+	random := rand.New(rand.NewPCG(1, 2))
+	for day := range pullcounts.Days {
+		s.ago.Store(int64(day) * int64(24*time.Hour))
+		pulls := 120 - day + random.IntN(60)
+		if day%7 >= 5 {
+			pulls /= 6
+		}
+		for range pulls {
+			s.handler.opt.PullCounts.Add(repository)
+		}
+	}
+	s.ago.Store(0)
 }
 
 // scanAndRun scans the images of the sample registry, and reports some as running.
