@@ -360,6 +360,7 @@ var mayDiffer = regexp.MustCompile(strings.Join([]string{
 	`"read": "[^"]*"|127\.0\.0\.1:\d+`,                                // the time of the request, and the server's address
 	`"free_by": "[^"]*"|(?m:^(kept until|\d+ recently changed) .*\n)`, // the schedule of garbage collection
 	`will be free by \S+`,                                             // the same as "free_by"
+	`"pulls": \[[^]]*\]`,                                              // the counts of pulls, and today's date
 	`"bytes": \d+,\s+"images": \d+`,                                   // the images that use a layer, including deleted images
 	`"not_before": "[^"]*"|expires after \S+`,                         // timers that the dry run itself starts
 	`"disk": \{[^}]*\}`,                                               // the machine's disk
