@@ -20,7 +20,9 @@ import (
 // boundedLists names the lists that a template may show without the function few. Either the
 // handler limits the list and says so, or only the configuration or the program can lengthen it.
 var boundedLists = map[string][]string{
-	"access.html":          {"$.View.Warnings", ".Warnings", ".Actions", ".DayChoices", ".Robots", ".Patterns"},
+	"access.html":          {"$.View.Created.Warnings", ".Warnings", ".Actions", ".DayChoices", ".Robots", ".Patterns"},
+	"accounts.html":        {"$groups", "$groups"},
+	"invited.html":         {".Warnings"},
 	"audit.html":           {".Audit"},
 	"directory.html":       {".", ".Rules", ".Grants"},
 	"assessment.html":      {".", "."}, // rules and signers
