@@ -17,7 +17,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
-	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
 
@@ -63,17 +62,13 @@ func TestWipeBeforeLastGroupStarts(t *testing.T) {
 	m.await("/v2/app/blobs/" + digest.FromString(strings.Repeat("layer", 50_000)).String())
 }
 
-// "dnet_recovery merge" removes the disk markers from the nodes that do not own their key, and can
-// overwrite lists. The node then counts as wiped, and the advice restores both the service and the
-// lists.
-func TestAdviceAfterDnetRecovery(t *testing.T) {
-	longtest.Skip(t)
-	t.Parallel()
-	nodes := ellipticstest.Start(t, 1, 1)
+// stoppedRegistryOn returns a stopped registry that has stored app:latest on the nodes, and a
+// session for its records in group 1.
+func stoppedRegistryOn(t *testing.T, nodes *ellipticstest.Cluster, groups string) (*testMember, *elliptics.Session) {
 	address := unusedAddresses(t, 1)[0]
 	m := &testMember{t: t, config: filepath.Join(t.TempDir(), "config.yml"), base: "http://" + address}
-	filetest.Write(t, m.config, fmt.Sprintf("version: 0.1\nhttp: {addr: %q}\nstorage: {elliptics: {nodes: %q, groups: [1], checktimeout: 1s}}\n",
-		address, strings.Join(nodes.Remotes(), " ")))
+	filetest.Write(t, m.config, fmt.Sprintf("version: 0.1\nhttp: {addr: %q}\nstorage: {elliptics: {nodes: %q, groups: %s, checktimeout: 1s}}\n",
+		address, strings.Join(nodes.Remotes(), " "), groups))
 	m.start()
 	m.await("/readyz")
 	pushTestImage(t, []*testMember{m})
@@ -82,31 +77,66 @@ func TestAdviceAfterDnetRecovery(t *testing.T) {
 
 	client, err := elliptics.New(elliptics.Config{Remotes: nodes.Remotes()})
 	require.NoError(t, err)
-	defer client.Close()
+	t.Cleanup(func() { require.NoError(t, client.Close()) })
 	require.NoError(t, client.Settle(t.Context()))
-	session := client.NewSession(1).WithNamespace("DOCKER")
+	return m, client.NewSession(1).WithNamespace("DOCKER")
+}
+
+// startAfterDnetRecovery starts the registry, and returns the first status that suspects the tool.
+func (m *testMember) startAfterDnetRecovery() (status result) {
+	m.start()
+	m.await("/startupz")
+	require.Eventually(m.t, func() bool {
+		status = runProgram(m.t, nil, "status", "--config", m.config)
+		return strings.Contains(status.out, "dnet_recovery")
+	}, storeTimeout, 200*time.Millisecond)
+	return status
+}
+
+// requireRestoredBy stops the registry, runs the advised commands, and expects app:latest back.
+func (m *testMember) requireRestoredBy(status result, commands ...string) {
+	m.kill()
+	for _, prefix := range commands {
+		m.run(0, status.advised(m.t, prefix)...)
+	}
+	m.start()
+	m.await("/v2/app/manifests/latest")
+	m.await("/v2/app/tags/list")
+	_, tags, _ := m.get("/v2/app/tags/list", "")
+	require.Contains(m.t, tags, `"latest"`)
+}
+
+// "dnet_recovery merge" removes the disk markers from the nodes that do not own their key, and can
+// lose the entries of lists.
+func TestAdviceAfterDnetRecoveryMerge(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	nodes := ellipticstest.Start(t, 1, 1)
+	m, session := stoppedRegistryOn(t, nodes, "[1]")
 	wiped := elliptics.BackendRef{Group: 1, Remote: nodes.Remote(1), Backend: 1}
-	_, err = session.WithBackend(wiped).Remove(t.Context(), session.Key("disk:"))
+	_, err := session.WithBackend(wiped).Remove(t.Context(), session.Key("disk:"))
 	require.NoError(t, err)
 	_, err = session.Remove(t.Context(), session.Key(db.TagsList("app")))
 	require.NoError(t, err)
 
-	m.start()
-	m.await("/startupz")
+	status := m.startAfterDnetRecovery()
 	reason := "node " + wiped.Remote + " has lost its records"
-	require.Eventually(t, func() bool {
-		_, ready, _ := m.get("/readyz", "")
-		return strings.Contains(ready, reason)
-	}, storeTimeout, 50*time.Millisecond)
-	status := m.run(cli.StatusProblems, "status")
 	require.Contains(t, status.out, reason)
-	require.Contains(t, status.out, "dnet_recovery")
-	m.kill()
+	_, ready, _ := m.get("/readyz", "")
+	require.Contains(t, ready, reason)
+	m.requireRestoredBy(status, "merge --gone", "fsck --repair")
+}
 
-	m.run(0, status.advised(t, "merge --gone")...)
-	m.run(0, status.advised(t, "fsck --repair")...)
-	m.start()
-	m.await("/v2/app/manifests/latest")
-	_, tags, _ := m.get("/v2/app/tags/list", "")
-	require.Contains(t, tags, `"latest"`)
+// "dnet_recovery dc" copies the topology log and the disk markers of one group to the others.
+func TestAdviceAfterDnetRecoveryDC(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	m, session := stoppedRegistryOn(t, ellipticstest.Start(t, 1, 2, 3), "[1, 2, 3]")
+	for _, key := range []elliptics.Key{session.Key("routes:"), session.Key("disk:")} {
+		record, err := session.Read(t.Context(), key, 0, 0)
+		require.NoError(t, err)
+		_, err = session.WithGroups(2, 3).WithUserFlags(record.UserFlags).WriteData(t.Context(), key, record.Data)
+		require.NoError(t, err)
+	}
+	m.requireRestoredBy(m.startAfterDnetRecovery(), "merge --gone", "scrub --accept-loss", "fsck --repair")
 }

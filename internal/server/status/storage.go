@@ -69,6 +69,9 @@ func (m *Monitor) storageProblems(ctx context.Context) (list []problem.Problem, 
 	if len(unreachable) == 0 {
 		reconnect = `Check the logs and the disks of the nodes, and run "scrub" once they answer. If a node has run with another disk, ` +
 			`mount the right one; if its group still does not answer, run "merge --gone" while all nodes are up.`
+		if len(c.Groups) > 1 && c.Status == ready.StatusUnavailable {
+			reconnect += " Also, " + kv.RemedyRecoveryTool + "."
+		}
 	}
 	for _, g := range c.Groups {
 		switch g.State {
