@@ -128,7 +128,6 @@ soak-models: ## run the models and the simulations with their planted bugs, and 
 	$(GO) test -timeout 4h ./internal/server -run 'TestStatusAgreesWithClients|TestStatusAfterEachAccident' -accidents.seeds=$(call seeds,1000) -accidents.each
 	$(GO) test -timeout 1h ./internal/replication/follow -run TestPollsProgressUnderRateLimits -count $(call seeds,200) -cpu 1,4
 
-soak-faults: export E2E_CHAOS ?= $(SOAK)
 soak-faults: export E2E_LIFE ?= $(SOAK)
 soak-faults: export E2E_DAMAGE ?= 250
 soak-faults: export E2E_DISK ?= 50

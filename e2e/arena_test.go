@@ -64,6 +64,9 @@ const (
 	contestUnknown  = 8
 )
 
+// raceConfig is the configuration of all images in an arena.
+var raceConfig = blobSource{size: 100}.sum()
+
 // runTool runs a command with the configuration of a registry.
 type runTool func(registry int, args ...string) (out string, status int)
 

@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"math/rand/v2"
 	"os"
 	"testing"
 	"time"
@@ -18,25 +17,14 @@ const incidentPhase = 4 * time.Second
 // disk and new ids. The only other reachable group has missed the latest writes, so a registry that
 // took the new disk for the old one would report these writes as missing.
 func testNewDiskInGroupOfTwo(t *testing.T, seed uint64) {
-	random := rand.NewChaCha8([32]byte{})
-	newIDs := func() []byte {
-		ids := make([]byte, 32*64) // 32 ids of 64 bytes, so that the key ranges of the disks interleave
-		_, _ = random.Read(ids)
-		return ids
-	}
-	w := startNodes(t, clocked, seed)
-	second, current, stale := w.startNode("node 4", 1), w.nodes[1], w.nodes[2]
-	w.emptyDisk(w.nodes[0], newIDs())
-	w.emptyDisk(second, newIDs())
-	w.start(w.nodes[0], second)
-	w.startRegistries(newLink(t, second.listen).listen(t).addr)
-	w.mustTool("merge")
+	w := startWithExtraNode(t, seed)
+	second, current, stale := w.extra, w.nodes[1], w.nodes[2]
 	a := newArena(w.addresses(), w.tool, "incident", seed)
 	seen := w.round(a, w.owners(), func() {
 		stale.kill()
 		time.Sleep(incidentPhase)
 		current.kill()
-		w.emptyDisk(second, newIDs())
+		w.emptyDisk(second, w.newIDs())
 		w.start(second, stale)
 		time.Sleep(2 * incidentPhase)
 		w.start(current)
@@ -48,7 +36,8 @@ func testNewDiskInGroupOfTwo(t *testing.T, seed uint64) {
 // reached yet. The wiped group and the third group must not form a quorum. Afterwards, one group in
 // sync is too few to serve pulls, until the operator accepts the possible loss.
 func testWipeBeforeLastGroupJoins(t *testing.T, seed uint64) {
-	w := startNodes(t, clocked, seed)
+	w := newTestbed(t, clocked, seed)
+	w.startNodes(1, 2, 3)
 	wiped, current, late := w.nodes[0], w.nodes[1], w.nodes[2]
 	late.kill()
 	w.startRegistries()

@@ -6,7 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
-	"strings"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -41,18 +41,26 @@ func TestChaosGroups(t *testing.T) {
 	seed := chaosSeed(t)
 	t.Run("random faults", func(t *testing.T) {
 		t.Parallel()
-		testChaosRounds(t, startTestbed(t, clocked, seed))
+		testChaosRounds(t, startTestbed(t, clocked, seed), *testbedTime)
 	})
 	t.Run("incidents", func(t *testing.T) {
 		t.Parallel()
 		t.Run("new disk in a group of two nodes", func(t *testing.T) { testNewDiskInGroupOfTwo(t, seed) })
 		t.Run("wipe before the last group joins", func(t *testing.T) { testWipeBeforeLastGroupJoins(t, seed) })
+		t.Run("full disk and replaced node", func(t *testing.T) {
+			testEachFault(t, startWithExtraNode(t, seed), "a disk is full", "a node leaves and an empty one joins", "a node and a registry are killed")
+		})
+		t.Run("one-sided faults in a single group", func(t *testing.T) {
+			testEachFault(t, startSingleGroup(t, seed), "one link is cut", "one link is silent", "a node and a registry are killed")
+		})
 	})
 }
 
 // TestChaosCluster is like TestChaosGroups, but on a Raft cluster, whose machines also leave,
 // return, and lose their leader.
-func TestChaosCluster(t *testing.T) { testChaosRounds(t, startFormed(t, clocked, chaosSeed(t))) }
+func TestChaosCluster(t *testing.T) {
+	testChaosRounds(t, startFormed(t, clocked, chaosSeed(t)), *testbedTime)
+}
 
 // chaosSeed returns the seed of the run. It skips the test unless the run has a duration.
 func chaosSeed(t *testing.T) uint64 {
@@ -68,7 +76,15 @@ func chaosSeed(t *testing.T) uint64 {
 	return seed
 }
 
-func testChaosRounds(t *testing.T, w *testbed) {
+// testEachFault injects each of the faults at least once, and repeats them in a long run.
+func testEachFault(t *testing.T, w *testbed, faults ...string) {
+	w.oneZone = true // Over slow links, "merge" would take most of the run.
+	w.deck = faults
+	w.minFaults = len(faults)
+	testChaosRounds(t, w, *testbedTime/4)
+}
+
+func testChaosRounds(t *testing.T, w *testbed, duration time.Duration) {
 	t.Helper()
 	seed := w.seed
 	if !w.clocks {
@@ -77,16 +93,17 @@ func testChaosRounds(t *testing.T, w *testbed) {
 	owners := w.owners()
 	var arenas []*arena
 	var seen []string
-	for end, n := time.Now().Add(*testbedTime), 1; time.Now().Before(end) && len(seen) == 0; n++ {
+	for end, n := time.Now().Add(duration), 1; time.Now().Before(end) && len(seen) == 0; n++ {
 		a := newArena(w.addresses(), w.tool, fmt.Sprintf("whole/round%d", n), seed+uint64(n))
 		arenas = append(arenas, a)
 		seen = w.round(a, owners, func() { w.breakFor(min(roundTime, time.Until(end))) })
-		if len(seen) == 0 {
+		if len(seen) == 0 && w.clocks {
 			w.passDay()
 			seen = w.verify(owners, arenas[max(0, n-3):]...)
 		}
 	}
-	w.summarize(owners, arenas)
+	w.summarize(owners)
+	w.checkCoverage(arenas, duration)
 	for i, s := range seen {
 		if i == 10 {
 			t.Errorf("and %d more", len(seen)-i)
@@ -98,12 +115,9 @@ func testChaosRounds(t *testing.T, w *testbed) {
 	w.requireRepaired(owners, arenas)
 }
 
-// summarize logs the faults and operations of the run, and requires every kind of operation to have
-// succeeded at least once.
-func (w *testbed) summarize(owners []*lifeClient, arenas []*arena) {
-	for kind, n := range w.faults {
-		w.t.Logf("%4d times %s", n, kind)
-	}
+// checkCoverage fails the test if the faults have prevented every push or, after a full round,
+// every operation of some kind.
+func (w *testbed) checkCoverage(arenas []*arena, duration time.Duration) {
 	total := make(map[string][3]int)
 	for _, a := range arenas {
 		for what, n := range a.history.tally() {
@@ -117,16 +131,22 @@ func (w *testbed) summarize(owners []*lifeClient, arenas []*arena) {
 	for _, what := range names {
 		n := total[what]
 		w.t.Logf("%s: %d done, %d refused, %d unknown", what, n[done], n[refused], n[open])
-		if n[done] == 0 && *testbedTime >= roundTime {
+		isRequired := what == names[push] || duration >= roundTime
+		if n[done] == 0 && isRequired {
 			w.t.Errorf("no %s was done: this has shown nothing", what)
 		}
+	}
+}
+
+// summarize logs the faults, and the operations of the owners.
+func (w *testbed) summarize(owners []*lifeClient) {
+	for kind, n := range w.faults {
+		w.t.Logf("%4d times %s", n, kind)
 	}
 	own := make(tally)
 	for _, o := range owners {
 		for what, n := range o.tally {
-			if !strings.HasPrefix(what, "during") {
-				own.count(what, n.ok, n.refused)
-			}
+			own.count(what, n.ok, n.refused)
 		}
 	}
 	w.t.Logf("clients with repositories of their own: %v", own)
@@ -135,12 +155,27 @@ func (w *testbed) summarize(owners []*lifeClient, arenas []*arena) {
 // owners returns clients that each have their own repository, and that track the expected contents
 // of that repository.
 func (w *testbed) owners() []*lifeClient {
-	rate := min(testbedRate, testbedBytes/testbedTime.Seconds())
-	owners, shared := make([]*lifeClient, 2), []blobSource(nil)
+	return w.newOwners(2, min(testbedRate, testbedBytes/testbedTime.Seconds()), randomBlobs)
+}
+
+// These are the values of chaosClient.marks.
+const (
+	randomBlobs = false
+	markedBlobs = true
+)
+
+// newOwners returns n owners, which together push rate bytes per second.
+func (w *testbed) newOwners(n int, rate float64, marks bool) []*lifeClient {
+	owners := make([]*lifeClient, n)
+	var shared []blobSource
+	var repositories []string
 	for i := range owners {
 		c := newChaosClient(i, w.seed, w.addresses(), rate/float64(len(owners)), &w.fault)
+		c.marks = marks
+		c.succeeded = &w.succeeded
+		repositories = append(repositories, c.repo)
 		owners[i] = &lifeClient{chaosClient: c, undelete: func(reference string) (string, error) {
-			out, status := w.tool(i, "undelete", "--json", reference)
+			out, status := w.tool(i%len(w.registries), "undelete", "--json", reference)
 			if status != 0 {
 				return "", fmt.Errorf("undelete: status %d: %s", status, out)
 			}
@@ -149,7 +184,7 @@ func (w *testbed) owners() []*lifeClient {
 		shared = append(shared, c.newBlob(100<<10), c.newBlob(1000))
 	}
 	for _, o := range owners {
-		o.shared, o.others = shared, []string{owners[0].repo, owners[1].repo}
+		o.shared, o.others = shared, repositories
 	}
 	return owners
 }
@@ -158,39 +193,44 @@ func (w *testbed) owners() []*lifeClient {
 // were seen.
 func (w *testbed) round(a *arena, owners []*lifeClient, injectFaults func()) (seen []string) {
 	require.NoError(w.t, a.prepare())
+	seen = runOwners(owners, func() { runRacers(a, injectFaults) })
+	w.heal()
+	return append(seen, w.verify(owners, a)...)
+}
+
+// runRacers runs the clients of an arena until the function during returns.
+func runRacers(a *arena, during func()) {
+	var all sync.WaitGroup
+	defer all.Wait()
 	stop := make(chan struct{})
-	var all errgroup.Group
-	for i := range testbedRacers + testbedBuilders {
-		r := a.racer(i)
-		all.Go(func() error {
-			if i < testbedRacers {
-				r.run(stop)
-			} else {
-				r.build(stop)
-			}
-			return nil
-		})
+	defer close(stop)
+	for i := range testbedRacers {
+		all.Go(func() { a.racer(i).run(stop) })
 	}
-	broken := make([]string, len(owners))
+	for i := range testbedBuilders {
+		all.Go(func() { a.racer(testbedRacers + i).build(stop) })
+	}
+	during()
+}
+
+// runOwners runs the owners until the function during returns, and returns the violations of
+// guarantees that they have seen.
+func runOwners(owners []*lifeClient, during func()) []string {
+	var all sync.WaitGroup
+	stop := make(chan struct{})
+	seen := make([]string, len(owners))
 	for i, o := range owners {
 		o.begun, o.sent = time.Now(), 0
-		all.Go(func() error {
+		all.Go(func() {
 			if err := o.run(stop); err != nil {
-				broken[i] = err.Error()
+				seen[i] = err.Error()
 			}
-			return nil
 		})
 	}
-	injectFaults()
+	during()
 	close(stop)
-	_ = all.Wait()
-	w.heal()
-	for _, s := range broken {
-		if s != "" {
-			seen = append(seen, s)
-		}
-	}
-	return append(seen, w.verify(owners, a)...)
+	all.Wait()
+	return slices.DeleteFunc(seen, func(s string) bool { return s == "" })
 }
 
 // verify pulls everything through every registry, and checks the histories of the arenas.
@@ -211,6 +251,7 @@ func (w *testbed) verify(owners []*lifeClient, arenas ...*arena) (seen []string)
 			all.Go(func() error { note((&lifeClient{chaosClient: c}).verifyAll()); return nil })
 		}
 		_ = all.Wait()
+		note(w.findUploads(m))
 	}
 	for _, a := range arenas {
 		for i := range w.registries {
@@ -227,18 +268,25 @@ func (w *testbed) verify(owners []*lifeClient, arenas ...*arena) (seen []string)
 // each group alone.
 func (w *testbed) requireRepaired(owners []*lifeClient, arenas []*arena) {
 	w.mustTool("scrub")
-	w.mustTool("fsck", "--repair") // removes the leftovers of operations interrupted a day ago
+	if w.days > 0 || w.names != nil {
+		w.mustTool("fsck", "--repair") // removes the leftovers of operations interrupted a day ago
+	}
 	require.Contains(w.t, w.mustTool("fsck", "--digests"), "nothing found")
 	for _, m := range w.registries {
 		m.stop()
 	}
+	if w.names == nil {
+		w.mustTool("fsck", "--offline", "--repair")
+		require.Contains(w.t, w.mustTool("fsck", "--offline"), "nothing found")
+		require.Contains(w.t, w.mustTool("scrub", "--dry-run"), "nothing found")
+	}
 	for i, n := range w.nodes {
-		m := w.registries[i]
 		if w.names != nil {
 			w.separate(i)
 			continue
 		}
-		m.args[len(m.args)-1] = w.config([]string{n.listen}, i+1)
+		m := w.registries[i]
+		m.args[len(m.args)-1] = w.config(w.addressesOfGroup(n.group), n.group)
 		w.start(m)
 	}
 	require.Empty(w.t, w.verify(owners, arenas...), "each group alone")

@@ -74,11 +74,12 @@ type diskRound struct {
 func (r *diskRound) run(t *testing.T, clients []*chaosClient) []*chaosClient {
 	disk := mountFaulty(t, r.dir)
 	p := serve(t, "--data", filepath.Join(disk.mount, "data"))
+	const bytesPerSecond = 8 << 20
 	var broken atomic.Pointer[string]
 	broken.Store(&r.fault.name)
 	for i := range 2 {
 		if len(clients) == i {
-			clients = append(clients, newChaosClient(i, r.seed, nil, chaosRate, &broken))
+			clients = append(clients, newChaosClient(i, r.seed, nil, bytesPerSecond, &broken))
 		}
 		clients[i] = clients[i].on(p)
 		clients[i].fault, clients[i].begun, clients[i].sent = &broken, time.Now(), 0

@@ -9,13 +9,9 @@
 // A test whose requirements are missing fails. The flag -program makes any test use an existing
 // binary.
 //
-// The randomized tests are short by default. The following command runs TestChaos for ten minutes
-// with a random seed. To repeat the faults of an earlier run, set E2E_CHAOS_SEED to its seed.
-//
-//	E2E_CHAOS=10m go test -tags e2e -timeout 30m -v -run 'TestChaos$' ./e2e
-//
-// The following command starts long runs of TestDamagedDataDirectory and of TestDiskThatFails,
-// which injects errors through a FUSE file system (tools/faultfs):
+// The randomized tests are short by default. The following command starts long runs of
+// TestDamagedDataDirectory and of TestDiskThatFails, which injects errors through a FUSE file
+// system (tools/faultfs):
 //
 //	E2E_DAMAGE=1000 E2E_DISK=200 go test -tags e2e -timeout 2h -v -run 'DamagedData|DiskThatFails' ./e2e
 //

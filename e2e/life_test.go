@@ -8,12 +8,13 @@ import (
 	"log/slog"
 	"maps"
 	"math/rand/v2"
+	"os"
 	"slices"
+	"strconv"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 )
@@ -31,7 +32,7 @@ const (
 	goneTime = 5 * time.Minute
 )
 
-// Two registries run on three groups with a grace period of seconds. Garbage is collected while
+// Three registries run on three groups with a grace period of seconds. Garbage is collected while
 // clients push, mount, tag, attach, delete, and undelete, and while nodes and registries are
 // killed. At the end, every expected image must be intact, and no group may hold data of an
 // unreferenced blob.
@@ -39,51 +40,25 @@ func TestLife(t *testing.T) {
 	t.Parallel()
 	duration, seed := sizeOf(t, "E2E_LIFE", lifeTime)
 	rate := min(lifeRate, lifeBytes/duration.Seconds())
-	env := []string{
+	w := newTestbed(t, hasty, seed)
+	w.env = []string{
 		"REGISTRY_STORAGE_ELLIPTICS_KEEPDELETED=4s",
 		"REGISTRY_STORAGE_MAINTENANCE_UPLOADPURGING_AGE=5s",
 	}
-	c := startChaos(t, int64(rate*duration.Seconds()), false, hasty, env...)
+	w.deck = []string{"a node is killed", "a registry is killed", "a node and a registry are killed", "two nodes are killed"}
+	w.oneZone = true // A push must finish within about one shortened hour.
+	w.startNodes(1, 2, 3)
+	w.startRegistries()
 
-	plan := rand.New(rand.NewPCG(seed, 0))
-	clients := make([]*lifeClient, 4)
-	var shared []blobSource
-	for i := range clients {
-		client := newChaosClient(i, seed, c.listen[:], rate/float64(len(clients)), &c.fault)
-		client.marks, client.succeeded = true, &c.succeeded
-		clients[i] = &lifeClient{chaosClient: client, undelete: func(reference string) (string, error) {
-			return command(t, env, hasty, "undelete", "--config", c.file, "--json", reference)
-		}}
-		shared = append(shared, client.newBlob(100<<10), client.newBlob(1000))
-	}
-	done := make(chan error, len(clients))
-	for _, client := range clients {
-		client.shared = shared
-		for _, o := range clients {
-			client.others = append(client.others, o.repo)
-		}
-		go func() { done <- client.run(c.stop) }()
-	}
-	c.breakFor(duration, plan, done, "node killed", "registry killed", "node and registry killed", "two nodes killed")
-	c.stopAfter(done, "push", "mount", "tag", "attach", "delete", "undelete", "pull")
-	total := make(tally)
-	for range clients {
-		if err := <-done; err != nil {
-			t.Error(err)
-		}
-	}
-	for _, client := range clients {
-		for what, n := range client.tally {
-			total.count(what, n.ok, n.refused)
-		}
-	}
-	t.Logf("faults: %v", c.faults)
-	for _, what := range slices.Sorted(maps.Keys(total)) {
-		t.Logf("%s: %v", what, total[what])
-	}
-	require.False(t, t.Failed(), "seed %d", seed)
+	clients := w.newOwners(4, rate, markedBlobs)
+	violations := runOwners(clients, func() {
+		w.breakFor(duration)
+		w.awaitSuccess("push", "mount", "tag", "attach", "delete", "undelete", "pull")
+	})
+	w.summarize(clients)
+	require.Empty(t, violations, "seed %d", seed)
 
-	c.requireRecovered()
+	w.heal()
 	needed := make(map[string]bool)
 	for _, client := range clients {
 		require.NoError(t, client.decide(), "seed %d", seed)
@@ -92,9 +67,9 @@ func TestLife(t *testing.T) {
 	require.NotEmpty(t, needed)
 	began, seen := time.Now(), 0
 	var left []string
-	for g := range c.nodes {
+	for g := range w.nodes {
 		for {
-			found, err := marksOf(c.nodes[g].addr, g+1)
+			found, err := marksOf(w.nodes[g].addr, g+1)
 			require.NoError(t, err)
 			seen = max(seen, len(found))
 			maps.DeleteFunc(found, func(mark, _ string) bool { return needed[mark] })
@@ -107,13 +82,41 @@ func TestLife(t *testing.T) {
 		require.Empty(t, left, "unreferenced data is still on the disk of group %d, seed %d", g+1, seed)
 	}
 	t.Logf("blobs that are needed: %d; there were %d when the clients had ended, and after %v no others", len(needed), seen, time.Since(began).Round(time.Second))
-	for _, p := range c.front {
-		var all errgroup.Group
-		for _, client := range clients {
-			all.Go((&lifeClient{chaosClient: client.on(p)}).verifyAll)
+	require.Empty(t, w.verify(clients), "after the garbage was collected, seed %d", seed)
+}
+
+// awaitSuccess waits until each operation has succeeded for some client. On a busy machine, the
+// faults can prevent every attempt.
+func (w *testbed) awaitSuccess(operations ...string) {
+	for end := time.Now().Add(2 * time.Minute); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
+		operations = slices.DeleteFunc(operations, func(what string) bool {
+			_, ok := w.succeeded.Load(what)
+			return ok
+		})
+		if len(operations) == 0 {
+			return
 		}
-		require.NoError(t, all.Wait(), "after the garbage was collected, seed %d", seed)
 	}
+	w.t.Errorf("these operations never succeeded: %v", operations)
+}
+
+// sizeOf reads a test's duration from an environment variable. It reads the random seed from a
+// second variable, whose name has the suffix _SEED. If the variables are not set, the run is short
+// and uses a fixed seed.
+func sizeOf(t *testing.T, variable string, small time.Duration) (duration time.Duration, seed uint64) {
+	duration, seed = small, 1
+	var err error
+	if s := os.Getenv(variable); s != "" {
+		seed = rand.Uint64()
+		duration, err = time.ParseDuration(s)
+		require.NoError(t, err, variable)
+	}
+	if s := os.Getenv(variable + "_SEED"); s != "" {
+		seed, err = strconv.ParseUint(s, 10, 64)
+		require.NoError(t, err, variable+"_SEED")
+	}
+	t.Logf("%s=%v %[1]s_SEED=%[3]d", variable, duration, seed)
+	return duration, seed
 }
 
 // marksOf returns the markers (see markPattern) of all blobs whose data is stored in a group. It

@@ -24,27 +24,34 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 )
 
-// testbed is a complete deployment: three single-node groups and three registries, each with its
-// own simulated network link to each node. In a Raft cluster, each registry is also a node.
+// testbed is a complete deployment: three nodes and three registries, each with its own
+// simulated network link to each node. In a Raft cluster, each registry is also a node.
 type testbed struct {
 	t          *testing.T
 	program    string
 	env        []string // additional environment variables
 	began      time.Time
 	nodes      [3]*machine
+	extra      *machine // a second node of group 1, or nil; all registries share one link to it
+	extraLink  *link
 	registries [3]*machine
 	links      [3][3]*link   // indexed by registry and node
+	oneZone    bool          // whether the links never get a random delay
 	names      []string      // the member names of a Raft cluster; empty for static groups
 	clocks     bool          // whether the program supports a clock offset
 	skew       time.Duration // the maximum clock offset
 	days       time.Duration
 	seed       uint64
+	disks      uint64   // the number of calls of newIDs
 	deck       []string // the kinds of faults to draw from
+	minFaults  int      // how many faults breakFor must reach, even if that takes longer
 	broken     int      // the number of faults injected so far
 	faults     map[string]int
 	fault      atomic.Pointer[string] // the active fault
 
+	uploads     []string       // the paths of the blobs that were acknowledged during breakLink
 	collections sync.WaitGroup // running garbage collections
+	succeeded   sync.Map       // shared by the clients as chaosClient.succeeded
 }
 
 // log writes a line to the test's log, with the elapsed time.
@@ -58,6 +65,7 @@ type machine struct {
 	name   string
 	listen string
 	args   []string
+	group  int           // the Elliptics group of a node, or 0
 	data   string        // the data directory, or "" if it has none
 	skew   time.Duration // the clock offset
 	pid    atomic.Int64  // the ID of the latest process, for the goroutines of the simulated network
@@ -69,6 +77,7 @@ const (
 	clockOffset     = "CLOCK_OFFSET"
 	maximumSkew     = 4 * time.Minute // keeps any two clocks within the allowed difference of ten minutes
 	immutablePrefix = "v"
+	diskSize        = 8 << 30 // of a node; its file system takes memory only for what is stored
 
 	// unanswered is a command's exit status when a group did not respond.
 	unanswered = 3
@@ -86,42 +95,46 @@ func newTestbed(t *testing.T, name string, seed uint64) *testbed {
 
 func startTestbed(t *testing.T, name string, seed uint64) *testbed {
 	t.Helper()
-	w := startNodes(t, name, seed)
+	w := newTestbed(t, name, seed)
+	w.deck = slices.Concat(deck, groupsDeck)
+	w.startNodes(1, 2, 3)
 	w.startRegistries()
 	return w
 }
 
-// startNodes returns a testbed whose registries have not started yet.
-func startNodes(t *testing.T, name string, seed uint64) *testbed {
-	t.Helper()
-	w := newTestbed(t, name, seed)
-	w.deck = append(slices.Clone(deck), "a node loses its records")
+// startNodes starts the three nodes, in the given groups.
+func (w *testbed) startNodes(groups ...int) {
+	w.t.Helper()
 	for i := range w.nodes {
-		w.nodes[i] = w.startNode(fmt.Sprintf("node %d", i+1), i+1)
+		w.nodes[i] = w.startNode(fmt.Sprintf("node %d", i+1), groups[i])
 	}
-	return w
 }
 
 func (w *testbed) startNode(name string, group int) *machine {
 	w.t.Helper()
-	m := &machine{name: name, listen: "127.0.0.1:" + freePort(w.t), data: filepath.Join(w.t.TempDir(), "data")}
+	m := &machine{name: name, listen: "127.0.0.1:" + freePort(w.t), group: group, data: filepath.Join(smallDisk(w.t, diskSize), "data")}
 	m.args = []string{"node", "--listen", m.listen, "--group", fmt.Sprint(group), "--data", m.data}
 	w.start(m)
 	return m
 }
 
-// startRegistries connects each registry to the testbed's nodes and to the given addresses.
-func (w *testbed) startRegistries(extraNodes ...string) {
+// startRegistries connects each registry to all nodes.
+func (w *testbed) startRegistries() {
 	t := w.t
 	t.Helper()
 	for i := range w.registries {
-		nodes := slices.Clone(extraNodes)
+		var nodes []string
+		var groups []int
+		if w.extra != nil {
+			nodes = append(nodes, w.extraLink.addr)
+		}
 		for j, n := range w.nodes {
 			w.links[i][j] = newLink(t, n.listen).listen(t)
 			nodes = append(nodes, w.links[i][j].addr)
+			groups = append(groups, n.group)
 		}
 		m := &machine{name: fmt.Sprintf("registry %d", i+1), listen: "127.0.0.1:" + freePort(t)}
-		m.args = []string{"serve", "--listen", m.listen, "--config", w.config(nodes, 1, 2, 3)}
+		m.args = []string{"serve", "--listen", m.listen, "--config", w.config(nodes, slices.Compact(groups)...)}
 		w.registries[i] = m
 		w.start(m)
 	}
@@ -219,8 +232,8 @@ func exitStatus(err error) int {
 	return -1
 }
 
-// deck lists every kind of fault. Faults that expose bugs only with lucky timing appear several
-// times.
+// deck lists the faults of both groups and clusters. Faults that expose bugs only with lucky timing
+// appear several times.
 var deck = []string{
 	"a registry is killed", "a registry is frozen", "a registry is frozen", "a registry is frozen",
 	"a node is killed", "a node is frozen", "two nodes are killed", "all is killed",
@@ -231,7 +244,7 @@ var deck = []string{
 // breakFor injects faults one after another. Each fault is fully determined by the seed and by the
 // fault's sequence number.
 func (w *testbed) breakFor(duration time.Duration) {
-	for end := time.Now().Add(duration); time.Now().Before(end); w.broken++ {
+	for end := time.Now().Add(duration); time.Now().Before(end) || w.broken < w.minFaults; w.broken++ {
 		cards := slices.Clone(w.deck)
 		shuffle := rand.New(rand.NewPCG(w.seed, uint64(w.broken/len(cards))))
 		shuffle.Shuffle(len(cards), func(i, j int) { cards[i], cards[j] = cards[j], cards[i] })
@@ -243,11 +256,8 @@ func (w *testbed) breakFor(duration time.Duration) {
 
 // breakSomething injects one fault and then repairs it.
 func (w *testbed) breakSomething(kind string, plan *rand.Rand) {
-	// Reassign the registries and nodes to zones each time.
-	for i := range w.links {
-		for j := range w.links[i] {
-			w.links[i][j].set(linkState{delay: time.Duration(plan.IntN(2)*(3+plan.IntN(5))) * time.Millisecond})
-		}
+	if !w.oneZone {
+		w.assignZones(plan)
 	}
 	r, n, pause := plan.IntN(3), plan.IntN(3), time.Duration(500+plan.IntN(2500))*time.Millisecond
 	registry, node := w.registries[r], w.nodes[n]
@@ -293,7 +303,20 @@ func (w *testbed) breakSomething(kind string, plan *rand.Rand) {
 			}
 		})
 	default:
-		w.breakFormed(kind, plan, pause)
+		if w.names != nil {
+			w.breakFormed(kind, plan, pause)
+		} else {
+			w.breakGroups(kind, r, n, pause)
+		}
+	}
+}
+
+// assignZones gives about half of the links the delay between two zones.
+func (w *testbed) assignZones(plan *rand.Rand) {
+	for i := range w.links {
+		for j := range w.links[i] {
+			w.links[i][j].set(linkState{delay: time.Duration(plan.IntN(2)*(3+plan.IntN(5))) * time.Millisecond})
+		}
 	}
 }
 
@@ -301,7 +324,11 @@ func (w *testbed) all() []*machine {
 	if w.names != nil {
 		return w.nodes[:]
 	}
-	return append(w.nodes[:], w.registries[:]...)
+	machines := append(w.nodes[:], w.registries[:]...)
+	if w.extra != nil {
+		machines = append(machines, w.extra)
+	}
+	return machines
 }
 
 func (w *testbed) kill(pause time.Duration, machines ...*machine) {
@@ -434,9 +461,6 @@ func (w *testbed) heal() {
 // day later, and then collects garbage.
 func (w *testbed) passDay() {
 	w.t.Helper()
-	if !w.clocks {
-		return
-	}
 	for _, m := range w.all() {
 		m.kill()
 	}
