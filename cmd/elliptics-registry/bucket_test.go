@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -130,6 +131,25 @@ func deleteBlobObjects(t *testing.T, c s3.Client, content string) {
 	for _, o := range objects {
 		require.NoError(t, c.Delete(t.Context(), o.Key))
 	}
+}
+
+func TestThrottledDrillFinishes(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	s := newHealingSite(t, 1)
+	s.stop()
+	layer := digest.FromString(s.layers[0]).Encoded()
+	const refusals = 7 // more than the attempts of an ordinary request
+	var requests atomic.Int32
+	s.fake.Intercept(func(w http.ResponseWriter, r *http.Request) bool {
+		if !strings.Contains(r.URL.Path, layer) || requests.Add(1) > refusals {
+			return false
+		}
+		w.WriteHeader(http.StatusTooManyRequests)
+		return true
+	})
+	newBucketSite(t, s.fake).run(0, "restore s3://images/production --drill")
+	require.EqualValues(t, refusals+1, requests.Load())
 }
 
 func TestRestoreFromBucket(t *testing.T) {
