@@ -10,6 +10,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
@@ -91,6 +92,8 @@ func (r *collection) removeConcurrently(ctx context.Context, reviews []db.Review
 }
 
 func (r *collection) removeLink(ctx context.Context, review db.Review) *linkRemoval {
+	ctx, release := store.AsWorker(ctx)
+	defer release()
 	removal := &linkRemoval{purge: r.newPurge(review.Repository)}
 	removal.err = removal.run(ctx, review)
 	return removal
