@@ -5,8 +5,9 @@ import (
 	"strings"
 
 	"github.com/opencontainers/go-digest"
-	specs "github.com/opencontainers/image-spec/specs-go"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
 const (
@@ -20,6 +21,14 @@ const (
 	// the client filters by artifactType and few descriptors match.
 	maxReferrersRead = 10000
 )
+
+// encodedIndex is an index with encoded descriptors, because decoded annotations can take ten times
+// as much memory.
+type encodedIndex struct {
+	SchemaVersion int               `json:"schemaVersion"`
+	MediaType     string            `json:"mediaType"`
+	Manifests     []json.RawMessage `json:"manifests"`
+}
 
 // referrers lists the manifests whose subject is the requested digest ("Listing Referrers").
 func (c *call) referrers() error {
@@ -36,12 +45,14 @@ func (c *call) referrers() error {
 			return err
 		}
 	}
-	index := v1.Index{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageIndex, Manifests: []v1.Descriptor{}}
+	ctx, release := store.AsWorker(c.r.Context())
+	defer release()
+	index := encodedIndex{SchemaVersion: 2, MediaType: v1.MediaTypeImageIndex, Manifests: []json.RawMessage{}}
 	more := n > 0
 	size := 0
 	for batch, read := firstReferrersBatch, 0; more && len(index.Manifests) < n && size < maxReferrersBytes && read < maxReferrersRead; batch = min(2*batch, maxReferrersRead) {
 		var page []v1.Descriptor
-		page, more, err = c.h.store.Referrers(c.r.Context(), c.route.name, c.digest, wanted, after, min(batch, n-len(index.Manifests)))
+		page, more, err = c.h.store.Referrers(ctx, c.route.name, c.digest, wanted, after, min(batch, n-len(index.Manifests)))
 		if err != nil {
 			return err
 		}
@@ -64,12 +75,13 @@ func (c *call) referrers() error {
 					break
 				}
 				size += len(text)
-				index.Manifests = append(index.Manifests, d)
+				index.Manifests = append(index.Manifests, text)
 			}
 			after = d.Digest
 		}
 		read += len(page)
 	}
+	release() // A slow client must not keep the slot.
 	if c.query.Has("artifactType") {
 		c.w.Header().Set("OCI-Filters-Applied", "artifactType")
 	}
