@@ -179,7 +179,7 @@ func TestSingleGroupDistrustsAWipedNode(t *testing.T) {
 			mount(t.TempDir())
 			for range 2 {
 				require.Equal(t, keys, f.requireNoneMissing())
-				require.ErrorContains(t, f.write("other", record("other", "text", 200)), "mount its disk")
+				require.ErrorContains(t, f.write("other", record("other", "text", 200)), "mount the node's disk")
 				startRegistry()
 			}
 			mount(disk)
