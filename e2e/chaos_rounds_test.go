@@ -96,7 +96,12 @@ func testChaosRounds(t *testing.T, w *testbed, duration time.Duration) {
 	for end, n := time.Now().Add(duration), 1; time.Now().Before(end) && len(seen) == 0; n++ {
 		a := newArena(w.addresses(), w.tool, fmt.Sprintf("whole/round%d", n), seed+uint64(n))
 		arenas = append(arenas, a)
-		seen = w.round(a, owners, func() { w.breakFor(min(roundTime, time.Until(end))) })
+		seen = w.round(a, owners, func() {
+			w.breakFor(min(roundTime, time.Until(end)))
+			if n == 1 && duration >= roundTime {
+				awaitEachOperation(a)
+			}
+		})
 		if len(seen) == 0 && w.clocks {
 			w.passDay()
 			seen = w.verify(owners, arenas[max(0, n-3):]...)
@@ -113,6 +118,17 @@ func testChaosRounds(t *testing.T, w *testbed, duration time.Duration) {
 	}
 	require.False(t, t.Failed(), "to repeat this plan: -seed %d -for %v", seed, *testbedTime)
 	w.requireRepaired(owners, arenas)
+}
+
+// awaitEachOperation waits up to two minutes until every kind of operation has succeeded. On a busy
+// machine, the faults can prevent all attempts of a rare one.
+func awaitEachOperation(a *arena) {
+	end := time.Now().Add(2 * time.Minute)
+	for _, what := range names {
+		for a.history.tally()[what][done] == 0 && time.Now().Before(end) {
+			time.Sleep(100 * time.Millisecond)
+		}
+	}
 }
 
 // checkCoverage fails the test if the faults have prevented every push or, after a full round,
