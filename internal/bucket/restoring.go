@@ -50,7 +50,7 @@ func CheckUnused(ctx context.Context, store *images.Store, b *layout.Bucket) err
 	if b != nil {
 		e.hasBackup = func() (bool, error) { return holdsBackup(ctx, b) }
 	}
-	standing, err := judge(ctx, store, e)
+	standing, err := classifyStore(ctx, store, e)
 	switch {
 	case standing == Unfinished:
 		return unfinishedRestore(e.State)
@@ -106,7 +106,7 @@ func (b *Backup) Restoring(ctx context.Context) (*state.Restore, error) {
 	if err != nil {
 		return nil, err
 	}
-	standing, err := judge(ctx, b.store, evidence{State: &saved.Value, hasBackup: backupIsKnown})
+	standing, err := classifyStore(ctx, b.store, evidence{State: &saved.Value, hasBackup: backupIsKnown})
 	if err == nil && standing != Empty && standing != Unfinished {
 		err = ErrNotEmpty
 	}

@@ -45,9 +45,9 @@ type evidence struct {
 	hasBackup func() (bool, error)
 }
 
-// judge returns the standing of a store. Startup, readiness, the status, and restores all decide
-// by it, and differ only in their evidence.
-func judge(ctx context.Context, store *images.Store, e evidence) (Standing, error) {
+// classifyStore returns the standing of a store. Startup, readiness, the status, and restores
+// all decide by it, and differ only in their evidence.
+func classifyStore(ctx context.Context, store *images.Store, e evidence) (Standing, error) {
 	if e.Restore != nil {
 		return Unfinished, nil
 	}

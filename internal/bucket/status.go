@@ -182,7 +182,7 @@ func readStatus(ctx context.Context, store *images.Store, now time.Time) (Status
 	return readStatusWith(ctx, store, now, nil)
 }
 
-// readStatusWith passes hasBackup to judge, as evidence.hasBackup.
+// readStatusWith passes hasBackup to classifyStore, as evidence.hasBackup.
 func readStatusWith(ctx context.Context, store *images.Store, now time.Time, hasBackup func() (bool, error)) (Status, error) {
 	// Read the leader's report before the backup's state. A round saves the state first and the
 	// report afterwards, so this order never combines the report of a finished round with the state
@@ -203,7 +203,7 @@ func readStatusWith(ctx context.Context, store *images.Store, now time.Time, has
 		Counted: r.Counted, Blobs: r.Blobs, Bytes: r.Bytes, PendingBlobs: r.PendingBlobs, PendingBytes: r.PendingBytes,
 		Error: r.Error, CleanupError: r.CleanupError, OpenBranches: r.Open, SupersededBranches: r.Superseded,
 	}
-	s.Standing, err = judge(ctx, store, evidence{State: st, open: r.Open, hasBackup: hasBackup})
+	s.Standing, err = classifyStore(ctx, store, evidence{State: st, open: r.Open, hasBackup: hasBackup})
 	if err != nil {
 		return Status{}, err
 	}

@@ -211,30 +211,34 @@ func makeDir(fs vfs.FS, dir string) error {
 // replay from. If data is missing and the index cannot tell which records are affected, startIndex
 // returns an error. If the index knows all affected records, the store starts, and reads of these
 // records fail.
-func (s *DB) startIndex(ids []uint64, why error) (from position, err error) {
+func (s *DB) startIndex(ids []uint64, indexErr error) (from position, err error) {
 	if err := s.finishReplacement(); err != nil {
 		return from, err
 	}
-	had := s.exists(indexDir)
-	if why == nil {
-		why = s.openExistingIndex(&from)
+	hadIndex := s.exists(indexDir)
+	if indexErr == nil {
+		indexErr = s.openExistingIndex(&from)
 	}
+	indexUsable := indexErr == nil
 	list, err := s.readList()
 	if err != nil {
 		s.opt.Logger.Warn("the list of segments is damaged; recreating it", "directory", s.dir, "error", err)
 	}
-	wasUsed := why != nil && list == nil && (had || s.diskReserve.exists() || s.opt.Used)
-	if err := s.checkLosses(s.findLosses(list, from, why == nil), len(ids) == 0, wasUsed); err != nil {
+	losses := s.findLosses(list, from, indexUsable)
+	lacksInventory := !indexUsable && list == nil
+	wasUsed := lacksInventory && (hadIndex || s.diskReserve.exists() || s.opt.Used)
+	lostEverything := len(ids) == 0 && (wasUsed || len(losses) > 0)
+	if err := s.checkLosses(losses, lostEverything); err != nil {
 		return from, err
 	}
-	if why == nil {
+	if indexUsable {
 		if s.exists(indexNewDir) { // remove the leftover directory of an obsolete rebuild
 			return from, s.opt.FS.RemoveAll(filepath.Join(s.dir, indexNewDir))
 		}
 		return from, nil
 	}
-	if had || len(ids) > 0 {
-		s.opt.Logger.Warn("the index is unusable; rebuilding it from the segments", "directory", s.dir, "segments", len(ids), "reason", why)
+	if hadIndex || len(ids) > 0 {
+		s.opt.Logger.Warn("the index is unusable; rebuilding it from the segments", "directory", s.dir, "segments", len(ids), "reason", indexErr)
 	}
 	// The rebuilt index will not refer to the missing segments, so forget them. Only make sure that
 	// their numbers are not reused.
@@ -258,9 +262,9 @@ type loss struct {
 
 // findLosses finds missing and truncated segments by comparing the segment files with listFile and
 // with the index.
-func (s *DB) findLosses(list map[uint64]listEntry, from position, index bool) (out []loss) {
-	known := func(id uint64) bool { return index && id < from.segment }
-	if index {
+func (s *DB) findLosses(list map[uint64]listEntry, from position, indexUsable bool) (out []loss) {
+	known := func(id uint64) bool { return indexUsable && id < from.segment }
+	if indexUsable {
 		// Also look for missing segments among those that the index refers to, because the list of
 		// segments may be outdated or lost.
 		for id, n := range s.live {
@@ -291,19 +295,19 @@ func (s *DB) findLosses(list map[uint64]listEntry, from position, index bool) (o
 	// A backup that is unpacked over the store truncates a segment, and also brings back the list
 	// that matches the shorter file. If the list is outdated, only the index knows the lengths.
 	var indexed map[uint64]uint64
-	if _, isListed := list[from.segment]; index && !isListed {
+	if _, isListed := list[from.segment]; indexUsable && !isListed {
 		indexed, _ = s.indexedSizes() // The index reports its own damage.
 	}
 	for id, g := range s.segments {
 		want := max(list[id].size, indexed[id])
 		g.synced = min(want, g.end)
-		if index && id < from.segment { // the index covers this whole segment, and the index refers only to durable data
+		if indexUsable && id < from.segment { // the index covers this whole segment, and the index refers only to durable data
 			g.synced = g.end
 		}
-		if index && id == from.segment {
+		if indexUsable && id == from.segment {
 			want = max(want, from.offset)
 		}
-		if n := s.live[id]; index && id < from.segment && n > 0 {
+		if n := s.live[id]; indexUsable && id < from.segment && n > 0 {
 			want = max(want, uint64(n))
 		}
 		if g.end < want {
@@ -323,10 +327,9 @@ var ErrLoss = errors.New("not started because data is missing")
 // ErrLoss if it is unknown which records are affected, unless Options.AcceptLoss is set. In all
 // other cases, it only logs the losses.
 //
-// If a store was used before (wasUsed) but has no segments left (empty), its lost records count as
-// unknown.
-func (s *DB) checkLosses(losses []loss, empty, wasUsed bool) error {
-	unknown := empty && (wasUsed || len(losses) > 0)
+// lostEverything means that a used store has no segments left. Its lost records count as unknown.
+func (s *DB) checkLosses(losses []loss, lostEverything bool) error {
+	unknown := lostEverything
 	var what []string
 	for _, l := range losses {
 		what = append(what, l.what)

@@ -62,9 +62,9 @@ func (s *Records) EachEntryFrom(ctx context.Context, start ListStart, name strin
 		if start != nil {
 			first = start[i]
 		}
-		read, left, err := s.eachEntryOf(ctx, g, name, first, f)
-		n += read
-		damaged = damaged || left
+		replicaBytes, replicaDamaged, err := s.eachEntryOf(ctx, g, name, first, f)
+		n += replicaBytes
+		damaged = damaged || replicaDamaged
 		if err != nil {
 			return n, damaged, pathError("list", name, fmt.Errorf("group %d: %w", g, err))
 		}
