@@ -4,10 +4,9 @@ import (
 	"context"
 	"os"
 	"path/filepath"
-	"sync"
 	"time"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 )
 
 const volumePollInterval = 2 * time.Second
@@ -40,18 +39,12 @@ func (v projectedVolume) onUpdate(interval time.Duration, f func()) (stop func()
 	if v.version == "" {
 		return func() {}
 	}
-	ctx, cancel := context.WithCancel(context.Background())
-	var running sync.WaitGroup
-	running.Go(func() {
-		for sleep.For(ctx, interval) == nil {
+	return loop.Start(context.Background(), func(ctx context.Context) {
+		for range loop.Every(ctx, interval) {
 			if version, err := os.Readlink(v.link); err == nil && version != v.version {
 				v.version = version
 				f()
 			}
 		}
 	})
-	return func() {
-		cancel()
-		running.Wait()
-	}
 }

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine/nodelink"
 )
 
@@ -15,7 +15,7 @@ import (
 // refuses writes. GuardFiles checks the files at each interval, until ctx ends.
 func GuardFiles(ctx context.Context, n *node.Node, interval time.Duration, log *slog.Logger) {
 	wereMissing := false
-	for sleep.For(ctx, interval) == nil {
+	for range loop.Every(ctx, interval) {
 		files := nodelink.Of(n).Unlinked()
 		areMissing := len(files) > 0
 		if areMissing == wereMissing {

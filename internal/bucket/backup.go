@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/evict"
@@ -172,7 +173,7 @@ func (b *Backup) Run(ctx context.Context) {
 
 // Watch keeps the status up to date until ctx ends. Unlike Run, it does not back up anything.
 func (b *Backup) Watch(ctx context.Context) {
-	for sleep.For(ctx, renewInterval) == nil {
+	for range loop.Every(ctx, renewInterval) {
 		_ = b.Refresh(ctx) // The status shows the error.
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
@@ -163,12 +164,9 @@ func (l *leader) renew(ctx context.Context) (lost bool, err error) {
 }
 
 func (l *leader) roundLoop(ctx context.Context) {
-	for {
+	for range loop.NowAndEvery(ctx, stepInterval) {
 		if l.scheduler.step(ctx) && ctx.Err() == nil {
 			l.finishRound(ctx)
-		}
-		if sleep.For(ctx, stepInterval) != nil {
-			return
 		}
 	}
 }

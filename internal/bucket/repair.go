@@ -8,8 +8,8 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/evict"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -36,7 +36,7 @@ const (
 // repairLoop ignores errors of the storage, because the rounds report them.
 func (l *leader) repairLoop(ctx context.Context) {
 	var retries map[digest.Digest]time.Time
-	for sleep.For(ctx, repairInterval) == nil {
+	for range loop.Every(ctx, repairInterval) {
 		_ = l.refill(ctx)
 		retries = l.heal(ctx, retries)
 	}

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 )
 
@@ -69,7 +70,7 @@ func (c *Cluster) candidates() []string {
 // runDiscovery probes the known addresses every discoveryInterval, whenever needsDiscovery gives a
 // reason to, such as an unreachable member or a missing leader.
 func (c *Cluster) runDiscovery() {
-	for sleep.For(c.ctx, discoveryInterval) == nil {
+	for range loop.Every(c.ctx, discoveryInterval) {
 		if c.needsDiscovery() {
 			c.discover(c.ctx)
 		}

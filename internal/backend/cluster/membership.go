@@ -11,7 +11,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/replicated"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
@@ -144,7 +144,7 @@ func (c *Cluster) pendingRemoval(ctx context.Context) replicated.Removal {
 // If the record is damaged, it must be repaired from a peer. The peers' addresses are stored in
 // that same record, so the repair relies on runDiscovery to find them.
 func (c *Cluster) followMembership() {
-	for sleep.For(c.ctx, followInterval) == nil {
+	for range loop.Every(c.ctx, followInterval) {
 		if c.identity().Replaces != 0 {
 			continue // this member is rejoining, so its local record belongs to a discarded history
 		}

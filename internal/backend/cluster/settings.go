@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 )
 
 // settingsInterval is how often a member recomputes the digests of its configuration; see
@@ -19,12 +19,9 @@ const settingsInterval = 30 * time.Second
 // for each named part of the configuration.
 func (c *Cluster) CompareSettings(read func() map[string]string) {
 	c.tasks.Go(func() {
-		for {
+		for range loop.NowAndEvery(c.ctx, settingsInterval) {
 			parts := read()
 			c.settings.Store(&parts)
-			if sleep.For(c.ctx, settingsInterval) != nil {
-				return
-			}
 		}
 	})
 }

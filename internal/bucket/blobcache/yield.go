@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 )
 
 const yieldInterval = 250 * time.Millisecond
@@ -16,7 +16,10 @@ func (c *Cache) YieldSpace(ctx context.Context, spare func() int64) {
 	c.mu.Lock()
 	configured := c.limit
 	c.mu.Unlock()
-	for err := ctx.Err(); err == nil && configured > 0; err = sleep.For(ctx, yieldInterval) {
+	if configured <= 0 {
+		return
+	}
+	for range loop.NowAndEvery(ctx, yieldInterval) {
 		room := spare()
 		c.mu.Lock()
 		c.limit = max(0, c.bytes+min(room, configured-c.bytes))

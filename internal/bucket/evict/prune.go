@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
@@ -14,7 +14,7 @@ const pruneInterval = time.Minute
 // evicted, until ctx ends. This is how purged content leaves the cache: a purge runs in another
 // process or on another machine, so it cannot clear this cache itself.
 func (o *Objects) PruneCache(ctx context.Context) {
-	for sleep.For(ctx, pruneInterval) == nil {
+	for range loop.Every(ctx, pruneInterval) {
 		for _, d := range o.cache.Digests() {
 			rec, err := o.store.BlobRecord(ctx, d)
 			if err != nil && !images.IsLost(err) {

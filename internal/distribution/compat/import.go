@@ -7,12 +7,12 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
-	"sync"
 	"syscall"
 	"time"
 
 	"github.com/dustin/go-humanize"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
@@ -127,23 +127,14 @@ func (v *Volume) copyPending(ctx context.Context, t Target) (refused map[images.
 }
 
 func (t Target) reportProgress(ctx context.Context, copier *transfer.Copier, total int64) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	var reporting sync.WaitGroup
-	reporting.Go(func() {
-		for {
+	return loop.Start(ctx, func(ctx context.Context) {
+		for range loop.NowAndEvery(ctx, progressInterval) {
 			done := min(copier.Bytes(), total) // Retries read some bytes twice.
 			text := fmt.Sprintf("importing the images of Distribution: %s of %s", size(done), size(total))
 			t.Progress("the registry is " + text)
 			t.Log.Info(text)
-			if sleep.For(ctx, progressInterval) != nil {
-				return
-			}
 		}
 	})
-	return func() {
-		cancel()
-		reporting.Wait()
-	}
 }
 
 func size(bytes int64) string { return humanize.IBytes(uint64(max(bytes, 0))) }

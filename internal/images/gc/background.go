@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -258,14 +259,7 @@ const storePullsInterval = time.Second
 
 // storePullsPeriodically stores the recorded pulls until ctx ends.
 func (c *Collector) storePullsPeriodically(ctx context.Context) {
-	ticker := time.NewTicker(storePullsInterval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
+	for range loop.Every(ctx, storePullsInterval) {
 		if c.opt.Now().Before(images.ClockFloor) || c.clock.Cached().WhyRefused() != "" {
 			// The pulls stay in memory until the clock is corrected, or they would look old.
 			continue

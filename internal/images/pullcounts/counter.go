@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
@@ -119,18 +120,12 @@ func (c *Counter) Read(ctx context.Context, repository string) ([]Day, error) {
 // Start stores the counts in the background. No timer runs while nothing is pulled. The returned
 // function stores the remaining counts, and ends the work.
 func (c *Counter) Start() (stop func()) {
-	ctx, cancel := context.WithCancel(context.Background())
-	var running sync.WaitGroup
-	running.Go(func() {
+	return loop.Start(context.Background(), func(ctx context.Context) {
 		for c.awaitFlush(ctx) == nil {
 			c.flush(ctx, flushTimeout)
 		}
 		c.flush(context.WithoutCancel(ctx), stopTimeout)
 	})
-	return func() {
-		cancel()
-		running.Wait()
-	}
 }
 
 func (c *Counter) awaitFlush(ctx context.Context) error {

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
 )
@@ -38,7 +38,7 @@ func (m *mirrored) poll(ctx context.Context) {
 	task := m.Tasks().TaskFor("mirror-delay", m.opt.Name)
 	interval := min(max(m.opt.Delay/10, time.Second), maxPollInterval)
 	adopted, failures := false, 0
-	for {
+	for range loop.NowAndEvery(ctx, interval) {
 		var err error
 		if !adopted {
 			err = m.adoptCachedTags(ctx)
@@ -51,9 +51,6 @@ func (m *mirrored) poll(ctx context.Context) {
 		}
 		if err == nil || failures > toleratedPolls {
 			task.Report(ctx, err)
-		}
-		if sleep.For(ctx, interval) != nil {
-			return
 		}
 	}
 }

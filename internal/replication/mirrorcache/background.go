@@ -6,6 +6,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -30,19 +31,12 @@ func (c *Cache) Start() (stop func()) {
 	if c == nil {
 		return func() {}
 	}
-	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan struct{})
-	go func() {
-		defer close(ended)
+	return loop.Start(context.Background(), func(ctx context.Context) {
 		c.run(ctx)
 		ctx, cancel := context.WithTimeout(context.Background(), lastPullsTimeout)
 		defer cancel()
 		_ = c.storePulls(ctx) // on failure, eviction merely does not know about the latest pulls
-	}()
-	return func() {
-		cancel()
-		<-ended
-	}
+	})
 }
 
 func (c *Cache) run(ctx context.Context) {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
@@ -41,19 +42,12 @@ func (l *Loader) convert(ctx context.Context, storage *backend.Storage) error {
 	}
 	l.log.Warn("converting the images of an earlier version, which cannot read them afterwards: a downgrade needs a copy of the directory made before",
 		"directory", l.settings.Storage.Embedded)
-	ended := make(chan struct{})
-	defer close(ended)
-	go func() {
-		for tick := time.NewTicker(conversionReportInterval); ; {
-			select {
-			case <-tick.C:
-				l.starting.say(conversionStatus(c.Progress()))
-			case <-ended:
-				tick.Stop()
-				return
-			}
+	stop := loop.Start(ctx, func(ctx context.Context) {
+		for range loop.Every(ctx, conversionReportInterval) {
+			l.starting.say(conversionStatus(c.Progress()))
 		}
-	}()
+	})
+	defer stop()
 	began := time.Now()
 	report, err := c.Run(ctx)
 	if errors.Is(err, images.ErrOrigin) {

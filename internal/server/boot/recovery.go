@@ -9,6 +9,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/evict"
@@ -240,22 +241,15 @@ func (l *Loader) recoverFrom(ctx context.Context, b *layout.Bucket, storage *bac
 
 // reportRecovery reports the progress of a recovery until the returned function is called.
 func (l *Loader) reportRecovery(ctx context.Context, r *restore.Restore) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	done := make(chan struct{})
 	l.starting.blocked.Store(nil)
 	l.starting.say(recoveryStatus(r))
-	go func() {
-		defer close(done)
-		for sleep.For(ctx, recoveryReportInterval) == nil {
+	return loop.Start(ctx, func(ctx context.Context) {
+		for range loop.Every(ctx, recoveryReportInterval) {
 			status := recoveryStatus(r)
 			l.starting.say(status)
 			l.log.Info(status)
 		}
-	}()
-	return func() {
-		cancel()
-		<-done
-	}
+	})
 }
 
 func recoveryStatus(r *restore.Restore) string {

@@ -3,11 +3,10 @@ package status
 import (
 	"context"
 	"slices"
-	"sync"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/ready"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/traffic"
 )
@@ -41,10 +40,8 @@ func (m *Monitor) Start(ctx context.Context) (stop func()) {
 	recordStop := m.recordStart()
 	m.traffic.Failures.Logged.Clear()
 	m.traffic.Failures.Warned.Clear()
-	ctx, cancel := context.WithCancel(ctx)
-	var loop sync.WaitGroup
-	loop.Go(func() {
-		for sleep.For(ctx, sweepInterval) == nil {
+	stopSweeps := loop.Start(ctx, func(ctx context.Context) {
+		for range loop.Every(ctx, sweepInterval) {
 			m.syncIntermediates(ctx)
 			m.traffic.SyncLogins(ctx)
 			m.sweepFailures(ctx)
@@ -52,8 +49,7 @@ func (m *Monitor) Start(ctx context.Context) (stop func()) {
 		}
 	})
 	return func() {
-		cancel()
-		loop.Wait()
+		stopSweeps()
 		m.traffic.SaveHabits(0)
 		recordStop()
 	}

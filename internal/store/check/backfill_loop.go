@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
@@ -21,12 +21,9 @@ func startBackfill(s *store.Records, interval time.Duration) (stop func()) {
 	if len(s.Groups().IDs) == 1 {
 		return func() {} // there is no other group to backfill from
 	}
-	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan struct{})
-	go func() {
-		defer close(ended)
+	return loop.Start(context.Background(), func(ctx context.Context) {
 		log := s.Options().Logger
-		for ctx.Err() == nil {
+		for range loop.NowAndEvery(ctx, interval) {
 			backfilled, err := c.Backfill(ctx)
 			s.Tasks().Task("backfill").Report(ctx, err)
 			switch {
@@ -36,8 +33,6 @@ func startBackfill(s *store.Records, interval time.Duration) (stop func()) {
 			case len(backfilled) > 0:
 				log.Info("this registry's records were copied to the new disks", "groups", backfilled)
 			}
-			_ = sleep.For(ctx, interval)
 		}
-	}()
-	return func() { cancel(); <-ended }
+	})
 }

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
@@ -171,7 +172,7 @@ func (s *KV) RequestBackfill(ctx context.Context, member uint64) error {
 // cannot rely on their writers to notify it, because those members may have crashed.
 func (s *KV) watchContact() {
 	b := &s.chunks.backfill
-	for sleep.For(s.ctx, contactInterval) == nil {
+	for range loop.Every(s.ctx, contactInterval) {
 		if m := s.Member(); m.Err() != nil || m.Leaderless() > contactInterval {
 			continue
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/idspace"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 )
 
@@ -64,7 +65,7 @@ func (s *KV) LastComparison() *Comparison { return s.lastComparison.Load() }
 // compareForever compares records until the store is closed.
 func (s *KV) compareForever(interval time.Duration) {
 	var pass Comparison
-	for sleep.For(s.ctx, interval) == nil {
+	for range loop.Every(s.ctx, interval) {
 		s.tasks.Task("record-comparison").Report(s.ctx, s.CompareNextRange(s.ctx, &pass, true))
 		switch {
 		case pass.Finished.IsZero():

@@ -14,7 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 )
 
 const (
@@ -84,7 +84,7 @@ func (t Transport) get(ctx context.Context, from uint64, path string, id wire.ID
 func (t Transport) whileConnected(ctx context.Context, member uint64) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {
-		for sleep.For(ctx, time.Second) == nil {
+		for range loop.Every(ctx, time.Second) {
 			if err := t.Err(member); err != nil {
 				cancel(err)
 			}
