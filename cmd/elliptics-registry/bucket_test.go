@@ -35,6 +35,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
 
 // bucketSite is a registry's directory, whose configuration names a bucket.
@@ -65,7 +66,7 @@ func (s *bucketSite) start() error {
 		return err
 	}
 	s.base = "http://" + server.Addr().String()
-	s.stop = runInBackground(s.t, server)
+	s.stop = servertest.Run(s.t, server).Stop
 	s.storage = server.Storage()
 	s.server = server
 	return nil

@@ -13,6 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
 
 // manifestOf returns an image manifest whose configuration is {}.
@@ -41,8 +42,8 @@ func serveOn(t *testing.T, dir string, f func(registrytest.Client)) {
 	require.NoError(t, err)
 	settings.Config.HTTP.Addr = "127.0.0.1:0"
 	settings.Config.Log.AccessLog.Disabled = true
-	server, stop := startServer(t, settings)
-	defer stop()
+	server := servertest.Start(t, settings)
+	defer server.Stop()
 	defer http.DefaultClient.CloseIdleConnections()
 	f(registrytest.New(t, "http://"+server.Addr().String()))
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
 
 // The "health" command, used as a container health check, distinguishes a healthy registry, an
@@ -117,7 +118,7 @@ func TestHealthOfDirectory(t *testing.T) {
 	settings, err := config.Default(dir)
 	require.NoError(t, err)
 	settings.Config.HTTP.Addr = "127.0.0.1:0" // as with --listen 0
-	_, stop := startServer(t, settings)
+	stop := servertest.Start(t, settings).Stop
 	mustRun(t, "health", "--data", dir)
 
 	written := filetest.Read(t, filepath.Join(dir, "registry.json"))

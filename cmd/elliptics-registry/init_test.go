@@ -18,6 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
 
 var printedPassword = regexp.MustCompile(`(?m)^  password  (\S{26})$`)
@@ -49,7 +50,7 @@ func goLive(t *testing.T) live {
 // serveInitialized starts a registry with a self-signed certificate for 127.0.0.1.
 func serveInitialized(t *testing.T, settings *config.Settings, password string) live {
 	settings.Config.HTTP.Addr = "127.0.0.1:0"
-	registry, _ := startServer(t, settings)
+	registry := servertest.Start(t, settings).Server
 	roots := x509.NewCertPool()
 	require.NoError(t, credentials.AddCertificates(roots, settings.Config.HTTP.TLS.Certificate))
 	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true}

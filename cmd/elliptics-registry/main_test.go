@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"flag"
-	"log/slog"
 	"os"
 	"os/exec"
 	"runtime/debug"
@@ -22,7 +21,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/memory"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
-	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
@@ -163,26 +161,6 @@ func (r result) message(t *testing.T) string {
 	line, ok := strings.CutPrefix(r.errOut, "elliptics-registry: ")
 	require.True(t, ok, r.errOut)
 	return strings.TrimSuffix(line, "\n")
-}
-
-// startServer starts a registry in this process. It runs until stop is called or the test ends.
-func startServer(t *testing.T, settings *config.Settings) (s *server.Server, stop func()) {
-	t.Helper()
-	s, err := server.New(t.Context(), settings, slog.New(slog.DiscardHandler))
-	require.NoError(t, err)
-	return s, runInBackground(t, s)
-}
-
-func runInBackground(t *testing.T, s *server.Server) (stop func()) {
-	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	go func() { ended <- s.Run(ctx) }()
-	stop = sync.OnceFunc(func() {
-		cancel()
-		require.NoError(t, <-ended)
-	})
-	t.Cleanup(stop)
-	return stop
 }
 
 // setForTest changes a global variable until the end of a test, which must not be parallel.

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"log/slog"
 	"path/filepath"
 	"strings"
@@ -16,20 +15,15 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
-	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
 
 // serveOnce starts and stops the registry of a configuration file, and calls during in between.
 func serveOnce(t *testing.T, file string, during func(*server.Server)) {
-	settings, err := config.Load(file)
-	require.NoError(t, err)
-	registry, err := server.New(t.Context(), settings, slog.New(slog.DiscardHandler))
-	require.NoError(t, err)
-	ctx, stop := context.WithCancel(t.Context())
-	stop()
-	defer func() { require.NoError(t, registry.Run(ctx)) }()
+	registry := servertest.New(t, servertest.Load(t, file), slog.New(slog.DiscardHandler))
 	during(registry)
+	servertest.Run(t, registry).Stop()
 }
 
 // With only --data, no command deletes an immutable tag, exceeds a quota, or runs retention.

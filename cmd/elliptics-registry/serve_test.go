@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"log/slog"
 	"net"
 	"net/http"
 	"os"
@@ -22,7 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
-	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
 
 // greeting returns the lines that "serve" prints at startup.
@@ -33,14 +32,10 @@ func greeting(t *testing.T, data, network, addr string, change ...func(*config.H
 	for _, f := range change {
 		f(&s.Config.HTTP)
 	}
-	server, err := server.New(context.Background(), s, slog.New(slog.DiscardHandler))
-	require.NoError(t, err)
+	registry := servertest.Start(t, s)
+	defer registry.Stop()
 	var out bytes.Buffer
-	printWelcome(&out, s, server)
-	ctx, stop := context.WithCancel(context.Background())
-	stop()
-	require.NoError(t, server.Run(ctx))
-
+	printWelcome(&out, s, registry.Server)
 	return strings.Split(strings.TrimSpace(out.String()), "\n")
 }
 
@@ -196,12 +191,7 @@ func TestServeTwice(t *testing.T) {
 	s, err := config.Default(data)
 	require.NoError(t, err)
 	s.Config.HTTP.Addr = "127.0.0.1:0"
-	server, err := server.New(context.Background(), s, slog.New(slog.DiscardHandler))
-	require.NoError(t, err)
-	r := runCommand(t, "serve", "--data", data, "--listen", server.Addr().String())
-	ctx, stop := context.WithCancel(context.Background())
-	stop()
-	require.NoError(t, server.Run(ctx))
+	r := runCommand(t, "serve", "--data", data, "--listen", servertest.Start(t, s).Addr().String())
 	require.NotZero(t, r.status)
 	require.Contains(t, r.message(t), "data directory "+data+" is in use")
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
 
 // pusher pushes images directly into a store.
@@ -183,7 +184,7 @@ func serving(t *testing.T, before func(p *pusher)) (dir string) {
 // servingAt is like serving, but also returns the registry's URL.
 func servingAt(t *testing.T, before func(p *pusher)) (dir, url string) {
 	dir, settings := stopped(t, before)
-	server, _ := startServer(t, settings)
+	server := servertest.Start(t, settings)
 	return dir, "http://" + server.Addr().String()
 }
 

@@ -1,7 +1,6 @@
 package calendar
 
 import (
-	"context"
 	"fmt"
 	"log/slog"
 	"os"
@@ -20,7 +19,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
-	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
@@ -28,6 +26,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
 
 func TestMain(m *testing.M) {
@@ -87,18 +86,9 @@ func newSite(t *testing.T, storage, sections string) *site {
 }
 
 func (s *site) start() {
-	settings, err := config.Load(s.config)
-	require.NoError(s.t, err)
-	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
 	log := slog.New(slog.NewTextHandler(s.t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))
-	s.server, err = server.New(ctx, settings, log)
-	require.NoError(s.t, err)
-	go func() { ended <- s.server.Run(ctx) }()
-	s.stop = sync.OnceFunc(func() {
-		cancel()
-		require.NoError(s.t, <-ended)
-	})
+	s.server = servertest.New(s.t, servertest.Load(s.t, s.config), log)
+	s.stop = servertest.Run(s.t, s.server).Stop
 }
 
 func (s *site) export(dir string) {

@@ -1,7 +1,6 @@
 package server_test
 
 import (
-	"context"
 	"log/slog"
 	"net"
 	"net/http"
@@ -16,7 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/logtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
-	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
 
 // ask sends a request with the given Host header, as a browser does in a DNS rebinding attack.
@@ -91,11 +90,7 @@ func TestAnyHostWhereThatIsSafe(t *testing.T) {
 func logged(t *testing.T, s *config.Settings) string {
 	t.Helper()
 	var log logtest.Buffer
-	ctx, stop := context.WithCancel(t.Context())
-	server, err := server.New(ctx, s, slog.New(slog.NewTextHandler(&log, nil)))
-	require.NoError(t, err)
-	stop()
-	require.NoError(t, server.Run(ctx))
+	servertest.Run(t, servertest.New(t, s, slog.New(slog.NewTextHandler(&log, nil)))).Stop()
 	return log.String()
 }
 

@@ -3,7 +3,6 @@ package server_test
 import (
 	"bytes"
 	"cmp"
-	"context"
 	"crypto/rand"
 	"flag"
 	"fmt"
@@ -33,6 +32,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
@@ -127,10 +127,8 @@ func onCluster(c *ellipticstest.Cluster, groups ...uint32) string {
 
 // running is a running registry.
 type running struct {
-	*server.Server
-	url   string
-	stop  context.CancelFunc // acts like SIGTERM
-	ended chan error         // receives the result of Run
+	*servertest.Registry
+	url string
 }
 
 // run starts a registry, and requires it to shut down cleanly at the end of the test. The test
@@ -138,23 +136,24 @@ type running struct {
 // registry serves requests.
 func run(t testing.TB, s *config.Settings, prepare ...func(*server.Server)) *running {
 	t.Helper()
-	ctx, stop := context.WithCancel(context.Background())
 	log, err := observe.Logging(s.Config.Log)
 	require.NoError(t, err)
 	_, isTest := t.(*testing.T) // The checks for secrets would distort a benchmark.
 	if isTest {
 		log = slog.New(slog.NewMultiHandler(log.Handler(), secrettest.Logger(t).Handler()))
 	}
-	server, err := server.New(ctx, s, log)
-	require.NoError(t, err)
+	server := servertest.New(t, s, log)
 	if isTest {
 		server.SetDefaultAccessLog(secrettest.Logger(t))
 	}
 	for _, f := range prepare {
 		f(server)
 	}
-	r := &running{Server: server, url: "http://" + server.Addr().String(), stop: stop, ended: make(chan error, 1)}
-	go func() { r.ended <- server.Run(ctx) }()
+	return runServer(t, server)
+}
+
+func runServer(t testing.TB, s *server.Server) *running {
+	r := &running{servertest.Run(t, s), "http://" + s.Addr().String()}
 	t.Cleanup(r.end(t))
 	return r
 }
@@ -164,10 +163,7 @@ func (r *running) end(t testing.TB) func() {
 	return func() {
 		t.Helper()
 		transports.of(strings.TrimPrefix(r.url, "http://")).CloseIdleConnections()
-		r.stop()
-		err := <-r.ended
-		r.ended <- err
-		require.NoError(t, err)
+		r.Stop()
 	}
 }
 

@@ -219,7 +219,7 @@ func TestRequestsEndDuringAStop(t *testing.T) {
 	feed, response := startPatch(t, resp.Header.Get("Location"))
 	_, err := feed.Write([]byte("he"))
 	require.NoError(t, err)
-	r.stop()
+	r.Interrupt()
 	awaitResponse(t, "http://"+debug+"/readyz", http.StatusServiceUnavailable, "the registry is stopping", "/readyz does not say that the registry stops")
 	requireSoon(t, func() bool { // The listener is closed after /readyz has changed.
 		_, err := anonymous(t).Try("GET", r.url+"/v2/", nil)

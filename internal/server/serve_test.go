@@ -37,7 +37,7 @@ func TestShutdownDrainsRequests(t *testing.T) {
 	feed, response := startPatch(t, startUpload(t, r.url))
 	_, err := feed.Write(make([]byte, 100_000))
 	require.NoError(t, err)
-	r.stop()
+	r.Interrupt()
 	requireSoon(t, func() bool {
 		c, err := net.Dial("tcp", r.Addr().String())
 		if err == nil {

@@ -1,7 +1,6 @@
 package server_test
 
 import (
-	"context"
 	"net/http"
 	"strings"
 	"testing"
@@ -9,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
-	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
 
 const emptyManifest = `{"schemaVersion":2,"mediaType":"application/vnd.oci.image.manifest.v1+json",` +
@@ -22,12 +21,9 @@ func TestShowPushes(t *testing.T) {
 	var shown output
 	c := ellipticstest.Start(t)
 	s := configFile{elliptics: onCluster(c), http: "draintimeout: 1m", more: "log: {level: warn}"}.load(t)
-	ctx, stop := context.WithCancel(context.Background())
-	server, err := server.New(ctx, s, log)
-	require.NoError(t, err)
+	server := servertest.New(t, s, log)
 	server.ShowPushes(&shown)
-	r := &running{Server: server, url: "http://" + server.Addr().String(), stop: stop, ended: make(chan error, 1)}
-	go func() { r.ended <- server.Run(ctx) }()
+	r := runServer(t, server)
 	end := r.end(t)
 
 	anonymous(t).Do("HEAD", r.url+"/v2/hello/blobs/"+digestOf([]byte("{}")), nil)
@@ -57,9 +53,9 @@ func TestShowPushes(t *testing.T) {
 	require.Regexp(t, `\n\d\d:\d\d:\d\d  deleted hello@sha256:[0-9a-f]{12} from 127\.0\.0\.1\n$`, shown.String())
 
 	// Stop the registry during the upload.
-	_, err = feed.Write(make([]byte, 100_000))
+	_, err := feed.Write(make([]byte, 100_000))
 	require.NoError(t, err)
-	r.stop()
+	r.Interrupt()
 	requireSoon(t, func() bool {
 		return strings.Contains(shown.String(), "waiting for 1 requests (1 uploads, 0 downloads)")
 	}, "the requests that delay the shutdown are not shown")
