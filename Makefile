@@ -10,7 +10,7 @@ export CGO_ENABLED ?= 0
 .PHONY: help build generate test test-long test-short test-elliptics test-kubernetes race clocks e2e-clocks lint e2e fuzz chaos whole soak soak-race soak-models soak-faults nightly bench bench-compare cover dist images clean
 
 # These targets include the long tests; see internal/base/longtest.
-generate test-short race clocks soak-race soak-models cover: export ELLIPTICS_TEST_LONG = 1
+generate test-short clocks soak-race soak-models cover: export ELLIPTICS_TEST_LONG = 1
 
 help: ## list the targets
 	@sed -nE 's/^([a-z0-9-]+):.* ## (.*)/  make \1	\2/p' Makefile
@@ -48,7 +48,8 @@ RACE = GORACE=atexit_sleep_ms=50 CGO_ENABLED=1 $(GO) test -race $(ARITHMETIC:%=-
 
 # Commands are mostly sequential, and their packages have their own tests, so
 # only the concurrent command tests run here. make soak-race runs them all.
-race: ## run the tests with the race detector
+race: export ELLIPTICS_TEST_LONG = concurrent
+race: ## run the quick and the concurrent tests with the race detector
 	$(RACE) -short ./driver/... ./elliptics/... ./internal/... ./v1/...
 	$(RACE) -short -run 'Progress|Interrupted|WhileClientsPush' ./cmd/...
 

@@ -25,7 +25,7 @@ func silence(c *ellipticstest.Cluster) (f *ellipticstest.Failure, stop func()) {
 // An operation that waits because of maxthreads fails when its context ends. The method Name, which
 // Distribution calls all the time, never waits.
 func TestMaxThreadsWaitHonorsContext(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	t.Parallel()
 	c := ellipticstest.Start(t)
 	d := open(t, c, map[string]any{"maxthreads": 1, "waittimeout": "1h"})

@@ -176,7 +176,7 @@ func TestWalkStops(t *testing.T) {
 }
 
 func TestWalkDuringDeletions(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	t.Parallel()
 	d := open(t, ellipticstest.Start(t), nil)
 	put(t, d, "/r/a/1", "/r/b/1", "/r/b/2", "/r/c/1", "/r/d")

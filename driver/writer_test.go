@@ -213,7 +213,7 @@ func TestShortContentIsAnError(t *testing.T) {
 // If several writers write to one path concurrently, the last writer wins. A reader always gets the
 // complete content of one of the writers.
 func TestConcurrentPutsAreNeverMixed(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	t.Parallel()
 	for name, size := range map[string]int{"inline": 1000, "chunks": 200_000} {
 		t.Run(name, func(t *testing.T) {

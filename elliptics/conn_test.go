@@ -426,7 +426,7 @@ func TestMaxQueued(t *testing.T) {
 }
 
 func TestManyKeysInParallel(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	_, n := cluster(t, 1, 2)
 	s := n.NewSession(1, 2).WithChecker(elliptics.All)
 	var wg sync.WaitGroup

@@ -19,7 +19,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        step: [lint, macos, test, long, tools, elliptics, race, web, deploy, clients, faults, chaos]
+        step: [lint, test, long, tools, elliptics, race, web, deploy, clients, faults, chaos]
     uses: ./.github/workflows/step.yml
     with:
       step: ${{ matrix.step }}

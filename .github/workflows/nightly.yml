@@ -14,13 +14,19 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        step: [fuzz, clocks, cross, vulncheck, kubernetes, current-clients, soak-race, soak-models, soak-faults]
+        step: [macos, fuzz, clocks, cross, vulncheck, kubernetes, current-clients, soak-race, soak-models, soak-faults]
     uses: ./.github/workflows/step.yml
     with:
       step: ${{ matrix.step }}
 
-  macos:
-    runs-on: macos-15
+  platform:
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - {runner: macos-15, target: test-short}
+          - {runner: ubuntu-24.04-arm, target: test}
+    runs-on: ${{ matrix.runner }}
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
@@ -30,7 +36,9 @@ jobs:
         with:
           go-version: "1.26"
           check-latest: true
-      - run: make test-short
+      - run: make "$TARGET"
+        env:
+          TARGET: ${{ matrix.target }}
 
   # The only test that contacts public registries. It waits for over an hour, until their tokens have expired.
   upstreams:

@@ -170,7 +170,7 @@ type snapshot struct {
 // Eight clients push images and set and delete tags in the same repositories while backups run back
 // to back. Each backup must restore to a state that existed.
 func TestBackupWhileClientsPush(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	t.Parallel()
 	dir := t.TempDir()
 	text := "version: 0.1\nhttp: {addr: '127.0.0.1:0'}\nlog: {level: error, accesslog: {disabled: true}}\nstorage: {delete: {enabled: true}, elliptics: {embedded: data, sync: none}}\n"

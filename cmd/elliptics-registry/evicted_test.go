@@ -185,7 +185,7 @@ func TestToolsFindLostObjects(t *testing.T) {
 }
 
 func TestInterruptedFsckCountsEachEvictedBlobOnce(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	t.Parallel()
 	s := newEvictedSite(t)
 	settings, err := config.Load(filepath.Join(s.dir, "registry.yml"))

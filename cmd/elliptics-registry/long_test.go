@@ -147,7 +147,7 @@ func TestLongCommands(t *testing.T) {
 // then the text is truncated. The rate is so low that the import is still running when the test has
 // seen the line.
 func TestProgressLineFitsTerminal(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	t.Parallel()
 	dir := oldRegistry(t)
 	for cols, want := range map[int]string{
@@ -162,7 +162,7 @@ func TestProgressLineFitsTerminal(t *testing.T) {
 // Ctrl-C stops a command immediately. The command reports its partial results, erases the progress
 // line, and exits with a status that marks the run as incomplete.
 func TestLongCommandInterrupted(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	t.Parallel()
 	dir := oldRegistry(t)
 	mustRun(t, "import-v1", "--data", dir, "team/app:1")

@@ -188,7 +188,7 @@ func requireBacklog(t testing.TB, n *Node) {
 // TestSlowReader has a client that requests much more than it reads. The node buffers a limited
 // amount, keeps serving other clients, and frees everything when the client is disconnected.
 func TestSlowReader(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	t.Parallel()
 	both(t, func(t *testing.T, transport func(*Config)) {
 		n := startNode(t, transport, func(cfg *Config) { cfg.MaxMemory = 64 << 20 })

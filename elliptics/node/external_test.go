@@ -156,7 +156,7 @@ func TestEndlessRecord(t *testing.T) {
 // Exactly one of several concurrent compare-and-swap writes succeeds. This is true for records of
 // all sizes, and also for requests that skip the key's lock.
 func TestCompareAndSwapRaces(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	t.Parallel()
 	for _, size := range []int{100, maxCompared + 1, 300 << 10} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {

@@ -235,7 +235,7 @@ func startBesieged(t testing.TB) *Node {
 // the external memory budget. An in-process client is unaffected, and an external client still
 // makes progress.
 func TestHostileNeighbours(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	t.Parallel()
 	count := 24
 	if testing.Short() {

@@ -223,7 +223,7 @@ func manyRecords(t *testing.T, c *client) int {
 }
 
 func TestPauseAndContinue(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	t.Parallel()
 	both(t, func(t *testing.T, transport func(*Config)) {
 		n := startNode(t, transport)
@@ -414,7 +414,7 @@ func TestIterateDamaged(t *testing.T) {
 
 // TestManyBatches crosses the boundary at which an iterator reopens the engine's iterator.
 func TestManyBatches(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	t.Parallel()
 	n := startNode(t, func(cfg *Config) { cfg.Sync = SyncNone })
 	c := dial(t, n)

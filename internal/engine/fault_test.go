@@ -35,7 +35,7 @@ var (
 //
 // There must be no wrong bytes, hangs, panics, or unreported losses, and the store must work again.
 func TestFaults(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	rounds := *faultRounds
 	if testing.Short() {
 		rounds = min(rounds, 24)

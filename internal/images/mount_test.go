@@ -52,7 +52,7 @@ func TestModelWithOrderedBatches(t *testing.T) {
 // Wherever a mount and a purge of its source interrupt each other, the mount either gets the blob
 // or fails. In both cases, garbage collection later finds everything that the mount has written.
 func TestMountRacesWithPurge(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	content := imagestest.Random(100_000, 1)
 	for _, interrupted := range []string{"mount", "purge"} {
 		t.Run(interrupted, func(t *testing.T) {

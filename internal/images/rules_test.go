@@ -82,7 +82,7 @@ func TestLostVoteMovesNoOtherTag(t *testing.T) {
 // lost messages and concurrent readers. At most one value wins, and a value that was read never
 // changes.
 func TestRaceForAnImmutableTag(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	for seed := range uint64(6) { // every combination of registry count and loss rate
 		groups := kvtest.NewMem(1, 2, 3)
 		var stores []*images.Store

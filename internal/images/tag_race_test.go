@@ -26,7 +26,7 @@ import (
 // request runs on a separate registry. After all requests have finished, the tag must be in the tag
 // list if and only if the tag exists.
 func TestTagIsListedAfterARace(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	kvtest.UseOneThread(t)
 	seeds := uint64(600)
 	if testing.Short() {

@@ -149,7 +149,7 @@ func TestContentThatCannotBeRead(t *testing.T) {
 
 // The registry stops reading a blob when its client disconnects.
 func TestClientThatLeaves(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	t.Parallel()
 	c := ellipticstest.Start(t)
 	content := random(600 * testChunk)

@@ -198,7 +198,7 @@ func (s *siege) round(n int) error {
 // The test is not parallel, because its busy goroutines would make the short timeouts of other
 // tests expire.
 func TestHostileNeighbours(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	count, rounds := 64, 3
 	if testing.Short() {
 		count, rounds = 16, 1

@@ -48,7 +48,7 @@ func putTag(t *testing.T, registry, tag string, manifest []byte) (status int, co
 // Fifty clients of two registries on three groups race to set one immutable tag, and to set more
 // tags than the quota allows.
 func TestRulesWithRacingClients(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 3)
 	var registries []string

@@ -35,7 +35,7 @@ func loginWith(password string) []string {
 // A token works on all registries of a cluster, within the token's limits. Once it is revoked, it
 // works on none of them.
 func TestTokenOnACluster(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 3)
 	rules := fmt.Sprintf(accessRules, passwords(t, "alice"))

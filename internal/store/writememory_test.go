@@ -123,7 +123,7 @@ func TestNoMemoryForUploads(t *testing.T) {
 // For any timing of the client and any memory limit, the stored content equals the input, and the
 // number of extents is bounded.
 func TestWriterWithStalls(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	seeds := 40
 	if testing.Short() {
 		seeds = 8

@@ -365,7 +365,7 @@ func TestLeavingNodeHoldsData(t *testing.T) {
 // A node can leave while clients are pushing. The merge also moves the records that are written to
 // the node before all registries know that it is leaving.
 func TestNodeLeavesDuringPushes(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 1)
 	d, busy := openSoon(t, c.Remotes(), "1", "MERGED"), openSoon(t, c.Remotes(), "1", "MERGED")

@@ -17,7 +17,7 @@ import (
 // Three empty machines that are started with the same configuration form a cluster. A machine that
 // has lost its disk is replaced by starting it with that configuration again.
 func TestThreeMachines(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	simulate(t, 3, func(t *testing.T, s *site) {
 		s.startAll(s.names...)
 		for i := range 10 {

@@ -176,7 +176,7 @@ func TestCloneOfTheOnlyVoterIsRefused(t *testing.T) {
 // A member that is restored from a disk snapshot rejoins under a new ID. It does not fetch the
 // chunks that it already has.
 func TestRolledBackMemberRejoinsWithItsChunks(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	simulate(t, 3, func(t *testing.T, s *site) {
 		s.form(s.names...)
 		leader, restored := s.withRole(RoleLeader)[0], s.withRole(RoleVoter)[0]

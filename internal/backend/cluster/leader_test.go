@@ -169,7 +169,7 @@ func TestRemovalWaitsForTheOnlyIntactCopy(t *testing.T) {
 // A leaving machine fails its health check only when the cluster no longer needs it. It then keeps
 // serving until load balancers have noticed. During that time, its removal can still be cancelled.
 func TestDrainAndCancel(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	simulate(t, 3, func(t *testing.T, s *site) {
 		s.form(s.names...)
 		leaving, down, other := s.names[0], s.names[1], s.names[2]
@@ -211,7 +211,7 @@ func TestRemovalsKeepChunksThatAMemberMissed(t *testing.T) {
 
 // All three voters are removed at once, and are replaced by one new machine or by three.
 func TestMigrateToNewMachines(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	for name, count := range map[string]int{"one": 1, "three": 3} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, 3+count, func(t *testing.T, s *site) {

@@ -132,7 +132,7 @@ func (c *churn) allRunning() bool {
 // Nodes stop and start at random, before and after the group is rebalanced. A read may fail, but it
 // never reports an acknowledged key as missing or returns an older version.
 func TestNodesComeAndGo(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	for seed := *ringsSeed; seed < *ringsSeed+*ringsRuns; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()

@@ -26,7 +26,7 @@ import (
 // Several registries write while the disk is replaced. No registry is allowed to copy the old
 // topology to the new disk, because the old node would then be missing forever.
 func TestDiskIsReplacedDuringWrites(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	dir, address := filepath.Join(t.TempDir(), "data"), porttest.Address(t)
 	var server *node.Node
 	open := func() {

@@ -19,6 +19,15 @@ func Skip(t *testing.T) {
 	}
 }
 
+// SkipConcurrent is like Skip, for a test whose goroutines compete. The value "concurrent" of the
+// variable enables only these long tests, so that the race detector spends its time on them.
+func SkipConcurrent(t *testing.T) {
+	t.Helper()
+	if os.Getenv("ELLIPTICS_TEST_LONG") != "concurrent" {
+		Skip(t)
+	}
+}
+
 // Seeds returns how many seeds a simulation should play: n if long tests are enabled, or else one.
 func Seeds(n int) int {
 	if enabled() {

@@ -322,7 +322,7 @@ func (s *faultySource) damageFile(c *Cache, at int64) {
 // Under concurrent reads and faults, a whole blob is never wrong, every error has a cause, and the
 // cache stays within its limit. The cleanup of newCache checks that nothing leaks.
 func TestRandomReads(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	var blobs []*blob
 	for i, size := range []int{1, 2, blockSize, blockSize + 1, 2*blockSize + 2, minRangeSize + 1, minRangeSize + 2, 2*minRangeSize + 1, 2*minRangeSize + 2} {
 		blobs = append(blobs, newBlob(size, byte(i)))

@@ -23,7 +23,7 @@ import (
 // Several registries concurrently put, move, and delete files and trees. In any order, every
 // readable file is listed up to the root, no content is mixed, and all registries agree at the end.
 func TestConcurrentTrees(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	t.Parallel()
 	eachSetup(t, func(t *testing.T, s *kvtest.Mem) {
 		for seed := range uint64(30) {

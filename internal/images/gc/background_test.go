@@ -21,7 +21,7 @@ import (
 // A registry runs garbage collection and retention in the background, unless it is in read-only
 // mode. In that mode, the operator expects nothing to be removed.
 func TestBackgroundCollection(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	for readOnly, days := range map[bool]time.Duration{true: 2, false: 5} { // a blob is removed on the fourth day
 		synctest.Test(t, func(t *testing.T) {
 			start := time.Now()

@@ -93,7 +93,7 @@ func TestRemovedRepositoryWhosePushIsRepeated(t *testing.T) {
 // One run marks and removes a blob. A push to another repository keeps the blob, at whichever
 // storage operation of that run it arrives.
 func TestPushDuringRemovalOfBlob(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	for at, ended := int64(1), false; !ended; at += imagestest.Stride(1) {
 		a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 		blob := imagestest.PutBlob(t, a.Store, "r", []byte("layer"))

@@ -74,7 +74,7 @@ func (s *site) pushSlow(repository, tag string, minutes int) digest.Digest {
 }
 
 func TestSlowLayersDoNotBlockOtherImages(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	t.Parallel()
 	inVirtualTime(t, false, func(t *testing.T, source, local *site, f *follow.Follower) {
 		const layers, minutes = 15, 8 // one of the 16 connections stays free
@@ -97,7 +97,7 @@ func TestSlowLayersDoNotBlockOtherImages(t *testing.T) {
 }
 
 func TestTagThatMovesFasterThanItIsCopied(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	t.Parallel()
 	for _, plain := range []bool{false, true} {
 		inVirtualTime(t, plain, func(t *testing.T, source, local *site, f *follow.Follower) {

@@ -212,7 +212,7 @@ func TestUpstreamTimeout(t *testing.T) {
 // A blob is fetched once for any number of clients, and a client that stops reading does not block
 // the other clients.
 func TestManyClientsOneDownload(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	t.Parallel()
 	o := newOrigin(t)
 	layer := imagestest.Random(10<<20, 1)

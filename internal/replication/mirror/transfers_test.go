@@ -23,7 +23,7 @@ import (
 // Upstream disconnects, stalls, ignores ranges, or sends wrong bytes. No client ever receives a
 // wrong blob as complete, no wrong data is stored, and pulls succeed once upstream recovers.
 func TestFaultyTransfers(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	t.Parallel()
 	for seed := range uint64(20) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
@@ -147,7 +147,7 @@ func TestUpstreamRestartDuringDownload(t *testing.T) {
 
 // Repeated failing pulls do not fill the disk with partial downloads.
 func TestFailuresDoNotPileUp(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -197,7 +197,7 @@ func TestFailuresDoNotPileUp(t *testing.T) {
 // each range or just closes the connection. A client that reads one small range does not wait for
 // the download.
 func TestParallelRanges(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	t.Parallel()
 	const part, parts = 5 << 20, 6
 	content := imagestest.Random(part*parts, 1)

@@ -22,7 +22,7 @@ import (
 // storage operation of the eviction the push happens. Such a push can arrive through a registry
 // that does not mirror the same repository names.
 func TestPushDuringEviction(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	mirrored := upstreamImage(t, 0)
 	subject := imagestest.Describe(mirrored.manifest, v1.MediaTypeImageManifest)
 	layer, config := mirrored.blobs[1], []byte("{}")

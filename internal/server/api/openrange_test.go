@@ -44,7 +44,7 @@ func (c *countedConn) Write(p []byte) (int, error) {
 // Like containerd, the client reads a blob by repeatedly requesting an open-ended range, reading a
 // part, and closing the connection.
 func TestOpenRangesThatAreClosed(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	g := newRegistry(t)
 	g.handler.openPause = time.Minute // long enough for any machine
 	const size = 20 << 20

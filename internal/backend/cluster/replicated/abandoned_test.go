@@ -158,7 +158,7 @@ func (w *world) missing() int {
 
 // An acknowledged chunk survives missed writes, lost disks, and the discarding of abandoned chunks.
 func TestNothingAcknowledgedIsAbandoned(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}

@@ -39,7 +39,7 @@ func readNumber(ctx context.Context, s kv.Store, key string) (int, error) {
 // reads the records of all members. Of any two concurrent operations, at least one must see the
 // other's write. Each operation must also see all writes that ended before it began.
 func TestAnnounceThenRead(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	t.Parallel()
 	ms := newMachines(t, 3)
 	for round := 1; round <= 200; round++ {

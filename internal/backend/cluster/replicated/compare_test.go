@@ -72,7 +72,7 @@ func hasRaceDetector() bool {
 
 // Writes, appends, and removals during a comparison of several ranges cause no false alarm.
 func TestCompareUnderLoad(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	t.Parallel()
 	ms := newMachinesWith(t, 3, noBackgroundComparison)
 	stable := 5000

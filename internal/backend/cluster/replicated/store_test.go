@@ -243,7 +243,7 @@ func (ms *machines) Missed(_ context.Context, to uint64) error {
 // The clients of all members, and the tools that connect to the members' nodes, all see the changes
 // in the same order.
 func TestOneOrderOnAllMachines(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	t.Parallel()
 	ms := newMachines(t, 3).awaitLeader()
 	var stores []kv.Store
@@ -362,7 +362,7 @@ func (c current) Remove(ctx context.Context, group uint32, key string) error {
 
 // The history stays linearizable while the members, including the leader, restart in turn.
 func TestOneOrderWhileMachinesRestart(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	t.Parallel()
 	ms := newMachines(t, 3)
 	over := make(chan struct{})
