@@ -1,13 +1,17 @@
 package main
 
 import (
+	"bufio"
 	"encoding/base64"
 	"fmt"
+	"io"
+	"net"
 	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -142,6 +146,40 @@ func TestConfigurationDecidesTheGroupsOfAccounts(t *testing.T) {
 	require.Contains(t, s.byURL(cli.StatusProblems, "check-config "+s.dir+"/registry.yml --plan URL").out, "bob")
 	reloadServer(t, s.server)
 	require.Equal(t, http.StatusForbidden, s.push("bob", firstPassword))
+}
+
+func TestNewPasswordEndsATokenThatIsBeingRequested(t *testing.T) {
+	t.Parallel()
+	s := newTeamSite(t, s3test.NewServer(t))
+	require.NoError(t, s.start())
+	s.accept(http.StatusOK, s.invite("bob"))
+	conn, err := net.Dial("tcp", strings.TrimPrefix(s.base, "http://"))
+	require.NoError(t, err)
+	defer conn.Close()
+	require.NoError(t, conn.SetDeadline(time.Now().Add(storeTimeout)))
+	responses := bufio.NewReader(conn)
+	send := func(status int, text string) []byte {
+		_, err := io.WriteString(conn, text)
+		require.NoError(t, err)
+		resp, err := http.ReadResponse(responses, nil)
+		require.NoError(t, err)
+		defer resp.Body.Close()
+		body, err := io.ReadAll(resp.Body)
+		require.NoError(t, err)
+		require.Equal(t, status, resp.StatusCode, string(body))
+		return body
+	}
+
+	// The registry asks for the body after it has checked the login.
+	login := base64.StdEncoding.EncodeToString([]byte("bob:" + firstPassword))
+	send(http.StatusContinue, "POST /ui/tokens/create HTTP/1.1\r\nHost: localhost\r\nAuthorization: Basic "+login+
+		"\r\nContent-Type: application/json\r\nContent-Length: 2\r\nExpect: 100-continue\r\n\r\n")
+	s.changePassword(http.StatusOK, "bob", firstPassword)
+	late := decodeAs[newToken](t, send(http.StatusCreated, "{}"))
+	require.Equal(t, http.StatusUnauthorized, s.push("token", late.Secret))
+
+	fresh := s.login("bob", secondPassword).Expect(http.StatusCreated, "POST", "/ui/tokens/create", []byte("{}"), "Content-Type", "application/json")
+	require.Equal(t, http.StatusAccepted, s.push("token", decodeAs[newToken](t, fresh.Content).Secret))
 }
 
 func TestProblemsOfAccounts(t *testing.T) {

@@ -66,21 +66,6 @@ func (u *Users) Check(ctx context.Context, id Identity) error {
 	return ErrRefused
 }
 
-// Credential returns the Identity.Credential of a user's current password, or ErrUnknown.
-func (u *Users) Credential(ctx context.Context, user string) (string, error) {
-	if !u.mayBeAccount(user) {
-		return u.File.Credential(user)
-	}
-	recent, err := u.Accounts.Recent(ctx)
-	if err != nil {
-		return "", err
-	}
-	if credential := recent.Find(user).Credential(); credential != "" {
-		return credential, nil
-	}
-	return "", ErrUnknown
-}
-
 // WithGroups gives an account its current stored groups. It returns other users unchanged, and so
 // does a nil *Users.
 func (u *Users) WithGroups(ctx context.Context, user policy.User) (policy.User, error) {

@@ -21,7 +21,8 @@ const (
 // Viewer is the user who requests a page.
 type Viewer struct {
 	Name string // "" for an anonymous viewer
-	// Groups and GroupsProblem are those of the viewer's Identity.
+	// Credential, Groups, and GroupsProblem are those of the viewer's Identity.
+	Credential    string
 	Groups        []string
 	GroupsProblem string
 	// BySignIn is true if the viewer has signed in with an OIDC issuer in a browser.

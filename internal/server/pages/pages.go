@@ -56,7 +56,7 @@ func New(h *registry.Registry, state *ready.Readiness, m *status.Monitor, log *s
 		opt.Cache = h.Cache.Stats
 	}
 	if h.Authorizer != nil {
-		opt.Tokens = &tokenPage{store: h.Tokens, users: h.Logins.Users, audit: h.Audit, rules: h.Images.Rules}
+		opt.Tokens = &tokenPage{store: h.Tokens, audit: h.Audit, rules: h.Images.Rules}
 	}
 	if users := h.Logins.Users; users != nil {
 		opt.Users = users.File.Names

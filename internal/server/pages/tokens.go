@@ -19,7 +19,6 @@ import (
 // tokenPage gives the web pages access to the token store and to the audit log.
 type tokenPage struct {
 	store *tokens.Store
-	users *access.Users // nil without auth.htpasswd
 	audit *access.Audit
 	rules func() *policy.Rules // the current rules
 }
@@ -82,11 +81,9 @@ func (p *tokenPage) create(r *http.Request, request tokens.Request, creator *acc
 		message := fmt.Sprintf("Only an administrator can create a token for %s, because a rule lists it under %s.", request.For, key)
 		return web.NewToken{}, route.NewProblem(http.StatusForbidden, message)
 	}
-	if p.users != nil && !tokens.IsRobot(request.For) {
-		var err error
-		if request.OwnerCredential, err = p.users.Credential(r.Context(), request.For); err != nil && !errors.Is(err, access.ErrUnknown) {
-			return web.NewToken{}, err
-		}
+	if creator.ByPassword && request.For == creator.Name {
+		// The password may have changed since the request began, and that must end this token too.
+		request.OwnerCredential = creator.Credential
 	}
 	var secret string
 	made, err := request.Token(rules.Access, time.Now())
