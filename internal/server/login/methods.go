@@ -16,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidc"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
@@ -90,7 +91,7 @@ func (l *Methods) tokens(s *config.Settings, records *store.Records, log *slog.L
 				return err
 			}
 		}
-		if l.external != nil && !strings.Contains(id.Name, ":") {
+		if l.external != nil && !strings.Contains(id.Name, ":") && !accounts.IsCredential(id.Credential) {
 			// Assume that the user exists, because only the external token server knows its users.
 			return nil
 		}
