@@ -36,8 +36,9 @@ type imageOperator interface {
 // registryTarget is the registry of a command: the one at a leading URL, or else the local one, or
 // else the one in urlVariable.
 type registryTarget struct {
-	family   commandFamily
-	needsURL bool // the command cannot open the local storage
+	family    commandFamily
+	needsURL  bool // the command cannot open the local storage
+	takesUser bool // the first argument is a user, whose name can look like a host
 
 	cmd       *cobra.Command
 	checkArgs cobra.PositionalArgs

@@ -37,6 +37,6 @@ func (t *registryTarget) mayNameRegistry(args []string) bool {
 		return false
 	}
 	_, name, isHost := cutHost(args[0])
-	startsWithHost := isHost && name == "" && t.fits(args[1:])
+	startsWithHost := isHost && name == "" && !t.takesUser && t.fits(args[1:])
 	return startsWithHost || slices.ContainsFunc(args, cli.IsURL)
 }

@@ -32,6 +32,7 @@ func TestDefaultURL(t *testing.T) {
 	} {
 		assert.NotContains(t, run(line).errOut, urlVariable, line)
 	}
+	assert.Contains(t, run("user set-groups john.doe developers").errOut, notice, "this name is not a host")
 
 	filetest.Write(t, localConfig, "")
 	assert.NotContains(t, run("rm shop/app:1.0").errOut, urlVariable, "a local configuration wins")

@@ -45,7 +45,7 @@ works once, for seven days. Send it privately, because anybody can use it.` + ac
 }
 
 func userSetGroupsCommand() *cobra.Command {
-	target := registryTarget{needsURL: true}
+	target := registryTarget{needsURL: true, takesUser: true}
 	cmd := &cobra.Command{
 		Use:   "set-groups URL NAME [GROUP...]",
 		Short: "Replace the groups of an account",
