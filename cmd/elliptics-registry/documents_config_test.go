@@ -42,6 +42,7 @@ var examplePlaces = map[string]string{
 	"pushed except":       "policy: {retention: [{name: example, repositories: [a], tags: ['*'], newest: 1, %s}]}",
 	"prefix":              "policy: {quotas: [{name: example, bytes: 1GiB, %s}]}",
 	"ca tokens":           "follow: [{name: hq, url: 'https://hq.example.com', repositories: [a], username: a, passwordfile: hq.token, %s}]",
+	"url":                 "mirror: {registries: [{name: docker.io, %s}]}",
 	"ttl":                 "proxy: {remoteurl: 'https://registry.example.com', %s}",
 	"format":              "notifications: {endpoints: [{name: example, url: 'https://example.com', %s}]}",
 	"name":                "auth: {oidc: [{issuer: 'https://example.com', audience: a, %s}]}",
