@@ -1,6 +1,7 @@
 package gc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -75,7 +76,10 @@ func (c *Collector) measureBudget(ctx context.Context, rule *policy.Retention) (
 // fill adds the protected images, and then the others, most recently used first. The first image
 // that does not fit, and all that follow it, are in excess.
 func (b *Budget) fill(matched []*sizedManifest, now time.Time) {
-	slices.SortStableFunc(matched, func(a, b *sizedManifest) int { return b.lastUse.Compare(a.lastUse) })
+	// Ties are common, because a restore can mark all images as pulled at the same time.
+	slices.SortStableFunc(matched, func(a, b *sizedManifest) int {
+		return cmp.Or(b.lastUse.Compare(a.lastUse), b.pushed.Compare(a.pushed))
+	})
 	for _, m := range matched {
 		if m.isProtected {
 			b.Protected += m.count()

@@ -127,6 +127,21 @@ func TestUseAfterMeasurementSavesImage(t *testing.T) {
 	require.Equal(t, []string{"b0", "b1"}, imagestest.TagsOf(t, b.Store, "ci/z"))
 }
 
+func TestBudgetAfterRestoreWithoutPulls(t *testing.T) {
+	b := newBudgeted(t, 4)
+	for i := range 8 {
+		b.build("ci/a", fmt.Sprint("b", i))
+	}
+	loader := b.NewLoader()
+	restored := loader.Timestamp(0)
+	for _, m := range b.images {
+		require.NoError(t, loader.AddPull(t.Context(), "ci/a", m.Digest, restored))
+	}
+	require.NoError(t, loader.Flush(t.Context()))
+	b.Advance(4 * imagestest.Day)
+	require.Equal(t, []string{"b0", "b1", "b2", "b3"}, b.Retain())
+}
+
 // A budget behaves as an LRU cache that never evicts the newest image of a repository.
 func TestBudgetAgreesWithLRUCache(t *testing.T) {
 	type entry struct {
