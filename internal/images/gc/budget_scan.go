@@ -302,6 +302,8 @@ func (r *repositoryScan) protect(ctx context.Context) error {
 	}
 	hasTags := slices.ContainsFunc(r.matched, func(m *sizedManifest) bool { return m.hasMatchingTag })
 	newest := new(sizedManifest)
+	// A repaired time is only an upper bound, so either of these images can be the last build.
+	newestUnrepaired := new(sizedManifest)
 	for _, m := range r.matched {
 		m.isProtected = m.isProtected || environments[m.Digest] != nil || r.now.Sub(m.lastUse) < recentUse
 		// An untagged image, or one from a wrong clock, must not take the place of the newest tag.
@@ -309,7 +311,11 @@ func (r *repositoryScan) protect(ctx context.Context) error {
 		if isEligible && !m.pushed.Before(newest.pushed) {
 			newest = m
 		}
+		if isEligible && !format.IsRepaired(m.pushed) && !m.pushed.Before(newestUnrepaired.pushed) {
+			newestUnrepaired = m
+		}
 	}
 	newest.isProtected = true
+	newestUnrepaired.isProtected = true
 	return nil
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 // budgeted is a registry whose images have 10 kB of their own, and share another 10 kB.
@@ -140,6 +141,25 @@ func TestBudgetAfterRestoreWithoutPulls(t *testing.T) {
 	require.NoError(t, loader.Flush(t.Context()))
 	b.Advance(4 * imagestest.Day)
 	require.Equal(t, []string{"b0", "b1", "b2", "b3"}, b.Retain())
+}
+
+func TestBudgetKeepsNewestImageAfterClockRepair(t *testing.T) {
+	groups := kvtest.NewMem(1)
+	w := &wall{now: time.Now()}
+	s, _ := w.begin(t, groups)
+	imagestest.PutImage(t, s, "r", 1, "earlier")
+	w.add(year)
+	imagestest.PutImage(t, s, "r", 2, "misdated")
+	w.add(time.Hour - year)
+	imagestest.PutImage(t, s, "r", 3, "later")
+	w.add(3 * imagestest.Day)
+	rewrite(t, w, groups)
+
+	s, _ = w.begin(t, groups)
+	all := policy.Patterns{"*"}
+	s.SetRules(&policy.Rules{Retention: []policy.Retention{{Name: "ci", Repositories: all, Tags: all, Bytes: 1}}})
+	require.NoError(t, gc.New(s, gc.Options{}).ApplyRetention(t.Context(), false, func(gc.Expired) {}))
+	require.Equal(t, []string{"later", "misdated"}, imagestest.TagsOf(t, s, "r"))
 }
 
 // A budget behaves as an LRU cache that never evicts the newest image of a repository.
