@@ -32,9 +32,9 @@ type Budget struct {
 	// Incomplete says what is damaged, or is "". Such a budget has no sizes, and keeps everything.
 	Incomplete string `json:"incomplete,omitempty"`
 
-	// excess holds the images that do not fit. They had all been unused for at least unusedFor.
-	excess    map[db.Object]bool
-	unusedFor time.Duration
+	// excess holds the images that do not fit. None of them had been used after cutoff.
+	excess map[db.Object]bool
+	cutoff time.Time
 }
 
 // Budgets measures the budget of each retention rule that has one. It reads all tags and manifests
@@ -93,7 +93,7 @@ func (b *Budget) fill(matched []*sizedManifest, now time.Time) {
 			continue
 		}
 		if len(b.excess) == 0 {
-			b.unusedFor = now.Sub(m.lastUse)
+			b.cutoff = m.lastUse
 		}
 		b.excess[m.Object] = true
 	}
@@ -128,7 +128,7 @@ func (r *retainer) exceededBudgets(ctx context.Context, d digest.Digest, pushed 
 		if err != nil {
 			return nil, err
 		}
-		if r.unusedFor(latest(used, pushed)) >= b.unusedFor {
+		if r.unusedFor(latest(used, pushed)) >= r.now.Sub(b.cutoff) {
 			exceeded = append(exceeded, rule)
 		}
 	}

@@ -162,6 +162,20 @@ func TestBudgetKeepsNewestImageAfterClockRepair(t *testing.T) {
 	require.Equal(t, []string{"later", "misdated"}, imagestest.TagsOf(t, s, "r"))
 }
 
+func TestBudgetWithRunningClock(t *testing.T) {
+	b := newBudgeted(t, 1)
+	b.build("ci/a", "b0")
+	b.build("ci/a", "b1")
+	w := &wall{now: b.Now}
+	ticking := func() time.Time {
+		w.add(time.Microsecond)
+		return w.Now()
+	}
+	b.Store = imagestest.Open(t, b.Groups, store.Options{ChunkSize: 128 << 10, Now: ticking}, db.Options{Grace: 3 * time.Hour, Now: ticking})
+	b.SetRules(b.rules)
+	require.Equal(t, []string{"b0"}, b.Retain())
+}
+
 // A budget behaves as an LRU cache that never evicts the newest image of a repository.
 func TestBudgetAgreesWithLRUCache(t *testing.T) {
 	type entry struct {
