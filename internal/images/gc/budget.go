@@ -76,9 +76,11 @@ func (c *Collector) measureBudget(ctx context.Context, rule *policy.Retention) (
 // fill adds the protected images, and then the others, most recently used first. The first image
 // that does not fit, and all that follow it, are in excess.
 func (b *Budget) fill(matched []*sizedManifest, now time.Time) {
-	// Ties are common, because a restore can mark all images as pulled at the same time.
+	// Only a day's first pull is recorded, and a restore or import marks all images as pulled, so
+	// the pushes decide the order within a day.
+	day := func(m *sizedManifest) time.Time { return m.lastUse.Truncate(24 * time.Hour) }
 	slices.SortStableFunc(matched, func(a, b *sizedManifest) int {
-		return cmp.Or(b.lastUse.Compare(a.lastUse), b.pushed.Compare(a.pushed))
+		return cmp.Or(day(b).Compare(day(a)), b.pushed.Compare(a.pushed))
 	})
 	for _, m := range matched {
 		if m.isProtected {
@@ -92,9 +94,7 @@ func (b *Budget) fill(matched []*sizedManifest, now time.Time) {
 			b.OldestUse = now.Add(-max(now.Sub(m.lastUse), 0)).UTC()
 			continue
 		}
-		if len(b.excess) == 0 {
-			b.cutoff = m.lastUse
-		}
+		b.cutoff = latest(b.cutoff, m.lastUse)
 		b.excess[m.Object] = true
 	}
 }

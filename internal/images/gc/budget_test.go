@@ -143,6 +143,20 @@ func TestBudgetAfterRestoreWithoutPulls(t *testing.T) {
 	require.Equal(t, []string{"b0", "b1", "b2", "b3"}, b.Retain())
 }
 
+// An import marks the images of one repository after another as pulled.
+func TestBudgetIgnoresOrderOfPullsWithinDay(t *testing.T) {
+	b := newBudgeted(t, 3)
+	b.Advance(b.Now.Truncate(imagestest.Day).Add(imagestest.Day).Sub(b.Now))
+	old, recent := b.build("ci/z", "b0"), b.build("ci/a", "b1")
+	b.build("ci/a", "b2")
+	b.build("ci/z", "b3")
+	b.pull("ci/a", recent)
+	b.Advance(time.Minute)
+	b.pull("ci/z", old)
+	b.Advance(4 * imagestest.Day)
+	require.Equal(t, []string{"b0"}, b.Retain())
+}
+
 func TestBudgetKeepsNewestImageAfterClockRepair(t *testing.T) {
 	groups := kvtest.NewMem(1)
 	w := &wall{now: time.Now()}
