@@ -29,8 +29,8 @@ const (
 )
 
 // guideShell precedes each command of the guide. It answers the prompts, chooses a self-signed
-// certificate, and replaces Docker with Podman unless Docker runs. On the server, exported variables
-// last until the end of a block, because a reader may open a new shell for each one.
+// certificate, and replaces Docker with Podman unless Docker runs. On the server, exported
+// variables last until the end of a block, because a reader may open a new shell for each one.
 const guideShell = `
 cd /root
 touch .variables; . ./.variables; trap 'export -p > /root/.variables' EXIT

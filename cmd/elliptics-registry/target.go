@@ -77,7 +77,7 @@ func (t *registryTarget) attach(cmd *cobra.Command) {
 			// The path is neither a prefix nor a repository, and scripts rely on this status.
 			return cli.WithStatus(exitStatuses[t.family].wrongURL, err)
 		}
-		return t.suggestCorrection(t.completeError(err), args)
+		return t.suggestCorrection(t.completeError(t.explainIgnoredURL(err)), args)
 	}
 }
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -28,6 +29,16 @@ func (t *registryTarget) useDefaultURL(args []string) error {
 	t.url = address
 	t.cmd.PrintErrf("using %s from %s\n", cli.Printable(address), urlVariable)
 	return nil
+}
+
+// explainIgnoredURL adds a remedy to the error of a command that has preferred localConfig to
+// urlVariable. On a workstation, that file is often only a copy.
+func (t *registryTarget) explainIgnoredURL(err error) error {
+	isIgnored := os.Getenv(urlVariable) != "" && t.url == "" && !t.hasLocalFlag() && findConfig() == localConfig
+	if !isIgnored || cli.ExitStatus(err) != cli.StatusUsage {
+		return err
+	}
+	return fmt.Errorf("%w; to use %s, run the command in a directory without %s", err, urlVariable, localConfig)
 }
 
 // mayNameRegistry reports whether the arguments seem to name a registry in a wrong form, as in

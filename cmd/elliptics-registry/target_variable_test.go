@@ -35,7 +35,7 @@ func TestDefaultURL(t *testing.T) {
 	assert.Contains(t, run("user set-groups john.doe developers").errOut, notice, "this name is not a host")
 
 	filetest.Write(t, localConfig, "")
-	assert.NotContains(t, run("rm shop/app:1.0").errOut, urlVariable, "a local configuration wins")
+	assert.Contains(t, run("rm shop/app:1.0").message(t), "without config.yml", "a local configuration wins")
 	assert.Contains(t, run("running list").errOut, notice, "this command has no local form")
 
 	t.Setenv(urlVariable, "https://anna:s3cr3t@127.0.0.1:1")

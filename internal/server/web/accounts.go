@@ -165,7 +165,7 @@ func (h *Handler) invite(r *route.Request) (*route.Page, error) {
 		return nil, err
 	}
 	if slices.Contains(inFile, record.For) {
-		return nil, route.NewProblem(http.StatusConflict, "The password file has a user with this name. Choose another name, or remove that user on the server.")
+		return nil, route.NewProblem(http.StatusConflict, `The password file has a user with this name. Choose another name, or run "user passwd" on the server to reset that password.`)
 	}
 	warnings, err := h.inheritance(r.Context(), record.For)
 	if err != nil {
