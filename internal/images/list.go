@@ -93,8 +93,8 @@ type Referrer struct {
 	Created      string // the annotation with the creation time, or ""
 }
 
-// ReferrerSummaries is like Referrers, but its page never ends early. It returns the manifests whose
-// artifact type satisfies wanted. The others cost no reads, and do not count toward n.
+// ReferrerSummaries is like Referrers, but its page never ends early. It returns the manifests
+// whose artifact type satisfies wanted. The others cost no reads, and do not count toward n.
 func (s *Store) ReferrerSummaries(
 	ctx context.Context, repository string, d, after digest.Digest, n int, wanted func(artifactType string) bool,
 ) (page []Referrer, more bool, err error) {

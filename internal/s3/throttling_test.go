@@ -17,7 +17,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 )
 
-// strictBucket accepts a number of requests each minute. It lists the keys 1 to 5, one on each page.
+// strictBucket accepts a number of requests each minute. It lists the keys 1 to 5, one on each
+// page.
 type strictBucket struct {
 	perMinute int
 	status    int

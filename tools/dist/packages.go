@@ -53,7 +53,8 @@ func (r *release) packages(t target) error {
 		if err != nil {
 			return err
 		}
-		// GitHub would rename an asset with the tilde of a prerelease, and SHA256SUMS would miss it.
+		// GitHub would rename an asset with the tilde of a prerelease, and SHA256SUMS would miss
+		// it.
 		name := strings.ReplaceAll(packager.ConventionalFileName(info), "~", ".")
 		if err := writeFile(filepath.Join(r.out, name), func(w io.Writer) error {
 			return packager.Package(info, w)

@@ -41,7 +41,8 @@ func newWorkDir(parent string) (files string, remove func() error, err error) {
 	return filepath.Join(dir, workFiles), func() error { return errors.Join(f.Close(), removeWorkDir(dir)) }, nil
 }
 
-// removeWorkDir removes the lock file last, so that the next export finishes an interrupted removal.
+// removeWorkDir removes the lock file last, so that the next export finishes an interrupted
+// removal.
 func removeWorkDir(dir string) error {
 	if err := removeClosed(filepath.Join(dir, workFiles)); err != nil {
 		return err

@@ -55,8 +55,8 @@ func (p *placement) mayHaveMissedJoin(v *view) bool {
 	return p.usesMarkers && p.now().Sub(v.readAt) > max(p.dualWriteWindow(), time.Second)
 }
 
-// voidScans follows a write that was diverted to the given node. It logs a ring change that is newer
-// than every scan that may have missed the write, unless the log has one.
+// voidScans follows a write that was diverted to the given node. It logs a ring change that is
+// newer than every scan that may have missed the write, unless the log has one.
 func (p *placement) voidScans(ctx context.Context, v *view, written elliptics.BackendRef) error {
 	journal, err := readLog(ctx, p.session.WithBackend(written), p.logKey)
 	if err != nil {

@@ -13,8 +13,8 @@ import (
 // This file derives a view from the topology log and the routes. Its methods send no requests, and
 // are called with p.lock held.
 
-// evaluate determines which nodes are missing, whether the group is balanced, and which entries must
-// be logged before a write.
+// evaluate determines which nodes are missing, whether the group is balanced, and which entries
+// must be logged before a write.
 func (p *placement) evaluate(v *view, places []elliptics.Place) {
 	var present []wire.ID
 	for i, pl := range places {
@@ -133,8 +133,8 @@ func (p *placement) previousRing(v *view, places []elliptics.Place) (ring []elli
 	return ring
 }
 
-// findNode returns the connected node that has an id. A leaving node no longer announces its ids, so
-// it is found by its address.
+// findNode returns the connected node that has an id. A leaving node no longer announces its ids,
+// so it is found by its address.
 func (v *view) findNode(places []elliptics.Place, id wire.ID, remote string) (elliptics.BackendRef, bool) {
 	for _, pl := range places {
 		if pl.ID == id {

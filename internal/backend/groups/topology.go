@@ -45,8 +45,8 @@ const (
 	// entryBalanced names the entry whose timestamp says when the group was last balanced. The
 	// entry's value is the fingerprint of the ring at that time.
 	entryBalanced = "clean"
-	// entryScanning announces a scan for misplaced records. If the scan succeeds, entryBalanced gets
-	// the same timestamp.
+	// entryScanning announces a scan for misplaced records. If the scan succeeds, entryBalanced
+	// gets the same timestamp.
 	entryScanning = "scanning"
 	// entryVerified repeats the timestamp of entryBalanced. Older releases, whose scans could miss
 	// diverted writes, do not write it.
