@@ -52,7 +52,8 @@ func TestBucketPage(t *testing.T) {
 
 		drill := filepath.Join(t.TempDir(), "drill")
 		env := append(s.env(s.reader), "PATH="+bin+":"+os.Getenv("PATH"))
-		out := must(t, env, "sh", "-ec", strings.ReplaceAll(markedCommands(t, "guide/06-back-up-and-watch.md", "drill"), "/tmp/drill", drill))
+		paths := strings.NewReplacer("/tmp/drill", drill, "/etc/default/elliptics-registry", os.DevNull) // The key is in env.
+		out := must(t, env, "sh", "-ec", paths.Replace(markedCommands(t, "guide/06-back-up-and-watch.md", "drill")))
 		require.Regexp(t, `(?m)^shop/api\s`, out)
 		require.Regexp(t, `(?m)^shop/app\s`, out)
 		require.NoDirExists(t, drill)
