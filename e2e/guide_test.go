@@ -323,6 +323,6 @@ func TestRecipes(t *testing.T) {
 	// The chart's default rules would take alice's rights away, so the plan ends with status 1.
 	r.onLaptop("cp -r /unpacked/usr/share/doc/elliptics-registry/deploy .")
 	r.laptop.appendTo("/root/values.yaml", markedBlock(t, "guide/10-kubernetes.md", "first values"))
-	plan := strings.TrimSpace(markedCommands(t, "recipes/helm-plan.md", "plan"))
+	plan := strings.TrimSpace(markedCommands(t, "recipes/preview-rules.md", "plan"))
 	require.Contains(t, r.onLaptop(plan+" || [ $? = 1 ]"), "alice loses admin")
 }

@@ -27,7 +27,7 @@ func copyObjects(t *testing.T, from, to s3.Client) {
 	}))
 }
 
-// The test follows docs/recipes/move-bucket.md.
+// The test follows docs/reference/bucket.md#move-to-another-bucket.
 func TestMoveToAnotherBucket(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()

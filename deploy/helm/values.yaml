@@ -130,7 +130,7 @@ probe:
   existingSecret: "" # a Secret whose key token holds the output of "token create --for robot:probe --repositories monitoring/probe --actions pull,push"
   flags: [] # such as [--read-only], or [--ca, /etc/probe/ca.crt] if the Secret has the key ca.crt
 
-# A pod that scans images for vulnerabilities: docs/reference/scanning.md. It needs url.
+# A pod that scans images for vulnerabilities: docs/guide/08-scan-and-sign.md. It needs url.
 scanner:
   enabled: false
   image: "" # your image with elliptics-registry and the scanner in its PATH

@@ -24,7 +24,7 @@ const (
 	sweptWithin = deletedWithin + (1+3)*24*step
 )
 
-// model says what a site must serve and what must be gone, according to docs/reference/policies.md.
+// model says what a site must serve and what must be gone, according to the manual.
 // It has one rule for the tags nightly-*, and one for untagged images.
 type model struct {
 	newest           int

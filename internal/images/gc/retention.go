@@ -145,7 +145,7 @@ func (c *Collector) retain(ctx context.Context, readList func(context.Context, s
 }
 
 // retainer applies retention rules to a repository. Its guarantees are described in
-// docs/reference/policies.md.
+// docs/guide/05-space-and-retention.md.
 type retainer struct {
 	*Collector
 	repository string

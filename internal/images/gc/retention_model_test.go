@@ -36,7 +36,7 @@ const (
 )
 
 // retentionHistory is a registry with a reference model of the guarantees in
-// docs/reference/policies.md.
+// docs/guide/05-space-and-retention.md.
 type retentionHistory struct {
 	*imagestest.Registry
 	rand  *rand.Rand
