@@ -14,12 +14,11 @@ const maxSkew = time.Minute
 // of a majority of the voters. It takes the voters' times from s. requested is the local time at
 // which the caller began to collect s.
 func (c *Cluster) checkClock(s *Status, requested time.Time) (refusal error) {
-	// Assume that the voters read their clocks halfway through the collection of s. That can be
-	// wrong by a few seconds, which is negligible compared with maxSkew.
-	now := requested.Add(c.cfg.now().Sub(requested) / 2)
+	answered := c.cfg.now()
 	var skews []time.Duration
 	for _, m := range s.Machines {
-		if ahead := now.Sub(m.Time); m.Votes && !m.Time.IsZero() && ahead.Abs() > maxSkew {
+		ahead := certainSkew(requested, answered, m.Time)
+		if m.Votes && !m.Time.IsZero() && ahead.Abs() > maxSkew {
 			skews = append(skews, ahead)
 		}
 	}
@@ -36,6 +35,20 @@ func (c *Cluster) checkClock(s *Status, requested time.Time) (refusal error) {
 		c.log.Error(refusal.Error())
 	}
 	return refusal
+}
+
+// certainSkew returns how far the local clock is at least ahead of a remote one, or behind it if
+// the result is negative. The remote clock was read at any moment between the two local readings,
+// which are far apart if this process was frozen or its clock was set meanwhile.
+func certainSkew(requested, answered, remote time.Time) time.Duration {
+	before, after := requested.Sub(remote), answered.Sub(remote)
+	switch {
+	case before > 0 && after > 0:
+		return min(before, after)
+	case before < 0 && after < 0:
+		return max(before, after)
+	}
+	return 0
 }
 
 func describeSkew(ahead time.Duration) string {
