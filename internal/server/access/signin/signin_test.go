@@ -87,10 +87,10 @@ func newSite(t *testing.T) *site {
 	return s
 }
 
-func (s *site) get(t *testing.T, address string, header ...string) (status int, body string, r *http.Response) {
+func (s *site) get(t *testing.T, address string, header ...string) (status int, body string, r registrytest.Response) {
 	t.Helper()
 	resp := registrytest.New(t, s.url).Via(s.browser).Do(http.MethodGet, address, nil, header...)
-	return resp.StatusCode, resp.Text(), resp.Response
+	return resp.StatusCode, resp.Text(), resp
 }
 
 var secret = regexp.MustCompile(`ellreg_[A-Z2-7]{33}`)
