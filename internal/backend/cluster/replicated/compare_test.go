@@ -70,10 +70,10 @@ func hasRaceDetector() bool {
 	return ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 }
 
-// Writes, appends, and removals during a comparison of several ranges cause no false alarm.
+// Writes, appends, and removals during a comparison of several ranges cause no false alarm. The
+// test is not parallel, because the load of other tests would make the comparisons time out.
 func TestCompareUnderLoad(t *testing.T) {
 	longtest.SkipConcurrent(t)
-	t.Parallel()
 	ms := newMachinesWith(t, 3, noBackgroundComparison)
 	stable := 5000
 	if testing.Short() || hasRaceDetector() {

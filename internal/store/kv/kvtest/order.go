@@ -95,9 +95,9 @@ var ErrUnavailable = errors.New("the store is unavailable")
 // CheckLinearizable runs three clients per store, which concurrently read and write the same
 // records, and requires their history to be linearizable.
 //
-// An operation that returns ErrUnavailable is skipped. Any other error from stores[i] fails the
-// test, unless mayFail(i) returns true. The outcome of a write with such a tolerated error is
-// treated as unknown.
+// An operation that returns ErrUnavailable or kv.ErrDegraded must have no effect. Any other error
+// from stores[i] fails the test, unless mayFail(i) returns true. The outcome of a write with such a
+// tolerated error is treated as unknown.
 func CheckLinearizable(t *testing.T, operationsPerClient int, mayFail func(store int) bool, stores ...kv.Store) {
 	t.Helper()
 	var mu sync.Mutex
@@ -124,7 +124,7 @@ func CheckLinearizable(t *testing.T, operationsPerClient int, mayFail func(store
 				call := time.Since(began)
 				out, err := execute(t.Context(), stores[at], op)
 				end := int64(time.Since(began))
-				if errors.Is(err, ErrUnavailable) {
+				if errors.Is(err, ErrUnavailable) || errors.Is(err, kv.ErrDegraded) {
 					time.Sleep(10 * time.Millisecond)
 					continue
 				}
