@@ -44,14 +44,15 @@ test-kubernetes: ## follow docs/guide/10-kubernetes.md under load, on a temporar
 # test binary. The arithmetic of TLS and bcrypt is not instrumented, because it
 # shares no memory and would take a fifth of the time.
 ARITHMETIC = $(addprefix crypto/internal/fips140/,bigmod edwards25519/... mlkem nistec/...) golang.org/x/crypto/blowfish
-RACE = GORACE=atexit_sleep_ms=50 CGO_ENABLED=1 $(GO) test -race $(ARITHMETIC:%=-gcflags=%=-race=false) -tags pebblegozstd -timeout 30m $(TESTFLAGS)
+RACE = GORACE=atexit_sleep_ms=50 CGO_ENABLED=1 $(GO) test -race $(ARITHMETIC:%=-gcflags=%=-race=false) -tags pebblegozstd -vet=off -timeout 30m $(TESTFLAGS)
 
-# Commands are mostly sequential, and their packages have their own tests, so
-# only the concurrent command tests run here. make soak-race runs them all.
+# The code in these directories is concurrent even in a sequential test.
+CONCURRENT = internal/backend/cluster/consensus internal/backend/cluster/peers internal/backend/local \
+	internal/base/bulk internal/base/ctxlock internal/base/loop internal/base/task internal/store/quorum
 race: export ELLIPTICS_TEST_LONG = concurrent
-race: ## run the quick and the concurrent tests with the race detector
-	$(RACE) -short ./driver/... ./elliptics/... ./internal/... ./v1/...
-	$(RACE) -short -run 'Progress|Interrupted|WhileClientsPush' ./cmd/...
+race: ## run the concurrent tests with the race detector; soak-race runs all tests
+	$(RACE) -short $(CONCURRENT:%=./%/...)
+	tests=$$(tools/concurrent-tests.sh $(CONCURRENT)) && $(RACE) -short $$tests
 
 # These packages depend on the date, or on grace periods of days. The offset
 # does not affect timeouts.

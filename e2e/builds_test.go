@@ -20,6 +20,9 @@ func build(name, module, path string, flags ...string) error {
 	return fromCache(name, name, func(kept string) error { return goBuild(kept, module, path, flags...) })
 }
 
+// quickBuild compiles the project's own packages without inlining and debug information.
+const quickBuild = "-gcflags=./...=-l -dwarf=false"
+
 // buildCommit builds the registry of an earlier commit as bin/name. It needs a Git clone with the
 // full history.
 func buildCommit(name, commit string) error {
@@ -41,7 +44,7 @@ func buildCommit(name, commit string) error {
 			return err
 		}
 		// The rename keeps an interrupted build from counting as finished.
-		if err := goBuild(kept+".new", source, "./cmd/elliptics-registry", "-buildvcs=false"); err != nil {
+		if err := goBuild(kept+".new", source, "./cmd/elliptics-registry", "-buildvcs=false", quickBuild, "-ldflags=-s"); err != nil {
 			return err
 		}
 		return os.Rename(kept+".new", kept)
