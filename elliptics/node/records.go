@@ -36,6 +36,13 @@ func (n *Node) Read(ctx context.Context, group uint32, io *wire.IOAttr) (data []
 	if data, free, err = n.ReadCached(group, io); !errors.Is(err, ErrNotCached) {
 		return data, free, err
 	}
+	return n.readWith(ctx, group, io, (*engine.DB).Get)
+}
+
+// readWith reads a record that it looks up with the function get.
+func (n *Node) readWith(
+	ctx context.Context, group uint32, io *wire.IOAttr, get func(*engine.DB, context.Context, engine.Key) (*engine.Snapshot, error),
+) (data []byte, free func(), err error) {
 	r, err := n.begin(wire.Header{Command: wire.CmdRead, Group: group, ID: io.ID})
 	if err != nil {
 		return nil, nil, err
@@ -44,7 +51,7 @@ func (n *Node) Read(ctx context.Context, group uint32, io *wire.IOAttr) (data []
 	var buf *buffer
 	var answer wire.IOAttr
 	err = r.await(ctx, func() error {
-		snap, err := r.store.Get(ctx, engine.Key(r.io.ID))
+		snap, err := get(r.store, ctx, engine.Key(r.io.ID))
 		if err == nil {
 			buf, err = r.readAll(snap)
 			answer = r.io
@@ -116,6 +123,13 @@ func (r *request) readAll(snap *engine.Snapshot) (*buffer, error) {
 // Write does not copy data, and may still be using it after returning. The caller must therefore
 // not modify data until done is called. done is always called, unless the error is ErrNeedsRequest.
 func (n *Node) Write(ctx context.Context, group uint32, flags wire.Flags, io wire.IOAttr, data [][]byte, done func()) (wait func(context.Context) error, err error) {
+	return n.startWrite(ctx, group, flags, io, data, done, false)
+}
+
+// startWrite implements Write. For the last argument, see engine.Change.Deferred.
+func (n *Node) startWrite(
+	ctx context.Context, group uint32, flags wire.Flags, io wire.IOAttr, data [][]byte, done func(), deferred bool,
+) (wait func(context.Context) error, err error) {
 	io.Size = 0
 	for _, d := range data {
 		io.Size += uint64(len(d))
@@ -128,6 +142,7 @@ func (n *Node) Write(ctx context.Context, group uint32, flags wire.Flags, io wir
 		return nil, err
 	}
 	r.io, r.done = io, done
+	r.deferred = deferred
 	var commit *engine.Commit
 	err = r.await(ctx, func() (err error) {
 		_, commit, err = r.change(data)
@@ -136,7 +151,7 @@ func (n *Node) Write(ctx context.Context, group uint32, flags wire.Flags, io wir
 	if err != nil {
 		return nil, err
 	}
-	return func(ctx context.Context) error { return n.awaitCommit(ctx, commit) }, nil
+	return func(ctx context.Context) error { return n.awaitCommit(ctx, commit.Wait) }, nil
 }
 
 // WriteRecord is like Write with no header flags, so it cannot use reserved disk space.
@@ -158,7 +173,7 @@ func (n *Node) Remove(ctx context.Context, group uint32, id wire.ID) error {
 	if err != nil {
 		return err
 	}
-	return n.awaitCommit(ctx, commit)
+	return n.awaitCommit(ctx, commit.Wait)
 }
 
 // Scan calls f with the attributes of each record of a group whose ID is in [first, last]. It stops
@@ -276,9 +291,9 @@ func (r *request) await(ctx context.Context, do func() error) error {
 	}
 }
 
-// awaitCommit waits until a change is durable.
-func (n *Node) awaitCommit(ctx context.Context, commit *engine.Commit) error {
-	err := commit.Wait(ctx)
+// awaitCommit calls a function that waits for a sync, and converts its error to a wire.Status.
+func (n *Node) awaitCommit(ctx context.Context, wait func(context.Context) error) error {
+	err := wait(ctx)
 	if err == nil || ctx.Err() != nil {
 		return err
 	}

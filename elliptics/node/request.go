@@ -31,6 +31,7 @@ type request struct {
 	began    time.Time
 	fault    Fault
 	answered bool
+	deferred bool  // see engine.Change.Deferred
 	hasSlot  bool  // whether the request holds a CPU slot; see acquireSlot
 	since    int64 // when the CPU slot was acquired, as returned by the function clock
 

@@ -86,6 +86,7 @@ func (r *request) change(data [][]byte) (w writePlan, commit *engine.Commit, err
 		}
 		w.change.UseReserve = r.hdr.Flags&wire.FlagUseReserve != 0
 		w.change.Reclaim = r.hdr.Flags&wire.FlagReclaim != 0
+		w.change.Deferred = r.deferred
 		return &w.change, nil
 	}
 	commit, err = r.store.Update(n.ctx, engine.Key(io.ID), update)
@@ -152,9 +153,10 @@ type checksummed struct {
 	sum     [64]byte
 }
 
-// readCurrent hashes the current version of the request's record and fills in result.
+// readCurrent hashes the version of the request's record that an update would see, and fills in
+// result.
 func (r *request) readCurrent(result *checksummed) error {
-	snap, err := r.store.Get(r.conn.ctx, engine.Key(r.hdr.ID))
+	snap, err := r.store.Newest(r.conn.ctx, engine.Key(r.hdr.ID))
 	if errors.Is(err, engine.ErrNotFound) {
 		return nil // removed concurrently
 	}

@@ -28,6 +28,7 @@ func (s *DB) append(ctx context.Context, old *record, f *frame, data [][]byte) (
 	c := &Commit{
 		store: s, key: f.key, old: old, cost: cost, done: make(chan struct{}),
 		now: s.opt.Sync != SyncAlways, void: f.kind == kindVoid, lazy: f.lazy, cold: f.cold,
+		deferred: f.deferred && s.opt.Sync == SyncAlways,
 	}
 	s.mu.Lock()
 	if s.closed {
@@ -54,7 +55,7 @@ func (s *DB) append(ctx context.Context, old *record, f *frame, data [][]byte) (
 	s.pending = append(s.pending, c)
 	s.newest = c
 	*s.lastChanges.of(&f.key) = c.seq
-	if !c.lazy {
+	if !c.lazy && !c.deferred {
 		s.awaited = c.seq
 	}
 	s.mu.Unlock()
@@ -86,8 +87,8 @@ func (s *DB) append(ctx context.Context, old *record, f *frame, data [][]byte) (
 	default:
 		c.record = old
 	}
-	// Wake the syncer now, unless this change and all later ones are lazy (Change.Lazy). Changes
-	// become durable in log order, so a later change that is not lazy is waiting for this one.
+	// Wake the syncer now, unless this change and all later ones are lazy or deferred. Changes
+	// become durable in log order, so any other later change is waiting for this one.
 	awaited := s.awaited >= c.seq
 	s.mu.Unlock()
 	if awaited || s.syncRequests.Load() > 0 {
@@ -95,7 +96,7 @@ func (s *DB) append(ctx context.Context, old *record, f *frame, data [][]byte) (
 	}
 	// Start the timer that syncs lazy changes after lazySync. Do so even if the syncer was just
 	// woken for a sync request, because the request may end before the syncer sees this change.
-	if !awaited && s.syncDue.CompareAndSwap(false, true) {
+	if c.lazy && !awaited && s.syncDue.CompareAndSwap(false, true) {
 		time.AfterFunc(lazySync, func() {
 			s.syncDue.Store(false)
 			s.lazyOverdue.Store(true)

@@ -51,6 +51,7 @@ type frame struct {
 	parts    *record // in a map frame, the locations of the record's extents
 	reserve  int     // how many of the diskReserve files the write may use; not stored on disk
 	lazy     bool    // see Change.Lazy; not stored
+	deferred bool    // see Change.Deferred; not stored
 	cold     bool    // see Change.Cold; not stored
 }
 

@@ -2,13 +2,14 @@ package engine
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 )
 
 // Change describes an update of a record.
 type Change struct {
-	Delete    bool // removes the record; of the other fields, only Lazy and Cold then apply
+	Delete    bool // removes the record; of the other fields, only Lazy, Deferred, and Cold then apply
 	Data      [][]byte
 	Offset    uint64 // the offset in the record at which Data is written
 	Size      uint64 // new size of the record, which is truncated or extended with zeros
@@ -21,6 +22,9 @@ type Change struct {
 	// not wait for its sync. A lazy change is synced together with the next change that is not
 	// lazy, or after a second.
 	Lazy bool
+	// Deferred means that the change starts no sync until a caller waits for it, in Commit.Wait,
+	// DB.Sync, or DB.Get. It has an effect only with SyncAlways.
+	Deferred bool
 	// Cold marks data that is unlikely to be read soon. Such data is dropped from the page cache
 	// after its sync, so that it does not evict data that is in use.
 	Cold bool
@@ -52,6 +56,8 @@ type Commit struct {
 	now     bool // Wait returns at once, because the SyncMode is not SyncAlways
 	lazy    bool // see Change.Lazy
 	cold    bool // see Change.Cold
+
+	deferred bool // see Change.Deferred
 }
 
 // Info describes the record after the change. It returns the zero Info after a deletion.
@@ -78,6 +84,9 @@ func (c *Commit) Wait(ctx context.Context) error {
 	}
 	if c.lazy {
 		defer c.store.requestSync()()
+	}
+	if c.deferred {
+		c.store.syncUpTo(c.seq)
 	}
 	select {
 	case <-c.done:
@@ -111,6 +120,8 @@ func (s *DB) lockOf(key *Key) *sync.Mutex { return &s.keys[key[0]^key[1]^key[63]
 // Get returns a record, or fails with ErrNotFound. It waits until the record's newest change is
 // acknowledged according to the SyncMode, so that with SyncAlways no caller sees a change that a
 // crash would undo. It does not wait for a change with Change.Lazy.
+//
+// If the sync of a deferred change has failed, Get returns the last durable state of the record.
 func (s *DB) Get(ctx context.Context, key Key) (*Snapshot, error) {
 	return s.get(ctx, key, func(c *Commit) error {
 		if c.lazy {
@@ -132,7 +143,11 @@ func (s *DB) get(ctx context.Context, key Key, wait func(*Commit) error) (*Snaps
 			return nil, err
 		}
 		if c != nil {
-			if err := wait(c); err != nil {
+			err := wait(c)
+			if c.deferred && errors.Is(err, ErrReadOnly) {
+				r, err = s.index.get(key)
+			}
+			if err != nil {
 				return nil, err
 			}
 		}
@@ -284,6 +299,7 @@ func (s *DB) update(ctx context.Context, key Key, fn func(old *Snapshot) (*Chang
 		}
 	}
 	f.lazy, f.cold = change.Lazy, change.Cold
+	f.deferred = change.Deferred
 	c, err = s.append(ctx, old, &f, data)
 	return c, spaceRequest{size: frameSize(f.dataLen), files: f.reserve}, err
 }

@@ -212,7 +212,7 @@ type DB struct {
 	records int64
 	pending []*Commit       // changes that wait for a sync, in log order
 	newest  *Commit         // the last change in the log
-	awaited uint64          // sequence number of the last change without Change.Lazy
+	awaited uint64          // sequence number of the last change that needs a sync at once
 	overlay map[Key]*Commit // the newest change of each key, until that change is in the index
 	wake    chan struct{}   // wakes the syncer
 	closed  bool

@@ -16,6 +16,8 @@ import (
 
 // Node has the operations of an embedded node that only the storage backends may use.
 type Node interface {
+	Log
+
 	// Replicate makes r handle all changes to one group, until the node stops. The result gives
 	// access to the node's records of that group. The group must have exactly one Elliptics
 	// backend, that is, one engine.DB on the node.
@@ -31,6 +33,20 @@ type Node interface {
 	SetReadOnly(readOnly bool)
 	// SetClassifier makes requests for defragmentation use engine.DB.CompactContent.
 	SetClassifier(c engine.Classifier)
+}
+
+// Log lets a caller choose when it waits for the disk. The group must have exactly one backend.
+type Log interface {
+	// WriteDeferred is like node.Node.Write, with engine.Change.Deferred.
+	WriteDeferred(ctx context.Context, group uint32, flags wire.Flags, io wire.IOAttr, data [][]byte, done func()) (wait func(context.Context) error, err error)
+	// ReadNewest is like node.Node.Read, but may return a state that is not durable yet.
+	ReadNewest(ctx context.Context, group uint32, io *wire.IOAttr) (data []byte, free func(), err error)
+	// Pending returns a function that waits until the current state of a record is durable, or nil
+	// if it is durable already.
+	Pending(group uint32, id wire.ID) (wait func(context.Context) error)
+	// Syncer returns engine.DB.Sync for the store that is open now, or nil if the group has no open
+	// store, or several backends.
+	Syncer(group uint32) (sync func(context.Context) error)
 }
 
 // Link is embedded in node.Node. It exports no field or method, so other packages can get the Node
