@@ -73,3 +73,8 @@ func (readOnlyLocal) Remove(context.Context, uint32, string) error          { re
 func (readOnlyLocal) WriteLocal(context.Context, uint32, string, kv.Write, func()) (func(context.Context) error, error) {
 	return nil, kv.ErrNotLocal
 }
+
+// Batch sends each write through readOnlyLocal.Write, which discards it.
+func (r readOnlyLocal) Batch(ctx context.Context, group uint32, parts []kv.Part) {
+	kv.SendEach(ctx, r, group, parts)
+}

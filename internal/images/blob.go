@@ -142,7 +142,9 @@ func (s *Store) PutBlob(ctx context.Context, repository string, r io.Reader, d d
 	if err := CheckDigest(d); err != nil {
 		return nil, err
 	}
-	return s.receive(ctx, repository, d, actor, r, s.records.NewWriter(ctx, db.BlobKey(d)), nil)
+	return store.ShareSync(ctx, s.records, func(ctx context.Context) (*Blob, error) {
+		return s.receive(ctx, repository, d, actor, r, s.records.NewWriter(ctx, db.BlobKey(d)), nil)
+	})
 }
 
 // receive stores the remaining data of a blob from r, verifies the digest, and commits the blob. If
@@ -206,7 +208,9 @@ func (s *Store) DeleteBlob(ctx context.Context, repository string, d digest.Dige
 	}
 	ctx, cancel := s.db.DetachFreeing(ctx)
 	defer cancel()
-	return s.db.Retry(ctx, "delete "+string(d), func(format.Timestamp) error { return s.deleteBlob(ctx, repository, d) })
+	return s.db.Retry(ctx, "delete "+string(d), func(format.Timestamp) error {
+		return s.records.ShareSync(ctx, func(ctx context.Context) error { return s.deleteBlob(ctx, repository, d) })
+	})
 }
 
 // deleteBlob is one attempt of DeleteBlob. It fails with db.ErrConflict if a concurrent push has

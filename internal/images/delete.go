@@ -122,6 +122,11 @@ func (s *Store) DeleteIfUntagged(ctx context.Context, repository string, d diges
 // If the deletion is refused, the manifest stays marked as being deleted, but is still served. The
 // mark is not cleared, because a concurrent deletion may rely on it.
 func (s *Store) DeleteUnless(ctx context.Context, repository string, d digest.Digest, rec *format.Record, actor string, checkTag func(tag string) error) error {
+	return s.records.ShareSync(ctx, func(ctx context.Context) error { return s.markAndDelete(ctx, repository, d, rec, actor, checkTag) })
+}
+
+// markAndDelete performs the steps of DeleteUnless.
+func (s *Store) markAndDelete(ctx context.Context, repository string, d digest.Digest, rec *format.Record, actor string, checkTag func(tag string) error) error {
 	backrefs := func() (tags []string, err error) {
 		users, err := s.db.Users(ctx, db.Majority, db.Object{Repository: repository, Digest: d})
 		if err != nil {

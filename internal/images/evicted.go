@@ -52,7 +52,8 @@ func (s *Store) checkEvicted(ctx context.Context, blob *format.Record) error {
 	if blob.Evicted == nil || s.bucket == nil {
 		return nil
 	}
-	if err := s.bucket.Check(ctx); err != nil {
+	// The check is shared with other requests, so it must see only durable data.
+	if err := s.bucket.Check(kv.WithDeferral(ctx, nil)); err != nil {
 		return err
 	}
 	// Read the blob's record again, because Check may have just quarantined the blob. Check does

@@ -7,6 +7,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -69,6 +70,11 @@ func (s *Store) mount(
 	if source == "" {
 		return nil, fmt.Errorf("%s: %w %s", d, ErrBlobUnknown, from)
 	}
+	return store.ShareSync(ctx, s.records, func(ctx context.Context) (*Blob, error) { return s.mountFrom(ctx, repository, source, d, actor) })
+}
+
+// mountFrom mounts a blob from a repository that was seen to have it.
+func (s *Store) mountFrom(ctx context.Context, repository, source string, d digest.Digest, actor string) (*Blob, error) {
 	if b, done, err := s.mountInOneBatch(ctx, repository, source, d, actor); done || err != nil {
 		return b, err
 	}

@@ -149,7 +149,7 @@ func (p *put) run(ctx context.Context) (*db.Manifest, error) {
 		}
 		defer unlock()
 	}
-	return p.runLocked(ctx)
+	return store.ShareSync(ctx, s.records, p.runLocked)
 }
 
 // runLocked executes the request. The caller has already locked the request's tags.

@@ -63,7 +63,7 @@ func (s *Store) deleteTag(ctx context.Context, repository, tag, actor string, co
 		return err
 	}
 	defer unlock()
-	return s.db.Retry(ctx, "delete tag "+repository+":"+tag, func(format.Timestamp) error {
+	attempt := func(ctx context.Context) error {
 		t, err := s.db.ReadTag(ctx, repository, tag)
 		if err != nil {
 			return err
@@ -100,7 +100,8 @@ func (s *Store) deleteTag(ctx context.Context, repository, tag, actor string, co
 		}
 		s.reportUntagged(ctx, repository, actor, t)
 		return s.unlistTag(ctx, repository, tag, t.Record.Timestamp.Next())
-	})
+	}
+	return s.db.Retry(ctx, "delete tag "+repository+":"+tag, func(format.Timestamp) error { return s.records.ShareSync(ctx, attempt) })
 }
 
 // Untag deletes the tag t. It replaces the tag's record with a tombstone that has the timestamp ts

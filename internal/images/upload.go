@@ -2,6 +2,7 @@ package images
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding"
@@ -239,9 +240,11 @@ func (s *Store) Append(ctx context.Context, repository, id string, offset int64,
 	}
 	for {
 		p := &pieceReader{r: r, left: maxPieceSize, deadline: time.Now().Add(pieceDuration)}
-		next, err := s.appendPiece(ctx, repository, id, base, declared, p)
+		next, err := store.ShareSync(ctx, s.records, func(ctx context.Context) (*format.Record, error) {
+			return s.appendPiece(ctx, repository, id, base, declared, p)
+		})
 		if err != nil || !p.more {
-			return uploadOf(id, next), err
+			return uploadOf(id, cmp.Or(next, base)), err
 		}
 		first, err := io.ReadAll(io.LimitReader(r, 1))
 		if len(first) == 0 {
@@ -447,6 +450,11 @@ func (s *Store) Finish(ctx context.Context, repository, id string, offset int64,
 	if err := CheckDigest(d); err != nil {
 		return nil, err
 	}
+	return store.ShareSync(ctx, s.records, func(ctx context.Context) (*Blob, error) { return s.finish(ctx, repository, id, offset, r, d, actor) })
+}
+
+// finish implements Finish for valid arguments.
+func (s *Store) finish(ctx context.Context, repository, id string, offset int64, r io.Reader, d digest.Digest, actor string) (*Blob, error) {
 	rec, err := s.readUpload(ctx, repository, id)
 	if err != nil {
 		return nil, err

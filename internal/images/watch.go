@@ -6,6 +6,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // Change describes a stored change of a manifest or its tags.
@@ -32,7 +33,7 @@ func (s *Store) Watch(watcher func(context.Context, Change)) { s.watcher = watch
 
 func (s *Store) report(ctx context.Context, c Change) {
 	if s.watcher != nil {
-		s.watcher(ctx, c)
+		kv.WhenDurable(ctx, func() { s.watcher(ctx, c) })
 	}
 }
 

@@ -332,6 +332,10 @@ func (w *ContentWriter) send() error {
 		release()
 	})
 	ts := w.store.clock.Next()
+	parent := context.Background()
+	if w.ended { // earlier chunks are synced at once, to keep the disk busy while data arrives
+		parent = w.withDeferral(parent)
+	}
 	w.starting.Add(1)
 	w.store.sending.Add(1)
 	w.pending.Go(func() {
@@ -353,7 +357,7 @@ func (w *ContentWriter) send() error {
 		}
 		format.SealChunkSums(parts[0], id, w.base.ID, n, w.name, size, sums)
 		<-intent.logged // cannot block forever: the write of the trash entry has a timeout
-		ctx, cancel := context.WithTimeout(context.Background(), w.store.opt.Timeout)
+		ctx, cancel := context.WithTimeout(parent, w.store.opt.Timeout)
 		defer cancel()
 		err := intent.err
 		if err != nil {
@@ -377,6 +381,11 @@ func (w *ContentWriter) send() error {
 		}
 	})
 	return nil
+}
+
+// withDeferral lets a write share the sync of the operation that has created w; see ShareSync.
+func (w *ContentWriter) withDeferral(ctx context.Context) context.Context {
+	return kv.WithDeferral(ctx, kv.DeferralOf(w.ctx))
 }
 
 func (w *ContentWriter) releaseSegments(segs []*segment) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
@@ -218,7 +219,7 @@ func (j *Journal[S]) isEverywhere(length uint64) bool {
 // read, but a caller never joins a read that began before its call.
 func (j *Journal[S]) Refresh(ctx context.Context) error {
 	return j.reads.Do(ctx, j.all.store.groups, func(ctx context.Context) error {
-		return j.fetch(ctx, j.all.store.groups.Need)
+		return j.fetch(kv.WithDeferral(ctx, nil), j.all.store.groups.Need)
 	})
 }
 

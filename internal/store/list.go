@@ -271,11 +271,12 @@ func checkListName(name string) error {
 // List reads a list from a majority of the groups, fetching only the entries that are not cached.
 // It advances the clock past the timestamps of all entries.
 func (s *Records) List(ctx context.Context, name string) (*List, error) {
-	j := s.lists.Get(name)
-	if err := j.Refresh(ctx); err != nil {
+	var list *List
+	err := s.lists.Get(name).inspect(ctx, func(j *Journal[*List]) { list = s.snapshot(j) })
+	if err != nil {
 		return nil, pathError("list", name, err)
 	}
-	return s.snapshot(j), nil
+	return list, nil
 }
 
 // ListEverywhere reads a list from all groups, bypassing the cache. It fails if any group is
@@ -305,8 +306,9 @@ func (s *Records) snapshot(j *Journal[*List]) *List {
 	return &l
 }
 
-// Known returns the newest cached entry for a name in a list, without I/O. The entry may be stale,
-// and the list may have been evicted from the cache, so use Known only to avoid needless writes.
+// Known returns the newest cached entry for a name in a list, without I/O. The entry may be stale or
+// not durable yet, and the list may have been evicted from the cache, so use Known only to avoid
+// needless writes.
 //
 // Known is cheaper than Records.List, whose copy-on-write snapshot forces the next refresh to copy
 // parts of the list's B-tree.

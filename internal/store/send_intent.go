@@ -39,7 +39,7 @@ func (w *ContentWriter) logIntent(extent format.ContentID, chunks int) {
 	ts := w.store.clock.Next()
 	w.pending.Go(func() {
 		defer close(s.logged)
-		ctx, cancel := context.WithTimeout(context.Background(), w.store.opt.Timeout)
+		ctx, cancel := context.WithTimeout(w.withDeferral(context.Background()), w.store.opt.Timeout)
 		defer cancel()
 		// The extent's real size is not known yet, but removing it requires only the number of
 		// chunks. So pretend that each chunk has one byte.

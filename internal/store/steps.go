@@ -18,9 +18,9 @@ type Step struct {
 // preceding steps have taken effect. If WriteSteps fails, some steps may be complete, and the step
 // after them may be partly written.
 //
-// Normally, each step is a separate batch, which must be durable before the next step is sent. The
-// cluster backend instead commits all steps as one Raft entry. To readers, that looks the same as
-// separate steps that follow each other quickly.
+// Normally, each step is a separate batch, which must be durable before the next step is sent. A
+// cluster instead commits all steps as one Raft entry, and a single server syncs them together. To
+// readers, that looks the same as separate steps that follow each other quickly.
 func (s *Records) WriteSteps(ctx context.Context, steps ...Step) error {
 	if s.groups.Properties.OrderedBatches && haveDistinctKeys(steps) {
 		return s.writeBatch(ctx, steps...)

@@ -45,6 +45,8 @@ const defaultTimeout = 5 * time.Second
 
 var (
 	_ kv.Store       = (*KV)(nil)
+	_ kv.Batcher     = (*KV)(nil)
+	_ kv.Deferrer    = (*KV)(nil)
 	_ kv.LocalWriter = (*KV)(nil)
 	_ kv.Watcher     = (*KV)(nil)
 )
@@ -95,7 +97,11 @@ func (s *KV) read(ctx context.Context, key string, id wire.ID, offset, size uint
 	io := wire.IOAttr{ID: id, Offset: offset, Size: size, Flags: s.flags(raw)}
 	data, free, err := s.node.ReadCached(s.group, &io)
 	if errors.Is(err, node.ErrNotCached) {
-		data, free, err = s.node.Read(c.limit(), s.group, &io)
+		read := s.node.Read
+		if kv.DeferralOf(ctx) != nil {
+			read = nodelink.Of(s.node).ReadNewest
+		}
+		data, free, err = read(c.limit(), s.group, &io)
 	}
 	switch {
 	case err != nil:
@@ -108,8 +114,11 @@ func (s *KV) read(ctx context.Context, key string, id wire.ID, offset, size uint
 }
 
 // Revisions implements kv.Watcher.
-func (s *KV) Revisions(_ context.Context, _ uint32, keys []string) ([]uint64, error) {
+func (s *KV) Revisions(ctx context.Context, _ uint32, keys []string) ([]uint64, error) {
 	revisions := make([]uint64, len(keys))
+	if kv.DeferralOf(ctx) != nil {
+		return revisions, nil
+	}
 	for i, key := range keys {
 		revisions[i] = nodelink.Of(s.node).Revision(s.group, s.ID(key))
 	}
@@ -150,11 +159,18 @@ func (s *KV) WriteLocal(ctx context.Context, _ uint32, key string, w kv.Write, d
 		s.Wrote(ctx, s.group, w.Data, err)
 		return c.end(err)
 	}
-	stored, err := s.node.Write(c.limit(), s.group, reserve(ctx), io, w.Data, done)
+	write := s.node.Write
+	if kv.DeferralOf(ctx) != nil {
+		write = nodelink.Of(s.node).WriteDeferred
+	}
+	stored, err := write(c.limit(), s.group, reserve(ctx), io, w.Data, done)
 	if err != nil {
 		return nil, end(err)
 	}
 	return func(ctx context.Context) error {
+		if kv.DeferralOf(ctx) != nil {
+			return end(nil)
+		}
 		ctx, cancel := lag.WithTimeout(ctx, s.opt.Timeout, s.late)
 		defer cancel()
 		return end(stored(ctx))
@@ -228,4 +244,4 @@ func (s *KV) tryWrite(ctx context.Context, _ uint32, size int64) error {
 }
 
 // Properties implements kv.Store.
-func (*KV) Properties() kv.Properties { return kv.Properties{} }
+func (*KV) Properties() kv.Properties { return kv.Properties{OrderedBatches: true} }

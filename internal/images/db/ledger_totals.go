@@ -37,14 +37,14 @@ func (l *Ledgers) Used(ctx context.Context, list string) (used Tally, err error)
 // result gives further access to the totals, without I/O.
 func (l *Ledgers) read(ctx context.Context, list string, f func(*totals)) (*store.Journal[*totals], error) {
 	ledger := l.cache.Get(list)
-	if err := ledger.Refresh(ctx); err != nil {
-		return nil, fmt.Errorf("list %s: %w", list, err)
-	}
 	var newest format.Timestamp
-	ledger.View(func(t *totals) {
+	err := ledger.Read(ctx, func(t *totals) {
 		newest = t.newest
 		f(t)
 	})
+	if err != nil {
+		return nil, fmt.Errorf("list %s: %w", list, err)
+	}
 	_ = l.records.Observe(newest, list) // a timestamp in the future must not fail a read
 	return ledger, nil
 }
