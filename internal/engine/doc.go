@@ -74,7 +74,9 @@
 // # Durability and recovery
 //
 // A change is acknowledged when its frame and all earlier frames are on stable storage. After a
-// crash, an unacknowledged change is either entirely present or entirely absent.
+// crash, an unacknowledged change is either entirely present or entirely absent, and is present
+// only if all earlier changes are. Consecutive changes can therefore share a sync; see
+// Change.Deferred.
 //
 // After a failed sync, Linux serves data from memory that the disk does not have, and later syncs
 // succeed without writing that data. Open therefore trusts a frame only if the frame is confirmed

@@ -21,6 +21,8 @@
 // A timestamp is from the future if it is more than format.MaxAhead ahead of the wall clock. A
 // write that would have to supersede it fails with quorum.ErrClock.
 //
+// A write is durable when it returns, except within ShareSync.
+//
 // The package uses a kv.Store and knows nothing of networks. It never caches a record. It does
 // cache lists, but refreshes a cached list before each use.
 //
