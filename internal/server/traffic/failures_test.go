@@ -98,6 +98,28 @@ func TestOnlyBadCertificatesCountAsFailedHandshakes(t *testing.T) {
 	require.Empty(t, r.regressions.Persistent())
 }
 
+// A browser aborts a handshake before it passes its warning about a private certificate.
+func TestSignedInBrowserEndsOnlyTheNoticeOfFailedHandshakes(t *testing.T) {
+	r := refusalsWithoutStorage(true)
+	r.regressions.SetLimits(failure.Limits{Count: 1, Quiet: time.Hour})
+	get := func(route, user, accept string, status int) {
+		request := httptest.NewRequest(http.MethodGet, "/", nil)
+		request.Header.Set("Accept", accept)
+		r.Ended(&observe.Exchange{Request: request, Route: route, User: user, Status: status, Began: time.Now()})
+	}
+	get("manifest", "alice", "", http.StatusOK)
+	r.HandshakeFailed()
+	get("page", "", "text/html", http.StatusOK)
+	get("page", "alice", "application/json", http.StatusOK)
+	require.Len(t, r.regressions.Persistent(), 1, "strangers and the status command do not count")
+	get("page", "alice", "text/html", http.StatusOK)
+	require.Empty(t, r.regressions.Persistent())
+
+	get("manifest", "", "", http.StatusUnauthorized)
+	get("page", "alice", "text/html", http.StatusOK)
+	require.Len(t, r.regressions.Persistent(), 1, "a cookie passes a proxy that drops logins")
+}
+
 func TestMonitorWithoutACertificateIsOnlyANotice(t *testing.T) {
 	r := refusalsWithoutStorage(false)
 	r.regressions.SetLimits(failure.Limits{Count: 1, Quiet: time.Hour})

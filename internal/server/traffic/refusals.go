@@ -108,6 +108,10 @@ func (h *Habits) save(interval time.Duration) {
 // entryHabit is the habit that any client other than a stranger gets in.
 var entryHabit = failure.HabitOf("entry")
 
+// handshakeHabit is like entryHabit, but browsers count too. They prove that TLS works, although
+// their cookies say nothing about the logins of other clients.
+var handshakeHabit = failure.HabitOf("handshake")
+
 // The other habits are that a user logs in, reports running images, or has a right, and that a path
 // can be read or written.
 func loginHabit(user string) failure.Habit  { return failure.HabitOf("login", user) }
@@ -186,11 +190,16 @@ func (f *refusals) judged(x *observe.Exchange, rule string) {
 	f.regressions.FailIfRulesChanged(habit, refusedByRule, fmt.Sprintf("%s by the rule %q", clientOf(x), rule))
 }
 
-// pageEnded counts logins and the reports of running images. What the other pages allow depends on
-// more than their routes.
+// pageEnded counts logins, handshakes, and the reports of running images. What the other pages
+// allow depends on more than their routes.
 func (f *refusals) pageEnded(x *observe.Exchange) {
 	if x.User != "" {
 		f.regressions.Succeed(loginHabit(x.User), x.Began)
+	}
+	// The status command does not count, or it would end the notice that it is meant to show.
+	isBrowser := strings.Contains(x.Request.Header.Get("Accept"), "text/html")
+	if isBrowser && !f.isStranger(x) {
+		f.regressions.Succeed(handshakeHabit, x.Began)
 	}
 	if x.IsRead() || f.isStranger(x) || !strings.HasSuffix(x.Request.URL.Path, route.ReportPath) {
 		return
@@ -237,7 +246,7 @@ func (f *refusals) strangerRefused(x *observe.Exchange) {
 
 // HandshakeFailed counts a TLS handshake that has failed because of a certificate.
 func (h *Habits) HandshakeFailed() {
-	h.regressions.Fail(entryHabit, refusedHandshake, "a certificate is missing or untrusted")
+	h.regressions.Fail(handshakeHabit, refusedHandshake, "a certificate is missing or untrusted")
 }
 
 func (f *refusals) succeeded(x *observe.Exchange) {
@@ -248,6 +257,7 @@ func (f *refusals) succeeded(x *observe.Exchange) {
 	}
 	if !f.isStranger(x) {
 		f.regressions.Succeed(entryHabit, x.Began)
+		f.regressions.Succeed(handshakeHabit, x.Began)
 	}
 	if x.User != "" {
 		f.regressions.Succeed(loginHabit(x.User), x.Began)
