@@ -56,13 +56,13 @@ func TestEvictionAndDowngrade(t *testing.T) {
 	b.useProgram("elliptics-registry", smallLocal)
 	b.startAll()
 	requireImages(t, b.server(), all...)
-	require.Contains(t, b.run("bucket", "sync"), "a downgrade is unsafe")
+	require.NotContains(t, b.run("bucket", "sync"), "the disk has all layers")
 	b.server().stop()
 
 	b.useProgram("elliptics-registry", "")
 	b.startAll()
 	b.awaitStatus("the layers have returned", func(s bucketStatus) bool { return !s.Evicts })
-	require.Contains(t, b.run("bucket", "sync"), "a downgrade is safe")
+	require.Contains(t, b.run("bucket", "sync"), "the disk has all layers")
 	b.server().stop()
 
 	b.useProgram(lastWithoutBuckets, "")

@@ -207,10 +207,9 @@ func printBucketStatus(w io.Writer, s bucket.Status) {
 		row("pending", "%s, %s", cli.Plural(s.PendingBlobs, "blob"), cli.Size(s.PendingBytes))
 	}
 	if s.Evicts {
-		row("evicted", "%s, %s; a downgrade is unsafe until bucket.local is removed and all layers have returned, except to d4bd9191 or later",
-			cli.Plural(s.EvictedBlobs, "blob"), cli.Size(s.EvictedBytes))
+		row("evicted", "%s, %s", cli.Plural(s.EvictedBlobs, "blob"), cli.Size(s.EvictedBytes))
 	} else {
-		row("evicted", "nothing; the disk has all layers, so a downgrade is safe")
+		row("evicted", "nothing; the disk has all layers")
 	}
 	if s.ReturningBlobs > 0 {
 		row("returning", "%s", cli.Plural(s.ReturningBlobs, "blob"))

@@ -271,7 +271,7 @@ func TestStatusShowsNoCountsWithoutAListing(t *testing.T) {
 	s.run(cli.StatusIncomplete, "bucket sync")
 	status := s.run(cli.StatusProblems, "bucket status")
 	require.NotRegexp(t, "stored|pending", status)
-	require.Contains(t, status, "4 blobs, 4.0 MiB; a downgrade is unsafe until bucket.local is removed")
+	require.Contains(t, status, "evicted   4 blobs, 4.0 MiB")
 }
 
 func TestExportWaitsForTheEndOfAnOutage(t *testing.T) {

@@ -203,7 +203,7 @@ func warnOfEnvironments(cmd *cobra.Command, name string, environments []string, 
 	if err != nil {
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: cannot check whether %s runs: %v\n", name, err)
 	} else if len(environments) > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s runs in %s; without it, its containers cannot start on another node\n", name, cli.Printable(firstFew(environments)))
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s runs in %s; without it, its containers cannot start on another host\n", name, cli.Printable(firstFew(environments)))
 	}
 }
 

@@ -57,7 +57,8 @@ func (t target) forgetVerification(tt *testing.T) {
 	require.NoError(tt, err)
 }
 
-// Whoever finds a stranded record makes it readable, and pauses removals until it has moved.
+// Each check that detects a misplaced record makes it readable, and pauses garbage collection until
+// the record is on the right node.
 func TestStrandedRecordIsFound(t *testing.T) {
 	longtest.Skip(t)
 	for name, find := range map[string]func(*testing.T, target){

@@ -68,11 +68,11 @@ func (l *List) MissingProblems(ctx context.Context, pushed []Image) (list []prob
 		}
 	}
 	if len(restorable) > 0 {
-		list = append(list, runningDeleted.New("Running images were deleted, so their containers cannot start on another node: "+problem.Examples(restorable),
+		list = append(list, runningDeleted.New("Running images were deleted, so their containers cannot start on another host: "+problem.Examples(restorable),
 			`If the deletion was a mistake, run "undelete IMAGE" before the restore period ends. Otherwise, deploy another image and report again.`))
 	}
 	if len(lost) > 0 {
-		list = append(list, runningLost.New("Running images are no longer in this registry, so their containers cannot start on another node: "+problem.Examples(lost),
+		list = append(list, runningLost.New("Running images are no longer in this registry, so their containers cannot start on another host: "+problem.Examples(lost),
 			"Unless an image was purged on purpose, push it again, for example from a node that has it. "+
 				"Alternatively, update or delete the workloads that name it, including old ReplicaSets and Jobs, and report again."))
 	}

@@ -146,7 +146,7 @@ func RunningProblems(ctx context.Context, cache Prober, l *running.List, list []
 	if err != nil || len(unavailable) == 0 {
 		return nil, err
 	}
-	return []problem.Problem{runningUnavailable.New("The cache cannot serve running images, so their containers cannot start on another node: "+problem.Examples(unavailable),
+	return []problem.Problem{runningUnavailable.New("The cache cannot serve running images, so their containers cannot start on another host: "+problem.Examples(unavailable),
 		`Deploy another image and report again. Alternatively, run "mirror unblock IMAGE" if a block is a mistake, or make the upstream registry serve the image again.`)}, nil
 }
 

@@ -202,6 +202,6 @@ func (c *call) warnIfRunning(tag string, d digest.Digest) {
 		c.log().Warn("cannot check whether a deleted image runs", "error", err)
 	}
 	if environments > 0 {
-		c.w.Header().Add("Warning", `299 - "the deleted image is running; its containers cannot start on another node"`)
+		c.w.Header().Add("Warning", `299 - "the deleted image is running; its containers cannot start on another host"`)
 	}
 }

@@ -104,7 +104,7 @@ func (h *Handler) block(r *route.Request, operator mirroradmin.Operator, image i
 		if n > 1 {
 			where += " and " + many(n-1, "other environment")
 		}
-		message += " It runs in " + where + ". Its containers will not start on another node."
+		message += " It runs in " + where + ". Its containers will not start on another host."
 	}
 	// The message travels in a URL, so it has room for only a few notices.
 	const maxNotices = 5

@@ -101,7 +101,7 @@ func (c *Checker) RunningProblems(ctx context.Context, list []running.Image) ([]
 	if err != nil || len(refused) == 0 {
 		return nil, err
 	}
-	return []problem.Problem{runningRefused.New("Pull rules refuse running images, so their containers cannot start on another node: "+problem.Examples(refused),
+	return []problem.Problem{runningRefused.New("Pull rules refuse running images, so their containers cannot start on another host: "+problem.Examples(refused),
 		findReason+`Then sign or replace the image, or add an exception to the rule. Its approvers can use "exception add".`)}, nil
 }
 
