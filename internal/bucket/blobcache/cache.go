@@ -123,7 +123,8 @@ func (c *Cache) acquire(ctx context.Context, d digest.Digest, size int64, source
 		fetchCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 		e = newEntry(d, size, file, cancel)
 		e.admit = sync.OnceValue(func() error { return c.admit(e) })
-		c.entries[d], c.promised = e, c.promised+size
+		c.entries[d] = e
+		c.promised += size
 		c.fetches.Go(func() {
 			e.fetch(fetchCtx, source, c.requests)
 			c.release(e)
@@ -138,7 +139,8 @@ func (c *Cache) acquire(ctx context.Context, d digest.Digest, size int64, source
 
 func (c *Cache) unlistIdle(e *entry) {
 	c.idle.Remove(e.idle)
-	e.idle, c.idleBytes = nil, c.idleBytes-e.size
+	e.idle = nil
+	c.idleBytes -= e.size
 }
 
 // fits reports whether size more bytes would fit if all entries without readers were removed.
@@ -154,8 +156,8 @@ func (c *Cache) admit(e *entry) error {
 		return errFile
 	}
 	e.admitted = true
-	c.promised = c.promised - e.size
-	c.bytes = c.bytes + e.size
+	c.promised -= e.size
+	c.bytes += e.size
 	for c.idle.Len() > 0 && (c.bytes > c.limit || len(c.entries) > c.maxFiles) {
 		c.removeOldest()
 	}
@@ -174,17 +176,17 @@ func (c *Cache) release(e *entry) {
 	defer c.unlock()
 	e.users--
 	done, err := e.result()
-	// Remove the entry if its download has failed. Also remove it, and cancel the download, when
-	// the last reader leaves before the download has finished, so that abandoned pulls cannot fill
-	// the cache. In that case, e.users is 1, because the download itself counts as a user.
-	if (err != nil || !done && e.users == 1) && c.entries[e.digest] == e {
+	// A download that is its own last user is canceled, so that it cannot fill the cache.
+	isAbandoned := !done && e.users == 1
+	if (err != nil || isAbandoned) && c.entries[e.digest] == e {
 		delete(c.entries, e.digest)
 		e.cancel()
 	}
 	switch {
 	case e.users > 0:
 	case c.entries[e.digest] == e:
-		e.idle, c.idleBytes = c.idle.PushBack(e), c.idleBytes+e.size
+		e.idle = c.idle.PushBack(e)
+		c.idleBytes += e.size
 	default:
 		c.remove(e)
 	}

@@ -47,6 +47,35 @@ func earliest(list *store.List, keys []string, limit format.Timestamp) format.Ti
 	return limit
 }
 
+// fixHistory tells when this registry first saw the fixes in one image's new report.
+type fixHistory struct {
+	known       *store.List // db.FixesList, which all images share
+	now         format.Timestamp
+	previous    *Report               // the image's last report
+	previousFix map[findingKey]string // the fixed versions in that report; "" if there was no fix
+}
+
+type findingKey struct{ id, pkg string }
+
+// firstSeen returns when the fix with the given keys was first seen, and whether that date also
+// applies to other images.
+func (h *fixHistory) firstSeen(f *scan.Finding, keys []string) (first format.Timestamp, isShared bool) {
+	first = earliest(h.known, keys, h.now)
+	previousFix, wasReported := h.previousFix[findingKey{f.ID, f.Package}]
+	if previousFix != "" {
+		// A rescan never restarts the grace period, even if the advisory names another version.
+		return min(first, format.Timestamp(h.previous.FixSeen[f.ID].UnixNano())), true
+	}
+	legacy := earliest(h.known, legacyKeys(f), h.now)
+	hasOnlyLegacyDate := first == h.now && legacy < h.now
+	if hasOnlyLegacyDate && !wasReported {
+		// This image may be a rebuild of one that an earlier version refused. The date may also
+		// belong to another distribution, so do not pass it on to other images.
+		return legacy, false
+	}
+	return first, true
+}
+
 // recordFixes returns the map for Report.FixSeen, and adds the report's new fixes to db.FixesList.
 // previous is the image's last report. If concurrent scans add a fix, the later time wins.
 func (s *Store) recordFixes(ctx context.Context, report *scan.Report, previous *Report) (map[string]time.Time, error) {
@@ -54,18 +83,17 @@ func (s *Store) recordFixes(ctx context.Context, report *scan.Report, previous *
 	if err != nil {
 		return nil, err
 	}
+	history := fixHistory{known: known, now: s.records.Now(), previous: previous, previousFix: make(map[findingKey]string)}
+	for _, f := range previous.Findings {
+		history.previousFix[findingKey{f.ID, f.Package}] = f.Fix
+	}
 	ofDistribution := make(map[string]bool)
 	for _, p := range report.Packages {
 		if slices.Contains(distributionTypes, p.Type) {
 			ofDistribution[p.Name] = true
 		}
 	}
-	type findingKey struct{ id, pkg string }
-	previousFix := make(map[findingKey]string)
-	for _, f := range previous.Findings {
-		previousFix[findingKey{f.ID, f.Package}] = f.Fix
-	}
-	now := s.records.Now()
+
 	seen := make(map[string]time.Time)
 	added := make(map[string]format.ListEntry)
 	for _, f := range report.Findings {
@@ -73,25 +101,17 @@ func (s *Store) recordFixes(ctx context.Context, report *scan.Report, previous *
 			continue
 		}
 		keys := fixKeys(&f, ofDistribution[f.Package])
-		first := earliest(known, keys, now)
-		legacy := earliest(known, legacyKeys(&f), now)
-		switch fix, wasFound := previousFix[findingKey{f.ID, f.Package}]; {
-		case fix != "":
-			// A rescan never restarts the period, even if the advisory now names another version.
-			first = min(first, format.Timestamp(previous.FixSeen[f.ID].UnixNano()))
-		case !wasFound && first == now && legacy < now:
-			// This image may be a rebuild of one that an earlier version refused. The date may also
-			// belong to another distribution, so do not pass it on to other images.
-			first = legacy
-			keys = nil
-		}
-		for _, key := range slices.DeleteFunc(keys, known.Has) {
-			added[key] = format.Add(key, first)
+		first, isShared := history.firstSeen(&f, keys)
+		for _, key := range keys {
+			if isShared && !known.Has(key) {
+				added[key] = format.Add(key, first)
+			}
 		}
 		if other, ok := seen[f.ID]; !ok || first.Time().Before(other) {
 			seen[f.ID] = first.Time().UTC()
 		}
 	}
+
 	// Append needs the newest entry first.
 	entries := slices.SortedFunc(maps.Values(added), func(a, b format.ListEntry) int { return cmp.Compare(b.Timestamp, a.Timestamp) })
 	for batch := range slices.Chunk(entries, db.MaxAppendEntries) {

@@ -45,7 +45,6 @@ var ErrNoLogin = NewProblem(http.StatusUnauthorized, "This route requires a logi
 // Explain converts an error into a message for the viewer, and logs unexpected errors.
 func (r *Request) Explain(err error) *Problem { return r.router.explain(r.Request, err) }
 
-// explain converts an error into a message for the viewer, and logs unexpected errors.
 func (rt *Router) explain(r *http.Request, err error) *Problem {
 	var known *Problem
 	var policy *images.PolicyError
