@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"math/bits"
-	"slices"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -21,56 +20,80 @@ import (
 // so that an outdated answer from the source cannot overwrite a newer local tag.
 func (c *comparison) syncTag(ctx context.Context, local *db.Tag) error {
 	name := local.Name
-	listed, isListed := c.listed[name]
-	needed := false // whether the tag is attached to an image that exists locally
-	if subject := images.AttachedTo(name); subject != "" {
-		manifests, err := c.store.ManifestSet(ctx, c.r.name)
-		if err != nil {
-			return err
-		}
-		needed = manifests.Has(subject)
+	isNeeded, err := c.isAttachedToLocalImage(ctx, name)
+	if err != nil {
+		return err
 	}
+	listed, isListed := c.listed[name]
 	// A resumed poll skips the tags that it has verified, even those that are no longer listed.
 	// Otherwise, it could see the deletions of a rollback, but not the moves that reveal it.
 	isVerified := false
 	if !c.source.extended {
 		c.record(func() { listed.Digest, isVerified = c.r.verified[name] })
 	}
+
+	existsHere := local.Digest != ""
+	isWanted := isListed && (isNeeded || c.selection.HasTag(name))
+	isPaused := existsHere && c.changedLocally(local) && !db.IsRuleActor(local.By)
+	// An elliptics-registry is asked once about a missing tag, which may reveal a rollback.
+	isKept := !isListed && !c.opt.Deletions && (!c.source.extended || c.r.kept[name])
+	isDeletionVerified := !isListed && isVerified && listed.Digest == ""
 	switch {
-	case local.Digest == "" && (!isListed || !needed && !c.selection.HasTag(name)):
+	case !existsHere && !isWanted:
 		return nil
-	case !needed && c.wasRemoved(local, listed):
+	case !isNeeded && c.wasRemoved(local, listed):
 		c.noteRemoved(local)
 		return nil
-	case local.Digest != "" && c.changedLocally(local) && !db.IsRuleActor(local.By):
+	case isPaused:
 		c.record(func() { c.paused = append(c.paused, name) })
 		return nil
-	case local.Digest != "" && local.Digest == listed.Digest:
+	case existsHere && local.Digest == listed.Digest:
 		if isListed && c.isSearchDue(local) {
 			return c.copy(ctx, local.Digest)
 		}
 		return c.completeIndex(ctx, local.Digest)
-	case !isListed && !c.opt.Deletions && (!c.source.extended || c.r.kept[name]):
+	case isKept:
 		c.record(func() { c.kept[name] = true })
 		return nil
-	case !isListed && isVerified && listed.Digest == "":
+	case isDeletionVerified:
 		return c.submit(ctx, &change{local: local, to: images.TagState{Name: name}})
 	}
-	theirs, err := c.source.tag(ctx, c.r.offered.Name, name)
-	switch {
-	case err != nil:
+	return c.queryAndSync(ctx, local, isNeeded)
+}
+
+// isAttachedToLocalImage reports whether a tag, such as a signature, belongs to a local image. Such
+// a tag is needed even if it is not selected, or was removed here.
+func (c *comparison) isAttachedToLocalImage(ctx context.Context, tag string) (bool, error) {
+	subject := images.AttachedTo(tag)
+	if subject == "" {
+		return false, nil
+	}
+	manifests, err := c.store.ManifestSet(ctx, c.r.name)
+	if err != nil {
+		return false, err
+	}
+	return manifests.Has(subject), nil
+}
+
+// queryAndSync continues syncTag if the source's list of tags is not enough for a decision.
+func (c *comparison) queryAndSync(ctx context.Context, local *db.Tag, isNeeded bool) error {
+	theirs, err := c.source.tag(ctx, c.r.offered.Name, local.Name)
+	if err != nil {
 		return err
+	}
+	_, isListed := c.listed[local.Name]
+	switch {
 	case theirs.Digest == "" && isListed: // either deleted just now, or the source is damaged
 		return errors.New("the source lists it, but does not serve it")
 	case theirs.Digest == local.Digest:
 		if c.isSearchDue(local) {
-			err = c.copy(ctx, theirs.Digest)
+			if err := c.copy(ctx, theirs.Digest); err != nil {
+				return err
+			}
 		}
-		if err == nil {
-			c.noteVerified(theirs)
-		}
-		return err
-	case !needed && c.wasRemoved(local, theirs):
+		c.noteVerified(theirs)
+		return nil
+	case !isNeeded && c.wasRemoved(local, theirs):
 		c.noteRemoved(local)
 		c.noteVerified(theirs)
 		return nil
@@ -78,28 +101,36 @@ func (c *comparison) syncTag(ctx context.Context, local *db.Tag) error {
 		c.noteVerified(theirs)
 		return c.submit(ctx, &change{local: local, to: theirs})
 	}
-	ch := &change{local: local, to: theirs}
-	if ch.to.Changed, err = c.pushTime(theirs); err != nil {
+	return c.copyAndSubmit(ctx, local, theirs)
+}
+
+// copyAndSubmit copies the image of a new or moved tag, and submits the change. It returns
+// errCopying while that image is still being copied, even if the tag advances to an earlier one.
+func (c *comparison) copyAndSubmit(ctx context.Context, local *db.Tag, theirs images.TagState) error {
+	pushed, err := c.pushTime(theirs)
+	if err != nil {
 		return err
 	}
-	switch err := c.copyWithAttachedTags(ctx, name, theirs.Digest); {
-	case err == nil:
-		if !c.source.extended {
-			// Remember the source's digest, so that the next pass need not ask for it again if a
-			// rate limit interrupts this pass. It is safe to do so before the local tag is set,
-			// because the next pass skips the tag only if the local tag has this digest.
-			c.noteVerified(theirs)
+	theirs.Changed = pushed
+	newest := &change{local: local, to: theirs}
+
+	err = c.copyWithAttachedTags(ctx, local.Name, theirs.Digest)
+	if errors.Is(err, errCopying) {
+		earlier, err := c.catchUp(ctx, newest)
+		if err != nil {
+			return err
 		}
-		return c.submit(ctx, ch)
-	case !errors.Is(err, errCopying):
+		return cmp.Or(c.submit(ctx, earlier), errCopying)
+	}
+	if err != nil {
 		return err
 	}
-	if ch, err = c.catchUp(ctx, ch); err != nil {
-		return err
+	if !c.source.extended {
+		// This is safe before the local tag is set, because the next pass skips the tag only if
+		// the local tag has this digest.
+		c.noteVerified(theirs)
 	}
-	// An earlier image of the tag has now been copied, so move the tag to that image. Return
-	// errCopying even if that succeeds, because the tag's newest image is still being copied.
-	return cmp.Or(c.submit(ctx, ch), errCopying)
+	return c.submit(ctx, newest)
 }
 
 // noteVerified records the digest that the source has reported for a tag, so that a pass that
@@ -134,7 +165,8 @@ func (c *comparison) noteRemoved(local *db.Tag) {
 	}
 	c.record(func() {
 		if db.IsRuleActor(local.By) {
-			c.expired, c.anExpired = c.expired+1, min(cmp.Or(c.anExpired, local.Name), local.Name)
+			c.expired++
+			c.anExpired = min(cmp.Or(c.anExpired, local.Name), local.Name)
 		} else {
 			c.deleted = append(c.deleted, local.Name)
 		}
@@ -157,11 +189,12 @@ func (c *comparison) isSearchDue(local *db.Tag) bool {
 		defer c.mu.Unlock()
 		return !c.r.searchedImages[local.Digest]
 	}
-	step := func(at time.Time) int {
+	ageDoublings := func(at time.Time) int {
 		return bits.Len64(uint64(max(0, at.Sub(local.Set)) / max(c.opt.Interval, time.Second)))
 	}
 	copied := c.Status().FirstCopied
-	return !copied.IsZero() && local.Set.After(copied) && c.now().Sub(local.Set) < searchInterval && step(c.start) > step(c.r.compared)
+	isNew := !copied.IsZero() && local.Set.After(copied) && c.now().Sub(local.Set) < searchInterval
+	return isNew && ageDoublings(c.start) > ageDoublings(c.r.compared)
 }
 
 // completeIndex copies the child manifests that are missing from a local index. The source may have
@@ -194,10 +227,16 @@ func (c *comparison) pushTime(theirs images.TagState) (time.Time, error) {
 		}
 		pushed = cmp.Or(c.pushTimes[theirs.Name], pushed)
 	}
-	if now := c.now(); pushed.IsZero() || pushed.After(now.Add(time.Hour)) {
-		return slices.MinFunc([]time.Time{cmp.Or(c.listed[theirs.Name].Changed, now), now}, time.Time.Compare), nil
+	now := c.now()
+	isPlausible := !pushed.IsZero() && !pushed.After(now.Add(time.Hour))
+	if isPlausible {
+		return pushed, nil
 	}
-	return pushed, nil
+	estimate := c.listed[theirs.Name].Changed
+	if estimate.IsZero() || estimate.After(now) {
+		return now, nil
+	}
+	return estimate, nil
 }
 
 // readPushTimes asks the source when the repository's tags were pushed. It fails only if the pass
@@ -216,26 +255,24 @@ func (c *comparison) readPushTimes(ctx context.Context) (map[string]time.Time, e
 // locally, submit creates it at once. A move or deletion of an existing tag is only added to the
 // plan, which is applied at the end of the pass.
 func (c *comparison) submit(ctx context.Context, ch *change) (err error) {
-	local, theirs := ch.local, ch.to
-	if local.Digest == "" {
-		err = c.setTag(ctx, c.r, ch)
-	} else {
-		ch.suspicion, err = c.suspect(ctx, local, theirs)
-		ch.routine = c.isRoutine(ch)
+	if ch.local.Digest == "" {
+		if err := c.setTag(ctx, c.r, ch); err != nil {
+			return err
+		}
+		c.record(func() { c.count(c.now()) })
+		return nil
 	}
+	ch.suspicion, err = c.suspect(ctx, ch.local, ch.to)
 	if err != nil {
 		return err
 	}
-	c.record(func() {
-		switch {
-		case local.Digest == "":
-			c.count(c.now())
-		case theirs.Digest == "" && !c.opt.Deletions && ch.suspicion == "":
-			c.kept[local.Name] = true
-		default:
-			c.changes = append(c.changes, ch)
-		}
-	})
+	ch.routine = c.isRoutine(ch)
+	isIgnoredDeletion := ch.to.Digest == "" && !c.opt.Deletions && ch.suspicion == ""
+	if isIgnoredDeletion {
+		c.record(func() { c.kept[ch.local.Name] = true })
+	} else {
+		c.record(func() { c.changes = append(c.changes, ch) })
+	}
 	return nil
 }
 
@@ -249,7 +286,8 @@ func (c *comparison) changedLocally(t *db.Tag) bool {
 // must not copy such a tag again, because that would undo the deletion. The result is false if the
 // source has since moved the tag to a different image.
 func (c *comparison) wasRemoved(local *db.Tag, theirs images.TagState) bool {
-	if local.Digest != "" || len(local.History) == 0 || theirs.Digest == "" || local.History[0].Digest != theirs.Digest {
+	isDeleted := local.Digest == "" && len(local.History) > 0
+	if !isDeleted || theirs.Digest == "" || local.History[0].Digest != theirs.Digest {
 		return false
 	}
 	if c.source.extended && theirs.Changed.After(local.Set) {
@@ -265,13 +303,19 @@ func (c *comparison) wasRemoved(local *db.Tag, theirs images.TagState) bool {
 // afterwards, so the tag never appears without its signatures.
 func (c *comparison) copyWithAttachedTags(ctx context.Context, tag string, d digest.Digest) error {
 	err := c.copy(ctx, d)
-	if err == nil {
-		c.record(func() { err = cmp.Or(c.copiedEarlier[d], c.copies).CheckTag(tag, d) })
+	if err != nil {
+		return err
+	}
+	c.record(func() { err = cmp.Or(c.copiedEarlier[d], c.copies).CheckTag(tag, d) })
+	if err != nil || images.AttachedTo(tag) != "" {
+		return err
 	}
 	for _, name := range images.AttachedTags(d) {
-		if syncAttached := c.synced[name]; err == nil && syncAttached != nil && images.AttachedTo(tag) == "" {
-			err = syncAttached()
+		if syncAttached := c.synced[name]; syncAttached != nil {
+			if err := syncAttached(); err != nil {
+				return err
+			}
 		}
 	}
-	return err
+	return nil
 }
