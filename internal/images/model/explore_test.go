@@ -23,6 +23,7 @@ type scenario struct {
 	ops     []op
 	blobs   bool         // the manifests need the blob and do not exist initially
 	links   bool         // together with blobs: the manifests also need the link, which only a mount writes
+	batches bool         // without blobs: a push announces its tag in the batch that writes it
 	disk    bool         // a replica loses its disk
 	older   bool         // the replacement disk holds the initial state instead of being empty
 	start   func(*world) // optionally modifies the initial world

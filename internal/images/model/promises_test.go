@@ -15,7 +15,7 @@ type op struct {
 var operations = map[string]func(*client, op) int8{
 	"put": put, "put if": putIf, "get": get, "head": head, "untag": untag, "remove": remove, "removeUnused": remove, "finish": finish,
 	"put blob": putBlob, "purge": purge, "rewrite": rewrite, "fill": fill, "undelete": undelete, "refused put": refusedPut,
-	"mount": mount,
+	"mount": mount, "put new blob": putNewBlob, "put unused blob": putUnusedBlob,
 }
 
 // These are the results of operations. The operation get returns a manifest's number instead.
@@ -74,8 +74,9 @@ func (m *model) wrong(w *world) string {
 		}
 	}
 	for i, o := range m.ops {
-		if o.do == "mount" && w.ops[i].status == ended && w.ops[i].result == done {
-			return fmt.Sprintf("%d has mounted the blob, which is gone", i)
+		addsBlob := o.do == "mount" || o.do == "put new blob"
+		if addsBlob && w.ops[i].status == ended && w.ops[i].result == done {
+			return fmt.Sprintf("%d has added the blob, which is gone", i)
 		}
 	}
 	return ""

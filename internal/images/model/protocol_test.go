@@ -13,6 +13,13 @@ package model
 
 // put models a PUT of the manifest o.val with the tag o.tag.
 func put(c *client, o op) int8 {
+	if c.batches {
+		return retag(c, o)
+	}
+	return putInSteps(c, o)
+}
+
+func putInSteps(c *client, o op) int8 {
 	t, d := tag(o.tag), manifest(o.val)
 	c.add(users(d), o.tag)
 	if c.blobs && !c.needLayer(o.val) {
@@ -23,6 +30,23 @@ func put(c *client, o op) int8 {
 	mine := record{at: c.now(), state: alive, val: o.val}
 	if c.planted("an unchanged tag is not written") && before.state == alive && before.val == o.val {
 		mine = before // orders a crashed client's minority write after this push
+	}
+	c.write(t, mine)
+	c.lookAgain(t, mine)
+	return done
+}
+
+// retag reads first. If the manifest is alive, it writes the tag directly after the back-reference.
+func retag(c *client, o op) int8 {
+	t, d := tag(o.tag), manifest(o.val)
+	before := c.read(t)
+	isUnchanged := before.state == alive && before.val == o.val
+	if isUnchanged || c.read(d).state != alive {
+		return putInSteps(c, o)
+	}
+	mine := record{at: c.now(), state: alive, val: o.val}
+	if !c.planted("a batch omits the back-reference of its tag") {
+		c.add(users(d), o.tag)
 	}
 	c.write(t, mine)
 	c.lookAgain(t, mine)
@@ -295,6 +319,32 @@ func putBlob(c *client, _ op) int8 {
 	if !c.needBlob(0) {
 		c.write(blob, record{at: c.now(), state: alive, val: c.op + 1})
 	}
+	return done
+}
+
+// putNewBlob is like putBlob, with ordered batches. If the blob has never existed, it writes the
+// blob directly after the back-reference, and only then reads the blob again.
+func putNewBlob(c *client, o op) int8 {
+	if c.read(blob).state != none {
+		return putBlob(c, o)
+	}
+	late := c.planted("a new blob is written before its back-reference")
+	if !late {
+		c.add(users(blob), 0)
+	}
+	c.write(blob, record{at: c.now(), state: alive, val: c.op + 1})
+	if late {
+		c.add(users(blob), 0)
+	}
+	if !c.planted("a new blob is not read again") && !c.keepBlob() {
+		c.write(blob, record{at: c.now(), state: alive, val: c.op + 1})
+	}
+	return done
+}
+
+// putUnusedBlob models a PUT of the blob to another repository, whose link is then purged.
+func putUnusedBlob(c *client, _ op) int8 {
+	c.write(blob, record{at: c.now(), state: alive, val: c.op + 1})
 	return done
 }
 

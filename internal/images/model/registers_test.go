@@ -67,6 +67,12 @@ func TestPlantedBugs(t *testing.T) {
 		{scenario{blobs: true, links: true, ops: []op{{0, "mount", 0, 0}, {1, "purge", 0, 0}, {2, "put", 1, 1}, {2, "get", 1, 0}}},
 			[]string{"a mount does not look again", "a mount does not revive the blob", "a link is written before its back-reference"}},
 		{scenario{blobs: true, links: true, ops: []op{{0, "mount", 0, 0}, {0, "put", 1, 1}, {1, "purge", 0, 0}, {1, "purge", 0, 0}, {2, "put blob", 0, 0}, {2, "mount", 0, 0}}}, nil},
+		{scenario{batches: true, ops: []op{{0, "put", 1, 2}, {1, "remove", 0, 2}, {2, "get", 1, 0}, {2, "head", 0, 2}}},
+			[]string{"a push does not look again", "a batch omits the back-reference of its tag"}},
+		{scenario{blobs: true, start: withoutBlob, ops: []op{{0, "put new blob", 0, 0}, {1, "put unused blob", 0, 0}, {1, "purge", 0, 0}}},
+			[]string{"a new blob is not read again"}},
+		{scenario{blobs: true, start: withoutBlob, ops: []op{{0, "put new blob", 0, 0}, {1, "purge", 0, 0}}},
+			[]string{"a new blob is written before its back-reference"}},
 		{scenario{disk: true, ops: []op{{0, "put", 1, 2}, {1, "fill", 0, 0}, {1, "get", 1, 0}, {2, "get", 1, 0}}},
 			[]string{"a replica with a new disk votes", "a disk is filled at once", "a disk is filled from one replica"}},
 		{scenario{disk: true, ops: []op{{0, "put if", 1, 2}, {1, "fill", 0, 0}, {2, "put if", 1, 2}}},
@@ -122,6 +128,12 @@ func walkThrough(s scenario, walks int) error {
 	return nil
 }
 
+func withoutBlob(w *world) {
+	for r := range w.store {
+		w.store[r][blob] = record{}
+	}
+}
+
 // interrupted sets up a world in which client 0 crashed during a deletion: t2 is deleted, and t1 is
 // deleted on only one replica.
 func interrupted(w *world) {
@@ -158,7 +170,7 @@ func TestRandomScenarios(t *testing.T) {
 		scenarios /= 10
 	}
 	for i := range scenarios {
-		s, do := scenario{}, tagged
+		s, do := scenario{batches: i%4 == 2}, tagged
 		if i%4 == 0 {
 			s.blobs, do = true, layered
 		}
