@@ -33,7 +33,7 @@ func (s *Store) AdoptBlob(ctx context.Context, repository string, d digest.Diges
 	if err != nil || db.Visible(linked) && db.Visible(blob) {
 		return err
 	}
-	if err := s.db.Announce(ctx, s.records.Now(), repository, d, format.ContentID{}, ""); err != nil {
+	if err := s.db.Announce(ctx, repository, d); err != nil {
 		return err
 	}
 	if blob == nil || !blob.Content.Equal(&old.Content) {
@@ -61,7 +61,7 @@ func (s *Store) AdoptBlob(ctx context.Context, repository string, d digest.Diges
 			return err
 		},
 		func() error {
-			_, err := s.db.Link(ctx, repository, d, linked, "")
+			_, err := s.db.Link(ctx, repository, d, linked, nil, "")
 			return err
 		},
 	)

@@ -28,10 +28,22 @@ const maxAbsent = 256
 // at the first batch with a missing object. It returns the manifest's current record, and the
 // current state of the request's tags.
 func (p *put) announceAll(ctx context.Context, ts format.Timestamp) (old *format.Record, tags []*db.Tag, err error) {
+	p.announcesInBatch = false
+	if p.mayAnnounceInBatch() {
+		old, tags, err = p.check(ctx, p.doc.References, true)
+		if err != nil {
+			return nil, nil, err
+		}
+		// An unchanged tag is not written, so nothing would be read after its announcement.
+		p.announcesInBatch = !slices.ContainsFunc(tags, func(t *db.Tag) bool { return t.Digest == p.Digest })
+		if p.announcesInBatch {
+			return old, tags, nil
+		}
+	}
 	for rest := p.doc.References; ; {
 		now := rest[:min(len(rest), announceBatch)]
 		rest = rest[len(now):]
-		if err := p.announce(ctx, ts, now); err != nil {
+		if err := p.store.records.WriteSteps(ctx, p.announcement(ts, now)); err != nil {
 			return nil, nil, err
 		}
 		old, tags, err = p.check(ctx, now, true)
@@ -41,15 +53,23 @@ func (p *put) announceAll(ctx context.Context, ts format.Timestamp) (old *format
 	}
 }
 
-// announce performs the first writes of a manifest push, which tell garbage collection and
-// concurrent deletions what the push needs. It writes:
+// mayAnnounceInBatch reports whether the request only adds tags to a stored manifest, and can
+// announce them in the batch that writes them. The manifest's own push has announced its
+// references, and restoreIfDeleted is the read that follows the announcement of the tags.
+func (p *put) mayAnnounceInBatch() bool {
+	onlyTags := p.skipsBackrefs && p.fromClient() && !p.conditional()
+	return onlyTags && p.store.ordersBatches() && len(p.doc.References) <= announceBatch
+}
+
+// announcement returns the first writes of a manifest push, which tell garbage collection and
+// concurrent deletions what the push needs. They are:
 //
 //   - for each of the given blobs and children, a back-reference to the manifest;
 //   - for the manifest, a back-reference to each of the request's tags;
-//   - a review, which makes garbage collection examine the manifest later.
-func (p *put) announce(ctx context.Context, ts format.Timestamp, references []db.Reference) error {
-	s := p.store
-	lists := []store.Entries{s.db.ReviewEntries(ts, db.Review{Kind: db.ReviewManifest, Repository: p.repository, Digest: p.Digest})}
+//   - a review, which makes garbage collection examine the manifest later, and any other reviews.
+func (p *put) announcement(ts format.Timestamp, references []db.Reference, reviews ...db.Review) store.Step {
+	reviews = append(reviews, db.Review{Kind: db.ReviewManifest, Repository: p.repository, Digest: p.Digest})
+	lists := []store.Entries{p.store.db.ReviewEntries(ts, reviews...)}
 	if !p.skipsBackrefs {
 		user := []format.ListEntry{format.Add(db.ManifestBackref(p.Digest), ts)}
 		for _, r := range references {
@@ -70,7 +90,7 @@ func (p *put) announce(ctx context.Context, ts format.Timestamp, references []db
 		}
 		lists = append(lists, store.Entries{List: db.BackrefList(p.repository, p.Digest), Entries: entries})
 	}
-	return s.records.AppendAll(ctx, lists...)
+	return store.Step{Appends: lists}
 }
 
 // precheck rejects a push that is certain to fail, before the push adds any back-references. That

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/opencontainers/go-digest"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
@@ -106,34 +107,6 @@ func (s *Store) isServed(ctx context.Context, repository string, d digest.Digest
 	return ok && !upload.Dropped() && s.db.MayArrive(upload.Timestamp), err
 }
 
-// commitBlob performs the final writes of a blob push, after DB.Announce has added the
-// back-reference. It links the blob to the repository, and writes the blob's record unless the blob
-// is already on the disk. The result "kept" is true if the blob now uses the content that the
-// caller passed, and false if it uses an existing copy.
-func (s *Store) commitBlob(
-	ctx context.Context, repository string, d digest.Digest, content format.Content, inline []byte, actor string,
-) (b *Blob, kept bool, err error) {
-	claim, err := s.db.Claim(ctx, repository, db.QuotaItem{Kind: db.ItemBlob, Repository: repository, Digest: d, Size: int64(content.Size()) + int64(len(inline))})
-	if err != nil {
-		return nil, false, err
-	}
-	oldLink, oldBlob, err := s.db.ReadBlob(ctx, repository, d)
-	if err != nil {
-		return nil, false, err
-	}
-	now, linked, err := s.db.StoreAndLink(ctx, repository, d, oldBlob, oldLink, content, inline, actor)
-	if err != nil {
-		// Keep the reserved quota, because the write may have succeeded despite the error.
-		return nil, false, fmt.Errorf("%s: %w", d, err)
-	}
-	s.links.set(db.LinkKey(repository, d), true)
-	if s.bucket != nil {
-		s.bucket.Used(d, now.Size(), true)
-	}
-	err = claim.Confirm(ctx, func(*db.QuotaItem) format.Timestamp { return linked.Timestamp })
-	return s.blob(d, now), now.Content.Equal(&content), err
-}
-
 // PutBlob stores a blob whose digest is known in advance.
 func (s *Store) PutBlob(ctx context.Context, repository string, r io.Reader, d digest.Digest, actor string) (*Blob, error) {
 	if err := CheckRepository(repository); err != nil {
@@ -143,57 +116,179 @@ func (s *Store) PutBlob(ctx context.Context, repository string, r io.Reader, d d
 		return nil, err
 	}
 	return store.ShareSync(ctx, s.records, func(ctx context.Context) (*Blob, error) {
-		return s.receive(ctx, repository, d, actor, r, s.records.NewWriter(ctx, db.BlobKey(d)), nil)
+		p := &blobPut{store: s, repository: repository, digest: d, actor: actor, writer: s.records.NewWriter(ctx, db.BlobKey(d))}
+		return p.receive(ctx, r)
 	})
 }
 
-// receive stores the remaining data of a blob from r, verifies the digest, and commits the blob. If
-// the call completes an upload that has already stored data, upload is the record of that upload.
-// Otherwise, upload is nil.
-func (s *Store) receive(
-	ctx context.Context, repository string, d digest.Digest, actor string, r io.Reader, w *store.ContentWriter, upload *format.Record,
-) (_ *Blob, err error) {
+// blobPut holds the state of a request that completes a blob.
+type blobPut struct {
+	store      *Store
+	repository string
+	digest     digest.Digest
+	actor      string
+	writer     *store.ContentWriter
+	upload     *format.Record // the upload that has already stored data, or nil
+
+	content format.Content
+	inline  []byte
+	// endedUpload means that the commit has ended the upload, and left none of its chunks unused.
+	endedUpload bool
+}
+
+// receive stores the remaining data of the blob from r, verifies the digest, and commits the blob.
+func (p *blobPut) receive(ctx context.Context, r io.Reader) (*Blob, error) {
+	s := p.store
 	kept := false
 	defer func() {
 		if !kept {
-			w.Abandon()
+			p.writer.Abandon()
 		}
 	}()
-	from := ""
-	if upload != nil && !upload.Content.Empty() {
-		from = upload.Name
-	}
 	wctx, cancel := s.db.Detach(ctx)
 	defer cancel()
-	announced := make(chan error, 1)
-	ts := s.records.Now()
-	go func() { announced <- s.db.Announce(wctx, ts, repository, d, w.ID(), from) }()
-	sum, failed := s.writeRest(ctx, w, r, d.Algorithm(), upload)
-	if err := <-announced; err != nil {
-		return nil, err
+	commit := p.announceAndCommit
+	var announcing errgroup.Group
+	if !s.ordersBatches() { // the announcement needs its own round trip, which the transfer hides
+		commit = p.commit
+		ts := s.records.Now()
+		announcing.Go(func() error { return p.announce(wctx, ts) })
 	}
-	if failed != nil {
-		return nil, failed
+	sum, failed := s.writeRest(ctx, p.writer, r, p.digest.Algorithm(), p.upload)
+	err := cmp.Or(announcing.Wait(), failed)
+	if err != nil {
+		return nil, err
 	}
 	wctx, cancel = s.db.Detach(ctx)
 	defer cancel()
-	content, inline, err := w.Flush(wctx)
+	p.content, p.inline, err = p.writer.Flush(wctx)
 	if err != nil {
 		return nil, err
 	}
 	if sum == nil { // the hash was not computed while the data arrived
-		if sum, err = s.rehash(ctx, d, content, inline); err != nil {
+		if sum, err = s.rehash(ctx, p.digest, p.content, p.inline); err != nil {
 			return nil, err
 		}
 	}
-	if got := digest.NewDigest(d.Algorithm(), sum); got != d {
-		return nil, fmt.Errorf("%w: expected %s, got %s", ErrDigestMismatch, d, got)
+	if got := digest.NewDigest(p.digest.Algorithm(), sum); got != p.digest {
+		return nil, fmt.Errorf("%w: expected %s, got %s", ErrDigestMismatch, p.digest, got)
 	}
-	if err := s.checkNotEnded(wctx, upload); err != nil {
+	rec, err := commit(wctx)
+	if err != nil {
 		return nil, err
 	}
-	b, kept, err := s.commitBlob(wctx, repository, d, content, inline, actor)
-	return b, err
+	kept = rec.Content.Equal(&p.content)
+	s.links.set(db.LinkKey(p.repository, p.digest), true)
+	if s.bucket != nil {
+		s.bucket.Used(p.digest, rec.Size(), true)
+	}
+	return s.blob(p.digest, rec), nil
+}
+
+func (p *blobPut) announce(ctx context.Context, ts format.Timestamp) error {
+	return p.store.records.WriteSteps(ctx, p.announcement(ts))
+}
+
+// announcement returns the writes of DB.Announce. If the blob takes over the chunks of an upload,
+// it also registers the blob as their owner.
+func (p *blobPut) announcement(ts format.Timestamp) store.Step {
+	step := store.Step{Appends: p.store.db.Announcement(ts, p.repository, p.digest, p.writer.ID())}
+	if p.upload != nil && !p.upload.Content.Empty() {
+		step.Owners = []format.Owners{{ID: p.writer.ID(), Timestamp: ts, Paths: []string{p.upload.Name, db.BlobKey(p.digest)}}}
+	}
+	return step
+}
+
+// claim reserves quota for the blob. The reservation stays if a write fails, because the write may
+// have succeeded despite the error.
+func (p *blobPut) claim(ctx context.Context) (*db.Claim, error) {
+	size := int64(p.content.Size()) + int64(len(p.inline))
+	return p.store.db.Claim(ctx, p.repository, db.QuotaItem{Kind: db.ItemBlob, Repository: p.repository, Digest: p.digest, Size: size})
+}
+
+// commit links the announced blob to the repository, and returns the blob's record. It writes that
+// record unless the blob is already on the disk.
+func (p *blobPut) commit(ctx context.Context) (*format.Record, error) {
+	s := p.store
+	if err := s.checkNotEnded(ctx, p.upload); err != nil {
+		return nil, err
+	}
+	claim, err := p.claim(ctx)
+	if err != nil {
+		return nil, err
+	}
+	link, blob, err := s.db.ReadBlob(ctx, p.repository, p.digest)
+	if err != nil {
+		return nil, err
+	}
+	blob, err = s.db.StoreAndLink(ctx, p.repository, p.digest, blob, link, p.content, p.inline, claim, p.actor)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", p.digest, err)
+	}
+	return blob, nil
+}
+
+// announceAndCommit is like commit, for a blob that is not announced yet.
+func (p *blobPut) announceAndCommit(ctx context.Context) (*format.Record, error) {
+	s := p.store
+	link, blob, err := s.db.ReadBlob(ctx, p.repository, p.digest)
+	if err != nil {
+		return nil, err
+	}
+	if link == nil && blob == nil && !s.mayBeCollected(p.upload) {
+		return p.commitInOneBatch(ctx)
+	}
+	if err := p.announce(ctx, s.records.Now()); err != nil {
+		return nil, err
+	}
+	return p.commit(ctx)
+}
+
+// commitInOneBatch announces, stores, and links a blob that has never existed, and ends its upload.
+func (p *blobPut) commitInOneBatch(ctx context.Context) (*format.Record, error) {
+	s := p.store
+	claim, err := p.claim(ctx)
+	if err != nil {
+		return nil, err
+	}
+	ts := s.records.Now()
+	blob := &format.Record{State: format.StateLive, Timestamp: ts, Mtime: ts, Name: db.BlobKey(p.digest), Content: p.content, Inline: p.inline}
+	link := db.NewLink(p.repository, p.digest, ts, p.actor)
+	steps := []store.Step{p.announcement(ts), {Records: []*format.Record{blob, link}}, claim.LinkConfirmation(link)}
+	if p.upload != nil {
+		steps = append(steps, store.Step{Records: []*format.Record{s.completedUpload(p.upload, p.digest)}})
+	}
+	if err := s.records.WriteSteps(ctx, steps...); err != nil {
+		return nil, fmt.Errorf("%s: %w", p.digest, err)
+	}
+	blob, err = p.keep(ctx, blob)
+	p.endedUpload = err == nil && blob.Content.Equal(&p.content)
+	return blob, err
+}
+
+// keep is the read that follows the announcement in commitInOneBatch. The written record may have
+// lost to that of a concurrent push, which a purge has marked or removed before the announcement.
+func (p *blobPut) keep(ctx context.Context, written *format.Record) (*format.Record, error) {
+	s := p.store
+	blob, err := s.records.Read(ctx, written.Name)
+	if err != nil {
+		return nil, err
+	}
+	blob, err = s.db.KeepBlob(ctx, blob)
+	if err != nil || db.Visible(blob) {
+		return blob, err
+	}
+	link, err := s.records.Read(ctx, db.LinkKey(p.repository, p.digest))
+	switch {
+	case err != nil:
+		return nil, err
+	case !link.Exists(): // the push counts as having preceded the purge of its link
+		return written, nil
+	case link.Timestamp == written.Timestamp && !blob.Exists():
+		// The link has prevented all later purges, so none can have destroyed this push's content.
+		return s.db.StoreBlob(ctx, p.digest, blob, p.content, p.inline)
+	}
+	return nil, fmt.Errorf("%s: %w; push it again", p.digest, db.ErrConflict)
 }
 
 // DeleteBlob removes a blob from a repository. It fails with *InUseError if a manifest refers to

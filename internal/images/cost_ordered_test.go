@@ -1,14 +1,17 @@
 package images_test
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
@@ -25,6 +28,9 @@ func (m orderedMeter) Batch(ctx context.Context, group uint32, parts []kv.Part) 
 		kv.SendEach(ctx, m.meter, group, parts)
 		return
 	}
+	m.Mu.Lock()
+	m.records++ // counts log entries, including concurrent ones and those after the response
+	m.Mu.Unlock()
 	time.Sleep(roundTime)
 	for i, p := range parts {
 		parts[i].Err = m.MemStore.Write(ctx, group, p.Key, *p.Write)
@@ -40,7 +46,7 @@ func TestLogEntriesOfRequests(t *testing.T) {
 		ctx := t.Context()
 		takes := func(what string, entries int, f func() error) {
 			t.Helper()
-			require.Equal(t, entries, m.of(func() { require.NoError(t, f()) }).rounds, what)
+			require.Equal(t, entries, m.of(func() { require.NoError(t, f()) }).records, what)
 		}
 		imagestest.PutImage(t, s, "r", 1, "stays")
 		config := imagestest.PutBlob(t, s, "r", []byte("{}"))
@@ -53,8 +59,8 @@ func TestLogEntriesOfRequests(t *testing.T) {
 		}
 		takes("PUT manifest in a new repository", 2, func() error { return put("new", "v1") })
 		takes("PUT manifest", 2, func() error { return put("r", "v1") })
-		takes("PUT tag", 2, func() error { return put("r", "v2") })
-		takes("DELETE tag", 2, func() error { return s.DeleteTag(ctx, "r", "v2", "") })
+		takes("PUT tag", 1, func() error { return put("r", "v2") })
+		takes("DELETE tag", 1, func() error { return s.DeleteTag(ctx, "r", "v2", "") })
 		takes("DELETE manifest", 2, func() error { return s.DeleteManifest(ctx, "r", image.Digest, "") })
 
 		var tags []string
@@ -67,4 +73,46 @@ func TestLogEntriesOfRequests(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, []string{"stays"}, left)
 	})
+}
+
+// streamBlob sends a blob with PATCH and PUT, as Docker does.
+func streamBlob(t *testing.T, s *images.Store, repository string, content []byte) v1.Descriptor {
+	t.Helper()
+	id := images.NewUploadID()
+	blob := imagestest.Describe(content, v1.MediaTypeImageLayer)
+	_, err := s.Append(t.Context(), repository, id, 0, "", bytes.NewReader(content))
+	require.NoError(t, err)
+	_, err = s.Finish(t.Context(), repository, id, -1, nil, blob.Digest, "")
+	require.NoError(t, err)
+	return blob
+}
+
+func TestLogEntriesOfPushes(t *testing.T) {
+	quota := imagestest.Quota(policy.Quota{Name: "large", Repositories: policy.Patterns{"r"}, Bytes: 1 << 30})
+	for _, want := range []struct {
+		rules      *policy.Rules
+		image, tag int
+	}{{nil, 13, 1}, {quota, 18, 2}} {
+		synctest.Test(t, func(t *testing.T) {
+			m := &meter{MemStore: imagestest.NewMemStore(1)}
+			s := imagestest.NewStore(t, orderedMeter{m}, db.Options{Rules: want.rules})
+			imagestest.PutImage(t, s, "r", 1, "first")
+			var image *db.Manifest
+			push := m.of(func() {
+				var layers []v1.Descriptor
+				for i := range uint64(3) {
+					layers = append(layers, streamBlob(t, s, "r", imagestest.Random(256<<10, i)))
+				}
+				image = imagestest.Put(t, s, "r", imagestest.Image(t, streamBlob(t, s, "r", []byte("{}")), nil, layers...), "v1")
+			})
+			require.Equal(t, want.image, push.records, "a streamed image")
+			imagestest.RequireComplete(t, s, "r", image)
+			// For some of these images, the reviews of both manifests belong in the same list.
+			for i := range uint64(2 * db.ReviewShards) {
+				imagestest.PutImage(t, s, "r", 10+i, "latest")
+				move := m.of(func() { imagestest.Put(t, s, "r", image.Content, "latest") })
+				require.Equal(t, want.tag, move.records, "a moved tag")
+			}
+		})
+	}
 }

@@ -40,6 +40,12 @@
 // sees the other. Garbage can therefore be collected while clients push, and the cost of a deletion
 // does not depend on the size of the registry.
 //
+// If the store has ordered batches (kv.Properties.OrderedBatches), consecutive writes share a
+// batch. A mount, the first push of a blob, and a new tag of a stored manifest then need only one.
+// They read first, write the announcement and the reference together, and then read the target
+// again. That last read upholds the rule: if a deletion has missed the announcement, the request
+// restores the target or fails.
+//
 // # Operations
 //
 // A PUT of a blob (blob.go, upload.go) adds a back-reference from the blob to the repository, and
@@ -47,9 +53,8 @@
 // status 201. The record of a completed upload keeps the blob's digest, so that a repeated request
 // succeeds. If the replicas of a chunked upload differ, the longest replica wins.
 //
-// A mount (mount.go) takes the same steps without transferring content. In a cluster, it normally
-// writes the link in the same log entry as the back-reference, and then reads the blob's record
-// again. It succeeds only if the blob still exists or can be revived.
+// A mount (mount.go) takes the same steps without transferring content. It succeeds only if the
+// blob still exists or can be revived.
 //
 // A PUT of a manifest (put.go) announces its references and its tags, and then reads their records.
 // It revives the records that are marked for deletion, and fails if a reference is missing. It

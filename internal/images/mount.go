@@ -78,7 +78,7 @@ func (s *Store) mountFrom(ctx context.Context, repository, source string, d dige
 	if b, done, err := s.mountInOneBatch(ctx, repository, source, d, actor); done || err != nil {
 		return b, err
 	}
-	if err := s.db.Announce(ctx, s.records.Now(), repository, d, format.ContentID{}, ""); err != nil {
+	if err := s.db.Announce(ctx, repository, d); err != nil {
 		return nil, err
 	}
 	records, err := s.records.ReadAll(ctx, db.LinkKey(source, d), db.BlobKey(d), db.LinkKey(repository, d))
@@ -93,14 +93,11 @@ func (s *Store) mountFrom(ctx context.Context, repository, source string, d dige
 	if err != nil {
 		return nil, err
 	}
-	linked, err := s.db.Link(ctx, repository, d, records[2], actor)
-	if err != nil {
-		return nil, err
-	}
-	return b, claim.Confirm(ctx, func(*db.QuotaItem) format.Timestamp { return linked.Timestamp })
+	_, err = s.db.Link(ctx, repository, d, records[2], claim, actor)
+	return b, err
 }
 
-// mountInOneBatch is a fast path for mounts in a cluster, which needs one Raft log entry instead of
+// mountInOneBatch is a fast path for stores with ordered batches, which needs one batch instead of
 // two. It reads the blob's record, writes the link together with the back-reference, and then reads
 // the record again to check that the blob still exists. If done is false and there is no error, the
 // fast path does not apply: nothing was written, and the caller must take the steps one by one.
@@ -111,7 +108,7 @@ func (s *Store) mountFrom(ctx context.Context, repository, source string, d dige
 // same blob may rely on it.
 func (s *Store) mountInOneBatch(ctx context.Context, repository, source string, d digest.Digest, actor string) (b *Blob, done bool, err error) {
 	hasQuota := len(s.db.Rules().Scopes(repository)) > 0 // a quota must be claimed before the link exists
-	if hasQuota || !s.records.Groups().Properties.OrderedBatches {
+	if hasQuota || !s.ordersBatches() {
 		return nil, false, nil
 	}
 	records, err := s.records.ReadAll(ctx, db.LinkKey(source, d), db.BlobKey(d), db.LinkKey(repository, d))

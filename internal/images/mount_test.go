@@ -36,8 +36,8 @@ func (s orderedStore) Batch(ctx context.Context, group uint32, parts []kv.Part) 
 	}
 }
 
-// With ordered batches, requests take other steps, and a mount writes its link earlier. The
-// histories must pass the same checks as in TestModel.
+// With ordered batches, requests take other steps, and write directly after their announcements.
+// The histories must pass the same checks as in TestModel, TestModelRules, and TestModelUndeletes.
 func TestModelWithOrderedBatches(t *testing.T) {
 	longtest.Skip(t)
 	playSeeds(t, "model", *modelSeed, *modelRuns, *modelTrace, func(t *testing.T, seed uint64, trace func(string, ...any)) (string, *model) {
@@ -45,6 +45,13 @@ func TestModelWithOrderedBatches(t *testing.T) {
 			m.sim.Groups = m.sim.Groups[:1] // a cluster is one group
 			m.sim.Faults.Bad = -1
 			m.plant = func(s kv.Store) kv.Store { return orderedStore{s} }
+			if seed%3 == 0 {
+				m.rule(seed)
+				m.judge = m.judgeRules
+			}
+			if seed%4 == 0 {
+				m.operate(seed)
+			}
 		})
 	})
 }

@@ -327,7 +327,7 @@ func TestModelFindsPlantedBugs(t *testing.T) {
 		{"a tag is set before its manifest is there", 7, func(m *mutant) kv.Store { return tagFirst{m} }},
 		{"a push does not look at the manifest again", 22, func(m *mutant) kv.Store { return lastLookMissing{m} }},
 		{"a manifest's tags are deleted with new timestamps", 1684, func(m *mutant) kv.Store { return newTombstones{m} }},
-		{"a manifest is deleted before its tags", 963, func(m *mutant) kv.Store { return deletedFirst{m} }},
+		{"a manifest is deleted before its tags", 1164, func(m *mutant) kv.Store { return deletedFirst{m} }},
 		{"a tag that has not changed is not written", 59, func(m *mutant) kv.Store { return noRepetition{m} }},
 		{"a revival has an old timestamp", 963, func(m *mutant) kv.Store { return oldRevival{m} }},
 		{"names are listed before the checks", 108, func(m *mutant) kv.Store { return linksFirst{m} }},

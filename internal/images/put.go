@@ -71,6 +71,8 @@ type put struct {
 	// retry adds new back-references, because the old ones are obsolete if the manifest was deleted
 	// in the meantime.
 	skipsBackrefs bool
+	// announcesInBatch means that announceAll has left the announcement to the method write.
+	announcesInBatch bool
 
 	content format.Content // the chunks of a manifest that is too large to store inline
 	inline  []byte
@@ -166,7 +168,7 @@ func (p *put) runLocked(ctx context.Context) (*db.Manifest, error) {
 	if err != nil {
 		return nil, errors.Join(err, p.releaseClaims(ctx, err))
 	}
-	if err := p.confirmQuota(ctx, rec); err != nil {
+	if err := s.records.WriteSteps(ctx, p.confirmation(rec)); err != nil {
 		return nil, err
 	}
 	m, err := db.DescribeManifest(p.Digest, rec)
@@ -215,7 +217,7 @@ func (p *put) attempt(ctx context.Context, ts format.Timestamp) (*format.Record,
 	if p.conditional() || slices.ContainsFunc(changes, func(c tagChange) bool { return p.awaitsDecision(c.tag) }) {
 		plain, voted = nil, changes
 	}
-	if err := p.write(ctx, rec, old, tags, changes, plain); err != nil {
+	if err := p.write(ctx, ts, rec, old, tags, changes, plain); err != nil {
 		return nil, err
 	}
 	for _, some := range p.inWriteOrder(voted) {
@@ -459,7 +461,7 @@ func (p *put) manifestEntry(version format.Timestamp) format.ListEntry {
 //
 // Finally, it stores the tag records of the changes in unconditional. That slice either equals
 // changes, or is nil if the caller will store the tag records itself.
-func (p *put) write(ctx context.Context, rec, old *format.Record, tags []*db.Tag, changes, unconditional []tagChange) error {
+func (p *put) write(ctx context.Context, ts format.Timestamp, rec, old *format.Record, tags []*db.Tag, changes, unconditional []tagChange) error {
 	s := p.store
 	name := db.PackDigest(p.Digest)
 	catalogued := rec == old && s.catalogued.get(p.key) == old.Timestamp
@@ -503,7 +505,10 @@ func (p *put) write(ctx context.Context, rec, old *format.Record, tags []*db.Tag
 	}
 	slices.SortStableFunc(names, func(a, b format.ListEntry) int { return cmp.Compare(b.Timestamp, a.Timestamp) })
 	add(db.TagsList(p.repository), names...)
-	if len(left) > 0 {
+	var announce store.Step
+	if p.announcesInBatch {
+		announce = p.announcement(ts, nil, left...) // a batch can append to a review list only once
+	} else if len(left) > 0 {
 		lists = append(lists, s.db.ReviewEntries(s.records.Now(), left...))
 	}
 	inCatalog, isStored := p.catalogEntry()
@@ -517,8 +522,16 @@ func (p *put) write(ctx context.Context, rec, old *format.Record, tags []*db.Tag
 	for _, c := range unconditional {
 		tagRecords.Records = append(tagRecords.Records, c.rec)
 	}
-	if err := s.records.WriteSteps(ctx, manifest, tagRecords); err != nil {
+	steps := []store.Step{announce, manifest, tagRecords}
+	confirms := s.ordersBatches() && len(unconditional) == len(changes)
+	if confirms {
+		steps = append(steps, p.confirmation(rec))
+	}
+	if err := s.records.WriteSteps(ctx, steps...); err != nil {
 		return err
+	}
+	if confirms {
+		p.quota.claim = nil
 	}
 	p.markSet(unconditional)
 	if catalogued {
@@ -591,7 +604,9 @@ func (p *put) restoreIfDeleted(ctx context.Context, rec *format.Record, changes 
 	back := p.withoutTags()
 	_, err = back.runLocked(ctx)
 	var missing *MissingError
-	if errors.As(err, &missing) { // the manifest cannot be restored, because its blobs or children are gone too
+	// The manifest cannot be restored if its blobs or children are gone too, or if another push has
+	// taken the quota that the deletion released.
+	if errors.As(err, &missing) || errors.Is(err, db.ErrDenied) {
 		for _, c := range left {
 			t := *c.tag
 			t.Digest, t.Record = p.Digest, c.rec

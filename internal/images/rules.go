@@ -7,14 +7,14 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
 // putQuota tracks the quota that a manifest push has reserved.
 type putQuota struct {
-	claim   *db.Claim
-	claimed bool
-	mu      sync.Mutex
+	claim *db.Claim // nil until the quota is reserved, and after a batch has confirmed it
+	mu    sync.Mutex
 	// timestamps maps each blob, manifest, and tag that the push counts towards the quota to the
 	// timestamp of its record. The keys come from db.QuotaItem.Entry.
 	timestamps map[string]format.Timestamp
@@ -32,7 +32,7 @@ func (p *put) claim(ctx context.Context, items ...db.QuotaItem) (*db.Claim, erro
 // yet, for example because they were pushed before the quota existed.
 func (p *put) claimQuota(ctx context.Context) (err error) {
 	q := &p.quota
-	if q.claimed || len(p.store.db.Rules().Scopes(p.repository)) == 0 {
+	if q.claim != nil || len(p.store.db.Rules().Scopes(p.repository)) == 0 {
 		return nil
 	}
 	q.mu.Lock()
@@ -45,7 +45,6 @@ func (p *put) claimQuota(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	q.claimed = true
 	q.blobs = nil
 	return nil
 }
@@ -84,18 +83,14 @@ func (p *put) reviveLink(ctx context.Context, d digest.Digest, link, blob *forma
 	if err != nil {
 		return nil, err
 	}
-	link, err = p.store.db.Link(ctx, p.repository, d, link, "")
-	if err != nil {
-		return nil, err
-	}
-	return link, claim.Confirm(ctx, func(*db.QuotaItem) format.Timestamp { return link.Timestamp })
+	return p.store.db.Link(ctx, p.repository, d, link, claim, "")
 }
 
 func (p *put) tagItem(name string) db.QuotaItem {
 	return db.QuotaItem{Kind: db.ItemTag, Repository: p.repository, Tag: name}
 }
 
-// countTags remembers the timestamps of the tags' records. confirmQuota later gives the tags'
+// countTags remembers the timestamps of the tags' records. confirmation later gives the tags'
 // entries in the quota ledger the same timestamps.
 func (p *put) countTags(tags []*db.Tag, changes []tagChange) {
 	q := &p.quota
@@ -115,7 +110,7 @@ func (p *put) countTags(tags []*db.Tag, changes []tagChange) {
 	}
 }
 
-// record remembers that the record of the item t has the timestamp since. confirmQuota later gives
+// record remembers that the record of the item t has the timestamp since. confirmation later gives
 // the item's ledger entry the same timestamp. The result is true if the item was already known.
 // q.mu must be held.
 func (q *putQuota) record(t *db.QuotaItem, since format.Timestamp) (known bool) {
@@ -141,12 +136,12 @@ func (p *put) countBlob(d digest.Digest, link, blob *format.Record) {
 	}
 }
 
-// confirmQuota replaces the request's quota reservation with permanent ledger entries, after the
-// manifest and its tags were written.
-func (p *put) confirmQuota(ctx context.Context, rec *format.Record) error {
+// confirmation returns the step that replaces the request's quota reservation with permanent ledger
+// entries. It must follow the writes of the manifest and its tags.
+func (p *put) confirmation(rec *format.Record) store.Step {
 	q := &p.quota
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.record(&db.QuotaItem{Kind: db.ItemManifest, Repository: p.repository, Digest: p.Digest}, rec.Timestamp)
-	return q.claim.Confirm(ctx, q.timestampOf)
+	return q.claim.Confirmation(q.timestampOf)
 }

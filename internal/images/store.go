@@ -105,3 +105,6 @@ func (s *Store) Immutable(repository, tag string) bool {
 
 // Check returns an error unless a majority of the groups answers.
 func (s *Store) Check(ctx context.Context) error { return s.records.Check(ctx) }
+
+// ordersBatches reports whether consecutive writes can share a batch.
+func (s *Store) ordersBatches() bool { return s.records.Groups().Properties.OrderedBatches }

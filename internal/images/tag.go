@@ -80,16 +80,17 @@ func (s *Store) deleteTag(ctx context.Context, repository, tag, actor string, co
 		if err := s.db.CheckDeletable(repository, tag); err != nil {
 			return err
 		}
-		if err := s.db.ScheduleReviews(ctx, s.records.Now(), db.Review{Kind: db.ReviewManifest, Repository: repository, Digest: t.Digest}); err != nil {
-			return err
-		}
 		// Stop if the client has disconnected. The client may since have pushed the tag again
 		// through another server, and this old request must not delete that push.
 		if client.Err() != nil {
 			return context.Cause(client)
 		}
+		review := s.db.ReviewEntries(s.records.Now(), db.Review{Kind: db.ReviewManifest, Repository: repository, Digest: t.Digest})
 		if condition == nil {
-			return s.Untag(ctx, repository, t, db.TagChange{By: actor}, s.records.Now())
+			return s.Untag(ctx, repository, t, db.TagChange{By: actor}, s.records.Now(), review)
+		}
+		if err := s.records.AppendAll(ctx, review); err != nil {
+			return err
 		}
 		rec, err := t.ChangedRecord(repository, db.TagChange{By: actor}, t.Record.Timestamp.Next(), s.records.Now())
 		if err != nil {
@@ -106,13 +107,14 @@ func (s *Store) deleteTag(ctx context.Context, repository, tag, actor string, co
 
 // Untag deletes the tag t. It replaces the tag's record with a tombstone that has the timestamp ts
 // and keeps the tag's history, and then removes the tag from the tag list. c is the history entry
-// for the deletion, so c.Digest must be empty.
-func (s *Store) Untag(ctx context.Context, repository string, t *db.Tag, c db.TagChange, ts format.Timestamp) error {
+// for the deletion, so c.Digest must be empty. The reviews are scheduled first.
+func (s *Store) Untag(ctx context.Context, repository string, t *db.Tag, c db.TagChange, ts format.Timestamp, reviews ...store.Entries) error {
 	rec, err := t.ChangedRecord(repository, c, ts, s.records.Now())
 	if err != nil {
 		return err
 	}
-	if err := s.records.WriteSteps(ctx, s.untagSteps(repository, tagChange{t, rec})...); err != nil {
+	steps := append([]store.Step{{Appends: reviews}}, s.untagSteps(repository, tagChange{t, rec})...)
+	if err := s.records.WriteSteps(ctx, steps...); err != nil {
 		return err
 	}
 	s.reportUntagged(ctx, repository, c.By, t)

@@ -404,7 +404,7 @@ func (u *undeletion) restoreReference(ctx context.Context, name string, r db.Ref
 	// the blob is being removed.
 	ctx, cancel := u.db.Detach(ctx)
 	defer cancel()
-	if err := u.db.Announce(ctx, u.records.Now(), u.request.Repository, r.Digest, format.ContentID{}, ""); err != nil {
+	if err := u.db.Announce(ctx, u.request.Repository, r.Digest); err != nil {
 		return err
 	}
 	if blob, err = u.records.Read(ctx, db.BlobKey(r.Digest)); err == nil {
@@ -419,11 +419,8 @@ func (u *undeletion) restoreReference(ctx context.Context, name string, r db.Ref
 	if err != nil {
 		return err
 	}
-	linked, err := u.db.Link(ctx, u.request.Repository, r.Digest, old, u.request.By)
-	if err != nil {
-		return err
-	}
-	return claim.Confirm(ctx, func(*db.QuotaItem) format.Timestamp { return linked.Timestamp })
+	_, err = u.db.Link(ctx, u.request.Repository, r.Digest, old, claim, u.request.By)
+	return err
 }
 
 // wasInRepository reports whether the blob r belonged to the repository at the time when a manifest

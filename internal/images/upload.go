@@ -111,13 +111,19 @@ func (s *Store) renewUpload(ctx context.Context, rec *format.Record) (*format.Re
 	return now, nil
 }
 
+// mayBeCollected reports whether an upload, which may be nil, has been idle for so long that
+// garbage collection might remove its chunks at any moment.
+func (s *Store) mayBeCollected(upload *format.Record) bool {
+	return upload != nil && !upload.Content.Empty() && !upload.Mtime.Time().Add(minIdle).After(s.opt.Now())
+}
+
 // checkNotEnded returns ErrUploadUnknown if garbage collection has removed an idle upload since the
 // caller read the upload's record.
 //
 // The upload can still be removed right after this check. The caller must therefore first register
 // the new blob as an owner of the upload's chunks, so that garbage collection keeps the chunks.
 func (s *Store) checkNotEnded(ctx context.Context, upload *format.Record) error {
-	if upload == nil || upload.Content.Empty() || upload.Mtime.Time().Add(minIdle).After(s.opt.Now()) {
+	if !s.mayBeCollected(upload) {
 		return nil
 	}
 	now, err := s.records.Read(ctx, upload.Name)
@@ -293,12 +299,11 @@ func (s *Store) appendPiece(ctx context.Context, repository, id string, base *fo
 	}()
 	scheduled := make(chan error, 1)
 	ts := s.records.Now()
-	if base == nil {
+	review := db.Review{Kind: db.ReviewUpload, Repository: repository, Name: id}
+	if base == nil && !s.ordersBatches() {
 		nctx, cancel := s.db.Detach(ctx)
 		defer cancel()
-		go func() {
-			scheduled <- s.db.ScheduleReviews(nctx, ts, db.Review{Kind: db.ReviewUpload, Repository: repository, Name: id})
-		}()
+		go func() { scheduled <- s.db.ScheduleReviews(nctx, ts, review) }()
 	} else {
 		scheduled <- nil
 	}
@@ -337,7 +342,11 @@ func (s *Store) appendPiece(ctx context.Context, repository, id string, base *fo
 	if now, err := s.openUpload(wctx, repository, id, uploadOf(id, base).Size); err != nil {
 		return now, err
 	}
-	if err = s.records.Write(wctx, next); err != nil {
+	var schedule store.Step
+	if base == nil && s.ordersBatches() {
+		schedule.Appends = []store.Entries{s.db.ReviewEntries(ts, review)}
+	}
+	if err = s.records.WriteSteps(wctx, schedule, store.Step{Records: []*format.Record{next}}); err != nil {
 		return base, errors.Join(err, failed)
 	}
 	stored = true
@@ -368,7 +377,7 @@ func (s *Store) openUpload(ctx context.Context, repository, id string, offset in
 // idle for so long that garbage collection might remove it at any moment, resume first marks it as
 // active.
 func (s *Store) resume(ctx context.Context, rec *format.Record) (*format.Record, error) {
-	if rec == nil || rec.Content.Empty() || rec.Mtime.Time().Add(minIdle).After(s.opt.Now()) {
+	if !s.mayBeCollected(rec) {
 		return rec, nil
 	}
 	renewed, err := s.renewUpload(ctx, rec)
@@ -479,13 +488,12 @@ func (s *Store) finish(ctx context.Context, repository, id string, offset int64,
 		// over.
 		base = &format.Record{Name: key, Inline: rec.Inline}
 	}
-	w := s.writer(ctx, key, base)
-	old := rec
+	p := &blobPut{store: s, repository: repository, digest: d, actor: actor, writer: s.writer(ctx, key, base), upload: rec}
 	if r != nil {
 		r = &renewingReader{Reader: r, store: s, ctx: ctx, upload: &rec}
 	}
-	b, err := s.receive(ctx, repository, d, actor, r, w, old)
-	if errors.Is(err, db.ErrDenied) && old != nil {
+	b, err := p.receive(ctx, r)
+	if errors.Is(err, db.ErrDenied) && rec != nil {
 		// Cancel the refused upload to free its space. A client that retries starts a new upload,
 		// so refused uploads would otherwise pile up, and no quota would limit them.
 		if err := s.CancelUpload(ctx, repository, id); err != nil {
@@ -495,7 +503,7 @@ func (s *Store) finish(ctx context.Context, repository, id string, offset int64,
 	if err != nil {
 		return nil, err
 	}
-	if rec != nil {
+	if rec != nil && !p.endedUpload {
 		s.records.Background(s.opt.Timeout, func(ctx context.Context) { s.endUpload(ctx, rec, b) })
 	}
 	return b, nil
@@ -512,12 +520,16 @@ func (s *Store) endUpload(ctx context.Context, rec *format.Record, b *Blob) {
 			return
 		}
 	}
-	tombstone := &format.Record{
-		State: format.StateTombstone, Timestamp: uploadVersion(rec, uploadCompleted), Mtime: s.records.Now(), Name: rec.Name,
-		Attrs: map[string][]byte{db.AttrRepository: rec.Attrs[db.AttrRepository], db.AttrDigest: []byte(b.Digest)},
-	}
-	if err := s.records.Write(ctx, tombstone); err != nil {
+	if err := s.records.Write(ctx, s.completedUpload(rec, b.Digest)); err != nil {
 		s.opt.Logger.Debug("cannot remove a completed upload; garbage collection will remove it", "upload", rec.Name, "error", err)
+	}
+}
+
+// completedUpload returns the tombstone of an upload that has become the blob d.
+func (s *Store) completedUpload(rec *format.Record, d digest.Digest) *format.Record {
+	return &format.Record{
+		State: format.StateTombstone, Timestamp: uploadVersion(rec, uploadCompleted), Mtime: s.records.Now(), Name: rec.Name,
+		Attrs: map[string][]byte{db.AttrRepository: rec.Attrs[db.AttrRepository], db.AttrDigest: []byte(d)},
 	}
 }
 

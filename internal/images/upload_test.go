@@ -25,7 +25,8 @@ func TestUploadEndsWhileItIsRemoved(t *testing.T) {
 
 	// The request that completes the upload has added a back-reference, so the content is kept.
 	chunks := a.Keys("chunk:")
-	require.NoError(t, a.DB().Announce(t.Context(), a.DB().Records().Now(), "r", d, rec.Content.ID, rec.Name))
+	require.NoError(t, a.DB().Announce(t.Context(), "r", d))
+	require.NoError(t, a.DB().Records().Own(t.Context(), rec.Content.ID, a.DB().Records().Now(), rec.Name, "blob:"+d.String()))
 	removed, err := gc.New(a.Store, gc.Options{}).Run(t.Context(), gc.RunOptions{Now: true})
 	require.NoError(t, err)
 	require.Equal(t, 1, removed.Uploads)

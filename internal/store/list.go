@@ -235,7 +235,7 @@ func (s *Records) AppendAll(ctx context.Context, appends ...Entries) error {
 // on the batch being atomic or ordered, although a cluster commits it as one Raft entry. Use
 // WriteSteps if the order matters.
 func (s *Records) WriteAll(ctx context.Context, records []*format.Record, appends ...Entries) error {
-	return s.writeBatch(ctx, Step{records, appends})
+	return s.writeBatch(ctx, Step{Records: records, Appends: appends})
 }
 
 // appendTo returns the kv.Write that appends the given entries to the list j.

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
@@ -12,6 +13,7 @@ import (
 type Step struct {
 	Records []*format.Record
 	Appends []Entries
+	Owners  []format.Owners // appends to owner logs, as by Records.Own
 }
 
 // WriteSteps performs steps in order: no write of a step takes effect before all writes of the
@@ -43,7 +45,10 @@ func haveDistinctKeys(steps []Step) bool {
 		for _, a := range step.Appends {
 			keys[a.List] = true
 		}
-		writes += len(step.Records) + len(step.Appends)
+		for _, o := range step.Owners {
+			keys[format.OwnerKey(o.ID)] = true
+		}
+		writes += len(step.Records) + len(step.Appends) + len(step.Owners)
 	}
 	return len(keys) == writes
 }
@@ -51,10 +56,14 @@ func haveDistinctKeys(steps []Step) bool {
 // writeBatch sends the writes of steps to each group as one batch.
 func (s *Records) writeBatch(ctx context.Context, steps ...Step) error {
 	var writes []quorum.BatchWrite
-	var lists []*Journal[*List] // lists[i] is the list that writes[i] appends to, or nil if writes[i] is a record
+	var lists []*Journal[*List] // lists[i] is the list that writes[i] appends to, or nil
 	for _, step := range steps {
 		for _, rec := range step.Records {
 			writes, lists = append(writes, quorum.BatchWrite{Record: rec}), append(lists, nil)
+		}
+		for _, o := range step.Owners {
+			w := &kv.Write{Data: [][]byte{o.Encode()}, Timestamp: o.Timestamp, Flags: format.FlagsOwner, Append: true}
+			writes, lists = append(writes, quorum.BatchWrite{Key: format.OwnerKey(o.ID), Write: w}), append(lists, nil)
 		}
 		for _, a := range step.Appends {
 			if len(a.Entries) == 0 {
@@ -77,11 +86,11 @@ func (s *Records) writeBatch(ctx context.Context, steps ...Step) error {
 	errs := s.groups.WriteAll(ctx, writes...)
 	for i, j := range lists {
 		switch {
-		case j == nil:
+		case writes[i].Record != nil:
 			errs[i] = s.written(writes[i].Record, errs[i])
 		case errs[i] != nil:
 			errs[i] = pathError("append to", writes[i].Key, errs[i])
-		case len(s.groups.IDs) == 1:
+		case j != nil && len(s.groups.IDs) == 1:
 			j.mu.Lock()
 			j.state.named = true
 			j.mu.Unlock()

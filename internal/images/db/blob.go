@@ -22,19 +22,8 @@ func (db *DB) ReadBlob(ctx context.Context, repository string, d digest.Digest) 
 // Announce tells garbage collection that a repository is about to get a blob. It adds the
 // repository to the blob's back-references, and schedules a review of the blob's link. It must be
 // called before every write of a link.
-//
-// If the content still belongs to an upload's record, uploadKey is the key of that record, and
-// Announce also notes that the content is moving to the blob's record. Otherwise, uploadKey is "".
-func (db *DB) Announce(ctx context.Context, ts format.Timestamp, repository string, d digest.Digest, content format.ContentID, uploadKey string) error {
-	return Concurrently(
-		func() error { return db.records.AppendAll(ctx, db.announcement(ts, repository, d, content)...) },
-		func() error {
-			if uploadKey == "" || content == (format.ContentID{}) {
-				return nil
-			}
-			return db.records.Own(ctx, content, ts, uploadKey, BlobKey(d))
-		},
-	)
+func (db *DB) Announce(ctx context.Context, repository string, d digest.Digest) error {
+	return db.records.AppendAll(ctx, db.Announcement(db.records.Now(), repository, d, format.ContentID{})...)
 }
 
 // AnnounceAndLink performs the writes of Announce, and then links the blob to the repository. A
@@ -43,14 +32,14 @@ func (db *DB) Announce(ctx context.Context, ts format.Timestamp, repository stri
 // Garbage collection may already have marked the blob for deletion, and the new link does not clear
 // that mark. The caller must therefore read the blob's record afterwards, and pass it to KeepBlob.
 func (db *DB) AnnounceAndLink(ctx context.Context, repository string, d digest.Digest, actor string) error {
-	announce := store.Step{Appends: db.announcement(db.records.Now(), repository, d, format.ContentID{})}
+	announce := store.Step{Appends: db.Announcement(db.records.Now(), repository, d, format.ContentID{})}
 	link := store.Step{Records: []*format.Record{NewLink(repository, d, db.records.Now(), actor)}}
 	return db.records.WriteSteps(ctx, announce, link)
 }
 
-// announcement returns the list entries that must precede a link: the blob's back-reference to the
+// Announcement returns the list entries that must precede a link: the blob's back-reference to the
 // repository, and the review of the link.
-func (db *DB) announcement(ts format.Timestamp, repository string, d digest.Digest, content format.ContentID) []store.Entries {
+func (db *DB) Announcement(ts format.Timestamp, repository string, d digest.Digest, content format.ContentID) []store.Entries {
 	return []store.Entries{
 		{List: BlobBackrefList(d), Entries: []format.ListEntry{format.Add(repository, ts)}},
 		db.ReviewEntries(ts, Review{Kind: ReviewLink, Repository: repository, Digest: d, Content: content}),

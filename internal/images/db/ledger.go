@@ -314,6 +314,14 @@ func (c *Claim) Confirm(ctx context.Context, recordTimestamp func(t *QuotaItem) 
 	if c == nil {
 		return nil
 	}
+	return c.db.records.WriteSteps(ctx, c.Confirmation(recordTimestamp))
+}
+
+// Confirmation returns the writes of Confirm, as a step that must follow those of the items.
+func (c *Claim) Confirmation(recordTimestamp func(t *QuotaItem) format.Timestamp) (step store.Step) {
+	if c == nil {
+		return step
+	}
 	entries := make([]format.ListEntry, 0, 2*len(c.Items))
 	for i := range c.Items {
 		t := &c.Items[i]
@@ -324,11 +332,14 @@ func (c *Claim) Confirm(ctx context.Context, recordTimestamp func(t *QuotaItem) 
 	}
 	newestFirst(entries)
 	for i := range c.scopes {
-		if err := c.db.records.Append(ctx, LedgerList(&c.scopes[i]), entries...); err != nil {
-			return err
-		}
+		step.Appends = append(step.Appends, store.Entries{List: LedgerList(&c.scopes[i]), Entries: entries})
 	}
-	return nil
+	return step
+}
+
+// LinkConfirmation is like Confirmation, for the claim of a single blob.
+func (c *Claim) LinkConfirmation(link *format.Record) store.Step {
+	return c.Confirmation(func(*QuotaItem) format.Timestamp { return link.Timestamp })
 }
 
 // newestFirst sorts entries by timestamp, newest first, which is the order that Append requires.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -76,13 +77,14 @@ func (db *DB) NeedsRefresh(r *format.Record) bool {
 
 // Link makes a blob readable in a repository by writing a link record, and returns that record.
 // oldLink is the repository's current link record, or nil. The caller must first call Announce, and
-// must read oldLink and the blob's record only afterwards.
-func (db *DB) Link(ctx context.Context, repository string, d digest.Digest, oldLink *format.Record, actor string) (*format.Record, error) {
+// must read oldLink and the blob's record only afterwards. Link also confirms the blob's claim,
+// which may be nil.
+func (db *DB) Link(ctx context.Context, repository string, d digest.Digest, oldLink *format.Record, claim *Claim, actor string) (*format.Record, error) {
 	if Visible(oldLink) {
-		return oldLink, nil
+		return oldLink, db.records.WriteSteps(ctx, claim.LinkConfirmation(oldLink))
 	}
 	linked := db.nextLink(repository, d, oldLink, actor)
-	return linked, db.records.Write(ctx, linked)
+	return linked, db.records.WriteSteps(ctx, store.Step{Records: []*format.Record{linked}}, claim.LinkConfirmation(linked))
 }
 
 // nextLink returns a new record that links the blob d to a repository. It replaces oldLink, which
@@ -144,24 +146,24 @@ func (db *DB) StoreBlob(ctx context.Context, d digest.Digest, old *format.Record
 
 // StoreAndLink stores a blob, as StoreBlob does, and makes it readable in a repository, as Link
 // does. It writes both records with one request. oldBlob and oldLink are the records that the
-// caller has read.
+// caller has read. It returns the blob's record.
 func (db *DB) StoreAndLink(
-	ctx context.Context, repository string, d digest.Digest, oldBlob, oldLink *format.Record, content format.Content, inline []byte, actor string,
-) (blob, link *format.Record, err error) {
+	ctx context.Context, repository string, d digest.Digest, oldBlob, oldLink *format.Record, content format.Content, inline []byte, claim *Claim, actor string,
+) (*format.Record, error) {
 	blob, isNew, err := db.blobVersion(ctx, d, oldBlob, content, inline)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	var changed []*format.Record
 	if isNew {
 		changed = append(changed, blob)
 	}
-	link = oldLink
+	link := oldLink
 	if !Visible(link) {
 		link = db.nextLink(repository, d, oldLink, actor)
 		changed = append(changed, link)
 	}
-	return blob, link, db.records.WriteAll(ctx, changed)
+	return blob, db.records.WriteSteps(ctx, store.Step{Records: changed}, claim.LinkConfirmation(link))
 }
 
 // blobVersion returns the record for a pushed blob, and whether it still has to be written. It

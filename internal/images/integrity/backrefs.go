@@ -251,7 +251,7 @@ func (a *analysis) reference(ctx context.Context, manifest digest.Digest, rec *f
 
 // restoreLink links a blob to a repository again, in the same way as a cross-repository blob mount.
 func (a *analysis) restoreLink(ctx context.Context, repository string, d digest.Digest, old, blob *format.Record) error {
-	if err := a.Announce(ctx, a.records.Now(), repository, d, format.ContentID{}, ""); err != nil {
+	if err := a.Announce(ctx, repository, d); err != nil {
 		return err
 	}
 	blob, err := a.KeepBlob(ctx, blob)
@@ -261,7 +261,7 @@ func (a *analysis) restoreLink(ctx context.Context, repository string, d digest.
 	if !db.Visible(blob) {
 		return db.ErrConflict
 	}
-	linked, err := a.Link(ctx, repository, d, old, "")
+	linked, err := a.Link(ctx, repository, d, old, nil, "")
 	if err != nil {
 		return err
 	}
