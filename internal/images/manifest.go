@@ -56,7 +56,7 @@ func (s *Store) Tagged(ctx context.Context, repository, tag string) (*db.Manifes
 		if err != nil {
 			return nil, err
 		}
-		t, err := db.ParseTag(repository, tag, records[0])
+		t, err := db.ParseTagState(repository, tag, records[0])
 		if err != nil {
 			return nil, err
 		}

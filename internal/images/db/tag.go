@@ -1,6 +1,7 @@
 package db
 
 import (
+	"bytes"
 	"context"
 	stdjson "encoding/json" // encodes tags in the form that earlier releases can read
 	"fmt"
@@ -196,6 +197,28 @@ func ParseTag(repository, tag string, rec *format.Record) (*Tag, error) {
 		t.Digest = ""
 	}
 	return t, nil
+}
+
+// These strings enclose the history in an encoded tagValue. They cannot occur within a JSON string,
+// whose quotes are escaped.
+var (
+	historyStart = []byte(`,"h":[`)
+	historyEnd   = fmt.Appendf(nil, `],"r":%d}`, rule)
+)
+
+// ParseTagState is like ParseTag, but may omit the history, which is most of the work for a tag
+// that has moved often. Use the result only for reading.
+func ParseTagState(repository, tag string, rec *format.Record) (*Tag, error) {
+	if rec == nil {
+		return ParseTag(repository, tag, nil)
+	}
+	state, history, _ := bytes.Cut(rec.Inline, historyStart)
+	if !bytes.HasSuffix(history, historyEnd) {
+		return ParseTag(repository, tag, rec)
+	}
+	abridged := *rec
+	abridged.Inline = slices.Concat(state, historyEnd[len("]"):])
+	return ParseTag(repository, tag, &abridged)
 }
 
 // WarnOfOldRegistry logs a warning if a tag shows that a registry of an earlier release is

@@ -49,7 +49,7 @@ func TestMain(m *testing.M) {
 
 // machines are the members of a cluster in one process. They call each other directly.
 type machines struct {
-	t      *testing.T
+	t      testing.TB
 	voters []uint64
 	config replicated.Config // shared by all members
 	wraps  []diskWrapper
@@ -73,12 +73,12 @@ type machine struct {
 	client  *elliptics.Client
 }
 
-func newMachines(t *testing.T, n int, wraps ...diskWrapper) *machines {
+func newMachines(t testing.TB, n int, wraps ...diskWrapper) *machines {
 	return newMachinesWith(t, n, replicated.Config{}, wraps...)
 }
 
 // newMachinesWith starts members with the limits and intervals of config.
-func newMachinesWith(t *testing.T, n int, config replicated.Config, wraps ...diskWrapper) *machines {
+func newMachinesWith(t testing.TB, n int, config replicated.Config, wraps ...diskWrapper) *machines {
 	ms := &machines{t: t, config: config, wraps: wraps, all: map[uint64]*machine{}}
 	for i := range n {
 		ms.voters = append(ms.voters, uint64(i+1))
