@@ -56,6 +56,7 @@ type model struct {
 	rules    *policy.Rules
 	// shortJumps lets time advance by less than a grace period, which condemns links early.
 	shortJumps bool
+	eager      bool // requests use kv.ReadEagerly, as pushes over HTTP do
 }
 
 type registry struct {
@@ -294,6 +295,9 @@ func (m *model) start(u *user, c *call) {
 	m.calls = append(m.calls, c)
 	m.sim.Logf("user %d: %s begins at registry %d", u.id, c.request, c.registry.client.User)
 	ctx := kvtest.WithUser(context.Background(), u.id)
+	if m.eager {
+		ctx = kv.ReadEagerly(ctx)
+	}
 	store, fs := c.registry.store, c.registry.fs
 	m.working.Go(func() {
 		result, err := c.kind.do(ctx, m, store, fs, c)
@@ -431,7 +435,7 @@ var (
 
 func TestModel(t *testing.T) {
 	playSeeds(t, "model", *modelSeed, *modelRuns, *modelTrace, func(t *testing.T, seed uint64, trace func(string, ...any)) (string, *model) {
-		return play(t, seed, nil, trace)
+		return playWith(t, seed, trace, func(m *model) { m.eager = seed%2 == 0 })
 	})
 }
 

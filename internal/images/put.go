@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -82,6 +83,9 @@ type put struct {
 	// or from a backup. Otherwise, it is zero.
 	adoptedAt time.Time
 	absent    []digest.Digest // the children that an index lacked when it was imported
+
+	// outlivedTags means that a read after the write of the tags has found the manifest live.
+	outlivedTags bool
 
 	written bool // the request has begun to write the manifest or its tags
 	quota   putQuota
@@ -210,6 +214,7 @@ func (p *put) attempt(ctx context.Context, ts format.Timestamp) (*format.Record,
 		return nil, context.Cause(p.client)
 	}
 	p.written = true
+	p.outlivedTags = false
 	// If the request is conditional, or if a new immutable tag first needs a Paxos vote on its
 	// target, the tags cannot be written together with the manifest. They are written afterwards,
 	// with separate storage requests.
@@ -538,7 +543,7 @@ func (p *put) write(ctx context.Context, ts format.Timestamp, rec, old *format.R
 		return nil
 	}
 	s.catalogEntries.set(p.repository, inCatalog.Timestamp)
-	if err := s.db.AddToCatalog(ctx, p.repository); err != nil || !named {
+	if err := p.addToCatalog(ctx, len(unconditional) > 0); err != nil || !named {
 		return err
 	}
 	// Cache the fact that the repository is in the catalog, so that a repeated push can skip that
@@ -546,6 +551,20 @@ func (p *put) write(ctx context.Context, ts format.Timestamp, rec, old *format.R
 	// repository leaves the catalog only when its list of manifests is empty.
 	s.catalogued.set(p.key, rec.Timestamp)
 	return nil
+}
+
+// addToCatalog makes sure that the repository is in the catalog. If the tags are written, an eager
+// request uses the same round trip for the read that restoreIfDeleted needs.
+func (p *put) addToCatalog(ctx context.Context, wroteTags bool) error {
+	var reading sync.WaitGroup
+	defer reading.Wait()
+	if wroteTags && kv.ReadsEagerly(ctx) && !p.hasOneGroup() {
+		reading.Go(func() {
+			rec, err := p.store.records.Read(ctx, p.key) // restoreIfDeleted repeats a failed read
+			p.outlivedTags = err == nil && rec != nil && rec.State == format.StateLive
+		})
+	}
+	return p.store.db.AddToCatalog(ctx, p.repository)
 }
 
 // writeTags writes the records of the changed tags concurrently, with a separate storage request
@@ -581,7 +600,7 @@ func (p *put) markSet(changes []tagChange) {
 // nothing. In that case, restoreIfDeleted restores the manifest, provided that at least one tag
 // still has the version that this request wrote.
 func (p *put) restoreIfDeleted(ctx context.Context, rec *format.Record, changes []tagChange) (*format.Record, error) {
-	if len(changes) == 0 {
+	if len(changes) == 0 || p.outlivedTags {
 		return rec, nil
 	}
 	now, err := p.store.records.Read(ctx, p.key)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/bulk"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 const blobType = "application/octet-stream"
@@ -22,7 +23,11 @@ const smallTransfer = 64 << 10
 // getBlob sends a blob or ranges of it (OCI distribution specification, "Pulling blobs"; RFC 9110,
 // 14).
 func (c *call) getBlob() error {
-	b, err := c.h.store.Blob(c.r.Context(), c.route.name, c.digest)
+	ctx := c.r.Context()
+	if c.w.head { // Clients ask before they push a blob.
+		ctx = kv.ReadEagerly(ctx)
+	}
+	b, err := c.h.store.Blob(ctx, c.route.name, c.digest)
 	if err != nil {
 		return err
 	}

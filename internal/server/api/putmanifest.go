@@ -14,6 +14,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 const (
@@ -60,7 +61,7 @@ func (c *call) putManifest() error {
 	defer release()
 	put.Content = content
 	tags := slices.Clone(put.Tags) // Keep the request's order, because PutManifest may sort put.Tags.
-	m, err := c.h.store.PutManifest(c.r.Context(), c.route.name, put)
+	m, err := c.h.store.PutManifest(kv.ReadEagerly(c.r.Context()), c.route.name, put)
 	if err != nil {
 		return err
 	}

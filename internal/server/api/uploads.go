@@ -12,6 +12,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/bulk"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // startUpload handles POST ("Pushing blobs"): a mount, a monolithic upload, or the start of an
@@ -34,7 +35,7 @@ func (c *call) startUpload() error {
 		if c.r.ContentLength != 0 || c.digest == c.digest.Algorithm().FromBytes(nil) {
 			body := c.readBlob(-1)
 			defer body.end()
-			b, err := c.h.store.PutBlob(c.change(), c.route.name, body, c.digest, c.grant.author())
+			b, err := c.h.store.PutBlob(kv.ReadEagerly(c.change()), c.route.name, body, c.digest, c.grant.author())
 			if err != nil {
 				return err
 			}
@@ -163,7 +164,7 @@ func (c *call) appendUpload(id string, a digest.Algorithm) error {
 	}
 	body := c.readBlob(length)
 	defer body.end()
-	u, err := c.h.store.Append(c.change(), c.route.name, id, offset, a, body)
+	u, err := c.h.store.Append(kv.ReadEagerly(c.change()), c.route.name, id, offset, a, body)
 	if err != nil {
 		return c.offset(id, a, err)
 	}
@@ -189,7 +190,7 @@ func (c *call) finishUpload(id string, a digest.Algorithm) error {
 	}
 	body := c.readBlob(length)
 	defer body.end()
-	b, err := c.h.store.Finish(c.change(), c.route.name, id, offset, body, c.digest, c.grant.author())
+	b, err := c.h.store.Finish(kv.ReadEagerly(c.change()), c.route.name, id, offset, body, c.digest, c.grant.author())
 	if err != nil {
 		return c.offset(id, a, err)
 	}

@@ -26,10 +26,10 @@ func (gs *Groups) Send(ctx context.Context, group uint32, parts []kv.Part) {
 
 // majorityFor returns the indexes of the groups that a read of the named record queries first.
 // Normally these groups are a majority. The selection rotates every minute, so that readers
-// eventually query every group and repair its stale replicas. If any group is lagging, majorityFor
-// returns all groups.
-func (gs *Groups) majorityFor(name string) []int {
-	if gs.Need == len(gs.IDs) {
+// eventually query every group and repair its stale replicas. If any group is lagging, or if ctx
+// reads eagerly, majorityFor returns all groups.
+func (gs *Groups) majorityFor(ctx context.Context, name string) []int {
+	if gs.Need == len(gs.IDs) || kv.ReadsEagerly(ctx) {
 		return gs.all
 	}
 	now := time.Now()
@@ -109,7 +109,7 @@ func (gs *Groups) readRecords(ctx context.Context, names []string, maxSize uint6
 	for i := range names {
 		b.open[i] = i
 	}
-	answers, err := ask(ctx, gs, gs.Need, gs.majorityFor(names[0]), b.read, b.enough)
+	answers, err := ask(ctx, gs, gs.Need, gs.majorityFor(ctx, names[0]), b.read, b.enough)
 	if ctx.Err() != nil {
 		return nil, cmp.Or(err, context.Cause(ctx))
 	}

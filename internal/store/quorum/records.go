@@ -128,7 +128,7 @@ func (gs *Groups) readRecordFrom(ctx context.Context, p string, want int, enough
 	var unreadable unreadableCopy
 	first := gs.all
 	if enough != nil {
-		first = gs.majorityFor(p)
+		first = gs.majorityFor(ctx, p)
 	}
 	copies, err := ask(ctx, gs, want, first, func(ctx context.Context, g uint32) (Copy, error) {
 		c, err := gs.ReadCopy(ctx, g, p)
