@@ -104,7 +104,7 @@ func TestSyncsOfRequests(t *testing.T) {
 			took := func(syncs int, what string) {
 				t.Helper()
 				time.Sleep(2 * time.Second) // Background work counts too.
-				assert.LessOrEqual(t, int(disk.syncs.Swap(0)), syncs, "%s %s", what, name)
+				assert.EqualValues(t, syncs, disk.syncs.Swap(0), "%s %s", what, name)
 			}
 			var layers []v1.Descriptor
 			for seed := range uint64(3) {
@@ -112,7 +112,7 @@ func TestSyncsOfRequests(t *testing.T) {
 			}
 			content := imagestest.Image(t, stream(t, s, []byte("{}")), nil, layers...)
 			image := imagestest.Put(t, s, "app", content, "v1")
-			took(13, "streamed image")
+			took(9, "streamed image")
 			imagestest.Put(t, s, "app", content, "v2")
 			took(1, "tag PUT")
 			require.NoError(t, errorOf(s.Mount(ctx, "other", "app", layers[0].Digest, "")))
@@ -174,6 +174,39 @@ func TestFailedSyncFailsEveryRequest(t *testing.T) {
 		stillUsed, err := s.DB().QuotaUsed(ctx, scope)
 		require.NoError(t, err)
 		require.Equal(t, used, stillUsed)
+	})
+}
+
+// Outside of ShareSync, a batch has its own sync. It continues after a conflict, but not after an
+// error.
+func TestBatchIsOrdered(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := &slowDisk{MemFS: vfs.NewMem()}
+		s := openLocal(t, t.TempDir(), disk, 1<<20)
+		data := [][]byte{{1}}
+		require.NoError(t, s.Write(t.Context(), 1, "newer", kv.Write{Data: data, Timestamp: 2}))
+		write := &kv.Write{Data: data, Timestamp: 1, IfNotNewer: true}
+		parts := []kv.Part{
+			{Key: "first", Write: write},
+			{Key: "newer", Write: write},
+			{Key: "third", Write: write},
+			{Key: "refused", Write: &kv.Write{}}, // a write without data cannot create a record
+			{Key: "last", Write: write},
+		}
+		s.Batch(t.Context(), 1, parts)
+		require.EqualValues(t, 2, disk.syncs.Load())
+		require.NoError(t, parts[0].Err)
+		require.True(t, kv.IsConflict(parts[1].Err))
+		require.NoError(t, parts[2].Err)
+		require.Error(t, parts[4].Err)
+		require.True(t, kv.IsNotFound(errorOf(s.Read(t.Context(), 1, "last", 0, 0))))
+
+		disk.failNext.Store(true)
+		s.Batch(t.Context(), 1, parts[:3])
+		for _, p := range parts[:3] {
+			require.ErrorIs(t, p.Err, kv.ErrReadOnly)
+		}
+		require.Equal(t, []uint32{1}, s.ReadOnly())
 	})
 }
 
