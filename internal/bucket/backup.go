@@ -78,7 +78,8 @@ type Backup struct {
 	lease    *lease.Lease
 	stopping chan struct{} // closed by Finish
 	status   atomic.Pointer[Status]
-	leading  atomic.Pointer[uploader] // the uploader while this process is the leader, or nil
+	leading  atomic.Pointer[uploader]     // the uploader while this process is the leader, or nil
+	ownSweep atomic.Pointer[condemnation] // this process's last sweep, until the publisher applies it
 
 	created      time.Time   // zero if the process makes no check at its start
 	startChecked atomic.Bool // CheckStart has succeeded

@@ -49,6 +49,14 @@
 // under a new key. Keys are never reused, so a late DELETE is harmless. The protocol assumes that
 // listings are strongly consistent, and that no PUT is executed more than a day after it was sent.
 //
+// # The daily pass
+//
+// Rebuilding the inventory and the catalog would interrupt the rounds of a large registry for
+// minutes, so the leader verifies both in place (daily.go). It lists the bucket beside the rounds,
+// lets each scan reread a share of the registry, and removes the objects that its own sweep has
+// condemned from the inventory. It rebuilds both only if objects are missing, if another list of
+// condemned keys appears, or if the catalog may rely on a newly condemned object.
+//
 // # Branches
 //
 // If a data directory is copied or rolled back, two registries can believe that they own the same
@@ -82,8 +90,8 @@
 //
 // The disk and the bucket repair each other (repair.go). To heal a blob is to replace its damaged
 // content with the bucket's copy. A refill is a sync that uploads objects that something else has
-// deleted. The status looks for those in a sample, and the leader checks all blobs before each
-// sweep (spotcheck.go).
+// deleted. The status looks for those in a sample, and the leader checks all blobs once a day
+// (spotcheck.go).
 //
 // # Recovery
 //

@@ -120,3 +120,10 @@ func (p *Process) Stop(ctx context.Context) {
 	close(p.stopping)
 	p.markStop(ctx)
 }
+
+func (p *Process) CheckDue() bool { return p.isCheckDue() }
+
+func (p *Process) CheckInventory(ctx context.Context) error { return p.checkInventory(ctx) }
+
+// Inventory returns a pointer that changes whenever the rounds pause to list the bucket.
+func (p *Process) Inventory() any { return p.scheduler.publisher.inventory }

@@ -15,18 +15,23 @@ import (
 
 // inventory lists the objects in the bucket that a new snapshot may refer to: the objects that
 // exist, and that no sweep has condemned. The inventory becomes invalid when a new sweep appears in
-// the bucket.
+// the bucket, unless the publisher can apply that sweep to it (daily.go).
 type inventory struct {
-	sweeps    layout.Sweeps
-	condemned map[string]bool
+	sweeps layout.Sweeps
 	// parts maps the key of each catalog part to the size in bytes that the bucket's listing
 	// showed. The publisher uses it to decide which parts of the previous snapshot are still there
 	// and can be reused.
 	parts map[string]int64
 
 	// The uploader's mutex guards the remaining fields.
-	blobs map[blobKey]blobObject // each blob's newest object
-	bytes int64                  // the total size of the objects in blobs
+	condemned map[string]bool
+	blobs     map[blobKey]blobObject // each blob's newest object
+	bytes     int64                  // the total size of the objects in blobs
+	listed    time.Time              // when a listing last agreed with the inventory; zero if one has disagreed
+	listing   uint32                 // the number of the latest listing
+	// reading numbers the passes in which scans read the whole registry, starting at 1.
+	// finishedReading is the last pass that has ended, or 1 during the first pass.
+	reading, finishedReading uint32
 }
 
 // blobKey stands for a digest. Unlike a string, it refers to no further memory.
@@ -44,7 +49,9 @@ func keyOf(d digest.Digest) blobKey {
 
 type blobObject struct {
 	size     int64
-	uploaded int64 // the upload time, in Unix milliseconds
+	uploaded int64  // the upload time, in Unix milliseconds
+	seen     uint32 // the value of inventory.listing when the object was last listed or uploaded
+	needed   uint32 // the value of inventory.reading when a scan last needed the blob, or 0
 }
 
 // listInventory builds an inventory from the bucket. It first reads the keys that sweeps have
@@ -52,7 +59,7 @@ type blobObject struct {
 // removed after its object was deleted. If the objects were listed first, one of them could be
 // deleted and unmarked before the marks are read, and would then appear to be usable.
 func listInventory(ctx context.Context, b *layout.Bucket) (_ *inventory, err error) {
-	inv := &inventory{parts: make(map[string]int64), blobs: make(map[blobKey]blobObject)}
+	inv := &inventory{parts: make(map[string]int64), blobs: make(map[blobKey]blobObject), reading: 1, finishedReading: 1}
 	if inv.sweeps, inv.condemned, err = b.Condemned(ctx); err != nil {
 		return nil, err
 	}
@@ -78,7 +85,22 @@ func (inv *inventory) addListed(d digest.Digest, o s3.Object) {
 func (inv *inventory) set(d digest.Digest, size int64, uploaded time.Time) {
 	key := keyOf(d)
 	inv.bytes += size - inv.blobs[key].size
-	inv.blobs[key] = blobObject{size, uploaded.UnixMilli()}
+	inv.blobs[key] = blobObject{size: size, uploaded: uploaded.UnixMilli(), seen: inv.listing, needed: inv.blobs[key].needed}
+}
+
+func (inv *inventory) remove(d digest.Digest) {
+	key := keyOf(d)
+	inv.bytes -= inv.blobs[key].size
+	delete(inv.blobs, key)
+}
+
+// markNeeded records that the catalog relies on a blob's object, if there is one.
+func (inv *inventory) markNeeded(d digest.Digest) {
+	key := keyOf(d)
+	if o, ok := inv.blobs[key]; ok {
+		o.needed = inv.reading
+		inv.blobs[key] = o
+	}
 }
 
 // has reports whether the bucket has a blob with the given size in bytes.

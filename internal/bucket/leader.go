@@ -90,9 +90,9 @@ func (b *Backup) releaseLease(ctx context.Context) error {
 // leader runs the goroutines of the process that holds the lease.
 type leader struct {
 	*Backup
-	scheduler          *scheduler
-	uploads            *uploader
-	changed, needSweep chan struct{}
+	scheduler                     *scheduler
+	uploads                       *uploader
+	changed, needCheck, needSweep chan struct{}
 
 	mu                 sync.Mutex
 	report             report
@@ -101,7 +101,7 @@ type leader struct {
 
 func newLeader(b *Backup) *leader {
 	s := newScheduler(b)
-	return &leader{Backup: b, scheduler: s, uploads: s.publisher.uploads, changed: make(chan struct{}, 1), needSweep: make(chan struct{})}
+	return &leader{Backup: b, scheduler: s, uploads: s.publisher.uploads, changed: make(chan struct{}, 1), needCheck: make(chan struct{}), needSweep: make(chan struct{})}
 }
 
 func (b *Backup) roundTask() *task.Task { return b.opt.Tasks.Task("backup") }
@@ -119,7 +119,7 @@ func (l *leader) run(ctx context.Context) {
 		wg.Go(func() { l.evictLoop(ctx) })
 	}
 	wg.Go(func() { l.roundLoop(ctx) })
-	wg.Go(func() { l.sweepLoop(ctx) })
+	wg.Go(func() { l.dailyLoop(ctx) })
 	wg.Go(func() { l.repairLoop(ctx) })
 	for range smallUploads {
 		wg.Go(func() { l.uploads.work(ctx, smallQueue) })
@@ -171,7 +171,7 @@ func (l *leader) roundLoop(ctx context.Context) {
 	}
 }
 
-// finishRound reports the outcome of a round, and starts a sweep if one is due.
+// finishRound reports the outcome of a round, and starts the daily work that is due.
 func (l *leader) finishRound(ctx context.Context) {
 	r := l.scheduler.report()
 	l.mu.Lock()
@@ -190,19 +190,29 @@ func (l *leader) finishRound(ctx context.Context) {
 		l.roundTask().Report(ctx, nil)
 		l.cleanupTask().Report(ctx, cleanupErr)
 	}
-	if l.scheduler.failure == nil && l.scheduler.publisher.sweepDue {
+	switch {
+	case l.scheduler.failure != nil:
+	case l.scheduler.publisher.sweepDue:
 		signal(l.needSweep)
+	case l.isCheckDue():
+		signal(l.needCheck)
 	}
 }
 
-func (l *leader) sweepLoop(ctx context.Context) {
+// dailyLoop checks the inventory and sweeps, never both at once.
+func (l *leader) dailyLoop(ctx context.Context) {
 	for {
 		select {
+		case <-l.needCheck:
+			if l.checkInventory(ctx) != nil {
+				_ = sleep.For(ctx, sweepRetry)
+			}
+			continue
 		case <-l.needSweep:
 		case <-ctx.Done():
 			return
 		}
-		l.checkAllBlobs(ctx)
+		_ = l.checkInventory(ctx) // The sweep reports a failing bucket.
 		err := l.sweep(ctx)
 		l.mu.Lock()
 		l.sweepErr = err

@@ -23,6 +23,7 @@ func (u *uploader) setPublished(branch string, scan uint64, snapshot layout.Name
 	u.branch = branch
 	u.published = scan
 	u.snapshot = keys
+	u.parts = parts
 }
 
 func (u *uploader) Inventory(branch string) func(d digest.Digest, size int64) bool {

@@ -30,9 +30,9 @@ type publisher struct {
 	// tells the requesters that their data is backed up.
 	serving requests
 
-	inventory *inventory // nil if the bucket must be listed again
-	listed    time.Time  // when the inventory was listed
-	contents  *contents.Table
+	inventory    *inventory // nil if the bucket must be listed again
+	contents     *contents.Table
+	readingBegan time.Time // when the scans last began to read the whole registry
 	// hourlyDue makes the next scan also read the data that is normally backed up only once an
 	// hour, such as pull times and scan findings.
 	hourlyDue  bool
@@ -69,10 +69,9 @@ const (
 	// maxProblems limits the length of the Problems lists in the backup's stored state. These lists
 	// name the data that could not be backed up or recovered.
 	maxProblems = 20
-	// relistAfter is the maximum age of the cached listing of the bucket's objects. An older
-	// listing is replaced even if no sweep has run, in order to detect objects that another program
-	// has deleted.
-	relistAfter = sweepInterval + 2*time.Hour
+	// relistAfter is the maximum age of the inventory. It is reached only if the daily check has
+	// not succeeded.
+	relistAfter = checkInterval + 2*time.Hour
 )
 
 // outdatedError means that the publisher's cached view of the bucket or of the stored state was
@@ -188,7 +187,7 @@ func (p *publisher) begin(ctx context.Context, requested requests) error {
 	if err != nil {
 		return err
 	}
-	if p.state == nil || p.state.Timestamp() != current.Timestamp() || p.opt.Now().Sub(p.listed).Abs() > relistAfter {
+	if p.state == nil || p.state.Timestamp() != current.Timestamp() || p.uploads.isOlderThan(relistAfter, p.opt.Now()) {
 		p.forget()
 	}
 	p.state = current
@@ -274,7 +273,8 @@ func (p *publisher) connect(ctx context.Context) error {
 		}
 	}
 	p.inventory = inv
-	p.listed = began
+	p.readingBegan = began
+	inv.listed = began
 	inv.parts = nil
 	p.uploads.use(inv)
 	return nil
@@ -366,7 +366,7 @@ func (p *publisher) capture(ctx context.Context) error {
 		p.contents.RefreshHourly()
 		p.hourlyRead = began
 	}
-	if err := p.contents.Scan(ctx); err != nil {
+	if err := p.scan(ctx, began); err != nil {
 		return err
 	}
 	p.hourlyDue = false
@@ -390,8 +390,8 @@ func (p *publisher) capture(ctx context.Context) error {
 }
 
 // publish writes a snapshot with the result of the last scan. It then lists the sweeps, and fails
-// if one has begun since the inventory was listed. That sweep may have missed the new snapshot, and
-// may therefore delete objects that the snapshot needs.
+// if a new one may have condemned an object that the snapshot needs. That sweep may have missed the
+// new snapshot, and may therefore delete the object.
 func (p *publisher) publish(ctx context.Context, parts []contents.Part) (err error) {
 	s := &p.state.Value
 	snapshot := &layout.Snapshot{Time: p.opt.Now().UTC(), Complete: s.Complete, Kinds: p.contents.Kinds(), Problems: len(p.contents.Problems())}
@@ -420,7 +420,7 @@ func (p *publisher) publish(ctx context.Context, parts []contents.Part) (err err
 	if err != nil {
 		return err
 	}
-	if !p.inventory.knows(sweeps) {
+	if !p.inventory.knows(sweeps) && !p.applyOwnSweep(sweeps, snapshot.Parts) {
 		p.forget()
 		return errBucketChanged
 	}

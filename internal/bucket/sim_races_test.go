@@ -19,6 +19,13 @@ var races = []struct {
 }{
 	{"snapshot during a sweep", scenario.snapshotDuringSweep},
 	{"sweep during a sweep", scenario.sweepDuringSweep},
+	{"days without a pause", scenario.daysWithoutPause},
+	{"push after the leader's sweep", func(c scenario) { c.pushAfterSweeps(c.p) }},
+	{"push after a missed sweep", func(c scenario) { c.pushAfterSweeps(c.r.processes[1], c.p) }},
+	{"push before the leader's sweep deletes", scenario.pushBeforeOwnDeletion},
+	{"daily check before a late deletion", scenario.checkBeforeLateDeletion},
+	{"another sweep after the leader's", scenario.sweepAfterOwnSweep},
+	{"sweep before a snapshot", scenario.sweepBeforeSnapshot},
 	{"eviction before a snapshot", scenario.evictBeforeSnapshot},
 	{"eviction after a deletion", scenario.evictAfterDeletion},
 	{"sync after an object has reappeared", scenario.syncAfterReappearance},
@@ -112,14 +119,19 @@ func (c scenario) syncAfterReappearance() {
 	}
 }
 
-// interruptSweep pauses a sweep of old objects of the first image at a request.
-func (c scenario) interruptSweep(request string, interruption func()) {
+// addUnusedObjects puts the first image's blobs into the bucket and the inventory.
+func (c scenario) addUnusedObjects(age time.Duration) {
 	c.requireSync()
 	im := c.images[0]
 	for i, d := range im.needs {
-		c.store(c.r, c.checker.NewBlobKey(d), simObject{im.blobs[i], c.now.Add(-72 * time.Hour)})
+		c.store(c.r, c.checker.NewBlobKey(d), simObject{im.blobs[i], c.now.Add(-age)})
 	}
 	c.requireSync()
+}
+
+// interruptSweep pauses a sweep of old objects of the first image at a request.
+func (c scenario) interruptSweep(request string, interruption func()) {
+	c.addUnusedObjects(72 * time.Hour)
 	c.interrupt(request, interruption, func() { require.NoError(c.t, c.r.processes[1].Sweep(c.begin("sweep", c.p))) })
 }
 

@@ -385,6 +385,11 @@ func (s *sim) runRound(r *simRegistry, p *simProcess, run func(context.Context) 
 	if r.readOnly = status.ReadOnly != ""; !r.changing {
 		s.prove(r, status)
 	}
+	if status.Error == "" && (p.CheckDue() || p.SweepDue()) && !p.sweeps {
+		p.sweeps = true
+		s.logf("%s checks its inventory: %v", r, p.CheckInventory(s.begin("check", p)))
+		p.sweeps = false
+	}
 	if status.Error == "" && p.SweepDue() && !p.sweeps {
 		p.sweeps = true
 		p.swept++
@@ -582,6 +587,8 @@ func (s *sim) followAdvice(r *simRegistry) bool {
 		s.claim(r, true)
 	case strings.Contains(advice, `"bucket claim"`):
 		s.claim(r, false)
+	case strings.Contains(advice, `"status" names any other remedies`) && len(s.registries) == 1:
+		s.claim(r, false) // A server advises this after a roll call, which these processes omit.
 	case strings.Contains(advice, "push the image again, or delete it"):
 		for _, p := range status.Problems {
 			if s.chance(50) {

@@ -53,7 +53,7 @@ func (b *Backup) SpotCheck(ctx context.Context) []problem.Problem {
 func (l *leader) checkAllBlobs(ctx context.Context) {
 	for _, digit := range "0123456789abcdef" {
 		if missing, err := l.checkObjects(ctx, l.uploads, string(digit)); missing != "" || err != nil {
-			return // The sweep that follows reports a failing bucket.
+			return // The rounds report a failing bucket.
 		}
 	}
 }

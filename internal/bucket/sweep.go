@@ -67,7 +67,9 @@ func (b *Backup) sweep(ctx context.Context) error {
 		return err
 	}
 	maps.Copy(remaining, s.garbage)
-	if err := b.bucket.Condemn(ctx, earlier, slices.Sorted(maps.Keys(remaining))); err != nil {
+	own := &condemnation{key: b.bucket.NewSweepKey(earlier), earlier: earlier, condemned: remaining}
+	b.ownSweep.Store(own)
+	if err := b.bucket.WriteSweep(ctx, own.key, slices.Sorted(maps.Keys(remaining))); err != nil {
 		return err
 	}
 	// List the snapshots again, now that the candidates are condemned. If this listing misses a

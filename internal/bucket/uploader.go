@@ -9,6 +9,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/contents"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
@@ -39,12 +40,13 @@ type uploader struct {
 	// scan number: a snapshot refers to a blob if the blob's value in named is at most published.
 	//
 	// named maps each blob that is large enough for eviction to the first scan that found it. The
-	// map is reset with each new inventory. published is the last scan whose snapshot has been
-	// written, and branch is that snapshot's branch.
+	// map is reset with each new inventory, and pruned daily. published is the last scan whose
+	// snapshot has been written, and branch is that snapshot's branch.
 	named     map[string]uint64
 	published uint64
 	branch    string
-	snapshot  []string // the keys of that snapshot and of its parts
+	snapshot  []string      // the keys of that snapshot and of its parts
+	parts     []layout.Part // the parts of that snapshot
 	pending   map[digest.Digest]*upload
 	bytes     int64 // the total size of the pending blobs
 	queues    [2][]*upload
@@ -115,6 +117,7 @@ func (u *uploader) use(inv *inventory) {
 	defer u.mu.Unlock()
 	u.inventory = inv
 	u.snapshot = nil
+	u.parts = nil
 	u.failed = nil
 	u.named = make(map[string]uint64)
 	u.branch = ""
@@ -142,6 +145,7 @@ func (u *uploader) beginScan() uint64 {
 // need queues a blob unless the bucket has it. It implements contents.Options.Need.
 func (u *uploader) need(ctx context.Context, d digest.Digest, statedSize int64) error {
 	u.mu.Lock()
+	u.inventory.markNeeded(d)
 	known := u.inventory.has(d, statedSize) || u.pending[d] != nil
 	if name := db.PackDigest(d); statedSize > u.evictAbove && u.named[name] == 0 {
 		u.named[name] = u.scan
@@ -159,6 +163,7 @@ func (u *uploader) need(ctx context.Context, d digest.Digest, statedSize int64) 
 	if version, ok := u.corrupt[d]; ok && version == rec.Timestamp {
 		return contents.ErrLost
 	}
+	u.inventory.markNeeded(d) // A listing may have added the blob meanwhile.
 	// Check the inventory again with the blob's real size, because statedSize comes from a
 	// manifest, and an imported manifest can state a wrong size.
 	if size := rec.Size(); !u.inventory.has(d, size) {
@@ -276,6 +281,8 @@ func (u *uploader) uploadNext(ctx context.Context, queue int) (found bool, err e
 		}
 		u.enqueue(up)
 		return true, err
+	default:
+		inv.markNeeded(up.digest)
 	}
 	u.finish(up)
 	return true, nil

@@ -74,10 +74,20 @@ func (b *Bucket) readSweeps(ctx context.Context, sweeps Sweeps) (map[string]bool
 // listing cannot miss both the earlier objects and the new one, because S3 lists in key order, and
 // the new object's key sorts last.
 func (b *Bucket) Condemn(ctx context.Context, earlier Sweeps, keys []string) error {
+	return b.WriteSweep(ctx, b.NewSweepKey(earlier), keys)
+}
+
+// NewSweepKey returns an unused key for a sweep object, which sorts after the earlier ones.
+func (b *Bucket) NewSweepKey(earlier Sweeps) string {
 	var sequence uint64
 	if len(earlier) > 0 {
 		sequence, _ = sweepSequence(earlier[len(earlier)-1].Key)
 	}
+	return fmt.Sprintf("%s%012d-%s%s", sweepsPrefix, sequence+1, b.NewID(), linesSuffix)
+}
+
+// WriteSweep is like Condemn, for a caller that has already chosen a key with NewSweepKey.
+func (b *Bucket) WriteSweep(ctx context.Context, sweepKey string, keys []string) error {
 	var lines []byte
 	for _, key := range keys {
 		line, err := json.Marshal(sweepLine{key})
@@ -86,6 +96,6 @@ func (b *Bucket) Condemn(ctx context.Context, earlier Sweeps, keys []string) err
 		}
 		lines = append(append(lines, line...), '\n')
 	}
-	_, err := b.writeLines(ctx, fmt.Sprintf("%s%012d-%s%s", sweepsPrefix, sequence+1, b.NewID(), linesSuffix), lines)
+	_, err := b.writeLines(ctx, sweepKey, lines)
 	return err
 }

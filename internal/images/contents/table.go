@@ -61,6 +61,7 @@ type Table struct {
 	hourlyDue    bool             // the next Scan also reads pull times and vulnerability findings
 	scanned      format.Timestamp // the result of scans.Store.LastChange when the findings were last read
 	problems     []images.Problem
+	rereadShare  int // how many items each scan reads again; 0 unless a Reread is in progress
 }
 
 // item is the in-memory form of one line of the backup. It describes a manifest, a tag, or a piece
@@ -86,10 +87,11 @@ type item struct {
 	changed int64
 	// mirrored is set for a manifest that was fetched from an upstream registry, and for the tags
 	// of such a manifest. These items are not backed up.
-	mirrored bool
-	ordering uint32   // the number of the last ageOrder.update that included the item
-	sum      [16]byte // a hash of the encoded line
-	needs    []string // the names of the manifests that a tag or an index points to
+	mirrored     bool
+	awaitsReread bool     // the item was read before the last Table.Reread
+	ordering     uint32   // the number of the last ageOrder.update that included the item
+	sum          [16]byte // a hash of the encoded line
+	needs        []string // the names of the manifests that a tag or an index points to
 	// times holds a manifest's timestamps as of the scan, and is nil for other items. When a part
 	// is written, each manifest's line is rebuilt, and must be the same as during the scan. The
 	// rebuild uses these saved timestamps, because those in the record may have changed since.
@@ -109,10 +111,12 @@ func New(store *images.Store, opt Options) *Table {
 // Mirrored content is left out.
 //
 // Scan detects changes through the repositories' lists of tags and manifests. Three rare changes do
-// not modify these lists, so only the first scan of a new Table finds them: the import of a tag's
-// history, the pinning of an existing tag by an immutability rule, and damage to an existing
-// record.
+// not modify these lists, so only a new Table or Reread finds them: the import of a tag's history,
+// the pinning of an existing tag by an immutability rule, and damage to an existing record.
 func (c *Table) Scan(ctx context.Context) error {
+	if c.IsRereading() {
+		c.invalidateShare()
+	}
 	ctx = kv.AsOf(ctx, time.Now())
 	list, err := c.store.DB().Records().List(ctx, db.CatalogList)
 	if err != nil {
