@@ -86,6 +86,7 @@ func (b *backend) openStore() error {
 		NoGaps:       b.node.cfg.NoGaps,
 		Starting:     b.node.opening,
 		OnDamage:     b.reopenDamaged,
+		Writes:       &b.node.writes,
 		Used:         slices.Contains(b.node.cfg.used, b.group),
 		Logger:       b.node.log.With("backend", b.id, "group", b.group),
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/internal/unixsock"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine/nodelink"
 )
@@ -41,6 +42,8 @@ type Node struct {
 	readOnly atomic.Bool // set for the whole node by the STATUS command
 
 	classifier atomic.Pointer[engine.Classifier] // nil if all data counts as content
+	volatile   atomic.Pointer[volatileRecord]
+	writes     loop.Signal // shared by the stores of all backends
 
 	internal, external *budgets // payload memory for in-process clients and for external clients
 	// tables is the memory budget for rewriting secondary-index tables. A rewrite blocks other

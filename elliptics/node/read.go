@@ -59,6 +59,15 @@ func (r *request) readStored(io *wire.IOAttr) (packet, wire.Status) {
 	if io.Flags&wire.IOCacheOnly != 0 {
 		return packet{}, wire.ErrNotSupported
 	}
+	if data := n.readVolatile(io); data != nil {
+		r.unlock()
+		buf, err := r.allocate(int64(len(data)))
+		if err != nil {
+			return packet{}, n.statusOf(r, err)
+		}
+		copy(buf.b, data)
+		return packet{body: io, data: buf}, wire.OK
+	}
 	snap, err := r.store.Get(r.conn.ctx, engine.Key(io.ID))
 	if err != nil {
 		return packet{}, n.statusOf(r, err)

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"time"
@@ -67,6 +68,9 @@ func (n *Node) readWith(
 
 // ReadCached is like Read, but returns ErrNotCached instead of waiting for the disk.
 func (n *Node) ReadCached(group uint32, io *wire.IOAttr) (data []byte, free func(), err error) {
+	if data := n.readVolatile(io); data != nil {
+		return bytes.Clone(data), func() {}, nil
+	}
 	r, err := n.begin(wire.Header{Command: wire.CmdRead, Group: group, ID: io.ID})
 	if err != nil {
 		return nil, nil, err

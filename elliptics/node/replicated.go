@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine/nodelink"
 )
@@ -27,6 +28,8 @@ func (n linkedNode) Revision(group uint32, id wire.ID) uint64 {
 	defer r.recycle()
 	return r.store.Revision(engine.Key(id))
 }
+
+func (n linkedNode) Writes() *loop.Signal { return &n.writes }
 
 func (n linkedNode) Unlinked() (paths []string) {
 	for _, b := range n.backends {

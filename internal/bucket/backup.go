@@ -48,6 +48,11 @@ type Options struct {
 	// Exclusive means that no other process uses the registry's storage. This process can then take
 	// the backup's lease at once, without waiting for the lease of a crashed process to expire.
 	Exclusive bool
+	// Writes reports each write to the storage, by any process. If it is nil, the leader polls.
+	Writes *loop.Signal
+	// SetVolatile makes a value readable in the storage's only group until this process ends,
+	// without writing to the disk. If it is nil, every renewal and every checkpoint is stored.
+	SetVolatile func(key string, value []byte)
 	// Member means that this process is a member of a cluster. When several members stop together,
 	// each keeps running until all have made their final backup, because a backup needs a quorum.
 	Member bool
@@ -80,6 +85,7 @@ type Backup struct {
 	status   atomic.Pointer[Status]
 	leading  atomic.Pointer[uploader]     // the uploader while this process is the leader, or nil
 	ownSweep atomic.Pointer[condemnation] // this process's last sweep, until the publisher applies it
+	extended atomic.Pointer[extension]    // the last checkpoint that was not stored, or nil
 
 	created      time.Time   // zero if the process makes no check at its start
 	startChecked atomic.Bool // CheckStart has succeeded

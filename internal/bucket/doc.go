@@ -34,6 +34,10 @@
 // round when it finds one, subject to a rate limit. Other processes request a sync, or a final
 // round before they stop (stop.go), by incrementing a counter in the registry's records.
 //
+// A single server sees every write, so it polls only after one. If only the time of its lease or
+// its checkpoint changes, it leaves the disk alone, and publishes a heartbeat: a record in the
+// memory of its node, which local commands can read for as long as the server runs (heartbeat.go).
+//
 // # Deleting safely
 //
 // S3 servers differ in their support for conditional requests, and a process can pause at any

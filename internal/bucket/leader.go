@@ -34,8 +34,12 @@ const (
 // acquireLease takes the lease if it is available, and reports whether this process now holds it.
 func (b *Backup) acquireLease(ctx context.Context) (bool, error) {
 	last, err := reportRecord.Load(ctx, b.store)
-	if err != nil || !b.lease.Available(lease.Term{Holder: last.Value.Holder, Renewed: last.Value.Renewed}) {
+	if err != nil {
 		return false, err
+	}
+	beat := readHeartbeat(ctx, b.store, &last.Value)
+	if !b.lease.Available(lease.Term{Holder: beat.Holder, Renewed: beat.Renewed}) {
+		return false, nil
 	}
 	last.Value = b.withTerm(report{})
 	err = last.Save(ctx)
@@ -60,12 +64,19 @@ func (b *Backup) renewLease(ctx context.Context, next report) (lost bool, err er
 		if last.Value.Holder != b.lease.Holder() {
 			return true, nil
 		}
-		last.Value = b.withTerm(next)
+		next = b.withTerm(next)
+		if b.canRenewInMemory(last.Value, next) {
+			break
+		}
+		last.Value = next
 		if err = last.Save(ctx); !errors.Is(err, kv.ErrStale) {
 			break
 		}
 	}
-	return false, err
+	if err != nil {
+		return false, err
+	}
+	return false, b.beat(&next)
 }
 
 // withTerm returns a copy of r that names this process as the lease holder, with the current time
@@ -164,10 +175,11 @@ func (l *leader) renew(ctx context.Context) (lost bool, err error) {
 }
 
 func (l *leader) roundLoop(ctx context.Context) {
-	for range loop.NowAndEvery(ctx, stepInterval) {
+	for ctx.Err() == nil {
 		if l.scheduler.step(ctx) && ctx.Err() == nil {
 			l.finishRound(ctx)
 		}
+		l.scheduler.rest(ctx)
 	}
 }
 
@@ -227,7 +239,9 @@ func (l *leader) dailyLoop(ctx context.Context) {
 func (l *leader) evictLoop(ctx context.Context) {
 	passes := l.opt.Tasks.Task("eviction")
 	defer passes.Skip()
-	for pause := time.Duration(0); sleep.For(ctx, pause) == nil; {
+	var written <-chan struct{}
+	for pause := time.Duration(0); loop.Rest(ctx, written, pause, interval) == nil; {
+		written = l.opt.Writes.Next()
 		err := l.scheduler.evictor.Pass(ctx)
 		l.mu.Lock()
 		l.evictErr = err
@@ -236,6 +250,9 @@ func (l *leader) evictLoop(ctx context.Context) {
 			pause = min(max(2*pause, evictInterval), evictRetry)
 		} else {
 			pause = evictInterval
+		}
+		if err != nil || l.opt.Local > 0 || l.Status().Evicts {
+			written = nil // The next pass also depends on the free space and on the bucket.
 		}
 		if err != nil || l.opt.Local > 0 {
 			passes.Report(ctx, err)

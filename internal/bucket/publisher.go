@@ -469,7 +469,11 @@ func (p *publisher) advance(ctx context.Context) error {
 	}
 	s, advanced := &p.state.Value, false
 	for ; len(p.waiting) > 0 && p.waiting[0].scan <= done; p.waiting = p.waiting[1:] {
-		if c := p.waiting[0].Checkpoint; p.history.Has(c.Snapshot) {
+		switch c := p.waiting[0].Checkpoint; {
+		case !p.history.Has(c.Snapshot):
+		case p.canExtendInMemory(s.Synced, c):
+			p.extended.Store(&extension{From: s.Synced.Time, To: c.Time})
+		default:
 			s.Synced = c
 			advanced = true
 			if c.ProblemCount == 0 {

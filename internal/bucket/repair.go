@@ -36,9 +36,14 @@ const (
 // repairLoop ignores errors of the storage, because the rounds report them.
 func (l *leader) repairLoop(ctx context.Context) {
 	var retries map[digest.Digest]time.Time
-	for range loop.Every(ctx, repairInterval) {
+	var written <-chan struct{}
+	for loop.Rest(ctx, written, repairInterval, interval) == nil {
+		written = l.opt.Writes.Next()
 		_ = l.refill(ctx)
 		retries = l.heal(ctx, retries)
+		if len(retries) > 0 {
+			written = nil // No write announces that a retry is due.
+		}
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/evict"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -47,6 +48,10 @@ type scheduler struct {
 	lookTook    time.Duration // how long the last poll took
 	lookPause   time.Duration // the time from the last poll to the next
 	scansOwed   int
+	// hasPolled means that the current step has computed the fingerprint. written is closed by the
+	// first write since that step began.
+	hasPolled bool
+	written   <-chan struct{}
 }
 
 func newScheduler(b *Backup) *scheduler {
@@ -57,9 +62,23 @@ func newScheduler(b *Backup) *scheduler {
 // step runs a round if one is due. It returns true if a round has run and has either contacted the
 // bucket or failed, so that the status needs an update.
 func (s *scheduler) step(ctx context.Context) bool {
+	s.written = s.publisher.opt.Writes.Next()
+	s.hasPolled = false
 	requested := s.readRequests(ctx)
 	kind := s.situation(ctx, requested).nextRound()
 	return kind != noRound && s.run(ctx, requested, kind)
+}
+
+// rest waits for the next step, or until ctx ends. Without unfinished work, only a write or the
+// regular interval can make a round due.
+func (s *scheduler) rest(ctx context.Context) {
+	p := s.publisher
+	hasWork := s.scansOwed > 0 || len(p.waiting) > 0 || s.attempted != p.serving || s.failure != nil
+	written := s.written
+	if hasWork || !s.hasPolled || p.opt.Local > 0 { // The evictor can request a round at any time.
+		written = nil
+	}
+	_ = loop.Rest(ctx, written, stepInterval, interval-p.opt.Now().Sub(s.checked).Abs())
 }
 
 // readRequests returns the current counters of sync and stop requests. If a counter cannot be read,
@@ -111,6 +130,7 @@ func (s *scheduler) look(ctx context.Context) {
 		s.fingerprint = fingerprint
 		s.scansOwed = scansPerChange
 	}
+	s.hasPolled = err == nil
 	s.looked = p.opt.Now()
 	took := s.looked.Sub(began).Abs()
 	// Use the faster of the last two polls, so that a single slow poll does not lengthen the pause.

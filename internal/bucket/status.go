@@ -191,11 +191,13 @@ func readStatusWith(ctx context.Context, store *images.Store, now time.Time, has
 	if err != nil {
 		return Status{}, err
 	}
+	beat := readHeartbeat(ctx, store, &last.Value)
 	saved, err := state.Load(ctx, store)
 	if err != nil {
 		return Status{}, err
 	}
 	r, st := &last.Value, &saved.Value
+	beat.applyTo(r, &st.Synced)
 	s := Status{
 		URL: cmp.Or(r.URL, st.URL), Running: r.isLeased(now), Branch: st.Branch, Synced: st.Synced.Time, Snapshot: st.Synced.Snapshot.String(),
 		Problems: st.Synced.Problems, ProblemCount: st.Synced.ProblemCount,

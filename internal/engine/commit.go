@@ -91,6 +91,7 @@ func (s *DB) append(ctx context.Context, old *record, f *frame, data [][]byte) (
 	// become durable in log order, so any other later change is waiting for this one.
 	awaited := s.awaited >= c.seq
 	s.mu.Unlock()
+	s.opt.Writes.Notify()
 	if awaited || s.syncRequests.Load() > 0 {
 		s.wakeSyncer()
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 )
 
@@ -66,8 +67,9 @@ func (s *DB) compactor() {
 // garbage before the next compaction.
 func (s *DB) awaitGarbage(ctx context.Context) error {
 	before := s.Stats().garbage()
-	for range compactInterval / garbageInterval {
-		if err := sleep.For(ctx, garbageInterval); err != nil {
+	firstWrite := s.opt.Writes.Next()
+	for end := time.Now().Add(compactInterval); time.Now().Before(end); {
+		if err := loop.Rest(ctx, firstWrite, garbageInterval, time.Until(end)); err != nil {
 			return err
 		}
 		if st := s.Stats(); st.DiskBytes > 0 && st.garbage()-before > max(st.FreeBytes/urgentShare, s.opt.SegmentSize) {

@@ -76,6 +76,9 @@ func (s *DB) openIndex(name string, create bool) (x *index, err error) {
 		ErrorIfNotExists:           !create,
 		ErrorIfExists:              create,
 	}
+	// This is the default scheduler without its ticker, which looks ten times a second for a change
+	// of CompactionConcurrencyRange. That range is constant here.
+	opt.Experimental.CompactionScheduler = pebble.NewConcurrencyLimitSchedulerWithNoPeriodicGrantingForTest()
 	indexSizes(opt, s.diskReserve.fileSize*reserveFiles)
 	var once sync.Once
 	// Limit the rate of log messages, because pebble retries a failed operation without a pause.

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 )
 
 // Key names a record.
@@ -124,8 +125,10 @@ type Options struct {
 	// OnDamage is called once, in its own goroutine, when the index is found to be damaged.
 	// Reopening the store rebuilds the index. It is not called if DB.Unlinked finds files.
 	OnDamage func()
-	Logger   *slog.Logger
-	FS       vfs.FS // default: the operating system's file system
+	// Writes is notified of each change, which may not be durable yet. Stores can share it.
+	Writes *loop.Signal
+	Logger *slog.Logger
+	FS     vfs.FS // default: the operating system's file system
 
 	checkpointInterval time.Duration // how often the progress of a rebuild is saved; default 5 s
 	closeFlushTimeout  time.Duration // how long Close waits for the index to be written; default indexCloseTimeout
@@ -155,6 +158,9 @@ func (o *Options) setDefaults() {
 	}
 	if o.Progress == nil {
 		o.Progress = func(int64, int64) {}
+	}
+	if o.Writes == nil {
+		o.Writes = new(loop.Signal)
 	}
 	if o.OnDamage == nil {
 		o.OnDamage = func() {}

@@ -11,6 +11,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/ctxlock"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -24,6 +25,7 @@ const maxPulled = 50_000
 // pulls buffers the manifests whose last pull has not been stored yet.
 type pulls struct {
 	writer ctxlock.Mutex // held during StorePulls
+	added  loop.Signal
 
 	mu      sync.Mutex
 	waiting map[string]map[digest.Digest]bool // the pulled manifests that wait to be stored, by repository
@@ -56,6 +58,7 @@ func (s *Store) Pulled(repository string, d digest.Digest) {
 	}
 	of[d] = true
 	p.n++
+	p.added.Notify()
 	if p.n >= maxPulled/2 && !p.storing {
 		p.storing = true
 		s.records.Background(s.opt.Timeout, func(ctx context.Context) {
@@ -68,6 +71,9 @@ func (s *Store) Pulled(repository string, d digest.Digest) {
 		})
 	}
 }
+
+// NewPulls reports each pull that gives StorePulls more work.
+func (s *Store) NewPulls() *loop.Signal { return &s.pulls.added }
 
 // StorePulls writes the recorded pulls to the storage. It writes the pull time of each manifest at
 // most once a day. It first waits for any concurrent call, so that all earlier pulls are in the

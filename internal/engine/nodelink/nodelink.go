@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
@@ -25,6 +26,11 @@ type Node interface {
 	// Revision returns engine.DB.Revision for a record, or 0 if the node has no open engine.DB for
 	// the record's group and ID.
 	Revision(group uint32, id wire.ID) uint64
+	// Writes reports the changes of all records, including those by the node's external clients.
+	Writes() *loop.Signal
+	// SetVolatile replaces the node's volatile record, which exists only in memory. READ finds it
+	// in any group, and all other commands ignore it. data must be short, and must never change.
+	SetVolatile(id wire.ID, data []byte)
 	// Unlinked returns the results of engine.DB.Unlinked for all open stores.
 	Unlinked() []string
 	// LastLoss returns the latest result of engine.DB.LastLoss among the open stores.

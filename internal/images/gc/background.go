@@ -206,21 +206,14 @@ func (c *Collector) waitForNextRun(ctx context.Context, pause time.Duration, han
 		_ = sleep.For(ctx, pause) // the caller checks ctx
 		return false
 	}
-	end := time.After(pause)
-	poll := time.NewTicker(pollInterval)
-	defer poll.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return false
-		case <-end:
-			return c.background.Refused().After(handledUntil)
-		case <-poll.C:
-		}
+	waiting, cancel := context.WithTimeout(ctx, pause)
+	defer cancel()
+	for range loop.OnSignal(waiting, c.background.Refusals, pollInterval, pause) {
 		if c.background.Refused().After(handledUntil) {
 			return true
 		}
 	}
+	return c.background.Refused().After(handledUntil)
 }
 
 // removeIdleUploads removes idle uploads, to make room on a full disk.
@@ -257,11 +250,16 @@ const maxExpiredLogged = 1000
 // other processes cannot see a pull until its time has been written.
 const storePullsInterval = time.Second
 
+// storePullsRest replaces storePullsInterval while nothing is pulled. The task's last success then
+// still shows that it runs.
+const storePullsRest = time.Minute
+
 // storePullsPeriodically stores the recorded pulls until ctx ends.
 func (c *Collector) storePullsPeriodically(ctx context.Context) {
-	for range loop.Every(ctx, storePullsInterval) {
+	for range loop.OnSignal(ctx, c.images.NewPulls(), storePullsInterval, storePullsRest) {
 		if c.opt.Now().Before(images.ClockFloor) || c.clock.Cached().WhyRefused() != "" {
 			// The pulls stay in memory until the clock is corrected, or they would look old.
+			c.images.NewPulls().Notify()
 			continue
 		}
 		attempt, cancel := context.WithTimeout(ctx, c.opt.Timeout)

@@ -3,6 +3,7 @@ package gc
 import (
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/clockguard"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
@@ -22,6 +23,8 @@ type Options struct {
 	// none has failed. After such a failure, the collector runs early and removes idle uploads. If
 	// Refused is nil, the collector does not react to a full disk.
 	Refused func() time.Time
+	// Refusals reports each change of Refused. If it is nil, the collector polls.
+	Refusals *loop.Signal
 	// Expired is called for everything that a retention rule deletes in the background.
 	Expired func(Expired)
 	// AwaitPulls delays the retention rules by two seconds, so that other processes can first store

@@ -78,10 +78,12 @@ func (h *Registry) newBackup(ctx context.Context, b *layout.Bucket) error {
 		return h.checkWithoutBucket(ctx, standalone)
 	}
 	resident, _ := options.BucketLocal(h.Settings.Config)
+	single := h.Storage.Single()
 	h.Backup = bucket.New(h.Images, b, bucket.Options{
 		Local: resident, Shortage: h.Storage.Shortage, Free: h.Storage.Free, MayEvict: h.Storage.CheckEvictedRecords,
 		History: options.BucketHistory(h.Settings.Config), Tokens: h.Tokens.Save, Exclusive: standalone, Member: h.Storage.Cluster != nil, KeepInPlace: h.Storage.Node == nil,
 		HasPeers: h.hasPeers, Server: !options.ReadOnly(h.Settings.Config), Tasks: h.Records.Tasks(), Logger: h.log,
+		Writes: single.Writes, SetVolatile: single.SetVolatile,
 	})
 	h.Tokens.Withhold(h.Backup.Withholds)
 	if users := h.Logins.Users; users != nil {

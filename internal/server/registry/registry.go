@@ -259,7 +259,7 @@ func (h *Registry) Close() {
 
 func collectOptions(s *config.Settings, opened *backend.Storage, parts Parts) gc.Options {
 	opt := gc.Options{
-		Rate: s.Storage.ReviewRate, Refused: opened.LastRefusal, AwaitPulls: true,
+		Rate: s.Storage.ReviewRate, Refused: opened.LastRefusal, Refusals: opened.Single().Refusals, AwaitPulls: true,
 		Expired: func(e gc.Expired) { parts.Audit.Write(ExpiredRecord(e)) },
 	}
 	if w := s.Storage.ReviewWindow; w != nil {

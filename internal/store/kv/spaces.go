@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 )
 
 // Spaces tracks which groups of a Store are full or read-only.
@@ -14,6 +16,8 @@ type Spaces struct {
 	groups []uint32
 	spaces map[uint32]*space
 	try    func(ctx context.Context, group uint32, size int64) error
+
+	refusals loop.Signal
 }
 
 // NewSpaces returns a Spaces for the given groups of a Store. The Store must report the result of
@@ -34,7 +38,13 @@ const ProbeKey = "space:tried"
 // Wrote updates a group's full or read-only state with the result of a write.
 func (s *Spaces) Wrote(ctx context.Context, group uint32, data [][]byte, err error) {
 	s.spaces[group].wrote(sizeOf(data), UsesReserve(ctx), err)
+	if errors.Is(err, ErrNoSpace) {
+		s.refusals.Notify()
+	}
 }
+
+// Refusals reports each change of LastRefusal.
+func (s *Spaces) Refusals() *loop.Signal { return &s.refusals }
 
 // Full lists the groups that have no space for writes.
 func (s *Spaces) Full() []uint32 {
