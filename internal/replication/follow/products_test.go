@@ -112,16 +112,21 @@ func TestImportAndFollowEveryProduct(t *testing.T) {
 			}
 			imported, report := importProject(t, source, names...)
 			require.Empty(t, report.Problems)
+			require.Equal(t, order, imported.pushOrder("shop/team/web"))
 			f := local.followProject(source, patterns...)
-			if pass(t, f).Copying > 0 { // A rate limit has delayed the downloads.
+			if pass(t, f).Copying == 0 { // A tag that a later pass sets counts as newer.
+				require.Equal(t, order, local.pushOrder("shop/team/web"))
+			}
+			// Under a rate limit, a pass leaves downloads running, or ends with a long lag.
+			for polls := 1; f.RunningState() != follow.StateInSync; polls++ {
+				require.NotZero(t, product.Limit.Requests)
+				require.Less(t, polls, 10)
 				time.Sleep(time.Minute)
 				pass(t, f)
 			}
-			require.Equal(t, follow.StateInSync, f.RunningState())
 			for _, s := range []*site{imported, local} {
 				require.Equal(t, want, s.tags())
 				require.True(t, s.has("shop/app", sbom.Digest))
-				require.Equal(t, order, s.pushOrder("shop/team/web"))
 			}
 
 			time.Sleep(time.Minute)
