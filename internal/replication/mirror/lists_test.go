@@ -3,14 +3,19 @@ package mirror_test
 import (
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/opencontainers/go-digest"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote/remotetest"
 )
 
@@ -53,4 +58,42 @@ func TestTagListIsCompleteWhilePagesArrive(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The cache ends a page after 4 MiB. Upstream's referrers must not move the cursor past the rest.
+func TestPagesOfLargeReferrersSkipNothing(t *testing.T) {
+	longtest.Skip(t)
+	withService(t, "Quay", func(t *testing.T, s *service) {
+		c := startCache(t, s.options)
+		image := s.release()
+		var want, listed []digest.Digest
+		for i := range 3 { // Only the cache has these referrers.
+			d, _ := s.image(t, "team/app", fmt.Append(nil, i), func(m *v1.Manifest) {
+				m.Subject = new(imagestest.PointTo(image))
+				m.Annotations = map[string]string{"a": strings.Repeat("x", 2<<20)}
+			})
+			c.get(cachedApp + "/manifests/" + string(d))
+			require.NoError(t, s.DeleteManifest(t.Context(), "team/app", d, ""))
+			want = append(want, d)
+		}
+		for i := range 20 {
+			want = append(want, imagestest.Attach(t, s.Store, "team/app", image, fmt.Sprint("sbom", i)).Digest)
+		}
+		require.Contains(t, want[3:], slices.Max(want), "a page without the cut would skip a referrer")
+
+		var after digest.Digest
+		for {
+			page, more, err := c.Referrers(t.Context(), "team/app", image.Digest, "", after, 100)
+			require.NoError(t, err)
+			require.Less(t, len(page), len(want))
+			for _, r := range page {
+				listed = append(listed, r.Digest)
+				after = r.Digest
+			}
+			if !more {
+				break
+			}
+		}
+		require.ElementsMatch(t, want, listed)
+	})
 }
