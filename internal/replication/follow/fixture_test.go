@@ -21,6 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote/remotetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -56,7 +57,11 @@ type site struct {
 
 func newSite(t *testing.T, c *clock, plain bool) *site {
 	s := newOfflineSite(t, c, plain)
-	server := httptest.NewServer(s)
+	var h http.Handler = s
+	if plain {
+		h = remotetest.WithTokens(s)
+	}
+	server := httptest.NewServer(h)
 	t.Cleanup(server.Close)
 	s.url = server.URL
 	return s

@@ -127,7 +127,7 @@ func TestTTL(t *testing.T) {
 // holds if upstream refuses the request or has deleted the tag.
 func TestCheckInterval(t *testing.T) {
 	t.Parallel()
-	o := newOrigin(t)
+	o := newOpenOrigin(t)
 	m := newMirror(t, o.url, func(o *mirror.Options) { o.CheckInterval = time.Hour })
 	ask := func(tag string) (got map[digest.Digest]bool) {
 		var wg sync.WaitGroup

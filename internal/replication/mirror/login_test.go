@@ -36,7 +36,7 @@ func withTokens(t *testing.T, o *origin, give http.HandlerFunc) {
 }
 
 func TestTokenServers(t *testing.T) {
-	o := newOrigin(t)
+	o := newOpenOrigin(t)
 	o.image(t, "app:v1", []byte("x"))
 	t.Run("refuses, with a time", func(t *testing.T) {
 		for _, status := range []int{http.StatusTooManyRequests, http.StatusServiceUnavailable} {

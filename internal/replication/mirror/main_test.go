@@ -24,6 +24,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote/remotetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
@@ -70,10 +71,22 @@ func newOrigin(t testing.TB) *origin {
 // other servers.
 func serve(t testing.TB, store *images.Store) *origin {
 	o := newHandler(store)
-	server := httptest.NewServer(o)
+	o.listen(t, remotetest.WithTokens(o))
+	return o
+}
+
+// newOpenOrigin returns an upstream that needs no tokens.
+func newOpenOrigin(t testing.TB) *origin {
+	store, _ := newStore(t, images.Options{})
+	o := newHandler(store)
+	o.listen(t, o)
+	return o
+}
+
+func (o *origin) listen(t testing.TB, h http.Handler) {
+	server := httptest.NewServer(h)
 	t.Cleanup(server.Close)
 	o.url = server.URL
-	return o
 }
 
 func newHandler(store *images.Store) *origin {

@@ -85,7 +85,7 @@ func TestReferrersOnAWebSite(t *testing.T) {
 // that comes from such a registry. A rate limit reported by such a registry does not block all
 // requests to the upstream.
 func TestARegistryThatRedirectsToOthers(t *testing.T) {
-	region := newOrigin(t)
+	region := newOpenOrigin(t)
 	image, _ := region.image(t, "team/app:1", []byte("app"))
 	signature, _ := region.image(t, "team/app", []byte("a signature"), func(m *v1.Manifest) {
 		m.Subject = &v1.Descriptor{MediaType: v1.MediaTypeImageManifest, Digest: image, Size: 1}
@@ -143,7 +143,7 @@ func TestATagThatIsTakenForADigest(t *testing.T) {
 
 // A login page with status 200 does not make a repository count as public.
 func TestLoginPageDoesNotMakeRepositoryPublic(t *testing.T) {
-	hub := newOrigin(t)
+	hub := newOpenOrigin(t)
 	hub.image(t, "secret/app:1", []byte("a secret"))
 	hub.setFault(func(w http.ResponseWriter, r *http.Request) bool {
 		if user, _, _ := r.BasicAuth(); user != "" {

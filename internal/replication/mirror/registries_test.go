@@ -155,7 +155,7 @@ func TestPushesAndMirrors(t *testing.T) {
 
 // Repositories that only the mirror's credentials can read are not served to all clients.
 func TestPrivateRepositories(t *testing.T) {
-	hub := newOrigin(t)
+	hub := newOpenOrigin(t)
 	image, layer := hub.image(t, "secret/app:1", []byte("a secret"))
 	hub.image(t, "public/app:1", []byte("for all"))
 	hub.setFault(func(w http.ResponseWriter, r *http.Request) bool {
@@ -234,7 +234,7 @@ func TestAttachmentsWithWrongDigests(t *testing.T) {
 
 // A public upstream cannot redirect the mirror to private network addresses.
 func TestPrivateAddresses(t *testing.T) {
-	hub := newOrigin(t)
+	hub := newOpenOrigin(t)
 	_, layer := hub.image(t, "team/app:1", []byte("app"))
 	addresses := map[string]string{"hub.example": "198.51.100.1", "storage.example": "198.51.100.2", "inside.example": "10.0.0.1", "metadata.example": "169.254.169.254"}
 	to := strings.TrimPrefix(hub.url, "http://")
