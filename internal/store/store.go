@@ -146,7 +146,7 @@ func New(groups kv.Store, opt Options) (*Records, error) {
 		opt: opt, groups: gs, clock: gs.Clock,
 		reads:  newBudget(opt.ReadMemory),
 		writes: newBudget(opt.WriteMemory),
-		slots:  semaphore.NewWeighted(largeSlots),
+		slots:  semaphore.NewWeighted(LargeSlots),
 	}
 	s.lists = NewJournals(s, format.FlagsList, NewList)
 	return s, nil

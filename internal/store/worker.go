@@ -10,10 +10,10 @@ import (
 )
 
 const (
-	// largeRead is the size in bytes above which a worker needs a slot for a record or its content.
-	largeRead = 128 << 10
-	// largeSlots is small, because a manifest of 4 MiB can decode into ten times its size.
-	largeSlots = 2
+	// LargeRead is the size in bytes above which a worker needs a slot for a record or its content.
+	LargeRead = 128 << 10
+	// LargeSlots is small, because a manifest of 4 MiB can decode into ten times its size.
+	LargeSlots = 2
 )
 
 type workerKey struct{}
@@ -77,7 +77,7 @@ func (w *worker) release() {
 
 // Admit waits until a worker may load size bytes, or until ctx ends. Other callers never wait.
 func (s *Records) Admit(ctx context.Context, size int64) error {
-	if size <= largeRead || workerOf(ctx) == nil {
+	if size <= LargeRead || workerOf(ctx) == nil {
 		return nil
 	}
 	return workerOf(ctx).acquire(ctx, s.slots)
@@ -86,7 +86,7 @@ func (s *Records) Admit(ctx context.Context, size int64) error {
 // read makes a worker wait for a slot before it loads a large record.
 func (s *Records) read(ctx context.Context, name string) (*format.Record, error) {
 	if w := workerOf(ctx); w != nil {
-		rec, isSmall, err := s.groups.ReadSmallRecord(ctx, name, largeRead)
+		rec, isSmall, err := s.groups.ReadSmallRecord(ctx, name, LargeRead)
 		if err != nil || isSmall {
 			return rec, err
 		}

@@ -21,7 +21,7 @@ import (
 // Source reads images. remote.Client implements it. Both methods fail with fs.ErrNotExist if the
 // content does not exist.
 type Source interface {
-	Manifest(ctx context.Context, repository string, d digest.Digest) (content []byte, mediaType string, err error)
+	Manifest(ctx context.Context, repository string, d digest.Digest, limit int64) (content []byte, mediaType string, err error)
 	Blob(ctx context.Context, repository string, blob images.Reference, offset int64) (io.ReadCloser, error)
 }
 
@@ -35,7 +35,7 @@ const maxConfigBytes = 4 << 20
 // download copies an image from the source to an OCI layout. The layout's writer verifies all
 // digests.
 func download(ctx context.Context, w *ocilayout.Writer, source Source, repository string, d digest.Digest) error {
-	content, mediaType, err := source.Manifest(ctx, repository, d)
+	content, mediaType, err := source.Manifest(ctx, repository, d, db.DefaultMaxManifest)
 	if err != nil {
 		return err
 	}

@@ -54,7 +54,7 @@ func (r *registry) StoreScan(_ context.Context, _ string, _ digest.Digest, uploa
 	return nil
 }
 
-func (r *registry) Manifest(context.Context, string, digest.Digest) ([]byte, string, error) {
+func (r *registry) Manifest(context.Context, string, digest.Digest, int64) ([]byte, string, error) {
 	return []byte(manifest), "", nil
 }
 

@@ -210,20 +210,19 @@ func (f *Follower) setConfirmedTag(ctx context.Context, r *repository, c *change
 // setTag points a tag to an image that has been copied, unless the local tag has changed since it
 // was read.
 func (f *Follower) setTag(ctx context.Context, r *repository, c *change) error {
-	m, err := f.store.Manifest(ctx, r.name, c.to.Digest)
-	if err != nil {
+	err := f.copier.WithManifest(ctx, r.name, c.to.Digest, func(m *images.Manifest) error {
+		r.tagged.Store(true)
+		_, err := f.store.PutManifest(ctx, r.name, images.PutManifest{
+			Content: m.Content, MediaType: m.MediaType, Digest: m.Digest, Imported: true,
+			Tags: []string{c.local.Name}, IfUnchanged: c.local, Pushed: c.to.Changed, By: f.actor,
+		})
 		return err
-	}
-	r.tagged.Store(true)
-	_, err = f.store.PutManifest(ctx, r.name, images.PutManifest{
-		Content: m.Content, MediaType: m.MediaType, Digest: m.Digest, Imported: true,
-		Tags: []string{c.local.Name}, IfUnchanged: c.local, Pushed: c.to.Changed, By: f.actor,
 	})
 	if err == nil && c.local.Digest != "" {
-		f.opt.Logger.Info("moved a tag", "name", r.name+":"+c.local.Name, "from", c.local.Digest, "to", m.Digest)
+		f.opt.Logger.Info("moved a tag", "name", r.name+":"+c.local.Name, "from", c.local.Digest, "to", c.to.Digest)
 	}
 	if err == nil && f.opt.Changed != nil {
-		f.opt.Changed(r.name, c.local.Name, m.Digest)
+		f.opt.Changed(r.name, c.local.Name, c.to.Digest)
 	}
 	return err
 }

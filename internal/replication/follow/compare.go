@@ -497,7 +497,7 @@ func (c *comparison) syncReferrer(ctx context.Context, referrer, subject digest.
 	}
 	// Read the referrer's record instead of checking the list of manifests, because a crash can
 	// leave a list entry that has no record.
-	if _, err := c.store.Manifest(ctx, c.r.name, referrer); !errors.Is(err, images.ErrManifestUnknown) {
+	if _, err := c.copier.ReadStored(ctx, c.r.name, referrer); !errors.Is(err, images.ErrManifestUnknown) {
 		return err
 	}
 	return c.copy(ctx, referrer)

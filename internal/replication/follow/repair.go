@@ -11,6 +11,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
 // repair fetches the lost layers and manifests of the repository again, and then clears
@@ -55,10 +56,12 @@ func (c *comparison) repair(ctx context.Context, local []*db.Tag) error {
 // repairImage copies an image from the source again if its manifest, one of its blobs, or one of
 // its child manifests is missing locally. tagged is true if a local tag points to the image.
 func (c *comparison) repairImage(ctx context.Context, d digest.Digest, tagged bool) error {
-	m, err := c.store.Manifest(ctx, c.r.name, d)
-	if err == nil {
-		err = c.lookUpReferences(ctx, m, true)
-	} else if !tagged && errors.Is(err, images.ErrManifestUnknown) {
+	hasRecord := false
+	err := c.copier.WithManifest(ctx, c.r.name, d, func(m *images.Manifest) error {
+		hasRecord = true
+		return c.lookUpReferences(ctx, m, true)
+	})
+	if !hasRecord && !tagged && errors.Is(err, images.ErrManifestUnknown) {
 		// The repository lists this untagged manifest, but it has no record. Do not copy it,
 		// because it may never have existed: a crashed push can leave such a list entry behind. If
 		// an index needs the manifest, the repair of that index restores it.
@@ -83,6 +86,8 @@ func (c *comparison) repairImage(ctx context.Context, d digest.Digest, tagged bo
 // repository. If one is missing, it fails with images.ErrManifestUnknown or images.ErrBlobUnknown.
 // If withBlobs is false, it checks only the child manifests.
 func (c *comparison) lookUpReferences(ctx context.Context, m *images.Manifest, withBlobs bool) error {
+	ctx, release := store.AsWorker(ctx)
+	defer release()
 	_, references, err := c.store.References(m.Content, m.MediaType)
 	if err != nil {
 		return err

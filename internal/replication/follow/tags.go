@@ -205,10 +205,7 @@ func (c *comparison) completeIndex(ctx context.Context, d digest.Digest) error {
 	if !c.search || !c.source.extended {
 		return nil
 	}
-	m, err := c.store.Manifest(ctx, c.r.name, d)
-	if err == nil {
-		err = c.lookUpReferences(ctx, m, false)
-	}
+	err := c.copier.WithManifest(ctx, c.r.name, d, func(m *images.Manifest) error { return c.lookUpReferences(ctx, m, false) })
 	if errors.Is(err, images.ErrManifestUnknown) {
 		return c.copy(ctx, d)
 	}

@@ -65,7 +65,7 @@ func (r *repositoryImport) wasImported(ctx context.Context, d digest.Digest, med
 	imported, visited := r.chain.imported[r.name], map[digest.Digest]bool{d: true}
 	source, isFiles := r.source.(Source)
 	for queue := []images.Reference{{Digest: d, MediaType: mediaType}}; isFiles && len(queue) > 0; queue = queue[1:] {
-		content, _, err := fileContent{Source: source}.Manifest(ctx, r.name, queue[0].Digest)
+		content, _, err := fileContent{Source: source}.Manifest(ctx, r.name, queue[0].Digest, db.DefaultMaxManifest)
 		if err != nil {
 			return false
 		}

@@ -11,7 +11,6 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/ocilayout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
 )
@@ -62,16 +61,16 @@ func (f fileContent) open(ctx context.Context, repository string, d digest.Diges
 	return f.Open(ctx, repository, d)
 }
 
-func (f fileContent) Manifest(ctx context.Context, repository string, d digest.Digest) (content []byte, mediaType string, err error) {
+func (f fileContent) Manifest(ctx context.Context, repository string, d digest.Digest, limit int64) (content []byte, mediaType string, err error) {
 	r, size, err := f.Open(ctx, repository, d)
 	if err != nil {
 		return nil, "", err
 	}
 	defer func() { _ = r.Close() }()
-	if size > db.DefaultMaxManifest {
-		return nil, "", fmt.Errorf("%w: the manifest has %d bytes, but the limit is %d", images.ErrTooLarge, size, db.DefaultMaxManifest)
+	if size > limit {
+		return nil, "", fmt.Errorf("%w: the manifest has %d bytes, but the limit is %d", images.ErrTooLarge, size, limit)
 	}
-	content, err = io.ReadAll(io.LimitReader(r, db.DefaultMaxManifest+1))
+	content, err = io.ReadAll(io.LimitReader(r, limit+1))
 	return content, "", err
 }
 

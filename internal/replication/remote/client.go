@@ -175,7 +175,7 @@ func (c *Client) Resolve(ctx context.Context, repository, name string) (Tag, err
 		} else if !isInconclusive(err) {
 			return err
 		}
-		m, err := c.manifest(ctx, repository, name)
+		m, err := c.manifest(ctx, repository, name, maxManifest)
 		if err == nil {
 			tag.Digest = m.Digest
 		}
@@ -190,12 +190,12 @@ func (c *Client) Resolve(ctx context.Context, repository, name string) (Tag, err
 	return tag, nil
 }
 
-// Manifest reads a manifest of up to 4 MiB. It fails with fs.ErrNotExist if the registry states
-// that the manifest does not exist.
-func (c *Client) Manifest(ctx context.Context, repository string, d digest.Digest) (content []byte, mediaType string, err error) {
+// Manifest reads a manifest. It fails with fs.ErrNotExist if the registry states that the manifest
+// does not exist, and with images.ErrTooLarge if the manifest has more than limit bytes.
+func (c *Client) Manifest(ctx context.Context, repository string, d digest.Digest, limit int64) (content []byte, mediaType string, err error) {
 	var m *images.Manifest
 	err = c.call(ctx, requestTimeout, func(ctx context.Context) (err error) {
-		m, err = c.manifest(ctx, repository, d.String())
+		m, err = c.manifest(ctx, repository, d.String(), limit)
 		return err
 	})
 	switch {
@@ -213,8 +213,8 @@ func (c *Client) Manifest(ctx context.Context, repository string, d digest.Diges
 // manifest reads a manifest. Harbor sends the same error code, NOT_FOUND, for a missing manifest
 // and for a missing repository. To tell them apart, manifest then requests the repository's tag
 // list. If that succeeds, the repository exists, and the error is errManifestUnknown.
-func (c *Client) manifest(ctx context.Context, repository, reference string) (*images.Manifest, error) {
-	m, err := c.up.Manifest(ctx, repository, reference, maxManifest)
+func (c *Client) manifest(ctx context.Context, repository, reference string, limit int64) (*images.Manifest, error) {
+	m, err := c.up.Manifest(ctx, repository, reference, limit)
 	if errors.Is(err, errHarborNotFound) {
 		err = cmp.Or(c.up.Readable(ctx, repository), errManifestUnknown)
 	}

@@ -41,7 +41,7 @@ func TestClientReportsAbsenceOnlyWithProof(t *testing.T) {
 		_, err := client.Resolve(t.Context(), "app", "1.0")
 		require.Error(t, err)
 		require.Equal(t, absent, errors.Is(err, images.ErrManifestUnknown), err)
-		_, _, err = client.Manifest(t.Context(), "app", d)
+		_, _, err = client.Manifest(t.Context(), "app", d, 4<<20)
 		require.Error(t, err)
 		require.Equal(t, absent, errors.Is(err, fs.ErrNotExist), err)
 	}
@@ -115,6 +115,6 @@ func TestSignedSchema1ManifestIsNamed(t *testing.T) {
 	client, err := remote.NewClient(remote.ClientOptions{URL: server.URL})
 	require.NoError(t, err)
 	t.Cleanup(client.Close)
-	_, _, err = client.Manifest(t.Context(), "app", digest.FromString(`{"schemaVersion":1}`))
+	_, _, err = client.Manifest(t.Context(), "app", digest.FromString(`{"schemaVersion":1}`), 4<<20)
 	require.ErrorContains(t, err, "a schema 1 manifest")
 }

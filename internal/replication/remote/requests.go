@@ -89,7 +89,8 @@ func (u *Endpoint) Manifest(ctx context.Context, repository, reference string, l
 		return nil, &Error{Upstream: u.URL.Host, Sent: sent, Err: fmt.Errorf("%s@%s: it sent %s", repository, reference, sent)}
 	}
 	if int64(len(content)) > limit {
-		return wrong(fmt.Sprintf("a manifest larger than %d bytes", limit))
+		sent := fmt.Sprintf("a manifest larger than %d bytes", limit)
+		return nil, &Error{Upstream: u.URL.Host, Sent: sent, Err: fmt.Errorf("%s@%s: %w: it sent %s", repository, reference, images.ErrTooLarge, sent)}
 	}
 	d := digest.Digest(reference)
 	if d.Validate() != nil {

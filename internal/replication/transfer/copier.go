@@ -20,6 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/ctxlock"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/throttle"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
 // Source provides the content that a Copier reads. Its methods are called concurrently and with
@@ -27,8 +28,8 @@ import (
 // but the Source must limit the duration and the size of its responses.
 type Source interface {
 	// Manifest returns the content and the media type of a manifest. The media type is "" if the
-	// source does not state it.
-	Manifest(ctx context.Context, repository string, d digest.Digest) (content []byte, mediaType string, err error)
+	// source does not state it. A manifest of more than limit bytes fails with images.ErrTooLarge.
+	Manifest(ctx context.Context, repository string, d digest.Digest, limit int64) (content []byte, mediaType string, err error)
 	// Blob opens a blob at an offset.
 	Blob(ctx context.Context, repository string, blob images.Reference, offset int64) (io.ReadCloser, error)
 	// Size returns the size of a blob in bytes.
@@ -90,6 +91,9 @@ type Copier struct {
 	transfers ctxlock.Keyed[digest.Digest]
 	planned   results // blobs that a dry run has counted
 
+	// These limit how many copies, and how many brief operations, hold a large manifest.
+	largeCopies, largeUses *semaphore.Weighted
+
 	bytes, manifests atomic.Int64
 }
 
@@ -99,6 +103,7 @@ func NewCopier(source Source, target *images.Store, opt Options) *Copier {
 	return &Copier{
 		source: source, target: target, opt: opt,
 		slots: semaphore.NewWeighted(int64(opt.Jobs)), slowSlots: semaphore.NewWeighted(maxSlowTransfers),
+		largeCopies: semaphore.NewWeighted(store.LargeSlots), largeUses: semaphore.NewWeighted(store.LargeSlots),
 		limit: throttle.New(opt.Rate, min(opt.Rate, 1<<20)),
 	}
 }
@@ -192,26 +197,32 @@ func (r *Repository) CheckTag(tag string, d digest.Digest) error {
 // images.ErrPrecondition unless the tag currently points to expected. An empty expected means that
 // the tag must not exist yet. pushed is when the tag was pushed to the source; zero means now.
 func (r *Repository) SetTag(ctx context.Context, tag string, d, expected digest.Digest, pushed time.Time) error {
-	m, err := r.stored(ctx, d)
-	if err != nil {
-		return err
-	}
-	if m == nil {
-		return errDeleted
-	}
-	p := images.PutManifest{Content: m.Content, MediaType: m.MediaType, Digest: d, Tags: []string{tag}, Pushed: pushed}
+	p := images.PutManifest{Digest: d, Tags: []string{tag}, Pushed: pushed}
 	if expected == "" {
 		p.IfNoneMatch = []digest.Digest{"*"}
 	} else {
 		p.IfMatch = []digest.Digest{expected}
 	}
-	return r.put(ctx, p)
+	return withSlotIfNeeded(ctx, r.copier.largeUses, func(hasSlot bool) error {
+		m, err := r.stored(ctx, d)
+		switch {
+		case err != nil:
+			return err
+		case m == nil:
+			return errDeleted
+		case isLarge(m) && !hasSlot:
+			return errNeedsSlot
+		}
+		p.Content = m.Content
+		p.MediaType = m.MediaType
+		return r.put(ctx, p)
+	})
 }
 
 // stored returns a manifest of the target, or nil if the target does not have the manifest.
 func (r *Repository) stored(ctx context.Context, d digest.Digest) (m *images.Manifest, err error) {
 	err = RetryStorage(ctx, func() (err error) {
-		m, err = r.copier.target.Manifest(ctx, r.to, d)
+		m, err = r.copier.ReadStored(ctx, r.to, d)
 		if errors.Is(err, images.ErrManifestUnknown) {
 			return nil
 		}

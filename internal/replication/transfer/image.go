@@ -12,6 +12,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
 // These limits bound the copy of one image, so that a source cannot prolong it forever by serving
@@ -28,7 +30,11 @@ const (
 // If the source lacks some children of an index, the index is stored without them. It may then have
 // no children at all, so call CheckTag before tagging it.
 func (r *Repository) Copy(ctx context.Context, d digest.Digest, mediaType string) error {
-	im := &image{Repository: r, visited: make(map[digest.Digest]error)}
+	return withSlotIfNeeded(ctx, r.copier.largeCopies, func(hasSlot bool) error { return r.tryCopy(ctx, d, mediaType, hasSlot) })
+}
+
+func (r *Repository) tryCopy(ctx context.Context, d digest.Digest, mediaType string, hasSlot bool) error {
+	im := &image{Repository: r, hasSlot: hasSlot, visited: make(map[digest.Digest]error)}
 	if err := im.manifest(ctx, d, mediaType, 0); err != nil {
 		return err
 	}
@@ -82,9 +88,10 @@ func isMissing(err error) bool {
 	return err == errMissing //nolint:errorlint // errors.Is would also match a missing child's error.
 }
 
-// image is the state of one call of Copy.
+// image is the state of one attempt of Copy.
 type image struct {
 	*Repository
+	hasSlot bool // see withSlotIfNeeded
 	visited map[digest.Digest]error
 	// subjects lists the manifests that the target now has. Copy later copies the referrers of each
 	// of them.
@@ -126,6 +133,9 @@ func (im *image) store(ctx context.Context, d digest.Digest, mediaType string, d
 	if err != nil {
 		return err
 	}
+	if isLarge(m) && !im.hasSlot {
+		return errNeedsSlot
+	}
 	opt, isNew := &im.copier.opt, m == nil
 	if isNew {
 		if err := RetryStorage(ctx, func() error { return im.checkNotPurged(ctx, d, true) }); err != nil {
@@ -166,9 +176,15 @@ func (im *image) store(ctx context.Context, d digest.Digest, mediaType string, d
 }
 
 // read reads a manifest from the source, and verifies it.
-func (r *Repository) read(ctx context.Context, d digest.Digest, mediaType string) (*images.Manifest, error) {
-	content, stated, err := r.copier.source.Manifest(ctx, r.from, d)
+func (im *image) read(ctx context.Context, d digest.Digest, mediaType string) (*images.Manifest, error) {
+	limit := int64(store.LargeRead)
+	if im.hasSlot {
+		limit = db.DefaultMaxManifest
+	}
+	content, stated, err := im.copier.source.Manifest(ctx, im.from, d, limit)
 	switch {
+	case errors.Is(err, images.ErrTooLarge) && !im.hasSlot:
+		return nil, errNeedsSlot
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, errMissing
 	case err != nil:
