@@ -13,6 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
@@ -83,13 +84,15 @@ func (b *Budget) fill(matched []*sizedManifest, now time.Time) {
 		return cmp.Or(day(b).Compare(day(a)), b.pushed.Compare(a.pushed))
 	})
 	for _, m := range matched {
-		if m.isProtected {
+		if m.isProtected && !m.isMisdated(now) {
 			b.Protected += m.count()
 		}
 	}
 	b.Bytes = b.Protected
 	for _, m := range matched {
-		b.Bytes += m.count()
+		if !m.isMisdated(now) {
+			b.Bytes += m.count()
+		}
 		if m.isProtected || b.Bytes <= b.Limit {
 			b.OldestUse = now.Add(-max(now.Sub(m.lastUse), 0)).UTC()
 			continue
@@ -97,6 +100,14 @@ func (b *Budget) fill(matched []*sizedManifest, now time.Time) {
 		b.cutoff = latest(b.cutoff, m.lastUse)
 		b.excess[m.Object] = true
 	}
+	for _, m := range matched { // Misdated images count last, so that they displace no later build.
+		b.Bytes += m.count()
+	}
+}
+
+// isMisdated reports whether an image was pushed while a clock was ahead.
+func (m *sizedManifest) isMisdated(now time.Time) bool {
+	return m.pushed.Sub(now) > format.MaxAhead || format.IsRepaired(m.pushed)
 }
 
 // budgets holds the measurements of one pass of retention.

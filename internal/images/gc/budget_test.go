@@ -190,6 +190,17 @@ func TestBudgetWithRunningClock(t *testing.T) {
 	require.Equal(t, []string{"b0"}, b.Retain())
 }
 
+func TestMisdatedImageDisplacesNoBuildFromBudget(t *testing.T) {
+	b := newBudgeted(t, 2)
+	b.build("ci/a", "b0")
+	b.Advance(year)
+	b.build("ci/a", "b1")
+	b.Advance(-year)
+	b.build("ci/a", "b2")
+	b.build("ci/a", "b3")
+	require.Equal(t, []string{"b0"}, b.Retain())
+}
+
 // A budget behaves as an LRU cache that never evicts the newest image of a repository.
 func TestBudgetAgreesWithLRUCache(t *testing.T) {
 	type entry struct {
