@@ -43,6 +43,7 @@ func New(h *registry.Registry, state *ready.Readiness, m *status.Monitor, log *s
 			h.Audit.Write(record)
 		},
 	}
+	opt.WhyUnavailable = func() string { return h.Collector.Clock().Cached().WhyRefused() }
 	opt.Plan = plan.New(plan.Options{Settings: h.Settings, Images: h.Images, PullRules: h.PullRules, Tokens: h.Tokens, Users: h.Logins.Users}).Plan
 	if notifier := h.Notifier; notifier != nil {
 		opt.FoundCritical = func(r *http.Request, user, repository string, d digest.Digest, findings []scan.Finding) {

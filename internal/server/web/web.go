@@ -67,6 +67,8 @@ type Options struct {
 	Search    *search.Index // closed by Handler.Close
 	Sessions  Sessions
 	Running   RunningOptions
+	// WhyUnavailable returns why changes must be retried later, or "". By default, it returns "".
+	WhyUnavailable func() string
 	// PullCounts provides the charts of pulls. If it is nil, the pages have none.
 	PullCounts *pullcounts.Counter
 	// PublicPath returns the path before /ui/ in the browser's URL, such as "/registry", without a
@@ -166,6 +168,9 @@ func New(opt Options) *Handler {
 	if opt.Now == nil {
 		opt.Now = time.Now
 	}
+	if opt.WhyUnavailable == nil {
+		opt.WhyUnavailable = func() string { return "" }
+	}
 	if opt.PublicPath == nil {
 		opt.PublicPath = func(*http.Request) string { return "" }
 	}
@@ -174,6 +179,7 @@ func New(opt Options) *Handler {
 	h.versions.Capacity = maxVersions
 	h.router = route.New(route.Options{
 		Viewer: opt.Sessions.Viewer, Base: h.Base, Render: h.render, BodyRules: bodyRules, Audit: opt.Audit, Logger: opt.Logger,
+		WhyUnavailable: opt.WhyUnavailable,
 	})
 	h.inspector = inspect.New(inspect.Options{Images: opt.Images, Scans: opt.Scans, Trust: opt.Trust, Now: opt.Now, Logger: opt.Logger})
 	h.reports = reports.New(reports.Options{

@@ -43,7 +43,9 @@ var ErrUnknownRoute = NotFound("There is no such page.").WithCode(apicode.Unknow
 var ErrNoLogin = NewProblem(http.StatusUnauthorized, "This route requires a login.")
 
 // Explain converts an error into a message for the viewer, and logs unexpected errors.
-func (r *Request) Explain(err error) *Problem { return r.router.explain(r.Request, err) }
+func (r *Request) Explain(err error) *Problem {
+	return r.router.markTemporary(r.Request, r.router.explain(r.Request, err))
+}
 
 func (rt *Router) explain(r *http.Request, err error) *Problem {
 	var known *Problem

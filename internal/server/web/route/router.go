@@ -34,6 +34,8 @@ type Options struct {
 	BodyRules map[string]BodyRule                    // by ServeMux pattern; other routes accept only small bodies
 	Audit     func(*http.Request, access.Record)
 	Logger    *slog.Logger
+	// WhyUnavailable returns why changes must be retried later, or "".
+	WhyUnavailable func() string
 }
 
 // Router authenticates the requests below /ui/, calls their handlers, and sends the results.
@@ -105,7 +107,7 @@ func (rt *Router) handler(serve func(*Request) (*Page, error)) http.Handler {
 			p, err = serve(q)
 		}
 		if err != nil {
-			failed := rt.explain(r, err)
+			failed := rt.markTemporary(r, rt.explain(r, err))
 			p = &Page{Title: http.StatusText(failed.Status), Template: "error.html", View: failed, Status: failed.Status}
 		} else if q.WantsJSON() {
 			q.warnOfIgnoredQuery()
@@ -126,6 +128,18 @@ func (rt *Router) handler(serve func(*Request) (*Page, error)) http.Handler {
 		}
 		rt.send(q, p)
 	})
+}
+
+// markTemporary turns the refusal of a change into a 503 while changes must be retried later. The
+// handlers decide what is refused, because a sign-in or a revocation must still work.
+func (rt *Router) markTemporary(r *http.Request, p *Problem) *Problem {
+	if r.Method != http.MethodPost || p.Status != http.StatusForbidden {
+		return p
+	}
+	if why := rt.opt.WhyUnavailable(); why != "" {
+		return NewProblem(http.StatusServiceUnavailable, "Try again later: "+why+".")
+	}
+	return p
 }
 
 // download sends a file. Content-Length lets the browser detect a truncated download.
