@@ -188,6 +188,27 @@ func TestRecoveryReportsWhatIsMissing(t *testing.T) {
 	})
 }
 
+func TestThrottledRecoveryFinishes(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	s := newHealingSite(t, 1)
+	s.stop()
+	const refusals = 7 // more than the attempts of an ordinary request
+	var requests atomic.Int32
+	s.fake.Intercept(func(w http.ResponseWriter, r *http.Request) bool {
+		if !strings.Contains(r.URL.Path, "/indexes/") || requests.Add(1) > refusals {
+			return false
+		}
+		w.WriteHeader(http.StatusTooManyRequests)
+		return true
+	})
+	s.bucketSite = newRecoveringSite(t, s.fake)
+	require.NoError(t, s.start())
+	s.await("/readyz")
+	require.NoError(t, s.pull(0))
+	require.Greater(t, int(requests.Load()), refusals)
+}
+
 // If the original registry writes a newer snapshot during a recovery, the recovery erases what it
 // has loaded and starts again. A tag that was deleted in the meantime therefore does not come back.
 func TestRecoveryLoadsAgain(t *testing.T) {
