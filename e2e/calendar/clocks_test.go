@@ -25,6 +25,8 @@ import (
 
 const year = 365 * day
 
+const mirrorOfApp = `mirror: {registries: [{name: up.example, keep: 168h, url: %q, username: node, password: %q, private: [app]}]}`
+
 const clockRules = accessRules + `
   retention:
     - {name: nightly, repositories: [app], tags: ["nightly-*"], newest: 3}
@@ -40,15 +42,37 @@ func TestCalendarOfWrongClocks(t *testing.T) {
 func TestCalendarOfCluster(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
+	clocktest.Test(t, func(t *testing.T) { newCluster(t, clockRules).liveWithWrongClocks(t) })
+}
+
+func newCluster(t *testing.T, sections string) (members machines) {
+	secret := writeFile(t, peers.NewSecret())
+	names := []string{porttest.Address(t), porttest.Address(t), porttest.Address(t)}
+	for _, name := range names {
+		storage := fmt.Sprintf(`cluster: ["%s"], clusterlisten: %q, secret: %q`, strings.Join(names, `", "`), name, secret)
+		members = append(members, newSite(t, storage, sections))
+	}
+	return members
+}
+
+// One member learns that an image is unsigned. All members know it during an outage a day later.
+func TestCalendarOfMirrorInCluster(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
 	clocktest.Test(t, func(t *testing.T) {
-		secret := writeFile(t, peers.NewSecret())
-		names := []string{porttest.Address(t), porttest.Address(t), porttest.Address(t)}
-		var members machines
-		for _, name := range names {
-			storage := fmt.Sprintf(`cluster: ["%s"], clusterlisten: %q, secret: %q`, strings.Join(names, `", "`), name, secret)
-			members = append(members, newSite(t, storage, clockRules))
+		upstream := startSite(t, "")
+		members := newCluster(t, fmt.Sprintf(mirrorOfApp, upstream.url, password))
+		members.boot(t, 0)
+		image := upstream.ci.Push("app", registrytest.Image("unsigned"), "latest")
+		signature := "/v2/up.example/app/manifests/sha256-" + image.Digest.Encoded() + ".sig"
+		members[0].node.Pull("up.example/app", "latest", image)
+		members[0].node.Expect(http.StatusNotFound, http.MethodGet, signature, nil)
+		members.wait(t, 1, day)
+		upstream.stop()
+		for _, s := range members {
+			s.node.Expect(http.StatusNotFound, http.MethodGet, signature, nil)
+			s.node.Expect(http.StatusBadGateway, http.MethodGet, "/v2/up.example/app/manifests/unknown", nil)
 		}
-		members.liveWithWrongClocks(t)
 	})
 }
 
@@ -58,8 +82,7 @@ func TestCalendarOfMirrorWithWrongClock(t *testing.T) {
 	t.Parallel()
 	clocktest.Test(t, func(t *testing.T) {
 		upstream := startSite(t, "")
-		cache := startSite(t, fmt.Sprintf(`mirror: {registries: [{name: up.example, keep: 168h, url: %q, username: node, password: %q, private: [app]}]}`,
-			upstream.url, password))
+		cache := startSite(t, fmt.Sprintf(mirrorOfApp, upstream.url, password))
 		cached := upstream.ci.Push("app", registrytest.Image("cached"), "latest")
 		cache.node.Pull("up.example/app", "latest", cached)
 		machines{cache}.wait(t, 1, step)
@@ -71,6 +94,32 @@ func TestCalendarOfMirrorWithWrongClock(t *testing.T) {
 		require.True(t, cache.stores(cached.Blobs[0]), "the image has expired")
 		machines{cache}.wait(t, 12, day)
 		require.False(t, cache.stores(cached.Blobs[0]))
+	})
+}
+
+// The clock resumes at the time of a shutdown two weeks ago, as it does with fake-hwclock.
+func TestCalendarOfResumedClock(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	clocktest.Test(t, func(t *testing.T) {
+		s := startSite(t, accessRules+`
+  retention: [{name: week, repositories: [app], tags: ["*"], pushed: 7d, untagged: 7d}]`)
+		expect := func(status int, m registrytest.Manifest) {
+			s.scanner.Expect(status, http.MethodGet, "/v2/app/manifests/"+m.Digest.String(), nil)
+		}
+		old := s.ci.Push("app", registrytest.Image("old"), "old")
+		machines{s}.wait(t, 1, time.Minute)
+		machines{s}.boot(t, 0)
+		untagged := s.ci.Push("app", registrytest.Image("untagged"), "new")
+		tagged := s.ci.Push("app", registrytest.Image("tagged"), "new")
+		clocktest.SetError(t, 14*day)
+		machines{s}.wait(t, 5, day)
+		expect(http.StatusNotFound, old)
+		expect(http.StatusOK, untagged)
+		expect(http.StatusOK, tagged)
+		machines{s}.wait(t, 5, day)
+		expect(http.StatusNotFound, untagged)
+		expect(http.StatusNotFound, tagged)
 	})
 }
 
@@ -143,6 +192,7 @@ func (ms machines) surviveBoot(t *testing.T, ahead time.Duration) {
 	ms.wait(t, 2, 13*time.Minute)
 	if ahead < 0 {
 		s.ci.Expect(http.StatusServiceUnavailable, http.MethodPost, "/v2/app/blobs/uploads/", nil)
+		s.requireNoAdministration()
 		s.status().Rehearse(t, "clock-refuses-changes", func(problem.Problem) { clocktest.SetError(t, 0) })
 	}
 	clocktest.SetError(t, 0)
@@ -150,6 +200,24 @@ func (ms machines) surviveBoot(t *testing.T, ahead time.Duration) {
 	require.NoError(t, err)
 	require.True(t, db.Restorable(rec), "a clock that was %v ahead has erased a deleted image", ahead)
 	s.status().Await(t, "clock-cleanup-paused")
+}
+
+// requireNoAdministration checks that the pages and the admin API wait for the clock.
+func (s *site) requireNoAdministration() {
+	for path, body := range map[string]string{
+		"delete":                 `{"repository": "app", "tag": ["latest"]}`,
+		"undelete":               `{"repository": "deleted", "tag": ["v1"]}`,
+		"free":                   `{"repository": ["deleted"]}`,
+		"untagged/delete":        `{"repository": "app"}`,
+		"commands/rm":            `{"image": ["app:latest"]}`,
+		"commands/repository-rm": `{"repository": "app"}`,
+		"commands/undelete":      `{"image": "deleted:v1"}`,
+		"commands/free":          `{"repository": "deleted"}`,
+		"running/remove":         `{"environment": "production"}`,
+	} {
+		r := s.ci.Expect(http.StatusServiceUnavailable, http.MethodPost, "/ui/"+path, []byte(body), "Content-Type", "application/json")
+		require.Contains(s.t, string(r.Content), "until the clock is corrected", path)
+	}
 }
 
 func (ms machines) repairFutureBuilds(t *testing.T) {

@@ -21,6 +21,7 @@ type Guard struct {
 	opt     *db.Options
 
 	mu      sync.Mutex
+	started time.Time
 	counted time.Time // when the timers last advanced; zero until the storage has answered
 	timers  timers
 	saved   timers
@@ -90,6 +91,7 @@ func (g *Guard) refresh(ctx context.Context) (timers, error) {
 }
 
 func (g *Guard) start(e evidence, now time.Time) {
+	g.started = now
 	g.counted = now
 	g.timers = e.timers
 	g.saved = e.timers
@@ -127,6 +129,7 @@ func (g *Guard) advance(now time.Time) {
 // State is a Guard's verdict at one moment.
 type State struct {
 	now         time.Time // zero until the storage has answered
+	started     time.Time
 	timers      timers
 	futureLease format.Timestamp
 }
@@ -138,7 +141,7 @@ func (g *Guard) Cached() State {
 	if !g.counted.IsZero() {
 		g.advance(g.opt.Now())
 	}
-	return State{now: g.counted, timers: g.timers, futureLease: g.futureLease}
+	return State{now: g.counted, started: g.started, timers: g.timers, futureLease: g.futureLease}
 }
 
 // refreshTimeout limits how long an unavailable storage delays a request.
@@ -161,6 +164,17 @@ func (g *Guard) State(ctx context.Context) State {
 func (g *Guard) IsPaused(ctx context.Context) bool {
 	s := g.State(ctx)
 	return s.now.Before(images.ClockFloor) || s.timers.cleanupIn > 0 || s.WhyRefused() != ""
+}
+
+// Corrected returns the latest time at which an event with the timestamp t can have happened. A
+// clock that resumes at the time of the shutdown agrees with the storage, so only a later step
+// reveals that the first writes of this process look too old.
+func (s State) Corrected(t time.Time) time.Time {
+	step := s.now.Round(0).Sub(s.started) - s.now.Sub(s.started)
+	if step <= maxGap || t.Before(s.started) || t.Sub(s.started) > maxRefusal {
+		return t
+	}
+	return t.Add(step)
 }
 
 // WhyRefused returns why the registry refuses changes, or "".

@@ -259,6 +259,7 @@ func (r *retainer) expiredTags(ctx context.Context) (expired []Expired, err erro
 	if err := r.readCandidates(ctx); err != nil {
 		return nil, err
 	}
+	clock := r.clock.Cached()
 	var tags []policy.Tag
 	for name, c := range r.tags {
 		// A tag from the future has an unknown age, so it neither expires nor displaces other tags.
@@ -270,7 +271,9 @@ func (r *retainer) expiredTags(ctx context.Context) (expired []Expired, err erro
 		if err != nil {
 			return nil, err
 		}
-		tags = append(tags, policy.Tag{Name: name, Image: string(c.Digest), Pushed: c.pushed, Imported: c.imported, IsMisdated: isMisdated, OverBudget: exceeded})
+		// Like an import, a corrected clock changes the age of a tag, but not its rank.
+		arrived := clock.Corrected(latest(c.pushed, c.imported))
+		tags = append(tags, policy.Tag{Name: name, Image: string(c.Digest), Pushed: c.pushed, Imported: arrived, IsMisdated: isMisdated, OverBudget: exceeded})
 	}
 	for _, e := range policy.Expire(r.rules, tags, r.now) {
 		c := r.tags[e.Name]

@@ -135,11 +135,12 @@ func (p *untaggedPass) examine(ctx context.Context, d digest.Digest) error {
 	if err != nil || h.Holder != "" || slices.ContainsFunc(h.Parents, isLeftToCollector) {
 		return err
 	}
-	lostTag := p.lostLastTag(d, rec, h, began)
+	clock := p.clock.Cached()
+	lostTag := clock.Corrected(p.lostLastTag(d, rec, h, began))
 
 	// A repeated push does not rewrite a record that is younger than db.Options.Renewal. An
 	// undelete advances only the record's Timestamp.
-	pushed := latest(m.Pushed, rec.Mtime.Time().Add(p.opt.Renewal), rec.Timestamp.Time())
+	pushed := latest(m.Pushed, rec.Mtime.Time().Add(p.opt.Renewal), clock.Corrected(rec.Timestamp.Time()))
 	period := p.rule.Untagged
 	if p.now.Sub(pushed) < period {
 		return nil
