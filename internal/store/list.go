@@ -306,8 +306,8 @@ func (s *Records) snapshot(j *Journal[*List]) *List {
 	return &l
 }
 
-// Known returns the newest cached entry for a name in a list, without I/O. The entry may be stale or
-// not durable yet, and the list may have been evicted from the cache, so use Known only to avoid
+// Known returns the newest cached entry for a name in a list, without I/O. The entry may be stale
+// or not durable yet, and the list may have been evicted from the cache, so use Known only to avoid
 // needless writes.
 //
 // Known is cheaper than Records.List, whose copy-on-write snapshot forces the next refresh to copy
