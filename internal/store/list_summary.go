@@ -43,9 +43,13 @@ func compactSummarized[S ListSummary](ctx context.Context, j *Journal[S], isWort
 	}
 	j.mu.Lock()
 	summarized, isDamaged := j.copies[0], j.damaged || j.torn
+	_, liveBytes := j.state.Size()
 	j.mu.Unlock()
 	if len(s.groups.IDs) > 1 || isDamaged {
 		return s.lists.uncached(j.key).Compact(ctx, isWorthwhile)
+	}
+	if liveBytes > maxCompacted {
+		return summarized.Used, nil
 	}
 
 	filter := entryFilter{forgetBefore: s.groups.ForgetBefore(), seed: maphash.MakeSeed(), seen: make(map[uint64]struct{})}

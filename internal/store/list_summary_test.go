@@ -68,3 +68,29 @@ func TestSummaryIsLoadedInWindows(t *testing.T) {
 		})
 	}
 }
+
+// oversizedSummary claims to be too long for a compaction, and counts the examined entries.
+type oversizedSummary struct {
+	*List
+	examined int
+}
+
+func (*oversizedSummary) Size() (names, bytes int) { return 1, maxCompacted + 1 }
+
+func (s *oversizedSummary) IsCurrent(*format.ListEntry) bool {
+	s.examined++
+	return true
+}
+
+func TestOversizedListIsNotRereadForCompaction(t *testing.T) {
+	mem := kvtest.NewMem(1)
+	log := new(format.Add("name", 1)).Append(nil)
+	require.NoError(t, mem.Write(t.Context(), 1, "l", kv.Write{Data: [][]byte{log}}))
+	empty := func(key string) *oversizedSummary { return &oversizedSummary{List: NewList(key)} }
+	j := NewListSummaries(newTestStore(t, mem, Options{}), empty).Get("l")
+
+	length, err := j.Compact(t.Context(), worthCompacting)
+	require.NoError(t, err)
+	require.EqualValues(t, len(log), length)
+	require.Zero(t, j.state.examined)
+}
