@@ -22,7 +22,7 @@ type report struct {
 }
 
 // allReports lists the commands and web pages that runReports measures. It omits pages that need
-// extra registry configuration.
+// extra registry configuration. Without "wait=1", a slow page would answer before it has a result.
 var allReports = []report{
 	{key: "ls", args: []string{"ls"}},
 	{key: "du", args: []string{"du"}},
@@ -30,11 +30,11 @@ var allReports = []report{
 	{key: "page-repositories", path: "/ui/"},
 	{key: "page-repository", path: "/ui/repository/filled/base"},
 	{key: "page-image", path: "/ui/image/filled/base:1"},
-	{key: "page-search", path: "/ui/search?q=base"},
-	{key: "page-vulnerabilities", path: "/ui/vulnerabilities"},
-	{key: "page-deleted", path: "/ui/deleted"},
-	{key: "page-space", path: "/ui/space"},
-	{key: "page-status", path: "/ui/status"},
+	{key: "page-search", path: "/ui/search?q=base&wait=1"},
+	{key: "page-vulnerabilities", path: "/ui/vulnerabilities?wait=1"},
+	{key: "page-deleted", path: "/ui/deleted?wait=1"},
+	{key: "page-space", path: "/ui/space?wait=1"},
+	{key: "page-status", path: "/ui/status?wait=1"},
 	{key: "page-cluster", path: "/ui/cluster"},
 }
 
@@ -109,7 +109,7 @@ func (r report) measure(ctx context.Context, program, store string) (c cost, err
 	u.Begin()
 	began := time.Now()
 	if r.path != "" {
-		err = fetchPage(ctx, s.url+r.path)
+		err = awaitPage(ctx, s.url+r.path)
 	} else {
 		c, err = runCommand(ctx, program, append(r.args, "--config", filepath.Join(store, "config.yml")))
 	}
@@ -133,21 +133,30 @@ func runCommand(ctx context.Context, program string, args []string) (c cost, err
 	return c, nil
 }
 
-// fetchPage requests a page as a browser does, and reads all of it.
-func fetchPage(ctx context.Context, url string) error {
+// awaitPage reloads a page until it is complete, because even with "wait=1", a wait is limited.
+func awaitPage(ctx context.Context, url string) error {
+	for {
+		page, err := fetchPage(ctx, url)
+		if err != nil || !bytes.Contains(page, []byte(" data-reload")) {
+			return err
+		}
+	}
+}
+
+// fetchPage requests a page as a browser does.
+func fetchPage(ctx context.Context, url string) ([]byte, error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	request.Header.Set("Accept", "text/html")
 	response, err := http.DefaultClient.Do(request)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
-		return errors.New(response.Status)
+		return nil, errors.New(response.Status)
 	}
-	_, err = io.Copy(io.Discard, response.Body)
-	return err
+	return io.ReadAll(response.Body)
 }
