@@ -1,11 +1,13 @@
 package main
 
 import (
+	"bytes"
 	"io"
 	"log"
 	"net/http"
 	"net/http/httputil"
 	"net/url"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -21,9 +23,11 @@ type bucketProxy struct {
 	next       http.Handler
 	downloaded atomic.Int64 // the bytes of all response bodies
 
-	// requests counts all finished requests. blobPuts and snapshotPuts count only the finished
-	// uploads of blobs and of snapshots.
-	requests, blobPuts, snapshotPuts atomic.Int64
+	// requests counts all finished requests. The others count only the finished uploads of one kind
+	// of object.
+	requests, blobPuts, snapshotPuts, sweepPuts atomic.Int64
+
+	skipped atomic.Pointer[time.Time] // when skipDay was called
 }
 
 func newBucketProxy(endpoint *url.URL) *bucketProxy {
@@ -35,7 +39,7 @@ func newBucketProxy(endpoint *url.URL) *bucketProxy {
 		ErrorLog:  log.New(io.Discard, "", 0),
 		ModifyResponse: func(r *http.Response) error {
 			r.Body = &throttled{ReadCloser: r.Body, total: &p.downloaded}
-			return nil
+			return p.ageListing(r)
 		},
 	}
 	return p
@@ -52,7 +56,39 @@ func (p *bucketProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		p.blobPuts.Add(1)
 	case strings.Contains(r.URL.Path, "/snapshots/"):
 		p.snapshotPuts.Add(1)
+	case strings.Contains(r.URL.Path, "/sweeps/"):
+		p.sweepPuts.Add(1)
 	}
+}
+
+// skipDay makes the existing objects look a day older in all later listings. The backup schedules
+// its daily cleanup by these dates.
+func (p *bucketProxy) skipDay() { p.skipped.Store(new(time.Now())) }
+
+const dateElement = "<LastModified>"
+
+var listedDate = regexp.MustCompile(dateElement + "[^<]+")
+
+func (p *bucketProxy) ageListing(r *http.Response) error {
+	skipped := p.skipped.Load()
+	if skipped == nil || !r.Request.URL.Query().Has("list-type") {
+		return nil
+	}
+	listing, err := io.ReadAll(r.Body)
+	if err != nil {
+		return err
+	}
+	listing = listedDate.ReplaceAllFunc(listing, func(element []byte) []byte {
+		date, err := time.Parse(time.RFC3339, string(element[len(dateElement):]))
+		if err != nil || date.After(*skipped) {
+			return element
+		}
+		return date.Add(-24*time.Hour).AppendFormat([]byte(dateElement), time.RFC3339Nano)
+	})
+	r.Body.Close()
+	r.Body = io.NopCloser(bytes.NewReader(listing))
+	r.Header.Del("Content-Length")
+	return nil
 }
 
 // throttled limits the reading of an HTTP body to bucketRate bytes per second.

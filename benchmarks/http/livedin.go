@@ -163,8 +163,17 @@ func (r *livedIn) stop() error {
 	return r.server.stop()
 }
 
-// restart starts the registry on its existing data, with the given quota.
+// restart is like launch, but also waits for the background work that follows a start.
 func (r *livedIn) restart(ctx context.Context, quota string) error {
+	if err := r.launch(ctx, quota); err != nil {
+		return err
+	}
+	_, err := r.awaitIdle(ctx)
+	return err
+}
+
+// launch stops the registry if it runs, and starts it on its existing data, with the given quota.
+func (r *livedIn) launch(ctx context.Context, quota string) error {
 	with := r.setup(r.name, quota)
 	if err := errors.Join(r.stop(), os.MkdirAll(with.dir, 0o700)); err != nil {
 		return err
@@ -185,9 +194,6 @@ func (r *livedIn) restart(ctx context.Context, quota string) error {
 	}
 	r.robot.UseToken(r.token)
 	r.user.LogIn()
-	if err == nil {
-		_, err = r.awaitIdle(ctx)
-	}
 	return err
 }
 

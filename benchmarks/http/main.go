@@ -49,7 +49,7 @@ type options struct {
 	sizes                                                []int
 	counts                                               float64
 	reuse, login, nat                                    bool
-	settle, limit, period                                time.Duration
+	settle, limit, period, sync                          time.Duration
 	size, layer                                          byteSize
 	others                                               others
 }
@@ -85,7 +85,8 @@ func (o *options) allFlags() *flag.FlagSet {
 	f.StringVar(&o.store, "store", "", "`directory` that keeps the filled store for later runs")
 	f.StringVar(&o.bucket, "bucket", "", "`URL` of a bucket, such as http://127.0.0.1:9000/BUCKET; needs the AWS_* variables")
 	f.IntVar(&o.images, "images", 10000, "`number` of images")
-	f.DurationVar(&o.period, "period", 0, "also measures the backup's lag, and each of its rates of requests for this `time`")
+	f.DurationVar(&o.period, "period", 0, "also measures the backup's lag; each observation of the backup lasts this `time`")
+	f.DurationVar(&o.sync, "sync", 10*time.Millisecond, "`time` that each sync of the slow disk takes")
 	f.DurationVar(&o.settle, "settle", 10*time.Second, "`time` to wait before memory is measured")
 	f.IntVar(&o.pushes, "pushes", 1000, "`number` of concurrent pushes over TLS")
 	f.IntVar(&o.nodes, "nodes", 1200, "`number` of nodes that pull at once over TLS")

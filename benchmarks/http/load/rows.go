@@ -31,7 +31,7 @@ var Rows = []Row{
 	{Key: "push-small", Title: "push small images, 8 clients", Unit: "images/s", Grown: true, run: pushSmall},
 	{Key: "pull-small", Title: "pull them, 8 clients", Unit: "images/s", Grown: true, run: pullSmall},
 	{Key: "tags", Title: "PUT of tags of one manifest, 8 clients", Unit: "tags/s", Grown: true, run: putTags},
-	{Key: "head", Title: "HEAD by tag, 8 clients", Unit: "requests/s", Grown: true, run: heads},
+	{Key: "head", Title: "HEAD of a tag that has moved 50 times, 8 clients", Unit: "requests/s", Grown: true, run: heads},
 	{Key: "list", Title: "list of tags", Unit: "lists/s", Grown: true, run: list},
 	{Key: "list-pages", Title: "the same in pages", Unit: "lists/s", Grown: true, run: listPages},
 	{Key: "repositories", Title: "new repositories, 8 clients", Unit: "repositories/s", Grown: true, run: newRepositories},
@@ -42,6 +42,9 @@ var Rows = []Row{
 	{Key: "few-deletes", Title: "DELETE of 100 tagged manifests, 4 clients", Unit: "manifests/s", run: fewDeletes},
 	{Key: "few-mounts", Title: "mounts, 4 clients", Unit: "mounts/s", run: fewMounts},
 	{Key: "few-repositories", Title: "new repositories from two mounts and a manifest, 4 clients", Unit: "repositories/s", run: fewRepositories},
+	{Key: "one-push", Title: "push images with three streamed layers of 256 KiB, one client", Unit: "images/s", run: onePush},
+	{Key: "one-tag", Title: "PUT of tags, one client", Unit: "tags/s", run: oneTag},
+	{Key: "one-delete", Title: "DELETE of tagged manifests, one client", Unit: "manifests/s", run: oneDelete},
 }
 
 const mib = 1 << 20

@@ -9,7 +9,22 @@ import "context"
 const (
 	fewClients   = 4
 	fewManifests = 100
+	fewImages    = 20
+	// streamedLayer is too large for this project's registry to store it inside the blob's record.
+	streamedLayer = 256 << 10
 )
+
+func onePush(ctx context.Context, b *Bench) error {
+	return b.pushImages(ctx, 1, b.images(min(fewImages, b.Scale.Images), streamedLayer))
+}
+
+func oneTag(ctx context.Context, b *Bench) error {
+	return b.addTags(ctx, 1, min(fewManifests, b.Scale.Tags))
+}
+
+func oneDelete(ctx context.Context, b *Bench) error {
+	return b.deleteTagged(ctx, 1, min(fewManifests, b.Scale.Deletes))
+}
 
 func fewDeletes(ctx context.Context, b *Bench) error {
 	return b.deleteTagged(ctx, fewClients, min(fewManifests, b.Scale.Deletes))

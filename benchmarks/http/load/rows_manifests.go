@@ -11,11 +11,11 @@ func number(n int) string { return fmt.Sprintf("%06d", n) }
 
 const layers = 3 // the number of layers of a small image
 
-// smallImages returns n distinct small images.
-func (b *Bench) smallImages(n int) []*Image {
+// images returns n distinct images whose layers have the given size in bytes.
+func (b *Bench) images(n int, layerSize int64) []*Image {
 	images := make([]*Image, n)
 	for i := range images {
-		images[i] = NewImage(b.seed("image", i), layers, b.Scale.Layer)
+		images[i] = NewImage(b.seed("image", i), layers, layerSize)
 	}
 	return images
 }
@@ -26,8 +26,11 @@ func (b *Bench) smallImages(n int) []*Image {
 func (b *Bench) smallRepo(i int) string { return b.shared("app-" + strconv.Itoa(i%clients)) }
 
 func pushSmall(ctx context.Context, b *Bench) error {
-	images := b.smallImages(b.Scale.Images)
-	err := b.measure(ctx, clients, len(images), 1, func(ctx context.Context, i int) error {
+	return b.pushImages(ctx, clients, b.images(b.Scale.Images, b.Scale.Layer))
+}
+
+func (b *Bench) pushImages(ctx context.Context, workers int, images []*Image) error {
+	err := b.measure(ctx, workers, len(images), 1, func(ctx context.Context, i int) error {
 		return b.Client.PushImage(ctx, b.smallRepo(i), b.tag(i), images[i])
 	})
 	if err != nil || b.result.Failed > 0 {
@@ -39,7 +42,7 @@ func pushSmall(ctx context.Context, b *Bench) error {
 }
 
 func pullSmall(ctx context.Context, b *Bench) error {
-	images := b.smallImages(b.Scale.Images)
+	images := b.images(b.Scale.Images, b.Scale.Layer)
 	err := all(ctx, len(images), func(ctx context.Context, i int) error {
 		return b.Client.PushImage(ctx, b.smallRepo(i), b.tag(i), images[i])
 	})
@@ -59,19 +62,21 @@ func (b *Bench) one(ctx context.Context, repo string) (*Image, error) {
 	return i, b.Client.PushImage(ctx, repo, b.Unique+"-"+b.row, i)
 }
 
-func putTags(ctx context.Context, b *Bench) error {
+func putTags(ctx context.Context, b *Bench) error { return b.addTags(ctx, clients, b.Scale.Tags) }
+
+func (b *Bench) addTags(ctx context.Context, workers, tags int) error {
 	repo := b.shared("tagged")
 	i, err := b.one(ctx, repo)
 	if err != nil {
 		return err
 	}
-	err = b.measure(ctx, clients, b.Scale.Tags, 1, func(ctx context.Context, n int) error {
+	err = b.measure(ctx, workers, tags, 1, func(ctx context.Context, n int) error {
 		return b.Client.PutManifest(ctx, repo, b.tag(n), i)
 	})
 	if err != nil || b.result.Failed > 0 {
 		return err
 	}
-	return all(ctx, b.Scale.Tags, func(ctx context.Context, n int) error { return b.Client.GetManifest(ctx, repo, b.tag(n), i) })
+	return all(ctx, tags, func(ctx context.Context, n int) error { return b.Client.GetManifest(ctx, repo, b.tag(n), i) })
 }
 
 // tagged pushes one image with n tags. It uses the existing large repository Bench.Grown if that is
@@ -102,14 +107,23 @@ func (b *Bench) tagAll(ctx context.Context, repo string, i *Image, n int) error 
 	return failed
 }
 
+// heads resolves a tag with a long history, because clients mostly poll tags such as "latest".
 func heads(ctx context.Context, b *Bench) error {
-	const tags = 100
-	repo, i, err := b.tagged(ctx, tags)
+	const moves = 50
+	repo := b.shared("tagged")
+	image, err := b.one(ctx, repo)
 	if err != nil {
 		return err
 	}
-	return b.measure(ctx, clients, b.Scale.Heads, 1, func(ctx context.Context, n int) error {
-		return b.Client.HeadManifest(ctx, repo, b.tag(n%tags), i)
+	tag := b.tag(0)
+	for n := range 1 + moves {
+		image = image.again(b.seed("move", n))
+		if err := b.Client.PutManifest(ctx, repo, tag, image); err != nil {
+			return err
+		}
+	}
+	return b.measure(ctx, clients, b.Scale.Heads, 1, func(ctx context.Context, _ int) error {
+		return b.Client.HeadManifest(ctx, repo, tag, image)
 	})
 }
 
