@@ -103,7 +103,9 @@ func TestCalendarOfResumedClock(t *testing.T) {
 	t.Parallel()
 	clocktest.Test(t, func(t *testing.T) {
 		s := startSite(t, accessRules+`
-  retention: [{name: week, repositories: [app], tags: ["*"], pushed: 7d, untagged: 7d}]`)
+  retention:
+    - {name: week, repositories: [app], tags: ["*"], pushed: 7d, untagged: 7d}
+    - {name: tiny, repositories: [builds], tags: ["*"], bytes: 1KiB}`)
 		expect := func(status int, m registrytest.Manifest) {
 			s.scanner.Expect(status, http.MethodGet, "/v2/app/manifests/"+m.Digest.String(), nil)
 		}
@@ -112,14 +114,20 @@ func TestCalendarOfResumedClock(t *testing.T) {
 		machines{s}.boot(t, 0)
 		untagged := s.ci.Push("app", registrytest.Image("untagged"), "new")
 		tagged := s.ci.Push("app", registrytest.Image("tagged"), "new")
+		for _, build := range []string{"1", "2"} {
+			s.ci.Push("builds", registrytest.Image(strings.Repeat(build, 1000)), build)
+		}
 		clocktest.SetError(t, 14*day)
-		machines{s}.wait(t, 5, day)
+		machines{s}.wait(t, 7, step)
+		s.scanner.Expect(http.StatusOK, http.MethodGet, "/v2/builds/manifests/1", nil)
+		machines{s}.wait(t, 3, day)
 		expect(http.StatusNotFound, old)
 		expect(http.StatusOK, untagged)
 		expect(http.StatusOK, tagged)
 		machines{s}.wait(t, 5, day)
 		expect(http.StatusNotFound, untagged)
 		expect(http.StatusNotFound, tagged)
+		s.scanner.Expect(http.StatusNotFound, http.MethodGet, "/v2/builds/manifests/1", nil)
 	})
 }
 

@@ -285,7 +285,8 @@ func (r *repositoryScan) readUses(ctx context.Context) error {
 			}
 		}
 		repushed := images.Repushed(r.headers[m.Digest], backrefs).Time()
-		m.lastUse = latest(m.lastUse, m.pushed, repushed, m.lastPull(pulls, make(map[*sizedManifest]bool)))
+		used := latest(m.lastUse, m.pushed, repushed, m.lastPull(pulls, make(map[*sizedManifest]bool)))
+		m.lastUse = r.clock.Cached().Corrected(used)
 		return nil
 	})
 }
