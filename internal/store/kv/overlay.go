@@ -4,8 +4,10 @@ import (
 	"context"
 	"crypto/sha512"
 	"errors"
+	"runtime/debug"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/throttle"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -26,8 +28,16 @@ type Overlay struct {
 
 	mu      sync.Mutex
 	changes map[overlayKey]overlayValue
-	room    int // how many more bytes of changes the Overlay may hold
+	room    int   // how many more bytes of changes the Overlay may hold
+	large   int64 // this Overlay's part of largeOverlayBytes
 }
+
+// largeOverlayValue is the size in bytes above which a replaced value counts as large.
+const largeOverlayValue = 128 << 10
+
+// largeOverlayBytes is the size of the large values in all open Overlays. A deleted manifest keeps
+// its content, so a dry run could otherwise exhaust the memory with a hundred deletions.
+var largeOverlayBytes atomic.Int64
 
 type overlayKey struct {
 	group uint32
@@ -40,24 +50,33 @@ type overlayValue struct {
 	data      []byte
 	timestamp format.Timestamp
 	removed   bool
+	large     int64 // the bytes that count in largeOverlayBytes
 }
 
 // overlayKeyOverhead is the approximate memory that an Overlay needs for each change, in bytes, not
 // counting the key and the value.
 const overlayKeyOverhead = 100
 
-// ErrOverlayFull means that the changes in an Overlay have reached the memory limit that was passed
-// to NewOverlay.
-var ErrOverlayFull = errors.New("the dry run has too many changes to keep in memory; preview fewer retention rules at a time")
+// ErrOverlayFull means that the changes in an Overlay have reached a limit; see NewOverlay.
+var ErrOverlayFull = errors.New("the dry run has too many changes to keep in memory; preview fewer images or retention rules at a time")
 
-// NewOverlay returns an Overlay that holds up to maxBytes of changes. Further writes fail with
-// ErrOverlayFull.
+// NewOverlay returns an Overlay that holds up to maxBytes of changes. In addition, the values above
+// 128 KiB in all Overlays may take only a third of the Go runtime's memory limit. Further writes
+// fail with ErrOverlayFull. The caller must close the Overlay.
 func NewOverlay(base Store, maxBytes int) *Overlay {
 	o := &Overlay{base: base, changes: make(map[overlayKey]overlayValue), room: maxBytes}
 	if reporter, ok := base.(IdleReporter); ok {
 		o.duty.Idle = reporter.Idle
 	}
 	return o
+}
+
+// Close lets other Overlays use this one's share of the memory.
+func (o *Overlay) Close() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	largeOverlayBytes.Add(-o.large)
+	o.large = 0
 }
 
 // IdleReporter is a Store that can tell whether the registry is serving requests.
@@ -141,7 +160,11 @@ func (o *Overlay) Write(ctx context.Context, group uint32, key string, w Write) 
 	for _, part := range w.Data {
 		stored = append(stored, part...)
 	}
-	return o.set(group, key, overlayValue{data: stored, timestamp: w.Timestamp})
+	v := overlayValue{data: stored, timestamp: w.Timestamp}
+	if !w.Append && len(stored) > largeOverlayValue {
+		v.large = int64(len(stored))
+	}
+	return o.set(group, key, v)
 }
 
 // Remove implements Store.
@@ -196,7 +219,21 @@ func (o *Overlay) set(group uint32, key string, v overlayValue) error {
 	if growth > o.room {
 		return ErrOverlayFull
 	}
+	if err := o.countLarge(v.large - old.large); err != nil {
+		return err
+	}
 	o.room -= growth
 	o.changes[overlayKey{group, key}] = v
+	return nil
+}
+
+// countLarge changes largeOverlayBytes within its limit. The caller must hold o.mu.
+func (o *Overlay) countLarge(growth int64) error {
+	total := largeOverlayBytes.Add(growth)
+	if growth > 0 && total > debug.SetMemoryLimit(-1)/3 {
+		largeOverlayBytes.Add(-growth)
+		return ErrOverlayFull
+	}
+	o.large += growth
 	return nil
 }

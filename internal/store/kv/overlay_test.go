@@ -4,6 +4,7 @@ import (
 	"crypto/sha512"
 	"fmt"
 	"math/rand/v2"
+	"runtime/debug"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -64,4 +65,20 @@ func TestOverlayIsBounded(t *testing.T) {
 	require.NoError(t, overlay.Write(t.Context(), 1, "a", w))
 	require.NoError(t, overlay.Write(t.Context(), 1, "a", w), "a replaced value frees its memory")
 	require.ErrorIs(t, overlay.Write(t.Context(), 1, "b", w), kv.ErrOverlayFull)
+}
+
+func TestOverlaysShareTheMemoryForLargeValues(t *testing.T) {
+	previous := debug.SetMemoryLimit(30 << 20)
+	defer debug.SetMemoryLimit(previous)
+	first := kv.NewOverlay(kvtest.NewMem(1), 1<<30)
+	second := kv.NewOverlay(kvtest.NewMem(1), 1<<30)
+	defer second.Close()
+	large := kv.Write{Data: [][]byte{make([]byte, 4<<20)}}
+	for _, key := range []string{"a", "b", "b"} {
+		require.NoError(t, first.Write(t.Context(), 1, key, large))
+	}
+	require.ErrorIs(t, second.Write(t.Context(), 1, "a", large), kv.ErrOverlayFull)
+	require.NoError(t, second.Write(t.Context(), 1, "small", kv.Write{Data: [][]byte{{1}}}))
+	first.Close()
+	require.NoError(t, second.Write(t.Context(), 1, "a", large))
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/apicode"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // Problem is an error whose message is shown to the viewer.
@@ -61,6 +62,8 @@ func (rt *Router) explain(r *http.Request, err error) *Problem {
 		return NewProblem(http.StatusConflict, err.Error())
 	case errors.Is(err, images.ErrTooLate), errors.Is(err, images.ErrNotDeleted), errors.Is(err, images.ErrPrecondition):
 		return NewProblem(http.StatusConflict, err.Error())
+	case errors.Is(err, kv.ErrOverlayFull):
+		return NewProblem(http.StatusServiceUnavailable, kv.ErrOverlayFull.Error())
 	case r.Context().Err() != nil:
 		return NewProblem(http.StatusServiceUnavailable, "The request was canceled.")
 	}
