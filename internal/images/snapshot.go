@@ -291,6 +291,9 @@ func (r *RepositorySnapshot) manifest(ctx context.Context, d digest.Digest, notB
 		return rec, nil
 	}
 	rec, err := r.readManifest(ctx, d)
+	if err == nil {
+		rec, err = db.AbridgeRecord(rec)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -73,5 +73,10 @@ func AbridgeRecord(rec *format.Record) (*format.Record, error) {
 	abridged := *rec
 	abridged.Inline = bytes.Clone(rec.Inline)
 	abridged.Attrs = map[string][]byte{AttrManifest: attr}
+	for name, value := range rec.Attrs {
+		if name != AttrManifest {
+			abridged.Attrs[name] = bytes.Clone(value)
+		}
+	}
 	return &abridged, err
 }

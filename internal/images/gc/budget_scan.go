@@ -166,6 +166,10 @@ func (r *repositoryScan) addManifest(ctx context.Context, m *sizedManifest, rec 
 	if err != nil {
 		return err
 	}
+	rec, err = db.AbridgeRecord(rec)
+	if err != nil {
+		return err
+	}
 	r.headers[m.Digest] = &format.Record{State: rec.State, Timestamp: rec.Timestamp, Mtime: rec.Mtime, Attrs: rec.Attrs}
 	own, _ := r.content(m.Digest)
 	own.size = rec.Size()
