@@ -25,6 +25,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
@@ -118,9 +119,7 @@ func (a *app) pages(path, field string) (pages [][]string) {
 // drivers, nested repositories cause panics or endless loops.
 func TestCatalogInPages(t *testing.T) {
 	longtest.Skip(t)
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	t.Parallel()
 	c := ellipticstest.Start(t)
 	d := open(t, c, nil)

@@ -15,6 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 )
 
 // walk returns the visited paths. It calls visit, if not nil, for each of them.
@@ -93,9 +94,7 @@ func TestWalkAfterHint(t *testing.T) {
 // A hint also works for walks over repositories, whose entries are sorted differently.
 func TestWalkOfRepositoriesAfterHint(t *testing.T) {
 	longtest.Skip(t)
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	t.Parallel()
 	d := open(t, ellipticstest.Start(t), nil)
 	const root = "/docker/registry/v2/repositories"

@@ -14,6 +14,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 )
 
 // announce sends only the beginning of a WRITE. The request declares size bytes of data, but has
@@ -113,9 +114,7 @@ func TestLongestRecord(t *testing.T) {
 func TestEndlessRecord(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	both(t, func(t *testing.T, transport func(*Config)) {
 		n := startNode(t, transport)
 		c := dial(t, n)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 )
 
 func iteratorHeader() wire.Header {
@@ -108,9 +109,7 @@ func start(flags wire.IteratorFlags) wire.IteratorRequest {
 
 func TestIterate(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	both(t, func(t *testing.T, transport func(*Config)) {
 		n := startNode(t, transport, streamingEarly)
 		c := dial(t, n)
@@ -373,9 +372,7 @@ func TestIteratorStopsOnClose(t *testing.T) {
 
 // A damaged record is sent with an error status and without data, and the iteration continues.
 func TestIterateDamaged(t *testing.T) {
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	n := startNode(t, streamingEarly)
 	c := dial(t, n)
 	for _, name := range []string{"a", "b", "large"} {

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 )
 
 // readRange reads a range, and returns the records in arrival order and the count from the final
@@ -38,9 +39,7 @@ func (c *client) readRange(ask wire.IOAttr) (attrs []wire.IOAttr, data []string,
 
 func TestReadRange(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	both(t, func(t *testing.T, transport func(*Config)) {
 		c := dial(t, startNode(t, transport, streamingEarly))
 		contents := make(map[wire.ID]string)

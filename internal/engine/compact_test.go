@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 )
 
 // compactUntilDone runs background compaction until it finds no more work, and returns the bytes
@@ -33,9 +34,7 @@ func compactUntilDone(t testing.TB, s *DB) int64 {
 func TestCompactionOfDeletionsEnds(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	const records = 4000
 	for name, kept := range map[string]func(i int) bool{
 		"all deleted":      func(int) bool { return false },
@@ -113,9 +112,7 @@ func TestCompactionKeepsTombstones(t *testing.T) {
 // If the store crashes right after a compaction, the index on disk must not refer to the files that
 // the compaction has removed.
 func TestCrashAfterCompaction(t *testing.T) {
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	for round := range 4 {
 		fs := vfs.NewCrashableMem()
 		opt := Options{FS: fs, SegmentSize: 64 << 10}
@@ -194,9 +191,7 @@ func TestAppendsToLongRecords(t *testing.T) {
 func TestCompactionAndLostIndex(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	rounds := 30
 	for seed := range rounds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 )
 
 // A flipped byte anywhere in a segment causes an error for its own record only, and never wrong
@@ -20,9 +21,7 @@ import (
 func TestFlippedBytes(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	const records = 12
 	var content [records][]byte
 	for i := range content {
@@ -117,9 +116,7 @@ func TestEndOfTheLogIsIncomplete(t *testing.T) {
 
 // A lost or corrupted index is rebuilt.
 func TestIndexIsRebuilt(t *testing.T) {
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	damage := map[string]func(fs vfs.FS){
 		"removed": func(fs vfs.FS) { require.NoError(t, fs.RemoveAll(filepath.Join("store", "index"))) },
 		"flipped": func(fs vfs.FS) {

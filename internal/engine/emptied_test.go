@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 )
 
 // crowd simulates a registry whose small records fill a disk. Each simulated image has one record
@@ -159,9 +160,7 @@ func (c *crowd) check() {
 func TestDiskFullOfSmallRecords(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("one thing after the other, for minutes with the race detector")
-	}
+	racetest.SkipSequential(t)
 	for seed, size := range []int{3000, 20_000} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
 			t.Parallel()

@@ -6,6 +6,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 )
 
 // tableFS counts the reads of the index's tables.
@@ -35,9 +37,7 @@ func (f tableFile) ReadAt(p []byte, off int64) (int, error) {
 // Looking up a missing key reads nothing from the disk, because the index's Bloom filters are in
 // memory.
 func TestMissingKeysAreNotRead(t *testing.T) {
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	const records = 20_000
 	fs := &tableFS{FS: vfs.NewMem()}
 	s := newStore(t, Options{FS: fs})

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 )
 
 // blockedFlush is how long Close waits for the index in tests whose disk may never accept it. If
@@ -247,9 +248,7 @@ func TestNoInodes(t *testing.T) {
 // Pebble normally exits the process after a failed write of its MANIFEST file, and retries a failed
 // write of a table forever. In both cases, the store must become read-only instead.
 func TestIndexCannotBeWritten(t *testing.T) {
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	for _, f := range []fault{
 		{name: "manifest created", match: isManifest, ops: "create", err: syscall.EIO},
 		{name: "manifest written", match: isManifest, ops: "write", err: syscall.EIO, short: true},
@@ -304,9 +303,7 @@ func setFreeing(s *DB, k Key, data []byte) error {
 // that releases space. The rest of the reserved space is kept for deletions and compaction, which
 // make room for more such writes.
 func TestReserveServesWritesThatFreeSpace(t *testing.T) {
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	s, _, opt := fullStore(t)
 	require.ErrorIs(t, set(s, key(1), pattern(1, 3000)), ErrNoSpace)
 	require.ErrorIs(t, setFreeing(s, key(1), pattern(1, maxReserveWrite+1)), ErrNoSpace, "a write of this size cannot use the reserve")
@@ -342,9 +339,7 @@ func TestReserveServesWritesThatFreeSpace(t *testing.T) {
 func TestFullDiskIsEmptiedAndFilledAgain(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	fs := newFaultFS(newMemFS(), 1)
 	fs.set(fault{full: true, err: syscall.ENOSPC, short: true}, 0)
 	fs.free(8 << 20)

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 )
 
 // lossOptions returns options that spread a test's records over several segments.
@@ -98,9 +99,7 @@ func survey(t testing.TB, s *DB) (right, damaged, missing int) {
 // If a segment in the middle of the log is missing or truncated, the store logs the loss at startup
 // and reports the segment's records as corrupted. All other records remain usable.
 func TestSegmentIsMissing(t *testing.T) {
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	for name, damage := range map[string]func(fs vfs.FS, path string){
 		"removed": func(fs vfs.FS, path string) { require.NoError(t, fs.Remove(path)) },
 		"emptied": func(fs vfs.FS, path string) { cut(t, fs, path, 0) },
@@ -181,9 +180,7 @@ func TestBackupUnpackedOverTheStoreIsALoss(t *testing.T) {
 func TestEndOfTheLogIsMissing(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	all := func(fs vfs.FS, names []string) {
 		for _, n := range names {
 			require.NoError(t, fs.Remove(filepath.Join("store", n)))
@@ -250,9 +247,7 @@ func TestEndOfTheLogIsMissing(t *testing.T) {
 func TestIndexIsDamaged(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	damage := map[string]func(t *testing.T, fs vfs.FS, path string, size int64){
 		"removed":  func(t *testing.T, fs vfs.FS, path string, _ int64) { require.NoError(t, fs.Remove(path)) },
 		"emptied":  func(t *testing.T, fs vfs.FS, path string, _ int64) { cut(t, fs, path, 0) },

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 )
 
 // readFS records which bytes of the segments are read.
@@ -90,9 +91,7 @@ func requireRebuilt(t *testing.T, s *DB) {
 
 // For frames that are known to be durable, a rebuild reads only the headers and skips the data.
 func TestRebuildReadsHeaders(t *testing.T) {
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	mem := newMemFS()
 	names := withoutIndex(t, mem, false)
 	fs := newReadFS(mem)
@@ -105,9 +104,7 @@ func TestRebuildReadsHeaders(t *testing.T) {
 
 // An interrupted rebuild resumes at the next start.
 func TestRebuildResumes(t *testing.T) {
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	mem := newMemFS()
 	names := withoutIndex(t, mem, true)
 	for _, stop := range []int{3, 9, len(names) - 1} {
@@ -151,9 +148,7 @@ func TestRebuildResumes(t *testing.T) {
 // After a kill or power loss at any point of a rebuild, the next start completes the rebuild.
 func TestRebuildIsKilled(t *testing.T) {
 	longtest.Skip(t)
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	base := vfs.NewCrashableMem()
 	withoutIndex(t, base, true)
 	rounds := 12

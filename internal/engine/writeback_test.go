@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 )
 
 // pageCache models how Linux handles a failed writeback: the failed sync marks the dirty pages as
@@ -122,9 +123,7 @@ func (c *pageCache) evict(t testing.TB, fs vfs.FS) (lost int) {
 // data is still readable after the page cache is evicted.
 func TestRestartAfterFailedSync(t *testing.T) {
 	longtest.Skip(t)
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	const keys = 6
 	for seed := range uint64(24) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
@@ -44,9 +45,7 @@ func (m *mortal) Remove(context.Context, uint32, string) error { return errKille
 // At whatever point of a push a registry is killed, garbage collection removes the data that the
 // registry had written.
 func TestKilledPushLeavesNothing(t *testing.T) {
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	content := imagestest.Random(700_000, 1)
 	d := digest.FromBytes(content)
 	pushes := map[string]func(ctx context.Context, s *images.Store) error{

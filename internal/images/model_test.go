@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
@@ -464,9 +465,7 @@ func playSeeds(t *testing.T, flagPrefix string, first, runs uint64, tracing bool
 // reproducible.
 func TestModelIsDeterministic(t *testing.T) {
 	longtest.Skip(t)
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	for seed := uint64(1); seed <= 20; seed++ {
 		var courses [2][]string
 		for i := range courses {

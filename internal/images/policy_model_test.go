@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
@@ -229,9 +230,7 @@ func playRace(t *testing.T, seed uint64, plant func(*mutant) kv.Store) (wrong st
 
 func TestModelOfAnImmutableTag(t *testing.T) {
 	longtest.Skip(t)
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	for seed := *rulesSeed; seed < *rulesSeed+*rulesRuns; seed++ {
 		if wrong, _ := playRace(t, seed, nil); wrong != "" {
 			t.Errorf("seed %d: %s", seed, wrong)

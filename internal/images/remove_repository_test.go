@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
@@ -18,9 +19,7 @@ import (
 
 func TestRemoveRepository(t *testing.T) {
 	longtest.Skip(t)
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	for _, groups := range [][]uint32{{1}, {1, 2, 3}} {
 		a := imagestest.NewRegistry(t, imagestest.NewMemStore(groups...))
 		elsewhere := imagestest.PutImage(t, a.Store, "s", 1, "v1")
@@ -117,9 +116,7 @@ func TestRemovalOfARepositoryWithAnImmutableTag(t *testing.T) {
 // deleted.
 func TestRemovalOfARepositoryIsFinished(t *testing.T) {
 	longtest.Skip(t)
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	half := false // how far a removal gets depends on scheduling
 	for limit := 5; limit <= 120; limit += 5 {
 		a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
@@ -288,9 +289,7 @@ func (m noTombstones) Write(ctx context.Context, g uint32, key string, w kv.Writ
 }
 
 func TestModelFindsBugsOfUndelete(t *testing.T) {
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	kvtest.UseOneThread(t)
 	bugs := []struct {
 		name  string

@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
@@ -115,9 +116,7 @@ func TestListReplicasAreRepaired(t *testing.T) {
 // After compaction has removed names from a list, a reader that had cached the list does not return
 // those names any more.
 func TestCompactedListIsReloaded(t *testing.T) {
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	synctest.Test(t, func(t *testing.T) {
 		store := kvtest.NewMem(1)
 		now := time.Now()
@@ -305,9 +304,7 @@ func TestShortListsDoNotFillTheCache(t *testing.T) {
 
 // A reader that has cached a list reads only the entries that were appended since then.
 func TestListIsNotReadTwice(t *testing.T) {
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	store := kvtest.NewMem(1)
 	r := newTestStore(t, store, Options{})
 	var entries []format.ListEntry
@@ -357,9 +354,7 @@ func (s *renewing) Write(ctx context.Context, group uint32, key string, w kv.Wri
 // Compaction of a group's replica removes an entry only if the same replica has a newer entry for
 // the name. A newer entry in another group is not enough, because that group may lose its data.
 func TestCompactionTrustsNoOtherGroup(t *testing.T) {
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	synctest.Test(t, func(t *testing.T) {
 		for _, toNewest := range []bool{false, true} {
 			store := &renewing{Mem: kvtest.NewMem(1, 2, 3), toNewest: toNewest}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
@@ -59,9 +60,7 @@ func (s *served) replace(t *testing.T, name string, state format.State, inline [
 func TestFsckOfServedImages(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	d := open(t, ellipticstest.Start(t, 1, 2), "1 2")
 	d.noTrash(t)
 	s := serve(t, d)

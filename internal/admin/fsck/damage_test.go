@@ -18,6 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
@@ -69,9 +70,7 @@ func flip(t *testing.T, data string, keys ...string) {
 // manifest's references.
 func TestDamagedListOfADamagedManifest(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	data := filepath.Join(t.TempDir(), "data")
 	layer := bytes.Repeat([]byte("layer"), 1000)
 	var manifest, blob digest.Digest
@@ -103,9 +102,7 @@ func TestDamagedListOfADamagedManifest(t *testing.T) {
 // that, the record is no longer reported, and the repairs that it blocked are carried out.
 func TestAcceptedLoss(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	data := filepath.Join(t.TempDir(), "data")
 	layer := bytes.Repeat([]byte("layer"), 100_000)
 	var manifest, blob digest.Digest
@@ -149,9 +146,7 @@ func TestAcceptedLoss(t *testing.T) {
 func TestOneDamagedRecordOfOneGroup(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	dir := filepath.Join(t.TempDir(), "data")
 	layer := bytes.Repeat([]byte("layer"), 100_000)
 	var manifest, blob, config digest.Digest
@@ -213,9 +208,7 @@ func TestOneDamagedRecordOfOneGroup(t *testing.T) {
 func TestScrubAfterAGroupLostItsFiles(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	var remotes []string
 	nodes, dirs := make([]*node.Node, 3), make([]string, 3)
 	start := func(i int, listen string, acceptLoss bool) {

@@ -19,6 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -57,9 +58,7 @@ func (t target) connected(tt *testing.T, group uint32, n int) {
 func TestMerge(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	c := ellipticstest.Start(t, 1, 1, 1)
 	c.Stop(1)
 	c.Stop(2)
@@ -183,9 +182,7 @@ func TestMergeOfOtherPrograms(t *testing.T) {
 func TestMergeResumes(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	c := ellipticstest.Start(t, 1, 1)
 	c.Stop(1)
 	d := openSoon(t, c.Remotes(), "1", "MERGED")
@@ -284,9 +281,7 @@ func TestScrubMergesFirst(t *testing.T) {
 // nodes is read like any other list.
 func TestFsckBeforeMerge(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	c := ellipticstest.Start(t, 1, 1)
 	c.Stop(1)
 	d := openSoon(t, c.Remotes(), "1", "MERGED")
@@ -322,9 +317,7 @@ func TestFsckBeforeMerge(t *testing.T) {
 func TestLeavingNodeHoldsData(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	c := ellipticstest.Start(t, 1, 1)
 	d, other := openSoon(t, c.Remotes(), "1", "MERGED"), openSoon(t, c.Remotes(), "1", "OTHER")
 	for _, r := range []target{d, other} {

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -85,9 +86,7 @@ func unrepaired(findings []check.Finding) []check.Finding {
 // and repairs the leftovers, and unreferenced content is eventually removed.
 func TestFsckRepairsCrashes(t *testing.T) {
 	longtest.Skip(t)
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	large, second, third, small := randomBytes(300_000, 1), randomBytes(300_000, 2), randomBytes(300_000, 3), []byte("small")
 	operations := map[string]func(ctx context.Context, fs *FS) error{
 		"put":              func(ctx context.Context, fs *FS) error { return fs.Put(ctx, "/new/dir/file", large) },

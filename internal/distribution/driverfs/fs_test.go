@@ -17,6 +17,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
@@ -322,9 +323,7 @@ func TestSessionIsOneRecord(t *testing.T) {
 
 func TestDirectoryLogsAreCompacted(t *testing.T) {
 	longtest.Skip(t)
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	eachSetup(t, func(t *testing.T, s *kvtest.Mem) {
 		now := time.Now()
 		fs := newTestFS(t, s, store.Options{Now: func() time.Time { return now }})

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -436,9 +437,7 @@ func TestModel(t *testing.T) {
 // reproducible.
 func TestModelIsDeterministic(t *testing.T) {
 	longtest.Skip(t)
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	for seed := uint64(1); seed <= 40; seed++ {
 		var hashes [2]uint64
 		for i := range hashes {

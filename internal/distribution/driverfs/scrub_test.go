@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -33,9 +34,7 @@ func scrub(t testing.TB, fs *FS, repair bool) (findings []check.Finding) {
 // Scrub backfills a group that has lost some or all of its data.
 func TestScrub(t *testing.T) {
 	longtest.Skip(t)
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	for _, lost := range []string{"everything", "chunks", "records", "damaged", "cut log"} {
 		t.Run(lost, func(t *testing.T) {
 			s := kvtest.NewMem(1, 2, 3)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
@@ -15,9 +16,7 @@ import (
 // Discarded content stays for the full grace period, at whatever minute of an hour it was
 // discarded, and is removed within the following hour. The test empties the trash continuously.
 func TestTrashKeepsContentForTheGracePeriod(t *testing.T) {
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	for _, minute := range []time.Duration{0, 1, 29, 30, 58, 59} {
 		s := kvtest.NewMem(1)
 		now := time.Now().Truncate(time.Hour).Add(minute * time.Minute)

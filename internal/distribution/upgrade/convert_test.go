@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/driverfs"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
@@ -451,9 +452,7 @@ func (f *former) missing() (missing []string) {
 // and the next run resumes the conversion.
 func TestKilledConversion(t *testing.T) {
 	longtest.Skip(t)
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	const kills = 100
 	r := rand.New(rand.NewPCG(1, 2))
 	filled := []*former{newFormer(t, 1), newFormer(t, 1, 2, 3)}

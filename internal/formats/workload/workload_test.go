@@ -13,6 +13,7 @@ import (
 	"golang.org/x/text/encoding/unicode"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 )
 
 var hash = strings.Repeat("0123456789abcdef", 4)
@@ -125,9 +126,7 @@ func (e *endless) Read(p []byte) (int, error) {
 
 func TestEndlessInputIsRefused(t *testing.T) {
 	longtest.Skip(t)
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	repeat := func(text string) func(int) string { return func(int) string { return strings.Repeat(text, 1000) } }
 	for _, c := range []struct {
 		start, message string

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
@@ -206,9 +207,7 @@ func future(t *testing.T, w *wall, groups kv.Store) (names []string) {
 // other writes work. After fsck --rewrite-future, everything works again and the content is
 // unchanged.
 func TestClockThatWasAYearAhead(t *testing.T) {
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	eachMem(t, func(t *testing.T, groups *kvtest.Mem) {
 		w := &wall{now: time.Now()}
 		s, _ := w.begin(t, groups)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
@@ -79,9 +80,7 @@ var freeSpace = map[string]func(t *testing.T, s *images.Store, m *db.Manifest, b
 // On a full disk, pushes fail, but every operation whose purpose is to reclaim space succeeds.
 func TestFullDiskCanBeEmptied(t *testing.T) {
 	longtest.Skip(t)
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	for name, from := range map[string]uint32{"1 group": 1, "1 of 3 groups": 3, "3 groups": 1} {
 		for what, do := range freeSpace {
 			t.Run(name+"/"+what, func(t *testing.T) {

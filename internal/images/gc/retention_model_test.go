@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
@@ -246,18 +247,14 @@ func retentionViolation(t *testing.T, bug retentionBug) error {
 
 func TestRetentionGuarantees(t *testing.T) {
 	longtest.Skip(t)
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	t.Parallel()
 	require.NoError(t, retentionViolation(t, noBug))
 }
 
 func TestRetentionModelFindsPlantedBugs(t *testing.T) {
 	longtest.Skip(t)
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	t.Parallel()
 	for _, bug := range []retentionBug{ignoresRepush, ignoresChildPulls, ignoresPushes, countsDigestTags, destroysExpired, keepsTooMany} {
 		require.Error(t, retentionViolation(t, bug), bug)

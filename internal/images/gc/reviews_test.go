@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
@@ -21,9 +22,7 @@ import (
 // images share blobs.
 func TestReviewOfAllKindsOfImages(t *testing.T) {
 	longtest.Skip(t)
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	type made struct {
 		kept, gone []*db.Manifest
 		blobs      []digest.Digest // blobs used only by deleted images
@@ -120,9 +119,7 @@ func TestReviewOfAllKindsOfImages(t *testing.T) {
 // to the registry's size, even if all images share a layer.
 func TestReviewOfADeletionCostsTheDeletion(t *testing.T) {
 	longtest.Skip(t)
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	const deleted = 30
 	many := 10 * deleted
 	if n, err := strconv.Atoi(os.Getenv("IMAGES_MANY")); err == nil {

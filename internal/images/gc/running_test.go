@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
@@ -231,18 +232,14 @@ func runningViolation(t *testing.T, bug retentionBug, seeds uint64) error {
 
 func TestRetentionKeepsRunningImages(t *testing.T) {
 	longtest.Skip(t)
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	t.Parallel()
 	require.NoError(t, runningViolation(t, noBug, 24))
 }
 
 func TestRunningModelFindsPlantedBugs(t *testing.T) {
 	longtest.Skip(t)
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	t.Parallel()
 	for _, bug := range []retentionBug{ignoresDigests, ignoresTags, acceptsEmpty, acceptsPartial, expiresStale, forgetsDeparted, losesConcurrent, neverReleases} {
 		require.Error(t, runningViolation(t, bug, 24), bug)

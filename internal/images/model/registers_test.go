@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 )
 
 var walks = flag.Int("registers.walks", 20_000, "walks through made-up scenarios")
@@ -17,7 +18,7 @@ var walks = flag.Int("registers.walks", 20_000, "walks through made-up scenarios
 // Small scenarios are explored exhaustively.
 func TestAllWorlds(t *testing.T) {
 	longtest.Skip(t)
-	skipIfShort(t)
+	racetest.SkipSequential(t)
 	for _, ops := range [][]op{
 		{{0, "put", 1, 2}, {1, "put", 1, 1}},
 		{{0, "put", 1, 2}, {1, "get", 1, 0}, {1, "get", 1, 0}},
@@ -38,7 +39,7 @@ func TestAllWorlds(t *testing.T) {
 // bug must be found.
 func TestPlantedBugs(t *testing.T) {
 	longtest.Skip(t)
-	skipIfShort(t)
+	racetest.SkipSequential(t)
 	for _, s := range []struct {
 		scenario
 		mistakes []string
@@ -99,12 +100,6 @@ func TestPlantedBugs(t *testing.T) {
 	}
 }
 
-func skipIfShort(t *testing.T) {
-	if testing.Short() {
-		t.Skip("a model runs in one goroutine, so the race detector has nothing to find")
-	}
-}
-
 // seeds contains a seed for each planted bug that only a few random walks reveal. If a change of
 // the model makes a seed useless, the search continues with the following seeds and logs a new seed
 // that works.
@@ -154,7 +149,7 @@ func interrupted(w *world) {
 // Rewriting an old value with a new timestamp overrides a push that a majority has acknowledged.
 // This happens even if each replica first checks that its own copy of the value is unchanged.
 func TestOldValuesKeepTheirTimestamps(t *testing.T) {
-	skipIfShort(t)
+	racetest.SkipSequential(t)
 	require.Error(t, walkThrough(scenario{ops: []op{{0, "put", 1, 2}, {1, "rewrite", 1, 0}, {2, "get", 1, 0}, {2, "get", 1, 0}}}, 200_000))
 }
 

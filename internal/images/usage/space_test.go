@@ -5,6 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
@@ -13,9 +14,7 @@ import (
 )
 
 func TestSpace(t *testing.T) {
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	s := imagestest.NewStore(t, imagestest.NewMemStore(1, 2, 3), db.Options{})
 	a := imagestest.PutImage(t, s, "team/a", 1, "v1", "v2") // 1100 bytes in two blobs
 	imagestest.PutImage(t, s, "team/a", 2, "v3")

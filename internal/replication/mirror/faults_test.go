@@ -15,6 +15,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 )
 
 type fault = func(w http.ResponseWriter, r *http.Request) (done bool)
@@ -65,9 +66,7 @@ func changed(o *origin, change func(h http.Header, body []byte) []byte) fault {
 func TestFaults(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	flip := func(_ http.Header, body []byte) []byte {
 		if len(body) > 0 {
 			body[len(body)/2] ^= 1

@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
@@ -239,9 +240,7 @@ func TestManyClientsOneDownload(t *testing.T) {
 // download. A blob cached for another repository is served locally.
 func TestNoMoreThanNeeded(t *testing.T) {
 	longtest.Skip(t)
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	o := newOrigin(t)
 	layer := imagestest.Random(11<<20, 1) // the last two MiB are more than maxWaitAhead from the start
 	l := o.blob(t, "app", layer)

@@ -21,6 +21,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/pipetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
@@ -79,9 +80,7 @@ func (h within) RoundTrip(r *http.Request) (*http.Response, error) {
 // served, and upstream is queried at most once a minute for each object.
 func TestADayWithoutUpstreams(t *testing.T) {
 	longtest.Skip(t)
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		names := []string{"docker.io", "ghcr.io", "quay.io"}

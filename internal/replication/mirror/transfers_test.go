@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 )
 
@@ -149,9 +150,7 @@ func TestUpstreamRestartDuringDownload(t *testing.T) {
 func TestFailuresDoNotPileUp(t *testing.T) {
 	longtest.SkipConcurrent(t)
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	content, wrong := imagestest.Random(4<<20, 1), imagestest.Random(4<<20, 2)
 	for name, fault := range map[string]func(w http.ResponseWriter){
 		"too short": func(w http.ResponseWriter) {

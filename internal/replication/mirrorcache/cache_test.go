@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
@@ -231,9 +232,7 @@ func (w *cacheModel) ofPushed(repository string, d digest.Digest) bool {
 // they share layers, and never evicts pushed images.
 func TestCacheModel(t *testing.T) {
 	longtest.Skip(t)
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	var evicted atomic.Int64
 	t.Cleanup(func() { require.Positive(t, evicted.Load()) }) // runs after all seeds have finished
 	for seed := range *cacheRuns {

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
@@ -118,9 +119,7 @@ func TestPushDuringEviction(t *testing.T) {
 // need is removed.
 func TestKilledRemovals(t *testing.T) {
 	longtest.Skip(t)
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	image := upstreamImage(t, 0)
 	for name, remove := range map[string]func(t *testing.T, node cacheNode) error{
 		"a deletion": func(t *testing.T, node cacheNode) error {

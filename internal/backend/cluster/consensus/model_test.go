@@ -9,6 +9,8 @@ import (
 
 	"github.com/anishathalye/porcupine"
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 )
 
 var seeds = flag.Uint64("seeds", 40, "number of seeds for each simulation")
@@ -130,9 +132,7 @@ func run(t *testing.T, seed uint64, plant string) (*world, string) {
 // Each key is a linearizable register despite crashes, partitions, failing disks, and membership
 // changes.
 func TestSimulation(t *testing.T) {
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	total := map[string]int{}
 	for seed := range *seeds {
 		w, violation := run(t, seed, "")

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 )
 
 // A planted bug is a deliberate fault that disables one safeguard, without changing the product
@@ -39,9 +40,7 @@ var firstSeeds = map[string]uint64{
 
 func TestSimulationFindsPlantedBugs(t *testing.T) {
 	longtest.Skip(t)
-	if testing.Short() {
-		t.Skip("the search uses one goroutine, so it gains nothing from the race detector; it runs without -short")
-	}
+	racetest.SkipSequential(t)
 	find := func(name, plant string, simulate func(*testing.T, uint64, string) (*world, string)) {
 		t.Run(name, func(t *testing.T) {
 			const searched = 1000

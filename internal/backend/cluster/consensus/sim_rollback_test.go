@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 )
 
 // Rolling back disks breaks Raft's assumptions, so acknowledged writes can be lost and histories
@@ -98,9 +99,7 @@ func runWithRollbacks(t *testing.T, seed uint64, plant string) (*world, string) 
 
 func TestSimulationWithRollbacks(t *testing.T) {
 	longtest.Skip(t)
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	diverged, lost, readers := 0, 0, 0
 	for seed := range *seeds {
 		w, violation := runWithRollbacks(t, seed, "")

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 )
 
 // member is a simulated cluster member in a model of how chunks are stored, backfilled, and
@@ -159,9 +160,7 @@ func (w *world) missing() int {
 // An acknowledged chunk survives missed writes, lost disks, and the discarding of abandoned chunks.
 func TestNothingAcknowledgedIsAbandoned(t *testing.T) {
 	longtest.SkipConcurrent(t)
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	run := func(seed uint64, planted bool) error {
 		w := &world{rng: rand.New(rand.NewPCG(seed, 1)), acked: map[int]bool{}, planted: planted}
 		w.join(true)

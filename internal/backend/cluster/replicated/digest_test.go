@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 )
 
 // digestOfHistory returns the digest of a simulated member. The member has applied the history up
@@ -35,9 +36,7 @@ func digestOfHistory(random *rand.Rand, history []DigestEntry, applied, erasedBe
 // Members that have applied different prefixes of the same history are never reported as differing.
 // If one member has a wrong record, only that member is reported as differing from the majority.
 func TestJudge(t *testing.T) {
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	found := 0
 	for seed := range uint64(2000) {
 		random := rand.New(rand.NewPCG(seed, 0))
