@@ -3,7 +3,6 @@ package images_test
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
@@ -99,23 +98,7 @@ func (c *call) unknown() bool { return c.end == 0 || c.err != nil && !refused(c.
 func newModel(seed uint64) *model {
 	time.Sleep(30 * time.Minute) // keep the skewed clocks within the same hour
 	rng := rand.New(rand.NewPCG(seed, 1))
-	groups := []int{1, 2, 3, 3, 3}[rng.IntN(5)]
-	f := kvtest.Faults{Bad: -1}
-	switch rng.IntN(4) {
-	case 0: // no faults, only concurrency
-		f.Pass = 0.01
-	case 1, 2:
-		f.Lost, f.Unanswered, f.Late, f.Twice = 0.02, 0.02, 0.02, 0.03
-		f.Crash, f.Down, f.Pass = 0.003, 0.01, 0.02
-	case 3:
-		f.Twice, f.Pass = 0.01, 0.02
-		f.Crash = 0.003
-		if groups == 3 {
-			f.Bad = rng.IntN(groups)
-			f.Lost, f.Unanswered, f.Late = 0.2, 0.1, 0.1
-			f.Down = 0.03
-		}
-	}
+	groups, f := kvtest.RandomFaults(rng)
 	m := &model{
 		sim: kvtest.NewSim(seed, groups, f), rng: rng, hist: kvtest.NewHistory(),
 		grace: 3 * time.Hour, hours: []float64{0, 0.003, 0.01}[rng.IntN(3)],
@@ -400,65 +383,42 @@ func (m *model) fail(format string, args ...any) {
 	}
 }
 
-// play runs one seed. It returns the first violation, or "", and the finished model.
-func play(t *testing.T, seed uint64, plant func(m *model, s kv.Store) kv.Store, trace func(string, ...any)) (wrong string, m *model) {
-	return playWith(t, seed, trace, func(m *model) {
-		if plant != nil {
-			m.plant = func(s kv.Store) kv.Store { return plant(m, s) }
-		}
-	})
+// A scenario adapts the random model of a seed to the subject of a test.
+type scenario func(m *model, seed uint64)
+
+// anyRequests leaves the model as it is.
+func anyRequests(*model, uint64) {}
+
+// simulation plays a scenario, with a planted bug unless bug is nil.
+func simulation(prepare scenario, bug func(*mutant) kv.Store) kvtest.Play {
+	return func(t *testing.T, seed uint64, trace func(string, ...any)) (*kvtest.Sim, string) {
+		var m *model
+		cryptotest.SetGlobalRandom(t, seed) // makes content IDs deterministic
+		synctest.Test(t, func(*testing.T) {
+			m = newModel(seed)
+			prepare(m, seed)
+			if bug != nil {
+				m.plant = func(s kv.Store) kv.Store { return bug(newMutant(m, s)) }
+			}
+			m.sim.Trace = trace
+			m.run()
+			if m.wrong == "" {
+				m.finish()
+			}
+			if m.wrong == "" && m.judge != nil {
+				m.judge()
+			}
+			m.close()
+		})
+		return m.sim, m.wrong
+	}
 }
 
-// playWith is like play, but calls prepare on the model first.
-func playWith(t *testing.T, seed uint64, trace func(string, ...any), prepare func(m *model)) (wrong string, m *model) {
-	cryptotest.SetGlobalRandom(t, seed) // makes content IDs deterministic
-	synctest.Test(t, func(*testing.T) {
-		m = newModel(seed)
-		prepare(m)
-		m.sim.Trace = trace
-		m.run()
-		if m.wrong == "" {
-			m.finish()
-		}
-		if m.wrong == "" && m.judge != nil {
-			m.judge()
-		}
-		m.close()
-	})
-	return m.wrong, m
-}
-
-var (
-	modelRuns  = flag.Uint64("model.runs", 100, "how many seeds TestModel plays; a tenth with -short")
-	modelSeed  = flag.Uint64("model.seed", 1, "the first seed that TestModel plays")
-	modelTrace = flag.Bool("model.trace", false, "print every step of the seeds that TestModel plays")
-)
+var modelSeeds = kvtest.SeedFlags("model", kvtest.Seeds{First: 1, Runs: 100})
 
 func TestModel(t *testing.T) {
-	playSeeds(t, "model", *modelSeed, *modelRuns, *modelTrace, func(t *testing.T, seed uint64, trace func(string, ...any)) (string, *model) {
-		return playWith(t, seed, trace, func(m *model) { m.eager = seed%2 == 0 })
-	})
-}
-
-// playSeeds runs a range of seeds, or a tenth of them with -short.
-func playSeeds(t *testing.T, flagPrefix string, first, runs uint64, tracing bool, play func(t *testing.T, seed uint64, trace func(string, ...any)) (wrong string, m *model)) {
-	kvtest.UseOneThread(t)
-	steps := 0
-	if testing.Short() {
-		runs = max(runs/10, 1)
-	}
-	for seed := first; seed < first+runs; seed++ {
-		trace := t.Logf
-		if !tracing {
-			trace = nil
-		}
-		wrong, m := play(t, seed, trace)
-		if wrong != "" {
-			t.Errorf("seed %d (again: ELLIPTICS_TEST_LONG=1 go test ./internal/images -run '%s$' -%[3]s.runs=1 -%[3]s.trace -%[3]s.seed=%[1]d): %[4]s", seed, t.Name(), flagPrefix, wrong)
-		}
-		steps += m.sim.Steps
-	}
-	t.Logf("%d runs, %d steps", runs, steps)
+	halfEager := func(m *model, seed uint64) { m.eager = seed%2 == 0 }
+	modelSeeds.Check(t, simulation(halfEager, nil))
 }
 
 // The same seed must produce the same run, because a failing seed is useful only if it is
@@ -466,10 +426,11 @@ func playSeeds(t *testing.T, flagPrefix string, first, runs uint64, tracing bool
 func TestModelIsDeterministic(t *testing.T) {
 	longtest.Skip(t)
 	racetest.SkipSequential(t)
+	play := simulation(anyRequests, nil)
 	for seed := uint64(1); seed <= 20; seed++ {
 		var courses [2][]string
 		for i := range courses {
-			play(t, seed, nil, func(format string, args ...any) {
+			play(t, seed, func(format string, args ...any) {
 				if format == "%v" { // errors name the last group to fail, which is nondeterministic
 					return
 				}

@@ -40,20 +40,19 @@ func (s orderedStore) Batch(ctx context.Context, group uint32, parts []kv.Part) 
 // The histories must pass the same checks as in TestModel, TestModelRules, and TestModelUndeletes.
 func TestModelWithOrderedBatches(t *testing.T) {
 	longtest.Skip(t)
-	playSeeds(t, "model", *modelSeed, *modelRuns, *modelTrace, func(t *testing.T, seed uint64, trace func(string, ...any)) (string, *model) {
-		return playWith(t, seed, trace, func(m *model) {
-			m.sim.Groups = m.sim.Groups[:1] // a cluster is one group
-			m.sim.Faults.Bad = -1
-			m.plant = func(s kv.Store) kv.Store { return orderedStore{s} }
-			if seed%3 == 0 {
-				m.rule(seed)
-				m.judge = m.judgeRules
-			}
-			if seed%4 == 0 {
-				m.operate(seed)
-			}
-		})
-	})
+	ordered := func(m *model, seed uint64) {
+		m.sim.Groups = m.sim.Groups[:1] // a cluster is one group
+		m.sim.Faults.Bad = -1
+		m.plant = func(s kv.Store) kv.Store { return orderedStore{s} }
+		if seed%3 == 0 {
+			m.rule(seed)
+			m.judge = m.judgeRules
+		}
+		if seed%4 == 0 {
+			m.operate(seed)
+		}
+	}
+	modelSeeds.Check(t, simulation(ordered, nil))
 }
 
 // Wherever a mount and a purge of its source interrupt each other, the mount either gets the blob

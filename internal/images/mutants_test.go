@@ -349,17 +349,7 @@ func TestModelFindsPlantedBugs(t *testing.T) {
 	}
 	for _, bug := range bugs {
 		t.Run(bug.name, func(t *testing.T) {
-			plant := func(m *model, s kv.Store) kv.Store {
-				return bug.plant(newMutant(m, s))
-			}
-			for seed := bug.first; seed < bug.first+5000; seed++ {
-				if wrong, m := play(t, seed, plant, nil); wrong != "" {
-					first, _, _ := strings.Cut(wrong, "\n")
-					t.Logf("seed %d, %d steps: %s", seed, m.sim.Steps, first)
-					return
-				}
-			}
-			t.Error("not found")
+			kvtest.FindBug(t, kvtest.Seeds{First: bug.first, Runs: 5000}, simulation(anyRequests, bug.plant))
 		})
 	}
 }

@@ -2,7 +2,6 @@ package images_test
 
 import (
 	"context"
-	"flag"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -18,6 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 // auditQuota reconciles a ledger with the records, as a refused push does, and returns the usage.
@@ -153,31 +153,20 @@ func (m *model) judgeImmutable(repo, tag string) {
 	}
 }
 
-// playRules runs one seed with policies and undeletes.
-func playRules(t *testing.T, seed uint64, plant func(*mutant) kv.Store, trace func(string, ...any)) (wrong string, m *model) {
-	return playWith(t, seed, trace, func(m *model) {
-		m.rule(seed)
-		if seed%3 == 0 {
-			m.operate(seed)
-		}
-		if plant != nil {
-			m.plant = func(s kv.Store) kv.Store { return plant(newMutant(m, s)) }
-		}
-		m.judge = m.judgeRules
-	})
+// withRules is a scenario with policies and undeletes.
+func withRules(m *model, seed uint64) {
+	m.rule(seed)
+	if seed%3 == 0 {
+		m.operate(seed)
+	}
+	m.judge = m.judgeRules
 }
 
-var (
-	rulesRuns  = flag.Uint64("rules.runs", 50, "how many seeds TestModelRules plays; a tenth with -short")
-	rulesSeed  = flag.Uint64("rules.seed", 1, "the first seed that TestModelRules plays")
-	rulesTrace = flag.Bool("rules.trace", false, "print every step")
-)
+var rulesSeeds = kvtest.SeedFlags("rules", kvtest.Seeds{First: 1, Runs: 50})
 
 func TestModelRules(t *testing.T) {
 	longtest.Skip(t)
-	playSeeds(t, "rules", *rulesSeed, *rulesRuns, *rulesTrace, func(t *testing.T, seed uint64, trace func(string, ...any)) (string, *model) {
-		return playRules(t, seed, nil, trace)
-	})
+	rulesSeeds.Check(t, simulation(withRules, nil))
 }
 
 type noClaims struct{ *mutant }
@@ -191,56 +180,29 @@ func (m noClaims) Write(ctx context.Context, g uint32, key string, w kv.Write) e
 }
 
 func TestModelFindsUnclaimedQuota(t *testing.T) {
-	for seed := uint64(1); seed < 1000; seed++ {
-		if wrong, _ := playRules(t, seed, func(m *mutant) kv.Store { return noClaims{m} }, nil); wrong != "" {
-			t.Logf("seed %d: %s", seed, wrong)
-			return
-		}
-	}
-	t.Error("not found")
+	bug := func(m *mutant) kv.Store { return noClaims{m} }
+	kvtest.FindBug(t, kvtest.Seeds{First: 1, Runs: 999}, simulation(withRules, bug))
 }
 
-// playRace runs one seed in which clients concurrently read an immutable tag and set it to either
-// of two existing manifests.
-func playRace(t *testing.T, seed uint64, plant func(*mutant) kv.Store) (wrong string, m *model) {
-	return playWith(t, seed, nil, func(m *model) {
-		m.rules = &policy.Rules{Immutable: []policy.Immutable{{Name: "fixed", Repositories: policy.Patterns{"**"}, Tags: policy.Patterns{"t"}}}}
-		m.goods = goods{repos: []string{"a"}, tags: []string{"t"}}
-		m.need(allArtifacts[0])
-		m.need(allArtifacts[1])
-		for _, a := range m.pushed {
-			for _, l := range a.layers {
-				m.stocked = append(m.stocked, request{kind: pushBlob, repo: "a", layer: l})
-			}
-			m.stocked = append(m.stocked, request{kind: putManifest, repo: "a", artifact: a})
+// immutableTagRace is a scenario in which clients concurrently read an immutable tag and set it to
+// either of two existing manifests.
+func immutableTagRace(m *model, _ uint64) {
+	m.rules = &policy.Rules{Immutable: []policy.Immutable{{Name: "fixed", Repositories: policy.Patterns{"**"}, Tags: policy.Patterns{"t"}}}}
+	m.stockTwoImages()
+	for i, u := range m.users {
+		read := request{kind: pullTag, repo: "a", tags: m.tags}
+		u.script = []request{{kind: putManifest, repo: "a", artifact: m.pushed[i%2], tags: m.tags}, read, read}
+		if i == 2 {
+			u.script = []request{read, read, read, read}
 		}
-		for i, u := range m.users {
-			read := request{kind: pullTag, repo: "a", tags: m.tags}
-			u.script = []request{{kind: putManifest, repo: "a", artifact: m.pushed[i%2], tags: m.tags}, read, read}
-			if i == 2 {
-				u.script = []request{read, read, read, read}
-			}
-		}
-		if plant != nil {
-			m.plant = func(s kv.Store) kv.Store { return plant(newMutant(m, s)) }
-		}
-		m.judge = func() { m.judgeImmutable("a", "t") }
-	})
+	}
+	m.judge = func() { m.judgeImmutable("a", "t") }
 }
 
 func TestModelOfAnImmutableTag(t *testing.T) {
 	longtest.Skip(t)
 	racetest.SkipSequential(t)
-	for seed := *rulesSeed; seed < *rulesSeed+*rulesRuns; seed++ {
-		if wrong, _ := playRace(t, seed, nil); wrong != "" {
-			t.Errorf("seed %d: %s", seed, wrong)
-		}
-	}
-	for seed := uint64(8570); seed < 15000; seed++ { // with the mutant that discards ballots
-		if wrong, _ := playRace(t, seed, func(m *mutant) kv.Store { return swapAlone{m} }); wrong != "" {
-			t.Logf("seed %d: %s", seed, wrong)
-			return
-		}
-	}
-	t.Error("the model did not detect that a majority decides by itself")
+	rulesSeeds.Check(t, simulation(immutableTagRace, nil))
+	bug := func(m *mutant) kv.Store { return swapAlone{m} } // discards ballots
+	kvtest.FindBug(t, kvtest.Seeds{First: 8570, Runs: 5000}, simulation(immutableTagRace, bug))
 }

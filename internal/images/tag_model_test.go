@@ -13,6 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 // deleteAnyTag is a conditional deletion whose only condition is that the tag exists.
@@ -25,34 +26,33 @@ func init() {
 	deleteAnyTag.enter = enterDeleteTag
 }
 
-// playTag runs one seed in which clients push and delete the same tag. All of its images already
-// exist.
-func playTag(t *testing.T, seed uint64, plant func(*mutant) kv.Store) (wrong string, m *model) {
-	return playWith(t, seed, nil, func(m *model) {
-		m.goods = goods{repos: []string{"a"}, tags: []string{"t"}}
-		m.need(allArtifacts[0])
-		m.need(allArtifacts[1])
-		for _, a := range m.pushed {
-			for _, l := range a.layers {
-				m.stocked = append(m.stocked, request{kind: pushBlob, repo: "a", layer: l})
+// stockTwoImages limits the model to one tag, and to two images that exist from the start.
+func (m *model) stockTwoImages() {
+	m.goods = goods{repos: []string{"a"}, tags: []string{"t"}}
+	m.need(allArtifacts[0])
+	m.need(allArtifacts[1])
+	for _, a := range m.pushed {
+		for _, l := range a.layers {
+			m.stocked = append(m.stocked, request{kind: pushBlob, repo: "a", layer: l})
+		}
+		m.stocked = append(m.stocked, request{kind: putManifest, repo: "a", artifact: a})
+	}
+}
+
+// oneTag is a scenario in which clients push and delete the same tag.
+func oneTag(m *model, seed uint64) {
+	m.stockTwoImages()
+	r := rand.New(rand.NewPCG(seed, 5))
+	for _, u := range m.users {
+		u.script = nil
+		for range 6 {
+			q := request{kind: []*kind{putManifest, putManifest, pullTag, deleteTag, deleteAnyTag}[r.IntN(5)], repo: "a", tags: m.tags}
+			if q.kind == putManifest {
+				q.artifact = m.pushed[r.IntN(len(m.pushed))]
 			}
-			m.stocked = append(m.stocked, request{kind: putManifest, repo: "a", artifact: a})
+			u.script = append(u.script, q)
 		}
-		r := rand.New(rand.NewPCG(seed, 5))
-		for _, u := range m.users {
-			u.script = nil
-			for range 6 {
-				q := request{kind: []*kind{putManifest, putManifest, pullTag, deleteTag, deleteAnyTag}[r.IntN(5)], repo: "a", tags: m.tags}
-				if q.kind == putManifest {
-					q.artifact = m.pushed[r.IntN(len(m.pushed))]
-				}
-				u.script = append(u.script, q)
-			}
-		}
-		if plant != nil {
-			m.plant = func(s kv.Store) kv.Store { return plant(newMutant(m, s)) }
-		}
-	})
+	}
 }
 
 // deletesTwice plants a bug: a deletion that has succeeded starts again, and then finds no tag.
@@ -66,20 +66,13 @@ func (m deletesTwice) Write(ctx context.Context, g uint32, key string, w kv.Writ
 	return err
 }
 
+var tagSeeds = kvtest.SeedFlags("tag", kvtest.Seeds{First: 1, Runs: 30})
+
 // A deletion fails with ErrTagUnknown only if the tag was absent at some instant, even with
 // concurrent pushes.
 func TestModelOfOneTag(t *testing.T) {
 	longtest.Skip(t)
-	for seed := uint64(1); seed <= 30; seed++ {
-		if wrong, _ := playTag(t, seed, nil); wrong != "" {
-			t.Errorf("seed %d: %s", seed, wrong)
-		}
-	}
-	for seed := uint64(1); seed <= 1000; seed++ {
-		if wrong, _ := playTag(t, seed, func(m *mutant) kv.Store { return deletesTwice{m} }); wrong != "" {
-			t.Logf("a deletion that tries twice is found with seed %d", seed)
-			return
-		}
-	}
-	t.Error("a deletion that tries twice is not found")
+	tagSeeds.Check(t, simulation(oneTag, nil))
+	bug := func(m *mutant) kv.Store { return deletesTwice{m} }
+	kvtest.FindBug(t, kvtest.Seeds{First: 1, Runs: 1000}, simulation(oneTag, bug))
 }

@@ -3,10 +3,8 @@ package images_test
 import (
 	"context"
 	"errors"
-	"flag"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -243,27 +241,11 @@ func enterReviewNow(m *model, c *call) {
 	}
 }
 
-// playUndelete runs one seed with operator requests.
-func playUndelete(t *testing.T, seed uint64, plant func(*mutant) kv.Store, trace func(string, ...any)) (wrong string, m *model) {
-	return playWith(t, seed, trace, func(m *model) {
-		m.operate(seed)
-		if plant != nil {
-			m.plant = func(s kv.Store) kv.Store { return plant(newMutant(m, s)) }
-		}
-	})
-}
-
-var (
-	undeleteRuns  = flag.Uint64("undelete.runs", 50, "how many seeds TestModelUndeletes plays; a tenth with -short")
-	undeleteSeed  = flag.Uint64("undelete.seed", 101, "the first seed that TestModelUndeletes plays")
-	undeleteTrace = flag.Bool("undelete.trace", false, "print every step")
-)
+var undeleteSeeds = kvtest.SeedFlags("undelete", kvtest.Seeds{First: 101, Runs: 50})
 
 func TestModelUndeletes(t *testing.T) {
 	longtest.Skip(t)
-	playSeeds(t, "undelete", *undeleteSeed, *undeleteRuns, *undeleteTrace, func(t *testing.T, seed uint64, trace func(string, ...any)) (string, *model) {
-		return playUndelete(t, seed, nil, trace)
-	})
+	undeleteSeeds.Check(t, simulation((*model).operate, nil))
 }
 
 type (
@@ -301,14 +283,7 @@ func TestModelFindsBugsOfUndelete(t *testing.T) {
 	}
 	for _, bug := range bugs {
 		t.Run(bug.name, func(t *testing.T) {
-			for seed := bug.first; seed < bug.first+5000; seed++ {
-				if wrong, m := playUndelete(t, seed, bug.plant, nil); wrong != "" {
-					first, _, _ := strings.Cut(wrong, "\n")
-					t.Logf("seed %d, %d steps: %s", seed, m.sim.Steps, first)
-					return
-				}
-			}
-			t.Error("not found")
+			kvtest.FindBug(t, kvtest.Seeds{First: bug.first, Runs: 5000}, simulation((*model).operate, bug.plant))
 		})
 	}
 }

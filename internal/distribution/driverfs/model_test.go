@@ -3,7 +3,6 @@ package driverfs
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
@@ -32,7 +31,7 @@ type model struct {
 	registries []*registry
 	users      []*user
 	wrong      string // the first violation
-	mutate     func(m *model, s kv.Store) kv.Store
+	mutate     func(*mutant) kv.Store
 
 	working  sync.WaitGroup
 	values   kvtest.Value
@@ -95,23 +94,7 @@ const uploads = "/u"
 // newModel builds the simulation for a seed.
 func newModel(seed uint64) *model {
 	rng := rand.New(rand.NewPCG(seed, 1))
-	groups := []int{1, 2, 3, 3, 3}[rng.IntN(5)]
-	f := kvtest.Faults{Bad: -1}
-	switch rng.IntN(4) {
-	case 0: // no faults, only concurrency
-		f.Pass = 0.01
-	case 1, 2:
-		f.Lost, f.Unanswered, f.Late, f.Twice = 0.02, 0.02, 0.02, 0.03
-		f.Crash, f.Down, f.Pass = 0.003, 0.01, 0.02
-	case 3:
-		f.Twice, f.Pass = 0.01, 0.02
-		f.Crash = 0.003
-		if groups == 3 {
-			f.Bad = rng.IntN(groups)
-			f.Lost, f.Unanswered, f.Late = 0.2, 0.1, 0.1
-			f.Down = 0.03
-		}
-	}
+	groups, f := kvtest.RandomFaults(rng)
 	m := &model{
 		sim: kvtest.NewSim(seed, groups, f), rng: rng, hist: kvtest.NewHistory(),
 		contents: make(map[format.ContentID]kvtest.Value),
@@ -156,7 +139,7 @@ func (m *model) open(i int) *registry {
 	r.client = m.sim.Client(len(m.users)+i, m.look)
 	var groups kv.Store = r.client
 	if m.mutate != nil {
-		groups = m.mutate(m, groups)
+		groups = m.mutate(newMutant(m, groups))
 	}
 	skew := r.skew
 	now := func() time.Time { return time.Now().Add(skew) }
@@ -389,48 +372,30 @@ func (m *model) close() {
 	}
 }
 
-// play runs the simulation for one seed. It returns a description of the first violation, or "" if
-// there was none, and a hash of all decisions.
-func play(t *testing.T, seed uint64, mutate func(m *model, s kv.Store) kv.Store, trace func(string, ...any)) (wrong string, m *model) {
-	cryptotest.SetGlobalRandom(t, seed) // makes content IDs deterministic
-	synctest.Test(t, func(t *testing.T) {
-		m = newModel(seed)
-		m.mutate = mutate
-		m.sim.Trace = trace
-		m.run()
-		if m.wrong == "" {
-			m.finish()
-		}
-		m.close()
-	})
-	return m.wrong, m
+// simulation plays the model, with a planted bug unless bug is nil.
+func simulation(bug func(*mutant) kv.Store) kvtest.Play {
+	return func(t *testing.T, seed uint64, trace func(string, ...any)) (*kvtest.Sim, string) {
+		var m *model
+		cryptotest.SetGlobalRandom(t, seed) // makes content IDs deterministic
+		synctest.Test(t, func(t *testing.T) {
+			m = newModel(seed)
+			m.mutate = bug
+			m.sim.Trace = trace
+			m.run()
+			if m.wrong == "" {
+				m.finish()
+			}
+			m.close()
+		})
+		return m.sim, m.wrong
+	}
 }
 
-var (
-	modelRuns  = flag.Uint64("model.runs", 200, "how many seeds TestModel plays; a tenth with -short")
-	modelSeed  = flag.Uint64("model.seed", 1, "the first seed that TestModel plays")
-	modelTrace = flag.Bool("model.trace", false, "print every step of the seeds that TestModel plays")
-)
+var modelSeeds = kvtest.SeedFlags("model", kvtest.Seeds{First: 1, Runs: 200})
 
 func TestModel(t *testing.T) {
 	longtest.Skip(t)
-	kvtest.UseOneThread(t)
-	runs, steps := *modelRuns, 0
-	if testing.Short() {
-		runs = max(runs/10, 1)
-	}
-	for seed := *modelSeed; seed < *modelSeed+runs; seed++ {
-		trace := t.Logf
-		if !*modelTrace {
-			trace = nil
-		}
-		wrong, m := play(t, seed, nil, trace)
-		if wrong != "" {
-			t.Errorf("seed %d (again: ELLIPTICS_TEST_LONG=1 go test ./internal/distribution/driverfs -run 'TestModel$' -model.runs=1 -model.trace -model.seed=%d): %s", seed, seed, wrong)
-		}
-		steps += m.sim.Steps
-	}
-	t.Logf("%d runs, %d steps", runs, steps)
+	modelSeeds.Check(t, simulation(nil))
 }
 
 // The same seed must produce the same run, because a failing seed is useful only if it is
@@ -438,13 +403,11 @@ func TestModel(t *testing.T) {
 func TestModelIsDeterministic(t *testing.T) {
 	longtest.Skip(t)
 	racetest.SkipSequential(t)
+	play := simulation(nil)
 	for seed := uint64(1); seed <= 40; seed++ {
-		var hashes [2]uint64
-		for i := range hashes {
-			_, m := play(t, seed, nil, nil)
-			hashes[i] = m.sim.Hash
-		}
-		if hashes[0] != hashes[1] {
+		first, _ := play(t, seed, nil)
+		second, _ := play(t, seed, nil)
+		if first.Hash != second.Hash {
 			t.Errorf("seed %d took two courses", seed)
 		}
 	}

@@ -64,6 +64,28 @@ type Faults struct {
 	Bad int
 }
 
+// RandomFaults chooses a number of groups, and the faults to inject into them.
+func RandomFaults(rng *rand.Rand) (groups int, f Faults) {
+	groups = []int{1, 2, 3, 3, 3}[rng.IntN(5)]
+	f = Faults{Bad: -1}
+	switch rng.IntN(4) {
+	case 0: // no faults, only concurrency
+		f.Pass = 0.01
+	case 1, 2:
+		f.Lost, f.Unanswered, f.Late, f.Twice = 0.02, 0.02, 0.02, 0.03
+		f.Crash, f.Down, f.Pass = 0.003, 0.01, 0.02
+	case 3:
+		f.Twice, f.Pass = 0.01, 0.02
+		f.Crash = 0.003
+		if groups == 3 {
+			f.Bad = rng.IntN(groups)
+			f.Lost, f.Unanswered, f.Late = 0.2, 0.1, 0.1
+			f.Down = 0.03
+		}
+	}
+	return groups, f
+}
+
 // Group is one simulated group.
 type Group struct {
 	ID     uint32
