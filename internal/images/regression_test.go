@@ -20,6 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 // This file has minimal reproductions of the bugs that the model has found.
@@ -123,16 +124,9 @@ func TestLateAdditionToTheCatalog(t *testing.T) {
 	// The push finds the repository missing, as after the deletion of an earlier image.
 	records := deleting.DB().Records()
 	require.NoError(t, records.Append(t.Context(), db.CatalogList, format.Drop("r", records.Now())))
-	var once sync.Once
-	pushing := storeAt(t, &hookedStore{
-		Store: groups,
-		before: func(_ uint32, key string) {
-			if key == db.CatalogList {
-				once.Do(func() { require.NoError(t, deleting.DeleteManifest(t.Context(), "r", m.Digest, "")) })
-			}
-		},
-		after: func(uint32, string) {},
-	}, time.Minute)
+	racing := &kvtest.Interleaved{Store: groups, Key: db.CatalogList}
+	racing.Action = func() { require.NoError(t, deleting.DeleteManifest(t.Context(), "r", m.Digest, "")) }
+	pushing := storeAt(t, racing, time.Minute)
 	require.NoError(t, pushing.DB().AddToCatalog(t.Context(), "r"))
 	repositories, _, err := deleting.Repositories(t.Context(), "", 10)
 	require.NoError(t, err)
@@ -187,19 +181,12 @@ func TestPushOfDisconnectedClient(t *testing.T) {
 		config := imagestest.PutBlob(t, other, "r", imagestest.Random(100, 3))
 		old := imagestest.Image(t, config, nil)
 		ctx, giveUp := context.WithCancel(t.Context())
-		var once sync.Once
-		suspended := imagestest.NewStore(t, &hookedStore{
-			Store: groups,
-			before: func(_ uint32, key string) {
-				if strings.HasPrefix(key, at) {
-					once.Do(func() {
-						giveUp()
-						imagestest.Put(t, other, "r", m.Content, "latest")
-					})
-				}
-			},
-			after: func(uint32, string) {},
-		}, db.Options{})
+		racing := &kvtest.Interleaved{Store: groups, Key: at + "*"}
+		racing.Action = func() {
+			giveUp()
+			imagestest.Put(t, other, "r", m.Content, "latest")
+		}
+		suspended := imagestest.NewStore(t, racing, db.Options{})
 		_, _ = suspended.PutManifest(ctx, "r", images.PutManifest{Content: old, Tags: []string{"latest"}})
 		require.Error(t, ctx.Err(), "it has written nothing with a key that begins with %s", at)
 		tag, err := other.Tag(t.Context(), "r", "latest")
@@ -419,17 +406,10 @@ func TestNameIsNotNewerThanItsTag(t *testing.T) {
 		_, err := s.PutManifest(t.Context(), "r", images.PutManifest{Content: m.Content, Tags: []string{"v1"}})
 		return err
 	}
-	var once sync.Once
 	var faster error
-	fast := storeAt(t, &hookedStore{
-		Store: groups,
-		before: func(_ uint32, key string) {
-			if key == format.RecordKey(db.TagKey("r", "v1")) {
-				once.Do(func() { faster = put(slow) })
-			}
-		},
-		after: func(uint32, string) {},
-	}, time.Minute)
+	racing := &kvtest.Interleaved{Store: groups, Key: format.RecordKey(db.TagKey("r", "v1"))}
+	racing.Action = func() { faster = put(slow) }
+	fast := storeAt(t, racing, time.Minute)
 	require.NoError(t, put(fast))
 	require.NoError(t, faster)
 	third := storeAt(t, groups, 0)

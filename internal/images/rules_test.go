@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -162,17 +161,10 @@ func TestLosersOfAnImmutableTag(t *testing.T) {
 	rules.Retention = []policy.Retention{{Name: "sweep", Repositories: policy.Patterns{"**"}, Untagged: 7 * imagestest.Day}}
 	a.DB().SetRules(&rules)
 	b.DB().SetRules(&rules)
-	var once sync.Once
 	var winner *db.Manifest
-	slow := imagestest.NewStore(t, &hookedStore{
-		Store: groups,
-		before: func(_ uint32, key string) {
-			if strings.HasPrefix(key, db.BallotKey("r", "v1")) {
-				once.Do(func() { winner = imagestest.PutImage(t, b.Store, "r", 100, "v1") })
-			}
-		},
-		after: func(uint32, string) {},
-	}, db.Options{Rules: &rules})
+	racing := &kvtest.Interleaved{Store: groups, Key: db.BallotKey("r", "v1") + "*"}
+	racing.Action = func() { winner = imagestest.PutImage(t, b.Store, "r", 100, "v1") }
+	slow := imagestest.NewStore(t, racing, db.Options{Rules: &rules})
 	config, layer := imagestest.PutBlob(t, slow, "r", imagestest.Random(10, 1)), imagestest.PutBlob(t, slow, "r", imagestest.Random(10, 2))
 	late := imagestest.Image(t, config, nil, layer)
 	_, err := slow.PutManifest(t.Context(), "r", images.PutManifest{Content: late, Tags: []string{"v1"}})

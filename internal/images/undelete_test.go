@@ -3,8 +3,6 @@ package images_test
 import (
 	"bytes"
 	"encoding/json"
-	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -17,6 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 func TestUndeleteBringsBackAnImage(t *testing.T) {
@@ -357,16 +356,9 @@ func TestUndeleteWhileAReferenceIsDeleted(t *testing.T) {
 				remove = func() error { return other.DeleteManifest(t.Context(), "r", child.Digest, "") }
 			}
 			require.NoError(t, other.DeleteManifest(t.Context(), "r", m.Digest, ""))
-			var once sync.Once
-			s := imagestest.NewStore(t, &hookedStore{
-				Store: groups,
-				before: func(_ uint32, key string) {
-					if strings.HasPrefix(key, "users:") {
-						once.Do(func() { require.NoError(t, remove()) })
-					}
-				},
-				after: func(uint32, string) {},
-			}, db.Options{})
+			racing := &kvtest.Interleaved{Store: groups, Key: "users:*"}
+			racing.Action = func() { require.NoError(t, remove()) }
+			s := imagestest.NewStore(t, racing, db.Options{})
 			done, err := s.Undelete(t.Context(), images.Undelete{Repository: "r", Digest: m.Digest})
 			require.NoError(t, err)
 			require.Equal(t, m.Digest, done.Manifests[len(done.Manifests)-1])

@@ -10,7 +10,6 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
@@ -24,8 +23,8 @@ func TestReplacedWhileWrittenLeavesNoContent(t *testing.T) {
 	s := kvtest.NewMem(1, 2, 3)
 	second := randomBytes(300_000, 2)
 	other := newTestFS(t, s, opt)
-	b := &between{Store: s, match: func(key string, _ kv.Write) bool { return key == format.RecordKey("/d/f") }}
-	b.do = func() { require.NoError(t, other.Put(ctx, "/d/f", second)) }
+	b := &kvtest.Interleaved{Store: s, Key: format.RecordKey("/d/f")}
+	b.Action = func() { require.NoError(t, other.Put(ctx, "/d/f", second)) }
 	fs := newTestFS(t, b, opt)
 	require.NoError(t, fs.Put(ctx, "/d/f", randomBytes(300_000, 1)))
 	mustGet(t, fs, "/d/f", second)

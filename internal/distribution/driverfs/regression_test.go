@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -20,21 +18,6 @@ import (
 )
 
 // This file has minimal reproductions of the bugs that the model has found.
-
-// between wraps a store, and calls a hook just before a write that matches a condition.
-type between struct {
-	kv.Store
-	once  sync.Once
-	match func(key string, w kv.Write) bool
-	do    func()
-}
-
-func (b *between) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
-	if b.match(key, w) {
-		b.once.Do(b.do)
-	}
-	return b.Store.Write(ctx, g, key, w)
-}
 
 func ahead(d time.Duration) store.Options {
 	return store.Options{Now: func() time.Time { return time.Now().Add(d) }}
@@ -55,8 +38,8 @@ func TestDeleteRacesWithLinkedFile(t *testing.T) {
 	s := kvtest.NewMem(1)
 	ctx := context.Background()
 	other := newTestFS(t, s, ahead(time.Second))
-	b := &between{Store: s, match: func(key string, _ kv.Write) bool { return key == format.RecordKey("/d/f") }}
-	b.do = func() { require.NoError(t, other.Delete(ctx, "/d")) }
+	b := &kvtest.Interleaved{Store: s, Key: format.RecordKey("/d/f")}
+	b.Action = func() { require.NoError(t, other.Delete(ctx, "/d")) }
 	fs := newTestFS(t, b, store.Options{})
 	data := randomBytes(300_000, 1)
 	require.NoError(t, fs.Put(ctx, "/d/f", data))
@@ -76,8 +59,8 @@ func TestDeleteAfterWriterCrash(t *testing.T) {
 	slow := newTestFS(t, s, ahead(-time.Minute))
 	// The crashed writer's LINK entry is newer than the deletion, but its record is never written.
 	dead := newTestFS(t, s, store.Options{})
-	b := &between{Store: s, match: func(key string, _ kv.Write) bool { return key == format.DirKey("/d") }}
-	b.do = func() {
+	b := &kvtest.Interleaved{Store: s, Key: format.DirKey("/d")}
+	b.Action = func() {
 		err := dead.link(ctx, "/d/f", format.KindFile, 3, dead.clock.Next()+format.Timestamp(time.Minute))
 		require.NoError(t, err)
 	}
@@ -116,10 +99,10 @@ func TestMoveKeepsConcurrentPut(t *testing.T) {
 	s := kvtest.NewMem(1)
 	ctx := context.Background()
 	other := newTestFS(t, s, store.Options{})
-	b := &between{Store: s, match: func(key string, _ kv.Write) bool { return key == format.RecordKey("/to") }}
+	b := &kvtest.Interleaved{Store: s, Key: format.RecordKey("/to")}
 	fs := newTestFS(t, b, ahead(time.Second)) // so that the Put has the older timestamp of the two
 	require.NoError(t, other.Put(ctx, "/from", []byte("old")))
-	b.do = func() { require.NoError(t, other.Put(ctx, "/from", []byte("new"))) }
+	b.Action = func() { require.NoError(t, other.Put(ctx, "/from", []byte("new"))) }
 	require.NoError(t, fs.Move(ctx, "/from", "/to"))
 	mustGet(t, fs, "/to", []byte("old"))
 	mustGet(t, fs, "/from", []byte("new"))
@@ -130,10 +113,10 @@ func TestMoveOfAFileThatIsRenewedMeanwhile(t *testing.T) {
 	s := kvtest.NewMem(1)
 	ctx := context.Background()
 	other := newTestFS(t, s, store.Options{})
-	b := &between{Store: s, match: func(key string, _ kv.Write) bool { return key == format.RecordKey("/to") }}
+	b := &kvtest.Interleaved{Store: s, Key: format.RecordKey("/to")}
 	fs := newTestFS(t, b, store.Options{})
 	require.NoError(t, other.Put(ctx, "/from", []byte("x")))
-	b.do = func() { require.NoError(t, other.Renew(ctx, "/from")) }
+	b.Action = func() { require.NoError(t, other.Renew(ctx, "/from")) }
 	require.NoError(t, fs.Move(ctx, "/from", "/to"))
 	mustGet(t, fs, "/to", []byte("x"))
 	mustNotExist(t, fs, "/from")
@@ -146,8 +129,8 @@ func TestTwoMovesOfOneFile(t *testing.T) {
 	now := time.Now()
 	clock := store.Options{Now: func() time.Time { return now }}
 	other := newTestFS(t, s, clock)
-	b := &between{Store: s, match: func(key string, _ kv.Write) bool { return strings.HasPrefix(key, "owner:") }}
-	b.do = func() { require.NoError(t, other.Move(ctx, "/from", "/b")) }
+	b := &kvtest.Interleaved{Store: s, Key: "owner:*"}
+	b.Action = func() { require.NoError(t, other.Move(ctx, "/from", "/b")) }
 	fs := newTestFS(t, b, clock)
 	data := randomBytes(300_000, 1)
 	require.NoError(t, other.Put(ctx, "/from", data))
@@ -242,8 +225,8 @@ func TestUpdateOverATombstone(t *testing.T) {
 	ctx := context.Background()
 	other := newTestFS(t, s, store.Options{})
 	require.NoError(t, other.SetAttrs(ctx, "/up/1", map[string][]byte{"startedat": []byte("now")}, true))
-	b := &between{Store: s, match: func(key string, _ kv.Write) bool { return key == format.RecordKey("/up/1") }}
-	b.do = func() { require.NoError(t, other.Delete(ctx, "/up/1")) }
+	b := &kvtest.Interleaved{Store: s, Key: format.RecordKey("/up/1")}
+	b.Action = func() { require.NoError(t, other.Delete(ctx, "/up/1")) }
 	fs := newTestFS(t, b, ahead(time.Second))
 	require.NoError(t, fs.SetAttrs(ctx, "/up/1", map[string][]byte{"hash": []byte("state")}, false))
 	mustNotExist(t, fs, "/up/1")
@@ -297,8 +280,8 @@ func TestRenewalOnMinority(t *testing.T) {
 	s := kvtest.NewMem(1, 2, 3)
 	ctx := context.Background()
 	fast := newTestFS(t, s, ahead(time.Minute))
-	b := &between{Store: s, match: func(key string, _ kv.Write) bool { return key == format.RecordKey("/f") }}
-	b.do = func() {
+	b := &kvtest.Interleaved{Store: s, Key: format.RecordKey("/f")}
+	b.Action = func() {
 		s.SetFaults(func(g uint32, op, key string) (before, after error) {
 			if op == "write" && key == format.RecordKey("/f") && g != 1 {
 				return kvtest.ErrDown, nil

@@ -2,7 +2,6 @@ package gc_test
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -21,7 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 const (
@@ -122,24 +121,10 @@ func (m *runningModel) report(references map[string]bool) {
 	m.note(references, true)
 }
 
-// beforeWrite calls a function before its first write.
-type beforeWrite struct {
-	*imagestest.MemStore
-	first chan func()
-}
-
-func (s beforeWrite) Write(ctx context.Context, group uint32, key string, w kv.Write) error {
-	if f, ok := <-s.first; ok { // Other writes wait until f has returned.
-		f()
-		close(s.first)
-	}
-	return s.MemStore.Write(ctx, group, key, w)
-}
-
 // reportConcurrently lets a complete report run between the read and the write of another.
 func (m *runningModel) reportConcurrently(outer, inner map[string]bool) {
-	groups := beforeWrite{m.Groups, make(chan func(), 1)}
-	groups.first <- func() {
+	groups := &kvtest.Interleaved{Store: m.Groups, Key: "*"}
+	groups.Action = func() {
 		if m.bug != losesConcurrent {
 			m.send(m.Store, inner)
 		}
