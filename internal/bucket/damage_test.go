@@ -19,10 +19,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 // damageKinds change the content of an object. A nil result deletes the object.
@@ -164,7 +164,7 @@ func TestBackupContinuesWithAnyRecordDamaged(t *testing.T) {
 	for key, value := range c.r.Records[1] {
 		t.Run(key, func(t *testing.T) {
 			s, disk := newSim(t, 1), c.r.clone()
-			disk.Records[1][key] = imagestest.MemValue{Data: bytes.Repeat([]byte{'x'}, len(value.Data)), Ts: value.Ts}
+			disk.Records[1][key] = kvtest.Stored{Data: bytes.Repeat([]byte{'x'}, len(value.Data)), Timestamp: value.Timestamp}
 			opened := s.openStore(disk.MemStore)
 			backup := bucket.New(opened, s.checker, bucket.Options{Tokens: tokens.New(opened.DB().Records(), tokens.Options{}).Save})
 			status := settle(ctx, t, bucket.NewProcess(backup))

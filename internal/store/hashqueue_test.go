@@ -29,7 +29,7 @@ func TestHashingOverlapsWriting(t *testing.T) {
 		const chunk = 1 << 20
 		groups := kvtest.NewMem(1)
 		s := newTestStore(t, groups, Options{ChunkSize: chunk})
-		data := randomBytes(5*chunk+1, 1)
+		data := kvtest.Random(5*chunk+1, 1)
 		sum := blockedHash{sha256.New(), make(chan struct{})}
 		w := s.NewWriter(t.Context(), "blob")
 		w.Sum = sum

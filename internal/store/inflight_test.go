@@ -43,7 +43,7 @@ func TestUnsyncedChunksHoldNoMemory(t *testing.T) {
 		s := newTestStore(t, node, Options{ChunkSize: chunk})
 		w := s.NewWriter(t.Context(), "blob")
 		w.Sum = sha256.New()
-		_, err := w.Write(randomBytes(3*chunk, 1))
+		_, err := w.Write(kvtest.Random(3*chunk, 1))
 		require.NoError(t, err)
 		flushed := make(chan error, 1)
 		go func() {
@@ -62,7 +62,7 @@ func TestUnsyncedChunksHoldNoMemory(t *testing.T) {
 func TestWritersShareChunksInFlight(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
 	const chunk, inFlight = 2 * format.BlockSize, 4
-	data := randomBytes(12*chunk, 1)
+	data := kvtest.Random(12*chunk, 1)
 	// mostBuffered returns the peak of the buffer memory, in chunks.
 	mostBuffered := func(writers int, latency time.Duration) (most int64) {
 		synctest.Test(t, func(t *testing.T) {

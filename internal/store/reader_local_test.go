@@ -52,7 +52,7 @@ func (v nearValue) ReadAt(p []byte, offset int64) (int, error) {
 func TestLocalContentNeedsNoRequest(t *testing.T) {
 	store := &nearby{Mem: kvtest.NewMem(1)}
 	s := newTestStore(t, store, Options{ChunkSize: 1 << 20})
-	data := randomBytes(3<<20+12345, 1)
+	data := kvtest.Random(3<<20+12345, 1)
 	rec := write(t, s, "big", data)
 	before := store.Calls
 	var got bytes.Buffer
@@ -75,7 +75,7 @@ func TestLocalContentIsVerified(t *testing.T) {
 		rnd := rand.New(rand.NewPCG(uint64(seed), 3))
 		store := &nearby{Mem: kvtest.NewMem([]uint32{1, 2, 3}[:1+rnd.IntN(3)]...)}
 		s := newTestStore(t, store, Options{ChunkSize: []int{64 << 10, 100_000, 256 << 10, 1 << 20}[rnd.IntN(4)], ReadMemory: int64(1+rnd.IntN(40)) * format.BlockSize})
-		data := randomBytes(1+rnd.IntN(1<<20), uint64(seed))
+		data := kvtest.Random(1+rnd.IntN(1<<20), uint64(seed))
 		rec := write(t, s, fmt.Sprint("blob ", seed), data)
 		faultRate := rnd.IntN(3)
 		store.spoil = func(p []byte) error {
@@ -110,7 +110,7 @@ func TestLocalContentIsVerified(t *testing.T) {
 
 // Readers of a slow local disk share the large windows, which a single reader gets for itself.
 func TestLocalReadersShareReadAhead(t *testing.T) {
-	data := randomBytes(28<<20, 1)
+	data := kvtest.Random(28<<20, 1)
 	mostHeld := func(readers int) (most int64) {
 		synctest.Test(t, func(t *testing.T) {
 			store := &nearby{Mem: kvtest.NewMem(1), spoil: func([]byte) error { return errors.New("not in the page cache") }}

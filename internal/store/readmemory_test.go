@@ -64,7 +64,7 @@ func TestReadersShareMemory(t *testing.T) {
 		const clients, limit = 20, 8 << 20
 		store := &lender{Store: kvtest.NewMem(1)}
 		s := newTestStore(t, store, Options{ChunkSize: 1 << 20, ReadMemory: limit})
-		data := randomBytes(3<<20, 1)
+		data := kvtest.Random(3<<20, 1)
 		rec := write(t, s, "big", data)
 		synctest.Wait()
 		store.out.Store(0) // reset the counter, because the buffers of record reads are never released
@@ -113,7 +113,7 @@ func TestSlowReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := &lender{Store: kvtest.NewMem(1)}
 		s := newTestStore(t, store, Options{ChunkSize: 4 << 20})
-		data := randomBytes(8<<20, 1)
+		data := kvtest.Random(8<<20, 1)
 		rec := write(t, s, "big", data)
 		store.out.Store(0)
 		r := s.Reader(t.Context(), rec, 0, -1)
@@ -140,7 +140,7 @@ func TestSlowReader(t *testing.T) {
 func TestRangeIsOneWindow(t *testing.T) {
 	store := &lender{Store: kvtest.NewMem(1)}
 	s := newTestStore(t, store, Options{ChunkSize: 4 << 20})
-	data := randomBytes(4<<20, 1)
+	data := kvtest.Random(4<<20, 1)
 	rec := write(t, s, "big", data)
 	for _, at := range []int64{0, 1, 1 << 20, 1<<20 + 1, 3 << 20, 2<<20 - 1} {
 		before := store.reads.Load()
@@ -157,7 +157,7 @@ func TestRangeIsOneWindow(t *testing.T) {
 // the latency is low, the reader fetches smaller ranges.
 func TestReadAheadAdaptsToLatency(t *testing.T) {
 	longtest.Skip(t)
-	data := randomBytes(36<<20, 1)
+	data := kvtest.Random(36<<20, 1)
 	roundTrips := func(latency time.Duration) (n int) {
 		synctest.Test(t, func(t *testing.T) {
 			groups := kvtest.NewMem(1)

@@ -2,11 +2,9 @@ package store
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"io"
 	"log/slog"
-	"math/rand/v2"
 	"strings"
 	"testing"
 	"time"
@@ -32,14 +30,6 @@ func newTestStore(t testing.TB, groups kv.Store, opt Options) *Records {
 	return s
 }
 
-func randomBytes(n int, seed uint64) []byte {
-	b := make([]byte, 0, n+8)
-	for r := rand.NewPCG(seed, uint64(n)); len(b) < n; {
-		b = binary.LittleEndian.AppendUint64(b, r.Uint64())
-	}
-	return b[:n:n]
-}
-
 // write stores a record with the given content.
 func write(t testing.TB, s *Records, name string, data []byte) *format.Record {
 	t.Helper()
@@ -58,7 +48,7 @@ func write(t testing.TB, s *Records, name string, data []byte) *format.Record {
 // read, but comes back just afterwards.
 func TestNoQuarantineWhenNodeReturns(t *testing.T) {
 	s := newTestStore(t, kvtest.NewMem(1), Options{})
-	data := randomBytes(1<<20, 1)
+	data := kvtest.Random(1<<20, 1)
 	rec := write(t, s, "blob", data)
 	part := span{extent: &rec.Content.Extents[0], to: smallWindow}
 	part.size = int(min(part.extent.Size, uint64(part.extent.Chunk)))
@@ -83,7 +73,7 @@ func TestTrashCursorFromTheFuture(t *testing.T) {
 		require.NoError(t, err)
 		now = now.Add(-365 * 24 * time.Hour)
 		s := newTestStore(t, m, Options{Now: clock})
-		rec := write(t, s, "f", randomBytes(400_000, 1))
+		rec := write(t, s, "f", kvtest.Random(400_000, 1))
 		require.NoError(t, s.Discard(t.Context(), rec.Content, "f"))
 		ts := s.Now()
 		require.NoError(t, s.Write(t.Context(), &format.Record{State: format.StateTombstone, Timestamp: ts, Mtime: ts, Name: "f"}))
@@ -106,7 +96,7 @@ func TestRefusedUploadsDoNotCountAsTrash(t *testing.T) {
 	require.NoError(t, s.InitTrash(t.Context()))
 	abandon := func() (trash int64, refusal error) {
 		w := s.NewWriter(t.Context(), "blob")
-		if _, refusal = w.Write(randomBytes(size, 1)); refusal == nil {
+		if _, refusal = w.Write(kvtest.Random(size, 1)); refusal == nil {
 			_, _, refusal = w.Flush(t.Context())
 		}
 		w.Abandon()
@@ -137,7 +127,7 @@ func TestBrokenOffWriteIsRemovedAtOnceFromASingleGroup(t *testing.T) {
 		groups := kvtest.NewMem(ids...)
 		s := newTestStore(t, groups, Options{ChunkSize: 128 << 10})
 		w := s.NewWriter(t.Context(), "blob")
-		_, err := w.Write(randomBytes(1<<20, 1))
+		_, err := w.Write(kvtest.Random(1<<20, 1))
 		require.NoError(t, err)
 		w.Abandon()
 		require.NoError(t, s.Close())
@@ -149,7 +139,7 @@ func TestRepeatedRemovalsDoNotAddUp(t *testing.T) {
 	s := newTestStore(t, kvtest.NewMem(1), Options{})
 	require.NoError(t, s.InitTrash(t.Context()))
 	w := s.NewWriter(t.Context(), "blob")
-	_, err := w.Write(randomBytes(1<<20, 1))
+	_, err := w.Write(kvtest.Random(1<<20, 1))
 	require.NoError(t, err)
 	content, _, err := w.Flush(t.Context())
 	require.NoError(t, err)

@@ -59,7 +59,7 @@ func TestWritersShareMemory(t *testing.T) {
 		defer goOn()
 		var clientsDone sync.WaitGroup
 		for i := range clients {
-			data := randomBytes(1<<20+i<<12, uint64(i))
+			data := kvtest.Random(1<<20+i<<12, uint64(i))
 			name := fmt.Sprintf("upload:%d", i)
 			w := r.NewWriter(t.Context(), name)
 			clientsDone.Go(func() {
@@ -83,7 +83,7 @@ func TestWritersShareMemory(t *testing.T) {
 		r.writes.release(limit - clients*format.BlockSize)
 
 		w := r.NewWriter(t.Context(), "healthy")
-		_, err := w.Write(randomBytes(9<<20, 1))
+		_, err := w.Write(kvtest.Random(9<<20, 1))
 		require.NoError(t, err)
 		_, _, err = w.Flush(t.Context())
 		require.NoError(t, err)
@@ -139,7 +139,7 @@ func TestWriterWithStalls(t *testing.T) {
 				seed := rnd.Uint64()
 				wait.Go(func() {
 					rnd := rand.New(rand.NewPCG(seed, 2))
-					data := randomBytes(rnd.IntN(2<<20), seed)
+					data := kvtest.Random(rnd.IntN(2<<20), seed)
 					name := fmt.Sprint("upload:", i)
 					pauseRate := rnd.IntN(3)
 					var rec *format.Record

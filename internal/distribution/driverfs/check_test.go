@@ -87,7 +87,7 @@ func unrepaired(findings []check.Finding) []check.Finding {
 func TestFsckRepairsCrashes(t *testing.T) {
 	longtest.Skip(t)
 	racetest.SkipSequential(t)
-	large, second, third, small := randomBytes(300_000, 1), randomBytes(300_000, 2), randomBytes(300_000, 3), []byte("small")
+	large, second, third, small := kvtest.Random(300_000, 1), kvtest.Random(300_000, 2), kvtest.Random(300_000, 3), []byte("small")
 	operations := map[string]func(ctx context.Context, fs *FS) error{
 		"put":              func(ctx context.Context, fs *FS) error { return fs.Put(ctx, "/new/dir/file", large) },
 		"large over large": func(ctx context.Context, fs *FS) error { return fs.Put(ctx, "/dir/large", second) },
@@ -223,7 +223,7 @@ func TestFsckFindsDamage(t *testing.T) {
 	now := time.Now()
 	fs := newTestFS(t, s, store.Options{Now: func() time.Time { return now }})
 	ctx := context.Background()
-	data := randomBytes(300_000, 1)
+	data := kvtest.Random(300_000, 1)
 	must(t, fs.Put(ctx, "/a/session", data))
 	must(t, fs.Move(ctx, "/a/session", "/a/b/blob"))
 	must(t, fs.Put(ctx, "/a/b/small", []byte("small")))
@@ -304,7 +304,7 @@ func TestFsckWhileRegistriesRun(t *testing.T) {
 				for step := range 20 {
 					must(t, working.Acquire(ctx, 1))
 					p := fmt.Sprintf("/shared/%d/%d", r.IntN(2), w)
-					data := randomBytes(r.IntN(3)*100_000, uint64(step))
+					data := kvtest.Random(r.IntN(3)*100_000, uint64(step))
 					switch r.IntN(5) {
 					case 0, 1:
 						must(t, fs.Put(ctx, p, data))
@@ -386,7 +386,7 @@ func TestWriterFailsAfterGracePeriod(t *testing.T) {
 	for size, stored := range map[int]bool{100: true, 300_000: false} {
 		w, err := fs.Create(ctx, fmt.Sprint("/", size))
 		must(t, err)
-		_, err = w.Write(randomBytes(size, 1))
+		_, err = w.Write(kvtest.Random(size, 1))
 		must(t, err)
 		now = now.Add(store.MinContentGrace)
 		if err := w.Commit(ctx); (err == nil) != stored {

@@ -150,7 +150,7 @@ func TestConcurrentUploads(t *testing.T) {
 		for i := range 8 {
 			wg.Go(func() {
 				session := fmt.Sprintf("/r/_uploads/%d", i)
-				data := randomBytes(400_000+i*1000, uint64(i))
+				data := kvtest.Random(400_000+i*1000, uint64(i))
 				must(t, fs.SetAttrs(ctx, session, map[string][]byte{"startedat": []byte("now")}, true))
 				for off := 0; off < len(data); {
 					w, err := fs.Resume(ctx, session)
@@ -180,7 +180,7 @@ func TestConcurrentUploads(t *testing.T) {
 		for _, i := range []int{1, 3} {
 			b, err := fs.Get(ctx, fmt.Sprintf("/blobs/%d", i))
 			must(t, err)
-			same := bytes.Equal(b, randomBytes(400_000+i*1000, uint64(i))) || bytes.Equal(b, randomBytes(404_000+i*1000, uint64(i+4)))
+			same := bytes.Equal(b, kvtest.Random(400_000+i*1000, uint64(i))) || bytes.Equal(b, kvtest.Random(404_000+i*1000, uint64(i+4)))
 			if !same {
 				t.Fatalf("blob %d is neither upload", i)
 			}

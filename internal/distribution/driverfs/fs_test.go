@@ -81,7 +81,7 @@ func TestPutGet(t *testing.T) {
 		ctx := context.Background()
 		for i, size := range sizes {
 			p := fmt.Sprintf("/a/%d/file", size)
-			data := randomBytes(size, uint64(i))
+			data := kvtest.Random(size, uint64(i))
 			must(t, fs.Put(ctx, p, data))
 			mustGet(t, fs, p, data)
 			info, err := fs.Stat(ctx, p)
@@ -107,7 +107,7 @@ func TestReaderRanges(t *testing.T) {
 	s := kvtest.NewMem(1)
 	fs := newTestFS(t, s, store.Options{})
 	ctx := context.Background()
-	data := randomBytes(900_001, 7)
+	data := kvtest.Random(900_001, 7)
 	w, err := fs.Create(ctx, "/f")
 	must(t, err)
 	for _, piece := range [][]byte{data[:100_000], data[100_000:700_000], data[700_000:]} {
@@ -151,7 +151,7 @@ func TestOverwriteKeepsOldContentForReaders(t *testing.T) {
 	now := time.Now()
 	fs := newTestFS(t, s, store.Options{Now: func() time.Time { return now }})
 	ctx := context.Background()
-	old, fresh := randomBytes(400_000, 1), randomBytes(300_000, 2)
+	old, fresh := kvtest.Random(400_000, 1), kvtest.Random(300_000, 2)
 	must(t, fs.Put(ctx, "/f", old))
 	f, err := fs.Open(ctx, "/f")
 	must(t, err)
@@ -182,7 +182,7 @@ func TestResumeAcrossProcesses(t *testing.T) {
 		w, err := newTestFS(t, s, store.Options{}).Create(ctx, "/up/data")
 		must(t, err)
 		for i, n := range []int{10, 70_000, 0, 128 << 10, 500_000, 1} {
-			piece := randomBytes(n, uint64(i))
+			piece := kvtest.Random(n, uint64(i))
 			_, err = w.Write(piece)
 			must(t, err)
 			want = append(want, piece...)
@@ -213,7 +213,7 @@ func TestIdleWriterChangesNothing(t *testing.T) {
 	s := kvtest.NewMem(1, 2, 3)
 	fs := newTestFS(t, s, store.Options{})
 	ctx := context.Background()
-	data := randomBytes(300_000, 3)
+	data := kvtest.Random(300_000, 3)
 	w, err := fs.Create(ctx, "/up/data")
 	must(t, err)
 	_, err = w.Write(data)
@@ -259,7 +259,7 @@ func TestCancel(t *testing.T) {
 			ctx := context.Background()
 			w, err := fs.Create(ctx, "/up/data")
 			must(t, err)
-			_, err = w.Write(randomBytes(300_000, 3))
+			_, err = w.Write(kvtest.Random(300_000, 3))
 			must(t, err)
 			if strings.HasPrefix(state, "committed") {
 				must(t, w.Commit(ctx))
@@ -289,7 +289,7 @@ func TestSessionIsOneRecord(t *testing.T) {
 	must(t, fs.SetAttrs(ctx, "/up/1", map[string][]byte{"startedat": []byte("now")}, true))
 	w, err := fs.Create(ctx, "/up/1")
 	must(t, err)
-	_, err = w.Write(randomBytes(200_000, 1))
+	_, err = w.Write(kvtest.Random(200_000, 1))
 	must(t, err)
 	if !fs.StageAttrs("/up/1", map[string][]byte{"hash": []byte("state")}) {
 		t.Fatal("the open writer was not found")
@@ -304,7 +304,7 @@ func TestSessionIsOneRecord(t *testing.T) {
 	must(t, err)
 	must(t, w.Commit(ctx))
 	must(t, fs.Move(ctx, "/up/1", "/blob"))
-	mustGet(t, fs, "/blob", randomBytes(200_000, 1))
+	mustGet(t, fs, "/blob", kvtest.Random(200_000, 1))
 	if err := fs.SetAttrs(ctx, "/up/1", map[string][]byte{"hash": nil}, false); !errors.Is(err, ErrNotExist) {
 		t.Fatalf("attributes of a session that is gone: %v", err)
 	}
@@ -318,7 +318,7 @@ func TestSessionIsOneRecord(t *testing.T) {
 	if keys := s.Keys(1, "file:"); !slices.Equal(keys, []string{"file:/blob"}) {
 		t.Fatalf("records left: %v", keys)
 	}
-	mustGet(t, fs, "/blob", randomBytes(200_000, 1))
+	mustGet(t, fs, "/blob", kvtest.Random(200_000, 1))
 }
 
 func TestDirectoryLogsAreCompacted(t *testing.T) {
@@ -366,7 +366,7 @@ func TestMinorityOfGroupsDown(t *testing.T) {
 	must(t, fs.Put(ctx, "/d/gone", []byte("old")))
 	s.SetDown(2, true)
 	must(t, fs.Put(ctx, "/d/old", []byte("new")))
-	big := randomBytes(300_000, 1)
+	big := kvtest.Random(300_000, 1)
 	must(t, fs.Put(ctx, "/d/big", big))
 	must(t, fs.Delete(ctx, "/d/gone"))
 	s.SetDown(2, false)
@@ -396,7 +396,7 @@ func TestDamageIsNeverServed(t *testing.T) {
 	eachSetup(t, func(t *testing.T, s *kvtest.Mem) {
 		fs := newTestFS(t, s, store.Options{Timeout: time.Second})
 		ctx := context.Background()
-		big := randomBytes(300_000, 1)
+		big := kvtest.Random(300_000, 1)
 		must(t, fs.Put(ctx, "/d/big", big))
 		must(t, fs.Put(ctx, "/d/small", []byte("small")))
 		s.Lock()

@@ -64,7 +64,7 @@ func TestFrozenGroupCostsOneHedge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := kvtest.NewMem(1, 2, 3)
 		ctx := context.Background()
-		data := randomBytes(3_000_000, 1)
+		data := kvtest.Random(3_000_000, 1)
 		require.NoError(t, newTestFS(t, s, store.Options{}).Put(ctx, "/f", data))
 		f := &frozen{Store: s, group: 2}
 		fs := newTestFS(t, f, store.Options{})

@@ -2,10 +2,8 @@ package driverfs
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"log/slog"
-	"math/rand/v2"
 	"testing"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
@@ -39,12 +37,4 @@ func emptiedUntil(s *kvtest.Mem, hour int64) error {
 		}))
 	}
 	return errors.Join(errs...)
-}
-
-func randomBytes(n int, seed uint64) []byte {
-	b := make([]byte, 0, n+8)
-	for r := rand.NewPCG(seed, uint64(n)); len(b) < n; {
-		b = binary.LittleEndian.AppendUint64(b, r.Uint64())
-	}
-	return b[:n:n]
 }

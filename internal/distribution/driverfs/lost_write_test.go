@@ -21,12 +21,12 @@ func TestReplacedWhileWrittenLeavesNoContent(t *testing.T) {
 	var passed atomic.Int64 // atomic, because background goroutines read it
 	opt := store.Options{Now: func() time.Time { return start.Add(time.Duration(passed.Load())) }}
 	s := kvtest.NewMem(1, 2, 3)
-	second := randomBytes(300_000, 2)
+	second := kvtest.Random(300_000, 2)
 	other := newTestFS(t, s, opt)
 	b := &kvtest.Interleaved{Store: s, Key: format.RecordKey("/d/f")}
 	b.Action = func() { require.NoError(t, other.Put(ctx, "/d/f", second)) }
 	fs := newTestFS(t, b, opt)
-	require.NoError(t, fs.Put(ctx, "/d/f", randomBytes(300_000, 1)))
+	require.NoError(t, fs.Put(ctx, "/d/f", kvtest.Random(300_000, 1)))
 	mustGet(t, fs, "/d/f", second)
 	for range 2 { // a recently changed record adds another grace period
 		passed.Add(int64(5 * time.Hour))

@@ -17,7 +17,7 @@ func TestMove(t *testing.T) {
 		now := time.Now()
 		fs := newTestFS(t, s, store.Options{Now: func() time.Time { return now }})
 		ctx := context.Background()
-		big, other := randomBytes(500_000, 1), randomBytes(200_000, 2)
+		big, other := kvtest.Random(500_000, 1), kvtest.Random(200_000, 2)
 		must(t, fs.Put(ctx, "/src/f", big))
 		must(t, fs.Put(ctx, "/dst/g", other))
 		chunks := s.Keys(1, "chunk:")
@@ -55,7 +55,7 @@ func TestHalfMovedContentSurvivesDelete(t *testing.T) {
 			now := time.Now()
 			fs := newTestFS(t, s, store.Options{Now: func() time.Time { return now }, Timeout: 5 * time.Second})
 			ctx := context.Background()
-			big := randomBytes(500_000, 1)
+			big := kvtest.Random(500_000, 1)
 			must(t, fs.Put(ctx, "/src/f", big))
 			died := errors.New("killed")
 			placed := false
@@ -86,7 +86,7 @@ func TestDeleteTree(t *testing.T) {
 		fs := newTestFS(t, s, store.Options{Now: func() time.Time { return now }})
 		ctx := context.Background()
 		for _, p := range []string{"/a/x/1", "/a/x/2", "/a/y/z/3", "/a/4", "/ab/5"} {
-			must(t, fs.Put(ctx, p, randomBytes(200_000, 1)))
+			must(t, fs.Put(ctx, p, kvtest.Random(200_000, 1)))
 		}
 		must(t, fs.Delete(ctx, "/a"))
 		for _, p := range []string{"/a/x/1", "/a/x/2", "/a/y/z/3", "/a/4"} {

@@ -20,7 +20,7 @@ func TestReadersHealChunks(t *testing.T) {
 				s := kvtest.NewMem(1, 2, 3)
 				fs := newTestFS(t, s, store.Options{})
 				ctx := context.Background()
-				data := randomBytes(1<<20, 1)
+				data := kvtest.Random(1<<20, 1)
 				must(t, fs.Put(ctx, "/blob", data))
 				want := s.Snapshot(3, "chunk:")
 				for _, g := range []uint32{1, 2} {
@@ -73,7 +73,7 @@ func TestQuarantine(t *testing.T) {
 			now := time.Now()
 			fs := newTestFS(t, s, store.Options{Now: func() time.Time { return now }})
 			ctx := context.Background()
-			data := randomBytes(1<<20, 1)
+			data := kvtest.Random(1<<20, 1)
 			p := "/blobs/" + lose[:4]
 			must(t, fs.Put(ctx, p, data))
 			for _, g := range s.Groups() {
@@ -127,7 +127,7 @@ func TestQuarantineOfMissingContent(t *testing.T) {
 	eachSetup(t, func(t *testing.T, s *kvtest.Mem) {
 		fs := newTestFS(t, s, store.Options{})
 		ctx := context.Background()
-		data := randomBytes(1<<20, 1)
+		data := kvtest.Random(1<<20, 1)
 		must(t, fs.Put(ctx, "/blob", data))
 		keys := s.Keys(1, "chunk:")
 		for _, g := range s.Groups() {
@@ -150,7 +150,7 @@ func TestNoQuarantineWhileGroupIsUnreachable(t *testing.T) {
 		s := kvtest.NewMem(1, 2, 3)
 		fs := newTestFS(t, s, store.Options{})
 		ctx := context.Background()
-		data := randomBytes(1<<20, 1)
+		data := kvtest.Random(1<<20, 1)
 		must(t, fs.Put(ctx, "/blob", data))
 		s.Damage(1, "chunk:")
 		s.Damage(2, "chunk:")

@@ -41,7 +41,7 @@ func TestDeleteRacesWithLinkedFile(t *testing.T) {
 	b := &kvtest.Interleaved{Store: s, Key: format.RecordKey("/d/f")}
 	b.Action = func() { require.NoError(t, other.Delete(ctx, "/d")) }
 	fs := newTestFS(t, b, store.Options{})
-	data := randomBytes(300_000, 1)
+	data := kvtest.Random(300_000, 1)
 	require.NoError(t, fs.Put(ctx, "/d/f", data))
 	mustNotExist(t, fs, "/d/f") // the deletion is newer
 	require.False(t, listed(t, fs, "/d/f"), "a file that was deleted is listed")
@@ -132,7 +132,7 @@ func TestTwoMovesOfOneFile(t *testing.T) {
 	b := &kvtest.Interleaved{Store: s, Key: "owner:*"}
 	b.Action = func() { require.NoError(t, other.Move(ctx, "/from", "/b")) }
 	fs := newTestFS(t, b, clock)
-	data := randomBytes(300_000, 1)
+	data := kvtest.Random(300_000, 1)
 	require.NoError(t, other.Put(ctx, "/from", data))
 	require.NoError(t, fs.Move(ctx, "/from", "/a")) // both moves have read the source
 	for _, p := range []string{"/a", "/b"} {
@@ -154,7 +154,7 @@ func TestTrashKeepsMinorityVersion(t *testing.T) {
 	ctx := context.Background()
 	now := time.Now()
 	fs := newTestFS(t, s, store.Options{Now: func() time.Time { return now }, Timeout: time.Second})
-	old, failed := randomBytes(200_000, 1), randomBytes(300_000, 2)
+	old, failed := kvtest.Random(200_000, 1), kvtest.Random(300_000, 2)
 	require.NoError(t, fs.Put(ctx, "/f", old))
 	s.SetFaults(func(g uint32, op, key string) (before, after error) {
 		if op == "write" && key == format.RecordKey("/f") && g != 3 {

@@ -18,7 +18,7 @@ func TestDeleteOlderKeepsNewerFiles(t *testing.T) {
 		now := time.Now()
 		fs := newTestFS(t, s, store.Options{Now: func() time.Time { return now }})
 		ctx := context.Background()
-		data := randomBytes(200_000, 1)
+		data := kvtest.Random(200_000, 1)
 		for _, p := range []string{"/old/1", "/old/2", "/mixed/1", "/mixed/2", "/renewed/1"} {
 			must(t, fs.Put(ctx, p, data))
 		}
@@ -87,7 +87,7 @@ func TestRenewalWinsOverDeletion(t *testing.T) {
 			collector := newTestFS(t, s, store.Options{Now: clock, AllGroups: true})
 			ctx := context.Background()
 			p := fmt.Sprintf("/blobs/%d/data", seed)
-			data := randomBytes(100_000, seed)
+			data := kvtest.Random(100_000, seed)
 			must(t, pusher.Put(ctx, p, data))
 			mu.Lock()
 			now = now.Add(time.Hour)

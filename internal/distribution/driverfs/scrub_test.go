@@ -44,7 +44,7 @@ func TestScrub(t *testing.T) {
 			ctx := context.Background()
 			for i := range 10 {
 				p := fmt.Sprintf("/d%d/file", i%3)
-				must(t, fs.Put(ctx, p, randomBytes(i*60_000, uint64(i))))
+				must(t, fs.Put(ctx, p, kvtest.Random(i*60_000, uint64(i))))
 				must(t, fs.Move(ctx, p, fmt.Sprintf("/m/%d", i)))
 			}
 			must(t, fs.Delete(ctx, "/m/3"))
@@ -108,7 +108,7 @@ func TestScrub(t *testing.T) {
 			alone := newTestFS(t, &one{s}, store.Options{})
 			for i := range 10 {
 				if i != 3 {
-					mustGet(t, alone, fmt.Sprintf("/m/%d", i), randomBytes(i*60_000, uint64(i)))
+					mustGet(t, alone, fmt.Sprintf("/m/%d", i), kvtest.Random(i*60_000, uint64(i)))
 				}
 			}
 		})
@@ -147,7 +147,7 @@ func TestScrubQuarantines(t *testing.T) {
 		s := kvtest.NewMem(1, 2, 3)
 		fs := newTestFS(t, s, store.Options{})
 		ctx := context.Background()
-		data := randomBytes(400_000, 1)
+		data := kvtest.Random(400_000, 1)
 		must(t, fs.Put(ctx, "/blob", data))
 		rec, err := fs.groups.ReadRecord(ctx, "/blob")
 		must(t, err)

@@ -25,7 +25,7 @@ func TestClocksThatDiffer(t *testing.T) {
 		slow := newTestFS(t, s, store.Options{Now: func() time.Time { return time.Now().Add(later) }})
 
 		for i := range 5 {
-			mine, theirs := randomBytes(100+i, 1), randomBytes(200_000+i, 2)
+			mine, theirs := kvtest.Random(100+i, 1), kvtest.Random(200_000+i, 2)
 			must(t, fast.Put(ctx, "/dir/file", mine))
 			mustGet(t, slow, "/dir/file", mine)
 			must(t, slow.Put(ctx, "/dir/file", theirs))
@@ -37,7 +37,7 @@ func TestClocksThatDiffer(t *testing.T) {
 		}
 
 		ahead = time.Hour
-		data := randomBytes(1000, 3)
+		data := kvtest.Random(1000, 3)
 		must(t, fast.Put(ctx, "/dir/file", data))
 		mustGet(t, slow, "/dir/file", data)
 		require.Error(t, slow.Put(ctx, "/dir/file", []byte("lost")))

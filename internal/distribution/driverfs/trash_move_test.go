@@ -37,7 +37,7 @@ func TestMoveWhileTrashIsEmptied(t *testing.T) {
 			fs := newTestFS(t, s, store.Options{Now: clock})
 			other := newTestFS(t, s.Mem, store.Options{Now: clock})
 			ctx := context.Background()
-			data := randomBytes(300_000, 1)
+			data := kvtest.Random(300_000, 1)
 			must(t, fs.Put(ctx, names[0], data))
 			rec, err := fs.groups.ReadRecord(ctx, names[0])
 			must(t, err)

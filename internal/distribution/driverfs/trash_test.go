@@ -22,7 +22,7 @@ func TestTrashKeepsContentForTheGracePeriod(t *testing.T) {
 		now := time.Now().Truncate(time.Hour).Add(minute * time.Minute)
 		fs := newTestFS(t, s, store.Options{Now: func() time.Time { return now }})
 		ctx := context.Background()
-		old := randomBytes(150_000, 1)
+		old := kvtest.Random(150_000, 1)
 		must(t, fs.Put(ctx, "/f", old))
 		f, err := fs.Open(ctx, "/f")
 		must(t, err)

@@ -3,7 +3,6 @@ package imagestest
 import (
 	"bytes"
 	"context"
-	"crypto/sha512"
 	"errors"
 	"slices"
 	"strings"
@@ -15,16 +14,17 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 // Values returns the newest copy of each record.
 func (s *MemStore) Values() map[string][]byte {
 	s.Mu.Lock()
 	defer s.Mu.Unlock()
-	newest := make(map[string]MemValue)
+	newest := make(kvtest.Values)
 	for _, group := range s.Records {
 		for key, v := range group {
-			if old, ok := newest[key]; !ok || v.Ts > old.Ts {
+			if old, ok := newest[key]; !ok || v.Timestamp > old.Timestamp {
 				newest[key] = v
 			}
 		}
@@ -42,7 +42,7 @@ type MemStore struct {
 	kv.KeysOnly
 	Mu      sync.Mutex
 	Order   []uint32
-	Records map[uint32]map[string]MemValue
+	Records map[uint32]kvtest.Values
 	Down    map[uint32]bool
 	Count   func(op, key string)
 
@@ -50,18 +50,13 @@ type MemStore struct {
 	keys map[wire.ID]string
 }
 
-type MemValue struct {
-	Data []byte
-	Ts   format.Timestamp
-}
-
 var ErrDown = errors.New("connection refused")
 
 func NewMemStore(groups ...uint32) *MemStore {
-	s := &MemStore{Order: groups, Records: make(map[uint32]map[string]MemValue), Down: make(map[uint32]bool)}
+	s := &MemStore{Order: groups, Records: make(map[uint32]kvtest.Values), Down: make(map[uint32]bool)}
 	s.ids, s.keys = make(map[string]wire.ID), make(map[wire.ID]string)
 	for _, g := range groups {
-		s.Records[g] = make(map[string]MemValue)
+		s.Records[g] = make(kvtest.Values)
 	}
 	return s
 }
@@ -80,7 +75,7 @@ func (s *MemStore) setDown(group uint32, down bool) {
 
 func (s *MemStore) Groups() []uint32 { return s.Order }
 
-func (s *MemStore) do(ctx context.Context, group uint32, op, key string, f func(m map[string]MemValue) error) error {
+func (s *MemStore) do(ctx context.Context, group uint32, op, key string, f func(m kvtest.Values) error) error {
 	s.Mu.Lock()
 	defer s.Mu.Unlock()
 	if ctx.Err() != nil {
@@ -96,47 +91,24 @@ func (s *MemStore) do(ctx context.Context, group uint32, op, key string, f func(
 }
 
 func (s *MemStore) Read(ctx context.Context, group uint32, key string, offset, size uint64) (v kv.Value, err error) {
-	err = s.do(ctx, group, "read", key, func(m map[string]MemValue) error {
-		r, ok := m[key]
-		switch {
-		case !ok:
-			return kv.ErrNotFound
-		case offset >= uint64(len(r.Data)):
-			return kv.ErrPastEnd
+	err = s.do(ctx, group, "read", key, func(m kvtest.Values) error {
+		data, total, err := m.Read(key, offset, size)
+		if err == nil {
+			v = kv.NewValue(slices.Clone(data), total, nil)
 		}
-		data := r.Data[offset:]
-		if size > 0 && size < uint64(len(data)) {
-			data = data[:size]
-		}
-		v = kv.NewValue(slices.Clone(data), uint64(len(r.Data)), nil)
-		return nil
+		return err
 	})
 	return v, err
 }
 
 func (s *MemStore) Write(ctx context.Context, group uint32, key string, w kv.Write) error {
-	return s.do(ctx, group, "write", key, func(m map[string]MemValue) error {
-		old, ok := m[key]
-		if ok && (w.IfNotNewer && old.Ts > w.Timestamp || w.IfSum != nil && sha512.Sum512(old.Data) != *w.IfSum) {
-			return kv.ErrConflict
-		}
-		data := slices.Concat(w.Data...)
-		if w.Append {
-			data = slices.Concat(old.Data, data)
-		}
-		m[key] = MemValue{data, w.Timestamp}
-		return nil
+	return s.do(ctx, group, "write", key, func(m kvtest.Values) error {
+		return m.Write(key, slices.Concat(w.Data...), w)
 	})
 }
 
 func (s *MemStore) Remove(ctx context.Context, group uint32, key string) error {
-	return s.do(ctx, group, "remove", key, func(m map[string]MemValue) error {
-		if _, ok := m[key]; !ok {
-			return kv.ErrNotFound
-		}
-		delete(m, key)
-		return nil
-	})
+	return s.do(ctx, group, "remove", key, func(m kvtest.Values) error { return m.Remove(key) })
 }
 
 // Lose removes a record or list from all groups.
@@ -174,7 +146,7 @@ func (s *MemStore) RemoveListEntries(list, name string) {
 				kept = append(kept, frame...)
 			}
 		})
-		group[list] = MemValue{kept, group[list].Ts}
+		group[list] = kvtest.Stored{Data: kept, Timestamp: group[list].Timestamp}
 	}
 }
 
@@ -182,14 +154,14 @@ func (s *MemStore) RemoveListEntries(list, name string) {
 // and chunks.
 func (s *MemStore) Scan(ctx context.Context, group uint32, r kv.Range, _ kv.MissingNodes, f func(kv.RecordInfo) error) error {
 	var found []kv.RecordInfo
-	err := s.do(ctx, group, "scan", "", func(m map[string]MemValue) error {
+	err := s.do(ctx, group, "scan", "", func(m kvtest.Values) error {
 		for key, v := range m {
 			name, isRecord := strings.CutPrefix(key, format.RecordKey(""))
 			if !isRecord {
 				continue
 			}
 			if id := s.idOf(key); bytes.Compare(r.First[:], id[:]) <= 0 && bytes.Compare(id[:], r.Last[:]) <= 0 {
-				found = append(found, kv.RecordInfo{ID: id, Timestamp: v.Ts, Flags: format.RecordFlags(name), Size: uint64(len(v.Data))})
+				found = append(found, kv.RecordInfo{ID: id, Timestamp: v.Timestamp, Flags: format.RecordFlags(name), Size: uint64(len(v.Data))})
 			}
 		}
 		return nil

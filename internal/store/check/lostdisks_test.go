@@ -161,7 +161,7 @@ func TestAcceptLossWithDamagedRecord(t *testing.T) {
 	}
 }
 
-var sampleBlob = randomBytes(2*format.InlineLimit, 1)
+var sampleBlob = kvtest.Random(2*format.InlineLimit, 1)
 
 // writeSamples writes a record with a chunk, a list, and a ballot.
 func writeSamples(t *testing.T, s *store.Records) {

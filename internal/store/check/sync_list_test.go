@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"testing"
 	"testing/synctest"
 
@@ -23,15 +22,6 @@ func newStore(t *testing.T, groups kv.Store) *store.Records {
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, s.Close()) })
 	return s
-}
-
-func randomBytes(n int, seed uint64) []byte {
-	b := make([]byte, n)
-	r := rand.New(rand.NewPCG(seed, uint64(n)))
-	for i := range b {
-		b[i] = byte(r.Uint32())
-	}
-	return b
 }
 
 // syncAll repairs all copies of all records.
@@ -55,7 +45,7 @@ func TestScrubOfUnlistedRecords(t *testing.T) {
 		groups := kvtest.NewMem(1, 2, 3)
 		r := newStore(t, groups)
 		w := r.NewWriter(t.Context(), "blob:x")
-		_, err := w.Write(randomBytes(300_000, 1))
+		_, err := w.Write(kvtest.Random(300_000, 1))
 		require.NoError(t, err)
 		content, inline, err := w.Flush(t.Context())
 		require.NoError(t, err)
@@ -80,7 +70,7 @@ func TestScrubOfUnlistedRecords(t *testing.T) {
 		reader := alone.Reader(t.Context(), rec, 0, -1)
 		_, err = io.ReadFull(reader, b)
 		require.NoError(t, err)
-		require.True(t, bytes.Equal(randomBytes(300_000, 1), b))
+		require.True(t, bytes.Equal(kvtest.Random(300_000, 1), b))
 		require.NoError(t, reader.Close())
 	})
 }

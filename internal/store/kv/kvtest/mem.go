@@ -146,7 +146,7 @@ func (s *Mem) do(ctx context.Context, group uint32, op, key string, f func(m Val
 // Read implements kv.Store.
 func (s *Mem) Read(ctx context.Context, group uint32, key string, offset, size uint64) (v kv.Value, err error) {
 	err = s.do(ctx, group, "read", key, func(m Values) error {
-		data, total, err := m.read(key, offset, size)
+		data, total, err := m.Read(key, offset, size)
 		v = kv.NewValue(slices.Clone(data), total, nil)
 		return err
 	})
@@ -168,12 +168,12 @@ func (*Mem) OpenLocal(context.Context, uint32, string, int) (io.ReaderAt, error)
 
 // Write implements kv.Store.
 func (s *Mem) Write(ctx context.Context, group uint32, key string, w kv.Write) error {
-	return s.do(ctx, group, "write", key, func(m Values) error { return m.write(key, slices.Concat(w.Data...), w) })
+	return s.do(ctx, group, "write", key, func(m Values) error { return m.Write(key, slices.Concat(w.Data...), w) })
 }
 
 // Remove implements kv.Store.
 func (s *Mem) Remove(ctx context.Context, group uint32, key string) error {
-	return s.do(ctx, group, "remove", key, func(m Values) error { return m.remove(key) })
+	return s.do(ctx, group, "remove", key, func(m Values) error { return m.Remove(key) })
 }
 
 // ID implements kv.Store.

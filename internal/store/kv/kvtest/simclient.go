@@ -129,7 +129,7 @@ func (s *Sim) abandon(requests []*request, cause error) {
 // readRequest returns a request that stores its result in v.
 func readRequest(key string, offset, size uint64, v *kv.Value) *request {
 	return &request{op: "read", key: key, read: true, run: func(m Values) error {
-		data, total, err := m.read(key, offset, size)
+		data, total, err := m.Read(key, offset, size)
 		*v = kv.NewValue(data, total, nil) // safe without a copy, because stored bytes are never modified
 		return err
 	}}
@@ -141,7 +141,7 @@ func (c *Client) writeRequest(ctx context.Context, key string, w kv.Write) *requ
 		c.sim.Locked(func() { c.onWrite(ctx, key, w) })
 	}
 	data := slices.Concat(w.Data...)
-	r := &request{op: "write", key: key, data: data, run: func(m Values) error { return m.write(key, data, w) }}
+	r := &request{op: "write", key: key, data: data, run: func(m Values) error { return m.Write(key, data, w) }}
 	if w.Append {
 		r.op = "append"
 	}
@@ -167,7 +167,7 @@ func (c *Client) Write(ctx context.Context, group uint32, key string, w kv.Write
 
 // Remove implements kv.Store.
 func (c *Client) Remove(ctx context.Context, group uint32, key string) error {
-	r := &request{op: "remove", key: key, run: func(m Values) error { return m.remove(key) }}
+	r := &request{op: "remove", key: key, run: func(m Values) error { return m.Remove(key) }}
 	c.do(ctx, group, r)
 	return r.err
 }

@@ -2,6 +2,8 @@ package kvtest
 
 import (
 	"crypto/sha512"
+	"encoding/binary"
+	"math/rand/v2"
 	"slices"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -18,7 +20,9 @@ type Stored struct {
 // Values holds a group's contents by key.
 type Values map[string]Stored
 
-func (v Values) read(key string, offset, size uint64) (data []byte, total uint64, err error) {
+// Read returns a range of a value without copying it, and the size of the whole value. A size of 0
+// reads to the end.
+func (v Values) Read(key string, offset, size uint64) (data []byte, total uint64, err error) {
 	r, ok := v[key]
 	total = uint64(len(r.Data))
 	switch {
@@ -34,9 +38,9 @@ func (v Values) read(key string, offset, size uint64) (data []byte, total uint64
 	return data, total, nil
 }
 
-// write stores w with data as its content. As on real servers, a conditional write always succeeds
+// Write stores w with data as its content. As on real servers, a conditional write always succeeds
 // if the key is missing.
-func (v Values) write(key string, data []byte, w kv.Write) error {
+func (v Values) Write(key string, data []byte, w kv.Write) error {
 	old, ok := v[key]
 	if ok && w.IfNotNewer && old.Timestamp > w.Timestamp {
 		return kv.ErrConflict
@@ -51,10 +55,20 @@ func (v Values) write(key string, data []byte, w kv.Write) error {
 	return nil
 }
 
-func (v Values) remove(key string) error {
+// Remove deletes a key, or returns kv.ErrNotFound.
+func (v Values) Remove(key string) error {
 	if _, ok := v[key]; !ok {
 		return kv.ErrNotFound
 	}
 	delete(v, key)
 	return nil
+}
+
+// Random returns n bytes that depend only on n and the seed.
+func Random(n int, seed uint64) []byte {
+	b := make([]byte, 0, n+8)
+	for r := rand.NewPCG(seed, uint64(n)); len(b) < n; {
+		b = binary.LittleEndian.AppendUint64(b, r.Uint64())
+	}
+	return b[:n:n]
 }
