@@ -4,7 +4,6 @@ package node_test
 // replace the file system of a node.
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"strings"
@@ -84,16 +83,6 @@ func openRegistry(t *testing.T, rules *policy.Rules) (*images.Store, *slowDisk) 
 	return imagestest.Open(t, openLocal(t, t.TempDir(), disk, 8<<20), store.Options{}, images.Options{Rules: rules}), disk
 }
 
-// stream uploads a blob as Docker does, with PATCH and PUT.
-func stream(t *testing.T, s *images.Store, content []byte) v1.Descriptor {
-	id := images.NewUploadID()
-	_, err := s.Append(t.Context(), "app", id, 0, "", bytes.NewReader(content))
-	require.NoError(t, err)
-	_, err = s.Finish(t.Context(), "app", id, -1, nil, digest.FromBytes(content), "")
-	require.NoError(t, err)
-	return imagestest.Describe(content, v1.MediaTypeImageLayer)
-}
-
 func errorOf[T any](_ T, err error) error { return err }
 
 func TestSyncsOfRequests(t *testing.T) {
@@ -108,9 +97,9 @@ func TestSyncsOfRequests(t *testing.T) {
 			}
 			var layers []v1.Descriptor
 			for seed := range uint64(3) {
-				layers = append(layers, stream(t, s, imagestest.Random(256<<10, seed)))
+				layers = append(layers, imagestest.StreamBlob(t, s, "app", imagestest.Random(256<<10, seed)))
 			}
-			content := imagestest.Image(t, stream(t, s, []byte("{}")), nil, layers...)
+			content := imagestest.Image(t, imagestest.StreamBlob(t, s, "app", []byte("{}")), nil, layers...)
 			image := imagestest.Put(t, s, "app", content, "v1")
 			took(9, "streamed image")
 			imagestest.Put(t, s, "app", content, "v2")

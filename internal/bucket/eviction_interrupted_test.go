@@ -47,8 +47,7 @@ func newBacklog(t *testing.T) *backlog {
 	config := imagestest.PutBlob(t, b.store, "app", []byte("{}"))
 	for i := range 32 {
 		layer := imagestest.PutBlob(t, b.store, "app", imagestest.Random(backlogLayer, uint64(i)))
-		_, err := b.store.PutManifest(t.Context(), "app", images.PutManifest{Content: imagestest.Image(t, config, nil, layer), Tags: []string{strconv.Itoa(i)}})
-		require.NoError(t, err)
+		imagestest.Put(t, b.store, "app", imagestest.Image(t, config, nil, layer), strconv.Itoa(i))
 		b.layers = append(b.layers, layer.Digest)
 	}
 	return b

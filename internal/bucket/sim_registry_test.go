@@ -152,12 +152,7 @@ func (h hookedStore) Write(ctx context.Context, group uint32, key string, w kv.W
 }
 
 func (s *sim) openStore(groups kv.Store) *images.Store {
-	records, err := store.New(groups, store.Options{ChunkSize: 128 << 10, Now: s.clock})
-	require.NoError(s.t, err)
-	s.t.Cleanup(func() { records.Close() })
-	opened, err := images.New(records, db.Options{Grace: 3 * time.Hour, Now: s.clock})
-	require.NoError(s.t, err)
-	return opened
+	return imagestest.Open(s.t, groups, store.Options{ChunkSize: 128 << 10, Now: s.clock}, db.Options{Grace: 3 * time.Hour, Now: s.clock})
 }
 
 func (s *sim) newDisk() simDisk {

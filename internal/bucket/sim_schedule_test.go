@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
-	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 )
 
 const simTick = 500 * time.Millisecond
@@ -128,8 +128,7 @@ func (c scenario) slowPush() {
 	c.syncImage()
 	c.runFor(c.r, 5*time.Second)
 	slow := c.openStore(hookedStore{Store: c.r.MemStore, write: func() { c.runFor(c.r, time.Second) }})
-	_, err := slow.PutManifest(c.t.Context(), simRepositories[0], images.PutManifest{Content: c.images[0].content, Tags: simTags[1:]})
-	require.NoError(c.t, err)
+	imagestest.Put(c.t, slow, simRepositories[0], c.images[0].content, simTags[1:]...)
 	c.r.log = append(c.r.log, c.read(c.r.clients))
 	c.requireBackedUpWithin(c.r, 3*time.Second)
 }

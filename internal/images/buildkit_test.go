@@ -41,9 +41,7 @@ func TestUndeleteReturnsToThePreviousBuild(t *testing.T) {
 				t.Helper()
 				_, err := s.Undelete(t.Context(), images.Undelete{Repository: "r", Tag: "latest"})
 				require.NoError(t, err)
-				tag, err := s.Tag(t.Context(), "r", "latest")
-				require.NoError(t, err)
-				require.Equal(t, want.Digest, tag.Digest, "seed %d", seed)
+				require.Equal(t, want.Digest, imagestest.Resolve(t, s, "r", "latest"), "seed %d", seed)
 			}
 			good, wrong := uploadBuild(t, s, "good"), uploadBuild(t, s, "wrong")
 			for _, build := range []registrytest.Manifest{good, wrong} {

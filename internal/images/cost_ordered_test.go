@@ -1,7 +1,6 @@
 package images_test
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"testing"
@@ -69,22 +68,8 @@ func TestLogEntriesOfRequests(t *testing.T) {
 		}
 		require.NoError(t, put("r", tags...))
 		takes("DELETE manifest with two batches of tags", 3, func() error { return s.DeleteManifest(ctx, "r", image.Digest, "") })
-		left, _, err := s.Tags(ctx, "r", "", 10)
-		require.NoError(t, err)
-		require.Equal(t, []string{"stays"}, left)
+		require.Equal(t, []string{"stays"}, imagestest.TagsOf(t, s, "r"))
 	})
-}
-
-// streamBlob sends a blob with PATCH and PUT, as Docker does.
-func streamBlob(t *testing.T, s *images.Store, repository string, content []byte) v1.Descriptor {
-	t.Helper()
-	id := images.NewUploadID()
-	blob := imagestest.Describe(content, v1.MediaTypeImageLayer)
-	_, err := s.Append(t.Context(), repository, id, 0, "", bytes.NewReader(content))
-	require.NoError(t, err)
-	_, err = s.Finish(t.Context(), repository, id, -1, nil, blob.Digest, "")
-	require.NoError(t, err)
-	return blob
 }
 
 func TestLogEntriesOfPushes(t *testing.T) {
@@ -101,9 +86,9 @@ func TestLogEntriesOfPushes(t *testing.T) {
 			push := m.of(func() {
 				var layers []v1.Descriptor
 				for i := range uint64(3) {
-					layers = append(layers, streamBlob(t, s, "r", imagestest.Random(256<<10, i)))
+					layers = append(layers, imagestest.StreamBlob(t, s, "r", imagestest.Random(256<<10, i)))
 				}
-				image = imagestest.Put(t, s, "r", imagestest.Image(t, streamBlob(t, s, "r", []byte("{}")), nil, layers...), "v1")
+				image = imagestest.Put(t, s, "r", imagestest.Image(t, imagestest.StreamBlob(t, s, "r", []byte("{}")), nil, layers...), "v1")
 			})
 			require.Equal(t, want.image, push.records, "a streamed image")
 			imagestest.RequireComplete(t, s, "r", image)

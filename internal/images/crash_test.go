@@ -14,7 +14,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
-	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
@@ -71,12 +70,9 @@ func TestKilledPushLeavesNothing(t *testing.T) {
 				a.DB().Options().UploadExpiry = time.Hour
 				dying := &mortal{MemStore: groups}
 				dying.left.Store(writes)
-				records, err := store.New(dying, store.Options{ChunkSize: 128 << 10, Now: a.DB().Options().Now})
-				require.NoError(t, err)
-				s, err := images.New(records, *a.DB().Options())
-				require.NoError(t, err)
+				s := a.Another(dying)
 				done := push(t.Context(), s)
-				require.NoError(t, records.Close())
+				require.NoError(t, s.Records().Close())
 				if done == nil {
 					require.NotZero(t, a.Keys("chunk:"))
 				}

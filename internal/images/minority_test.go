@@ -6,7 +6,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -23,17 +22,11 @@ func TestPushDoesNotRelyOnEntryOfOneGroup(t *testing.T) {
 	require.Error(t, records.Append(t.Context(), db.CatalogList, format.Add("app", records.Now())))
 
 	groups.Start(2)
-	isListed := func() bool { return len(repositoriesOf(t, s)) == 1 }
+	isListed := func() bool { return len(imagestest.Repositories(t, s)) == 1 }
 	require.Eventually(t, isListed, time.Minute, time.Millisecond, "the append can fail before it reaches group 1")
 	imagestest.PutImage(t, s, "app", 1, "latest")
 
 	groups.Stop(1)
 	groups.Start(3)
-	require.Equal(t, []string{"app"}, repositoriesOf(t, imagestest.NewStore(t, groups, db.Options{})))
-}
-
-func repositoriesOf(t *testing.T, s *images.Store) []string {
-	names, _, err := s.Repositories(t.Context(), "", 10)
-	require.NoError(t, err)
-	return names
+	require.Equal(t, []string{"app"}, imagestest.Repositories(t, imagestest.NewStore(t, groups, db.Options{})))
 }

@@ -44,9 +44,7 @@ func TestSlowerClockDeletesTag(t *testing.T) {
 	groups.Stop(1)
 	_, err := slow.Tag(t.Context(), "r", "v1")
 	require.ErrorIs(t, err, images.ErrTagUnknown)
-	tags, _, err := slow.Tags(t.Context(), "r", "", 10)
-	require.NoError(t, err)
-	require.Empty(t, tags)
+	require.Empty(t, imagestest.TagsOf(t, slow, "r"))
 	_, err = slow.Manifest(t.Context(), "r", m.Digest)
 	require.NoError(t, err)
 }
@@ -104,16 +102,12 @@ func TestLateRemovalFromTheCatalog(t *testing.T) {
 	s := imagestest.NewStore(t, imagestest.NewMemStore(1, 2, 3), db.Options{})
 	m := imagestest.PutImage(t, s, "r", 1)
 	require.NoError(t, s.DeleteManifest(t.Context(), "r", m.Digest, ""))
-	repositories, _, err := s.Repositories(t.Context(), "", 10)
-	require.NoError(t, err)
-	require.Empty(t, repositories)
+	require.Empty(t, imagestest.Repositories(t, s))
 	l, err := s.DB().Records().List(t.Context(), db.ManifestsList("r"))
 	require.NoError(t, err)
 	imagestest.PutImage(t, s, "r", 1)
 	require.NoError(t, s.DB().Records().Append(t.Context(), db.CatalogList, format.Drop("r", l.Fence())))
-	repositories, _, err = s.Repositories(t.Context(), "", 10)
-	require.NoError(t, err)
-	require.Equal(t, []string{"r"}, repositories)
+	require.Equal(t, []string{"r"}, imagestest.Repositories(t, s))
 }
 
 // Regression test: a push added its repository to the catalog after a deletion had emptied it.
@@ -128,9 +122,7 @@ func TestLateAdditionToTheCatalog(t *testing.T) {
 	racing.Action = func() { require.NoError(t, deleting.DeleteManifest(t.Context(), "r", m.Digest, "")) }
 	pushing := storeAt(t, racing, time.Minute)
 	require.NoError(t, pushing.DB().AddToCatalog(t.Context(), "r"))
-	repositories, _, err := deleting.Repositories(t.Context(), "", 10)
-	require.NoError(t, err)
-	require.Empty(t, repositories)
+	require.Empty(t, imagestest.Repositories(t, deleting))
 }
 
 // Regression test: one registry moved a tag while another deleted an image that the tag had once
@@ -161,9 +153,7 @@ func TestPushWhileAnOldImageIsDeleted(t *testing.T) {
 		}
 		for _, downGroup := range []uint32{1, 2, 3} {
 			groups.Stop(downGroup)
-			tag, err := pushing.Tag(t.Context(), "r", "latest")
-			require.NoError(t, err)
-			require.Equal(t, next.Digest, tag.Digest, "without group %d", downGroup)
+			require.Equal(t, next.Digest, imagestest.Resolve(t, pushing, "r", "latest"), "without group %d", downGroup)
 			groups.Start(downGroup)
 		}
 	}
@@ -189,9 +179,7 @@ func TestPushOfDisconnectedClient(t *testing.T) {
 		suspended := imagestest.NewStore(t, racing, db.Options{})
 		_, _ = suspended.PutManifest(ctx, "r", images.PutManifest{Content: old, Tags: []string{"latest"}})
 		require.Error(t, ctx.Err(), "it has written nothing with a key that begins with %s", at)
-		tag, err := other.Tag(t.Context(), "r", "latest")
-		require.NoError(t, err)
-		require.Equal(t, m.Digest, tag.Digest, "suspended at %s", at)
+		require.Equal(t, m.Digest, imagestest.Resolve(t, other, "r", "latest"), "suspended at %s", at)
 	}
 }
 
@@ -333,9 +321,7 @@ func TestRefusedPutLeavesNoRepository(t *testing.T) {
 	require.NoError(t, deleted)
 	_, _, err = s.Tags(t.Context(), "r", "", 10)
 	require.ErrorIs(t, err, images.ErrNameUnknown)
-	repositories, _, err := s.Repositories(t.Context(), "", 10)
-	require.NoError(t, err)
-	require.Empty(t, repositories)
+	require.Empty(t, imagestest.Repositories(t, s))
 }
 
 // leftChunks empties the trash with a registry whose clock is a day ahead, and returns the extents
@@ -414,9 +400,7 @@ func TestNameIsNotNewerThanItsTag(t *testing.T) {
 	require.NoError(t, faster)
 	third := storeAt(t, groups, 0)
 	require.NoError(t, third.DeleteTag(t.Context(), "r", "v1", ""))
-	tags, _, err := third.Tags(t.Context(), "r", "", 10)
-	require.NoError(t, err)
-	require.Empty(t, tags)
+	require.Empty(t, imagestest.TagsOf(t, third, "r"))
 }
 
 // Regression test: pushing a condemned layer again did not reset its age, so the next garbage
@@ -490,8 +474,7 @@ func TestLayerCondemnedByMinority(t *testing.T) {
 			imagestest.PutBlob(t, a.Store, "r", imagestest.Random(10, 1))
 			groups.Start(1)
 			if next == "review" {
-				_, err := gc.New(a.Store, gc.Options{}).Run(t.Context(), gc.RunOptions{})
-				require.NoError(t, err)
+				imagestest.RunGC(t, a.Store, gc.RunOptions{})
 			} else {
 				groups.Stop(3)
 			}

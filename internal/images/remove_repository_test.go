@@ -54,9 +54,7 @@ func TestRemoveRepository(t *testing.T) {
 		require.WithinDuration(t, a.Now.Add(a.DB().Options().Grace), removed.Until, time.Minute)
 		_, _, err := a.Tags(t.Context(), "r", "", 1)
 		require.ErrorIs(t, err, images.ErrNameUnknown)
-		names, _, err := a.Repositories(t.Context(), "", 10)
-		require.NoError(t, err)
-		require.Equal(t, []string{"s"}, names)
+		require.Equal(t, []string{"s"}, imagestest.Repositories(t, a.Store))
 		_, err = a.RemoveRepository(t.Context(), images.RemoveRepository{Repository: "r"})
 		require.ErrorIs(t, err, images.ErrNameUnknown)
 
@@ -183,8 +181,7 @@ func TestDeletionAfterUndelete(t *testing.T) {
 			imagestest.RequireComplete(t, a.Store, "r", child)
 		}
 		require.NoError(t, a.DeleteManifest(t.Context(), "r", index.Digest, ""))
-		freed, err := gc.New(a.Store, gc.Options{}).Run(t.Context(), gc.RunOptions{Now: true})
-		require.NoError(t, err)
+		freed := imagestest.RunGC(t, a.Store, gc.RunOptions{Now: true})
 		require.Equal(t, 2, freed.RemovedManifests)
 		require.Zero(t, a.Keys("chunk:"))
 		require.Positive(t, freed.Blobs)

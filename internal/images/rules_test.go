@@ -55,9 +55,7 @@ func TestImmutableTagStays(t *testing.T) {
 		s.DB().SetRules(imagestest.Releases)
 		_, err = s.PutManifest(t.Context(), "r", images.PutManifest{Content: other.Content, Tags: []string{"v1"}})
 		require.ErrorAs(t, err, &rule)
-		tags, _, err := s.Tags(t.Context(), "r", "", 10)
-		require.NoError(t, err)
-		require.Equal(t, []string{"latest"}, tags, "a refused push leaves no tag")
+		require.Equal(t, []string{"latest"}, imagestest.TagsOf(t, s, "r"), "a refused push leaves no tag")
 		imagestest.Put(t, s, "r", first.Content, "v1")
 	})
 }
@@ -72,9 +70,7 @@ func TestLostVoteMovesNoOtherTag(t *testing.T) {
 
 	_, err := s.PutManifest(t.Context(), "r", images.PutManifest{Content: loser.Content, Tags: []string{"latest", "v1"}, ConditionalTag: "latest"})
 	require.ErrorIs(t, err, db.ErrDenied)
-	tag, err := s.Tag(t.Context(), "r", "latest")
-	require.NoError(t, err)
-	require.Equal(t, winner.Digest, tag.Digest)
+	require.Equal(t, winner.Digest, imagestest.Resolve(t, s, "r", "latest"))
 }
 
 // Fifty clients on two or ten registries set the same immutable tag concurrently, with delayed and

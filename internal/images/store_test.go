@@ -42,9 +42,7 @@ func TestPushAndPull(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, []string{"latest", "v1"}, tags)
 		require.False(t, more)
-		repositories, _, err := s.Repositories(t.Context(), "", 10)
-		require.NoError(t, err)
-		require.Equal(t, []string{"a/b"}, repositories)
+		require.Equal(t, []string{"a/b"}, imagestest.Repositories(t, s))
 	})
 }
 
@@ -303,9 +301,7 @@ func TestDelete(t *testing.T) {
 		require.NoError(t, s.DeleteManifest(t.Context(), "r", list.Digest, ""))
 		require.NoError(t, s.DeleteManifest(t.Context(), "r", m.Digest, ""))
 		require.ErrorIs(t, s.DeleteManifest(t.Context(), "r", m.Digest, ""), images.ErrManifestUnknown)
-		tags, _, err := s.Tags(t.Context(), "r", "", 100)
-		require.NoError(t, err)
-		require.Equal(t, []string{"b", "c"}, tags)
+		require.Equal(t, []string{"b", "c"}, imagestest.TagsOf(t, s, "r"))
 		require.NoError(t, s.DeleteBlob(t.Context(), "r", layer))
 		_, err = s.Blob(t.Context(), "r", layer)
 		require.ErrorIs(t, err, images.ErrBlobUnknown)
@@ -320,13 +316,9 @@ func TestDelete(t *testing.T) {
 		require.ErrorIs(t, s.DeleteTag(t.Context(), "r", "c", ""), images.ErrTagUnknown)
 		require.NoError(t, s.DeleteManifest(t.Context(), "r", other.Digest, ""))
 		require.NoError(t, s.DeleteManifest(t.Context(), "r", m.Digest, ""))
-		repositories, _, err := s.Repositories(t.Context(), "", 10)
-		require.NoError(t, err)
-		require.Empty(t, repositories)
+		require.Empty(t, imagestest.Repositories(t, s))
 		imagestest.PutImage(t, s, "r", 1, "a")
-		repositories, _, err = s.Repositories(t.Context(), "", 10)
-		require.NoError(t, err)
-		require.Equal(t, []string{"r"}, repositories)
+		require.Equal(t, []string{"r"}, imagestest.Repositories(t, s))
 	})
 }
 

@@ -58,9 +58,7 @@ func TestConditionsWithoutAMinority(t *testing.T) {
 	require.NoError(t, s.DeleteTag(t.Context(), "r", "v1", "", second.Digest))
 	_, err = s.Undelete(t.Context(), images.Undelete{Repository: "r", Tag: "v1"})
 	require.NoError(t, err)
-	tag, err := s.Tag(t.Context(), "r", "v1")
-	require.NoError(t, err)
-	require.Equal(t, second.Digest, tag.Digest)
+	require.Equal(t, second.Digest, imagestest.Resolve(t, s, "r", "v1"))
 }
 
 // Pushing a large manifest again after its deletion leaks no content.

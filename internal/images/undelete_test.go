@@ -55,9 +55,7 @@ func TestUndeleteIfMatch(t *testing.T) {
 	back := images.Undelete{Repository: "r", Tag: "v1", Digest: first.Digest, IfMatch: seen.Digest}
 	requireTag := func(want digest.Digest) {
 		t.Helper()
-		tag, err := s.Tag(t.Context(), "r", "v1")
-		require.NoError(t, err)
-		require.Equal(t, want, tag.Digest)
+		require.Equal(t, want, imagestest.Resolve(t, s, "r", "v1"))
 	}
 	_, err := s.Undelete(t.Context(), back)
 	require.ErrorIs(t, err, images.ErrPrecondition)
@@ -76,14 +74,10 @@ func TestUndeleteBringsBackTheRepository(t *testing.T) {
 	s := imagestest.NewStore(t, imagestest.NewMemStore(1, 2, 3), db.Options{})
 	m := imagestest.PutImage(t, s, "r", 1, "v1")
 	require.NoError(t, s.DeleteManifest(t.Context(), "r", m.Digest, ""))
-	names, _, err := s.Repositories(t.Context(), "", 10)
+	require.Empty(t, imagestest.Repositories(t, s))
+	_, err := s.Undelete(t.Context(), images.Undelete{Repository: "r", Tag: "v1"})
 	require.NoError(t, err)
-	require.Empty(t, names)
-	_, err = s.Undelete(t.Context(), images.Undelete{Repository: "r", Tag: "v1"})
-	require.NoError(t, err)
-	names, _, err = s.Repositories(t.Context(), "", 10)
-	require.NoError(t, err)
-	require.Equal(t, []string{"r"}, names)
+	require.Equal(t, []string{"r"}, imagestest.Repositories(t, s))
 	imagestest.RequireComplete(t, s, "r", m)
 }
 

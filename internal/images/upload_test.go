@@ -27,8 +27,7 @@ func TestUploadEndsWhileItIsRemoved(t *testing.T) {
 	chunks := a.Keys("chunk:")
 	require.NoError(t, a.DB().Announce(t.Context(), "r", d))
 	require.NoError(t, a.DB().Records().Own(t.Context(), rec.Content.ID, a.DB().Records().Now(), rec.Name, "blob:"+d.String()))
-	removed, err := gc.New(a.Store, gc.Options{}).Run(t.Context(), gc.RunOptions{Now: true})
-	require.NoError(t, err)
+	removed := imagestest.RunGC(t, a.Store, gc.RunOptions{Now: true})
 	require.Equal(t, 1, removed.Uploads)
 	require.Equal(t, chunks, a.Keys("chunk:"))
 	// The request that completes the upload must still detect that the upload was removed.

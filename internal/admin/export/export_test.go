@@ -266,9 +266,7 @@ func TestBackupOfMirror(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, origin, m.Origin)
 		}
-		now, err := target.Tag(t.Context(), hub.repository, "1")
-		require.NoError(t, err)
-		require.Equal(t, mirrored.Digest, now.Digest)
+		require.Equal(t, mirrored.Digest, imagestest.Resolve(t, target, hub.repository, "1"))
 		require.Equal(t, blocked(s), blocked(target))
 	}
 }

@@ -2,7 +2,6 @@ package fsck
 
 import (
 	"bytes"
-	"encoding/json"
 	"testing"
 
 	"github.com/opencontainers/go-digest"
@@ -35,18 +34,10 @@ func serve(t *testing.T, d target) *served {
 // push pushes an image of one layer.
 func (s *served) push(t *testing.T, repository, tag string, layer []byte) (manifest, blob digest.Digest) {
 	t.Helper()
-	type desc = map[string]any
-	var parts []desc
-	for _, b := range [][]byte{[]byte("{}"), layer} {
-		blob = digest.FromBytes(b)
-		_, err := s.PutBlob(t.Context(), repository, bytes.NewReader(b), blob, "")
-		require.NoError(t, err)
-		parts = append(parts, desc{"digest": blob, "size": len(b), "mediaType": "application/vnd.oci.image.layer.v1.tar"})
-	}
-	content, err := json.Marshal(desc{"schemaVersion": 2, "config": parts[0], "layers": parts[1:]})
-	require.NoError(t, err)
-	m := imagestest.Put(t, s.Store, repository, content, tag)
-	return m.Digest, blob
+	config := imagestest.PutBlob(t, s.Store, repository, []byte("{}"))
+	pushed := imagestest.PutBlob(t, s.Store, repository, layer)
+	m := imagestest.Put(t, s.Store, repository, imagestest.Image(t, config, nil, pushed), tag)
+	return m.Digest, pushed.Digest
 }
 
 // replace overwrites a record directly, bypassing the registry.
@@ -64,8 +55,7 @@ func TestFsckOfServedImages(t *testing.T) {
 	d := open(t, ellipticstest.Start(t, 1, 2), "1 2")
 	d.noTrash(t)
 	s := serve(t, d)
-	_, err := gc.New(s.Store, gc.Options{}).Run(t.Context(), gc.RunOptions{}) // records that there is no earlier garbage
-	require.NoError(t, err)
+	imagestest.RunGC(t, s.Store, gc.RunOptions{}) // records that there is no earlier garbage
 	layer := bytes.Repeat([]byte("layer"), 100_000)
 	manifest, blob := s.push(t, "shop/app", "1", layer)
 	_, other := s.push(t, "shop/app", "2", []byte("another layer"))

@@ -28,6 +28,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/v1"
 )
@@ -107,11 +108,7 @@ func startOn(t testing.TB, source, target reachable, groups ...uint32) *fixture 
 func (f *fixture) aim(namespace string) {
 	f.Helper()
 	p := config.Driver{Groups: f.groups, Namespace: namespace, WaitTimeout: time.Minute}
-	records, err := store.New(groups.New(f.client, groups.OptionsFor(p)), store.Options{Logger: slog.New(slog.DiscardHandler)})
-	require.NoError(f, err)
-	f.Cleanup(func() { records.Close() })
-	f.images, err = images.New(records, images.Options{})
-	require.NoError(f, err)
+	f.images = imagestest.Open(f, groups.New(f.client, groups.OptionsFor(p)), store.Options{Logger: slog.New(slog.DiscardHandler)}, images.Options{})
 	f.target = NewTarget(f.images)
 }
 

@@ -86,8 +86,7 @@ func (w *world) pushOld(tag string, n int) digest.Digest {
 func (w *world) pushNew(tag string, n int) digest.Digest {
 	config, manifest := w.image(n)
 	imagestest.PutBlob(w.t, w.Images, app, config)
-	m, err := w.Images.PutManifest(w.t.Context(), app, images.PutManifest{Content: manifest, Tags: []string{tag}})
-	require.NoError(w.t, err)
+	m := imagestest.Put(w.t, w.Images, app, manifest, tag)
 	return m.Digest
 }
 
@@ -180,9 +179,7 @@ func TestOlderCopyMovesNoTag(t *testing.T) {
 				time.Sleep(time.Second)
 				w.pushOld("latest", 1)
 				w.restart()
-				tag, err := w.Images.Tag(t.Context(), app, "latest")
-				require.NoError(t, err)
-				require.Equal(t, want, tag.Digest)
+				require.Equal(t, want, imagestest.Resolve(t, w.Images, app, "latest"))
 			}
 		})
 	}
@@ -320,9 +317,8 @@ func TestCorrectedImageMayShareBlobsWithAPurgedOne(t *testing.T) {
 	imagestest.PutBlob(t, w.Images, app, secret)
 	content := imagestest.Image(t, imagestest.Describe(config, v1.MediaTypeImageConfig),
 		nil, imagestest.Describe(secret, v1.MediaTypeImageLayer))
-	leaked, err := w.Images.PutManifest(t.Context(), app, images.PutManifest{Content: content, Tags: []string{"leaked"}})
-	require.NoError(t, err)
-	_, err = gc.New(w.Images, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: app, Digest: leaked.Digest, By: images.ByPurge})
+	leaked := imagestest.Put(t, w.Images, app, content, "leaked")
+	_, err := gc.New(w.Images, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: app, Digest: leaked.Digest, By: images.ByPurge})
 	require.NoError(t, err)
 
 	w.pushOld("corrected", 1)

@@ -26,11 +26,8 @@ func TestBackgroundCollection(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			start := time.Now()
 			now := func() time.Time { return images.ClockFloor.Add(time.Since(start) + imagestest.Day) } // synctest's clock starts in 2000
-			records, err := store.New(imagestest.NewMemStore(1), store.Options{ChunkSize: 128 << 10, Now: now})
-			require.NoError(t, err)
 			rules := &policy.Rules{Retention: []policy.Retention{{Name: "newest", Repositories: policy.Patterns{"**"}, Tags: policy.Patterns{"*"}, Newest: 1}}}
-			s, err := images.New(records, db.Options{Now: now, Rules: rules, ReadOnly: readOnly})
-			require.NoError(t, err)
+			s := imagestest.Open(t, imagestest.NewMemStore(1), store.Options{ChunkSize: 128 << 10, Now: now}, db.Options{Now: now, Rules: rules, ReadOnly: readOnly})
 			imagestest.PutImage(t, s, "r", 1, "v1")
 			time.Sleep(time.Minute)
 			imagestest.PutImage(t, s, "r", 2, "v2")
@@ -45,7 +42,6 @@ func TestBackgroundCollection(t *testing.T) {
 				require.Equal(t, []string{"v2"}, imagestest.TagsOf(t, s, "r"))
 				require.Equal(t, 2, collector.Stats().Total.Blobs)
 			}
-			require.NoError(t, records.Close())
 		})
 	}
 }
@@ -64,13 +60,8 @@ func TestReadOnlyWritesNothing(t *testing.T) {
 			}
 		}
 		open := func(opt db.Options) *images.Store {
-			records, err := store.New(groups, store.Options{ChunkSize: 128 << 10, Now: now})
-			require.NoError(t, err)
-			t.Cleanup(func() { require.NoError(t, records.Close()) })
 			opt.Now = now
-			s, err := images.New(records, opt)
-			require.NoError(t, err)
-			return s
+			return imagestest.Open(t, groups, store.Options{ChunkSize: 128 << 10, Now: now}, opt)
 		}
 		for _, origin := range []string{"", "registry.example.org"} {
 			m := imagestest.PutImage(t, open(db.Options{}), "r", 1, "v1")
@@ -100,16 +91,13 @@ func TestShortSessions(t *testing.T) {
 		now := func() time.Time { return images.ClockFloor.Add(time.Since(start) + imagestest.Day) } // synctest's clock starts in 2000
 		groups := imagestest.NewMemStore(1)
 		session := func(f func(s *images.Store)) {
-			records, err := store.New(groups, store.Options{ChunkSize: 128 << 10, Now: now})
-			require.NoError(t, err)
-			s, err := images.New(records, db.Options{Now: now})
-			require.NoError(t, err)
+			s := imagestest.Open(t, groups, store.Options{ChunkSize: 128 << 10, Now: now}, db.Options{Now: now})
 			stop := gc.New(s, gc.Options{}).Start()
 			time.Sleep(time.Second)
 			f(s)
 			time.Sleep(25 * time.Minute)
 			stop()
-			require.NoError(t, records.Close())
+			require.NoError(t, s.Records().Close())
 			time.Sleep(imagestest.Day)
 		}
 		unused := imagestest.Random(1000, 9)
@@ -130,14 +118,10 @@ func TestBackgroundFailuresAreReported(t *testing.T) {
 		start := time.Now()
 		now := func() time.Time { return images.ClockFloor.Add(time.Since(start) + imagestest.Day) } // synctest's clock starts in 2000
 		groups := imagestest.NewMemStore(1)
-		records, err := store.New(groups, store.Options{ChunkSize: 128 << 10, Now: now})
-		require.NoError(t, err)
-		defer func() { require.NoError(t, records.Close()) }()
-		s, err := images.New(records, db.Options{Now: now})
-		require.NoError(t, err)
+		s := imagestest.Open(t, groups, store.Options{ChunkSize: 128 << 10, Now: now}, db.Options{Now: now})
 		states := func() map[string]string {
 			states := make(map[string]string)
-			for _, status := range records.Tasks().Statuses() {
+			for _, status := range s.Records().Tasks().Statuses() {
 				if status.Error != "" {
 					states[status.Name] = "failing"
 				} else if status.Successes > 0 {

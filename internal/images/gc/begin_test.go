@@ -9,7 +9,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
@@ -30,11 +29,7 @@ func TestNewStoreHasNoOldTrash(t *testing.T) {
 					queries.Add(1)
 				}
 			}
-			records, err := store.New(groups, store.Options{Now: now})
-			require.NoError(t, err)
-			defer records.Close()
-			s, err := images.New(records, db.Options{Now: now})
-			require.NoError(t, err)
+			s := imagestest.Open(t, groups, store.Options{Now: now}, db.Options{Now: now})
 			if !isNew {
 				imagestest.PutImage(t, s, "r", 1, "v1")
 			}
@@ -43,7 +38,7 @@ func TestNewStoreHasNoOldTrash(t *testing.T) {
 			stop()
 
 			queries.Store(0)
-			_, err = records.Trash(t.Context())
+			_, err := s.Records().Trash(t.Context())
 			require.NoError(t, err)
 			if isNew {
 				require.Less(t, queries.Load(), int64(10))

@@ -46,12 +46,8 @@ func (w *wall) add(d time.Duration) {
 // earlier, because each process remembers the timestamps that it has issued.
 func (w *wall) begin(t *testing.T, groups kv.Store) (*images.Store, *store.Records) {
 	t.Helper()
-	fs, err := store.New(groups, store.Options{ChunkSize: 128 << 10, Now: w.Now})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, fs.Close()) })
-	s, err := images.New(fs, db.Options{Grace: 3 * time.Hour, Now: w.Now})
-	require.NoError(t, err)
-	return s, fs
+	s := imagestest.Open(t, groups, store.Options{ChunkSize: 128 << 10, Now: w.Now}, db.Options{Grace: 3 * time.Hour, Now: w.Now})
+	return s, s.Records()
 }
 
 const year = 365 * 24 * time.Hour
@@ -67,8 +63,7 @@ func runOnce(t *testing.T, s *images.Store) {
 	ours, err := gc.New(s, gc.Options{}).Lease(t.Context(), "me")
 	require.NoError(t, err)
 	require.True(t, ours)
-	_, err = gc.New(s, gc.Options{}).Run(t.Context(), gc.RunOptions{})
-	require.NoError(t, err)
+	imagestest.RunGC(t, s, gc.RunOptions{})
 	_, err = gc.New(s, gc.Options{}).EmptyTrash(t.Context())
 	require.NoError(t, err)
 }
@@ -86,8 +81,7 @@ func TestCollectionAfterClockWasAhead(t *testing.T) {
 		s, _ = w.begin(t, groups)
 		_, err := gc.New(s, gc.Options{}).Lease(t.Context(), "ahead")
 		require.NoError(t, err)
-		_, err = gc.New(s, gc.Options{}).Run(t.Context(), gc.RunOptions{DryRun: true}) // a dry run, because everything looks expired to this clock
-		require.NoError(t, err)
+		imagestest.RunGC(t, s, gc.RunOptions{DryRun: true}) // a dry run, because everything looks expired to this clock
 		require.NoError(t, gc.New(s, gc.Options{}).SetCursor(t.Context(), w.Now()))
 		_, err = gc.New(s, gc.Options{}).EmptyTrash(t.Context())
 		require.NoError(t, err)
@@ -222,8 +216,7 @@ func TestClockThatWasAYearAhead(t *testing.T) {
 		moved := imagestest.PutImage(t, s, "r", 4, "moved", "new")
 		big := imagestest.Random(300_000, 5)
 		layer := imagestest.PutBlob(t, s, "r", big)
-		_, err := s.PutManifest(ctx, "r", images.PutManifest{Content: old.Content, Tags: []string{"pinned"}})
-		require.NoError(t, err)
+		imagestest.Put(t, s, "r", old.Content, "pinned")
 		require.NoError(t, s.DeleteTag(ctx, "r", "untagged", ""))
 		require.NoError(t, s.DeleteManifest(ctx, "r", doomed.Digest, ""))
 		require.NoError(t, s.DeleteBlob(ctx, "r", dead.Digest))
@@ -252,9 +245,7 @@ func TestClockThatWasAYearAhead(t *testing.T) {
 			require.ErrorIs(t, err, images.ErrManifestUnknown)
 			_, err = s.Blob(ctx, "r", dead.Digest)
 			require.ErrorIs(t, err, images.ErrBlobUnknown)
-			tags, _, err := s.Tags(ctx, "r", "", 10)
-			require.NoError(t, err)
-			require.Equal(t, []string{"moved", "new", "old", "pinned"}, tags)
+			require.Equal(t, []string{"moved", "new", "old", "pinned"}, imagestest.TagsOf(t, s, "r"))
 		}
 		read()
 		refused := func(err error) {
@@ -308,9 +299,7 @@ func TestClockThatWasAYearAhead(t *testing.T) {
 		require.NoError(t, s.DeleteManifest(ctx, "r", moved.Digest, ""))
 		imagestest.PutBlob(t, s, "r", imagestest.Random(300_000, 9))
 		imagestest.PutImage(t, s, "emptied", 3, "v1")
-		repositories, _, err := s.Repositories(ctx, "", 10)
-		require.NoError(t, err)
-		require.Equal(t, []string{"elsewhere", "emptied", "r"}, repositories)
+		require.Equal(t, []string{"elsewhere", "emptied", "r"}, imagestest.Repositories(t, s))
 		u, err := s.Append(ctx, "r", upload, 150_000, "", bytes.NewReader(big[150_000:]))
 		require.NoError(t, err)
 		require.EqualValues(t, len(big), u.Size)
@@ -337,8 +326,7 @@ func TestRewrittenCopiesKeepTheirOrder(t *testing.T) {
 	s, _ := w.begin(t, groups)
 	first, second := imagestest.PutImage(t, s, "r", 1, "v"), imagestest.PutImage(t, s, "r", 2)
 	groups.SetDown(3, true)
-	_, err := s.PutManifest(t.Context(), "r", images.PutManifest{Content: second.Content, Tags: []string{"v"}})
-	require.NoError(t, err)
+	imagestest.Put(t, s, "r", second.Content, "v")
 	groups.SetDown(3, false)
 	w.add(-year)
 	rewrite(t, w, groups)
@@ -350,8 +338,7 @@ func TestRewrittenCopiesKeepTheirOrder(t *testing.T) {
 		require.Equal(t, second.Digest, m.Digest)
 		groups.SetDown(downGroup, false)
 	}
-	_, err = s.PutManifest(t.Context(), "r", images.PutManifest{Content: first.Content, Tags: []string{"v"}})
-	require.NoError(t, err)
+	imagestest.Put(t, s, "r", first.Content, "v")
 }
 
 // The rewrite detects a registry that is writing concurrently, and loses none of that registry's

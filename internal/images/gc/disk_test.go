@@ -44,8 +44,7 @@ func TestImmediateCollectionErasesFromTheDisk(t *testing.T) {
 		_, err = s.Finish(ctx, "r", id, -1, nil, digest.FromBytes(layer), "")
 		require.NoError(t, err)
 		manifest = imagestest.Image(t, imagestest.Describe(layer, v1.MediaTypeImageConfig), nil)
-		_, err = s.PutManifest(ctx, "r", images.PutManifest{Content: manifest, Tags: []string{"latest"}})
-		require.NoError(t, err)
+		imagestest.Put(t, s, "r", manifest, "latest")
 		return manifest
 	}
 

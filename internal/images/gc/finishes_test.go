@@ -40,8 +40,7 @@ func TestImmediateRunIgnoresLaterDeletions(t *testing.T) {
 		deleted = append(deleted, index)
 	}
 	churn(gc.Decision{})
-	got, err := gc.New(a.Store, gc.Options{}).Run(t.Context(), gc.RunOptions{Now: true, Found: churn})
-	require.NoError(t, err)
+	got := imagestest.RunGC(t, a.Store, gc.RunOptions{Now: true, Found: churn})
 	require.Equal(t, 2, got.RemovedManifests)
 	require.Positive(t, got.Blobs)
 	for _, index := range deleted[1:] {
@@ -96,8 +95,7 @@ func newFaultySite(t *testing.T, groups ...uint32) *faultySite {
 	for i, repository := range []string{"a", "b", "live"} {
 		layer := imagestest.PutBlob(t, s.Store, repository, imagestest.Random(70_000, uint64(i)))
 		content := imagestest.Image(t, imagestest.PutBlob(t, s.Store, repository, []byte(repository)), nil, layer)
-		s.live, err = s.PutManifest(t.Context(), repository, images.PutManifest{Content: content, Tags: []string{"1"}})
-		require.NoError(t, err)
+		s.live = imagestest.Put(t, s.Store, repository, content, "1")
 		if repository != "live" {
 			require.NoError(t, s.DeleteManifest(t.Context(), repository, s.live.Digest, ""))
 			s.garbage = append(s.garbage, layer.Digest)

@@ -18,7 +18,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
-	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
@@ -90,16 +89,12 @@ func TestFullDiskCanBeEmptied(t *testing.T) {
 				}
 				a := imagestest.NewRegistry(t, mem)
 				full := &fullStore{Store: mem}
-				records, err := store.New(full, store.Options{ChunkSize: 128 << 10, Now: a.DB().Options().Now})
-				require.NoError(t, err)
-				defer func() { require.NoError(t, records.Close()) }()
-				s, err := images.New(records, db.Options{Grace: 3 * time.Hour, Now: a.DB().Options().Now})
-				require.NoError(t, err)
+				s := a.Another(full)
 
 				m := imagestest.PutImage(t, s, "r", 1, "v1")
 				blob := imagestest.PutBlob(t, s, "r", imagestest.Random(300_000, 7)).Digest
 				upload := images.NewUploadID()
-				_, err = s.Append(t.Context(), "r", upload, 0, "", bytes.NewReader(imagestest.Random(300_000, 8)))
+				_, err := s.Append(t.Context(), "r", upload, 0, "", bytes.NewReader(imagestest.Random(300_000, 8)))
 				require.NoError(t, err)
 				full.from.Store(from)
 				a.Advance(time.Hour)
@@ -107,8 +102,7 @@ func TestFullDiskCanBeEmptied(t *testing.T) {
 
 				for range 20 { // let garbage collection finish
 					a.Advance(8 * time.Hour)
-					_, err = gc.New(s, gc.Options{}).Run(t.Context(), gc.RunOptions{})
-					require.NoError(t, err)
+					imagestest.RunGC(t, s, gc.RunOptions{})
 					_, err = gc.New(s, gc.Options{}).EmptyTrash(t.Context())
 					require.NoError(t, err)
 				}

@@ -28,8 +28,7 @@ func TestConcurrentRemovalsOfSharedBlobs(t *testing.T) {
 	}
 	imagestest.PutBlob(t, a.Store, "a", []byte("unfinished"))
 	for _, dry := range []bool{true, false} {
-		done, err := gc.New(a.Store, gc.Options{}).Run(t.Context(), gc.RunOptions{Now: true, DryRun: dry})
-		require.NoError(t, err)
+		done := imagestest.RunGC(t, a.Store, gc.RunOptions{Now: true, DryRun: dry})
 		require.Equal(t, 2*70, done.Links)
 		require.Equal(t, 2*30, done.Blobs)
 		require.EqualValues(t, len("unfinished"), done.Awaited.Bytes)

@@ -22,9 +22,7 @@ func TestReviewNow(t *testing.T) {
 		a := imagestest.NewRegistry(t, imagestest.NewMemStore(groups...))
 		config, base := imagestest.PutBlob(t, a.Store, "r", []byte("{}")), imagestest.PutBlob(t, a.Store, "r", imagestest.Random(300_000, 1))
 		put := func(seed uint64, tags ...string) *db.Manifest {
-			m, err := a.PutManifest(t.Context(), "r", images.PutManifest{Content: imagestest.Image(t, config, nil, base, imagestest.PutBlob(t, a.Store, "r", imagestest.Random(300_000, seed))), Tags: tags})
-			require.NoError(t, err)
-			return m
+			return a.Put("r", imagestest.Image(t, config, nil, base, imagestest.PutBlob(t, a.Store, "r", imagestest.Random(300_000, seed))), tags...)
 		}
 		kept, child := put(2, "kept"), put(3)
 		index := imagestest.PutIndex(t, a.Store, "r", "index", child)
@@ -33,11 +31,9 @@ func TestReviewNow(t *testing.T) {
 		require.NoError(t, a.DeleteManifest(t.Context(), "r", index.Digest, ""))
 		before := a.Keys("chunk:")
 
-		dry, err := gc.New(a.Store, gc.Options{}).Run(t.Context(), gc.RunOptions{DryRun: true, Now: true})
-		require.NoError(t, err)
+		dry := imagestest.RunGC(t, a.Store, gc.RunOptions{DryRun: true, Now: true})
 		require.Equal(t, before, a.Keys("chunk:"))
-		got, err := gc.New(a.Store, gc.Options{}).Run(t.Context(), gc.RunOptions{Now: true})
-		require.NoError(t, err)
+		got := imagestest.RunGC(t, a.Store, gc.RunOptions{Now: true})
 		require.Equal(t, dry, got)
 		require.Equal(t, 2, got.RemovedManifests)
 		require.Equal(t, 1, got.Manifests, "the child")
@@ -47,12 +43,11 @@ func TestReviewNow(t *testing.T) {
 		require.Equal(t, before/4*3, a.Keys("chunk:"), "now, and not after hours")
 		imagestest.RequireComplete(t, a.Store, "r", kept)
 		imagestest.ReadBlob(t, a.Store, "r", awaited.Digest)
-		_, err = a.Undelete(t.Context(), images.Undelete{Repository: "r", Digest: index.Digest})
+		_, err := a.Undelete(t.Context(), images.Undelete{Repository: "r", Digest: index.Digest})
 		require.ErrorIs(t, err, images.ErrTooLate)
 
 		a.Advance(2 * gc.PendingUseTimeout)
-		_, err = gc.New(a.Store, gc.Options{}).Run(t.Context(), gc.RunOptions{Now: true})
-		require.NoError(t, err)
+		imagestest.RunGC(t, a.Store, gc.RunOptions{Now: true})
 		require.Equal(t, before/2, a.Keys("chunk:"), "no manifest was pushed")
 		imagestest.RequireComplete(t, a.Store, "r", kept)
 		imagestest.RequireComplete(t, a.Store, "r", put(3, "again"))

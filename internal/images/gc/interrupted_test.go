@@ -14,7 +14,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
-	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
 // An undelete or a conditional push reuses the timestamp of the previous version. Garbage
@@ -39,21 +38,17 @@ func TestConditionalWritesStayListed(t *testing.T) {
 				require.NoError(t, a.DeleteTag(t.Context(), "r", "v1", ""))
 				a.Advance(time.Hour)
 				storage := imagestest.NewInterrupted(a.Groups)
-				records, err := store.New(storage, store.Options{Now: a.DB().Options().Now})
-				require.NoError(t, err)
-				s, err := images.New(records, *a.DB().Options())
-				require.NoError(t, err)
+				s := a.Another(storage)
 				ended = true
 				storage.Interrupt(at, func() {
 					ended = false
-					_, err := gc.New(a.Store, gc.Options{}).Run(t.Context(), gc.RunOptions{})
-					require.NoError(t, err)
+					imagestest.RunGC(t, a.Store, gc.RunOptions{})
 				})
 				require.NoError(t, set(t.Context(), s, m), "after %d operations", at)
 				storage.Interrupt(math.MaxInt64, nil)
-				require.NoError(t, records.Close())
+				require.NoError(t, s.Records().Close())
 				require.Equal(t, []string{"latest", "v1"}, imagestest.TagsOf(t, a.Store, "r"), "after %d operations", at)
-				_, err = a.Tagged(t.Context(), "r", "v1")
+				_, err := a.Tagged(t.Context(), "r", "v1")
 				require.NoError(t, err, "after %d operations", at)
 			}
 		})
@@ -69,20 +64,17 @@ func TestRemovedRepositoryWhosePushIsRepeated(t *testing.T) {
 		imagestest.PutImage(t, a.Store, "r", 2, "v2")
 		a.Advance(time.Hour)
 		storage := imagestest.NewInterrupted(a.Groups)
-		records, err := store.New(storage, store.Options{Now: a.DB().Options().Now})
-		require.NoError(t, err)
-		s, err := images.New(records, *a.DB().Options())
-		require.NoError(t, err)
+		s := a.Another(storage)
 		ended = true
 		storage.Interrupt(at, func() {
 			ended = false
 			imagestest.PutImage(t, a.Store, "r", 1)
 			imagestest.PutImage(t, a.Store, "r", 3, "new")
 		})
-		_, err = s.RemoveRepository(t.Context(), images.RemoveRepository{Repository: "r"})
+		_, err := s.RemoveRepository(t.Context(), images.RemoveRepository{Repository: "r"})
 		require.NoError(t, err, "after %d operations", at)
 		storage.Interrupt(math.MaxInt64, nil)
-		require.NoError(t, records.Close())
+		require.NoError(t, s.Records().Close())
 		for _, tag := range []string{"v1", "v2"} {
 			_, err := a.Tagged(t.Context(), "r", tag)
 			require.ErrorIs(t, err, images.ErrManifestUnknown, "%s after %d operations", tag, at)
@@ -100,19 +92,15 @@ func TestPushDuringRemovalOfBlob(t *testing.T) {
 		a.Pass(7)
 		a.Advance(time.Hour)
 		storage := imagestest.NewInterrupted(a.Groups)
-		records, err := store.New(storage, store.Options{Now: a.DB().Options().Now})
-		require.NoError(t, err)
-		s, err := images.New(records, *a.DB().Options())
-		require.NoError(t, err)
+		s := a.Another(storage)
 		ended = true
 		storage.Interrupt(at, func() {
 			ended = false
 			imagestest.PutBlob(t, a.Store, "other", []byte("layer"))
 		})
-		result, err := gc.New(s, gc.Options{}).Run(t.Context(), gc.RunOptions{})
-		require.NoError(t, err)
+		result := imagestest.RunGC(t, s, gc.RunOptions{})
 		storage.Interrupt(math.MaxInt64, nil)
-		require.NoError(t, records.Close())
+		require.NoError(t, s.Records().Close())
 		if ended {
 			require.Equal(t, 1, result.Blobs)
 		} else {

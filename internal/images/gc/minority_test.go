@@ -13,7 +13,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
-	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
@@ -38,11 +37,7 @@ func (s *loneWriter) Write(ctx context.Context, group uint32, key string, w kv.W
 func TestDeletionWithTombstoneInOneGroupIsFinished(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1, 2, 3))
 	groups := &loneWriter{MemStore: a.Groups, key: db.TagKey("r", "v1")}
-	records, err := store.New(groups, store.Options{Now: a.Store.Now})
-	require.NoError(t, err)
-	defer func() { require.NoError(t, records.Close()) }()
-	killed, err := images.New(records, db.Options{Grace: 3 * time.Hour, Now: a.Store.Now})
-	require.NoError(t, err)
+	killed := a.Another(groups)
 
 	// One of the groups is outside the majority that answers ordinary reads of the tag.
 	for _, group := range a.Groups.Groups() {

@@ -61,8 +61,7 @@ func TestImmediateRunReadsNoLayerOfAnExistingImage(t *testing.T) {
 	require.NoError(t, a.DeleteManifest(t.Context(), "deleted", deleted.Digest, ""))
 	var keys []string
 	a.Groups.Count = func(_, key string) { keys = append(keys, key) }
-	result, err := gc.New(a.Store, gc.Options{}).Run(t.Context(), gc.RunOptions{Now: true})
-	require.NoError(t, err)
+	result := imagestest.RunGC(t, a.Store, gc.RunOptions{Now: true})
 	require.Equal(t, 2, result.Blobs)
 	require.Contains(t, keys, format.RecordKey(db.LinkKey("deleted", digest.FromBytes(imagestest.Random(100, 2)))))
 	require.NotContains(t, keys, format.RecordKey(db.LinkKey("kept", digest.FromBytes(imagestest.Random(100, 1)))))

@@ -13,7 +13,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
-	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
@@ -56,21 +55,16 @@ func TestKilledRegistryLeavesNoStrayTags(t *testing.T) {
 				m := imagestest.PutImage(t, a.Store, "r", 1, "v1", "latest")
 				imagestest.PutImage(t, a.Store, "r", 2, "other")
 				a.Advance(time.Hour)
-				_, err := gc.New(a.Store, gc.Options{}).Run(t.Context(), gc.RunOptions{})
-				require.NoError(t, err)
+				imagestest.RunGC(t, a.Store, gc.RunOptions{})
 
 				dying := &mortal{MemStore: groups}
 				dying.left.Store(writes)
-				records, err := store.New(dying, store.Options{ChunkSize: 128 << 10, Now: a.DB().Options().Now})
-				require.NoError(t, err)
-				s, err := images.New(records, *a.DB().Options())
-				require.NoError(t, err)
+				s := a.Another(dying)
 				done := do(t.Context(), s, m)
-				require.NoError(t, records.Close())
+				require.NoError(t, s.Records().Close())
 
 				a.Advance(12 * time.Minute)
-				_, err = gc.New(a.Store, gc.Options{}).Run(t.Context(), gc.RunOptions{})
-				require.NoError(t, err)
+				imagestest.RunGC(t, a.Store, gc.RunOptions{})
 				listed, _, err := a.Tags(t.Context(), "r", "", 100)
 				require.NoError(t, err)
 				for _, tag := range []string{"v1", "v2", "v3", "latest", "other"} {

@@ -13,7 +13,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
-	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -27,9 +26,7 @@ func TestPurge(t *testing.T) {
 			for _, l := range layers {
 				list = append(list, imagestest.PutBlob(t, a.Store, "r", l))
 			}
-			m, err := a.PutManifest(t.Context(), "r", images.PutManifest{Content: imagestest.Image(t, config, nil, list...), Tags: []string{tag}})
-			require.NoError(t, err)
-			return m
+			return a.Put("r", imagestest.Image(t, config, nil, list...), tag)
 		}
 		clean, leak := put("clean", base), put("leak", base, secret)
 		_, err := a.Mount(t.Context(), "other", "r", digest.FromBytes(secret), "")
@@ -157,9 +154,8 @@ func TestPurgedAfterDeletion(t *testing.T) {
 		a := imagestest.NewRegistry(t, imagestest.NewMemStore(groups...))
 		secret := imagestest.Random(1000, 1)
 		config, layer := imagestest.PutBlob(t, a.Store, "r", []byte("{}")), imagestest.PutBlob(t, a.Store, "r", secret)
-		m, err := a.PutManifest(t.Context(), "r", images.PutManifest{Content: imagestest.Image(t, config, nil, layer), Tags: []string{"v1"}})
-		require.NoError(t, err)
-		_, err = a.Mount(t.Context(), "other", "r", layer.Digest, "")
+		m := a.Put("r", imagestest.Image(t, config, nil, layer), "v1")
+		_, err := a.Mount(t.Context(), "other", "r", layer.Digest, "")
 		require.NoError(t, err)
 		a.Advance(2 * gc.PendingUseTimeout)
 		require.NoError(t, a.DeleteManifest(t.Context(), "r", m.Digest, ""))
@@ -200,16 +196,13 @@ func TestPurgeWithConcurrentPush(t *testing.T) {
 				ended = false
 				m = imagestest.PutImage(t, a.Store, "r", 1, "v2")
 			})
-			records, err := store.New(storage, store.Options{Now: a.DB().Options().Now})
-			require.NoError(t, err)
-			purger, err := images.New(records, *a.DB().Options())
-			require.NoError(t, err)
+			purger := a.Another(storage)
 			done, err := gc.New(purger, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: "r", Digest: m.Digest})
 			storage.Interrupt(math.MaxInt64, nil)
 			if err != nil {
 				require.ErrorIs(t, err, gc.ErrPushInProgress, "after %d operations", at)
 			}
-			require.NoError(t, records.Close())
+			require.NoError(t, purger.Records().Close())
 			if _, gone := a.Tagged(t.Context(), "r", "v2"); gone == nil {
 				imagestest.RequireComplete(t, a.Store, "r", m)
 			} else if !ended && err == nil {
@@ -230,13 +223,10 @@ func TestKilledPurgeLeaksNoContent(t *testing.T) {
 		a.Advance(2 * gc.PendingUseTimeout)
 		storage := imagestest.NewInterrupted(a.Groups)
 		storage.Interrupt(at, nil)
-		records, err := store.New(storage, store.Options{Now: a.DB().Options().Now})
-		require.NoError(t, err)
-		purger, err := images.New(records, *a.DB().Options())
-		require.NoError(t, err)
-		_, err = gc.New(purger, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: "r", Digest: m.Digest})
+		purger := a.Another(storage)
+		_, err := gc.New(purger, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: "r", Digest: m.Digest})
 		ended = err == nil
-		require.NoError(t, records.Close())
+		require.NoError(t, purger.Records().Close())
 
 		known, err := a.KnowsBlob(t.Context(), layer.Digest)
 		require.NoError(t, err)
@@ -250,8 +240,7 @@ func TestKilledPurgeLeaksNoContent(t *testing.T) {
 func TestPurgeNamesTheBlobsThatMustWait(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	config, secret := imagestest.PutBlob(t, a.Store, "r", []byte("{}")), imagestest.PutBlob(t, a.Store, "r", []byte("a password"))
-	leak, err := a.PutManifest(t.Context(), "r", images.PutManifest{Content: imagestest.Image(t, config, nil, secret), Tags: []string{"leak"}})
-	require.NoError(t, err)
+	leak := a.Put("r", imagestest.Image(t, config, nil, secret), "leak")
 	a.Advance(gc.PendingUseTimeout)
 	records := a.DB().Records()
 	for _, d := range []digest.Digest{config.Digest, secret.Digest} {
@@ -279,9 +268,7 @@ func TestPurgeNamesTheBlobsThatMustWait(t *testing.T) {
 func TestPurgeOfAnErasedManifest(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	put := func(content []byte) *db.Manifest {
-		m, err := a.PutManifest(t.Context(), "r", images.PutManifest{Content: content})
-		require.NoError(t, err)
-		return m
+		return a.Put("r", content)
 	}
 	platform := put(imagestest.Image(t, imagestest.PutBlob(t, a.Store, "r", []byte("a password")), nil))
 	index := put(imagestest.Index(t, v1.Descriptor{MediaType: platform.MediaType, Digest: platform.Digest, Size: platform.Size}))

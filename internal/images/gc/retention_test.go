@@ -33,20 +33,17 @@ func TestRetentionOfTags(t *testing.T) {
 		imagestest.PutImage(t, a.Store, "other", uint64(i), fmt.Sprint("n", i))
 		a.Advance(imagestest.Day)
 	}
-	_, err := a.PutManifest(t.Context(), "ci/app", images.PutManifest{Content: list[2].Content, Tags: []string{"stays"}})
-	require.NoError(t, err)
+	a.Put("ci/app", list[2].Content, "stays")
 	a.Advance(20 * imagestest.Day)
 	a.Pulled("ci/app", list[3].Digest)
 	require.NoError(t, a.StorePulls(t.Context()))
 	a.Advance(imagestest.Day)
 	require.Equal(t, []string{"n1", "n2"}, a.Retain(), "n0 is immutable, n3 was pulled, n4 and n5 are the newest")
-	_, err = a.Manifest(t.Context(), "ci/app", list[1].Digest)
+	_, err := a.Manifest(t.Context(), "ci/app", list[1].Digest)
 	require.ErrorIs(t, err, images.ErrManifestUnknown, "nothing else needs it")
 	_, err = a.Tagged(t.Context(), "ci/app", "stays")
 	require.NoError(t, err, "another tag needs it")
-	tags, _, err := a.Tags(t.Context(), "other", "", 10)
-	require.NoError(t, err)
-	require.Len(t, tags, 6)
+	require.Len(t, imagestest.TagsOf(t, a.Store, "other"), 6)
 
 	for reference, want := range map[string]gc.Deleter{
 		"n1": gc.Rule, string(list[1].Digest): gc.Rule, "n3": gc.Nobody, string(list[3].Digest): gc.Nobody, "unknown": gc.Nobody,
@@ -353,12 +350,7 @@ func TestRetentionAwaitsPullsOfOtherProcesses(t *testing.T) {
 		groups, shift := imagestest.NewMemStore(1), time.Until(images.ClockFloor)+imagestest.Day // synctest's clock starts in 2000
 		open := func(days int) *images.Store {
 			now := func() time.Time { return time.Now().Add(shift + time.Duration(days)*imagestest.Day) }
-			records, err := store.New(groups, store.Options{Now: now})
-			require.NoError(t, err)
-			t.Cleanup(func() { require.NoError(t, records.Close()) })
-			s, err := images.New(records, db.Options{Now: now, Rules: retentionRule(policy.Retention{Pulled: 30 * imagestest.Day})})
-			require.NoError(t, err)
-			return s
+			return imagestest.Open(t, groups, store.Options{Now: now}, db.Options{Now: now, Rules: retentionRule(policy.Retention{Pulled: 30 * imagestest.Day})})
 		}
 		earlier := open(0)
 		pulled := imagestest.PutImage(t, earlier, "r", 1, "pulled")
@@ -386,8 +378,7 @@ func TestCollectNowSparesImagesThatEarlierReleasesExpired(t *testing.T) {
 	rec.Attrs = map[string][]byte{db.AttrManifest: rec.Attrs[db.AttrManifest]}
 	require.NoError(t, a.DB().Records().Reset(t.Context(), rec))
 
-	_, err = gc.New(a.Store, gc.Options{}).Run(t.Context(), gc.RunOptions{Now: true})
-	require.NoError(t, err)
+	imagestest.RunGC(t, a.Store, gc.RunOptions{Now: true})
 	_, err = a.Undelete(t.Context(), images.Undelete{Repository: "r", Tag: "old"})
 	require.NoError(t, err)
 	imagestest.RequireComplete(t, a.Store, "r", index)
@@ -405,8 +396,7 @@ func TestUntaggedPlatforms(t *testing.T) {
 	imagestest.PutImage(t, a.Store, "r", 3, "v3")
 	require.NoError(t, a.DeleteManifest(t.Context(), "r", deleted.Digest, ""))
 	require.Equal(t, []string{string(platform.Digest), "v1"}, a.Retain())
-	done, err := gc.New(a.Store, gc.Options{}).Run(t.Context(), gc.RunOptions{Now: true})
-	require.NoError(t, err)
+	done := imagestest.RunGC(t, a.Store, gc.RunOptions{Now: true})
 	require.Equal(t, 2, done.RemovedManifests)
 }
 

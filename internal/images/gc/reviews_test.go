@@ -134,8 +134,7 @@ func TestReviewOfADeletionCostsTheDeletion(t *testing.T) {
 			for n := range 9 {
 				layers = append(layers, imagestest.PutBlob(t, a.Store, "r", fmt.Appendf(nil, "layer %d of %d", n, i)))
 			}
-			m, err := a.PutManifest(t.Context(), "r", images.PutManifest{Content: imagestest.Image(t, config, nil, layers...), Tags: []string{fmt.Sprint("v", i)}})
-			require.NoError(t, err)
+			m := a.Put("r", imagestest.Image(t, config, nil, layers...), fmt.Sprint("v", i))
 			digests = append(digests, m.Digest)
 		}
 		a.Pass(10) // let the initial reviews of the pushes finish

@@ -26,8 +26,7 @@ func TestReviewRemovesUnreferencedObjects(t *testing.T) {
 			for _, l := range layers {
 				list = append(list, imagestest.PutBlob(t, a.Store, "r", l))
 			}
-			m, err := a.PutManifest(t.Context(), "r", images.PutManifest{Content: imagestest.Image(t, config, nil, list...), Tags: []string{tag}})
-			require.NoError(t, err)
+			m := a.Put("r", imagestest.Image(t, config, nil, list...), tag)
 			return m.Digest
 		}
 		kept, gone := put("kept", shared), put("gone", shared, own)
@@ -66,8 +65,7 @@ func TestPushRevivesCondemnedObjects(t *testing.T) {
 		a.Mu.Lock()
 		a.Now = a.Now.Add(time.Hour)
 		a.Mu.Unlock()
-		r, err := gc.New(a.Store, gc.Options{}).Run(t.Context(), gc.RunOptions{})
-		require.NoError(t, err)
+		r := imagestest.RunGC(t, a.Store, gc.RunOptions{})
 		if condemned += r.Condemned; condemned > 0 {
 			break
 		}
@@ -93,8 +91,7 @@ func TestReviewOfIndexesAndReferrers(t *testing.T) {
 	}
 	content, err := json.Marshal(index)
 	require.NoError(t, err)
-	list, err := a.PutManifest(t.Context(), "r", images.PutManifest{Content: content, Tags: []string{"index"}})
-	require.NoError(t, err)
+	list := a.Put("r", content, "index")
 	attach := func(subject digest.Digest) digest.Digest {
 		m, err := a.PutManifest(t.Context(), "r", images.PutManifest{Content: imagestest.Image(t, imagestest.PutBlob(t, a.Store, "r", []byte("{}")), func(m *v1.Manifest) {
 			m.ArtifactType, m.Subject = "application/signature", &v1.Descriptor{MediaType: v1.MediaTypeImageIndex, Digest: subject, Size: 1}
@@ -162,8 +159,7 @@ func TestDryReviewChangesNothing(t *testing.T) {
 	a.Now = a.Now.Add(10 * time.Hour)
 	a.Mu.Unlock()
 	before := a.Keys("")
-	r, err := gc.New(a.Store, gc.Options{}).Run(t.Context(), gc.RunOptions{DryRun: true})
-	require.NoError(t, err)
+	r := imagestest.RunGC(t, a.Store, gc.RunOptions{DryRun: true})
 	require.Equal(t, 1, r.Condemned)
 	require.Equal(t, before, a.Keys(""))
 }

@@ -130,11 +130,7 @@ func (m *runningModel) reportConcurrently(outer, inner map[string]bool) {
 		}
 	}
 	clock := m.DB().Options().Now
-	records, err := store.New(groups, store.Options{ChunkSize: 128 << 10, Now: clock})
-	require.NoError(m.T, err)
-	defer records.Close()
-	other, err := images.New(records, db.Options{Now: clock})
-	require.NoError(m.T, err)
+	other := imagestest.Open(m.T, groups, store.Options{ChunkSize: 128 << 10, Now: clock}, db.Options{Now: clock})
 	m.send(other, outer)
 	maps.Copy(outer, inner)
 	m.note(outer, false)

@@ -39,8 +39,9 @@ func PointTo(m *db.Manifest) v1.Descriptor {
 func PutBlobAs(t testing.TB, s *images.Store, repository string, algorithm digest.Algorithm, content []byte) v1.Descriptor {
 	t.Helper()
 	d := algorithm.FromBytes(content)
-	_, err := s.PutBlob(t.Context(), repository, bytes.NewReader(content), d, "")
+	b, err := s.PutBlob(t.Context(), repository, bytes.NewReader(content), d, "")
 	require.NoError(t, err)
+	require.Equal(t, int64(len(content)), b.Size)
 	return v1.Descriptor{MediaType: v1.MediaTypeImageLayer, Digest: d, Size: int64(len(content))}
 }
 
@@ -81,11 +82,7 @@ func Random(n int, seed uint64) []byte {
 
 func PutBlob(t testing.TB, s *images.Store, repository string, content []byte) v1.Descriptor {
 	t.Helper()
-	d := digest.FromBytes(content)
-	b, err := s.PutBlob(t.Context(), repository, bytes.NewReader(content), d, "")
-	require.NoError(t, err)
-	require.Equal(t, int64(len(content)), b.Size)
-	return v1.Descriptor{MediaType: v1.MediaTypeImageLayer, Digest: d, Size: int64(len(content))}
+	return PutBlobAs(t, s, repository, digest.Canonical, content)
 }
 
 func ReadBlob(t testing.TB, s *images.Store, repository string, d digest.Digest) []byte {
@@ -189,6 +186,34 @@ func TagsOf(t testing.TB, s *images.Store, repository string) []string {
 	tags, _, err := s.Tags(t.Context(), repository, "", 100)
 	require.NoError(t, err)
 	return tags
+}
+
+// Resolve returns the digest that a tag points to.
+func Resolve(t testing.TB, s *images.Store, repository, tag string) digest.Digest {
+	t.Helper()
+	found, err := s.Tag(t.Context(), repository, tag)
+	require.NoError(t, err)
+	return found.Digest
+}
+
+// Repositories returns the first 100 names in the catalog.
+func Repositories(t testing.TB, s *images.Store) []string {
+	t.Helper()
+	names, _, err := s.Repositories(t.Context(), "", 100)
+	require.NoError(t, err)
+	return names
+}
+
+// StreamBlob uploads a blob as Docker does, with PATCH and PUT.
+func StreamBlob(t testing.TB, s *images.Store, repository string, content []byte) v1.Descriptor {
+	t.Helper()
+	id := images.NewUploadID()
+	blob := Describe(content, v1.MediaTypeImageLayer)
+	_, err := s.Append(t.Context(), repository, id, 0, "", bytes.NewReader(content))
+	require.NoError(t, err)
+	_, err = s.Finish(t.Context(), repository, id, -1, nil, blob.Digest, "")
+	require.NoError(t, err)
+	return blob
 }
 
 // Describe returns the descriptor of some content.

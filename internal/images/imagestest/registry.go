@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"iter"
 	"maps"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -24,6 +25,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
@@ -181,6 +184,13 @@ func NewRegistry(t *testing.T, groups *MemStore) *Registry {
 	return a
 }
 
+// Another opens a second store with the registry's clock and options. Its groups usually wrap the
+// registry's groups to inject faults.
+func (a *Registry) Another(groups kv.Store) *images.Store {
+	opt := *a.DB().Options()
+	return Open(a.T, groups, store.Options{ChunkSize: 128 << 10, Now: opt.Now}, opt)
+}
+
 // CollectedUntil sets the cursors that record the progress of garbage collection and of the trash,
 // as if everything had been collected until an hour ago. A real registry does the same on a new
 // storage. Without the cursors, the first run would look up the lists of every hour since
@@ -278,3 +288,20 @@ const Long = 40
 var Releases = &policy.Rules{Immutable: []policy.Immutable{
 	{Name: "releases", Repositories: policy.Patterns{"**"}, Tags: policy.Patterns{"v*"}, Except: policy.Patterns{"*-dev"}},
 }}
+
+// RunGC runs garbage collection once.
+func RunGC(t testing.TB, s *images.Store, opt gc.RunOptions) gc.Result {
+	t.Helper()
+	result, err := gc.New(s, gc.Options{}).Run(t.Context(), opt)
+	require.NoError(t, err)
+	return result
+}
+
+// Main is the TestMain of packages whose tests use stores in memory. Such tests create much garbage
+// and keep little, so Go's garbage collector can run less often.
+func Main(m *testing.M) {
+	debug.SetGCPercent(400)
+	kvtest.UseLargeStacks()
+	StartEpochNow()
+	m.Run()
+}

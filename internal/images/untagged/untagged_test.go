@@ -115,16 +115,14 @@ func TestPreviewNamesEveryTagThatGoes(t *testing.T) {
 	}
 	imagestest.PutIndex(t, r.Store, app, "latest", shared)
 	r.Advance(2 * time.Hour)
-	before, _, err := r.Tags(t.Context(), app, "", 100)
-	require.NoError(t, err)
+	before := imagestest.TagsOf(t, r.Store, app)
 	var named []string
 	for _, image := range r.list().Images {
 		named = append(named, image.Tags...)
 	}
 	r.clean(untagged.Request{})
 	r.Pass(16)
-	after, _, err := r.Tags(t.Context(), app, "", 100)
-	require.NoError(t, err)
+	after := imagestest.TagsOf(t, r.Store, app)
 	require.Len(t, named, 3)
 	require.ElementsMatch(t, before, append(after, named...))
 }

@@ -119,8 +119,7 @@ func (s *simulation) changeSource() {
 		// exists, which checkComplete would report as a violation.
 		m = imagestest.PutIndex(s.t, s.source.Store, repository, "", s.source.push(repository), s.source.push(repository))
 		imagestest.Attach(s.t, s.source.Store, repository, m, "signature")
-		_, err := s.source.PutManifest(ctx, repository, images.PutManifest{Content: m.Content, Tags: []string{"anchor"}})
-		require.NoError(s.t, err)
+		imagestest.Put(s.t, s.source.Store, repository, m.Content, "anchor")
 	default:
 		m = known[len(known)-1-s.random.IntN(min(3, len(known)))]
 	}

@@ -16,7 +16,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
-	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
@@ -58,8 +57,7 @@ func (f *fixture) fill(imageCount int) {
 		for i := range 50 {
 			tag := fmt.Sprint("1.", i)
 			content := imagestest.Image(f.t, config, func(m *v1.Manifest) { m.Annotations = map[string]string{"name": repository + tag} })
-			m, err := f.images.PutManifest(ctx, repository, images.PutManifest{Content: content, Tags: []string{tag}})
-			require.NoError(f.t, err)
+			m := imagestest.Put(f.t, f.images, repository, content, tag)
 			digests = append(digests, m.Digest)
 		}
 		// Copying one result is faster than storing 50, and the index reads and keeps each copy
