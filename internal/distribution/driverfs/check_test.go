@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/semaphore"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
@@ -37,7 +38,7 @@ func inspect(t testing.TB, fs *FS, repair bool) (findings []check.Finding) {
 	var walk func(p string)
 	walk = func(p string) {
 		entries, f, err := c.CheckDir(ctx, p)
-		must(t, err)
+		require.NoError(t, err)
 		findings = append(findings, f...)
 		for _, e := range entries {
 			if e.Kind == format.KindDir {
@@ -46,22 +47,22 @@ func inspect(t testing.TB, fs *FS, repair bool) (findings []check.Finding) {
 		}
 	}
 	walk("/")
-	must(t, c.LoadTrash(ctx))
+	require.NoError(t, c.LoadTrash(ctx))
 	for _, chunks := range []bool{false, true} {
 		for slice := range 3 {
 			list, err := c.Slice(ctx, slice, 3)
-			must(t, err)
+			require.NoError(t, err)
 			for _, s := range list {
 				if chunks {
 					f, err := c.CheckChunk(ctx, s)
-					must(t, err)
+					require.NoError(t, err)
 					if f != nil {
 						findings = append(findings, *f)
 					}
 					continue
 				}
 				f, err := c.CheckRecord(ctx, s)
-				must(t, err)
+				require.NoError(t, err)
 				findings = append(findings, f...)
 			}
 		}
@@ -132,10 +133,10 @@ func TestFsckRepairsCrashes(t *testing.T) {
 				clock := func() time.Time { return now }
 				fs := newTestFS(t, s, store.Options{Now: clock})
 				ctx := context.Background()
-				must(t, fs.store.InitTrash(ctx))
+				require.NoError(t, fs.store.InitTrash(ctx))
 				before := map[string][]byte{"/dir/large": large, "/dir/small": small, "/other/large": third}
 				for p, data := range before {
-					must(t, fs.Put(ctx, p, data))
+					require.NoError(t, fs.Put(ctx, p, data))
 				}
 				writes := 0
 				s.SetFaults(func(_ uint32, op, _ string) (error, error) {
@@ -158,18 +159,14 @@ func TestFsckRepairsCrashes(t *testing.T) {
 				repaired := inspect(t, after, true)
 				if left := unrepaired(repaired); len(left) > 0 && err != nil {
 					left = slices.DeleteFunc(left, func(f check.Finding) bool { return f.Problem == "abandoned upload" })
-					if len(left) > 0 {
-						t.Fatalf("crash at write %d: not repaired: %v", crash, left)
-					}
+					require.Empty(t, left, "crash at write %d: not repaired", crash)
 				}
 				if fmt.Sprint(problems(found)) != fmt.Sprint(problems(repaired)) && len(found) == 0 {
 					t.Fatalf("crash at write %d: found %v, repaired %v", crash, found, repaired)
 				}
 				if again := inspect(t, after, true); len(again) > 0 {
 					again = inspect(t, after, false) // a repair may expose another problem
-					if len(again) > 0 {
-						t.Fatalf("crash at write %d: after the repair of %v: %v", crash, repaired, again)
-					}
+					require.Empty(t, again, "crash at write %d: after the repair of %v", crash, repaired)
 				}
 				// Unrelated files are unchanged, and affected files are in their complete old or
 				// new state.
@@ -178,7 +175,7 @@ func TestFsckRepairsCrashes(t *testing.T) {
 					if errors.Is(err, ErrNotExist) || errors.Is(err, ErrUnfinished) {
 						continue
 					}
-					must(t, err)
+					require.NoError(t, err)
 					whole := bytes.Equal(b, small) || bytes.Equal(b, large) || bytes.Equal(b, second) || bytes.Equal(b, third)
 					if !whole || !listed(t, after, p) {
 						t.Fatalf("crash at write %d: %s is not whole, or not listed", crash, p)
@@ -189,14 +186,14 @@ func TestFsckRepairsCrashes(t *testing.T) {
 				}
 				now = now.Add(48 * time.Hour)
 				_, err = after.store.EmptyTrash(ctx)
-				must(t, err)
+				require.NoError(t, err)
 				now = now.Add(48 * time.Hour)
 				_, err = after.store.EmptyTrash(ctx)
-				must(t, err)
+				require.NoError(t, err)
 				needed := make(map[string]bool)
 				for _, key := range s.Keys(1, "file:") {
 					rec, err := after.groups.ReadRecord(ctx, strings.TrimPrefix(key, "file:"))
-					must(t, err)
+					require.NoError(t, err)
 					for _, x := range rec.Content.Extents {
 						for n := range x.Chunks() {
 							needed[format.ChunkKey(x.ID, n)] = true
@@ -208,9 +205,7 @@ func TestFsckRepairsCrashes(t *testing.T) {
 						t.Fatalf("crash at write %d: %s is garbage for ever", crash, key)
 					}
 				}
-				if more := inspect(t, after, false); len(more) > 0 {
-					t.Fatalf("crash at write %d: in the end: %v", crash, more)
-				}
+				require.Empty(t, inspect(t, after, false), "crash at write %d: in the end", crash)
 				after.store.Close()
 			}
 		})
@@ -224,13 +219,11 @@ func TestFsckFindsDamage(t *testing.T) {
 	fs := newTestFS(t, s, store.Options{Now: func() time.Time { return now }})
 	ctx := context.Background()
 	data := kvtest.Random(300_000, 1)
-	must(t, fs.Put(ctx, "/a/session", data))
-	must(t, fs.Move(ctx, "/a/session", "/a/b/blob"))
-	must(t, fs.Put(ctx, "/a/b/small", []byte("small")))
+	require.NoError(t, fs.Put(ctx, "/a/session", data))
+	require.NoError(t, fs.Move(ctx, "/a/session", "/a/b/blob"))
+	require.NoError(t, fs.Put(ctx, "/a/b/small", []byte("small")))
 	now = now.Add(48 * time.Hour)
-	if f := inspect(t, fs, false); len(f) > 0 {
-		t.Fatal(f)
-	}
+	require.Empty(t, inspect(t, fs, false))
 	steps := []struct {
 		break_ func()
 		want   string
@@ -250,9 +243,7 @@ func TestFsckFindsDamage(t *testing.T) {
 		}
 		inspect(t, fresh, true)
 		inspect(t, fresh, true)
-		if left := inspect(t, fresh, false); len(left) > 0 {
-			t.Fatalf("%s: left: %v", step.want, left)
-		}
+		require.Empty(t, inspect(t, fresh, false), "%s: left", step.want)
 		for _, p := range []string{"/a/b/blob", "/a/b/small"} {
 			if !listed(t, fresh, p) || !listed(t, fresh, "/a/b") || !listed(t, fresh, "/a") {
 				t.Fatalf("%s: %s is not listed", step.want, p)
@@ -265,7 +256,7 @@ func TestFsckFindsDamage(t *testing.T) {
 	if found := problems(inspect(t, fs, true)); found["unreadable record"] != 1 {
 		t.Fatal(found)
 	}
-	must(t, fs.Put(ctx, "/a/b/small", []byte("small")))
+	require.NoError(t, fs.Put(ctx, "/a/b/small", []byte("small")))
 	s.Damage(1, "chunk:")
 	_, _ = fs.Get(ctx, "/a/b/blob")
 	if found := problems(inspect(t, fs, true)); found["quarantined file"] != 1 {
@@ -289,7 +280,7 @@ func TestFsckWhileRegistriesRun(t *testing.T) {
 		}
 		ctx := context.Background()
 		// Set the trash cursor, so that the test does not scan the trash lists of the past 40 days.
-		must(t, emptiedUntil(s, now.Unix()/3600-24))
+		require.NoError(t, emptiedUntil(s, now.Unix()/3600-24))
 		s.SetFaults(nil, func() time.Duration { return time.Duration(rand.IntN(20)) * time.Microsecond })
 		// This semaphore lets the clock jump only while no operation is running, because a real
 		// operation never takes as long as the grace period.
@@ -302,36 +293,36 @@ func TestFsckWhileRegistriesRun(t *testing.T) {
 				r := rand.New(rand.NewPCG(seed, uint64(w)))
 				fs := newTestFS(t, s, store.Options{Now: clock})
 				for step := range 20 {
-					must(t, working.Acquire(ctx, 1))
+					require.NoError(t, working.Acquire(ctx, 1))
 					p := fmt.Sprintf("/shared/%d/%d", r.IntN(2), w)
 					data := kvtest.Random(r.IntN(3)*100_000, uint64(step))
 					switch r.IntN(5) {
 					case 0, 1:
-						must(t, fs.Put(ctx, p, data))
+						require.NoError(t, fs.Put(ctx, p, data))
 						content[w][p] = data
 					case 2:
 						session := fmt.Sprintf("/repo/_uploads/%d-%d", w, step)
-						must(t, fs.SetAttrs(ctx, session, map[string][]byte{"startedat": {1}}, true))
+						require.NoError(t, fs.SetAttrs(ctx, session, map[string][]byte{"startedat": {1}}, true))
 						wr, err := fs.Resume(ctx, session)
-						must(t, err)
+						require.NoError(t, err)
 						_, err = wr.Write(data)
-						must(t, err)
-						must(t, wr.Commit(ctx))
-						must(t, fs.Move(ctx, session, p))
+						require.NoError(t, err)
+						require.NoError(t, wr.Commit(ctx))
+						require.NoError(t, fs.Move(ctx, session, p))
 						content[w][p] = data
 					case 3:
 						if content[w][p] != nil {
-							must(t, fs.Delete(ctx, p))
+							require.NoError(t, fs.Delete(ctx, p))
 							delete(content[w], p)
 						}
 					case 4:
 						if content[w][p] != nil {
-							must(t, fs.Renew(ctx, p))
+							require.NoError(t, fs.Renew(ctx, p))
 						}
 					}
 					working.Release(1)
 					if r.IntN(4) == 0 {
-						must(t, working.Acquire(ctx, 3))
+						require.NoError(t, working.Acquire(ctx, 3))
 						mu.Lock()
 						now = now.Add(30 * time.Hour)
 						mu.Unlock()
@@ -348,7 +339,7 @@ func TestFsckWhileRegistriesRun(t *testing.T) {
 				inspect(t, fs, true)
 				scrub(t, fs, true)
 				_, err := fs.store.EmptyTrash(ctx)
-				must(t, err)
+				require.NoError(t, err)
 				select {
 				case <-done:
 					return
@@ -385,13 +376,13 @@ func TestWriterFailsAfterGracePeriod(t *testing.T) {
 	ctx := context.Background()
 	for size, stored := range map[int]bool{100: true, 300_000: false} {
 		w, err := fs.Create(ctx, fmt.Sprint("/", size))
-		must(t, err)
+		require.NoError(t, err)
 		_, err = w.Write(kvtest.Random(size, 1))
-		must(t, err)
+		require.NoError(t, err)
 		now = now.Add(store.MinContentGrace)
 		if err := w.Commit(ctx); (err == nil) != stored {
 			t.Errorf("%d bytes: %v", size, err)
 		}
-		must(t, w.Cancel(ctx))
+		require.NoError(t, w.Cancel(ctx))
 	}
 }

@@ -14,6 +14,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
@@ -128,7 +130,7 @@ func listed(t *testing.T, fs *FS, p string) bool {
 	if errors.Is(err, ErrNotExist) {
 		return false
 	}
-	must(t, err)
+	require.NoError(t, err)
 	for _, e := range entries {
 		if e.Name == path.Base(p) {
 			return true
@@ -151,24 +153,24 @@ func TestConcurrentUploads(t *testing.T) {
 			wg.Go(func() {
 				session := fmt.Sprintf("/r/_uploads/%d", i)
 				data := kvtest.Random(400_000+i*1000, uint64(i))
-				must(t, fs.SetAttrs(ctx, session, map[string][]byte{"startedat": []byte("now")}, true))
+				require.NoError(t, fs.SetAttrs(ctx, session, map[string][]byte{"startedat": []byte("now")}, true))
 				for off := 0; off < len(data); {
 					w, err := fs.Resume(ctx, session)
-					must(t, err)
+					require.NoError(t, err)
 					n := min(len(data)-off, 150_000)
 					_, err = w.Write(data[off : off+n])
-					must(t, err)
-					must(t, w.Close())
+					require.NoError(t, err)
+					require.NoError(t, w.Close())
 					off += n
 				}
 				w, err := fs.Resume(ctx, session)
-				must(t, err)
-				must(t, w.Commit(ctx))
+				require.NoError(t, err)
+				require.NoError(t, w.Commit(ctx))
 				if i%2 == 0 {
-					must(t, w.Cancel(ctx))
+					require.NoError(t, w.Cancel(ctx))
 					return
 				}
-				must(t, fs.Move(ctx, session, fmt.Sprintf("/blobs/%d", i%4))) // two uploads move to each destination
+				require.NoError(t, fs.Move(ctx, session, fmt.Sprintf("/blobs/%d", i%4))) // two uploads move to each destination
 			})
 		}
 		wg.Wait()
@@ -179,13 +181,13 @@ func TestConcurrentUploads(t *testing.T) {
 		chunks := 0
 		for _, i := range []int{1, 3} {
 			b, err := fs.Get(ctx, fmt.Sprintf("/blobs/%d", i))
-			must(t, err)
+			require.NoError(t, err)
 			same := bytes.Equal(b, kvtest.Random(400_000+i*1000, uint64(i))) || bytes.Equal(b, kvtest.Random(404_000+i*1000, uint64(i+4)))
 			if !same {
 				t.Fatalf("blob %d is neither upload", i)
 			}
 			rec, err := fs.groups.ReadRecord(ctx, fmt.Sprintf("/blobs/%d", i))
-			must(t, err)
+			require.NoError(t, err)
 			for _, e := range rec.Content.Extents {
 				chunks += e.Chunks()
 			}

@@ -45,9 +45,7 @@ func names(entries []Entry) (names []string) {
 func mustGet(t *testing.T, fs *FS, p string, want []byte) {
 	t.Helper()
 	got, err := fs.Get(context.Background(), p)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	if !bytes.Equal(got, want) {
 		t.Fatalf("%s holds %d bytes that differ from the %d written", p, len(got), len(want))
 	}
@@ -55,16 +53,8 @@ func mustGet(t *testing.T, fs *FS, p string, want []byte) {
 
 func mustNotExist(t *testing.T, fs *FS, p string) {
 	t.Helper()
-	if _, err := fs.Get(context.Background(), p); !errors.Is(err, ErrNotExist) {
-		t.Fatalf("get %s: %v, ErrNotExist expected", p, err)
-	}
-}
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
+	_, err := fs.Get(context.Background(), p)
+	require.ErrorIs(t, err, ErrNotExist, "get %s", p)
 }
 
 func eachSetup(t *testing.T, test func(t *testing.T, s *kvtest.Mem)) {
@@ -82,21 +72,21 @@ func TestPutGet(t *testing.T) {
 		for i, size := range sizes {
 			p := fmt.Sprintf("/a/%d/file", size)
 			data := kvtest.Random(size, uint64(i))
-			must(t, fs.Put(ctx, p, data))
+			require.NoError(t, fs.Put(ctx, p, data))
 			mustGet(t, fs, p, data)
 			info, err := fs.Stat(ctx, p)
-			must(t, err)
+			require.NoError(t, err)
 			if info.Size != int64(size) || info.Dir || info.Path != p {
 				t.Fatalf("stat: %+v", info)
 			}
 			entries, err := fs.List(ctx, fmt.Sprintf("/a/%d", size))
-			must(t, err)
+			require.NoError(t, err)
 			if len(entries) != 1 || entries[0].Size != int64(size) || entries[0].Kind != format.KindFile {
 				t.Fatalf("list: %+v", entries)
 			}
 		}
 		entries, err := fs.List(ctx, "/")
-		must(t, err)
+		require.NoError(t, err)
 		if !slices.Equal(names(entries), []string{"a"}) || entries[0].Kind != format.KindDir {
 			t.Fatalf("root: %+v", entries)
 		}
@@ -109,25 +99,25 @@ func TestReaderRanges(t *testing.T) {
 	ctx := context.Background()
 	data := kvtest.Random(900_001, 7)
 	w, err := fs.Create(ctx, "/f")
-	must(t, err)
+	require.NoError(t, err)
 	for _, piece := range [][]byte{data[:100_000], data[100_000:700_000], data[700_000:]} {
 		_, err := w.Write(piece)
-		must(t, err)
-		must(t, w.Close())
+		require.NoError(t, err)
+		require.NoError(t, w.Close())
 		w, err = fs.Resume(ctx, "/f") // several extents of odd sizes
-		must(t, err)
+		require.NoError(t, err)
 	}
-	must(t, w.Commit(ctx))
-	must(t, w.Close())
+	require.NoError(t, w.Commit(ctx))
+	require.NoError(t, w.Close())
 	f, err := fs.Open(ctx, "/f")
-	must(t, err)
+	require.NoError(t, err)
 	size := int64(len(data))
 	for _, r := range [][2]int64{{0, -1}, {0, 1}, {1, -1}, {65535, 2}, {99_999, 2}, {131072, 131072}, {size - 1, -1},
 		{size, -1}, {size + 5, -1}, {12345, 400_000}, {699_999, 200_002}, {5, 0}} {
 		rd := f.Reader(ctx, r[0], r[1])
 		got, err := io.ReadAll(rd)
-		must(t, err)
-		must(t, rd.Close())
+		require.NoError(t, err)
+		require.NoError(t, rd.Close())
 		from := min(r[0], size)
 		to := size
 		if r[1] >= 0 {
@@ -139,11 +129,10 @@ func TestReaderRanges(t *testing.T) {
 	}
 	rd := f.Reader(ctx, 0, -1) // this reader is abandoned midway
 	_, err = io.CopyN(io.Discard, rd, 100)
-	must(t, err)
-	must(t, rd.Close())
-	if _, err := rd.Read(make([]byte, 1)); !errors.Is(err, io.ErrClosedPipe) {
-		t.Fatalf("read after close: %v", err)
-	}
+	require.NoError(t, err)
+	require.NoError(t, rd.Close())
+	_, err = rd.Read(make([]byte, 1))
+	require.ErrorIs(t, err, io.ErrClosedPipe, "read after close")
 }
 
 func TestOverwriteKeepsOldContentForReaders(t *testing.T) {
@@ -152,27 +141,25 @@ func TestOverwriteKeepsOldContentForReaders(t *testing.T) {
 	fs := newTestFS(t, s, store.Options{Now: func() time.Time { return now }})
 	ctx := context.Background()
 	old, fresh := kvtest.Random(400_000, 1), kvtest.Random(300_000, 2)
-	must(t, fs.Put(ctx, "/f", old))
+	require.NoError(t, fs.Put(ctx, "/f", old))
 	f, err := fs.Open(ctx, "/f")
-	must(t, err)
-	must(t, fs.Put(ctx, "/f", fresh))
+	require.NoError(t, err)
+	require.NoError(t, fs.Put(ctx, "/f", fresh))
 	r := f.Reader(ctx, 0, -1)
 	got, err := io.ReadAll(r)
-	must(t, err)
+	require.NoError(t, err)
 	if !bytes.Equal(got, old) {
 		t.Fatal("a reader that was open before an overwrite did not see the old content")
 	}
 	before := len(s.Keys(1, "chunk:"))
 	now = now.Add(3 * time.Hour)
 	reaped, err := fs.store.EmptyTrash(ctx)
-	must(t, err)
+	require.NoError(t, err)
 	if reaped.Chunks != 3 || len(s.Keys(1, "chunk:")) != before-3 {
 		t.Fatalf("reaped %+v, %d of %d chunks left", reaped, len(s.Keys(1, "chunk:")), before)
 	}
 	mustGet(t, fs, "/f", fresh)
-	if left := s.Keys(1, "trash:"); len(left) != 0 {
-		t.Fatalf("trash logs left: %v", left)
-	}
+	require.Empty(t, s.Keys(1, "trash:"), "trash logs left")
 }
 
 func TestResumeAcrossProcesses(t *testing.T) {
@@ -180,29 +167,24 @@ func TestResumeAcrossProcesses(t *testing.T) {
 		ctx := context.Background()
 		var want []byte
 		w, err := newTestFS(t, s, store.Options{}).Create(ctx, "/up/data")
-		must(t, err)
+		require.NoError(t, err)
 		for i, n := range []int{10, 70_000, 0, 128 << 10, 500_000, 1} {
 			piece := kvtest.Random(n, uint64(i))
 			_, err = w.Write(piece)
-			must(t, err)
+			require.NoError(t, err)
 			want = append(want, piece...)
-			must(t, w.Close())
-			must(t, w.Close())
-			if w.Size() != int64(len(want)) {
-				t.Fatalf("size after close %d, %d written", w.Size(), len(want))
-			}
+			require.NoError(t, w.Close())
+			require.NoError(t, w.Close())
+			require.Equal(t, int64(len(want)), w.Size(), "size after close")
 			fs := newTestFS(t, s, store.Options{})
-			if _, err := fs.Open(ctx, "/up/data"); !errors.Is(err, ErrUnfinished) {
-				t.Fatalf("open of an unfinished file: %v", err)
-			}
+			_, err := fs.Open(ctx, "/up/data")
+			require.ErrorIs(t, err, ErrUnfinished, "open of an unfinished file")
 			w, err = fs.Resume(ctx, "/up/data")
-			must(t, err)
-			if w.Size() != int64(len(want)) {
-				t.Fatalf("size after resume %d, %d written", w.Size(), len(want))
-			}
+			require.NoError(t, err)
+			require.Equal(t, int64(len(want)), w.Size(), "size after resume")
 		}
-		must(t, w.Commit(ctx))
-		must(t, w.Close())
+		require.NoError(t, w.Commit(ctx))
+		require.NoError(t, w.Close())
 		mustGet(t, newTestFS(t, s, store.Options{}), "/up/data", want)
 	})
 }
@@ -215,16 +197,16 @@ func TestIdleWriterChangesNothing(t *testing.T) {
 	ctx := context.Background()
 	data := kvtest.Random(300_000, 3)
 	w, err := fs.Create(ctx, "/up/data")
-	must(t, err)
+	require.NoError(t, err)
 	_, err = w.Write(data)
-	must(t, err)
+	require.NoError(t, err)
 	poll, err := fs.Resume(ctx, "/up/data")
-	must(t, err)
-	must(t, w.Close())
-	must(t, poll.Close())
+	require.NoError(t, err)
+	require.NoError(t, w.Close())
+	require.NoError(t, poll.Close())
 	w, err = fs.Resume(ctx, "/up/data")
-	must(t, err)
-	must(t, w.Commit(ctx))
+	require.NoError(t, err)
+	require.NoError(t, w.Commit(ctx))
 	mustGet(t, fs, "/up/data", data)
 }
 
@@ -232,21 +214,19 @@ func TestSecondWriterDoesNotSilentlyWin(t *testing.T) {
 	s := kvtest.NewMem(1, 2, 3)
 	ctx := context.Background()
 	a, err := newTestFS(t, s, store.Options{}).Create(ctx, "/up/data")
-	must(t, err)
+	require.NoError(t, err)
 	b, err := newTestFS(t, s, store.Options{}).Resume(ctx, "/up/data")
-	must(t, err)
+	require.NoError(t, err)
 	_, err = a.Write([]byte("from a"))
-	must(t, err)
+	require.NoError(t, err)
 	_, err = b.Write([]byte("from b"))
-	must(t, err)
-	must(t, a.Close())
-	if err := b.Close(); !errors.Is(err, quorum.ErrConcurrent) {
-		t.Fatalf("the second writer closed with %v, ErrConcurrent expected", err)
-	}
+	require.NoError(t, err)
+	require.NoError(t, a.Close())
+	require.ErrorIs(t, b.Close(), quorum.ErrConcurrent, "the second writer")
 	fs := newTestFS(t, s, store.Options{})
 	w, err := fs.Resume(ctx, "/up/data")
-	must(t, err)
-	must(t, w.Commit(ctx))
+	require.NoError(t, err)
+	require.NoError(t, w.Commit(ctx))
 	mustGet(t, fs, "/up/data", []byte("from a"))
 }
 
@@ -258,25 +238,23 @@ func TestCancel(t *testing.T) {
 			fs := newTestFS(t, s, store.Options{Now: func() time.Time { return now }})
 			ctx := context.Background()
 			w, err := fs.Create(ctx, "/up/data")
-			must(t, err)
+			require.NoError(t, err)
 			_, err = w.Write(kvtest.Random(300_000, 3))
-			must(t, err)
+			require.NoError(t, err)
 			if strings.HasPrefix(state, "committed") {
-				must(t, w.Commit(ctx))
+				require.NoError(t, w.Commit(ctx))
 			}
 			if strings.HasSuffix(state, "closed") {
-				must(t, w.Close())
+				require.NoError(t, w.Close())
 			}
-			must(t, w.Cancel(ctx))
-			must(t, w.Cancel(ctx))
-			must(t, w.Close())
+			require.NoError(t, w.Cancel(ctx))
+			require.NoError(t, w.Cancel(ctx))
+			require.NoError(t, w.Close())
 			mustNotExist(t, fs, "/up/data")
 			now = now.Add(3 * time.Hour)
 			_, err = fs.store.EmptyTrash(ctx)
-			must(t, err)
-			if left := s.Keys(1, "chunk:"); len(left) != 0 {
-				t.Fatalf("chunks left: %v", left)
-			}
+			require.NoError(t, err)
+			require.Empty(t, s.Keys(1, "chunk:"), "chunks left")
 		})
 	}
 }
@@ -286,38 +264,34 @@ func TestSessionIsOneRecord(t *testing.T) {
 	now := time.Now()
 	fs := newTestFS(t, s, store.Options{Now: func() time.Time { return now }})
 	ctx := context.Background()
-	must(t, fs.SetAttrs(ctx, "/up/1", map[string][]byte{"startedat": []byte("now")}, true))
+	require.NoError(t, fs.SetAttrs(ctx, "/up/1", map[string][]byte{"startedat": []byte("now")}, true))
 	w, err := fs.Create(ctx, "/up/1")
-	must(t, err)
+	require.NoError(t, err)
 	_, err = w.Write(kvtest.Random(200_000, 1))
-	must(t, err)
+	require.NoError(t, err)
 	if !fs.StageAttrs("/up/1", map[string][]byte{"hash": []byte("state")}) {
 		t.Fatal("the open writer was not found")
 	}
-	must(t, w.Close())
+	require.NoError(t, w.Close())
 	attrs, info, err := fs.Attrs(ctx, "/up/1")
-	must(t, err)
+	require.NoError(t, err)
 	if string(attrs["startedat"]) != "now" || string(attrs["hash"]) != "state" || !info.Open || info.Size != 200_000 {
 		t.Fatalf("attributes %q, info %+v", attrs, info)
 	}
 	w, err = fs.Resume(ctx, "/up/1")
-	must(t, err)
-	must(t, w.Commit(ctx))
-	must(t, fs.Move(ctx, "/up/1", "/blob"))
+	require.NoError(t, err)
+	require.NoError(t, w.Commit(ctx))
+	require.NoError(t, fs.Move(ctx, "/up/1", "/blob"))
 	mustGet(t, fs, "/blob", kvtest.Random(200_000, 1))
-	if err := fs.SetAttrs(ctx, "/up/1", map[string][]byte{"hash": nil}, false); !errors.Is(err, ErrNotExist) {
-		t.Fatalf("attributes of a session that is gone: %v", err)
-	}
+	require.ErrorIs(t, fs.SetAttrs(ctx, "/up/1", map[string][]byte{"hash": nil}, false), ErrNotExist, "attributes of a session that is gone")
 	// The removal of the tombstone is scheduled in the background.
 	require.Eventually(t, func() bool { return len(s.Keys(1, "trash:")) > 0 }, 20*time.Second, time.Millisecond)
 	fs.store.Close()
 	fs = newTestFS(t, s, store.Options{Now: func() time.Time { return now }})
 	now = now.Add(3 * time.Hour)
 	_, err = fs.store.EmptyTrash(ctx)
-	must(t, err)
-	if keys := s.Keys(1, "file:"); !slices.Equal(keys, []string{"file:/blob"}) {
-		t.Fatalf("records left: %v", keys)
-	}
+	require.NoError(t, err)
+	require.Equal(t, []string{"file:/blob"}, s.Keys(1, "file:"), "records left")
 	mustGet(t, fs, "/blob", kvtest.Random(200_000, 1))
 }
 
@@ -329,31 +303,29 @@ func TestDirectoryLogsAreCompacted(t *testing.T) {
 		fs := newTestFS(t, s, store.Options{Now: func() time.Time { return now }})
 		other := newTestFS(t, s, store.Options{Now: func() time.Time { return now }})
 		ctx := context.Background()
-		must(t, fs.Put(ctx, "/d/stays", []byte("1")))
+		require.NoError(t, fs.Put(ctx, "/d/stays", []byte("1")))
 		for i := range 600 {
 			p := fmt.Sprintf("/d/%040d", i)
-			must(t, fs.Put(ctx, p, nil))
-			must(t, fs.Delete(ctx, p))
+			require.NoError(t, fs.Put(ctx, p, nil))
+			require.NoError(t, fs.Delete(ctx, p))
 			if i%100 == 0 {
 				_, err := other.List(ctx, "/d") // caches a prefix of the log
-				must(t, err)
+				require.NoError(t, err)
 			}
 		}
 		now = now.Add(48 * time.Hour)
 		_, err := fs.dir("/d").Compact(ctx, func(before, after int) bool { return before > after })
-		must(t, err)
+		require.NoError(t, err)
 		for _, g := range s.Groups() {
 			if n := len(s.Values[g][format.DirKey("/d")].Data); n > 1000 {
 				t.Fatalf("the log in group %d has %d bytes for one name", g, n)
 			}
 		}
-		must(t, fs.Put(ctx, "/d/new", nil))
+		require.NoError(t, fs.Put(ctx, "/d/new", nil))
 		for i, f := range []*FS{fs, other, newTestFS(t, s, store.Options{})} {
 			entries, err := f.List(ctx, "/d")
-			must(t, err)
-			if !slices.Equal(names(entries), []string{"new", "stays"}) {
-				t.Fatalf("reader %d lists: %v", i, names(entries))
-			}
+			require.NoError(t, err)
+			require.Equal(t, []string{"new", "stays"}, names(entries), "reader %d", i)
 		}
 	})
 }
@@ -362,34 +334,28 @@ func TestMinorityOfGroupsDown(t *testing.T) {
 	s := kvtest.NewMem(1, 2, 3)
 	fs := newTestFS(t, s, store.Options{})
 	ctx := context.Background()
-	must(t, fs.Put(ctx, "/d/old", []byte("old")))
-	must(t, fs.Put(ctx, "/d/gone", []byte("old")))
+	require.NoError(t, fs.Put(ctx, "/d/old", []byte("old")))
+	require.NoError(t, fs.Put(ctx, "/d/gone", []byte("old")))
 	s.SetDown(2, true)
-	must(t, fs.Put(ctx, "/d/old", []byte("new")))
+	require.NoError(t, fs.Put(ctx, "/d/old", []byte("new")))
 	big := kvtest.Random(300_000, 1)
-	must(t, fs.Put(ctx, "/d/big", big))
-	must(t, fs.Delete(ctx, "/d/gone"))
+	require.NoError(t, fs.Put(ctx, "/d/big", big))
+	require.NoError(t, fs.Delete(ctx, "/d/gone"))
 	s.SetDown(2, false)
 	s.SetDown(1, true) // now the other groups must outvote group 2, which missed all these writes
 	mustGet(t, fs, "/d/old", []byte("new"))
 	mustGet(t, fs, "/d/big", big)
 	mustNotExist(t, fs, "/d/gone")
 	entries, err := newTestFS(t, s, store.Options{}).List(ctx, "/d")
-	must(t, err)
-	if !slices.Equal(names(entries), []string{"big", "old"}) {
-		t.Fatalf("list: %v", names(entries))
-	}
+	require.NoError(t, err)
+	require.Equal(t, []string{"big", "old"}, names(entries))
 	s.SetDown(3, true)
 	var q *quorum.Error
 	if _, err := fs.Get(ctx, "/d/old"); !errors.As(err, &q) || q.OK != 1 || q.Need != 2 {
 		t.Fatalf("get without a majority: %v", err)
 	}
-	if err := fs.Put(ctx, "/d/x", nil); !errors.As(err, &q) {
-		t.Fatalf("put without a majority: %v", err)
-	}
-	if err := fs.store.Check(ctx); !errors.As(err, &q) {
-		t.Fatalf("check without a majority: %v", err)
-	}
+	require.ErrorAs(t, fs.Put(ctx, "/d/x", nil), &q, "put without a majority")
+	require.ErrorAs(t, fs.store.Check(ctx), &q, "check without a majority")
 }
 
 func TestDamageIsNeverServed(t *testing.T) {
@@ -397,8 +363,8 @@ func TestDamageIsNeverServed(t *testing.T) {
 		fs := newTestFS(t, s, store.Options{Timeout: time.Second})
 		ctx := context.Background()
 		big := kvtest.Random(300_000, 1)
-		must(t, fs.Put(ctx, "/d/big", big))
-		must(t, fs.Put(ctx, "/d/small", []byte("small")))
+		require.NoError(t, fs.Put(ctx, "/d/big", big))
+		require.NoError(t, fs.Put(ctx, "/d/small", []byte("small")))
 		s.Lock()
 		for k, v := range s.Values[1] { // flip a bit in every value of one group
 			v.Data = slices.Clone(v.Data)

@@ -6,6 +6,8 @@ import (
 	"log/slog"
 	"testing"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -21,9 +23,7 @@ func newTestFS(t testing.TB, s kv.Store, opt store.Options) *FS {
 		opt.Logger = slog.New(slog.DiscardHandler)
 	}
 	store, err := store.New(s, opt)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	t.Cleanup(func() { store.Close() })
 	return New(store)
 }

@@ -3,9 +3,10 @@ package driverfs
 import (
 	"context"
 	"errors"
-	"slices"
 	"testing"
 	"time"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -18,30 +19,24 @@ func TestMove(t *testing.T) {
 		fs := newTestFS(t, s, store.Options{Now: func() time.Time { return now }})
 		ctx := context.Background()
 		big, other := kvtest.Random(500_000, 1), kvtest.Random(200_000, 2)
-		must(t, fs.Put(ctx, "/src/f", big))
-		must(t, fs.Put(ctx, "/dst/g", other))
+		require.NoError(t, fs.Put(ctx, "/src/f", big))
+		require.NoError(t, fs.Put(ctx, "/dst/g", other))
 		chunks := s.Keys(1, "chunk:")
-		must(t, fs.Move(ctx, "/src/f", "/dst/g"))
-		if !slices.Equal(s.Keys(1, "chunk:"), chunks) {
-			t.Fatal("a move touched chunks")
-		}
+		require.NoError(t, fs.Move(ctx, "/src/f", "/dst/g"))
+		require.Equal(t, chunks, s.Keys(1, "chunk:"), "a move touched chunks")
 		mustNotExist(t, fs, "/src/f")
 		mustGet(t, fs, "/dst/g", big)
-		if err := fs.Move(ctx, "/src/f", "/dst/h"); !errors.Is(err, ErrNotExist) {
-			t.Fatalf("move of a missing file: %v", err)
-		}
+		require.ErrorIs(t, fs.Move(ctx, "/src/f", "/dst/h"), ErrNotExist, "move of a missing file")
 		now = now.Add(3 * time.Hour)
 		_, err := fs.store.EmptyTrash(ctx)
-		must(t, err)
+		require.NoError(t, err)
 		mustGet(t, fs, "/dst/g", big)
-		must(t, fs.Delete(ctx, "/dst/g"))
+		require.NoError(t, fs.Delete(ctx, "/dst/g"))
 		now = now.Add(3 * time.Hour)
 		_, err = fs.store.EmptyTrash(ctx)
-		must(t, err)
+		require.NoError(t, err)
 		for _, g := range s.Groups() {
-			if left := append(s.Keys(g, "chunk:"), s.Keys(g, "owner:")...); len(left) != 0 {
-				t.Fatalf("group %d keeps %v", g, left)
-			}
+			require.Empty(t, append(s.Keys(g, "chunk:"), s.Keys(g, "owner:")...), "group %d", g)
 		}
 	})
 }
@@ -56,7 +51,7 @@ func TestHalfMovedContentSurvivesDelete(t *testing.T) {
 			fs := newTestFS(t, s, store.Options{Now: func() time.Time { return now }, Timeout: 5 * time.Second})
 			ctx := context.Background()
 			big := kvtest.Random(500_000, 1)
-			must(t, fs.Put(ctx, "/src/f", big))
+			require.NoError(t, fs.Put(ctx, "/src/f", big))
 			died := errors.New("killed")
 			placed := false
 			s.SetFaults(func(_ uint32, op, key string) (before, after error) {
@@ -66,14 +61,12 @@ func TestHalfMovedContentSurvivesDelete(t *testing.T) {
 				placed = op == "write" && key == format.RecordKey("/dst/g")
 				return nil, nil
 			}, nil)
-			if err := fs.Move(ctx, "/src/f", "/dst/g"); err == nil {
-				t.Fatal("the move did not notice that it died")
-			}
+			require.Error(t, fs.Move(ctx, "/src/f", "/dst/g"), "the move did not notice that it died")
 			s.SetFaults(nil, nil)
-			must(t, fs.Delete(ctx, deleted))
+			require.NoError(t, fs.Delete(ctx, deleted))
 			now = now.Add(3 * time.Hour)
 			_, err := fs.store.EmptyTrash(ctx)
-			must(t, err)
+			require.NoError(t, err)
 			kept := map[string]string{"/src/f": "/dst/g", "/dst/g": "/src/f"}[deleted]
 			mustGet(t, fs, kept, big)
 		})
@@ -86,38 +79,30 @@ func TestDeleteTree(t *testing.T) {
 		fs := newTestFS(t, s, store.Options{Now: func() time.Time { return now }})
 		ctx := context.Background()
 		for _, p := range []string{"/a/x/1", "/a/x/2", "/a/y/z/3", "/a/4", "/ab/5"} {
-			must(t, fs.Put(ctx, p, kvtest.Random(200_000, 1)))
+			require.NoError(t, fs.Put(ctx, p, kvtest.Random(200_000, 1)))
 		}
-		must(t, fs.Delete(ctx, "/a"))
+		require.NoError(t, fs.Delete(ctx, "/a"))
 		for _, p := range []string{"/a/x/1", "/a/x/2", "/a/y/z/3", "/a/4"} {
 			mustNotExist(t, fs, p)
 		}
 		for _, p := range []string{"/a", "/a/x", "/a/y/z"} {
-			if _, err := fs.Stat(ctx, p); !errors.Is(err, ErrNotExist) {
-				t.Fatalf("stat %s: %v", p, err)
-			}
-			if _, err := fs.List(ctx, p); !errors.Is(err, ErrNotExist) {
-				t.Fatalf("list %s: %v", p, err)
-			}
+			_, err := fs.Stat(ctx, p)
+			require.ErrorIs(t, err, ErrNotExist, "stat %s", p)
+			_, err = fs.List(ctx, p)
+			require.ErrorIs(t, err, ErrNotExist, "list %s", p)
 		}
-		if err := fs.Delete(ctx, "/a"); !errors.Is(err, ErrNotExist) {
-			t.Fatalf("second delete: %v", err)
-		}
+		require.ErrorIs(t, fs.Delete(ctx, "/a"), ErrNotExist, "second delete")
 		entries, err := fs.List(ctx, "/")
-		must(t, err)
-		if !slices.Equal(names(entries), []string{"ab"}) {
-			t.Fatalf("root: %+v", entries)
-		}
-		must(t, fs.Put(ctx, "/a/y/z/3", []byte("again"))) // recreate the deleted tree
+		require.NoError(t, err)
+		require.Equal(t, []string{"ab"}, names(entries), "root")
+		require.NoError(t, fs.Put(ctx, "/a/y/z/3", []byte("again"))) // recreate the deleted tree
 		mustGet(t, fs, "/a/y/z/3", []byte("again"))
 		entries, err = fs.List(ctx, "/a/y")
-		must(t, err)
-		if !slices.Equal(names(entries), []string{"z"}) {
-			t.Fatalf("recreated: %+v", entries)
-		}
+		require.NoError(t, err)
+		require.Equal(t, []string{"z"}, names(entries), "recreated")
 		now = now.Add(3 * time.Hour)
 		_, err = fs.store.EmptyTrash(ctx)
-		must(t, err)
+		require.NoError(t, err)
 		if n := len(s.Keys(1, "chunk:")); n != 2 {
 			t.Fatalf("%d chunks left, only the 2 of /ab/5 are needed", n)
 		}
@@ -128,18 +113,14 @@ func TestFilesAndDirectoriesDoNotReplaceEachOther(t *testing.T) {
 	s := kvtest.NewMem(1)
 	fs := newTestFS(t, s, store.Options{})
 	ctx := context.Background()
-	must(t, fs.Put(ctx, "/file", []byte("x")))
-	if err := fs.Put(ctx, "/file/below", nil); !errors.Is(err, ErrNotDir) {
-		t.Fatalf("put below a file: %v", err)
-	}
-	must(t, fs.Put(ctx, "/dir/f", []byte("y")))
-	if err := fs.Put(ctx, "/dir", nil); !errors.Is(err, ErrIsDir) {
-		t.Fatalf("put over a directory: %v", err)
-	}
+	require.NoError(t, fs.Put(ctx, "/file", []byte("x")))
+	require.ErrorIs(t, fs.Put(ctx, "/file/below", nil), ErrNotDir, "put below a file")
+	require.NoError(t, fs.Put(ctx, "/dir/f", []byte("y")))
+	require.ErrorIs(t, fs.Put(ctx, "/dir", nil), ErrIsDir, "put over a directory")
 	mustGet(t, fs, "/file", []byte("x"))
 	mustGet(t, fs, "/dir/f", []byte("y"))
 	entries, err := fs.List(ctx, "/")
-	must(t, err)
+	require.NoError(t, err)
 	if len(entries) != 2 || entries[0].Kind != format.KindDir || entries[1].Kind != format.KindFile {
 		t.Fatalf("root: %+v", entries)
 	}

@@ -9,6 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
@@ -21,7 +23,7 @@ func TestReadersHealChunks(t *testing.T) {
 				fs := newTestFS(t, s, store.Options{})
 				ctx := context.Background()
 				data := kvtest.Random(1<<20, 1)
-				must(t, fs.Put(ctx, "/blob", data))
+				require.NoError(t, fs.Put(ctx, "/blob", data))
 				want := s.Snapshot(3, "chunk:")
 				for _, g := range []uint32{1, 2} {
 					switch lose {
@@ -75,42 +77,34 @@ func TestQuarantine(t *testing.T) {
 			ctx := context.Background()
 			data := kvtest.Random(1<<20, 1)
 			p := "/blobs/" + lose[:4]
-			must(t, fs.Put(ctx, p, data))
+			require.NoError(t, fs.Put(ctx, p, data))
 			for _, g := range s.Groups() {
 				s.Damage(g, lose)
 			}
-			if _, err := fs.Get(ctx, p); err == nil {
-				t.Fatal("damaged content was read")
-			}
-			if _, err := fs.Get(ctx, p); !errors.Is(err, ErrQuarantined) {
-				t.Fatalf("damaged everywhere: %v", err)
-			}
+			_, err := fs.Get(ctx, p)
+			require.Error(t, err, "damaged content was read")
+			_, err = fs.Get(ctx, p)
+			require.ErrorIs(t, err, ErrQuarantined, "damaged everywhere")
 			info, err := fs.Stat(ctx, p)
-			must(t, err)
+			require.NoError(t, err)
 			if !info.Quarantined || !listed(t, fs, p) {
 				t.Fatalf("%+v", info)
 			}
-			if err := fs.Move(ctx, p, "/elsewhere"); !errors.Is(err, ErrQuarantined) {
-				t.Fatalf("move: %v", err)
-			}
-			if err := fs.Renew(ctx, p); !errors.Is(err, ErrQuarantined) {
-				t.Fatalf("renew: %v", err)
-			}
-			must(t, fs.Put(ctx, "/session", data))
-			must(t, fs.Move(ctx, "/session", p)) // pushed again
+			require.ErrorIs(t, fs.Move(ctx, p, "/elsewhere"), ErrQuarantined)
+			require.ErrorIs(t, fs.Renew(ctx, p), ErrQuarantined)
+			require.NoError(t, fs.Put(ctx, "/session", data))
+			require.NoError(t, fs.Move(ctx, "/session", p)) // pushed again
 			mustGet(t, fs, p, data)
 			for _, g := range s.Groups() {
 				s.Damage(g, lose)
 			}
 			_, _ = fs.Get(ctx, p)
-			must(t, fs.Delete(ctx, p))
+			require.NoError(t, fs.Delete(ctx, p))
 			mustNotExist(t, fs, p)
-			if listed(t, fs, p) {
-				t.Fatal("listed after the deletion")
-			}
+			require.False(t, listed(t, fs, p), "listed after the deletion")
 			now = now.Add(5 * time.Hour)
 			_, err = fs.store.EmptyTrash(ctx)
-			must(t, err)
+			require.NoError(t, err)
 			if lose == "chunk:" && len(s.Keys(1, "chunk:")) > 0 {
 				t.Fatal("damaged content was not removed")
 			}
@@ -128,18 +122,16 @@ func TestQuarantineOfMissingContent(t *testing.T) {
 		fs := newTestFS(t, s, store.Options{})
 		ctx := context.Background()
 		data := kvtest.Random(1<<20, 1)
-		must(t, fs.Put(ctx, "/blob", data))
+		require.NoError(t, fs.Put(ctx, "/blob", data))
 		keys := s.Keys(1, "chunk:")
 		for _, g := range s.Groups() {
 			s.RemovePrefix(g, keys[len(keys)-1])
 		}
-		if _, err := fs.Get(ctx, "/blob"); err == nil {
-			t.Fatal("content without its end was read")
-		}
-		if _, err := fs.Get(ctx, "/blob"); !errors.Is(err, ErrQuarantined) {
-			t.Fatalf("missing everywhere: %v", err)
-		}
-		must(t, fs.Put(ctx, "/blob", data))
+		_, err := fs.Get(ctx, "/blob")
+		require.Error(t, err, "content without its end was read")
+		_, err = fs.Get(ctx, "/blob")
+		require.ErrorIs(t, err, ErrQuarantined, "missing everywhere")
+		require.NoError(t, fs.Put(ctx, "/blob", data))
 		mustGet(t, fs, "/blob", data)
 	})
 }
@@ -151,7 +143,7 @@ func TestNoQuarantineWhileGroupIsUnreachable(t *testing.T) {
 		fs := newTestFS(t, s, store.Options{})
 		ctx := context.Background()
 		data := kvtest.Random(1<<20, 1)
-		must(t, fs.Put(ctx, "/blob", data))
+		require.NoError(t, fs.Put(ctx, "/blob", data))
 		s.Damage(1, "chunk:")
 		s.Damage(2, "chunk:")
 		s.SetDown(3, true)
@@ -159,10 +151,8 @@ func TestNoQuarantineWhileGroupIsUnreachable(t *testing.T) {
 			t.Fatal(err)
 		}
 		info, err := fs.Stat(ctx, "/blob")
-		must(t, err)
-		if info.Quarantined {
-			t.Fatal("quarantined although a group did not answer")
-		}
+		require.NoError(t, err)
+		require.False(t, info.Quarantined, "quarantined although a group did not answer")
 		s.SetDown(3, false)
 		mustGet(t, fs, "/blob", data)
 	})
@@ -180,7 +170,7 @@ func TestDamagedRecordsAreRestored(t *testing.T) {
 			s := kvtest.NewMem(list...)
 			fs := newTestFS(t, s, store.Options{})
 			ctx := context.Background()
-			must(t, fs.Put(ctx, "/file", []byte("content")))
+			require.NoError(t, fs.Put(ctx, "/file", []byte("content")))
 			for _, all := range []bool{false, true} {
 				for g := range bad {
 					s.Damage(uint32(g+1), "file:")

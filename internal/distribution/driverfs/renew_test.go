@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
@@ -20,13 +22,13 @@ func TestDeleteOlderKeepsNewerFiles(t *testing.T) {
 		ctx := context.Background()
 		data := kvtest.Random(200_000, 1)
 		for _, p := range []string{"/old/1", "/old/2", "/mixed/1", "/mixed/2", "/renewed/1"} {
-			must(t, fs.Put(ctx, p, data))
+			require.NoError(t, fs.Put(ctx, p, data))
 		}
 		now = now.Add(time.Hour)
 		cutoff := fs.clock.Next()
 		now = now.Add(time.Hour)
-		must(t, fs.Put(ctx, "/mixed/2", data))
-		must(t, fs.Renew(ctx, "/renewed/1"))
+		require.NoError(t, fs.Put(ctx, "/mixed/2", data))
+		require.NoError(t, fs.Renew(ctx, "/renewed/1"))
 		for p, want := range map[string]bool{"/old/1": true, "/old": true, "/mixed": false, "/mixed/2": false, "/renewed": false, "/renewed/1": false} {
 			gone, err := fs.DeleteOlder(ctx, p, cutoff)
 			if err != nil && !errors.Is(err, ErrNotExist) {
@@ -38,7 +40,7 @@ func TestDeleteOlderKeepsNewerFiles(t *testing.T) {
 		}
 		now = now.Add(5 * time.Hour)
 		_, err := fs.store.EmptyTrash(ctx)
-		must(t, err)
+		require.NoError(t, err)
 		for _, p := range []string{"/old", "/old/1", "/old/2", "/mixed/1"} {
 			mustNotExist(t, fs, p)
 			if listed(t, fs, p) {
@@ -55,10 +57,10 @@ func TestDeleteOlderKeepsNewerFiles(t *testing.T) {
 			t.Errorf("%d chunks, 4 are needed", n)
 		}
 		before, err := fs.Stat(ctx, "/renewed/1")
-		must(t, err)
-		must(t, fs.Renew(ctx, "/renewed/1"))
+		require.NoError(t, err)
+		require.NoError(t, fs.Renew(ctx, "/renewed/1"))
 		after, err := fs.Stat(ctx, "/renewed/1")
-		must(t, err)
+		require.NoError(t, err)
 		if before.Mtime >= after.Mtime || before.Written >= after.Written {
 			t.Errorf("renewed: %+v, before: %+v", after, before)
 		}
@@ -88,7 +90,7 @@ func TestRenewalWinsOverDeletion(t *testing.T) {
 			ctx := context.Background()
 			p := fmt.Sprintf("/blobs/%d/data", seed)
 			data := kvtest.Random(100_000, seed)
-			must(t, pusher.Put(ctx, p, data))
+			require.NoError(t, pusher.Put(ctx, p, data))
 			mu.Lock()
 			now = now.Add(time.Hour)
 			mu.Unlock()
@@ -130,7 +132,7 @@ func TestRenewalWinsOverDeletion(t *testing.T) {
 				t.Logf("seed %d: deleted: %v", seed, deleted)
 			}
 			_, err := collector.store.EmptyTrash(ctx)
-			must(t, err)
+			require.NoError(t, err)
 			if renewed == nil {
 				kept++
 				mustGet(t, pusher, p, data)
@@ -140,9 +142,7 @@ func TestRenewalWinsOverDeletion(t *testing.T) {
 			} else if isGone {
 				gone++
 				mustNotExist(t, pusher, p)
-				if listed(t, pusher, p) {
-					t.Fatalf("seed %d: the deleted file is listed", seed)
-				}
+				require.False(t, listed(t, pusher, p), "seed %d: the deleted file is listed", seed)
 			}
 			pusher.store.Close()
 			collector.store.Close()

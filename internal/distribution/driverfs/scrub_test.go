@@ -2,12 +2,13 @@ package driverfs
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
@@ -22,10 +23,10 @@ func scrub(t testing.TB, fs *FS, repair bool) (findings []check.Finding) {
 	ctx := context.Background()
 	c := NewChecker(fs, CheckOptions{Options: check.Options{Repair: repair}})
 	list, err := c.Slice(ctx, 0, 1)
-	must(t, err)
+	require.NoError(t, err)
 	for _, s := range list {
 		f, err := c.Sync(ctx, s)
-		must(t, err)
+		require.NoError(t, err)
 		findings = append(findings, f...)
 	}
 	return findings
@@ -44,20 +45,18 @@ func TestScrub(t *testing.T) {
 			ctx := context.Background()
 			for i := range 10 {
 				p := fmt.Sprintf("/d%d/file", i%3)
-				must(t, fs.Put(ctx, p, kvtest.Random(i*60_000, uint64(i))))
-				must(t, fs.Move(ctx, p, fmt.Sprintf("/m/%d", i)))
+				require.NoError(t, fs.Put(ctx, p, kvtest.Random(i*60_000, uint64(i))))
+				require.NoError(t, fs.Move(ctx, p, fmt.Sprintf("/m/%d", i)))
 			}
-			must(t, fs.Delete(ctx, "/m/3"))
-			must(t, fs.Delete(ctx, "/d0"))
+			require.NoError(t, fs.Delete(ctx, "/m/3"))
+			require.NoError(t, fs.Delete(ctx, "/d0"))
 			fs.store.Close()
 			fs = newTestFS(t, s, opt)
 			now = now.Add(5 * time.Hour)
 			_, err := fs.store.EmptyTrash(ctx)
-			must(t, err)
+			require.NoError(t, err)
 			scrub(t, fs, true) // catch writes that were still in flight
-			if f := scrub(t, fs, true); len(f) > 0 {
-				t.Fatal(f)
-			}
+			require.Empty(t, scrub(t, fs, true))
 			want := s.Snapshot(2, "")
 			switch lost {
 			case "everything":
@@ -84,12 +83,8 @@ func TestScrub(t *testing.T) {
 			if f := scrub(t, fs, false); len(f) == 0 || len(unrepaired(f)) != len(f) {
 				t.Fatalf("dry run: %v", f)
 			}
-			if left := unrepaired(scrub(t, fs, true)); len(left) > 0 {
-				t.Fatal(left)
-			}
-			if f := scrub(t, fs, true); len(f) > 0 {
-				t.Fatalf("left: %v", f)
-			}
+			require.Empty(t, unrepaired(scrub(t, fs, true)))
+			require.Empty(t, scrub(t, fs, true))
 			got := s.Snapshot(1, "")
 			for key, v := range want {
 				if strings.HasPrefix(key, "dir:") { // directory logs have the same entries, but in any order
@@ -125,18 +120,14 @@ func TestScrubReplacesDamageThatLooksNewer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := kvtest.NewMem(1, 2, 3)
 		fs := newTestFS(t, s, store.Options{})
-		must(t, fs.Put(context.Background(), "/file", []byte("content")))
+		require.NoError(t, fs.Put(context.Background(), "/file", []byte("content")))
 		s.Lock()
 		v := s.Values[2]["file:/file"]
 		v.Data, v.Timestamp = []byte("damaged"), v.Timestamp+5
 		s.Values[2]["file:/file"] = v
 		s.Unlock()
-		if left := unrepaired(scrub(t, fs, true)); len(left) > 0 {
-			t.Fatal(left)
-		}
-		if f := scrub(t, fs, true); len(f) > 0 {
-			t.Fatal(f)
-		}
+		require.Empty(t, unrepaired(scrub(t, fs, true)))
+		require.Empty(t, scrub(t, fs, true))
 	})
 }
 
@@ -148,9 +139,9 @@ func TestScrubQuarantines(t *testing.T) {
 		fs := newTestFS(t, s, store.Options{})
 		ctx := context.Background()
 		data := kvtest.Random(400_000, 1)
-		must(t, fs.Put(ctx, "/blob", data))
+		require.NoError(t, fs.Put(ctx, "/blob", data))
 		rec, err := fs.groups.ReadRecord(ctx, "/blob")
-		must(t, err)
+		require.NoError(t, err)
 		key := format.ChunkKey(rec.Content.Extents[0].ID, 1)
 		for _, lose := range []string{"damaged", "missing"} {
 			backup := s.Snapshot(3, key)
@@ -164,18 +155,15 @@ func TestScrubQuarantines(t *testing.T) {
 			if f := problems(scrub(t, fs, true)); f["lost content"] == 0 {
 				t.Fatalf("%s: %v", lose, f)
 			}
-			if _, err := fs.Get(ctx, "/blob"); !errors.Is(err, ErrQuarantined) {
-				t.Fatal(err)
-			}
+			_, err := fs.Get(ctx, "/blob")
+			require.ErrorIs(t, err, ErrQuarantined)
 			s.Lock()
 			for k, v := range backup {
 				s.Values[3][k] = kvtest.Stored{Data: []byte(v), Timestamp: 1, Flags: format.FlagsChunk}
 			}
 			s.Unlock()
 			scrub(t, fs, true)
-			if f := unrepaired(scrub(t, fs, true)); len(f) > 0 {
-				t.Fatal(f)
-			}
+			require.Empty(t, unrepaired(scrub(t, fs, true)))
 			mustGet(t, fs, "/blob", data)
 		}
 	})

@@ -26,28 +26,28 @@ func TestClocksThatDiffer(t *testing.T) {
 
 		for i := range 5 {
 			mine, theirs := kvtest.Random(100+i, 1), kvtest.Random(200_000+i, 2)
-			must(t, fast.Put(ctx, "/dir/file", mine))
+			require.NoError(t, fast.Put(ctx, "/dir/file", mine))
 			mustGet(t, slow, "/dir/file", mine)
-			must(t, slow.Put(ctx, "/dir/file", theirs))
+			require.NoError(t, slow.Put(ctx, "/dir/file", theirs))
 			mustGet(t, fast, "/dir/file", theirs)
-			must(t, fast.Put(ctx, "/dir/other", mine))
-			must(t, slow.Delete(ctx, "/dir"))
+			require.NoError(t, fast.Put(ctx, "/dir/other", mine))
+			require.NoError(t, slow.Delete(ctx, "/dir"))
 			mustNotExist(t, fast, "/dir/file")
 			mustNotExist(t, fast, "/dir/other")
 		}
 
 		ahead = time.Hour
 		data := kvtest.Random(1000, 3)
-		must(t, fast.Put(ctx, "/dir/file", data))
+		require.NoError(t, fast.Put(ctx, "/dir/file", data))
 		mustGet(t, slow, "/dir/file", data)
 		require.Error(t, slow.Put(ctx, "/dir/file", []byte("lost")))
 		require.Error(t, slow.Delete(ctx, "/dir/file"))
 		mustGet(t, fast, "/dir/file", data)
 		mustGet(t, slow, "/dir/file", data)
-		must(t, slow.Put(ctx, "/dir/new", data))
+		require.NoError(t, slow.Put(ctx, "/dir/new", data))
 
 		later = 55 * time.Minute // the clocks are now within the allowed skew
-		must(t, slow.Put(ctx, "/dir/file", []byte("not lost")))
+		require.NoError(t, slow.Put(ctx, "/dir/file", []byte("not lost")))
 		mustGet(t, fast, "/dir/file", []byte("not lost"))
 		require.Less(t, time.Since(began), time.Minute)
 	})

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -38,22 +40,22 @@ func TestMoveWhileTrashIsEmptied(t *testing.T) {
 			other := newTestFS(t, s.Mem, store.Options{Now: clock})
 			ctx := context.Background()
 			data := kvtest.Random(300_000, 1)
-			must(t, fs.Put(ctx, names[0], data))
+			require.NoError(t, fs.Put(ctx, names[0], data))
 			rec, err := fs.groups.ReadRecord(ctx, names[0])
-			must(t, err)
-			must(t, fs.store.AddTrash(ctx, format.TrashEntry{Timestamp: fs.clock.Next(), Content: rec.Content, Paths: []string{names[0]}}))
-			must(t, fs.store.Own(ctx, rec.Content.ID, fs.clock.Next(), names[1], names[0]))
+			require.NoError(t, err)
+			require.NoError(t, fs.store.AddTrash(ctx, format.TrashEntry{Timestamp: fs.clock.Next(), Content: rec.Content, Paths: []string{names[0]}}))
+			require.NoError(t, fs.store.Own(ctx, rec.Content.ID, fs.clock.Next(), names[1], names[0]))
 			now = now.Add(5 * time.Hour)
 			reads := 0
 			s.before = func(key string) {
 				if key == format.RecordKey(names[0]) || key == format.RecordKey(names[1]) {
 					if reads++; reads == 2 {
-						must(t, other.Move(ctx, names[0], names[1]))
+						require.NoError(t, other.Move(ctx, names[0], names[1]))
 					}
 				}
 			}
 			_, err = fs.store.EmptyTrash(ctx)
-			must(t, err)
+			require.NoError(t, err)
 			s.before = nil
 			mustGet(t, fs, names[1], data)
 		})

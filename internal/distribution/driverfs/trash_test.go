@@ -23,15 +23,15 @@ func TestTrashKeepsContentForTheGracePeriod(t *testing.T) {
 		fs := newTestFS(t, s, store.Options{Now: func() time.Time { return now }})
 		ctx := context.Background()
 		old := kvtest.Random(150_000, 1)
-		must(t, fs.Put(ctx, "/f", old))
+		require.NoError(t, fs.Put(ctx, "/f", old))
 		f, err := fs.Open(ctx, "/f")
-		must(t, err)
+		require.NoError(t, err)
 		now = now.Add(30 * time.Second)
 		thrown := now
-		must(t, fs.Delete(ctx, "/f"))
+		require.NoError(t, fs.Delete(ctx, "/f"))
 		for now.Sub(thrown) < time.Hour {
 			_, err := fs.store.EmptyTrash(ctx)
-			must(t, err)
+			require.NoError(t, err)
 			got, err := io.ReadAll(f.Reader(ctx, 0, -1))
 			require.NoError(t, err, "moved to the trash at minute %d, %s ago", minute, now.Sub(thrown))
 			require.Equal(t, old, got)
@@ -40,7 +40,7 @@ func TestTrashKeepsContentForTheGracePeriod(t *testing.T) {
 		now = thrown.Add(4 * time.Hour)
 		for range 2 { // a recently changed record adds another grace period
 			_, err = fs.store.EmptyTrash(ctx)
-			must(t, err)
+			require.NoError(t, err)
 			now = now.Add(4 * time.Hour)
 		}
 		require.Empty(t, s.Keys(1, "chunk:"), "moved to the trash at minute %d", minute)
