@@ -257,9 +257,7 @@ func TestUploadsLeaveNoFiles(t *testing.T) {
 			resp := a.do("PATCH", a.begin("hello"), bytes.NewReader(content))
 			require.Equal(t, http.StatusAccepted, resp.StatusCode)
 			end(resp.Header.Get("Location"))
-			list, err := d.List(context.Background(), uploadsOfHello)
-			require.NoError(t, err)
-			require.Empty(t, list)
+			require.Empty(t, listOf(t, d, uploadsOfHello))
 		})
 	}
 }

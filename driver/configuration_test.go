@@ -1,7 +1,6 @@
 package driver_test
 
 import (
-	"os"
 	"reflect"
 	"slices"
 	"strings"
@@ -11,6 +10,7 @@ import (
 	"github.com/distribution/distribution/v3/configuration"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
@@ -60,9 +60,8 @@ func distributionKeys(t reflect.Type, path string, list []string) []string {
 // The configuration package is tested against a list of Distribution's keys. This test checks that
 // the list is complete.
 func TestListOfDistributionsKeys(t *testing.T) {
-	text, err := os.ReadFile("../internal/config/testdata/distribution-keys.txt")
-	require.NoError(t, err)
+	text := filetest.Read(t, "../internal/config/testdata/distribution-keys.txt")
 	want := distributionKeys(reflect.TypeFor[configuration.Configuration](), "", nil)
 	slices.Sort(want)
-	require.Equal(t, strings.Join(want, "\n")+"\n", string(text))
+	require.Equal(t, strings.Join(want, "\n")+"\n", text)
 }

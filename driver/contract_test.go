@@ -53,9 +53,7 @@ func TestBadPaths(t *testing.T) {
 	}
 	require.Equal(t, before, c.Requests(0, wire.CmdWrite), "something was written")
 	put(t, d, "/...", "/a/..b", "/a/.b") // these are valid names
-	list, err := d.List(context.Background(), "/")
-	require.NoError(t, err)
-	require.ElementsMatch(t, []string{"/from", "/b", "/...", "/a"}, list)
+	require.ElementsMatch(t, []string{"/from", "/b", "/...", "/a"}, listOf(t, d, "/"))
 }
 
 // The driver must return exactly the expected error types and values, because Distribution uses
@@ -92,21 +90,15 @@ func TestTheRoot(t *testing.T) {
 	t.Parallel()
 	d := open(t, ellipticstest.Start(t), nil)
 	ctx := context.Background()
-	list, err := d.List(ctx, "/")
-	require.NoError(t, err)
-	require.Empty(t, list)
+	require.Empty(t, listOf(t, d, "/"))
 	put(t, d, "/a/b/c")
-	list, err = d.List(ctx, "/")
-	require.NoError(t, err)
-	require.Equal(t, []string{"/a"}, list)
+	require.Equal(t, []string{"/a"}, listOf(t, d, "/"))
 	fi, err := d.Stat(ctx, "/")
 	require.NoError(t, err)
 	require.True(t, fi.IsDir())
 	require.Equal(t, "/", fi.Path())
 	require.NoError(t, d.Delete(ctx, "/a"))
-	list, err = d.List(ctx, "/")
-	require.NoError(t, err)
-	require.Empty(t, list, "nothing of the driver's own stands in the root")
+	require.Empty(t, listOf(t, d, "/"), "nothing of the driver's own stands in the root")
 }
 
 func TestStatOfDirectories(t *testing.T) {
@@ -128,9 +120,7 @@ func TestListIsDirectChildren(t *testing.T) {
 	put(t, d, "/a/1", "/a/b/2", "/a/b/c/3", "/ab/4")
 	w := writer(t, d, "/a/unfinished", false)
 	require.NoError(t, w.Close())
-	list, err := d.List(context.Background(), "/a")
-	require.NoError(t, err)
-	require.ElementsMatch(t, []string{"/a/1", "/a/b"}, list)
+	require.ElementsMatch(t, []string{"/a/1", "/a/b"}, listOf(t, d, "/a"))
 }
 
 func TestDeleteIsExact(t *testing.T) {
@@ -146,17 +136,13 @@ func TestDeleteIsExact(t *testing.T) {
 		_, err := d.Stat(ctx, path)
 		require.Equal(t, missing(path), err)
 	}
-	list, err := d.List(ctx, "/")
-	require.NoError(t, err)
-	require.ElementsMatch(t, []string{"/ab", "/a-b", "/a.b"}, list)
+	require.ElementsMatch(t, []string{"/ab", "/a-b", "/a.b"}, listOf(t, d, "/"))
 	require.NoError(t, d.Delete(ctx, "/a-b/4"))
 	require.Equal(t, missing("/a"), d.Delete(ctx, "/a"))
 	require.Equal(t, "/ab", string(get(t, d, "/ab")))
 
 	put(t, d, "/a/b/again")
-	list, err = d.List(ctx, "/a/b")
-	require.NoError(t, err)
-	require.Equal(t, []string{"/a/b/again"}, list)
+	require.Equal(t, []string{"/a/b/again"}, listOf(t, d, "/a/b"))
 	w = writer(t, d, "/a/b/unfinished", true)
 	require.Zero(t, w.Size(), "the earlier content was deleted")
 	require.NoError(t, w.Cancel(ctx))
@@ -200,9 +186,7 @@ func TestNoEntriesBelowFiles(t *testing.T) {
 	require.Equal(t, "/from", string(get(t, d, "/from")))
 	require.Equal(t, "/file", string(get(t, d, "/file")))
 	require.Equal(t, "/dir/file", string(get(t, d, "/dir/file")))
-	list, err := d.List(ctx, "/")
-	require.NoError(t, err)
-	require.ElementsMatch(t, []string{"/file", "/from", "/dir"}, list)
+	require.ElementsMatch(t, []string{"/file", "/from", "/dir"}, listOf(t, d, "/"))
 }
 
 // Two clients push the same layer while a third one pulls it. A reader must receive the complete

@@ -25,9 +25,7 @@ func TestCreateWaitsForTheCluster(t *testing.T) {
 	d, err := factory.Create(ctx, driver.Name, map[string]any{"nodes": c.Remotes(), "groups": "1 2 3"})
 	require.NoError(t, err)
 	defer d.(*driver.Driver).Close()
-	names, err := d.List(ctx, "/dir")
-	require.NoError(t, err)
-	require.Equal(t, []string{"/dir/f"}, names)
+	require.Equal(t, []string{"/dir/f"}, listOf(t, d, "/dir"))
 }
 
 // If no majority of the groups is reachable, creating the driver waits until a majority is

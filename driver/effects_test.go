@@ -25,6 +25,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -286,9 +287,7 @@ func clientLog(t *testing.T, c *ellipticstest.Cluster, key string, level any) st
 	_, err = s.WithGroups(2).Read(t.Context(), s.Key("key"), 0, 0)
 	require.ErrorIs(t, err, elliptics.ErrNoRoute)
 	require.NoError(t, client.Close())
-	b, err := os.ReadFile(file)
-	require.NoError(t, err)
-	return string(b)
+	return filetest.Read(t, file)
 }
 
 // freePort returns a local address on which no node listens.

@@ -94,6 +94,13 @@ func get(t testing.TB, d storagedriver.StorageDriver, path string) []byte {
 	return b
 }
 
+func listOf(t testing.TB, d storagedriver.StorageDriver, dir string) []string {
+	t.Helper()
+	paths, err := d.List(t.Context(), dir)
+	require.NoError(t, err)
+	return paths
+}
+
 // random returns n bytes that depend only on the seed.
 func random(seed uint64, n int) []byte {
 	b := make([]byte, n)

@@ -33,9 +33,7 @@ func TestUploadLooksLikeADirectory(t *testing.T) {
 	require.NoError(t, d.PutContent(ctx, upload(1, state(5)), []byte("state of five")))
 	require.NoError(t, w.Close())
 
-	list, err := d.List(ctx, upload(1, ""))
-	require.NoError(t, err)
-	require.ElementsMatch(t, []string{upload(1, "startedat"), upload(1, "hashstates")}, list)
+	require.ElementsMatch(t, []string{upload(1, "startedat"), upload(1, "hashstates")}, listOf(t, d, upload(1, "")))
 	got, err := walk(d, uploadsOfHello, "", nil)
 	require.NoError(t, err)
 	require.Equal(t, []string{upload(1, ""), upload(1, "hashstates"), upload(1, "hashstates/sha256"), upload(1, state(5)), upload(1, "startedat")}, got)
@@ -104,9 +102,7 @@ func TestLateHashStatesAreDropped(t *testing.T) {
 				// Simulate a status request that read startedat before the upload finished.
 				_, err := d.Writer(ctx, upload(1, "data"), true)
 				require.Equal(t, missing(upload(1, "data")), err)
-				list, err := d.List(ctx, uploadsOfHello)
-				require.NoError(t, err)
-				require.Empty(t, list)
+				require.Empty(t, listOf(t, d, uploadsOfHello))
 			}
 		})
 	}
@@ -129,9 +125,7 @@ func TestPurgeFindsEveryUpload(t *testing.T) {
 	purged, errs := storage.PurgeUploads(ctx, d, time.Now().Add(-168*time.Hour), true)
 	require.Empty(t, errs)
 	require.ElementsMatch(t, []string{upload(2, ""), upload(3, "")}, purged)
-	list, err := d.List(ctx, uploadsOfHello)
-	require.NoError(t, err)
-	require.Equal(t, []string{upload(1, "")}, list)
+	require.Equal(t, []string{upload(1, "")}, listOf(t, d, uploadsOfHello))
 }
 
 // When a client disconnects, the registry stores the hash state with the cancelled context of the

@@ -425,6 +425,22 @@ func TestMaxQueued(t *testing.T) {
 	})
 }
 
+// writeAndReadBack checks ten versions of the ith key, which each have 2*n bytes.
+func writeAndReadBack(t *testing.T, s *elliptics.Session, key elliptics.Key, i, n int) {
+	for j := range 10 {
+		want := bytes.Repeat([]byte{byte(i), byte(j)}, n)
+		if _, err := s.WriteData(t.Context(), key, want); err != nil {
+			t.Error(err)
+		}
+		r, err := s.Read(t.Context(), key, 0, 0)
+		if err != nil || !bytes.Equal(want, r.Data) {
+			t.Errorf("key %d: %v, or other data", i, err)
+			return
+		}
+		r.Release()
+	}
+}
+
 func TestManyKeysInParallel(t *testing.T) {
 	longtest.SkipConcurrent(t)
 	_, n := cluster(t, 1, 2)
@@ -433,18 +449,7 @@ func TestManyKeysInParallel(t *testing.T) {
 	for i := range 64 {
 		wg.Go(func() {
 			key := s.Key(strings.Repeat("k", i+1))
-			for j := range 10 {
-				want := bytes.Repeat([]byte{byte(i), byte(j)}, 1+16*i*i)
-				if _, err := s.WriteData(t.Context(), key, want); err != nil {
-					t.Error(err)
-				}
-				r, err := s.Read(t.Context(), key, 0, 0)
-				if err != nil || !bytes.Equal(want, r.Data) {
-					t.Errorf("key %d: %v, or other data", i, err)
-					return
-				}
-				r.Release()
-			}
+			writeAndReadBack(t, s, key, i, 1+16*i*i)
 		})
 	}
 	wg.Wait()

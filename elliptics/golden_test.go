@@ -3,8 +3,6 @@ package elliptics_test
 import (
 	"context"
 	"encoding/json"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -401,19 +399,5 @@ func TestGoldenIterators(t *testing.T) {
 
 // The README of the captures must list exactly the captures that this client never sends.
 func TestCaptureDocument(t *testing.T) {
-	b, err := os.ReadFile(filepath.Join(captures, "README.md"))
-	require.NoError(t, err)
-	told := make(map[string]string)
-	for line := range strings.Lines(string(b)) {
-		if cells := strings.Split(line, "|"); len(cells) == 5 {
-			told[strings.Trim(cells[1], " `")] = strings.TrimSpace(cells[2])
-		}
-	}
-	for _, name := range vectors.Names(t, captures) {
-		want := ""
-		if reason := notSent[name]; reason != "" {
-			want = "no: " + reason
-		}
-		require.Equal(t, want, strings.TrimPrefix(told[name], "yes"), "the client's column of %s", name)
-	}
+	vectors.CheckDocument(t, captures, vectors.ClientColumn, notSent)
 }

@@ -457,18 +457,7 @@ func interopPipelined(t *testing.T, p *peer) {
 	for i := range 64 {
 		key := p.key(strconv.Itoa(i))
 		wg.Go(func() {
-			for j := range 10 {
-				want := bytes.Repeat([]byte{byte(i), byte(j)}, 1+200*i)
-				if _, err := p.WriteData(t.Context(), key, want); err != nil {
-					t.Error(err)
-				}
-				r, err := p.Read(t.Context(), key, 0, 0)
-				if err != nil || !bytes.Equal(want, r.Data) {
-					t.Errorf("key %d: %v, or other data", i, err)
-					return
-				}
-				r.Release()
-			}
+			writeAndReadBack(t, p.Session, key, i, 1+200*i)
 		})
 	}
 	wg.Wait()

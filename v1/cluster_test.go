@@ -75,3 +75,17 @@ func deadline(t *testing.T) context.Context {
 	t.Cleanup(cancel)
 	return ctx
 }
+
+func listOf(t *testing.T, s *v1.Store, dir string) []string {
+	t.Helper()
+	paths, err := s.List(deadline(t), dir)
+	require.NoError(t, err)
+	return paths
+}
+
+func contentOf(t *testing.T, s *v1.Store, path string) []byte {
+	t.Helper()
+	content, err := s.Get(deadline(t), path)
+	require.NoError(t, err)
+	return content
+}

@@ -41,13 +41,9 @@ func TestUnreachableGroup(t *testing.T) {
 		return err == nil
 	}, waitTimeout, 10*time.Millisecond, "group 1 was not taken back")
 
-	got, err := s.Get(ctx, "dir/changed")
-	require.NoError(t, err)
-	require.Equal(t, "after", string(got))
+	require.Equal(t, "after", string(contentOf(t, s, "dir/changed")))
 	require.NoError(t, s.Remove(ctx, "dir/old"))
-	list, err := s.List(ctx, "dir")
-	require.NoError(t, err)
-	require.Equal(t, []string{"dir/changed", "dir/new"}, list)
+	require.Equal(t, []string{"dir/changed", "dir/new"}, listOf(t, s, "dir"))
 }
 
 // Without a majority, writes fail, and no file is reported as missing.
@@ -85,8 +81,7 @@ func TestGroupMissesPart(t *testing.T) {
 	require.NoError(t, err)
 	require.EqualValues(t, len(content), n)
 	for range 3 {
-		got, err := s.Get(ctx, "stream")
-		require.NoError(t, err)
+		got := contentOf(t, s, "stream")
 		require.True(t, bytes.Equal(content, got))
 	}
 	rec, err := session.WithGroups(1).Read(ctx, key, 0, 0)
@@ -119,8 +114,7 @@ func TestReaderFailsOver(t *testing.T) {
 		}
 		return h.Command == wire.CmdRead && reads > 1
 	})
-	got, err := s.Get(ctx, "file")
-	require.NoError(t, err)
+	got := contentOf(t, s, "file")
 	require.True(t, bytes.Equal(content, got))
 	require.Positive(t, failing.Hits())
 	failing.Stop()

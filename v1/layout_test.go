@@ -73,20 +73,15 @@ func TestReadFilesOfOldDriver(t *testing.T) {
 		"images":     {"images/abc"},
 		"images/abc": {"images/abc/_private", "images/abc/json", "images/abc/layer"},
 	} {
-		list, err := s.List(ctx, dir)
-		require.NoError(t, err)
-		require.Equal(t, want, list)
+		require.Equal(t, want, listOf(t, s, dir))
 	}
-	got, err := s.Get(ctx, "images/abc/json")
-	require.NoError(t, err)
+	got := contentOf(t, s, "images/abc/json")
 	require.Equal(t, `{"id": "abc"}`, string(got))
-	got, err = s.Get(ctx, "images/abc/_private")
-	require.NoError(t, err)
+	got = contentOf(t, s, "images/abc/_private")
 	require.Empty(t, got)
-	got, err = s.Get(ctx, "images/abc/layer")
-	require.NoError(t, err)
+	got = contentOf(t, s, "images/abc/layer")
 	require.True(t, bytes.Equal(layer, got))
-	_, err = s.Get(ctx, "images/abc")
+	_, err := s.Get(ctx, "images/abc")
 	require.ErrorIs(t, err, v1.ErrIsDir)
 
 	require.NoError(t, s.Remove(ctx, "images"))
@@ -125,13 +120,9 @@ func TestDirectoryNamedAsTheIndex(t *testing.T) {
 	ctx := deadline(t)
 	require.NoError(t, s.Put(ctx, "docker/file", []byte("x")))
 	require.NoError(t, s.Put(ctx, "other/file", []byte("x")))
-	list, err := s.List(ctx, "docker")
-	require.NoError(t, err)
-	require.Equal(t, []string{"docker/file"}, list)
+	require.Equal(t, []string{"docker/file"}, listOf(t, s, "docker"))
 	require.NoError(t, s.Remove(ctx, "docker"))
-	list, err = s.List(ctx, "other")
-	require.NoError(t, err)
-	require.Equal(t, []string{"other/file"}, list)
+	require.Equal(t, []string{"other/file"}, listOf(t, s, "other"))
 }
 
 // Files that both drivers write concurrently to one directory are all listed.
@@ -154,9 +145,7 @@ func TestConcurrentDrivers(t *testing.T) {
 		p.write("dir", "DIRECTORY", "")
 	}
 	require.NoError(t, <-done)
-	list, err := s.List(ctx, "dir")
-	require.NoError(t, err)
-	require.Len(t, list, 2*each)
+	require.Len(t, listOf(t, s, "dir"), 2*each)
 }
 
 // Index entries without a record are not listed, and partly removed files can be removed

@@ -37,8 +37,7 @@ func TestContent(t *testing.T) {
 			path := "dir/" + strings.ReplaceAll(name, " ", "-")
 			require.NoError(t, s.Put(ctx, path, content))
 			for range 2 { // read each file twice
-				got, err := s.Get(ctx, path)
-				require.NoError(t, err)
+				got := contentOf(t, s, path)
 				require.True(t, bytes.Equal(content, got), "got %q", got)
 			}
 			size, err := s.Size(ctx, path)
@@ -59,9 +58,7 @@ func TestOverwrite(t *testing.T) {
 	ctx := deadline(t)
 	for _, content := range []string{"a long content at first", "short", ""} {
 		require.NoError(t, s.Put(ctx, "file", []byte(content)))
-		got, err := s.Get(ctx, "file")
-		require.NoError(t, err)
-		require.Equal(t, content, string(got))
+		require.Equal(t, content, string(contentOf(t, s, "file")))
 	}
 }
 
@@ -70,12 +67,8 @@ func TestUnicode(t *testing.T) {
 	ctx := deadline(t)
 	const path, content = "каталог/файл ∫ß∂", "содержание ∫ß∂ƒ 中文"
 	require.NoError(t, s.Put(ctx, path, []byte(content)))
-	got, err := s.Get(ctx, path)
-	require.NoError(t, err)
-	require.Equal(t, content, string(got))
-	list, err := s.List(ctx, "каталог")
-	require.NoError(t, err)
-	require.Equal(t, []string{path}, list)
+	require.Equal(t, content, string(contentOf(t, s, path)))
+	require.Equal(t, []string{path}, listOf(t, s, "каталог"))
 }
 
 func TestJSON(t *testing.T) {
@@ -120,8 +113,7 @@ func TestStream(t *testing.T) {
 		n, err := s.PutStream(ctx, "dir/stream", iotest.HalfReader(bytes.NewReader(content)))
 		require.NoError(t, err)
 		require.EqualValues(t, size, n)
-		got, err := s.Get(ctx, "dir/stream")
-		require.NoError(t, err)
+		got := contentOf(t, s, "dir/stream")
 		require.True(t, bytes.Equal(content, got), "%d bytes", size)
 		length, err := s.Size(ctx, "dir/stream")
 		require.NoError(t, err)
@@ -187,9 +179,7 @@ func TestList(t *testing.T) {
 		"a/sub":      {"a/sub/deep", "a/sub/three"},
 		"a/sub/deep": {"a/sub/deep/four"},
 	} {
-		got, err := s.List(ctx, dir)
-		require.NoError(t, err)
-		require.Equal(t, want, got, dir)
+		require.Equal(t, want, listOf(t, s, dir), dir)
 	}
 	_, err := s.List(ctx, "a/one")
 	require.ErrorIs(t, err, v1.ErrNotDir)
@@ -201,9 +191,7 @@ func TestList(t *testing.T) {
 
 	// A directory without entries is empty, not missing.
 	require.NoError(t, s.Remove(ctx, "ab/other"))
-	got, err := s.List(ctx, "ab")
-	require.NoError(t, err)
-	require.Empty(t, got)
+	require.Empty(t, listOf(t, s, "ab"))
 }
 
 // A path cannot be both a file and a directory: the old driver overwrote one with the other and
@@ -219,9 +207,7 @@ func TestFilesAndDirectories(t *testing.T) {
 		_, err := s.Get(ctx, path)
 		require.ErrorIs(t, err, v1.ErrPath, "%q", path)
 	}
-	got, err := s.Get(ctx, "a/file")
-	require.NoError(t, err)
-	require.Equal(t, "x", string(got))
+	require.Equal(t, "x", string(contentOf(t, s, "a/file")))
 }
 
 func TestRemove(t *testing.T) {
@@ -232,9 +218,7 @@ func TestRemove(t *testing.T) {
 	}
 	require.NoError(t, s.Remove(ctx, "a/one"))
 	require.ErrorIs(t, s.Remove(ctx, "a/one"), v1.ErrNotExist)
-	list, err := s.List(ctx, "a")
-	require.NoError(t, err)
-	require.Equal(t, []string{"a/sub", "a/two"}, list)
+	require.Equal(t, []string{"a/sub", "a/two"}, listOf(t, s, "a"))
 
 	require.NoError(t, s.Remove(ctx, "a"))
 	for _, path := range []string{"a", "a/two", "a/sub", "a/sub/three", "a/sub/deep", "a/sub/deep/four"} {
@@ -242,12 +226,8 @@ func TestRemove(t *testing.T) {
 		require.NoError(t, err)
 		require.False(t, exists, "%s", path)
 	}
-	list, err = s.List(ctx, "")
-	require.NoError(t, err)
-	require.Equal(t, []string{"ab"}, list, "a path with the same prefix must stay")
-	got, err := s.Get(ctx, "ab/other")
-	require.NoError(t, err)
-	require.Equal(t, "ab/other", string(got))
+	require.Equal(t, []string{"ab"}, listOf(t, s, ""), "a path with the same prefix must stay")
+	require.Equal(t, "ab/other", string(contentOf(t, s, "ab/other")))
 }
 
 // A failed stream leaves no file behind.
@@ -261,9 +241,7 @@ func TestBrokenStream(t *testing.T) {
 		exists, err := s.Exists(ctx, "dir/stream")
 		require.NoError(t, err)
 		require.False(t, exists)
-		list, err := s.List(ctx, "dir")
-		require.NoError(t, err)
-		require.Empty(t, list)
+		require.Empty(t, listOf(t, s, "dir"))
 	}
 }
 

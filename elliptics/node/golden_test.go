@@ -106,21 +106,7 @@ func TestGolden(t *testing.T) {
 
 // The README of the captures must list exactly the captures that this node answers differently.
 func TestCaptureDocument(t *testing.T) {
-	b, err := os.ReadFile(filepath.Join(captures, "README.md"))
-	require.NoError(t, err)
-	told := make(map[string]string)
-	for line := range strings.Lines(string(b)) {
-		if cells := strings.Split(line, "|"); len(cells) == 5 {
-			told[strings.Trim(cells[1], " `")] = strings.TrimSpace(cells[3])
-		}
-	}
-	for _, name := range vectors.Names(t, captures) {
-		want := ""
-		if reason := notAsCaptured[name]; reason != "" {
-			want = "no: " + reason
-		}
-		require.Equal(t, want, strings.TrimPrefix(told[name], "yes"), "the node's column of %s", name)
-	}
+	vectors.CheckDocument(t, captures, vectors.NodeColumn, notAsCaptured)
 }
 
 // before contains setup functions for the captures that require a state which no earlier capture

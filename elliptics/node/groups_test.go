@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
@@ -66,9 +67,7 @@ func TestGroupsOfADataDirectory(t *testing.T) {
 		kept, err := filepath.Glob(group + ".*")
 		require.NoError(t, err)
 		require.Len(t, kept, 1)
-		text, err := os.ReadFile(kept[0])
-		require.NoError(t, err)
-		require.Equal(t, "whatever", string(text), "it is kept")
+		require.Equal(t, "whatever", filetest.Read(t, kept[0]), "it is kept")
 	})
 	t.Run("a link to another disk", func(t *testing.T) {
 		dir, disk := used(1), filepath.Join(t.TempDir(), "group-1")

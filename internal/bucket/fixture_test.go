@@ -11,6 +11,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/restore"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
@@ -135,9 +136,8 @@ func checkFixture(t *testing.T, dir string) {
 	require.NoError(t, err)
 	require.Equal(t, current.Digest, digest.Digest(pinned))
 
-	secret, err := os.ReadFile(filepath.Join(dir, "token"))
-	require.NoError(t, err)
-	identity, err := tokenStore.Login(ctx, "", string(secret))
+	secret := filetest.Read(t, filepath.Join(dir, "token"))
+	identity, err := tokenStore.Login(ctx, "", secret)
 	require.NoError(t, err)
 	require.Equal(t, "robot:ci", identity.Name)
 	blocks, err := store.Blocks(ctx)

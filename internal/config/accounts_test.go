@@ -16,9 +16,7 @@ func TestAccounts(t *testing.T) {
 
 	users := file(t, "")
 	load := func(groups, rules string) *config.Settings {
-		s, err := config.Load(file(t, embedded+"auth: {htpasswd: {realm: r, path: "+users+"}, accounts: {groups: ["+groups+"]}}\n"+rules))
-		require.NoError(t, err)
-		return s
+		return mustLoad(t, embedded+"auth: {htpasswd: {realm: r, path: "+users+"}, accounts: {groups: ["+groups+"]}}\n"+rules)
 	}
 	s := load("", "")
 	require.Contains(t, fmt.Sprint(s.Warnings), "no effect without policy.access")

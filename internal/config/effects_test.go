@@ -173,8 +173,7 @@ func TestKeysThatInteract(t *testing.T) {
 
 func TestRetentionOfAttachedTagsIsReported(t *testing.T) {
 	for pattern, reported := range map[string]bool{"sha256-*": true, "*.sig": true, "sha-*": false, "*": false} {
-		s, err := config.Load(file(t, embedded+"policy: {retention: [{name: a, repositories: [a], newest: 1, tags: ['"+pattern+"']}]}"))
-		require.NoError(t, err)
+		s := mustLoad(t, embedded+"policy: {retention: [{name: a, repositories: [a], newest: 1, tags: ['"+pattern+"']}]}")
 		require.Equal(t, reported, strings.Contains(strings.Join(s.Warnings, ""), "attached tags"), pattern)
 	}
 }

@@ -211,20 +211,17 @@ func TestNull(t *testing.T) {
 	}
 	want, err := config.ParseParameters(map[string]any{"embedded": "/data"})
 	require.NoError(t, err)
-	s, err := config.Load(file(t, set))
-	require.NoError(t, err)
+	s := mustLoad(t, set)
 	require.Equal(t, want, s.Storage)
 	for _, null := range []string{"null", "~", ""} {
-		s, err = config.Load(file(t, strings.NewReplacer("[3]", null, " N", " "+null, "7s", null).Replace(set)))
-		require.NoError(t, err)
+		s = mustLoad(t, strings.NewReplacer("[3]", null, " N", " "+null, "7s", null).Replace(set))
 		require.Equal(t, want, s.Storage)
 	}
 	t.Setenv("REGISTRY_STORAGE_ELLIPTICS_EMBEDDED", "null")
 	_, err = config.Load(file(t, set))
 	require.ErrorContains(t, err, "storage.elliptics.nodes: missing")
 	t.Setenv("REGISTRY_STORAGE_ELLIPTICS_NODES", "db1:1025")
-	s, err = config.Load(file(t, set))
-	require.NoError(t, err)
+	s = mustLoad(t, set)
 	require.Equal(t, []string{"db1:1025"}, s.Storage.Nodes)
 }
 

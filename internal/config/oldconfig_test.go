@@ -34,6 +34,14 @@ func file(t *testing.T, text string) string {
 	return filetest.Temp(t, "config.yml", text)
 }
 
+// mustLoad loads the text of a valid configuration.
+func mustLoad(t *testing.T, text string) *config.Settings {
+	t.Helper()
+	s, err := config.Load(file(t, text))
+	require.NoError(t, err)
+	return s
+}
+
 func TestOldConfigurations(t *testing.T) {
 	debug, errors := slog.LevelDebug, slog.LevelWarn
 	for name, c := range map[string]struct {
@@ -175,8 +183,7 @@ storage:
 
 	// This registry's environment variables also apply to old files.
 	t.Setenv("REGISTRY_STORAGE_ELLIPTICS_NODES", "db9:1025:2")
-	s, err := config.Load(file(t, "storage: elliptics\nelliptics_nodes: db1:1025:2\n"))
-	require.NoError(t, err)
+	s := mustLoad(t, "storage: elliptics\nelliptics_nodes: db1:1025:2\n")
 	require.Equal(t, []string{"db9:1025:2"}, s.Storage.Nodes)
 }
 
@@ -253,8 +260,7 @@ func TestOldFileRefusesCurrentSections(t *testing.T) {
 func TestOlderThanMergeKeys(t *testing.T) {
 	text := filetest.Read(t, "testdata/old/before-merge-keys.yml")
 	environment(t, "SETTINGS_FLAVOR", "prod")
-	s, err := config.Load(file(t, strings.ReplaceAll(text, "logfle", "logfile")))
-	require.NoError(t, err)
+	s := mustLoad(t, strings.ReplaceAll(text, "logfle", "logfile"))
 	require.Equal(t, []string{"db1:1025:10", "db2:1026:10"}, s.Storage.Nodes)
 	require.Equal(t, []uint32{4, 5, 6}, s.Storage.Groups)
 	require.Equal(t, "/var/log/elliptics.log", s.Storage.LogFile)
@@ -286,8 +292,7 @@ func TestVerbosityTakesPrecedence(t *testing.T) {
 			"storage: elliptics\nelliptics_nodes: a:1:2\nelliptics_verbosity: %d\nelliptics_loglevel: debug\n",
 			"version: 0.1\nstorage: {elliptics: {nodes: a:1:2, verbosity: %d, loglevel: debug}}\n",
 		} {
-			s, err := config.Load(file(t, fmt.Sprintf(format, verbosity)))
-			require.NoError(t, err)
+			s := mustLoad(t, fmt.Sprintf(format, verbosity))
 			require.Equal(t, want, *s.Storage.LogLevel)
 			warned := strings.Contains(strings.Join(s.Warnings, "\n"), "loglevel: ignored, because verbosity takes precedence")
 			require.Equal(t, want != slog.LevelDebug, warned, "%q", s.Warnings)

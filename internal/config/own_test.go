@@ -11,8 +11,7 @@ import (
 
 func TestOwnKeys(t *testing.T) {
 	load := func(more string) *config.Config {
-		s, err := config.Load(file(t, "version: 0.1\nstorage: {elliptics: {embedded: /data}}\n"+more))
-		require.NoError(t, err)
+		s := mustLoad(t, "version: 0.1\nstorage: {elliptics: {embedded: /data}}\n"+more)
 		return s.Config
 	}
 	for _, none := range []string{"", "metrics:\n", "http: {addr: ':5000'}\n"} {

@@ -65,11 +65,10 @@ func TestAccessRules(t *testing.T) {
 		},
 	}
 	want.IndexGroups()
-	s, err := config.Load(file(t, embedded+rulesOfAccess))
-	require.NoError(t, err)
+	s := mustLoad(t, embedded+rulesOfAccess)
 	require.Equal(t, want, s.Policy.Access)
 
-	s, err = config.Load(file(t, embedded+"proxy: {remoteurl: https://registry.example.org}\n"+rulesOfAccess))
+	s, err := config.Load(file(t, embedded+"proxy: {remoteurl: https://registry.example.org}\n"+rulesOfAccess))
 	require.NoError(t, err, "a mirror has rules of access, too")
 	require.Equal(t, want, s.Policy.Access)
 
@@ -77,8 +76,7 @@ func TestAccessRules(t *testing.T) {
 		"": false, "policy:": false, "policy: {immutable: []}": false,
 		"policy: {access: []}": true, "policy: {access: }": true, "policy:\n  access:\n  # - {name: a}": true,
 	} {
-		s, err = config.Load(file(t, embedded+text+"\n"))
-		require.NoError(t, err)
+		s = mustLoad(t, embedded+text+"\n")
 		require.Equal(t, denies, s.Policy.Access != nil, text)
 	}
 }
@@ -160,6 +158,5 @@ func TestBadPolicies(t *testing.T) {
 }
 
 func TestRuleNamesAreUniqueWithinTheirSection(t *testing.T) {
-	_, err := config.Load(file(t, embedded+"policy: {quotas: [{name: a, prefix: x, tags: 1}], immutable: [{name: a, repositories: [a], tags: [b]}]}\n"))
-	require.NoError(t, err)
+	mustLoad(t, embedded+"policy: {quotas: [{name: a, prefix: x, tags: 1}], immutable: [{name: a, repositories: [a], tags: [b]}]}\n")
 }

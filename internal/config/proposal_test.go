@@ -54,8 +54,7 @@ policy: # s3cr3t
 
 func TestProposalGetsTheVariablesOfTheRegistry(t *testing.T) {
 	t.Setenv("REGISTRY_POLICY_QUOTAS_0_TAGS", "7")
-	settings, err := config.Load(file(t, "version: 0.1\nstorage: {elliptics: {embedded: /data}}\npolicy: {quotas: [{name: a, prefix: a}]}"))
-	require.NoError(t, err)
+	settings := mustLoad(t, "version: 0.1\nstorage: {elliptics: {embedded: /data}}\npolicy: {quotas: [{name: a, prefix: a}]}")
 	proposed, err := settings.Propose("policy: {quotas: [{name: b, prefix: b, tags: 1}]}")
 	require.NoError(t, err)
 	require.Equal(t, int64(7), proposed.Policy.Quotas[0].Tags)
@@ -65,8 +64,7 @@ func TestProposalGetsTheVariablesOfTheRegistry(t *testing.T) {
 // Each mistake could list or compare all known names. The test counts the allocated bytes, because
 // it cannot assert a time.
 func TestManyUnknownNamesAreRefusedCheaply(t *testing.T) {
-	settings, err := config.Load(file(t, "version: 0.1\nstorage: {elliptics: {embedded: /data}}"))
-	require.NoError(t, err)
+	settings := mustLoad(t, "version: 0.1\nstorage: {elliptics: {embedded: /data}}")
 	many := func(format string) string {
 		var list []string
 		for i := range 1000 {

@@ -117,13 +117,12 @@ func TestTolerated(t *testing.T) {
 
 // A value that is only unusual causes a warning, and an ordinary one causes nothing.
 func TestWarningsForUnusualValues(t *testing.T) {
-	s, err := config.Load(file(t, embedded+issuers+"policy: {access: [{name: a, repositories: [b], pull: [\"group:company:Domain\u00a0Admins\"]}]}\n"))
-	require.NoError(t, err)
+	s := mustLoad(t, embedded+issuers+"policy: {access: [{name: a, repositories: [b], pull: [\"group:company:Domain\u00a0Admins\"]}]}\n")
 	require.Empty(t, s.Tolerated)
 	require.Len(t, s.Warnings, 1)
 	require.Contains(t, s.Warnings[0], "no-break space")
 
-	s, err = config.Load(file(t, embedded+`validation: {manifests: {urls: {allow: ['^https?://a', '^h', '^(http|ftp)://', 'example'], deny: ['^http://', '^.*b']}}}
+	s, err := config.Load(file(t, embedded+`validation: {manifests: {urls: {allow: ['^https?://a', '^h', '^(http|ftp)://', 'example'], deny: ['^http://', '^.*b']}}}
 notifications: {endpoints: [{name: a, url: 'http://localhost', ignore: {actions: [pull, mount], mediatypes: [application/octet-stream]}}]}
 mirror: {images: [quay.io/a/b:1], platforms: [linux/x86_64, Windows/amd64, linux/arm/v7], registries: [{name: quay.io, username: a, password: b, private: ['a/**']}]}
 policy: {immutable: [{name: a, repositories: ['**'], tags: ['v*'], except: ['*-dev', v1-test]}]}
@@ -156,8 +155,7 @@ func TestClientsThatExist(t *testing.T) {
 
 	// A token server has users that the registry does not know.
 	certificate, _ := keyPair(t)
-	s, err := config.Load(file(t, embedded+"auth: {token: {realm: 'https://a', issuer: b, service: c, rootcertbundle: "+certificate+"}}\npolicy: {access: [{name: a, repositories: [b], push: [everyone, bob]}]}\n"))
-	require.NoError(t, err)
+	s = mustLoad(t, embedded+"auth: {token: {realm: 'https://a', issuer: b, service: c, rootcertbundle: "+certificate+"}}\npolicy: {access: [{name: a, repositories: [b], push: [everyone, bob]}]}\n")
 	require.Empty(t, s.Tolerated)
 	require.Empty(t, s.Warnings)
 }
@@ -179,8 +177,7 @@ func TestExclusionsAreRefused(t *testing.T) {
 // exceptions were meant to keep.
 func TestRetentionWithDoubtfulExceptions(t *testing.T) {
 	for except, rules := range map[string]int{"release-*": 1, "{v*, release-*}": 1, "release-.*": 0} {
-		s, err := config.Load(file(t, embedded+"policy: {retention: [{name: a, repositories: ['**'], tags: ['*'], newest: 1, except: ['"+except+"']}]}\n"))
-		require.NoError(t, err)
+		s := mustLoad(t, embedded+"policy: {retention: [{name: a, repositories: ['**'], tags: ['*'], newest: 1, except: ['"+except+"']}]}\n")
 		require.Len(t, s.Policy.Retention, rules, except)
 		require.Equal(t, rules == 0, strings.Contains(strings.Join(s.Tolerated, "\n"), "the rule deletes nothing until this is corrected"), except)
 	}

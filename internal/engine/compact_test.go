@@ -46,9 +46,7 @@ func TestCompactionOfDeletionsEnds(t *testing.T) {
 			fs := newMemFS()
 			opt := Options{FS: fs, SegmentSize: 64 << 10, Sync: SyncNone}
 			s := newStore(t, opt)
-			for i := range records {
-				require.NoError(t, set(s, key(i), pattern(i, 100)))
-			}
+			setPatterns(t, s, records, 100)
 			live := 0
 			for i := range records {
 				if kept(i) {
@@ -88,9 +86,7 @@ func TestCompactionKeepsTombstones(t *testing.T) {
 	fs := newMemFS()
 	opt := Options{FS: fs, SegmentSize: 32 << 10}
 	s := newStore(t, opt)
-	for i := range 6 { // fill the first segment, most of which stays live
-		require.NoError(t, set(s, key(i), pattern(i, 5000)))
-	}
+	setPatterns(t, s, 6, 5000) // fill the first segment, most of which stays live
 	require.NoError(t, set(s, key(99), pattern(99, 1500)))
 	require.NoError(t, remove(s, key(2)))
 	require.EqualValues(t, 2, s.active.id)
@@ -117,9 +113,7 @@ func TestCrashAfterCompaction(t *testing.T) {
 		fs := vfs.NewCrashableMem()
 		opt := Options{FS: fs, SegmentSize: 64 << 10}
 		s := newStore(t, opt)
-		for i := range 100 {
-			require.NoError(t, set(s, key(i), pattern(i, 3000)))
-		}
+		setPatterns(t, s, 100, 3000)
 		// Flush now, so that the index on disk has the records' old locations.
 		require.NoError(t, s.index.flush(context.Background()))
 		// The index on disk stores the log position up to which it is complete. Overwrite the

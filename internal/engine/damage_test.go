@@ -72,9 +72,7 @@ func TestFlippedBytes(t *testing.T) {
 func TestDamageIsNotACrash(t *testing.T) {
 	fs := newMemFS()
 	s := newStore(t, Options{FS: fs})
-	for i := range 10 {
-		require.NoError(t, set(s, key(i), pattern(i, 1000)))
-	}
+	setPatterns(t, s, 10, 1000)
 	require.NoError(t, s.Close())
 	name := filepath.Join("store", segmentFiles(t, fs)[0])
 	flip(t, fs, name, 3*int64(frameSize(1000))+8) // corrupt the header of the fourth frame
@@ -93,9 +91,7 @@ func TestEndOfTheLogIsIncomplete(t *testing.T) {
 		for _, short := range []int64{0, 1, 100} {
 			fs := newMemFS()
 			s := newStore(t, Options{FS: fs})
-			for i := range 5 {
-				require.NoError(t, set(s, key(i), pattern(i, size)))
-			}
+			setPatterns(t, s, 5, size)
 			end := int64(s.active.end)
 			killed := copyFiles(t, fs, "store")
 			name := segmentFiles(t, fs)[0]
@@ -136,9 +132,7 @@ func TestIndexIsRebuilt(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			fs := newMemFS()
 			s := newStore(t, Options{FS: fs, SegmentSize: 1 << 20})
-			for i := range 200 {
-				require.NoError(t, set(s, key(i), pattern(i, 20_000)))
-			}
+			setPatterns(t, s, 200, 20_000)
 			for i := range 100 {
 				require.NoError(t, remove(s, key(i)))
 			}

@@ -37,9 +37,7 @@ func TestDiskFails(t *testing.T) {
 			fs := vfs.NewMem()
 			disk := &badDisk{kind: kind, err: syscall.EIO}
 			s := newStore(t, Options{FS: disk.on(fs)})
-			for i := range 10 {
-				require.NoError(t, set(s, key(i), pattern(i, 5000)))
-			}
+			setPatterns(t, s, 10, 5000)
 			disk.bad.Store(true)
 			require.Error(t, set(s, key(3), []byte("never acknowledged")))
 			disk.bad.Store(false)
@@ -75,18 +73,14 @@ func TestDiskFull(t *testing.T) {
 	fs := vfs.NewMem()
 	disk := &badDisk{kind: errorfs.OpFilePreallocate, err: syscall.ENOSPC}
 	s := newStore(t, Options{FS: disk.on(fs), SegmentSize: 64 << 10})
-	for i := range 10 {
-		require.NoError(t, set(s, key(i), pattern(i, 5000)))
-	}
+	setPatterns(t, s, 10, 5000)
 	disk.bad.Store(true)
 	var full error
 	for i := 0; full == nil && i < 100; i++ { // write until the preallocated space is used up
 		full = set(s, key(100+i), pattern(i, 5000))
 	}
 	require.ErrorIs(t, full, ErrNoSpace)
-	for i := range 10 {
-		requireRecord(t, s, key(i), pattern(i, 5000))
-	}
+	requirePatterns(t, s, 10, 5000)
 	require.NoError(t, remove(s, key(9)), "deletions give space back")
 	require.NoError(t, s.Stats().ReadOnly)
 	disk.bad.Store(false)

@@ -24,9 +24,7 @@ func fullStore(t *testing.T) (*DB, *faultFS, Options) {
 	opt := Options{FS: fs, SegmentSize: 64 << 10, MinFree: 512 << 10, Logger: quiet, closeFlushTimeout: blockedFlush}
 	s := newStore(t, opt)
 	s.diskReserve.refill()
-	for i := range 100 {
-		require.NoError(t, set(s, key(i), pattern(i, 3000)))
-	}
+	setPatterns(t, s, 100, 3000)
 	require.Zero(t, s.diskReserve.missing())
 	fs.free(0)
 	fs.set(fault{full: true, err: syscall.ENOSPC, short: true}, 0)
@@ -45,9 +43,7 @@ func TestFullToTheLastByte(t *testing.T) {
 	s, fs, opt := fullStore(t)
 	within(t, 10*time.Second, "stopping", func() { _ = s.Close() })
 	s = newStore(t, opt)
-	for i := range 100 {
-		requireRecord(t, s, key(i), pattern(i, 3000))
-	}
+	requirePatterns(t, s, 100, 3000)
 	require.ErrorIs(t, set(s, key(1), pattern(1, 70_000)), ErrNoSpace)
 	for i := range 90 {
 		within(t, 10*time.Second, "a deletion", func() { require.NoError(t, remove(s, key(i))) })
@@ -219,9 +215,7 @@ func TestNoInodes(t *testing.T) {
 	fs := newFaultFS(newMemFS(), 1)
 	opt := Options{FS: fs, SegmentSize: 64 << 10, Logger: quiet}
 	s := newStore(t, opt)
-	for i := range 20 {
-		require.NoError(t, set(s, key(i), pattern(i, 3000)))
-	}
+	setPatterns(t, s, 20, 3000)
 	fs.set(fault{ops: "create", err: syscall.ENOSPC}, 0)
 	var err error
 	for i := 0; err == nil && i < 100; i++ {
@@ -232,15 +226,11 @@ func TestNoInodes(t *testing.T) {
 	defer cancel()
 	_ = s.index.flush(ctx)
 	require.NoError(t, remove(s, key(19)))
-	for i := range 19 {
-		requireRecord(t, s, key(i), pattern(i, 3000))
-	}
+	requirePatterns(t, s, 19, 3000)
 	within(t, 10*time.Second, "stopping", func() { _ = s.Close() })
 	within(t, 10*time.Second, "starting", func() { s, err = Open("store", opt) })
 	require.NoError(t, err)
-	for i := range 19 {
-		requireRecord(t, s, key(i), pattern(i, 3000))
-	}
+	requirePatterns(t, s, 19, 3000)
 	requireMissing(t, s, key(19))
 	within(t, 10*time.Second, "stopping", func() { _ = s.Close() })
 }

@@ -62,9 +62,7 @@ func withoutIndex(t *testing.T, fs vfs.FS, compact bool) (names []string) {
 	opt := lossOptions(fs)
 	opt.MaxUnsynced = 32 << 10
 	s := newStore(t, opt)
-	for i := range rebuildRecords {
-		require.NoError(t, set(s, key(i), pattern(i, 5000)))
-	}
+	setPatterns(t, s, rebuildRecords, 5000)
 	for i := 0; i < rebuildRecords; i += 10 {
 		require.NoError(t, remove(s, key(i)))
 	}

@@ -209,14 +209,10 @@ func TestSyncModes(t *testing.T) {
 	for _, mode := range []SyncMode{SyncAlways, SyncInterval, SyncNone} {
 		fs := newMemFS()
 		s := newStore(t, Options{FS: fs, Sync: mode})
-		for i := range 50 {
-			require.NoError(t, set(s, key(i), pattern(i, 1000)))
-		}
+		setPatterns(t, s, 50, 1000)
 		require.NoError(t, s.Close())
 		s = newStore(t, Options{FS: fs, Sync: mode})
-		for i := range 50 {
-			requireRecord(t, s, key(i), pattern(i, 1000))
-		}
+		requirePatterns(t, s, 50, 1000)
 		got, err := ParseSyncMode(mode.String())
 		require.NoError(t, err)
 		require.Equal(t, mode, got)

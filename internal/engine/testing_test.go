@@ -130,6 +130,22 @@ func pattern(seed, n int) []byte {
 	return b[:n:n]
 }
 
+// setPatterns gives each of the first n keys its own pattern of the given size.
+func setPatterns(t testing.TB, s *DB, n, size int) {
+	t.Helper()
+	for i := range n {
+		require.NoError(t, set(s, key(i), pattern(i, size)))
+	}
+}
+
+// requirePatterns checks the records that setPatterns has written.
+func requirePatterns(t testing.TB, s *DB, n, size int) {
+	t.Helper()
+	for i := range n {
+		requireRecord(t, s, key(i), pattern(i, size))
+	}
+}
+
 // segmentFiles returns the names of the segments in order.
 func segmentFiles(t testing.TB, fs vfs.FS) (names []string) {
 	t.Helper()

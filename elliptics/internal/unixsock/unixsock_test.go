@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 )
 
 // deep returns a socket path that is too long for a socket address.
@@ -72,9 +74,7 @@ func TestSocketIsReplaced(t *testing.T) {
 	require.NoError(t, os.WriteFile(path, []byte("precious"), 0o600))
 	_, err = Listen(path)
 	require.ErrorContains(t, err, "not a socket")
-	b, err := os.ReadFile(path)
-	require.NoError(t, err)
-	require.Equal(t, "precious", string(b))
+	require.Equal(t, "precious", filetest.Read(t, path))
 }
 
 func TestWithoutProc(t *testing.T) {

@@ -126,3 +126,30 @@ func LoadIDs(t testing.TB, dir string) []IDs {
 	}
 	return all
 }
+
+// The columns of the table in the README of the captures.
+const (
+	ClientColumn = 2
+	NodeColumn   = 3
+)
+
+// CheckDocument requires that a column of the README in dir lists exactly the given exceptions,
+// which map the names of captures to reasons.
+func CheckDocument(t testing.TB, dir string, column int, exceptions map[string]string) {
+	t.Helper()
+	b, err := os.ReadFile(filepath.Join(dir, "README.md"))
+	require.NoError(t, err)
+	told := make(map[string]string)
+	for line := range strings.Lines(string(b)) {
+		if cells := strings.Split(line, "|"); len(cells) == 5 {
+			told[strings.Trim(cells[1], " `")] = strings.TrimSpace(cells[column])
+		}
+	}
+	for _, name := range Names(t, dir) {
+		want := ""
+		if reason := exceptions[name]; reason != "" {
+			want = "no: " + reason
+		}
+		require.Equal(t, want, strings.TrimPrefix(told[name], "yes"), name)
+	}
+}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"path"
 	"slices"
 	"testing"
@@ -17,10 +16,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
-	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
-	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -29,14 +26,9 @@ import (
 // openSoon is like openNodes, but its client discovers new nodes quickly.
 func openSoon(t *testing.T, nodes []string, groups, namespace string) target {
 	t.Helper()
-	p, err := config.ParseParameters(map[string]any{
+	return openWith(t, map[string]any{
 		"nodes": nodes, "groups": groups, "namespace": namespace, "checktimeout": "50ms", "waittimeout": "1m", "chunksize": "64KiB",
 	})
-	require.NoError(t, err)
-	s, err := backend.Open(t.Context(), p, slog.New(slog.DiscardHandler))
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, s.Close()) })
-	return newTarget(t, s)
 }
 
 func (t target) merge(tt *testing.T, opt Options) *MergeReport {

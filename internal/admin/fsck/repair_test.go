@@ -69,7 +69,12 @@ func open(t *testing.T, c *ellipticstest.Cluster, groups string) target {
 
 func openNodes(t *testing.T, nodes []string, groups string) target {
 	t.Helper()
-	p, err := config.ParseParameters(map[string]any{"nodes": nodes, "groups": groups, "waittimeout": "1m", "chunksize": "64KiB"})
+	return openWith(t, map[string]any{"nodes": nodes, "groups": groups, "waittimeout": "1m", "chunksize": "64KiB"})
+}
+
+func openWith(t *testing.T, parameters map[string]any) target {
+	t.Helper()
+	p, err := config.ParseParameters(parameters)
 	require.NoError(t, err)
 	s, err := backend.Open(t.Context(), p, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)

@@ -199,6 +199,23 @@ func (f *fixture) populate() {
 	}
 }
 
+// requireReadable checks what populate has written, and that another key is missing.
+func (f *fixture) requireReadable(state string) {
+	f.Helper()
+	for i := range keys {
+		b, err := f.read(fmt.Sprint("blob:", i))
+		require.NoError(f, err, state)
+		r, err := format.DecodeRecord("", []byte(b))
+		require.NoError(f, err)
+		require.Equal(f, "old", string(r.Inline))
+		_, err = f.read(format.ChunkKey(format.ContentID{byte(i)}, 0))
+		require.NoError(f, err, state)
+		require.Contains(f, f.names(fmt.Sprint("users:", i)), "old", state)
+	}
+	_, err := f.read("blob:none")
+	require.True(f, kv.IsNotFound(err), "%v", err)
+}
+
 // After a node has joined, all records can be read, before and after they are moved.
 func TestJoin(t *testing.T) {
 	t.Parallel()
@@ -206,22 +223,7 @@ func TestJoin(t *testing.T) {
 	f.populate()
 	f.join(1)
 	f.join(2)
-	requireReadable := func(state string) {
-		t.Helper()
-		for i := range keys {
-			b, err := f.read(fmt.Sprint("blob:", i))
-			require.NoError(t, err, state)
-			r, err := format.DecodeRecord("", []byte(b))
-			require.NoError(t, err)
-			require.Equal(t, "old", string(r.Inline))
-			_, err = f.read(format.ChunkKey(format.ContentID{byte(i)}, 0))
-			require.NoError(t, err, state)
-			require.Contains(t, f.names(fmt.Sprint("users:", i)), "old", state)
-		}
-		_, err := f.read("blob:none")
-		require.True(t, kv.IsNotFound(err), "%v", err)
-	}
-	requireReadable("joined")
+	f.requireReadable("joined")
 	for i := range keys {
 		f.add(fmt.Sprint("users:", i), "new", 200)
 	}
@@ -232,7 +234,7 @@ func TestJoin(t *testing.T) {
 	_, err = f.scan(true)
 	require.NoError(t, err)
 	require.NoError(t, f.store.CheckBalanced(t.Context(), 1))
-	requireReadable("moved")
+	f.requireReadable("moved")
 	for i := range keys {
 		require.Len(t, f.names(fmt.Sprint("users:", i)), 2)
 	}
@@ -457,20 +459,7 @@ func TestLeave(t *testing.T) {
 	f := start(t, 3, 3)
 	f.populate()
 	f.leave(1)
-	requireReadable := func(state string) {
-		t.Helper()
-		for i := range keys {
-			b, err := f.read(fmt.Sprint("blob:", i))
-			require.NoError(t, err, state)
-			require.Contains(t, b, "old")
-			_, err = f.read(format.ChunkKey(format.ContentID{byte(i)}, 0))
-			require.NoError(t, err, state)
-			require.Contains(t, f.names(fmt.Sprint("users:", i)), "old", state)
-		}
-		_, err := f.read("blob:none")
-		require.True(t, kv.IsNotFound(err), "%v", err)
-	}
-	requireReadable("left the ring")
+	f.requireReadable("left the ring")
 	for i := range keys {
 		f.add(fmt.Sprint("users:", i), "new", 200)
 	}
@@ -480,17 +469,17 @@ func TestLeave(t *testing.T) {
 	require.NoError(t, f.store.CheckBalanced(t.Context(), 1))
 	f.leave(1) // leaving twice is harmless
 	require.NoError(t, f.store.CheckBalanced(t.Context(), 1))
-	requireReadable("moved")
+	f.requireReadable("moved")
 	f.left(1)
 	f.cluster.Stop(1)
 	f.await(2)
 	require.Eventually(t, func() bool { return f.store.CheckBalanced(t.Context(), 1) == nil }, testTimeout, 10*time.Millisecond)
-	requireReadable("gone")
+	f.requireReadable("gone")
 
 	require.NoError(t, f.store.Leave(t.Context(), 1, f.cluster.Remote(2)))
 	require.ErrorContains(t, f.store.Leave(t.Context(), 1, f.cluster.Remote(0)), "the group has no node")
 	f.rebalance()
-	requireReadable("one left")
+	f.requireReadable("one left")
 }
 
 // The command "merge --gone" needs a reachable node on which to record the loss. Errors must

@@ -3,7 +3,6 @@ package workload
 import (
 	"fmt"
 	"io"
-	"os"
 	"runtime"
 	"strings"
 	"testing"
@@ -12,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/text/encoding/unicode"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 )
@@ -61,11 +61,10 @@ func TestRead(t *testing.T) {
 // The file has a pod, a Deployment without replicas, and a suspended CronJob, as kubectl 1.34 has
 // printed them on a node with containerd.
 func TestOutputOfKubectl(t *testing.T) {
-	output, err := os.ReadFile("testdata/kubectl.json")
-	require.NoError(t, err)
+	output := filetest.Read(t, "testdata/kubectl.json")
 	const app = "10.200.0.1:30500/app"
 	want := []string{app + ":scaled-down", app + ":serving", app + ":suspended", app + "@sha256:3016dc35a978f681159616f0c5f2e456c9aecf0ee6cf5692a9c9198d7f5a7c99"}
-	for encoding, input := range encodings(t, string(output)) {
+	for encoding, input := range encodings(t, output) {
 		got, err := Read(strings.NewReader(input))
 		require.NoError(t, err, encoding)
 		require.Equal(t, List{References: want}, *got, encoding)

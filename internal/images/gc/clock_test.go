@@ -68,6 +68,25 @@ func runOnce(t *testing.T, s *images.Store) {
 	require.NoError(t, err)
 }
 
+// requireCollects lets 30 hours pass, which must remove an unused blob and its chunks, but keep an
+// image.
+func (w *wall) requireCollects(t *testing.T, s *images.Store, groups *kvtest.Mem, unused digest.Digest, kept *db.Manifest) {
+	t.Helper()
+	for range 30 {
+		runOnce(t, s)
+		w.add(time.Hour)
+	}
+	_, err := s.Blob(t.Context(), "r", unused)
+	require.ErrorIs(t, err, images.ErrBlobUnknown, "no manifest ever used it")
+	for g, values := range groups.Values {
+		for key := range values {
+			require.False(t, format.IsChunk(key), "group %d still has %s", g, key)
+		}
+	}
+	_, err = s.Manifest(t.Context(), "r", kept.Digest)
+	require.NoError(t, err)
+}
+
 // A registry ran garbage collection while its clock was a year ahead. After the clock is corrected,
 // garbage is still collected on time, not a year later.
 func TestCollectionAfterClockWasAhead(t *testing.T) {
@@ -88,19 +107,7 @@ func TestCollectionAfterClockWasAhead(t *testing.T) {
 
 		w.add(-year)
 		s, _ = w.begin(t, groups)
-		for range 30 {
-			runOnce(t, s)
-			w.add(time.Hour)
-		}
-		_, err = s.Blob(t.Context(), "r", big.Digest)
-		require.ErrorIs(t, err, images.ErrBlobUnknown, "no manifest ever used it")
-		for g, values := range groups.Values {
-			for key := range values {
-				require.False(t, format.IsChunk(key), "group %d still has %s", g, key)
-			}
-		}
-		_, err = s.Manifest(t.Context(), "r", m.Digest)
-		require.NoError(t, err)
+		w.requireCollects(t, s, groups, big.Digest, m)
 	})
 }
 
@@ -121,19 +128,7 @@ func TestCollectionAfterYears(t *testing.T) {
 		found, err := gc.New(s, gc.Options{}).Garbage(t.Context())
 		require.NoError(t, err)
 		require.GreaterOrEqual(t, found.Bytes+found.Trash, big.Size)
-		for range 30 {
-			runOnce(t, s)
-			w.add(time.Hour)
-		}
-		_, err = s.Blob(t.Context(), "r", big.Digest)
-		require.ErrorIs(t, err, images.ErrBlobUnknown, "no manifest ever used it")
-		for g, values := range groups.Values {
-			for key := range values {
-				require.False(t, format.IsChunk(key), "group %d still has %s", g, key)
-			}
-		}
-		_, err = s.Manifest(t.Context(), "r", m.Digest)
-		require.NoError(t, err)
+		w.requireCollects(t, s, groups, big.Digest, m)
 	})
 }
 
