@@ -143,6 +143,19 @@ func (c Client) GetJSON(target string, result any) {
 	require.NoError(c.t, json.Unmarshal(r.Content, result))
 }
 
+// PostJSON sends a JSON document, and requires a response with the given status.
+func (c Client) PostJSON(status int, target, document string) Response {
+	c.t.Helper()
+	return c.Expect(status, http.MethodPost, target, []byte(document), "Content-Type", "application/json")
+}
+
+// Decode requires that content is the JSON encoding of a T, and returns that value.
+func Decode[T any, Text string | []byte](t testing.TB, content Text) (v T) {
+	t.Helper()
+	require.NoError(t, json.Unmarshal([]byte(content), &v), "%s", content)
+	return v
+}
+
 // Record passes a request directly to a handler. The headers are given as for [Client.Try].
 func Record(h http.Handler, method, target string, body io.Reader, header ...string) *httptest.ResponseRecorder {
 	request := httptest.NewRequest(method, target, body)

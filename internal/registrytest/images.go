@@ -122,6 +122,13 @@ func Index(children ...Manifest) Manifest {
 	return Manifest{Blob: JSON(document.MediaType, document), Children: children}
 }
 
+// EmptyIndex returns a manifest that needs no blobs, and has another digest for each name.
+func EmptyIndex(name string) Manifest {
+	document := IndexOf()
+	document.Annotations = map[string]string{"name": name}
+	return Manifest{Blob: JSON(document.MediaType, document)}
+}
+
 // Build returns an index as buildx pushes it: first the images, and then a provenance attestation
 // for each. The id distinguishes the attestations of builds that share an image.
 func Build(id string, images ...Manifest) Manifest {

@@ -3,12 +3,17 @@ package servertest
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/atomicfile"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
@@ -29,6 +34,29 @@ func Load(t testing.TB, file string) *config.Settings {
 	settings, err := config.Load(file)
 	require.NoError(t, err)
 	return settings
+}
+
+// Default returns the default settings for a data directory, with any free port on loopback.
+func Default(t testing.TB, dir string) *config.Settings {
+	t.Helper()
+	settings, err := config.Default(dir)
+	require.NoError(t, err)
+	settings.Config.HTTP.Addr = "127.0.0.1:0"
+	return settings
+}
+
+// BucketSection returns the line of a configuration file that names a bucket.
+func BucketSection(o s3.Options) string {
+	return fmt.Sprintf("bucket: {url: %s, endpoint: %s, region: %s, credentials: %s}\n", o.URL, o.Endpoint, o.Region, o.Credentials)
+}
+
+// Edit replaces the first occurrence of old in a file, which must contain it. If old is empty, it
+// inserts at the top. The change is atomic, because a running registry may read the file.
+func Edit(t testing.TB, file, old, replacement string) {
+	t.Helper()
+	text := filetest.Read(t, file)
+	require.Contains(t, text, old)
+	require.NoError(t, atomicfile.Write(file, []byte(strings.Replace(text, old, replacement, 1)), 0o600))
 }
 
 // Start runs a registry that logs nothing.
@@ -56,6 +84,9 @@ func Run(t testing.TB, s *server.Server) *Registry {
 	t.Cleanup(r.Stop)
 	return r
 }
+
+// URL returns the URL of a registry without TLS.
+func (r *Registry) URL() string { return "http://" + r.Addr().String() }
 
 // Stop requires a clean shutdown, and waits for it. It may be called more than once.
 func (r *Registry) Stop() {
