@@ -9,8 +9,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 )
 
 // BenchmarkToken measures the overhead of tokens on Docker-style pulls. It alternates between no
@@ -20,8 +18,8 @@ func BenchmarkToken(b *testing.B) {
 	for _, layer := range []int{1 << 10, 1 << 20, 16 << 20} {
 		b.Run(fmt.Sprintf("layers=3x%dKiB", layer>>10), func(b *testing.B) {
 			content := [][]byte{random(layer), random(layer), random(layer)}
-			open := run(b, configFile{elliptics: onCluster(ellipticstest.Start(b, 1))}.load(b)).url
-			closed := run(b, configFile{elliptics: onCluster(ellipticstest.Start(b, 1)), more: fmt.Sprintf(accessRules, passwords(b, "alice", "bob"))}.load(b)).url
+			open := configFile{elliptics: oneGroup(b)}.start(b).url
+			closed := configFile{elliptics: oneGroup(b), more: fmt.Sprintf(accessRules, passwords(b, "alice", "bob"))}.start(b).url
 			for _, url := range []string{open, closed} {
 				pushImage(b, url, "alice", "shop/app", "v1")
 				for _, c := range content {

@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -19,6 +18,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // modelRules are the access rules under test. mayInModel reimplements them in Go.
@@ -76,7 +76,7 @@ func TestAccessModel(t *testing.T) {
 		t.Skip("one step after the other: nothing for the race detector")
 	}
 	more := fmt.Sprintf(modelRules, passwords(t, append(modelUsers[1:], "root")...))
-	registry := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: more}.load(t))
+	registry := configFile{more: more}.start(t)
 	m := &accessModel{
 		t: t, url: registry.url, registry: registry, r: rand.New(rand.NewPCG(21, 10000)),
 		names:    []string{"public/app", "shop/app", "shop/app/below", "home/alice/app", "home/bob/app", "home/shop", "local", "other", "publicity", "v2/public"},
@@ -92,10 +92,10 @@ func TestAccessModel(t *testing.T) {
 	}
 	require.Greater(t, m.granted, n/20, "the model allows something")
 	set := 0
-	for _, name := range m.catalog("root", "?n=10000") {
-		b := as(t, "root").Do("GET", m.url+"/v2/"+name+"/tags/list", nil).Content
+	names, _ := catalog(t, m.url, "root", "?n=10000")
+	for _, name := range names {
 		var list struct{ Tags []string }
-		require.NoError(t, json.Unmarshal(b, &list))
+		as(t, "root").GetJSON(m.url+"/v2/"+name+"/tags/list", &list)
 		for _, tag := range list.Tags {
 			var i int
 			if _, err := fmt.Sscanf(tag, "t%d", &i); err == nil {
@@ -105,13 +105,6 @@ func TestAccessModel(t *testing.T) {
 		}
 	}
 	require.NotZero(t, set)
-}
-
-func (m *accessModel) catalog(user, query string) []string {
-	b := anonymous(m.t).Expect(http.StatusOK, "GET", m.url+"/v2/_catalog"+query, nil, "Authorization", "Bearer "+tokenFor(m.t, m.url, user, "registry:catalog:*")).Content
-	var list struct{ Repositories []string }
-	require.NoError(m.t, json.Unmarshal(b, &list))
-	return list.Repositories
 }
 
 func one[T any](r *rand.Rand, list ...T) T { return list[r.IntN(len(list))] }
@@ -188,8 +181,7 @@ func (m *accessModel) request() {
 	m.granted++
 	switch {
 	case path == "_catalog":
-		var list struct{ Repositories []string }
-		require.NoError(m.t, json.Unmarshal(answer, &list))
+		list := registrytest.Decode[struct{ Repositories []string }](m.t, answer)
 		for _, name := range list.Repositories {
 			require.True(m.t, mayInModel(user, name, "pull"), what)
 		}

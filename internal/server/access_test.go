@@ -2,21 +2,16 @@ package server_test
 
 import (
 	"encoding/base64"
-	"encoding/json"
 	"fmt"
 	"net/http"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/crypto/bcrypt"
 
-	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
-	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
@@ -40,6 +35,11 @@ func passwords(t testing.TB, users ...string) string {
 		fmt.Fprintf(&text, "%s:%s\n", user, hash)
 	}
 	return filetest.Temp(t, "htpasswd", text.String())
+}
+
+// loginsOf returns the section auth for a new file of passwords.
+func loginsOf(t testing.TB, users ...string) string {
+	return "auth: {htpasswd: {realm: test, path: " + passwords(t, users...) + "}}\n"
 }
 
 func basic(user string) string {
@@ -68,36 +68,31 @@ func pushImage(t testing.TB, url, user, repository, tag string) string {
 	return clientAs(t, url, user).Push(repository, image, tag).Digest.String()
 }
 
+// catalog returns the repositories that a user's token may list, and the header Link.
+func catalog(t *testing.T, url, user, query string) (names []string, link string) {
+	t.Helper()
+	token := tokenFor(t, url, user, "registry:catalog:*")
+	resp := anonymous(t).Expect(http.StatusOK, "GET", url+"/v2/_catalog"+query, nil, "Authorization", "Bearer "+token)
+	return registrytest.Decode[struct{ Repositories []string }](t, resp.Content).Repositories, resp.Header.Get("Link")
+}
+
 // Users cannot find out the names of images that they may not pull, or whether such an image
 // exists.
 func TestAccessHidesImages(t *testing.T) {
 	t.Parallel()
-	c := ellipticstest.Start(t, 1)
-	audit := filepath.Join(t.TempDir(), "audit.log")
-	file := configFile{elliptics: onCluster(c), more: "log: {level: error, accesslog: {disabled: true}, audit: " + audit + "}" + fmt.Sprintf(accessRules, passwords(t, "alice", "bob"))}.write(t)
-	settings, err := config.Load(file)
-	require.NoError(t, err)
-	r := run(t, settings)
+	r := configFile{elliptics: oneGroup(t), audit: true, more: fmt.Sprintf(accessRules, passwords(t, "alice", "bob"))}.start(t)
 	secret := pushImage(t, r.url, "alice", "shop/app", "v1")
 	pushImage(t, r.url, "alice", "public/app", "v1")
 	pushImage(t, r.url, "alice", "home/alice/app", "v1")
 	pushImage(t, r.url, "bob", "home/bob/app", "v1")
 
-	catalog := func(user, query string) (names []string, link string) {
-		t.Helper()
-		header := []string{"Authorization", "Bearer " + tokenFor(t, r.url, user, "registry:catalog:*")}
-		resp := anonymous(t).Expect(http.StatusOK, "GET", r.url+"/v2/_catalog"+query, nil, header...)
-		var list struct{ Repositories []string }
-		require.NoError(t, json.Unmarshal(resp.Content, &list))
-		return list.Repositories, resp.Header.Get("Link")
-	}
-	names, link := catalog("", "?n=1")
+	names, link := catalog(t, r.url, "", "?n=1")
 	require.Equal(t, []string{"public/app"}, names)
 	require.Empty(t, link, "a Link header would reveal hidden repositories")
-	names, link = catalog("bob", "?n=2")
+	names, link = catalog(t, r.url, "bob", "?n=2")
 	require.Equal(t, []string{"home/bob/app", "public/app"}, names)
 	require.Contains(t, link, "last=public%2Fapp")
-	names, link = catalog("bob", "?n=2&last=public/app")
+	names, link = catalog(t, r.url, "bob", "?n=2&last=public/app")
 	require.Equal(t, []string{"shop/app"}, names)
 	require.Empty(t, link)
 
@@ -125,13 +120,12 @@ func TestAccessHidesImages(t *testing.T) {
 		if strings.Contains(from, "alice") {
 			repository = "home/alice/app"
 		}
-		resp := as(t, "bob").Do("POST", r.url+"/v2/home/bob/mounted/blobs/uploads/?mount="+layer(repository)+from, nil)
-		require.Equal(t, want, resp.StatusCode, "%s: %s", from, resp.Content)
+		as(t, "bob").Expect(want, "POST", r.url+"/v2/home/bob/mounted/blobs/uploads/?mount="+layer(repository)+from, nil)
 	}
 	as(t, "bob").Expect(http.StatusForbidden, "DELETE", r.url+"/v2/shop/app/manifests/v1", nil)
 	as(t, "alice").Expect(http.StatusAccepted, "DELETE", r.url+"/v2/shop/app/manifests/v1", nil)
 
-	text := filetest.Read(t, audit)
+	text := filetest.Read(t, r.audit)
 	for _, want := range []string{
 		`"action":"push","user":"alice","client":"127.0.0.1","repository":"shop/app","tags":["v1"],"digest":"` + secret + `","rule":"shop"`,
 		`"action":"delete","denied":true,"user":"bob","client":"127.0.0.1","repository":"shop/app"`,
@@ -141,11 +135,11 @@ func TestAccessHidesImages(t *testing.T) {
 	}
 
 	// A reload can revoke permissions, but cannot disable access control.
-	before, _, _ := strings.Cut(filetest.Read(t, file), "policy:")
-	require.NoError(t, os.WriteFile(file, []byte(before), 0o600))
+	before, _, _ := strings.Cut(filetest.Read(t, r.file), "policy:")
+	filetest.Write(t, r.file, before)
 	require.ErrorContains(t, r.Reload(), "policy.access: adding or removing the section needs a restart")
 	anonymous(t).Expect(http.StatusOK, "GET", r.url+"/v2/public/app/tags/list", nil)
-	require.NoError(t, os.WriteFile(file, []byte(before+"policy: {access: []}\n"), 0o600))
+	filetest.Write(t, r.file, before+"policy: {access: []}\n")
 	require.NoError(t, r.Reload())
 	anonymous(t).Expect(http.StatusUnauthorized, "GET", r.url+"/v2/public/app/tags/list", nil)
 	as(t, "alice").Expect(http.StatusForbidden, "GET", r.url+"/v2/public/app/tags/list", nil)
@@ -155,7 +149,7 @@ func TestAccessHidesImages(t *testing.T) {
 // would grant all permissions of its user.
 func TestNarrowTokensOpenNoPages(t *testing.T) {
 	t.Parallel()
-	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1)), more: fmt.Sprintf(accessRules, passwords(t, "alice", "bob"))}.load(t))
+	r := configFile{elliptics: oneGroup(t), more: fmt.Sprintf(accessRules, passwords(t, "alice", "bob"))}.start(t)
 	pushImage(t, r.url, "alice", "shop/app", "v1")
 	narrow := []string{"Accept", "application/json", "Authorization", "Bearer " + tokenFor(t, r.url, "alice", "repository:public/app:pull")}
 	anonymous(t).Expect(http.StatusUnauthorized, "GET", r.url+"/ui/repository/shop/app", nil, narrow...)
@@ -163,7 +157,7 @@ func TestNarrowTokensOpenNoPages(t *testing.T) {
 	as(t, "alice").Expect(http.StatusOK, "GET", r.url+"/ui/repository/shop/app", nil, "Accept", "application/json")
 
 	// A script with an outdated password must get an error, not an empty list.
-	anonymous(t).Expect(http.StatusUnauthorized, "GET", r.url+"/ui/", nil, "Accept", "application/json", "Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte("alice:old")))
+	anonymous(t).As("alice", "old").Expect(http.StatusUnauthorized, "GET", r.url+"/ui/", nil, "Accept", "application/json")
 }
 
 // tokenFor gets a token from the realm that /v2/ advertises.
@@ -173,23 +167,21 @@ func tokenFor(t testing.TB, registry, user, scope string) string {
 	challenge := resp.Header.Get("WWW-Authenticate")
 	require.True(t, strings.HasPrefix(challenge, `Bearer realm="`+registry+`/v2/token",service="`), challenge)
 	b := as(t, user).Expect(http.StatusOK, "GET", registry+"/v2/token?scope="+scope, nil).Content
-	var answer struct{ Token string }
-	require.NoError(t, json.Unmarshal(b, &answer))
-	return answer.Token
+	return registrytest.Decode[struct{ Token string }](t, b).Token
 }
 
 // A pull-through cache enforces the rules, and fetches nothing from upstream that the client may
 // not pull.
 func TestAccessToMirror(t *testing.T) {
 	t.Parallel()
-	upstream := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1))}.load(t)).url
+	upstream := configFile{elliptics: oneGroup(t)}.start(t).url
 	for _, name := range []string{"public/app", "shop/app"} {
 		pushImage(t, upstream, "", name, "v1")
 	}
-	mirror := run(t, configFile{
-		elliptics: onCluster(ellipticstest.Start(t, 1)),
+	mirror := configFile{
+		elliptics: oneGroup(t),
 		more:      "proxy: {remoteurl: '" + upstream + "'}" + fmt.Sprintf(accessRules, passwords(t, "alice", "bob")),
-	}.load(t)).url
+	}.start(t).url
 	for path, want := range map[string]map[string]int{
 		"public/app": {"": 200, "bob": 200}, "shop/app": {"": 401, "bob": 200}, "home/alice/app": {"": 401, "bob": 403}, "shop/missing": {"": 401, "bob": 404},
 	} {

@@ -331,7 +331,7 @@ func TestEveryDependencyHasAccidents(t *testing.T) {
 // The mistakes of clients cause no problem, and not even a notice.
 func TestMistakesOfClientsAreNoProblems(t *testing.T) {
 	t.Parallel()
-	source := run(t, configFile{elliptics: "embedded: " + t.TempDir()}.load(t))
+	source := configFile{}.start(t)
 	upstream := proxyTo(t, source)
 	rules := strings.Replace(pullRules(t, signaturetest.NewSigner(t).KeyFile, "signed/**", "enforce"), "  pull:\n",
 		`    - {name: public, repositories: ["hub.test/**"], pull: [anonymous], admin: [eve]}
@@ -339,7 +339,7 @@ func TestMistakesOfClientsAreNoProblems(t *testing.T) {
     - {name: scanned, repositories: ["shop/**"], severity: high, requirescan: true, grace: 0d, mode: enforce}
 `, 1)
 	more := rules + fmt.Sprintf("mirror: {registries: [{name: hub.test, url: %q}]}", upstream.url)
-	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: more}.load(t), afterFailures(1))
+	r := configFile{more: more}.start(t, afterFailures(1))
 
 	pushImage(t, r.url, "alice", "signed/app", "1")
 	as(t, "bob").Expect(http.StatusForbidden, "GET", r.url+"/v2/signed/app/manifests/1", nil)

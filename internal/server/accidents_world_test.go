@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/http/httputil"
-	"net/url"
 	"os"
 	"strings"
 	"sync"
@@ -18,7 +16,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
-	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
@@ -30,6 +27,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidctest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
 
 // These are the kinds of storage of a site.
@@ -75,9 +73,7 @@ policy:
 
 func startSite(t *testing.T, storage string) *site {
 	s := &site{t: t, issuer: oidctest.Start(t, "")}
-	s.source = run(t, configFile{
-		elliptics: "embedded: " + t.TempDir(), more: "auth: {htpasswd: {realm: r, path: " + passwords(t, "mirror") + "}}",
-	}.load(t))
+	s.source = configFile{more: loginsOf(t, "mirror")}.start(t)
 	pushImage(t, s.source.url, "mirror", "followed", "first")
 
 	s3 := s3test.NewServer(t)
@@ -87,15 +83,13 @@ func startSite(t *testing.T, storage string) *site {
 		}
 		return false
 	})
-	endpoint, err := url.Parse(s3.Options.Endpoint)
-	require.NoError(t, err)
 	s.servers = map[string]*flakyServer{
-		"bucket.endpoint":               newFlakyServer(t, httputil.NewSingleHostReverseProxy(endpoint)),
+		"bucket.endpoint":               newFlakyServer(t, forwardTo(t, s3.Options.Endpoint)),
 		"mirror.registries[].url":       proxyTo(t, s.source),
 		"follow[].url":                  proxyTo(t, s.source),
 		"notifications.endpoints[].url": newFlakyServer(t, http.HandlerFunc(func(http.ResponseWriter, *http.Request) { s.events.Add(1) })),
 	}
-	s.bucket = strings.Replace(bucketSection(s3), s3.Options.Endpoint, s.servers["bucket.endpoint"].url, 1)
+	s.bucket = strings.Replace(servertest.BucketSection(s3.Options), s3.Options.Endpoint, s.servers["bucket.endpoint"].url, 1)
 
 	newFile := func(content string) string {
 		return filetest.Temp(t, "file", content)
@@ -116,7 +110,7 @@ func startSite(t *testing.T, storage string) *site {
 		s.issuer.URL, s.files["auth.oidc[].ca"], s.files["signatures[].file"],
 		s.servers["notifications.endpoints[].url"].url, s.servers["mirror.registries[].url"].url, s.files["mirror.registries[].passwordfile"],
 		s.servers["follow[].url"].url, s.files["follow[].passwordfile"])
-	for _, lines := range s.storageLines(storage, newFile(peers.NewSecret())) {
+	for _, lines := range s.storageLines(storage) {
 		listen := fmt.Sprintf("addr: %s\nhost: https://%s\ntls: {certificate: %q, key: %[3]q}", porttest.Address(t), siteName, s.files["http.tls.certificate"])
 		s.configs = append(s.configs, configFile{http: listen, elliptics: lines, more: sections}.write(t))
 	}
@@ -129,7 +123,7 @@ func startSite(t *testing.T, storage string) *site {
 const siteName = "registry.example.test"
 
 // storageLines returns the lines of storage.elliptics for each process.
-func (s *site) storageLines(storage, secret string) (lines []string) {
+func (s *site) storageLines(storage string) []string {
 	switch storage {
 	case onOneServer:
 		return []string{"embedded: " + s.t.TempDir()}
@@ -137,11 +131,7 @@ func (s *site) storageLines(storage, secret string) (lines []string) {
 		s.groups = ellipticstest.Start(s.t, 1, 2, 3)
 		return []string{onCluster(s.groups, 1, 2, 3)}
 	}
-	names := []string{porttest.Address(s.t), porttest.Address(s.t), porttest.Address(s.t)}
-	for _, name := range names {
-		lines = append(lines, memberLines(s.t.TempDir(), name, names, secret))
-	}
-	return lines
+	return memberLines(s.t, 3)
 }
 
 // While an accident lasts, no failure ends by time, however slow the machine is. After its repair,
@@ -156,7 +146,7 @@ func (s *site) start(from, to int) {
 	var all sync.WaitGroup
 	for i := from; i < to; i++ {
 		all.Go(func() {
-			s.processes[i] = runFile(s.t, s.configs[i], server.WithoutGracePeriods, server.WithoutPatience, duringAccident)
+			s.processes[i] = run(s.t, loadFile(s.t, s.configs[i]), server.WithoutGracePeriods, server.WithoutPatience, duringAccident)
 		})
 	}
 	all.Wait()
@@ -166,7 +156,7 @@ func (s *site) start(from, to int) {
 // stop stops the processes with an index in [from, to).
 func (s *site) stop(from, to int) {
 	for _, p := range s.processes[from:to] {
-		p.end(s.t)()
+		p.stop()
 	}
 }
 
@@ -189,7 +179,7 @@ func (s *site) reload() {
 func (s *site) edit(old, replacement string, apply func()) (undo func()) {
 	change := func(old, replacement string) {
 		for _, file := range s.configs {
-			editFile(s.t, file, old, replacement)
+			servertest.Edit(s.t, file, old, replacement)
 		}
 		apply()
 	}

@@ -10,7 +10,7 @@ import (
 
 // BenchmarkHandler serves small requests without a network, on an embedded node.
 func BenchmarkHandler(b *testing.B) {
-	r := run(b, configFile{elliptics: "embedded: " + b.TempDir()}.load(b))
+	r := configFile{}.start(b)
 	image := pushImage(b, r.url, "", "app", "1")
 	for name, path := range map[string]string{
 		"base": "/v2/", "unknown": "/other", "digest": "/v2/app/manifests/" + image, "tag": "/v2/app/manifests/1", "health": "/livez", "page": "/ui/assets/style.css",

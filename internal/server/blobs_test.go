@@ -25,7 +25,7 @@ const testChunk = 64 << 10
 // blobOf pushes a blob of many small chunks.
 func blobOf(t *testing.T, c *ellipticstest.Cluster, content []byte) string {
 	t.Helper()
-	return pushBlob(t, run(t, configFile{elliptics: onCluster(c) + "chunksize: 64KiB"}.load(t)).url, content)
+	return pushBlob(t, configFile{elliptics: onCluster(c) + "chunksize: 64KiB"}.start(t).url, content)
 }
 
 func TestServeBlob(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 func TestOnlyBulkWorkTakesTurns(t *testing.T) {
 	t.Parallel()
 	certFile, keyFile, _ := certificate(t)
-	r := run(t, configFile{http: "tls: {certificate: " + certFile + ", key: " + keyFile + "}", elliptics: "embedded: " + t.TempDir()}.load(t))
+	r := configFile{http: "tls: {certificate: " + certFile + ", key: " + keyFile + "}"}.start(t)
 	scheduler := r.Scheduler()
 	for range runtime.GOMAXPROCS(0) {
 		_, end := bulk.Begin(scheduler.Attach(t.Context(), ""), bulk.Download)

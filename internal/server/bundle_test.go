@@ -14,7 +14,6 @@ import (
 	"github.com/go-jose/go-jose/v4/jwt"
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/certtest"
 )
 
@@ -31,10 +30,10 @@ func TestTokenWithoutCertificates(t *testing.T) {
 	t.Parallel()
 	key, cert, _ := newCertificate(t, t.TempDir(), "issuer")
 	other, _, _ := newCertificate(t, t.TempDir(), "another")
-	r := run(t, configFile{
-		elliptics: onCluster(ellipticstest.Start(t)),
+	r := configFile{
+		elliptics: oneGroup(t),
 		more:      fmt.Sprintf("auth: {token: {realm: 'http://127.0.0.1:1/token', service: s, issuer: i, rootcertbundle: %q}}", cert),
-	}.load(t))
+	}.start(t)
 	good := token.ClaimSet{
 		Issuer: "i", Audience: token.AudienceList{"s"}, Subject: "alice",
 		NotBefore: time.Now().Add(-time.Minute).Unix(), Expiration: time.Now().Add(time.Hour).Unix(),

@@ -7,8 +7,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 )
 
 // A shared cache may store a response only if a client without a login would get the same one.
@@ -21,7 +19,7 @@ func TestOnlyPublicContentIsCacheable(t *testing.T) {
 		"":                                       {"max-age=31536000", "", "no-cache"},
 		"headers: {Cache-Control: [max-age=60]}": {"max-age=60", "max-age=60", "max-age=60"},
 	} {
-		r := run(t, configFile{http: configured, elliptics: onCluster(ellipticstest.Start(t, 1)), more: rules}.load(t))
+		r := configFile{http: configured, elliptics: oneGroup(t), more: rules}.start(t)
 		for _, repository := range []string{"public", "private"} {
 			d := pushImage(t, r.url, "alice", repository, "1")
 			base := "/v2/" + repository

@@ -44,6 +44,22 @@ func writeChain(t *testing.T, file string, chain ...*certtest.Pair) {
 	require.NoError(t, atomicfile.Write(file, text, 0o600))
 }
 
+// handshake opens a TLS connection to the registry, and closes it.
+func (r *running) handshake(client *tls.Config) error {
+	conn, err := tls.Dial("tcp", r.Addr().String(), client)
+	if err == nil {
+		_ = conn.Close()
+	}
+	return err
+}
+
+// trusting returns the configuration of a client of siteName that trusts only root.
+func trusting(root *certtest.Pair) *tls.Config {
+	roots := x509.NewCertPool()
+	roots.AddCert(root.Cert)
+	return &tls.Config{RootCAs: roots, ServerName: siteName}
+}
+
 func TestMissingIntermediateIsAProblem(t *testing.T) {
 	t.Parallel()
 	const code = "certificate-chain-incomplete"
@@ -52,8 +68,7 @@ func TestMissingIntermediateIsAProblem(t *testing.T) {
 	direct, leaf := issueLink(t, root, siteName), issueLink(t, intermediate, siteName)
 	file := filepath.Join(t.TempDir(), "tls.pem")
 	writeChain(t, file, direct, root)
-	config := configFile{http: fmt.Sprintf("tls: {certificate: %q, key: %[1]q}", file), elliptics: "embedded: " + t.TempDir()}.write(t)
-	r := runFile(t, config)
+	r := configFile{http: fmt.Sprintf("tls: {certificate: %q, key: %[1]q}", file)}.start(t)
 	status := statusOverTLS(r)
 
 	// serve loads a chain, and returns how the status reports it.
@@ -68,15 +83,7 @@ func TestMissingIntermediateIsAProblem(t *testing.T) {
 		}
 		return ""
 	}
-	roots := x509.NewCertPool()
-	roots.AddCert(root.Cert)
-	connect := func() error {
-		conn, err := tls.Dial("tcp", r.Addr().String(), &tls.Config{RootCAs: roots, ServerName: siteName})
-		if err == nil {
-			_ = conn.Close()
-		}
-		return err
-	}
+	connect := func() error { return r.handshake(trusting(root)) }
 
 	require.Empty(t, serve(direct), "a root may be left out")
 	require.NoError(t, connect())
@@ -86,8 +93,7 @@ func TestMissingIntermediateIsAProblem(t *testing.T) {
 	require.Empty(t, serve(issueLink(t, nil, siteName)))
 
 	require.Equal(t, problem.Warning, serve(leaf))
-	r.end(t)()
-	r = runFile(t, config)
+	r.restart()
 	status = statusOverTLS(r)
 	require.Error(t, connect())
 	status.Rehearse(t, "certificate-chain-incomplete", func(problem.Problem) { serve(leaf, intermediate) })

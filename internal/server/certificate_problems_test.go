@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"path/filepath"
 	"testing"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/certtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
@@ -37,7 +37,7 @@ func TestProblemsOfCertificateFiles(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "tls.pem")
 	renew := func(problem.Problem) { writeKeyPair(t, file, 90) }
 	writeKeyPair(t, file, 15)
-	r := run(t, configFile{http: fmt.Sprintf("tls: {certificate: %q, key: %[1]q}", file), elliptics: "embedded: " + t.TempDir()}.load(t))
+	r := configFile{http: fmt.Sprintf("tls: {certificate: %q, key: %[1]q}", file)}.start(t)
 	status := statusOverTLS(r)
 	require.Empty(t, status.Status(t).Problems)
 
@@ -48,7 +48,7 @@ func TestProblemsOfCertificateFiles(t *testing.T) {
 		require.NoError(t, r.Reload())
 		status.Rehearse(t, "certificate-invalid", renew)
 	}
-	require.NoError(t, os.WriteFile(file, []byte("broken"), 0o600))
+	filetest.Write(t, file, "broken")
 	status.Rehearse(t, "certificate-renewal-failing", renew)
 }
 
@@ -61,10 +61,9 @@ func TestProblemsOfLetsEncrypt(t *testing.T) {
 	}))
 	t.Cleanup(authority.Close)
 	cache := t.TempDir()
-	r := run(t, configFile{
-		http:      fmt.Sprintf("tls: {letsencrypt: {cachefile: %q, hosts: [registry.example.test], directoryurl: %q}}", cache, authority.URL),
-		elliptics: "embedded: " + t.TempDir(),
-	}.load(t))
+	r := configFile{
+		http: fmt.Sprintf("tls: {letsencrypt: {cachefile: %q, hosts: [registry.example.test], directoryurl: %q}}", cache, authority.URL),
+	}.start(t)
 	statusOverTLS(r).Rehearse(t, "certificate-missing", func(p problem.Problem) {
 		require.Contains(t, p.Cause, "NXDOMAIN")
 		require.Contains(t, p.Remedy, "A or AAAA record")

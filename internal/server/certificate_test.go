@@ -3,12 +3,11 @@ package server_test
 import (
 	"crypto/tls"
 	"fmt"
-	"os"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 )
 
 // A renewed certificate is used without a restart, and an invalid certificate is ignored.
@@ -16,10 +15,10 @@ func TestCertificateIsRenewed(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	_, cert, key := newCertificate(t, dir, "old")
-	r := run(t, configFile{
+	r := configFile{
 		http:      fmt.Sprintf("tls: {certificate: %q, key: %q}", cert, key),
-		elliptics: onCluster(ellipticstest.Start(t)),
-	}.load(t))
+		elliptics: oneGroup(t),
+	}.start(t)
 	name := func() string {
 		conn, err := tls.Dial("tcp", r.Addr().String(), &tls.Config{InsecureSkipVerify: true})
 		require.NoError(t, err)
@@ -30,7 +29,7 @@ func TestCertificateIsRenewed(t *testing.T) {
 	newCertificate(t, dir, "new")
 	requireSoon(t, func() bool { return name() == "new" }, "the files have changed")
 
-	require.NoError(t, os.WriteFile(cert, []byte("broken"), 0o600))
+	filetest.Write(t, cert, "broken")
 	require.ErrorContains(t, r.Reload(), "http.tls.certificate")
 	require.Equal(t, "new", name())
 	newCertificate(t, dir, "newest")

@@ -1,7 +1,6 @@
 package server_test
 
 import (
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"os"
@@ -11,11 +10,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
@@ -24,30 +22,17 @@ import (
 // changing is a registry with logins and the image app:1, whose configuration a test changes.
 type changing struct {
 	*running
-	t           *testing.T
-	file, users string
-	monitor     problemtest.Registry
+	users   string
+	monitor problemtest.Registry
 }
 
 // startChanging appends more to the list of access rules.
 func startChanging(t *testing.T, more string) *changing {
-	c := &changing{t: t, users: passwords(t, "alice", "bob")}
-	c.file = configFile{http: "addr: " + porttest.Address(t), elliptics: "embedded: " + t.TempDir(), more: fmt.Sprintf(monitoredRules, c.users) + more}.write(t)
-	c.running = runFile(t, c.file, afterFailures(1))
+	c := &changing{users: passwords(t, "alice", "bob")}
+	c.running = configFile{http: fixedPort(t), more: fmt.Sprintf(monitoredRules, c.users) + more}.start(t, afterFailures(1))
 	c.monitor = c.statusForRobot(t)
 	pushImage(t, c.url, "alice", "app", "1")
 	return c
-}
-
-// restart stops the registry, applies a change, and starts the registry again.
-func (c *changing) restart(change func()) {
-	c.end(c.t)()
-	change()
-	c.running = runFile(c.t, c.file, afterFailures(1))
-}
-
-func (c *changing) restartWith(old, replacement string) {
-	c.restart(func() { editFile(c.t, c.file, old, replacement) })
 }
 
 // rehearseRefusal expects the problem requests-refused with a cause, and that remedy ends it.
@@ -64,8 +49,7 @@ func TestLostAnonymousPullsAreAProblem(t *testing.T) {
 	c := startChanging(t, `    - {name: public, repositories: [app], pull: [anonymous]}`)
 	pull := func(repository string) int {
 		b := anonymous(t).Do("GET", c.url+"/v2/token?scope=repository:"+repository+":pull", nil).Content
-		var granted struct{ Token string }
-		require.NoError(t, json.Unmarshal(b, &granted), "%s", b)
+		granted := registrytest.Decode[struct{ Token string }](t, b)
 		return anonymous(t).Do("GET", c.url+"/v2/"+repository+"/manifests/1", nil, "Authorization", "Bearer "+granted.Token).StatusCode
 	}
 	require.Equal(t, http.StatusOK, pull("app"))
@@ -84,10 +68,10 @@ func TestLostAnonymousPullsAreAProblem(t *testing.T) {
 func TestUserLostInARestartIsAProblem(t *testing.T) {
 	t.Parallel()
 	c := startChanging(t, "")
-	c.restart(func() {
-		require.NoError(t, os.Rename(passwords(t, "bob"), c.users))
-		require.NoError(t, os.Chtimes(c.users, time.Time{}, time.Now().Add(-time.Hour)))
-	})
+	c.stop()
+	require.NoError(t, os.Rename(passwords(t, "bob"), c.users))
+	require.NoError(t, os.Chtimes(c.users, time.Time{}, time.Now().Add(-time.Hour)))
+	c.restart()
 	as(t, "mallory").Do("GET", c.url+"/v2/", nil)
 	c.monitor.RequireHealthy(t)
 	as(t, "alice").Do("GET", c.url+"/v2/", nil)
@@ -110,7 +94,7 @@ func TestRestartDoesNotTurnMistakesIntoProblems(t *testing.T) {
 	send("GET", byDigest, http.StatusOK)
 	send("POST", "blobs/uploads/", http.StatusAccepted)
 	send("DELETE", byDigest, http.StatusAccepted)
-	c.restart(func() {})
+	c.restart()
 	send("GET", "manifests/1", http.StatusNotFound)
 	send("GET", byDigest, http.StatusNotFound)
 
@@ -163,9 +147,8 @@ func TestRefusedReportsAreAProblem(t *testing.T) {
 	c.monitor.RequireHealthy(t)
 	report("robot:new", http.StatusConflict)
 	c.rehearseRefusal("robot:new (status 409)", func() {
-		resp := anonymous(t).Do("POST", c.url+"/ui/running/remove", []byte(`{"environment": "production"}`),
-			"Content-Type", "application/json", "Authorization", "Bearer "+c.monitor.Password)
-		require.Equal(t, http.StatusOK, resp.StatusCode, resp.Text())
+		admin := anonymous(t).With("Authorization", "Bearer "+c.monitor.Password)
+		admin.PostJSON(http.StatusOK, c.url+"/ui/running/remove", `{"environment": "production"}`)
 		report("robot:new", http.StatusOK)
 	})
 }
@@ -180,7 +163,7 @@ func TestDroppedSectionsAreReported(t *testing.T) {
 
 	logins := strings.TrimSpace(fmt.Sprintf(monitoredRules, c.users))
 	c.restartWith(logins, "# no logins")
-	c.restart(func() {})
+	c.restart()
 	c.monitor.Rehearse(t, "config-section-dropped", func(p problem.Problem) {
 		require.Contains(t, p.Cause, "full access")
 		c.restartWith("# no logins", logins)
@@ -189,13 +172,12 @@ func TestDroppedSectionsAreReported(t *testing.T) {
 
 func TestUploadsWhoseDataNeverArrivesAreAProblem(t *testing.T) {
 	t.Parallel()
-	shared := configFile{http: "secret: the-secret-of-both-registries", elliptics: onCluster(ellipticstest.Start(t, 1))}
-	r, other := run(t, shared.load(t), afterFailures(1)), run(t, shared.load(t))
+	shared := configFile{http: "secret: the-secret-of-both-registries", elliptics: oneGroup(t)}
+	r, other := shared.start(t, afterFailures(1)), shared.start(t)
 	// startUploads starts uploads at r, and continues each with next.
 	startUploads := func(next func(location string)) {
 		for range server.FailedAttempts {
-			resp := anonymous(t).Expect(http.StatusAccepted, "POST", r.url+"/v2/app/blobs/uploads/", nil)
-			next(resp.Header.Get("Location"))
+			next(startUpload(t, r.url))
 		}
 	}
 	startUploads(func(location string) { anonymous(t).Do("DELETE", location, nil) })
@@ -210,7 +192,7 @@ func TestUploadsWhoseDataNeverArrivesAreAProblem(t *testing.T) {
 
 	startUploads(func(string) {})
 	pushImage(t, r.url, "", "small", "1")
-	r.status().Rehearse(t, "uploads-abandoned", func(problem.Problem) { pushImage(t, r.url, "", "app", "1") })
+	r.status().Rehearse(t, "uploads-abandoned", func(problem.Problem) { pushImage(t, r.url, "", "hello", "1") })
 
 	startUploads(func(location string) {
 		withoutQuery, _, _ := strings.Cut(location, "?")

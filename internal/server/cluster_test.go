@@ -14,32 +14,45 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
-// memberLines returns the lines of storage.elliptics for one member of a cluster.
-func memberLines(dir, name string, names []string, secret string) string {
-	return fmt.Sprintf("embedded: %s\ncluster: [%s]\nclusterlisten: %s\nsecret: %s\n", dir, strings.Join(names, ", "), name, secret)
+// memberLines returns the lines of storage.elliptics for each member of a new cluster.
+func memberLines(t *testing.T, count int) (lines []string) {
+	secret := filetest.Temp(t, "secret", peers.NewSecret())
+	var names []string
+	for range count {
+		names = append(names, porttest.Address(t))
+	}
+	for _, name := range names {
+		lines = append(lines, fmt.Sprintf("embedded: %s\ncluster: [%s]\nclusterlisten: %s\nsecret: %s\n", t.TempDir(), strings.Join(names, ", "), name, secret))
+	}
+	return lines
 }
 
-// startTwo starts a cluster of two registries, the first with a debug server. The lines in more are
-// added to both configuration files. It also returns their member names and data directories.
-func startTwo(t *testing.T, debug string, more ...string) (machines []*running, names, dirs []string) {
+// members are the registries of a cluster.
+type members struct {
+	machines []*running
+	settings []*config.Settings
+	names    []string
+}
+
+// startCluster is like start for a cluster of count registries, whose version is 1.0.
+func (c configFile) startCluster(t *testing.T, count int, prepare ...func(*server.Server)) *members {
 	t.Helper()
-	secret := filetest.Temp(t, "secret", peers.NewSecret())
-	names, dirs = []string{porttest.Address(t), porttest.Address(t)}, []string{t.TempDir(), t.TempDir()}
-	machines = make([]*running, len(names))
+	m := &members{machines: make([]*running, count)}
 	var all sync.WaitGroup
-	for i, name := range names {
-		c := configFile{elliptics: memberLines(dirs[i], name, names, secret)}
-		c.more = strings.Join(more, "\n")
-		if i == 0 && debug != "" {
-			c.http = "debug: {addr: " + debug + ", prometheus: {enabled: true}}"
-		}
+	for i, lines := range memberLines(t, count) {
+		c.elliptics = lines
 		settings := c.load(t)
-		all.Go(func() { machines[i] = run(t, settings) })
+		settings.Version = "1.0"
+		m.settings = append(m.settings, settings)
+		m.names = append(m.names, settings.Storage.ClusterListen)
+		all.Go(func() { m.machines[i] = run(t, settings, prepare...) })
 	}
 	all.Wait()
-	return machines, names, dirs
+	return m
 }
 
 // Two registries started with the same settings form a cluster. Health checks, metrics, and the web
@@ -47,27 +60,24 @@ func startTwo(t *testing.T, debug string, more ...string) (machines []*running, 
 func TestHealthOfACluster(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	debug := porttest.Address(t)
-	machines, names, _ := startTwo(t, debug)
-	requireReady(t, machines[0], debug, http.StatusOK, `{"status":"ok","groups_needed":1,"groups":[{"group":1,"state":"up"}]}`)
+	c := configFile{metrics: true}.startCluster(t, 2)
+	machines, names := c.machines, c.names
+	machines[0].requireReady(http.StatusOK, `{"status":"ok","groups_needed":1,"groups":[{"group":1,"state":"up"}]}`)
 	page := func() string {
 		return anonymous(t).Do("GET", machines[0].url+"/ui/cluster", nil, "Accept", "text/html").Text()
 	}
 	// It is random which of the two members becomes the voter.
-	metrics := func() string {
-		return anonymous(t).Do("GET", "http://"+debug+"/metrics", nil).Text()
-	}
 	// The members poll each other, so a member may be reported as up before it is reported as
 	// complete.
 	for _, line := range []string{"machines 2", "machines_up 2", "machines_complete 2", "votes 1", "may_fail 0"} {
-		requireSoon(t, func() bool { return strings.Contains(metrics(), "\nelliptics_registry_cluster_"+line+"\n") }, "the metrics lack "+line)
+		machines[0].awaitMetric("\nelliptics_registry_cluster_" + line + "\n")
 	}
 	for _, text := range []string{"2 of 2 machines", "The cluster survives the loss of"} {
 		requireSoon(t, func() bool { return strings.Contains(page(), text) }, "the page lacks "+text)
 	}
 
-	machines[1].end(t)()
-	requireSoon(t, func() bool { return strings.Contains(metrics(), "\nelliptics_registry_cluster_machines_up 1\n") }, "metrics do not follow")
+	machines[1].stop()
+	machines[0].awaitMetric("\nelliptics_registry_cluster_machines_up 1\n")
 	b := anonymous(t).Do("GET", machines[0].url+"/readyz", nil).Text()
 	require.Contains(t, b, "machines of the cluster that are down or unreachable: 1 of 2")
 	require.NotContains(t, b, names[1], "names are not public")
@@ -79,11 +89,8 @@ func TestHealthOfACluster(t *testing.T) {
 func TestLeavingACluster(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	machines, names, dirs := startTwo(t, "")
-	require.NoError(t, cluster.Control{Dir: dirs[0]}.Remove(t.Context(), names[1]))
-	requireSoon(t, func() bool {
-		resp := anonymous(t).Do("GET", machines[1].url+"/readyz", nil)
-		return resp.StatusCode == http.StatusServiceUnavailable && strings.Contains(resp.Text(), "this machine is leaving its cluster")
-	}, "the machine takes clients until it has left")
-	anonymous(t).Expect(http.StatusOK, "GET", machines[1].url+"/v2/_catalog", nil)
+	c := configFile{}.startCluster(t, 2)
+	require.NoError(t, cluster.Control{Dir: c.settings[0].Storage.Embedded}.Remove(t.Context(), c.names[1]))
+	awaitResponse(t, c.machines[1].url+"/readyz", http.StatusServiceUnavailable, "this machine is leaving its cluster", "the machine takes clients until it has left")
+	anonymous(t).Expect(http.StatusOK, "GET", c.machines[1].url+"/v2/_catalog", nil)
 }

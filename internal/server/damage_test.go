@@ -16,6 +16,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
@@ -75,8 +76,7 @@ func TestLostEverywhere(t *testing.T) {
 				registry := start(t, c, list...)
 				content := imagestest.Random(1<<20, 1)
 				url := pushBlob(t, registry, content)
-				got := anonymous(t).Do("GET", url, nil).Content
-				require.True(t, bytes.Equal(content, got))
+				requireBlob(t, url, content)
 
 				require.NotZero(t, loseChunks(t, c, lose, list...))
 				resp, err := anonymous(t).Try("GET", url, nil)
@@ -92,8 +92,7 @@ func TestLostEverywhere(t *testing.T) {
 					anonymous(t).Expect(http.StatusNotFound, method, url, nil)
 				}
 				require.Equal(t, url, pushBlob(t, registry, content))
-				got = anonymous(t).Expect(http.StatusOK, "GET", url, nil).Content
-				require.True(t, bytes.Equal(content, got))
+				requireBlob(t, url, content)
 			})
 		}
 	}
@@ -132,8 +131,7 @@ func TestDamagedInOneGroup(t *testing.T) {
 	url := pushBlob(t, registry, content)
 	require.NotZero(t, loseChunks(t, c, flip, 1))
 	for range 2 {
-		got := anonymous(t).Expect(http.StatusOK, "GET", url, nil).Content
-		require.True(t, bytes.Equal(content, got))
+		requireBlob(t, url, content)
 	}
 }
 
@@ -153,9 +151,9 @@ func TestEverythingLostOnDisk(t *testing.T) {
 		got = anonymous(t).Expect(http.StatusOK, "GET", r.url+"/v2/hello/tags/list", nil).Text()
 		require.JSONEq(t, `{"name":"hello","tags":["1"]}`, got)
 	}
-	r := run(t, settings.load(t))
+	r := settings.start(t)
 	push(r)
-	r.end(t)()
+	r.stop()
 
 	files, err := filepath.Glob(filepath.Join(data, "group-1", "*.seg"))
 	require.NoError(t, err)
@@ -163,9 +161,9 @@ func TestEverythingLostOnDisk(t *testing.T) {
 	for _, f := range files {
 		info, err := os.Stat(f)
 		require.NoError(t, err)
-		require.NoError(t, os.WriteFile(f, make([]byte, info.Size()), 0o600))
+		filetest.Write(t, f, make([]byte, info.Size()))
 	}
-	r = run(t, settings.load(t))
+	r = settings.start(t)
 	anonymous(t).Expect(http.StatusNotFound, "GET", r.url+"/v2/hello/manifests/1", nil)
 	push(r)
 }

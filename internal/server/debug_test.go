@@ -14,11 +14,11 @@ func TestDebugEndpoints(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t)
 	debug := porttest.Address(t)
-	r := run(t, configFile{
+	r := configFile{
 		http:      "debug: {addr: " + debug + "}",
 		elliptics: onCluster(c),
 		more:      "health: {storagedriver: {enabled: true, interval: 50ms, threshold: 1}}",
-	}.load(t))
+	}.start(t)
 	pushBlob(t, r.url, []byte("hello"))
 
 	for path, want := range map[string]string{
@@ -49,22 +49,16 @@ func TestDebugEndpoints(t *testing.T) {
 func TestHealthReportsStorageState(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 3)
-	debug := porttest.Address(t)
-	settings := configFile{
-		http:      "debug: {addr: " + debug + ", prometheus: {enabled: true}}",
-		elliptics: onCluster(c, 1, 2, 4),
-	}.load(t)
-	r := run(t, settings)
+	r := configFile{metrics: true, elliptics: onCluster(c, 1, 2, 4)}.start(t)
 	pushBlob(t, r.url, []byte("hello"))
-	b := anonymous(t).Expect(http.StatusOK, "GET", "http://"+debug+"/debug/health", nil).Text()
+	b := anonymous(t).Expect(http.StatusOK, "GET", r.debugURL+"/debug/health", nil).Text()
 	require.JSONEq(t, `{"group 4": "no reachable node has it"}`, b)
-	b = anonymous(t).Do("GET", "http://"+debug+"/metrics", nil).Text()
-	require.Contains(t, b, "elliptics_registry_groups_missing 1\n")
+	require.Contains(t, r.metrics(), "elliptics_registry_groups_missing 1\n")
 
 	c.Stop(0)
-	awaitResponse(t, "http://"+debug+"/debug/health", http.StatusServiceUnavailable, `"storage"`, "two of three groups are gone, and health is blind")
+	awaitResponse(t, r.debugURL+"/debug/health", http.StatusServiceUnavailable, `"storage"`, "two of three groups are gone, and health is blind")
 	c.Restart(0)
-	awaitResponse(t, "http://"+debug+"/debug/health", http.StatusOK, "", "health does not recover")
+	awaitResponse(t, r.debugURL+"/debug/health", http.StatusOK, "", "health does not recover")
 }
 
 func TestMissingGroupIsLoggedAtStartup(t *testing.T) {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"regexp"
 	"strings"
 	"sync"
@@ -15,7 +14,6 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 )
 
@@ -36,34 +34,42 @@ type delivery struct {
 	body   string
 }
 
-// deliveries starts a registry with one notification endpoint, whose host is replaced with a local
-// receiver. It pushes, pulls, and deletes an image, and returns the requests that the receiver got.
-func deliveries(t *testing.T, notifications string) (list []delivery) {
-	t.Helper()
+// newReceiver starts a webhook endpoint. The function returns the requests that it has got so far.
+func newReceiver(t *testing.T) (*flakyServer, func() []delivery) {
 	var mu sync.Mutex
-	receiver := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	var list []delivery
+	receiver := newFlakyServer(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)
 		assert.NoError(t, err)
 		mu.Lock()
 		defer mu.Unlock()
 		list = append(list, delivery{r.Method, r.Header, string(body)})
 	}))
-	defer receiver.Close()
+	return receiver, func() []delivery {
+		mu.Lock()
+		defer mu.Unlock()
+		return list
+	}
+}
+
+// deliveries starts a registry with one notification endpoint, whose host is replaced with a local
+// receiver. It pushes, pulls, and deletes an image, and returns the requests that the receiver got.
+func deliveries(t *testing.T, notifications string) []delivery {
+	t.Helper()
+	receiver, received := newReceiver(t)
 	address := regexp.MustCompile(`url: https://[^/]+(\S*)`)
 	require.Len(t, address.FindAllString(notifications, -1), 1)
-	r := run(t, configFile{
-		http: "host: https://registry.example.com", elliptics: onCluster(ellipticstest.Start(t, 1)),
-		more: address.ReplaceAllString(notifications, "url: "+receiver.URL+"${1}\n      timeout: 1m") + fmt.Sprintf(accessRules, passwords(t, "alice")),
-	}.load(t))
+	r := configFile{
+		http: "host: https://registry.example.com", elliptics: oneGroup(t),
+		more: address.ReplaceAllString(notifications, "url: "+receiver.url+"${1}\n      timeout: 1m") + fmt.Sprintf(accessRules, passwords(t, "alice")),
+	}.start(t)
 	pushImage(t, r.url, "alice", "shop/checkout", "1.4.2")
 	for _, method := range []string{"GET", "DELETE"} {
 		resp := as(t, "alice").Do(method, r.url+"/v2/shop/checkout/manifests/1.4.2", nil, "Accept", "application/vnd.oci.image.manifest.v1+json")
 		require.Less(t, resp.StatusCode, 300, "%s", resp.Content)
 	}
-	r.end(t)() // A shutdown flushes the queue.
-	mu.Lock()
-	defer mu.Unlock()
-	return list
+	r.stop() // A shutdown flushes the queue.
+	return received()
 }
 
 // requireSameEvent compares two events, except for the values that differ between runs.

@@ -8,7 +8,6 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"os"
-	"path/filepath"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -97,12 +96,14 @@ func respondWith(status int) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(status) }
 }
 
-// proxyTo returns a flakyServer in front of a registry.
-func proxyTo(t *testing.T, r *running) *flakyServer {
-	target, err := url.Parse(r.url)
+func forwardTo(t *testing.T, address string) http.Handler {
+	target, err := url.Parse(address)
 	require.NoError(t, err)
-	return newFlakyServer(t, httputil.NewSingleHostReverseProxy(target))
+	return httputil.NewSingleHostReverseProxy(target)
 }
+
+// proxyTo returns a flakyServer in front of a registry.
+func proxyTo(t *testing.T, r *running) *flakyServer { return newFlakyServer(t, forwardTo(t, r.url)) }
 
 const monitoredRules = `
 auth: {htpasswd: {realm: r, path: %s}}
@@ -114,7 +115,7 @@ policy:
 func TestBrokenLoginsNeedNoCheck(t *testing.T) {
 	t.Parallel()
 	file := passwords(t, "alice")
-	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: fmt.Sprintf(monitoredRules, file)}.load(t), server.WithoutDirectChecks, afterFailures(3))
+	r := configFile{more: fmt.Sprintf(monitoredRules, file)}.start(t, server.WithoutDirectChecks, afterFailures(3))
 	status := r.statusForRobot(t)
 	login := func(user string, want int) {
 		as(t, user).Expect(want, "GET", r.url+"/v2/token", nil)
@@ -137,11 +138,11 @@ func TestBrokenLoginsNeedNoCheck(t *testing.T) {
 
 func TestDeadUpstreamNeedsNoCheck(t *testing.T) {
 	t.Parallel()
-	source := run(t, configFile{elliptics: "embedded: " + t.TempDir()}.load(t))
+	source := configFile{}.start(t)
 	pushImage(t, source.url, "", "private-name", "1")
 	upstream := proxyTo(t, source)
 	more := fmt.Sprintf("mirror: {registries: [{name: hub.test, url: %q}]}", upstream.url)
-	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: more}.load(t), server.WithoutDirectChecks, afterFailures(3))
+	r := configFile{more: more}.start(t, server.WithoutDirectChecks, afterFailures(3))
 	pull := func() bool {
 		resp := anonymous(t).Do("GET", r.url+"/v2/hub.test/private-name/manifests/1", nil)
 		return resp.StatusCode == http.StatusOK
@@ -160,13 +161,11 @@ func TestDeadUpstreamNeedsNoCheck(t *testing.T) {
 
 // runWithBrokenAudit returns a registry whose audit log has failed, and the repair.
 func runWithBrokenAudit(t *testing.T, prepare ...func(*server.Server)) (*running, func(problem.Problem)) {
-	audit := filepath.Join(t.TempDir(), "audit")
-	more := "log: {level: error, accesslog: {disabled: true}, audit: " + audit + "}"
-	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: more}.load(t), prepare...)
-	require.NoError(t, os.Mkdir(audit, 0o700))
+	r := configFile{audit: true}.start(t, prepare...)
+	require.NoError(t, os.Mkdir(r.audit, 0o700))
 	pushImage(t, r.url, "", "app", "1")
 	return r, func(problem.Problem) {
-		require.NoError(t, os.Remove(audit))
+		require.NoError(t, os.Remove(r.audit))
 		require.NoError(t, r.Reload())
 	}
 }
@@ -185,8 +184,7 @@ func TestUnwritableAuditLogIsAProblemAtOnce(t *testing.T) {
 
 func TestFullQuotaIsAProblem(t *testing.T) {
 	t.Parallel()
-	settings := configFile{elliptics: "embedded: " + t.TempDir(), more: "policy: {quotas: [{name: team, prefix: team, bytes: 1000}]}"}.load(t)
-	r := run(t, settings)
+	r := configFile{more: "policy: {quotas: [{name: team, prefix: team, bytes: 1000}]}"}.start(t)
 	push := func(size, want int) {
 		content := random(size)
 		anonymous(t).Expect(want, "POST", r.url+"/v2/team/private-name/blobs/uploads/?digest="+digestOf(content), content)
@@ -199,8 +197,7 @@ func TestFullQuotaIsAProblem(t *testing.T) {
 		require.Contains(t, p.Cause, `"team" for team/`)
 		require.NotEmpty(t, p.ID)
 		require.NotContains(t, p.Cause, "private-name")
-		editFile(t, settings.File, "bytes: 1000", "bytes: 9000")
-		require.NoError(t, r.Reload())
+		r.reloadWith("bytes: 1000", "bytes: 9000")
 		push(600, http.StatusCreated)
 	})
 }

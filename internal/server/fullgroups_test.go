@@ -23,8 +23,8 @@ func TestRefusedChangesLeaveImagesReadable(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 3)
-	r := run(t, configFile{elliptics: onCluster(c, 1, 2, 3)}.load(t))
-	const manifestType, unlimited = "application/vnd.oci.image.manifest.v1+json", 1 << 30
+	r := configFile{elliptics: onCluster(c, 1, 2, 3)}.start(t)
+	const unlimited = 1 << 30
 	var writesLeft [2]atomic.Int64
 	allowWrites := func(n int64) {
 		writesLeft[0].Store(n)
@@ -89,7 +89,7 @@ func TestFirstLoginOnFullGroups(t *testing.T) {
 		c.FailIf(i, -1, node.Fault{Status: wire.ErrNoSpace}, func(h wire.Header) bool { return h.Command == wire.CmdWrite })
 	}
 	rules := fmt.Sprintf("auth: {htpasswd: {realm: test, path: %s}}\npolicy: {access: [{name: all, repositories: ['**'], pull: [alice]}]}", passwords(t, "alice"))
-	r := run(t, configFile{elliptics: onCluster(c, 1, 2, 3), more: rules}.load(t))
+	r := configFile{elliptics: onCluster(c, 1, 2, 3), more: rules}.start(t)
 	token := tokenFor(t, r.url, "alice", "repository:app:pull")
 	anonymous(t).Expect(http.StatusNotFound, "GET", r.url+"/v2/app/manifests/1", nil, "Authorization", "Bearer "+token)
 }

@@ -18,11 +18,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
-	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups/ioservtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
 
 // image is what a client has pushed.
@@ -214,13 +214,11 @@ func grow(t *testing.T, c nodes, groups []uint32, known []string) {
 	}
 	lines := fmt.Sprintf("nodes: [%s]\ngroups: [%s]\nwaittimeout: 30s\nchecktimeout: 100ms\n",
 		strings.Join(known, ", "), strings.ReplaceAll(strings.Trim(fmt.Sprint(groups), "[]"), " ", ", "))
-	l := &load{T: t, url: run(t, configFile{elliptics: lines}.load(t)).url}
+	l := &load{T: t, url: configFile{elliptics: lines}.start(t).url}
 	p, err := config.ParseParameters(map[string]any{"nodes": known, "groups": strings.Trim(fmt.Sprint(groups), "[]"), "waittimeout": "30s", "checktimeout": "100ms"})
 	require.NoError(t, err)
-	s, err := backend.Open(t.Context(), p, log)
-	require.NoError(t, err)
-	defer func() { require.NoError(t, s.Close()) }()
-	require.NoError(t, s.WaitForTool(t.Context()))
+	s, closeStorage := servertest.OpenStorage(t, p)
+	defer closeStorage()
 	merge := func(opt fsck.Options) *fsck.MergeReport {
 		t.Helper()
 		r, err := fsck.Merge(t.Context(), s, opt)

@@ -4,16 +4,14 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidctest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
@@ -22,21 +20,19 @@ import (
 // With the manual's rules, four clients named ann each reach only their own home, if they have one.
 func TestHomesInTheManual(t *testing.T) {
 	t.Parallel()
-	manual, err := os.ReadFile("../../docs/recipes/homes.md")
-	require.NoError(t, err)
-	rules := regexp.MustCompile("(?s)<!-- homes -->\n```yaml\n(.*?)```").FindSubmatch(manual)
+	manual := filetest.Read(t, "../../docs/recipes/homes.md")
+	rules := regexp.MustCompile("(?s)<!-- homes -->\n```yaml\n(.*?)```").FindStringSubmatch(manual)
 	require.NotNil(t, rules)
 	replacer := strings.NewReplacer("  access:\n", "  access:\n    - {name: all, repositories: ['**'], push: [root]}\n", "20GiB", "8KiB")
 	issuer := oidctest.Start(t, "")
-	ca, users := filepath.Join(t.TempDir(), "ca.pem"), passwords(t, "root")
-	require.NoError(t, os.WriteFile(ca, issuer.PEM, 0o600))
-	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1)), more: fmt.Sprintf(`
+	ca, users := filetest.Temp(t, "ca.pem", issuer.PEM), passwords(t, "root")
+	r := configFile{elliptics: oneGroup(t), more: fmt.Sprintf(`
 auth:
   htpasswd: {realm: test, path: %s}
   oidc:
     - {name: company, issuer: '%s', audience: company, ca: %s}
     - {name: partner, issuer: '%[2]s', audience: partner, ca: %[3]s}
-%s`, users, issuer.URL, ca, replacer.Replace(string(rules[1])))}.load(t))
+%s`, users, issuer.URL, ca, replacer.Replace(rules[1]))}.start(t)
 	repositories := []string{"home/ann/app", "people/ann/app", "people/bob/app"}
 	for _, repository := range repositories {
 		pushImage(t, r.url, "root", repository, "1")
@@ -46,8 +42,7 @@ auth:
 		return issuer.Token(oidctest.Claims{"iss": issuer.URL, "aud": audience, "sub": name, "exp": time.Now().Add(time.Hour).Unix()})
 	}
 	exchanged := anonymous(t).Expect(http.StatusOK, "POST", r.url+"/login/exchange", []byte(idToken("company", "ann"))).Text()
-	_, robot, err := tokens.New(r.Storage().Store(), tokens.Options{}).Create(t.Context(), tokens.Token{For: policy.User{Name: "robot:ann"}})
-	require.NoError(t, err)
+	_, robot := r.createToken(t, tokens.Token{For: policy.User{Name: "robot:ann"}}, 0)
 	require.NoError(t, os.Rename(passwords(t, "root", "ann"), users)) // The local user is added later.
 
 	for _, c := range []struct {
@@ -64,8 +59,7 @@ auth:
 		{"a name with a slash", loginWith(idToken("company", "ann/app")), ""},
 	} {
 		catalog := anonymous(t).Do("GET", r.url+"/v2/_catalog", nil, c.login...).Content
-		resp := anonymous(t).Do("GET", r.url+"/ui/search?q=app", nil, append(slices.Clone(c.login), "Accept", "application/json")...)
-		require.Equal(t, http.StatusOK, resp.StatusCode, "%s: %s", c.name, resp.Content)
+		resp := anonymous(t).With(c.login...).Expect(http.StatusOK, "GET", r.url+"/ui/search?q=app", nil, "Accept", "application/json")
 		for _, repository := range repositories {
 			isHome := repository == c.home
 			require.Equal(t, isHome, strings.Contains(string(catalog), repository), "%s: %s", c.name, catalog)
@@ -81,16 +75,11 @@ auth:
 	}
 
 	// The repositories of one home share a quota.
-	upload := func(user, repository string) (int, string) {
+	upload := func(want int, user, repository string) string {
 		blob := []byte(strings.Repeat("x", 5000) + repository)
-		resp := anonymous(t).Do("POST", r.url+"/v2/"+repository+"/blobs/uploads/?digest="+digestOf(blob), blob, loginWith(idToken("company", user))...)
-		return resp.StatusCode, resp.Text()
+		return anonymous(t).Expect(want, "POST", r.url+"/v2/"+repository+"/blobs/uploads/?digest="+digestOf(blob), blob, loginWith(idToken("company", user))...).Text()
 	}
-	status, body := upload("ann", "people/ann/first")
-	require.Equal(t, http.StatusCreated, status, body)
-	status, body = upload("ann", "people/ann/second")
-	require.Equal(t, http.StatusForbidden, status, body)
-	require.Contains(t, body, "quota")
-	status, body = upload("bob", "people/bob/first")
-	require.Equal(t, http.StatusCreated, status, body)
+	upload(http.StatusCreated, "ann", "people/ann/first")
+	require.Contains(t, upload(http.StatusForbidden, "ann", "people/ann/second"), "quota")
+	upload(http.StatusCreated, "bob", "people/bob/first")
 }

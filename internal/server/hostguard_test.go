@@ -5,7 +5,6 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -29,9 +28,9 @@ func ask(t *testing.T, r *running, method, path, host string, header ...string) 
 // other websites send through a browser.
 func TestUnknownHostsAreRefused(t *testing.T) {
 	t.Parallel()
-	r := run(t, configFile{
+	r := configFile{
 		http: "debug: {addr: '127.0.0.1:0'}\nhost: http://named.example.org:8080", elliptics: "embedded: " + t.TempDir() + "\nhosts: [Listed.example.org, other.example.org, '*.team.example.org']",
-	}.load(t))
+	}.start(t)
 	_, port, err := net.SplitHostPort(r.Addr().String())
 	require.NoError(t, err)
 	machine, err := os.Hostname()
@@ -76,7 +75,7 @@ func TestAnyHostWhereThatIsSafe(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			file.elliptics += "\nembedded: " + t.TempDir()
-			r := run(t, file.load(t))
+			r := file.start(t)
 			_, port, err := net.SplitHostPort(r.Addr().String())
 			require.NoError(t, err)
 			r.url = "http://127.0.0.1:" + port
@@ -97,14 +96,13 @@ func logged(t *testing.T, s *config.Settings) string {
 func TestInsecureSettingsAreLogged(t *testing.T) {
 	const warning = "NO AUTHENTICATION"
 	load := func(http, more string) *config.Settings {
-		return configFile{http: http, elliptics: "embedded: " + t.TempDir(), more: more}.load(t)
+		return configFile{http: http, more: more}.load(t)
 	}
 	log := logged(t, load("addr: '0.0.0.0:0'", ""))
 	require.Equal(t, 1, strings.Count(log, warning), "%s", log)
 	require.Contains(t, log, "pull, push, and delete")
 	require.Contains(t, logged(t, load("addr: '0.0.0.0:0'", "\nproxy: {remoteurl: 'http://127.0.0.1:1'}")), "can pull everything")
 	require.NotContains(t, logged(t, load("", "")), warning)
-	users := filepath.Join(t.TempDir(), "users")
-	require.NoError(t, os.WriteFile(users, nil, 0o600))
+	users := filetest.Temp(t, "users", "")
 	require.NotContains(t, logged(t, load("addr: '0.0.0.0:0'", "\nauth: {htpasswd: {realm: r, path: "+users+"}}")), warning)
 }

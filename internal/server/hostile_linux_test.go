@@ -71,7 +71,7 @@ const sparseSize = 1 << 40
 // uploads send 1.5 times as much.
 func newSiege(t testing.TB, writeMemory int) *siege {
 	node := porttest.Address(t)
-	r := run(t, configFile{elliptics: fmt.Sprintf("embedded: %s\nlisten: %s\nwritememory: %d", t.TempDir(), node, writeMemory)}.load(t))
+	r := configFile{elliptics: fmt.Sprintf("embedded: %s\nlisten: %s\nwritememory: %d", t.TempDir(), node, writeMemory)}.start(t)
 	s := &siege{running: r, node: node, target: make(map[string]wire.ID), upload: writeMemory * 3 / 2 / 64}
 	c, err := elliptics.New(elliptics.Config{Remotes: []string{node + ":2"}, KnownOnly: true, WaitTimeout: waitTimeout})
 	require.NoError(t, err)

@@ -14,17 +14,16 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // runWithTLS starts a registry with TLS, and returns its address and a client's TLS configuration.
 func runWithTLS(t *testing.T) (string, *tls.Config) {
 	certFile, keyFile, pair := certificate(t)
-	r := run(t, configFile{
+	r := configFile{
 		http:      "tls: {certificate: " + certFile + ", key: " + keyFile + "}",
-		elliptics: onCluster(ellipticstest.Start(t)),
-	}.load(t))
+		elliptics: oneGroup(t),
+	}.start(t)
 	roots := x509.NewCertPool()
 	roots.AddCert(pair.Leaf)
 	return r.Addr().String(), &tls.Config{RootCAs: roots}

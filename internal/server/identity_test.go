@@ -14,6 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 )
 
@@ -25,11 +26,9 @@ func TestSignOutEverywhere(t *testing.T) {
 	settings := configFile{elliptics: onCluster(c, 1, 2, 3), more: fmt.Sprintf(accessRules, passwords(t, "alice"))}.load(t)
 	a, b := run(t, settings), run(t, settings)
 	form := []string{"Content-Type", "application/x-www-form-urlencoded"}
-	browser := &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	browser := registrytest.New(t, a.url).Via(withoutRedirects)
 	signIn := func() string {
-		resp, err := browser.Post(a.url+"/ui/login", form[1], strings.NewReader("name=alice&password="+secrettest.Password("alice")))
-		require.NoError(t, err)
-		require.NoError(t, resp.Body.Close())
+		resp := browser.Do("POST", "/ui/login", []byte("name=alice&password="+secrettest.Password("alice")), form...)
 		require.Len(t, resp.Cookies(), 1)
 		return resp.Cookies()[0].String()
 	}
@@ -55,7 +54,7 @@ func TestSignOutEverywhere(t *testing.T) {
 func TestNameOfARemovedUser(t *testing.T) {
 	t.Parallel()
 	file := passwords(t, "alice", "bob")
-	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1)), more: fmt.Sprintf(accessRules, file)}.load(t))
+	r := configFile{elliptics: oneGroup(t), more: fmt.Sprintf(accessRules, file)}.start(t)
 	now := time.Now()
 	made := tokens.New(r.Storage().Store(), tokens.Options{Now: func() time.Time { return now.Add(-time.Hour) }})
 	_, secret, err := made.Create(t.Context(), tokens.Token{For: policy.User{Name: "bob"}})
@@ -67,7 +66,7 @@ func TestNameOfARemovedUser(t *testing.T) {
 	both := filetest.Read(t, file)
 	alice, _, _ := strings.Cut(both, "bob:")
 	for i, text := range []string{alice, both} {
-		require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
+		filetest.Write(t, file, text)
 		written := now.Add(time.Duration(i-30) * time.Minute)
 		require.NoError(t, os.Chtimes(file, written, written))
 		require.Equal(t, http.StatusUnauthorized, status())

@@ -14,7 +14,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/certtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
@@ -32,10 +31,10 @@ func certificate(t *testing.T) (certFile, keyFile string, pair tls.Certificate) 
 func TestTLSWithClientCertificates(t *testing.T) {
 	t.Parallel()
 	certFile, keyFile, pair := certificate(t)
-	r := run(t, configFile{
+	r := configFile{
 		http:      "tls: {certificate: " + certFile + ", key: " + keyFile + ", clientcas: [" + certFile + "]}",
-		elliptics: onCluster(ellipticstest.Start(t)),
-	}.load(t))
+		elliptics: oneGroup(t),
+	}.start(t)
 	pool := x509.NewCertPool()
 	pool.AddCert(pair.Leaf)
 	get := func(certificates ...tls.Certificate) (registrytest.Response, error) {
@@ -91,7 +90,7 @@ func TestBadTLS(t *testing.T) {
 		ok + ", clientcas: [" + certFile + "], clientauth: no-thanks": `http.tls.clientauth: bad value "no-thanks"; expected request-client-cert, `,
 		ok + ", letsencrypt: {cachefile: x}":                          "http.tls: certificate and letsencrypt cannot be combined",
 	} {
-		file := configFile{http: "tls: {" + lines + "}", elliptics: "embedded: " + t.TempDir()}.write(t)
+		file := configFile{http: "tls: {" + lines + "}"}.write(t)
 		s, err := config.Load(file)
 		if err == nil {
 			_, err = server.New(context.Background(), s, log)

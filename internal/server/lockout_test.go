@@ -8,7 +8,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 )
 
@@ -17,22 +16,17 @@ func TestLockoutIsAProblem(t *testing.T) {
 	t.Parallel()
 	rules := "status: {notices: [requests-refused]}" + fmt.Sprintf(monitoredRules, passwords(t, "alice", "bob", "carol", "dave", "erin")) +
 		`    - {name: shop, repositories: ["shop/**"], pull: [users]}`
-	file := configFile{http: "addr: " + porttest.Address(t), elliptics: "embedded: " + t.TempDir(), more: rules}.write(t)
-	r := runFile(t, file, afterFailures(1))
+	r := configFile{http: fixedPort(t), more: rules}.start(t, afterFailures(1))
 	status := r.statusForRobot(t)
 	pull := func(want int, users ...string) {
 		for _, user := range users {
 			as(t, user).Expect(want, "GET", r.url+"/v2/shop/app/manifests/1", nil)
 		}
 	}
-	reload := func(old, replacement string) {
-		editFile(t, file, old, replacement)
-		require.NoError(t, r.Reload())
-	}
 	pushImage(t, r.url, "alice", "shop/app", "1")
 	pull(http.StatusOK, "bob", "carol", "dave")
 
-	reload("shop/**", "shops/**")
+	r.reloadWith("shop/**", "shops/**")
 	pull(http.StatusForbidden, "bob", "carol", "erin")
 	status.RequireHealthy(t) // Only two of these logins used to work.
 	pull(http.StatusOK, "alice", "alice", "alice", "alice")
@@ -41,12 +35,11 @@ func TestLockoutIsAProblem(t *testing.T) {
 	pull(http.StatusForbidden, "bob", "carol", "dave")
 	status.Await(t, "auth-lockout")
 
-	r.end(t)()
-	r = runFile(t, file, afterFailures(1))
+	r.restart()
 	pull(http.StatusForbidden, "bob", "carol", "dave")
 	status.Rehearse(t, "auth-lockout", func(p problem.Problem) {
 		require.Equal(t, problem.Critical, p.Severity, "the recommended alerts page for critical problems")
 		require.Contains(t, p.Cause, "Repositories: shop/app.")
-		reload("shops/**", "shop/**")
+		r.reloadWith("shops/**", "shop/**")
 	})
 }

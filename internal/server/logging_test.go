@@ -1,26 +1,21 @@
 package server_test
 
 import (
-	"bytes"
-	"encoding/base64"
-	"encoding/json"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/sirupsen/logrus"
 	"github.com/stretchr/testify/require"
-	"golang.org/x/crypto/bcrypt"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/logtest"
-	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
 
 // output collects the process's log or standard output.
@@ -55,21 +50,21 @@ func capture(t *testing.T) (log, stdout *output) {
 func TestSecretsAreNotLogged(t *testing.T) {
 	log, stdout := capture(t)
 	c := ellipticstest.Start(t)
-	r := run(t, configFile{
+	r := configFile{
 		http:      "secret: s3cr3t-of-uploads",
 		elliptics: onCluster(c),
 		more:      "log: {level: debug}\nredis: {addrs: ['127.0.0.1:1'], password: s3cr3t-of-redis}",
-	}.load(t))
-	resp := anonymous(t).Do("POST", r.url+"/v2/hello/blobs/uploads/", nil)
-	_, state, found := strings.Cut(resp.Header.Get("Location"), "_state=")
+	}.start(t)
+	location := startUpload(t, r.url)
+	_, state, found := strings.Cut(location, "_state=")
 	require.True(t, found)
-	anonymous(t).Do("PATCH", resp.Header.Get("Location"), []byte("hello"))
-	anonymous(t).Do("PUT", resp.Header.Get("Location")+"&digest=sha256:bad", nil)
+	anonymous(t).Do("PATCH", location, []byte("hello"))
+	anonymous(t).Do("PUT", location+"&digest=sha256:bad", nil)
 	anonymous(t).Do("GET", r.url+"/v2/hello/tags/list", nil, "Authorization", "Basic YWxpY2U6czNjcjN0LW9mLWFsaWNl", "User-Agent", "alices") // alice:s3cr3t-of-alice
 	c.Stop(0)
 	anonymous(t).Do("GET", r.url+"/v2/hello/tags/list", nil)
 	requireSoon(t, func() bool { return strings.Contains(stdout.String(), "alices") }, "no access log")
-	r.end(t)()
+	r.stop()
 
 	require.Contains(t, log.String(), "storage is unavailable")
 	for name, text := range map[string]string{"log": log.String(), "access log": stdout.String()} {
@@ -86,9 +81,7 @@ func (o *output) requests(t *testing.T, n int) (list []map[string]any) {
 	t.Helper()
 	requireSoon(t, func() bool { return strings.Count(o.String(), "\n") >= n }, "lines are missing")
 	for line := range strings.Lines(o.String()) {
-		var entry map[string]any
-		require.NoError(t, json.Unmarshal([]byte(line), &entry), line)
-		list = append(list, entry)
+		list = append(list, registrytest.Decode[map[string]any](t, line))
 	}
 	require.Len(t, list, n, "one line for one request")
 	return list
@@ -98,10 +91,10 @@ func (o *output) requests(t *testing.T, n int) (list []map[string]any) {
 // checks are not logged.
 func TestAccessLog(t *testing.T) {
 	_, stdout := capture(t)
-	r := run(t, configFile{
+	r := configFile{
 		http:      "trustedproxies: [127.0.0.1, 10.0.0.0/8]",
-		elliptics: onCluster(ellipticstest.Start(t)), more: "log: {level: error, formatter: json, fields: {service: images}}",
-	}.load(t))
+		elliptics: oneGroup(t), more: "log: {level: error, formatter: json, fields: {service: images}}",
+	}.start(t)
 	anonymous(t).Do("GET", r.url+"/readyz", nil)
 	resp := anonymous(t).Do("GET", r.url+"/v2/hello/tags/list?n=5&ns=docker.io", nil, "User-Agent", "a \"client\" of mine",
 		"X-Forwarded-For", "1.1.1.1, 203.0.113.9, 10.1.2.3", "X-Request-Id", "of-the-proxy")
@@ -136,7 +129,7 @@ func TestAccessLog(t *testing.T) {
 // A tag can move, so only the digest says which image a client has received.
 func TestAccessLogNamesTheDigestOfATag(t *testing.T) {
 	_, stdout := capture(t)
-	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t)), more: "log: {formatter: json}"}.load(t))
+	r := configFile{elliptics: oneGroup(t), more: "log: {formatter: json}"}.start(t)
 	d := pushImage(t, r.url, "", "app", "1")
 	stdout.requests(t, 3)
 	anonymous(t).Do("GET", r.url+"/v2/app/manifests/1", nil)
@@ -148,7 +141,7 @@ func TestAccessLogNamesTheDigestOfATag(t *testing.T) {
 // Addresses and request IDs in headers are logged only if they come from a trusted proxy.
 func TestAccessLogTrustsOnlyProxies(t *testing.T) {
 	_, stdout := capture(t)
-	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t)), more: "log: {formatter: json}"}.load(t))
+	r := configFile{elliptics: oneGroup(t), more: "log: {formatter: json}"}.start(t)
 	resp := anonymous(t).Do("GET", r.url+"/v2/", nil, "X-Forwarded-For", "203.0.113.9", "X-Request-Id", "of-the-client")
 	line := stdout.requests(t, 1)[0]
 	require.Equal(t, "127.0.0.1", line["client"])
@@ -159,7 +152,7 @@ func TestAccessLogTrustsOnlyProxies(t *testing.T) {
 // An upload that a proxy cuts off is visible in the access log.
 func TestAccessLogNamesCutRequests(t *testing.T) {
 	_, stdout := capture(t)
-	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t)), more: "log: {formatter: json}"}.load(t))
+	r := configFile{elliptics: oneGroup(t), more: "log: {formatter: json}"}.start(t)
 	resp := anonymous(t).Do("POST", r.url+"/v2/hello/blobs/uploads/", nil)
 	stdout.requests(t, 1)
 	location, err := resp.Location()
@@ -178,20 +171,10 @@ func TestAccessLogNamesCutRequests(t *testing.T) {
 // The log shows the user name only after it has been authenticated, never an unverified user name.
 func TestAccessLogNamesUsers(t *testing.T) {
 	_, stdout := capture(t)
-	passwords := filepath.Join(t.TempDir(), "htpasswd")
-	hash, err := bcrypt.GenerateFromPassword([]byte("right-s3cr3t"), bcrypt.MinCost)
-	require.NoError(t, err)
-	require.NoError(t, os.WriteFile(passwords, []byte("alice:"+string(hash)+"\n"), 0o600))
-	r := run(t, configFile{
-		elliptics: onCluster(ellipticstest.Start(t)),
-		more:      "log: {formatter: json}\nauth: {htpasswd: {realm: test, path: " + passwords + "}}",
-	}.load(t))
-	basic := func(password string) string {
-		return "Basic " + base64.StdEncoding.EncodeToString([]byte("alice:"+password))
-	}
-	anonymous(t).Do("GET", r.url+"/v2/", nil, "Authorization", basic("wrong-s3cr3t"))
+	r := configFile{elliptics: oneGroup(t), more: "log: {formatter: json}\n" + loginsOf(t, "alice")}.start(t)
+	anonymous(t).As("alice", "wrong-s3cr3t").Do("GET", r.url+"/v2/", nil)
 	stdout.requests(t, 1)
-	anonymous(t).Do("GET", r.url+"/v2/", nil, "Authorization", basic("right-s3cr3t"))
+	as(t, "alice").Do("GET", r.url+"/v2/", nil)
 	lines := stdout.requests(t, 2)
 	require.Equal(t, "", lines[0]["user"])
 	require.Equal(t, 401.0, lines[0]["status"])
@@ -203,19 +186,18 @@ func TestAccessLogNamesUsers(t *testing.T) {
 func TestLogAsConfigured(t *testing.T) {
 	log, _ := capture(t)
 	c := ellipticstest.Start(t)
-	r := run(t, configFile{
+	r := configFile{
 		elliptics: onCluster(c),
 		more:      "log: {level: warn, formatter: json, fields: {service: images}, accesslog: {disabled: true}}",
-	}.load(t))
+	}.start(t)
 	anonymous(t).Do("HEAD", r.url+"/v2/hello/blobs/"+digestOf([]byte("nothing")), nil)
 	require.Empty(t, log.String(), "a blob that is not there yet")
 	c.Stop(0)
 	anonymous(t).Do("GET", r.url+"/v2/hello/tags/list", nil)
-	r.end(t)()
+	r.stop()
 	messages := make(map[string]map[string]any)
 	for line := range strings.Lines(log.String()) {
-		var entry map[string]any
-		require.NoError(t, json.Unmarshal([]byte(line), &entry), line)
+		entry := registrytest.Decode[map[string]any](t, line)
 		require.Equal(t, "images", entry["service"], line)
 		messages[entry["msg"].(string)] = entry
 	}
@@ -227,23 +209,12 @@ func TestLogAsConfigured(t *testing.T) {
 // SIGHUP applies a new log level, unless the configuration is invalid.
 func TestReloadOfLogLevel(t *testing.T) {
 	log, _ := capture(t)
-	c := ellipticstest.Start(t)
-	file := configFile{elliptics: onCluster(c), more: "log: {level: error}"}.write(t)
-	settings, err := config.Load(file)
-	require.NoError(t, err)
-	r := run(t, settings)
-	change := func(from, to string) {
-		text, err := os.ReadFile(file)
-		require.NoError(t, err)
-		require.Contains(t, string(text), from)
-		require.NoError(t, os.WriteFile(file, bytes.Replace(text, []byte(from), []byte(to), 1), 0o600))
-	}
+	r := configFile{elliptics: oneGroup(t), more: "log: {level: error}"}.start(t)
 	require.NoError(t, r.Reload())
 	require.NotContains(t, log.String(), "reloaded")
-	change("level: error", "level: info")
-	require.NoError(t, r.Reload())
+	r.reloadWith("level: error", "level: info")
 	require.Equal(t, 1, strings.Count(log.String(), "reloaded"))
-	change("level: info", "level: loud")
+	servertest.Edit(t, r.file, "level: info", "level: loud")
 	require.ErrorContains(t, r.Reload(), `log.level: bad value "loud"`)
 	require.Equal(t, logrus.InfoLevel, logrus.GetLevel(), "the level stays as it was")
 }
@@ -251,18 +222,10 @@ func TestReloadOfLogLevel(t *testing.T) {
 // A rule that matches no user is logged at startup and on reload.
 func TestLogOfToleratedMistakes(t *testing.T) {
 	log, _ := capture(t)
-	rules := func(client string) string {
-		return "log: {level: warn}\npolicy: {access: [{name: a, repositories: [b], pull: ['" + client + "']}]}"
-	}
-	file := configFile{elliptics: onCluster(ellipticstest.Start(t)), more: rules("robots:first")}.write(t)
-	settings, err := config.Load(file)
-	require.NoError(t, err)
-	r := run(t, settings)
+	const rules = "log: {level: warn}\npolicy: {access: [{name: a, repositories: [b], pull: ['robots:first']}]}"
+	r := configFile{elliptics: oneGroup(t), more: rules}.start(t)
 	require.Contains(t, log.String(), "robots is not an issuer in auth.oidc; did you mean robot?")
-	text, err := os.ReadFile(file)
-	require.NoError(t, err)
-	require.NoError(t, os.WriteFile(file, bytes.Replace(text, []byte("robots:first"), []byte("robots:second"), 1), 0o600))
-	require.NoError(t, r.Reload())
+	r.reloadWith("robots:first", "robots:second")
 	require.Contains(t, log.String(), "robots:second")
 }
 
@@ -270,31 +233,22 @@ func TestLogOfToleratedMistakes(t *testing.T) {
 // not assume that they are in effect.
 func TestReloadNamesKeysThatNeedRestart(t *testing.T) {
 	log, _ := capture(t)
-	passwords := filepath.Join(t.TempDir(), "htpasswd")
-	require.NoError(t, os.WriteFile(passwords, nil, 0o600))
-	file := configFile{elliptics: onCluster(ellipticstest.Start(t)), more: "log: {level: warn}"}.write(t)
-	settings, err := config.Load(file)
-	require.NoError(t, err)
-	r := run(t, settings)
-	text := filetest.Read(t, file)
-	change := func(more string) {
-		changed := strings.NewReplacer("level: warn", "level: error", "127.0.0.1:0", "127.0.0.1:5001").Replace(text) + more
-		require.NoError(t, os.WriteFile(file, []byte(changed), 0o600))
-	}
+	r := configFile{elliptics: oneGroup(t), more: "log: {level: warn}"}.start(t)
 	require.NoError(t, r.Reload())
 	require.NotContains(t, log.String(), "restart")
-	change("auth: {htpasswd: {realm: a, path: " + passwords + "}}\npolicy: {immutable: []}\n")
-	require.NoError(t, r.Reload())
+	servertest.Edit(t, r.file, "level: warn", "level: error")
+	servertest.Edit(t, r.file, "127.0.0.1:0", "127.0.0.1:5001")
+	r.reloadWith("", loginsOf(t)+"policy: {immutable: []}\n")
 	require.Contains(t, log.String(), `keys="[auth http.addr]"`)
 }
 
 // The log names the authenticated user even if the request, or a part of the request, is denied.
 func TestAccessLogNamesDeniedUsers(t *testing.T) {
 	_, stdout := capture(t)
-	r := run(t, configFile{
-		elliptics: onCluster(ellipticstest.Start(t)),
+	r := configFile{
+		elliptics: oneGroup(t),
 		more:      "log: {formatter: json}" + fmt.Sprintf(accessRules, passwords(t, "alice", "bob")),
-	}.load(t))
+	}.start(t)
 	for i, c := range []struct {
 		method, path string
 		status       float64

@@ -25,6 +25,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/envtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
@@ -76,21 +77,42 @@ const waitTimeout = 30 * time.Second
 
 var log = slog.New(slog.DiscardHandler)
 
-// configFile contains the configuration lines that a test adds: lines under http, lines under
-// storage.elliptics, and lines at the top level.
-type configFile struct{ http, elliptics, more string }
+// configFile contains what a test adds to the configuration.
+type configFile struct {
+	http      string // lines under http
+	elliptics string // lines under storage.elliptics; the default is a new embedded node
+	more      string // lines at the top level
+	audit     bool   // write an audit log
+	metrics   bool   // serve metrics on a debug address
+}
+
+// start writes the configuration file, and passes its settings to run.
+func (c configFile) start(t testing.TB, prepare ...func(*server.Server)) *running {
+	t.Helper()
+	return run(t, c.load(t), prepare...)
+}
 
 // load writes the configuration file, and reads it in the same way as the command serve.
-func (c configFile) load(t testing.TB) *config.Settings {
+func (c configFile) load(t testing.TB) *config.Settings { return loadFile(t, c.write(t)) }
+
+func loadFile(t testing.TB, file string) *config.Settings {
 	t.Helper()
-	s, err := config.Load(c.write(t))
-	require.NoError(t, err)
+	s := servertest.Load(t, file)
 	s.Storage.WaitTimeout = cmp.Or(s.Storage.WaitTimeout, waitTimeout)
 	return s
 }
 
 func (c configFile) write(t testing.TB) string {
 	t.Helper()
+	if c.elliptics == "" {
+		c.elliptics = "embedded: " + t.TempDir()
+	}
+	if c.metrics {
+		c.http += "\ndebug: {addr: " + porttest.Address(t) + ", prometheus: {enabled: true}}"
+	}
+	if c.audit {
+		c.more += "\nlog: {level: error, accesslog: {disabled: true}, audit: " + t.TempDir() + "/audit.log}"
+	}
 	if !strings.Contains("\n"+c.http, "\naddr:") { // match only http.addr, not http.debug.addr
 		c.http += "\naddr: 127.0.0.1:0"
 	}
@@ -125,10 +147,19 @@ func onCluster(c *ellipticstest.Cluster, groups ...uint32) string {
 		strings.Join(c.Remotes(), ", "), strings.ReplaceAll(fmt.Sprint(groups), " ", ", "))
 }
 
+// oneGroup returns the storage.elliptics lines for a new test cluster with one node.
+func oneGroup(t testing.TB) string { return onCluster(ellipticstest.Start(t, 1)) }
+
+// fixedPort returns the http line for a registry that keeps its URL when it restarts.
+func fixedPort(t testing.TB) string { return "addr: " + porttest.Address(t) }
+
 // running is a running registry.
 type running struct {
 	*servertest.Registry
-	url string
+	t             testing.TB
+	url, debugURL string
+	file, audit   string // the paths of the configuration and of the audit log
+	prepare       []func(*server.Server)
 }
 
 // run starts a registry, and requires it to shut down cleanly at the end of the test. The test
@@ -149,28 +180,63 @@ func run(t testing.TB, s *config.Settings, prepare ...func(*server.Server)) *run
 	for _, f := range prepare {
 		f(server)
 	}
-	return runServer(t, server)
-}
-
-func runServer(t testing.TB, s *server.Server) *running {
-	r := &running{servertest.Run(t, s), "http://" + s.Addr().String()}
-	t.Cleanup(r.end(t))
+	r := runServer(t, server)
+	r.debugURL = "http://" + s.Config.HTTP.Debug.Addr
+	r.file = s.File
+	r.audit = s.Config.Log.Audit
+	r.prepare = prepare
 	return r
 }
 
-// end stops the registry and waits for it.
-func (r *running) end(t testing.TB) func() {
-	return func() {
-		t.Helper()
-		transports.of(strings.TrimPrefix(r.url, "http://")).CloseIdleConnections()
-		r.Stop()
-	}
+func runServer(t testing.TB, s *server.Server) *running {
+	registry := servertest.Run(t, s)
+	r := &running{Registry: registry, t: t, url: registry.URL()}
+	t.Cleanup(r.stop)
+	return r
+}
+
+// stop stops the registry and waits for it. It may be called more than once.
+func (r *running) stop() {
+	r.t.Helper()
+	transports.of(strings.TrimPrefix(r.url, "http://")).CloseIdleConnections()
+	r.Stop()
+}
+
+// restart stops the registry, and starts it again with its configuration file.
+func (r *running) restart() {
+	r.t.Helper()
+	r.stop()
+	*r = *run(r.t, loadFile(r.t, r.file), r.prepare...)
+}
+
+// restartWith is like restart, but replaces a text in the file while the registry is stopped.
+func (r *running) restartWith(old, replacement string) {
+	r.t.Helper()
+	r.stop()
+	servertest.Edit(r.t, r.file, old, replacement)
+	r.restart()
+}
+
+// reloadWith replaces a text in the configuration file, and requires a successful reload.
+func (r *running) reloadWith(old, replacement string) {
+	r.t.Helper()
+	servertest.Edit(r.t, r.file, old, replacement)
+	require.NoError(r.t, r.Reload())
+}
+
+func (r *running) metrics() string {
+	return anonymous(r.t).Expect(http.StatusOK, "GET", r.debugURL+"/metrics", nil).Text()
+}
+
+func (r *running) awaitMetric(text string) {
+	r.t.Helper()
+	awaitResponse(r.t, r.debugURL+"/metrics", http.StatusOK, text, "the metrics lack "+text)
 }
 
 // start runs a registry on the given groups of a cluster, group 1 by default, and returns its URL.
 func start(t *testing.T, c *ellipticstest.Cluster, groups ...uint32) string {
 	t.Helper()
-	return run(t, configFile{elliptics: onCluster(c, groups...)}.load(t)).url
+	return configFile{elliptics: onCluster(c, groups...)}.start(t).url
 }
 
 // anonymous returns a client for absolute URLs, which checks the responses for secrets.
@@ -195,7 +261,7 @@ func (c secretChecker) Do(r *http.Request) (*http.Response, error) {
 }
 
 // awaitResponse waits until a GET has the given status, and a body that contains text.
-func awaitResponse(t *testing.T, url string, status int, text, message string) {
+func awaitResponse(t testing.TB, url string, status int, text, message string) {
 	t.Helper()
 	requireSoon(t, func() bool {
 		resp, err := anonymous(t).TryExpect(status, "GET", url, nil)
@@ -215,6 +281,13 @@ func pushBlob(t testing.TB, registry string, content []byte) (blob string) {
 	dgst := digestOf(content)
 	anonymous(t).Expect(http.StatusCreated, "PUT", startUpload(t, registry)+"&digest="+dgst, content)
 	return registry + "/v2/hello/blobs/" + dgst
+}
+
+// requireBlob requires that a GET returns content.
+func requireBlob(t testing.TB, url string, content []byte) {
+	t.Helper()
+	got := anonymous(t).Expect(http.StatusOK, "GET", url, nil).Content
+	require.True(t, bytes.Equal(content, got), "%s has other content", url)
 }
 
 // startPatch starts a PATCH request for an upload, and waits until the registry reads its body,
@@ -251,9 +324,9 @@ func random(n int) []byte {
 }
 
 // requireSoon waits until f returns true.
-func requireSoon(t *testing.T, f func() bool, message string) {
+func requireSoon(t testing.TB, f func() bool, message string) {
 	t.Helper()
-	require.Eventually(t, f, 30*time.Second, 10*time.Millisecond, message)
+	require.Eventually(t, f, time.Minute, 10*time.Millisecond, message)
 }
 
 // settled waits until the result of the function count stops changing, and returns that result.

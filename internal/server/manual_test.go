@@ -11,7 +11,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
@@ -27,13 +26,13 @@ func TestAPIManualExample(t *testing.T) {
 			t.Skipf("%s is not installed", program)
 		}
 	}
-	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1)), more: fmt.Sprintf(`
+	r := configFile{elliptics: oneGroup(t), more: fmt.Sprintf(`
 auth: {htpasswd: {realm: test, path: %s}}
 policy:
   access:
     - {name: operators, admin: [alice]}
     - {name: shop, repositories: ["shop/**"], push: [alice, "robot:cleanup"], delete: ["robot:cleanup"]}
-`, passwords(t, "alice"))}.load(t))
+`, passwords(t, "alice"))}.start(t)
 	pushImage(t, r.url, "alice", "shop/checkout", "1.4.2")
 
 	_, blocks := manualBlocks(t, "reference/api.md", "console")

@@ -1,11 +1,9 @@
 package server_test
 
 import (
-	"context"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"path/filepath"
 	"sync/atomic"
 	"testing"
@@ -53,11 +51,11 @@ func TestExpiringPasswords(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "password")
 	set := func(p string) {
 		password.Store(p)
-		require.NoError(t, os.WriteFile(file, []byte(p), 0o600))
+		filetest.Write(t, file, p)
 	}
 	set("s3cr3t-1")
 	script := filetest.Script(t, "docker-credential-test", `read host; printf '{"ServerURL":"%s","Username":"u","Secret":"%s"}' "$host" "$(cat `+file+`)"`)
-	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t)), more: "proxy: {remoteurl: '" + address + "', exec: {command: " + script + ", lifetime: 1ms}}"}.load(t))
+	r := configFile{elliptics: oneGroup(t), more: "proxy: {remoteurl: '" + address + "', exec: {command: " + script + ", lifetime: 1ms}}"}.start(t)
 	for i, p := range []string{"s3cr3t-1", "s3cr3t-2"} {
 		set(p)
 		time.Sleep(2 * time.Millisecond)
@@ -69,12 +67,11 @@ func TestExpiringPasswords(t *testing.T) {
 func TestPasswordFiles(t *testing.T) {
 	t.Parallel()
 	address, password := withPassword(t)
-	file := filepath.Join(t.TempDir(), "password")
-	require.NoError(t, os.WriteFile(file, nil, 0o600))
-	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t)), more: "mirror: {registries: [{name: r.example, url: '" + address + "', private: '**', username: u, passwordfile: " + file + "}]}"}.load(t))
+	file := filetest.Temp(t, "password", "")
+	r := configFile{elliptics: oneGroup(t), more: "mirror: {registries: [{name: r.example, url: '" + address + "', private: '**', username: u, passwordfile: " + file + "}]}"}.start(t)
 	for i, p := range []string{"s3cr3t-1", "s3cr3t-2"} {
 		password.Store(p)
-		require.NoError(t, os.WriteFile(file, []byte(p+"\n"), 0o600))
+		filetest.Write(t, file, p+"\n")
 		anonymous(t).Expect(http.StatusOK, "GET", fmt.Sprintf("%s/v2/r.example/app/manifests/v%d", r.url, i), nil)
 	}
 }
@@ -86,11 +83,11 @@ func TestAHelperThatHangs(t *testing.T) {
 	password.Store("s3cr3t")
 	c := ellipticstest.Start(t)
 	mirror := func(how string) *running {
-		return run(t, configFile{elliptics: onCluster(c), more: "proxy: {remoteurl: '" + address + "', " + how + "}"}.load(t))
+		return configFile{elliptics: onCluster(c), more: "proxy: {remoteurl: '" + address + "', " + how + "}"}.start(t)
 	}
 	r := mirror("username: u, password: s3cr3t")
 	anonymous(t).Expect(http.StatusOK, "GET", r.url+"/v2/app/manifests/v1", nil)
-	r.end(t)()
+	r.stop()
 	r = mirror("exec: {command: " + filetest.Script(t, "docker-credential-test", "exec sleep 100") + "}")
 	impatient := &http.Client{Timeout: 50 * time.Second}
 	served := registrytest.New(t, r.url).Via(impatient).Expect(http.StatusOK, "GET", "/v2/app/manifests/v1", nil)
@@ -104,17 +101,13 @@ func TestAMirrorNeedsItsOwnStorage(t *testing.T) {
 	c := ellipticstest.Start(t)
 	address, _ := withPassword(t)
 	pushed := configFile{elliptics: onCluster(c)}
-	r := run(t, pushed.load(t))
+	r := pushed.start(t)
 	anonymous(t).Expect(http.StatusCreated, "PUT", r.url+"/v2/app/manifests/v1", []byte(index), "Content-Type", "application/vnd.oci.image.index.v1+json")
-	r.end(t)()
+	r.stop()
 	mirror := configFile{elliptics: onCluster(c), more: "proxy: {remoteurl: '" + address + "'}"}
 	_, err := server.New(t.Context(), mirror.load(t), log)
 	require.ErrorIs(t, err, images.ErrOrigin)
 	require.ErrorContains(t, err, "the storage has images that were pushed, such as app: a mirror needs its own data directory or namespace")
 	mirror.elliptics += "\nnamespace: mirror"
-	s, err := server.New(t.Context(), mirror.load(t), log)
-	require.NoError(t, err)
-	ctx, stop := context.WithCancel(t.Context())
-	stop()
-	require.NoError(t, s.Run(ctx))
+	mirror.start(t).stop()
 }

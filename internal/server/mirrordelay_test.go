@@ -19,15 +19,15 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // Two registries on the same groups agree on a delayed tag, and show its waiting image only to
 // users who may pull it. A block through one of them applies in the other.
 func TestDelayedTagOnGroups(t *testing.T) {
 	t.Parallel()
-	upstream := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1))}.load(t))
+	upstream := configFile{elliptics: oneGroup(t)}.start(t)
 	first := pushImage(t, upstream.url, "", "library/app", "1")
 	file := configFile{
 		elliptics: onCluster(ellipticstest.Start(t, 1, 2, 3)),
@@ -37,7 +37,7 @@ policy: {access: [{name: hub, repositories: ["docker.io/**"], pull: [alice]}, {n
 mirror: {registries: [{name: docker.io, url: "%s", check: 0s, delay: 3d}]}
 `, passwords(t, "alice", "bob"), upstream.url),
 	}
-	one, two := run(t, file.load(t)), run(t, file.load(t))
+	one, two := file.start(t), file.start(t)
 	requireServed := func(r *running) {
 		resp := as(t, "alice").Do("GET", r.url+"/v2/docker.io/app/manifests/1", nil)
 		require.Equal(t, first, resp.Header.Get("Docker-Content-Digest"), resp.Text())
@@ -72,15 +72,12 @@ mirror: {registries: [{name: docker.io, url: "%s", check: 0s, delay: 3d}]}
 
 // delayedUpstream is an upstream registry whose repository library/app is mirrored with a delay.
 type delayedUpstream struct {
-	t        *testing.T
-	registry *running
-	url      string
-	pushes   int
+	*running
+	pushes int
 }
 
 func newDelayedUpstream(t *testing.T) *delayedUpstream {
-	r := run(t, configFile{elliptics: "embedded: " + t.TempDir()}.load(t))
-	return &delayedUpstream{t: t, registry: r, url: r.url}
+	return &delayedUpstream{running: configFile{}.start(t)}
 }
 
 // config returns the mirror section of a registry that mirrors u.
@@ -91,9 +88,8 @@ func (u *delayedUpstream) config(delay string) string {
 // push points a tag to a new manifest, and returns its digest.
 func (u *delayedUpstream) push(tag string) string {
 	u.pushes++
-	content := fmt.Appendf(nil, `{"schemaVersion":2,"mediaType":"application/vnd.oci.image.index.v1+json","manifests":[],"annotations":{"n":"%d"}}`, u.pushes)
-	anonymous(u.t).Expect(http.StatusCreated, "PUT", u.url+"/v2/library/app/manifests/"+tag, content, "Content-Type", "application/vnd.oci.image.index.v1+json")
-	return digestOf(content)
+	index := registrytest.EmptyIndex(fmt.Sprint(u.pushes))
+	return clientAs(u.t, u.url, "").Push("library/app", index, tag).Digest.String()
 }
 
 // pull returns the digest that a mirror serves for a tag.
@@ -110,8 +106,7 @@ func (u *delayedUpstream) waiting(r *running) string {
 
 // release does what "mirror release" does.
 func (u *delayedUpstream) release(r *running, tag string) {
-	store, err := images.New(r.Storage().Store(), images.Options{})
-	require.NoError(u.t, err)
+	store := servertest.Images(u.t, r.Storage())
 	registries, err := mirror.NewRegistries(store, []mirror.Registry{{Options: mirror.Options{Name: "docker.io", URL: u.url, Delay: 72 * time.Hour}}})
 	require.NoError(u.t, err)
 	defer registries.Close()
@@ -122,7 +117,7 @@ func (u *delayedUpstream) release(r *running, tag string) {
 func TestVanishedPlatformIsAProblem(t *testing.T) {
 	t.Parallel()
 	u := newDelayedUpstream(t)
-	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: u.config("3d")}.load(t))
+	r := configFile{more: u.config("3d")}.start(t)
 	const indexType = "application/vnd.oci.image.index.v1+json"
 	child := u.push("child")
 	content := anonymous(t).Do("GET", u.url+"/v2/library/app/manifests/"+child, nil).Content
@@ -131,8 +126,7 @@ func TestVanishedPlatformIsAProblem(t *testing.T) {
 	require.Equal(t, digestOf(old), u.pull(r, "1"))
 
 	current := u.push("1")
-	upstream, err := images.New(u.registry.Storage().Store(), images.Options{})
-	require.NoError(t, err)
+	upstream := servertest.Images(t, u.Storage())
 	for _, d := range []string{digestOf(old), child} {
 		require.NoError(t, upstream.DeleteManifest(t.Context(), "library/app", digest.Digest(d), ""))
 	}
@@ -151,7 +145,7 @@ func TestDelayedTagOnACluster(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	u := newDelayedUpstream(t)
-	machines, _, _ := startTwo(t, "", u.config("3d"))
+	machines := configFile{more: u.config("3d")}.startCluster(t, 2).machines
 	first := u.push("1")
 	require.Equal(t, first, u.pull(machines[0], "1"))
 	for i, m := range machines {
@@ -174,7 +168,7 @@ func TestDelayedTagInReadOnlyMode(t *testing.T) {
 	var r *running
 	restart := func(delay string, readOnly bool) {
 		if r != nil {
-			r.end(t)()
+			r.stop()
 		}
 		settings := configFile{elliptics: storage, more: u.config(delay)}.load(t)
 		settings.Config.Storage.Maintenance.ReadOnly.Enabled = readOnly
@@ -206,12 +200,8 @@ func TestDelayedTagInReadOnlyMode(t *testing.T) {
 func TestDamagedListsAreProblems(t *testing.T) {
 	t.Parallel()
 	u := newDelayedUpstream(t)
-	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: u.config("3d")}.load(t))
+	r := configFile{more: u.config("3d")}.start(t)
 	records := r.Storage().Store()
-	damage := func(list string) {
-		w := kv.Write{Data: [][]byte{[]byte("not an entry")}, Timestamp: records.Now(), Flags: format.FlagsList, Append: true}
-		require.NoError(t, records.Groups().Store.Write(t.Context(), records.Groups().IDs[0], list, w))
-	}
 	repair := func(p problem.Problem) {
 		require.Contains(t, p.Remedy, "fsck --repair")
 		for _, dryRun := range []bool{true, false} {
@@ -222,7 +212,7 @@ func TestDamagedListsAreProblems(t *testing.T) {
 	}
 
 	require.NoError(t, records.Append(t.Context(), db.RunningList, format.Add(" production", records.Now())))
-	damage(db.RunningList)
+	servertest.DamageList(t, records, db.RunningList)
 	require.NoError(t, records.Append(t.Context(), db.RunningList, format.Add("app 1 production", records.Now())))
 	r.status().Rehearse(t, "running-list-damaged", repair)
 	list, err := records.List(t.Context(), db.RunningList)
@@ -231,7 +221,7 @@ func TestDamagedListsAreProblems(t *testing.T) {
 
 	first := u.push("1")
 	require.Equal(t, first, u.pull(r, "1"))
-	damage(db.DelayedList)
+	servertest.DamageList(t, records, db.DelayedList)
 	second := u.push("1")
 	require.Equal(t, first, u.pull(r, "1"))
 	fresh := u.push("new")

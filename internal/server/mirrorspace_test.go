@@ -43,11 +43,11 @@ func longAgo(t *testing.T, s *config.Settings, ago time.Duration) *images.Store 
 // evicted.
 func TestMirrorSpace(t *testing.T) {
 	t.Parallel()
-	upstream := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1))}.load(t))
+	upstream := configFile{elliptics: oneGroup(t)}.start(t)
 	pushImage(t, upstream.url, "", "library/new", "1")
 	c := ellipticstest.Start(t, 1)
 	serve := func(more string) *running {
-		return run(t, configFile{elliptics: onCluster(c), more: fmt.Sprintf("mirror: {%s, registries: [{name: docker.io, url: '%s', keep: 36h}]}", more, upstream.url)}.load(t))
+		return configFile{elliptics: onCluster(c), more: fmt.Sprintf("mirror: {%s, registries: [{name: docker.io, url: '%s', keep: 36h}]}", more, upstream.url)}.start(t)
 	}
 	settings := configFile{elliptics: onCluster(c)}.load(t)
 	put := func(ago time.Duration, name, origin string) digest.Digest {
@@ -75,7 +75,7 @@ func TestMirrorSpace(t *testing.T) {
 	r := serve("space: 1GiB")
 	requireSoon(t, func() bool { return len(here()) == 3 }, "one has not been pulled for 36 hours")
 	require.Equal(t, []string{"pushed", "older", "newer"}, here())
-	r.end(t)()
+	r.stop()
 
 	r = serve("space: 1000") // room for two images
 	// If the eviction is slow, the mirror proxies the manifest, and caches it at a later pull.
@@ -86,7 +86,7 @@ func TestMirrorSpace(t *testing.T) {
 	versions, err := images.History(t.Context(), "docker.io/library/older", "1")
 	require.NoError(t, err)
 	require.Equal(t, "(mirror.space)", versions[0].By)
-	r.end(t)()
+	r.stop()
 	r = serve("space: 500") // room for one image
 	requireSoon(t, func() bool { return len(here()) == 2 }, "there is less space")
 	require.Equal(t, []string{"pushed", "new"}, here())

@@ -5,8 +5,6 @@ import (
 	"net/http"
 	"net/http/cookiejar"
 	"net/url"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -25,7 +23,7 @@ import (
 // A browser that requests / is redirected to the web pages. Other clients are not redirected.
 func TestPagesAreFound(t *testing.T) {
 	t.Parallel()
-	r := run(t, configFile{http: "prefix: /registry/", elliptics: onCluster(ellipticstest.Start(t, 1))}.load(t))
+	r := configFile{http: "prefix: /registry/", elliptics: oneGroup(t)}.start(t)
 	b := anonymous(t).Expect(http.StatusOK, "GET", r.url+"/", nil).Content
 	require.Empty(t, b)
 	resp := anonymous(t).Do("GET", r.url+"/", nil, "Accept", "text/html,application/xhtml+xml")
@@ -41,21 +39,18 @@ var withoutRedirects = &http.Client{CheckRedirect: func(*http.Request, []*http.R
 func TestPagesUseThePublicPath(t *testing.T) {
 	t.Parallel()
 	for settings, forwarded := range map[string]string{"host: 'https://example.com/registry'": "", "host: 'https://example.com'": "/registry"} {
-		r := run(t, configFile{http: settings, elliptics: onCluster(ellipticstest.Start(t, 1))}.load(t))
-		send := func(method, path string) (*http.Response, string) {
-			resp := registrytest.New(t, r.url).Via(withoutRedirects).Do(method, path, nil, "Accept", "text/html", "X-Forwarded-Prefix", forwarded)
-			return resp.Response, resp.Text()
-		}
-		resp, _ := send("GET", "/")
+		r := configFile{http: settings, elliptics: oneGroup(t)}.start(t)
+		browser := registrytest.New(t, r.url).Via(withoutRedirects).With("Accept", "text/html", "X-Forwarded-Prefix", forwarded)
+		resp := browser.Do("GET", "/", nil)
 		require.Equal(t, "/registry/ui/", resp.Header.Get("Location"))
-		_, body := send("GET", "/ui/")
+		body := browser.Do("GET", "/ui/", nil).Text()
 		require.Contains(t, body, `href="/registry/ui/assets/style.css`)
 		require.NotContains(t, body, `="/ui/`)
-		resp, _ = send("POST", "/ui/logout")
+		resp = browser.Do("POST", "/ui/logout", nil)
 		require.Equal(t, "/registry/ui/login", resp.Header.Get("Location"))
 		require.Equal(t, "/registry/ui/", resp.Cookies()[0].Path)
 		if forwarded == "" {
-			resp, _ = send("GET", "/registry/ui/assets/style.css")
+			resp = browser.Do("GET", "/registry/ui/assets/style.css", nil)
 			require.Equal(t, http.StatusOK, resp.StatusCode, "the links work without the proxy, too")
 		}
 	}
@@ -64,7 +59,7 @@ func TestPagesUseThePublicPath(t *testing.T) {
 // Without authentication, only clients on this machine may make changes through the pages.
 func TestPagesWithoutAuthentication(t *testing.T) {
 	t.Parallel()
-	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1))}.load(t))
+	r := configFile{elliptics: oneGroup(t)}.start(t)
 	pushImage(t, r.url, "", "app", "1")
 	b := anonymous(t).Do("GET", r.url+"/ui/repository/app", nil, "Accept", "text/html").Text()
 	require.Contains(t, b, "Delete selected")
@@ -78,7 +73,7 @@ func TestPagesWithoutAuthentication(t *testing.T) {
 
 func TestPagesSayThatDeletionIsDisabled(t *testing.T) {
 	t.Parallel()
-	settings := configFile{elliptics: onCluster(ellipticstest.Start(t, 1))}.load(t)
+	settings := configFile{elliptics: oneGroup(t)}.load(t)
 	settings.Config.Storage.Delete.Enabled = false
 	r := run(t, settings)
 	pushImage(t, r.url, "", "app", "1")
@@ -86,91 +81,79 @@ func TestPagesSayThatDeletionIsDisabled(t *testing.T) {
 	require.Contains(t, b, "storage.delete.enabled")
 }
 
+// browser is a client of the pages that keeps cookies.
+type browser struct{ registrytest.Client }
+
+func (r *running) newBrowser(client http.Client) browser {
+	jar, err := cookiejar.New(nil)
+	require.NoError(r.t, err)
+	client.Jar = jar
+	return browser{registrytest.New(r.t, r.url).Via(&client).With("Accept", "text/html")}
+}
+
+func (b browser) open(path string) registrytest.Response { return b.Do("GET", path, nil) }
+
+// submit sends a form, requires a status, and returns the page.
+func (b browser) submit(status int, path string, form url.Values) string {
+	return b.Expect(status, "POST", path, []byte(form.Encode()), "Content-Type", "application/x-www-form-urlencoded").Text()
+}
+
+func (b browser) signIn(name, password string) string {
+	return b.submit(http.StatusOK, "/ui/login", url.Values{"name": {name}, "password": {password}})
+}
+
 // Users have the same permissions on the pages as with docker login, for as long as their
 // credentials are valid.
 func TestPeopleSignIn(t *testing.T) {
 	t.Parallel()
-	audit := filepath.Join(t.TempDir(), "audit.log")
 	file := passwords(t, "alice", "bob")
-	r := run(t, configFile{
-		elliptics: onCluster(ellipticstest.Start(t, 1)),
-		more:      "log: {level: error, accesslog: {disabled: true}, audit: " + audit + "}" + fmt.Sprintf(accessRules, file),
-	}.load(t))
+	r := configFile{elliptics: oneGroup(t), audit: true, more: fmt.Sprintf(accessRules, file)}.start(t)
 	pushImage(t, r.url, "alice", "shop/app", "1")
 
-	jar, err := cookiejar.New(nil)
-	require.NoError(t, err)
-	browser := registrytest.New(t, r.url).Via(&http.Client{Jar: jar})
-	get := func(path string) (int, string) {
-		t.Helper()
-		resp := browser.Do("GET", path, nil, "Accept", "text/html")
-		return resp.StatusCode, resp.Text()
-	}
-	post := func(path string, form url.Values) int {
-		t.Helper()
-		return browser.Do("POST", path, []byte(form.Encode()), "Content-Type", "application/x-www-form-urlencoded").StatusCode
-	}
-	status, _ := get("/ui/repository/shop/app")
-	require.Equal(t, http.StatusNotFound, status)
-	require.Equal(t, http.StatusOK, post("/ui/login", url.Values{"name": {"alice"}, "password": {secrettest.Password("bob")}}))
-	_, body := get("/ui/")
-	require.Contains(t, body, "Sign in")
-	post("/ui/login", url.Values{"name": {"bob"}, "password": {secrettest.Password("bob")}})
-	_, body = get("/ui/repository/shop/app")
+	b := r.newBrowser(http.Client{})
+	image := url.Values{"repository": {"shop/app"}, "tag": {"1"}}
+	b.Expect(http.StatusNotFound, "GET", "/ui/repository/shop/app", nil)
+	b.signIn("alice", secrettest.Password("bob"))
+	require.Contains(t, b.open("/ui/").Text(), "Sign in")
+	b.signIn("bob", secrettest.Password("bob"))
+	body := b.open("/ui/repository/shop/app").Text()
 	require.Contains(t, body, "Sign out")
 	require.NotContains(t, body, "Delete selected", "bob may only pull")
-	require.Equal(t, http.StatusForbidden, post("/ui/delete", url.Values{"repository": {"shop/app"}, "tag": {"1"}}))
-	status, _ = get("/v2/shop/app/tags/list")
-	require.Equal(t, http.StatusUnauthorized, status, "the cookie counts for the pages alone")
-	post("/ui/logout", nil)
-	status, _ = get("/ui/repository/shop/app")
-	require.Equal(t, http.StatusNotFound, status)
+	b.submit(http.StatusForbidden, "/ui/delete", image)
+	b.Expect(http.StatusUnauthorized, "GET", "/v2/shop/app/tags/list", nil) // The cookie counts for the pages alone.
+	b.submit(http.StatusOK, "/ui/logout", nil)
+	b.Expect(http.StatusNotFound, "GET", "/ui/repository/shop/app", nil)
 
-	post("/ui/login", url.Values{"name": {"alice"}, "password": {secrettest.Password("alice")}})
-	require.Equal(t, http.StatusOK, post("/ui/delete", url.Values{"repository": {"shop/app"}, "tag": {"1"}}))
-	status, _ = get("/ui/image/shop/app:1")
-	require.Equal(t, http.StatusNotFound, status)
-	require.Equal(t, http.StatusOK, post("/ui/undelete", url.Values{"repository": {"shop/app"}, "tag": {"1"}}))
-	status, _ = get("/ui/image/shop/app:1")
-	require.Equal(t, http.StatusOK, status)
-	text := filetest.Read(t, audit)
+	b.signIn("alice", secrettest.Password("alice"))
+	b.submit(http.StatusOK, "/ui/delete", image)
+	b.Expect(http.StatusNotFound, "GET", "/ui/image/shop/app:1", nil)
+	b.submit(http.StatusOK, "/ui/undelete", image)
+	b.Expect(http.StatusOK, "GET", "/ui/image/shop/app:1", nil)
+	text := filetest.Read(t, r.audit)
 	for _, action := range []string{"delete", "undelete"} {
 		require.Contains(t, text, `"action":"`+action+`","user":"alice","client":"127.0.0.1","repository":"shop/app","tags":["1"]`)
 	}
 
 	require.Contains(t, text, `"action":"delete","denied":true,"user":"bob","client":"127.0.0.1","repository":"shop/app"`)
 
-	require.NoError(t, os.WriteFile(file, nil, 0o600))
-	requireSoon(t, func() bool { status, _ := get("/ui/repository/shop/app"); return status == http.StatusNotFound }, "alice was removed and is still signed in")
+	filetest.Write(t, file, "")
+	requireSoon(t, func() bool { return b.Status("GET", "/ui/repository/shop/app") == http.StatusNotFound }, "alice was removed and is still signed in")
 }
 
 // Users create and revoke their own tokens. Administrators see all tokens, create robot tokens, and
 // read the audit log.
 func TestTokensOnThePage(t *testing.T) {
 	t.Parallel()
-	audit := filepath.Join(t.TempDir(), "audit.log")
-	r := run(t, configFile{
-		elliptics: onCluster(ellipticstest.Start(t, 1)),
-		more: "log: {level: error, accesslog: {disabled: true}, audit: " + audit + "}" + fmt.Sprintf(accessRules, passwords(t, "alice", "bob", "root")) +
+	r := configFile{
+		elliptics: oneGroup(t), audit: true,
+		more: fmt.Sprintf(accessRules, passwords(t, "alice", "bob", "root")) +
 			"    - {name: operators, admin: [root]}\n",
-	}.load(t))
+	}.start(t)
 	pushImage(t, r.url, "alice", "shop/app", "1")
-	signIn := func(name, password string) func(path string, form url.Values) (int, string) {
-		jar, err := cookiejar.New(nil)
-		require.NoError(t, err)
-		browser := registrytest.New(t, r.url).Via(&http.Client{Jar: jar}).With("Accept", "text/html")
-		send := func(path string, form url.Values) (int, string) {
-			t.Helper()
-			method := "POST"
-			if form == nil {
-				method = "GET"
-			}
-			resp := browser.Do(method, path, []byte(form.Encode()), "Content-Type", "application/x-www-form-urlencoded")
-			return resp.StatusCode, resp.Text()
-		}
-		_, body := send("/ui/login", url.Values{"name": {name}, "password": {password}})
-		require.Contains(t, body, "Sign out")
-		return send
+	signIn := func(name, password string) browser {
+		b := r.newBrowser(http.Client{})
+		require.Contains(t, b.signIn(name, password), "Sign out")
+		return b
 	}
 	secretIn := func(body string) string {
 		_, rest, ok := strings.Cut(body, `data-copy="`)
@@ -183,41 +166,31 @@ func TestTokensOnThePage(t *testing.T) {
 	}
 
 	alice := signIn("alice", secrettest.Password("alice"))
-	status, body := alice("/ui/tokens/create", url.Values{"repositories": {"shop/**"}, "actions": {"pull"}, "days": {"7"}})
-	require.Equal(t, http.StatusOK, status, body)
+	body := alice.submit(http.StatusOK, "/ui/tokens/create", url.Values{"repositories": {"shop/**"}, "actions": {"pull"}, "days": {"7"}})
 	secret := secretIn(body)
 	require.Equal(t, http.StatusOK, pulls(secret))
-	status, _ = alice("/ui/tokens/create", url.Values{"robot": {"ci"}})
-	require.Equal(t, http.StatusForbidden, status)
-	_, body = alice("/ui/access", nil)
+	alice.submit(http.StatusForbidden, "/ui/tokens/create", url.Values{"robot": {"ci"}})
+	body = alice.open("/ui/access").Text()
 	require.NotContains(t, body, secret, "it is shown once")
 	require.NotContains(t, body, "Audit log")
 	_, id, _ := strings.Cut(body, `name="id" value="`)
 	id, _, _ = strings.Cut(id, `"`)
 
 	bob := signIn("bob", secrettest.Password("bob"))
-	_, body = bob("/ui/access", nil)
-	require.NotContains(t, body, id)
-	status, _ = bob("/ui/tokens/revoke", url.Values{"id": {id}})
-	require.Equal(t, http.StatusNotFound, status)
-	byToken := signIn("alice", secret)
-	status, _ = byToken("/ui/tokens/create", url.Values{"days": {"3650"}})
-	require.Equal(t, http.StatusForbidden, status, "a token cannot make another")
-	status, _ = byToken("/ui/tokens/revoke", url.Values{"id": {id}})
-	require.Equal(t, http.StatusForbidden, status, "or revoke one")
+	require.NotContains(t, bob.open("/ui/access").Text(), id)
+	bob.submit(http.StatusNotFound, "/ui/tokens/revoke", url.Values{"id": {id}})
+	byToken := signIn("alice", secret) // A token can neither create nor revoke a token.
+	byToken.submit(http.StatusForbidden, "/ui/tokens/create", url.Values{"days": {"3650"}})
+	byToken.submit(http.StatusForbidden, "/ui/tokens/revoke", url.Values{"id": {id}})
 
 	root := signIn("root", secrettest.Password("root"))
-	status, _ = root("/ui/tokens/create", url.Values{"robot": {"a b"}})
-	require.Equal(t, http.StatusBadRequest, status)
-	status, body = root("/ui/tokens/create", url.Values{"robot": {"ci"}})
-	require.Equal(t, http.StatusOK, status, body)
+	root.submit(http.StatusBadRequest, "/ui/tokens/create", url.Values{"robot": {"a b"}})
+	body = root.submit(http.StatusOK, "/ui/tokens/create", url.Values{"robot": {"ci"}})
 	require.Contains(t, body, "robot:ci")
 	require.Contains(t, body, "Audit log")
 	require.Contains(t, body, "<li>bob</li>")
-	_, body = root("/ui/access?view=audit", nil)
-	require.Contains(t, body, "token create")
-	status, _ = root("/ui/tokens/revoke", url.Values{"id": {id}})
-	require.Equal(t, http.StatusOK, status)
+	require.Contains(t, root.open("/ui/access?view=audit").Text(), "token create")
+	root.submit(http.StatusOK, "/ui/tokens/revoke", url.Values{"id": {id}})
 	requireSoon(t, func() bool { return pulls(secret) == http.StatusUnauthorized }, "it was revoked")
 }
 
@@ -232,27 +205,18 @@ func TestLimitedTokensManageNothing(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			audit := filepath.Join(t.TempDir(), "audit.log")
-			r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1, 2, 3), 1, 2, 3), more: fmt.Sprintf(`
-log: {level: error, accesslog: {disabled: true}, audit: %s}
-auth: {htpasswd: {realm: test, path: %s}}
-%s`, audit, passwords(t, "alice"), rules)}.load(t))
+			c := ellipticstest.Start(t, 1, 2, 3)
+			r := configFile{elliptics: onCluster(c, 1, 2, 3), audit: true, more: loginsOf(t, "alice") + rules}.start(t)
 			pushImage(t, r.url, "alice", "secret/plan", "1")
-			made := tokens.New(r.Storage().Store(), tokens.Options{})
 			manages := func(limits *access.Limits) bool {
-				_, secret, err := made.Create(t.Context(), tokens.Token{For: policy.User{Name: "robot:ci"}, Limits: limits})
-				require.NoError(t, err)
-				get := func(path string) (int, string) {
-					resp := anonymous(t).Do("GET", r.url+path, nil, append(loginWith(secret), "Accept", "application/json")...)
-					return resp.StatusCode, resp.Text()
-				}
-				status, _ := get("/ui/cluster")
-				_, log := get("/ui/access")
+				_, secret := r.createToken(t, tokens.Token{For: policy.User{Name: "robot:ci"}, Limits: limits}, 0)
+				robot := anonymous(t).As("token", secret).With("Accept", "application/json")
+				status := robot.Do("GET", r.url+"/ui/cluster", nil).StatusCode
+				log := robot.Do("GET", r.url+"/ui/access", nil).Text()
 				require.Equal(t, status == http.StatusOK, strings.Contains(log, `"audit"`), log)
-				page := anonymous(t).Do("GET", r.url+"/ui/", nil, append(loginWith(secret), "Accept", "text/html")...).Text()
+				page := robot.Do("GET", r.url+"/ui/", nil, "Accept", "text/html").Text()
 				require.Equal(t, status == http.StatusOK, strings.Contains(page, `href="/ui/status"`))
-				problems, _ := get("/ui/status")
-				require.Equal(t, status, problems)
+				robot.Expect(status, "GET", r.url+"/ui/status", nil)
 				return status == http.StatusOK
 			}
 			require.False(t, manages(&access.Limits{Repositories: policy.Patterns{"public/**"}}))

@@ -4,8 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -15,8 +13,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
-	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
 
 const rules = `
@@ -53,7 +52,7 @@ func TestRulesWithRacingClients(t *testing.T) {
 	c := ellipticstest.Start(t, 1, 2, 3)
 	var registries []string
 	for range 2 {
-		registries = append(registries, run(t, configFile{elliptics: onCluster(c, 1, 2, 3), more: rules}.load(t)).url)
+		registries = append(registries, configFile{elliptics: onCluster(c, 1, 2, 3), more: rules}.start(t).url)
 	}
 	blob := []byte("{}")
 	pushBlob(t, registries[0], blob)
@@ -85,18 +84,13 @@ func TestRulesWithRacingClients(t *testing.T) {
 	require.LessOrEqual(t, released[http.StatusCreated], 1)
 	require.LessOrEqual(t, tagged+released[http.StatusCreated], 4)
 	b := anonymous(t).Do("GET", registries[1]+"/v2/hello/tags/list", nil).Content
-	var list struct{ Tags []string }
-	require.NoError(t, json.Unmarshal(b, &list))
+	list := registrytest.Decode[struct{ Tags []string }](t, b)
 	require.LessOrEqual(t, len(list.Tags), 4, "%s", b)
 }
 
 func TestReloadOfRules(t *testing.T) {
 	t.Parallel()
-	c := ellipticstest.Start(t, 1)
-	file := configFile{elliptics: onCluster(c), more: rules}.write(t)
-	settings, err := config.Load(file)
-	require.NoError(t, err)
-	r := run(t, settings)
+	r := configFile{elliptics: oneGroup(t), more: rules}.start(t)
 	blob := []byte("{}")
 	pushBlob(t, r.url, blob)
 	put := func(tag string, n int) int {
@@ -109,25 +103,18 @@ func TestReloadOfRules(t *testing.T) {
 	require.Contains(t, b, `rule \"releases\"`)
 	anonymous(t).Expect(http.StatusMethodNotAllowed, "DELETE", r.url+"/v2/hello/manifests/"+digestOf(smallManifest(blob, 1)), nil)
 
-	text := filetest.Read(t, file)
-	change := func(from, to string) {
-		changed := strings.ReplaceAll(text, from, to)
-		require.NotEqual(t, text, changed)
-		require.NoError(t, os.WriteFile(file, []byte(changed), 0o600))
-	}
-	change("immutable:", "imutable:")
+	servertest.Edit(t, r.file, "immutable:", "imutable:")
 	require.ErrorContains(t, r.Reload(), "policy.imutable: unknown key; did you mean immutable?")
 	require.Equal(t, http.StatusForbidden, put("v1", 2), "a bad file changes nothing")
-	change(`tags: ["v*"]`, `tags: ["w*"]`)
-	require.NoError(t, r.Reload())
+	servertest.Edit(t, r.file, "imutable:", "immutable:")
+	r.reloadWith(`tags: ["v*"]`, `tags: ["w*"]`)
 	require.Equal(t, http.StatusCreated, put("v1", 2))
 }
 
 // Requests refused by a policy are in the audit log, with the reason.
 func TestRefusalsAreAudited(t *testing.T) {
 	t.Parallel()
-	audit := filepath.Join(t.TempDir(), "audit.log")
-	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1)), more: "log: {level: error, accesslog: {disabled: true}, audit: " + audit + "}" + rules}.load(t))
+	r := configFile{elliptics: oneGroup(t), audit: true, more: rules}.start(t)
 	blob := []byte("{}")
 	pushBlob(t, r.url, blob)
 	for n, want := range []int{http.StatusCreated, http.StatusForbidden} {
@@ -135,11 +122,10 @@ func TestRefusalsAreAudited(t *testing.T) {
 		require.Equal(t, want, status)
 	}
 	anonymous(t).Expect(http.StatusMethodNotAllowed, "DELETE", r.url+"/v2/hello/manifests/v1", nil)
-	text := filetest.Read(t, audit)
+	text := filetest.Read(t, r.audit)
 	var got []string
 	for line := range strings.Lines(text) {
-		var a access.Record
-		require.NoError(t, json.Unmarshal([]byte(line), &a))
+		a := registrytest.Decode[access.Record](t, line)
 		require.Equal(t, "hello", a.Repository)
 		require.Equal(t, []string{"v1"}, a.Tags)
 		require.Equal(t, a.Denied, strings.Contains(a.Reason, `rule "releases"`), a.Reason)

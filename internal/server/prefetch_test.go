@@ -3,14 +3,11 @@ package server_test
 import (
 	"fmt"
 	"net/http"
-	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
@@ -22,13 +19,10 @@ func mirrorOf(address, more string) string {
 // Images named in the configuration are fetched before any client requests them.
 func TestPrefetchedImages(t *testing.T) {
 	t.Parallel()
-	upstream := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1))}.load(t))
+	upstream := configFile{elliptics: oneGroup(t)}.start(t)
 	pushImage(t, upstream.url, "", "library/app", "1")
-	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1)), more: mirrorOf(upstream.url, ", images: [docker.io/app:1], platforms: [linux/amd64]")}.load(t))
-	require.Eventually(t, func() bool {
-		b := anonymous(t).Do("GET", r.url+"/v2/_catalog", nil).Text()
-		return strings.Contains(b, `"docker.io/library/app"`)
-	}, time.Minute, 10*time.Millisecond)
+	r := configFile{elliptics: oneGroup(t), more: mirrorOf(upstream.url, ", images: [docker.io/app:1], platforms: [linux/amd64]")}.start(t)
+	awaitResponse(t, r.url+"/v2/_catalog", http.StatusOK, `"docker.io/library/app"`, "the image is not fetched")
 
 	for images, want := range map[string]string{
 		"images: [quay.io/app]":                             "mirror.images[0]: quay.io/app is not mirrored",
@@ -36,7 +30,7 @@ func TestPrefetchedImages(t *testing.T) {
 		"images: [docker.io/app], platforms: [amd64]":       "mirror.platforms: \"amd64\" is not a platform",
 		"images: [docker.io/app], platforms: [linux/a/b/c]": "mirror.platforms",
 	} {
-		c := configFile{elliptics: "embedded: " + t.TempDir(), more: mirrorOf(upstream.url, ", "+images)}.load(t)
+		c := configFile{more: mirrorOf(upstream.url, ", "+images)}.load(t)
 		require.ErrorContains(t, server.Check(c), want)
 	}
 }
@@ -47,21 +41,20 @@ func TestFromProxyToMirror(t *testing.T) {
 	t.Parallel()
 	// The port stays reserved, so that no other server answers after the upstream registry has
 	// stopped.
-	upstream := run(t, configFile{http: "addr: " + porttest.Address(t), elliptics: onCluster(ellipticstest.Start(t, 1))}.load(t))
+	upstream := configFile{http: fixedPort(t), elliptics: oneGroup(t)}.start(t)
 	image := pushImage(t, upstream.url, "", "library/app", "1")
 	c := ellipticstest.Start(t, 1)
-	r := run(t, configFile{elliptics: onCluster(c), more: "proxy: {remoteurl: '" + upstream.url + "'}"}.load(t))
+	r := configFile{elliptics: onCluster(c), more: "proxy: {remoteurl: '" + upstream.url + "'}"}.start(t)
 	layer := "blobs/" + digestOf([]byte("library/app"))
 	for _, path := range []string{"manifests/1", layer} {
 		anonymous(t).Expect(http.StatusOK, "GET", r.url+"/v2/library/app/"+path, nil)
 	}
-	r.end(t)()
+	r.stop()
 	address := upstream.url
-	upstream.end(t)()
-	r = run(t, configFile{elliptics: onCluster(c), more: mirrorOf(address, "")}.load(t))
+	upstream.stop()
+	r = configFile{elliptics: onCluster(c), more: mirrorOf(address, "")}.start(t)
 	pushImage(t, r.url, "", "library/app", "2")
 	for path, want := range map[string]int{"manifests/1": 200, "manifests/" + image: 200, layer: 200, "manifests/2": 502} {
-		resp := anonymous(t).Do("GET", r.url+"/v2/docker.io/library/app/"+path, nil)
-		require.Equal(t, want, resp.StatusCode, "%s: %s", path, resp.Content)
+		anonymous(t).Expect(want, "GET", r.url+"/v2/docker.io/library/app/"+path, nil)
 	}
 }

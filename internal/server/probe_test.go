@@ -11,19 +11,18 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/probe"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
-	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
 func TestProbesDoNotGrowTheRegistry(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	more := "auth: {htpasswd: {realm: r, path: " + passwords(t, "alice") + "}}\npolicy: {quotas: [{name: a, prefix: check, bytes: 8MiB}]}"
-	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: more}.load(t))
+	more := loginsOf(t, "alice") + "policy: {quotas: [{name: a, prefix: check, bytes: 8MiB}]}"
+	r := configFile{more: more}.start(t)
 	base, err := url.Parse(r.url)
 	require.NoError(t, err)
-	store, err := images.New(r.Storage().Store(), images.Options{})
-	require.NoError(t, err)
+	store := servertest.Images(t, r.Storage())
 	probes := 100
 	if testing.Short() {
 		probes = 4

@@ -11,39 +11,15 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
-	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
-// trio is a cluster of three registries.
-type trio struct {
-	machines [3]*running
-	settings [3]*config.Settings
-	names    [3]string
-}
-
-func startTrio(t *testing.T, sections string, prepare ...func(*server.Server)) *trio {
-	t.Helper()
-	secret := filetest.Temp(t, "secret", peers.NewSecret())
-	c := &trio{names: [3]string{porttest.Address(t), porttest.Address(t), porttest.Address(t)}}
-	var all sync.WaitGroup
-	for i, name := range c.names {
-		storage := memberLines(t.TempDir(), name, c.names[:], secret)
-		c.settings[i] = configFile{elliptics: storage, more: sections}.load(t)
-		c.settings[i].Version = "1.0"
-		all.Go(func() { c.machines[i] = run(t, c.settings[i], prepare...) })
-	}
-	all.Wait()
-	return c
-}
-
 func TestProblemsOfACluster(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	c := startTrio(t, "")
+	c := configFile{}.startCluster(t, 3)
 	for _, m := range c.machines {
 		m.status().RequireHealthy(t)
 	}
@@ -51,20 +27,20 @@ func TestProblemsOfACluster(t *testing.T) {
 	require.ElementsMatch(t, []problem.Machine{{Name: c.names[0], Version: "1.0"}, {Name: c.names[1], Version: "1.0"}, {Name: c.names[2], Version: "1.0"}}, status.Status(t).Machines)
 	requireSoon(t, func() bool { return c.machines[0].Storage().Cluster.Status(t.Context()).MayFail == 1 }, "all machines become voters")
 
-	c.machines[2].end(t)()
+	c.machines[2].stop()
 	status.Rehearse(t, "cluster-machine-down", func(p problem.Problem) {
 		require.Contains(t, p.Remedy, c.names[2])
 		c.settings[2].Version = "1.1"
 		c.machines[2] = run(t, c.settings[2])
 	})
 	status.Rehearse(t, "cluster-versions-differ", func(problem.Problem) {
-		c.machines[2].end(t)()
+		c.machines[2].stop()
 		c.settings[2].Version = "1.0"
 		c.machines[2] = run(t, c.settings[2])
 	})
 
-	c.machines[1].end(t)()
-	c.machines[2].end(t)()
+	c.machines[1].stop()
+	c.machines[2].stop()
 	status.Rehearse(t, "cluster-no-quorum", func(problem.Problem) {
 		var all sync.WaitGroup
 		all.Go(func() { c.machines[1] = run(t, c.settings[1]) })
@@ -77,14 +53,14 @@ func TestProblemsOfACluster(t *testing.T) {
 func TestReplacedClusterSecretIsAProblem(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	c := startTrio(t, "")
+	c := configFile{}.startCluster(t, 3)
 	file, status := c.settings[0].Storage.Secret, c.machines[0].status()
 	old := filetest.Read(t, file)
 	next := peers.NewSecret()
-	require.NoError(t, os.WriteFile(file, []byte(old+"\n"+next), 0o600))
+	filetest.Write(t, file, old+"\n"+next)
 	status.RequireHealthy(t) // This is the first step of a rotation.
 
-	require.NoError(t, os.WriteFile(file, []byte(next), 0o600))
+	filetest.Write(t, file, next)
 	status.Rehearse(t, "cluster-secret-replaced", func(problem.Problem) {
 		for _, m := range c.machines {
 			require.NoError(t, m.Reload())
@@ -98,7 +74,7 @@ func TestMachineWithAnOldKeyIsAProblem(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	key := signaturetest.NewSigner(t).KeyFile
-	c := startTrio(t, "signatures: [{file: "+key+"}]")
+	c := configFile{more: "signatures: [{file: " + key + "}]"}.startCluster(t, 3)
 	status := c.machines[0].status()
 	require.NoError(t, os.Remove(key))
 	require.Error(t, c.machines[1].Reload())
@@ -118,7 +94,7 @@ func TestMachineWithAnOldKeyIsAProblem(t *testing.T) {
 func TestUnfinishedRemovalIsAProblem(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	c := startTrio(t, "", server.WithoutGracePeriods)
+	c := configFile{}.startCluster(t, 3, server.WithoutGracePeriods)
 	status := c.machines[0].status()
 	status.AwaitHealthy(t)
 	require.NoError(t, cluster.Control{Dir: c.settings[0].Storage.Embedded}.Remove(t.Context(), c.names[2]))

@@ -5,70 +5,41 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/atomicfile"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
-	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
-
-// editFile replaces the first occurrence of old in a file. If old is empty, it inserts at the top.
-func editFile(t *testing.T, file, old, replacement string) {
-	t.Helper()
-	text := filetest.Read(t, file)
-	require.Contains(t, text, old)
-	require.NoError(t, atomicfile.Write(file, []byte(strings.Replace(text, old, replacement, 1)), 0o600))
-}
-
-// runFile starts a registry with a configuration file.
-func runFile(t *testing.T, file string, prepare ...func(*server.Server)) *running {
-	t.Helper()
-	settings, err := config.Load(file)
-	require.NoError(t, err)
-	settings.Storage.WaitTimeout = waitTimeout
-	return run(t, settings, prepare...)
-}
-
-func bucketSection(s *s3test.Server) string {
-	o := s.Options
-	return fmt.Sprintf("bucket: {url: %s, endpoint: %s, region: %s, credentials: %s}\n", o.URL, o.Endpoint, o.Region, o.Credentials)
-}
 
 func TestUnappliedConfigurationIsAProblem(t *testing.T) {
 	t.Parallel()
-	file := configFile{http: "addr: " + porttest.Address(t), elliptics: "embedded: " + t.TempDir()}.write(t)
-	r := runFile(t, file)
+	r := configFile{http: fixedPort(t)}.start(t)
 	status := r.status()
-	editFile(t, file, "", "policy: {immutable: [{name: a, repositories: [a], tags: ['v*']}]}\n")
+	servertest.Edit(t, r.file, "", "policy: {immutable: [{name: a, repositories: [a], tags: ['v*']}]}\n")
 	require.True(t, hasCode(status.Status(t).Notices, "config-reload-needed"))
 	status.RequireHealthy(t)
-	age := func() { require.NoError(t, os.Chtimes(file, time.Time{}, time.Now().Add(-time.Hour))) }
+	age := func() { require.NoError(t, os.Chtimes(r.file, time.Time{}, time.Now().Add(-time.Hour))) }
 	age()
 	status.Rehearse(t, "config-reload-needed", func(problem.Problem) { require.NoError(t, r.Reload()) })
 
-	editFile(t, file, "", "{{{")
+	servertest.Edit(t, r.file, "", "{{{")
 	age()
-	status.Rehearse(t, "config-file-unusable", func(problem.Problem) { editFile(t, file, "{{{", "") })
+	status.Rehearse(t, "config-file-unusable", func(problem.Problem) { servertest.Edit(t, r.file, "{{{", "") })
 
-	editFile(t, file, "", "tags: {maxtags: 5}\n")
-	require.NoError(t, r.Reload())
+	r.reloadWith("", "tags: {maxtags: 5}\n")
 	status.Rehearse(t, "config-restart-needed", func(p problem.Problem) {
 		require.Contains(t, p.Cause, "tags")
-		r.end(t)()
-		r = runFile(t, file)
+		r.restart()
 	})
 	status.RequireHealthy(t)
 }
@@ -79,41 +50,30 @@ func TestDoubtfulConfigurationIsANotice(t *testing.T) {
 	const ineffective = "validation: {enabled: false}\n"
 	more := fmt.Sprintf(monitoredRules, passwords(t, "alice")) + ineffective +
 		fmt.Sprintf("mirror: {registries: [{name: hub.test, url: %q, delay: 1h}]}", upstream.url)
-	file := configFile{elliptics: "embedded: " + t.TempDir(), more: more}.write(t)
-	r := runFile(t, file)
+	r := configFile{more: more}.start(t)
 	status := r.statusForRobot(t)
 	status.RequireHealthy(t)
 	status.Rehearse(t, "mirror-delay-bypassed", func(problem.Problem) {
-		editFile(t, file, "  access:\n", "  access:\n    - {name: hub, repositories: ['hub.test/team/*'], pull: [anonymous]}\n")
-		require.NoError(t, r.Reload())
+		r.reloadWith("  access:\n", "  access:\n    - {name: hub, repositories: ['hub.test/team/*'], pull: [anonymous]}\n")
 	})
-	status.Rehearse(t, "config-warning", func(problem.Problem) {
-		editFile(t, file, ineffective, "")
-		require.NoError(t, r.Reload())
-	})
+	status.Rehearse(t, "config-warning", func(problem.Problem) { r.reloadWith(ineffective, "") })
 }
 
 func TestRuleThatExemptsAllUsersIsANotice(t *testing.T) {
 	t.Parallel()
 	more := fmt.Sprintf(monitoredRules, passwords(t, "alice")) + `    - {name: scans, repositories: ["**"], scan: [users]}
   pull: [{name: safe, repositories: ["**"], severity: high, grace: 14d, mode: enforce}]`
-	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: more}.load(t))
+	r := configFile{more: more}.start(t)
 	awaitNotice(t, r.statusForRobot(t), "config-warning", "exempts")
 }
 
 func TestDroppedBackupIsAProblem(t *testing.T) {
 	t.Parallel()
-	section := bucketSection(s3test.NewServer(t))
-	file := configFile{http: "addr: " + porttest.Address(t), elliptics: "embedded: " + t.TempDir(), more: section}.write(t)
-	r := runFile(t, file)
+	section := servertest.BucketSection(s3test.NewServer(t).Options)
+	r := configFile{http: fixedPort(t), more: section}.start(t)
 	status := r.status()
-	restart := func(old, replacement string) {
-		r.end(t)()
-		editFile(t, file, old, replacement)
-		r = runFile(t, file)
-	}
 	pushImage(t, r.url, "", "app", "1")
-	restart(section, "")
+	r.restartWith(section, "")
 	var id string
 	status.Rehearse(t, "backup-dropped", func(p problem.Problem) {
 		id = p.ID
@@ -121,15 +81,15 @@ func TestDroppedBackupIsAProblem(t *testing.T) {
 		_, err := r.Storage().SetDismissed(t.Context(), id, true)
 		require.NoError(t, err)
 	})
-	restart("", "")
+	r.restart()
 	status.RequireHealthy(t)
 	require.True(t, hasCode(status.Status(t).Notices, "backup-dropped"))
 	require.False(t, hasCode(status.Status(t).Notices, "dismissal-unused"))
 
-	restart("", section)
+	r.restartWith("", section)
 	require.False(t, hasCode(status.Status(t).Notices, "backup-dropped"))
 	pushImage(t, r.url, "", "app", "2")
-	restart(section, "")
+	r.restartWith(section, "")
 	require.NotEqual(t, id, status.Await(t, "backup-dropped").ID, "a dismissal does not cover another backup")
 	status.Rehearse(t, "dismissal-unused", func(p problem.Problem) {
 		require.Contains(t, p.Cause, id)
@@ -143,19 +103,16 @@ func TestCertificateForAnotherNameIsAProblem(t *testing.T) {
 	pair := filepath.Join(t.TempDir(), "tls.pem")
 	writeKeyPair(t, pair, 80)
 	lines := fmt.Sprintf("addr: %s\nhost: https://other.example.test\ntls: {certificate: %q, key: %[2]q}", porttest.Address(t), pair)
-	file := configFile{http: lines, elliptics: "embedded: " + t.TempDir()}.write(t)
-	r := runFile(t, file)
+	r := configFile{http: lines}.start(t)
 	statusOverTLS(r).Rehearse(t, "certificate-wrong-name", func(problem.Problem) {
-		r.end(t)()
-		editFile(t, file, "other.example", "registry.example")
-		runFile(t, file)
+		r.restartWith("other.example", "registry.example")
 	})
 }
 
 func TestMovedDataDirectoryIsAProblem(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "data")
-	r := run(t, configFile{elliptics: "embedded: " + dir}.load(t))
+	r := configFile{elliptics: "embedded: " + dir}.start(t)
 	r.status().RequireHealthy(t)
 	require.NoError(t, os.Rename(dir, dir+".moved"))
 	r.status().Rehearse(t, "storage-directory-missing", func(problem.Problem) { require.NoError(t, os.Rename(dir+".moved", dir)) })
@@ -164,20 +121,20 @@ func TestMovedDataDirectoryIsAProblem(t *testing.T) {
 func TestProblemsOfThePasswordFile(t *testing.T) {
 	t.Parallel()
 	file := passwords(t, "alice")
-	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: fmt.Sprintf(monitoredRules, file)}.load(t), afterFailures(1))
+	r := configFile{more: fmt.Sprintf(monitoredRules, file)}.start(t, afterFailures(1))
 	status := r.statusForRobot(t)
 	status.RequireHealthy(t)
 
-	editFile(t, file, "", "bob:plain-text\n")
+	servertest.Edit(t, file, "", "bob:plain-text\n")
 	status.Rehearse(t, "auth-password-ignored", func(p problem.Problem) {
 		require.NotContains(t, p.Cause, "plain-text")
-		editFile(t, file, "bob:plain-text\n", "")
+		servertest.Edit(t, file, "bob:plain-text\n", "")
 	})
 
 	require.NoError(t, os.Rename(file, file+".moved"))
 	as(t, "alice").Expect(http.StatusServiceUnavailable, "GET", r.url+"/v2/token", nil)
 	require.False(t, hasCode(status.Status(t).Problems, "requests-failing"), "the specific problem explains the failure")
-	status.Rehearse(t, "auth-passwords-unreadable", func(problem.Problem) { require.NoError(t, os.WriteFile(file, nil, 0o600)) })
+	status.Rehearse(t, "auth-passwords-unreadable", func(problem.Problem) { filetest.Write(t, file, "") })
 	status.Rehearse(t, "auth-no-users", func(problem.Problem) { require.NoError(t, os.Rename(file+".moved", file)) })
 	status.RequireHealthy(t)
 }
@@ -185,16 +142,10 @@ func TestProblemsOfThePasswordFile(t *testing.T) {
 func TestMissingAdministratorIsAProblem(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	file := configFile{elliptics: "embedded: " + dir, more: fmt.Sprintf(monitoredRules, passwords(t, "alice"))}.write(t)
-	r := runFile(t, file)
-	key, err := server.ReadStatusKey(dir)
-	require.NoError(t, err)
-	status := problemtest.Registry{URL: r.url, Path: observe.LocalStatusPath, Password: key}
+	r := configFile{elliptics: "embedded: " + dir, more: fmt.Sprintf(monitoredRules, passwords(t, "alice"))}.start(t)
+	status := localStatus(t, r.url, dir)
 	r.createToken(t, tokens.Token{For: policy.User{Name: "robot:monitor"}, Creator: tokens.Manager}, 0)
-	status.Rehearse(t, "auth-no-administrator", func(problem.Problem) {
-		editFile(t, file, `"robot:monitor"`, "alice")
-		require.NoError(t, r.Reload())
-	})
+	status.Rehearse(t, "auth-no-administrator", func(problem.Problem) { r.reloadWith(`"robot:monitor"`, "alice") })
 }
 
 func TestExpiredTokenIsAProblem(t *testing.T) {
@@ -233,7 +184,7 @@ func TestExpiredTokenIsAProblem(t *testing.T) {
 func TestReplacedSigningKeyIsAProblem(t *testing.T) {
 	t.Parallel()
 	key := signaturetest.NewSigner(t).KeyFile
-	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: "signatures: [{file: " + key + "}]"}.load(t), server.WithoutGracePeriods)
+	r := configFile{more: "signatures: [{file: " + key + "}]"}.start(t, server.WithoutGracePeriods)
 	r.status().AwaitHealthy(t)
 	require.NoError(t, os.Remove(key))
 	r.status().Rehearse(t, "config-file-unusable", func(problem.Problem) { require.NoError(t, os.Rename(signaturetest.NewSigner(t).KeyFile, key)) })
@@ -242,15 +193,9 @@ func TestReplacedSigningKeyIsAProblem(t *testing.T) {
 
 func TestReadOnlyModeIsANotice(t *testing.T) {
 	t.Parallel()
-	file := configFile{http: "addr: " + porttest.Address(t), elliptics: "embedded: " + t.TempDir()}.write(t)
-	runFile(t, file).end(t)()
+	r := configFile{http: fixedPort(t)}.start(t)
 	const readOnly = "readonly: {enabled: true}, "
-	editFile(t, file, "uploadpurging:", readOnly+"uploadpurging:")
-	r := runFile(t, file)
+	r.restartWith("uploadpurging:", readOnly+"uploadpurging:")
 	r.status().RequireHealthy(t)
-	r.status().Rehearse(t, "config-read-only", func(problem.Problem) {
-		r.end(t)()
-		editFile(t, file, readOnly, "")
-		runFile(t, file)
-	})
+	r.status().Rehearse(t, "config-read-only", func(problem.Problem) { r.restartWith(readOnly, "") })
 }

@@ -4,7 +4,6 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
-	"net/http"
 	"os"
 	"path/filepath"
 	"testing"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/atomicfile"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/certtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
@@ -40,18 +40,16 @@ func TestChangedFileOfTheStartIsAProblem(t *testing.T) {
 			t.Parallel()
 			ca := filepath.Join(t.TempDir(), "ca.pem")
 			writeAuthority(t, ca, issueLink(t, nil, "old.test"))
-			file := configFile{http: "addr: " + porttest.Address(t), elliptics: "embedded: " + t.TempDir(), more: fmt.Sprintf(section, ca) + monitorRule}.write(t)
-			r := runFile(t, file, server.WithoutGracePeriods)
+			r := configFile{http: fixedPort(t), more: fmt.Sprintf(section, ca) + monitorRule}.start(t, server.WithoutGracePeriods)
 			status := r.statusForRobot(t)
 			status.AwaitHealthy(t)
 
-			require.NoError(t, os.WriteFile(ca, []byte("garbage"), 0o600))
+			filetest.Write(t, ca, "garbage")
 			require.False(t, hasCode(status.Status(t).Problems, "config-restart-needed"), "a restart would fail")
 			status.Rehearse(t, "config-file-unusable", func(problem.Problem) { writeAuthority(t, ca, issueLink(t, nil, "new.test")) })
 			status.Rehearse(t, "config-restart-needed", func(p problem.Problem) {
 				require.Contains(t, p.Cause, key)
-				r.end(t)()
-				runFile(t, file)
+				r.restart()
 			})
 		})
 	}
@@ -59,10 +57,9 @@ func TestChangedFileOfTheStartIsAProblem(t *testing.T) {
 
 func TestDeletedConfigurationIsAProblem(t *testing.T) {
 	t.Parallel()
-	file := configFile{elliptics: "embedded: " + t.TempDir()}.write(t)
-	r := runFile(t, file)
-	require.NoError(t, os.Rename(file, file+".moved"))
-	r.status().Rehearse(t, "config-file-unusable", func(problem.Problem) { require.NoError(t, os.Rename(file+".moved", file)) })
+	r := configFile{}.start(t)
+	require.NoError(t, os.Rename(r.file, r.file+".moved"))
+	r.status().Rehearse(t, "config-file-unusable", func(problem.Problem) { require.NoError(t, os.Rename(r.file+".moved", r.file)) })
 }
 
 func TestExpiredClientCAIsAProblem(t *testing.T) {
@@ -71,13 +68,11 @@ func TestExpiredClientCAIsAProblem(t *testing.T) {
 	writeKeyPair(t, pair, 80)
 	writeAuthority(t, ca, issueChanged(t, nil, "ca.test", expire))
 	lines := fmt.Sprintf("addr: %s\ntls: {certificate: %q, key: %[2]q, clientcas: [%q], clientauth: verify-client-cert-if-given}", porttest.Address(t), pair, ca)
-	file := configFile{http: lines, elliptics: "embedded: " + t.TempDir()}.write(t)
-	r := runFile(t, file)
+	r := configFile{http: lines}.start(t)
 	statusOverTLS(r).Rehearse(t, "certificate-invalid", func(p problem.Problem) {
 		require.Contains(t, p.Cause, "http.tls.clientcas")
 		writeAuthority(t, ca, issueLink(t, nil, "ca.test"))
-		r.end(t)()
-		runFile(t, file)
+		r.restart()
 	})
 }
 
@@ -90,18 +85,12 @@ func TestStatusAgreesWithTLSClients(t *testing.T) {
 	good := []*certtest.Pair{issueLink(t, intermediate, siteName), intermediate}
 	file := filepath.Join(t.TempDir(), "tls.pem")
 	writeChain(t, file, good...)
-	r := run(t, configFile{http: fmt.Sprintf("tls: {certificate: %q, key: %[1]q}", file), elliptics: "embedded: " + t.TempDir()}.load(t))
+	r := configFile{http: fmt.Sprintf("tls: {certificate: %q, key: %[1]q}", file)}.start(t)
 	status := statusOverTLS(r)
-	roots := x509.NewCertPool()
-	roots.AddCert(root.Cert)
 	serve := func(chain ...*certtest.Pair) error {
 		writeChain(t, file, chain...)
 		require.NoError(t, r.Reload())
-		conn, err := tls.Dial("tcp", r.Addr().String(), &tls.Config{RootCAs: roots, ServerName: siteName})
-		if err == nil {
-			_ = conn.Close()
-		}
-		return err
+		return r.handshake(trusting(root))
 	}
 	changed := func(change func(*x509.Certificate)) *certtest.Pair {
 		return issueChanged(t, intermediate, siteName, change)
@@ -129,40 +118,22 @@ func TestCertificateWithoutACipherSuiteIsAProblem(t *testing.T) {
 	t.Parallel()
 	_, certificate, key := newCertificate(t, t.TempDir(), siteName)
 	const section = "addr: %s\ntls: {certificate: %q, key: %q, ciphersuites: [TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256]}"
-	file := configFile{http: fmt.Sprintf(section, porttest.Address(t), certificate, key), elliptics: "embedded: " + t.TempDir()}.write(t)
-	r := runFile(t, file)
-	connect := func() error {
-		conn, err := tls.Dial("tcp", r.Addr().String(), &tls.Config{InsecureSkipVerify: true, MaxVersion: tls.VersionTLS12})
-		if err == nil {
-			_ = conn.Close()
-		}
-		return err
-	}
-	require.Error(t, connect())
-	statusOverTLS(r).Rehearse(t, "certificate-no-cipher-suite", func(problem.Problem) {
-		r.end(t)()
-		editFile(t, file, "_RSA_", "_ECDSA_")
-		r = runFile(t, file)
-	})
-	require.NoError(t, connect())
+	r := configFile{http: fmt.Sprintf(section, porttest.Address(t), certificate, key)}.start(t)
+	client := &tls.Config{InsecureSkipVerify: true, MaxVersion: tls.VersionTLS12}
+	require.Error(t, r.handshake(client))
+	statusOverTLS(r).Rehearse(t, "certificate-no-cipher-suite", func(problem.Problem) { r.restartWith("_RSA_", "_ECDSA_") })
+	require.NoError(t, r.handshake(client))
 }
 
 func TestWrongPublicHostIsAProblem(t *testing.T) {
 	t.Parallel()
 	address := porttest.Address(t)
-	file := configFile{http: "addr: " + address + "\nhost: http://127.0.0.1:1", elliptics: "embedded: " + t.TempDir()}.write(t)
-	r := runFile(t, file, afterFailures(1))
-	newLocation := func() string {
-		resp := anonymous(t).Expect(http.StatusAccepted, "POST", r.url+"/v2/app/blobs/uploads/", nil)
-		return resp.Header.Get("Location")
-	}
+	r := configFile{http: "addr: " + address + "\nhost: http://127.0.0.1:1"}.start(t, afterFailures(1))
 	r.status().RequireHealthy(t)
-	require.Contains(t, newLocation(), "127.0.0.1:1/")
+	require.Contains(t, startUpload(t, r.url), "127.0.0.1:1/")
 	r.status().Rehearse(t, "config-host-unreachable", func(problem.Problem) {
-		r.end(t)()
-		editFile(t, file, "http://127.0.0.1:1\n", "http://"+address+"\n")
-		r = runFile(t, file, afterFailures(1))
+		r.restartWith("http://127.0.0.1:1\n", "http://"+address+"\n")
 	})
-	newLocation()
+	startUpload(t, r.url)
 	r.status().RequireHealthy(t) // An abandoned upload is the client's business.
 }

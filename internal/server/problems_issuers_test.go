@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"net/http/cookiejar"
 	"os"
 	"path/filepath"
 	"testing"
@@ -32,7 +31,7 @@ func writeKeySet(t *testing.T, file string, key *ecdsa.PrivateKey) {
 	t.Helper()
 	text, err := json.Marshal(jose.JSONWebKeySet{Keys: []jose.JSONWebKey{{Key: key.Public(), KeyID: forgedText}}})
 	require.NoError(t, err)
-	require.NoError(t, os.WriteFile(file, text, 0o600))
+	filetest.Write(t, file, text)
 }
 
 func TestUnreachableIssuerIsAProblem(t *testing.T) {
@@ -41,7 +40,7 @@ func TestUnreachableIssuerIsAProblem(t *testing.T) {
 	issuer := oidctest.Start(t, "")
 	ca := filetest.Temp(t, "ca.pem", issuer.PEM)
 	more := fmt.Sprintf("auth: {oidc: [{name: ci, issuer: %q, audience: registry, ca: %q, claims: {sub: job}}]}\n", issuer.URL, ca) + monitorRule
-	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: more}.load(t), server.WithoutGracePeriods)
+	r := configFile{more: more}.start(t, server.WithoutGracePeriods)
 	status := r.statusForRobot(t)
 	job := oidctest.Claims{"iss": issuer.URL, "aud": "registry", "sub": "job", "exp": time.Now().Add(time.Hour).Unix()}
 	canLogIn := func(token string) bool {
@@ -80,11 +79,10 @@ func TestUnknownKeyOfTheTokenServerIsANotice(t *testing.T) {
 				require.NoError(t, os.Rename(cert, keys))
 			}
 			trust(oldKey, oldCert)
-			file := configFile{
-				http: "addr: " + porttest.Address(t), elliptics: "embedded: " + t.TempDir(),
+			r := configFile{
+				http: fixedPort(t),
 				more: fmt.Sprintf("auth: {token: {realm: 'http://127.0.0.1:1/token', service: s, issuer: i, %s: %q}}\n", setting, keys) + monitorRule,
-			}.write(t)
-			r := runFile(t, file)
+			}.start(t)
 			status := r.statusForRobot(t)
 			valid := oidctest.Claims{"iss": "i", "aud": "s", "sub": "alice", "exp": time.Now().Add(time.Hour).Unix()}
 			get := func(key *ecdsa.PrivateKey, claims oidctest.Claims) int {
@@ -102,8 +100,7 @@ func TestUnknownKeyOfTheTokenServerIsANotice(t *testing.T) {
 			status.RequireHealthy(t)
 			status.Rehearse(t, "auth-key-unknown", func(problem.Problem) {
 				trust(newKey, newCert)
-				r.end(t)()
-				r = runFile(t, file)
+				r.restart()
 				require.Equal(t, http.StatusOK, get(newKey, valid))
 			})
 		})
@@ -114,31 +111,19 @@ func TestWrongClientSecretIsAProblem(t *testing.T) {
 	t.Parallel()
 	issuer := oidctest.Start(t, "")
 	issuer.ClientSecret = "right"
-	ca, address := filepath.Join(t.TempDir(), "ca.pem"), porttest.Address(t)
-	require.NoError(t, os.WriteFile(ca, issuer.PEM, 0o600))
+	ca, address := filetest.Temp(t, "ca.pem", issuer.PEM), porttest.Address(t)
 	more := fmt.Sprintf("auth: {oidc: [{name: sso, issuer: %q, audience: registry, ca: %q, signin: true, clientsecret: wrong}]}\n", issuer.URL, ca)
-	file := configFile{http: fmt.Sprintf("addr: %s\nhost: http://%[1]s", address), elliptics: "embedded: " + t.TempDir(), more: more + monitorRule}.write(t)
-	r := runFile(t, file)
+	r := configFile{http: fmt.Sprintf("addr: %s\nhost: http://%[1]s", address), more: more + monitorRule}.start(t)
 	status := r.statusForRobot(t)
 	forgeCode := func() {
-		jar, err := cookiejar.New(nil)
+		b := r.newBrowser(*withoutRedirects)
+		next, err := b.open("/login/with/sso").Location()
 		require.NoError(t, err)
-		browser := &http.Client{Jar: jar, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
-		get := func(path string) *http.Response {
-			resp, err := browser.Get(r.url + path)
-			require.NoError(t, err)
-			require.NoError(t, resp.Body.Close())
-			return resp
-		}
-		next, err := get("/login/with/sso").Location()
-		require.NoError(t, err)
-		require.Equal(t, http.StatusForbidden, get("/login/callback/sso?code=forged&state="+next.Query().Get("state")).StatusCode)
+		b.Expect(http.StatusForbidden, "GET", "/login/callback/sso?code=forged&state="+next.Query().Get("state"), nil)
 	}
 	forgeCode()
 	status.Rehearse(t, "auth-signin-refused", func(problem.Problem) {
-		r.end(t)()
-		editFile(t, file, "clientsecret: wrong", "clientsecret: right")
-		r = runFile(t, file)
+		r.restartWith("clientsecret: wrong", "clientsecret: right")
 	})
 	forgeCode()
 	status.RequireHealthy(t)
@@ -159,11 +144,10 @@ func TestUnknownKeyForAKnownUserIsANotice(t *testing.T) {
 			oldKey, _, _ := newCertificate(t, t.TempDir(), "old")
 			newKey, _, _ := newCertificate(t, t.TempDir(), "new")
 			writeKeySet(t, keys, oldKey)
-			file := configFile{
-				http: "addr: " + porttest.Address(t) + "\ntrustedproxies: [127.0.0.1/32]", elliptics: "embedded: " + t.TempDir(),
+			r := configFile{
+				http: fixedPort(t) + "\ntrustedproxies: [127.0.0.1/32]",
 				more: fmt.Sprintf(section, signer, keys) + monitorRule,
-			}.write(t)
-			r := runFile(t, file, afterFailures(1))
+			}.start(t, afterFailures(1))
 			status := r.statusForRobot(t)
 			alice := oidctest.Claims{"iss": signer, "aud": "s", "sub": "alice", "exp": time.Now().Add(time.Hour).Unix()}
 			logIn := func(from string, key *ecdsa.PrivateKey, claims oidctest.Claims, want int) {
@@ -188,7 +172,7 @@ func TestPermissionThatTheTokenServerWithdrawsIsAProblem(t *testing.T) {
 	key, cert, _ := newCertificate(t, t.TempDir(), "signer")
 	more := fmt.Sprintf("auth: {token: {realm: 'http://127.0.0.1:1/token', service: s, issuer: i, rootcertbundle: %q}}", cert)
 	dir := t.TempDir()
-	r := run(t, configFile{elliptics: "embedded: " + dir, more: more}.load(t), afterFailures(1))
+	r := configFile{elliptics: "embedded: " + dir, more: more}.start(t, afterFailures(1))
 	status := localStatus(t, r.url, dir)
 	push := func(user string, want int, actions ...string) {
 		t.Helper()

@@ -4,7 +4,6 @@ import (
 	"crypto/ecdsa"
 	"fmt"
 	"net/http"
-	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -13,8 +12,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
@@ -25,7 +24,7 @@ import (
 func TestOutdatedCacheIsAProblem(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	source := run(t, configFile{elliptics: "embedded: " + t.TempDir()}.load(t))
+	source := configFile{}.start(t)
 	pushImage(t, source.url, "", "private-name", "1")
 	for name, fail := range map[string]http.HandlerFunc{
 		"down": dropConnection, "forbidden": respondWith(http.StatusForbidden), "not a registry": http.NotFound,
@@ -35,7 +34,7 @@ func TestOutdatedCacheIsAProblem(t *testing.T) {
 			t.Parallel()
 			upstream := proxyTo(t, source)
 			more := fmt.Sprintf("mirror: {registries: [{name: hub.test, url: %q, check: 1ms}]}", upstream.url)
-			r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: more}.load(t), server.WithoutGracePeriods)
+			r := configFile{more: more}.start(t, server.WithoutGracePeriods)
 			pull := func(image string) int {
 				return anonymous(t).Do("GET", r.url+"/v2/hub.test/"+image, nil).StatusCode
 			}
@@ -71,7 +70,7 @@ func TestStoppedTokenServerIsAProblem(t *testing.T) {
 	key, cert, _ := newCertificate(t, t.TempDir(), "tokens")
 	realm := newFlakyServer(t, respondWith(http.StatusUnauthorized))
 	more := fmt.Sprintf("auth: {token: {realm: %q, service: s, issuer: i, rootcertbundle: %q}}\n", realm.url, cert) + monitorRule
-	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: more}.load(t), afterFailures(1))
+	r := configFile{more: more}.start(t, afterFailures(1))
 	status := r.statusForRobot(t)
 	get := func(authorization string, want int) {
 		anonymous(t).Expect(want, "GET", r.url+"/v2/", nil, "Authorization", authorization)
@@ -105,7 +104,7 @@ func TestPullWithoutAScannerIsAProblem(t *testing.T) {
 	t.Parallel()
 	rules := strings.Replace(pullRules(t, signaturetest.NewSigner(t).KeyFile, "shop/**", "enforce"), "signers: [release]", "severity: high, requirescan: true, grace: 0d", 1)
 	rules = strings.Replace(rules, "scan: [scanner]", "scan: [scanner], admin: [eve]", 1)
-	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: rules}.load(t), server.WithoutGracePeriods)
+	r := configFile{more: rules}.start(t, server.WithoutGracePeriods)
 	image := putScannable(t, r.url)
 	as(t, "bob").Expect(http.StatusServiceUnavailable, "GET", r.url+"/v2/shop/app/manifests/v1", nil)
 	r.statusFor("eve").Rehearse(t, "pull-rule-blocking", func(problem.Problem) {
@@ -117,14 +116,10 @@ func TestPullWithoutAScannerIsAProblem(t *testing.T) {
 func TestWrongSigningKeyIsAProblem(t *testing.T) {
 	t.Parallel()
 	signer, key := signaturetest.NewSigner(t), filepath.Join(t.TempDir(), "key")
-	trust := func(s *signaturetest.Signer) {
-		text, err := os.ReadFile(s.KeyFile)
-		require.NoError(t, err)
-		require.NoError(t, os.WriteFile(key, text, 0o600))
-	}
+	trust := func(s *signaturetest.Signer) { filetest.Write(t, key, filetest.Read(t, s.KeyFile)) }
 	trust(signer)
 	rules := strings.Replace(pullRules(t, key, "shop/**", "enforce"), "scan: [scanner]", "admin: [eve]", 1)
-	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: rules}.load(t), server.WithoutGracePeriods)
+	r := configFile{more: rules}.start(t, server.WithoutGracePeriods)
 	status := r.statusFor("eve")
 	pull := func(user string, want int) {
 		as(t, user).Expect(want, "GET", r.url+"/v2/shop/app/manifests/v1", nil)
@@ -149,21 +144,15 @@ func TestSigningKeyThatARestartReplacesIsAProblem(t *testing.T) {
 	t.Parallel()
 	signer, other := signaturetest.NewSigner(t), signaturetest.NewSigner(t)
 	rules := strings.Replace(pullRules(t, signer.KeyFile, "shop/**", "enforce"), "scan: [scanner]", "admin: [eve]", 1)
-	file := configFile{http: "addr: " + porttest.Address(t), elliptics: "embedded: " + t.TempDir(), more: rules}.write(t)
-	r := runFile(t, file, afterFailures(1))
+	r := configFile{http: fixedPort(t), more: rules}.start(t, afterFailures(1))
 	pull := func(want int) {
 		as(t, "bob").Expect(want, "GET", r.url+"/v2/shop/app/manifests/v1", nil)
 	}
-	restart := func(old, replacement string) {
-		r.end(t)()
-		editFile(t, file, old, replacement)
-		r = runFile(t, file, afterFailures(1))
-	}
 	signImage(t, r.url, signer, putScannable(t, r.url))
 	pull(http.StatusOK)
-	restart(signer.KeyFile, other.KeyFile)
+	r.restartWith(signer.KeyFile, other.KeyFile)
 	pull(http.StatusForbidden)
-	r.statusFor("eve").Rehearse(t, "requests-refused", func(problem.Problem) { restart(other.KeyFile, signer.KeyFile) })
+	r.statusFor("eve").Rehearse(t, "requests-refused", func(problem.Problem) { r.restartWith(other.KeyFile, signer.KeyFile) })
 	pull(http.StatusOK)
 }
 
@@ -172,7 +161,7 @@ func TestFailingCollectorIsAProblem(t *testing.T) {
 	t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", collector.url)
 	t.Setenv("OTEL_BSP_SCHEDULE_DELAY", "50")
 	undo := collector.failWith(respondWith(http.StatusUnauthorized))
-	r := run(t, configFile{elliptics: "embedded: " + t.TempDir()}.load(t), server.WithoutGracePeriods)
+	r := configFile{}.start(t, server.WithoutGracePeriods)
 	r.status().Rehearse(t, "task-failing", func(p problem.Problem) {
 		require.Contains(t, p.Cause, "traces")
 		undo()

@@ -30,7 +30,7 @@ func TestStalledLogIsAProblem(t *testing.T) {
 		reader.Close()
 	})
 	os.Stdout = pipe
-	settings := configFile{elliptics: "embedded: " + t.TempDir()}.load(t)
+	settings := configFile{}.load(t)
 	settings.Config.Log.Audit = "stdout"
 	r := run(t, settings)
 
@@ -53,16 +53,13 @@ func TestUnreachableRealmIsAProblem(t *testing.T) {
 	address := porttest.Address(t)
 	right := "host: http://" + address + "\n"
 	rules := fmt.Sprintf(monitoredRules, passwords(t, "alice"))
-	file := configFile{http: "addr: " + address + "\n" + wrong, elliptics: "embedded: " + t.TempDir(), more: rules}.write(t)
-	r := runFile(t, file, afterFailures(1))
+	r := configFile{http: "addr: " + address + "\n" + wrong, more: rules}.start(t, afterFailures(1))
 	status := r.statusForRobot(t)
 	challenge := func() {
 		anonymous(t).Expect(http.StatusUnauthorized, "GET", r.url+"/v2/", nil)
 	}
 	restart := func(old, replacement string) {
-		r.end(t)()
-		editFile(t, file, old, replacement)
-		r = runFile(t, file, afterFailures(1))
+		r.restartWith(old, replacement)
 		challenge()
 	}
 	challenge()
@@ -84,7 +81,7 @@ func TestPublicHostThatStopsWorkingIsAProblem(t *testing.T) {
 	t.Parallel()
 	public := porttest.Address(t)
 	rules := fmt.Sprintf(monitoredRules, passwords(t, "alice"))
-	r := run(t, configFile{http: "host: http://" + public, elliptics: "embedded: " + t.TempDir(), more: rules}.load(t), afterFailures(1))
+	r := configFile{http: "host: http://" + public, more: rules}.start(t, afterFailures(1))
 	status := r.statusForRobot(t)
 	as(t, "alice").Do("GET", r.url+"/v2/token", nil)
 	anonymous(t).Do("GET", r.url+"/v2/", nil)
@@ -97,7 +94,7 @@ func TestPublicHostThatStopsWorkingIsAProblem(t *testing.T) {
 func TestTokenOfARehashedPasswordIsAProblem(t *testing.T) {
 	t.Parallel()
 	file := passwords(t, "alice", "bob")
-	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: fmt.Sprintf(monitoredRules, file)}.load(t))
+	r := configFile{more: fmt.Sprintf(monitoredRules, file)}.start(t)
 	status := r.statusForRobot(t)
 	users, err := access.NewPasswords(file, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
@@ -133,14 +130,12 @@ func TestRuleWithoutRepositoriesIsReported(t *testing.T) {
   quotas: [{name: team, prefix: registry.example.test/team, tags: 5}]
   immutable: [{name: future, repositories: ["shop/**"], tags: ["v*"]}]
 `
-	file := configFile{elliptics: "embedded: " + t.TempDir() + "\nhosts: [registry.example.test]", more: rules}.write(t)
-	r := runFile(t, file)
+	r := configFile{elliptics: "embedded: " + t.TempDir() + "\nhosts: [registry.example.test]", more: rules}.start(t)
 	status := r.status()
 	pushImage(t, r.url, "", "team", "1")
 	status.Rehearse(t, "config-rule-unused", func(p problem.Problem) {
 		require.Contains(t, p.Cause, `quota "team"`)
-		editFile(t, file, "registry.example.test/team", "team")
-		require.NoError(t, r.Reload())
+		r.reloadWith("registry.example.test/team", "team")
 	})
 	require.Contains(t, fmt.Sprint(status.Status(t).Notices), `no repository: the immutability rule "future".`)
 	pushImage(t, r.url, "", "shop/app", "1")
@@ -150,9 +145,9 @@ func TestRuleWithoutRepositoriesIsReported(t *testing.T) {
 func TestDifferentUploadSecretIsAProblem(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	c := startTrio(t, "")
+	c := configFile{}.startCluster(t, 3)
 	restart := func(machine int, secret string) {
-		c.machines[machine].end(t)()
+		c.machines[machine].stop()
 		settings := *c.settings[machine]
 		settings.Config = new(*settings.Config)
 		settings.Config.HTTP.Secret = secret

@@ -36,7 +36,7 @@ func TestStatusExplainsAFailingBackfill(t *testing.T) {
 func TestMissedWritesAreANoticeUntilAScrub(t *testing.T) {
 	t.Parallel()
 	groups := ellipticstest.Start(t, 1, 2, 3)
-	r := run(t, configFile{elliptics: onCluster(groups, 1, 2, 3)}.load(t))
+	r := configFile{elliptics: onCluster(groups, 1, 2, 3)}.start(t)
 	status := r.status()
 	pushImage(t, r.url, "", "app", "1")
 	fault := groups.Fail(2, wire.CmdWrite, -1, node.Fault{Status: wire.ErrAgain})

@@ -3,12 +3,8 @@ package server_test
 import (
 	"fmt"
 	"net/http"
-	"net/http/httptest"
-	"os"
-	"path/filepath"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -20,7 +16,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
@@ -29,6 +24,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
 
 func (r *running) status() problemtest.Registry { return problemtest.Registry{URL: r.url} }
@@ -39,19 +35,15 @@ func (r *running) statusFor(user string) problemtest.Registry {
 
 func TestFailedReloadIsAProblem(t *testing.T) {
 	t.Parallel()
-	audit := filepath.Join(t.TempDir(), "audit")
-	settings := configFile{elliptics: "embedded: " + t.TempDir(), more: "log: {level: error, accesslog: {disabled: true}, audit: " + audit + "}"}.load(t)
-	r := run(t, settings)
-	valid, err := os.ReadFile(settings.File)
-	require.NoError(t, err)
-	require.NoError(t, os.WriteFile(settings.File, append(valid, "signatures: [{file: missing.pub}]\n"...), 0o600))
+	r := configFile{audit: true}.start(t)
+	const missingKey = "signatures: [{file: missing.pub}]\n"
+	servertest.Edit(t, r.file, "", missingKey)
 	require.Error(t, r.Reload())
 	r.status().Rehearse(t, "config-reload-failed", func(p problem.Problem) {
 		require.Contains(t, p.Cause, "missing.pub")
-		require.NoError(t, os.WriteFile(settings.File, valid, 0o600))
-		require.NoError(t, r.Reload())
+		r.reloadWith(missingKey, "")
 	})
-	records := filetest.Read(t, audit)
+	records := filetest.Read(t, r.audit)
 	require.Regexp(t, `^\{.*"action":"reload","reason":".*missing.pub.*\}\n\{.*"action":"reload"\}\n$`, records)
 }
 
@@ -59,8 +51,7 @@ func TestProblemsOfGroups(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 3)
-	debug := porttest.Address(t)
-	r := run(t, configFile{http: "debug: {addr: " + debug + ", prometheus: {enabled: true}}", elliptics: onCluster(c, 1, 2, 3)}.load(t))
+	r := configFile{metrics: true, elliptics: onCluster(c, 1, 2, 3)}.start(t)
 	status := r.status()
 	status.RequireHealthy(t)
 	header := func() string {
@@ -72,12 +63,12 @@ func TestProblemsOfGroups(t *testing.T) {
 	status.Rehearse(t, "storage-unreachable", func(p problem.Problem) {
 		require.Contains(t, p.Cause, c.Remote(2))
 		requireSoon(t, func() bool {
-			return scrape(t, debug, c)[`elliptics_registry_problems{code="storage-unreachable",severity="warning"}`] == "1" &&
+			return r.scrape(c)[`elliptics_registry_problems{code="storage-unreachable",severity="warning"}`] == "1" &&
 				strings.Contains(header(), `<a class="state warning" href="/ui/status">1 problem</a>`)
 		}, "the metric and the header show the problem")
 		c.Restart(2)
 	})
-	require.Equal(t, "0", scrape(t, debug, c)[`elliptics_registry_problems{code="storage-unreachable",severity="warning"}`])
+	require.Equal(t, "0", r.scrape(c)[`elliptics_registry_problems{code="storage-unreachable",severity="warning"}`])
 
 	refuseWrites := func(reason wire.Status) (stop func(problem.Problem)) {
 		failure := c.Fail(0, wire.CmdWrite, -1, node.Fault{Status: reason})
@@ -112,7 +103,7 @@ func TestBackfillIsAProblem(t *testing.T) {
 func TestFailedCheckIsAProblem(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1)
-	r := run(t, configFile{elliptics: onCluster(c)}.load(t))
+	r := configFile{elliptics: onCluster(c)}.start(t)
 	require.NoError(t, r.Storage().SaveLastRun(t.Context(), backend.LastRun{Command: "fsck", Ended: time.Now()}))
 	// Learn which keys the readiness probe reads, and let the reads of all other keys fail.
 	var probed sync.Map
@@ -128,20 +119,15 @@ func TestFailedCheckIsAProblem(t *testing.T) {
 
 func TestFailingTaskIsAProblem(t *testing.T) {
 	t.Parallel()
-	var repaired atomic.Bool
-	receiver := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		if !repaired.Load() {
-			w.WriteHeader(http.StatusServiceUnavailable)
-		}
-	}))
-	t.Cleanup(receiver.Close)
-	r := run(t, configFile{
-		elliptics: "embedded: " + t.TempDir(), more: "notifications: {endpoints: [{name: deploy, url: '" + receiver.URL + "', backoff: 50ms}]}",
-	}.load(t), server.WithoutGracePeriods)
+	receiver := newFlakyServer(t, respondWith(http.StatusOK))
+	repair := receiver.failWith(respondWith(http.StatusServiceUnavailable))
+	r := configFile{
+		more: "notifications: {endpoints: [{name: deploy, url: '" + receiver.url + "', backoff: 50ms}]}",
+	}.start(t, server.WithoutGracePeriods)
 	pushImage(t, r.url, "", "app", "1")
 	r.status().Rehearse(t, "task-failing", func(p problem.Problem) {
 		require.Contains(t, p.Cause, "webhook deploy")
-		repaired.Store(true)
+		repair()
 	})
 }
 
@@ -150,9 +136,7 @@ func TestExpiringTokenIsAProblem(t *testing.T) {
 	const day = 24 * time.Hour
 	r := runWithScanner(t, "")
 	create := func(age, left time.Duration) string {
-		store := tokens.New(r.Storage().Store(), tokens.Options{Now: func() time.Time { return time.Now().Add(-age) }})
-		token, _, err := store.Create(t.Context(), tokens.Token{For: policy.User{Name: "robot:ci"}, Expires: time.Now().Add(left)})
-		require.NoError(t, err)
+		token, _ := r.createToken(t, tokens.Token{For: policy.User{Name: "robot:ci"}, Expires: time.Now().Add(left)}, age)
 		return token.ID
 	}
 	create(300*day, 20*day)
@@ -167,15 +151,11 @@ func TestExpiringTokenIsAProblem(t *testing.T) {
 
 func TestStoppedScannerIsAProblem(t *testing.T) {
 	t.Parallel()
-	audit, debug := filepath.Join(t.TempDir(), "audit"), porttest.Address(t)
 	c := ellipticstest.Start(t, 1)
-	file := configFile{
-		elliptics: onCluster(c),
-		more:      "log: {level: error, accesslog: {disabled: true}, audit: " + audit + "}\n" + fmt.Sprintf(scanRules, passwords(t, "alice", "bob", "scanner", "root")),
-	}
-	patient := run(t, file.load(t))
-	file.http = "debug: {addr: " + debug + ", prometheus: {enabled: true}}"
-	r := run(t, file.load(t), server.WithoutGracePeriods)
+	file := configFile{elliptics: onCluster(c), audit: true, more: fmt.Sprintf(scanRules, passwords(t, "alice", "bob", "scanner", "root"))}
+	patient := file.start(t)
+	file.metrics = true
+	r := file.start(t, server.WithoutGracePeriods)
 	status := r.statusFor("root")
 	first := pushPlatformImage(t, r.url, "alice", "shop/first")
 	pushPlatformImage(t, r.url, "alice", "without-scanner")
@@ -187,7 +167,7 @@ func TestStoppedScannerIsAProblem(t *testing.T) {
 	patient.statusFor("root").RequireHealthy(t)
 	status.Rehearse(t, "scans-stopped", func(p problem.Problem) {
 		require.Contains(t, p.Cause, "Images that wait: 1.")
-		series := scrape(t, debug, c)
+		series := r.scrape(c)
 		require.Equal(t, "1", series["elliptics_registry_scans_due"])
 		require.Contains(t, series, "elliptics_registry_scan_last_timestamp_seconds")
 		for _, user := range []string{"", "alice", "scanner"} {
@@ -201,7 +181,7 @@ func TestStoppedScannerIsAProblem(t *testing.T) {
 		}
 		require.Equal(t, http.StatusOK, storeScan(t, r.url, "scanner", "shop/second", second))
 	})
-	records := filetest.Read(t, audit)
+	records := filetest.Read(t, r.audit)
 	require.Regexp(t, `"action":"scan","user":"scanner".*"repository":"shop/second","digest":"`+second, records)
 }
 
@@ -209,7 +189,7 @@ func TestUpcomingRefusalIsAProblem(t *testing.T) {
 	t.Parallel()
 	signer := signaturetest.NewSigner(t)
 	rules := strings.Replace(pullRules(t, signer.KeyFile, "shop/**", "report"), "scan: [scanner]", "admin: [eve]", 1)
-	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: rules}.load(t))
+	r := configFile{more: rules}.start(t)
 	pushImage(t, r.url, "alice", "shop/app", "v1")
 	resp := as(t, "bob").Do("GET", r.url+"/v2/shop/app/manifests/v1", nil)
 	r.statusFor("eve").Rehearse(t, "pull-rule-will-refuse", func(problem.Problem) {

@@ -1,11 +1,9 @@
 package server_test
 
 import (
-	"encoding/json"
 	"net/http"
 	"testing"
 
-	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
@@ -37,9 +35,8 @@ func TestOnlyDownloadsOfImagesAreCounted(t *testing.T) {
 	content := alice.Expect(http.StatusOK, "GET", manifests+"1", nil).Content
 	requirePulls(1)
 
-	image := v1.Descriptor{MediaType: v1.MediaTypeImageManifest, Digest: digest.FromBytes(content), Size: int64(len(content))}
-	var referrer v1.Manifest
-	require.NoError(t, json.Unmarshal(content, &referrer))
+	image := registrytest.NewBlob(v1.MediaTypeImageManifest, content).Descriptor
+	referrer := registrytest.Decode[v1.Manifest](t, content)
 	referrer.Subject = &image
 	statement := referrer.Config
 	statement.MediaType = "application/vnd.in-toto+json"
@@ -49,9 +46,7 @@ func TestOnlyDownloadsOfImagesAreCounted(t *testing.T) {
 		"attestation": registrytest.ManifestOf(referrer.Config, statement),
 		"sha256-" + image.Digest.Encoded() + ".sig": registrytest.ManifestOf(referrer.Config),
 	} {
-		body, err := json.Marshal(document)
-		require.NoError(t, err)
-		alice.Expect(http.StatusCreated, "PUT", manifests+tag, body)
+		alice.Expect(http.StatusCreated, "PUT", manifests+tag, registrytest.JSON("", document).Content)
 		alice.Expect(http.StatusOK, "GET", manifests+tag, nil)
 	}
 	requirePulls(1)

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -15,10 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
@@ -71,10 +68,10 @@ func signImage(t testing.TB, url string, signer *signaturetest.Signer, image v1.
 
 func TestPullRuleAppliesToClients(t *testing.T) {
 	t.Parallel()
-	c, signer, audit := ellipticstest.Start(t, 1), signaturetest.NewSigner(t), filepath.Join(t.TempDir(), "audit.log")
+	c, signer := ellipticstest.Start(t, 1), signaturetest.NewSigner(t)
 	rules := pullRules(t, signer.KeyFile, "shop/**", "enforce")
-	r := run(t, configFile{elliptics: onCluster(c), more: rules + "log: {level: error, accesslog: {disabled: true}, audit: " + audit + "}"}.load(t))
-	other := run(t, configFile{elliptics: onCluster(c), more: rules}.load(t))
+	r := configFile{elliptics: onCluster(c), audit: true, more: rules}.start(t)
+	other := configFile{elliptics: onCluster(c), more: rules}.start(t)
 	image := v1.Descriptor{MediaType: v1.MediaTypeImageManifest, Digest: digest.Digest(pushImage(t, r.url, "alice", "shop/app", "v1"))}
 	status := func(user, method, path string, header ...string) int {
 		return as(t, user).Do(method, r.url+"/v2/shop/app/"+path, nil, header...).StatusCode
@@ -100,7 +97,7 @@ func TestPullRuleAppliesToClients(t *testing.T) {
 	resp := as(t, "bob").Do("GET", r.url+"/v2/shop/app/manifests/v1", nil)
 	require.Contains(t, resp.Text(), `"code":"DENIED","message":"`+reason)
 	require.Empty(t, resp.Header.Get("Docker-Content-Digest"))
-	requireSoon(t, func() bool { b, _ := os.ReadFile(audit); return strings.Contains(string(b), reason) }, "the audit log has the refusal")
+	requireSoon(t, func() bool { b, _ := os.ReadFile(r.audit); return strings.Contains(string(b), reason) }, "the audit log has the refusal")
 
 	signature := signImage(t, other.url, signer, image)
 	require.Equal(t, 200, status("bob", "GET", "manifests/v1"), "after another registry has stored a signature")
@@ -117,7 +114,7 @@ func TestPullRuleAppliesToClients(t *testing.T) {
 	require.Equal(t, 200, status("bob", "GET", "manifests/v1"))
 	body := as(t, "bob").Do("GET", r.url+"/ui/repository/shop/app", nil, "Accept", "application/json").Text()
 	require.Contains(t, body, `"verified": true`)
-	require.NoError(t, os.WriteFile(signer.KeyFile, []byte("damaged"), 0o600))
+	filetest.Write(t, signer.KeyFile, "damaged")
 	require.Error(t, r.Reload())
 	require.Equal(t, 200, status("bob", "GET", "manifests/v1"), "a failed reload keeps the keys")
 }
@@ -126,7 +123,7 @@ func TestPullRuleAppliesToClients(t *testing.T) {
 func TestRefusalInAPublicRepositoryChallengesTheClient(t *testing.T) {
 	t.Parallel()
 	rules := strings.Replace(pullRules(t, signaturetest.NewSigner(t).KeyFile, "shop/**", "enforce"), "pull: [bob]", "pull: [anonymous]", 1)
-	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1)), more: rules}.load(t))
+	r := configFile{elliptics: oneGroup(t), more: rules}.start(t)
 	pushImage(t, r.url, "alice", "shop/app", "v1")
 	url := r.url + "/v2/shop/app/manifests/v1"
 	resp := anonymous(t).Expect(http.StatusUnauthorized, "GET", url, nil)
@@ -141,13 +138,13 @@ func TestRefusalInAPublicRepositoryChallengesTheClient(t *testing.T) {
 func TestRefusalChallengesTheClientToUseATokenServer(t *testing.T) {
 	t.Parallel()
 	_, cert, _ := newCertificate(t, t.TempDir(), "issuer")
-	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1)), more: fmt.Sprintf(`
+	r := configFile{elliptics: oneGroup(t), more: fmt.Sprintf(`
 auth: {token: {realm: "http://127.0.0.1:1/token", service: s, issuer: i, rootcertbundle: %q}}
 signatures: [{name: release, file: %s}]
 policy:
   access: [{name: all, repositories: ["**"], push: [anonymous]}]
   pull: [{name: production, repositories: ["**"], signers: [release], mode: enforce}]
-`, cert, signaturetest.NewSigner(t).KeyFile)}.load(t))
+`, cert, signaturetest.NewSigner(t).KeyFile)}.start(t)
 	pushImage(t, r.url, "", "shop/app", "v1")
 	resp := anonymous(t).Expect(http.StatusUnauthorized, "GET", r.url+"/v2/shop/app/manifests/v1", nil)
 	require.Contains(t, resp.Header.Get("Www-Authenticate"), `realm="http://127.0.0.1:1/token",service="s",scope="repository:shop/app:pull"`)
@@ -155,12 +152,10 @@ policy:
 
 func TestReportedImagesAppearOnThePageAndInTheMetric(t *testing.T) {
 	t.Parallel()
-	debug := porttest.Address(t)
-	settings := configFile{
-		http: "debug: {addr: " + debug + ", prometheus: {enabled: true}}", elliptics: onCluster(ellipticstest.Start(t, 1)),
+	r := configFile{
+		metrics: true, elliptics: oneGroup(t),
 		more: pullRules(t, signaturetest.NewSigner(t).KeyFile, "shop/**", "report"),
-	}.load(t)
-	r := run(t, settings)
+	}.start(t)
 	pushImage(t, r.url, "alice", "shop/app", "v1")
 	as(t, "bob").Expect(http.StatusOK, "GET", r.url+"/v2/shop/app/manifests/v1", nil)
 	listed := func(user string) (statuses []string) {
@@ -183,41 +178,34 @@ func TestReportedImagesAppearOnThePageAndInTheMetric(t *testing.T) {
 		b := as(t, "bob").Do("GET", r.url+path, nil, "Accept", "text/html").Content
 		require.Contains(t, string(b), want)
 	}
-	requireSoon(t, func() bool {
-		b := anonymous(t).Do("GET", "http://"+debug+"/metrics", nil).Content
-		return strings.Contains(string(b), `elliptics_registry_pull_rule_images{rule="production",status="reported"} 1`)
-	}, "the metric counts the image")
+	r.awaitMetric(`elliptics_registry_pull_rule_images{rule="production",status="reported"} 1`)
 
-	editFile(t, settings.File, "mode: report", "mode: enforce")
-	require.NoError(t, r.Reload())
+	r.reloadWith("mode: report", "mode: enforce")
 	require.Equal(t, []string{"refused"}, listed("bob"))
 }
 
 func TestRefusedPullIsListedAndCounted(t *testing.T) {
 	t.Parallel()
-	debug := porttest.Address(t)
-	r := run(t, configFile{
-		http: "debug: {addr: " + debug + ", prometheus: {enabled: true}}", elliptics: onCluster(ellipticstest.Start(t, 1)),
+	r := configFile{
+		metrics: true, elliptics: oneGroup(t),
 		more: pullRules(t, signaturetest.NewSigner(t).KeyFile, "shop/**", "enforce"),
-	}.load(t))
+	}.start(t)
 	pushImage(t, r.url, "alice", "shop/app", "v1")
 	as(t, "bob").Expect(http.StatusForbidden, "GET", r.url+"/v2/shop/app/manifests/v1", nil)
 	page := as(t, "bob").Do("GET", r.url+"/ui/refusals", nil, "Accept", "application/json").Text()
 	require.Contains(t, page, `"status": "refused"`)
-	awaitResponse(t, "http://"+debug+"/metrics", http.StatusOK,
-		`elliptics_registry_pull_rule_images{rule="production",status="refused"} 1`, "the metric counts the image")
+	r.awaitMetric(`elliptics_registry_pull_rule_images{rule="production",status="refused"} 1`)
 }
 
 func TestPullRuleOnlyReportsInMirroredRepositories(t *testing.T) {
 	t.Parallel()
-	upstream := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1))}.load(t))
+	upstream := configFile{elliptics: oneGroup(t)}.start(t)
 	pushImage(t, upstream.url, "", "library/app", "1")
 	rules := pullRules(t, signaturetest.NewSigner(t).KeyFile, "**", "enforce")
-	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1)), more: rules + mirrorOf(upstream.url, "")}.load(t))
+	r := configFile{elliptics: oneGroup(t), more: rules + mirrorOf(upstream.url, "")}.start(t)
 	pushImage(t, r.url, "alice", "shop/app", "1")
 	for path, want := range map[string]int{"docker.io/library/app/manifests/1": 200, "library/app/manifests/1?ns=docker.io": 200, "shop/app/manifests/1": 403} {
-		resp := as(t, "bob").Do("GET", r.url+"/v2/"+path, nil)
-		require.Equal(t, want, resp.StatusCode, "%s: %s", path, resp.Content)
+		as(t, "bob").Expect(want, "GET", r.url+"/v2/"+path, nil)
 	}
 	resp := as(t, "bob").Do("GET", r.url+"/v2/shop/app/manifests/1?ns=registry.example.org", nil)
 	require.NotEqual(t, http.StatusOK, resp.StatusCode, "a namespace does not make a repository mirrored")
@@ -236,7 +224,7 @@ func BenchmarkPullRule(b *testing.B) {
 				if i == 0 {
 					rules, _, _ = strings.Cut(rules, "\n  pull:\n")
 				}
-				url := run(b, configFile{elliptics: "embedded: " + b.TempDir(), more: rules}.load(b)).url
+				url := configFile{more: rules}.start(b).url
 				content := imagestest.Image(b, putBlobs(b, url, v1.MediaTypeImageConfig, config)[0], nil, putBlobs(b, url, v1.MediaTypeImageLayer, layer)...)
 				top := putManifest(b, url, "v1", v1.MediaTypeImageManifest, content)
 				paths := []string{"manifests/" + string(top.Digest), "blobs/" + digestOf(config), "blobs/" + digestOf(layer)}
@@ -276,12 +264,11 @@ func TestUnscannedImageIsAProblem(t *testing.T) {
 	t.Parallel()
 	rules := strings.NewReplacer("signers: [release]", "severity: high, grace: 0d", "  pull:\n", "    - {name: operators, admin: [eve]}\n  pull:\n").
 		Replace(pullRules(t, signaturetest.NewSigner(t).KeyFile, "shop/**", "enforce"))
-	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: rules}.load(t))
+	r := configFile{more: rules}.start(t)
 	image := "shop/app@" + string(putScannable(t, r.url).Digest)
-	problemtest.Registry{URL: r.url, User: "eve", Password: secrettest.Password("eve")}.Rehearse(t, "pull-rule-unscanned", func(p problem.Problem) {
+	r.statusFor("eve").Rehearse(t, "pull-rule-unscanned", func(p problem.Problem) {
 		require.Contains(t, p.Cause, "1, such as "+image)
-		resp := as(t, "scanner").Do("POST", r.url+"/ui/scans/"+image, []byte(`{"report": {"scanner": "test", "packages": [], "findings": []}}`), "Content-Type", "application/json")
-		require.Less(t, resp.StatusCode, http.StatusMultipleChoices, "%s", resp.Content)
+		as(t, "scanner").PostJSON(http.StatusOK, r.url+"/ui/scans/"+image, `{"report": {"scanner": "test", "packages": [], "findings": []}}`)
 	})
 }
 
@@ -289,7 +276,7 @@ func TestUnscannedImageIsAProblem(t *testing.T) {
 func TestPusherReadsBackItsOwnManifest(t *testing.T) {
 	t.Parallel()
 	rules := strings.Replace(pullRules(t, signaturetest.NewSigner(t).KeyFile, "shop/**", "enforce"), "push: [alice,", "push: [alice, eve,", 1)
-	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: rules}.load(t))
+	r := configFile{more: rules}.start(t)
 	image := putScannable(t, r.url)
 	status := func(user, reference, accept string) int {
 		return as(t, user).Do("GET", r.url+"/v2/shop/app/manifests/"+reference, nil, "Accept", accept).StatusCode

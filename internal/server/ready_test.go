@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -29,11 +28,10 @@ import (
 
 // scrape returns the registry's own metrics by name and labels, without histogram buckets. Node
 // addresses are replaced by their index.
-func scrape(t *testing.T, debug string, c *ellipticstest.Cluster) map[string]string {
-	t.Helper()
-	b := anonymous(t).Expect(http.StatusOK, "GET", "http://"+debug+"/metrics", nil).Text()
+func (r *running) scrape(c *ellipticstest.Cluster) map[string]string {
+	r.t.Helper()
 	series := make(map[string]string)
-	for line := range strings.Lines(b) {
+	for line := range strings.Lines(r.metrics()) {
 		line = strings.TrimSpace(line)
 		if !strings.HasPrefix(line, "elliptics_registry_") || strings.Contains(line, "_bucket{") {
 			continue
@@ -85,7 +83,7 @@ func requireGolden(t *testing.T, name string, scrape func() map[string]string) {
 	file := filepath.Join("testdata", "metrics-"+name+".txt")
 	if goldentest.Updating() {
 		time.Sleep(time.Second)
-		require.NoError(t, os.WriteFile(file, []byte(golden(scrape())), 0o600))
+		filetest.Write(t, file, golden(scrape()))
 	}
 	want := filetest.Read(t, file)
 	got := ""
@@ -100,10 +98,10 @@ func requireGolden(t *testing.T, name string, scrape func() map[string]string) {
 
 // requireReady waits until /readyz gives the expected response on both the main and the debug
 // address.
-func requireReady(t *testing.T, r *running, debug string, status int, body string) {
-	t.Helper()
-	for _, url := range []string{r.url, "http://" + debug} {
-		require.EventuallyWithT(t, func(t *assert.CollectT) {
+func (r *running) requireReady(status int, body string) {
+	r.t.Helper()
+	for _, url := range []string{r.url, r.debugURL} {
+		require.EventuallyWithT(r.t, func(t *assert.CollectT) {
 			resp, err := registrytest.New(nil, url).Try("GET", "/readyz", nil)
 			require.NoError(t, err)
 			require.Equal(t, body, strings.TrimSpace(resp.Text()))
@@ -117,11 +115,7 @@ func requireReady(t *testing.T, r *running, debug string, status int, body strin
 func TestReadyAndMetrics(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 3)
-	debug := porttest.Address(t)
-	r := run(t, configFile{
-		http:      "debug: {addr: " + debug + ", prometheus: {enabled: true}}",
-		elliptics: onCluster(c, 1, 2, 3),
-	}.load(t))
+	r := configFile{metrics: true, elliptics: onCluster(c, 1, 2, 3)}.start(t)
 	// Do exactly one push and one pull, so that the counts are deterministic.
 	blob := pushBlob(t, r.url, []byte("hello"))
 	manifest := registrytest.NewManifest(registrytest.NewBlob(v1.MediaTypeEmptyJSON, "hello"))
@@ -134,11 +128,11 @@ func TestReadyAndMetrics(t *testing.T) {
 		require.JSONEq(t, `{"status":"ok"}`, b)
 		anonymous(t).Expect(http.StatusMethodNotAllowed, "POST", r.url+path, nil)
 	}
-	requireReady(t, r, debug, http.StatusOK,
+	r.requireReady(http.StatusOK,
 		`{"status":"ok","groups_needed":2,"groups":[{"group":1,"state":"up"},{"group":2,"state":"up"},{"group":3,"state":"up"}]}`)
 	var series map[string]string
 	requireSoon(t, func() bool { // metrics read from the storage appear in a later scrape
-		series = scrape(t, debug, c)
+		series = r.scrape(c)
 		return series[`elliptics_registry_repository_tags{repository="hello"}`] == "1" &&
 			series[`elliptics_registry_http_requests_total{code="200",method="GET",route="blob"}`] == "1"
 	}, "the repository metrics do not appear")
@@ -147,7 +141,7 @@ func TestReadyAndMetrics(t *testing.T) {
 	require.Equal(t, fmt.Sprint(5+manifest.Size), series[`elliptics_registry_repository_size_bytes{repository="hello"}`])
 	require.Equal(t, "1", series[`elliptics_registry_http_requests_total{code="201",method="PUT",route="manifest"}`])
 	require.Equal(t, fmt.Sprint(manifest.Size), series[`elliptics_registry_http_request_bytes_total{route="manifest"}`])
-	scraped := func() map[string]string { return scrape(t, debug, c) }
+	scraped := func() map[string]string { return r.scrape(c) }
 	requireGolden(t, "ok", scraped)
 
 	full := make([]*ellipticstest.Failure, 0, 3)
@@ -157,7 +151,7 @@ func TestReadyAndMetrics(t *testing.T) {
 	anonymous(t).Expect(http.StatusServiceUnavailable, "PUT", r.url+"/v2/hello/manifests/2", manifest.Content, "Content-Type", manifest.MediaType)
 	resp := anonymous(t).Do("GET", blob, nil)
 	require.Equal(t, http.StatusOK, resp.StatusCode, "pulls work")
-	requireReady(t, r, debug, http.StatusOK,
+	r.requireReady(http.StatusOK,
 		`{"status":"degraded","groups_needed":2,"groups":[{"group":1,"state":"full"},{"group":2,"state":"full"},{"group":3,"state":"full"}],`+
 			`"reasons":["group 1 has no space left","group 2 has no space left","group 3 has no space left","too few groups have space: only pulls work"]}`)
 	requireGolden(t, "full", scraped)
@@ -168,13 +162,13 @@ func TestReadyAndMetrics(t *testing.T) {
 	pushBlob(t, r.url, []byte("room again"))
 
 	c.Stop(2)
-	requireReady(t, r, debug, http.StatusOK,
+	r.requireReady(http.StatusOK,
 		`{"status":"degraded","groups_needed":2,"groups":[{"group":1,"state":"up"},{"group":2,"state":"up"},{"group":3,"state":"away"}],`+
 			`"reasons":["group 3 does not answer","unreachable nodes: 1"]}`)
 	requireGolden(t, "group-unreachable", scraped)
 
 	c.Stop(1)
-	requireReady(t, r, debug, http.StatusServiceUnavailable,
+	r.requireReady(http.StatusServiceUnavailable,
 		`{"status":"unavailable","groups_needed":2,"groups":[{"group":1,"state":"up"},{"group":2,"state":"away"},{"group":3,"state":"away"}],`+
 			`"reasons":["group 2 does not answer","group 3 does not answer","unreachable nodes: 2","1 of 3 groups answer, but 2 are needed"]}`)
 	resp = anonymous(t).Do("GET", r.url+"/livez", nil)
@@ -184,7 +178,7 @@ func TestReadyAndMetrics(t *testing.T) {
 
 	c.Restart(1)
 	c.Restart(2)
-	requireReady(t, r, debug, http.StatusOK,
+	r.requireReady(http.StatusOK,
 		`{"status":"ok","groups_needed":2,"groups":[{"group":1,"state":"up"},{"group":2,"state":"up"},{"group":3,"state":"up"}]}`)
 }
 
@@ -193,25 +187,21 @@ func TestReadyAndMetrics(t *testing.T) {
 func TestReadyWhileBackfilling(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 3)
-	debug := porttest.Address(t)
-	settings := configFile{
-		http:      "debug: {addr: " + debug + ", prometheus: {enabled: true}}",
-		elliptics: onCluster(c, 1, 2, 3),
-	}.load(t)
+	settings := configFile{metrics: true, elliptics: onCluster(c, 1, 2, 3)}.load(t)
 	markInSync(t, c, settings, 2, 3)
 	c.Fail(0, wire.CmdIterator, -1, node.Fault{Status: wire.ErrAgain}) // the backfill never ends
 	r := run(t, settings)
 	blob := pushBlob(t, r.url, []byte("hello"))
 
 	const backfilling = `"group 1 is not part of the quorum until it is backfilled"`
-	requireReady(t, r, debug, http.StatusOK,
+	r.requireReady(http.StatusOK,
 		`{"status":"degraded","groups_needed":2,"groups":[{"group":1,"state":"backfilling"},{"group":2,"state":"up"},{"group":3,"state":"up"}],"reasons":[`+backfilling+`]}`)
-	series := scrape(t, debug, c)
+	series := r.scrape(c)
 	require.Equal(t, "1", series[`elliptics_registry_group_backfilling{group="1"}`])
 	require.Equal(t, "0", series[`elliptics_registry_group_backfilling{group="2"}`])
 
 	c.Stop(1)
-	requireReady(t, r, debug, http.StatusServiceUnavailable,
+	r.requireReady(http.StatusServiceUnavailable,
 		`{"status":"unavailable","groups_needed":2,"groups":[{"group":1,"state":"backfilling"},{"group":2,"state":"away"},{"group":3,"state":"up"}],"reasons":[`+backfilling+
 			`,"group 2 does not answer","the backfill waits for a node of group 2; start it or, if it is gone permanently, replace it",`+
 			`"unreachable nodes: 1","pulls fail because too few groups are in sync and have all their nodes"]}`)
@@ -224,7 +214,7 @@ func TestReadyWhileBackfilling(t *testing.T) {
 func TestNotReadyWithoutANode(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 1)
-	r := run(t, configFile{elliptics: onCluster(c, 1)}.load(t))
+	r := configFile{elliptics: onCluster(c, 1)}.start(t)
 	becomes := func(status int) {
 		awaitResponse(t, r.url+"/readyz", status, "", fmt.Sprint("/readyz does not return ", status))
 	}
@@ -243,11 +233,7 @@ func TestReadyAgain(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 3)
-	debug := porttest.Address(t)
-	r := run(t, configFile{
-		http:      "debug: {addr: " + debug + ", prometheus: {enabled: true}}",
-		elliptics: onCluster(c, 1, 2, 3),
-	}.load(t))
+	r := configFile{metrics: true, elliptics: onCluster(c, 1, 2, 3)}.start(t)
 	const ok = `{"status":"ok","groups_needed":2,"groups":[{"group":1,"state":"up"},{"group":2,"state":"up"},{"group":3,"state":"up"}]}`
 	// A background task marks new groups as in sync, and a group that refuses needs a backfill.
 	requireSoon(t, func() bool {
@@ -265,32 +251,26 @@ func TestReadyAgain(t *testing.T) {
 			c.Fail(1, wire.CmdWrite, -1, node.Fault{Status: refusal.status}),
 		}
 		anonymous(t).Expect(http.StatusServiceUnavailable, "POST", r.url+"/v2/hello/blobs/uploads/?digest="+digestOf([]byte("hello")), []byte("hello"))
-		requireReady(t, r, debug, http.StatusOK, fmt.Sprintf(
+		r.requireReady(http.StatusOK, fmt.Sprintf(
 			`{"status":"degraded","groups_needed":2,"groups":[{"group":1,"state":"%[1]s"},{"group":2,"state":"%[1]s"},{"group":3,"state":"up"}],`+
 				`"reasons":["group 1 %[2]s","group 2 %[2]s","too few groups %[3]s: only pulls work"]}`, refusal.state, refusal.reason, refusal.lack))
 		name := "elliptics_registry_group_" + strings.ReplaceAll(refusal.state, "-", "_")
-		numbers := scrape(t, debug, c)
+		numbers := r.scrape(c)
 		require.Equal(t, "1", numbers[name+`{group="1"}`])
 		require.Equal(t, "0", numbers[name+`{group="3"}`])
 		for _, f := range failures {
 			f.Stop()
 		}
-		requireReady(t, r, debug, http.StatusOK, ok)
+		r.requireReady(http.StatusOK, ok)
 	}
 }
 
 // Health checks need no password.
 func TestHealthWithoutPassword(t *testing.T) {
 	t.Parallel()
-	passwords := filepath.Join(t.TempDir(), "htpasswd")
-	require.NoError(t, os.WriteFile(passwords, nil, 0o600))
-	r := run(t, configFile{
-		http:      "prefix: /registry/",
-		elliptics: onCluster(ellipticstest.Start(t)), more: "auth: {htpasswd: {realm: test, path: " + passwords + "}}",
-	}.load(t))
+	r := configFile{http: "prefix: /registry/", elliptics: oneGroup(t), more: loginsOf(t)}.start(t)
 	for path, want := range map[string]int{"/registry/v2/": 401, "/readyz": 200, "/livez": 200, "/startupz": 200, "/metrics": 404, "/debug/health": 404} {
-		resp := anonymous(t).Do("GET", r.url+path, nil)
-		require.Equal(t, want, resp.StatusCode, "%s: %s", path, resp.Content)
+		anonymous(t).Expect(want, "GET", r.url+path, nil)
 	}
 }
 
@@ -298,10 +278,7 @@ func TestHealthWithoutPassword(t *testing.T) {
 func TestMetricsOfEmbeddedNode(t *testing.T) {
 	t.Parallel()
 	debug := porttest.Address(t)
-	run(t, configFile{
-		http:      "debug: {addr: " + debug + ", prometheus: {enabled: true, path: /numbers}}",
-		elliptics: "embedded: " + t.TempDir(),
-	}.load(t))
+	configFile{http: "debug: {addr: " + debug + ", prometheus: {enabled: true, path: /numbers}}"}.start(t)
 	b := anonymous(t).Expect(http.StatusOK, "GET", "http://"+debug+"/numbers", nil).Text()
 	for _, name := range []string{"disk_size_bytes", "disk_free_bytes", "store_size_bytes", "store_live_bytes", "store_records", "store_read_only"} {
 		require.Contains(t, b, "\nelliptics_registry_"+name+`{group="1"} `)

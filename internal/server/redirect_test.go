@@ -3,12 +3,12 @@ package server
 import (
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 func TestRedirectToHTTPS(t *testing.T) {
@@ -22,8 +22,7 @@ func TestRedirectToHTTPS(t *testing.T) {
 		{"", 443, "http://[2001:db8::1]:80/", "https://[2001:db8::1]/"},
 		{"https://b.example:8443", 443, "http://a.example//c.example", "https://b.example:8443//c.example"},
 	} {
-		w := httptest.NewRecorder()
-		redirectToHTTPS(&config.HTTP{Host: c.public}, &net.TCPAddr{Port: c.port})(w, httptest.NewRequest(http.MethodPut, c.request, nil))
+		w := registrytest.Record(redirectToHTTPS(&config.HTTP{Host: c.public}, &net.TCPAddr{Port: c.port}), http.MethodPut, c.request, nil)
 		require.Equal(t, http.StatusPermanentRedirect, w.Code)
 		require.Equal(t, c.want, w.Header().Get("Location"))
 	}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
@@ -43,8 +44,7 @@ func TestRefusalOfWhatWorkedIsAProblem(t *testing.T) {
 	t.Parallel()
 	users := passwords(t, "alice", "bob")
 	rules := fmt.Sprintf(monitoredRules, users) + `    - {name: public, repositories: ["**"], pull: [anonymous]}`
-	file := configFile{http: "addr: " + porttest.Address(t), elliptics: "embedded: " + t.TempDir(), more: rules}.write(t)
-	r := runFile(t, file, afterFailures(1))
+	r := configFile{http: fixedPort(t), more: rules}.start(t, afterFailures(1))
 	status := r.statusForRobot(t)
 	send := func(user, method, path string, want int) {
 		t.Helper()
@@ -58,26 +58,22 @@ func TestRefusalOfWhatWorkedIsAProblem(t *testing.T) {
 			remedy()
 		})
 	}
-	reload := func(old, replacement string) {
-		editFile(t, file, old, replacement)
-		require.NoError(t, r.Reload())
-	}
 	pushImage(t, r.url, "alice", "private-name", "1")
 	send("alice", "POST", "blobs/uploads/", http.StatusAccepted)
 	send("", "GET", "manifests/1", http.StatusOK)
 
 	// Strangers, wrong passwords, and rights that never existed do not count.
-	reload("pull: [anonymous]", "pull: [bob]")
+	r.reloadWith("pull: [anonymous]", "pull: [bob]")
 	send("", "GET", "manifests/1", http.StatusUnauthorized)
 	send("bob", "POST", "blobs/uploads/", http.StatusForbidden)
 	send("alice", "GET", "manifests/2", http.StatusNotFound)
 	anonymous(t).As("alice", "a guess").Expect(http.StatusUnauthorized, "GET", r.url+"/v2/token", nil)
 	status.RequireHealthy(t)
 
-	reload("push: [alice]", "push: [alcie]")
+	r.reloadWith("push: [alice]", "push: [alcie]")
 	send("alice", "POST", "blobs/uploads/", http.StatusForbidden)
 	rehearse("by alice (status 403)", func() {
-		reload("push: [alcie]", "push: [alice]")
+		r.reloadWith("push: [alcie]", "push: [alice]")
 		send("alice", "POST", "blobs/uploads/", http.StatusAccepted)
 	})
 
@@ -88,36 +84,28 @@ func TestRefusalOfWhatWorkedIsAProblem(t *testing.T) {
 		send("alice", "GET", "manifests/1", http.StatusOK)
 	})
 
-	restart := func(old, replacement string) {
-		r.end(t)()
-		editFile(t, file, old, replacement)
-		r = runFile(t, file, afterFailures(1))
-	}
 	const readOnly = "readonly: {enabled: true}, uploadpurging:"
-	restart("uploadpurging:", readOnly)
+	r.restartWith("uploadpurging:", readOnly)
 	send("alice", "POST", "blobs/uploads/", http.StatusMethodNotAllowed)
-	rehearse("by alice (status 405)", func() { restart(readOnly, "uploadpurging:") })
+	rehearse("by alice (status 405)", func() { r.restartWith(readOnly, "uploadpurging:") })
 
 	const namespace = "namespace: other\n    embedded:"
-	restart("embedded:", namespace)
+	r.restartWith("embedded:", namespace)
 	original := status
 	status = r.statusForRobot(t)
 	pushImage(t, r.url, "alice", "private-name", "2")
 	send("alice", "GET", "manifests/1", http.StatusNotFound)
 	require.Contains(t, status.Await(t, "requests-refused").Cause, "status 404")
-	restart(namespace, "embedded:")
+	r.restartWith(namespace, "embedded:")
 	send("alice", "GET", "manifests/1", http.StatusOK)
 	original.RequireHealthy(t)
 }
 
 func TestWrongNamespaceOnGroupsIsAProblem(t *testing.T) {
 	t.Parallel()
-	file := configFile{http: "addr: " + porttest.Address(t), elliptics: onCluster(ellipticstest.Start(t, 1)) + "namespace: right"}.write(t)
-	r := runFile(t, file, afterFailures(1))
+	r := configFile{http: fixedPort(t), elliptics: oneGroup(t) + "namespace: right"}.start(t, afterFailures(1))
 	restart := func(old, replacement string) {
-		r.end(t)()
-		editFile(t, file, old, replacement)
-		r = runFile(t, file, afterFailures(1))
+		r.restartWith(old, replacement)
 		anonymous(t).Do("GET", r.url+"/v2/app/manifests/1", nil)
 		anonymous(t).Do("GET", r.url+"/v2/app/manifests/typo", nil)
 	}
@@ -128,9 +116,9 @@ func TestWrongNamespaceOnGroupsIsAProblem(t *testing.T) {
 
 func TestUploadOfAnotherRegistryIsAFailure(t *testing.T) {
 	t.Parallel()
-	groups := onCluster(ellipticstest.Start(t, 1))
-	first := run(t, configFile{http: "secret: the-secret-of-the-first-registry", elliptics: groups}.load(t))
-	second := run(t, configFile{elliptics: groups}.load(t), afterFailures(1))
+	groups := oneGroup(t)
+	first := configFile{http: "secret: the-secret-of-the-first-registry", elliptics: groups}.start(t)
+	second := configFile{elliptics: groups}.start(t, afterFailures(1))
 	resp := anonymous(t).Do("POST", first.url+"/v2/app/blobs/uploads/", nil)
 	anonymous(t).Expect(http.StatusNotFound, "PATCH", strings.Replace(resp.Header.Get("Location"), first.url, second.url, 1), []byte("data"))
 	require.Contains(t, second.status().Await(t, "requests-failing").Cause, "another http.secret")
@@ -139,14 +127,12 @@ func TestUploadOfAnotherRegistryIsAFailure(t *testing.T) {
 func TestIssuerWhoseTokensAreAllRefusedIsAProblem(t *testing.T) {
 	t.Parallel()
 	issuer := oidctest.Start(t, "")
-	ca, keys := filepath.Join(t.TempDir(), "ca.pem"), filepath.Join(t.TempDir(), "jwks")
-	require.NoError(t, os.WriteFile(ca, issuer.PEM, 0o600))
+	ca, keys := filetest.Temp(t, "ca.pem", issuer.PEM), filepath.Join(t.TempDir(), "jwks")
 	outdated, _, _ := newCertificate(t, t.TempDir(), "outdated")
 	writeKeySet(t, keys, outdated)
 	jwks := fmt.Sprintf("jwks: %q, ", keys)
 	more := fmt.Sprintf("auth: {oidc: [{name: ci, issuer: %q, %saudience: registry, ca: %q, claims: {owner: acme}}]}\n", issuer.URL, jwks, ca) + monitorRule
-	file := configFile{http: "addr: " + porttest.Address(t), elliptics: "embedded: " + t.TempDir(), more: more}.write(t)
-	r := runFile(t, file, afterFailures(1))
+	r := configFile{http: fixedPort(t), more: more}.start(t, afterFailures(1))
 	status := r.statusForRobot(t)
 	job := oidctest.Claims{"iss": issuer.URL, "aud": "registry", "sub": "job", "owner": "acme", "exp": time.Now().Add(time.Hour).Unix()}
 	logIn := func(token string, want int) {
@@ -156,9 +142,7 @@ func TestIssuerWhoseTokensAreAllRefusedIsAProblem(t *testing.T) {
 	logIn(issuer.Token(job), http.StatusUnauthorized)
 	status.Rehearse(t, "auth-issuer-tokens-refused", func(p problem.Problem) {
 		require.Contains(t, p.Cause, "jwks")
-		r.end(t)()
-		editFile(t, file, jwks, "")
-		r = runFile(t, file, afterFailures(1))
+		r.restartWith(jwks, "")
 	})
 
 	// Forged and expired tokens do not count, and neither do those of strangers.
@@ -185,7 +169,7 @@ func TestExpiredTokenCAIsAProblem(t *testing.T) {
 	writeAuthority(t, ca, issueChanged(t, nil, "ca.test", expire))
 	realm := newFlakyServer(t, respondWith(http.StatusUnauthorized))
 	more := fmt.Sprintf("auth: {token: {realm: %q, service: s, issuer: i, rootcertbundle: %q}}\n", realm.url, ca) + monitorRule
-	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: more}.load(t), afterFailures(1))
+	r := configFile{more: more}.start(t, afterFailures(1))
 	status := r.statusForRobot(t)
 	status.RequireHealthy(t) // Tokens without a certificate chain would still work.
 	anonymous(t).Do("GET", r.url+"/v2/", nil, "Authorization", "Bearer a.refused.token")
@@ -196,7 +180,7 @@ func TestLostEventsAreAProblem(t *testing.T) {
 	t.Parallel()
 	receiver := newFlakyServer(t, respondWith(http.StatusBadRequest))
 	more := fmt.Sprintf("notifications: {endpoints: [{name: deploy, url: %q}]}", receiver.url)
-	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: more}.load(t), afterFailures(1))
+	r := configFile{more: more}.start(t, afterFailures(1))
 	pushImage(t, r.url, "", "private-name", "1")
 	cause := r.status().Await(t, "errors-logged").Cause
 	require.Contains(t, cause, "dropped an event")
@@ -213,9 +197,7 @@ func pushLayer(t *testing.T, url, user, repository, tag string) string {
 
 // withoutBlobs serves a registry whose blob store responds with the given status.
 func withoutBlobs(t *testing.T, r *running, status int) http.HandlerFunc {
-	target, err := url.Parse(r.url)
-	require.NoError(t, err)
-	registry := httputil.NewSingleHostReverseProxy(target)
+	registry := forwardTo(t, r.url)
 	return func(w http.ResponseWriter, r *http.Request) {
 		if strings.Contains(r.URL.Path, "/blobs/") {
 			w.WriteHeader(status)
@@ -227,12 +209,12 @@ func withoutBlobs(t *testing.T, r *running, status int) http.HandlerFunc {
 
 func TestBrokenBlobStoreOfAnUpstreamIsAProblem(t *testing.T) {
 	t.Parallel()
-	source := run(t, configFile{elliptics: "embedded: " + t.TempDir()}.load(t))
+	source := configFile{}.start(t)
 	layer := pushLayer(t, source.url, "", "private-name", "1")
 	for _, refusal := range []int{http.StatusForbidden, http.StatusNotFound} {
 		upstream := newFlakyServer(t, withoutBlobs(t, source, refusal))
 		more := fmt.Sprintf("mirror: {registries: [{name: hub.test, url: %q}]}", upstream.url)
-		r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: more}.load(t), afterFailures(1))
+		r := configFile{more: more}.start(t, afterFailures(1))
 		get := func(path string, want int) {
 			anonymous(t).Expect(want, "GET", r.url+"/v2/hub.test/private-name/"+path, nil)
 		}
@@ -253,7 +235,7 @@ func TestFailureNamesTheBlobHostOfAnUpstream(t *testing.T) {
 	blobHost := porttest.Address(t)
 	upstream := newFlakyServer(t, http.RedirectHandler("http://"+blobHost+"/signed-path", http.StatusTemporaryRedirect))
 	more := fmt.Sprintf("mirror: {registries: [{name: hub.test, url: %q}]}", upstream.url)
-	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: more}.load(t), afterFailures(1))
+	r := configFile{more: more}.start(t, afterFailures(1))
 	anonymous(t).Do("GET", r.url+"/v2/hub.test/app/blobs/"+digestOf([]byte("layer")), nil)
 	cause := r.status().Await(t, "requests-failing").Cause
 	require.Contains(t, cause, "the server "+blobHost)
@@ -264,25 +246,19 @@ func TestOmittedGroupsAreAProblem(t *testing.T) {
 	t.Parallel()
 	nodes := strings.Join(ellipticstest.Start(t, 1, 2, 3).Remotes(), ", ")
 	start := func(groups string) *running {
-		return run(t, configFile{elliptics: fmt.Sprintf("nodes: [%s]\ngroups: [%s]", nodes, groups)}.load(t))
+		return configFile{elliptics: fmt.Sprintf("nodes: [%s]\ngroups: [%s]", nodes, groups)}.start(t)
 	}
 	all := start("1, 2, 3")
 	pushImage(t, all.url, "", "app", "1")
 	requireSoon(t, func() bool { return all.Storage().RecordedGroups(t.Context()) == 3 }, "the number of groups is not recorded")
-	all.end(t)()
+	all.stop()
 
 	two := start("1, 2") // The manual says to remove a group in this way.
 	awaitNotice(t, two.status(), "storage-groups-omitted", "lists only 2")
-	two.end(t)()
+	two.stop()
 
-	address := "addr: " + porttest.Address(t)
-	file := configFile{http: address, elliptics: fmt.Sprintf("nodes: [%s]\ngroups: [1]", nodes)}.write(t)
-	one := runFile(t, file)
-	one.status().Rehearse(t, "storage-groups-omitted", func(problem.Problem) {
-		one.end(t)()
-		editFile(t, file, "groups: [1]", "groups: [1, 2, 3]")
-		runFile(t, file)
-	})
+	one := configFile{http: fixedPort(t), elliptics: fmt.Sprintf("nodes: [%s]\ngroups: [1]", nodes)}.start(t)
+	one.status().Rehearse(t, "storage-groups-omitted", func(problem.Problem) { one.restartWith("groups: [1]", "groups: [1, 2, 3]") })
 }
 
 // awaitNotice waits for a notice with the given code, whose cause contains text.
@@ -296,27 +272,22 @@ func awaitNotice(t *testing.T, status problemtest.Registry, code, text string) {
 func TestChangedPullRuleThatRefusesEverythingIsAProblem(t *testing.T) {
 	t.Parallel()
 	rules := strings.Replace(pullRules(t, signaturetest.NewSigner(t).KeyFile, "shop/**", "enforce"), "scan: [scanner]", "admin: [eve]", 1)
-	file := configFile{elliptics: "embedded: " + t.TempDir(), more: rules}.write(t)
-	r := runFile(t, file, afterFailures(1))
+	r := configFile{more: rules}.start(t, afterFailures(1))
 	status := r.statusFor("eve")
 	pull := func(user string, want int) {
 		t.Helper()
 		as(t, user).Expect(want, "GET", r.url+"/v2/shop/app/manifests/v1", nil)
 	}
-	reload := func(old, replacement string) {
-		editFile(t, file, old, replacement)
-		require.NoError(t, r.Reload())
-	}
 	putScannable(t, r.url)
 	pull("signer", http.StatusOK)
 	requireSoon(t, func() bool { return r.HasSeenPull("signer", "shop/app") }, "the pull is not recorded")
-	reload("exempt: [signer]", "exempt: [singer]")
+	r.reloadWith("exempt: [signer]", "exempt: [singer]")
 	pull("bob", http.StatusForbidden) // His pulls have never worked.
 	status.RequireHealthy(t)
 	pull("signer", http.StatusForbidden)
 	status.Rehearse(t, "requests-refused", func(p problem.Problem) {
 		require.Contains(t, p.Cause, `signer by the rule "production"`)
-		reload("exempt: [singer]", "exempt: [signer]")
+		r.reloadWith("exempt: [singer]", "exempt: [signer]")
 		pull("signer", http.StatusOK)
 	})
 }
@@ -325,7 +296,7 @@ func TestRefusedPullUnderUnchangedRulesIsNoProblem(t *testing.T) {
 	t.Parallel()
 	signer := signaturetest.NewSigner(t)
 	rules := strings.Replace(pullRules(t, signer.KeyFile, "shop/**", "enforce"), "scan: [scanner]", "admin: [eve]", 1)
-	r := runFile(t, configFile{elliptics: "embedded: " + t.TempDir(), more: rules}.write(t), afterFailures(1))
+	r := configFile{more: rules}.start(t, afterFailures(1))
 	signImage(t, r.url, signer, putScannable(t, r.url))
 	as(t, "bob").Expect(http.StatusOK, "GET", r.url+"/v2/shop/app/manifests/v1", nil)
 	require.NoError(t, r.Reload())
@@ -336,11 +307,9 @@ func TestRefusedPullUnderUnchangedRulesIsNoProblem(t *testing.T) {
 
 func TestLostLoginsAreANotice(t *testing.T) {
 	t.Parallel()
-	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: fmt.Sprintf(monitoredRules, passwords(t, "alice"))}.load(t), afterFailures(1))
+	r := configFile{more: fmt.Sprintf(monitoredRules, passwords(t, "alice"))}.start(t, afterFailures(1))
 	status := r.statusForRobot(t)
-	hasNotice := func() bool {
-		return slices.ContainsFunc(status.Status(t).Notices, func(p problem.Problem) bool { return p.Code == "requests-refused" })
-	}
+	hasNotice := func() bool { return hasCode(status.Status(t).Notices, "requests-refused") }
 	image := r.url + "/v2/app/manifests/1"
 	pushImage(t, r.url, "alice", "app", "1")
 	as(t, "alice").Do("GET", image, nil)
@@ -361,7 +330,7 @@ func TestLostLoginsAreANotice(t *testing.T) {
 
 func TestProxyThatDropsLoginsIsAProblem(t *testing.T) {
 	t.Parallel()
-	logins := "auth: {htpasswd: {realm: r, path: " + passwords(t, "alice") + "}}\n"
+	logins := loginsOf(t, "alice")
 	for name, sections := range map[string]string{
 		"passwords": logins,
 		"tokens":    logins + "policy: {access: [{name: all, repositories: ['**'], pull: [alice]}]}",
@@ -379,7 +348,7 @@ func TestProxyThatDropsLoginsIsAProblem(t *testing.T) {
 			defer proxy.Close()
 			listener := fmt.Sprintf("addr: %s\nhost: %s\nprefix: /registry/", address, proxy.URL)
 			dir := t.TempDir()
-			run(t, configFile{http: listener, elliptics: "embedded: " + dir, more: sections}.load(t), afterFailures(1))
+			configFile{http: listener, elliptics: "embedded: " + dir, more: sections}.start(t, afterFailures(1))
 			status := localStatus(t, "http://"+address, dir)
 			image := proxy.URL + "/registry/v2/app/manifests/1"
 			anonymous(t).Do("GET", image, nil)
@@ -398,7 +367,7 @@ func TestStrangersCannotDisplaceHabits(t *testing.T) {
 	t.Parallel()
 	rules := fmt.Sprintf(monitoredRules, passwords(t, "alice")) + `    - {name: public, repositories: ["**"], pull: [anonymous]}`
 	dir := t.TempDir()
-	r := run(t, configFile{elliptics: "embedded: " + dir, more: rules}.load(t))
+	r := configFile{elliptics: "embedded: " + dir, more: rules}.start(t)
 	pushImage(t, r.url, "alice", "app", "1")
 	const variants = 100
 	for i := range variants {
@@ -406,9 +375,8 @@ func TestStrangersCannotDisplaceHabits(t *testing.T) {
 			anonymous(t).Do("GET", fmt.Sprint(r.url, path, i), nil)
 		}
 	}
-	r.end(t)()
-	habits, err := os.ReadFile(filepath.Join(dir, "habits"))
-	require.NoError(t, err)
+	r.stop()
+	habits := filetest.Read(t, filepath.Join(dir, "habits"))
 	require.Less(t, len(habits)/8, variants/2)
 }
 
@@ -417,7 +385,7 @@ func TestSlowWebhookIsAProblem(t *testing.T) {
 	receiver := newFlakyServer(t, respondWith(http.StatusOK))
 	resume := receiver.hang()
 	more := fmt.Sprintf("notifications: {endpoints: [{name: deploy, url: %q, timeout: 1h}]}", receiver.url)
-	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: more}.load(t), server.WithoutWebhookLag)
+	r := configFile{more: more}.start(t, server.WithoutWebhookLag)
 	r.status().RequireHealthy(t)
 	pushImage(t, r.url, "", "app", "1")
 	r.status().Rehearse(t, "webhook-lagging", func(problem.Problem) { resume() })

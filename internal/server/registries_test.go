@@ -6,8 +6,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 )
 
 // A registry that stores its own images can also mirror other registries. Clients reach a mirrored
@@ -15,10 +13,10 @@ import (
 // expects for Docker Hub. Access rules always use the full name.
 func TestMirrorRegistries(t *testing.T) {
 	t.Parallel()
-	upstream := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1))}.load(t))
+	upstream := configFile{elliptics: oneGroup(t)}.start(t)
 	image := pushImage(t, upstream.url, "", "library/app", "1")
-	r := run(t, configFile{
-		elliptics: onCluster(ellipticstest.Start(t, 1)),
+	r := configFile{
+		elliptics: oneGroup(t),
 		more: fmt.Sprintf(`
 auth: {htpasswd: {realm: test, path: %s}}
 policy:
@@ -29,12 +27,11 @@ mirror:
   registries:
     - {name: docker.io, url: "%s"}
 `, passwords(t, "alice"), upstream.url),
-	}.load(t))
+	}.start(t)
 	for _, path := range []string{
 		"/v2/docker.io/library/app/manifests/1", "/v2/library/app/manifests/1?ns=docker.io", "/docker.io/v2/library/app/manifests/1", "/v2/docker.io/app/manifests/1",
 	} {
-		resp := anonymous(t).Do("GET", r.url+path, nil)
-		require.Equal(t, http.StatusOK, resp.StatusCode, "%s: %s", path, resp.Content)
+		resp := anonymous(t).Expect(http.StatusOK, "GET", r.url+path, nil)
 		require.Equal(t, image, resp.Header.Get("Docker-Content-Digest"), path)
 	}
 	resp := anonymous(t).Do("GET", r.url+"/docker.io/v2/", nil)

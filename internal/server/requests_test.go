@@ -1,7 +1,6 @@
 package server_test
 
 import (
-	"bytes"
 	"fmt"
 	"net/http"
 	"testing"
@@ -37,8 +36,7 @@ func TestRequestsForABlob(t *testing.T) {
 			windows = size>>20 + 4 // allow a few extra reads at chunk boundaries
 		}
 		limit("GET", 3+windows, func() {
-			b := anonymous(t).Expect(http.StatusOK, "GET", blob, nil).Content
-			require.True(t, bytes.Equal(content, b))
+			requireBlob(t, blob, content)
 		})
 		limit("HEAD", 2, func() {
 			resp := anonymous(t).Expect(http.StatusOK, "HEAD", blob, nil)

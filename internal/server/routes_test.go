@@ -3,7 +3,6 @@ package server_test
 import (
 	"fmt"
 	"net/http"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -15,7 +14,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
-	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/goldentest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
@@ -24,6 +22,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidctest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
 
 // routeRequests has at least one request for each route, under http.prefix where that applies. Some
@@ -100,10 +99,8 @@ func (a answers) require(t *testing.T, name string) {
 // writeAsDistribution stores a file as Distribution's driver does.
 func writeAsDistribution(t *testing.T, s *config.Settings, path string) {
 	t.Helper()
-	st, err := backend.OpenForTool(t.Context(), s.Storage, log)
-	require.NoError(t, err)
-	defer func() { require.NoError(t, st.Close()) }()
-	require.NoError(t, st.WaitForTool(t.Context()))
+	st, closeStorage := servertest.OpenStorage(t, s.Storage)
+	defer closeStorage()
 	require.NoError(t, driverfs.New(st.Store()).Put(t.Context(), path, []byte("content")))
 }
 
@@ -136,11 +133,8 @@ func TestRoutes(t *testing.T) {
 	in("full", r)
 	full.Stop()
 	pushBlob(t, r.url+prefix, random(1000))
-	requireSoon(t, func() bool {
-		resp, err := anonymous(t).Try("GET", r.url+"/readyz", nil)
-		return err == nil && strings.HasPrefix(resp.Text(), `{"status":"ok"`)
-	}, "the storage is still reported as full")
-	require.NoError(t, os.WriteFile(failing, nil, 0o600))
+	awaitResponse(t, r.url+"/readyz", http.StatusOK, `{"status":"ok"`, "the storage is still reported as full")
+	filetest.Write(t, failing, "")
 	becomes(r, http.StatusServiceUnavailable)
 	in("unhealthy", r)
 
@@ -157,10 +151,7 @@ func TestRoutes(t *testing.T) {
 	in("unavailable", r)
 	other.Restart(0)
 	becomes(r, http.StatusServiceUnavailable)
-	requireSoon(t, func() bool {
-		resp := anonymous(t).Do("GET", r.url+"/readyz", nil)
-		return resp.StatusCode == http.StatusOK
-	}, "/readyz does not become 200")
+	awaitResponse(t, r.url+"/readyz", http.StatusOK, "", "/readyz does not become 200")
 	in("incompatible", r)
 	list.require(t, "routes.txt")
 }
@@ -170,15 +161,14 @@ func TestRoutesFromTheConfiguration(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t)
 	for _, prefix := range []string{"/livez", "/ui/", "/a//{b}/", "/a b/{$}"} {
-		r := run(t, configFile{http: "prefix: '" + prefix + "'", elliptics: onCluster(c)}.load(t))
-		resp := anonymous(t).Do("GET", r.url+strings.TrimSuffix(prefix, "/")+"/v2/", nil)
-		require.Equal(t, http.StatusOK, resp.StatusCode, "%s: %s", prefix, resp.Content)
+		r := configFile{http: "prefix: '" + prefix + "'", elliptics: onCluster(c)}.start(t)
+		anonymous(t).Expect(http.StatusOK, "GET", r.url+strings.TrimSuffix(prefix, "/")+"/v2/", nil)
 		b := anonymous(t).Expect(http.StatusOK, "GET", r.url+"/livez", nil).Content
 		require.Contains(t, string(b), "ok")
 	}
 	for _, path := range []string{"/numbers/", "/", "/{a}"} {
 		debug := porttest.Address(t)
-		run(t, configFile{http: "debug: {addr: " + debug + ", prometheus: {enabled: true, path: '" + path + "'}}", elliptics: onCluster(c)}.load(t))
+		configFile{http: "debug: {addr: " + debug + ", prometheus: {enabled: true, path: '" + path + "'}}", elliptics: onCluster(c)}.start(t)
 		b := anonymous(t).Expect(http.StatusOK, "GET", "http://"+debug+path, nil).Content
 		require.Contains(t, string(b), "go_goroutines", path)
 	}
@@ -195,14 +185,14 @@ func TestRoutesForLogins(t *testing.T) {
 	issuer := oidctest.Start(t, "")
 	ca := filetest.Temp(t, "ca.pem", issuer.PEM)
 	address := porttest.Address(t)
-	r := run(t, configFile{
-		http: "addr: " + address + "\nhost: http://" + address + "\nheaders: {X-Team: [one]}", elliptics: onCluster(ellipticstest.Start(t)),
+	r := configFile{
+		http: "addr: " + address + "\nhost: http://" + address + "\nheaders: {X-Team: [one]}", elliptics: oneGroup(t),
 		more: fmt.Sprintf(`
 auth:
   htpasswd: {realm: test, path: %s}
   oidc: [{name: company, issuer: '%s', audience: registry, ca: %s, signin: true}]
 policy: {access: [{name: all, repositories: [app], pull: [anonymous], push: [alice]}]}`, passwords(t, "alice"), issuer.URL, ca),
-	}.load(t))
+	}.start(t)
 	pushImage(t, r.url, "alice", "app", "1")
 	list := answers{}
 	list.add("logins", func(line string) string { return answer(t, r, "", "", line) })
@@ -212,11 +202,9 @@ policy: {access: [{name: all, repositories: [app], pull: [anonymous], push: [ali
 // A registry that is shutting down reports this, and lets running requests finish.
 func TestRequestsEndDuringAStop(t *testing.T) {
 	t.Parallel()
-	c := ellipticstest.Start(t)
 	debug := porttest.Address(t)
-	r := run(t, configFile{http: "draintimeout: 1m\ndebug: {addr: " + debug + "}", elliptics: onCluster(c)}.load(t))
-	resp := anonymous(t).Do("POST", r.url+"/v2/app/blobs/uploads/", nil)
-	feed, response := startPatch(t, resp.Header.Get("Location"))
+	r := configFile{http: "draintimeout: 1m\ndebug: {addr: " + debug + "}", elliptics: oneGroup(t)}.start(t)
+	feed, response := startPatch(t, startUpload(t, r.url))
 	_, err := feed.Write([]byte("he"))
 	require.NoError(t, err)
 	r.Interrupt()

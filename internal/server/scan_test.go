@@ -2,9 +2,7 @@ package server_test
 
 import (
 	"fmt"
-	"io"
 	"net/http"
-	"net/http/httptest"
 	"regexp"
 	"slices"
 	"strings"
@@ -12,7 +10,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
@@ -34,7 +31,7 @@ policy:
 func runWithScanner(t *testing.T, more string) *running {
 	t.Helper()
 	rules := fmt.Sprintf(scanRules, passwords(t, "alice", "bob", "carol", "scanner", "root"))
-	return run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1)), more: more + rules}.load(t))
+	return configFile{elliptics: oneGroup(t), more: more + rules}.start(t)
 }
 
 // wasPulled reports whether the registry has recorded a pull in its only repository.
@@ -58,7 +55,7 @@ func TestPullsOfAScannerDoNotCount(t *testing.T) {
 
 func TestScannerHeaderWorksWithoutRules(t *testing.T) {
 	t.Parallel()
-	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1))}.load(t))
+	r := configFile{elliptics: oneGroup(t)}.start(t)
 	d := pushPlatformImage(t, r.url, "", "app")
 	anonymous(t).Expect(http.StatusOK, "GET", r.url+"/v2/app/manifests/1", nil, scans.Header, "1")
 	require.False(t, wasPulled(t, r.url, ""))
@@ -89,7 +86,7 @@ func TestSearchAndFindingsRevealNothingHidden(t *testing.T) {
 	}
 	t.Parallel()
 	rules := strings.Replace(scanRules, "push: [alice]", "push: [alice], scan: [alice]", 1)
-	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1)), more: fmt.Sprintf(rules, passwords(t, "alice", "bob", "scanner", "root"))}.load(t))
+	r := configFile{elliptics: oneGroup(t), more: fmt.Sprintf(rules, passwords(t, "alice", "bob", "scanner", "root"))}.start(t)
 	add := func(repository string) string {
 		d := pushPlatformImage(t, r.url, "alice", repository)
 		require.Equal(t, http.StatusOK, storeScan(t, r.url, "alice", repository, d))
@@ -97,7 +94,7 @@ func TestSearchAndFindingsRevealNothingHidden(t *testing.T) {
 		return d
 	}
 	// Another registry reveals the digests that the hidden images will have.
-	other := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1))}.load(t))
+	other := configFile{elliptics: oneGroup(t)}.start(t)
 	paths := []string{"scans", "vulnerabilities", "search?q=critical", "search?q=app", "search?q=1", "search?q=log4j", "search?q=lib-", "search?q=CVE-2021-44228"}
 	for _, name := range []string{"public/app", "shop/app", "secret/app"} {
 		d := pushPlatformImage(t, other.url, "", name)
@@ -145,24 +142,20 @@ func TestSearchAndFindingsRevealNothingHidden(t *testing.T) {
 
 func TestNewCriticalFindingSendsOneEvent(t *testing.T) {
 	t.Parallel()
-	bodies := make(chan string, 10)
-	receiver := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		b, _ := io.ReadAll(r.Body)
-		bodies <- string(b)
-	}))
-	defer receiver.Close()
+	receiver, received := newReceiver(t)
 	r := runWithScanner(t, fmt.Sprintf(`notifications:
   endpoints:
     - {name: a, url: %[1]q, ignore: {actions: [push]}}
     - {name: b, url: %[1]q, ignore: {actions: [push]}, format: cloudevents}
-    - {name: c, url: %[1]q, ignore: {actions: [push, vulnerability]}}`, receiver.URL))
+    - {name: c, url: %[1]q, ignore: {actions: [push, vulnerability]}}`, receiver.url))
 	d := pushPlatformImage(t, r.url, "alice", "shop/app")
 	for range 2 {
 		require.Equal(t, http.StatusOK, storeScan(t, r.url, "scanner", "shop/app", d))
 	}
-	r.end(t)()
-	require.Len(t, bodies, 2)
-	got := []string{<-bodies, <-bodies}
+	r.stop()
+	list := received()
+	require.Len(t, list, 2)
+	got := []string{list[0].body, list[1].body}
 	slices.Sort(got)
 	require.Contains(t, got[0], `"action":"vulnerability"`)
 	require.Contains(t, got[1], `"type":"elliptics-registry.image.vulnerability"`)

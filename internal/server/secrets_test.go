@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
@@ -43,26 +42,23 @@ health:
 			"checks": {withChecks, `(?m)^elliptics_registry_ready 0`},
 		} {
 			t.Run(peerName+" "+name, func(t *testing.T) {
-				debug := porttest.Address(t)
-				r := run(t, configFile{
-					http: "debug: {addr: '" + debug + "', prometheus: {enabled: true}}", elliptics: onCluster(ellipticstest.Start(t, 1)),
+				r := configFile{
+					metrics: true, elliptics: oneGroup(t),
 					more: strings.ReplaceAll(c.more, "PEER", peer),
-				}.load(t))
-				defer transports.of(debug).CloseIdleConnections()
+				}.start(t)
+				defer transports.of(strings.TrimPrefix(r.debugURL, "http://")).CloseIdleConnections()
 				if c.more == withLogins {
 					pushImage(t, r.url, "", "app", "1")
 				}
 				anonymous(t).Do("GET", r.url+"/v2/example.com/app/manifests/1", nil)
-				requireSoon(t, func() bool {
-					metrics := anonymous(t).Do("GET", "http://"+debug+"/metrics", nil).Content
-					return regexp.MustCompile(c.failure).Match(metrics)
-				}, "the failure does not appear in the metrics")
+				failure := regexp.MustCompile(c.failure)
+				requireSoon(t, func() bool { return failure.MatchString(r.metrics()) }, "the failure does not appear in the metrics")
 				for _, path := range []string{"/readyz", "/v2/", "/ui/", "/ui/cluster", "/ui/space"} {
 					anonymous(t).Do("GET", r.url+path, nil, "Accept", "text/html")
 					anonymous(t).Do("GET", r.url+path, nil, "Accept", "application/json")
 				}
-				anonymous(t).Do("GET", "http://"+debug+"/debug/health", nil)
-				anonymous(t).Do("GET", "http://"+debug+"/debug/vars", nil)
+				anonymous(t).Do("GET", r.debugURL+"/debug/health", nil)
+				anonymous(t).Do("GET", r.debugURL+"/debug/vars", nil)
 			})
 		}
 	}

@@ -2,13 +2,11 @@ package server_test
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
-	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -16,7 +14,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/opencontainers/go-digest"
 	"github.com/sirupsen/logrus"
 	"github.com/stretchr/testify/require"
 
@@ -29,11 +26,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/driverfs"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
 
 func TestShutdownDrainsRequests(t *testing.T) {
 	t.Parallel()
-	r := run(t, configFile{http: "draintimeout: 1m", elliptics: onCluster(ellipticstest.Start(t))}.load(t))
+	r := configFile{http: "draintimeout: 1m", elliptics: oneGroup(t)}.start(t)
 	feed, response := startPatch(t, startUpload(t, r.url))
 	_, err := feed.Write(make([]byte, 100_000))
 	require.NoError(t, err)
@@ -56,11 +54,11 @@ func TestShutdownDrainsRequests(t *testing.T) {
 
 func TestShutdownTimesOut(t *testing.T) {
 	t.Parallel()
-	r := run(t, configFile{http: "draintimeout: 200ms", elliptics: onCluster(ellipticstest.Start(t))}.load(t))
+	r := configFile{http: "draintimeout: 200ms", elliptics: oneGroup(t)}.start(t)
 	feed, response := startPatch(t, startUpload(t, r.url))
 	_, err := feed.Write(make([]byte, 1000))
 	require.NoError(t, err)
-	r.end(t)() // returns although the request never finishes
+	r.stop() // returns although the request never finishes
 	require.NoError(t, feed.Close())
 	require.Nil(t, <-response)
 }
@@ -76,13 +74,13 @@ func TestAddressInUse(t *testing.T) {
 	require.ErrorContains(t, err, "http.addr: cannot listen on "+l.Addr().String())
 	require.ErrorContains(t, err, "--listen")
 	// The failed start has released the data directory.
-	run(t, configFile{elliptics: "embedded: " + data}.load(t))
+	configFile{elliptics: "embedded: " + data}.start(t)
 }
 
 func TestDataDirectoryInUse(t *testing.T) {
 	t.Parallel()
 	data := t.TempDir()
-	first := run(t, configFile{elliptics: "embedded: " + data}.load(t))
+	first := configFile{elliptics: "embedded: " + data}.start(t)
 	blob := pushBlob(t, first.url, []byte("hello"))
 	_, err := server.New(context.Background(), configFile{elliptics: "embedded: " + data}.load(t), log)
 	var inUse *node.InUseError
@@ -102,11 +100,9 @@ func TestOpenStorageBeside(t *testing.T) {
 	s := configFile{elliptics: "embedded: " + data}.load(t)
 	content := []byte("hello")
 	find := func(beside bool) {
-		st, err := backend.OpenForTool(t.Context(), s.Storage, log)
-		require.NoError(t, err)
-		defer func() { require.NoError(t, st.Close()) }()
+		st, closeStorage := servertest.OpenStorage(t, s.Storage)
+		defer closeStorage()
 		require.Equal(t, beside, st.Node == nil)
-		require.NoError(t, st.Client.Wait(t.Context(), 1))
 		records := st.Store()
 		rec, err := records.Read(t.Context(), "blob:"+digestOf(content))
 		require.NoError(t, err)
@@ -118,7 +114,7 @@ func TestOpenStorageBeside(t *testing.T) {
 	find(true)
 	b := anonymous(t).Do("GET", blob, nil).Text()
 	require.Equal(t, "hello", b, "the registry keeps serving")
-	r.end(t)()
+	r.stop()
 	find(false)
 }
 
@@ -143,16 +139,14 @@ func TestToolWithoutStorage(t *testing.T) {
 // them.
 func TestStorageOfDistributionOnCluster(t *testing.T) {
 	t.Parallel()
-	s := configFile{elliptics: onCluster(ellipticstest.Start(t))}.load(t)
-	st, err := backend.OpenForTool(t.Context(), s.Storage, log)
-	require.NoError(t, err)
-	defer func() { require.NoError(t, st.Close()) }()
-	require.NoError(t, st.WaitForTool(t.Context()))
+	s := configFile{elliptics: oneGroup(t)}.load(t)
+	st, closeStorage := servertest.OpenStorage(t, s.Storage)
+	defer closeStorage()
 	files := driverfs.New(st.Store())
 	const tag, image = "/docker/registry/v2/repositories/app/_manifests/tags/v1/current/link", "sha256:12"
 	require.NoError(t, files.Put(t.Context(), tag, []byte(image)))
 
-	_, err = server.New(t.Context(), s, log)
+	_, err := server.New(t.Context(), s, log)
 	require.ErrorIs(t, err, upgrade.ErrNeeded)
 	require.ErrorContains(t, err, "elliptics-registry import")
 	b, err := files.Get(t.Context(), tag)
@@ -181,8 +175,8 @@ func TestUnknownKeysAreRefused(t *testing.T) {
 func TestUploadOnSeveralRegistries(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 3)
-	one := run(t, configFile{elliptics: onCluster(c, 1, 2, 3)}.load(t))
-	two := run(t, configFile{elliptics: onCluster(c, 1, 2, 3)}.load(t))
+	one := configFile{elliptics: onCluster(c, 1, 2, 3)}.start(t)
+	two := configFile{elliptics: onCluster(c, 1, 2, 3)}.start(t)
 	content := random(300_000)
 	location := startUpload(t, one.url)
 	for i, r := range []*running{two, one, two} {
@@ -192,18 +186,15 @@ func TestUploadOnSeveralRegistries(t *testing.T) {
 	}
 	dgst := digestOf(content)
 	anonymous(t).Expect(http.StatusCreated, "PUT", location+"&digest="+dgst, nil)
-	b := anonymous(t).Do("GET", two.url+"/v2/hello/blobs/"+dgst, nil).Content
-	require.True(t, bytes.Equal(content, b))
+	requireBlob(t, two.url+"/v2/hello/blobs/"+dgst, content)
 }
 
 // Files named in the configuration are checked before the storage is opened.
 func TestFilesComeFirst(t *testing.T) {
 	data := filepath.Join(t.TempDir(), "data")
-	text := "version: 0.1\nlog: {level: error}\nstorage: {elliptics: {embedded: " + data + "}}\nhttp: {addr: '127.0.0.1:0'}\n"
-	s, err := config.Load(filetest.Temp(t, "config.yml", text))
-	require.NoError(t, err)
+	s := configFile{elliptics: "embedded: " + data}.load(t)
 	s.Config.HTTP.TLS.Certificate, s.Config.HTTP.TLS.Key = "/no/such.pem", "/no/such.key" // as if deleted after the configuration was checked
-	_, err = server.New(t.Context(), s, log)
+	_, err := server.New(t.Context(), s, log)
 	require.ErrorContains(t, err, "http.tls.certificate, http.tls.key: open /no/such.pem")
 	_, err = os.Stat(data)
 	require.ErrorIs(t, err, os.ErrNotExist)
@@ -212,9 +203,8 @@ func TestFilesComeFirst(t *testing.T) {
 // A registry starts with an old configuration file, and logs the ignored settings once.
 func TestServeWithAnOldFile(t *testing.T) {
 	c := ellipticstest.Start(t)
-	s, err := config.Load(filetest.Temp(t, "config.yml", "dev:\n  storage: elliptics\n  elliptics_nodes: "+strings.Join(c.Remotes(), " ")+
+	s := servertest.Load(t, filetest.Temp(t, "config.yml", "dev:\n  storage: elliptics\n  elliptics_nodes: "+strings.Join(c.Remotes(), " ")+
 		"\n  loglevel: error\n  bugsnag: a-secret\n  cache: {host: redis}\n"))
-	require.NoError(t, err)
 	s.Config.HTTP.Addr = "127.0.0.1:0"
 	s.Config.Log.Level = "warn"
 	s.Config.Log.AccessLog.Disabled = true
@@ -243,30 +233,26 @@ func (b countedBody) Read(p []byte) (int, error) {
 // An upload interrupted by a shutdown resumes after the restart, from the last byte received.
 func TestShutdownStoresReceivedBytes(t *testing.T) {
 	t.Parallel()
-	data := t.TempDir()
-	settings := configFile{http: "draintimeout: 10ms", elliptics: "embedded: " + data}
+	settings := configFile{http: "draintimeout: 10ms", elliptics: "embedded: " + t.TempDir()}
 	var received atomic.Int64
-	r := run(t, settings.load(t), func(s *server.Server) {
+	r := settings.start(t, func(s *server.Server) {
 		next := s.Handler()
 		s.SetHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			r.Body = countedBody{r.Body, &received}
 			next.ServeHTTP(w, r)
 		}))
 	})
-	content := make([]byte, 9<<20)
-	for i := range content {
-		content[i] = byte(i >> 10)
-	}
+	content := random(9 << 20)
 	location := startUpload(t, r.url)
 	feed, answered := startPatch(t, location)
 	_, err := feed.Write(content[:7<<20])
 	require.NoError(t, err)
 	requireSoon(t, func() bool { return received.Load() == 7<<20 }, "the registry does not read the body")
-	r.end(t)()
+	r.stop()
 	require.NoError(t, feed.Close())
 	<-answered
 
-	again := run(t, settings.load(t))
+	again := settings.start(t)
 	path := strings.TrimPrefix(location, r.url)
 	resp := anonymous(t).Expect(http.StatusNoContent, "GET", again.url+path, nil)
 	var last int
@@ -274,21 +260,14 @@ func TestShutdownStoresReceivedBytes(t *testing.T) {
 	require.NoError(t, err)
 	require.Greater(t, last, 6<<20, "the received part of the upload is lost")
 	anonymous(t).Expect(http.StatusAccepted, "PATCH", again.url+path, content[last+1:], "Content-Range", fmt.Sprintf("%d-%d", last+1, len(content)-1))
-	d := digest.FromBytes(content)
-	to, err := url.Parse(again.url + path)
-	require.NoError(t, err)
-	q := to.Query()
-	q.Set("digest", d.String())
-	to.RawQuery = q.Encode()
-	anonymous(t).Expect(http.StatusCreated, "PUT", to.String(), nil)
-	got := anonymous(t).Do("GET", again.url+"/v2/hello/blobs/"+d.String(), nil).Content
-	require.True(t, bytes.Equal(content, got))
+	anonymous(t).Expect(http.StatusCreated, "PUT", again.url+path+"&digest="+digestOf(content), nil)
+	requireBlob(t, again.url+"/v2/hello/blobs/"+digestOf(content), content)
 }
 
 // A stalled upload is aborted after the configured timeout, and can be resumed.
 func TestStallTimeout(t *testing.T) {
 	t.Parallel()
-	r := run(t, configFile{elliptics: "embedded: " + t.TempDir() + "\nstalltimeout: 300ms"}.load(t))
+	r := configFile{elliptics: "embedded: " + t.TempDir() + "\nstalltimeout: 300ms"}.start(t)
 	location := startUpload(t, r.url)
 	client, err := net.Dial("tcp", r.Addr().String())
 	require.NoError(t, err)

@@ -6,10 +6,7 @@ import (
 	"fmt"
 	"html"
 	"net/http"
-	"net/http/cookiejar"
 	"net/url"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -21,7 +18,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
-	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidctest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
@@ -79,19 +75,15 @@ func TestTokenOnACluster(t *testing.T) {
 // with passwords can use the same registry.
 func TestIssuerBesidePasswords(t *testing.T) {
 	t.Parallel()
-	c := ellipticstest.Start(t, 1)
 	issuer := oidctest.Start(t, "")
-	dir := t.TempDir()
-	ca, audit := filepath.Join(dir, "ca.pem"), filepath.Join(dir, "audit.log")
-	require.NoError(t, os.WriteFile(ca, issuer.PEM, 0o600))
-	settings := configFile{elliptics: onCluster(c), more: fmt.Sprintf(`
-log: {level: error, accesslog: {disabled: true}, audit: %s}
+	ca := filetest.Temp(t, "ca.pem", issuer.PEM)
+	settings := configFile{elliptics: oneGroup(t), audit: true, more: fmt.Sprintf(`
 auth:
   htpasswd: {realm: test, path: %s}
   oidc: [{name: ci, issuer: '%s', audience: registry, ca: %s, claims: {owner: 7}, user: project, groups: teams}]
 policy:
   access: [{name: shop, repositories: [shop], pull: [alice], push: ["ci:acme/*"], delete: ["group:ci:leads"]}]
-`, audit, passwords(t, "alice"), issuer.URL, ca)}.load(t)
+`, passwords(t, "alice"), issuer.URL, ca)}.load(t)
 	url := run(t, settings).url
 
 	job := oidctest.Claims{"iss": issuer.URL, "aud": "registry", "owner": 7, "project": "acme/shop", "teams": []string{"leads"}, "exp": time.Now().Add(5 * time.Minute).Unix()}
@@ -101,7 +93,7 @@ policy:
 	require.Equal(t, http.StatusAccepted, push(issuer.Token(job)))
 	require.Equal(t, http.StatusUnauthorized, push(issuer.Token(job.With(oidctest.Claims{"owner": 8}))))
 	require.Equal(t, http.StatusForbidden, push(issuer.Token(job.With(oidctest.Claims{"project": "alice"}))))
-	resp := anonymous(t).Do("POST", url+"/v2/shop/blobs/uploads/", nil, "Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte("alice:"+issuer.Token(job))))
+	resp := anonymous(t).As("alice", issuer.Token(job)).Do("POST", url+"/v2/shop/blobs/uploads/", nil)
 	require.Equal(t, http.StatusAccepted, resp.StatusCode, "any name will do, also that of a user with a password")
 	resp = as(t, "alice").Do("GET", url+"/v2/shop/tags/list", nil)
 	require.Equal(t, http.StatusNotFound, resp.StatusCode, "alice logs in as before")
@@ -117,7 +109,7 @@ policy:
 	url = run(t, settings).url
 	require.Equal(t, http.StatusAccepted, push(issuer.Token(job)), "another registry starts while the issuer is down")
 
-	text := filetest.Read(t, audit)
+	text := filetest.Read(t, settings.Config.Log.Audit)
 	require.Regexp(t, `"action":"token create","user":"ci:acme/shop","client":"127.0.0.1","credential":"token:[0-9a-f]{16}","for":"ci:acme/shop"`, text)
 	require.NotContains(t, text, password)
 }
@@ -130,22 +122,21 @@ func TestIssuerOpensPages(t *testing.T) {
 	issuer.Person = func() oidctest.Claims { return oidctest.Claims{"sub": "ann"} }
 	ca := filetest.Temp(t, "ca.pem", issuer.PEM)
 	address := porttest.Address(t)
-	r := run(t, configFile{http: "addr: " + address + "\nhost: http://" + address, elliptics: onCluster(ellipticstest.Start(t, 1)), more: fmt.Sprintf(`
+	r := configFile{http: "addr: " + address + "\nhost: http://" + address, elliptics: oneGroup(t), more: fmt.Sprintf(`
 auth:
   htpasswd: {realm: test, path: %s}
   oidc: [{name: company, issuer: '%s', audience: registry, ca: %s, signin: true}]
 policy:
   access: [{name: shop, repositories: [shop/app], pull: ["company:ann"], push: [alice]}]
-`, passwords(t, "alice"), issuer.URL, ca)}.load(t))
+`, passwords(t, "alice"), issuer.URL, ca)}.start(t)
 	pushImage(t, r.url, "alice", "shop/app", "1")
 
-	jar, err := cookiejar.New(nil)
-	require.NoError(t, err)
-	browser := &http.Client{Jar: jar, Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: issuer.CAs}}}
-	defer browser.CloseIdleConnections()
+	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: issuer.CAs}}
+	defer transport.CloseIdleConnections()
+	b := r.newBrowser(http.Client{Transport: transport})
 	get := func(path string) (string, string) {
 		t.Helper()
-		resp := registrytest.New(t, r.url).Via(browser).Do("GET", path, nil, "Accept", "text/html")
+		resp := b.open(path)
 		return resp.Request.URL.Path, resp.Text()
 	}
 	_, page := get("/ui/")

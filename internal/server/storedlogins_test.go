@@ -4,18 +4,16 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 )
 
 func TestDroppedLoginsAreReportedOnGroups(t *testing.T) {
 	t.Parallel()
-	groups := onCluster(ellipticstest.Start(t, 1))
+	groups := oneGroup(t)
 	reportsDroppedLogins := func(sections string) bool {
-		r := run(t, configFile{elliptics: groups, more: sections}.load(t))
+		r := configFile{elliptics: groups, more: sections}.start(t)
 		return hasCode(r.statusFor("alice").Status(t).Problems, "config-section-dropped")
 	}
-	logins := "auth: {htpasswd: {realm: r, path: " + passwords(t, "alice") + "}}\n"
+	logins := loginsOf(t, "alice")
 	require.False(t, reportsDroppedLogins(""))
 	require.False(t, reportsDroppedLogins(logins))
 	require.True(t, reportsDroppedLogins(""))

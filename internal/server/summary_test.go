@@ -1,23 +1,20 @@
 package server_test
 
 import (
-	"encoding/json"
 	"fmt"
-	"log/slog"
 	"net/http"
-	"net/http/httptest"
 	"testing"
 
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/backend"
-	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
@@ -26,16 +23,11 @@ import (
 // node's socket, as another process would.
 func openEmbedded(t testing.TB, dir string) *images.Store {
 	t.Helper()
-	settings, err := config.Default(dir)
-	require.NoError(t, err)
+	settings := servertest.Default(t, dir)
 	settings.Storage.WaitTimeout = waitTimeout
-	storage, err := backend.OpenForTool(t.Context(), settings.Storage, slog.New(slog.DiscardHandler))
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, storage.Close()) })
-	require.NoError(t, storage.WaitForTool(t.Context()))
-	s, err := images.New(storage.Store(), images.Options{})
-	require.NoError(t, err)
-	return s
+	storage, closeStorage := servertest.OpenStorage(t, settings.Storage)
+	t.Cleanup(closeStorage)
+	return servertest.Images(t, storage)
 }
 
 // A registry on an embedded node caches fingerprints, and must still notice the changes of other
@@ -94,11 +86,9 @@ func BenchmarkSummary(b *testing.B) {
 	for b.Loop() {
 		listed := 0
 		for last := ""; listed == 0 || last != ""; {
-			response := httptest.NewRecorder()
-			handler.ServeHTTP(response, httptest.NewRequest(http.MethodGet, "/v2/_elliptics/follow/summary?last="+last, nil))
+			response := registrytest.Record(handler, http.MethodGet, "/v2/_elliptics/follow/summary?last="+last, nil)
 			b.StopTimer()
-			var page images.Summary
-			require.NoError(b, json.Unmarshal(response.Body.Bytes(), &page))
+			page := registrytest.Decode[images.Summary](b, response.Body.Bytes())
 			require.NotEmpty(b, page.Repositories)
 			listed, last = listed+len(page.Repositories), page.Next
 			b.StartTimer()

@@ -2,39 +2,25 @@ package server_test
 
 import (
 	"net/http"
-	"net/http/httptest"
 	"regexp"
-	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 )
 
 // The failures of a background task appear in the metrics and on the Status page.
 func TestFailingTaskIsVisible(t *testing.T) {
 	t.Parallel()
-	debug := porttest.Address(t)
-	var broken atomic.Bool
-	broken.Store(true)
-	receiver := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		if broken.Load() {
-			w.WriteHeader(http.StatusServiceUnavailable)
-		}
-	}))
-	defer receiver.Close()
-	r := run(t, configFile{
-		http: "debug: {addr: '" + debug + "', prometheus: {enabled: true}}", elliptics: onCluster(ellipticstest.Start(t, 1)),
-		more: "notifications: {endpoints: [{name: deploy, url: '" + receiver.URL + "', backoff: 50ms}]}",
-	}.load(t))
+	receiver := newFlakyServer(t, respondWith(http.StatusOK))
+	repair := receiver.failWith(respondWith(http.StatusServiceUnavailable))
+	r := configFile{
+		metrics: true, elliptics: oneGroup(t),
+		more: "notifications: {endpoints: [{name: deploy, url: '" + receiver.url + "', backoff: 50ms}]}",
+	}.start(t)
 	requireMetric := func(pattern string) {
 		t.Helper()
-		requireSoon(t, func() bool {
-			text := anonymous(t).Do("GET", "http://"+debug+"/metrics", nil).Content
-			return regexp.MustCompile(`(?m)^elliptics_registry_` + pattern + `$`).Match(text)
-		}, pattern)
+		line := regexp.MustCompile(`(?m)^elliptics_registry_` + pattern + `$`)
+		requireSoon(t, func() bool { return line.MatchString(r.metrics()) }, pattern)
 	}
 
 	pushBlob(t, r.url, []byte("hello"))
@@ -45,8 +31,8 @@ func TestFailingTaskIsVisible(t *testing.T) {
 		require.Contains(t, page, "the endpoint responds with 503")
 	}
 
-	broken.Store(false)
+	repair()
 	requireMetric(`task_failing_seconds{target="deploy",task="webhook"} 0`)
 	requireMetric(`task_runs_total{result="success",target="deploy",task="webhook"} 1`)
-	r.end(t)()
+	r.stop()
 }

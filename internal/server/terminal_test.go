@@ -7,7 +7,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
 
@@ -19,12 +18,10 @@ const emptyManifest = `{"schemaVersion":2,"mediaType":"application/vnd.oci.image
 func TestShowPushes(t *testing.T) {
 	_, stdout := capture(t)
 	var shown output
-	c := ellipticstest.Start(t)
-	s := configFile{elliptics: onCluster(c), http: "draintimeout: 1m", more: "log: {level: warn}"}.load(t)
+	s := configFile{elliptics: oneGroup(t), http: "draintimeout: 1m", more: "log: {level: warn}"}.load(t)
 	server := servertest.New(t, s, log)
 	server.ShowPushes(&shown)
 	r := runServer(t, server)
-	end := r.end(t)
 
 	anonymous(t).Do("HEAD", r.url+"/v2/hello/blobs/"+digestOf([]byte("{}")), nil)
 	pushBlob(t, r.url, []byte("{}"))
@@ -61,7 +58,7 @@ func TestShowPushes(t *testing.T) {
 	}, "the requests that delay the shutdown are not shown")
 	require.NoError(t, feed.Close())
 	<-answered
-	end()
+	r.stop()
 	require.Equal(t, 1, strings.Count(shown.String(), "pulled"), "a deletion is not shown as a pull")
 	require.Empty(t, stdout.String(), "each request is shown once")
 }

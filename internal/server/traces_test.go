@@ -52,17 +52,17 @@ func newTraces(t *testing.T) *traces {
 func TestTraces(t *testing.T) {
 	c := newTraces(t)
 	t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", c.URL)
-	r := run(t, configFile{
+	r := configFile{
 		elliptics: onCluster(ellipticstest.Start(t, 1, 2, 3), 1, 2, 3),
-		more:      "auth: {htpasswd: {realm: test, path: " + passwords(t, "ali") + "}}",
-	}.load(t))
+		more:      loginsOf(t, "ali"),
+	}.start(t)
 	ali := basic("ali")
 	content := []byte("hello")
 	resp := anonymous(t).Expect(http.StatusAccepted, "POST", r.url+"/v2/hello/blobs/uploads/", nil, "Authorization", ali)
 	location := resp.Header.Get("Location")
 	anonymous(t).Expect(http.StatusCreated, "PUT", location+"&digest="+digestOf(content), content, "Authorization", ali)
 	anonymous(t).Expect(http.StatusOK, "GET", r.url+"/v2/hello/blobs/"+digestOf(content), nil, "Authorization", ali)
-	r.end(t)()
+	r.stop()
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -98,9 +98,9 @@ func TestTracesAreDisabled(t *testing.T) {
 	c := newTraces(t)
 	t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", c.URL)
 	t.Setenv("OTEL_SDK_DISABLED", "True")
-	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t))}.load(t))
+	r := configFile{elliptics: oneGroup(t)}.start(t)
 	anonymous(t).Expect(http.StatusOK, "GET", r.url+"/v2/", nil)
-	r.end(t)()
+	r.stop()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	require.Empty(t, c.spans)
@@ -111,12 +111,12 @@ func TestTracesAreDisabled(t *testing.T) {
 func TestSpanOfARequest(t *testing.T) {
 	c := newTraces(t)
 	t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", c.URL)
-	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t))}.load(t))
+	r := configFile{elliptics: oneGroup(t)}.start(t)
 	const traceID, spanID = "0af7651916cd43dd8448eb211c80319c", "b7ad6b7169203331"
 	resp := anonymous(t).Do("GET", r.url+"/v2/hello/manifests/none?secret=1", nil,
 		"Traceparent", "00-"+traceID+"-"+spanID+"-01", "User-Agent", "test/1", "X-Forwarded-For", "192.0.2.1")
 	require.Equal(t, http.StatusNotFound, resp.StatusCode)
-	r.end(t)()
+	r.stop()
 
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -38,13 +38,12 @@ func requireUnavailable(t *testing.T, resp registrytest.Response, reason string)
 func TestStorageCannotBeReached(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 3)
-	r := run(t, configFile{elliptics: onCluster(c, 1, 2, 3)}.load(t))
+	r := configFile{elliptics: onCluster(c, 1, 2, 3)}.start(t)
 	content := random(100_000)
 	blob := pushBlob(t, r.url, content)
 
 	c.Stop(0) // clients do not notice the loss of a minority
-	b := anonymous(t).Do("GET", blob, nil).Content
-	require.True(t, bytes.Equal(content, b))
+	requireBlob(t, blob, content)
 	pushBlob(t, r.url, random(100_000))
 
 	location := startUpload(t, r.url)
@@ -60,7 +59,7 @@ func TestStorageCannotBeReached(t *testing.T) {
 		resp := anonymous(t).Do(q.method, q.url, []byte("hello"))
 		requireUnavailable(t, resp, reason)
 	}
-	b = anonymous(t).Expect(http.StatusServiceUnavailable, "HEAD", blob, nil).Content
+	b := anonymous(t).Expect(http.StatusServiceUnavailable, "HEAD", blob, nil).Content
 	require.Empty(t, b)
 	resp := anonymous(t).Do("GET", r.url+"/", nil)
 	require.Equal(t, http.StatusOK, resp.StatusCode, "the process lives")
@@ -96,7 +95,7 @@ func TestMistakesAreNotUnavailable(t *testing.T) {
 func TestStorageTakesNoWrites(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t)
-	r := run(t, configFile{elliptics: onCluster(c)}.load(t))
+	r := configFile{elliptics: onCluster(c)}.start(t)
 	content := random(100_000)
 	blob := pushBlob(t, r.url, content)
 	for status, reason := range map[wire.Status]string{
@@ -109,8 +108,7 @@ func TestStorageTakesNoWrites(t *testing.T) {
 		broken := c.Fail(0, wire.CmdWrite, -1, node.Fault{Status: status})
 		resp = anonymous(t).Do("PATCH", resp.Header.Get("Location"), []byte("hello"))
 		requireUnavailable(t, resp, reason)
-		b := anonymous(t).Do("GET", blob, nil).Content
-		require.True(t, bytes.Equal(content, b))
+		requireBlob(t, blob, content)
 		broken.Stop()
 		pushBlob(t, r.url, random(1000))
 	}
@@ -121,7 +119,7 @@ func TestStorageTakesNoWrites(t *testing.T) {
 func TestStorageFullDuringPush(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t)
-	r := run(t, configFile{elliptics: onCluster(c) + "chunksize: 64KiB"}.load(t))
+	r := configFile{elliptics: onCluster(c) + "chunksize: 64KiB"}.start(t)
 	location := startUpload(t, r.url)
 	full := c.FailIf(0, -1, node.Fault{Status: wire.ErrNoSpace}, func(h wire.Header) bool {
 		return h.Command == wire.CmdWrite && h.Size > 64<<10
@@ -138,7 +136,7 @@ func TestStorageFullDuringPush(t *testing.T) {
 func TestStorageFullAtTheEndOfAPart(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t)
-	r := run(t, configFile{elliptics: onCluster(c)}.load(t))
+	r := configFile{elliptics: onCluster(c)}.start(t)
 	for _, size := range []int{10_000, 500_000} {
 		location := startUpload(t, r.url)
 		full := c.Fail(0, wire.CmdWrite, -1, node.Fault{Status: wire.ErrNoSpace})
@@ -154,8 +152,7 @@ func TestStorageFullAtTheEndOfAPart(t *testing.T) {
 // If two clients write to the same upload concurrently, one of them gets an error.
 func TestTwoWritersOfAnUpload(t *testing.T) {
 	t.Parallel()
-	c := ellipticstest.Start(t)
-	r := run(t, configFile{elliptics: onCluster(c)}.load(t))
+	r := configFile{elliptics: oneGroup(t)}.start(t)
 	location := startUpload(t, r.url)
 	feed, slow := startPatch(t, location)
 	_, err := feed.Write(random(1000))
@@ -176,7 +173,7 @@ func TestStorageDoesNotAnswer(t *testing.T) {
 	c := ellipticstest.Start(t)
 	// Any request to this registry may time out on a busy machine, so another registry takes the
 	// push.
-	r := run(t, configFile{elliptics: "nodes: " + c.Remote(0) + "\nwaittimeout: 200ms"}.load(t))
+	r := configFile{elliptics: "nodes: " + c.Remote(0) + "\nwaittimeout: 200ms"}.start(t)
 	blob := r.url + "/v2/hello/blobs/" + path.Base(pushBlob(t, start(t, c), []byte("hello")))
 	isServed := func() bool {
 		resp, err := anonymous(t).Try("GET", blob, nil)
@@ -195,7 +192,7 @@ func TestStartsWithoutStorage(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t)
 	c.Stop(0)
-	r := run(t, configFile{elliptics: onCluster(c)}.load(t))
+	r := configFile{elliptics: onCluster(c)}.start(t)
 	resp := anonymous(t).Do("GET", r.url+"/v2/hello/tags/list", nil)
 	requireUnavailable(t, resp, "the storage cannot be reached (0 of 1 groups answered, 1 needed)")
 	c.Restart(0)

@@ -162,10 +162,7 @@ func TestConditionsOnBlobs(t *testing.T) {
 		{"If-Match", "W/" + tag, 412},
 	} {
 		for _, method := range []string{"GET", "HEAD"} {
-			r, err := http.NewRequest(method, g.url+path, nil)
-			require.NoError(t, err)
-			r.Header.Set(test.name, test.value)
-			a := g.send(r)
+			a := g.do(method, path, nil, test.name, test.value)
 			require.Equal(t, test.status, a.StatusCode, test.name+": "+test.value)
 			if test.status == 304 {
 				require.Empty(t, a.Content)

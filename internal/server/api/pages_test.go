@@ -70,8 +70,7 @@ func TestPagesOfTags(t *testing.T) {
 		for address := "/v2/a/tags/list?ns=docker.io&n=" + n; address != ""; address = next(t, a) {
 			a = g.do("GET", address, nil)
 			require.NotContains(t, a.Header, "Oci-Namespace", "only a proxy looks at ns")
-			var doc struct{ Tags []string }
-			require.NoError(t, json.Unmarshal(a.Content, &doc))
+			doc := registrytest.Decode[struct{ Tags []string }](t, a.Content)
 			require.LessOrEqual(t, len(doc.Tags), 4, "a page that is too large is cut")
 			all = append(all, doc.Tags...)
 		}
@@ -101,14 +100,12 @@ func TestPagesAreAsLongAsAskedFor(t *testing.T) {
 	}
 	for _, query := range []string{"", "?n=1100", "?n=10000", "?n=99999999999999999999"} {
 		a := g.do("GET", "/v2/a/tags/list"+query, nil)
-		var doc struct{ Tags []string }
-		require.NoError(t, json.Unmarshal(a.Content, &doc))
+		doc := registrytest.Decode[struct{ Tags []string }](t, a.Content)
 		require.Equal(t, tags, doc.Tags, query)
 		require.Empty(t, next(t, a), query)
 	}
 	a := g.do("GET", "/v2/a/referrers/"+subject.String()+"?n=10000", nil)
-	var index v1.Index
-	require.NoError(t, json.Unmarshal(a.Content, &index))
+	index := registrytest.Decode[v1.Index](t, a.Content)
 	require.Len(t, index.Manifests, 11)
 }
 
@@ -155,8 +152,7 @@ func TestPagesOfTheCatalog(t *testing.T) {
 		var a registrytest.Response
 		for address := "/v2/_catalog" + query; address != ""; address = next(t, a) {
 			a = g.Expect(http.StatusOK, "GET", address, nil)
-			var doc struct{ Repositories []string }
-			require.NoError(t, json.Unmarshal(a.Content, &doc))
+			doc := registrytest.Decode[struct{ Repositories []string }](t, a.Content)
 			require.LessOrEqual(t, len(doc.Repositories), most)
 			all = append(all, doc.Repositories...)
 		}
@@ -173,8 +169,7 @@ func TestReferrers(t *testing.T) {
 		t.Helper()
 		a := g.Expect(http.StatusOK, "GET", path, nil)
 		require.Equal(t, v1.MediaTypeImageIndex, a.Header.Get("Content-Type"))
-		var doc v1.Index
-		require.NoError(t, json.Unmarshal(a.Content, &doc))
+		doc := registrytest.Decode[v1.Index](t, a.Content)
 		require.Equal(t, 2, doc.SchemaVersion)
 		require.Equal(t, v1.MediaTypeImageIndex, doc.MediaType)
 		require.NotNil(t, doc.Manifests)
@@ -251,8 +246,7 @@ func TestPagesOfReferrersAreBoundedInBytes(t *testing.T) {
 	for address := "/v2/a/referrers/" + subject.String(); address != ""; address = next(t, a) {
 		a = g.do("GET", address, nil)
 		require.Less(t, len(a.Content), maxReferrersBytes+2<<20)
-		var doc v1.Index
-		require.NoError(t, json.Unmarshal(a.Content, &doc))
+		doc := registrytest.Decode[v1.Index](t, a.Content)
 		for _, d := range doc.Manifests {
 			require.False(t, seen[d.Digest])
 			seen[d.Digest] = true

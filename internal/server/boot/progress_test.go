@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // Requests wait while the storage is being opened. If that takes long, health checks distinguish a
@@ -21,9 +23,7 @@ func TestStarting(t *testing.T) {
 			return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "served") })
 		})
 		ask := func(path string) *httptest.ResponseRecorder {
-			w := httptest.NewRecorder()
-			handler.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, path, nil))
-			return w
+			return registrytest.Record(handler, http.MethodGet, path, nil)
 		}
 		began := time.Now()
 		require.Equal(t, http.StatusOK, ask("/livez").Code)
@@ -51,8 +51,7 @@ func TestRequestWaitsForTheStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := NewProgress([]uint32{1}, slog.New(slog.DiscardHandler))
 		time.AfterFunc(startWait/2, s.Finish)
-		w := httptest.NewRecorder()
-		s.Handler(func() http.Handler { return http.NotFoundHandler() }).ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/v2/", nil))
+		w := registrytest.Record(s.Handler(func() http.Handler { return http.NotFoundHandler() }), http.MethodGet, "/v2/", nil)
 		require.Equal(t, http.StatusNotFound, w.Code)
 	})
 }

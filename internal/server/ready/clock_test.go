@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // A machine that boots with an unset clock serves reads, and refuses changes until the clock is
@@ -15,9 +17,7 @@ func TestChangesWaitForTheTime(t *testing.T) {
 	now := time.Unix(60, 0)
 	h := Gate(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusAccepted) }), RequireClock(func() time.Time { return now }))
 	ask := func(method string) *httptest.ResponseRecorder {
-		w := httptest.NewRecorder()
-		h.ServeHTTP(w, httptest.NewRequest(method, "/v2/r/blobs/uploads/", nil))
-		return w
+		return registrytest.Record(h, method, "/v2/r/blobs/uploads/", nil)
 	}
 	for _, method := range []string{"POST", "PUT", "PATCH", "DELETE"} {
 		w := ask(method)
