@@ -12,6 +12,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
 
 // Commands record their changes in the audit log. Dry runs record nothing.
@@ -70,10 +71,9 @@ func TestRetentionIsAudited(t *testing.T) {
 		p.image("ci/app", "1", "anna", "old", nil)
 		p.image("ci/app", "2", "anna", "new", nil)
 	})
-	file, log := filepath.Join(dir, "registry.yml"), filepath.Join(dir, "audit.log")
-	text := filetest.Read(t, file)
+	log := filepath.Join(dir, "audit.log")
 	rule := "policy: {retention: [{name: newest, repositories: ['**'], tags: ['*'], newest: 1}]}\n"
-	filetest.Write(t, file, strings.Replace(text, transcriptRules, rule, 1))
+	servertest.Edit(t, filepath.Join(dir, "registry.yml"), transcriptRules, rule)
 	t.Setenv("REGISTRY_LOG_AUDIT", log)
 	dry := runIn(t, dir, "garbage-collect", "--dry-run")
 	require.Contains(t, dry.out, "ci/app:1", dry.errOut)

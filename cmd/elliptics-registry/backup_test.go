@@ -19,13 +19,11 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/export"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
-	"github.com/elliptics-registry/elliptics-registry/internal/backend"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
-	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
@@ -172,9 +170,9 @@ type snapshot struct {
 func TestBackupWhileClientsPush(t *testing.T) {
 	longtest.SkipConcurrent(t)
 	t.Parallel()
-	dir := t.TempDir()
-	text := "version: 0.1\nhttp: {addr: '127.0.0.1:0'}\nlog: {level: error, accesslog: {disabled: true}}\nstorage: {delete: {enabled: true}, elliptics: {embedded: data, sync: none}}\n"
-	filetest.Write(t, filepath.Join(dir, "registry.yml"), text)
+	site := newSite(t, "")
+	site.configure("storage: {", "storage: {delete: {enabled: true}, ")
+	dir := site.dir
 	address, stop := serveStore(t, dir)
 	defer stop()
 
@@ -241,12 +239,8 @@ func TestBackupWhileClientsPush(t *testing.T) {
 // command does.
 func openRunning(t *testing.T, dir string) *images.Store {
 	t.Helper()
-	settings, err := config.Default(filepath.Join(dir, "data"))
-	require.NoError(t, err)
-	opened, err := backend.OpenForTool(t.Context(), settings.Storage, slog.New(slog.DiscardHandler))
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, opened.Close()) })
-	require.NoError(t, opened.WaitForTool(t.Context()))
+	opened, closeStorage := servertest.OpenStorage(t, servertest.Default(t, filepath.Join(dir, "data")).Storage)
+	t.Cleanup(closeStorage)
 	records, err := opened.ReadOnly(t.Context())
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, records.Close()) })

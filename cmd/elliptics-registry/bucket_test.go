@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"io"
 	"log/slog"
@@ -27,7 +26,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/restore"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
-	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
@@ -38,7 +36,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
 
-// bucketSite is a registry's directory, whose configuration names a bucket.
+// bucketSite is a registry's directory. Its configuration usually names a bucket.
 type bucketSite struct {
 	t         *testing.T
 	dir, base string
@@ -48,20 +46,57 @@ type bucketSite struct {
 	log       slog.Handler // nil discards the log
 }
 
-// newBucketSite writes the configuration. It creates no data directory.
-func newBucketSite(t *testing.T, s *s3test.Server) *bucketSite {
-	site, o := &bucketSite{t: t, dir: t.TempDir()}, s.Options
-	text := fmt.Sprintf("version: 0.1\nhttp: {addr: '127.0.0.1:0'}\nlog: {level: error, accesslog: {disabled: true}}\n"+
-		"storage: {elliptics: {embedded: %s/data, sync: none}}\nbucket: {url: %s, endpoint: %s, region: %s, credentials: %s}\n",
-		site.dir, o.URL, o.Endpoint, o.Region, o.Credentials)
-	filetest.Write(t, filepath.Join(site.dir, "registry.yml"), text)
+// newSite writes a configuration with additional sections. It creates no data directory.
+func newSite(t *testing.T, sections string) *bucketSite {
+	site := &bucketSite{t: t, dir: t.TempDir()}
+	const base = "version: 0.1\nhttp: {addr: '127.0.0.1:0'}\nlog: {level: error, accesslog: {disabled: true}}\n"
+	site.write("registry.yml", base+"storage: {elliptics: {embedded: "+site.dir+"/data, sync: none}}\n"+sections)
 	return site
 }
 
+func newBucketSite(t *testing.T, s *s3test.Server) *bucketSite {
+	return newSite(t, servertest.BucketSection(s.Options))
+}
+
+// newBackup returns a bucket with the backup of a stopped registry, and that registry's only image.
+// The image is shop/app:1.0, and its layer is "the app".
+func newBackup(t *testing.T) (*s3test.Server, v1.Descriptor) {
+	fake := s3test.NewServer(t)
+	site := newBucketSite(t, fake)
+	app := site.serve().image("shop/app", "1.0", "anna", "the app", nil)
+	site.run(0, "bucket sync")
+	site.stop()
+	return fake, app
+}
+
+// refuseIf makes a bucket answer the matching requests with a status.
+func refuseIf(fake *s3test.Server, status int, matches func(*http.Request) bool) {
+	fake.Intercept(func(w http.ResponseWriter, r *http.Request) bool {
+		if !matches(r) {
+			return false
+		}
+		w.WriteHeader(status)
+		return true
+	})
+}
+
+// file returns the path of the configuration.
+func (s *bucketSite) file() string { return filepath.Join(s.dir, "registry.yml") }
+
+// copyDataTo gives another site a copy of this stopped site's data directory.
+func (s *bucketSite) copyDataTo(other *bucketSite) {
+	require.NoError(s.t, os.CopyFS(filepath.Join(other.dir, "data"), os.DirFS(filepath.Join(s.dir, "data"))))
+}
+
+// token creates a token with the arguments of --for, and returns its secret.
+func (s *bucketSite) token(args string) string {
+	var token newToken
+	s.json(0, "token create --for "+args, &token)
+	return token.Secret
+}
+
 func (s *bucketSite) start() error {
-	settings, err := config.Load(filepath.Join(s.dir, "registry.yml"))
-	require.NoError(s.t, err)
-	server, err := server.New(s.t.Context(), settings, slog.New(cmp.Or(s.log, slog.DiscardHandler)))
+	server, err := server.New(s.t.Context(), servertest.Load(s.t, s.file()), slog.New(cmp.Or(s.log, slog.DiscardHandler)))
 	if err != nil {
 		return err
 	}
@@ -75,9 +110,7 @@ func (s *bucketSite) start() error {
 // serve starts the registry, and returns a pusher that writes to its store.
 func (s *bucketSite) serve() *pusher {
 	require.NoError(s.t, s.start())
-	store, err := images.New(s.storage.Store(), images.Options{})
-	require.NoError(s.t, err)
-	return &pusher{s.t, store}
+	return &pusher{s.t, servertest.Images(s.t, s.storage)}
 }
 
 // run runs a command, requires an exit status, and returns both outputs.
@@ -90,9 +123,7 @@ func (s *bucketSite) run(status int, args string) string {
 
 func (s *bucketSite) json(status int, args string, into any) {
 	s.t.Helper()
-	out := json.NewDecoder(strings.NewReader(s.run(status, args+" --json")))
-	out.DisallowUnknownFields()
-	require.NoError(s.t, out.Decode(into))
+	decodeStrictly(s.t, s.run(status, args+" --json"), into)
 }
 
 // write writes a file in the site's directory, and returns its path.
@@ -125,9 +156,14 @@ func (s *bucketSite) awaitPushStatus(want int) (body string) {
 	return body
 }
 
-func deleteBlobObjects(t *testing.T, c s3.Client, content string) {
+func blobObjects(t *testing.T, c s3.Client, content string) []s3.Object {
 	objects, err := layout.New(c).ObjectsOf(t.Context(), digest.FromString(content))
 	require.NoError(t, err)
+	return objects
+}
+
+func deleteBlobObjects(t *testing.T, c s3.Client, content string) {
+	objects := blobObjects(t, c, content)
 	require.NotEmpty(t, objects)
 	for _, o := range objects {
 		require.NoError(t, c.Delete(t.Context(), o.Key))
@@ -142,12 +178,8 @@ func TestThrottledDrillFinishes(t *testing.T) {
 	layer := digest.FromString(s.layers[0]).Encoded()
 	const refusals = 7 // more than the attempts of an ordinary request
 	var requests atomic.Int32
-	s.fake.Intercept(func(w http.ResponseWriter, r *http.Request) bool {
-		if !strings.Contains(r.URL.Path, layer) || requests.Add(1) > refusals {
-			return false
-		}
-		w.WriteHeader(http.StatusTooManyRequests)
-		return true
+	refuseIf(s.fake, http.StatusTooManyRequests, func(r *http.Request) bool {
+		return strings.Contains(r.URL.Path, layer) && requests.Add(1) <= refusals
 	})
 	newBucketSite(t, s.fake).run(0, "restore s3://images/production --drill")
 	require.EqualValues(t, refusals+1, requests.Load())
@@ -276,7 +308,7 @@ func TestBucketOutage(t *testing.T) {
 	fake := s3test.NewServer(t)
 	site := newBucketSite(t, fake)
 	check := func() result {
-		return runCommand(t, "check-config", "--connect", filepath.Join(site.dir, "registry.yml"))
+		return runCommand(t, "check-config", "--connect", site.file())
 	}
 	require.Contains(t, check().out, "allows every operation, and has 0 snapshots")
 
@@ -321,15 +353,10 @@ func TestPurgeBackups(t *testing.T) {
 	leak := p.image("shop/app", "leak", "anna", "a password", nil)
 	var status bucket.Status
 	site.json(0, "bucket sync", &status)
-	objects := func() int {
-		found, err := layout.New(fake.Client(t)).ObjectsOf(t.Context(), digest.FromString("a password"))
-		require.NoError(t, err)
-		return len(found)
-	}
 	purge := "purge shop/app@" + string(leak.Digest)
 	require.Contains(t, site.run(cli.StatusUsage, purge+" --backups"), "would delete blob "+string(digest.FromString("a password")))
 	require.Contains(t, site.run(0, purge+" --yes"), "--backups deletes them now")
-	require.Equal(t, 1, objects())
+	require.Len(t, blobObjects(t, fake.Client(t), "a password"), 1)
 
 	fake.Intercept(func(w http.ResponseWriter, r *http.Request) bool {
 		if r.Method != http.MethodDelete {
@@ -344,7 +371,7 @@ func TestPurgeBackups(t *testing.T) {
 	var report purgeReport
 	site.json(0, purge+" --yes --backups", &report)
 	require.True(t, report.Bucket.Versioned)
-	require.Zero(t, objects())
+	require.Empty(t, blobObjects(t, fake.Client(t), "a password"))
 	require.Equal(t, []digest.Digest{digest.FromString("{}")}, report.Bucket.Kept)
 	require.Contains(t, fmt.Sprint(report.Bucket.Snapshots), status.Snapshot)
 	newBucketSite(t, fake).run(0, "restore s3://images/production --drill")
@@ -379,8 +406,7 @@ func TestImportDistributionFromBucket(t *testing.T) {
 	put(lock, `{"version":1}`)
 	require.Contains(t, site.run(cli.StatusUsage, "import s3://images/old"), "GitLab")
 	dir := t.TempDir()
-	require.NoError(t, os.MkdirAll(filepath.Dir(dir+lock), 0o700))
-	filetest.Write(t, dir+lock, "")
+	writeWithParents(t, dir+lock, "")
 	require.Contains(t, site.run(cli.StatusUsage, "import "+dir), "GitLab")
 }
 
@@ -389,19 +415,12 @@ func TestImportDistributionFromBucket(t *testing.T) {
 func TestStoresThatCommandsCreateHaveCursors(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	fake := s3test.NewServer(t)
-	original := newBucketSite(t, fake)
-	original.serve().image("shop/app", "1", "anna", "a layer", nil)
-	original.run(0, "bucket sync")
+	fake, _ := newBackup(t)
 	for _, args := range []string{"restore s3://images/production --drill", "import s3://images/production"} {
 		s := newBucketSite(t, fake)
 		s.run(0, args)
-		settings, err := config.Load(filepath.Join(s.dir, "registry.yml"))
-		require.NoError(t, err)
-		storage, err := backend.Open(t.Context(), settings.Storage, slog.New(slog.DiscardHandler))
-		require.NoError(t, err)
-		t.Cleanup(func() { require.NoError(t, storage.Close()) })
-		require.NoError(t, storage.WaitForTool(t.Context()))
+		storage, closeStorage := servertest.OpenStorage(t, servertest.Load(t, s.file()).Storage)
+		t.Cleanup(closeStorage)
 		cursor, _, err := storage.Store().TrashCursor(t.Context())
 		require.NoError(t, err)
 		require.NotZero(t, cursor, args)

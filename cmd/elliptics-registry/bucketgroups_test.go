@@ -1,7 +1,6 @@
 package main
 
 import (
-	"fmt"
 	"net/http"
 	"strings"
 	"sync/atomic"
@@ -20,8 +19,7 @@ import (
 // newGroupsSite is like newBucketSite for a registry on three Elliptics groups.
 func newGroupsSite(t *testing.T, s *s3test.Server, groups *ellipticstest.Cluster, bucketKeys string) *bucketSite {
 	site := newBucketSite(t, s)
-	nodes := fmt.Sprintf("nodes: [%s], groups: [1, 2, 3]", strings.Join(groups.Remotes(), ", "))
-	site.configure("embedded: "+site.dir+"/data, sync: none", nodes)
+	site.configure("embedded: "+site.dir+"/data, sync: none", nodesOf(groups)+", groups: [1, 2, 3]")
 	site.configure("bucket: {", "bucket: {"+bucketKeys)
 	return site
 }
@@ -64,11 +62,8 @@ func TestGroupsRecoverIntoNewGroups(t *testing.T) {
 // these groups may be empty although the bucket holds a backup.
 func TestUnreachableGroupsAreCheckedLater(t *testing.T) {
 	t.Parallel()
-	fake, groups := s3test.NewServer(t), ellipticstest.Start(t, 1, 2, 3)
-	original := newBucketSite(t, fake)
-	original.serve().image("shop/app", "1.0", "anna", "the app", nil)
-	original.stop()
-
+	fake, _ := newBackup(t)
+	groups := ellipticstest.Start(t, 1, 2, 3)
 	site := newGroupsSite(t, fake, groups, "")
 	groups.Stop(0)
 	groups.Stop(1)
@@ -82,26 +77,21 @@ func TestUnreachableGroupsAreCheckedLater(t *testing.T) {
 	require.ErrorContains(t, <-started, "already holds a backup")
 }
 
+// interruptRestore makes a restore fail after it has read blobs.
+func interruptRestore(fake *s3test.Server) {
+	var blobWasRead atomic.Bool
+	refuseIf(fake, http.StatusForbidden, func(r *http.Request) bool {
+		blobWasRead.CompareAndSwap(false, isBlobRequest(r, http.MethodGet))
+		return blobWasRead.Load() && strings.HasSuffix(r.URL.Path, "registry.json")
+	})
+}
+
 func TestGroupsDoNotServeAnUnfinishedRestore(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	fake := s3test.NewServer(t)
-	original := newBucketSite(t, fake)
-	app := original.serve().image("shop/app", "1.0", "anna", "the app", nil)
-	original.stop()
-
+	fake, app := newBackup(t)
 	site := newGroupsSite(t, fake, ellipticstest.Start(t, 1, 2, 3), "")
-	var blobWasRead atomic.Bool
-	fake.Intercept(func(w http.ResponseWriter, r *http.Request) bool {
-		if strings.Contains(r.URL.Path, "/blobs/") {
-			blobWasRead.Store(true)
-		}
-		if blobWasRead.Load() && strings.HasSuffix(r.URL.Path, "registry.json") {
-			w.WriteHeader(http.StatusForbidden)
-			return true
-		}
-		return false
-	})
+	interruptRestore(fake)
 	site.run(cli.StatusIncomplete, "restore s3://images/production --claim")
 	fake.Intercept(nil)
 	require.ErrorIs(t, site.start(), bucket.ErrUnfinished)

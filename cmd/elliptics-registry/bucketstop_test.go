@@ -5,7 +5,6 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -43,8 +42,7 @@ func TestStopBacksUpTheLastPushOrSaysSo(t *testing.T) {
 			var log bytes.Buffer
 			site.log = slog.NewTextHandler(&log, nil)
 			if name == "stalled" {
-				file := filepath.Join(site.dir, "registry.yml")
-				editFile(t, file, "bucket: {", "bucket: {stoptimeout: 3s, ")
+				site.configure("bucket: {", "bucket: {stoptimeout: 3s, ")
 			}
 			p := site.serve()
 			site.run(0, "bucket sync")

@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"net/http"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -27,9 +26,8 @@ func TestStatusWithClientCertificates(t *testing.T) {
 	require.NoError(t, err)
 	certsDir, data := filepath.Join(dir, "certs.d", address), filepath.Join(dir, "data")
 	cert, key := filepath.Join(certsDir, "client.cert"), filepath.Join(certsDir, "client.key")
-	require.NoError(t, os.MkdirAll(certsDir, 0o700))
-	require.NoError(t, os.WriteFile(cert, certPEM, 0o600))
-	require.NoError(t, os.WriteFile(key, keyPEM, 0o600))
+	writeWithParents(t, cert, certPEM)
+	filetest.Write(t, key, keyPEM)
 	m := &testMember{t: t, config: filepath.Join(dir, "config.yml")}
 	const format = "version: 0.1\nhttp: {addr: %q, tls: {certificate: %q, key: %q, clientcas: [%[2]q], clientauth: require-any-client-cert}}\nstorage: {elliptics: {embedded: %[4]q}}\n"
 	filetest.Write(t, m.config, fmt.Sprintf(format, address, cert, key, data))
@@ -44,8 +42,7 @@ func TestStatusWithClientCertificates(t *testing.T) {
 
 	requireHealthy(t, "--config", m.config)
 	require.Zero(t, runProgram(t, nil, "health", "--config", m.config).status)
-	code, _, _ := m.get("/v2/", "")
-	require.Equal(t, http.StatusNotFound, code, "the local port must serve no images")
+	require.Equal(t, http.StatusNotFound, m.get("/v2/", "").StatusCode, "the local port must serve no images")
 
 	remote := []string{"status", "https://" + address, "--ca", cert}
 	require.Equal(t, cli.StatusIncomplete, runProgram(t, nil, remote...).status)
@@ -66,8 +63,7 @@ func TestCommandsTrustTheCAInCertsDir(t *testing.T) {
 	} {
 		home := t.TempDir()
 		t.Setenv("HOME", home)
-		require.NoError(t, os.MkdirAll(filepath.Join(home, dir), 0o700))
-		filetest.Write(t, filepath.Join(home, dir, "ca.crt"), ca)
+		writeWithParents(t, filepath.Join(home, dir, "ca.crt"), ca)
 		require.Contains(t, runCommand(t, "token", "list", registry.url).errOut, want, dir)
 	}
 }

@@ -18,7 +18,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/untagged"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
@@ -28,10 +27,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/reports"
 )
 
-const changesConfig = `version: 0.1
-http: {addr: ADDRESS}
-log: {level: error, accesslog: {disabled: true}, audit: DIR/audit.log}
-storage: {delete: {enabled: true}, elliptics: {embedded: DIR/data, sync: none}}
+const changesConfig = `log: {level: error, accesslog: {disabled: true}, audit: DIR/audit.log}
 auth: {htpasswd: {realm: test, path: DIR/users}}
 policy:
   access: [{name: all, repositories: ["**"], push: [root, writer], delete: [root], admin: [root]}]
@@ -157,12 +153,8 @@ func (c *changeTrial) requireAudited(t *testing.T, action string, denied bool) {
 
 func newChangesSite(t *testing.T) *dailySite {
 	dir := t.TempDir()
-	address := porttest.Address(t)
-	m := &testMember{t: t, data: filepath.Join(dir, "data"), config: filepath.Join(dir, "config.yml"), base: "http://" + address}
 	filetest.Write(t, filepath.Join(dir, "users"), usersWith(t, worldPassword, "root", "writer"))
-	filetest.Write(t, m.config, strings.NewReplacer("ADDRESS", address, "DIR", dir).Replace(changesConfig))
-	m.start()
-	m.await("/readyz")
+	m := startMembers(t, strings.ReplaceAll(changesConfig, "DIR", dir), "embedded: DATA, sync: none")[0]
 	return &dailySite{testMember: m, dir: dir}
 }
 

@@ -1,10 +1,8 @@
 package main
 
 import (
-	"bytes"
 	"encoding/json"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -19,12 +17,9 @@ import (
 )
 
 func TestCheckAccess(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "config.yml")
-	const storage = "version: 0.1\nstorage: {elliptics: {embedded: /data}}\n"
 	check := func(configuration string, args ...string) string {
 		t.Helper()
-		filetest.Write(t, file, storage+configuration)
-		r := runCommand(t, append([]string{"check-access", "--config", file}, args...)...)
+		r := runCommand(t, append([]string{"check-access", "--config", configOf(t, "/data", configuration)}, args...)...)
 		if r.status != 0 {
 			return "failed: " + r.errOut
 		}
@@ -59,7 +54,7 @@ admin   no       -
 	const homes = logins + "\npolicy: {access: [{name: people, userfrom: company, repositories: ['people/{user}/**'], push: [users]}]}"
 	require.Regexp(t, `push +yes +people`, check(homes, "company:ann", "people/ann/app"))
 	require.NotContains(t, check(homes, "company:Ann", "people/ann/app"), "yes")
-	require.Contains(t, runCommand(t, "check-access", "--config", file, "company:Ann", "people/ann/app").errOut, `{user} in the rule "people" never matches company:Ann`)
+	require.Contains(t, runCommand(t, "check-access", "--config", configOf(t, "/data", homes), "company:Ann", "people/ann/app").errOut, `{user} in the rule "people" never matches company:Ann`)
 	const hub = `
 mirror: {registries: [{name: docker.io}]}
 policy: {access: [{name: hub, repositories: ["docker.io/library/*"], pull: [users]}]}
@@ -72,12 +67,8 @@ policy: {access: [{name: hub, repositories: ["docker.io/library/*"], pull: [user
 // "check-access" considers more than the rules: the user must be able to log in, and the action
 // must be enabled.
 func TestCheckAccessLooksBeyondRules(t *testing.T) {
-	dir := t.TempDir()
-	users, file := filepath.Join(dir, "htpasswd"), filepath.Join(dir, "config.yml")
-	filetest.Write(t, users, "alice:$2y$05$J5LyGbPHCTtFt8oSRsnWYOcGf1LBHfJD7OJMdTjnCSdvZTZX1Cu1i\n")
-	filetest.Write(t, file, `version: 0.1
-storage: {elliptics: {embedded: /data}}
-auth: {htpasswd: {realm: r, path: `+users+`}}
+	users := filetest.Temp(t, "htpasswd", usersWith(t, "s3cr3t", "alice"))
+	file := configOf(t, "/data", `auth: {htpasswd: {realm: r, path: `+users+`}}
 policy: {access: [{name: all, repositories: ["**"], pull: [anonymous], push: [users], delete: [alice]}]}
 `)
 	for _, c := range []struct{ user, push, warning string }{
@@ -104,18 +95,15 @@ func TestCheckAccessExplainsPullRules(t *testing.T) {
 		config.MediaType, layer.MediaType = v1.MediaTypeImageConfig, v1.MediaTypeImageLayer
 		p.put("shop/app", "scannable", "anna", json.RawMessage(imagestest.Image(t, config, nil, layer)))
 	})
-	file, until := filepath.Join(t.TempDir(), "config.yml"), time.Now().AddDate(0, 0, 5).Format(time.DateOnly)
-	storage, err := os.ReadFile(filepath.Join(dir, "registry.yml"))
-	require.NoError(t, err)
-	storage, _, _ = bytes.Cut(storage, []byte("policy:"))
-	require.NoError(t, os.WriteFile(file, fmt.Appendf(storage, `
+	until := time.Now().AddDate(0, 0, 5).Format(time.DateOnly)
+	file := configOf(t, filepath.Join(dir, "data"), fmt.Sprintf(`
 signatures: [{name: release, file: %s}]
 policy:
   access: [{name: all, repositories: ["**"], pull: [users], scan: ["robot:scanner"]}]
   pull:
     - {name: signed, repositories: ["shop/*"], signers: [release], mode: enforce, exempt: ["robot:signer"], exceptions: [{id: %q, until: %s, reason: old}]}
     - {name: patched, repositories: ["shop/*"], severity: high, grace: 1d, mode: enforce}
-`, signaturetest.NewSigner(t).KeyFile, excepted.Digest, until), 0o600))
+`, signaturetest.NewSigner(t).KeyFile, excepted.Digest, until))
 	for args, want := range map[string]string{
 		"robot:node shop/app:1":                          `(?s)pull +no +all.*"patched" accepts this image.\nThe pull rule "signed" refuses this image: it is not signed by release.`,
 		"robot:node shop/app@" + string(excepted.Digest): `(?s)pull +yes.*"signed" will refuse this image from ` + until,

@@ -1,10 +1,7 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
-	"net/http"
-	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -52,11 +49,9 @@ type planSite struct {
 }
 
 func newPlanSite(t *testing.T) *planSite {
-	s := &planSite{bucketSite: bucketSite{t: t, dir: t.TempDir()}}
+	s := &planSite{bucketSite: *newSite(t, currentPolicy)}
 	s.manual = filetest.Read(t, "../../docs/recipes/preview-rules.md")
 	s.proposed = strings.Replace(proposedPolicy, "KEY", signaturetest.NewSigner(t).KeyFile, 1)
-	const base = "version: 0.1\nhttp: {addr: '127.0.0.1:0'}\nlog: {level: error, accesslog: {disabled: true}}\nstorage: {elliptics: {embedded: %s/data, sync: none}}"
-	s.write("registry.yml", fmt.Sprintf(base, s.dir)+currentPolicy)
 	p := s.serve()
 	for _, image := range []string{"ci/app:nightly-1", "ci/app:nightly-2", "ci/app:nightly-3", "shop/api:2.3.0", "shop/web:1"} {
 		repository, tag, _ := strings.Cut(image, ":")
@@ -64,11 +59,8 @@ func newPlanSite(t *testing.T) *planSite {
 	}
 	report := running.Report{Environment: "production", Images: []running.Image{{Repository: "shop/api", Reference: "2.3.0"}}}
 	require.NoError(t, running.Replace(t.Context(), p.store, report))
-	for name, actions := range map[string]string{"planner": "admin,pull", "shop-ci": "push"} {
-		var token newToken
-		s.json(0, "token create --for robot:"+name+" --actions "+actions, &token)
-		s.write(name, token.Secret)
-	}
+	s.write("planner", s.token("robot:planner --actions admin,pull"))
+	s.write("shop-ci", s.token("robot:shop-ci --actions push"))
 	return s
 }
 
@@ -107,16 +99,13 @@ func TestPlan(t *testing.T) {
 	require.Equal(t, "No changes found.\nNot checked: sections other than policy and signatures.\n", s.plan(0, currentPolicy).out)
 	file := filepath.Join(s.dir, "config.yml")
 	refused := runCommand(t, "check-config", file, "--plan", s.base, "--token-file", filepath.Join(s.dir, "shop-ci"))
-	require.Equal(t, cli.StatusUsage, refused.status)
-	require.Contains(t, refused.message(t), "requires the admin permission")
+	refused.expectError(t, cli.StatusUsage, "requires the admin permission")
 
 	// The registry records the use of the token in the background.
 	var p plan.Plan
 	for deadline := time.Now().Add(storeTimeout); len(p.Changes) == 0 || p.Changes[0].TokenUsed.IsZero(); time.Sleep(10 * time.Millisecond) {
 		require.True(t, time.Now().Before(deadline), "%+v", p)
-		out := json.NewDecoder(strings.NewReader(s.plan(cli.StatusProblems, s.proposed, "--json").out))
-		out.DisallowUnknownFields()
-		require.NoError(t, out.Decode(&p))
+		decodeStrictly(t, s.plan(cli.StatusProblems, s.proposed, "--json").out, &p)
 	}
 	require.Equal(t, 4, p.Losses)
 	example := regexp.MustCompile("(?s)--plan https://registry.example.com\n(.*?)```").FindStringSubmatch(s.manual)[1]
@@ -142,15 +131,11 @@ func TestPlan(t *testing.T) {
 	require.Equal(t, cli.StatusUsage, runCommand(t, "check-config", file, "--plan", "").status)
 	require.Equal(t, cli.StatusUsage, runCommand(t, "check-config", file, "--json").status)
 
-	older := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		http.Error(w, `{"error": "There is no such page."}`, http.StatusNotFound)
-	}))
-	defer older.Close()
-	s.base = older.URL
+	s.base = olderRegistry(t)
 	require.Contains(t, s.plan(cli.StatusIncomplete, currentPolicy).message(t), "upgrade all of its machines")
 
 	s.stop()
-	editFile(t, filepath.Join(s.dir, "registry.yml"), "storage: {", "storage: {maintenance: {readonly: {enabled: true}}, ")
+	s.configure("storage: {", "storage: {maintenance: {readonly: {enabled: true}}, ")
 	require.NoError(t, s.start())
 	require.Contains(t, s.plan(cli.StatusProblems, s.proposed).out, "deletes 2 more tags", "in a read-only registry")
 }
@@ -169,7 +154,6 @@ func (m *testMember) requirePlan() {
 	m.t.Helper()
 	const rules = "policy: {immutable: [{name: a, repositories: [shop/app], tags: [v1]}], retention: [{name: b, repositories: ['**'], tags: ['*'], newest: 1}]}"
 	file := filetest.Temp(m.t, "config.yml", rules)
-	r := runProgram(m.t, nil, "check-config", file, "--plan", m.base)
-	require.Equal(m.t, cli.StatusProblems, r.status, r.errOut)
+	r := runProgram(m.t, nil, "check-config", file, "--plan", m.base).expect(m.t, cli.StatusProblems)
 	require.Contains(m.t, r.out, "refuses to move or delete shop/app:v1")
 }

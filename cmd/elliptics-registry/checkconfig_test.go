@@ -17,38 +17,28 @@ import (
 // "check-config --connect" finds problems that are not visible in the file alone.
 func TestCheckConfigConnects(t *testing.T) {
 	c := ellipticstest.Start(t, 1, 2, 3)
-	write := func(elliptics string) string {
-		return filetest.Temp(t, "config.yml", "version: 0.1\nstorage: {elliptics: {"+elliptics+"}}\n")
+	connect := func(elliptics string, flags ...string) result {
+		return runCommand(t, append([]string{"check-config", "--connect", configWith(t, elliptics)}, flags...)...)
 	}
-	nodes := "nodes: [" + strings.Join(c.Remotes(), ", ") + "]"
-	out, err := output("check-config", "--connect", write(nodes+", groups: [1, 2, 3]"))
-	require.NoError(t, err)
-	require.Contains(t, out, "every node is connected, and each group is on one: [1 2 3]")
-	wrong := write(nodes + ", groups: [1, 2, 4]")
-	_, err = output("check-config", wrong)
-	require.NoError(t, err, "no server is contacted")
-	out, err = output("check-config", "--connect", wrong)
-	require.ErrorContains(t, err, "no node has group 4 of storage.elliptics.groups")
-	require.NotContains(t, out, "ok")
+	nodes := nodesOf(c)
+	require.Contains(t, connect(nodes+", groups: [1, 2, 3]").expect(t, 0).out, "every node is connected, and each group is on one: [1 2 3]")
+	wrong := nodes + ", groups: [1, 2, 4]"
+	mustRun(t, "check-config", configWith(t, wrong)) // No server is contacted.
+	r := connect(wrong)
+	require.Contains(t, r.failure(t), "no node has group 4 of storage.elliptics.groups")
+	require.NotContains(t, r.out, "ok")
 	c.Stop(1)
-	_, err = output("check-config", "--connect", write(nodes+", groups: [1]"))
-	require.ErrorContains(t, err, "no connection to "+c.Remotes()[1])
-	_, err = output("check-config", "--connect", "--timeout", "500ms", write("nodes: ["+c.Remotes()[1]+"]"))
-	require.ErrorContains(t, err, c.Remotes()[1])
+	require.Contains(t, connect(nodes+", groups: [1]").failure(t), "no connection to "+c.Remotes()[1])
+	require.Contains(t, connect("nodes: ["+c.Remotes()[1]+"]", "--timeout", "500ms").failure(t), c.Remotes()[1])
 
 	dir := t.TempDir()
-	embedded := func(groups string) string { return write(fmt.Sprintf("embedded: %s, groups: %s", dir, groups)) }
-	out, err = output("check-config", "--connect", embedded("[1]"))
-	require.NoError(t, err)
-	require.Contains(t, out, "the data directory is still empty")
+	embedded := "embedded: " + dir
+	require.Contains(t, connect(embedded+", groups: [1]").expect(t, 0).out, "the data directory is still empty")
 	n, err := node.OpenDir(dir, []uint32{1}, node.Config{})
 	require.NoError(t, err)
 	require.NoError(t, n.Close())
-	out, err = output("check-config", "--connect", embedded("[1]"))
-	require.NoError(t, err)
-	require.Contains(t, out, "the data directory holds groups [1]")
-	_, err = output("check-config", "--connect", embedded("[2]"))
-	require.ErrorContains(t, err, "holds groups [1], but not group 2")
+	require.Contains(t, connect(embedded+", groups: [1]").expect(t, 0).out, "the data directory holds groups [1]")
+	require.Contains(t, connect(embedded+", groups: [2]").failure(t), "holds groups [1], but not group 2")
 }
 
 // "check-config" rejects every configuration that "serve" rejects before it opens the storage, and
@@ -68,19 +58,17 @@ func TestCheckConfigRefusesAsServe(t *testing.T) {
 		{"embedded: " + data, "", "OTEL_TRACES_EXPORTER=jaeger", "OTEL_TRACES_EXPORTER: invalid value"},
 	} {
 		t.Run(c.want, func(t *testing.T) {
-			file := filetest.Temp(t, "config.yml", "version: 0.1\nstorage: {elliptics: {"+c.elliptics+"}}\nhttp: {addr: '127.0.0.1:0'"+c.http+"}\n")
+			file := configWith(t, c.elliptics, "http: {addr: '127.0.0.1:0'"+c.http+"}")
 			if name, value, ok := strings.Cut(c.env, "="); ok {
 				t.Setenv(name, value)
 			}
-			checked, served := runCommand(t, "check-config", file), runCommand(t, "serve", "--config", file)
-			require.Equal(t, cli.StatusProblems, checked.status, c.want)
-			require.Contains(t, checked.message(t), c.want)
+			runCommand(t, "check-config", file).expectError(t, cli.StatusProblems, c.want)
+			served := runCommand(t, "serve", "--config", file)
 			require.NotZero(t, served.status)
 			require.Contains(t, served.message(t), c.want)
 		})
 	}
-	good := filetest.Temp(t, "config.yml", "version: 0.1\nstorage: {elliptics: {embedded: "+data+", logfile: "+dir+"/log}}\n")
-	mustRun(t, "check-config", good)
+	mustRun(t, "check-config", configWith(t, "embedded: "+data+", logfile: "+dir+"/log"))
 	require.Empty(t, contentsOf(t, dir), "neither a log nor a data directory is made")
 
 	bad := filetest.Temp(t, "config.yml", "version: 0.1\n")
@@ -92,7 +80,6 @@ func TestCheckConfigRefusesAsServe(t *testing.T) {
 // "check-config" also rejects settings that "serve" accepts but that are almost certainly mistakes.
 // Each error gives the line number, whichever package detects the error.
 func TestCheckConfigNamesLines(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "config.yml")
 	for text, want := range map[string]string{
 		"policy: {quotas: [{name: a, prefix: b, bytes: 500}]}":                                                   ":3: policy.quotas[0].bytes: 500 is 500 bytes",
 		"mirror:\n  registries: [{name: docker.io}]\n  images:\n    - docker.io/a\n    - https://docker.io/b":    ":7: mirror.images[1]: \"https://docker.io/b\": omit https://",
@@ -100,10 +87,8 @@ func TestCheckConfigNamesLines(t *testing.T) {
 		"signatures: [{name: a, file: ../../internal/formats/signature/testdata/cosign.pub, identities: [ann]}]": ":3: signatures[0].identities: ",
 		"mirror: {registries: [{name: docker.io}], platforms: [linux]}":                                          ":3: mirror.platforms: ",
 	} {
-		filetest.Write(t, file, "version: 0.1\nstorage: {elliptics: {embedded: /data}}\n"+text+"\n")
-		r := runCommand(t, "check-config", file)
-		require.Equal(t, cli.StatusProblems, r.status)
-		require.Contains(t, r.message(t), file+want)
+		file := configOf(t, "/data", text)
+		runCommand(t, "check-config", file).expectError(t, cli.StatusProblems, file+want)
 	}
 }
 
@@ -115,21 +100,16 @@ func TestCheckConfigStrict(t *testing.T) {
 		return runCommand(t, append([]string{"check-config", file}, flags...)...)
 	}
 	const embedded, unused = "storage: {elliptics: {embedded: /data}}\n", "policy: {groups: {leads: [alice]}}\n"
-	r := check(embedded + unused)
-	require.Zero(t, r.status, r.errOut)
+	r := check(embedded+unused).expect(t, 0)
 	require.Regexp(t, "warning: .*:3: policy.groups: no effect", r.out)
 
-	r = check(embedded+unused, "--strict")
-	require.Equal(t, cli.StatusProblems, r.status)
-	require.Contains(t, r.message(t), ":3: policy.groups: no effect")
+	check(embedded+unused, "--strict").expectError(t, cli.StatusProblems, ":3: policy.groups: no effect")
 
-	r = check(embedded + unused + "http: {maxchunk: 100}")
-	require.Equal(t, cli.StatusProblems, r.status)
+	r = check(embedded+unused+"http: {maxchunk: 100}").expect(t, cli.StatusProblems)
 	require.Contains(t, r.out, "policy.groups: no effect", "a failure does not hide the warnings")
 
 	for groups, warns := range map[string]bool{"[1]": true, "[1, 2, 3]": false} {
-		r = check("storage: {elliptics: {nodes: [127.0.0.1:1:2], groups: "+groups+"}}", "--strict")
-		require.Zero(t, r.status, r.errOut)
+		r = check("storage: {elliptics: {nodes: [127.0.0.1:1:2], groups: "+groups+"}}", "--strict").expect(t, 0)
 		require.Equal(t, warns, strings.Contains(r.out, singleGroupWarning), groups)
 	}
 }
@@ -149,15 +129,14 @@ func TestCheckConfigReadsKeysAndPasswords(t *testing.T) {
 		"htpasswd: {realm: a, path: " + empty + "}":                               "",
 		"token: {realm: a, service: b, issuer: c, rootcertbundle: " + plain + "}": "auth.token.rootcertbundle: " + plain + " holds no certificate",
 	} {
-		config := file("config.yml", "version: 0.1\nhttp: {addr: '127.0.0.1:0'}\nstorage: {elliptics: {embedded: "+filepath.Join(dir, "data")+"}}\nauth: {"+auth+"}\n")
-		out, err := output("check-config", config)
+		config := configOf(t, filepath.Join(dir, "data"), "http: {addr: '127.0.0.1:0'}", "auth: {"+auth+"}")
+		r := runCommand(t, "check-config", config)
 		if want == "" {
-			require.NoError(t, err)
-			require.Contains(t, out, "warning: auth.htpasswd.path: "+empty+" has no users yet")
+			require.Contains(t, r.expect(t, 0).out, "warning: auth.htpasswd.path: "+empty+" has no users yet")
 			continue
 		}
-		require.ErrorContains(t, err, config+":4: auth.")
-		require.ErrorContains(t, err, want)
+		require.Contains(t, r.failure(t), config+":4: auth.")
+		require.Contains(t, r.failure(t), want)
 	}
 	require.NoDirExists(t, filepath.Join(dir, "data"))
 }
@@ -165,37 +144,28 @@ func TestCheckConfigReadsKeysAndPasswords(t *testing.T) {
 // "check-config" also prints the warnings that "serve" would only log at startup.
 func TestCheckConfigWarnsOfPasswords(t *testing.T) {
 	passwords := filetest.Temp(t, "htpasswd", "a:$2y$05$J5LyGbPHCTtFt8oSRsnWYOcGf1LBHfJD7OJMdTjnCSdvZTZX1Cu1i\nbert\n")
-	file := filetest.Temp(t, "config.yml", "version: 0.1\nstorage: {elliptics: {embedded: /data}}\nauth: {htpasswd: {realm: r, path: "+passwords+"}}\n")
-	out, err := output("check-config", file)
-	require.NoError(t, err)
+	file := configOf(t, "/data", "auth: {htpasswd: {realm: r, path: "+passwords+"}}")
+	out := mustRun(t, "check-config", file).text()
 	require.Equal(t, 1, strings.Count(out, "warning: auth.htpasswd.path: "+passwords+": line 2 is ignored because it has no colon"), out)
 }
 
 func TestCheckConfigOfCluster(t *testing.T) {
 	dir := t.TempDir()
-	secret, file := filepath.Join(dir, "secret"), filepath.Join(dir, "config.yml")
+	secret := filepath.Join(dir, "secret")
 	good := runCommand(t, "cluster", "secret").out
-	check := func(machines string) (string, error) {
-		text := fmt.Sprintf("version: 0.1\nstorage: {elliptics: {embedded: %s/data, secret: %s, cluster: %s}}\n", dir, secret, machines)
-		filetest.Write(t, file, text)
-		return output("check-config", file)
+	check := func(machines string) result {
+		return runCommand(t, "check-config", configWith(t, fmt.Sprintf("embedded: %s/data, secret: %s, cluster: %s", dir, secret, machines)))
 	}
 	const three = `[reg1, "reg_2.example.org:5011", "[::1]"]`
-	_, err := check(three)
-	require.ErrorContains(t, err, secret, "a missing secret")
+	require.Contains(t, check(three).failure(t), secret, "a missing secret")
 	filetest.Write(t, secret, good[:60])
-	_, err = check(three)
-	require.ErrorContains(t, err, secret+": line 1", "a truncated secret")
+	require.Contains(t, check(three).failure(t), secret+": line 1", "a truncated secret")
 	filetest.Write(t, secret, good)
-	out, err := check(three)
-	require.NoError(t, err)
+	out := check(three).expect(t, 0).text()
 	require.Contains(t, out, "; cluster of 3 machines (")
 	require.NotContains(t, out, "warning")
-	out, err = check(`"reg1;reg2"`)
-	require.NoError(t, err)
-	require.Contains(t, out, "; cluster of 2 machines (reg1, reg2)")
-	_, err = check("[reg1], clusterlisten: ':99999'")
-	require.ErrorContains(t, err, "storage.elliptics.clusterlisten: ")
+	require.Contains(t, check(`"reg1;reg2"`).expect(t, 0).out, "; cluster of 2 machines (reg1, reg2)")
+	require.Contains(t, check("[reg1], clusterlisten: ':99999'").failure(t), "storage.elliptics.clusterlisten: ")
 	for machines, want := range map[string]string{
 		`["reg1:abc"]`:              `"reg1:abc"`,
 		`["reg1:99999"]`:            `"reg1:99999"`,
@@ -203,21 +173,15 @@ func TestCheckConfigOfCluster(t *testing.T) {
 		`["a<b>"]`:                  `"a<b>"`,
 		`[reg1, reg2, "REG2:5010"]`: `"REG2:5010" is listed twice`,
 	} {
-		_, err := check(machines)
-		require.ErrorContains(t, err, want, machines)
+		require.Contains(t, check(machines).failure(t), want, machines)
 	}
 }
 
 func TestCheckConfigFindsInstalledFile(t *testing.T) {
-	before := installedConfig
-	t.Cleanup(func() { installedConfig = before })
-	installedConfig = filepath.Join(t.TempDir(), "config.yml")
-	_, err := output("check-config")
-	require.ErrorContains(t, err, installedConfig+" does not exist; name the file to check")
+	setForTest(t, &installedConfig, filepath.Join(t.TempDir(), "config.yml"))
+	require.Contains(t, mustFail(t, "check-config"), installedConfig+" does not exist; name the file to check")
 	filetest.Write(t, installedConfig, "version: 0.1\nstorage: {elliptics: {embedded: /data}}\n")
-	out, err := output("check-config")
-	require.NoError(t, err)
-	require.Contains(t, out, installedConfig+": ok")
+	require.Contains(t, mustRun(t, "check-config").out, installedConfig+": ok")
 }
 
 func TestCheckConfigExplainsCommonMistakes(t *testing.T) {
@@ -234,10 +198,8 @@ func TestCheckConfigExplainsCommonMistakes(t *testing.T) {
 		start + "mirror: {registries: [{name: docker.io, exec: {command: /no/such/helper}}]}":                        "install the credential helper",
 	} {
 		filetest.Write(t, file, text)
-		out, err := output("check-config", file)
-		require.Contains(t, fmt.Sprint(out, err), want)
+		require.Contains(t, runCommand(t, "check-config", file).text(), want)
 	}
 	filetest.Write(t, file, zot)
-	_, err := output("convert-config", file)
-	require.ErrorContains(t, err, "this is a configuration of zot")
+	require.Contains(t, mustFail(t, "convert-config", file), "this is a configuration of zot")
 }

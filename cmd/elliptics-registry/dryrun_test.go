@@ -8,9 +8,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
 
 // A dry run has the same report and exit status as the real run that follows it.
@@ -36,9 +36,7 @@ func TestDryRunPredictsTheRealRun(t *testing.T) {
 	compare(cli.StatusProblems, "rm shop/web:1 shop/web:1")
 
 	// The repository is now at its quota, so the deleted tag cannot return.
-	file := filepath.Join(dir, "registry.yml")
-	storage, _, _ := strings.Cut(filetest.Read(t, file), "policy:")
-	filetest.Write(t, file, storage+"policy: {quotas: [{name: two, repositories: [shop/web], tags: 2}]}\n")
+	servertest.Edit(t, filepath.Join(dir, "registry.yml"), transcriptRules, "policy: {quotas: [{name: two, repositories: [shop/web], tags: 2}]}\n")
 	compare(cli.StatusProblems, "undelete shop/web:1")
 	compare(0, "repository rm shop/web")
 	compare(0, "undelete shop/web")

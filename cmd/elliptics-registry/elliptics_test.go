@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -21,25 +21,26 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
-// tool runs `elliptics` commands on a cluster.
+// tool runs `elliptics` commands on the nodes that its flags name.
 type tool struct {
 	t       *testing.T
+	flags   []string
 	cluster *ellipticstest.Cluster
 }
 
 func startTool(t *testing.T, groups ...uint32) *tool {
-	return &tool{t, ellipticstest.Start(t, groups...)}
+	c := &tool{t: t, cluster: ellipticstest.Start(t, groups...)}
+	for _, r := range c.cluster.Remotes() {
+		c.flags = append(c.flags, "--remote", r)
+	}
+	return c
 }
 
 // try runs a command and returns what it prints.
 func (c *tool) try(stdin string, args ...string) (string, error) {
 	var out bytes.Buffer
 	cmd := command()
-	args = append([]string{"elliptics", "--timeout", "1m"}, args...)
-	for _, r := range c.cluster.Remotes() {
-		args = append(args, "--remote", r)
-	}
-	cmd.SetArgs(args)
+	cmd.SetArgs(slices.Concat([]string{"elliptics", "--timeout", "1m"}, args, c.flags))
 	cmd.SetIn(strings.NewReader(stdin))
 	cmd.SetOut(&out)
 	cmd.SetErr(&out)
@@ -72,34 +73,19 @@ func (c *tool) documents(args ...string) (docs []map[string]any) {
 // --data finds a local node by its data directory, whether or not the node is running.
 func TestEllipticsData(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
-	run := func(stdin string, args ...string) (string, error) {
-		var out bytes.Buffer
-		cmd := command()
-		cmd.SetArgs(append([]string{"elliptics", "--data", dir}, args...))
-		cmd.SetIn(strings.NewReader(stdin))
-		cmd.SetOut(&out)
-		cmd.SetErr(&out)
-		err := cmd.ExecuteContext(t.Context())
-		return out.String(), err
-	}
-	_, err := run("", "backends")
+	c := &tool{t: t, flags: []string{"--data", dir}}
+	_, err := c.try("", "backends")
 	require.ErrorContains(t, err, "no registry data: stat "+dir)
 	require.NoDirExists(t, dir)
 	n, err := node.OpenDir(dir, []uint32{1, 7}, node.Config{Sync: node.SyncNone})
 	require.NoError(t, err)
-	_, err = run("hello", "write", "greeting")
-	require.NoError(t, err)
-	out, err := run("", "read", "greeting", "--group", "7")
-	require.NoError(t, err)
-	require.Equal(t, "hello", out)
-	out, err = run("", "routes")
-	require.NoError(t, err)
+	c.run("hello", "write", "greeting")
+	require.Equal(t, "hello", c.run("", "read", "greeting", "--group", "7"))
+	out := c.run("", "routes")
 	require.Contains(t, out, "unix:"+dir+"/node.sock")
 	require.Equal(t, 3, strings.Count(out, "\n"), "each backend is listed once")
 	require.NoError(t, n.Close())
-	out, err = run("", "read", "greeting", "--group", "7")
-	require.NoError(t, err)
-	require.Equal(t, "hello", out)
+	require.Equal(t, "hello", c.run("", "read", "greeting", "--group", "7"))
 	require.NoError(t, node.InUse(dir), "the node ends with the command")
 }
 
@@ -107,10 +93,7 @@ func TestEllipticsData(t *testing.T) {
 // flag, the commands use the registry in the current directory.
 func TestEllipticsConfig(t *testing.T) {
 	c := startTool(t, 1, 2)
-	dir := t.TempDir()
-	file := filepath.Join(dir, "config.yml")
-	text := "version: 0.1\nstorage: {elliptics: {nodes: ['" + strings.Join(c.cluster.Remotes(), "', '") + "'], groups: [2], namespace: IMAGES}}\n"
-	filetest.Write(t, file, text)
+	file := configWith(t, nodesOf(c.cluster)+", groups: [2], namespace: IMAGES")
 	c.run("old", "write", "greeting", "--namespace", "IMAGES", "--group", "1")
 	c.run("new", "write", "greeting", "--namespace", "IMAGES", "--group", "2")
 	c.run("other", "write", "greeting", "--group", "2")
@@ -122,8 +105,7 @@ func TestEllipticsConfig(t *testing.T) {
 		r := mustRun(t, append([]string{"elliptics", "read", "greeting", "--config", file}, args...)...)
 		require.Equal(t, want, r.out)
 	}
-	r := runCommand(t, "elliptics", "routes", "--config", file, "--remote", "127.0.0.1:1:2")
-	require.Equal(t, cli.StatusUsage, r.status)
+	r := runCommand(t, "elliptics", "routes", "--config", file, "--remote", "127.0.0.1:1:2").expect(t, cli.StatusUsage)
 	require.Equal(t, "--remote cannot be combined with --data or --config", r.message(t))
 
 	cmd := program(t, nil, "elliptics", "routes")
@@ -138,12 +120,9 @@ func TestEllipticsConfig(t *testing.T) {
 func TestEllipticsDefaultServer(t *testing.T) {
 	require.Equal(t, "127.0.0.1:1025:2", defaultRemote)
 	c := startTool(t, 1)
-	t.Cleanup(func() { defaultRemote = "127.0.0.1:1025:2" })
-	defaultRemote = c.cluster.Remotes()[0]
+	setForTest(t, &defaultRemote, c.cluster.Remotes()[0])
 	t.Chdir(t.TempDir())
-	out, err := output("elliptics", "routes")
-	require.NoError(t, err)
-	require.Contains(t, out, defaultRemote)
+	require.Contains(t, mustRun(t, "elliptics", "routes").out, defaultRemote)
 }
 
 func TestEllipticsRecords(t *testing.T) {
@@ -191,8 +170,7 @@ func TestEllipticsFile(t *testing.T) {
 	longtest.Skip(t)
 	c := startTool(t, 1)
 	data := bytes.Repeat([]byte("0123456789abcdef"), 9<<16)
-	file := filepath.Join(t.TempDir(), "file")
-	require.NoError(t, os.WriteFile(file, data, 0o600))
+	file := filetest.Temp(t, "file", data)
 	c.run("", "write", "large", file)
 	require.True(t, string(data) == c.run("", "read", "large"))
 	require.True(t, string(data[5<<20:]) == c.run("", "read", "large", "--offset", "5242880"))

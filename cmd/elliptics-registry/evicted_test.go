@@ -24,10 +24,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/evict"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
-	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
 
 const (
@@ -59,8 +59,8 @@ func newEvictedSite(t *testing.T) *evictedSite {
 	original.stop()
 
 	s.bucketSite = newBucketSite(t, s.fake)
-	s.config = strings.Replace(filetest.Read(t, filepath.Join(s.dir, "registry.yml")), "bucket: {", "bucket: {local: 16MiB, ", 1)
-	s.write("registry.yml", s.config)
+	s.configure("bucket: {", "bucket: {local: 16MiB, ")
+	s.config = filetest.Read(t, s.file())
 	s.restored = s.run(0, "restore s3://images/production --claim")
 	return s
 }
@@ -75,8 +75,7 @@ func (s *evictedSite) check(status int, args string) fsck.Evicted {
 }
 
 func (s *evictedSite) objectKey(layer int) string {
-	objects, err := layout.New(s.fake.Client(s.t)).ObjectsOf(s.t.Context(), digest.FromString(s.layers[layer]))
-	require.NoError(s.t, err)
+	objects := blobObjects(s.t, s.fake.Client(s.t), s.layers[layer])
 	require.Len(s.t, objects, 1)
 	return objects[0].Key
 }
@@ -188,8 +187,7 @@ func TestInterruptedFsckCountsEachEvictedBlobOnce(t *testing.T) {
 	longtest.SkipConcurrent(t)
 	t.Parallel()
 	s := newEvictedSite(t)
-	settings, err := config.Load(filepath.Join(s.dir, "registry.yml"))
-	require.NoError(t, err)
+	settings := servertest.Load(t, s.file())
 	s.serve()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -204,7 +202,7 @@ func TestInterruptedFsckCountsEachEvictedBlobOnce(t *testing.T) {
 		DryRun: true, Download: true, Parallel: 1, State: filepath.Join(t.TempDir(), "state"),
 		Bucket: func(store *images.Store) (fsck.Bucket, error) { return attachBucket(settings, store) },
 	}
-	_, err = fsck.Fsck(ctx, s.storage, opt)
+	_, err := fsck.Fsck(ctx, s.storage, opt)
 	require.ErrorContains(t, err, "interrupted")
 	report, err := fsck.Fsck(t.Context(), s.storage, opt)
 	require.NoError(t, err)
@@ -278,16 +276,11 @@ func TestExportWaitsForTheEndOfAnOutage(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	s := newEvictedSite(t)
-	s.write("registry.yml", strings.Replace(s.config, "level: error", "level: warn", 1))
+	s.configure("level: error", "level: warn")
 	var downloads atomic.Int32
-	s.fake.Intercept(func(w http.ResponseWriter, r *http.Request) bool {
-		refused := strings.Contains(r.URL.Path, "/blobs/") && downloads.Add(1) <= evictedLayers
-		// Answer with 403 rather than 503, because the S3 client would retry a 503 itself, which
-		// takes seconds.
-		if refused {
-			w.WriteHeader(http.StatusForbidden)
-		}
-		return refused
+	// Answer with 403, because the S3 client would retry a 503 itself, which takes seconds.
+	refuseIf(s.fake, http.StatusForbidden, func(r *http.Request) bool {
+		return strings.Contains(r.URL.Path, "/blobs/") && downloads.Add(1) <= evictedLayers
 	})
 	out := s.run(0, "export --verify "+filepath.Join(t.TempDir(), "all.tar"))
 	require.Regexp(t, "(?s)only in the bucket: 4 blobs.*retrying.*the bucket is unavailable", out)

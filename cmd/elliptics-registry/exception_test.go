@@ -3,8 +3,6 @@ package main
 import (
 	"fmt"
 	"net/http"
-	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -23,25 +21,31 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
+
+// newAuditedSite returns a stopped registry with a bucket, an audit log, and additional sections.
+// In the sections, USERS stands for the password file of the given users.
+func newAuditedSite(t *testing.T, fake *s3test.Server, users []string, sections string) *worldSite {
+	s := &worldSite{bucketSite: *newSite(t, servertest.BucketSection(fake.Options)+sections)}
+	s.client = &http.Client{Transport: new(http.Transport), Timeout: storeTimeout}
+	t.Cleanup(s.client.CloseIdleConnections)
+	s.configure("USERS", s.write("users", usersWith(t, worldPassword, users...)))
+	s.enableAudit()
+	return s
+}
 
 // newApprovingSite returns a stopped registry whose pull rule lets lead and robot:sec approve
 // exceptions.
 func newApprovingSite(t *testing.T, fake *s3test.Server) *worldSite {
-	s := &worldSite{bucketSite: *newBucketSite(t, fake), client: &http.Client{Transport: new(http.Transport), Timeout: storeTimeout}}
-	t.Cleanup(s.client.CloseIdleConnections)
-	filetest.Write(t, filepath.Join(s.dir, "users"), usersWith(t, worldPassword, "root", "lead", "ci", "node"))
-	s.configure("log: {", "log: {audit: "+s.dir+"/audit.log, ")
-	s.configure("bucket: {", `auth: {htpasswd: {realm: test, path: `+s.dir+`/users}}
+	return newAuditedSite(t, fake, []string{"root", "lead", "ci", "node"}, `auth: {htpasswd: {realm: test, path: USERS}}
 policy:
   access: [{name: all, repositories: ["**"], push: [ci], scan: [ci], pull: [node, lead, "robot:sec"], admin: [root]}]
   robots: [{name: security, robots: [sec], managers: [ci]}]
   pull: [{name: production, repositories: ["prod/**"], severity: critical, grace: 0d, mode: enforce, approvers: [lead, "robot:sec"]}]
-bucket: {`)
-	return s
+`)
 }
 
 // pushVulnerable pushes and scans an image that has a critical vulnerability.
@@ -69,12 +73,8 @@ func TestExceptionCommands(t *testing.T) {
 	s.configure(`approvers: [lead, "robot:sec"]`, "approvers: [lead]")
 	require.NoError(t, s.start())
 	image := s.pushVulnerable("1", "CVE-2026-1234")
-	tokenFile := func(secret string) string {
-		return filetest.Temp(t, "token", secret)
-	}
-	token := func(args string) string {
-		return tokenFile(runIn(t, s.dir, strings.Fields("token create --for "+args)...).out)
-	}
+	tokenFile := func(secret string) string { return filetest.Temp(t, "token", secret) }
+	token := func(args string) string { return tokenFile(s.token(args)) }
 	exception := func(status int, token, verb, args string) string {
 		t.Helper()
 		r := runCommand(t, append([]string{"exception", verb, s.base, "--token-file", token}, strings.Fields(args)...)...)
@@ -120,13 +120,12 @@ func TestExceptionCommands(t *testing.T) {
 	require.Equal(t, 1, events("exception+add+denied+root"))
 
 	records := s.storage.Store()
-	damage := kv.Write{Data: [][]byte{[]byte("not an entry")}, Timestamp: records.Now(), Flags: format.FlagsList, Append: true}
 	id := decodeAs[exceptions.Exception](t, []byte(exception(0, lead, "add", inApp+" --json"))).ID
 	for _, command := range []string{"fsck", "scrub", "garbage-collect --now"} {
 		s.run(0, command)
 	}
 	require.Equal(t, http.StatusOK, s.pull("node", "1"))
-	require.NoError(t, records.Groups().Store.Write(t.Context(), records.Groups().IDs[0], db.WithdrawalsList, damage))
+	servertest.DamageList(t, records, db.WithdrawalsList)
 	require.NoError(t, records.Append(t.Context(), db.WithdrawalsList, format.Add("another", records.Now())))
 	problemtest.Registry{URL: s.base, User: "root", Password: worldPassword}.Rehearse(t, "pull-exceptions-damaged", func(p problem.Problem) {
 		require.Equal(t, http.StatusForbidden, s.pull("node", "1"))
@@ -161,7 +160,7 @@ func TestOlderDiskRevivesNoException(t *testing.T) {
 	var first, newest bucket.Status
 	live.json(0, "bucket sync", &first)
 	live.shutDown()
-	require.NoError(t, os.CopyFS(filepath.Join(older.dir, "data"), os.DirFS(filepath.Join(live.dir, "data"))))
+	live.copyDataTo(&older.bucketSite)
 	require.NoError(t, live.start())
 	live.withdraw(ids["later"])
 	live.run(0, "bucket sync")

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -12,21 +11,17 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
-	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
 
 // stored creates and fills a data directory with the given groups, without starting a registry, and
 // returns a configuration file for it.
 func stored(t *testing.T, groups string, before func(p *pusher)) (file string) {
 	t.Helper()
-	dir := t.TempDir()
-	file = filepath.Join(dir, "registry.yml")
-	text := fmt.Sprintf("version: 0.1\nlog: {level: error}\nstorage: {elliptics: {embedded: %s, groups: %s, sync: none}}\n", filepath.Join(dir, "data"), groups)
-	filetest.Write(t, file, text)
-	settings, err := config.Load(file)
-	require.NoError(t, err)
-	fillStorage(t, settings.Storage, before)
-	return file
+	site := newSite(t, "")
+	site.configure("sync: none", "sync: none, groups: "+groups)
+	fillStorage(t, servertest.Load(t, site.file()).Storage, before)
+	return site.file()
 }
 
 // tagsIn returns the tags in an OCI layout.
@@ -47,23 +42,22 @@ func TestExport(t *testing.T) {
 		p.image("shop/app", "1.0", "anna", "the app", nil)
 		p.image("tools", "1.0", "anna", "a tool", nil)
 	})
-	with := func(dir string) []string { return []string{"--config", filepath.Join(dir, "registry.yml")} }
-	mustRun(t, append([]string{"token", "create", "--for", "robot:ci"}, with(dir)...)...)
+	inStore(t, dir, "token", "create", "--for", "robot:ci")
 	backup := filepath.Join(t.TempDir(), "backup")
-	r := mustRun(t, append([]string{"export", backup, "--snapshot", "--verify", "--keep", "2"}, with(dir)...)...)
+	r := runIn(t, dir, "export", backup, "--snapshot", "--verify", "--keep", "2").expect(t, 0)
 	require.Contains(t, r.out, "exported 2 manifests and 2 tags of 2 repositories")
 	lines := strings.Split(strings.TrimSpace(r.out), "\n")
 	snapshot := lines[len(lines)-1]
 	require.Equal(t, []string{"1.0"}, tagsIn(t, filepath.Join(snapshot, "shop/app")))
 
 	restored := serving(t, func(*pusher) {})
-	r = mustRun(t, append([]string{"import", snapshot, "--tokens"}, with(restored)...)...)
+	r = runIn(t, restored, "import", snapshot, "--tokens").expect(t, 0)
 	require.Contains(t, r.out, "all: imported 2 manifests and 2 tags")
 	require.Contains(t, r.out, "restored 1 token")
-	r = runCommand(t, append([]string{"import", snapshot}, with(restored)...)...)
+	r = runIn(t, restored, "import", snapshot)
 	require.Equal(t, "all: imported 0 manifests and 0 tags, 0 B of blobs; 2 tags unchanged\n", r.out, "only new images are listed")
-	require.Contains(t, runCommand(t, append([]string{"token", "ls"}, with(restored)...)...).out, "robot:ci")
-	require.Contains(t, runCommand(t, append([]string{"history", "shop/app:1.0"}, with(restored)...)...).out, "anna")
+	require.Contains(t, inStore(t, restored, "token", "ls"), "robot:ci")
+	require.Contains(t, inStore(t, restored, "history", "shop/app:1.0"), "anna")
 
 	for args, want := range map[string]string{
 		"export":           "wrong number of arguments",
@@ -73,13 +67,11 @@ func TestExport(t *testing.T) {
 		"export x Shop":                                "invalid repository name",
 		"export x --snapshot --jobs 0":                 "--jobs: bad value 0",
 	} {
-		r := runCommand(t, append(strings.Fields(args), with(dir)...)...)
+		r := runIn(t, dir, strings.Fields(args)...)
 		require.Equal(t, cli.StatusUsage, r.status, "%s: %s", args, r.errOut)
 		require.Contains(t, r.message(t), want)
 	}
-	r = runCommand(t, append([]string{"export", filepath.Join(t.TempDir(), "x"), "nowhere"}, with(dir)...)...)
-	require.Equal(t, cli.StatusProblems, r.status)
-	require.Contains(t, r.message(t), "unknown repository")
+	runIn(t, dir, "export", filepath.Join(t.TempDir(), "x"), "nowhere").expectError(t, cli.StatusProblems, "unknown repository")
 }
 
 // "export" recovers everything even if only one of three replicas is left.
@@ -94,8 +86,7 @@ func TestExportOfOneReplica(t *testing.T) {
 		require.NoError(t, os.RemoveAll(lost[0]))
 	}
 	out := filepath.Join(t.TempDir(), "images")
-	r := runCommand(t, "export", out, "--config", file)
-	require.NotZero(t, r.status)
+	mustFail(t, "export", out, "--config", file)
 	for _, args := range [][]string{{"--config", file, "--group", "2"}, {"--data", data}} {
 		mustRun(t, append([]string{"export", out, "--verify"}, args...)...)
 		require.Equal(t, []string{"1.0"}, tagsIn(t, filepath.Join(out, "shop/app")))
@@ -111,21 +102,14 @@ func TestExportOfALostSegment(t *testing.T) {
 		p.image("shop/app", "1.0", "anna", "the app", nil)
 		p.image("shop/last", "1.0", "anna", "what was written last", nil)
 	})
-	segments, err := filepath.Glob(filepath.Join(filepath.Dir(file), "data", "*", "*-*"))
-	require.NoError(t, err)
-	require.NotEmpty(t, segments)
-	info, err := os.Stat(segments[0])
-	require.NoError(t, err)
-	require.NoError(t, os.Truncate(segments[0], info.Size()-1))
+	cutLastByte(t, firstSegment(t, filepath.Join(filepath.Dir(file), "data")))
 	indexes, err := filepath.Glob(filepath.Join(filepath.Dir(file), "data", "*", "index*"))
 	require.NoError(t, err)
 	for _, i := range indexes {
 		require.NoError(t, os.RemoveAll(i))
 	}
 	out := filepath.Join(t.TempDir(), "images")
-	r := runCommand(t, "export", out, "--config", file)
-	require.NotZero(t, r.status)
-	require.Contains(t, r.errOut, "--accept-loss")
+	require.Contains(t, mustFail(t, "export", out, "--config", file), "--accept-loss")
 	mustRun(t, "export", out, "--config", file, "--accept-loss")
 	require.Equal(t, []string{"1.0"}, tagsIn(t, filepath.Join(out, "shop/app")))
 }
@@ -172,9 +156,7 @@ func TestExportToArchiveNames(t *testing.T) {
 	mustRun(t, "export", filepath.Join(dir, "X.TAR"), "--verify", "--config", config)
 	require.FileExists(t, filepath.Join(dir, "X.TAR"))
 	for _, name := range []string{"x.tar.gz", "x.TGZ", "x.tar.zst", "x.zip"} {
-		r := runCommand(t, "export", filepath.Join(dir, name), "--config", config)
-		require.Equal(t, cli.StatusUsage, r.status, name)
-		require.Contains(t, r.message(t), "ends with .tar")
+		runCommand(t, "export", filepath.Join(dir, name), "--config", config).expectError(t, cli.StatusUsage, "ends with .tar")
 		require.NoDirExists(t, filepath.Join(dir, name))
 	}
 }

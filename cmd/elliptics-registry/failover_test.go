@@ -59,7 +59,7 @@ func (c *robotClient) transferBlob(content string) error {
 }
 
 func (c *robotClient) push(tag string) error {
-	return c.do("PUT", "/v2/shop/app/manifests/"+tag, string(emptyIndex(tag).Content))
+	return c.do("PUT", "/v2/shop/app/manifests/"+tag, string(registrytest.EmptyIndex(tag).Content))
 }
 
 func (c *robotClient) pull(tag string) error { return c.do("GET", "/v2/shop/app/manifests/"+tag, "") }
@@ -80,7 +80,7 @@ func TestFailoverKeepsLogins(t *testing.T) {
 	token, leaked := command(hq, "token create --for robot:ci"), command(hq, "token create --for robot:ci")
 	robot := newRobotClient(t, token, &active)
 	require.NoError(t, robot.push("release"))
-	require.Equal(t, http.StatusUnauthorized, first(hq.get(follow.TokensPath, "")))
+	require.Equal(t, http.StatusUnauthorized, hq.get(follow.TokensPath, "").StatusCode)
 
 	password := filepath.Join(t.TempDir(), "hq.token")
 	login := func(actions string) {

@@ -3,13 +3,10 @@ package main
 import (
 	"flag"
 	"fmt"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
-	"os"
-	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
@@ -21,11 +18,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
-	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
-	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
@@ -34,6 +29,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote/remotetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
 
 var siteBackends = []string{"embedded", "cluster", "groups"}
@@ -46,48 +42,22 @@ func unusedAddresses(t *testing.T, n int) (addresses []string) {
 }
 
 // startSite starts the registries of one site, with additional sections in their configuration.
-func startSite(t *testing.T, backend, sections string) (members []*testMember) {
+func startSite(t *testing.T, backend, sections string) []*testMember {
 	t.Helper()
-	dir, addresses := t.TempDir(), unusedAddresses(t, 6)
-	storage := []string{fmt.Sprintf("embedded: %q", filepath.Join(dir, "data"))}
+	sections = "log: {accesslog: {disabled: true}}\n" + sections
 	switch backend {
 	case "cluster":
-		secret := filetest.Write(t, filepath.Join(dir, "secret"), runCommand(t, "cluster", "secret").out)
-		storage = nil
-		for i, address := range addresses[3:] {
-			storage = append(storage, fmt.Sprintf("embedded: %q, secret: %q, clusterlisten: %q, cluster: %q",
-				filepath.Join(dir, fmt.Sprint(i)), secret, address, strings.Join(addresses[3:], ",")))
-		}
+		return startMembers(t, sections, clusterKeys(t, 3)...)
 	case "groups":
-		nodes := fmt.Sprintf("nodes: [%s], groups: [1, 2, 3]", strings.Join(ellipticstest.Start(t, 1, 2, 3).Remotes(), ", "))
-		storage = []string{nodes, nodes}
+		nodes := nodesOf(ellipticstest.Start(t, 1, 2, 3)) + ", groups: [1, 2, 3]"
+		return startMembers(t, sections, nodes, nodes)
 	}
-	for i, keys := range storage {
-		m := &testMember{t: t, config: filepath.Join(dir, fmt.Sprint(i, ".yml")), base: "http://" + addresses[i]}
-		if backend == "embedded" {
-			m.data = filepath.Join(dir, "data")
-		}
-		text := fmt.Sprintf("version: 0.1\nlog: {accesslog: {disabled: true}}\nhttp: {addr: %q}\nstorage: {delete: {enabled: true}, elliptics: {%s}}\n", addresses[i], keys)
-		filetest.Write(t, m.config, text+sections)
-		m.start()
-		members = append(members, m)
-	}
-	for _, m := range members {
-		m.await("/readyz")
-	}
-	return members
-}
-
-// emptyIndex returns a manifest that needs no blobs.
-func emptyIndex(name string) registrytest.Manifest {
-	index := registrytest.IndexOf()
-	index.Annotations = map[string]string{"name": name}
-	return registrytest.Manifest{Blob: registrytest.JSON(ociIndex, index)}
+	return startMembers(t, sections, "embedded: DATA")
 }
 
 // pushTag pushes to shop/app, and requires a status.
 func (m *testMember) pushTag(tag string, status int) {
-	m.api().Expect(status, "PUT", "/v2/shop/app/manifests/"+tag, emptyIndex(tag).Content, "Content-Type", ociIndex)
+	m.api().Expect(status, "PUT", "/v2/shop/app/manifests/"+tag, registrytest.EmptyIndex(tag).Content, "Content-Type", ociIndex)
 }
 
 // awaitFollowStatus waits until the output of follow status contains text.
@@ -124,15 +94,14 @@ func TestFollowOnEveryBackend(t *testing.T) {
 			// Stop the first member, which usually holds the lease for following, so that another
 			// member has to take over.
 			if len(members) > 1 {
-				require.NoError(t, members[0].process.Process.Signal(os.Interrupt))
-				require.NoError(t, members[0].process.Wait())
+				members[0].stop()
 			}
 			registrytest.New(t, source.base).Expect(http.StatusAccepted, "DELETE", "/v2/shop/app/manifests/"+backend, nil)
 			push(backend+"2", http.StatusCreated)
 			last.await("/v2/shop/app/manifests/" + backend + "2")
-			require.Eventually(t, func() bool { return first(last.get("/v2/shop/app/manifests/"+backend, "")) == http.StatusNotFound }, storeTimeout, 20*time.Millisecond)
+			require.Eventually(t, func() bool { return last.get("/v2/shop/app/manifests/"+backend, "").StatusCode == http.StatusNotFound }, storeTimeout, 20*time.Millisecond)
 			last.awaitFollowStatus("in sync")
-			_, page, _ := last.get("/ui/cluster", "")
+			page := last.get("/ui/cluster", "").Text()
 			require.Contains(t, page, `"following": [`)
 			last.run(0, "fsck")
 		})
@@ -148,16 +117,16 @@ func TestFollowWithAccessRules(t *testing.T) {
 policy: {access: [{name: all, repositories: ["**"], push: [alice]}, {name: dr, repositories: ["shop/**"], pull: [dr]}]}`, users))[0]
 	alice := source.api().As("alice", "s3cr3t")
 	for _, repository := range []string{"shop/app", "private"} {
-		alice.Push(repository, emptyIndex(repository), "v1")
+		alice.Push(repository, registrytest.EmptyIndex(repository), "v1")
 	}
 	for _, path := range []string{"/v2/_elliptics/follow/summary", "/v2/shop/app/_elliptics/follow/inventory"} {
-		require.Equal(t, http.StatusUnauthorized, first(source.get(path, "")))
+		require.Equal(t, http.StatusUnauthorized, source.get(path, "").StatusCode)
 	}
 	dr := startSite(t, "embedded", fmt.Sprintf("follow: [{name: hq, url: %q, check: 100ms, username: dr, password: s3cr3t}]", source.base))[0]
 	dr.awaitFollowStatus("in sync")
-	_, catalog, _ := dr.get("/v2/_catalog", "")
+	catalog := dr.get("/v2/_catalog", "").Text()
 	require.JSONEq(t, `{"repositories":["shop/app"]}`, catalog)
-	_, summary, _ := dr.get("/v2/_elliptics/follow/summary", "")
+	summary := dr.get("/v2/_elliptics/follow/summary", "").Text()
 	require.Contains(t, summary, `"via":["`, "only the source's summary reveals its ID")
 }
 
@@ -167,9 +136,8 @@ func TestEditedFollowSectionIsNotInSync(t *testing.T) {
 	hq.pushTag("v1", http.StatusCreated)
 	dr := startSite(t, "embedded", fmt.Sprintf("follow: [{name: hq, url: %q, check: 100ms, repositories: [shop/app]}]", hq.base))[0]
 	dr.awaitFollowStatus("in sync")
-	editFile(t, dr.config, "shop/app", "shop/app, billing/api")
-	r := runCommand(t, "follow", "status", "--config", dr.config)
-	require.Equal(t, 1, r.status)
+	servertest.Edit(t, dr.config, "shop/app", "shop/app, billing/api")
+	r := runCommand(t, "follow", "status", "--config", dr.config).expect(t, 1)
 	require.Contains(t, r.out, "Restart the registry")
 }
 
@@ -193,7 +161,7 @@ func TestMoveFromHarbor(t *testing.T) {
 	require.Len(t, steps, 4)
 	for i, step := range steps {
 		if i == len(steps)-1 {
-			robot.Push("shop/app", emptyIndex("1.1"), "1.1")
+			robot.Push("shop/app", registrytest.EmptyIndex("1.1"), "1.1")
 		}
 		r := mustRun(t, strings.Fields(strings.NewReplacer("config.yml", site.config, "'", "").Replace(step[1]))...)
 		if strings.HasPrefix(step[1], "token create") {
@@ -204,8 +172,7 @@ func TestMoveFromHarbor(t *testing.T) {
 	}
 
 	imagestest.PutImage(t, old, "shop/app", 2, "late")
-	r := runCommand(t, "follow", "compare", "harbor", "--config", site.config)
-	require.Equal(t, 1, r.status)
+	r := runCommand(t, "follow", "compare", "harbor", "--config", site.config).expect(t, 1)
 	require.Contains(t, r.out, "missing: shop/app:late")
 }
 
@@ -304,7 +271,7 @@ func TestFollowAtScale(t *testing.T) {
 			pushes.SetLimit(32)
 			for i := range *followScale {
 				pushes.Go(func() error {
-					m := emptyIndex(fmt.Sprint(i))
+					m := registrytest.EmptyIndex(fmt.Sprint(i))
 					path := fmt.Sprintf("/v2/team%d/app%d/manifests/%s?tag=v0&tag=v1&tag=v2&tag=v3&tag=v4&tag=v5&tag=v6&tag=v7&tag=v8&tag=v9", i%100, i, m.Digest)
 					source[0].api().Expect(http.StatusCreated, "PUT", path, m.Content, "Content-Type", ociIndex)
 					return nil
@@ -318,11 +285,8 @@ func TestFollowAtScale(t *testing.T) {
 			proxy.Transport = &http.Transport{MaxIdleConnsPerHost: 64}
 			counter := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { requests.Add(1); proxy.ServeHTTP(w, r) }))
 			defer counter.Close()
-			settings, err := config.Default(t.TempDir())
-			require.NoError(t, err)
-			storage, err := backend.Open(t.Context(), settings.Storage, slog.New(slog.DiscardHandler))
-			require.NoError(t, err)
-			defer storage.Close()
+			storage, closeStorage := servertest.OpenStorage(t, servertest.Default(t, t.TempDir()).Storage)
+			defer closeStorage()
 			local, err := images.New(storage.Store(), images.Options{Now: func() time.Time { return time.Now().Add(time.Duration(skipped.Load())) }})
 			require.NoError(t, err)
 			f, err := follow.New(local, follow.Options{Name: "hq", Client: remote.ClientOptions{URL: counter.URL}, MaxChanged: 25})

@@ -10,7 +10,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
-	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
@@ -38,9 +37,7 @@ func pushAhead(t *testing.T, dir string, ahead time.Duration) {
 // serveOn runs a registry on a data directory and calls f with a client.
 func serveOn(t *testing.T, dir string, f func(registrytest.Client)) {
 	t.Helper()
-	settings, err := config.Default(dir)
-	require.NoError(t, err)
-	settings.Config.HTTP.Addr = "127.0.0.1:0"
+	settings := servertest.Default(t, dir)
 	settings.Config.Log.AccessLog.Disabled = true
 	server := servertest.Start(t, settings)
 	defer server.Stop()
@@ -59,26 +56,18 @@ func TestRewriteFuture(t *testing.T) {
 		body := c.Expect(http.StatusServiceUnavailable, "PUT", "/v2/r/manifests/v", manifestOf("now"), "Content-Type", ociImage).Text()
 		require.Contains(t, body, "tag:r:v was written 365 days ahead of this registry's clock")
 		require.Contains(t, body, "fsck --rewrite-future")
-		_, err := output("fsck", "--rewrite-future", "--data", dir)
-		require.ErrorContains(t, err, "all registries must be stopped")
+		require.Contains(t, mustFail(t, "fsck", "--rewrite-future", "--data", dir), "all registries must be stopped")
 	})
-	out, err := output("fsck", "--data", dir)
-	require.Equal(t, cli.StatusProblems, cli.ExitStatus(err), "%v", err)
+	out := runCommand(t, "fsck", "--data", dir).expect(t, cli.StatusProblems).text()
 	require.Contains(t, out, "record from the future tag:r:v (written at ")
 	require.Contains(t, out, "fsck --rewrite-future")
 	for _, flag := range []string{"--repair", "--dry-run", "--digests"} {
-		_, err = output("fsck", "--rewrite-future", flag, "--data", dir)
-		require.Equal(t, cli.StatusUsage, cli.ExitStatus(err), flag)
+		runCommand(t, "fsck", "--rewrite-future", flag, "--data", dir).expect(t, cli.StatusUsage)
 	}
-	out, err = output("fsck", "--rewrite-future", "--data", dir)
-	require.NoError(t, err, "%s", out)
-	require.Contains(t, out, "tag:r:v: repaired")
-	out, err = output("fsck", "--data", dir)
-	require.NoError(t, err, "%s", out)
+	require.Contains(t, mustRun(t, "fsck", "--rewrite-future", "--data", dir).out, "tag:r:v: repaired")
+	mustRun(t, "fsck", "--data", dir)
 	serveOn(t, dir, func(c registrytest.Client) {
 		c.Expect(http.StatusCreated, "PUT", "/v2/r/manifests/v", manifestOf("now"), "Content-Type", ociImage)
 	})
-	out, err = output("fsck", "--rewrite-future", "--data", dir)
-	require.NoError(t, err)
-	require.Contains(t, out, "nothing found")
+	require.Contains(t, mustRun(t, "fsck", "--rewrite-future", "--data", dir).out, "nothing found")
 }

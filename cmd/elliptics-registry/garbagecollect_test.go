@@ -22,12 +22,7 @@ func TestDryRunOfCollectionNow(t *testing.T) {
 		gone = p.image("shop/app", "2.0", "anna", "the next app", nil)
 		p.delete("shop/app", gone, "anna")
 	})
-	run := func(args ...string) string {
-		t.Helper()
-		r := runIn(t, dir, args...)
-		require.Zero(t, r.status, r.errOut)
-		return r.out
-	}
+	run := func(args ...string) string { return inStore(t, dir, args...) }
 	image := "manifest shop/app@" + string(gone.Digest) + "\n"
 	later := run("garbage-collect", "--dry-run")
 	require.Regexp(t, `^kept until \S+Z: `+image, later)

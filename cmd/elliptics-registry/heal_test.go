@@ -21,6 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -136,13 +137,7 @@ func TestRepairsDuringAnOutageAdviseNoDeletion(t *testing.T) {
 	s.damage(2)
 	s.stop()
 	for _, refused := range []string{"/", "/blobs/"} { // all requests, or only the downloads
-		s.fake.Intercept(func(w http.ResponseWriter, r *http.Request) bool {
-			if !strings.Contains(r.URL.Path, refused) {
-				return false
-			}
-			w.WriteHeader(http.StatusForbidden)
-			return true
-		})
+		refuseIf(s.fake, http.StatusForbidden, func(r *http.Request) bool { return strings.Contains(r.URL.Path, refused) })
 		for _, command := range []string{"scrub", "fsck --digests --offline --repair"} {
 			out := s.run(cli.StatusProblems, command)
 			require.Contains(t, out, "the bucket may have an intact copy")
@@ -159,19 +154,15 @@ func TestDamagedObjectIsReplacedAfterAPush(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	s := newHealingSite(t, 2)
-	b := layout.New(s.fake.Client(t))
+	b := s.fake.Client(t)
 	for _, layer := range s.layers {
-		objects, err := b.ObjectsOf(t.Context(), digest.FromString(layer))
-		require.NoError(t, err)
-		require.NoError(t, b.Put(t.Context(), objects[0].Key, make([]byte, len(layer))))
+		require.NoError(t, b.Put(t.Context(), blobObjects(t, b, layer)[0].Key, make([]byte, len(layer))))
 	}
 	s.damage(2)
 	require.Contains(t, s.run(cli.StatusProblems, "fsck --digests --repair"), "cannot use the copy")
 	s.run(cli.StatusProblems, "bucket sync")
 	for i, layer := range s.layers {
-		objects, err := b.ObjectsOf(t.Context(), digest.FromString(layer))
-		require.NoError(t, err)
-		require.Len(t, objects, 1, "nothing is deleted before the upload")
+		require.Len(t, blobObjects(t, b, layer), 1, "nothing is deleted before the upload")
 		s.api().Push("app", registrytest.Image(layer), fmt.Sprint(i))
 	}
 	s.run(0, "bucket sync")
@@ -186,8 +177,7 @@ func TestLostLayerIsNotCalledRefilled(t *testing.T) {
 	s.run(0, "bucket sync")
 	deleteBlobObjects(t, s.fake.Client(t), s.layers[0])
 	problemtest.Registry{URL: s.base}.Await(t, "backup-layers-lost")
-	store, err := images.New(s.storage.Store(), images.Options{})
-	require.NoError(t, err)
+	store := servertest.Images(t, s.storage)
 	require.Eventually(t, func() bool {
 		repairs, err := state.RepairsRecord.Load(t.Context(), store)
 		return err == nil && repairs.Value.Missing == ""
@@ -201,8 +191,7 @@ func TestHealingRevivesNothing(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	s := newHealingSite(t, 2)
-	store, err := images.New(s.storage.Store(), images.Options{})
-	require.NoError(t, err)
+	store := servertest.Images(t, s.storage)
 	ctx, layer := t.Context(), s.layers[1]
 	d := digest.FromString(layer)
 	before, err := store.BlobRecord(ctx, d)

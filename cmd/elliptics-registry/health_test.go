@@ -15,7 +15,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
-	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
 
@@ -36,8 +35,7 @@ func TestHealth(t *testing.T) {
 			defer server.Close()
 			_, port, err := net.SplitHostPort(strings.TrimPrefix(server.URL, name+"://"))
 			require.NoError(t, err)
-			s, err := config.Default(t.TempDir())
-			require.NoError(t, err)
+			s := servertest.Default(t, t.TempDir())
 			s.Config.HTTP.Addr = "127.0.0.1:" + port
 			if name == "https" {
 				s.Config.HTTP.TLS.Certificate = "cert.pem"
@@ -78,10 +76,8 @@ func TestHealthReasons(t *testing.T) {
 
 	status = http.StatusServiceUnavailable
 	r := runCommand(t, "health", "--listen", port)
-	require.Equal(t, cli.StatusProblems, r.status)
-	require.Contains(t, r.message(t), "responds with 503 Service Unavailable: group 1 has no space left; only pulls work")
-	r = runCommand(t, "health", "--listen", port, "--json")
-	require.Equal(t, cli.StatusProblems, r.status)
+	r.expectError(t, cli.StatusProblems, "responds with 503 Service Unavailable: group 1 has no space left; only pulls work")
+	r = runCommand(t, "health", "--listen", port, "--json").expect(t, cli.StatusProblems)
 	require.JSONEq(t, body, r.out)
 }
 
@@ -92,14 +88,12 @@ func TestHealthWithListen(t *testing.T) {
 	_, port, err := net.SplitHostPort(strings.TrimPrefix(server.URL, "http://"))
 	require.NoError(t, err)
 	mustRun(t, "health", "--listen", port)
-	r := runCommand(t, "health", "--listen", "here")
-	require.Equal(t, cli.StatusUsage, r.status)
-	require.Contains(t, r.message(t), `--listen: bad value "here"`)
+	runCommand(t, "health", "--listen", "here").expectError(t, cli.StatusUsage, `--listen: bad value "here"`)
 
 	server.Close()
 	const hint = "; if \"serve\" runs with --listen, pass the same --listen to this command"
 	t.Setenv("REGISTRY_HTTP_ADDR", "127.0.0.1:"+port)
-	r = runCommand(t, "health")
+	r := runCommand(t, "health")
 	require.Contains(t, r.message(t), "connection refused"+hint)
 	require.NotContains(t, runCommand(t, "health", "--listen", port).message(t), hint)
 }
@@ -115,10 +109,7 @@ func TestHealthOfDirectory(t *testing.T) {
 	require.Equal(t, cli.StatusUsage, r.status, "another registry is healthy")
 	require.Contains(t, r.message(t), "no registry data")
 
-	settings, err := config.Default(dir)
-	require.NoError(t, err)
-	settings.Config.HTTP.Addr = "127.0.0.1:0" // as with --listen 0
-	stop := servertest.Start(t, settings).Stop
+	stop := servertest.Start(t, servertest.Default(t, dir)).Stop
 	mustRun(t, "health", "--data", dir)
 
 	written := filetest.Read(t, filepath.Join(dir, "registry.json"))
@@ -151,8 +142,7 @@ func TestSelfAddress(t *testing.T) {
 		{"192.0.2.7:5000", "", "", "192.0.2.7:5000", "http://192.0.2.7:5000/readyz"},
 		{"/run/registry.sock", "unix", "", "/run/registry.sock", "http://localhost/readyz"},
 	} {
-		s, err := config.Default(t.TempDir())
-		require.NoError(t, err)
+		s := servertest.Default(t, t.TempDir())
 		s.Config.HTTP.Addr, s.Config.HTTP.Net, s.Config.HTTP.Prefix = c.addr, c.net, c.prefix
 		_, address, base, err := selfAddress(s)
 		require.NoError(t, err)

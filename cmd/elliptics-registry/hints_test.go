@@ -44,9 +44,7 @@ func TestMistakesNameTheirRemedy(t *testing.T) {
 
 func TestCommandsFindTheConfigurationOfInit(t *testing.T) {
 	t.Chdir(t.TempDir())
-	before := installedConfig
-	t.Cleanup(func() { installedConfig = before })
-	installedConfig = filepath.Join(t.TempDir(), "missing.yml")
+	setForTest(t, &installedConfig, filepath.Join(t.TempDir(), "missing.yml"))
 	require.Equal(t, cli.StatusUsage, runCommand(t, "user", "list").status)
 
 	filetest.Write(t, "users", "")

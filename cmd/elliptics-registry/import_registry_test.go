@@ -1,20 +1,18 @@
 package main
 
 import (
-	"encoding/base64"
 	"encoding/pem"
-	"fmt"
 	"io"
 	"log"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -42,9 +40,7 @@ func TestImportFromRunningRegistry(t *testing.T) {
 	longtest.Skip(t)
 	source, dir := privateRegistry(t), t.TempDir()
 	t.Setenv("DOCKER_CONFIG", dir)
-	write := func(name string, content []byte) {
-		require.NoError(t, os.WriteFile(filepath.Join(dir, name), content, 0o600))
-	}
+	write := func(name string, content []byte) { filetest.Write(t, filepath.Join(dir, name), content) }
 	write("ca", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: source.Certificate().Raw}))
 	write("password", []byte("s3cr3t\n"))
 	run := func(args string) result {
@@ -69,37 +65,30 @@ func TestImportFromRunningRegistry(t *testing.T) {
 		"https://robot:s3cr3t@127.0.0.1:port/path": "not the URL of a registry",
 	} {
 		r := run(args)
-		require.Equal(t, cli.StatusUsage, r.status, args)
-		require.Contains(t, r.message(t), want)
+		r.expectError(t, cli.StatusUsage, want)
 		require.NotContains(t, r.errOut, "s3cr3t")
 	}
 	require.Contains(t, run("URL shop/app").message(t), "pass the CA's certificate with --ca")
 
 	plain := httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(plain.Close)
-	r := run("https://" + plain.Listener.Addr().String())
-	require.Equal(t, 3, r.status)
-	require.Contains(t, r.message(t), "use "+plain.URL)
+	run("https://"+plain.Listener.Addr().String()).expectError(t, 3, "use "+plain.URL)
 	require.NotContains(t, run("URL"+robot).message(t), "no login")
 
-	r = run("URL shop/app --ca DIR/ca")
-	require.Equal(t, cli.StatusProblems, r.status)
+	r := run("URL shop/app --ca DIR/ca").expect(t, cli.StatusProblems)
 	require.Contains(t, r.out, "failed: shop/app: ")
 	require.Contains(t, r.out, "Unauthorized")
 	require.Contains(t, r.out, "no login was found")
 
-	r = run("URL shop/app --tags v*" + robot)
-	require.Zero(t, r.status, r.errOut)
+	r = run("URL shop/app --tags v*"+robot).expect(t, 0)
 	require.Contains(t, r.out, "shop/app: imported 1 manifest and 1 tag")
 	require.Contains(t, r.out, "note: repositories below the given names may be left out")
 
 	write("spaced", []byte("secret \n"))
 	require.Contains(t, run("URL shop/app --ca DIR/ca --username robot --password-file DIR/spaced").errOut, "has white space around the password")
 
-	login := base64.StdEncoding.EncodeToString([]byte("admin:s3cr3t"))
-	write("config.json", fmt.Appendf(nil, `{"auths":{%q:{"auth":%q}}}`, source.Listener.Addr(), login))
-	r = run("URL --ca DIR/ca")
-	require.Zero(t, r.status, r.errOut)
+	write("config.json", []byte(dockerConfig(source.Listener.Addr().String(), "admin:s3cr3t")))
+	r = run("URL --ca DIR/ca").expect(t, 0)
 	require.Contains(t, r.out, "1 tag unchanged")
 }
 
@@ -116,8 +105,7 @@ func TestExportSince(t *testing.T) {
 	require.Contains(t, run(export+"DIR/week1.tar --since DIR/./week1.tar").message(t), "would replace")
 	require.Equal(t, cli.StatusUsage, run(export+"DIR/week3.tar --since DIR/nowhere").status)
 
-	r := run("import --data DIR/inside DIR/week2.tar")
-	require.Equal(t, cli.StatusProblems, r.status)
+	r := run("import --data DIR/inside DIR/week2.tar").expect(t, cli.StatusProblems)
 	require.Contains(t, r.out, "it is in the earlier export week1.tar")
 }
 

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"os"
 	"path/filepath"
 	"strings"
@@ -19,11 +18,7 @@ import (
 // writeLayout writes an OCI layout with one complete image and one image whose layer is missing.
 func writeLayout(t *testing.T, dir string) {
 	t.Helper()
-	write := func(name, content string) {
-		name = filepath.Join(dir, name)
-		require.NoError(t, os.MkdirAll(filepath.Dir(name), 0o755))
-		filetest.Write(t, name, content)
-	}
+	write := func(name, content string) { writeWithParents(t, filepath.Join(dir, name), content) }
 	blob := func(b registrytest.Blob) v1.Descriptor {
 		write("blobs/sha256/"+b.Digest.Encoded(), string(b.Content))
 		return b.Descriptor
@@ -55,23 +50,18 @@ func TestImport(t *testing.T) {
 	t.Chdir(t.TempDir()) // a directory that holds no registry
 	require.Equal(t, dry.out, runCommand(t, "import", filepath.Join(dir, "layout"), "team/app", "--dry-run").out)
 	for _, opt := range []string{" --dry-run", ""} {
-		r := run("import DIR/layout team/app" + opt)
-		require.Equal(t, cli.StatusProblems, r.status, r.errOut)
+		r := run("import DIR/layout team/app"+opt).expect(t, cli.StatusProblems)
 		require.Contains(t, r.out, "failed: team/app:bad@sha256:")
 		require.Contains(t, r.out, "1 manifest and 1 tag, 9 B of blobs")
 	}
 	require.Contains(t, run("ls team/app").out, "good ")
 
-	r := run("import DIR layout --json")
-	require.Equal(t, cli.StatusProblems, r.status, r.errOut)
-	out := json.NewDecoder(strings.NewReader(r.out))
-	out.DisallowUnknownFields()
+	r := run("import DIR layout --json").expect(t, cli.StatusProblems)
 	var report importer.Report
-	require.NoError(t, out.Decode(&report))
+	decodeStrictly(t, r.out, &report)
 	require.Equal(t, 1, report.ProblemCount)
 
-	require.NoError(t, os.Mkdir(filepath.Join(dir, "docker"), 0o755))
-	filetest.Write(t, filepath.Join(dir, "docker", "manifest.json"), "[]")
+	writeWithParents(t, filepath.Join(dir, "docker", "manifest.json"), "[]")
 	for args, want := range map[string]string{
 		"import DIR/layout":              "a single layout without a name",
 		"import DIR/layout Team":         "invalid repository name",
@@ -80,9 +70,7 @@ func TestImport(t *testing.T) {
 		"import DIR/nowhere app":         "no such file",
 		"import DIR/layout app --jobs 0": "--jobs: bad value 0",
 	} {
-		r := run(args)
-		require.Equal(t, cli.StatusUsage, r.status, args)
-		require.Contains(t, r.message(t), want)
+		run(args).expectError(t, cli.StatusUsage, want)
 	}
 }
 

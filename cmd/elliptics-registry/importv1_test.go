@@ -20,9 +20,7 @@ func TestImportV1RefusesBadFlags(t *testing.T) {
 		"--rate=0":           `--rate: bad value "0"`,
 		"team/app:not a tag": `"not a tag" is not a tag`,
 	} {
-		cmd := command()
-		cmd.SetArgs([]string{"import-v1", "--data", "/nonexistent/data", flag})
-		require.ErrorContains(t, cmd.Execute(), want, flag)
+		require.Contains(t, mustFail(t, "import-v1", "--data", "/nonexistent/data", flag), want, flag)
 	}
 }
 

@@ -28,8 +28,7 @@ func initialize(t *testing.T, args ...string) (*config.Settings, string) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), `it's "new": #1`, "config.yml")
 	r := mustRun(t, append([]string{"init", "--config", file}, args...)...)
-	settings, err := config.Load(file)
-	require.NoError(t, err)
+	settings := servertest.Load(t, file)
 	require.Empty(t, settings.Warnings)
 	require.Empty(t, settings.Tolerated)
 	return settings, printedPassword.FindStringSubmatch(r.out)[1]
@@ -38,7 +37,7 @@ func initialize(t *testing.T, args ...string) (*config.Settings, string) {
 // live is a running registry with a configuration from "init".
 type live struct {
 	config, url, password string
-	client                *http.Client
+	api                   registrytest.Client
 }
 
 // goLive starts a registry whose administrator is alice.
@@ -54,19 +53,8 @@ func serveInitialized(t *testing.T, settings *config.Settings, password string) 
 	roots := x509.NewCertPool()
 	require.NoError(t, credentials.AddCertificates(roots, settings.Config.HTTP.TLS.Certificate))
 	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true}
-	return live{settings.File, "https://" + registry.Addr().String(), password, &http.Client{Transport: transport}}
-}
-
-// get returns the status of a request.
-func (l live) get(t *testing.T, path, user, password string) int {
-	t.Helper()
-	return l.send(t, http.MethodGet, path, user, password)
-}
-
-// send returns the status of a request without a body.
-func (l live) send(t *testing.T, method, path, user, password string) int {
-	t.Helper()
-	return registrytest.New(t, l.url).Via(l.client).As(user, password).Do(method, path, nil).StatusCode
+	url := "https://" + registry.Addr().String()
+	return live{settings.File, url, password, registrytest.New(t, url).Via(&http.Client{Transport: transport})}
 }
 
 func TestInitGrantsAdminOnlyToTheAdministrator(t *testing.T) {
@@ -163,8 +151,7 @@ func TestInitRefusesMistakes(t *testing.T) {
 		"a.example.test --bucket images/today": "--bucket: ",
 	} {
 		r := runCommand(t, append([]string{"init", "--config", filepath.Join(dir, "config.yml")}, strings.Fields(args)...)...)
-		require.Equal(t, cli.StatusUsage, r.status, args)
-		require.Contains(t, r.message(t), want, args)
+		r.expectError(t, cli.StatusUsage, want)
 	}
 	require.Empty(t, contentsOf(t, dir))
 }
@@ -199,8 +186,7 @@ func TestInitOverwritesOnlyAnUneditedConfiguration(t *testing.T) {
 // file and the htpasswd file have the same path.
 func TestInitLeavesNothingAfterAFailure(t *testing.T) {
 	dir := t.TempDir()
-	r := runCommand(t, "init", "registry.example.test", "--config", filepath.Join(dir, "htpasswd"))
-	require.Equal(t, cli.StatusProblems, r.status)
+	runCommand(t, "init", "registry.example.test", "--config", filepath.Join(dir, "htpasswd")).expect(t, cli.StatusProblems)
 	require.Empty(t, contentsOf(t, dir))
 }
 

@@ -11,7 +11,6 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 )
 
@@ -40,7 +39,7 @@ func TestTokensOfTheManualHaveTheLeastRights(t *testing.T) {
 			require.Zero(t, r.status, "%s: %s", where, r.errOut)
 			token := decodeAs[newToken](t, r.out)
 			may := func(method, path string) bool {
-				status := registry.send(t, method, path, "robot", token.Secret)
+				status := registry.api.As("robot", token.Secret).Do(method, path, nil).StatusCode
 				return status != http.StatusUnauthorized && status != http.StatusForbidden
 			}
 
@@ -76,8 +75,7 @@ func TestCheckConfigWarnsAboutAccessRisks(t *testing.T) {
 	rules := func(push, admin string) string {
 		return "policy: {groups: {ops: [" + admin + "], ci: [" + push + "]}, access: [{name: a, repositories: [a], push: ['group:ci']}, {name: b, admin: ['group:ops']}]}"
 	}
-	dir := t.TempDir()
-	file, users := filepath.Join(dir, "config.yml"), filepath.Join(dir, "users")
+	users := filepath.Join(t.TempDir(), "users")
 	mustRun(t, "user", "add", "alice", "--file", users)
 	for text, want := range map[string]string{
 		kubernetes: everyPod,
@@ -93,8 +91,7 @@ func TestCheckConfigWarnsAboutAccessRisks(t *testing.T) {
 
 		passwords + "policy: {access: [{name: a, repositories: [a], push: [alice]}]}": nobody,
 	} {
-		const base = "version: 0.1\nhttp: {addr: '127.0.0.1:0'}\nstorage: {elliptics: {embedded: data}}\n"
-		filetest.Write(t, file, base+strings.Replace(text, "USERS", users, 1))
+		file := configOf(t, "data", "http: {addr: '127.0.0.1:0'}", strings.Replace(text, "USERS", users, 1))
 		r := mustRun(t, "check-config", file)
 		for _, warning := range []string{everyPod, nobody} {
 			assert.Equal(t, warning == want, strings.Contains(r.out, warning), "%s\n%s", text, r.out)

@@ -13,8 +13,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
-	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
 
 // inDirectoryOfInit runs a registry with the file of "init" and more of its policy, and changes to
@@ -22,16 +22,14 @@ import (
 func inDirectoryOfInit(t *testing.T, rules string) live {
 	settings, password := initialize(t, "127.0.0.1:5443", "--tls", "self-signed", "--admin", "alice")
 	t.Chdir(filepath.Dir(settings.File))
-	editFile(t, localConfig, "  #retention:\n  #", "  retention:\n  ")
-	editFile(t, localConfig, "untagged: 30d}\n", "untagged: 30d}\n"+rules)
+	servertest.Edit(t, localConfig, "  #retention:\n  #", "  retention:\n  ")
+	servertest.Edit(t, localConfig, "untagged: 30d}\n", "untagged: 30d}\n"+rules)
 	withImageStore(t, settings.Storage.Embedded, time.Now, nil, func(store *images.Store) {
 		for _, tag := range []string{"v1", "nightly-1", "nightly-2"} {
 			(&pusher{t: t, store: store}).image("app", tag, "alice", tag, nil)
 		}
 	})
-	settings, err := config.Load(settings.File)
-	require.NoError(t, err)
-	return serveInitialized(t, settings, password)
+	return serveInitialized(t, servertest.Load(t, settings.File), password)
 }
 
 func TestCommandsFindTheFileOfInit(t *testing.T) {
@@ -53,15 +51,15 @@ func TestCommandsFindTheFileOfInit(t *testing.T) {
 	require.Zero(t, run(0, "rm app:nightly-1 --quiet"))
 	require.Contains(t, filetest.Read(t, "audit.log"), `"tags":["nightly-1"]`)
 
-	editFile(t, localConfig, immutable, "") // The registry still has the rule.
+	servertest.Edit(t, localConfig, immutable, "") // The registry still has the rule.
 	require.Contains(t, run(cli.StatusProblems, "rm app:v1").errOut, "releases")
-	editFile(t, localConfig, `audit.log"`, `missing/audit.log"`)
+	servertest.Edit(t, localConfig, `audit.log"`, `missing/audit.log"`)
 	require.Contains(t, run(0, "undelete app:nightly-1").errOut, "cannot write the audit log")
 
 	for old, ignored := range map[string]string{"/registry-data": "/other-data", "version: 0.1": "version: ["} {
-		editFile(t, localConfig, old, ignored)
+		servertest.Edit(t, localConfig, old, ignored)
 		require.Equal(t, result{out: "REPOSITORY\napp\n"}, run(0, "ls"))
-		editFile(t, localConfig, ignored, old)
+		servertest.Edit(t, localConfig, ignored, old)
 	}
 }
 

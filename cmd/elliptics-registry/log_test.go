@@ -8,19 +8,15 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
-	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
 
 // Maintenance commands honor the same log settings as "serve", from the configuration or the
 // command line.
 func TestToolsLogAsServe(t *testing.T) {
 	c := ellipticstest.Start(t, 1)
-	file := filetest.Temp(t, "config.yml", "version: 0.1\nstorage: {elliptics: {nodes: ['"+c.Remote(0)+"']}}\n")
-	settings, err := config.Load(file)
-	require.NoError(t, err)
-	newStore(t, settings.Storage)
+	newStore(t, servertest.Load(t, configWith(t, nodesOf(c))).Storage)
 	for _, test := range []struct {
 		section string
 		args    []string
@@ -32,8 +28,7 @@ func TestToolsLogAsServe(t *testing.T) {
 		{"{formatter: json}", []string{"--log-format", "text"}, false},
 	} {
 		// An unreachable node causes a warning.
-		text := "version: 0.1\nlog: " + test.section + "\nstorage: {elliptics: {nodes: ['" + c.Remote(0) + "', '127.0.0.1:1:2']}}\n"
-		filetest.Write(t, file, text)
+		file := configWith(t, "nodes: ['"+c.Remote(0)+"', '127.0.0.1:1:2']", "log: "+test.section)
 		r := mustRun(t, append([]string{"garbage-collect", "--config", file}, test.args...)...)
 		require.NotContains(t, r.out, "level", "log lines are not part of the output")
 		lines := strings.Split(strings.TrimSpace(r.errOut), "\n")
@@ -51,7 +46,6 @@ func TestToolsLogAsServe(t *testing.T) {
 			}
 		}
 	}
-	r := runCommand(t, "scrub", "--log-format", "xml")
-	require.Equal(t, cli.StatusUsage, r.status)
+	r := runCommand(t, "scrub", "--log-format", "xml").expect(t, cli.StatusUsage)
 	require.Equal(t, `--log-format: bad value "xml"; expected text or json`, r.message(t))
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/base64"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -11,8 +10,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 )
 
 func TestPrecedenceOfStoredLogins(t *testing.T) {
@@ -32,15 +29,14 @@ func TestPrecedenceOfStoredLogins(t *testing.T) {
 	helper := "#!/bin/sh\necho '{\"Username\": \"helped\", \"Secret\": \"s3cr3t\"}'\n"
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "docker-credential-test"), []byte(helper), 0o700))
 	store := func(file, user string) {
-		text := fmt.Sprintf(`{"auths": {%q: {"auth": %q}}}`, host, base64.StdEncoding.EncodeToString([]byte(user+":s3cr3t")))
+		text := dockerConfig(host, user+":s3cr3t")
 		switch user {
 		case "":
 			text = "{}"
 		case "helped":
 			text = fmt.Sprintf(`{"credHelpers": {%q: "test"}}`, host)
 		}
-		require.NoError(t, os.MkdirAll(filepath.Dir(file), 0o700))
-		filetest.Write(t, file, text)
+		writeWithParents(t, file, text)
 	}
 	for _, c := range []struct {
 		docker, podman, persistent, want string

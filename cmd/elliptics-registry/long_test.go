@@ -2,10 +2,7 @@ package main
 
 import (
 	"context"
-	"encoding/json"
-	"log/slog"
 	"maps"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -17,26 +14,23 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/importv1/v1test"
-	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 	v1 "github.com/elliptics-registry/elliptics-registry/v1"
 )
 
 // onStore calls the given function with a session on the store in a data directory.
 func onStore(t *testing.T, dir string, do func(ctx context.Context, s *elliptics.Session)) {
 	t.Helper()
-	settings, err := config.Default(dir)
-	require.NoError(t, err)
-	opened, err := backend.Open(t.Context(), settings.Storage, slog.New(slog.DiscardHandler))
-	require.NoError(t, err)
-	defer func() { require.NoError(t, opened.Close()) }()
+	settings := servertest.Default(t, dir)
+	opened, closeStorage := servertest.OpenStorage(t, settings.Storage)
+	defer closeStorage()
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
-	require.NoError(t, opened.Client.Wait(ctx, settings.Storage.Groups...))
 	do(ctx, opened.Client.NewSession(settings.Storage.Groups...).WithNamespace(settings.Storage.Namespace))
 }
 
@@ -45,18 +39,15 @@ func onStore(t *testing.T, dir string, do func(ctx context.Context, s *elliptics
 // query for every hour since timescale.Epoch.
 func newStore(t *testing.T, p config.Parameters) {
 	t.Helper()
-	opened, err := backend.Open(t.Context(), p, slog.New(slog.DiscardHandler))
-	require.NoError(t, err)
-	defer func() { require.NoError(t, opened.Close()) }()
-	require.NoError(t, opened.WaitForTool(t.Context()))
+	opened, closeStorage := servertest.OpenStorage(t, p)
+	defer closeStorage()
 	imagestest.CollectedUntil(t, opened.Store(), time.Now())
 }
 
 // oldRegistry makes a data directory with two images of docker-registry 0.9, one of them damaged.
 func oldRegistry(t *testing.T) string {
 	dir := makeStore(t)
-	noise := make([]byte, 6<<20)
-	_, _ = rand.NewChaCha8([32]byte{}).Read(noise) // never fails
+	noise := imagestest.Random(6<<20, 0)
 	onStore(t, dir, func(ctx context.Context, s *elliptics.Session) {
 		old := v1.New(s)
 		app := &v1test.Image{Files: []v1test.File{{Name: "app", Body: string(noise)}}}
@@ -194,36 +185,26 @@ func TestReports(t *testing.T) {
 			file := filetest.Temp(t, "report.json", "old")
 			r := mustRun(t, append(args, "--report", file)...)
 			require.NotEmpty(t, r.out)
-			var inFile, printed map[string]any
-			b, err := os.ReadFile(file)
-			require.NoError(t, err)
-			require.NoError(t, json.Unmarshal(b, &inFile))
-			left, err := os.ReadDir(filepath.Dir(file))
-			require.NoError(t, err)
-			require.Len(t, left, 1)
+			inFile := decodeAs[map[string]any](t, filetest.Read(t, file))
+			require.Len(t, contentsOf(t, filepath.Dir(file)), 1)
 
 			for _, how := range [][]string{{"--json"}, {"--report", "-"}} {
-				r = mustRun(t, append(args, how...)...)
-				require.NoError(t, json.Unmarshal([]byte(r.out), &printed), "nothing but JSON: %s", r.out)
+				printed := decodeAs[map[string]any](t, mustRun(t, append(args, how...)...).out)
 				require.ElementsMatch(t, slices.Collect(maps.Keys(inFile)), slices.Collect(maps.Keys(printed)))
 			}
 
 			// An unwritable report file is detected before any work starts.
 			nowhere := filepath.Join(t.TempDir(), "nowhere", "report.json")
-			r = runCommand(t, append(args, "--report", nowhere)...)
-			require.Equal(t, cli.StatusUsage, r.status)
+			r = runCommand(t, append(args, "--report", nowhere)...).expect(t, cli.StatusUsage)
 			require.Empty(t, r.out)
 			require.Contains(t, r.message(t), "--report: open "+nowhere)
-			r = runCommand(t, append(args, "--report", t.TempDir())...)
-			require.Equal(t, cli.StatusUsage, r.status)
-			require.Contains(t, r.message(t), "is a directory; give a file")
+			runCommand(t, append(args, "--report", t.TempDir())...).expectError(t, cli.StatusUsage, "is a directory; give a file")
 		})
 	}
 	// The report is also written when problems are found.
 	loseLargest(t, dir)
 	loseLargest(t, dir)
-	r := runCommand(t, "scrub", "--data", dir, "--json")
-	require.Equal(t, cli.StatusProblems, r.status, r.errOut)
+	r := runCommand(t, "scrub", "--data", dir, "--json").expect(t, cli.StatusProblems)
 	report := decodeAs[fsck.Report](t, r.out)
 	require.Positive(t, report.Left)
 }

@@ -94,13 +94,11 @@ func TestListAndRemove(t *testing.T) {
 		require.Equal(t, 1+2, strings.Count(list("history", "shop/app:leak@"+d), "\n"), "set, and brought back")
 	}
 	r := runIn(t, dir, "history", "shop/app:leak@"+string(app.Digest))
-	require.Equal(t, cli.StatusProblems, r.status)
-	require.Contains(t, r.message(t), "shop/app:leak has not pointed to "+string(app.Digest))
+	r.expectError(t, cli.StatusProblems, "shop/app:leak has not pointed to "+string(app.Digest))
 
 	require.Contains(t, list("rm", "--dry-run", "shop/app:latest", "shop/app:all"), "\nshop/app:all:\nwould remove tag all\n")
 	// A missing image does not prevent the removal of the other arguments.
-	r = runIn(t, dir, "rm", "shop/app:none", "shop/app:leak", "shop/web:1.0", "--json")
-	require.Equal(t, cli.StatusProblems, r.status)
+	r = runIn(t, dir, "rm", "shop/app:none", "shop/app:leak", "shop/web:1.0", "--json").expect(t, cli.StatusProblems)
 	require.Contains(t, r.errOut, "shop/app:none: unknown tag")
 	var removed []bool
 	for d := json.NewDecoder(strings.NewReader(r.out)); d.More(); {
@@ -126,8 +124,7 @@ func TestNarrowTerminal(t *testing.T) {
 		require.Len(t, seen.lines, 3)
 		m := regexp.MustCompile(want).FindStringSubmatch(seen.lines[2])
 		require.NotNil(t, m, seen.lines[2])
-		r := runIn(t, dir, "undelete", "--dry-run", "shop/app:1.0@"+m[1])
-		require.Zero(t, r.status, r.errOut)
+		runIn(t, dir, "undelete", "--dry-run", "shop/app:1.0@"+m[1]).expect(t, 0)
 	}
 	require.Regexp(t, `sha256:[0-9a-f]{64}`, runIn(t, dir, "history", "shop/app:1.0").out, "a file has no width")
 }
@@ -153,28 +150,21 @@ func TestPrintable(t *testing.T) {
 // Commands use the installed package's configuration by default, unless the current directory has a
 // registry.
 func TestInstalledConfiguration(t *testing.T) {
-	defer func(before string) { installedConfig = before }(installedConfig)
 	data := makeStore(t)
-	installedConfig = configOf(t, data)
+	setForTest(t, &installedConfig, configOf(t, data))
 	t.Chdir(t.TempDir())
-	out, err := output("elliptics", "routes", "--config", installedConfig)
-	require.NoError(t, err, out)
-	out, err = output("ls")
-	require.NoError(t, err, out)
+	mustRun(t, "elliptics", "routes", "--config", installedConfig)
+	mustRun(t, "ls")
 	require.NoDirExists(t, "registry-data")
 
 	socket := filepath.Join(t.TempDir(), "registry.sock")
 	filetest.Write(t, installedConfig, "version: 0.1\nhttp: {net: unix, addr: "+socket+"}\nstorage: {elliptics: {embedded: "+data+"}}\n")
-	_, err = output("health")
-	require.ErrorContains(t, err, "no response from "+socket)
+	require.Contains(t, mustFail(t, "health"), "no response from "+socket)
 
 	require.NoError(t, os.Remove(installedConfig))
-	_, err = output("ls")
-	require.ErrorContains(t, err, "no registry data: stat ./registry-data")
+	require.Contains(t, mustFail(t, "ls"), "no registry data: stat ./registry-data")
 	filetest.Write(t, installedConfig, "version: 0.1\n")
-	_, err = output("ls")
-	require.ErrorContains(t, err, installedConfig)
+	require.Contains(t, mustFail(t, "ls"), installedConfig)
 	require.NoError(t, os.CopyFS("registry-data", os.DirFS(data)))
-	out, err = output("ls")
-	require.NoError(t, err, "the registry of this directory comes first: %s", out)
+	mustRun(t, "ls") // The registry of this directory comes first.
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
@@ -29,23 +30,38 @@ type testMember struct {
 	process            *exec.Cmd
 }
 
-// startTestCluster starts n members, and pushes the image app:latest.
-func startTestCluster(t *testing.T, n int) (members []*testMember, image digest.Digest) {
+// clusterKeys returns the keys of storage.elliptics for each of the n members of a new cluster.
+func clusterKeys(t *testing.T, n int) (keys []string) {
+	secret := filetest.Temp(t, "secret", peers.NewSecret())
+	addresses := unusedAddresses(t, n)
+	for _, address := range addresses {
+		keys = append(keys, fmt.Sprintf("embedded: DATA, secret: %q, clusterlisten: %q, cluster: %q", secret, address, strings.Join(addresses, ",")))
+	}
+	return keys
+}
+
+// startMembers starts a process for each element of storage, and waits until all are ready. An
+// element holds the keys of storage.elliptics, in which DATA stands for a new data directory.
+func startMembers(t *testing.T, sections string, storage ...string) (members []*testMember) {
 	t.Helper()
-	dir := t.TempDir()
-	secret := filetest.Write(t, filepath.Join(dir, "secret"), peers.NewSecret())
-	addresses := unusedAddresses(t, 2*n)
-	for i := range n {
-		m := &testMember{t: t, data: filepath.Join(dir, fmt.Sprint("reg", i+1)), base: "http://" + addresses[n+i]}
-		m.config = m.data + ".yml"
-		filetest.Write(t, m.config, fmt.Sprintf("version: 0.1\nhttp: {addr: %q}\nstorage: {elliptics: {embedded: %q, secret: %q, clusterlisten: %q, cluster: %q}}\n",
-			addresses[n+i], m.data, secret, addresses[i], strings.Join(addresses[:n], ",")))
+	const base = "version: 0.1\nhttp: {addr: %q}\nstorage: {delete: {enabled: true}, elliptics: {%s}}\n"
+	for _, keys := range storage {
+		dir, address := t.TempDir(), porttest.Address(t)
+		m := &testMember{t: t, data: filepath.Join(dir, "data"), config: filepath.Join(dir, "config.yml"), base: "http://" + address}
+		filetest.Write(t, m.config, fmt.Sprintf(base, address, strings.Replace(keys, "DATA", m.data, 1))+sections)
 		m.start()
 		members = append(members, m)
 	}
 	for _, m := range members {
 		m.await("/readyz")
 	}
+	return members
+}
+
+// startTestCluster starts n members, and pushes the image app:latest.
+func startTestCluster(t *testing.T, n int) (members []*testMember, image digest.Digest) {
+	t.Helper()
+	members = startMembers(t, "", clusterKeys(t, n)...)
 	return members, pushTestImage(t, members)
 }
 
@@ -70,6 +86,12 @@ func (m *testMember) start() {
 	m.process.Env = environment(filepath.Dir(m.config))
 	require.NoError(m.t, m.process.Start())
 	m.t.Cleanup(m.kill)
+}
+
+// stop requires a clean shutdown.
+func (m *testMember) stop() {
+	require.NoError(m.t, m.process.Process.Signal(os.Interrupt))
+	require.NoError(m.t, m.process.Wait())
 }
 
 func (m *testMember) kill() {
@@ -140,8 +162,7 @@ func TestCommandsOnStoppedMember(t *testing.T) {
 		r := runProgram(t, nil, append(args, "--config", m.config)...)
 		require.Contains(t, r.errOut, `run "cluster rejoin --accept-loss" here`, args)
 	}
-	r := run("cluster", "rejoin", "--accept-loss")
-	require.Zero(t, r.status, r.errOut)
+	run("cluster", "rejoin", "--accept-loss").expect(t, 0)
 	m.start()
 	m.await("/v2/app/manifests/latest")
 }
@@ -156,13 +177,11 @@ func TestOnlyMemberStartsAfterDamagedFrame(t *testing.T) {
 	m := members[0]
 	m.api().Push("app", registrytest.Index(), "broken", "later", "last")
 	m.kill()
-	segments, err := filepath.Glob(filepath.Join(m.data, "group-1", "*.seg"))
-	require.NoError(t, err)
-	content, err := os.ReadFile(segments[0])
-	require.NoError(t, err)
+	segment := firstSegment(t, m.data)
+	content := []byte(filetest.Read(t, segment))
 	frame := strings.LastIndex(string(content[:strings.Index(string(content), "tag:app:broken")]), "ELS\x01")
 	copy(content[frame+20:], "damage")
-	require.NoError(t, os.WriteFile(segments[0], content, 0o600))
+	filetest.Write(t, segment, content)
 	require.NoError(t, os.RemoveAll(filepath.Join(m.data, "group-1", "index")))
 
 	m.start()
@@ -171,10 +190,9 @@ func TestOnlyMemberStartsAfterDamagedFrame(t *testing.T) {
 }
 
 // get sends a GET request. It authenticates with the password, unless the password is empty.
-func (m *testMember) get(path, password string) (status int, body, warning string) {
+func (m *testMember) get(path, password string) registrytest.Response {
 	m.t.Helper()
-	r := m.api().As("anna", password).Do(http.MethodGet, path, nil, "Accept", ociImage)
-	return r.StatusCode, r.Text(), r.Header.Get("Warning")
+	return m.api().As("anna", password).Do(http.MethodGet, path, nil, "Accept", ociImage)
 }
 
 // restart kills the member, edits its configuration, and starts it again.
@@ -192,16 +210,14 @@ func TestScrubFindsDivergedMember(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	members, _ := startTestCluster(t, 3)
-	r := runProgram(t, nil, "scrub", "--config", members[0].config)
-	require.Zero(t, r.status, "%s%s", r.out, r.errOut)
+	r := members[0].run(0, "scrub")
 	require.NotContains(t, r.errOut, "not compared")
 
 	m := members[2]
 	m.kill()
 	identity := filepath.Join(m.data, "cluster.json")
 	require.NoError(t, os.Rename(identity, identity+".hidden"))
-	r = runProgram(t, nil, "token", "create", "--for", "robot:outside", "--data", m.data)
-	require.Zero(t, r.status, r.errOut)
+	mustRun(t, "token", "create", "--for", "robot:outside", "--data", m.data)
 	require.NoError(t, os.Rename(identity+".hidden", identity))
 	m.start()
 	// On a slow machine, the background comparison of the members' records can stop the diverged
@@ -214,7 +230,7 @@ func TestScrubFindsDivergedMember(t *testing.T) {
 		require.Equal(t, 1, r.status, r.errOut)
 		require.Contains(t, r.out, "diverged machine")
 	}
-	require.Equal(t, http.StatusServiceUnavailable, first(m.get("/v2/app/blobs/"+digest.FromString("{}").String(), "")))
+	require.Equal(t, http.StatusServiceUnavailable, m.get("/v2/app/blobs/"+digest.FromString("{}").String(), "").StatusCode)
 
 	rescued := filepath.Join(t.TempDir(), "rescued")
 	m.run(0, "export", rescued)

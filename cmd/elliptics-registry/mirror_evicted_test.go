@@ -3,8 +3,6 @@ package main
 import (
 	"fmt"
 	"net/http"
-	"path/filepath"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -12,11 +10,11 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/evict"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
 
 // The backup omits mirrored images, so a mirrored layer is evicted only if a pushed image shares
@@ -34,16 +32,13 @@ func TestMirrorServesWhileItsLayerIsEvicted(t *testing.T) {
 	fake := s3test.NewServer(t)
 	var readBucket atomic.Bool
 	fake.Intercept(func(_ http.ResponseWriter, r *http.Request) bool {
-		if r.Method == http.MethodGet && strings.Contains(r.URL.Path, "/blobs/") {
+		if isBlobRequest(r, http.MethodGet) {
 			readBucket.Store(true)
 		}
 		return false
 	})
-	s := newBucketSite(t, fake)
-	file := filepath.Join(s.dir, "registry.yml")
-	config := strings.Replace(filetest.Read(t, file), "bucket: {", "bucket: {local: 16MiB, ", 1)
-	config += fmt.Sprintf("mirror: {registries: [{name: docker.io, url: '%s'}]}\n", address)
-	filetest.Write(t, file, config)
+	s := newSite(t, servertest.BucketSection(fake.Options)+fmt.Sprintf("mirror: {registries: [{name: docker.io, url: '%s'}]}\n", address))
+	s.configure("bucket: {", "bucket: {local: 16MiB, ")
 	p := s.serve()
 
 	s.requireImage("docker.io/library/base:1", base, shared)

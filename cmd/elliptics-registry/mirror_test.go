@@ -5,8 +5,6 @@ import (
 	"context"
 	"fmt"
 	"net/http/httptest"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -48,21 +46,11 @@ func TestMirror(t *testing.T) {
 		p.image("team/app", "1.0", "", "another app", nil)
 	})
 	dir := serving(t, func(p *pusher) { p.image("shop/app", "1.0", "anna", "pushed", nil) })
-	file := filepath.Join(dir, "registry.yml")
-	text, err := os.ReadFile(file)
-	require.NoError(t, err)
-	none := runIn(t, dir, "mirror", "pull", "docker.io/app")
-	require.Equal(t, cli.StatusUsage, none.status)
-	require.Contains(t, none.message(t), "this registry is not a mirror")
-	audit := filepath.Join(dir, "audit.log")
-	text = bytes.Replace(text, []byte("log: {"), []byte("log: {audit: "+audit+", "), 1)
-	require.NoError(t, os.WriteFile(file, fmt.Appendf(text, "\nmirror: {registries: [{name: docker.io, url: '%s', repositories: ['library/*', 'team/*']}]}\n", address), 0o600))
-	run := func(args string) string {
-		t.Helper()
-		r := runIn(t, dir, strings.Split(args, " ")...)
-		require.Zero(t, r.status, "%s: %s%s", args, r.out, r.errOut)
-		return r.out
-	}
+	s := &bucketSite{t: t, dir: dir}
+	runIn(t, dir, "mirror", "pull", "docker.io/app").expectError(t, cli.StatusUsage, "this registry is not a mirror")
+	audit := s.enableAudit()
+	s.configure("", fmt.Sprintf("mirror: {registries: [{name: docker.io, url: '%s', repositories: ['library/*', 'team/*']}]}\n", address))
+	run := func(args string) string { return inStore(t, dir, strings.Fields(args)...) }
 
 	require.Equal(t, "docker.io/app: "+string(app)+", 1 manifest, 9 B\n", run("mirror pull docker.io/app"))
 	require.Contains(t, run("ls docker.io/library/app"), "latest")
@@ -71,8 +59,7 @@ func TestMirror(t *testing.T) {
 	run("undelete docker.io/app:latest")
 	pulled := decodeAs[mirrorPullReport](t, run("mirror pull --json --platform linux/amd64,linux/arm64 docker.io/app:1.0 docker.io/team/app:1.0"))
 	require.Len(t, pulled.Images, 2)
-	r := runIn(t, dir, "mirror", "pull", "docker.io/app:none", "docker.io/team/app:1.0")
-	require.Equal(t, cli.StatusProblems, r.status)
+	r := runIn(t, dir, "mirror", "pull", "docker.io/app:none", "docker.io/team/app:1.0").expect(t, cli.StatusProblems)
 	require.Equal(t, 2, strings.Count(r.out, "\n"), r.out)
 	require.Contains(t, r.out, "docker.io/app:none: unknown manifest in the upstream registry\n")
 	require.Contains(t, r.errOut, "cannot fetch 1 image")
@@ -84,12 +71,10 @@ func TestMirror(t *testing.T) {
 	require.Contains(t, run("mirror block docker.io/app:1.0 --reason CVE-2026-1234"), string(app))
 	for _, name := range []string{"docker.io/app:1.0", "docker.io/app:latest", "docker.io/app@" + string(app)} {
 		r := runIn(t, dir, "undelete", name)
-		require.Equal(t, cli.StatusProblems, r.status, name)
-		require.Contains(t, r.message(t), "docker.io/library/app:1.0 is blocked in this registry: CVE-2026-1234 (to allow it: elliptics-registry mirror unblock docker.io/library/app:1.0 --config ")
+		r.expectError(t, cli.StatusProblems, "docker.io/library/app:1.0 is blocked in this registry: CVE-2026-1234 (to allow it: elliptics-registry mirror unblock docker.io/library/app:1.0 --config ")
 	}
 	for _, name := range []string{"docker.io/app:1.0", "docker.io/library/app:latest", "docker.io/app@" + string(app)} {
-		r := runIn(t, dir, "mirror", "pull", name)
-		require.Equal(t, cli.StatusProblems, r.status)
+		r := runIn(t, dir, "mirror", "pull", name).expect(t, cli.StatusProblems)
 		require.Contains(t, r.out, "docker.io/library/app:1.0 is blocked in this registry: CVE-2026-1234")
 	}
 	require.Equal(t, "blocked docker.io/team/app\nremoved it from this registry\n", run("mirror block docker.io/team/app"))
@@ -120,49 +105,36 @@ func TestMirror(t *testing.T) {
 		{"mirror block docker.io/app --reason " + strings.Repeat("x", 201), cli.StatusUsage, "the maximum is 200"},
 		{"mirror unblock docker.io/library/app:1.0", cli.StatusProblems, "docker.io/library/app:1.0: the image is not blocked"},
 	} {
-		r := runIn(t, dir, strings.Fields(c.args)...)
-		require.Equal(t, c.status, r.status, c.args)
-		require.Contains(t, r.message(t), c.want, c.args)
+		runIn(t, dir, strings.Fields(c.args)...).expectError(t, c.status, c.want)
 	}
 }
 
 func TestMirrorRelease(t *testing.T) {
 	var hub *pusher
 	address := upstream(t, func(p *pusher) { hub = p })
-	dir := serving(t, func(*pusher) {})
-	file, audit := filepath.Join(dir, "registry.yml"), filepath.Join(dir, "audit.log")
-	text, err := os.ReadFile(file)
-	require.NoError(t, err)
-	text = bytes.Replace(text, []byte("log: {"), []byte("log: {audit: "+audit+", "), 1)
-	configure := func(delay string) {
-		filetest.Write(t, file, fmt.Sprintf("%s\nmirror: {registries: [{name: docker.io, url: '%s', delay: %s}]}\n", text, address, delay))
-	}
-	run := func(status int, args string) string {
-		t.Helper()
-		r := runIn(t, dir, strings.Fields(args)...)
-		require.Equal(t, status, r.status, "%s: %s%s", args, r.out, r.errOut)
-		return r.out + r.errOut
-	}
-	configure("0s")
-	require.Contains(t, run(cli.StatusUsage, "mirror waiting"), "set delay in an entry of mirror.registries")
+	s := newSite(t, "")
+	s.serve()
+	audit := s.enableAudit()
+	s.configure("", fmt.Sprintf("mirror: {registries: [{name: docker.io, url: '%s', delay: 0s}]}\n", address))
+	require.Contains(t, s.run(cli.StatusUsage, "mirror waiting"), "set delay in an entry of mirror.registries")
 
-	configure("3d")
+	s.configure("delay: 0s", "delay: 3d")
 	first := string(hub.image("library/app", "1", "", "the app", nil).Digest)
-	require.Contains(t, run(cli.StatusProblems, "mirror release docker.io/app:1"), "no such image waits")
-	require.JSONEq(t, `{"images": []}`, run(0, "mirror waiting --json"))
-	require.Contains(t, run(0, "mirror pull docker.io/app:1"), first)
+	require.Contains(t, s.run(cli.StatusProblems, "mirror release docker.io/app:1"), "no such image waits")
+	require.JSONEq(t, `{"images": []}`, s.run(0, "mirror waiting --json"))
+	require.Contains(t, s.run(0, "mirror pull docker.io/app:1"), first)
 	fix := string(hub.image("library/app", "1", "", "the fix", nil).Digest)
-	require.Contains(t, run(0, "mirror pull docker.io/app:1"), first)
-	require.Regexp(t, `^TAG +SERVED +WAITING +UNTIL\ndocker.io/library/app:1 .*`+first[7:19]+`.*`+fix[7:19]+`.*Z\n$`, run(0, "mirror waiting"))
-	list := decodeAs[mirroradmin.WaitingList](t, run(0, "mirror waiting --json"))
+	require.Contains(t, s.run(0, "mirror pull docker.io/app:1"), first)
+	require.Regexp(t, `^TAG +SERVED +WAITING +UNTIL\ndocker.io/library/app:1 .*`+first[7:19]+`.*`+fix[7:19]+`.*Z\n$`, s.run(0, "mirror waiting"))
+	list := decodeAs[mirroradmin.WaitingList](t, s.run(0, "mirror waiting --json"))
 	require.Equal(t, 72*time.Hour, list.Images[0].Until.Sub(list.Images[0].Since))
 
-	require.Contains(t, run(cli.StatusUsage, "mirror release docker.io/app"), "name the tag")
-	require.Contains(t, run(cli.StatusUsage, "mirror release shop/app:1"), "is not mirrored")
-	require.Contains(t, run(0, "mirror release docker.io/app:1@"+fix[7:19]), "docker.io/library/app:1 now serves "+fix+"\n")
-	require.Contains(t, run(0, "mirror release --json docker.io/app:1@"+fix), fix)
-	require.Contains(t, run(0, "ls --json docker.io/library/app"), fix)
-	require.JSONEq(t, `{"images": []}`, run(0, "mirror waiting --json"))
-	run(0, "fsck")
+	require.Contains(t, s.run(cli.StatusUsage, "mirror release docker.io/app"), "name the tag")
+	require.Contains(t, s.run(cli.StatusUsage, "mirror release shop/app:1"), "is not mirrored")
+	require.Contains(t, s.run(0, "mirror release docker.io/app:1@"+fix[7:19]), "docker.io/library/app:1 now serves "+fix+"\n")
+	require.Contains(t, s.run(0, "mirror release --json docker.io/app:1@"+fix), fix)
+	require.Contains(t, s.run(0, "ls --json docker.io/library/app"), fix)
+	require.JSONEq(t, `{"images": []}`, s.run(0, "mirror waiting --json"))
+	s.run(0, "fsck")
 	require.Regexp(t, `"action":"mirror release",.*`+fix, filetest.Read(t, audit))
 }

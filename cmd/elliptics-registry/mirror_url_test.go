@@ -1,7 +1,6 @@
 package main
 
 import (
-	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
@@ -26,10 +25,8 @@ func (s *runningSite) mirror(user, command string, args ...string) result {
 
 // restartWith restarts the registry with a replacement in its configuration.
 func (s *runningSite) restartWith(old, replacement string) {
-	s.stop()
-	s.client.CloseIdleConnections()
-	s.config = strings.Replace(s.config, old, replacement, 1)
-	s.write("registry.yml", s.config)
+	s.shutDown()
+	s.configure(old, replacement)
 	require.NoError(s.t, s.start())
 }
 
@@ -93,14 +90,10 @@ func TestHijackedImageManual(t *testing.T) {
 
 	blocked := "docker.io/library/alpine@" + string(hijacked)
 	for name, limit := range map[string]string{"puller": "--actions pull", "narrow": "--repositories docker.io/**", "outsider": "--repositories prod/**"} {
-		var token newToken
-		s.json(0, "token create --for root "+limit, &token)
-		s.write(name, token.Secret)
+		s.write(name, s.token("root "+limit))
 	}
 	for _, user := range []string{"ci", "puller", "narrow"} {
-		r := s.mirror(user, "unblock", blocked)
-		require.Equal(t, cli.StatusUsage, r.status, user)
-		require.Contains(t, r.message(t), "requires the admin permission", user)
+		s.mirror(user, "unblock", blocked).expectError(t, cli.StatusUsage, "requires the admin permission")
 	}
 	require.Contains(t, s.mirror("narrow", "blocked").out, blocked)
 	require.JSONEq(t, `{"blocked": []}`, s.mirror("outsider", "blocked", "--json").out)
@@ -118,13 +111,18 @@ func TestHijackedImageManual(t *testing.T) {
 	require.Contains(t, audit, `"action":"mirror unblock","denied":true,"user":"ci"`)
 }
 
+// olderRegistry returns the URL of a registry that lacks every page.
+func olderRegistry(t *testing.T) string {
+	older := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		http.Error(w, `{"error": "There is no such page."}`, http.StatusNotFound)
+	}))
+	t.Cleanup(older.Close)
+	return older.URL
+}
+
 func TestMirrorURLMistakes(t *testing.T) {
 	t.Parallel()
-	older := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		w.WriteHeader(http.StatusNotFound)
-		fmt.Fprint(w, `{"error": "There is no such page."}`)
-	}))
-	defer older.Close()
+	older := olderRegistry(t)
 	token := filetest.Temp(t, "token", "s3cr3t")
 	for _, c := range []struct {
 		args   string
@@ -138,8 +136,7 @@ func TestMirrorURLMistakes(t *testing.T) {
 		{"waiting URL --data dir", cli.StatusUsage, "cannot be combined"},
 		{"block mirror.example.com docker.io/app", cli.StatusUsage, "https://"},
 	} {
-		r := runCommand(t, append(strings.Fields("mirror "+strings.Replace(c.args, "URL", older.URL, 1)), "--token-file", token)...)
-		require.Equal(t, c.status, r.status, c.args)
-		require.Contains(t, r.message(t), c.want, c.args)
+		r := runCommand(t, append(strings.Fields("mirror "+strings.Replace(c.args, "URL", older, 1)), "--token-file", token)...)
+		r.expectError(t, c.status, c.want)
 	}
 }

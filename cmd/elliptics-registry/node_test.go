@@ -1,10 +1,8 @@
 package main
 
 import (
-	"bufio"
 	"net"
 	"path/filepath"
-	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -46,9 +44,7 @@ func TestNodeRefusedStarts(t *testing.T) {
 		{[]string{"--sync", "soon"}, cli.StatusUsage, "--sync: "},
 	} {
 		dir := t.TempDir()
-		r := runCommand(t, append([]string{"node", "--data", filepath.Join(dir, "data")}, c.args...)...)
-		require.Equal(t, c.status, r.status, r.errOut)
-		require.Contains(t, r.message(t), c.want)
+		runCommand(t, append([]string{"node", "--data", filepath.Join(dir, "data")}, c.args...)...).expectError(t, c.status, c.want)
 		require.Empty(t, contentsOf(t, dir))
 	}
 }
@@ -61,19 +57,11 @@ func TestNodeSaysHowToListen(t *testing.T) {
 		args []string
 		says bool
 	}{{nil, true}, {[]string{"--listen", "0"}, false}} {
-		cmd := program(t, nil, append([]string{"node", "--data", filepath.Join(t.TempDir(), "data")}, c.args...)...)
-		out, err := cmd.StdoutPipe()
-		require.NoError(t, err)
-		require.NoError(t, cmd.Start())
-		lines := bufio.NewScanner(out)
-		require.True(t, lines.Scan())
-		require.Contains(t, lines.Text(), "elliptics node of groups [1] at ")
+		p := startProgram(t, nil, append([]string{"node", "--data", filepath.Join(t.TempDir(), "data")}, c.args...)...)
+		require.Contains(t, p.nextLine(""), "elliptics node of groups [1] at ")
 		if c.says {
-			require.True(t, lines.Scan())
-			require.Contains(t, lines.Text(), "--listen 127.0.0.1:1025")
+			require.Contains(t, p.nextLine(""), "--listen 127.0.0.1:1025")
 		}
-		require.NoError(t, cmd.Process.Signal(syscall.SIGTERM))
-		require.False(t, lines.Scan(), lines.Text())
-		require.NoError(t, cmd.Wait())
+		require.Empty(t, p.stop())
 	}
 }

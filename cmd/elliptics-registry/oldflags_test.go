@@ -2,7 +2,6 @@ package main
 
 import (
 	"encoding/json"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -39,25 +38,17 @@ func TestLegacyArguments(t *testing.T) {
 
 func TestLegacyFlags(t *testing.T) {
 	data := makeStore(t)
-	r := runProgram(t, nil, "garbage-collect", "-m", "--grace", "2h", "--data", data)
-	require.Zero(t, r.status, r.errOut)
+	r := runProgram(t, nil, "garbage-collect", "-m", "--grace", "2h", "--data", data).expect(t, 0)
 	require.Contains(t, r.errOut, "use a retention rule with untagged")
 	require.Contains(t, r.errOut, "storage.elliptics.keepdeleted")
 
 	file := filepath.Join(t.TempDir(), "report.json")
 	r = mustRun(t, "fsck", "--json", file, "--data", data)
 	require.Contains(t, r.out, "nothing found", "the text is printed as well")
-	report, err := os.ReadFile(file)
-	require.NoError(t, err)
-	require.True(t, json.Valid(report))
+	require.True(t, json.Valid([]byte(filetest.Read(t, file))))
 
 	config := configOf(t, data)
 	mustRun(t, "elliptics", "write", "greeting", file, "--config", config)
 	r = mustRun(t, "elliptics", "iterate", "--config", config, "--json", "--data")
 	require.Contains(t, r.out, `"data":"`)
-}
-
-// configOf writes a configuration file for a data directory and returns its path.
-func configOf(t *testing.T, data string) string {
-	return filetest.Temp(t, "registry.yml", "version: 0.1\nstorage: {elliptics: {embedded: "+data+"}}\n")
 }

@@ -1,16 +1,15 @@
 package main
 
 import (
-	"log/slog"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -18,13 +17,10 @@ import (
 // withImageStore opens the image store in a data directory with the given clock, and calls do.
 func withImageStore(t *testing.T, dir string, now func() time.Time, trace kv.Tracer, do func(*images.Store)) {
 	t.Helper()
-	settings, err := config.Default(dir)
-	require.NoError(t, err)
+	settings := servertest.Default(t, dir)
 	settings.Storage.Sync = "none"
-	s, err := backend.OpenForTool(t.Context(), settings.Storage, slog.New(slog.DiscardHandler))
-	require.NoError(t, err)
-	defer func() { require.NoError(t, s.Close()) }()
-	require.NoError(t, s.WaitForTool(t.Context()))
+	s, closeStorage := servertest.OpenStorage(t, settings.Storage)
+	defer closeStorage()
 	groups := groups.New(s.Client, groups.OptionsFor(settings.Storage.Driver))
 	groups.Trace(trace)
 	files, err := store.New(groups, store.Options{Now: now})
@@ -35,14 +31,10 @@ func withImageStore(t *testing.T, dir string, now func() time.Time, trace kv.Tra
 	do(store)
 }
 
-// fillStorage opens the storage as a registry does, and calls fill before closing it.
+// fillStorage opens the storage, and calls fill before closing it.
 func fillStorage(t *testing.T, p config.Parameters, fill func(*pusher)) {
 	t.Helper()
-	opened, err := backend.Open(t.Context(), p, slog.New(slog.DiscardHandler))
-	require.NoError(t, err)
-	defer func() { require.NoError(t, opened.Close()) }()
-	require.NoError(t, opened.WaitForTool(t.Context()))
-	store, err := images.New(opened.Store(), images.Options{})
-	require.NoError(t, err)
-	fill(&pusher{t, store})
+	opened, closeStorage := servertest.OpenStorage(t, p)
+	defer closeStorage()
+	fill(&pusher{t, servertest.Images(t, opened)})
 }

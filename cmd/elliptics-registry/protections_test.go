@@ -39,8 +39,8 @@ func TestEveryCommandObeysTheRegistrysProtections(t *testing.T) {
 	other, _ := stopped(t, func(p *pusher) { p.image("shop/app", "imported", "anna", "imported", nil) })
 	export, file := filepath.Join(other, "export"), filepath.Join(dir, "registry.yml")
 	require.Zero(t, runIn(t, other, "export", export).status)
-	editFile(t, file, "sync: none", "sync: none, keepdeleted: 240h")
-	editFile(t, file, "  retention:", "  quotas: [{name: one, repositories: [shop/app], tags: 1}]\n  retention:")
+	servertest.Edit(t, file, "sync: none", "sync: none, keepdeleted: 240h")
+	servertest.Edit(t, file, "  retention:", "  quotas: [{name: one, repositories: [shop/app], tags: 1}]\n  retention:")
 	serveOnce(t, file, func(*server.Server) {})
 	run := func(line string) result {
 		return runCommand(t, append(strings.Fields(line), "--data", settings.Storage.Embedded)...)
@@ -104,7 +104,7 @@ func TestProtectionsFollowTheConfiguration(t *testing.T) {
 	remove := func() result { return runCommand(t, "rm", "team/app:v1", "--dry-run", "--data", data) }
 	serveOnce(t, file, func(registry *server.Server) {
 		require.Equal(t, cli.StatusProblems, remove().status)
-		editFile(t, file, transcriptRules, "")
+		servertest.Edit(t, file, transcriptRules, "")
 		reloadServer(t, registry)
 		require.Zero(t, remove().status)
 	})

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"fmt"
 	"path/filepath"
 	"testing"
 
@@ -33,7 +32,7 @@ func TestImportSkipsPurgedContent(t *testing.T) {
 		t.Helper()
 		r := runIn(t, dir, args...)
 		require.Equal(t, status, r.status, "%v: %+v", args, r)
-		return fmt.Sprintf("%+v", r)
+		return r.text()
 	}
 	backup := filepath.Join(t.TempDir(), "backup")
 	run(0, "export", backup)

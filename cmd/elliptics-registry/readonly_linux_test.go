@@ -38,8 +38,7 @@ func TestReadOnlyFileSystem(t *testing.T) {
 		require.NotZero(t, r.status, args)
 		require.Contains(t, r.errOut, "read-only", args)
 	}
-	r := runIn(t, dir, "serve", "--listen", "0")
-	require.Equal(t, cli.StatusProblems, r.status)
+	r := runIn(t, dir, "serve", "--listen", "0").expect(t, cli.StatusProblems)
 	require.Contains(t, r.errOut, "read-only file system")
 	require.Empty(t, contentsOf(t, os.TempDir()))
 }

@@ -2,11 +2,9 @@ package main
 
 import (
 	"net/http"
-	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -32,10 +30,10 @@ func TestOlderDiskIsNotReady(t *testing.T) {
 	p := live.serve()
 	first := p.image("shop/app", "1.0", "anna", "the first app", nil)
 	leak := p.image("shop/app", "leak", "anna", "a password", nil)
-	token := strings.TrimSpace(runIn(t, live.dir, "token", "create", "--for", "robot:leaked").out)
+	token := live.token("robot:leaked")
 	live.run(0, "bucket sync")
 	live.stop()
-	require.NoError(t, os.CopyFS(filepath.Join(older.dir, "data"), os.DirFS(filepath.Join(live.dir, "data"))))
+	live.copyDataTo(older)
 	second := live.serve().image("shop/app", "2.0", "anna", "the second app", nil)
 	live.run(0, "token revoke "+token)
 	live.run(0, "purge --yes shop/app@"+string(leak.Digest))
@@ -79,13 +77,10 @@ func TestOlderDiskLosesNoDecision(t *testing.T) {
 	fake := s3test.NewServer(t)
 	live, older, next := newBucketSite(t, fake), newBucketSite(t, fake), newRecoveringSite(t, fake)
 	leak := live.serve().image("shop/app", "leak", "anna", "a password", nil)
-	create := func(name string) string {
-		return strings.TrimSpace(runIn(t, live.dir, "token", "create", "--for", name).out)
-	}
-	revokedLater, revokedOnDisk, kept := create("robot:later"), create("robot:disk"), create("robot:kept")
+	revokedLater, revokedOnDisk, kept := live.token("robot:later"), live.token("robot:disk"), live.token("robot:kept")
 	live.run(0, "bucket sync")
 	live.stop()
-	require.NoError(t, os.CopyFS(filepath.Join(older.dir, "data"), os.DirFS(filepath.Join(live.dir, "data"))))
+	live.copyDataTo(older)
 	live.run(0, "token revoke "+revokedLater)
 	live.run(0, "bucket sync")
 
@@ -166,24 +161,11 @@ func TestStagingCopyDoesNotTakeOver(t *testing.T) {
 func TestGroupsWithoutBucketHonorARestore(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	fake := s3test.NewServer(t)
-	original := newBucketSite(t, fake)
-	app := original.serve().image("shop/app", "1.0", "anna", "the app", nil)
-	original.run(0, "bucket sync")
-	original.stop()
-
+	fake, app := newBackup(t)
 	groups := ellipticstest.Start(t, 1, 2, 3)
 	tool, site := newGroupsSite(t, fake, groups, ""), newGroupsSite(t, fake, groups, "")
 	site.configure("bucket: {", "#bucket: {")
-	var blobWasRead atomic.Bool
-	fake.Intercept(func(w http.ResponseWriter, r *http.Request) bool {
-		blobWasRead.CompareAndSwap(false, isBlobRequest(r, http.MethodGet))
-		fails := blobWasRead.Load() && strings.HasSuffix(r.URL.Path, "registry.json")
-		if fails {
-			w.WriteHeader(http.StatusForbidden)
-		}
-		return fails
-	})
+	interruptRestore(fake)
 	tool.run(cli.StatusIncomplete, "restore s3://images/production --drill")
 	fake.Intercept(nil)
 	require.ErrorIs(t, site.start(), bucket.ErrUnfinished)
@@ -201,7 +183,7 @@ func TestCloneIsToldToUseAnotherPrefix(t *testing.T) {
 	app := production.serve().image("shop/app", "1.0", "anna", "the app", nil)
 	production.run(0, "bucket sync")
 	production.stop()
-	require.NoError(t, os.CopyFS(filepath.Join(clone.dir, "data"), os.DirFS(filepath.Join(production.dir, "data"))))
+	production.copyDataTo(clone)
 	production.serve().image("shop/app", "2.0", "anna", "the next app", nil)
 	production.run(0, "bucket sync")
 

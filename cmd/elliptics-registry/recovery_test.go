@@ -22,6 +22,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
 
 // newRecoveringSite returns a site whose configuration names a bucket and sets bucket.restore, so
@@ -32,9 +33,16 @@ func newRecoveringSite(t *testing.T, fake *s3test.Server) *bucketSite {
 	return site
 }
 
-// configure replaces a text in the configuration.
+// configure changes the configuration as servertest.Edit does.
 func (s *bucketSite) configure(old, replacement string) {
-	editFile(s.t, filepath.Join(s.dir, "registry.yml"), old, replacement)
+	servertest.Edit(s.t, s.file(), old, replacement)
+}
+
+// enableAudit adds an audit log to the configuration, and returns its path.
+func (s *bucketSite) enableAudit() string {
+	file := filepath.Join(s.dir, "audit.log")
+	s.configure("log: {", "log: {audit: "+file+", ")
+	return file
 }
 
 // startInBackground starts the registry, and waits only until it answers /livez. It returns a
@@ -121,11 +129,7 @@ func TestEmptyRegistryWaitsForItsBucket(t *testing.T) {
 // itself.
 func TestEmptyRegistryWithCorrectedPrefix(t *testing.T) {
 	t.Parallel()
-	fake := s3test.NewServer(t)
-	old := newBucketSite(t, fake)
-	app := old.serve().image("shop/app", "1.0", "anna", "the app", nil)
-	old.stop()
-
+	fake, app := newBackup(t)
 	site := newRecoveringSite(t, fake)
 	site.configure("/production", "/prod")
 	site.serve()
@@ -146,12 +150,7 @@ func TestRecoveryReportsWhatIsMissing(t *testing.T) {
 	first := p.image("shop/app", "1.0", "anna", "the first app", nil)
 	old.run(0, "bucket sync")
 	// The registry crashes after its snapshot, but before the upload of the new layer.
-	fake.Intercept(func(w http.ResponseWriter, r *http.Request) bool {
-		if isBlobRequest(r, http.MethodPut) {
-			w.WriteHeader(http.StatusForbidden)
-		}
-		return isBlobRequest(r, http.MethodPut)
-	})
+	refuseIf(fake, http.StatusForbidden, func(r *http.Request) bool { return isBlobRequest(r, http.MethodPut) })
 	pushLast := func() {
 		p.image("shop/app", "1.0", "anna", "the second app", nil)
 		for n := range 22 { // more than the status lists
@@ -195,12 +194,8 @@ func TestThrottledRecoveryFinishes(t *testing.T) {
 	s.stop()
 	const refusals = 7 // more than the attempts of an ordinary request
 	var requests atomic.Int32
-	s.fake.Intercept(func(w http.ResponseWriter, r *http.Request) bool {
-		if !strings.Contains(r.URL.Path, "/indexes/") || requests.Add(1) > refusals {
-			return false
-		}
-		w.WriteHeader(http.StatusTooManyRequests)
-		return true
+	refuseIf(s.fake, http.StatusTooManyRequests, func(r *http.Request) bool {
+		return strings.Contains(r.URL.Path, "/indexes/") && requests.Add(1) <= refusals
 	})
 	s.bucketSite = newRecoveringSite(t, s.fake)
 	require.NoError(t, s.start())
@@ -273,12 +268,7 @@ func TestRecoveryLeavesLostBlobsToTheOperator(t *testing.T) {
 
 func TestReadOnlyRecoveryNeverWrites(t *testing.T) {
 	t.Parallel()
-	fake := s3test.NewServer(t)
-	old := newBucketSite(t, fake)
-	app := old.serve().image("shop/app", "1.0", "anna", "the app", nil)
-	old.run(0, "bucket sync")
-	old.stop()
-
+	fake, app := newBackup(t)
 	var writes atomic.Int64
 	fake.Intercept(func(_ http.ResponseWriter, r *http.Request) bool {
 		if r.Method != http.MethodGet && r.Method != http.MethodHead {
@@ -302,11 +292,7 @@ func TestReadOnlyRecoveryNeverWrites(t *testing.T) {
 func TestEmptyClusterOnUsedBucket(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	fake := s3test.NewServer(t)
-	old := newBucketSite(t, fake)
-	app := old.serve().image("shop/app", "1.0", "anna", "the app", nil)
-	old.run(0, "bucket sync")
-	old.stop()
+	fake, app := newBackup(t)
 	secret := filetest.Temp(t, "secret", peers.NewSecret())
 	newMember := func() *bucketSite {
 		site := newBucketSite(t, fake)

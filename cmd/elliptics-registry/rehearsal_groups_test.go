@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -15,7 +14,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
@@ -26,19 +24,15 @@ import (
 func TestWipeBeforeLastGroupStarts(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	dir, addresses := t.TempDir(), unusedAddresses(t, 4)
+	addresses := unusedAddresses(t, 3)
 	start := func(group uint32) *node.Node {
-		n, err := node.OpenDir(t.TempDir(), []uint32{group}, node.Config{Listen: addresses[group], Sync: node.SyncNone, MinFree: 1, Logger: slog.New(slog.DiscardHandler)})
+		n, err := node.OpenDir(t.TempDir(), []uint32{group}, node.Config{Listen: addresses[group-1], Sync: node.SyncNone, MinFree: 1, Logger: slog.New(slog.DiscardHandler)})
 		require.NoError(t, err)
 		t.Cleanup(func() { _ = n.Close() })
 		return n
 	}
-	m := &testMember{t: t, config: filepath.Join(dir, "config.yml"), base: "http://" + addresses[0]}
-	filetest.Write(t, m.config, fmt.Sprintf("version: 0.1\nhttp: {addr: %q}\nstorage: {elliptics: {nodes: %q, groups: [1, 2, 3], checktimeout: 1s}}\n",
-		addresses[0], strings.Join(addresses[1:], " ")))
 	wiped, intact := start(1), start(2)
-	m.start()
-	m.await("/readyz")
+	m := startMembers(t, "", fmt.Sprintf("nodes: %q, groups: [1, 2, 3], checktimeout: 1s", strings.Join(addresses, " ")))[0]
 	image := pushTestImage(t, []*testMember{m})
 
 	require.NoError(t, wiped.Close())
@@ -46,11 +40,10 @@ func TestWipeBeforeLastGroupStarts(t *testing.T) {
 	start(3)
 	var ready result
 	require.Eventually(t, func() bool {
-		_, ready.out, _ = m.get("/readyz", "")
+		ready.out = m.get("/readyz", "").Text()
 		return strings.Contains(ready.out, "no backfill can run")
 	}, storeTimeout, 50*time.Millisecond)
-	status, _, _ := m.get("/v2/app/manifests/latest", "")
-	require.Equal(t, http.StatusServiceUnavailable, status)
+	require.Equal(t, http.StatusServiceUnavailable, m.get("/v2/app/manifests/latest", "").StatusCode)
 
 	require.Contains(t, ready.out, "dnet_recovery")
 	m.run(0, ready.advised(t, "scrub --accept-loss")...)
@@ -65,12 +58,7 @@ func TestWipeBeforeLastGroupStarts(t *testing.T) {
 // stoppedRegistryOn returns a stopped registry that has stored app:latest on the nodes, and a
 // session for its records in group 1.
 func stoppedRegistryOn(t *testing.T, nodes *ellipticstest.Cluster, groups string) (*testMember, *elliptics.Session) {
-	address := unusedAddresses(t, 1)[0]
-	m := &testMember{t: t, config: filepath.Join(t.TempDir(), "config.yml"), base: "http://" + address}
-	filetest.Write(t, m.config, fmt.Sprintf("version: 0.1\nhttp: {addr: %q}\nstorage: {elliptics: {nodes: %q, groups: %s, checktimeout: 1s}}\n",
-		address, strings.Join(nodes.Remotes(), " "), groups))
-	m.start()
-	m.await("/readyz")
+	m := startMembers(t, "", nodesOf(nodes)+", checktimeout: 1s, groups: "+groups)[0]
 	pushTestImage(t, []*testMember{m})
 	m.run(0, "merge")
 	m.kill()
@@ -102,7 +90,7 @@ func (m *testMember) requireRestoredBy(status result, commands ...string) {
 	m.start()
 	m.await("/v2/app/manifests/latest")
 	m.await("/v2/app/tags/list")
-	_, tags, _ := m.get("/v2/app/tags/list", "")
+	tags := m.get("/v2/app/tags/list", "").Text()
 	require.Contains(m.t, tags, `"latest"`)
 }
 
@@ -122,7 +110,7 @@ func TestAdviceAfterDnetRecoveryMerge(t *testing.T) {
 	status := m.startAfterDnetRecovery()
 	reason := "node " + wiped.Remote + " has lost its records"
 	require.Contains(t, status.out, reason)
-	_, ready, _ := m.get("/readyz", "")
+	ready := m.get("/readyz", "").Text()
 	require.Contains(t, ready, reason)
 	m.requireRestoredBy(status, "merge --gone", "fsck --repair")
 }

@@ -15,12 +15,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/local"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -104,7 +104,7 @@ func TestSurvivorsLackALayer(t *testing.T) {
 	complete.run(0, "export", filepath.Join(dir, "complete"))
 	recovered.run(0, "import", filepath.Join(dir, "complete"))
 	recovered.run(0, fsck...)
-	require.Equal(t, http.StatusOK, first(recovered.get(layer, "")))
+	require.Equal(t, http.StatusOK, recovered.get(layer, "").StatusCode)
 
 	refused := runProgram(t, nil, "serve", "--config", lacking.config)
 	rejoin := refused.advised(t, "cluster rejoin --export")
@@ -167,11 +167,8 @@ func TestRunbookDataFilesAreMissing(t *testing.T) {
 	t.Parallel()
 	m := startSite(t, "embedded", "")[0]
 	pushTestImage(t, []*testMember{m})
-	require.NoError(t, m.process.Process.Signal(os.Interrupt))
-	require.NoError(t, m.process.Wait())
-	segments, err := filepath.Glob(filepath.Join(m.data, "group-1", "*.seg"))
-	require.NoError(t, err)
-	require.NoError(t, os.Remove(segments[0]))
+	m.stop()
+	require.NoError(t, os.Remove(firstSegment(t, m.data)))
 
 	refused := runProgram(t, nil, "serve", "--config", m.config)
 	require.Contains(t, refused.errOut, "--accept-loss")
@@ -198,13 +195,8 @@ func TestRecoverWithMissingData(t *testing.T) {
 	// is not the image's tag.
 	m.api().PushBlob("other", registrytest.Layer("the last write"))
 	members[1].kill()
-	require.NoError(t, m.process.Process.Signal(os.Interrupt))
-	require.NoError(t, m.process.Wait())
-	segments, err := filepath.Glob(filepath.Join(m.data, "group-1", "*.seg"))
-	require.NoError(t, err)
-	info, err := os.Stat(segments[0])
-	require.NoError(t, err)
-	require.NoError(t, os.Truncate(segments[0], info.Size()-1))
+	m.stop()
+	cutLastByte(t, firstSegment(t, m.data))
 
 	refused := runProgram(t, nil, "cluster", "recover", "--config", m.config)
 	require.NotZero(t, refused.status)
@@ -221,18 +213,13 @@ func TestNodeIsGone(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 1, 2, 3)
 	dir := t.TempDir()
-	tool := &testMember{t: t, config: filepath.Join(dir, "config.yml")}
-	configure := func(nodes []string) {
-		text := "version: 0.1\nstorage: {elliptics: {nodes: [" + strings.Join(nodes, ", ") + "], groups: [1, 2, 3], checktimeout: 100ms}}\n"
-		filetest.Write(t, tool.config, text)
-	}
-	configure(c.Remotes())
+	tool := &testMember{t: t, config: configWith(t, nodesOf(c)+", groups: [1, 2, 3], checktimeout: 100ms")}
 	source := stored(t, "[1]", func(p *pusher) { p.image("shop/app", "1.0", "anna", "the app", nil) })
 	mustRun(t, "export", filepath.Join(dir, "images"), "--config", source)
 	tool.run(0, "import", filepath.Join(dir, "images"))
 	tool.run(0, "merge")
 
-	configure(slices.Delete(c.Remotes(), 1, 2))
+	servertest.Edit(t, tool.config, c.Remote(1)+", ", "")
 	c.Stop(1)
 	tool.run(0, tool.run(cli.StatusIncomplete, "scrub").advised(t, "merge --gone")...)
 	tool.run(0, "scrub")

@@ -1,10 +1,8 @@
 package main
 
 import (
-	"bufio"
 	"os"
 	"path/filepath"
-	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -25,22 +23,13 @@ func TestUnmountedDisk(t *testing.T) {
 			args := append(words, "--data", data, "--remember", file)
 			starts := func() {
 				t.Helper()
-				cmd := program(t, nil, args...)
-				out, err := cmd.StdoutPipe()
-				require.NoError(t, err)
-				require.NoError(t, cmd.Start())
-				lines := bufio.NewScanner(out)
-				require.True(t, lines.Scan())
-				require.NoError(t, cmd.Process.Signal(syscall.SIGTERM))
-				for lines.Scan() {
-					continue
-				}
-				require.Zero(t, status(t, cmd.Wait()))
+				p := startProgram(t, nil, args...)
+				p.nextLine("")
+				p.stop()
 			}
 			refused := func() {
 				t.Helper()
-				r := runProgram(t, nil, args...)
-				require.Equal(t, cli.StatusProblems, r.status)
+				r := runProgram(t, nil, args...).expect(t, cli.StatusProblems)
 				require.Contains(t, r.errOut, data+" held a store before, but is now empty: mount its disk or restore it; for a new, empty store, or to recover from a bucket, remove "+file)
 			}
 			starts()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/certs"
@@ -33,17 +34,14 @@ func TestRenewCertificate(t *testing.T) {
 	}
 	requireRenewal := func(client *x509.CertPool) {
 		before := served()
-		r := renew()
-		require.Zero(t, r.status, r.errOut)
+		renew().expect(t, 0)
 		require.NotEqual(t, before.SerialNumber, served().SerialNumber)
 		_, err := served().Verify(x509.VerifyOptions{DNSName: host, Roots: client})
 		require.NoError(t, err)
 	}
 	requireRefusal := func(want string, flags ...string) {
 		before := contentsOf(t, filepath.Dir(settings.File))
-		r := renew(flags...)
-		require.Equal(t, cli.StatusProblems, r.status)
-		require.Contains(t, r.message(t), want)
+		renew(flags...).expectError(t, cli.StatusProblems, want)
 		require.Equal(t, before, contentsOf(t, filepath.Dir(settings.File)))
 	}
 	requireRenewal(install())
@@ -51,10 +49,10 @@ func TestRenewCertificate(t *testing.T) {
 	// Earlier versions wrote a certificate without a CA.
 	cert, key, err := certs.SelfSigned(host)
 	require.NoError(t, err)
-	require.NoError(t, os.WriteFile(files.Key, key, 0o600))
-	require.NoError(t, os.WriteFile(files.Certificate, append(key, cert...), 0o600))
+	filetest.Write(t, files.Key, key)
+	filetest.Write(t, files.Certificate, append(key, cert...))
 	requireRefusal("also holds the private key", "--new-ca")
-	require.NoError(t, os.WriteFile(files.Certificate, cert, 0o600))
+	filetest.Write(t, files.Certificate, cert)
 	requireRefusal("does not belong to the certificate")
 	require.NoError(t, os.Remove(files.Certificate+caKeySuffix))
 	requireRefusal("add --new-ca")

@@ -18,7 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
-	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
@@ -34,9 +34,7 @@ func TestToolsRefuseMistakes(t *testing.T) {
 		{[]string{"fsck", "--data", dir, "--repair", "--dry-run"}, "cannot be combined"},
 		{[]string{"fsck", "--data", dir, "--grace", "1h"}, "at least 24h0m0s is needed"},
 	} {
-		_, err := output(c.args...)
-		require.ErrorContains(t, err, c.want, c.args)
-		require.Equal(t, cli.StatusUsage, cli.ExitStatus(err), c.args)
+		runCommand(t, c.args...).expectError(t, cli.StatusUsage, c.want)
 	}
 	require.Empty(t, contentsOf(t, dir))
 }
@@ -44,9 +42,7 @@ func TestToolsRefuseMistakes(t *testing.T) {
 // makeStore creates a store without any images.
 func makeStore(t *testing.T) (dir string) {
 	dir = filepath.Join(t.TempDir(), "data")
-	settings, err := config.Default(dir)
-	require.NoError(t, err)
-	newStore(t, settings.Storage)
+	newStore(t, servertest.Default(t, dir).Storage)
 	return dir
 }
 
@@ -80,8 +76,7 @@ func TestToolsNeedAStore(t *testing.T) {
 			require.NoError(t, os.MkdirAll(filepath.Join(other, "group-photos"), 0o700))
 			for _, wrong := range []string{missing, empty, other} {
 				r := runCommand(t, tool, "--data", wrong)
-				require.Equal(t, cli.StatusUsage, r.status, r.errOut)
-				require.Contains(t, r.message(t), "no registry data")
+				r.expectError(t, cli.StatusUsage, "no registry data")
 				require.Contains(t, r.errOut, wrong)
 				require.Empty(t, r.out)
 			}
@@ -90,9 +85,7 @@ func TestToolsNeedAStore(t *testing.T) {
 
 			store := makeStore(t)
 			t.Setenv("REGISTRY_STORAGE_ELLIPTICS_GROUPS", "1 2")
-			r := runCommand(t, tool, "--data", store)
-			require.Equal(t, cli.StatusUsage, r.status, r.errOut)
-			require.Contains(t, r.message(t), "has groups [1], but not group 2")
+			runCommand(t, tool, "--data", store).expectError(t, cli.StatusUsage, "has groups [1], but not group 2")
 			require.NoDirExists(t, filepath.Join(store, "group-2"))
 		})
 	}
@@ -108,16 +101,12 @@ func TestToolsOnAnEmptyRegistry(t *testing.T) {
 	onStore(t, dir, func(context.Context, *elliptics.Session) {})
 	report := filepath.Join(t.TempDir(), "report.json")
 	for _, tool := range []string{"fsck", "scrub"} {
-		out, err := output(tool, "--data", dir, "--report", report)
-		require.NoError(t, err)
-		require.Contains(t, out, "nothing found")
+		require.Contains(t, mustRun(t, tool, "--data", dir, "--report", report).out, "nothing found")
 		r := decodeAs[fsck.Report](t, filetest.Read(t, report))
 		require.Equal(t, tool, r.Command)
 		require.True(t, r.Complete)
 	}
-	out, err := output("garbage-collect", "--data", dir)
-	require.NoError(t, err)
-	require.Contains(t, out, "removed 0 chunks")
+	require.Contains(t, mustRun(t, "garbage-collect", "--data", dir).out, "removed 0 chunks")
 }
 
 // A user other than the registry's owner is told which user can run the commands.
@@ -147,8 +136,7 @@ func TestToolsOfAnotherUser(t *testing.T) {
 // The address of a leaving node may omit the address family, as it may in the configuration.
 func TestMergeLeave(t *testing.T) {
 	c := ellipticstest.Start(t, 1, 1)
-	text := "version: 0.1\nstorage: {elliptics: {nodes: [" + strings.Join(c.Remotes(), ", ") + "], groups: [1]}}\n"
-	file := filetest.Temp(t, "config.yml", text)
+	file := configWith(t, nodesOf(c)+", groups: [1]")
 	for given, want := range map[string]string{
 		"127.0.0.1:1":   "--leave 127.0.0.1:1:2: no group has a node with this address",
 		"127.0.0.1:1:2": "--leave 127.0.0.1:1:2: no group has a node with this address",
@@ -175,11 +163,9 @@ func TestMergeLeaveStatus(t *testing.T) {
 		_, err := s.WriteData(t.Context(), s.Key(fmt.Sprint(i)), []byte("theirs"))
 		require.NoError(t, err)
 	}
-	text := "version: 0.1\nstorage: {elliptics: {nodes: [" + strings.Join(c.Remotes(), ", ") + "], groups: [1], checktimeout: 100ms}}\n"
-	file := filetest.Temp(t, "config.yml", text)
+	file := configWith(t, nodesOf(c)+", groups: [1], checktimeout: 100ms")
 	leave := []string{"merge", "--config", file, "--leave", c.Remote(1)}
-	r := runCommand(t, leave...)
-	require.Equal(t, cli.StatusProblems, r.status, r.errOut)
+	r := runCommand(t, leave...).expect(t, cli.StatusProblems)
 	require.Contains(t, r.errOut, c.Remote(1)+" cannot be stopped yet")
 	require.Contains(t, r.out, "merge --leave "+c.Remote(1)+" --all-namespaces")
 	require.NotContains(t, r.out, "may be stopped")
@@ -193,7 +179,7 @@ func TestToolsNameNodesThatAreDown(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 3)
-	file := filetest.Temp(t, "config.yml", "version: 0.1\nstorage: {elliptics: {nodes: ["+strings.Join(c.Remotes(), ", ")+"], groups: [1, 2, 3]}}\n")
+	file := configWith(t, nodesOf(c)+", groups: [1, 2, 3]")
 	run := func(args ...string) result { return runCommand(t, append(args, "--config", file)...) }
 	require.Zero(t, run("ls").status)
 	const wayOut = "; start the nodes that are down and try again"

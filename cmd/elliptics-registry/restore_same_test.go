@@ -7,7 +7,6 @@ import (
 	"maps"
 	"math/rand/v2"
 	"net/http"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -20,11 +19,9 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
-	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -39,6 +36,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/delay"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -104,12 +102,10 @@ func TestRestoredRegistryIsTheSame(t *testing.T) {
 }
 
 func newSiteWithRules(t *testing.T, fake *s3test.Server, bucketKeys string) *bucketSite {
-	site := newBucketSite(t, fake)
-	file := filepath.Join(site.dir, "registry.yml")
-	text := filetest.Read(t, file)
-	edit := strings.NewReplacer("embedded: ", "reviewwindow: "+distantWindow()+", embedded: ", "bucket: {", "bucket: {"+bucketKeys, "DIR", site.dir)
-	filetest.Write(t, file, edit.Replace(text+sameRules))
-	filetest.Write(t, filepath.Join(site.dir, "htpasswd"), usersWith(t, "s3cr3t", "anna"))
+	site := newSite(t, servertest.BucketSection(fake.Options)+sameRules)
+	site.configure("embedded: ", "reviewwindow: "+distantWindow()+", embedded: ")
+	site.configure("bucket: {", "bucket: {"+bucketKeys)
+	site.configure("DIR/htpasswd", site.write("htpasswd", usersWith(t, "s3cr3t", "anna")))
 	return site
 }
 
@@ -146,8 +142,7 @@ func writeRandomHistory(t *testing.T, site *bucketSite, seed int) (questions []s
 	var past atomic.Int64
 	past.Store(int64(steps*stepLength + quietDays*24*time.Hour))
 	now := func() time.Time { return time.Now().Add(-time.Duration(past.Load())) }
-	settings, err := config.Load(filepath.Join(site.dir, "registry.yml"))
-	require.NoError(t, err)
+	settings := servertest.Load(t, site.file())
 	withImageStore(t, settings.Storage.Embedded, now, nil, func(s *images.Store) {
 		records := s.DB().Records()
 		imagestest.CollectedUntil(t, records, now())
@@ -370,8 +365,7 @@ var mayDiffer = regexp.MustCompile(strings.Join([]string{
 // answers sends each question, which is a JSON API path or a command line, to the running registry,
 // and returns the output for each question.
 func (s *bucketSite) answers(questions []string) map[string]string {
-	opened, err := images.New(s.storage.Store(), images.Options{})
-	require.NoError(s.t, err)
+	opened := servertest.Images(s.t, s.storage)
 	answers := make(map[string]string)
 	for _, question := range questions {
 		var answer string

@@ -58,9 +58,7 @@ func newRunningSite(t *testing.T, upstream string) *runningSite {
 	})
 	require.NoError(t, s.start())
 	for _, user := range []string{"root", "ci", "robot:k8s", "robot:other"} {
-		var token newToken
-		s.json(0, "token create --for "+user, &token)
-		s.write(strings.TrimPrefix(user, "robot:"), token.Secret)
+		s.write(strings.TrimPrefix(user, "robot:"), s.token(user))
 	}
 	return s
 }

@@ -5,8 +5,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 )
 
 // Messages about a configuration do not quote a secret, even if the secret's value is the mistake.
@@ -26,8 +24,7 @@ func TestConfigurationMistakesRevealNoSecret(t *testing.T) {
 	check := func(templates []string, values ...string) {
 		for _, template := range templates {
 			for _, value := range values {
-				text := "version: 0.1\nstorage: {elliptics: {embedded: /data}}\n" + fmt.Sprintf(template, value)
-				file := filetest.Temp(t, "config.yml", text)
+				file := configOf(t, "/data", fmt.Sprintf(template, value))
 				r := runCommand(t, "check-config", file)
 				require.Contains(t, r.out+r.errOut, file, "the command has read the file")
 			}

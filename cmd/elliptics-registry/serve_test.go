@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"bytes"
 	"context"
 	"fmt"
@@ -12,13 +11,11 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
@@ -26,8 +23,7 @@ import (
 
 // greeting returns the lines that "serve" prints at startup.
 func greeting(t *testing.T, data, network, addr string, change ...func(*config.HTTP)) []string {
-	s, err := config.Default(data)
-	require.NoError(t, err)
+	s := servertest.Default(t, data)
 	s.Config.HTTP.Net, s.Config.HTTP.Addr = network, addr
 	for _, f := range change {
 		f(&s.Config.HTTP)
@@ -73,44 +69,21 @@ func TestListenAddress(t *testing.T) {
 // If --listen has only a port, the registry listens on localhost.
 func TestServeOnPort(t *testing.T) {
 	t.Parallel()
-	cmd := program(t, nil, "serve", "--listen", "0")
-	out, err := cmd.StdoutPipe()
-	require.NoError(t, err)
-	require.NoError(t, cmd.Start())
-	lines := bufio.NewScanner(out)
-	for lines.Scan() && !strings.Contains(lines.Text(), "push to") {
-		continue
-	}
-	require.Regexp(t, `push to    localhost:\d+,`, lines.Text())
-	require.NoError(t, cmd.Process.Signal(syscall.SIGTERM))
-	for lines.Scan() {
-		continue
-	}
-	require.Zero(t, status(t, cmd.Wait()))
-	require.DirExists(t, filepath.Join(cmd.Dir, "registry-data"))
+	p := startProgram(t, nil, "serve", "--listen", "0")
+	require.Regexp(t, `push to    localhost:\d+,`, p.nextLine("push to"))
+	p.stop()
+	require.DirExists(t, filepath.Join(p.Dir, "registry-data"))
 }
 
 // Traces can go to standard output instead of a collector.
 func TestTracesOnConsole(t *testing.T) {
 	t.Parallel()
-	cmd := program(t, []string{"OTEL_TRACES_EXPORTER=console"}, "serve", "--listen", "0")
-	out, err := cmd.StdoutPipe()
-	require.NoError(t, err)
-	require.NoError(t, cmd.Start())
-	lines := bufio.NewScanner(out)
-	for lines.Scan() && !strings.Contains(lines.Text(), "push to") {
-		continue
-	}
-	address := regexp.MustCompile(`localhost:\d+`).FindString(lines.Text())
+	p := startProgram(t, []string{"OTEL_TRACES_EXPORTER=console"}, "serve", "--listen", "0")
+	address := regexp.MustCompile(`localhost:\d+`).FindString(p.nextLine("push to"))
 	registrytest.New(t, "http://"+address).Do(http.MethodGet, "/v2/", nil)
-	require.NoError(t, cmd.Process.Signal(syscall.SIGTERM))
-	var rest strings.Builder
-	for lines.Scan() {
-		rest.WriteString(lines.Text())
-	}
-	require.Zero(t, status(t, cmd.Wait()))
-	require.Contains(t, rest.String(), `"Name":"GET /v2/"`)
-	require.Contains(t, rest.String(), `"Value":"elliptics-registry"`)
+	rest := p.stop()
+	require.Contains(t, rest, `"Name":"GET /v2/"`)
+	require.Contains(t, rest, `"Value":"elliptics-registry"`)
 }
 
 // When "serve" refuses to start, it prints the reason in one line and creates no files.
@@ -140,9 +113,7 @@ func TestRefusedStarts(t *testing.T) {
 			data := filepath.Join(dir, "data")
 			args := []string{"serve", "--data", data, "--listen", c.listen}
 			if c.http != "" {
-				text := "version: 0.1\nhttp: " + c.http + "\nstorage: {elliptics: {embedded: " + data + "}}\n" + c.more + "\n"
-				file := filetest.Temp(t, "config.yml", text)
-				args = []string{"serve", "--config", file}
+				args = []string{"serve", "--config", configOf(t, data, "http: "+c.http, c.more)}
 			}
 			for name, value := range c.env {
 				t.Setenv(name, value)
@@ -188,9 +159,7 @@ func TestStopWhileStarting(t *testing.T) {
 // than that the port is in use.
 func TestServeTwice(t *testing.T) {
 	data := t.TempDir()
-	s, err := config.Default(data)
-	require.NoError(t, err)
-	s.Config.HTTP.Addr = "127.0.0.1:0"
+	s := servertest.Default(t, data)
 	r := runCommand(t, "serve", "--data", data, "--listen", servertest.Start(t, s).Addr().String())
 	require.NotZero(t, r.status)
 	require.Contains(t, r.message(t), "data directory "+data+" is in use")

@@ -46,7 +46,6 @@ func TestSilentRegistryIsExplained(t *testing.T) {
 func TestStatusWithABrokenFileNamesAlternatives(t *testing.T) {
 	t.Parallel()
 	file := filetest.Temp(t, "config.yml", "{{{")
-	r := runProgram(t, nil, "status", "--config", file)
-	require.Equal(t, cli.StatusUsage, r.status)
+	r := runCommand(t, "status", "--config", file).expect(t, cli.StatusUsage)
 	require.Contains(t, r.errOut, "--data")
 }

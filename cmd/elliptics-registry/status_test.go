@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/base64"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -27,6 +26,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
 
 func (m *testMember) status() problemtest.Registry { return problemtest.Registry{URL: m.base} }
@@ -52,8 +52,7 @@ func TestNewRegistriesAreHealthy(t *testing.T) {
 			t.Parallel()
 			sections := fmt.Sprintf("follow: [{name: hq, url: %q}]\n", source.base)
 			if kind != "groups" {
-				o := s3test.NewServer(t).Options
-				sections += fmt.Sprintf("bucket: {url: %s, endpoint: %s, region: %s, credentials: %s}", o.URL, o.Endpoint, o.Region, o.Credentials)
+				sections += servertest.BucketSection(s3test.NewServer(t).Options)
 			}
 			members := startSite(t, kind, sections)
 			requireHealthy(t, members[0].base)
@@ -66,9 +65,8 @@ func TestStatus(t *testing.T) {
 	t.Parallel()
 	m := startSite(t, "embedded", "policy: {access: [{name: a, repositories: ['**'], push: ['robot:ci'], admin: ['robot:admin']}]}")[0]
 	token := func(owner string) (file, secret string) {
-		file, secret = filepath.Join(t.TempDir(), "token"), m.run(0, "token", "create", "--for", owner).out
-		filetest.Write(t, file, secret)
-		return file, strings.TrimSpace(secret)
+		secret = m.run(0, "token", "create", "--for", owner).out
+		return filetest.Temp(t, "token", secret), strings.TrimSpace(secret)
 	}
 	run := func(status int, args ...string) result {
 		t.Helper()
@@ -93,10 +91,7 @@ func TestStatus(t *testing.T) {
 	// Without a login of Docker, the command uses the login of Podman.
 	home := t.TempDir()
 	session := filepath.Join(home, ".config")
-	login := base64.StdEncoding.EncodeToString([]byte("robot:" + adminSecret))
-	auths := fmt.Appendf(nil, `{"auths": {%q: {"auth": %q}}}`, strings.TrimPrefix(m.base, "http://"), login)
-	require.NoError(t, os.MkdirAll(filepath.Join(session, "containers"), 0o700))
-	require.NoError(t, os.WriteFile(filepath.Join(session, "containers", "auth.json"), auths, 0o600))
+	writeWithParents(t, filepath.Join(session, "containers", "auth.json"), dockerConfig(m.base, "robot:"+adminSecret))
 	location := "XDG_RUNTIME_DIR=" + session
 	if runtime.GOOS != "linux" {
 		location = "HOME=" + home
@@ -111,13 +106,12 @@ func TestStatus(t *testing.T) {
 	require.Contains(t, run(0, "token", "revoke", m.base, leaked, "--token-file", admin).out, "of robot:ci")
 	require.Contains(t, run(cli.StatusProblems, "token", "revoke", m.base, leaked, "--token-file", admin).errOut, "already revoked")
 	require.Contains(t, run(cli.StatusUsage, "token", "revoke", leaked).errOut, "give its URL")
-	require.Contains(t, run(0, "token", "create", "--for", "robot:ci", "--data", filepath.Join(filepath.Dir(m.config), "data")).errOut, "no --config was given")
+	require.Contains(t, run(0, "token", "create", "--for", "robot:ci", "--data", m.data).errOut, "no --config was given")
 	require.Contains(t, run(cli.StatusUsage, "status", m.base, "--token-file", ci).errOut, "401")
 
 	require.NoError(t, os.Rename(m.config, m.config+".moved"))
 	require.NoError(t, m.process.Process.Signal(syscall.SIGHUP))
-	secret := filetest.Read(t, admin)
-	problemtest.Registry{URL: m.base, User: "token", Password: strings.TrimSpace(secret)}.Await(t, "config-reload-failed")
+	problemtest.Registry{URL: m.base, User: "token", Password: adminSecret}.Await(t, "config-reload-failed")
 	require.NoError(t, os.Rename(m.config+".moved", m.config))
 	require.Regexp(t, `^1 problem\nwarning  config-reload-failed  The reload .*\n +Correct the error.*\n(notice .*\n .*\n)*Version: `, run(cli.StatusProblems, "status", "--config", m.config).out)
 	status := decodeAs[problem.Status](t, run(cli.StatusProblems, "status", m.base, "--token-file", admin, "--json").out)
@@ -132,8 +126,7 @@ func TestStatus(t *testing.T) {
 func TestStatusDuringAStart(t *testing.T) {
 	t.Parallel()
 	m := startSite(t, "embedded", "policy: {access: [{name: a, repositories: ['**'], push: ['robot:ci'], admin: ['robot:admin']}]}")[0]
-	dir := filepath.Join(filepath.Dir(m.config), "data")
-	keyFile := filepath.Join(dir, "status.key")
+	keyFile := filepath.Join(m.data, "status.key")
 	key, err := os.ReadFile(keyFile)
 	require.NoError(t, err)
 	starting := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
@@ -145,7 +138,7 @@ func TestStatusDuringAStart(t *testing.T) {
 	require.Contains(t, runProgram(t, nil, "status", "--config", m.config).errOut, "status.key")
 
 	address := fmt.Appendf(nil, `{"network": "tcp", "address": %q}`, starting.Listener.Addr())
-	require.NoError(t, os.WriteFile(filepath.Join(dir, "registry.json"), address, 0o600))
+	filetest.Write(t, filepath.Join(m.data, "registry.json"), address)
 	require.Contains(t, runProgram(t, nil, "status", "--config", m.config).out, "Version: ")
 	filetest.Write(t, keyFile, "the key of a killed process")
 	require.NotContains(t, runProgram(t, nil, "status", "--config", m.config).out, "has no status")
@@ -204,10 +197,9 @@ func TestProblemsOfAFollower(t *testing.T) {
 // damageLayer changes a byte of a layer in the data directory of a running registry.
 func damageLayer(t *testing.T, data, layer string) {
 	t.Helper()
-	segments, err := filepath.Glob(filepath.Join(data, "group-1", "*.seg"))
-	require.NoError(t, err)
-	content := filetest.Read(t, segments[0])
-	file, err := os.OpenFile(segments[0], os.O_WRONLY, 0)
+	segment := firstSegment(t, data)
+	content := filetest.Read(t, segment)
+	file, err := os.OpenFile(segment, os.O_WRONLY, 0)
 	require.NoError(t, err)
 	defer file.Close()
 	_, err = file.WriteAt([]byte("?"), int64(strings.Index(content, layer[:1000])))

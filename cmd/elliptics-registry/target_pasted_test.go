@@ -6,7 +6,6 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
-	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -39,11 +38,8 @@ func TestPastedNames(t *testing.T) {
 
 	t.Chdir(t.TempDir())
 	t.Setenv("DOCKER_CONFIG", ".")
-	before := installedConfig
-	t.Cleanup(func() { installedConfig = before })
-	installedConfig = "missing.yml"
-	require.NoError(t, os.MkdirAll("certs.d/"+host, 0o700))
-	require.NoError(t, os.WriteFile("certs.d/"+host+"/ca.crt", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600))
+	setForTest(t, &installedConfig, "missing.yml")
+	writeWithParents(t, "certs.d/"+host+"/ca.crt", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}))
 	fill := strings.NewReplacer("URL", server.URL, "HOST", host, "LOCAL", "--config "+filepath.Join(dir, "registry.yml")).Replace
 	run := func(line string) result { return runCommand(t, strings.Fields(fill(line))...) }
 
@@ -54,8 +50,7 @@ func TestPastedNames(t *testing.T) {
 		"running list URL":         {"running list HOST", "running list URL/ui/"},
 		"rm -d URL shop/app:1.0":   {"rm -d URL/shop/app:1.0", "rm -d URL/prefix shop/app:1.0"},
 	} {
-		want := run(plain)
-		require.Zero(t, want.status, want.errOut)
+		want := run(plain).expect(t, 0)
 		for _, line := range spellings {
 			assert.Equal(t, want, run(line), line)
 		}

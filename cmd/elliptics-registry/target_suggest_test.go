@@ -67,8 +67,7 @@ func TestPrintedCommandsWork(t *testing.T) {
 
 			short := regexp.MustCompile(`sha256:(\w{12})`).FindStringSubmatch(run("ls URL docker.io/alpine").out)[1]
 			for _, command := range []string{"mirror block", "mirror unblock"} {
-				r := run(command + " URL docker.io/alpine@" + short)
-				require.Zero(t, r.status, r.errOut)
+				run(command+" URL docker.io/alpine@"+short).expect(t, 0)
 			}
 		})
 	}

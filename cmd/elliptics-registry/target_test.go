@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"encoding/base64"
 	"fmt"
 	"io"
 	"net/http"
@@ -21,7 +20,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
-	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
@@ -31,10 +29,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidctest"
 )
 
-const dailyConfig = `version: 0.1
-http: {addr: ADDRESS}
-log: {level: error, accesslog: {disabled: true}, audit: DIR/audit.log}
-storage: {delete: {enabled: true}, elliptics: {embedded: DATA, CLUSTER}}
+const dailyConfig = `log: {level: error, accesslog: {disabled: true}, audit: DIR/audit.log}
 auth:
   htpasswd: {realm: test, path: DIR/users}
   oidc: [{name: sso, issuer: "ISSUER", audience: registry, ca: DIR/ca.pem}]
@@ -65,30 +60,20 @@ type dailySite struct {
 
 func newDailySite(t *testing.T, machines int) *dailySite {
 	s := &dailySite{dir: t.TempDir(), issuer: oidctest.Start(t, "")}
-	write := func(name, content string) string {
-		return filetest.Write(t, filepath.Join(s.dir, name), content)
-	}
-	write("users", usersWith(t, worldPassword, "root", "operator", "reader", "writer", "cleaner"))
-	write("ca.pem", string(s.issuer.PEM))
-	secret := write("secret", peers.NewSecret())
+	filetest.Write(t, filepath.Join(s.dir, "users"), usersWith(t, worldPassword, "root", "operator", "reader", "writer", "cleaner"))
+	filetest.Write(t, filepath.Join(s.dir, "ca.pem"), s.issuer.PEM)
 	hub := upstream(t, func(p *pusher) { p.image("library/alpine", "3", "", "alpine", nil) })
 	webhook := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		events, _ := io.ReadAll(r.Body)
 		s.deleteEvents.Add(int64(bytes.Count(events, []byte(`"delete"`))))
 	}))
 	t.Cleanup(webhook.Close)
-	addresses := unusedAddresses(t, 2*machines)
-	for i := range machines {
-		cluster := "sync: none"
-		if machines > 1 {
-			cluster = fmt.Sprintf("secret: %q, clusterlisten: %q, cluster: %q", secret, addresses[i], strings.Join(addresses[:machines], ","))
-		}
-		s.testMember = &testMember{t: t, data: filepath.Join(s.dir, fmt.Sprint("reg", i)), base: "http://" + addresses[machines+i]}
-		s.config = write(fmt.Sprint("reg", i, ".yml"), strings.NewReplacer("ADDRESS", addresses[machines+i], "DIR", s.dir, "DATA", s.data,
-			"CLUSTER", cluster, "ISSUER", s.issuer.URL, "UPSTREAM", hub, "WEBHOOK", webhook.URL).Replace(dailyConfig))
-		s.start()
+	storage := []string{"embedded: DATA, sync: none"}
+	if machines > 1 {
+		storage = clusterKeys(t, machines)
 	}
-	s.await("/readyz")
+	sections := strings.NewReplacer("DIR", s.dir, "ISSUER", s.issuer.URL, "UPSTREAM", hub, "WEBHOOK", webhook.URL).Replace(dailyConfig)
+	s.testMember = startMembers(t, sections, storage...)[machines-1]
 	withImageStore(t, s.data, time.Now, nil, s.fill)
 	require.Zero(t, s.locally("mirror pull docker.io/alpine:3").status)
 	return s
@@ -127,8 +112,7 @@ func (s *dailySite) locally(line string) result {
 // remotely runs a command after "docker login" with USER:PASSWORD, or without a login for "".
 func (s *dailySite) remotely(login, line string) result {
 	s.t.Setenv("DOCKER_CONFIG", s.dir)
-	text := fmt.Appendf(nil, `{"auths": {%q: {"auth": %q}}}`, strings.TrimPrefix(s.base, "http://"), base64.StdEncoding.EncodeToString([]byte(login)))
-	require.NoError(s.t, os.WriteFile(filepath.Join(s.dir, "config.json"), text, 0o600))
+	filetest.Write(s.t, filepath.Join(s.dir, "config.json"), dockerConfig(s.base, login))
 	return runCommand(s.t, s.args(line, s.base)...)
 }
 
@@ -279,7 +263,7 @@ func TestDailyRoutesWithEveryLogin(t *testing.T) {
 	signedIn := callUI(anonymous, "login", `{"name": "cleaner", "password": "`+worldPassword+`"}`)
 	cookie, _, _ := strings.Cut(signedIn.Header.Get("Set-Cookie"), ";")
 	idToken := s.issuer.Token(oidctest.Claims{"iss": s.issuer.URL, "aud": "registry", "sub": "ann", "exp": time.Now().Add(time.Hour).Unix()})
-	_, issued, _ := s.get("/v2/token?scope=repository:public/base:pull", "")
+	issued := s.get("/v2/token?scope=repository:public/base:pull", "").Text()
 	logins := map[string]struct {
 		client registrytest.Client
 		may    string
@@ -356,9 +340,7 @@ func TestRemoteCommandsStayWithinTheirLogin(t *testing.T) {
 		"token create URL --for robot:ci":            "admin permission",
 		"undelete URL shop/app --untagged --dry-run": "does not work with a URL",
 	} {
-		r := s.remotely(cleaner, line)
-		require.Equal(t, cli.StatusUsage, r.status, line)
-		require.Contains(t, r.message(t), want)
+		s.remotely(cleaner, line).expectError(t, cli.StatusUsage, want)
 	}
 	require.Equal(t, before, s.stored())
 	require.Contains(t, s.remotely("root:"+worldPassword, "token create URL --for reader").message(t), "another user")

@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/assert"
-	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
@@ -22,8 +21,7 @@ func TestDefaultURL(t *testing.T) {
 	run := func(line string) result { return runCommand(t, strings.Fields(line)...) }
 
 	for _, line := range []string{"ls URL", "ls URL shop/app", "history URL shop/app:1.0", "running list URL"} {
-		explicit := run(strings.Replace(line, "URL", address, 1))
-		require.Zero(t, explicit.status, explicit.errOut)
+		explicit := run(strings.Replace(line, "URL", address, 1)).expect(t, 0)
 		assert.Equal(t, result{0, explicit.out, notice + explicit.errOut}, run(strings.Replace(line, "URL", "", 1)), line)
 	}
 	for _, line := range []string{

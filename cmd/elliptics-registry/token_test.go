@@ -1,9 +1,6 @@
 package main
 
 import (
-	"fmt"
-	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -24,15 +21,11 @@ func TestToken(t *testing.T) {
 	require.Regexp(t, `^ellreg_[A-Z2-7]{33}\n$`, created.out, "nothing else, for docker login --password-stdin")
 	id := regexp.MustCompile(`^token ([0-9a-f]{16}) for robot:shop-ci; it expires at `).FindStringSubmatch(created.errOut)
 	require.NotNil(t, id, created.errOut)
-	file := filepath.Join(dir, "registry.yml")
-	configuration, err := os.ReadFile(file)
-	require.NoError(t, err)
-	users := filetest.Write(t, filepath.Join(dir, "users"), usersWith(t, "s3cr3t", "alice"))
-	without := configuration
-	configuration = fmt.Appendf(nil, "%s\nauth: {htpasswd: {realm: test, path: %s}}\n", configuration, users)
-	require.NoError(t, os.WriteFile(file, configuration, 0o600))
-	r := runIn(t, dir, "token", "create", "--for", "alice")
-	require.Zero(t, r.status, r.errOut)
+	s := &bucketSite{t: t, dir: dir}
+	users := s.write("users", usersWith(t, "s3cr3t", "alice"))
+	logins := "auth: {htpasswd: {realm: test, path: " + users + "}}\n"
+	s.configure("", logins)
+	s.token("alice")
 
 	listed := runIn(t, dir, "token", "list")
 	require.Regexp(t, `^ID +FOR +EXPIRES +LAST USE +ONLY FOR\n[0-9a-f]{16} +alice +never +never +\(unrestricted\)\n`+id[1]+` +robot:shop-ci +\S+Z +never +pull push shop/\*\*\n$`, listed.out)
@@ -47,19 +40,16 @@ func TestToken(t *testing.T) {
 	filetest.Write(t, users, usersWith(t, "another", "alice"))
 	require.Regexp(t, `\n[0-9a-f]{16} +alice +ended +never +\(unrestricted\) *\n`, runIn(t, dir, "token", "list").out)
 
-	for _, check := range []string{"fsck", "scrub"} {
-		r := runIn(t, dir, check)
-		require.Zero(t, r.status, "%s knows tokens: %s", check, r.out)
-	}
+	s.run(0, "fsck")
+	s.run(0, "scrub")
 
 	require.Equal(t, "revoked token "+id[1]+" of robot:shop-ci\n", runIn(t, dir, "token", "revoke", strings.TrimSpace(created.out)).out)
 	require.NotContains(t, runIn(t, dir, "token", "list").out, "robot")
 
 	// The audit log records these commands, but no secrets.
-	audit := filepath.Join(dir, "audit.log")
-	filetest.Write(t, file, strings.Replace(string(configuration), "log: {", "log: {audit: "+audit+", ", 1))
-	secret := strings.TrimSpace(runIn(t, dir, "token", "create", "--for", "robot:audited").out)
-	require.Zero(t, runIn(t, dir, "token", "revoke", secret).status)
+	audit := s.enableAudit()
+	secret := s.token("robot:audited")
+	s.run(0, "token revoke "+secret)
 	lines := filetest.Read(t, audit)
 	require.Regexp(t, `(?s)"action":"token create",.*"for":"robot:audited".*"action":"token revoke",.*"for":"robot:audited"`, lines)
 	require.NotContains(t, lines, secret)
@@ -89,12 +79,11 @@ func TestToken(t *testing.T) {
 		require.Empty(t, r.out)
 		require.NotContains(t, r.errOut, "ellreg_")
 	}
-	require.NoError(t, os.WriteFile(file, without, 0o600))
+	s.configure(logins, "")
 	require.Contains(t, runIn(t, dir, "token", "create", "--for", "alice").message(t), "without auth.htpasswd")
 
 	// The commands apply policy.robots, and warn of tokens that will not work.
-	teams := strings.Replace(string(without), "policy:\n", "policy:\n  access: []\n  robots: [{name: shop, robots: ['shop/*'], expires: 7d}]\n", 1)
-	filetest.Write(t, file, teams)
+	s.configure("policy:\n", "policy:\n  access: []\n  robots: [{name: shop, robots: ['shop/*'], expires: 7d}]\n")
 	require.Contains(t, runIn(t, dir, "token", "create", "--for", "robot:shop/ci", "--expires", "8d").message(t), "limits tokens of robot:shop/ci to 7 days")
 	require.Regexp(t, `it expires at .*\nwarning: no rule in policy.access names robot:shop/ci`, runIn(t, dir, "token", "create", "--for", "robot:shop/ci").errOut)
 	require.Regexp(t, `warning: token \w+ of robot:shop/ci expires at `, runIn(t, dir, "token", "list").errOut)
@@ -113,8 +102,7 @@ func TestTokenRotate(t *testing.T) {
 	require.Equal(t, old.Actions, next.Actions)
 	require.WithinDuration(t, *old.Expires, *next.Expires, time.Hour)
 
-	mistyped := runIn(t, dir, "token", "rotate", old.Secret+"A")
-	require.Equal(t, cli.StatusProblems, mistyped.status)
+	mistyped := runIn(t, dir, "token", "rotate", old.Secret+"A").expect(t, cli.StatusProblems)
 	require.NotContains(t, mistyped.errOut, "ellreg_")
 	require.Contains(t, runIn(t, dir, "token", "create", "--for", "robot:ci").errOut, "the token is unrestricted")
 }

@@ -15,7 +15,6 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/goldentest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
@@ -158,21 +157,14 @@ func steady(s string) string {
 // stopped creates and fills a store without starting a registry. It returns the directory that
 // holds the configuration, registry.yml.
 func stopped(t *testing.T, before func(p *pusher)) (dir string, settings *config.Settings) {
-	dir = t.TempDir()
-	data, file := filepath.Join(dir, "data"), filepath.Join(dir, "registry.yml")
-	text := fmt.Sprintf(`version: 0.1
-http: {addr: '127.0.0.1:0'}
-log: {level: error}
-storage: {delete: {enabled: true}, elliptics: {embedded: %s, sync: none}}
-%s`, data, transcriptRules)
-	filetest.Write(t, file, text)
-	settings, err := config.Load(file)
-	require.NoError(t, err)
+	site := newSite(t, transcriptRules)
+	site.configure("storage: {", "storage: {delete: {enabled: true}, ")
+	settings = servertest.Load(t, site.file())
 	fillStorage(t, settings.Storage, func(p *pusher) {
 		imagestest.CollectedUntil(t, p.store.DB().Records(), time.Now())
 		before(p)
 	})
-	return dir, settings
+	return site.dir, settings
 }
 
 // serving is like stopped, but also runs the registry until the test ends.
@@ -184,8 +176,7 @@ func serving(t *testing.T, before func(p *pusher)) (dir string) {
 // servingAt is like serving, but also returns the registry's URL.
 func servingAt(t *testing.T, before func(p *pusher)) (dir, url string) {
 	dir, settings := stopped(t, before)
-	server := servertest.Start(t, settings)
-	return dir, "http://" + server.Addr().String()
+	return dir, servertest.Start(t, settings).URL()
 }
 
 // The commands "undelete", "history", and "repository" report errors in one line.
@@ -215,9 +206,7 @@ func TestUndeleteRefuses(t *testing.T) {
 		{cli.StatusProblems, "history shop/app:2.0", "unknown tag"},
 		{cli.StatusProblems, "repository rm other", "unknown repository"},
 	} {
-		r := runIn(t, dir, strings.Fields(c.args)...)
-		require.Equal(t, c.status, r.status, c.args)
-		require.Contains(t, r.message(t), c.want, c.args)
+		runIn(t, dir, strings.Fields(c.args)...).expectError(t, c.status, c.want)
 	}
 }
 
@@ -227,8 +216,7 @@ func TestPurgeAgain(t *testing.T) {
 	var secret v1.Descriptor
 	dir := serving(t, func(p *pusher) { secret = p.blob("shop/app", "a password") })
 	for _, want := range []string{"with its content\nearlier backups .*\n.* garbage-collect --now .*\nthe trash .*", "already deleted"} {
-		r := runIn(t, dir, "purge", "--yes", "shop/app@"+string(secret.Digest))
-		require.Zero(t, r.status, r.errOut)
+		r := runIn(t, dir, "purge", "--yes", "shop/app@"+string(secret.Digest)).expect(t, 0)
 		require.Regexp(t, "^purged blob "+string(secret.Digest)+", "+want+"\n$", r.out)
 	}
 }

@@ -56,8 +56,7 @@ func TestUsageErrors(t *testing.T) {
 		require.Equal(t, c.want, r.message(t), c.args)
 	}
 	r := runProgram(t, nil, "sevre")
-	require.Equal(t, cli.StatusUsage, r.status)
-	require.Contains(t, r.message(t), "did you mean serve?")
+	r.expectError(t, cli.StatusUsage, "did you mean serve?")
 	require.Empty(t, r.out)
 }
 
@@ -76,9 +75,7 @@ func TestEmptyValues(t *testing.T) {
 					args = append(args, "r:1")
 				}
 			}
-			r := runCommand(t, args...)
-			require.Equal(t, cli.StatusUsage, r.status, cmd.Name(), flag)
-			require.Contains(t, r.message(t), "--"+flag+": ")
+			runCommand(t, args...).expectError(t, cli.StatusUsage, "--"+flag+": ")
 		}
 	}
 }

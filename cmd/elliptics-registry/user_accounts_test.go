@@ -7,7 +7,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -25,8 +24,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 const firstPassword, secondPassword = "first s3cr3t", "second s3cr3t"
@@ -35,18 +34,14 @@ const firstPassword, secondPassword = "first s3cr3t", "second s3cr3t"
 type teamSite struct{ *worldSite }
 
 func newTeamSite(t *testing.T, fake *s3test.Server) teamSite {
-	s := &worldSite{bucketSite: *newBucketSite(t, fake), client: &http.Client{Transport: new(http.Transport), Timeout: storeTimeout}}
-	t.Cleanup(s.client.CloseIdleConnections)
-	s.configure("log: {", "log: {audit: "+s.dir+"/audit.log, ")
-	s.configure("bucket: {", `auth: {htpasswd: {realm: test, path: `+s.write("users", usersWith(t, worldPassword, "root"))+`}, accounts: {groups: [developers]}}
+	return teamSite{newAuditedSite(t, fake, []string{"root"}, `auth: {htpasswd: {realm: test, path: USERS}, accounts: {groups: [developers]}}
 policy:
   groups: {developers: [], admins: [root]}
   access:
     - {name: team, repositories: ["team/**"], push: ["group:developers", carol]}
     - {name: home, repositories: ["home/{user}/**"], push: [users]}
     - {name: operators, repositories: ["**"], push: [root], admin: ["group:admins"]}
-bucket: {`)
-	return teamSite{s}
+`)}
 }
 
 func (s teamSite) login(user, password string) registrytest.Client {
@@ -68,21 +63,18 @@ func (s teamSite) invite(name string) (link string) {
 
 func (s teamSite) accept(status int, link string) {
 	s.t.Helper()
-	body := fmt.Appendf(nil, `{"code": %q, "password": %q}`, link, firstPassword)
-	registrytest.New(s.t, s.base).Via(s.client).Expect(status, "POST", "/ui/invitation", body, "Content-Type", "application/json")
+	s.api().Via(s.client).PostJSON(status, "/ui/invitation", fmt.Sprintf(`{"code": %q, "password": %q}`, link, firstPassword))
 }
 
 func (s teamSite) changePassword(status int, user, current string) {
 	s.t.Helper()
-	body := fmt.Appendf(nil, `{"current": %q, "password": %q}`, current, secondPassword)
-	s.login(user, firstPassword).Expect(status, "POST", "/ui/accounts/password", body, "Content-Type", "application/json")
+	s.login(user, firstPassword).PostJSON(status, "/ui/accounts/password", fmt.Sprintf(`{"current": %q, "password": %q}`, current, secondPassword))
 }
 
 // byURL runs a command with the stored login of root, and requires an exit status.
 func (s teamSite) byURL(status int, args string) result {
 	s.t.Helper()
-	login := base64.StdEncoding.EncodeToString([]byte("root:" + worldPassword))
-	s.write("config.json", fmt.Sprintf(`{"auths": {%q: {"auth": %q}}}`, s.server.Addr(), login))
+	s.write("config.json", dockerConfig(s.base, "root:"+worldPassword))
 	r := runProgram(s.t, []string{"DOCKER_CONFIG=" + s.dir}, strings.Fields(strings.Replace(args, "URL", s.base, 1))...)
 	require.Equal(s.t, status, r.status, "%s: %s%s", args, r.out, r.errOut)
 	return r
@@ -178,7 +170,7 @@ func TestNewPasswordEndsATokenThatIsBeingRequested(t *testing.T) {
 	late := decodeAs[newToken](t, send(http.StatusCreated, "{}"))
 	require.Equal(t, http.StatusUnauthorized, s.push("token", late.Secret))
 
-	fresh := s.login("bob", secondPassword).Expect(http.StatusCreated, "POST", "/ui/tokens/create", []byte("{}"), "Content-Type", "application/json")
+	fresh := s.login("bob", secondPassword).PostJSON(http.StatusCreated, "/ui/tokens/create", "{}")
 	require.Equal(t, http.StatusAccepted, s.push("token", decodeAs[newToken](t, fresh.Content).Secret))
 }
 
@@ -197,8 +189,7 @@ func TestProblemsOfAccounts(t *testing.T) {
 	})
 
 	records := s.storage.Store()
-	damage := kv.Write{Data: [][]byte{[]byte("not an entry")}, Timestamp: records.Now(), Flags: format.FlagsList, Append: true}
-	require.NoError(t, records.Groups().Store.Write(t.Context(), records.Groups().IDs[0], db.RevocationsList, damage))
+	servertest.DamageList(t, records, db.RevocationsList)
 	require.NoError(t, records.Append(t.Context(), db.RevocationsList, format.Add("another", records.Now())))
 	status.Rehearse(t, "auth-accounts-damaged", func(problem.Problem) {
 		require.Equal(t, http.StatusServiceUnavailable, s.login("bob", firstPassword).Status("GET", "/v2/token"))
@@ -224,7 +215,7 @@ func TestBackupsTreatAccountsAsTokens(t *testing.T) {
 	var first bucket.Status
 	live.json(0, "bucket sync", &first)
 	live.shutDown()
-	require.NoError(t, os.CopyFS(filepath.Join(older.dir, "data"), os.DirFS(filepath.Join(live.dir, "data"))))
+	live.copyDataTo(&older.bucketSite)
 	require.NoError(t, live.start())
 	live.manage(http.StatusOK, "remove", `{"name": "leaver"}`)
 	live.changePassword(http.StatusOK, "changer", firstPassword)

@@ -31,25 +31,23 @@ func TestUsers(t *testing.T) {
 	audit := filepath.Join(t.TempDir(), "audit.log")
 	run := func(args ...string) result {
 		t.Helper()
-		r := runProgram(t, []string{"REGISTRY_LOG_AUDIT=" + audit}, append(args, "--config", registry.config)...)
-		require.Zero(t, r.status, r.errOut)
+		r := runProgram(t, []string{"REGISTRY_LOG_AUDIT=" + audit}, append(args, "--config", registry.config)...).expect(t, 0)
 		r.out = strings.TrimSpace(r.out)
 		return r
 	}
 	canLogIn := func(password string) bool {
-		return registry.get(t, "/v2/token", "bob", password) == http.StatusOK
+		return registry.api.As("bob", password).Do("GET", "/v2/token", nil).StatusCode == http.StatusOK
 	}
 
 	first := run("user", "add", "bob").out
 	token := run("token", "create", "--for", "bob").out
 	require.True(t, canLogIn(first))
 	require.True(t, canLogIn(token))
-	require.Equal(t, http.StatusForbidden, registry.get(t, "/ui/status", "bob", first))
-	require.Equal(t, http.StatusOK, registry.get(t, "/ui/status", "alice", registry.password))
+	registry.api.As("bob", first).Expect(http.StatusForbidden, "GET", "/ui/status", nil)
+	registry.api.As("alice", registry.password).Expect(http.StatusOK, "GET", "/ui/status", nil)
 	require.Equal(t, "alice\nbob", run("user", "list").out)
 
-	r := runWithInput(t, "s3cr3t of bob\r\n", "user", "passwd", "bob", "--password-stdin", "--config", registry.config)
-	require.Zero(t, r.status, r.errOut)
+	runWithInput(t, "s3cr3t of bob\r\n", "user", "passwd", "bob", "--password-stdin", "--config", registry.config).expect(t, 0)
 	require.True(t, canLogIn("s3cr3t of bob"))
 	require.False(t, canLogIn(first))
 	require.False(t, canLogIn(token))
@@ -74,8 +72,7 @@ func TestPasswordsAsEditorsSaveThem(t *testing.T) {
 		"pw \r\n":                        "pw ",
 	} {
 		file := filepath.Join(t.TempDir(), "htpasswd")
-		r := runWithInput(t, input, "user", "add", "bob", "--file", file, "--password-stdin")
-		require.Zero(t, r.status, r.errOut)
+		r := runWithInput(t, input, "user", "add", "bob", "--file", file, "--password-stdin").expect(t, 0)
 		require.Equal(t, want != "pw", strings.Contains(r.errOut, "warning: the password"), r.errOut)
 		line, err := os.ReadFile(file)
 		require.NoError(t, err)
@@ -106,8 +103,7 @@ func TestUserMistakes(t *testing.T) {
 		{strings.Repeat("s3cr3t", 13), "add ann --password-stdin", cli.StatusUsage, "at most 72 bytes"},
 	} {
 		r := runWithInput(t, c.input, append([]string{"user", "--file", file}, strings.Fields(c.args)...)...)
-		require.Equal(t, c.status, r.status, c.args)
-		require.Contains(t, r.message(t), c.want)
+		r.expectError(t, c.status, c.want)
 		require.Empty(t, r.out)
 	}
 	require.Equal(t, before, contentsOf(t, filepath.Dir(file)))

@@ -40,7 +40,7 @@ func startSurvivor(t *testing.T, edit func(string) string) (m *testMember, image
 	token = regexp.MustCompile(`ellreg_\w+`).FindString(created.out)
 	require.NotEmpty(t, token, created.errOut)
 	m.run(0, "mirror", "block", "example.com/app:bad")
-	require.Equal(t, http.StatusOK, first(m.get("/v2/app/manifests/"+image.String(), token)))
+	require.Equal(t, http.StatusOK, m.get("/v2/app/manifests/"+image.String(), token).StatusCode)
 
 	members[0].kill()
 	members[1].kill()
@@ -55,11 +55,11 @@ func TestAccessWithoutQuorum(t *testing.T) {
 	t.Parallel()
 	m, image, token := startSurvivor(t, func(s string) string { return s })
 	byDigest := "/v2/app/manifests/" + image.String()
-	require.Equal(t, http.StatusOK, first(m.get(byDigest, "s3cr3t")))
-	require.Equal(t, http.StatusUnauthorized, first(m.get(byDigest, "wrong")))
-	require.Equal(t, http.StatusServiceUnavailable, first(m.get(byDigest, token)))
-	require.Equal(t, http.StatusOK, first(m.get("/v2/example.com/app/manifests/"+image.String(), "s3cr3t")))
-	require.Equal(t, http.StatusOK, first(m.get("/v2/example.com/app/blobs/"+digest.FromString("{}").String(), "s3cr3t")))
+	require.Equal(t, http.StatusOK, m.get(byDigest, "s3cr3t").StatusCode)
+	require.Equal(t, http.StatusUnauthorized, m.get(byDigest, "wrong").StatusCode)
+	require.Equal(t, http.StatusServiceUnavailable, m.get(byDigest, token).StatusCode)
+	require.Equal(t, http.StatusOK, m.get("/v2/example.com/app/manifests/"+image.String(), "s3cr3t").StatusCode)
+	require.Equal(t, http.StatusOK, m.get("/v2/example.com/app/blobs/"+digest.FromString("{}").String(), "s3cr3t").StatusCode)
 
 	// "status" blames the quorum, and not the token.
 	tokenFile := filetest.Temp(t, "token", token)
@@ -73,13 +73,11 @@ func TestAccessWithAllStaleReads(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	m, _, token := startSurvivor(t, func(s string) string { return strings.Replace(s, "embedded:", "stalereads: all, embedded:", 1) })
-	require.Equal(t, http.StatusOK, first(m.get("/v2/app/manifests/latest", token)))
-	require.Equal(t, http.StatusOK, first(m.get("/v2/app/tags/list", token)))
-	require.Equal(t, http.StatusOK, first(m.get("/v2/example.com/app/manifests/latest", "s3cr3t")))
-	require.Equal(t, http.StatusForbidden, first(m.get("/v2/example.com/app/manifests/bad", "s3cr3t")))
+	require.Equal(t, http.StatusOK, m.get("/v2/app/manifests/latest", token).StatusCode)
+	require.Equal(t, http.StatusOK, m.get("/v2/app/tags/list", token).StatusCode)
+	require.Equal(t, http.StatusOK, m.get("/v2/example.com/app/manifests/latest", "s3cr3t").StatusCode)
+	require.Equal(t, http.StatusForbidden, m.get("/v2/example.com/app/manifests/bad", "s3cr3t").StatusCode)
 }
-
-func first(status int, _, _ string) int { return status }
 
 // TestQuorumLossManual runs the commands of docs/runbooks/lost-quorum.md on the last of three
 // members.
@@ -114,8 +112,7 @@ func TestQuorumLossManual(t *testing.T) {
 			assert.NotContains(t, r.errOut, "group", args)
 		})
 	}
-	status, _, warning := m.get("/v2/app/manifests/"+image.String(), "")
-	require.Equal(t, http.StatusOK, status)
+	warning := m.api().Expect(http.StatusOK, "GET", "/v2/app/manifests/"+image.String(), nil, "Accept", ociImage).Header.Get("Warning")
 	require.NotEmpty(t, warning)
 	require.Contains(t, text, "Warning: "+warning)
 	for path, want := range map[string]int{
@@ -123,9 +120,7 @@ func TestQuorumLossManual(t *testing.T) {
 		"/v2/app/blobs/" + digest.FromString("missing").String(): http.StatusServiceUnavailable,
 		"/readyz": http.StatusOK,
 	} {
-		status, body, _ := m.get(path, "")
-		require.Equal(t, want, status, path)
-		require.Contains(t, body, noQuorum, path)
+		require.Contains(t, m.api().Expect(want, "GET", path, nil, "Accept", ociImage).Text(), noQuorum, path)
 	}
 	commands.Wait()
 

@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"net/http"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -12,6 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // "check-access" warns about a push exactly if the server refuses it.
@@ -37,7 +37,7 @@ mirror: {registries: [{name: vendor.test, url: %[1]q, repositories: ["shop/*"]}]
 		{site, "vendor.test/unlisted", http.StatusForbidden},
 		{proxy, "shop/app", http.StatusMethodNotAllowed},
 	} {
-		c.registry.api().Expect(c.status, "PUT", "/v2/"+c.repository+"/manifests/new", emptyIndex("new").Content, "Content-Type", ociIndex)
+		c.registry.api().Expect(c.status, "PUT", "/v2/"+c.repository+"/manifests/new", registrytest.EmptyIndex("new").Content, "Content-Type", ociIndex)
 		r := mustRun(t, "check-access", "anonymous", c.repository, "--config", c.registry.config)
 		require.Equal(t, c.status != http.StatusCreated, strings.Contains(r.errOut, "push is refused for everyone"), "%s: %s", c.repository, r.errOut)
 	}
@@ -46,9 +46,8 @@ mirror: {registries: [{name: vendor.test, url: %[1]q, repositories: ["shop/*"]}]
 func TestProxyModeAcceptsReports(t *testing.T) {
 	t.Parallel()
 	proxy := startSite(t, "embedded", fmt.Sprintf("proxy: {remoteurl: 'http://%s', aliases: [vendor.test]}\n", porttest.Address(t)))[0]
-	input := filepath.Join(t.TempDir(), "images")
 	names := strings.TrimPrefix(proxy.base, "http://") + "/shop/app:1\nvendor.test/shop/app:2\nother.test/shop/app:3\n"
-	filetest.Write(t, input, names)
+	input := filetest.Temp(t, "images", names)
 
 	r := runCommand(t, "running", "report", proxy.base, "production", "--file", input)
 	require.Contains(t, r.out, "2 references of this registry, and 1 of other registries (other.test)", r.errOut)
