@@ -87,100 +87,124 @@ func (c *Collector) initCursors(ctx context.Context) error {
 }
 
 // Start collects garbage, applies retention rules, and empties the trash in the background. The
-// returned function stops this work and waits for it to end. In a read-only registry, Start starts
-// no background work.
+// returned function stops this work and waits for it to end. A read-only registry only observes the
+// runs of the others.
 func (c *Collector) Start() (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan struct{})
-	var strays sync.WaitGroup
-	if !c.opt.ReadOnly {
-		strays.Go(func() { c.removeOrphanedNamesAfterStart(ctx) })
-		strays.Go(func() { c.storePullsPeriodically(ctx) })
+	var loops sync.WaitGroup
+	if c.opt.ReadOnly {
+		loops.Go(func() { c.observeRuns(ctx) })
+	} else {
+		s := &scheduler{Collector: c, lease: c.newLease("")}
+		loops.Go(func() { s.collectPeriodically(ctx) })
+		loops.Go(func() { c.removeOrphanedNamesAfterStart(ctx) })
+		loops.Go(func() { c.storePullsPeriodically(ctx) })
 	}
-	go func() {
-		defer close(ended)
-		defer strays.Wait()
-		defer c.flush()
-		l := c.newLease("")
-		var retained, handled, reviewed time.Time
-		var retry time.Duration // the pause after a failure; 0 after a success
-		var hasLeaseFailed bool
-		if !c.opt.ReadOnly {
-			c.InitCursors(ctx)
-			// Create the shared secret now, before the disks can fill up. A failure is ignored,
-			// because the first use of the secret tries to create it again.
-			_, _ = c.images.SharedSecret(ctx)
-			_ = c.clock.Update(ctx) // mayCollect tries again, and reports a failure.
-		}
-		c.readLastRun(ctx)
-		pause := firstPause(c.opt.Now().Sub(c.Stats().Completed))
-		for {
-			if !c.opt.ReadOnly && c.clock.IsPaused(ctx) {
-				pause = min(pause, clockguard.UpdateInterval)
-			}
-			full := c.waitForNextRun(ctx, pause, handled)
-			pause = cmp.Or(retry, nextPause())
-			if ctx.Err() != nil {
-				return
-			}
-			c.readLastRun(ctx)
-			if c.opt.Now().Before(images.ClockFloor) {
-				// The system clock shows an impossibly early time, so it has not been set yet.
-				continue
-			}
-			if full && !c.opt.ReadOnly {
-				c.removeIdleUploads(ctx)
-				handled = time.Now().Add(ReclaimDelay)
-				if time.Since(reviewed) < minRunInterval {
-					continue
-				}
-			}
-			if full || !c.clock.IsPaused(ctx) {
-				reviewed = time.Now()
-			}
-			if c.opt.ReadOnly {
-				continue
-			}
-			retention := c.records.Tasks().Task("retention")
-			ours, err := c.mayCollect(ctx, l)
-			if err != nil {
-				c.task().Report(ctx, err)
-				retry, pause = firstRetry, firstRetry
-				hasLeaseFailed = true
-				continue
-			}
-			if !ours || hasLeaseFailed {
-				c.task().Skip()
-				hasLeaseFailed = false
-			}
-			if !ours {
-				retention.Skip()
-				if full && c.clock.IsPaused(ctx) { // A full disk cannot wait.
-					c.runOnce(ctx)
-				}
-				retry, pause = 0, nextPause()
-				continue
-			}
-			if now := c.opt.Now(); now.Sub(retained) >= retentionInterval {
-				err = c.runRetention(ctx)
-				retention.Report(ctx, err)
-				if err == nil {
-					retained = now
-				}
-			}
-			if hasFailed := c.runOnce(ctx); hasFailed || err != nil {
-				retry = min(max(2*retry, firstRetry), runInterval)
-			} else {
-				retry = 0
-			}
-			pause = cmp.Or(retry, nextPause())
-			c.measureGarbage(ctx)
-		}
-	}()
-	return func() {
+	return sync.OnceFunc(func() {
 		cancel()
-		<-ended
+		loops.Wait()
+		c.flush()
+	})
+}
+
+// observeRuns keeps the time of the other registries' last run current, until ctx ends.
+func (c *Collector) observeRuns(ctx context.Context) {
+	c.readLastRun(ctx)
+	pause := firstPause(c.opt.Now().Sub(c.Stats().Completed))
+	for sleep.For(ctx, pause) == nil {
+		c.readLastRun(ctx)
+		pause = nextPause()
 	}
+}
+
+// A scheduler decides when a registry collects garbage and applies the retention rules.
+type scheduler struct {
+	*Collector
+	lease          *lease.Lease
+	hasLeaseFailed bool
+	retry          time.Duration // the pause after a failure; 0 after a success
+	lastAttempt    time.Time
+	lastRetention  time.Time
+	reclaimEnd     time.Time // the end of the current ReclaimDelay
+}
+
+// collectPeriodically collects garbage after each pause, and when a disk is full, until ctx ends.
+func (s *scheduler) collectPeriodically(ctx context.Context) {
+	s.InitCursors(ctx)
+	// Create the shared secret now, before the disks can fill up. A failure is ignored, because the
+	// first use of the secret tries to create it again.
+	_, _ = s.images.SharedSecret(ctx)
+	_ = s.clock.Update(ctx) // mayCollect tries again, and reports a failure.
+	s.readLastRun(ctx)
+	pause := firstPause(s.opt.Now().Sub(s.Stats().Completed))
+	for {
+		if s.clock.IsPaused(ctx) {
+			pause = min(pause, clockguard.UpdateInterval)
+		}
+		isFull := s.waitForNextRun(ctx, pause, s.reclaimEnd)
+		if ctx.Err() != nil {
+			return
+		}
+		s.readLastRun(ctx)
+		s.attempt(ctx, isFull)
+		pause = cmp.Or(s.retry, nextPause())
+	}
+}
+
+// attempt collects garbage if the clock and the lease allow it.
+func (s *scheduler) attempt(ctx context.Context, isFull bool) {
+	if s.opt.Now().Before(images.ClockFloor) {
+		return // The system clock has not been set yet.
+	}
+	if isFull {
+		s.removeIdleUploads(ctx)
+		s.reclaimEnd = time.Now().Add(ReclaimDelay)
+		if time.Since(s.lastAttempt) < minRunInterval {
+			return
+		}
+	}
+	if isFull || !s.clock.IsPaused(ctx) {
+		s.lastAttempt = time.Now()
+	}
+	retention := s.records.Tasks().Task("retention")
+	holdsLease, err := s.mayCollect(ctx, s.lease)
+	switch {
+	case err != nil:
+		s.task().Report(ctx, err)
+		s.retry = firstRetry
+	case holdsLease:
+		s.retainAndCollect(ctx, retention)
+	default:
+		s.task().Skip()
+		retention.Skip()
+		if isFull && s.clock.IsPaused(ctx) { // A full disk cannot wait.
+			s.runOnce(ctx)
+		}
+		s.retry = 0
+	}
+	s.hasLeaseFailed = err != nil
+}
+
+// retainAndCollect does the work of the lease's holder.
+func (s *scheduler) retainAndCollect(ctx context.Context, retention *task.Task) {
+	if s.hasLeaseFailed {
+		s.task().Skip() // Outside the window, no run would clear that failure.
+	}
+	var retentionErr error
+	if now := s.opt.Now(); now.Sub(s.lastRetention) >= retentionInterval {
+		retentionErr = s.runRetention(ctx)
+		retention.Report(ctx, retentionErr)
+		if retentionErr == nil {
+			s.lastRetention = now
+		}
+	}
+	hasFailed := s.runOnce(ctx)
+	if hasFailed || retentionErr != nil {
+		s.retry = min(max(2*s.retry, firstRetry), runInterval)
+	} else {
+		s.retry = 0
+	}
+	s.measureGarbage(ctx)
 }
 
 const (
@@ -219,7 +243,8 @@ func (c *Collector) waitForNextRun(ctx context.Context, pause time.Duration, han
 // removeIdleUploads removes idle uploads, to make room on a full disk.
 func (c *Collector) removeIdleUploads(ctx context.Context) {
 	n, bytes, err := c.freeSpace(ctx)
-	if n > 0 || err != nil && ctx.Err() == nil {
+	hasFailed := err != nil && ctx.Err() == nil
+	if n > 0 || hasFailed {
 		c.opt.Logger.Warn("the storage is full: removed idle uploads", "uploads", n, "bytes", bytes, "error", err)
 	}
 }
