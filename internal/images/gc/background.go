@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"slices"
 	"sync"
 	"time"
 
@@ -17,8 +16,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/lease"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
@@ -34,56 +31,6 @@ func (c *Collector) EmptyTrash(ctx context.Context) (chunks int, err error) {
 func (c *Collector) EmptyTrashNow(ctx context.Context) (chunks int, err error) {
 	r, err := c.records.EmptyTrashNow(ctx, db.UploadKey(""))
 	return r.Chunks, err
-}
-
-const lastRunTimeout = 30 * time.Second
-
-// readLastRun reads from the storage the time at which any registry last completed a garbage
-// collection run.
-func (c *Collector) readLastRun(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, lastRunTimeout)
-	defer cancel()
-	if rec, err := c.records.Read(ctx, db.CollectorCursorKey); err == nil && db.Visible(rec) {
-		c.stats.setLastRun(rec.Timestamp.Time())
-	}
-}
-
-// InitCursors initializes the cursors of a new storage. The cursors record up to which hour the
-// reviews and the trash have been processed. Without them, the first garbage collection and the
-// commands fsck, scrub, and du would look up the lists of every hour since timescale.Epoch.
-//
-// Call InitCursors before writing any data to the storage. It only logs a failure, because missing
-// cursors cost nothing but time.
-func (c *Collector) InitCursors(ctx context.Context) {
-	if err := c.initCursors(ctx); err != nil && ctx.Err() == nil {
-		c.opt.Logger.Debug("cannot find out whether the storage is new; the first garbage collection takes longer", "error", err)
-	}
-}
-
-func (c *Collector) initCursors(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, lastRunTimeout)
-	defer cancel()
-	// The storage is new if it has no cursor, no shared secret (created by the first server), and
-	// no repository (created by the first manifest).
-	found, err := c.records.ReadAll(ctx, db.CollectorCursorKey, db.SharedSecretKey)
-	if err != nil || slices.ContainsFunc(found, func(rec *format.Record) bool { return rec != nil }) {
-		return err
-	}
-	repositories, err := c.records.List(ctx, db.CatalogList)
-	if err != nil || !repositories.Empty() {
-		return err
-	}
-	now := c.opt.Now()
-	hour := db.HourOf(now)
-	if now.Before(images.ClockFloor) {
-		return nil
-	}
-	// The collector's cursor marks the storage as initialized, so write it only after the trash has
-	// been initialized.
-	if err := c.records.InitTrash(ctx); err != nil {
-		return err
-	}
-	return c.newCollection(scheduled).writeCursor(ctx, reviewCursor{due: hour, final: hour, orphansUntil: now})
 }
 
 // Start collects garbage, applies retention rules, and empties the trash in the background. The
@@ -356,64 +303,4 @@ func (c *Collector) runOnce(ctx context.Context) (hasFailed bool) {
 		"took", c.opt.Now().Sub(begun).Round(time.Millisecond),
 	}, how...)...)
 	return err != nil && ctx.Err() == nil
-}
-
-// leaseDuration is how long the garbage collection lease lasts. It is twice the average interval
-// between runs, so the holder's next run renews the lease before it expires.
-const leaseDuration = 2 * runInterval
-
-// newLease returns the garbage collection lease for the given holder name. If holder is empty, a
-// random name is used.
-func (c *Collector) newLease(holder string) *lease.Lease {
-	return lease.New(lease.Options{Duration: leaseDuration, Holder: holder, Now: c.opt.Now})
-}
-
-// mayCollect takes the lease, unless the clock may be wrong. The lease's time is evidence for the
-// next start, so a wrong clock must not replace it.
-func (c *Collector) mayCollect(ctx context.Context, l *lease.Lease) (bool, error) {
-	if err := c.clock.Update(ctx); err != nil || c.clock.IsPaused(ctx) {
-		return false, err
-	}
-	return c.takeLease(ctx, l)
-}
-
-// takeLease tries to take the garbage collection lease, and reports whether this registry may
-// collect garbage now. The lease is not renewed during a run, because concurrent runs are safe and
-// only waste work. The timestamp of the lease's record tells when the lease was last taken.
-func (c *Collector) takeLease(ctx context.Context, l *lease.Lease) (bool, error) {
-	ctx = kv.Reclaim(ctx)
-	rec, err := c.records.Read(ctx, db.CollectorLeaseKey)
-	// The lease only avoids duplicate work, so collect without it if its record is unreadable. The
-	// scrub command reports the damaged record.
-	if kv.IsUnreadable(err) {
-		return true, nil
-	}
-	if err != nil {
-		return false, err
-	}
-	if db.Visible(rec) && !l.Available(lease.Term{Holder: string(rec.Inline), Renewed: rec.Timestamp.Time()}) {
-		return false, nil
-	}
-	ts := c.records.Now()
-	mine := &format.Record{State: format.StateLive, Timestamp: ts, Mtime: ts, Name: db.CollectorLeaseKey, Inline: []byte(l.Holder())}
-	// If a registry with a wrong clock has written the lease, its timestamp is in the future, and
-	// an ordinary write would lose to it. Reset overwrites the record regardless of its timestamp.
-	if rec != nil && c.records.FromTheFuture(rec.Timestamp) {
-		return true, c.records.Reset(ctx, mine)
-	}
-	if err := c.records.Write(ctx, mine); err != nil {
-		return false, err
-	}
-	rec, err = c.records.Read(ctx, db.CollectorLeaseKey)
-	return err == nil && rec != nil && (rec.Unknown() || string(rec.Inline) == l.Holder()), err
-}
-
-// LastRun returns when a registry was last known to run (at), and by when any registry that is
-// still running will show that again. Both times are zero if they are unknown.
-func (c *Collector) LastRun(ctx context.Context) (at, again time.Time, err error) {
-	at, err = c.clock.LastUse(ctx)
-	if err != nil || at.IsZero() {
-		return at, again, err
-	}
-	return at, at.Add(leaseDuration), nil
 }

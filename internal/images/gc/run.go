@@ -195,69 +195,6 @@ func (c *Collector) run(ctx context.Context, opt RunOptions) (Result, error) {
 	return r.Result, cmp.Or(err, r.skips.Err())
 }
 
-// reviewCursor records the progress of the collector. Reviews are stored by the hour in which they
-// are due. Each hour is processed twice: when it is due, and again later to catch reviews that were
-// added late.
-type reviewCursor struct {
-	// due is the last hour that has been processed at least once. All hours before final have been
-	// processed twice.
-	due, final int64
-	// reset is true if the stored cursor has a timestamp in the future. An ordinary write would
-	// lose to that timestamp, so writeCursor then overwrites the record unconditionally.
-	reset bool
-	// orphansUntil is the time up to which the tag lists have been cleaned of entries whose tags do
-	// not exist.
-	orphansUntil time.Time
-}
-
-// readCursor returns the stored cursor, which records up to which hour the collector has done its
-// scheduled work. If the cursor is unreadable or ahead of the clock, it returns a cursor that makes
-// the collector start from the earliest possible hour.
-func (r *collection) readCursor(ctx context.Context) (c reviewCursor, err error) {
-	rec, err := r.records.Read(ctx, db.CollectorCursorKey)
-	if err != nil && !kv.IsRejected(err) {
-		return c, err
-	}
-	hour := db.HourOf(r.now)
-	if db.Visible(rec) {
-		// The record holds three numbers: due, final, and orphansUntil in Unix seconds. Earlier
-		// releases stored only the first two, in which case strays stays 0.
-		var strays int64
-		if n, _ := fmt.Sscanf(string(rec.Inline), "%d %d %d", &c.due, &c.final, &strays); n >= 2 && c.due <= hour && c.final <= hour {
-			c.orphansUntil = r.notBeforePending(time.Unix(strays, 0))
-			return c, nil
-		}
-	}
-	back := format.FirstHour(hour) - 1
-	return reviewCursor{back, back, rec != nil && r.records.FromTheFuture(rec.Timestamp), r.notBeforePending(time.Time{})}, nil
-}
-
-// notBeforePending returns t, but no earlier than one grace period and one hour ago. A search for
-// pending reviews need not go back further, because every review that was scheduled before that
-// time is already due.
-func (r *collection) notBeforePending(t time.Time) time.Time {
-	if oldest := r.now.Add(-r.opt.Grace - timescale.Hour); t.Before(oldest) {
-		return oldest
-	}
-	return t
-}
-
-func (r *collection) writeCursor(ctx context.Context, c reviewCursor) error {
-	ts := r.records.Now()
-	write := r.records.Write
-	if c.reset {
-		write = r.records.Reset
-	}
-	err := write(ctx, &format.Record{
-		State: format.StateLive, Timestamp: ts, Mtime: ts, Name: db.CollectorCursorKey,
-		Inline: fmt.Appendf(nil, "%d %d %d", c.due, c.final, c.orphansUntil.Unix()),
-	})
-	if errors.Is(err, kv.ErrStale) {
-		return nil // another registry has already stored a later cursor
-	}
-	return err
-}
-
 // reviewHours yields the hours in the given range for which reviews may be scheduled. At least
 // requiredGroups groups must answer.
 func (c *Collector) reviewHours(ctx context.Context, requiredGroups int, from, to int64) iter.Seq2[int64, error] {

@@ -1,0 +1,128 @@
+package gc
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
+)
+
+// reviewCursor records the progress of the collector. Reviews are stored by the hour in which they
+// are due. Each hour is processed twice: when it is due, and again later to catch reviews that were
+// added late.
+type reviewCursor struct {
+	// due is the last hour that has been processed at least once. All hours before final have been
+	// processed twice.
+	due, final int64
+	// reset is true if the stored cursor has a timestamp in the future. An ordinary write would
+	// lose to that timestamp, so writeCursor then overwrites the record unconditionally.
+	reset bool
+	// orphansUntil is the time up to which the tag lists have been cleaned of entries whose tags do
+	// not exist.
+	orphansUntil time.Time
+}
+
+// readCursor returns the stored cursor, which records up to which hour the collector has done its
+// scheduled work. If the cursor is unreadable or ahead of the clock, it returns a cursor that makes
+// the collector start from the earliest possible hour.
+func (r *collection) readCursor(ctx context.Context) (c reviewCursor, err error) {
+	rec, err := r.records.Read(ctx, db.CollectorCursorKey)
+	if err != nil && !kv.IsRejected(err) {
+		return c, err
+	}
+	hour := db.HourOf(r.now)
+	if db.Visible(rec) {
+		// The record holds three numbers: due, final, and orphansUntil in Unix seconds. Earlier
+		// releases stored only the first two, in which case strays stays 0.
+		var strays int64
+		if n, _ := fmt.Sscanf(string(rec.Inline), "%d %d %d", &c.due, &c.final, &strays); n >= 2 && c.due <= hour && c.final <= hour {
+			c.orphansUntil = r.notBeforePending(time.Unix(strays, 0))
+			return c, nil
+		}
+	}
+	back := format.FirstHour(hour) - 1
+	return reviewCursor{back, back, rec != nil && r.records.FromTheFuture(rec.Timestamp), r.notBeforePending(time.Time{})}, nil
+}
+
+// notBeforePending returns t, but no earlier than one grace period and one hour ago. A search for
+// pending reviews need not go back further, because every review that was scheduled before that
+// time is already due.
+func (r *collection) notBeforePending(t time.Time) time.Time {
+	if oldest := r.now.Add(-r.opt.Grace - timescale.Hour); t.Before(oldest) {
+		return oldest
+	}
+	return t
+}
+
+func (r *collection) writeCursor(ctx context.Context, c reviewCursor) error {
+	ts := r.records.Now()
+	write := r.records.Write
+	if c.reset {
+		write = r.records.Reset
+	}
+	err := write(ctx, &format.Record{
+		State: format.StateLive, Timestamp: ts, Mtime: ts, Name: db.CollectorCursorKey,
+		Inline: fmt.Appendf(nil, "%d %d %d", c.due, c.final, c.orphansUntil.Unix()),
+	})
+	if errors.Is(err, kv.ErrStale) {
+		return nil // another registry has already stored a later cursor
+	}
+	return err
+}
+
+const lastRunTimeout = 30 * time.Second
+
+// readLastRun reads from the storage the time at which any registry last completed a garbage
+// collection run.
+func (c *Collector) readLastRun(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, lastRunTimeout)
+	defer cancel()
+	if rec, err := c.records.Read(ctx, db.CollectorCursorKey); err == nil && db.Visible(rec) {
+		c.stats.setLastRun(rec.Timestamp.Time())
+	}
+}
+
+// InitCursors initializes the cursors of a new storage. The cursors record up to which hour the
+// reviews and the trash have been processed. Without them, the first garbage collection and the
+// commands fsck, scrub, and du would look up the lists of every hour since timescale.Epoch.
+//
+// Call InitCursors before writing any data to the storage. It only logs a failure, because missing
+// cursors cost nothing but time.
+func (c *Collector) InitCursors(ctx context.Context) {
+	if err := c.initCursors(ctx); err != nil && ctx.Err() == nil {
+		c.opt.Logger.Debug("cannot find out whether the storage is new; the first garbage collection takes longer", "error", err)
+	}
+}
+
+func (c *Collector) initCursors(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, lastRunTimeout)
+	defer cancel()
+	// The storage is new if it has no cursor, no shared secret (created by the first server), and
+	// no repository (created by the first manifest).
+	found, err := c.records.ReadAll(ctx, db.CollectorCursorKey, db.SharedSecretKey)
+	if err != nil || slices.ContainsFunc(found, func(rec *format.Record) bool { return rec != nil }) {
+		return err
+	}
+	repositories, err := c.records.List(ctx, db.CatalogList)
+	if err != nil || !repositories.Empty() {
+		return err
+	}
+	now := c.opt.Now()
+	hour := db.HourOf(now)
+	if now.Before(images.ClockFloor) {
+		return nil
+	}
+	// The collector's cursor marks the storage as initialized, so write it only after the trash has
+	// been initialized.
+	if err := c.records.InitTrash(ctx); err != nil {
+		return err
+	}
+	return c.newCollection(scheduled).writeCursor(ctx, reviewCursor{due: hour, final: hour, orphansUntil: now})
+}
