@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -104,14 +103,7 @@ func (c *Collector) InitCursors(ctx context.Context) {
 func (c *Collector) initCursors(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, lastRunTimeout)
 	defer cancel()
-	// The storage is new if it has no cursor, no shared secret (created by the first server), and
-	// no repository (created by the first manifest).
-	found, err := c.records.ReadAll(ctx, db.CollectorCursorKey, db.SharedSecretKey)
-	if err != nil || slices.ContainsFunc(found, func(rec *format.Record) bool { return rec != nil }) {
-		return err
-	}
-	repositories, err := c.records.List(ctx, db.CatalogList)
-	if err != nil || !repositories.Empty() {
+	if isNew, err := c.isStorageNew(ctx); err != nil || !isNew {
 		return err
 	}
 	now := c.opt.Now()
@@ -125,4 +117,21 @@ func (c *Collector) initCursors(ctx context.Context) error {
 		return err
 	}
 	return c.newCollection(scheduled).writeCursor(ctx, reviewCursor{due: hour, final: hour, orphansUntil: now})
+}
+
+// isStorageNew reports whether the storage has no cursor and no repository, and no server has used
+// it before the current hour.
+func (c *Collector) isStorageNew(ctx context.Context) (bool, error) {
+	found, err := c.records.ReadAll(ctx, db.CollectorCursorKey, db.SharedSecretKey)
+	if err != nil {
+		return false, err
+	}
+	cursor, secret := found[0], found[1]
+	// The first request, or another member of a cluster, may just have created the secret.
+	wasUsedEarlier := secret != nil && db.HourOf(secret.Mtime.Time()) != db.HourOf(c.opt.Now())
+	if cursor != nil || wasUsedEarlier {
+		return false, nil
+	}
+	repositories, err := c.records.List(ctx, db.CatalogList)
+	return err == nil && repositories.Empty(), err
 }
