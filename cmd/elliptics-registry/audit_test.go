@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
@@ -42,7 +43,7 @@ func TestCommandsAreAudited(t *testing.T) {
 	require.NotContains(t, text, secret)
 	var got []string
 	for line := range strings.Lines(text) {
-		r := decodeAs[access.Record](t, line)
+		r := registrytest.Decode[access.Record](t, line)
 		require.Equal(t, account(), r.User)
 		got = append(got, strings.TrimSpace(fmt.Sprint(r.Action, " ", r.Repository, r.For, " ", r.Reason)))
 	}
@@ -60,7 +61,7 @@ func TestAuditOfCommandsWithoutAFile(t *testing.T) {
 	r := runProgram(t, []string{"REGISTRY_LOG_AUDIT=stdout"}, "rm", "--json", "shop/app:1.0", "--config", filepath.Join(dir, "registry.yml"))
 	require.Zero(t, r.status, r.errOut)
 	require.True(t, json.Valid([]byte(r.out)), "%s", r.out)
-	record := decodeAs[access.Record](t, r.errOut)
+	record := registrytest.Decode[access.Record](t, r.errOut)
 	require.Equal(t, "delete shop/app", record.Action+" "+record.Repository)
 	require.Equal(t, account(), record.User)
 }
@@ -79,6 +80,6 @@ func TestRetentionIsAudited(t *testing.T) {
 	require.Contains(t, dry.out, "ci/app:1", dry.errOut)
 	require.NoFileExists(t, log)
 	runIn(t, dir, "garbage-collect")
-	r := decodeAs[access.Record](t, filetest.Read(t, log))
+	r := registrytest.Decode[access.Record](t, filetest.Read(t, log))
 	require.Equal(t, "delete (rule newest) ci/app [1]", fmt.Sprint(r.Action, " ", r.User, " ", r.Repository, " ", r.Tags))
 }

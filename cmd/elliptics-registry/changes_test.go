@@ -120,7 +120,7 @@ func (c *changeTrial) state() string {
 		switch page := c.root.Do(http.MethodGet, "/ui/image/"+images.Name(c.repository, "", d), nil); {
 		case page.StatusCode == http.StatusOK:
 			state += " present"
-		case decodeAs[web.Gone](c.t, page.Content).MayRestore:
+		case registrytest.Decode[web.Gone](c.t, page.Content).MayRestore:
 			state += " deleted"
 		default:
 			state += " gone"
@@ -143,7 +143,7 @@ func (c *changeTrial) requireAudited(t *testing.T, action string, denied bool) {
 	c.awaitAudit(strconv.Quote(c.repository))
 	log := filetest.Read(t, filepath.Join(c.dir, "audit.log"))
 	for _, line := range regexp.MustCompile(`.*"`+c.repository+`".*`).FindAllString(log, -1) {
-		record := decodeAs[access.Record](t, line)
+		record := registrytest.Decode[access.Record](t, line)
 		require.Equal(t, action, record.Action)
 		require.Equal(t, denied, record.Denied)
 		require.Equal(t, denied, record.Reason != "", record.Reason)

@@ -20,6 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web"
@@ -60,7 +61,7 @@ func (s *worldSite) pushVulnerable(tag, vulnerability string) v1.Descriptor {
 // approve adds an exception in prod/app, and returns its ID.
 func (s *worldSite) approve(target string) string {
 	request := fmt.Appendf(nil, `{"rule": "production", "repository": "prod/app", "target": %q, "reason": "a test", "expires": "60d"}`, target)
-	return decodeAs[exceptions.Exception](s.t, s.must(http.StatusOK, "lead", "POST", "/ui/exceptions/add", "application/json", request)).ID
+	return registrytest.Decode[exceptions.Exception](s.t, s.must(http.StatusOK, "lead", "POST", "/ui/exceptions/add", "application/json", request)).ID
 }
 
 func (s *worldSite) withdraw(id string) {
@@ -93,7 +94,7 @@ func TestExceptionCommands(t *testing.T) {
 	reload("approvers: [lead]", `approvers: [lead, "robot:sec"]`)
 	s.must(http.StatusForbidden, "ci", "POST", "/ui/tokens/create", "application/json", []byte(`{"robot": "sec"}`))
 	lead, root, narrow := token("lead"), token("root"), token("lead --repositories prod/app")
-	for _, refused := range []string{root, tokenFile(decodeAs[web.NewToken](t, managed).Secret), token("lead --actions pull"), token("lead --repositories prod/other")} {
+	for _, refused := range []string{root, tokenFile(registrytest.Decode[web.NewToken](t, managed).Secret), token("lead --actions pull"), token("lead --repositories prod/other")} {
 		require.Contains(t, exception(cli.StatusUsage, refused, "add", inApp), "Only the approvers")
 	}
 	exception(cli.StatusUsage, token("lead --repositories *"), "add", everywhere)
@@ -113,14 +114,14 @@ func TestExceptionCommands(t *testing.T) {
 	}
 	require.Contains(t, exception(cli.StatusUsage, lead, "withdraw", "CVE-2026-1234"), `Give an ID from "exception list"`)
 	events := func(words string) int {
-		return len(decodeAs[web.Access](t, s.get("root", "/ui/access?q="+words)).Audit)
+		return len(registrytest.Decode[web.Access](t, s.get("root", "/ui/access?q="+words)).Audit)
 	}
 	(&world{t: t}).await("the audit log", func() bool { return events("exception+withdraw+lead+production+unreachable") == 4 })
 	require.Equal(t, 4, events("exception+add+lead+production+unreachable"))
 	require.Equal(t, 1, events("exception+add+denied+root"))
 
 	records := s.storage.Store()
-	id := decodeAs[exceptions.Exception](t, []byte(exception(0, lead, "add", inApp+" --json"))).ID
+	id := registrytest.Decode[exceptions.Exception](t, []byte(exception(0, lead, "add", inApp+" --json"))).ID
 	for _, command := range []string{"fsck", "scrub", "garbage-collect --now"} {
 		s.run(0, command)
 	}

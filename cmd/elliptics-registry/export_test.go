@@ -11,6 +11,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
 
@@ -27,7 +28,7 @@ func stored(t *testing.T, groups string, before func(p *pusher)) (file string) {
 // tagsIn returns the tags in an OCI layout.
 func tagsIn(t *testing.T, dir string) (tags []string) {
 	t.Helper()
-	index := decodeAs[v1.Index](t, filetest.Read(t, filepath.Join(dir, v1.ImageIndexFile)))
+	index := registrytest.Decode[v1.Index](t, filetest.Read(t, filepath.Join(dir, v1.ImageIndexFile)))
 	for _, m := range index.Manifests {
 		tags = append(tags, m.Annotations[v1.AnnotationRefName])
 	}

@@ -13,13 +13,6 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
-	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
-)
-
-var (
-	editFile   = servertest.Edit
-	emptyIndex = registrytest.EmptyIndex
 )
 
 // configWith writes a configuration file, and returns its path. The keys of storage.elliptics are

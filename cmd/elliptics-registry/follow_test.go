@@ -239,7 +239,7 @@ func TestFollowManual(t *testing.T) {
 	dr.await("/v2/shop/app/manifests/late")
 	dr.awaitFollowStatus("in sync")
 	require.Equal(t, 1, runCommand(t, "follow", "acknowledge", "hq", "--config", dr.config).status, "there is no difference")
-	report := decodeAs[followStatusReport](t, runCommand(t, "follow", "status", "--config", dr.config, "--json").out)
+	report := registrytest.Decode[followStatusReport](t, runCommand(t, "follow", "status", "--config", dr.config, "--json").out)
 	require.Equal(t, "hq", report.Sources[0].Name)
 }
 

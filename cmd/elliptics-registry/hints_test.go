@@ -12,6 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 func TestMistakesNameTheirRemedy(t *testing.T) {
@@ -66,7 +67,7 @@ func TestBucketStatusAlwaysListsSupersededBranches(t *testing.T) {
 	cmd.SetOut(&out)
 	tool := &bucketTool{cmd: cmd, report: &cli.ReportFlags{JSON: true}}
 	require.NoError(t, tool.finish(bucket.Status{Error: "a\u202eb"}, true))
-	fields := decodeAs[map[string]any](t, out.Bytes())
+	fields := registrytest.Decode[map[string]any](t, out.Bytes())
 	require.Equal(t, []any{}, fields["superseded_branches"])
 	require.Contains(t, out.String(), `a\u202eb`)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // tokenRecipe matches a command that creates a robot's token, up to the end of its flags.
@@ -37,7 +38,7 @@ func TestTokensOfTheManualHaveTheLeastRights(t *testing.T) {
 			flags := strings.Fields(strings.ReplaceAll(m[1], "'", ""))
 			r := runCommand(t, slices.Concat([]string{"token", "create"}, flags, []string{"--config", registry.config, "--json"})...)
 			require.Zero(t, r.status, "%s: %s", where, r.errOut)
-			token := decodeAs[newToken](t, r.out)
+			token := registrytest.Decode[newToken](t, r.out)
 			may := func(method, path string) bool {
 				status := registry.api.As("robot", token.Secret).Do(method, path, nil).StatusCode
 				return status != http.StatusUnauthorized && status != http.StatusForbidden

@@ -9,6 +9,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
 
@@ -39,7 +40,7 @@ func TestToolsLogAsServe(t *testing.T) {
 				require.Regexp(t, `^time="\S+" level=warning msg=".*"`, line)
 				continue
 			}
-			entry := decodeAs[map[string]any](t, line)
+			entry := registrytest.Decode[map[string]any](t, line)
 			require.Equal(t, "warning", entry["level"])
 			if strings.Contains(test.section, "service") {
 				require.Equal(t, "images", entry["service"])

@@ -19,6 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 	v1 "github.com/elliptics-registry/elliptics-registry/v1"
 )
@@ -185,11 +186,11 @@ func TestReports(t *testing.T) {
 			file := filetest.Temp(t, "report.json", "old")
 			r := mustRun(t, append(args, "--report", file)...)
 			require.NotEmpty(t, r.out)
-			inFile := decodeAs[map[string]any](t, filetest.Read(t, file))
+			inFile := registrytest.Decode[map[string]any](t, filetest.Read(t, file))
 			require.Len(t, contentsOf(t, filepath.Dir(file)), 1)
 
 			for _, how := range [][]string{{"--json"}, {"--report", "-"}} {
-				printed := decodeAs[map[string]any](t, mustRun(t, append(args, how...)...).out)
+				printed := registrytest.Decode[map[string]any](t, mustRun(t, append(args, how...)...).out)
 				require.ElementsMatch(t, slices.Collect(maps.Keys(inFile)), slices.Collect(maps.Keys(printed)))
 			}
 
@@ -205,6 +206,6 @@ func TestReports(t *testing.T) {
 	loseLargest(t, dir)
 	loseLargest(t, dir)
 	r := runCommand(t, "scrub", "--data", dir, "--json").expect(t, cli.StatusProblems)
-	report := decodeAs[fsck.Report](t, r.out)
+	report := registrytest.Decode[fsck.Report](t, r.out)
 	require.Positive(t, report.Left)
 }

@@ -53,7 +53,7 @@ func TestListAndRemove(t *testing.T) {
 	require.Equal(t, "REPOSITORY\nshop/app\nshop/web\n", list("images", "shop/"))
 	require.Regexp(t, `^TAG +DIGEST +SIZE +SET\n1\.0 +`+string(app.Digest)+` +8\.\d KiB +\d{4}-\S+Z\nall +`+string(index.Digest)+` +8\.\d KiB .*\nlatest .*\nleak .*\n$`, list("tags", "shop/app"))
 	require.Equal(t, 2, strings.Count(list("ls", "shop/app:1.0"), "\n"))
-	documents := decodeAs[imageadmin.ImageList](t, list("ls", "shop/app", "--json"))
+	documents := registrytest.Decode[imageadmin.ImageList](t, list("ls", "shop/app", "--json"))
 	require.Len(t, documents.Tags, 4)
 	require.Equal(t, "anna", documents.Tags[0].By)
 	require.Equal(t, "image", documents.Tags[0].Kind)

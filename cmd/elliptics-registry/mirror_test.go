@@ -18,6 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
@@ -57,7 +58,7 @@ func TestMirror(t *testing.T) {
 	require.Contains(t, run("history docker.io/app:latest"), string(app))
 	require.Contains(t, run("rm docker.io/app:latest"), "\nit is mirrored, so the next pull fetches it again; to keep it out: elliptics-registry mirror block docker.io/library/app:latest --config ")
 	run("undelete docker.io/app:latest")
-	pulled := decodeAs[mirrorPullReport](t, run("mirror pull --json --platform linux/amd64,linux/arm64 docker.io/app:1.0 docker.io/team/app:1.0"))
+	pulled := registrytest.Decode[mirrorPullReport](t, run("mirror pull --json --platform linux/amd64,linux/arm64 docker.io/app:1.0 docker.io/team/app:1.0"))
 	require.Len(t, pulled.Images, 2)
 	r := runIn(t, dir, "mirror", "pull", "docker.io/app:none", "docker.io/team/app:1.0").expect(t, cli.StatusProblems)
 	require.Equal(t, 2, strings.Count(r.out, "\n"), r.out)
@@ -86,7 +87,7 @@ func TestMirror(t *testing.T) {
 	}
 	require.Equal(t, "unblocked docker.io/library/app:1.0\n", run("mirror unblock docker.io/app:1.0"))
 	run("mirror pull docker.io/app:1.0")
-	list := decodeAs[mirroradmin.BlockList](t, run("mirror blocked --json"))
+	list := registrytest.Decode[mirroradmin.BlockList](t, run("mirror blocked --json"))
 	require.Len(t, list.Blocked, 2)
 	require.NotContains(t, run("mirror blocked --json"), "removed")
 	lines := filetest.Read(t, audit)
@@ -126,7 +127,7 @@ func TestMirrorRelease(t *testing.T) {
 	fix := string(hub.image("library/app", "1", "", "the fix", nil).Digest)
 	require.Contains(t, s.run(0, "mirror pull docker.io/app:1"), first)
 	require.Regexp(t, `^TAG +SERVED +WAITING +UNTIL\ndocker.io/library/app:1 .*`+first[7:19]+`.*`+fix[7:19]+`.*Z\n$`, s.run(0, "mirror waiting"))
-	list := decodeAs[mirroradmin.WaitingList](t, s.run(0, "mirror waiting --json"))
+	list := registrytest.Decode[mirroradmin.WaitingList](t, s.run(0, "mirror waiting --json"))
 	require.Equal(t, 72*time.Hour, list.Images[0].Until.Sub(list.Images[0].Since))
 
 	require.Contains(t, s.run(cli.StatusUsage, "mirror release docker.io/app"), "name the tag")

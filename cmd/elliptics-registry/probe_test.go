@@ -10,13 +10,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 func (m *testMember) probe(status int, args ...string) probe.Report {
 	m.t.Helper()
 	r := runCommand(m.t, append([]string{"probe", "--json", m.base}, args...)...)
 	require.Equal(m.t, status, r.status, "%s%s", r.out, r.errOut)
-	return decodeAs[probe.Report](m.t, r.out)
+	return registrytest.Decode[probe.Report](m.t, r.out)
 }
 
 func TestProbe(t *testing.T) {

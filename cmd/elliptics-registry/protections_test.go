@@ -15,6 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
@@ -93,7 +94,7 @@ func TestEveryCommandObeysTheRegistrysProtections(t *testing.T) {
 		require.Equal(t, before, tags(), name)
 	})
 
-	removal := decodeAs[imageadmin.ImageRemoval](t, run("rm shop/app:1 --json").out)
+	removal := registrytest.Decode[imageadmin.ImageRemoval](t, run("rm shop/app:1 --json").out)
 	require.Greater(t, time.Until(*removal.Until), 9*24*time.Hour, "keepdeleted applies")
 }
 

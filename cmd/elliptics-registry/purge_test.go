@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // If a backup holds content that has since been purged, "import" reports that content and skips it,
@@ -23,7 +24,7 @@ func TestImportSkipsPurgedContent(t *testing.T) {
 		leaked = string(p.image("app", "1.1", "anna", "a password", nil).Digest)
 		m, err := p.store.Manifest(t.Context(), "app", digest.Digest(leaked))
 		require.NoError(t, err)
-		sameLayer := decodeAs[v1.Manifest](t, m.Content)
+		sameLayer := registrytest.Decode[v1.Manifest](t, m.Content)
 		sameLayer.Annotations = map[string]string{"build": "2"}
 		sibling = string(p.put("app", "1.2", "anna", sameLayer).Digest)
 		p.image("app", "0.9", "anna", "collected", nil)

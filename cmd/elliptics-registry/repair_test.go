@@ -18,6 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
@@ -102,7 +103,7 @@ func TestToolsOnAnEmptyRegistry(t *testing.T) {
 	report := filepath.Join(t.TempDir(), "report.json")
 	for _, tool := range []string{"fsck", "scrub"} {
 		require.Contains(t, mustRun(t, tool, "--data", dir, "--report", report).out, "nothing found")
-		r := decodeAs[fsck.Report](t, filetest.Read(t, report))
+		r := registrytest.Decode[fsck.Report](t, filetest.Read(t, report))
 		require.Equal(t, tool, r.Command)
 		require.True(t, r.Complete)
 	}

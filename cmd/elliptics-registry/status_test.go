@@ -24,6 +24,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
@@ -114,7 +115,7 @@ func TestStatus(t *testing.T) {
 	problemtest.Registry{URL: m.base, User: "token", Password: adminSecret}.Await(t, "config-reload-failed")
 	require.NoError(t, os.Rename(m.config+".moved", m.config))
 	require.Regexp(t, `^1 problem\nwarning  config-reload-failed  The reload .*\n +Correct the error.*\n(notice .*\n .*\n)*Version: `, run(cli.StatusProblems, "status", "--config", m.config).out)
-	status := decodeAs[problem.Status](t, run(cli.StatusProblems, "status", m.base, "--token-file", admin, "--json").out)
+	status := registrytest.Decode[problem.Status](t, run(cli.StatusProblems, "status", m.base, "--token-file", admin, "--json").out)
 	require.Equal(t, "warning", status.Verdict)
 
 	m.kill()

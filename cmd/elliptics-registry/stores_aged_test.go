@@ -12,6 +12,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
 
 // Retention counts from the times at which an earlier version found images untagged, both on that
@@ -34,8 +36,8 @@ func requireUntaggedTimes(t *testing.T, dir string, want map[digest.Digest]time.
 	for _, since := range want {
 		period = max(period, time.Since(since).Round(time.Hour)+24*time.Hour)
 	}
-	editFile(t, filepath.Join(dir, "registry.yml"), "36500d", fmt.Sprintf("%.0fh", period.Hours()))
-	report := decodeAs[struct{ Deferred []gc.Expired }](t, inStore(t, dir, "garbage-collect", "--dry-run", "--json"))
+	servertest.Edit(t, filepath.Join(dir, "registry.yml"), "36500d", fmt.Sprintf("%.0fh", period.Hours()))
+	report := registrytest.Decode[struct{ Deferred []gc.Expired }](t, inStore(t, dir, "garbage-collect", "--dry-run", "--json"))
 	got := make(map[digest.Digest]time.Time)
 	for _, deletion := range report.Deferred {
 		got[deletion.Digest] = deletion.NotBefore.Add(-period)

@@ -17,6 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
 )
 
@@ -54,7 +55,7 @@ func (*storeBackup) serve(t *testing.T, dir string) {
 // evicted layers are intact, and that it remembers what was purged.
 func requireBackupContinues(t *testing.T, dir, address string, want storeContents) {
 	t.Helper()
-	status := decodeAs[bucket.Status](t, inStore(t, dir, "bucket", "sync", "--json"))
+	status := registrytest.Decode[bucket.Status](t, inStore(t, dir, "bucket", "sync", "--json"))
 	require.True(t, strings.HasPrefix(want.Backup.Earlier, status.Branch), "the branch changed to %s", status.Branch)
 	require.Empty(t, status.OpenBranches)
 	require.Equal(t, want.Backup.EvictedBlobs, status.EvictedBlobs)

@@ -14,6 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
 
 // A single group of two nodes opens with all its data.
@@ -50,5 +51,5 @@ func startArchivedNodes(t *testing.T, dir string, names ...string) {
 	}
 	file := filepath.Join(dir, "registry.yml")
 	old := regexp.MustCompile(`nodes: "[^"]*"`).FindString(filetest.Read(t, file))
-	editFile(t, file, old, fmt.Sprintf("reviewwindow: %s, nodes: %q", distantWindow(), strings.Join(remotes, " ")))
+	servertest.Edit(t, file, old, fmt.Sprintf("reviewwindow: %s, nodes: %q", distantWindow(), strings.Join(remotes, " ")))
 }

@@ -31,6 +31,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
 
 // storeContents describes an archived store that an earlier version filled. It holds the responses
@@ -73,7 +74,7 @@ type storeAnswer struct {
 func storeOf(t *testing.T, commit string) (dir string, contents storeContents) {
 	t.Helper()
 	from := filepath.Join("..", "..", "testdata", "stores", commit)
-	contents = decodeAs[storeContents](t, filetest.Read(t, from+".json"))
+	contents = registrytest.Decode[storeContents](t, filetest.Read(t, from+".json"))
 	require.NotEmpty(t, contents.Answers)
 	file, err := os.Open(from + ".tar.gz")
 	require.NoError(t, err)
@@ -330,7 +331,7 @@ func testEarlierStore(t *testing.T, dir, sourceDir string, want storeContents) {
 		source, stopSource = serveStore(t, sourceDir)
 		defer stopSource()
 		file := filepath.Join(dir, "registry.yml")
-		editFile(t, file, `"http://127.0.0.1:2"`, source)
+		servertest.Edit(t, file, `"http://127.0.0.1:2"`, source)
 	}
 	address, stop := serveStore(t, dir)
 	requirePages(t, address, slices.Concat(want.Pages, want.BackedUpPages)) // first, because pulls change the pages
@@ -544,5 +545,5 @@ func TestImportConverts(t *testing.T) {
 func moveMember(t *testing.T, dir, address string, cluster []string) {
 	file := filepath.Join(dir, "registry.yml")
 	old := regexp.MustCompile(`cluster: \[.*\], clusterlisten: "[^"]*"`).FindString(filetest.Read(t, file))
-	editFile(t, file, old, fmt.Sprintf(`cluster: ["%s"], clusterlisten: %q`, strings.Join(cluster, `", "`), address))
+	servertest.Edit(t, file, old, fmt.Sprintf(`cluster: ["%s"], clusterlisten: %q`, strings.Join(cluster, `", "`), address))
 }

@@ -271,7 +271,7 @@ func TestDailyRoutesWithEveryLogin(t *testing.T) {
 		"anonymous":             {anonymous, ""},
 		"wrong password":        {basic("nobody", "wrong"), ""},
 		"revoked token":         {bearer(revoked), ""},
-		"token of /v2/":         {bearer(decodeAs[struct{ Token string }](t, []byte(issued)).Token), ""},
+		"token of /v2/":         {bearer(registrytest.Decode[struct{ Token string }](t, []byte(issued)).Token), ""},
 		"token of another team": {bearer(secret("--for root --repositories private/**")), ""},
 		"only admin":            {basic("operator", worldPassword), "measure admin"},
 		"reader":                {basic("reader", worldPassword), "measure pull"},
@@ -321,7 +321,7 @@ func TestRemoteCommandsStayWithinTheirLogin(t *testing.T) {
 	require.Equal(t, result{out: "REPOSITORY\npublic/base\n"}, s.remotely("", "ls URL"))
 	require.Contains(t, s.remotely("", "ls URL shop/app").message(t), "docker login")
 	require.Equal(t, s.locally("du shop --json"), s.remotely("writer:"+worldPassword, "du URL shop --json"))
-	space := decodeAs[imageadmin.SpaceReport](t, s.remotely("", "du URL --unique --json").out)
+	space := registrytest.Decode[imageadmin.SpaceReport](t, s.remotely("", "du URL --unique --json").out)
 	require.Len(t, space.Repositories, 1)
 	require.Equal(t, space.Total.Bytes, space.Repositories[0].Unique, "hidden repositories have the same layers")
 

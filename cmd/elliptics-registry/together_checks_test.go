@@ -13,6 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
@@ -70,7 +71,7 @@ func (w *world) awaitFollower() {
 		}
 	}()
 	w.await("the follower", func() bool {
-		last = decodeAs[web.Cluster](w.t, w.follower.get("root", "/ui/cluster")).Following[0]
+		last = registrytest.Decode[web.Cluster](w.t, w.follower.get("root", "/ui/cluster")).Following[0]
 		switch {
 		case w.promoted:
 			return last.State == follow.StatePromoted
@@ -83,7 +84,7 @@ func (w *world) awaitFollower() {
 }
 
 func (w *world) checkRefusals(s *worldSite) {
-	problems := decodeAs[problem.Status](w.t, s.get("root", "/ui/status")).Problems
+	problems := registrytest.Decode[problem.Status](w.t, s.get("root", "/ui/status")).Problems
 	reportsUnscanned := slices.ContainsFunc(problems, func(p problem.Problem) bool { return p.Code == "pull-rule-unscanned" })
 	for _, m := range w.live() {
 		for _, reference := range slices.Compact([]string{m.tag, string(m.Digest), string(m.platform)}) {
@@ -119,7 +120,7 @@ func (w *world) checkContent(s *worldSite) {
 			require.Equal(w.t, http.StatusNotFound, s.pull("ci", m.revoked), "%s has a revoked signature of %s, although it is in sync", s.name, m.tag)
 		}
 	}
-	tags := decodeAs[struct{ Tags []string }](w.t, s.get("ci", prodApp+"tags/list")).Tags
+	tags := registrytest.Decode[struct{ Tags []string }](w.t, s.get("ci", prodApp+"tags/list")).Tags
 	require.ElementsMatch(w.t, want, slices.DeleteFunc(tags, func(tag string) bool { return images.AttachedTo(tag) != "" }), s.name)
 }
 
@@ -133,7 +134,7 @@ func (w *world) checkAgreement(s *worldSite, m *modelImage) {
 		out := runIn(w.t, s.dir, "check-access", user, "prod/app:"+m.tag, "--json")
 		require.Zero(w.t, out.status, out.errOut)
 		said := make(map[policy.Action]permission)
-		for _, p := range decodeAs[[]permission](w.t, []byte(out.out)) {
+		for _, p := range registrytest.Decode[[]permission](w.t, []byte(out.out)) {
 			said[p.Action] = p
 		}
 		served := s.pull(user, m.tag) == http.StatusOK
@@ -146,7 +147,7 @@ func (w *world) checkAgreement(s *worldSite, m *modelImage) {
 		if served && w.isVulnerable(s, m) && !w.isUnchecked(s, m) {
 			require.NotEmpty(w.t, said[policy.Pull].Unscanned, "%s: check-access accepts %s without a warning", s.name, m.tag)
 		}
-		page := decodeAs[struct{ Violations []pullrules.Violation }](w.t, s.get(user, "/ui/image/prod/app:"+m.tag))
+		page := registrytest.Decode[struct{ Violations []pullrules.Violation }](w.t, s.get(user, "/ui/image/prod/app:"+m.tag))
 		require.Equal(w.t, said[policy.Pull].Violations, page.Violations, "%s: the page of %s", s.name, m.tag)
 	}
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"flag"
 	"fmt"
 	"net/http"
@@ -26,6 +25,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 var (
@@ -258,7 +258,7 @@ func (w *world) undelete() {
 // deploy reports an image as running in an environment of its own.
 func (w *world) deploy(m *modelImage) {
 	report := fmt.Sprintf(`{"environment": %q, "images": "%s/prod/app:%[1]s"}`, m.tag, w.hq.address)
-	receipt := decodeAs[running.Receipt](w.t, w.hq.must(http.StatusOK, "node", "POST", "/ui/running/report", "application/json", []byte(report)))
+	receipt := registrytest.Decode[running.Receipt](w.t, w.hq.must(http.StatusOK, "node", "POST", "/ui/running/report", "application/json", []byte(report)))
 	require.Empty(w.t, receipt.Missing)
 	m.runs = true
 }
@@ -287,7 +287,7 @@ func (w *world) pushUnderQuota() {
 	}
 	w.serial++
 	tag := fmt.Sprint("t", w.serial)
-	w.hq.must(want, "ci", "PUT", "/v2/dev/app/manifests/"+tag, ociIndex, emptyIndex(tag).Content)
+	w.hq.must(want, "ci", "PUT", "/v2/dev/app/manifests/"+tag, ociIndex, registrytest.EmptyIndex(tag).Content)
 }
 
 // changePolicy reloads both sites with new rules.
@@ -365,10 +365,4 @@ func (w *world) await(what string, done func() bool) {
 	for deadline := time.Now().Add(storeTimeout); !done(); time.Sleep(10 * time.Millisecond) {
 		require.True(w.t, time.Now().Before(deadline), "timeout while waiting for %s", what)
 	}
-}
-
-func decodeAs[T any, Text string | []byte](t *testing.T, content Text) (v T) {
-	t.Helper()
-	require.NoError(t, json.Unmarshal([]byte(content), &v), "%s", content)
-	return v
 }

@@ -83,7 +83,7 @@ bucket: {url: %s, endpoint: %s, region: %s, credentials: %s, local: 16MiB}`, kep
 	require.NoError(t, w.cache.start())
 
 	created := w.hq.must(http.StatusCreated, "lead", "POST", "/ui/tokens/create", "application/json", []byte(`{"robot": "shop/ci"}`))
-	w.managersToken = decodeAs[web.NewToken](t, created).Secret
+	w.managersToken = registrytest.Decode[web.NewToken](t, created).Secret
 	return w
 }
 
@@ -171,7 +171,7 @@ func (s *worldSite) putBlob(mediaType string, content []byte) v1.Descriptor {
 
 // putManifest pushes a manifest or an index, by digest if the tag is "".
 func (s *worldSite) putManifest(tag string, content []byte) v1.Descriptor {
-	d := v1.Descriptor{MediaType: decodeAs[v1.Manifest](s.t, content).MediaType, Digest: digest.FromBytes(content), Size: int64(len(content))}
+	d := v1.Descriptor{MediaType: registrytest.Decode[v1.Manifest](s.t, content).MediaType, Digest: digest.FromBytes(content), Size: int64(len(content))}
 	s.must(http.StatusCreated, "ci", "PUT", prodApp+"manifests/"+cmp.Or(tag, string(d.Digest)), d.MediaType, content)
 	return d
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // Tokens can be created, listed, and revoked while the registry is running.
@@ -30,7 +31,7 @@ func TestToken(t *testing.T) {
 	listed := runIn(t, dir, "token", "list")
 	require.Regexp(t, `^ID +FOR +EXPIRES +LAST USE +ONLY FOR\n[0-9a-f]{16} +alice +never +never +\(unrestricted\)\n`+id[1]+` +robot:shop-ci +\S+Z +never +pull push shop/\*\*\n$`, listed.out)
 	require.NotContains(t, listed.out, strings.TrimSpace(created.out))
-	list := decodeAs[tokenList](t, runIn(t, dir, "token", "ls", "--json").out)
+	list := registrytest.Decode[tokenList](t, runIn(t, dir, "token", "ls", "--json").out)
 	require.Len(t, list.Tokens, 2)
 	require.Equal(t, []string{"shop/**"}, list.Tokens[1].Repositories)
 	require.Zero(t, runIn(t, dir, "token", "create", "--for", "alice", "--name", "laptop").status)
@@ -93,10 +94,10 @@ func TestTokenRotate(t *testing.T) {
 	t.Parallel()
 	dir := serving(t, func(*pusher) {})
 	created := runIn(t, dir, "token", "create", "--for", "robot:ci", "--repositories", "team/**", "--actions", "push", "--expires", "90d", "--json")
-	old := decodeAs[newToken](t, created.out)
+	old := registrytest.Decode[newToken](t, created.out)
 	rotated := runIn(t, dir, "token", "rotate", old.ID, "--json")
 	require.Contains(t, rotated.errOut, "token revoke "+old.ID)
-	next := decodeAs[newToken](t, rotated.out)
+	next := registrytest.Decode[newToken](t, rotated.out)
 	require.NotEqual(t, old.Secret, next.Secret)
 	require.Equal(t, old.Repositories, next.Repositories)
 	require.Equal(t, old.Actions, next.Actions)

@@ -58,7 +58,7 @@ func (s teamSite) manage(status int, action, body string) []byte {
 }
 
 func (s teamSite) invite(name string) (link string) {
-	return decodeAs[apiclient.Invitation](s.t, s.manage(http.StatusCreated, "invite", `{"name": "`+name+`", "groups": "developers"}`)).URL
+	return registrytest.Decode[apiclient.Invitation](s.t, s.manage(http.StatusCreated, "invite", `{"name": "`+name+`", "groups": "developers"}`)).URL
 }
 
 func (s teamSite) accept(status int, link string) {
@@ -94,12 +94,12 @@ func TestAccountCommands(t *testing.T) {
 	s.accept(http.StatusForbidden, code+"A")
 	s.accept(http.StatusOK, code)
 	s.accept(http.StatusForbidden, code)
-	created := decodeAs[newToken](t, s.run(0, "token create --for bob --repositories team/** --actions push --json"))
+	created := registrytest.Decode[newToken](t, s.run(0, "token create --for bob --repositories team/** --actions push --json"))
 	require.Empty(t, created.Warnings)
 	require.Equal(t, http.StatusAccepted, s.push("token", created.Secret))
 	s.changePassword(http.StatusForbidden, "bob", created.Secret)
 
-	carol := decodeAs[apiclient.Invitation](t, s.byURL(0, "user invite URL carol --json").out)
+	carol := registrytest.Decode[apiclient.Invitation](t, s.byURL(0, "user invite URL carol --json").out)
 	require.Regexp(t, `rules name carol.*: team the home home/carol/\*\* has`, fmt.Sprint(carol.Warnings))
 	require.Equal(t, "bob\ncarol\nroot\n", s.byURL(0, "user list URL").out)
 	require.Equal(t, "bob\ncarol\nroot\n", s.run(0, "user list"))
@@ -109,7 +109,7 @@ func TestAccountCommands(t *testing.T) {
 	s.manage(http.StatusConflict, "invite", `{"name": "root"}`)
 	s.manage(http.StatusBadRequest, "invite", `{"name": "users"}`)
 	s.manage(http.StatusBadRequest, "groups", `{"name": "bob", "groups": "admins"}`)
-	ofRoot := decodeAs[newToken](t, s.run(0, "token create --for root --json"))
+	ofRoot := registrytest.Decode[newToken](t, s.run(0, "token create --for root --json"))
 	s.byURL(cli.StatusUsage, "user rm URL bob --token-file "+s.write("token", s.byURL(0, "token rotate URL "+ofRoot.ID).out))
 
 	s.byURL(0, "user set-groups URL bob")
@@ -167,11 +167,11 @@ func TestNewPasswordEndsATokenThatIsBeingRequested(t *testing.T) {
 	send(http.StatusContinue, "POST /ui/tokens/create HTTP/1.1\r\nHost: localhost\r\nAuthorization: Basic "+login+
 		"\r\nContent-Type: application/json\r\nContent-Length: 2\r\nExpect: 100-continue\r\n\r\n")
 	s.changePassword(http.StatusOK, "bob", firstPassword)
-	late := decodeAs[newToken](t, send(http.StatusCreated, "{}"))
+	late := registrytest.Decode[newToken](t, send(http.StatusCreated, "{}"))
 	require.Equal(t, http.StatusUnauthorized, s.push("token", late.Secret))
 
 	fresh := s.login("bob", secondPassword).PostJSON(http.StatusCreated, "/ui/tokens/create", "{}")
-	require.Equal(t, http.StatusAccepted, s.push("token", decodeAs[newToken](t, fresh.Content).Secret))
+	require.Equal(t, http.StatusAccepted, s.push("token", registrytest.Decode[newToken](t, fresh.Content).Secret))
 }
 
 func TestProblemsOfAccounts(t *testing.T) {

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
@@ -72,9 +73,7 @@ type accessModel struct {
 func TestAccessModel(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	more := fmt.Sprintf(modelRules, passwords(t, append(modelUsers[1:], "root")...))
 	registry := configFile{more: more}.start(t)
 	m := &accessModel{

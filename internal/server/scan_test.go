@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
@@ -81,9 +82,7 @@ func storeScan(t *testing.T, url, user, repository, d string, header ...string) 
 // For every user, adding repositories that the user may not pull changes no byte of any response.
 func TestSearchAndFindingsRevealNothingHidden(t *testing.T) {
 	longtest.Skip(t)
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	t.Parallel()
 	rules := strings.Replace(scanRules, "push: [alice]", "push: [alice], scan: [alice]", 1)
 	r := configFile{elliptics: oneGroup(t), more: fmt.Sprintf(rules, passwords(t, "alice", "bob", "scanner", "root"))}.start(t)

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 )
 
 // counted records the number of bytes that a server sends.
@@ -92,9 +93,7 @@ func TestOpenRangesThatAreClosed(t *testing.T) {
 
 func TestOpenRangesThatAreReadToTheirEnd(t *testing.T) {
 	longtest.Skip(t)
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	g := newRegistry(t)
 	content := strings.Repeat("0123456789abcdef", (openSteps+2)<<16) + "end"
 	path := "/v2/a/blobs/" + g.blob("a", content).String()

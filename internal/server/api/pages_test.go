@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
@@ -136,9 +137,7 @@ func TestExtraSlash(t *testing.T) {
 
 func TestPagesOfTheCatalog(t *testing.T) {
 	longtest.Skip(t)
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	g := newRegistry(t, func(o *Options) { o.CatalogMax = 150 })
 	require.JSONEq(t, `{"repositories":[]}`, g.do("GET", "/v2/_catalog", nil).Text())
 	var names []string
@@ -228,9 +227,7 @@ func TestReferrers(t *testing.T) {
 }
 
 func TestPagesOfReferrersAreBoundedInBytes(t *testing.T) {
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	g := newRegistry(t)
 	subject := digest.FromString("to come")
 	for i := range 6 {

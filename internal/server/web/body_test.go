@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/adminapi"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
@@ -52,9 +53,7 @@ func hostileBodies(accepted route.Parameters, limit int) (bodies []string) {
 // times its size. The test is not parallel, because it measures the allocations of the process.
 func TestEveryRouteBoundsItsBody(t *testing.T) {
 	longtest.Skip(t)
-	if testing.Short() {
-		t.Skip("one step after the other: nothing for the race detector")
-	}
+	racetest.SkipSequential(t)
 	s := newAPIClient(t, func(o *Options) { o.Tokens = new(clerk) }).site
 	// Allocations add up, so they include every discarded step of a growing buffer.
 	const maxGrowth, slack = 20, 4 << 20
