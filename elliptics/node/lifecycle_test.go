@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 )
 
 func TestConfigErrors(t *testing.T) {
@@ -59,11 +60,16 @@ func TestListen(t *testing.T) {
 		require.Equal(t, n.Addr().String()+":2", n.Remote())
 		dial(t, n).lookup("k", 0)
 	}
-	// A node that listens on all addresses announces to each client the address that this client
-	// has dialed.
+}
+
+// A node that listens on all addresses announces to each client the address that it has dialed.
+func TestListenOnAllAddresses(t *testing.T) {
+	if !porttest.Isolate(t) {
+		return
+	}
 	n := startNode(t, func(c *Config) { c.Listen, c.AllowRemote = "0.0.0.0:0", true })
 	require.True(t, strings.HasPrefix(n.Remote(), "127.0.0.1:"), n.Remote())
-	for _, host := range []string{"127.0.0.1", other} {
+	for _, host := range []string{"127.0.0.1", "127.0.0.2"} {
 		address := net.JoinHostPort(host, strings.Split(n.Remote(), ":")[1])
 		nc, err := net.Dial("tcp", address)
 		require.NoError(t, err)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/logtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
@@ -66,6 +67,9 @@ func TestUnknownHostsAreRefused(t *testing.T) {
 // authentication, or is configured to accept it.
 func TestAnyHostWhereThatIsSafe(t *testing.T) {
 	t.Parallel()
+	if !porttest.Isolate(t) {
+		return
+	}
 	users := filetest.Temp(t, "users", "a:$2y$05$J5LyGbPHCTtFt8oSRsnWYOcGf1LBHfJD7OJMdTjnCSdvZTZX1Cu1i\n")
 	for name, file := range map[string]configFile{
 		"beyond loopback": {http: "addr: '0.0.0.0:0'"},
@@ -94,6 +98,9 @@ func logged(t *testing.T, s *config.Settings) string {
 }
 
 func TestInsecureSettingsAreLogged(t *testing.T) {
+	if !porttest.Isolate(t) {
+		return
+	}
 	const warning = "NO AUTHENTICATION"
 	load := func(http, more string) *config.Settings {
 		return configFile{http: http, more: more}.load(t)

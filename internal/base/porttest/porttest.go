@@ -1,4 +1,4 @@
-// Package porttest reserves ports for tests that must know an address before its server starts.
+// Package porttest provides addresses on which the servers of tests can listen safely.
 package porttest
 
 import (
