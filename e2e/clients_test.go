@@ -20,7 +20,7 @@ func imageTar(t *testing.T) string {
 	file := filepath.Join(dir, "data")
 	f, err := os.Create(file)
 	require.NoError(t, err)
-	_, err = f.ReadFrom(content(3, 20<<20))
+	_, err = f.ReadFrom(content(3, 5<<20)) // more than one chunk of the store
 	require.NoError(t, err)
 	require.NoError(t, f.Close())
 	layer, image := filepath.Join(dir, "layer.tar"), filepath.Join(dir, "image.tar")

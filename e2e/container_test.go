@@ -29,7 +29,7 @@ func TestContainerImage(t *testing.T) {
 	port := freePort(t)
 	run := func(volume string, more ...string) {
 		t.Helper()
-		args := append([]string{"run", "-d", "--name", "registry", "--network=host", "--cap-drop=ALL",
+		args := append([]string{"run", "-d", "--name", "registry", "--network=host", "--cap-drop=ALL", "--health-interval=2s",
 			"-v", volume + ":/var/lib/elliptics-registry", "-e", "REGISTRY_HTTP_ADDR=127.0.0.1:" + port, "-e", "TZ=Asia/Tokyo"}, more...)
 		must(t, env, "docker", append(args, image)...)
 		end := time.Now().Add(2 * time.Minute)

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"runtime/debug"
 	"testing"
 	"time"
 
@@ -28,6 +29,7 @@ func TestMain(m *testing.M) {
 		os.Exit(timePulls(blob))
 	}
 	flag.Parse()
+	debug.SetGCPercent(400)
 	os.Exit(run(m))
 }
 

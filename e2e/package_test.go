@@ -47,6 +47,7 @@ mount -t overlay -o lowerdir="$1",upperdir="$0/upper",workdir="$0/work" overlay 
 mount -t proc proc "$0/root/proc"
 mount --rbind /dev "$0/root/dev"
 mount -t tmpfs tmpfs "$0/root/run"
+rm -f "$0/root/var/lib/man-db/auto-update" # dpkg would index all man pages after each change
 echo ready
 exec cat`, dir, system)...)
 	// The namespace is destroyed when stdin is closed, which happens at the latest when the test

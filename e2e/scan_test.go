@@ -104,6 +104,7 @@ func npmLayer(t *testing.T, name, version string, files ...string) []byte {
 // The real scanners find a planted package without a network, and search finds it by package and by
 // CVE.
 func TestScanAndSearch(t *testing.T) {
+	t.Parallel()
 	for name, installDatabase := range scannerDatabases {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -184,6 +185,7 @@ const csafVEX = `{
 // Only the operator's VEX documents suppress a finding, and images are scanned again whenever these
 // documents change.
 func TestOnlyTheOperatorsVEXCounts(t *testing.T) {
+	t.Parallel()
 	for name, installDatabase := range scannerDatabases {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -240,6 +242,7 @@ func TestOnlyTheOperatorsVEXCounts(t *testing.T) {
 
 // Neither the scanners' settings for builds nor an unusual image keep a finding from being stored.
 func TestScannersFindDespiteSettingsAndShapes(t *testing.T) {
+	t.Parallel()
 	for name, installDatabase := range scannerDatabases {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

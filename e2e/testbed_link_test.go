@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"bytes"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -134,14 +135,14 @@ func (l *link) carry(to, from net.Conn, tap *atomic.Pointer[func([]byte)]) {
 	packets := make(chan packet, 256)
 	go func() {
 		defer close(packets)
+		buffer := make([]byte, 32<<10)
 		for {
-			data := make([]byte, 32<<10)
-			n, err := from.Read(data)
+			n, err := from.Read(buffer)
 			if err != nil {
 				return
 			}
 			s, _ := l.now()
-			packets <- packet{data[:n], time.Now().Add(s.delay)}
+			packets <- packet{bytes.Clone(buffer[:n]), time.Now().Add(s.delay)}
 		}
 	}()
 	for p := range packets {
