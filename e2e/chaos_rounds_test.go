@@ -38,6 +38,7 @@ const (
 // operation. See CONTRIBUTING.md. Incidents that need a special deployment run on testbeds of their
 // own.
 func TestChaosGroups(t *testing.T) {
+	t.Parallel()
 	seed := chaosSeed(t)
 	t.Run("random faults", func(t *testing.T) {
 		t.Parallel()
@@ -59,6 +60,7 @@ func TestChaosGroups(t *testing.T) {
 // TestChaosCluster is like TestChaosGroups, but on a Raft cluster, whose machines also leave,
 // return, and lose their leader.
 func TestChaosCluster(t *testing.T) {
+	t.Parallel()
 	testChaosRounds(t, startFormed(t, clocked, chaosSeed(t)), *testbedTime)
 }
 

@@ -213,32 +213,33 @@ func (c *company) liveThroughAWeek() {
 	}
 }
 
-// Routine administration pages nobody. With the configuration from "init", it causes no problem
-// other than a full quota.
+// requireQuietWeek requires that routine administration pages nobody, and returns its problems.
+func (c *company) requireQuietWeek() map[string]problem.Problem {
+	c.liveThroughAWeek()
+	found := c.problems()
+	f := newFilm(c.t, c.metrics, time.Minute)
+	f.rules = recommendedAlerts
+	f.take(120)
+	f.firesWith(`severity="critical"`)
+	f.firesWith(`code="quota-full"`, "RegistryNeedsAttention")
+	f.play()
+	return found
+}
+
+// With the configuration from "init", the week causes no problem other than a full quota.
 func TestHealthyWeek(t *testing.T) {
 	t.Parallel()
-	for name, keepsNotices := range map[string]bool{"from init": true, "without notices": false} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			c := newCompany(t, keepsNotices)
-			c.liveThroughAWeek()
-			found := c.problems()
+	c := newCompany(t, true)
+	full := c.requireQuietWeek()["quota-full"]
+	require.Contains(t, full.Cause, "home/alice")
+	c.run("dismiss", full.ID)
+	require.Empty(t, c.problems())
+}
 
-			f := newFilm(t, c.metrics, time.Minute)
-			f.rules = recommendedAlerts
-			f.take(120)
-			f.firesWith(`severity="critical"`)
-			f.firesWith(`code="quota-full"`, "RegistryNeedsAttention")
-			f.play()
-
-			if !keepsNotices {
-				require.Subset(t, slices.Collect(maps.Keys(found)),
-					strings.Fields("requests-refused token-expired token-password-changed pull-rule-blocking pull-rule-will-refuse"))
-				return
-			}
-			require.Contains(t, found["quota-full"].Cause, "home/alice")
-			c.run("dismiss", found["quota-full"].ID)
-			require.Empty(t, c.problems())
-		})
-	}
+// This is not a subtest, because parallel subtests start last, and nothing would overlap its waits.
+func TestHealthyWeekWithoutNotices(t *testing.T) {
+	t.Parallel()
+	found := newCompany(t, false).requireQuietWeek()
+	require.Subset(t, slices.Collect(maps.Keys(found)),
+		strings.Fields("requests-refused token-expired token-password-changed pull-rule-blocking pull-rule-will-refuse"))
 }

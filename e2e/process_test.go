@@ -6,13 +6,11 @@ import (
 	"bufio"
 	"bytes"
 	"fmt"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -22,6 +20,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
@@ -239,22 +238,8 @@ func awaitHTTP(t *testing.T, url string, status int) {
 	}, time.Minute, 50*time.Millisecond, "%s does not return %d", url, status)
 }
 
-// lastPort is the last port that freePort has tried.
-var lastPort atomic.Int64
-
-// freePort returns a free port below the ephemeral range, so that the port stays free even between
-// a kill and a restart.
+// freePort returns a port of 127.0.0.1 that stays free even between a kill and a restart.
 func freePort(t *testing.T) string {
 	t.Helper()
-	// A child that another test forked during the probe would keep the listener open until it
-	// called exec.
-	syscall.ForkLock.RLock()
-	defer syscall.ForkLock.RUnlock()
-	for {
-		port := strconv.FormatInt(10_000+(int64(os.Getpid())*100+lastPort.Add(1))%20_000, 10)
-		if ln, err := net.Listen("tcp", "127.0.0.1:"+port); err == nil {
-			ln.Close()
-			return port
-		}
-	}
+	return strings.TrimPrefix(porttest.Address(t), "127.0.0.1:")
 }

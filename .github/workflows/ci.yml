@@ -19,7 +19,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        step: [lint, test, long, tools, elliptics, race, web, deploy, clients, faults, chaos]
+        step: [lint, web, tools, elliptics, deploy, test, clients, faults, chaos, long, race]
     uses: ./.github/workflows/step.yml
     with:
       step: ${{ matrix.step }}
