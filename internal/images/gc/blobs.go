@@ -125,7 +125,7 @@ func (r *collection) removeCondemnedLink(ctx context.Context, review db.Review, 
 		return err
 	}
 	gone := purgedBy(db.Tombstone(rec, r.records.Now()), db.ByReview)
-	if err := r.records.Remove(ctx, gone, rec); err != nil {
+	if err := r.replaceWithTombstone(ctx, rec, gone); err != nil {
 		return err
 	}
 	item := db.QuotaItem{Kind: db.ItemBlob, Repository: review.Repository, Digest: review.Digest}

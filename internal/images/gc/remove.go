@@ -51,30 +51,32 @@ func (r *collection) condemn(ctx context.Context, rec *format.Record) error {
 	return err
 }
 
-// remove moves a record's content to the trash, and then replaces the record with a tombstone. In
-// the opposite order, a crash would leak the content. It fails with kv.ErrStale unless every group
-// still has the version rec.
-func (r *collection) remove(ctx context.Context, rec *format.Record) error {
+// replaceWithTombstone is the last step of a removal in every mode. It first moves the record's
+// content to the trash, because a crash would otherwise leak that content. It fails with
+// kv.ErrStale unless every group still has the version rec.
+func (r *collection) replaceWithTombstone(ctx context.Context, rec, tombstone *format.Record) error {
 	if err := r.db.DiscardContent(ctx, rec); err != nil {
 		return err
 	}
+	return r.records.Remove(ctx, tombstone, rec)
+}
+
+// remove removes a record after its review, unless a group has become degraded during the run.
+func (r *collection) remove(ctx context.Context, rec *format.Record) error {
 	if err := r.records.CheckHealthy(ctx); err != nil {
 		return err
 	}
-	return r.records.Remove(ctx, db.Tombstone(rec, r.records.Now()), rec)
+	return r.replaceWithTombstone(ctx, rec, db.Tombstone(rec, r.records.Now()))
 }
 
-// erase is like remove, but marks the tombstone as purged. Unless the mode uses the trash, it
-// destroys the content at once.
+// erase removes a record, and marks it as purged. Unless the mode uses the trash, it destroys the
+// content at once.
 func (p *purge) erase(ctx context.Context, rec *format.Record) error {
 	gone := purgedBy(db.Tombstone(rec, p.records.Now()), p.by)
 	if err := p.images.ListPurge(ctx, gone); err != nil {
 		return err
 	}
-	if err := p.db.DiscardContent(ctx, rec); err != nil {
-		return err
-	}
-	if err := p.records.Remove(ctx, gone, rec); err != nil {
+	if err := p.replaceWithTombstone(ctx, rec, gone); err != nil {
 		return err
 	}
 	if rec.Content.Empty() || p.mode.usesTrash() {

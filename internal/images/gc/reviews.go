@@ -285,11 +285,8 @@ func (r *collection) reviewUpload(ctx context.Context, review db.Review) error {
 // abandonUpload ends an upload and discards its content. It fails with kv.ErrStale if a client has
 // resumed the upload since rec was read, because a resumed upload starts by rewriting its record.
 func (r *collection) abandonUpload(ctx context.Context, rec *format.Record) error {
-	if err := r.db.DiscardContent(ctx, rec); err != nil {
-		return err
-	}
-	return r.records.Remove(ctx, &format.Record{
+	return r.replaceWithTombstone(ctx, rec, &format.Record{
 		State: format.StateTombstone, Timestamp: rec.Timestamp + 1, Mtime: r.records.Now(), Name: rec.Name,
 		Attrs: map[string][]byte{db.AttrRepository: rec.Attrs[db.AttrRepository]},
-	}, rec)
+	})
 }
