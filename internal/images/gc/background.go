@@ -56,11 +56,8 @@ func (c *Collector) Start() (stop func()) {
 
 // observeRuns keeps the time of the other registries' last run current, until ctx ends.
 func (c *Collector) observeRuns(ctx context.Context) {
-	c.readLastRun(ctx)
-	pause := firstPause(c.opt.Now().Sub(c.Stats().Completed))
-	for sleep.For(ctx, pause) == nil {
+	for range loop.NowAndEvery(ctx, runInterval) {
 		c.readLastRun(ctx)
-		pause = nextPause()
 	}
 }
 
@@ -270,37 +267,45 @@ func (c *Collector) runOnce(ctx context.Context) (hasFailed bool) {
 		defer cancel()
 	}
 	begun := c.opt.Now()
-	r, err := c.Run(ctx, RunOptions{Rate: c.background.Rate})
-	var trash store.Reaped
-	if err == nil || errors.Is(err, store.ErrSkipped) {
-		skipped := err
-		c.stats.setLastRun(c.opt.Now())
-		trash, err = c.records.EmptyTrash(ctx)
-		err = cmp.Or(err, skipped)
+	result, trash, err := c.runAndEmptyTrash(ctx)
+	took := c.opt.Now().Sub(begun)
+	c.task().Report(ctx, err) // Report ignores the error if ctx has ended.
+	switch {
+	case errors.Is(err, context.Canceled):
+	case errors.Is(context.Cause(ctx), errWindowOver):
+		c.stats.addRun(result, trash.Chunks, trash.Waiting, c.opt.Now(), took, nil)
+	default:
+		c.stats.addRun(result, trash.Chunks, trash.Waiting, c.opt.Now(), took, err)
 	}
-	// If the garbage collection window has ended, so has ctx, and Report then ignores err. The
-	// interrupted run therefore does not count as a failure.
-	c.task().Report(ctx, err)
-	chunks := trash.Chunks
-	if !errors.Is(err, context.Canceled) {
-		failed := err
-		if errors.Is(context.Cause(ctx), errWindowOver) {
-			failed = nil
-		}
-		c.stats.addRun(r, chunks, trash.Waiting, c.opt.Now(), c.opt.Now().Sub(begun), failed)
-	}
-	level, how := slog.LevelInfo, []any{}
-	if err != nil {
-		level = slog.LevelWarn
-		if ctx.Err() != nil { // shutdown, or the end of the window
-			level, err = slog.LevelInfo, context.Cause(ctx)
-		}
-		how = append(how, "ended", err)
-	}
-	c.opt.Logger.Log(ctx, level, "collected garbage", append([]any{
-		"notes", r.Reviews, "memberships", r.Links, "blobs", r.Blobs, "bytes", r.Bytes,
-		"manifests", r.Manifests, "forgotten", r.Erased, "uploads", r.Uploads, "chunks", chunks, "condemned", r.Condemned, "young", r.Postponed,
-		"took", c.opt.Now().Sub(begun).Round(time.Millisecond),
-	}, how...)...)
+	c.logRun(ctx, result, trash.Chunks, took, err)
 	return err != nil && ctx.Err() == nil
+}
+
+// runAndEmptyTrash empties the trash after a run that has finished, even if it has skipped records.
+func (c *Collector) runAndEmptyTrash(ctx context.Context) (Result, store.Reaped, error) {
+	result, runErr := c.Run(ctx, RunOptions{Rate: c.background.Rate})
+	if runErr != nil && !errors.Is(runErr, store.ErrSkipped) {
+		return result, store.Reaped{}, runErr
+	}
+	c.stats.setLastRun(c.opt.Now())
+	trash, err := c.records.EmptyTrash(ctx)
+	return result, trash, cmp.Or(err, runErr)
+}
+
+func (c *Collector) logRun(ctx context.Context, r Result, chunks int, took time.Duration, err error) {
+	level := slog.LevelInfo
+	fields := []any{
+		"notes", r.Reviews, "memberships", r.Links, "blobs", r.Blobs, "bytes", r.Bytes,
+		"manifests", r.Manifests, "forgotten", r.Erased, "uploads", r.Uploads, "chunks", chunks,
+		"condemned", r.Condemned, "young", r.Postponed, "took", took.Round(time.Millisecond),
+	}
+	switch {
+	case err == nil:
+	case ctx.Err() != nil: // shutdown, or the end of the window
+		fields = append(fields, "ended", context.Cause(ctx))
+	default:
+		level = slog.LevelWarn
+		fields = append(fields, "ended", err)
+	}
+	c.opt.Logger.Log(ctx, level, "collected garbage", fields...)
 }

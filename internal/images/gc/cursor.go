@@ -28,6 +28,13 @@ type reviewCursor struct {
 	orphansUntil time.Time
 }
 
+// advance returns the cursor at the given hours. It never moves back.
+func (c reviewCursor) advance(due, final int64) reviewCursor {
+	c.due = max(c.due, due)
+	c.final = max(c.final, final)
+	return c
+}
+
 // readCursor returns the stored cursor, which records up to which hour the collector has done its
 // scheduled work. If the cursor is unreadable or ahead of the clock, it returns a cursor that makes
 // the collector start from the earliest possible hour.
@@ -39,15 +46,22 @@ func (r *collection) readCursor(ctx context.Context) (c reviewCursor, err error)
 	hour := db.HourOf(r.now)
 	if db.Visible(rec) {
 		// The record holds three numbers: due, final, and orphansUntil in Unix seconds. Earlier
-		// releases stored only the first two, in which case strays stays 0.
-		var strays int64
-		if n, _ := fmt.Sscanf(string(rec.Inline), "%d %d %d", &c.due, &c.final, &strays); n >= 2 && c.due <= hour && c.final <= hour {
-			c.orphansUntil = r.notBeforePending(time.Unix(strays, 0))
+		// releases stored only the first two.
+		var orphansUntil int64
+		fields, _ := fmt.Sscanf(string(rec.Inline), "%d %d %d", &c.due, &c.final, &orphansUntil)
+		isAheadOfClock := max(c.due, c.final) > hour
+		if fields >= 2 && !isAheadOfClock {
+			c.orphansUntil = r.notBeforePending(time.Unix(orphansUntil, 0))
 			return c, nil
 		}
 	}
-	back := format.FirstHour(hour) - 1
-	return reviewCursor{back, back, rec != nil && r.records.FromTheFuture(rec.Timestamp), r.notBeforePending(time.Time{})}, nil
+	beforeFirstHour := format.FirstHour(hour) - 1
+	return reviewCursor{
+		due:          beforeFirstHour,
+		final:        beforeFirstHour,
+		reset:        rec != nil && r.records.FromTheFuture(rec.Timestamp),
+		orphansUntil: r.notBeforePending(time.Time{}),
+	}, nil
 }
 
 // notBeforePending returns t, but no earlier than one grace period and one hour ago. A search for

@@ -18,7 +18,6 @@ import (
 func (c *Collector) FreeQuota(ctx context.Context, repositories []string) (Result, error) {
 	r := c.newCollection(freeingQuota)
 	r.repositories = make(map[string]bool)
-	r.removedManifests = make(map[string]bool)
 	for _, repository := range repositories {
 		if !slices.ContainsFunc(c.db.Rules().Scopes(repository), limitsBytes) {
 			return r.Result, &db.PolicyError{Message: repository + " has no quota of bytes; its deleted images are removed automatically"}

@@ -149,19 +149,9 @@ func (p *untaggedPass) examine(ctx context.Context, d digest.Digest) error {
 	if err != nil || p.unusedFor(pulled) < period {
 		return err
 	}
-	exceeded, err := p.exceededBudgets(ctx, d, m.Pushed)
-	if err != nil {
+	isKept, overBudget, err := p.checkBudgets(ctx, d, m.Pushed)
+	if err != nil || isKept {
 		return err
-	}
-	var overBudget string
-	for _, rule := range p.rules {
-		if rule.Bytes == 0 || rule.Untagged == 0 {
-			continue
-		}
-		if !slices.Contains(exceeded, rule) {
-			return nil
-		}
-		overBudget = ", " + rule.BudgetReason()
 	}
 
 	e := Expired{Repository: p.repository, Digest: d, Rule: p.rule.Name}
@@ -171,6 +161,25 @@ func (p *untaggedPass) examine(ctx context.Context, d digest.Digest) error {
 	}
 	e.Why = fmt.Sprintf("untagged for %s, limit %s", policy.Days(p.now.Sub(latest(pushed, pulled, lostTag))), policy.Days(period)) + overBudget
 	return p.deleteUnlessRunning(ctx, e, rec)
+}
+
+// checkBudgets reports whether the budget of some rule still has room for a manifest. Otherwise, it
+// returns the text to append to the reason for the deletion, which is empty without a budget.
+func (p *untaggedPass) checkBudgets(ctx context.Context, d digest.Digest, pushed time.Time) (isKept bool, reason string, err error) {
+	exceeded, err := p.exceededBudgets(ctx, d, pushed)
+	if err != nil {
+		return false, "", err
+	}
+	for _, rule := range p.rules {
+		if rule.Bytes == 0 || rule.Untagged == 0 {
+			continue
+		}
+		if !slices.Contains(exceeded, rule) {
+			return true, "", nil
+		}
+		reason = ", " + rule.BudgetReason()
+	}
+	return false, reason, nil
 }
 
 // isLeftToCollector reports whether a user has deleted a manifest's index or subject. The user may

@@ -154,7 +154,7 @@ func (r *collection) countDeletion(review db.Review, err error) error {
 // reportManifest reports a manifest that was deleted or erased. A run that ignores grace periods
 // can do both to the same manifest, and reports it once.
 func (r *collection) reportManifest(review db.Review) {
-	if r.removedManifests != nil {
+	if r.finalMode.isImmediate() {
 		key := db.ManifestKey(review.Repository, review.Digest)
 		if r.removedManifests[key] {
 			return
@@ -267,7 +267,7 @@ func (r *collection) reviewUpload(ctx context.Context, review db.Review) error {
 			return r.reschedule(ctx, review)
 		}
 		return r.records.ExpireTombstone(ctx, rec.Name) // an upload needs no tombstone, because its ID is never reused
-	case rec.Mtime.Time().Add(r.opt.UploadExpiry).After(r.now) && (!r.mode.isImmediate() || !r.isIdle(rec)):
+	case !r.hasExpired(rec):
 		return r.postpone(ctx, review)
 	}
 	r.Uploads++
@@ -280,6 +280,14 @@ func (r *collection) reviewUpload(ctx context.Context, review db.Review) error {
 		return fmt.Errorf("upload %s: %w", review.Name, err)
 	}
 	return r.reschedule(ctx, review)
+}
+
+// hasExpired reports whether an upload has been idle for longer than the mode allows.
+func (r *collection) hasExpired(upload *format.Record) bool {
+	if r.mode.isImmediate() && r.isIdle(upload) {
+		return true
+	}
+	return r.now.Sub(upload.Mtime.Time()) >= r.opt.UploadExpiry
 }
 
 // abandonUpload ends an upload and discards its content. It fails with kv.ErrStale if a client has

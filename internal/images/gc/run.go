@@ -59,6 +59,16 @@ type RunOptions struct {
 	Progress func(done, all int)
 }
 
+func (o RunOptions) mode() mode {
+	switch {
+	case !o.Now:
+		return scheduled
+	case o.IncludeExpired:
+		return immediateWithExpired
+	}
+	return immediate
+}
+
 // Decision describes what garbage collection has decided to do with one manifest, blob, or upload.
 type Decision struct {
 	Done  string // Removed, Condemned, or Kept
@@ -82,6 +92,8 @@ type collection struct {
 	*Collector
 	Result
 	mode mode
+	// finalMode differs from mode while an immediate run executes the due reviews as scheduled.
+	finalMode mode
 	// repositories limits the mode freeingQuota.
 	repositories map[string]bool
 	rate         *rate.Limiter // limits the reviews per second; nil means unlimited
@@ -89,7 +101,7 @@ type collection struct {
 	seen         map[string]bool // reviews that were executed in this run
 	now          time.Time
 	// removedManifests holds the keys of the manifests that were already reported as removed, so
-	// that none is reported twice. It is nil unless the run ends with collectNow.
+	// that none is reported twice. Only immediate runs need it.
 	removedManifests map[string]bool
 	running          running.Guard
 	usedBlobs        usedBlobs // nil until collectNow runs
@@ -107,7 +119,10 @@ type collection struct {
 }
 
 func (c *Collector) newCollection(m mode) *collection {
-	return &collection{Collector: c, mode: m, seen: make(map[string]bool), now: c.opt.Now()}
+	return &collection{
+		Collector: c, mode: m, finalMode: m, now: c.opt.Now(),
+		seen: make(map[string]bool), removedManifests: make(map[string]bool),
+	}
 }
 
 // Run executes the reviews that are due, and removes unreferenced data. Clients may push and pull
@@ -135,64 +150,68 @@ func (c *Collector) Run(ctx context.Context, opt RunOptions) (result Result, err
 func (c *Collector) run(ctx context.Context, opt RunOptions) (Result, error) {
 	ctx = kv.Reclaim(ctx)
 	r := c.newCollection(scheduled)
+	r.finalMode = opt.mode()
 	r.report = opt.Found
+	r.progress = opt.Progress
 	r.skips = new(store.Skips)
-	if opt.Now {
-		r.removedManifests = make(map[string]bool)
-	}
 	if opt.Rate > 0 {
 		r.rate = rate.NewLimiter(rate.Limit(opt.Rate), 1)
 	}
 	if err := c.records.VerifyBalanced(ctx); err != nil {
 		return r.Result, fmt.Errorf("garbage collection: %w", err)
 	}
+	err := r.collectDue(ctx)
+	if err == nil && r.finalMode.isImmediate() {
+		// Reset these counters, because collectNow examines the same objects and counts them again.
+		r.Condemned, r.Postponed = 0, 0
+		r.mode = r.finalMode
+		err = r.collectNow(ctx)
+	}
+	return r.Result, cmp.Or(err, r.skips.Err())
+}
+
+// collectDue does the work that has become due since the stored cursor.
+func (r *collection) collectDue(ctx context.Context) error {
 	cursor, err := r.readCursor(ctx)
 	if err != nil {
-		return r.Result, err
+		return err
 	}
-	if strays := r.now.Add(-c.pushTimeout()); strays.After(cursor.orphansUntil) {
-		if err := r.skips.Tolerate(r.removeOrphanedNames(ctx, cursor.orphansUntil, strays)); err != nil {
-			return r.Result, err
+	settled := r.now.Add(-r.pushTimeout()) // Every push that began before this time has ended.
+	if settled.After(cursor.orphansUntil) {
+		if err := r.skips.Tolerate(r.removeOrphanedNames(ctx, cursor.orphansUntil, settled)); err != nil {
+			return err
 		}
-		cursor.orphansUntil = strays
+		cursor.orphansUntil = settled
 	}
+	return r.runHours(ctx, cursor)
+}
+
+// runHours executes the reviews of each hour that is due for its first or its final pass. It stores
+// its progress in the cursor, also after a failure.
+func (r *collection) runHours(ctx context.Context, cursor reviewCursor) error {
 	due := db.HourOf(r.now)
-	final := db.HourOf(r.now.Add(-c.opt.Grace - db.MaxReviewDelay))
-	runs := func(hour int64) bool { return hour <= final || hour > cursor.due }
-	if opt.Progress != nil {
-		r.progress = opt.Progress
-		for hour, err := range c.reviewHours(ctx, len(c.records.Groups().IDs), cursor.final, due) {
-			if err == nil && runs(hour) {
+	final := db.HourOf(r.now.Add(-r.opt.Grace - db.MaxReviewDelay))
+	needsPass := func(hour int64) bool { return hour > cursor.due || hour <= final }
+	allGroups := len(r.records.Groups().IDs)
+	if r.progress != nil {
+		for hour, err := range r.reviewHours(ctx, allGroups, cursor.final, due) {
+			if err == nil && needsPass(hour) {
 				r.countReviews(ctx, hour)
 			}
 		}
 	}
-	for hour, err := range c.reviewHours(ctx, len(c.records.Groups().IDs), cursor.final, due) {
-		if err == nil && runs(hour) {
+	for hour, err := range r.reviewHours(ctx, allGroups, cursor.final, due) {
+		if err == nil && needsPass(hour) {
 			err = r.runHour(ctx, hour, hour <= final)
 		}
 		if err != nil {
-			cursor.due, cursor.final = max(cursor.due, hour-1), max(cursor.final, min(hour, final))
-			ctx, cancel := c.db.Detach(ctx)
+			ctx, cancel := r.db.Detach(ctx)
 			defer cancel()
-			err = errors.Join(err, r.writeCursor(ctx, cursor))
-			return r.Result, fmt.Errorf("garbage collection for %s: %w", format.StartOfHour(hour).UTC().Format("2006-01-02 15h"), err)
+			err = errors.Join(err, r.writeCursor(ctx, cursor.advance(hour-1, min(hour, final))))
+			return fmt.Errorf("garbage collection for %s: %w", format.StartOfHour(hour).UTC().Format("2006-01-02 15h"), err)
 		}
 	}
-	cursor.due, cursor.final = due, max(final, cursor.final)
-	if err := r.skips.Tolerate(r.writeCursor(ctx, cursor)); err != nil {
-		return r.Result, err
-	}
-	if opt.Now {
-		// Reset these counters, because collectNow examines the same objects and counts them again.
-		r.Condemned, r.Postponed = 0, 0
-		r.mode = immediate
-		if opt.IncludeExpired {
-			r.mode = immediateWithExpired
-		}
-		err = r.collectNow(ctx)
-	}
-	return r.Result, cmp.Or(err, r.skips.Err())
+	return r.skips.Tolerate(r.writeCursor(ctx, cursor.advance(due, final)))
 }
 
 // reviewHours yields the hours in the given range for which reviews may be scheduled. At least
@@ -326,7 +345,7 @@ func (r *collection) reschedule(ctx context.Context, review db.Review) error {
 func (r *collection) reportDecision(done string, review db.Review, bytes int64, until time.Time) {
 	// A run with RunOptions.Now reports only removals, because its final phase (collectNow) may
 	// still remove an object that is kept or marked for deletion at this point.
-	isProvisional := r.removedManifests != nil && done != Removed
+	isProvisional := r.finalMode.isImmediate() && done != Removed
 	if r.report == nil || isProvisional {
 		return
 	}
