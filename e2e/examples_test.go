@@ -185,9 +185,10 @@ func TestExampleNginx(t *testing.T) {
 func TestExampleCaddy(t *testing.T) {
 	t.Parallel()
 	front, back := freePort(t), freePort(t)
-	// Caddy cannot obtain a certificate in a test, so supply a certificate.
+	// Caddy cannot obtain a certificate in a test, so supply a certificate. HTTP/3 would need the
+	// UDP port, which reserves the TCP port.
 	e := newExample(t, "127.0.0.1:5000", "127.0.0.1:"+back, "registry.example.com {", "https://127.0.0.1:"+front+" {\n\ttls /etc/elliptics-registry/cert.pem /etc/elliptics-registry/key.pem",
-		"# /etc/caddy/Caddyfile", "{\n\tadmin off\n\tauto_https disable_redirects\n}")
+		"# /etc/caddy/Caddyfile", "{\n\tadmin off\n\tauto_https disable_redirects\n\tdefault_bind 127.0.0.1\n\tservers {\n\t\tprotocols h1 h2\n\t}\n}")
 	e.serve(t, "caddy/config.yml")
 	file := e.file(t, "caddy/Caddyfile")
 	filetest.Write(t, file, e.replace.Replace(filetest.Read(t, file))) // a second pass replaces the paths inside the replacements
