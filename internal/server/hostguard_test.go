@@ -67,9 +67,6 @@ func TestUnknownHostsAreRefused(t *testing.T) {
 // authentication, or is configured to accept it.
 func TestAnyHostWhereThatIsSafe(t *testing.T) {
 	t.Parallel()
-	if !porttest.Isolate(t) {
-		return
-	}
 	users := filetest.Temp(t, "users", "a:$2y$05$J5LyGbPHCTtFt8oSRsnWYOcGf1LBHfJD7OJMdTjnCSdvZTZX1Cu1i\n")
 	for name, file := range map[string]configFile{
 		"beyond loopback": {http: "addr: '0.0.0.0:0'"},
@@ -78,6 +75,9 @@ func TestAnyHostWhereThatIsSafe(t *testing.T) {
 		"pages may ask":   {http: "headers: {Access-Control-Allow-Origin: ['*']}", elliptics: "hosts: [evil.example.org]"},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name == "beyond loopback" && !porttest.Isolate(t) {
+				return
+			}
 			file.elliptics += "\nembedded: " + t.TempDir()
 			r := file.start(t)
 			_, port, err := net.SplitHostPort(r.Addr().String())

@@ -13,7 +13,7 @@ import (
 
 const isolatedVariable = "PORTTEST_ISOLATED"
 
-// Isolate lets a top-level test listen on all addresses, without exposing its servers. It runs the
+// Isolate lets a test listen on all addresses, without exposing its servers. It runs the
 // test again in a network namespace that has only loopback, and returns true only there. The test
 // is skipped if the system does not allow such a namespace.
 func Isolate(t *testing.T) bool {
@@ -22,7 +22,7 @@ func Isolate(t *testing.T) bool {
 		enableLoopback(t)
 		return true
 	}
-	child := exec.CommandContext(t.Context(), os.Args[0], "-test.v", "-test.run=^"+t.Name()+"$")
+	child := exec.CommandContext(t.Context(), os.Args[0], "-test.v", "-test.timeout=5m", "-test.run=^"+t.Name()+"$")
 	child.Env = append(os.Environ(), isolatedVariable+"=1")
 	child.SysProcAttr = &syscall.SysProcAttr{
 		Cloneflags:  unix.CLONE_NEWUSER | unix.CLONE_NEWNET,
@@ -34,9 +34,10 @@ func Isolate(t *testing.T) bool {
 		t.Skipf("cannot create a network namespace: %v", err)
 	}
 	require.NoError(t, err, "%s", out)
-	if !strings.Contains(string(out), "--- PASS: "+t.Name()) {
+	if strings.Contains(string(out), "--- SKIP: "+t.Name()) {
 		t.Skipf("%s", out)
 	}
+	require.Contains(t, string(out), "--- PASS: "+t.Name())
 	return false
 }
 
