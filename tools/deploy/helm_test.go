@@ -22,9 +22,9 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+	utilruntime "k8s.io/apimachinery/pkg/util/runtime"
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/dynamic/fake"
-	"k8s.io/client-go/kubernetes/scheme"
 	sigsyaml "sigs.k8s.io/yaml"
 )
 
@@ -33,8 +33,16 @@ type installed []runtime.Object
 
 func (objects installed) GetClientFor(apiVersion, kind string) (dynamic.NamespaceableResourceInterface, bool, error) {
 	resource := schema.FromAPIVersionAndKind(apiVersion, kind).GroupVersion().WithResource(strings.ToLower(kind) + "s")
-	return fake.NewSimpleDynamicClient(scheme.Scheme, objects...).Resource(resource), true, nil
+	return fake.NewSimpleDynamicClient(lookupScheme(), objects...).Resource(resource), true, nil
 }
+
+// lookupScheme has only the API groups that the chart reads, because each fake client copies it.
+var lookupScheme = sync.OnceValue(func() *runtime.Scheme {
+	scheme := runtime.NewScheme()
+	utilruntime.Must(corev1.AddToScheme(scheme))
+	utilruntime.Must(appsv1.AddToScheme(scheme))
+	return scheme
+})
 
 var chart = sync.OnceValues(func() (*chartv2.Chart, error) { return loader.Load("../../deploy/helm") })
 

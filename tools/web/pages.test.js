@@ -81,8 +81,9 @@ async function open(t, path, options) {
 async function accessible(page) {
   await page.waitForLoadState(); // a click returns before the next page has loaded
   await page.evaluate(axe); // a script tag would violate the page's Content Security Policy
-  const found = await page.evaluate(() => /** @type {any} */ (window).axe.run());
-  const violations = found.violations.map((/** @type {any} */ v) => `${v.id}: ${v.nodes.map((/** @type {any} */ n) => n.html).join(" ").slice(0, 300)}`);
+  // Describing the elements that pass, and sending them to this process, would be slow.
+  const found = await page.evaluate(async () => (await /** @type {any} */ (window).axe.run({ resultTypes: ["violations"] })).violations);
+  const violations = found.map((/** @type {any} */ v) => `${v.id}: ${v.nodes.map((/** @type {any} */ n) => n.html).join(" ").slice(0, 300)}`);
   assert.deepEqual(violations, [], page.url());
   assert.equal(await page.evaluate(() => /** @type {any} */ (window).hacked), undefined, "text became HTML");
   const wide = await page.evaluate(() => document.documentElement.scrollWidth - document.documentElement.clientWidth);
