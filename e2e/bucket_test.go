@@ -26,16 +26,15 @@ func TestBucketOutlivesDisk(t *testing.T) {
 
 func TestBucketOutlivesClusterDisks(t *testing.T) {
 	t.Parallel()
-	forEachS3Server(t, func(t *testing.T, s *s3Server) {
-		w := newFormed(t, "elliptics-registry", 0)
-		w.env = s.env(s.writer)
-		for _, m := range w.registries {
-			m.with("--bucket", bucketURL)
-		}
-		w.start(w.registries[:]...)
-		w.awaitComplete()
-		checkRecovery(t, s, w, w.registries[:]...)
-	})
+	s := startGarage(t) // TestBucketOutlivesDisk covers both kinds of server.
+	w := newFormed(t, "elliptics-registry", 0)
+	w.env = s.env(s.writer)
+	for _, m := range w.registries {
+		m.with("--bucket", bucketURL)
+	}
+	w.start(w.registries[:]...)
+	w.awaitComplete()
+	checkRecovery(t, s, w, w.registries[:]...)
 }
 
 var (

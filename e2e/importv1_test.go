@@ -278,7 +278,7 @@ func (o *oldRegistry) writeLayer(t *testing.T, key string, size int64, zipped bo
 	go func() {
 		var zip io.WriteCloser = w
 		if zipped {
-			zip = gzip.NewWriter(w)
+			zip, _ = gzip.NewWriterLevel(w, gzip.NoCompression) // Random data does not compress anyway.
 		}
 		archive := tar.NewWriter(zip)
 		err := archive.WriteHeader(&tar.Header{Name: "content", Mode: 0o644, Size: size})

@@ -319,57 +319,56 @@ func TestDiskIsLostAfterEachKill(t *testing.T) {
 
 func TestClusterRecoversFromLosingAllDisks(t *testing.T) {
 	t.Parallel()
-	forEachS3Server(t, func(t *testing.T, s *s3Server) {
-		w := newFormed(t, "elliptics-registry", 0)
-		b := newRecoveryBed(w, s, w.registries[:]...)
-		b.startAll()
-		b.keep(b.pushDuring(func() { time.Sleep(time.Second) }))
-		b.run("bucket", "sync")
-		b.wipe()
+	s := startMinIO(t) // TestDiskIsLostAfterEachKill covers both kinds of server.
+	w := newFormed(t, "elliptics-registry", 0)
+	b := newRecoveryBed(w, s, w.registries[:]...)
+	b.startAll()
+	b.keep(b.pushDuring(func() { time.Sleep(time.Second) }))
+	b.run("bucket", "sync")
+	b.wipe()
 
-		// Without --restore, one machine refuses, and its advice works on the same directories.
-		stopWatching := b.watch()
+	// Without --restore, one machine refuses, and its advice works on the same directories.
+	stopWatching := b.watch()
+	for _, m := range b.machines {
+		b.begin(m)
+	}
+	require.Eventually(t, func() bool {
+		return slices.ContainsFunc(b.machines, func(m *machine) bool { return strings.Contains(m.output(), "add --restore") })
+	}, startTimeout, 20*time.Millisecond)
+	for _, m := range b.machines {
+		m.kill()
+	}
+	addRestoreFlag(b.machines...)
+	b.startAll()
+	stopWatching()
+	b.requireNewest()
+
+	// The machines stop together, as when their namespace is deleted.
+	b.keep(b.pushDuring(func() {
+		time.Sleep(time.Second)
 		for _, m := range b.machines {
-			b.begin(m)
+			require.NoError(t, m.cmd.Process.Signal(syscall.SIGTERM))
 		}
-		require.Eventually(t, func() bool {
-			return slices.ContainsFunc(b.machines, func(m *machine) bool { return strings.Contains(m.output(), "add --restore") })
-		}, startTimeout, 20*time.Millisecond)
 		for _, m := range b.machines {
-			m.kill()
+			err := <-m.done
+			m.done <- err
+			require.NoError(t, err)
 		}
-		addRestoreFlag(b.machines...)
-		b.startAll()
-		stopWatching()
-		b.requireNewest()
+	}))
+	b.wipe()
+	stopWatching = b.watch()
+	b.startAll()
+	b.requireNewest()
 
-		// The machines stop together, as when their namespace is deleted.
-		b.keep(b.pushDuring(func() {
-			time.Sleep(time.Second)
-			for _, m := range b.machines {
-				require.NoError(t, m.cmd.Process.Signal(syscall.SIGTERM))
-			}
-			for _, m := range b.machines {
-				err := <-m.done
-				m.done <- err
-				require.NoError(t, err)
-			}
-		}))
-		b.wipe()
-		stopWatching = b.watch()
-		b.startAll()
-		b.requireNewest()
-
-		// A single replaced disk is filled by the other machines.
-		replaced := b.machines[1]
-		replaced.kill()
-		require.NoError(t, os.RemoveAll(replaced.data))
-		b.start(replaced)
-		b.awaitComplete()
-		stopWatching()
-		require.NotContains(t, replaced.output(), loadLine)
-		b.requireClean()
-	})
+	// A single replaced disk is filled by the other machines.
+	replaced := b.machines[1]
+	replaced.kill()
+	require.NoError(t, os.RemoveAll(replaced.data))
+	b.start(replaced)
+	b.awaitComplete()
+	stopWatching()
+	require.NotContains(t, replaced.output(), loadLine)
+	b.requireClean()
 }
 
 // A cluster keeps its backup while one machine after another is upgraded, and then recovers from a

@@ -36,6 +36,7 @@ policy:
 var scannerDatabases = map[string]func(t *testing.T, dir string) []string{
 	"grype": func(t *testing.T, dir string) []string {
 		env := []string{"GRYPE_DB_CACHE_DIR=" + dir, "GRYPE_DB_AUTO_UPDATE=false", "GRYPE_CHECK_FOR_APP_UPDATE=false"}
+		env = append(env, "GOGC=400") // Grype allocates much memory at each start.
 		file := filepath.Join(t.TempDir(), "tiny.db")
 		must(t, nil, "sqlite3", file, ".read testdata/scanners/grype.sql")
 		must(t, env, offlineScanner(t, "grype"), "db", "import", file)

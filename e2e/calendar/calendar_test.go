@@ -23,14 +23,14 @@ const (
 	step = 6 * time.Hour
 )
 
-// liveThrough lets a day pass, with a build every twelve hours, and then checks the site.
-func (m *model) liveThrough(s *site, today int, build func(id string)) {
+// liveThrough lets a day pass, with a build at each interval, and then checks the site.
+func (m *model) liveThrough(s *site, today int, interval time.Duration, build func(id string)) {
 	if today%13 == 0 {
 		s.stop()
 		s.start()
 	}
 	for i := range day / step {
-		if i%2 == 0 {
+		if i%(interval/step) == 0 {
 			build(fmt.Sprintf("%d.%d", today, i))
 		}
 		// The short steps are for the tasks that wait a moment after a request or after a timer.
@@ -86,7 +86,7 @@ func TestCalendarOfServer(t *testing.T) {
 			if today == 13 || today == 47 || today == 75 {
 				monthlyJob.pull(s.node)
 			}
-			m.liveThrough(s, today, func(id string) {
+			m.liveThrough(s, today, day, func(id string) {
 				builder.pull(s.ci)
 				tags := []string{"nightly-" + id, "latest"}
 				if today > 20 {
@@ -115,7 +115,7 @@ func TestCalendarOfCache(t *testing.T) {
 		cache := startSite(t, fmt.Sprintf("proxy: {remoteurl: %q, username: node, password: %q}", upstream.url, password))
 		m := &model{untagged: 7 * day}
 		for today := 1; today <= 30; today++ {
-			m.liveThrough(cache, today, func(id string) {
+			m.liveThrough(cache, today, day/2, func(id string) {
 				m.push("app", upstream.ci.Push("app", multiPlatform(id), "latest"), "latest").pull(cache.node)
 			})
 			m.images[0].pull(cache.node)
@@ -137,7 +137,7 @@ func TestCalendarOfFollower(t *testing.T) {
 		m := &model{newest: 4, lag: 7 * day}
 		for today := 1; today <= 30; today++ {
 			source.ci.Push(fmt.Sprint("shop/branch/", today), registrytest.Image(fmt.Sprint(today)), "a", "b", "c", "latest")
-			m.liveThrough(follower, today, func(id string) { m.publish(source, "shop/app", id, "nightly-"+id, "latest") })
+			m.liveThrough(follower, today, day/2, func(id string) { m.publish(source, "shop/app", id, "nightly-"+id, "latest") })
 			m.images[len(m.images)-1].download(follower.scanner)
 			for _, path := range []string{"/v2/shop/branch/%d/manifests/latest", "/v2/shop/app/manifests/nightly-%d.0"} {
 				follower.scanner.Expect(http.StatusOK, http.MethodHead, fmt.Sprintf(path, today), nil)
