@@ -204,7 +204,7 @@ func TestRequestsEndDuringAStop(t *testing.T) {
 	t.Parallel()
 	debug := porttest.Address(t)
 	r := configFile{http: "draintimeout: 1m\ndebug: {addr: " + debug + "}", elliptics: oneGroup(t)}.start(t)
-	feed, response := startPatch(t, startUpload(t, r.url))
+	feed, response := startPatch(t, startUpload(t, r.url)) //nolint:bodyclose // startPatch closes the body.
 	_, err := feed.Write([]byte("he"))
 	require.NoError(t, err)
 	r.Interrupt()

@@ -51,7 +51,7 @@ func TestRequestWaitsForTheStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := NewProgress([]uint32{1}, slog.New(slog.DiscardHandler))
 		time.AfterFunc(startWait/2, s.Finish)
-		w := registrytest.Record(s.Handler(func() http.Handler { return http.NotFoundHandler() }), http.MethodGet, "/v2/", nil)
+		w := registrytest.Record(s.Handler(http.NotFoundHandler), http.MethodGet, "/v2/", nil)
 		require.Equal(t, http.StatusNotFound, w.Code)
 	})
 }
