@@ -92,8 +92,8 @@ func TestTTL(t *testing.T) {
 	pass := func(days int) {
 		for range days {
 			now.Add(int64(day))
+			require.NoError(t, m.StorePulls(t.Context()))
 			collector := gc.New(m.Store, gc.Options{})
-			collector.Start()() // stores the pull times
 			require.NoError(t, collector.ApplyRetention(t.Context(), false, func(gc.Expired) {}))
 			_, err := collector.Run(t.Context(), gc.RunOptions{})
 			require.NoError(t, err)
