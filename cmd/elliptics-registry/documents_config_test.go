@@ -35,6 +35,7 @@ var examplePlaces = map[string]string{
 	"version storage":     wholeFile,
 	"immutable":           "policy: {%s}",
 	"embedded stalereads": "storage: {elliptics: {%s}}",
+	"secret":              "storage: {elliptics: {cluster: [reg1, reg2, reg3], %s}}",
 	"pull":                "policy: {access: [{name: example, repositories: [a], %s}]}",
 	"mode":                "policy: {pull: [{name: example, repositories: [a], signers: [release], %s}]}",
 	"requirescan":         "policy: {pull: [{name: example, repositories: [a], severity: high, grace: 1d, mode: report, %s}]}",
