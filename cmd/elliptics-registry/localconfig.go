@@ -29,6 +29,11 @@ func (f *settingsFlags) withLocalConfig(defaults *config.Settings) *config.Setti
 	}
 	found, err := loadConfig(localConfig)
 	if err != nil || !isSameDirectory(found.Storage.Embedded, defaults.Storage.Embedded) {
+		// The user might otherwise mistake a leftover directory for the installed registry.
+		isSetUp := exists(installedConfig) && !isDefaultConfig(installedConfig)
+		if isSetUp && defaults.Storage.Embedded != "" {
+			f.announce("using " + config.DefaultData + "; for the installed registry, add --config " + installedConfig)
+		}
 		return defaults
 	}
 	if registry.ApplyProtections(defaults) != nil {
@@ -42,14 +47,19 @@ func (f *settingsFlags) withLocalConfig(defaults *config.Settings) *config.Setti
 	f.unappliedRetention = found.Policy.Retention
 	found.Policy.Retention = defaults.Policy.Retention // The environment may set rules.
 
-	if quiet, _ := f.lookupFor.Flags().GetBool("quiet"); !quiet {
-		f.lookupFor.PrintErrln("using ./" + localConfig)
-	}
+	f.announce("using ./" + localConfig)
 	if _, err := openAudit(found); err != nil {
 		f.lookupFor.PrintErrln("warning: this command cannot write the audit log:", cli.Printable(err.Error()))
 		found.Config.Log.Audit = ""
 	}
 	return found
+}
+
+// announce prints a line to standard error, unless the command runs with --quiet.
+func (f *settingsFlags) announce(line string) {
+	if quiet, _ := f.lookupFor.Flags().GetBool("quiet"); !quiet {
+		f.lookupFor.PrintErrln(line)
+	}
 }
 
 // isSameDirectory reports whether two paths name one directory, which need not exist yet.

@@ -22,6 +22,7 @@ import (
 func inDirectoryOfInit(t *testing.T, rules string) live {
 	settings, password := initialize(t, "127.0.0.1:5443", "--tls", "self-signed", "--admin", "alice")
 	t.Chdir(filepath.Dir(settings.File))
+	setForTest(t, &installedConfig, "missing.yml")
 	servertest.Edit(t, localConfig, "  #retention:\n  #", "  retention:\n  ")
 	servertest.Edit(t, localConfig, "untagged: 30d}\n", "untagged: 30d}\n"+rules)
 	withImageStore(t, settings.Storage.Embedded, time.Now, nil, func(store *images.Store) {

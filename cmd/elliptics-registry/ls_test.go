@@ -150,6 +150,7 @@ func TestPrintable(t *testing.T) {
 // Commands use the installed package's configuration by default, unless the current directory has a
 // registry.
 func TestInstalledConfiguration(t *testing.T) {
+	unedited := filetest.Read(t, "../../deploy/packages/config.yml")
 	data := makeStore(t)
 	setForTest(t, &installedConfig, configOf(t, data))
 	t.Chdir(t.TempDir())
@@ -166,5 +167,8 @@ func TestInstalledConfiguration(t *testing.T) {
 	filetest.Write(t, installedConfig, "version: 0.1\n")
 	require.Contains(t, mustFail(t, "ls"), installedConfig)
 	require.NoError(t, os.CopyFS("registry-data", os.DirFS(data)))
-	mustRun(t, "ls") // The registry of this directory comes first.
+	require.Equal(t, "using ./registry-data; for the installed registry, add --config "+installedConfig+"\n", mustRun(t, "ls").errOut)
+	require.Empty(t, mustRun(t, "ls", "--data", "registry-data").errOut)
+	filetest.Write(t, installedConfig, unedited)
+	require.Empty(t, mustRun(t, "ls").errOut)
 }
