@@ -32,7 +32,10 @@ func (r *release) binary(t target) string {
 func (r *release) build(t target) error {
 	env := []string{"GOOS=" + t.os, "GOARCH=" + t.arch, "CGO_ENABLED=0", "GOFLAGS=", "GOAMD64=v1", "GOARM64=v8.0", "GOEXPERIMENT=", "GOWORK=off"}
 	ldflags := fmt.Sprintf("-s -w -X main.version=%s -X main.commit=%s", r.version, r.commit)
-	return runIn(env, "go", "build", "-trimpath", "-buildvcs=false", "-ldflags", ldflags, "-o", r.binary(t), "./cmd/"+name)
+	// The linker would discard the debug information anyway. Because .ci/run also omits it, this
+	// build reuses the packages that were compiled for the tests.
+	const gcflags = "all=-dwarf=false"
+	return runIn(env, "go", "build", "-trimpath", "-buildvcs=false", "-gcflags", gcflags, "-ldflags", ldflags, "-o", r.binary(t), "./cmd/"+name)
 }
 
 // forEach calls do for all targets concurrently, so that one can compile while another is in the
