@@ -66,7 +66,7 @@ func startGarage(t *testing.T) *s3Server {
 	config := filepath.Join(dir, "garage.toml")
 	filetest.Write(t, config, fmt.Sprintf(`metadata_dir = "%[1]s/meta"
 data_dir = "%[1]s/data"
-db_engine = "sqlite"
+db_engine = "lmdb"
 replication_factor = 1
 rpc_bind_addr = "127.0.0.1:%[2]s"
 rpc_public_addr = "127.0.0.1:%[2]s"
