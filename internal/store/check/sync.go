@@ -67,14 +67,42 @@ func (c *Checker) unreadable(ctx context.Context, s *Copies) Finding {
 	if !c.acceptsLoss() {
 		return f
 	}
-	return c.Repair(f, func() error {
-		for _, g := range f.Groups {
-			if err := c.groups.Store.ForgetID(ctx, g, s.ID, s.newest()); err != nil && !kv.IsConflict(err) { // a conflict means that the record was pushed again
-				return fmt.Errorf("group %d: %w", g, err)
-			}
+	return c.Repair(f, func() error { return c.discard(ctx, s) })
+}
+
+// maxDiscards limits the attempts to discard a record that is being written to.
+const maxDiscards = 5
+
+// discard removes an unreadable record, unless a concurrent write makes it readable. A push
+// replaces a record, but an append leaves a list damaged, so discard examines the record again
+// after each conflict.
+func (c *Checker) discard(ctx context.Context, s *Copies) error {
+	for range maxDiscards {
+		if err := c.forget(ctx, s); !kv.IsConflict(err) {
+			return err
 		}
-		return nil
-	})
+		listed, err := c.list(ctx, kv.Range{First: s.ID, Last: s.ID}, kv.SkipMissingNodes, nil)
+		if err != nil || len(listed) == 0 {
+			return err
+		}
+		s = listed[0]
+		if _, err := c.name(ctx, s); errors.Is(err, store.ErrForeign) {
+			return nil
+		} else if !errors.Is(err, format.ErrDamaged) {
+			return err
+		}
+	}
+	return errors.New("the record keeps changing; run the command again when the registry is less busy")
+}
+
+// forget removes the replicas of a record. It fails with kv.ErrConflict if one is newer than s.
+func (c *Checker) forget(ctx context.Context, s *Copies) error {
+	for _, g := range c.holders(s) {
+		if err := c.groups.Store.ForgetID(ctx, g, s.ID, s.newest()); err != nil {
+			return fmt.Errorf("group %d: %w", g, err)
+		}
+	}
+	return nil
 }
 
 // holders returns the groups that have a replica of a record.

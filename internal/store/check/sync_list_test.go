@@ -113,3 +113,34 @@ func TestScrubLeavesBallotsAlone(t *testing.T) {
 		}
 	})
 }
+
+// An append does not make a list readable, so it must not keep Sync from discarding the list. A
+// record that was written again is readable, and stays.
+func TestAcceptLossAfterConcurrentWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, groups := t.Context(), kvtest.NewMem(1, 2, 3)
+		r := newStore(t, groups)
+		writeDamaged := func(key string, flags uint64) {
+			for _, g := range groups.Groups() {
+				w := kv.Write{Data: [][]byte{[]byte("damaged")}, Timestamp: r.Now(), Flags: flags, Append: true}
+				require.NoError(t, groups.Write(ctx, g, key, w))
+			}
+		}
+		writeDamaged("pulled:app", format.FlagsList)
+		writeDamaged("blob:x", format.RecordFlags("blob:x"))
+		c := check.NewChecker(r, check.Options{Repair: true, AcceptLoss: true})
+		listed, err := c.Slice(ctx, 0, 1)
+		require.NoError(t, err)
+
+		writeDamaged("pulled:app", format.FlagsList)
+		require.NoError(t, r.Write(ctx, &format.Record{State: format.StateLive, Timestamp: r.Now(), Name: "blob:x"}))
+		for _, copies := range listed {
+			_, err := c.Sync(ctx, copies)
+			require.NoError(t, err)
+		}
+		require.Empty(t, syncAll(t, groups))
+		rec, err := r.Read(ctx, "blob:x")
+		require.NoError(t, err)
+		require.True(t, rec.Exists())
+	})
+}
