@@ -180,7 +180,8 @@ func TestRunbookDataFilesAreMissing(t *testing.T) {
 		scrub := m.run(cli.StatusProblems, "fsck", "--repair").advised(t, "scrub --accept-loss")
 		pushTestImage(t, []*testMember{m})
 		m.run(0, scrub...)
-		m.run(0, "fsck", "--repair", "--digests")
+		require.Contains(t, m.run(0, "ls", "app").out, "latest")
+		require.Contains(t, m.run(0, "fsck", "--repair", "--digests").out, "nothing found")
 	})
 	m.run(0, "scrub")
 }

@@ -172,7 +172,8 @@ func (s *Records) HasDamagedReplica(ctx context.Context, name string) (bool, err
 }
 
 // readReplicas returns each group's replica of a list, and the groups whose replica is corrupted. A
-// replica is corrupted if the storage says so, or if it has bytes that belong to no valid entry.
+// replica is corrupted if the storage says so, if it has bytes that belong to no valid entry, or if
+// it lacks the entry with the list's name.
 func (s *Records) readReplicas(ctx context.Context, name string) (copies [][]byte, damaged []uint32, err error) {
 	for _, g := range s.groups.IDs {
 		b, err := s.groups.ReadGroupLog(ctx, g, name)
@@ -184,7 +185,8 @@ func (s *Records) readReplicas(ctx context.Context, name string) (copies [][]byt
 			return nil, nil, pathError("list", name, fmt.Errorf("group %d: %w", g, err))
 		}
 		used, hasGaps := format.EachListEntry(b, func(format.ListEntry, []byte) {})
-		if isUnreadable || hasGaps || used < len(b) {
+		lostName := len(b) > 0 && format.ListOwner(b) == ""
+		if isUnreadable || hasGaps || used < len(b) || lostName {
 			damaged = append(damaged, g)
 		}
 		copies = append(copies, b)

@@ -40,13 +40,20 @@ func Scrub(ctx context.Context, s *backend.Storage, opt Options) (*Report, error
 	if err != nil {
 		return nil, err
 	}
-	return r.runSteps(ctx, []step{{
+	compare := step{
 		name: "copies", unit: "bytes",
 		before:      r.checker.LoadTrash,
 		checkRecord: r.checker.Sync,
 		weight:      func(s *check.Copies) int64 { return int64(s.Size()) },
 		total:       func(r *run) int64 { return int64(r.census.Bytes) },
-	}, r.evictedStep()})
+	}
+	steps := []step{compare}
+	if opt.AcceptLoss && !opt.DryRun {
+		if steps, err = r.withListRecovery(compare); err != nil {
+			return nil, err
+		}
+	}
+	return r.runSteps(ctx, append(steps, r.evictedStep()))
 }
 
 // moveMisplacedRecords rebalances the groups before their replicas are compared.

@@ -175,12 +175,15 @@ func (checker *Checker) Run(ctx context.Context, opt Options) error {
 	}
 }
 
-// maxDamaged limits the number of damaged lists that one run repairs. The next run repairs the
+// DamagedList is the Problem of a finding about a list that may have lost entries.
+const DamagedList = "damaged list"
+
+// MaxDamaged limits the number of damaged lists that one run repairs. The next run repairs the
 // remaining lists.
-const maxDamaged = 10_000
+const MaxDamaged = 10_000
 
 // recordDamage notes that a list is damaged and may lack entries. It does nothing if the argument
-// damaged is false, or if maxDamaged lists have already been noted.
+// damaged is false, or if MaxDamaged lists have already been noted.
 func (a *analysis) recordDamage(list string, damaged bool) {
 	if !damaged {
 		return
@@ -190,7 +193,7 @@ func (a *analysis) recordDamage(list string, damaged bool) {
 	if a.damaged == nil {
 		a.damaged = make(map[string]bool)
 	}
-	if len(a.damaged) < maxDamaged {
+	if len(a.damaged) < MaxDamaged {
 		a.damaged[list] = true
 	}
 }
@@ -213,7 +216,7 @@ func (a *analysis) isDamaged(list string) bool {
 func (a *analysis) rewriteDamaged(ctx context.Context) {
 	gaps := a.incomplete
 	for _, list := range slices.Sorted(maps.Keys(a.damaged)) {
-		f := check.Finding{Problem: "damaged list", Path: list}
+		f := check.Finding{Problem: DamagedList, Path: list}
 		if gaps {
 			f.Detail, f.Remedy = "not rewritten, since it may have listed records that cannot be read", "run scrub, push the unreadable content again, and then run fsck --repair"
 			a.report(f, nil)
@@ -422,8 +425,10 @@ func (a *analysis) readEntries(ctx context.Context, list string, names [][]byte,
 	if known, ok := a.starts.LoadAndDelete(list); ok {
 		start = known.(store.ListStart)
 	}
+	hasName := false
 	n, damaged, err := a.records.EachEntryFrom(ctx, start, list, func(e format.ListEntry) {
 		if e.Type == format.ListName {
+			hasName = true
 			return
 		}
 		i, ok := slices.BinarySearchFunc(names, e.Name, func(b []byte, name string) int { return strings.Compare(string(b), name) })
@@ -433,7 +438,8 @@ func (a *analysis) readEntries(ctx context.Context, list string, names [][]byte,
 			onOther(&e)
 		}
 	})
-	a.recordDamage(list, damaged)
+	lostName := err == nil && n > 0 && !hasName
+	a.recordDamage(list, damaged || lostName)
 	if err == nil && a.Throttle != nil {
 		err = a.Throttle(ctx, n)
 	}

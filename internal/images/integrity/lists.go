@@ -210,7 +210,7 @@ func (a *analysis) checkCatalog(ctx context.Context, listKey []byte, wantReposit
 		}
 		stable := false
 		for e := range manifests.All() {
-			stable = a.stable(e.Timestamp)
+			stable = a.stable(e.Timestamp) || a.isDamaged(db.CatalogList)
 			if stable {
 				break
 			}

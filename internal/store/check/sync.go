@@ -59,12 +59,25 @@ func (c *Checker) Sync(ctx context.Context, s *Copies) ([]Finding, error) {
 	return c.syncSmallRecord(ctx, n.Key, s)
 }
 
-// unreadable returns the finding for a record whose replicas are all so damaged that even its key
-// is unknown. It discards the record if Options.AcceptLoss is set.
+// IsUnreadable reports whether the replicas of a record are all so damaged that even its key is
+// unknown. It fails if a group that may know the key does not answer.
+func (c *Checker) IsUnreadable(ctx context.Context, s *Copies) (bool, error) {
+	_, err := c.name(ctx, s)
+	switch {
+	case errors.Is(err, store.ErrForeign):
+		return false, nil
+	case errors.Is(err, format.ErrDamaged):
+		return true, nil
+	}
+	return false, err
+}
+
+// unreadable returns the finding for an unreadable record. It discards the record if
+// Options.AcceptLoss is set.
 func (c *Checker) unreadable(ctx context.Context, s *Copies) Finding {
 	f := Finding{Problem: "unreadable " + s.Kind().String(), Key: s.ID.String(), Groups: c.holders(s), Detail: "no group has a replica that identifies the record",
 		Remedy: "reconnect the disk that had it, or push the images that fsck reports again and discard the rest with scrub --accept-loss"}
-	if !c.acceptsLoss() {
+	if !c.AcceptsLoss() {
 		return f
 	}
 	return c.Repair(f, func() error { return c.discard(ctx, s) })
@@ -86,9 +99,7 @@ func (c *Checker) discard(ctx context.Context, s *Copies) error {
 			return err
 		}
 		s = listed[0]
-		if _, err := c.name(ctx, s); errors.Is(err, store.ErrForeign) {
-			return nil
-		} else if !errors.Is(err, format.ErrDamaged) {
+		if isUnreadable, err := c.IsUnreadable(ctx, s); err != nil || !isUnreadable {
 			return err
 		}
 	}
@@ -282,7 +293,7 @@ func (c *Checker) syncNamed(ctx context.Context, s *Copies, p string) (findings 
 			outdatedIn = append(outdatedIn, g)
 		}
 	}
-	if !c.acceptsLoss() && len(bad) > 0 && len(groups)-len(bad) < len(groups)-len(groups)/2 {
+	if !c.AcceptsLoss() && len(bad) > 0 && len(groups)-len(bad) < len(groups)-len(groups)/2 {
 		// Most replicas are damaged, so the valid ones may all have missed the last acknowledged
 		// write. Copy the newest valid replica only if the Overlay confirms that it is current.
 		if rejected != nil {

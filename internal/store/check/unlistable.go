@@ -72,8 +72,8 @@ func (c *Checker) Unlistable() (findings []Finding) {
 	return findings
 }
 
-// acceptsLoss reports whether repairs that can lose data are permitted.
-func (c *Checker) acceptsLoss() bool { return c.opt.AcceptLoss && len(c.unlistable) == 0 }
+// AcceptsLoss reports whether repairs that can lose data are permitted.
+func (c *Checker) AcceptsLoss() bool { return c.opt.AcceptLoss && len(c.unlistable) == 0 }
 
 // checkSources returns nil if a backfill that could not list some groups may mark its targets as in
 // sync. That requires the listed groups to form a read quorum, because only then has the backfill
