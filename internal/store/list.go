@@ -242,7 +242,8 @@ func (s *Records) WriteAll(ctx context.Context, records []*format.Record, append
 func appendTo(j *Journal[*List], entries []format.ListEntry) (*kv.Write, error) {
 	ts := entries[0].Timestamp
 	var named bool
-	j.View(func(l *List) { named = l.named })
+	// Scrub may have discarded a damaged list since it was read.
+	j.View(func(l *List) { named = l.named && !j.damaged && !j.torn })
 	var b []byte
 	if !named || len(j.copies) > 1 && !j.isEverywhere(1) {
 		// Every replica of the log must contain the list's own name, and some group may not have a

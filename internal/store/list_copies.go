@@ -152,8 +152,12 @@ func (s *Records) Renew(ctx context.Context, name string) error {
 			err := gs.Store.Write(ctx, g, name, kv.Write{
 				Data: [][]byte{Joined(name, NewList, copies...)}, Timestamp: before, Flags: format.FlagsList, IfNotNewer: true,
 			})
-			changed = changed || kv.IsConflict(err)
-			if err != nil && !kv.IsConflict(err) {
+			if kv.IsConflict(err) {
+				// If a wrong clock has dated the replica in the future, every attempt would fail.
+				changed = true
+				err = s.touchReplica(ctx, g, name)
+			}
+			if err != nil {
 				return pathError("renew", name, fmt.Errorf("group %d: %w", g, err))
 			}
 		}
@@ -162,6 +166,14 @@ func (s *Records) Renew(ctx context.Context, name string) error {
 		}
 	}
 	return pathError("renew", name, quorum.ErrConcurrent)
+}
+
+// touchReplica gives a replica of a list the current timestamp, by appending the list's name.
+func (s *Records) touchReplica(ctx context.Context, group uint32, name string) error {
+	entry := format.ListEntry{Type: format.ListName, Timestamp: s.clock.Next(), Name: name}
+	return s.groups.Store.Write(ctx, group, name, kv.Write{
+		Data: [][]byte{entry.Append(nil)}, Timestamp: entry.Timestamp, Flags: format.FlagsList, Append: true,
+	})
 }
 
 // HasDamagedReplica reports whether Renew would replace a replica of a list. It reads the entire

@@ -144,3 +144,21 @@ func TestAcceptLossAfterConcurrentWrite(t *testing.T) {
 		require.True(t, rec.Exists())
 	})
 }
+
+// A registry that has cached a damaged list does not notice when Sync discards the list. Its next
+// append must still create a readable list.
+func TestAppendToDiscardedList(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, groups := t.Context(), kvtest.NewMem(1)
+		r := newStore(t, groups)
+		for i := range 5 {
+			require.NoError(t, r.Append(ctx, "users:x", format.Add(fmt.Sprint(i), r.Now())))
+		}
+		groups.Damage(1, "users:x")
+		_, err := r.List(ctx, "users:x")
+		require.NoError(t, err)
+		groups.RemovePrefix(1, "users:x")
+		require.NoError(t, r.Append(ctx, "users:x", format.Add("new", r.Now())))
+		require.Empty(t, syncAll(t, groups))
+	})
+}
