@@ -23,9 +23,9 @@ var primaryLists = []struct{ key, loss string }{
 	{db.RunningList, "once it is rewritten, a running image whose entry is lost is unprotected until it is reported again"},
 	{db.DelayedList, "once it is rewritten, a delayed tag whose entries are lost counts as new, unless it is cached"},
 	{db.ExceptionsList, "once it is rewritten, an exception whose entry is lost must be approved again"},
-	{db.WithdrawalsList, "once it is rewritten, an outdated copy of the registry does not learn of a withdrawal whose entry is lost"},
+	{db.WithdrawalsList, "once it is rewritten, an exception whose withdrawal is lost may apply again, so review the exceptions"},
 	{db.AccountsList, "once it is rewritten, an account whose entries are lost must be invited or reset"},
-	{db.RevocationsList, "once it is rewritten, an old backup can revive a token or an account whose entry is lost"},
+	{db.RevocationsList, "once it is rewritten, access whose revocation is lost may work again, so review the accounts and tokens"},
 }
 
 // checkPrimaryLists reports each damaged list in primaryLists. These lists cannot be rebuilt from

@@ -9,6 +9,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // Garbage collection finds garbage only through reviews, so an object whose review was lost would
@@ -61,6 +62,11 @@ func (a *analysis) checkSuspects(ctx context.Context) error {
 		for _, name := range slices.Sorted(maps.Keys(suspects)) {
 			c, _ := db.ParseReview(name)
 			would, err := a.collector.WouldCollect(ctx, c)
+			if kv.IsDamage(err) { // Garbage collection keeps the object while its list is damaged.
+				a.report(check.Finding{Problem: "unchecked list", Detail: err.Error(), Remedy: "run scrub, and then run fsck --repair"}, nil)
+				delete(suspects, name)
+				continue
+			}
 			if err != nil {
 				return err
 			}
