@@ -27,7 +27,7 @@ intact one. Run it regularly, and after replacing a disk or adding a group.
 
 A blob that no group can read is fetched from the bucket, if there is one. Other such
 data is reported and then treated as missing, so that the next push repairs it. If data
-is lost permanently, --accept-loss discards it, so that it is not reported again. Blobs
+is lost permanently, --accept-loss discards it, and rebuilds the damaged listings. Blobs
 that are only in the bucket are counted, but not checked; "fsck --download" verifies them.
 
 Registries can keep running; --rate limits the load. If a group is unreachable, scrub

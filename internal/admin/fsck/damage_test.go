@@ -42,8 +42,24 @@ func onDisk(t *testing.T, dir string, test func(s *served, groups *groups.KV)) {
 	require.NoError(t, s.Close())
 }
 
-// flip corrupts the latest stored version of each key.
+// flip corrupts the header of the latest write of each key. Its data can still be salvaged.
 func flip(t *testing.T, data string, keys ...string) {
+	t.Helper()
+	corrupt(t, data, keys, func(frame []byte) { frame[124] ^= 1 })
+}
+
+// erase overwrites the data of the latest write of each key with zeros.
+func erase(t *testing.T, data string, keys ...string) {
+	t.Helper()
+	const restOfHeader, nextFrame = 144, "ELS\x01"
+	corrupt(t, data, keys, func(frame []byte) {
+		written, _, _ := bytes.Cut(frame[restOfHeader:], []byte(nextFrame))
+		clear(written)
+	})
+}
+
+// corrupt lets f change the data file, from the ID in the latest write of each key onward.
+func corrupt(t *testing.T, data string, keys []string, f func(frame []byte)) {
 	t.Helper()
 	segments, err := filepath.Glob(filepath.Join(data, "group-1", "*.seg"))
 	require.NoError(t, err)
@@ -60,7 +76,7 @@ func flip(t *testing.T, data string, keys ...string) {
 	for i, id := range ids {
 		at := bytes.LastIndex(b, id)
 		require.Positive(t, at, "%s is not there", keys[i])
-		b[at+124] ^= 1
+		f(b[at:])
 	}
 	require.NoError(t, os.WriteFile(segments[0], b, 0o600))
 }

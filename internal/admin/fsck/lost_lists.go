@@ -2,7 +2,9 @@ package fsck
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
@@ -23,9 +25,9 @@ import (
 // So it discards only the lists that it can neither rebuild nor salvage.
 type listRecovery struct {
 	*run
-	images *images.Store
-	needed atomic.Bool
-	names  map[wire.ID]string // the lists that can be salvaged
+	images       *images.Store
+	hasPostponed atomic.Bool
+	names        map[wire.ID]string // the lists that can be salvaged
 }
 
 // withListRecovery returns the step that compares the replicas, followed by the steps that recover
@@ -36,19 +38,23 @@ func (r *run) withListRecovery(compare step) ([]step, error) {
 		return nil, err
 	}
 	l := &listRecovery{run: r, images: registry}
-	l.needed.Store(r.state.Step != "") // A resumed run does not know which lists were postponed.
-	skip := func() bool { return !l.needed.Load() || !r.checker.AcceptsLoss() }
-	compare.checkRecord = l.syncOrPostpone
-	return []step{
-		compare,
+	l.hasPostponed.Store(r.state.Step != "") // The interrupted run may have postponed lists.
+	skip := func() bool { return !l.hasPostponed.Load() || !r.checker.AcceptsLoss() }
+	recovery := []step{
 		{name: "damaged lists", unit: "records", skip: skip, walk: l.rebuild},
 		{
 			name: "unreadable lists", unit: "records", skip: skip, before: l.loadNames, checkRecord: l.salvageOrDiscard,
 			weight: countOne, total: func(r *run) int64 { return int64(r.census.Records) },
 		},
 		// A concurrent push may have added a back-reference to a list that was then discarded.
-		{name: "back-references", unit: "records", skip: skip, walk: l.rebuild},
-	}, nil
+		{name: "discarded lists", unit: "records", skip: skip, walk: l.rebuild},
+	}
+	if slices.ContainsFunc(recovery, func(s step) bool { return s.name == r.state.Step }) {
+		// Start over, because these steps rely on the earlier ones having seen all damage.
+		r.state.Step = ""
+	}
+	compare.checkRecord = l.syncOrPostpone
+	return append([]step{compare}, recovery...), nil
 }
 
 func (l *listRecovery) isUnreadableList(ctx context.Context, s *check.Copies) (bool, error) {
@@ -64,12 +70,37 @@ func (l *listRecovery) syncOrPostpone(ctx context.Context, s *check.Copies) ([]c
 	if err != nil {
 		return nil, err
 	}
-	if isUnreadable && l.checker.AcceptsLoss() {
-		l.needed.Store(true)
-		return nil, nil
+	if !isUnreadable || !l.checker.AcceptsLoss() {
+		return l.checker.Sync(ctx, s)
 	}
-	return l.checker.Sync(ctx, s)
+	isUnsafe, err := l.mayRestoreAccess(ctx, s.ID)
+	if err != nil {
+		return nil, err
+	}
+	if isUnsafe {
+		return l.checker.Sync(ctx, s) // This discards the list.
+	}
+	l.hasPostponed.Store(true)
+	return nil, nil
 }
+
+// revokedBy maps each list that grants access to the list that holds a copy of its removals.
+var revokedBy = map[string]string{db.AccountsList: db.RevocationsList, db.ExceptionsList: db.WithdrawalsList}
+
+// mayRestoreAccess reports whether salvaging an unreadable list could undo a revocation, because
+// both copies of that revocation may be lost.
+func (l *listRecovery) mayRestoreAccess(ctx context.Context, id wire.ID) (bool, error) {
+	for grants, revocations := range revokedBy {
+		if l.records.Groups().Store.ID(grants) == id {
+			list, err := l.records.List(ctx, revocations)
+			return list.Damaged(), err
+		}
+	}
+	return false, nil
+}
+
+// maxRebuilds limits the integrity checks of one step, in case the repairs do not last.
+const maxRebuilds = 100
 
 // rebuild restores the lists from the records, as Fsck does. It fails if one of them stays damaged,
 // so that no later step discards it.
@@ -78,43 +109,45 @@ func (l *listRecovery) rebuild(ctx context.Context) error {
 		return fmt.Errorf("cannot rebuild the damaged lists now: %w", err)
 	}
 	l.state.Slice = l.state.Slices // This keeps eachRecord from reporting findings of its own.
-	for {
-		rebuilt, err := l.rebuildOnce(ctx)
-		if err != nil || rebuilt < integrity.MaxDamaged {
+	for range maxRebuilds {
+		repaired, err := l.rebuildOnce(ctx)
+		// Only the next check sees the back-references that a restored link needs.
+		isComplete := repaired[integrity.MissingLink] == 0 && repaired[integrity.DamagedList] < integrity.MaxDamaged
+		if err != nil || isComplete {
 			return err
 		}
 	}
+	return errors.New("too many lists are damaged for one run; check the disks, and run the command again")
 }
 
-// rebuildOnce runs the integrity check, and returns the number of lists that it has rewritten. It
-// reports only repairs, because it is the job of Fsck to name the incomplete images.
-func (l *listRecovery) rebuildOnce(ctx context.Context) (rebuilt int, err error) {
+// rebuildOnce runs the integrity check, and counts the repairs of each problem. It does not report
+// incomplete images, which is the job of Fsck.
+func (l *listRecovery) rebuildOnce(ctx context.Context) (map[string]int, error) {
+	repaired := make(map[string]int)
 	var failure error
 	found := func(f check.Finding) {
-		if f.Repaired || f.Error != "" {
-			l.report(f)
-		}
-		if f.Problem != integrity.DamagedList {
+		switch {
+		case f.Repaired:
+			repaired[f.Problem]++
+		case f.Problem == integrity.DamagedList:
+			failure = fmt.Errorf(`cannot rebuild the list %s; run "fsck --repair" to find the cause`, f.Path)
+		case f.Error == "":
 			return
 		}
-		if f.Repaired {
-			rebuilt++
-		} else {
-			failure = fmt.Errorf(`cannot rebuild the list %s; run "fsck --repair" to find the cause`, f.Path)
-		}
+		l.report(f)
 	}
-	err = integrity.New(l.images).Run(ctx, integrity.Options{
+	err := integrity.New(l.images).Run(ctx, integrity.Options{
 		Repair: true, Grace: store.MinContentGrace, Parallel: l.opt.Parallel,
 		Throttle: l.throttle, Each: l.eachRecord, Found: found,
 	})
 	if err != nil {
-		return rebuilt, fmt.Errorf("cannot rebuild the damaged lists: %w", err)
+		return nil, fmt.Errorf("cannot rebuild the damaged lists: %w", err)
 	}
-	return rebuilt, failure
+	return repaired, failure
 }
 
-// loadNames computes the IDs of the lists that hold the only copy of their data, because an
-// unreadable list does not reveal its name.
+// loadNames computes the IDs of the lists that hold the only copy of their data, because the
+// store salvages a list only by its name. A registry-wide list is named by its prefix alone.
 func (l *listRecovery) loadNames(ctx context.Context) error {
 	catalog, err := l.records.List(ctx, db.CatalogList)
 	if err != nil {
@@ -122,10 +155,12 @@ func (l *listRecovery) loadNames(ctx context.Context) error {
 	}
 	var names []string
 	for _, kind := range kinds.Facts() {
-		names = append(names, kind.Keys...)
+		if kind != kinds.Purges { // A registry rebuilds that list if it is missing.
+			names = append(names, kind.Keys...)
+		}
 	}
-	for repository := range catalog.All() {
-		names = append(names, db.PulledList(repository.Name), db.UntaggedList(repository.Name))
+	for e := range catalog.All() {
+		names = append(names, db.PulledList(e.Name), db.UntaggedList(e.Name), db.ScansList(e.Name))
 	}
 	l.names = make(map[wire.ID]string, len(names))
 	for _, name := range names {

@@ -1,19 +1,22 @@
 package fsck
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
+	"time"
 
+	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
@@ -22,74 +25,147 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Whichever lists are damaged, accepting the loss keeps every intact image listed and safe from
+// Whatever else is damaged, accepting the loss keeps every intact image listed and safe from
 // garbage collection.
 func TestAcceptedLossKeepsIntactImages(t *testing.T) {
 	t.Parallel()
 	racetest.SkipSequential(t)
 	intact := filepath.Join(t.TempDir(), "data")
 	var kept *db.Manifest
-	var expendable []string // all lists, and the records of the repository "lost"
+	var expendable []string // all lists, and the records that the image does not need
+	opt := Options{AcceptLoss: true}
+	opt.Images.Validation = db.Validation{Platforms: "list", List: []db.Platform{{OS: "linux", Architecture: "amd64"}}}
+	opt.Images.Rules = imagestest.Quota(policy.Quota{Name: "app", Prefix: "app", Bytes: 1 << 30})
 	onDisk(t, intact, func(s *served, groups *groups.KV) {
-		kept = imagestest.PutImage(t, s.Store, "kept", 1, "1")
-		imagestest.PutImage(t, s.Store, "lost", 1, "1")
-		deleted := imagestest.PutImage(t, s.Store, "kept", 2, "2")
-		require.NoError(t, s.DeleteManifest(t.Context(), "kept", deleted.Digest, ""))
-		require.NoError(t, groups.Scan(t.Context(), 1, kv.Range{Last: store.MaxID}, kv.RequireAllNodes, func(r kv.RecordInfo) error {
-			name, err := store.Identify(t.Context(), groups, 1, r)
-			if err == nil && (r.Kind() == format.RecordList || strings.Contains(name.Key, ":lost")) {
-				expendable = append(expendable, name.Key)
+		s.SetRules(opt.Images.Rules)
+		s.DB().Options().Validation = opt.Images.Validation
+		kept = imagestest.PutImage(t, s.Store, "kept", 101, "1") // EveryKind pushes the same layers.
+		needed := storedKeys(t, groups)
+		(&imagestest.Registry{T: t, Store: s.Store}).EveryKind(1)
+		for key, kind := range storedKeys(t, groups) {
+			if _, isNeeded := needed[key]; !isNeeded || kind == format.RecordList {
+				expendable = append(expendable, key)
 			}
-			return nil
-		}))
+		}
 	})
 	slices.Sort(expendable)
 
 	for seed := range uint64(6) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 0))
-			isSpared := func(string) bool { return seed > 0 && random.IntN(2) == 0 }
+			isSpared := func(string) bool { return seed > 0 && random.Uint64N(2+seed%8) > 0 }
 			data := filepath.Join(t.TempDir(), "data")
 			require.NoError(t, os.CopyFS(data, os.DirFS(intact)))
-			flip(t, data, slices.DeleteFunc(slices.Clone(expendable), isSpared)...)
+			erase(t, data, slices.DeleteFunc(slices.Clone(expendable), isSpared)...)
 			onDisk(t, data, func(s *served, _ *groups.KV) {
-				s.acceptLoss(t)
+				_, err := s.scrub(t.Context(), opt)
+				require.NoError(t, err)
+				r, err := s.scrub(t.Context(), Options{})
+				require.NoError(t, err)
+				require.Len(t, r.Findings, r.Problems["lost content"])
 				imagestest.RunGC(t, s.Store, gc.RunOptions{Now: true})
 				imagestest.RequireComplete(t, s.Store, "kept", kept)
-				require.Equal(t, []string{"1"}, imagestest.TagsOf(t, s.Store, "kept"))
+				require.Contains(t, imagestest.TagsOf(t, s.Store, "kept"), "1")
 				require.Contains(t, imagestest.Repositories(t, s.Store), "kept")
 			})
 		})
 	}
 }
 
-// A list that no record can rebuild loses only its unreadable entries.
+// storedKeys returns the kinds of the registry's records by their keys.
+func storedKeys(t *testing.T, groups *groups.KV) map[string]format.RecordKind {
+	t.Helper()
+	keys := make(map[string]format.RecordKind)
+	require.NoError(t, groups.Scan(t.Context(), 1, kv.Range{Last: store.MaxID}, kv.RequireAllNodes, func(r kv.RecordInfo) error {
+		if name, err := store.Identify(t.Context(), groups, 1, r); err == nil {
+			keys[name.Key] = r.Kind()
+		}
+		return nil
+	}))
+	return keys
+}
+
+// A list that no record can rebuild loses only its unreadable entries, unless the others could
+// restore access that was withdrawn.
 func TestAcceptedLossKeepsReadableEntries(t *testing.T) {
 	t.Parallel()
 	racetest.SkipSequential(t)
-	data := filepath.Join(t.TempDir(), "data")
-	lists := []string{db.AccountsList, db.BlocksList, db.PulledList("app")}
-	appendToAll := func(s *served, name string) {
-		for _, list := range lists {
-			require.NoError(t, s.records.Append(t.Context(), list, format.Add(name, s.records.Now())))
-		}
+	for name, c := range map[string]struct {
+		kept, discarded []string
+		ahead           time.Duration
+		pausesRetention bool
+	}{
+		"grants": {kept: []string{db.AccountsList, db.ExceptionsList}},
+		"grants and revocations": {
+			kept:      []string{db.RevocationsList, db.WithdrawalsList},
+			discarded: []string{db.AccountsList, db.ExceptionsList},
+		},
+		"pulls and scans": {kept: []string{db.PulledList("app"), db.ScansList("app")}, pausesRetention: true},
+		"purges":          {discarded: []string{db.PurgedList}},
+		"wrong clock":     {kept: []string{db.BlocksList}, ahead: 24 * time.Hour},
+	} {
+		t.Run(name, func(t *testing.T) {
+			data, lists := t.TempDir(), slices.Concat(c.kept, c.discarded)
+			appendToAll := func(s *served, name string) {
+				entry := format.Add(name, s.records.Now()+format.Timestamp(c.ahead))
+				for _, list := range lists {
+					require.NoError(t, s.records.Append(t.Context(), list, entry))
+				}
+			}
+			onDisk(t, data, func(s *served, _ *groups.KV) {
+				imagestest.PutImage(t, s.Store, "app", 1, "1")
+				appendToAll(s, "damaged")
+			})
+			erase(t, data, lists...)
+			onDisk(t, data, func(s *served, _ *groups.KV) {
+				appendToAll(s, "readable")
+				s.acceptLoss(t)
+				for _, name := range lists {
+					list, err := s.records.ListEverywhere(t.Context(), name)
+					require.NoError(t, err)
+					require.False(t, list.Has("damaged"), name)
+					require.Equal(t, slices.Contains(c.kept, name), list.Has("readable"), name)
+				}
+				pause, err := s.records.Read(t.Context(), db.RetentionPauseKey)
+				require.NoError(t, err)
+				require.Equal(t, c.pausesRetention, db.Visible(pause))
+			})
+		})
 	}
+}
+
+// A blob's back-references can be rebuilt only after its link is restored.
+func TestAcceptedLossOfLink(t *testing.T) {
+	t.Parallel()
+	racetest.SkipSequential(t)
+	data, layer := t.TempDir(), []byte("layer")
+	blob := digest.FromBytes(layer)
+	onDisk(t, data, func(s *served, _ *groups.KV) { s.push(t, "app", "1", layer) })
+	erase(t, data, db.LinkKey("app", blob), db.BlobBackrefList(blob))
 	onDisk(t, data, func(s *served, _ *groups.KV) {
-		imagestest.PutImage(t, s.Store, "app", 1, "1")
-		appendToAll(s, "damaged")
+		require.Contains(t, lines(s.acceptLoss(t)), "damaged list "+db.BlobBackrefList(blob))
 	})
-	flip(t, data, lists...)
+}
+
+// A failing disk may damage more records before an interrupted run resumes.
+func TestAcceptedLossResumes(t *testing.T) {
+	t.Parallel()
+	racetest.SkipSequential(t)
+	data := t.TempDir()
+	opt := Options{AcceptLoss: true, State: filepath.Join(t.TempDir(), "state")}
+	onDisk(t, data, func(s *served, _ *groups.KV) { imagestest.PutImage(t, s.Store, "app", 1, "1", "2") })
+	erase(t, data, db.CatalogList)
 	onDisk(t, data, func(s *served, _ *groups.KV) {
-		appendToAll(s, "readable")
-		s.acceptLoss(t)
-		for _, name := range lists {
-			list, err := s.records.ListEverywhere(t.Context(), name)
-			require.NoError(t, err)
-			require.True(t, list.Has("readable"), name)
-		}
-		pause, err := s.records.Read(t.Context(), db.RetentionPauseKey)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		_, err := s.scrub(ctx, beforeDiscarding(opt, cancel))
+		require.ErrorIs(t, err, errInterrupted)
+	})
+	erase(t, data, db.TagsList("app"), db.TagKey("app", "2"))
+	onDisk(t, data, func(s *served, _ *groups.KV) {
+		_, err := s.scrub(t.Context(), opt)
 		require.NoError(t, err)
-		require.True(t, db.Visible(pause), "retention must wait until clients have pulled again")
+		require.Contains(t, imagestest.TagsOf(t, s.Store, "app"), "1")
 	})
 }
 
@@ -123,14 +199,10 @@ func TestAcceptedLossDuringPush(t *testing.T) {
 		backrefs = db.BackrefList("app", blob)
 		require.NoError(t, s.DeleteManifest(t.Context(), "app", manifest, ""))
 	})
-	flip(t, data, backrefs)
+	erase(t, data, backrefs)
 	onDisk(t, data, func(s *served, _ *groups.KV) {
-		push := sync.OnceFunc(func() { s.push(t, "app", "2", layer) })
-		_, err := s.scrub(t.Context(), Options{AcceptLoss: true, Progress: func(p Progress) {
-			if p.Phase == "unreadable lists" {
-				push()
-			}
-		}})
+		push := func() { s.push(t, "app", "2", layer) }
+		_, err := s.scrub(t.Context(), beforeDiscarding(Options{AcceptLoss: true}, push))
 		require.NoError(t, err)
 		list, err := s.records.ListEverywhere(t.Context(), backrefs)
 		require.NoError(t, err)
@@ -138,14 +210,26 @@ func TestAcceptedLossDuringPush(t *testing.T) {
 	})
 }
 
-// acceptLoss requires that one run of Scrub removes all damage.
-func (s *served) acceptLoss(t *testing.T) {
+// beforeDiscarding returns options that call f once, before Scrub discards the first list.
+func beforeDiscarding(opt Options, f func()) Options {
+	once := sync.OnceFunc(f)
+	opt.Progress = func(p Progress) {
+		if p.Phase == "unreadable lists" {
+			once()
+		}
+	}
+	return opt
+}
+
+// acceptLoss requires that one run of Scrub removes all damage, and returns its report.
+func (s *served) acceptLoss(t *testing.T) *Report {
 	t.Helper()
 	r, err := s.scrub(t.Context(), Options{AcceptLoss: true})
 	require.NoError(t, err)
 	require.Positive(t, r.Repaired)
 	require.Zero(t, r.Left, lines(r))
-	r, err = s.scrub(t.Context(), Options{})
+	next, err := s.scrub(t.Context(), Options{})
 	require.NoError(t, err)
-	require.Empty(t, lines(r))
+	require.Empty(t, lines(next))
+	return r
 }

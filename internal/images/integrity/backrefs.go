@@ -183,6 +183,10 @@ func (a *analysis) isManifest(ctx context.Context, repository string, d digest.D
 	return db.Visible(rec) || db.Revivable(rec) || db.Unreadable(rec), err
 }
 
+// MissingLink is the Problem of a finding about a stored blob that a repository needs, but does not
+// link to.
+const MissingLink = "missing membership"
+
 // reportMissingReference reports that a manifest requires the blob or child manifest d, which the
 // repository lacks. user is the digest of the requiring manifest. If d is a blob that is stored but
 // not linked to this repository, the repair restores the link.
@@ -211,7 +215,7 @@ func (a *analysis) reportMissingReference(ctx context.Context, repository string
 		}
 		a.unowned[d] = true
 		a.mu.Unlock()
-		f.Problem, f.Detail = "missing membership", "the layer "+string(d)+" exists, but not in this repository"
+		f.Problem, f.Detail = MissingLink, "the layer "+string(d)+" exists, but not in this repository"
 		a.report(f, func() error { return a.restoreLink(ctx, repository, d, link, blob) })
 		return nil
 	}

@@ -80,7 +80,11 @@ func (c *Checker) unreadable(ctx context.Context, s *Copies) Finding {
 	if !c.AcceptsLoss() {
 		return f
 	}
-	return c.Repair(f, func() error { return c.discard(ctx, s) })
+	f = c.Repair(f, func() error { return c.discard(ctx, s) })
+	if f.Repaired {
+		f.Detail += "; the unreadable data is discarded"
+	}
+	return f
 }
 
 // maxDiscards limits the attempts to discard a record that is being written to.
