@@ -43,11 +43,14 @@ type visitor struct {
 	may []string
 }
 
+// writerPassword contains a placeholder of withTool, as a random token sometimes does.
+var writerPassword = secrettest.Password("DIRECTOR")
+
 var visitors = []visitor{
 	{name: "no login", may: []string{"pull public"}},
 	{name: "wrong password", user: "reader", password: secrettest.Password("wrong"), wrong: true},
 	{name: "reader", user: "reader", password: secrettest.Password("reader"), may: []string{"pull public", "pull private", "pull own", "push own", "delete own"}},
-	{name: "writer", user: "writer", password: secrettest.Password("writer"), may: []string{
+	{name: "writer", user: "writer", password: writerPassword, may: []string{
 		"pull public", "push public", "delete public", "pull private", "push private", "delete private", "pull own", "push own", "delete own",
 	}},
 	// The test creates the secrets for the following visitors.
@@ -69,8 +72,11 @@ type accessTest struct {
 // tool runs the client.
 func (a *accessTest) tool(name string, args ...string) error {
 	env := []string{"DOCKER_CONFIG=" + filepath.Dir(a.config), "REGCTL_CONFIG=" + filepath.Join(a.dir, "regctl.json"), "HELM_CACHE_HOME=" + a.dir, "HELM_CONFIG_HOME=" + a.dir, "HELM_DATA_HOME=" + a.dir}
-	if name == "docker" {
+	switch name {
+	case "docker":
 		env = append(slices.Clone(a.engine), env[0])
+	case "podman", "ctr":
+		args = slices.Concat(a.engine, args)
 	}
 	_, err := command(a.t, env, name, args...)
 	return err
@@ -100,6 +106,8 @@ type accessClient struct {
 
 func (a *accessTest) at(image string) string { return a.addr + "/" + image }
 
+// withTool runs a program after replacing the placeholders in args. Pass secrets and temporary
+// paths only as placeholders, because their random text can contain the name of one.
 func withTool(name string, args ...string) deed {
 	return func(a *accessTest, image string) error {
 		filled := make([]string, len(args))
@@ -123,19 +131,14 @@ func inOrder(deeds ...deed) deed {
 	}
 }
 
-// podman runs podman with the test's own image store.
-func podman(args ...string) deed {
-	return func(a *accessTest, image string) error {
-		return withTool("podman", append(slices.Clone(a.engine), args...)...)(a, image)
-	}
-}
+func podman(args ...string) deed { return withTool("podman", args...) }
 
 // containerd runs ctr, passing the credentials with each command.
 func containerd(verb string, args ...string) deed {
 	return func(a *accessTest, image string) error {
-		all := append(slices.Clone(a.engine), "images", verb, "--plain-http")
+		all := []string{"images", verb, "--plain-http"}
 		if a.user != "" {
-			all = append(all, "--user", a.user+":"+a.password)
+			all = append(all, "--user", "USER:PASSWORD")
 		}
 		return withTool("ctr", append(all, args...)...)(a, image)
 	}
@@ -153,7 +156,7 @@ func chart(verb string) deed {
 		require.NoError(a.t, os.MkdirAll(source, 0o755))
 		text := fmt.Sprintf("apiVersion: v2\nname: %s\nversion: %s\n", name, version)
 		require.NoError(a.t, os.WriteFile(filepath.Join(source, "Chart.yaml"), []byte(text), 0o644))
-		if err := withTool("helm", "package", source, "--destination", "DIR")(a, image); err != nil {
+		if err := a.tool("helm", "package", source, "--destination", a.dir); err != nil {
 			return err
 		}
 		return withTool("helm", "push", "--plain-http", "--registry-config", "AUTH", "DIR/"+name+"-"+version+".tgz", "oci://HOST/"+strings.TrimSuffix(dir, "/"))(a, image)
@@ -200,7 +203,7 @@ var accessClients = []accessClient{
 	{name: "containerd", prepare: func(root *accessTest) {
 		root.engine = startContainerd(root.t)
 		require.NoError(root.t, containerd("pull", "--snapshotter", "native", "IMAGE")(root, seedImage))
-		require.NoError(root.t, withTool("ctr", append(slices.Clone(root.engine), "images", "tag", "IMAGE", "access.test/image:1")...)(root, seedImage))
+		require.NoError(root.t, withTool("ctr", "images", "tag", "IMAGE", "access.test/image:1")(root, seedImage))
 	}, deeds: map[string]deed{
 		"pull": containerd("pull", "--snapshotter", "native", "IMAGE"),
 		"push": containerd("push", "IMAGE", "access.test/image:1"),
@@ -217,7 +220,7 @@ var accessClients = []accessClient{
 }
 
 // accessRegistry starts a registry with accessRules and with an OIDC issuer for CI jobs. The
-// passwords come from secrettest.Password. It also returns the path of the configuration file, and
+// users are reader, writer, and root. It also returns the path of the configuration file, and
 // the OIDC token of a job.
 func accessRegistry(t *testing.T) (p *process, file, job string) {
 	t.Helper()
@@ -227,7 +230,8 @@ func accessRegistry(t *testing.T) (p *process, file, job string) {
 	require.NoError(t, os.WriteFile(authorities, issuer.PEM, 0o600))
 	users := filepath.Join(dir, "htpasswd")
 	var text strings.Builder
-	for _, user := range []string{"reader", "writer", "root"} {
+	text.WriteString(passwordLine(t, "writer", writerPassword))
+	for _, user := range []string{"reader", "root"} {
 		text.WriteString(passwordLine(t, user, secrettest.Password(user)))
 	}
 	filetest.Write(t, users, text.String())
@@ -382,8 +386,8 @@ func TestLogins(t *testing.T) {
 	t.Parallel()
 	p, _, _ := accessRegistry(t)
 	config := filepath.Join(t.TempDir(), "config.json")
-	a := &accessTest{t: t, visitor: visitor{user: "reader"}, addr: p.addr, dir: t.TempDir(), config: config}
-	require.NoError(t, withTool("regctl", "registry", "set", "--skip-check", "--tls", "disabled", "HOST")(a, ":"))
+	reader := accessTest{t: t, visitor: visitor{user: "reader"}, addr: p.addr, dir: t.TempDir(), config: config}
+	require.NoError(t, reader.tool("regctl", "registry", "set", "--skip-check", "--tls", "disabled", p.addr))
 	for name, login := range map[string]deed{
 		"podman": withTool("podman", "login", "--authfile", "DIR/podman.json", "--tls-verify=false", "-u", "USER", "-p", "PASSWORD", "HOST"),
 		"skopeo": withTool("skopeo", "login", "--authfile", "DIR/skopeo.json", "--tls-verify=false", "-u", "USER", "-p", "PASSWORD", "HOST"),
@@ -396,11 +400,12 @@ func TestLogins(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
+			a := reader
 			a.t = t
 			a.password = secrettest.Password("wrong")
-			require.Error(t, login(a, ":"))
+			require.Error(t, login(&a, ":"))
 			a.password = secrettest.Password("reader")
-			require.NoError(t, login(a, ":"))
+			require.NoError(t, login(&a, ":"))
 		})
 	}
 	kept := filetest.Read(t, config)
