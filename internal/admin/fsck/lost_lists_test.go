@@ -158,7 +158,7 @@ func TestAcceptedLossResumes(t *testing.T) {
 	onDisk(t, data, func(s *served, _ *groups.KV) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		_, err := s.scrub(ctx, beforeDiscarding(opt, cancel))
+		_, err := s.scrub(ctx, beforePhase("unreadable lists", opt, cancel))
 		require.ErrorIs(t, err, errInterrupted)
 	})
 	erase(t, data, db.TagsList("app"), db.TagKey("app", "2"))
@@ -202,7 +202,7 @@ func TestAcceptedLossDuringPush(t *testing.T) {
 	erase(t, data, backrefs)
 	onDisk(t, data, func(s *served, _ *groups.KV) {
 		push := func() { s.push(t, "app", "2", layer) }
-		_, err := s.scrub(t.Context(), beforeDiscarding(Options{AcceptLoss: true}, push))
+		_, err := s.scrub(t.Context(), beforePhase("unreadable lists", Options{AcceptLoss: true}, push))
 		require.NoError(t, err)
 		list, err := s.records.ListEverywhere(t.Context(), backrefs)
 		require.NoError(t, err)
@@ -210,11 +210,57 @@ func TestAcceptedLossDuringPush(t *testing.T) {
 	})
 }
 
-// beforeDiscarding returns options that call f once, before Scrub discards the first list.
-func beforeDiscarding(opt Options, f func()) Options {
+// A record that is damaged during the run blocks the rebuild. Scrub must then fail, and keep the
+// list for its next run.
+func TestAcceptedLossKeepsListThatIsNotRebuilt(t *testing.T) {
+	t.Parallel()
+	racetest.SkipSequential(t)
+	data := t.TempDir()
+	onDisk(t, data, func(s *served, _ *groups.KV) { imagestest.PutImage(t, s.Store, "app", 1, "1", "2") })
+	erase(t, data, db.TagsList("app"))
+	onDisk(t, data, func(s *served, groups *groups.KV) {
+		damageTag := func() {
+			w := kv.Write{Data: [][]byte{[]byte("noise")}, Timestamp: s.records.Now(), Flags: format.FlagsUnlisted}
+			require.NoError(t, groups.Write(t.Context(), 1, format.RecordKey(db.TagKey("app", "2")), w))
+		}
+		_, err := s.scrub(t.Context(), beforePhase("damaged lists", Options{AcceptLoss: true}, damageTag))
+		require.ErrorContains(t, err, "cannot rebuild the list "+db.TagsList("app"))
+		s.acceptLoss(t)
+		require.Contains(t, imagestest.TagsOf(t, s.Store, "app"), "1")
+	})
+}
+
+func TestFsckContinuesPastDamagedListOfUnusedLayer(t *testing.T) {
+	t.Parallel()
+	racetest.SkipSequential(t)
+	data := t.TempDir()
+	var backrefs string
+	onDisk(t, data, func(s *served, _ *groups.KV) {
+		manifest, blob := s.push(t, "app", "1", []byte("layer"))
+		backrefs = db.BackrefList("app", blob)
+		require.NoError(t, s.DeleteManifest(t.Context(), "app", manifest, ""))
+	})
+	erase(t, data, backrefs)
+	onDisk(t, data, func(s *served, _ *groups.KV) {
+		// Fsck reads the list only if the layer has no scheduled review.
+		for hour, err := range gc.New(s.Store, gc.Options{}).PendingHours(t.Context()) {
+			require.NoError(t, err)
+			for shard := range db.ReviewShards {
+				require.NoError(t, s.records.RemoveList(t.Context(), db.ReviewList(hour, shard)))
+			}
+		}
+		r, err := s.fsck(t.Context(), Options{})
+		require.NoError(t, err)
+		require.Equal(t, 1, r.Problems["unchecked list"], lines(r))
+		require.Positive(t, r.Left)
+	})
+}
+
+// beforePhase returns options that call f once, when a phase begins.
+func beforePhase(phase string, opt Options, f func()) Options {
 	once := sync.OnceFunc(f)
 	opt.Progress = func(p Progress) {
-		if p.Phase == "unreadable lists" {
+		if p.Phase == phase {
 			once()
 		}
 	}
