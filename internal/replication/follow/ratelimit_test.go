@@ -19,7 +19,7 @@ import (
 // Every poll needs more requests than the limit allows in a window. The test runs in virtual time,
 // and counts windows.
 func TestPollsProgressUnderRateLimits(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipConcurrent(t)
 	t.Parallel()
 	products := []remotetest.Product{
 		{Name: "hourly limit", Sources: []string{"invented"}, Limit: remotetest.Limit{Requests: 1, Window: time.Hour, RetryAfter: true}},

@@ -10,6 +10,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 
 	"oras.land/oras-go/v2/registry/remote/auth"
@@ -175,16 +176,17 @@ func (u *Endpoint) Failed(err error) *Error {
 		if response.URL != nil {
 			e.RetryAfter, _ = u.retryAfter.Get(response.URL.Host + response.URL.Path)
 		}
+		details := slices.Clone(response.Errors) // Requests for the same token share the response.
 		// Remove credentials from the error codes before the message is formatted. Formatting
 		// converts the codes to lower case, after which redact would not recognize a secret in
 		// them.
-		for i := range response.Errors {
-			response.Errors[i].Code = u.redact(response.Errors[i].Code, nil)
+		for i := range details {
+			details[i].Code = u.redact(details[i].Code, nil)
 		}
 		e.Status = response.StatusCode
 		e.Err = fmt.Errorf("its token server responds with %s", http.StatusText(e.Status))
-		if len(response.Errors) > 0 {
-			e.Err = fmt.Errorf("%w: %w", e.Err, response.Errors)
+		if len(details) > 0 {
+			e.Err = fmt.Errorf("%w: %w", e.Err, details)
 		}
 		e.badLogin = u.credentials != nil && e.Status == http.StatusUnauthorized
 	case errors.Is(err, auth.ErrBasicCredentialNotFound):
