@@ -14,6 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
 
@@ -29,6 +30,8 @@ func inDirectoryOfInit(t *testing.T, rules string) live {
 		for _, tag := range []string{"v1", "nightly-1", "nightly-2"} {
 			(&pusher{t: t, store: store}).image("app", tag, "alice", tag, nil)
 		}
+		// With the lease, the server would apply the retention rules a minute after its start.
+		require.NoError(t, store.Records().Save(t.Context(), db.CollectorLeaseKey, []byte("another registry")))
 	})
 	return serveInitialized(t, servertest.Load(t, settings.File), password)
 }
