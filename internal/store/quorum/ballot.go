@@ -123,7 +123,10 @@ func (gs *Groups) Replace(ctx context.Context, rec, base *format.Record) error {
 		if kv.IsConflict(err) {
 			return kv.ErrStale
 		}
-		return err
+		if err != nil {
+			return gs.quorumError(ctx, &gs.counts.writeFailures, 0, []error{err})
+		}
+		return nil
 	}
 	me := rand.Uint64()
 	value, err := gs.change(ctx, "vote:"+rec.Name, func(value []byte) []byte {

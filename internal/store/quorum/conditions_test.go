@@ -143,6 +143,33 @@ func TestReplaceCompletesTheWinner(t *testing.T) {
 	require.Equal(t, []string{"winner", "winner", "winner"}, readEachMajority(t, mem, gs, base.Name))
 }
 
+// The API responds with 503 to a *quorum.Error, but with 500 to the bare error of a node.
+func TestFailedWritesAreQuorumErrors(t *testing.T) {
+	for _, groups := range [][]uint32{{1}, {1, 2, 3}} {
+		mem := kvtest.NewMem(groups...)
+		gs, ctx := newGroups(t, mem), t.Context()
+		base := version(gs, "base")
+		require.NoError(t, gs.WriteRecord(ctx, base))
+		mem.SetFaults(func(_ uint32, op, _ string) (before, after error) {
+			if op == "write" {
+				return kv.ErrReadOnly, nil
+			}
+			return nil, nil
+		}, nil)
+		next := version(gs, "next")
+		_, decideErr := gs.Decide(ctx, "vote", []byte("value"))
+		for name, err := range map[string]error{
+			"Decide":      decideErr,
+			"WriteRecord": gs.WriteRecord(ctx, next),
+			"Replace":     gs.Replace(ctx, next, base),
+			"Remove":      gs.Remove(ctx, next, base),
+			"Revive":      gs.Revive(ctx, next, base),
+		} {
+			require.ErrorAs(t, err, new(*quorum.Error), "%s in the groups %v", name, groups)
+		}
+	}
+}
+
 // If Remove and Revive race for a record that is scheduled for deletion, exactly one of the two
 // calls takes effect.
 func TestRemovalOrRevival(t *testing.T) {
