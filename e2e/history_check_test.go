@@ -65,6 +65,12 @@ func TestHistoryChecker(t *testing.T) {
 		}},
 		{"refused, though the condition holds", "a:t", illegal, []request{{do: push, image: "1"}, {do: pushIf, match: "1", image: "2", result: refused}}},
 		{"refused, since an unknown push was executed", "a:t", fine, []request{{do: push, image: "1"}, {do: push, image: "2", result: open}, {do: pushIf, match: "1", image: "3", result: refused}}},
+		{"unknown outcome: the condition held before a concurrent deletion", "a:t", fine, []request{
+			{do: push, image: "1"}, {do: deleteImage, image: "1", end: atOnce}, {do: pushIf, match: "1", image: "2", end: atOnce, result: open}, {image: ""}, {image: "2"},
+		}},
+		{"unknown outcome: the condition never held", "a:t", illegal, []request{
+			{do: push, image: "1"}, {do: deleteImage, image: "1", end: atOnce}, {do: pushIf, match: "3", image: "2", end: atOnce, result: open}, {image: ""}, {image: "2"},
+		}},
 		{"two create the tag", "a:t", illegal, []request{{do: pushIf, image: "2", end: atOnce}, {do: pushIf, image: "3", end: atOnce}}},
 		{"deleted under a condition that does not hold", "a:t", illegal, []request{{do: push, image: "1"}, {do: untagIf, match: "2"}}},
 		{"not deleted, though the condition holds", "a:t", illegal, []request{{do: push, image: "1"}, {do: untagIf, match: "1", result: refused, status: 412}}},

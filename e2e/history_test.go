@@ -124,7 +124,7 @@ func change(s tagState, r request) (bool, tagState) {
 			return !holds, s
 		case r.result == done:
 			return holdsLate, next
-		case holds:
+		case holdsLate:
 			return true, next
 		}
 	case untag: // the tag is absent afterwards, whichever request deleted it
