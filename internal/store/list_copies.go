@@ -68,6 +68,10 @@ func (s *Records) EachEntryFrom(ctx context.Context, start ListStart, name strin
 		if err != nil {
 			return n, damaged, pathError("list", name, fmt.Errorf("group %d: %w", g, err))
 		}
+		if replicaBytes == 0 {
+			// If the cache remembered a lost replica, the next append would omit the list's name.
+			s.lists.evict(name)
+		}
 	}
 	return n, damaged, nil
 }

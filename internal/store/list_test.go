@@ -99,6 +99,32 @@ func TestListStoresItsName(t *testing.T) {
 	})
 }
 
+// A repair reads a lost list with EachEntry and appends the missing entries. The new list must
+// store its name, even if the cache remembers that the lost list had one.
+func TestRebuiltListStoresItsName(t *testing.T) {
+	for _, groups := range [][]uint32{{1}, {1, 2, 3}} {
+		synctest.Test(t, func(t *testing.T) {
+			store := kvtest.NewMem(groups...)
+			r := newTestStore(t, store, Options{})
+			entry := format.Add("a", r.Now())
+			require.NoError(t, r.Append(t.Context(), "l", entry))
+			synctest.Wait()
+			require.NoError(t, r.lists.Get("l").fetch(t.Context(), len(groups)))
+			for _, values := range store.Values {
+				delete(values, "l")
+			}
+
+			_, _, err := r.EachEntry(t.Context(), "l", func(format.ListEntry) {})
+			require.NoError(t, err)
+			require.NoError(t, r.Append(t.Context(), "l", entry))
+			synctest.Wait()
+			for group, values := range store.Values {
+				require.Equal(t, "l", format.ListOwner(values["l"].Data), group)
+			}
+		})
+	}
+}
+
 func TestListReplicasAreRepaired(t *testing.T) {
 	store := kvtest.NewMem(1, 2, 3)
 	r := newTestStore(t, store, Options{})
