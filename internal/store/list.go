@@ -259,6 +259,16 @@ func appendTo(j *Journal[*List], entries []format.ListEntry) (*kv.Write, error) 
 	return &kv.Write{Data: [][]byte{b}, Timestamp: ts, Flags: format.FlagsList, Append: true}, nil
 }
 
+// markUnnamed makes the next append to a list begin with the list's name, even if the cache has
+// seen that name in a replica that was lost since.
+func (s *Records) markUnnamed(list string) {
+	if j := s.lists.peek(list); j != nil {
+		j.mu.Lock()
+		defer j.mu.Unlock()
+		j.state.named = false
+	}
+}
+
 // maxListName bounds a name in a list, in bytes.
 const maxListName = 2048
 

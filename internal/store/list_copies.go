@@ -69,8 +69,7 @@ func (s *Records) EachEntryFrom(ctx context.Context, start ListStart, name strin
 			return n, damaged, pathError("list", name, fmt.Errorf("group %d: %w", g, err))
 		}
 		if replicaBytes == 0 {
-			// If the cache remembered a lost replica, the next append would omit the list's name.
-			s.lists.evict(name)
+			s.markUnnamed(name)
 		}
 	}
 	return n, damaged, nil

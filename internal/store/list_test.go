@@ -116,6 +116,8 @@ func TestRebuiltListStoresItsName(t *testing.T) {
 
 			_, _, err := r.EachEntry(t.Context(), "l", func(format.ListEntry) {})
 			require.NoError(t, err)
+			_, isCached := r.Known("l", "a")
+			require.True(t, isCached, "Append needs the cached entries to detect a wrong clock")
 			require.NoError(t, r.Append(t.Context(), "l", entry))
 			synctest.Wait()
 			for group, values := range store.Values {
