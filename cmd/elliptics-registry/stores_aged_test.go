@@ -11,6 +11,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
@@ -24,8 +25,18 @@ func TestUntaggedTimesOfEarlierVersion(t *testing.T) {
 	dir, want := storeOf(t, "3e130906-aged")
 	restored := replacementOf(t, dir, false)
 	inStore(t, restored, "restore", archivedBucket, "--drill")
+	forgetPulls(t, restored, "library/hello")
 	requireUntaggedTimes(t, dir, want.Untagged)
 	requireUntaggedTimes(t, restored, want.Untagged)
+}
+
+// forgetPulls removes a repository's pull times. A restore from an old snapshot marks every image
+// as just pulled, which would hide the untagged times from a dry run.
+func forgetPulls(t *testing.T, dir, repository string) {
+	t.Helper()
+	store, closeStore := openArchivedStore(t, dir)
+	defer closeStore()
+	require.NoError(t, store.DB().Records().RemoveList(t.Context(), db.PulledList(repository)))
 }
 
 func requireUntaggedTimes(t *testing.T, dir string, want map[digest.Digest]time.Time) {
