@@ -54,16 +54,19 @@ race: ## run the concurrent tests with the race detector; soak-race runs all tes
 	$(RACE) -short $(CONCURRENT:%=./%/...)
 	tests=$$(tools/concurrent-tests.sh $(CONCURRENT)) && $(RACE) -short $$tests
 
-# These packages depend on the date, or on grace periods of days. The offset
-# does not affect timeouts.
-DAYS ?= 2 40 400 4383
-clocks: ## run the date-dependent tests with the clock set ahead: DAYS="2 400"
+# Fixtures age, so a test that passes today can fail tomorrow. The offset does
+# not affect timeouts or file times. Only a few packages also run twelve years
+# ahead, because an archived store takes minutes to catch up on so many hours.
+DAYS ?= 2 40 400
+clocks: ## run the quick and the long tests with the clock set ahead: DAYS="2 400"
 	@dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && \
 	export GOFLAGS="$$GOFLAGS -overlay=$$($(GO) -C tools/clock run . "$$dir")" && \
 	for days in $(DAYS); do \
 		echo "$$days days ahead" && \
-		CLOCK_OFFSET=$$((days * 24))h $(GO) test -short -count 1 ./internal/server/access/... ./internal/images/gc ./internal/store || exit 1; \
-	done
+		CLOCK_OFFSET=$$((days * 24))h $(GO) test -count 1 -timeout 1h $(TESTFLAGS) ./... || exit 1; \
+	done && \
+	echo "12 years ahead" && \
+	CLOCK_OFFSET=105192h $(GO) test -short -count 1 $(TESTFLAGS) ./internal/server/access/... ./internal/images/gc ./internal/store
 
 # Clients that the tests build get the same clock offset; those installed on
 # the system do not.

@@ -25,15 +25,18 @@ func TestUnappliedConfigurationIsAProblem(t *testing.T) {
 	t.Parallel()
 	r := configFile{http: fixedPort(t)}.start(t)
 	status := r.status()
+	setAge := func(age time.Duration) {
+		require.NoError(t, os.Chtimes(r.file, time.Time{}, time.Now().Add(-age)))
+	}
 	servertest.Edit(t, r.file, "", "policy: {immutable: [{name: a, repositories: [a], tags: ['v*']}]}\n")
+	setAge(0) // "make clocks" does not shift the kernel's clock, which dates the file.
 	require.True(t, hasCode(status.Status(t).Notices, "config-reload-needed"))
 	status.RequireHealthy(t)
-	age := func() { require.NoError(t, os.Chtimes(r.file, time.Time{}, time.Now().Add(-time.Hour))) }
-	age()
+	setAge(time.Hour)
 	status.Rehearse(t, "config-reload-needed", func(problem.Problem) { require.NoError(t, r.Reload()) })
 
 	servertest.Edit(t, r.file, "", "{{{")
-	age()
+	setAge(time.Hour)
 	status.Rehearse(t, "config-file-unusable", func(problem.Problem) { servertest.Edit(t, r.file, "{{{", "") })
 
 	r.reloadWith("", "tags: {maxtags: 5}\n")

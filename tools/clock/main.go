@@ -4,10 +4,10 @@
 //	go build -overlay "$(go -C tools/clock run . "$PWD/clock")" ./cmd/elliptics-registry
 //	CLOCK_OFFSET=-5m ./elliptics-registry serve
 //
-// This runs the tests, and the programs that they build, twelve years ahead:
+// This runs the tests, and the programs that they build, a year ahead:
 //
 //	export GOFLAGS="-overlay=$(go -C tools/clock run . "$PWD/clock")"
-//	CLOCK_OFFSET=105192h ELLIPTICS_TEST_LONG=1 go test -count 1 ./...
+//	CLOCK_OFFSET=8760h ELLIPTICS_TEST_LONG=1 go test -count 1 ./...
 //
 // CLOCK_OFFSET is a duration, such as "8760h". The monotonic clock, and so all timeouts, are
 // unaffected, as are file times.
