@@ -3,6 +3,7 @@ package quorum
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -60,10 +61,27 @@ const probeGrace = time.Second
 // ErrSlow is the Probe.Err of a group that had not answered when Groups.Probe returned.
 var ErrSlow = errors.New("the group has not answered in time")
 
-// Probe reads a key, which need not exist, from every group. It returns at the earliest of three
-// moments: when all groups have answered, when probeGrace has passed since a majority answered, or
-// when ctx ends.
+// Probe reads a key, which need not exist, from every group, and returns the state of each group.
+// It may ask the groups more than once, but returns when ctx ends.
 func (gs *Groups) Probe(ctx context.Context, key string) []Probe {
+	before := gs.trust()
+	probes := gs.probeAll(ctx, key)
+	// If a new store was marked meanwhile, the groups that answered earlier only look wiped. The
+	// loop ends, because the counts of marked groups only rise, up to the number of groups.
+	for gs.trust() != before && slices.ContainsFunc(probes, Probe.Backfilling) {
+		before = gs.trust()
+		repeated := gs.probeAll(ctx, key)
+		if ctx.Err() != nil {
+			break
+		}
+		probes = repeated
+	}
+	return probes
+}
+
+// probeAll returns at the earliest of three moments: when all groups have answered, when probeGrace
+// has passed since a majority answered, or when ctx ends.
+func (gs *Groups) probeAll(ctx context.Context, key string) []Probe {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type answer struct {
