@@ -155,7 +155,7 @@ type authentication struct {
 // issues, because such a token is valid only for the registry API, and only within its scopes. If
 // the client is at fault, the error is a *api.Refusal.
 func (a *Authorizer) Identify(r *http.Request) (Identity, error) {
-	s, err := a.authenticate(r)
+	s, err := a.authenticate(r, 0)
 	if err == nil && s.token {
 		err = errScope
 	}
@@ -172,15 +172,16 @@ const SecretPrefix = "ellreg_"
 // homebrewPlaceholder is the bearer token that Homebrew sends when it has no credentials.
 const homebrewPlaceholder = "QQ=="
 
-func (a *Authorizer) authenticate(r *http.Request) (authentication, error) {
-	s, err := a.checkHeader(r)
+// authenticate checks the credentials of a request. grace extends the lifetime of a bearer token.
+func (a *Authorizer) authenticate(r *http.Request, grace time.Duration) (authentication, error) {
+	s, err := a.checkHeader(r, grace)
 	if err == nil {
 		s.User, err = a.opt.Users.WithGroups(r.Context(), s.User)
 	}
 	return s, err
 }
 
-func (a *Authorizer) checkHeader(r *http.Request) (s authentication, err error) {
+func (a *Authorizer) checkHeader(r *http.Request, grace time.Duration) (s authentication, err error) {
 	scheme, rest, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	bearer, isBearer := strings.TrimSpace(rest), strings.EqualFold(scheme, "Bearer")
 	switch {
@@ -200,7 +201,8 @@ func (a *Authorizer) checkHeader(r *http.Request) (s authentication, err error) 
 		return s, err
 	case isBearer && a.IssuesTokens():
 		s.header, s.token = true, true
-		if s.Identity, s.scopes, err = a.tokens.open(r.Context(), bearer, time.Now()); err == nil {
+		s.Identity, s.scopes, err = a.tokens.open(r.Context(), bearer, grace)
+		if err == nil {
 			err = a.check(r.Context(), s.Identity)
 		}
 		if err == nil {
@@ -286,7 +288,11 @@ func (a *Authorizer) check(ctx context.Context, id Identity) error {
 
 // Authorize implements the callback api.Options.Authorize.
 func (a *Authorizer) Authorize(r *http.Request, access []api.Access) (api.Grant, error) {
-	s, err := a.authenticate(r)
+	var grace time.Duration
+	if isForRepository(access) && access[0].OwnUpload {
+		grace = uploadGrace
+	}
+	s, err := a.authenticate(r, grace)
 	if a.opt.External != nil && (errors.Is(err, errScheme) || err == nil && !s.header && !a.isPublic(access)) {
 		s, err = a.authorizeExternally(r, access)
 	}

@@ -26,6 +26,10 @@ import (
 // checked on each request.
 const tokenLifetime = 15 * time.Minute
 
+// uploadGrace is how long an expired token can still continue its own uploads, which gives them a
+// day in total. Some clients, such as KitOps, send all chunks of a layer with the first token.
+const uploadGrace = 24*time.Hour - tokenLifetime
+
 // Scope is the access that a client has requested for a bearer token: a resource, such as a
 // repository, and a list of actions, such as pull and push.
 type Scope struct {
@@ -161,8 +165,12 @@ var (
 )
 
 // open verifies a bearer token for the registry API, and returns the identity and the scopes in it.
-func (t *tokens) open(ctx context.Context, token string, now time.Time) (id Identity, scopes []Scope, err error) {
-	c, err := t.verify(ctx, nil, token, now)
+// It accepts the token for the period grace after its expiry, unless the identity has expired too.
+func (t *tokens) open(ctx context.Context, token string, grace time.Duration) (id Identity, scopes []Scope, err error) {
+	c, err := t.verify(ctx, nil, token, time.Now().Add(-grace))
+	if err == nil && expired(c.identity()) {
+		return Identity{}, nil, errExpiredToken
+	}
 	return c.identity(), c.Scopes, err
 }
 

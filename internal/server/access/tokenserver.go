@@ -46,7 +46,7 @@ func (a *Authorizer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case http.MethodGet:
 		query = r.URL.Query()
 		var s authentication
-		if s, err = a.authenticate(r); s.token {
+		if s, err = a.authenticate(r, 0); s.token {
 			// Refuse a bearer token as the credential here, so that a client cannot use one token
 			// to obtain the next.
 			err = errScheme

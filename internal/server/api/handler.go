@@ -233,8 +233,10 @@ func (c *call) redirectUncleanPath() bool {
 // treated as a normal upload.
 func (c *call) authorize() (err error) {
 	access := c.route.access(c.r.Method)
+	ownUpload := c.continuesOwnUpload()
 	for i := range access {
 		access[i] = c.named(access[i])
+		access[i].OwnUpload = ownUpload
 	}
 	c.grant, err = c.h.opt.Authorize(c.r, access)
 	from := c.mountFrom()

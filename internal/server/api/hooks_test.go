@@ -48,7 +48,7 @@ func TestAccessThatRequestsNeed(t *testing.T) {
 		method, path, _ := strings.Cut(request, " ")
 		asked = []Access{{Type: "nothing", Name: "was", Action: "asked"}}
 		g.do(method, path, nil)
-		require.Equal(t, want, strings.ReplaceAll(fmt.Sprint(asked), " }", "}"), request)
+		require.Equal(t, want, strings.ReplaceAll(fmt.Sprint(asked), "  false}", "}"), request)
 	}
 }
 

@@ -176,6 +176,9 @@ type Access struct {
 	Action string // "pull", "push", "delete" or "*"
 	// FullName is the name of the repository in access rules. If it is empty, Name is used.
 	FullName string
+	// OwnUpload is true if the request adds to an upload, or completes it, with a bearer token that
+	// was already accepted for this upload.
+	OwnUpload bool
 }
 
 // PullAny is the permission to pull blobs from all repositories. A blob mount needs it if the

@@ -7,7 +7,9 @@ import (
 	"encoding/base64"
 	"encoding/binary"
 	"fmt"
+	"net/http"
 	"net/url"
+	"strings"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -21,6 +23,7 @@ import (
 
 const (
 	stateKey   = "_state"
+	bearerKey  = "_uploader" // see bearerCode
 	stateTime  = 8
 	stateMAC   = 16
 	stateLimit = 256
@@ -85,5 +88,27 @@ func (c *call) uploadLocation(id string, a digest.Algorithm) (string, error) {
 		return "", err
 	}
 	token := sealState(key, c.route.name, id, c.h.opt.Now().Add(c.h.opt.UploadExpiry), a)
-	return c.location("/v2/"+c.route.name+"/blobs/uploads/"+id, url.Values{stateKey: {token}}), nil
+	query := url.Values{stateKey: {token}}
+	if scheme, _, _ := strings.Cut(c.r.Header.Get("Authorization"), " "); strings.EqualFold(scheme, "Bearer") {
+		query.Set(bearerKey, c.bearerCode(key, id))
+	}
+	return c.location("/v2/"+c.route.name+"/blobs/uploads/"+id, query), nil
+}
+
+// bearerCode returns an HMAC that binds the request's bearer token to an upload. It is a separate
+// parameter of the URL, so that earlier versions in the same cluster can still read the state.
+func (c *call) bearerCode(key []byte, id string) string {
+	m := hmac.New(sha256.New, key)
+	fmt.Fprintf(m, "bearer\x00%s\x00%s\x00%s", c.route.name, id, c.r.Header.Get("Authorization"))
+	return base64.RawURLEncoding.EncodeToString(m.Sum(nil)[:stateMAC])
+}
+
+// continuesOwnUpload returns the value of Access.OwnUpload for the request.
+func (c *call) continuesOwnUpload() bool {
+	writes := c.r.Method == http.MethodPatch || c.r.Method == http.MethodPut
+	if c.route.kind != kindUpload || !writes || !c.query.Has(bearerKey) {
+		return false
+	}
+	key, err := c.h.key(c.r.Context())
+	return err == nil && hmac.Equal([]byte(c.query.Get(bearerKey)), []byte(c.bearerCode(key, c.route.ref)))
 }

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -258,4 +259,32 @@ func TestLargeUploadsPassThrough(t *testing.T) {
 	content := bytes.Repeat([]byte{1, 2, 3, 4, 5}, 1<<20)
 	a := g.Expect(http.StatusCreated, "POST", "/v2/a/blobs/uploads/?digest="+digest.FromBytes(content).String(), content)
 	require.True(t, bytes.Equal(content, g.do("GET", g.resolve(a), nil).Content))
+}
+
+func TestOnlyItsOwnTokenContinuesAnUpload(t *testing.T) {
+	var own atomic.Bool
+	g := newRegistry(t, func(o *Options) {
+		o.Public = func(string) bool { return false }
+		o.Authorize = func(_ *http.Request, access []Access) (Grant, error) {
+			own.Store(len(access) > 0 && access[0].OwnUpload)
+			return Grant{}, nil
+		}
+	})
+	isOwn := func(method, target, token string) bool {
+		g.do(method, target, nil, "Authorization", "Bearer "+token)
+		return own.Load()
+	}
+	started := g.Expect(http.StatusAccepted, "POST", "/v2/a/blobs/uploads/", nil, "Authorization", "Bearer first")
+	location := g.resolve(g.Expect(http.StatusAccepted, "PATCH", g.resolve(started), []byte("x"), "Authorization", "Bearer first"))
+	require.True(t, own.Load())
+
+	id := started.Header.Get("Docker-Upload-UUID")
+	require.False(t, isOwn("PATCH", location, "second"), "another token")
+	require.False(t, isOwn("PATCH", strings.Replace(location, id, "0123", 1), "first"), "another upload")
+	require.False(t, isOwn("PATCH", strings.Replace(location, "/v2/a/", "/v2/b/", 1), "first"), "another repository")
+	require.False(t, isOwn("PUT", strings.Replace(location, "blobs/uploads", "manifests", 1), "first"), "a tag")
+	require.False(t, isOwn("POST", strings.Replace(location, id, "", 1), "first"), "a new upload")
+	require.False(t, isOwn("GET", location, "first"))
+	require.True(t, isOwn("PUT", with(location, "digest", digest.FromString("x").String()), "first"))
+	require.False(t, isOwn("DELETE", location, "first"))
 }
