@@ -76,7 +76,7 @@ func (r *run) eachRecord(ctx context.Context, f func(name string, rec *format.Re
 			if errors.Is(err, format.ErrDamaged) {
 				if first {
 					r.report(check.Finding{
-						Problem: "unreadable record", Key: copies.ID.String(), Detail: "no group has an intact copy, so a tag, manifest, or layer may be missing",
+						Problem: check.UnreadableRecord, Key: copies.ID.String(), Detail: "no group has an intact copy, so a tag, manifest, or layer may be missing",
 						Remedy: "push the missing images again, then discard the rest with scrub --accept-loss",
 					})
 				}
@@ -117,7 +117,7 @@ func (r *run) checkDigest(ctx context.Context, s *check.Copies) ([]check.Finding
 	if f == nil || err != nil {
 		return nil, err
 	}
-	if !r.opt.DryRun && f.Problem == integrity.WrongDigest {
+	if !r.opt.DryRun && f.Problem == check.WrongDigest {
 		marked, err := r.checker.Quarantine(ctx, name)
 		switch {
 		case err != nil:

@@ -94,7 +94,7 @@ func TestFsckOfServedImages(t *testing.T) {
 	r, err = d.fsck(t.Context(), opt)
 	require.NoError(t, err)
 	require.Len(t, r.Findings, 1)
-	require.Equal(t, "missing layer", r.Findings[0].Problem)
+	require.EqualValues(t, "missing layer", r.Findings[0].Problem)
 	s.push(t, "shop/app", "2", []byte("another layer"))
 	r, err = d.fsck(t.Context(), opt)
 	require.NoError(t, err)

@@ -74,7 +74,7 @@ func (r *run) checkDistributionTag(ctx context.Context, repository, tag, dir str
 		if young, err := r.isRecentTag(ctx, dir); err != nil || young {
 			return err
 		}
-		r.report(check.Finding{Problem: "tag without manifest", Path: name, Detail: "listed, but points to nothing",
+		r.report(check.Finding{Problem: check.TagWithoutManifest, Path: name, Detail: "listed, but points to nothing",
 			Remedy: "push the tag again, or delete it"})
 		return nil
 	}
@@ -83,7 +83,7 @@ func (r *run) checkDistributionTag(ctx context.Context, repository, tag, dir str
 	}
 	dgst, ok := distpath.ParseDigest(string(b))
 	if !ok {
-		r.report(check.Finding{Problem: "tag without manifest", Path: name, Detail: fmt.Sprintf("it points to %q", b), Remedy: "push the tag again"})
+		r.report(check.Finding{Problem: check.TagWithoutManifest, Path: name, Detail: fmt.Sprintf("it points to %q", b), Remedy: "push the tag again"})
 		return nil
 	}
 	link := distpath.ManifestLink(repository, dgst)
@@ -99,7 +99,7 @@ func (r *run) checkDistributionTag(ctx context.Context, repository, tag, dir str
 		// has changed concurrently.
 		return err
 	}
-	r.report(check.Finding{Problem: "tag without manifest", Path: name, Detail: "manifest " + dgst.String() + " is not in the repository", Remedy: "push the tag again, or delete it"})
+	r.report(check.Finding{Problem: check.TagWithoutManifest, Path: name, Detail: "manifest " + dgst.String() + " is not in the repository", Remedy: "push the tag again, or delete it"})
 	return nil
 }
 
@@ -153,7 +153,7 @@ func (r *run) checkDistributionManifest(ctx context.Context, repository string, 
 		return report(check.Finding{Problem: "manifest without content", Path: name, Key: distpath.BlobData(dgst), Remedy: "push the image again, or delete the manifest"})
 	}
 	if size > db.DefaultMaxManifest {
-		return report(check.Finding{Problem: "unreadable manifest", Path: name, Detail: fmt.Sprintf("%d bytes", size), Remedy: "delete the manifest"})
+		return report(check.Finding{Problem: check.UnreadableManifest, Path: name, Detail: fmt.Sprintf("%d bytes", size), Remedy: "delete the manifest"})
 	}
 	b, err := r.files.Get(ctx, distpath.BlobData(dgst))
 	if err != nil && !isMissing(err) {
@@ -166,7 +166,7 @@ func (r *run) checkDistributionManifest(ctx context.Context, repository string, 
 		return nil
 	}
 	if err != nil {
-		return report(check.Finding{Problem: "unreadable manifest", Path: name, Detail: err.Error(), Remedy: "push the image again, or delete the manifest"})
+		return report(check.Finding{Problem: check.UnreadableManifest, Path: name, Detail: err.Error(), Remedy: "push the image again, or delete the manifest"})
 	}
 	for _, d := range m.Blobs() {
 		f, err := r.checkDistributionLayer(ctx, repository, name, d)
@@ -192,7 +192,7 @@ func (r *run) checkDistributionManifest(ctx context.Context, repository string, 
 			return err
 		}
 		if !there {
-			err = report(check.Finding{Problem: "missing manifest", Path: name, Detail: "it refers to " + string(d.Digest), Remedy: "push the image again, for all platforms"})
+			err = report(check.Finding{Problem: check.MissingManifest, Path: name, Detail: "it refers to " + string(d.Digest), Remedy: "push the image again, for all platforms"})
 			if err != nil {
 				return err
 			}
@@ -214,7 +214,7 @@ func (r *run) checkDistributionLayer(ctx context.Context, repository, name strin
 		return nil, err
 	}
 	if !there {
-		return &check.Finding{Problem: "missing layer", Path: name, Detail: "it refers to " + string(d.Digest), Remedy: "push the image again"}, nil
+		return &check.Finding{Problem: check.MissingLayer, Path: name, Detail: "it refers to " + string(d.Digest), Remedy: "push the image again"}, nil
 	}
 	if size != d.Size {
 		return &check.Finding{

@@ -155,7 +155,7 @@ func (c *evictedCheck) download(ctx context.Context, d digest.Digest, rec *forma
 // is a dry run, it also quarantines the blob. The registry then stops claiming to have the blob, so
 // the next push uploads it again.
 func (c *evictedCheck) lost(ctx context.Context, d digest.Digest, rec *format.Record, loss error) check.Finding {
-	f := check.Finding{Problem: "lost object", Path: rec.Name, Detail: loss.Error(), Remedy: "push or import the image again"}
+	f := check.Finding{Problem: check.LostObject, Path: rec.Name, Detail: loss.Error(), Remedy: "push or import the image again"}
 	if c.opt.DryRun {
 		repair := check.RemedyRepair
 		if c.opt.Download {

@@ -22,9 +22,9 @@ func (r *run) subjectOf(f check.Finding) string {
 		return ""
 	}
 	switch f.Problem {
-	case "lost content", "unreadable blob", "wrong digest":
+	case check.LostContent, check.UnreadableBlob, check.WrongDigest:
 		return f.Path
-	case "missing layer", "unreadable chunk", "unreadable record", "unreadable unlisted record":
+	case check.MissingLayer, check.UnreadableChunk, check.UnreadableRecord, check.UnreadableUnlisted:
 		return f.Key
 	}
 	return ""

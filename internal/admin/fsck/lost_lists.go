@@ -112,7 +112,7 @@ func (l *listRecovery) rebuild(ctx context.Context) error {
 	for range maxRebuilds {
 		repaired, err := l.rebuildOnce(ctx)
 		// Only the next check sees the back-references that a restored link needs.
-		isComplete := repaired[integrity.MissingLink] == 0 && repaired[integrity.DamagedList] < integrity.MaxDamaged
+		isComplete := repaired[check.MissingLink] == 0 && repaired[check.DamagedList] < integrity.MaxDamaged
 		if err != nil || isComplete {
 			return err
 		}
@@ -122,14 +122,14 @@ func (l *listRecovery) rebuild(ctx context.Context) error {
 
 // rebuildOnce runs the integrity check, and counts the repairs of each problem. It does not report
 // incomplete images, which is the job of Fsck.
-func (l *listRecovery) rebuildOnce(ctx context.Context) (map[string]int, error) {
-	repaired := make(map[string]int)
+func (l *listRecovery) rebuildOnce(ctx context.Context) (map[check.Problem]int, error) {
+	repaired := make(map[check.Problem]int)
 	var failure error
 	found := func(f check.Finding) {
 		switch {
 		case f.Repaired:
 			repaired[f.Problem]++
-		case f.Problem == integrity.DamagedList:
+		case f.Problem == check.DamagedList:
 			failure = fmt.Errorf(`cannot rebuild the list %s; run "fsck --repair" to find the cause`, f.Path)
 		case f.Error == "":
 			return
@@ -178,7 +178,7 @@ func (l *listRecovery) salvageOrDiscard(ctx context.Context, s *check.Copies) ([
 	if !isKnown {
 		return l.checker.Sync(ctx, s)
 	}
-	f := check.Finding{Problem: integrity.DamagedList, Path: name, Detail: "its unreadable entries are lost", Remedy: "run scrub --accept-loss"}
+	f := check.Finding{Problem: check.DamagedList, Path: name, Detail: "its unreadable entries are lost", Remedy: "run scrub --accept-loss"}
 	return []check.Finding{l.checker.Repair(f, func() error { return l.salvage(ctx, name) })}, nil
 }
 

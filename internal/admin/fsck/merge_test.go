@@ -19,6 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -236,7 +237,7 @@ func (p manyStrays) Strays(_ context.Context, _ uint32, _ kv.Range, _ func(done,
 func TestMergeDryRunCountsEverything(t *testing.T) {
 	t.Parallel()
 	const n = 2*maxMisplaced + 1
-	m := &merger{run: &run{opt: Options{DryRun: true, AllNamespaces: true}, result: Report{Problems: make(map[string]int)}}}
+	m := &merger{run: &run{opt: Options{DryRun: true, AllNamespaces: true}, result: Report{Problems: make(map[check.Problem]int)}}}
 	_, err := m.moveMisplaced(t.Context(), manyStrays{n: n}, 1, true)
 	require.NoError(t, err)
 	require.EqualValues(t, n, m.misplaced.Load())

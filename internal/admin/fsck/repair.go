@@ -121,7 +121,7 @@ func newRun(ctx context.Context, s *backend.Storage, command string, opt Options
 		return nil, fmt.Errorf("a grace period of %s is too short while a registry runs: at least %s is needed; if no registry is running, add --offline", opt.Grace, store.MinContentGrace)
 	}
 	r := &run{opt: opt, records: s.Store()}
-	r.result = Report{Command: command, DryRun: opt.DryRun, Begun: opt.Now().UTC(), Problems: make(map[string]int), Findings: []check.Finding{}, Unreachable: s.UnreachableNodes(ctx)}
+	r.result = Report{Command: command, DryRun: opt.DryRun, Begun: opt.Now().UTC(), Problems: make(map[check.Problem]int), Findings: []check.Finding{}, Unreachable: s.UnreachableNodes(ctx)}
 	skipsBadGroups := command == "fsck" || command == "scrub"
 	if skipsBadGroups && !opt.AcceptLoss {
 		if err := r.skipUnreachable(ctx); err != nil {

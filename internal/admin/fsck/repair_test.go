@@ -142,7 +142,7 @@ func pushImage(t *testing.T, d target, repository, tag string, layer []byte) (ma
 
 func lines(r *Report) (list []string) {
 	for _, f := range r.Findings {
-		list = append(list, f.Problem+" "+f.Path)
+		list = append(list, string(f.Problem)+" "+f.Path)
 	}
 	return list
 }

@@ -10,19 +10,19 @@ import (
 
 // Report is the result of a run.
 type Report struct {
-	Command     string          `json:"command"`
-	DryRun      bool            `json:"dry_run"`
-	Begun       time.Time       `json:"begun"`
-	Ended       time.Time       `json:"ended"`
-	Complete    bool            `json:"complete"`
-	Records     int             `json:"records"`
-	Bytes       uint64          `json:"bytes"` // total size of the records in the group that has the most records
-	Read        int64           `json:"read"`  // bytes read by this run
-	Unreachable []string        `json:"nodes_away,omitempty"`
-	Problems    map[string]int  `json:"problems"` // the number of findings for each kind of problem
-	Repaired    int             `json:"repaired"`
-	Left        int             `json:"left"`
-	Findings    []check.Finding `json:"findings"` // the first maxFindings findings
+	Command     string                `json:"command"`
+	DryRun      bool                  `json:"dry_run"`
+	Begun       time.Time             `json:"begun"`
+	Ended       time.Time             `json:"ended"`
+	Complete    bool                  `json:"complete"`
+	Records     int                   `json:"records"`
+	Bytes       uint64                `json:"bytes"` // total size of the records in the group that has the most records
+	Read        int64                 `json:"read"`  // bytes read by this run
+	Unreachable []string              `json:"nodes_away,omitempty"`
+	Problems    map[check.Problem]int `json:"problems"` // the number of findings for each kind of problem
+	Repaired    int                   `json:"repaired"`
+	Left        int                   `json:"left"`
+	Findings    []check.Finding       `json:"findings"` // the first maxFindings findings
 	// Evicted describes the blobs that are stored only in the S3 bucket, and is zero if there are
 	// none. The field Bytes does not include these blobs.
 	Evicted Evicted `json:"evicted,omitzero"`
@@ -68,7 +68,7 @@ func (r *run) count(f check.Finding) {
 
 // countProblem adds n occurrences of a problem to the report's totals. It is for problems that are
 // only counted, and not listed as individual findings.
-func (r *run) countProblem(problem string, n int) {
+func (r *run) countProblem(problem check.Problem, n int) {
 	if n == 0 {
 		return
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -65,7 +66,7 @@ func TestStrandedRecordIsFound(t *testing.T) {
 		"fsck": func(t *testing.T, d target) {
 			r, err := d.fsck(t.Context(), Options{DryRun: true})
 			require.NoError(t, err)
-			require.Equal(t, map[string]int{problemMisplaced: 1}, r.Problems)
+			require.Equal(t, map[check.Problem]int{problemMisplaced: 1}, r.Problems)
 		},
 		"fsck --repair": func(t *testing.T, d target) {
 			_, err := d.fsck(t.Context(), Options{})
@@ -74,7 +75,7 @@ func TestStrandedRecordIsFound(t *testing.T) {
 		"scrub --dry-run": func(t *testing.T, d target) {
 			r, err := d.scrub(t.Context(), Options{DryRun: true})
 			require.NoError(t, err)
-			require.Equal(t, map[string]int{problemMisplaced: 1}, r.Problems)
+			require.Equal(t, map[check.Problem]int{problemMisplaced: 1}, r.Problems)
 		},
 		"the first collection": func(t *testing.T, d target) {
 			require.NoError(t, d.storage.Store().VerifyBalanced(t.Context()), "later collections do not scan")

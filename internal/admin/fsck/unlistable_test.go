@@ -35,7 +35,7 @@ func TestUnlistableGroup(t *testing.T) {
 
 	r, err = s.fsck(t.Context(), Options{Offline: true})
 	require.NoError(t, err)
-	require.Equal(t, map[string]int{check.ProblemUnlistable: 1}, r.Problems)
+	require.Equal(t, map[check.Problem]int{check.ProblemUnlistable: 1}, r.Problems)
 	require.True(t, r.DryRun, "a repair could remove what only group 2 refers to")
 	_, err = RewriteFuture(t.Context(), s.storage, Options{})
 	require.ErrorIs(t, err, kv.ErrTorn)
@@ -58,8 +58,8 @@ func TestFsckContinuesAfterAnUnreadableList(t *testing.T) {
 		failure := servers.FailIf(0, -1, node.Fault{Status: wire.ErrIO}, func(h wire.Header) bool { return h.ID == id })
 		r, err := s.fsck(t.Context(), Options{DryRun: true})
 		require.NoError(t, err, list)
-		require.Contains(t, r.Problems, "rejected record", list)
-		require.Contains(t, r.Problems, "lost content", "the later steps have run")
+		require.Contains(t, r.Problems, check.Problem("rejected record"), list)
+		require.Contains(t, r.Problems, check.Problem("lost content"), "the later steps have run")
 		failure.Stop()
 	}
 }

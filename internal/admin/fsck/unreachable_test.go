@@ -10,6 +10,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -43,7 +44,7 @@ func TestUnreachableGroup(t *testing.T) {
 	require.ErrorIs(t, err, elliptics.ErrNoRoute)
 	require.NotNil(t, r)
 	require.False(t, r.Complete)
-	require.Equal(t, map[string]int{"unreachable group": 1, "missing chunk": 1, "suspected lost content": 1, "suspected damaged record": 1}, r.Problems)
+	require.Equal(t, map[check.Problem]int{"unreachable group": 1, "missing chunk": 1, "suspected lost content": 1, "suspected damaged record": 1}, r.Problems)
 	require.Equal(t, 1, r.Repaired)
 	require.Equal(t, []uint32{3}, r.Findings[0].Groups)
 	require.Equal(t, 2, r.damageLeft())
@@ -53,7 +54,7 @@ func TestUnreachableGroup(t *testing.T) {
 	require.ErrorIs(t, err, elliptics.ErrNoRoute)
 	require.True(t, r.DryRun)
 	require.False(t, r.Complete)
-	require.Contains(t, r.Problems, "suspected unreadable blob", "the last step has run")
+	require.Contains(t, r.Problems, check.Problem("suspected unreadable blob"), "the last step has run")
 	for _, f := range r.Findings {
 		require.NotRegexp(t, "--repair|--accept-loss|delete", f.Remedy)
 	}

@@ -57,7 +57,7 @@ func (c *Checker) checkEntry(ctx context.Context, d directory, e Entry) (*check.
 	var f check.Finding
 	switch {
 	case rec.Unknown():
-		f = check.Finding{Problem: "unreadable record", Path: p, Detail: "damaged in too many groups",
+		f = check.Finding{Problem: check.UnreadableRecord, Path: p, Detail: "damaged in too many groups",
 			Remedy: "push the file again, or delete it"}
 	case !rec.Exists():
 		if !c.Old(e.Mtime) {

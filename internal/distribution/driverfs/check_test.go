@@ -73,7 +73,7 @@ func inspect(t testing.TB, fs *FS, repair bool) (findings []check.Finding) {
 func problems(findings []check.Finding) map[string]int {
 	m := make(map[string]int)
 	for _, f := range findings {
-		m[f.Problem]++
+		m[string(f.Problem)]++
 	}
 	return m
 }

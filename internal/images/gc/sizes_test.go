@@ -88,7 +88,7 @@ func TestPartialIndex(t *testing.T) {
 	a.Groups.Lose(t, "manifest:r@"+string(child.Digest))
 	var problems []string
 	for _, f := range a.Fsck(false) {
-		problems = append(problems, f.Problem)
+		problems = append(problems, string(f.Problem))
 	}
 	require.Contains(t, problems, "missing manifest", "a platform that was there is still missed")
 }

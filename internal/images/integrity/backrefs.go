@@ -143,7 +143,7 @@ func (a *analysis) reportDanglingTag(ctx context.Context, repository, tag string
 	if err != nil || !wrong {
 		return err
 	}
-	a.report(check.Finding{Problem: "tag without manifest", Path: repository + ":" + tag, Detail: "it points to " + string(d),
+	a.report(check.Finding{Problem: check.TagWithoutManifest, Path: repository + ":" + tag, Detail: "it points to " + string(d),
 		Remedy: a.remedy(ctx, repository, "push the tag again, or delete it")}, nil)
 	return nil
 }
@@ -183,10 +183,6 @@ func (a *analysis) isManifest(ctx context.Context, repository string, d digest.D
 	return db.Visible(rec) || db.Revivable(rec) || db.Unreadable(rec), err
 }
 
-// MissingLink is the Problem of a finding about a stored blob that a repository needs, but does not
-// link to.
-const MissingLink = "missing membership"
-
 // reportMissingReference reports that a manifest requires the blob or child manifest d, which the
 // repository lacks. user is the digest of the requiring manifest. If d is a blob that is stored but
 // not linked to this repository, the repair restores the link.
@@ -207,7 +203,7 @@ func (a *analysis) reportMissingReference(ctx context.Context, repository string
 	if err != nil || !wrong {
 		return err
 	}
-	f := check.Finding{Problem: "missing layer", Path: repository + "@" + string(user), Detail: "it refers to " + string(d)}
+	f := check.Finding{Problem: check.MissingLayer, Path: repository + "@" + string(user), Detail: "it refers to " + string(d)}
 	if db.Visible(blob) || db.Revivable(blob) {
 		a.mu.Lock()
 		if len(a.unowned) >= maxSuspects {
@@ -215,12 +211,12 @@ func (a *analysis) reportMissingReference(ctx context.Context, repository string
 		}
 		a.unowned[d] = true
 		a.mu.Unlock()
-		f.Problem, f.Detail = MissingLink, "the layer "+string(d)+" exists, but not in this repository"
+		f.Problem, f.Detail = check.MissingLink, "the layer "+string(d)+" exists, but not in this repository"
 		a.report(f, func() error { return a.restoreLink(ctx, repository, d, link, blob) })
 		return nil
 	}
 	if r.Child {
-		f.Problem = "missing manifest"
+		f.Problem = check.MissingManifest
 	}
 	f.Remedy = a.remedy(ctx, repository, remedyPushAgain)
 	a.report(f, nil)
@@ -352,7 +348,7 @@ func (a *analysis) reportLostBlob(ctx context.Context, repository string, d dige
 		}
 		if wrong {
 			a.report(check.Finding{
-				Problem: "missing layer", Path: repository + "@" + string(user), Key: db.BlobKey(d),
+				Problem: check.MissingLayer, Path: repository + "@" + string(user), Key: db.BlobKey(d),
 				Detail: "it refers to " + string(d) + ", whose content is lost",
 				Remedy: a.remedy(ctx, repository, remedyPushAgain),
 			}, nil)

@@ -175,9 +175,6 @@ func (checker *Checker) Run(ctx context.Context, opt Options) error {
 	}
 }
 
-// DamagedList is the Problem of a finding about a list that may have lost entries.
-const DamagedList = "damaged list"
-
 // MaxDamaged limits the number of damaged lists that one run repairs. The next run repairs the
 // remaining lists.
 const MaxDamaged = 10_000
@@ -216,7 +213,7 @@ func (a *analysis) isDamaged(list string) bool {
 func (a *analysis) rewriteDamaged(ctx context.Context) {
 	gaps := a.incomplete
 	for _, list := range slices.Sorted(maps.Keys(a.damaged)) {
-		f := check.Finding{Problem: DamagedList, Path: list}
+		f := check.Finding{Problem: check.DamagedList, Path: list}
 		if gaps {
 			f.Detail, f.Remedy = "not rewritten, since it may have listed records that cannot be read", "run scrub, push the unreadable content again, and then run fsck --repair"
 			a.report(f, nil)
@@ -354,7 +351,7 @@ func (a *analysis) gatherManifest(ctx context.Context, repository string, d dige
 }
 
 func (a *analysis) reportUnreadable(ctx context.Context, repository string, d digest.Digest) {
-	a.report(check.Finding{Problem: "unreadable manifest", Path: repository + "@" + string(d), Detail: "no group has all of it", Remedy: a.remedy(ctx, repository, remedyPushAgain)}, nil)
+	a.report(check.Finding{Problem: check.UnreadableManifest, Path: repository + "@" + string(d), Detail: "no group has all of it", Remedy: a.remedy(ctx, repository, remedyPushAgain)}, nil)
 }
 
 func (a *analysis) gatherTag(name string, rec *format.Record) error {

@@ -20,7 +20,7 @@ import (
 
 func problems(found []check.Finding) (list []string) {
 	for _, f := range found {
-		list = append(list, f.Problem+" "+f.Path)
+		list = append(list, string(f.Problem)+" "+f.Path)
 	}
 	return list
 }

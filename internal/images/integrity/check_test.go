@@ -157,7 +157,7 @@ func TestCheckToleratesAnUnlistedTagAfterAnUndelete(t *testing.T) {
 // problemsOf runs a check without repairs, and returns the kinds of problems that it finds.
 func problemsOf(a *imagestest.Registry) (problems []string) {
 	for _, f := range a.Fsck(false) {
-		problems = append(problems, f.Problem)
+		problems = append(problems, string(f.Problem))
 	}
 	return problems
 }

@@ -15,9 +15,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// WrongDigest is the Finding.Problem for content that does not match its digest.
-const WrongDigest = "wrong digest"
-
 // remedyRestore is the advice for content that does not match its digest. It covers both ordinary
 // repositories and repositories that follow another registry, because one blob can belong to both.
 const remedyRestore = `push or import the image again, or run "follow resume" if its repository follows another registry`
@@ -60,12 +57,12 @@ func (checker *Checker) CheckDigest(ctx context.Context, name string, rec *forma
 			if rerr != nil || !db.Visible(now) && (now == nil || now.State != format.StateQuarantined) {
 				return nil, rerr // the record was removed concurrently
 			}
-			return &check.Finding{Problem: "unreadable blob", Path: name, Detail: err.Error(), Remedy: "run scrub, then " + remedyRestore}, ctx.Err()
+			return &check.Finding{Problem: check.UnreadableBlob, Path: name, Detail: err.Error(), Remedy: "run scrub, then " + remedyRestore}, ctx.Err()
 		}
 	}
 	got := digest.NewDigest(want.Algorithm(), sum)
 	if got == want {
 		return nil, nil
 	}
-	return &check.Finding{Problem: WrongDigest, Path: name, Detail: fmt.Sprintf("its content is %s", got), Remedy: "run fsck --repair to quarantine it, then " + remedyRestore}, nil
+	return &check.Finding{Problem: check.WrongDigest, Path: name, Detail: fmt.Sprintf("its content is %s", got), Remedy: "run fsck --repair to quarantine it, then " + remedyRestore}, nil
 }

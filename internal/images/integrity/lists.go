@@ -133,7 +133,7 @@ func (a *analysis) reportUnlisted(ctx context.Context, k *listKind, name string,
 	if err != nil || !db.Visible(rec) || !a.stable(rec.Changed()) && !a.isDamaged(k.list) {
 		return err
 	}
-	a.report(check.Finding{Problem: "unlisted " + k.item, Path: k.path(name)}, func() error {
+	a.report(check.Finding{Problem: check.Problem("unlisted " + k.item), Path: k.path(name)}, func() error {
 		// If the list has a removal of the name that would override the new entry, first advance
 		// the record's timestamp past that removal. Doing so could override a write of the record
 		// that is still in flight, so give up unless the removal is older than the grace period. By
@@ -186,7 +186,7 @@ func (a *analysis) reportOrphanedName(ctx context.Context, k *listKind, name str
 	if err != nil || !entries[0].present() || entries[0].ts != m.ts {
 		return err
 	}
-	a.report(check.Finding{Problem: "name without " + k.item, Path: k.path(name), Detail: "listed, but missing"}, func() error {
+	a.report(check.Finding{Problem: check.Problem("name without " + k.item), Path: k.path(name), Detail: "listed, but missing"}, func() error {
 		return a.records.Append(ctx, k.list, format.Drop(name, m.ts))
 	})
 	return nil

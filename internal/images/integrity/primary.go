@@ -76,7 +76,7 @@ func (a *analysis) checkPrimaryList(ctx context.Context, list, loss string, repa
 		return fmt.Errorf("every group must answer: %w", err)
 	}
 	if damaged {
-		a.report(check.Finding{Problem: DamagedList, Path: list, Detail: loss}, func() error { return repair(ctx, list) })
+		a.report(check.Finding{Problem: check.DamagedList, Path: list, Detail: loss}, func() error { return repair(ctx, list) })
 	}
 	return nil
 }

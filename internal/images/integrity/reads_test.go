@@ -86,7 +86,7 @@ func TestCheckWithoutRoomForAFile(t *testing.T) {
 			},
 		}))
 		require.Len(t, found, 1)
-		require.Equal(t, "unrecorded use", found[0].Problem)
+		require.EqualValues(t, "unrecorded use", found[0].Problem)
 		require.Greater(t, passes, 1)
 		require.Equal(t, room, gathered == 1)
 		left, err := filepath.Glob(filepath.Join(os.TempDir(), "*"))

@@ -93,7 +93,7 @@ func (c *Checker) noteEvicted(rec *format.Record) {
 
 // Finding is an inconsistency that a check has found.
 type Finding struct {
-	Problem  string   `json:"problem"` // the kind of problem; this text is stable, so programs can match it
+	Problem  Problem  `json:"problem"`
 	Path     string   `json:"path,omitempty"`
 	Key      string   `json:"key,omitempty"`
 	Groups   []uint32 `json:"groups,omitempty"` // the affected groups; empty if all are affected
@@ -105,7 +105,7 @@ type Finding struct {
 
 // String returns the finding as one line.
 func (f Finding) String() string {
-	s := f.Problem
+	s := string(f.Problem)
 	for _, part := range []string{f.Path, f.Key} {
 		if part != "" {
 			s += " " + part

@@ -75,7 +75,7 @@ func (c *Checker) IsUnreadable(ctx context.Context, s *Copies) (bool, error) {
 // unreadable returns the finding for an unreadable record. It discards the record if
 // Options.AcceptLoss is set.
 func (c *Checker) unreadable(ctx context.Context, s *Copies) Finding {
-	f := Finding{Problem: "unreadable " + s.Kind().String(), Key: s.ID.String(), Groups: c.holders(s), Detail: "no group has a replica that identifies the record",
+	f := Finding{Problem: Problem("unreadable " + s.Kind().String()), Key: s.ID.String(), Groups: c.holders(s), Detail: "no group has a replica that identifies the record",
 		Remedy: "reconnect the disk that had it, or push the images that fsck reports again and discard the rest with scrub --accept-loss"}
 	if !c.AcceptsLoss() {
 		return f
@@ -132,7 +132,7 @@ func (c *Checker) holders(s *Copies) (groups []uint32) {
 
 // Restore returns a finding that says that the given groups lack a valid replica. If repairs are
 // enabled, Restore also calls write for each of these groups.
-func (c *Checker) Restore(problem, path, key string, groups []uint32, write func(g uint32) error) []Finding {
+func (c *Checker) Restore(problem Problem, path, key string, groups []uint32, write func(g uint32) error) []Finding {
 	if len(groups) == 0 {
 		return nil
 	}
@@ -236,7 +236,7 @@ func (c *Checker) lostChunk(ctx context.Context, n store.Name) (findings []Findi
 }
 
 func (c *Checker) lostContent(ctx context.Context, rec *format.Record, key string) (Finding, error) {
-	f := Finding{Problem: "lost content", Path: rec.Name, Key: key, Detail: "no group has it", Remedy: "push the file again, or delete the images that refer to it"}
+	f := Finding{Problem: LostContent, Path: rec.Name, Key: key, Detail: "no group has it", Remedy: "push the file again, or delete the images that refer to it"}
 	if rec.State != format.StateLive {
 		return f, nil
 	}
@@ -334,7 +334,7 @@ func (c *Checker) syncNamed(ctx context.Context, s *Copies, p string) (findings 
 		}
 		return err
 	}
-	for what, list := range map[string][]uint32{"missing record": missing, "outdated record": outdatedIn, "damaged record": bad} {
+	for what, list := range map[Problem][]uint32{"missing record": missing, "outdated record": outdatedIn, "damaged record": bad} {
 		findings = append(findings, c.Restore(what, p, "", list, write)...)
 	}
 	if !newest.Record.Exists() || newest.Record.Content.Empty() {
@@ -502,7 +502,7 @@ func (c *Checker) syncSmallRecord(ctx context.Context, key string, s *Copies) ([
 			lacking = append(lacking, g)
 		}
 	}
-	return c.Restore("incomplete "+s.Kind().String(), "", key, lacking, func(g uint32) error {
+	return c.Restore(Problem("incomplete "+s.Kind().String()), "", key, lacking, func(g uint32) error {
 		return c.groups.Store.Write(ctx, g, key, kv.Write{Data: [][]byte{newest}, Timestamp: ts, Flags: s.flags(), IfNotNewer: true})
 	}), nil
 }

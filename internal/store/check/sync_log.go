@@ -104,7 +104,7 @@ func (l *Log[S]) repair(ctx context.Context, c *Checker, copies []logCopy[S]) (f
 		if one.valid {
 			continue
 		}
-		f := Finding{Problem: "damaged " + l.What, Path: l.Name, Groups: []uint32{one.group}, Remedy: remedyScrub}
+		f := Finding{Problem: Problem("damaged " + l.What), Path: l.Name, Groups: []uint32{one.group}, Remedy: remedyScrub}
 		if !repairable {
 			f.Remedy = "no group has an intact replica, so the entries of this list are no longer removed; push the missing images again"
 			findings = append(findings, f)
@@ -151,7 +151,7 @@ func SyncLog[S store.State[S]](ctx context.Context, c *Checker, l Log[S]) ([]Fin
 			}
 			continue
 		}
-		return slices.Concat(l.repair(ctx, c, copies), c.Restore("incomplete "+l.What, l.Name, "", lacking, func(g uint32) error {
+		return slices.Concat(l.repair(ctx, c, copies), c.Restore(Problem("incomplete "+l.What), l.Name, "", lacking, func(g uint32) error {
 			return c.groups.Store.Write(ctx, g, l.Key, kv.Write{
 				Data: [][]byte{missing[g]}, Timestamp: c.groups.Clock.Next(), Flags: l.Flags, Append: true,
 			})
