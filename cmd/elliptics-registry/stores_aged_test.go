@@ -11,6 +11,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/clockguard"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
@@ -73,4 +74,23 @@ func TestRepairsOfEarlierVersion(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, want.Healed, repairs.Value.HealedBlob)
 	require.NotZero(t, repairs.Value.Refilled)
+}
+
+// The waits that an earlier version began after downtime continue, and end on time.
+func TestClockTimersOfEarlierVersion(t *testing.T) {
+	t.Parallel()
+	dir, want := storeOf(t, "a5db688d-resumed")
+	store, closeStore := openArchivedStore(t, dir)
+	defer closeStore()
+	now := want.Archived
+	store.DB().Options().Now = func() time.Time { return now }
+	guard := clockguard.New(store)
+
+	since, err := guard.Downtime(t.Context())
+	require.NoError(t, err)
+	require.WithinDuration(t, want.DownSince, since, time.Minute)
+	for _, uptime := range []time.Duration{0, 55 * time.Minute, time.Hour} {
+		now = want.Archived.Add(uptime)
+		require.Equal(t, uptime < time.Hour, guard.IsPaused(t.Context()), "after %v", uptime)
+	}
 }

@@ -99,6 +99,7 @@ func TestBucketOfEarlierVersion(t *testing.T) {
 		{"4b952b8a", ".", false}, {"4b952b8a-cluster", "reg1", true},
 		{"01183edb", ".", true}, {"01183edb-cluster", "reg1", false},
 		{"3e130906", ".", false}, {"3e130906-cluster", "reg1", true},
+		{"a5db688d", ".", true}, {"a5db688d-cluster", "reg1", false},
 	} {
 		t.Run(c.archive, func(t *testing.T) {
 			t.Parallel()
@@ -114,6 +115,7 @@ func TestBucketOfEarlierVersion(t *testing.T) {
 			requireMissing(t, address, want.Backup.Purged)
 			requirePages(t, address, want.BackedUpPages)
 			requireTokens(t, address, want)
+			requireAccounts(t, dir, address, want)
 			if want.Decisions != nil {
 				want.Decisions.requireExceptions(t, dir, address)
 			}

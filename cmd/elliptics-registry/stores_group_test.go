@@ -21,9 +21,13 @@ import (
 func TestGroupOfEarlierVersion(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	dir, want := storeOf(t, "3e130906-group")
-	startArchivedNodes(t, dir, "node1", "node2")
-	testEarlierStore(t, dir, "", want)
+	for _, commit := range []string{"3e130906", "a5db688d"} {
+		t.Run(commit, func(t *testing.T) {
+			dir, want := storeOf(t, commit+"-group")
+			startArchivedNodes(t, dir, "node1", "node2")
+			testEarlierStore(t, dir, "", want)
+		})
+	}
 }
 
 // The markers of an earlier version reveal a node that was wiped during the upgrade.

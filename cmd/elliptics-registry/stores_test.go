@@ -30,6 +30,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/pullcounts"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
@@ -57,8 +58,12 @@ type storeContents struct {
 		Repository, Cleanup string
 		Deleted             []storeAnswer
 	}
-	Untagged map[digest.Digest]time.Time
-	Healed   digest.Digest
+	Untagged  map[digest.Digest]time.Time
+	Healed    digest.Digest
+	Accounts  *storeAccounts
+	Pulls     map[string]int
+	DownSince time.Time `json:"down_since"`
+	Archived  time.Time
 }
 
 // followCounts holds the numbers that "follow status" reports for a source.
@@ -216,7 +221,7 @@ func requireUpload(t *testing.T, address string, want storeContents) {
 // testdata/stores/README.md lists.
 func TestStoreOfEarlierVersion(t *testing.T) {
 	t.Parallel()
-	commits := []string{"ee2d9e7", "d687163", "fa26b40", "b4c51f11", "d4bd9191", "eddac052", "4b952b8a", "01183edb", "3e130906"}
+	commits := []string{"ee2d9e7", "d687163", "fa26b40", "b4c51f11", "d4bd9191", "eddac052", "4b952b8a", "01183edb", "3e130906", "a5db688d"}
 	for _, commit := range commits {
 		t.Run(commit, func(t *testing.T) {
 			if commit != commits[len(commits)-1] {
@@ -233,7 +238,7 @@ func TestStoreOfEarlierVersion(t *testing.T) {
 func TestVolumeOfEarlierVersion(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	for _, commit := range []string{"01183edb", "3e130906"} {
+	for _, commit := range []string{"01183edb", "3e130906", "a5db688d"} {
 		t.Run(commit, func(t *testing.T) { testEarlierVolume(t, commit) })
 	}
 }
@@ -256,7 +261,7 @@ func testEarlierVolume(t *testing.T, commit string) {
 
 // forEachArchivedCluster runs a test on the unpacked directory of each archived cluster.
 func forEachArchivedCluster(t *testing.T, test func(t *testing.T, dir string, want storeContents)) {
-	for _, commit := range []string{"fa26b40", "b4c51f11", "d4bd9191", "eddac052", "4b952b8a", "01183edb", "3e130906"} {
+	for _, commit := range []string{"fa26b40", "b4c51f11", "d4bd9191", "eddac052", "4b952b8a", "01183edb", "3e130906", "a5db688d"} {
 		t.Run(commit, func(t *testing.T) {
 			t.Parallel()
 			dir, want := storeOf(t, commit+"-cluster")
@@ -307,6 +312,8 @@ func testEarlierCluster(t *testing.T, dir string, want storeContents) {
 		return strings.Contains(r.out, "Any one machine can fail") && !slices.ContainsFunc(addresses, func(a string) bool { return !strings.Contains(r.out, a) })
 	}, storeTimeout, 200*time.Millisecond)
 	requirePages(t, registries[2], slices.Concat(want.Pages, want.BackedUpPages))
+	requirePullCounts(t, filepath.Join(dir, "reg3"), want)
+	requireAccounts(t, filepath.Join(dir, "reg3"), registries[2], want)
 	for _, address := range registries {
 		requireAnswers(t, address, want.Answers)
 	}
@@ -335,12 +342,14 @@ func testEarlierStore(t *testing.T, dir, sourceDir string, want storeContents) {
 	}
 	address, stop := serveStore(t, dir)
 	requirePages(t, address, slices.Concat(want.Pages, want.BackedUpPages)) // first, because pulls change the pages
+	requirePullCounts(t, dir, want)
 	requireAnswers(t, address, want.Answers)
 	require.NotEmpty(t, want.Histories)
 	for tag, history := range want.Histories {
 		require.JSONEq(t, string(history), run("history", "--json", tag), tag)
 	}
 	requireTokens(t, address, want)
+	requireAccounts(t, dir, address, want)
 	if want.Decisions != nil {
 		want.Decisions.requireExceptions(t, dir, address)
 		want.Decisions.requireDismissal(t, dir)
@@ -381,6 +390,22 @@ func requireTokens(t *testing.T, address string, want storeContents) {
 	}
 	if want.Revoked != "" {
 		registrytest.New(t, address).As("anna", want.Revoked).Expect(http.StatusUnauthorized, http.MethodGet, "/v2/", nil)
+	}
+}
+
+// requirePullCounts reads the counts as of the time of the archive, because pages omit old days.
+func requirePullCounts(t *testing.T, dir string, want storeContents) {
+	t.Helper()
+	if want.Pulls == nil {
+		return
+	}
+	store, closeStore := openArchivedStore(t, dir)
+	defer closeStore()
+	store.DB().Options().Now = func() time.Time { return want.Archived }
+	days, err := pullcounts.New(store).Read(t.Context(), "library/hello")
+	require.NoError(t, err)
+	for date, pulls := range want.Pulls {
+		require.Contains(t, days, pullcounts.Day{Date: date, Pulls: pulls})
 	}
 }
 

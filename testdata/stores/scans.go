@@ -56,6 +56,24 @@ func (w *writer) recordPages() {
 	}
 	w.page("/ui/image/library/hello:1.0", "pushed", "by", "pulled")
 	w.page("/ui/space", "quotas")
+	w.recordPullCounts()
+}
+
+func (w *writer) recordPullCounts() {
+	body, _ := w.must(http.StatusOK, http.MethodGet, "/ui/repository/library/hello", "", nil)
+	var page struct {
+		Pulls []struct {
+			Date  string
+			Pulls int
+		}
+	}
+	check(json.Unmarshal(body, &page))
+	w.found.Pulls = make(map[string]int)
+	for _, day := range page.Pulls {
+		if day.Pulls > 0 {
+			w.found.Pulls[day.Date] = day.Pulls
+		}
+	}
 }
 
 // page waits until a page has the given fields, and records them.

@@ -13,7 +13,10 @@ const (
 	// administrator.
 	accessConfig = `  robots:
     - {name: team, robots: ["team/*"], managers: [` + user + `]}
+  groups: {developers: []}
   access:
+    - {name: accounts, admin: [` + administrator + `]}
+    - {name: developers, repositories: ["team/**"], pull: ["group:developers"]}
     - {name: user, repositories: ["**"], push: [` + user + `], delete: [` + user + `], report: [` + user + `]}
     - {name: robots, repositories: ["**"], pull: ["robot:ci", "robot:leaked"]}
     - {name: scanner, repositories: ["**"], scan: ["robot:scanner"], push: ["robot:scanner"]}

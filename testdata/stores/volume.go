@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-const volumeConfig = common + "  filesystem: {rootdirectory: volume}\n"
+const volumeConfig = common + "  filesystem: {rootdirectory: volume}\n" + authConfig
 
 // writeVolume lets the program take over a volume of Distribution, as the compat image does. It
 // then moves one imported tag, deletes one imported image, and pushes a new image.

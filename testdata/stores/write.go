@@ -54,7 +54,14 @@ type Contents struct {
 	// Untagged holds, by digest, the time at which retention first found an image untagged.
 	Untagged map[string]time.Time `json:"untagged,omitempty"`
 	// Healed is the digest of a blob that was repaired from the bucket.
-	Healed string `json:"healed,omitempty"`
+	Healed   string    `json:"healed,omitempty"`
+	Accounts *Accounts `json:"accounts,omitempty"`
+	// Pulls holds the pull counts of library/hello, by date.
+	Pulls map[string]int `json:"pulls,omitempty"`
+	// DownSince is the start of downtime that ended just before Archived.
+	DownSince time.Time `json:"down_since,omitzero"`
+	// Archived is when the archive was written.
+	Archived time.Time `json:"archived"`
 }
 
 // Answer is a recorded response to a GET.
@@ -78,20 +85,23 @@ type Upload struct {
 
 const (
 	user, password = "anna", "secret"
-	users          = user + ":$2a$04$UGKPEvudnjiswNxSsBVpeeKqCHHKEel1FYvDe8COlgJh7ecEhmvre\n"
+	administrator  = "boris" // has the same password
+	hash           = "$2a$04$UGKPEvudnjiswNxSsBVpeeKqCHHKEel1FYvDe8COlgJh7ecEhmvre"
+	users          = user + ":" + hash + "\n" + administrator + ":" + hash + "\n"
 
 	common = `version: 0.1
 log: {level: error, accesslog: {disabled: true}}
 http: {addr: "127.0.0.1:0"}
-auth: {htpasswd: {realm: fixture, path: users}}
 storage:
   delete: {enabled: true}
   maintenance: {uploadpurging: {enabled: false}}
 `
+	authConfig = "auth: {htpasswd: {realm: fixture, path: users}}\n"
 	// The first version does not support policies.
 	configFirst = common + `  elliptics: {embedded: data, namespace: FIXTURE}
-`
+` + authConfig
 	config = common + `  elliptics: {embedded: data, namespace: FIXTURE, hosts: [` + runningHost + `]}
+auth: {htpasswd: {realm: fixture, path: users}, accounts: {groups: [developers]}}
 policy:
   immutable:
     - {name: releases, repositories: ["team/**"], tags: ["v*"]}
@@ -110,8 +120,8 @@ func main() {
 	if len(os.Args) == 4 {
 		mode = os.Args[3]
 	}
-	if len(os.Args) != 3 && !slices.Contains([]string{"first", "cluster", "volume", "group", "aged"}, mode) {
-		log.Fatal("usage: go run ./testdata/stores PROGRAM NAME [first|cluster|volume|group|aged]")
+	if len(os.Args) != 3 && !slices.Contains([]string{"first", "cluster", "volume", "group", "aged", "resumed"}, mode) {
+		log.Fatal("usage: go run ./testdata/stores PROGRAM NAME [first|cluster|volume|group|aged|resumed]")
 	}
 	program, err := filepath.Abs(os.Args[1])
 	check(err)
@@ -131,10 +141,13 @@ func main() {
 		contents = writeGroup(program, dir)
 	case "aged":
 		contents = writeAged(program, dir)
+	case "resumed":
+		contents = writeResumed(program, dir)
 	default:
 		contents = writeStandalone(program, dir)
 	}
 
+	contents.Archived = time.Now().UTC()
 	check(pack(dir, os.Args[2]+".tar.gz"))
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
@@ -215,6 +228,7 @@ func (w *writer) fill(program, dir string, upstream *writer, s *source, b *bucke
 	w.token(program, dir, user, "library/*", "/v2/library/hello/manifests/1.0", "/v2/team/app/manifests/v1")
 	w.tokensWithCreators(program, dir)
 	w.revokedToken(program, dir)
+	w.manageAccounts(program, dir)
 	w.awaitEviction(program, dir)
 }
 
@@ -233,7 +247,8 @@ func check(err error) {
 type writer struct {
 	first  bool
 	base   string
-	secret string // a token that replaces the user's password
+	name   string // replaces the user's name
+	secret string // replaces the user's password
 	found  Contents
 }
 
@@ -469,7 +484,7 @@ func (w *writer) must(status int, method, target, contentType string, body []byt
 	}
 	r, err := http.NewRequest(method, target, bytes.NewReader(body))
 	check(err)
-	r.SetBasicAuth(user, cmp.Or(w.secret, password))
+	r.SetBasicAuth(cmp.Or(w.name, user), cmp.Or(w.secret, password))
 	if contentType != "" {
 		r.Header.Set("Content-Type", contentType)
 	}

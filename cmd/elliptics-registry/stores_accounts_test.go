@@ -1,0 +1,51 @@
+package main
+
+import (
+	"fmt"
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
+)
+
+// storeAccounts describes the accounts in an archived store.
+type storeAccounts struct {
+	Logins []struct {
+		Name, Secret, Path string
+		Status             int
+	}
+	Invitation, Invited string
+}
+
+// requireAccounts checks the current and the ended logins of the running registry in dir, and uses
+// up its invitation unless that has expired.
+func requireAccounts(t *testing.T, dir, address string, want storeContents) {
+	t.Helper()
+	if want.Accounts == nil {
+		return
+	}
+	client := storeClient(t, address)
+	for _, login := range want.Accounts.Logins {
+		require.Equal(t, login.Status, client.As(login.Name, login.Secret).Status(http.MethodGet, login.Path), login.Name)
+	}
+
+	store, closeStore := openArchivedStore(t, dir)
+	defer closeStore()
+	stored, err := accounts.New(store.DB().Records()).Read(t.Context())
+	require.NoError(t, err)
+	invited := stored.Find(want.Accounts.Invited)
+	require.NotNil(t, invited)
+	require.WithinDuration(t, want.Archived.Add(accounts.InvitationLifetime), invited.InvitedUntil(), time.Hour)
+
+	request := fmt.Appendf(nil, `{"code": %q, "password": "a new s3cr3t password"}`, want.Accounts.Invitation)
+	status := client.Do(http.MethodPost, "/ui/invitation", request, "Content-Type", "application/json").StatusCode
+	switch left := time.Until(invited.InvitedUntil()); {
+	case left > 0:
+		require.Equal(t, http.StatusOK, status)
+	case left < -storeTimeout:
+		require.Equal(t, http.StatusForbidden, status)
+	}
+}
