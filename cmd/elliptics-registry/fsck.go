@@ -47,7 +47,7 @@ all registries.` + cli.ExitHelp,
 				return tool.rewriteFuture(cmd, &flags)
 			}
 			tool.options.DryRun = !repairs
-			return tool.run(cmd, &flags, fsck.Fsck)
+			return tool.run(cmd, &flags, standalone(fsck.Fsck))
 		}),
 	}
 	flags.addWithLookup(cmd)

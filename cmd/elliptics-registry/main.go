@@ -91,7 +91,7 @@ To try it: elliptics-registry serve`,
 	addGroup(root, "Run", serveCommand(), initCommand(), statusCommand(), probeCommand(), dismissCommand(), healthCommand(), clusterCommand())
 	addGroup(root, "Manage images", lsCommand(), rmCommand(), historyCommand(), undeleteCommand(), repositoryCommand(), purgeCommand(), runningCommand(), mirrorCommand(), followCommand())
 	addGroup(root, "Search and scan", searchCommand(), scanCommand(), exceptionCommand())
-	addGroup(root, "Maintain the storage", duCommand(), collect, fsckCommand(), scrubCommand())
+	addGroup(root, "Maintain the storage", duCommand(), collect, repairCommand(), fsckCommand(), scrubCommand())
 	addGroup(root, "Back up and migrate", bucketCommand(), restoreCommand(), exportCommand(), importCommand(), importV1Command(), convertConfigCommand())
 	addGroup(root, "Configuration and access", checkConfigCommand(), checkAccessCommand(), schemaCommand(), userCommand(), tokenCommand(), renewCertificateCommand())
 	addGroup(root, "Elliptics servers", nodeCommand(), mergeCommand(), ellipticsCommand())

@@ -63,6 +63,7 @@ func TestEveryCommandObeysTheRegistrysProtections(t *testing.T) {
 		"import":          {export, "quota"},
 		"garbage-collect": {},
 		"fsck":            {"--repair"},
+		"repair":          {},
 		"scrub":           {},
 	}
 	exempt := []string{

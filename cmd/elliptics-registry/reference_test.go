@@ -41,7 +41,7 @@ These flags can lose data, so read the command's help first:
 | ~merge --gone~ | It gives up the unreachable or wiped nodes, and the data that only they had. |
 | ~purge --yes~ | It removes a manifest or a blob permanently. |
 | ~purge --backups~ | It also deletes the purged blobs from the bucket, so earlier snapshots lose the images that need them. |
-| ~scrub --accept-loss~ | It discards data that no group can read. |
+| ~--accept-loss~ of ~repair~ and ~scrub~ | It discards data that no group can read. |
 
 ## Shared flags
 

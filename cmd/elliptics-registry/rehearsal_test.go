@@ -177,9 +177,9 @@ func TestRunbookDataFilesAreMissing(t *testing.T) {
 	defer m.kill()
 	m.await("/readyz")
 	m.status().Rehearse(t, "storage-records-lost", func(problem.Problem) {
-		scrub := m.run(cli.StatusProblems, "fsck", "--repair").advised(t, "scrub --accept-loss")
+		accept := m.run(cli.StatusProblems, "repair").advised(t, "repair --accept-loss")
 		pushTestImage(t, []*testMember{m})
-		m.run(0, scrub...)
+		m.run(0, accept...)
 		require.Contains(t, m.run(0, "ls", "app").out, "latest")
 		require.Contains(t, m.run(0, "fsck", "--repair", "--digests").out, "nothing found")
 	})

@@ -20,7 +20,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 )
 
-// repairFlags are the common flags of "fsck" and "scrub".
+const defaultParallelChecks = 4
+
+// repairFlags are the common flags of "repair", "fsck", and "scrub".
 type repairFlags struct {
 	options fsck.Options
 	rate    cli.ByteRate
@@ -29,15 +31,35 @@ type repairFlags struct {
 
 func (f *repairFlags) add(cmd *cobra.Command) {
 	f.rate.AddFlags(cmd, "the storage")
-	cmd.Flags().IntVar(&f.options.Parallel, "parallel", 4, "records to check in parallel, 1 to 64")
+	cmd.Flags().IntVar(&f.options.Parallel, "parallel", defaultParallelChecks, "records to check in parallel, 1 to 64")
 	cmd.Flags().StringVar(&f.options.State, "state", "", "`file` that saves the progress, so that the same command can resume after an interruption")
 	f.report.AddFlags(cmd, "print findings only")
 }
 
-// repairTool is fsck.Fsck or fsck.Scrub.
+// repairTool is fsck.Repair, fsck.Fsck, or fsck.Scrub.
 type repairTool func(context.Context, *backend.Storage, fsck.Options) (*fsck.Report, error)
 
-// run checks the flags, opens the storage, and runs tool (fsck or scrub) on the storage.
+// standalone adds the steps that fsck and scrub need outside of a repair: it records the run, and
+// looks for the lost images in the backup.
+func standalone(tool repairTool) repairTool {
+	return func(ctx context.Context, s *backend.Storage, opt fsck.Options) (*fsck.Report, error) {
+		report, err := tool(ctx, s, opt)
+		if report == nil {
+			return nil, err
+		}
+		if rerr := fsck.SaveLastRun(context.WithoutCancel(ctx), s, report); rerr != nil && err == nil && !s.Stale {
+			slog.Warn("cannot record this run for metrics", "error", rerr)
+		}
+		if err == nil && report.Left > 0 {
+			if err := fsck.AddSavedImages(ctx, s, opt, report); err != nil {
+				slog.Warn("cannot look for lost images in the bucket", "error", err)
+			}
+		}
+		return report, err
+	}
+}
+
+// run checks the flags, opens the storage, and runs tool on the storage.
 func (f *repairFlags) run(cmd *cobra.Command, flags *settingsFlags, tool repairTool) error {
 	if f.options.Parallel < 1 || f.options.Parallel > 64 {
 		return cli.Usagef("--parallel: bad value %d; expected a number from 1 to 64", f.options.Parallel)
@@ -56,7 +78,7 @@ func (f *repairFlags) run(cmd *cobra.Command, flags *settingsFlags, tool repairT
 	})
 }
 
-// examine runs tool (fsck or scrub) on the open storage, and reports its progress and findings.
+// examine runs tool on the open storage, and reports its progress and findings.
 func (f *repairFlags) examine(cmd *cobra.Command, s *backend.Storage, tool repairTool) error {
 	show := cli.StartProgress(cmd, f.report.Quiet)
 	defer show.End()
@@ -70,13 +92,11 @@ func (f *repairFlags) examine(cmd *cobra.Command, s *backend.Storage, tool repai
 	if report == nil {
 		return err
 	}
-	if rerr := fsck.SaveLastRun(context.WithoutCancel(cmd.Context()), s, report); rerr != nil && err == nil && !s.Stale {
-		slog.Warn("cannot record this run for metrics", "error", rerr)
-	}
 	err = errors.Join(err, f.report.Write(cmd.OutOrStdout(), report))
 	if !f.report.Quiet {
 		summarize(f.report.Text(cmd.OutOrStdout()), report)
 	}
+	printLostImages(cmd, f.report.Text(cmd.OutOrStdout()), report)
 	switch {
 	case err != nil:
 		return err

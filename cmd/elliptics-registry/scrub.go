@@ -38,7 +38,7 @@ machine's records with those of its peers. A machine that differs from the major
 except with --dry-run. Each machine also does both in the background.` + cli.ExitHelp,
 		Args: cobra.NoArgs,
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
-			return tool.run(cmd, &flags, scrubAndCompare)
+			return tool.run(cmd, &flags, standalone(withComparison(fsck.Scrub)))
 		}),
 	}
 	flags.addWithLookup(cmd)
@@ -48,20 +48,26 @@ except with --dry-run. Each machine also does both in the background.` + cli.Exi
 	return cmd
 }
 
-// scrubAndCompare runs fsck.Scrub. If a cluster member is running on this machine, it afterwards
-// also compares the records of all members.
-func scrubAndCompare(ctx context.Context, s *backend.Storage, opt fsck.Options) (*fsck.Report, error) {
-	report, err := fsck.Scrub(ctx, s, opt)
-	if dir := s.Parameters.Embedded; err != nil || dir == "" || s.Stale || !cluster.Belongs(dir) {
-		return report, err
+// withComparison makes a tool compare the records of all members afterwards, if a cluster member is
+// running on this machine.
+func withComparison(tool repairTool) repairTool {
+	return func(ctx context.Context, s *backend.Storage, opt fsck.Options) (*fsck.Report, error) {
+		report, err := tool(ctx, s, opt)
+		if dir := s.Parameters.Embedded; err != nil || dir == "" || s.Stale || !cluster.Belongs(dir) {
+			return report, err
+		}
+		return report, compareMembers(ctx, s, opt, report)
 	}
+}
+
+func compareMembers(ctx context.Context, s *backend.Storage, opt fsck.Options, report *fsck.Report) error {
 	c, err := cluster.Control{Dir: s.Parameters.Embedded, Secret: s.Parameters.Secret}.Compare(ctx, !opt.DryRun)
 	switch {
 	case errors.Is(err, cluster.ErrCannotCompare):
 		slog.Warn(err.Error())
 	case err != nil:
 		report.Complete = false
-		return report, err
+		return err
 	case len(c.NotCompared) > 0:
 		slog.Warn("records were not compared with machines that are unreachable, catching up, or of an earlier version", "machines", strings.Join(c.NotCompared, ", "))
 	}
@@ -71,7 +77,7 @@ func scrubAndCompare(ctx context.Context, s *backend.Storage, opt fsck.Options) 
 		report.Left++
 		opt.Found(f)
 	}
-	return report, nil
+	return nil
 }
 
 func comparisonFindings(c cluster.Comparison) (findings []check.Finding) {

@@ -189,7 +189,7 @@ func onlyReads(cmd *cobra.Command) bool {
 		return true
 	case "fsck":
 		return !isSet("repair") && !isSet("rewrite-future")
-	case "scrub":
+	case "repair", "scrub":
 		return isSet("dry-run")
 	}
 	return false

@@ -135,6 +135,7 @@ var jsonDocuments = map[string]struct {
 	"scan":                           {"", scanner.Outcome{}}, // the end-to-end tests run this command and the next
 	"search":                         {"", search.Results{}},
 	"status":                         {"", problem.Status{}}, // TestStatus runs it
+	"repair":                         {"repair", fsck.Report{}},
 	"scrub":                          {"scrub", fsck.Report{}},
 	"token create":                   {"token create --for robot:ci --actions pull --expires 1d", newToken{}},
 	"token list":                     {"token list", tokenList{}},

@@ -35,7 +35,7 @@ func suggestLocal(cmd *cobra.Command, command string, args ...string) string {
 // advisedCommand matches a command in a message of the registry, which cannot know how the user
 // reaches it.
 var advisedCommand = regexp.MustCompile(`([Rr]un "|to allow it: )` +
-	`(dismiss|fsck|garbage-collect|mirror release|mirror unblock|running \w+ URL|scrub|token revoke|undelete)((?: [\w.:/@-]+)*)([")])`)
+	`(dismiss|fsck|garbage-collect|mirror release|mirror unblock|repair|running \w+ URL|scrub|token revoke|undelete)((?: [\w.:/@-]+)*)([")])`)
 
 // completeAdvice rewrites the commands in a message as suggest prints them, except for those that
 // must reach the registry in another way.
@@ -43,7 +43,7 @@ func (t *registryTarget) completeAdvice(message string) string {
 	return advisedCommand.ReplaceAllStringFunc(message, func(advice string) string {
 		m := advisedCommand.FindStringSubmatch(advice)
 		command, needsURL := strings.CutSuffix(m[2], " URL")
-		needsStorage := slices.Contains([]string{"fsck", "garbage-collect", "scrub"}, command)
+		needsStorage := slices.Contains([]string{"fsck", "garbage-collect", "repair", "scrub"}, command)
 		isOutOfReach := (needsURL && t.url == "") || (needsStorage && t.url != "")
 		if isOutOfReach {
 			return advice

@@ -8,6 +8,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
@@ -18,6 +19,7 @@ import (
 // evict.Inspector implements the interface and documents its methods.
 type Bucket interface {
 	images.Bucket
+	Layout() *layout.Bucket
 	List(ctx context.Context) (has func(d digest.Digest, size int64) bool, err error)
 	Quarantine(ctx context.Context, d digest.Digest, rec *format.Record, loss error) (bool, error)
 	EachBlob(ctx context.Context, f func(digest.Digest) error) error

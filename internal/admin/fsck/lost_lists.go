@@ -71,7 +71,7 @@ func (l *listRecovery) syncOrPostpone(ctx context.Context, s *check.Copies) ([]c
 		return nil, err
 	}
 	if !isUnreadable || !l.checker.AcceptsLoss() {
-		return l.checker.Sync(ctx, s)
+		return l.compareReplicas(ctx, s)
 	}
 	isUnsafe, err := l.mayRestoreAccess(ctx, s.ID)
 	if err != nil {

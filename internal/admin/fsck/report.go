@@ -26,6 +26,10 @@ type Report struct {
 	// Evicted describes the blobs that are stored only in the S3 bucket, and is zero if there are
 	// none. The field Bytes does not include these blobs.
 	Evicted Evicted `json:"evicted,omitzero"`
+	// Images are the images that cannot be pulled; see Repair and AddSavedImages. MayLackImages
+	// means that the names of further images may be lost.
+	Images        []Image `json:"images,omitempty"`
+	MayLackImages bool    `json:"may_lack_images,omitempty"`
 }
 
 // SaveLastRun stores the summary of a run in the storage.
@@ -47,22 +51,22 @@ func (r *run) report(findings ...check.Finding) {
 	for _, f := range findings {
 		f = r.qualify(f)
 		isDeferred := r.subjectOf(f) != "" && len(r.result.Findings) < maxFindings // see heal
-		r.count(f)
+		r.result.count(f)
 		if r.opt.Found != nil && !isDeferred {
 			r.opt.Found(f)
 		}
 	}
 }
 
-func (r *run) count(f check.Finding) {
-	r.result.Problems[f.Problem]++
+func (r *Report) count(f check.Finding) {
+	r.Problems[f.Problem]++
 	if f.Repaired {
-		r.result.Repaired++
+		r.Repaired++
 	} else {
-		r.result.Left++
+		r.Left++
 	}
-	if len(r.result.Findings) < maxFindings {
-		r.result.Findings = append(r.result.Findings, f)
+	if len(r.Findings) < maxFindings {
+		r.Findings = append(r.Findings, f)
 	}
 }
 

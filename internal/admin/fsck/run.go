@@ -1,6 +1,7 @@
 // Package fsck checks a registry's storage, even while the registry serves. Fsck is a consistency
 // check that finds leftovers of crashes and references to missing content. Scrub is an anti-entropy
 // repair that compares the replicas. Merge rebalances records after nodes have joined or left.
+// Repair combines them with the backup, and names the images that are lost.
 //
 // This package controls the order of the checks, their rate, the progress, and the report. The
 // individual records are examined and repaired by three other packages: check, driverfs, and
@@ -71,6 +72,11 @@ type Options struct {
 	Progress func(Progress)
 	// Now returns the time. Default: time.Now.
 	Now func() time.Time
+
+	// Repair sets these fields for its steps. usesReserve lets a run write to a full disk, except
+	// for the blobs that it fetches from the bucket.
+	chunks      *chunkFilter
+	usesReserve bool
 
 	// These fields are for tests. slices is the number of equal parts into which a run divides the
 	// key space; 0 selects the number automatically. showAll reports every progress update.
@@ -145,7 +151,7 @@ func newRun(ctx context.Context, s *backend.Storage, command string, opt Options
 	}
 	r.result.Evicted = r.state.Evicted
 	for _, f := range r.state.Findings {
-		r.count(f)
+		r.result.count(f)
 	}
 	return r, nil
 }

@@ -43,7 +43,7 @@ func Scrub(ctx context.Context, s *backend.Storage, opt Options) (*Report, error
 	compare := step{
 		name: "copies", unit: "bytes",
 		before:      r.checker.LoadTrash,
-		checkRecord: r.checker.Sync,
+		checkRecord: r.compareReplicas,
 		weight:      func(s *check.Copies) int64 { return int64(s.Size()) },
 		total:       func(r *run) int64 { return int64(r.census.Bytes) },
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // step is a stage of a run. Exactly one of the fields checkRecord and walk is set. An interrupted
@@ -59,7 +60,11 @@ var errInterrupted = errors.New("interrupted")
 // runSteps runs the steps and returns the report. If an earlier run was interrupted, runSteps
 // resumes at the checkpoint in r.state.
 func (r *run) runSteps(ctx context.Context, steps []step) (*Report, error) {
-	err := r.runStepsFromState(ctx, steps)
+	stepCtx := ctx
+	if r.opt.usesReserve {
+		stepCtx = kv.UseReserve(ctx)
+	}
+	err := r.runStepsFromState(stepCtx, steps)
 	r.heal(ctx, err == nil)
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -100,3 +100,6 @@ func (i Inspector) Heal(ctx context.Context, d digest.Digest, damaged *format.Re
 func (i Inspector) EachBlob(ctx context.Context, f func(digest.Digest) error) error {
 	return i.bucket.Blobs(ctx, func(d digest.Digest, _ s3.Object) error { return f(d) })
 }
+
+// Layout returns the bucket.
+func (i Inspector) Layout() *layout.Bucket { return i.bucket }

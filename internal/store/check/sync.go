@@ -75,7 +75,7 @@ func (c *Checker) IsUnreadable(ctx context.Context, s *Copies) (bool, error) {
 // unreadable returns the finding for an unreadable record. It discards the record if
 // Options.AcceptLoss is set.
 func (c *Checker) unreadable(ctx context.Context, s *Copies) Finding {
-	f := Finding{Problem: Problem("unreadable " + s.Kind().String()), Key: s.ID.String(), Groups: c.holders(s), Detail: "no group has a replica that identifies the record",
+	f := Finding{Problem: unreadableProblem(s.Kind()), Key: s.ID.String(), Groups: c.holders(s), Detail: "no group has a replica that identifies the record",
 		Remedy: "reconnect the disk that had it, or push the images that fsck reports again and discard the rest with scrub --accept-loss"}
 	if !c.AcceptsLoss() {
 		return f

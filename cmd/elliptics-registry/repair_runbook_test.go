@@ -1,0 +1,106 @@
+package main
+
+import (
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+)
+
+// flipLast changes a byte in the last copy of a text in a data file.
+func flipLast(t *testing.T, data, text string) {
+	t.Helper()
+	segment := firstSegment(t, data)
+	at := strings.LastIndex(filetest.Read(t, segment), text)
+	file, err := os.OpenFile(segment, os.O_WRONLY, 0)
+	require.NoError(t, err)
+	defer file.Close()
+	_, err = file.WriteAt([]byte{text[0] ^ 1}, int64(at))
+	require.NoError(t, err)
+}
+
+// A layer and a tag are damaged in every replica, beside running registries.
+func TestRunbookImagesAreDamaged(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	for _, setup := range []string{"embedded", "cluster", "groups"} {
+		t.Run(setup, func(t *testing.T) {
+			t.Parallel()
+			members := startSite(t, setup, "")
+			m := members[0]
+			pushTestImage(t, members)
+			m.api().Push("app", registrytest.Image("unwanted"), "unwanted")
+			require.Contains(t, m.run(0, "repair").out, "nothing found")
+
+			storage, closeStorage := servertest.OpenStorage(t, servertest.Load(t, m.config).Storage)
+			defer closeStorage()
+			records := storage.Store()
+			for _, name := range []string{db.TagKey("app", "unwanted"), db.BlobKey(digest.FromString("{}"))} {
+				garbage := kv.Write{Data: [][]byte{[]byte("not a record")}, Timestamp: records.Now(), Flags: format.RecordFlags(name)}
+				for _, group := range records.Groups().IDs {
+					require.NoError(t, records.Groups().Store.Write(t.Context(), group, name, garbage))
+				}
+			}
+
+			dry := registrytest.Decode[fsck.Report](t, m.run(cli.StatusProblems, "repair", "--dry-run", "--accept-loss", "--json").out)
+			require.Len(t, dry.Images, 2)
+			require.Zero(t, dry.Repaired)
+			first := m.run(cli.StatusProblems, "repair", "--rate", "50MiB")
+			require.True(t, strings.HasSuffix(first.out, "or delete them:\n  app:latest\n  app:unwanted\n"), first.out)
+			pushTestImage(t, members)
+			m.run(0, first.advised(t, "repair --accept-loss")...)
+			require.Contains(t, m.run(0, "repair").out, "nothing found")
+		})
+	}
+}
+
+func TestRepairRestoresOnlyCurrentRecords(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	s := newHealingSite(t, 3)
+	unconfirmed := s.api().Push("other", registrytest.Image("unconfirmed"), "1")
+	s.run(0, "bucket sync")
+	s.stop()
+	// The bucket misses a deletion, and a move of a tag.
+	s.run(0, "rm app:1")
+	fillStorage(t, servertest.Load(t, s.file()).Storage, func(p *pusher) { p.image("app", "2", "anna", "moved", nil) })
+	for _, name := range []string{
+		db.ManifestKey("app", registrytest.Image(s.layers[0]).Digest),
+		db.TagKey("app", "0"), db.TagKey("app", "1"), db.TagKey("app", "2"), db.TagKey("other", "1"), db.TagsList("other"),
+	} {
+		flipLast(t, filepath.Join(s.dir, "data"), name)
+	}
+	require.Contains(t, s.run(cli.StatusProblems, "fsck"), "import s3://images/production other --at ")
+
+	var report fsck.Report
+	s.json(cli.StatusProblems, "repair", &report)
+	require.Len(t, report.Images, 2, "%v", report.Images)
+	require.Equal(t, fsck.Image{Name: "app:2", Repository: "app"}, report.Images[0])
+	require.Equal(t, "other:1", report.Images[1].Name)
+
+	s.fake.Refuse(http.StatusForbidden, "AccessDenied")
+	require.Contains(t, s.run(cli.StatusIncomplete, "repair --accept-loss"), "nothing was discarded")
+	s.fake.Intercept(nil)
+	s.run(0, "import s3://images/production other --at "+report.Images[1].SavedAt.Format(time.RFC3339Nano))
+	s.run(0, "repair --accept-loss")
+	s.serve()
+	s.api().Pull("other", "1", unconfirmed)
+	require.NoError(t, s.pull(0))
+	require.Error(t, s.pull(1))
+	require.Error(t, s.pull(2))
+}

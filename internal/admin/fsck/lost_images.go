@@ -1,0 +1,136 @@
+package fsck
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/restore"
+	backup "github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/integrity"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+)
+
+// Image is an image that cannot be pulled.
+type Image struct {
+	Name       string `json:"name"` // REPOSITORY:TAG or REPOSITORY@DIGEST
+	Repository string `json:"repository"`
+	// Bucket and SavedAt are the arguments of "import --at" that bring the image back. They are
+	// zero if the image must be pushed again.
+	Bucket  string    `json:"bucket,omitempty"`
+	SavedAt time.Time `json:"saved_at,omitzero"`
+}
+
+// lostImages names the images that damage has cost, and looks for them in the backup.
+type lostImages struct {
+	*integrity.Survey
+	store   *images.Store
+	checker *integrity.Checker
+	url     string // the bucket's URL
+	savedAt map[images.ImageRef]time.Time
+}
+
+func findLostImages(ctx context.Context, s *backend.Storage, opt Options) (*lostImages, error) {
+	store, err := images.New(s.Store(), opt.Images)
+	if err != nil {
+		return nil, err
+	}
+	l := &lostImages{store: store, checker: integrity.New(store), savedAt: make(map[images.ImageRef]time.Time)}
+	l.Survey, err = l.checker.Survey(ctx, time.Time{})
+	return l, err
+}
+
+// AddSavedImages fills Report.Images with the images that cannot be pulled, but that the backup
+// holds. It changes nothing in the storage.
+func AddSavedImages(ctx context.Context, s *backend.Storage, opt Options, report *Report) error {
+	l, err := findLostImages(ctx, s, opt)
+	if err != nil {
+		return err
+	}
+	opt.DryRun = true
+	_, err = l.searchBackup(ctx, opt)
+	if len(l.Lost) == 0 {
+		return err // The findings already say whether the bucket can repair the layers.
+	}
+	report.Images = slices.DeleteFunc(l.sorted(), func(i Image) bool { return i.SavedAt.IsZero() })
+	return err
+}
+
+// searchBackup compares the registry with its newest snapshot, and with its last undamaged one.
+// Unless this is a dry run, it restores the lost records whose versions are known to be current.
+func (l *lostImages) searchBackup(ctx context.Context, opt Options) (restored []check.Finding, _ error) {
+	state, err := backup.Load(ctx, l.store)
+	if err != nil || state.Value.URL == "" || opt.Bucket == nil {
+		return nil, err
+	}
+	l.url = state.Value.URL
+	b, err := opt.Bucket(l.store)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range slices.Compact([]layout.Name{state.Value.Synced.Snapshot, state.Value.Complete}) {
+		if name.IsZero() {
+			continue
+		}
+		source, err := restore.Open(ctx, b.Layout(), restore.SourceOptions{Choice: restore.Choice{Snapshot: name.String()}})
+		if err != nil {
+			return restored, err
+		}
+		err = source.EachSaved(func(saved restore.Saved) error {
+			isCurrent, err := l.compare(ctx, saved, source.Time)
+			if err != nil || !isCurrent || opt.DryRun {
+				return err
+			}
+			if err := saved.Reload(kv.UseReserve(ctx), l.store); errors.Is(err, kv.ErrStale) {
+				return nil
+			} else if err != nil {
+				return err
+			}
+			delete(l.Lost, saved.Image)
+			restored = append(restored, check.Finding{Problem: "lost record", Path: saved.Image.String(), Detail: "the bucket has a copy", Repaired: true})
+			return nil
+		})
+		if err := errors.Join(err, source.Close()); err != nil {
+			return restored, err
+		}
+	}
+	return restored, nil
+}
+
+// compare notes what a snapshot tells about an image, and reports whether the saved record may
+// replace the registry's.
+func (l *lostImages) compare(ctx context.Context, saved restore.Saved, taken time.Time) (bool, error) {
+	comparison, err := l.checker.Compare(ctx, saved.Image, saved.Version)
+	if err != nil || comparison == integrity.Superseded {
+		return false, err
+	}
+	if comparison != integrity.Present {
+		l.Lost[saved.Image] = true
+	}
+	if taken.After(l.savedAt[saved.Image]) {
+		l.savedAt[saved.Image] = taken
+	}
+	return comparison == integrity.LostCurrent, nil
+}
+
+// sorted returns the lost and the incomplete images.
+func (l *lostImages) sorted() (list []Image) {
+	all := maps.Clone(l.Lost)
+	maps.Copy(all, l.Incomplete)
+	for ref := range all {
+		image := Image{Name: ref.String(), Repository: ref.Repository, SavedAt: l.savedAt[ref].UTC()}
+		if !image.SavedAt.IsZero() {
+			image.Bucket = l.url
+		}
+		list = append(list, image)
+	}
+	slices.SortFunc(list, func(a, b Image) int { return cmp.Compare(a.Name, b.Name) })
+	return list
+}
