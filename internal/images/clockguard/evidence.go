@@ -11,13 +11,15 @@ import (
 
 // evidence is what the storage tells about the time. Unknown times are zero.
 type evidence struct {
-	timers      timers
-	lastUse     time.Time        // see Guard.LastUse
-	cursor      time.Time        // stands in for lastUse until a new storage has a lease
-	futureLease format.Timestamp // 0 unless the lease is from the future
+	timers    timers
+	lastUse   time.Time        // see Guard.LastUse
+	cursor    time.Time        // stands in for lastUse until a new storage has a lease
+	futureUse format.Timestamp // of the lease or its stand-in; 0 unless it is from the future
+	hasLease  bool
 }
 
-// evidenceKeys names records that a registry overwrites even if they are from the future.
+// evidenceKeys names records that a registry overwrites even if they are from the future. The
+// lease must be read before the cursor.
 var evidenceKeys = []string{db.CollectorLeaseKey, db.DowntimeKey, db.CollectorCursorKey}
 
 func (g *Guard) readEvidence(ctx context.Context) (e evidence, _ error) {
@@ -34,14 +36,18 @@ func (g *Guard) readEvidence(ctx context.Context) (e evidence, _ error) {
 }
 
 func (e *evidence) add(rec *format.Record, now time.Time) {
-	if rec.Name == db.DowntimeKey {
+	switch rec.Name {
+	case db.DowntimeKey:
 		e.timers = parseTimers(rec, now)
+	case db.CollectorLeaseKey:
+		e.hasLease = true
 	}
+	standsInForLease := rec.Name == db.CollectorCursorKey && !e.hasLease
 	written := rec.Timestamp.Time()
 	switch {
 	case rec.Timestamp.IsFuture(now):
-		if rec.Name == db.CollectorLeaseKey {
-			e.futureLease = rec.Timestamp
+		if rec.Name == db.CollectorLeaseKey || standsInForLease {
+			e.futureUse = rec.Timestamp
 		}
 	case rec.Name == db.CollectorCursorKey:
 		e.cursor = written

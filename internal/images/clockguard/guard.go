@@ -25,8 +25,8 @@ type Guard struct {
 	counted time.Time // when the timers last advanced; zero until the storage has answered
 	timers  timers
 	saved   timers
-	// futureLease is the lease's timestamp at the start, for as long as it contradicts the clock.
-	futureLease format.Timestamp
+	// futureUse is evidence.futureUse at the start, for as long as it contradicts the clock.
+	futureUse format.Timestamp
 }
 
 // New returns a Guard. It does no I/O.
@@ -83,8 +83,8 @@ func (g *Guard) refresh(ctx context.Context) (timers, error) {
 		g.timers.pullsIn = e.timers.pullsIn
 		g.timers.downSince = e.timers.downSince
 	}
-	if e.futureLease == 0 && g.timers.refused < maxRefusal { // The lease was repaired or replaced.
-		g.futureLease = 0
+	if e.futureUse == 0 && g.timers.refused < maxRefusal { // The lease was repaired or replaced.
+		g.futureUse = 0
 	}
 	g.timers.noteDowntime(e.lastUse, now)
 	return e.timers, nil
@@ -95,11 +95,11 @@ func (g *Guard) start(e evidence, now time.Time) {
 	g.counted = now
 	g.timers = e.timers
 	g.saved = e.timers
-	g.futureLease = e.futureLease
+	g.futureUse = e.futureUse
 	g.timers.refused %= maxRefusal // A refusal that has ended was for an earlier lease.
-	if e.futureLease != 0 {
+	if e.futureUse != 0 {
 		g.opt.Logger.Error("this machine's clock is behind, or a clock was ahead; changes are refused for up to half an hour",
-			"clock", now.UTC(), "last_use", e.futureLease.Time())
+			"clock", now.UTC(), "last_use", e.futureUse.Time())
 	}
 	g.noteGap(now.Sub(cmp.Or(e.lastUse, e.cursor, now)))
 }
@@ -118,20 +118,20 @@ func (g *Guard) advance(now time.Time) {
 	g.timers.advance(uptime)
 	g.noteGap(now.Round(0).Sub(g.counted) - uptime)
 	g.counted = now
-	if g.futureLease.IsFuture(now) {
+	if g.futureUse.IsFuture(now) {
 		g.timers.refused = min(g.timers.refused+uptime, maxRefusal)
 	} else {
-		g.futureLease = 0
+		g.futureUse = 0
 		g.timers.refused = 0
 	}
 }
 
 // State is a Guard's verdict at one moment.
 type State struct {
-	now         time.Time // zero until the storage has answered
-	started     time.Time
-	timers      timers
-	futureLease format.Timestamp
+	now       time.Time // zero until the storage has answered
+	started   time.Time
+	timers    timers
+	futureUse format.Timestamp
 }
 
 // Cached returns the state without I/O.
@@ -141,7 +141,7 @@ func (g *Guard) Cached() State {
 	if !g.counted.IsZero() {
 		g.advance(g.opt.Now())
 	}
-	return State{now: g.counted, started: g.started, timers: g.timers, futureLease: g.futureLease}
+	return State{now: g.counted, started: g.started, timers: g.timers, futureUse: g.futureUse}
 }
 
 // refreshTimeout limits how long an unavailable storage delays a request.
@@ -179,7 +179,7 @@ func (s State) Corrected(t time.Time) time.Time {
 
 // WhyRefused returns why the registry refuses changes, or "".
 func (s State) WhyRefused() string {
-	if s.futureLease == 0 || s.timers.refused >= maxRefusal {
+	if s.futureUse == 0 || s.timers.refused >= maxRefusal {
 		return ""
 	}
 	return s.contradiction() + "; changes are refused until the clock is corrected, for at most half an hour"
@@ -187,5 +187,5 @@ func (s State) WhyRefused() string {
 
 func (s State) contradiction() string {
 	return fmt.Sprintf("the storage was last used at %s, %s ahead of this registry's clock",
-		s.futureLease.Time().Format(time.RFC3339), s.futureLease.Time().Sub(s.now).Round(time.Minute))
+		s.futureUse.Time().Format(time.RFC3339), s.futureUse.Time().Sub(s.now).Round(time.Minute))
 }

@@ -67,6 +67,19 @@ func TestWaitsCountUptime(t *testing.T) {
 	}
 }
 
+func TestNewStorageRefusesChangesUnderAnOldClock(t *testing.T) {
+	m := &machine{Registry: imagestest.NewRegistry(t, imagestest.NewMemStore(1))}
+	m.guard = clockguard.New(m.Store)
+	require.NoError(t, m.DB().Records().Save(t.Context(), db.CollectorCursorKey, nil))
+	m.run(-14*day, time.Minute)
+	require.NotEmpty(t, m.guard.State(t.Context()).WhyRefused())
+	m.run(0, 29*time.Minute)
+	require.Empty(t, m.guard.State(t.Context()).WhyRefused(), "the refusal is limited")
+	m.takeLease()
+	m.run(0, 0)
+	require.Empty(t, m.guard.State(t.Context()).WhyRefused(), "a lease takes the cursor's place")
+}
+
 func (m *machine) requireDowntime(want time.Time) {
 	m.T.Helper()
 	require.NoError(m.T, m.guard.Update(m.T.Context()))

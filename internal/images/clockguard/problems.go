@@ -28,10 +28,10 @@ func (g *Guard) Problems(ctx context.Context) (list []problem.Problem, _ error) 
 	if why := s.WhyRefused(); why != "" {
 		return []problem.Problem{changesRefused.New(why, checkClock+repair)}, nil
 	}
-	if s.futureLease != 0 {
+	if s.futureUse != 0 {
 		p := clockBehind.New("Before this start, "+s.contradiction()+". If the clock is behind, retention will delete new pushes too early.",
 			checkClock+" If it is correct, a restart ends this warning.")
-		list = append(list, p.Dismissible(fmt.Sprint(s.futureLease)))
+		list = append(list, p.Dismissible(fmt.Sprint(s.futureUse)))
 	}
 	if s.timers.cleanupIn > 0 {
 		cause := "The registry was stopped for over an hour, or its clock is ahead. Retention, garbage collection, and the cache's expiry resume in "
