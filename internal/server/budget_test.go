@@ -35,3 +35,19 @@ func TestUnenforceableBudgetIsReported(t *testing.T) {
 		require.NoError(t, err)
 	})
 }
+
+func TestReloadRefreshesPreviews(t *testing.T) {
+	t.Parallel()
+	r := configFile{more: `policy:
+  retention: [{name: first-budget, repositories: [app], tags: ["*"], bytes: 1GiB}]
+  quotas: [{name: first-quota, prefix: app, bytes: 1GiB}]`}.start(t)
+	pushImage(t, r.url, "", "app", "1")
+	space := func() string {
+		return registrytest.New(t, r.url).Expect(http.StatusOK, http.MethodGet, "/ui/space", nil).Text()
+	}
+	for _, rule := range []string{"budget", "quota"} {
+		require.Contains(t, space(), "first-"+rule)
+		r.reloadWith("first-"+rule, "second-"+rule)
+		require.Contains(t, space(), "second-"+rule)
+	}
+}

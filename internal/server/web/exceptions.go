@@ -178,7 +178,7 @@ func (h *Handler) withdrawException(r *route.Request) (*route.Page, error) {
 
 func (h *Handler) exceptionChanged(r *route.Request, action string, e exceptions.Exception) {
 	r.Audit(access.Record{Action: action, Repository: e.Repository, Exception: &e})
-	h.RulesChanged()
+	h.reports.Forecast.Changed()
 }
 
 // Remedy tells the viewer of a violating image how to get an exception to one rule.

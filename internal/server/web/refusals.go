@@ -27,9 +27,8 @@ type RefusedImage struct {
 	Environments []string `json:"environments,omitempty"` // where the image runs
 }
 
-// RulesChanged invalidates the cached list of images that violate a pull rule. Call it after the
-// pull rules, their exceptions, or the trusted keys have changed.
-func (h *Handler) RulesChanged() { h.reports.Forecast.Changed() }
+// RulesChanged invalidates every cached report that depends on the policy or on the trusted keys.
+func (h *Handler) RulesChanged() { h.reports.RulesChanged() }
 
 func (h *Handler) hasPullRules() bool { return h.opt.PullRules != nil && h.opt.PullRules.HasRules() }
 

@@ -82,6 +82,14 @@ func (c *Cache) DeletionsChanged(repository string) {
 	c.Freeable.Changed()
 }
 
+// RulesChanged invalidates every report that depends on the policy.
+func (c *Cache) RulesChanged() {
+	c.Space.Changed()
+	c.Quotas.Changed()
+	c.Freeable.Changed()
+	c.Forecast.Changed()
+}
+
 // MaxDeleted limits the number of deleted images in the cache.
 const MaxDeleted = 5000
 
