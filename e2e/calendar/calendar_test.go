@@ -51,9 +51,13 @@ func multiPlatform(id string) registrytest.Manifest {
 // publish pushes and signs a new image.
 func (m *model) publish(s *site, repository, id string, tags ...string) *image {
 	im := m.push(repository, s.ci.Push(repository, multiPlatform(id), tags...), tags...)
-	signature := registrytest.Referrer(im.Manifest, "application/vnd.dev.sigstore.bundle.v0.3+json", registrytest.Layer("signature"+id))
-	im.signatures = append(im.signatures, s.ci.Push(repository, signature))
+	im.sign(s)
 	return im
+}
+
+func (im *image) sign(s *site) {
+	signature := registrytest.Referrer(im.Manifest, "application/vnd.dev.sigstore.bundle.v0.3+json", registrytest.Layer("signature of "+im.Digest.String()))
+	im.signatures = append(im.signatures, s.ci.Push(im.repository, signature))
 }
 
 func TestCalendarOfServer(t *testing.T) {

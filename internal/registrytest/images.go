@@ -166,6 +166,19 @@ func BuildCache(layers ...Blob) Manifest {
 	return NewManifest(JSON("application/vnd.buildkit.cacheconfig.v0", map[string]any{"layers": entries}), layers...)
 }
 
+// BuildpacksCache returns a cache as "pack build --cache-image" pushes it: an image with a label.
+func BuildpacksCache(layers ...Blob) Manifest {
+	config := v1.Image{Platform: v1.Platform{OS: "linux", Architecture: "amd64"}}
+	config.Config.Labels = map[string]string{"io.buildpacks.lifecycle.cache.metadata": "{}"}
+	return NewManifest(JSON(v1.MediaTypeImageConfig, config), layers...)
+}
+
+// ArtifactHubMetadata returns the manifest that a chart's publisher tags as "artifacthub.io".
+func ArtifactHubMetadata() Manifest {
+	config := NewBlob("application/vnd.cncf.artifacthub.config.v1+yaml", "")
+	return NewManifest(config, NewBlob("application/vnd.cncf.artifacthub.repository-metadata.layer.v1.yaml", "owners: []"))
+}
+
 func must(err error) {
 	if err != nil {
 		panic(err)

@@ -14,6 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/label"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -35,10 +36,14 @@ type sizedManifest struct {
 	children, attachments []*sizedManifest
 	pushed, lastUse       time.Time
 	isHeld                bool // by a tag, an index, or a subject
-	hasMatchingTag        bool
+	matchingTags          []string
+	tagged                time.Time // the last push of a matching tag
+	traits                label.Traits
 	isProtected           bool
 	isCounted             bool
 }
+
+func (m *sizedManifest) hasMatchingTag() bool { return len(m.matchingTags) > 0 }
 
 // count returns the size of an image with its platforms and attachments, without the contents that
 // an earlier call has counted.
@@ -93,7 +98,7 @@ func (s *budgetScan) run(ctx context.Context) (matched []*sizedManifest, _ error
 			continue
 		}
 		r := &repositoryScan{budgetScan: s, repository: e.Name, manifests: make(map[digest.Digest]*sizedManifest), headers: make(map[digest.Digest]*format.Record)}
-		for _, step := range []func(context.Context) error{r.readManifests, r.readBlobSizes, r.readTags, r.selectImages, r.readUses, r.protect} {
+		for _, step := range []func(context.Context) error{r.readManifests, r.readBlobSizes, r.readTags, r.selectImages, r.readUses, r.protect, r.protectPrimary} {
 			if err := step(ctx); err != nil {
 				return nil, err
 			}
@@ -171,6 +176,7 @@ func (r *repositoryScan) addManifest(ctx context.Context, m *sizedManifest, rec 
 		return err
 	}
 	r.headers[m.Digest] = &format.Record{State: rec.State, Timestamp: rec.Timestamp, Mtime: rec.Mtime, Attrs: rec.Attrs}
+	m.traits = label.TraitsOf(doc)
 	own, _ := r.content(m.Digest)
 	own.size = rec.Size()
 	m.contents = append(m.contents, own)
@@ -237,7 +243,7 @@ func (r *repositoryScan) readTags(ctx context.Context) error {
 		if !r.rule.AppliesTo(t.Name) {
 			continue
 		}
-		m.hasMatchingTag = true
+		m.matchingTags = append(m.matchingTags, t.Name)
 		m.isProtected = m.isProtected || r.db.CheckDeletable(r.repository, t.Name) != nil
 		// The repair of a wrong clock corrects the back-references, but not this time.
 		e, _ := list.Get(t.Name)
@@ -253,7 +259,7 @@ func (r *repositoryScan) readTags(ctx context.Context) error {
 func (r *repositoryScan) selectImages(ctx context.Context) error {
 	for _, d := range slices.Sorted(maps.Keys(r.headers)) {
 		m := r.manifests[d]
-		if m.hasMatchingTag {
+		if m.hasMatchingTag() {
 			r.matched = append(r.matched, m)
 		}
 		if m.isHeld || r.rule.Untagged == 0 {
@@ -288,6 +294,11 @@ func (r *repositoryScan) readUses(ctx context.Context) error {
 				m.pushed = latest(m.pushed, db.TagSet(e))
 			}
 		}
+		for _, tag := range m.matchingTags {
+			if e, ok := backrefs.Get(db.TagBackref(tag)); ok {
+				m.tagged = latest(m.tagged, db.TagSet(e))
+			}
+		}
 		repushed := images.Repushed(r.headers[m.Digest], backrefs).Time()
 		used := latest(m.lastUse, m.pushed, repushed, m.lastPull(pulls, make(map[*sizedManifest]bool)))
 		m.lastUse = r.clock.Cached().Corrected(used)
@@ -295,7 +306,7 @@ func (r *repositoryScan) readUses(ctx context.Context) error {
 	})
 }
 
-// protect marks the running and the recently used images, and the repository's newest image.
+// protect marks the running and the recently used images, and the repository's last push.
 func (r *repositoryScan) protect(ctx context.Context) error {
 	list, err := running.Read(ctx, r.images)
 	if err != nil {
@@ -305,14 +316,14 @@ func (r *repositoryScan) protect(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	hasTags := slices.ContainsFunc(r.matched, func(m *sizedManifest) bool { return m.hasMatchingTag })
+	hasTags := slices.ContainsFunc(r.matched, (*sizedManifest).hasMatchingTag)
 	newest := new(sizedManifest)
 	// A repaired time is only an upper bound, so either of these images can be the last build.
 	newestUnrepaired := new(sizedManifest)
 	for _, m := range r.matched {
 		m.isProtected = m.isProtected || environments[m.Digest] != nil || r.now.Sub(m.lastUse) < recentUse
 		// An untagged image, or one from a wrong clock, must not take the place of the newest tag.
-		isEligible := m.hasMatchingTag == hasTags && m.pushed.Sub(r.now) < format.MaxAhead
+		isEligible := m.hasMatchingTag() == hasTags && m.pushed.Sub(r.now) < format.MaxAhead
 		if isEligible && !m.pushed.Before(newest.pushed) {
 			newest = m
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
@@ -100,6 +101,50 @@ func TestBudget(t *testing.T) {
 			deleted := b.Retain()
 			require.Equal(t, c.deleted, strings.Join(deleted, " "))
 			require.Len(t, preview, len(deleted))
+		})
+	}
+}
+
+func TestBudgetKeepsNewestPrimaryContent(t *testing.T) {
+	layer := registrytest.Layer[string]
+	artifact := func(artifactType, id string) registrytest.Manifest {
+		return registrytest.NewManifest(registrytest.NewBlob(artifactType, "{}"), layer(id))
+	}
+	old, image := registrytest.Image("old"), registrytest.Image("new")
+	buildKit, buildpacks := registrytest.BuildCache(layer("cache")), registrytest.BuildpacksCache(layer("cache"))
+	chart := artifact("application/vnd.cncf.helm.config.v1+json", "chart")
+	type pushes = []registrytest.Manifest
+	for name, c := range map[string]struct {
+		pushes pushes // to the tags b0, b1, and so on
+		change func(b *budgeted)
+		kept   string
+	}{
+		"caches":            {pushes{old, image, buildpacks, buildKit}, nil, "b1 b3"},
+		"an older cache":    {pushes{buildKit, image}, nil, "b1"},
+		"only caches":       {pushes{buildpacks, buildKit}, nil, "b1"},
+		"chart":             {pushes{old, chart, registrytest.ArtifactHubMetadata()}, nil, "b1 b2"},
+		"unknown artifacts": {pushes{old, image, artifact("a/a", "1"), artifact("a/a", "2"), artifact("a/b", "3")}, nil, "b1 b3 b4"},
+		"unmatched tag":     {pushes{old, image}, func(b *budgeted) { b.Put("ci/a", old.Content, "v1") }, "b0 b1 v1"},
+		"unreadable configuration": {pushes{old, image, buildpacks, buildKit}, func(b *budgeted) {
+			b.Groups.LoseAll(db.BlobKey(buildpacks.Blobs[0].Digest))
+		}, "b1 b2 b3"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newBudgeted(t, 0)
+			b.rule.Bytes = 1
+			for i, m := range c.pushes {
+				for _, blob := range m.Blobs {
+					imagestest.PutBlob(t, b.Store, "ci/a", blob.Content)
+				}
+				b.Put("ci/a", m.Content, fmt.Sprint("b", i))
+				b.Advance(time.Minute)
+			}
+			if c.change != nil {
+				c.change(b)
+			}
+			b.Advance(3 * imagestest.Day)
+			b.Retain()
+			require.Equal(t, strings.Fields(c.kept), imagestest.TagsOf(t, b.Store, "ci/a"))
 		})
 	}
 }

@@ -1,5 +1,6 @@
-// Package label names the kind of a manifest for display. It trusts the media types that the pusher
-// has declared, so scans and pull rules must not rely on it.
+// Package label names the kind of a manifest for display, and tells a repository's primary content
+// from its caches and metadata. It trusts the media types that the pusher has declared, so scans
+// and pull rules must not rely on it.
 package label
 
 import (

@@ -177,9 +177,15 @@ func TestArtifactBesideImagesIsNotAPlatform(t *testing.T) {
 	require.True(t, inspect.PlatformTest([]v1.Descriptor{soci})(&soci), "an index of artifacts has platforms too")
 }
 
-func TestBuildCacheDoesNotStandForItsRepository(t *testing.T) {
+func TestCachesAndMetadataDoNotStandForTheirRepository(t *testing.T) {
 	s := newSite(t)
 	s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("one")}, "release")
+	for tag, m := range map[string]registrytest.Manifest{"buildpacks": registrytest.BuildpacksCache(), "artifacthub.io": registrytest.ArtifactHubMetadata()} {
+		for _, blob := range m.Blobs {
+			s.blob("app", blob.Content, blob.MediaType)
+		}
+		s.put("app", registrytest.Decode[v1.Manifest](t, m.Content), "ci", tag)
+	}
 	layer := s.blob("app", []byte("one"), v1.MediaTypeImageLayer)
 	config := s.blob("app", []byte(`{"layers":[]}`), "application/vnd.buildkit.cacheconfig.v0")
 	s.put("app", registrytest.ManifestOf(config, layer), "ci", "cache")

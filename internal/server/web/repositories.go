@@ -324,14 +324,14 @@ func (h *Handler) describeRepository(ctx context.Context, row *Repository) error
 	return err
 }
 
-// maxBuildCaches limits how many tags are read to find one that is not a build cache.
-const maxBuildCaches = 20
+// maxAuxiliaryTags limits how many tags are read to find one that is not a cache or metadata.
+const maxAuxiliaryTags = 20
 
 // findNewestImage sets row.About. A build often writes its cache after its image, so if
-// row.Newest is a build cache, the newest other tag replaces it.
+// row.Newest is auxiliary, the newest other tag replaces it.
 func (h *Handler) findNewestImage(ctx context.Context, row *Repository) (err error) {
 	row.About, err = h.aboutTag(ctx, row.Name, row.Newest)
-	if err != nil || row.About.Kind != label.BuildCache {
+	if err != nil || row.About.Role != label.Auxiliary {
 		return err
 	}
 	tags, err := h.opt.Images.TagList(ctx, row.Name)
@@ -339,13 +339,13 @@ func (h *Handler) findNewestImage(ctx context.Context, row *Repository) (err err
 		return err
 	}
 	tags = slices.DeleteFunc(tags, func(t images.TagEntry) bool { return images.AttachedTo(t.Name) != "" })
-	first(tags, maxBuildCaches, func(a, b images.TagEntry) int { return b.Set.Compare(a.Set) })
-	for _, tag := range tags[:min(len(tags), maxBuildCaches)] {
+	first(tags, maxAuxiliaryTags, func(a, b images.TagEntry) int { return b.Set.Compare(a.Set) })
+	for _, tag := range tags[:min(len(tags), maxAuxiliaryTags)] {
 		about, err := h.aboutTag(ctx, row.Name, tag.Name)
 		if err != nil {
 			return err
 		}
-		if about.Kind != label.BuildCache {
+		if about.Role != label.Auxiliary {
 			row.Newest = tag.Name
 			row.About = about
 			break

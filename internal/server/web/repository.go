@@ -79,6 +79,8 @@ type TagLine struct {
 	Pulled   time.Time `json:"pulled,omitzero"` // the image's last pull, up to a day too early
 
 	Assessment
+
+	role label.Role
 }
 
 // imageRow is a row of the HTML table: an image with its tags on this page.
@@ -187,11 +189,11 @@ func (h *Handler) addReadme(ctx context.Context, v *RepositoryPage, tag TagLine)
 }
 
 // representative returns the tag whose pull command and description the page shows. That is the
-// first one, except that refused images come after the others, and build caches come last.
+// first one, except that refused images come after the others, and caches and metadata last.
 func representative(tags []TagLine) TagLine {
 	rank := func(l TagLine) int {
 		switch {
-		case l.Kind == label.BuildCache:
+		case l.role == label.Auxiliary:
 			return 2
 		case l.Blocked():
 			return 1
@@ -247,7 +249,7 @@ func (h *Handler) tagLines(ctx context.Context, viewer *access.Viewer, repositor
 			lines[i] = TagLine{
 				Tag: tag.Name, Digest: tag.Digest, Kind: a.Kind, Platforms: a.Platforms, Bytes: a.Bytes, Set: tag.Set, By: tag.By,
 				Pushed: entry.Set, PushedBy: tag.Pusher(), Immutable: h.opt.Images.Immutable(repository, tag.Name),
-				Partial: a.Partial, Pulled: lastPull(a.Manifests...),
+				Partial: a.Partial, Pulled: lastPull(a.Manifests...), role: a.Role,
 			}
 			lines[i].Assessment, err = assessor.assess(ctx, imageRef{repository, tag.Name, tag.Digest}, signatures[tag.Digest] != "")
 			if errors.Is(err, images.ErrManifestUnknown) {

@@ -8,6 +8,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/images/label"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
@@ -21,6 +22,7 @@ func (t *Target) Annotation(config *v1.Image, name string) string {
 type About struct {
 	Digest            digest.Digest
 	Kind, Description string
+	Role              label.Role
 }
 
 const (
@@ -45,6 +47,7 @@ func (in *Inspector) ReadAbout(ctx context.Context, repository string, d digest.
 		a := About{
 			Digest:      d,
 			Kind:        classify(t.Parsed, false, nil),
+			Role:        t.Parsed.role(config, err),
 			Description: fmt.Sprintf("%.*s", maxDescription, t.Annotation(config, v1.AnnotationDescription)),
 		}
 		if err == nil || isPermanent(err) {

@@ -25,7 +25,7 @@ type Manifest struct {
 	Manifests   []v1.Descriptor
 	Annotations map[string]string
 
-	label   string
+	traits  label.Traits
 	isIndex bool
 	Problem error // why the manifest's JSON could not be decoded completely, or nil
 }
@@ -41,7 +41,7 @@ func (in *Inspector) readManifest(ctx context.Context, repository string, d dige
 }
 
 func parse(m *images.Manifest) *Manifest {
-	parsed := &Manifest{label: label.OfType(m.ArtifactType), isIndex: db.IsIndex(m.MediaType)}
+	parsed := &Manifest{traits: label.Traits{Label: label.OfType(m.ArtifactType)}, isIndex: db.IsIndex(m.MediaType)}
 	// Decode into an empty struct first, only to enforce MaxManifestEntries.
 	parsed.Problem = decodeJSON(m.Content, new(struct{}), MaxManifestEntries)
 	if parsed.Problem != nil {
@@ -52,7 +52,7 @@ func parse(m *images.Manifest) *Manifest {
 		parsed.Problem = contentError("one of its fields has an invalid value")
 		return parsed
 	}
-	parsed.label = label.Of(doc)
+	parsed.traits = label.TraitsOf(doc)
 	// Copy only the fields that clients use, so that the pages show what a client would pull. In an
 	// index, clients ignore the fields "layers" and "config". In an image manifest, they ignore the
 	// field "manifests".
@@ -67,6 +67,11 @@ func parse(m *images.Manifest) *Manifest {
 		parsed.Config, parsed.Layers = doc.Config, doc.Layers
 	}
 	return parsed
+}
+
+// role returns the manifest's role, given the results of ReadConfig.
+func (m *Manifest) role(config *v1.Image, err error) label.Role {
+	return m.traits.Role(func() (map[string]string, error) { return config.Config.Labels, err })
 }
 
 // PlatformTest returns a function that reports whether an entry of an index counts as a platform.
@@ -121,6 +126,7 @@ func (m *Manifest) Size() (bytes int64) {
 // Artifact is the cacheable summary of a manifest.
 type Artifact struct {
 	Kind      string
+	Role      label.Role
 	Platforms []string
 	Bytes     int64           // the bytes that a pull transfers; for an index, the size of its largest image
 	Partial   bool            // platforms and bytes cover only the first maxChildren entries of an index
@@ -191,17 +197,24 @@ func (in *Inspector) summarize(ctx context.Context, repository string, d digest.
 	a.listDocuments(m, parsed)
 	a.readme = readmeIn(parsed)
 
+	readConfig := func(image *Manifest) (*v1.Image, error) {
+		config, err := in.ReadConfig(ctx, repository, image)
+		final = final && (err == nil || isPermanent(err))
+		return config, err
+	}
 	addPlatform := func(name string, image *Manifest) {
 		if name == "" && image != nil {
-			config, err := in.ReadConfig(ctx, repository, image)
-			name, final = PlatformName(&config.Platform), final && (err == nil || isPermanent(err))
+			config, _ := readConfig(image)
+			name = PlatformName(&config.Platform)
 		}
 		if name != "" {
 			a.Platforms = append(a.Platforms, name)
 		}
 	}
+	config, err := readConfig(parsed)
+	a.Role = parsed.role(config, err)
 	if !parsed.isIndex {
-		addPlatform("", parsed)
+		addPlatform(PlatformName(&config.Platform), nil)
 		a.Scannable.add(d, parsed)
 	}
 	a.Partial = len(parsed.Manifests) > maxChildren
@@ -239,8 +252,8 @@ func classify(m *Manifest, claimsSignature bool, found []signatures.Signature) s
 		return label.Attestation
 	case len(found) > 0:
 		return label.Signature
-	case claimsSignature, m.label == label.Signature:
+	case claimsSignature, m.traits.Label == label.Signature:
 		return label.Artifact
 	}
-	return m.label
+	return m.traits.Label
 }
