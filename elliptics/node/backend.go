@@ -86,6 +86,8 @@ func (b *backend) openStore() error {
 		NoGaps:       b.node.cfg.NoGaps,
 		Starting:     b.node.opening,
 		OnDamage:     b.reopenDamaged,
+		OnCorrupt:    b.node.reportCorrupt,
+		CanSalvage:   hasOwnChecksums,
 		Writes:       &b.node.writes,
 		Used:         slices.Contains(b.node.cfg.used, b.group),
 		Logger:       b.node.log.With("backend", b.id, "group", b.group),
@@ -108,6 +110,12 @@ func (b *backend) openStore() error {
 	b.ids, b.store = ids, store
 	return nil
 }
+
+// registryFlags is the upper half of the user flags of a registry's records.
+const registryFlags = 0x454c5247 // "ELRG"
+
+// hasOwnChecksums reports whether a record's readers would notice zeros in place of a bad sector.
+func hasOwnChecksums(userFlags uint64) bool { return userFlags>>32 == registryFlags }
 
 // close rejects further requests, waits for the requests that are using the store, and then closes
 // the store.

@@ -132,9 +132,15 @@ func (b *backend) reopenDamaged() {
 	if b.disable() == wire.ErrAlready {
 		return
 	}
-	if b.enable() == wire.OK {
-		b.node.log.Info("rebuilt the index", "backend", b.id, "group", b.group)
+	// The disk may be failing only for a while, and must then need no restart.
+	for pause := time.Second; b.enable() != wire.OK; pause = min(2*pause, time.Minute) {
+		select {
+		case <-b.node.stopping:
+			return
+		case <-time.After(pause):
+		}
 	}
+	b.node.log.Info("reopened the backend", "backend", b.id, "group", b.group)
 }
 
 // setIDs moves a backend on the ring of its group and announces that to clients. The records stay

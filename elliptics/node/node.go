@@ -41,6 +41,7 @@ type Node struct {
 
 	readOnly atomic.Bool // set for the whole node by the STATUS command
 
+	onCorrupt  atomic.Pointer[func(wire.ID)]
 	classifier atomic.Pointer[engine.Classifier] // nil if all data counts as content
 	volatile   atomic.Pointer[volatileRecord]
 	writes     loop.Signal // shared by the stores of all backends

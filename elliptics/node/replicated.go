@@ -31,10 +31,22 @@ func (n linkedNode) Revision(group uint32, id wire.ID) uint64 {
 
 func (n linkedNode) Writes() *loop.Signal { return &n.writes }
 
-func (n linkedNode) Unlinked() (paths []string) {
+func (n linkedNode) Unlinked() []string { return n.files((*engine.DB).Unlinked) }
+
+func (n linkedNode) DamagedFiles() []string { return n.files((*engine.DB).DamagedFiles) }
+
+func (n linkedNode) OnCorrupt(f func(wire.ID)) { n.onCorrupt.Store(&f) }
+
+func (n *Node) reportCorrupt(key engine.Key) {
+	if report := n.onCorrupt.Load(); report != nil {
+		(*report)(wire.ID(key))
+	}
+}
+
+func (n linkedNode) files(of func(*engine.DB) []string) (paths []string) {
 	for _, b := range n.backends {
 		if store := b.acquire(); store != nil {
-			paths = append(paths, store.Unlinked()...)
+			paths = append(paths, of(store)...)
 			b.release()
 		}
 	}
@@ -178,6 +190,8 @@ func (r *records) use(f func(*engine.DB) error) error {
 // wire.Status, because a Replicator must handle these cases. It returns other errors unchanged.
 func withStatus(err error) error {
 	switch {
+	case errors.Is(err, engine.ErrCorrupt) && errors.Is(err, syscall.EIO):
+		return fmt.Errorf("%w: %w: %w", wire.ErrChecksum, wire.ErrIO, err)
 	case errors.Is(err, engine.ErrCorrupt):
 		return fmt.Errorf("%w: %w", wire.ErrChecksum, err)
 	case errors.Is(err, engine.ErrNoSpace):

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"syscall"
+	"unsafe"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"golang.org/x/sys/unix"
@@ -24,4 +25,24 @@ func dropCached(f vfs.File, pos, n int64) {
 			_ = conn.Control(func(fd uintptr) { _ = unix.Fadvise(int(fd), pos, n, unix.FADV_DONTNEED) })
 		}
 	}
+}
+
+// maxFolio is the largest unit in which Linux caches a file. It evicts only whole units.
+const maxFolio = 2 << 20
+
+// evictPage takes the page at pos out of the page cache. It returns false if the page is known to
+// have stayed there.
+func evictPage(f vfs.File, pos int64) bool {
+	if f.Fd() == vfs.InvalidFd {
+		return true
+	}
+	_ = unix.Fadvise(int(f.Fd()), pos-pos%maxFolio, maxFolio, unix.FADV_DONTNEED)
+	page, err := unix.Mmap(int(f.Fd()), pos-pos%int64(unix.Getpagesize()), 1, unix.PROT_READ, unix.MAP_SHARED)
+	if err != nil {
+		return true
+	}
+	defer func() { _ = unix.Munmap(page) }()
+	var resident byte
+	_, _, _ = unix.Syscall(unix.SYS_MINCORE, uintptr(unsafe.Pointer(&page[0])), 1, uintptr(unsafe.Pointer(&resident)))
+	return resident&1 == 0
 }

@@ -181,7 +181,11 @@ func (s *DB) makeRoom(ctx context.Context, n spaceRequest) bool {
 			s.freed.Add(1)
 			continue
 		}
-		if g == nil || idle == maxIdleMoves || s.compactSegment(ctx, g, 0) != nil {
+		if g == nil || idle == maxIdleMoves {
+			return false
+		}
+		err := s.compactSegment(ctx, g, 0)
+		if err != nil && !errors.Is(err, ErrCorrupt) {
 			return false
 		}
 		idle++
@@ -213,7 +217,7 @@ func (s *DB) bestToCompact(ctx context.Context) *segment {
 	s.mu.Lock()
 	var todo []*segment
 	for id, g := range s.segments {
-		if _, bad := s.lost[id]; g != s.active && !g.retired && !bad && dead(g) >= worth {
+		if g != s.active && !g.retired && !s.isKept(id) && dead(g) >= worth {
 			todo = append(todo, g)
 		}
 	}
@@ -223,6 +227,9 @@ func (s *DB) bestToCompact(ctx context.Context) *segment {
 	s.mu.Unlock()
 	for _, g := range todo {
 		tombstoneBytes, err := s.neededTombstones(ctx, g)
+		if errors.Is(err, ErrCorrupt) {
+			continue
+		}
 		if err != nil {
 			return nil
 		}
@@ -248,7 +255,8 @@ func (s *DB) fits(g *segment) bool {
 }
 
 // compactSegments compacts each segment in which live data makes up less than the given percentage.
-// rate limits the writes in bytes per second; 0 means no limit.
+// rate limits the writes in bytes per second; 0 means no limit. If a segment is damaged, it
+// compacts the others, and then returns ErrCorrupt.
 func (s *DB) compactSegments(ctx context.Context, percent int64, rate int64) error {
 	return s.compactUnless(ctx, percent, rate, func(*segment) bool { return false })
 }
@@ -269,9 +277,7 @@ func (s *DB) compactUnless(ctx context.Context, percent, rate int64, skip func(*
 	s.mu.Lock()
 	var todo []*segment
 	for id, g := range s.segments {
-		_, bad := s.lost[id]
-		bad = bad && s.live[id] > 0
-		if g != s.active && !g.retired && !bad && s.live[id]*100 < int64(g.end)*percent {
+		if g != s.active && !g.retired && !s.isKept(id) && s.live[id]*100 < int64(g.end)*percent {
 			todo = append(todo, g)
 		}
 	}
@@ -279,28 +285,38 @@ func (s *DB) compactUnless(ctx context.Context, percent, rate int64, skip func(*
 	// the other segments.
 	slices.SortFunc(todo, func(a, b *segment) int { return cmp.Compare(s.live[a.id], s.live[b.id]) })
 	s.mu.Unlock()
+	var damage error
 	for _, g := range todo {
 		if skip(g) {
 			continue
 		}
-		tombstoneBytes, err := s.neededTombstones(ctx, g)
-		if err != nil {
-			return err
-		}
-		s.mu.Lock()
-		worth := (s.live[g.id]+tombstoneBytes)*100 < int64(g.end)*percent
-		s.mu.Unlock()
-		if !worth {
-			continue
-		}
-		if !s.fits(g) {
-			return errNoRoomToCompact // the remaining segments need even more room
-		}
-		if err := s.compactSegment(ctx, g, rate); err != nil {
+		err := s.compactIfBelow(ctx, g, percent, rate)
+		if errors.Is(err, ErrCorrupt) {
+			damage = cmp.Or(damage, err)
+		} else if err != nil {
 			return err
 		}
 	}
-	return nil
+	return damage
+}
+
+// compactIfBelow compacts a segment if its live data and needed tombstones make up less than the
+// given percentage.
+func (s *DB) compactIfBelow(ctx context.Context, g *segment, percent, rate int64) error {
+	tombstoneBytes, err := s.neededTombstones(ctx, g)
+	if err != nil {
+		return err
+	}
+	s.mu.Lock()
+	worth := (s.live[g.id]+tombstoneBytes)*100 < int64(g.end)*percent
+	s.mu.Unlock()
+	if !worth {
+		return nil
+	}
+	if !s.fits(g) {
+		return errNoRoomToCompact
+	}
+	return s.compactSegment(ctx, g, rate)
 }
 
 // compactSegment moves the live data of a segment to the end of the log, and removes the segment's
@@ -314,7 +330,7 @@ func (s *DB) compactSegment(ctx context.Context, g *segment, rate int64) error {
 	g.refs++
 	s.mu.Unlock()
 	begin, moved := time.Now(), int64(0)
-	_, _, err := s.eachFrame(g, 0, nil, func(f *frame, at uint64) error {
+	err := s.eachHeader(g, func(f *frame) error {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
@@ -329,6 +345,9 @@ func (s *DB) compactSegment(ctx context.Context, g *segment, rate int64) error {
 		}
 		n, err := s.move(ctx, g, f, needed)
 		moved += n
+		if errors.Is(err, ErrCorrupt) {
+			s.opt.OnCorrupt(f.key)
+		}
 		if rate > 0 && err == nil {
 			ahead := time.Duration(float64(moved)/float64(rate)*float64(time.Second)) - time.Since(begin)
 			if ahead > 0 {
@@ -346,10 +365,10 @@ func (s *DB) compactSegment(ctx context.Context, g *segment, rate int64) error {
 	s.copied.Add(moved)
 	s.mu.Lock()
 	g.refs--
-	if errors.Is(err, ErrCorrupt) {
-		s.lost[g.id] = struct{}{} // keep the segment, because some of its records may still be readable
-	}
 	s.mu.Unlock()
+	if errors.Is(err, ErrCorrupt) {
+		s.keep(g)
+	}
 	if err != nil {
 		return err
 	}
@@ -363,17 +382,16 @@ func (s *DB) compactSegment(ctx context.Context, g *segment, rate int64) error {
 	}
 	s.mu.Lock()
 	dead := s.live[g.id] <= 0
-	if !dead { // the remaining live data is damaged and could not be moved
-		s.lost[g.id] = struct{}{}
-	}
 	s.mu.Unlock()
-	if dead {
-		if err := s.retire(g); err != nil {
-			return err
-		}
-		s.forgetSegment(g.id)
-		s.freed.Add(1)
+	if !dead { // the remaining live data is damaged and could not be moved
+		s.keep(g)
+		return nil
 	}
+	if err := s.retire(g); err != nil {
+		return err
+	}
+	s.forgetSegment(g.id)
+	s.freed.Add(1)
 	return nil
 }
 

@@ -94,6 +94,13 @@
 // because the end of the log or the index is also lost, Open fails with ErrLoss unless
 // Options.AcceptLoss is set. A read error is not mistaken for the end of the log.
 //
+// # Bad sectors
+//
+// A read that keeps failing with EIO, while uncached reads elsewhere succeed, has hit a bad sector,
+// and returns ErrCorrupt. If all reads fail, the disk is unavailable, and the error stays as it is.
+// Nothing is discarded in either case. Compaction keeps a segment with unreadable headers or live
+// data. A bad sector in the index causes a rebuild; if that fails, the old index stays in use.
+//
 // # Compaction and full disks
 //
 // Live data is data that the current version of a record needs; all other data is dead, or garbage.

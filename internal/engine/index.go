@@ -50,11 +50,21 @@ const (
 const indexCache = 32 << 20
 
 // openIndex opens or creates the pebble database in the given subdirectory of the store.
-func (s *DB) openIndex(name string, create bool) (x *index, err error) {
+func (s *DB) openIndex(name string, create bool) (*index, error) {
 	log := s.opt.Logger
-	h := newIndexFS(s.opt.FS, s.dir, s.diskReserve, log, s.indexFailed)
+	x := new(index)
+	var once sync.Once
+	onDamage := func(path string, why error) {
+		once.Do(func() {
+			x.fsys.noCompactions.Store(true)
+			s.markDamaged(path, why)
+			x.damaged.Store(true)
+			s.reportDamage(x)
+		})
+	}
+	h := newIndexFS(watchedFS{s.opt.FS, s, onDamage}, s.dir, s.diskReserve, log, s.indexFailed)
 	h.starting.Store(true)
-	x = &index{fsys: h}
+	x.fsys = h
 	cache := pebble.NewCache(indexCache)
 	defer cache.Unref()
 	opt := &pebble.Options{
@@ -80,19 +90,11 @@ func (s *DB) openIndex(name string, create bool) (x *index, err error) {
 	// of CompactionConcurrencyRange. That range is constant here.
 	opt.Experimental.CompactionScheduler = pebble.NewConcurrencyLimitSchedulerWithNoPeriodicGrantingForTest()
 	indexSizes(opt, s.diskReserve.fileSize*reserveFiles)
-	var once sync.Once
 	// Limit the rate of log messages, because pebble retries a failed operation without a pause.
 	failures := rate.Sometimes{First: 20, Interval: 10 * time.Second}
 	opt.EventListener = &pebble.EventListener{
 		CompactionBegin: func(pebble.CompactionInfo) { h.compactionAdmitted.Store(false) },
-		DataCorruption: func(info pebble.DataCorruptionInfo) {
-			once.Do(func() {
-				h.noCompactions.Store(true)
-				s.markDamaged(info.Path, info.Details)
-				x.damaged.Store(true)
-				s.reportDamage(x)
-			})
-		},
+		DataCorruption:  func(info pebble.DataCorruptionInfo) { onDamage(info.Path, info.Details) },
 		BackgroundError: func(err error) {
 			if !errors.Is(err, errNoIndexRoom) {
 				failures.Do(func() { log.Error("index: "+err.Error(), "directory", s.dir) })
@@ -104,7 +106,7 @@ func (s *DB) openIndex(name string, create bool) (x *index, err error) {
 	}
 	h.opening.Store(true)
 	defer h.opening.Store(false)
-	err = guard(func() error {
+	err := guard(func() error {
 		db, err := pebble.Open(filepath.Join(s.dir, name), opt)
 		x.db = pebbleDB{db}
 		return err
@@ -167,7 +169,7 @@ func (s *DB) markDamaged(path string, why error) {
 // reportDamage calls Options.OnDamage, at most once, if the index is damaged. It does nothing while
 // Open is running. Open calls it at the end, to report any damage found until then.
 func (s *DB) reportDamage(x *index) {
-	if s.opened.Load() && x.damaged.Load() {
+	if s.opened.Load() && x.damaged.Load() && !s.opt.keepsIndex {
 		s.reportOnce.Do(func() { go s.requestReopening() })
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"math"
 	"path/filepath"
+	"syscall"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -162,7 +163,7 @@ func (s *DB) openExistingIndex(from *position) (why error) {
 	if !s.exists(indexDir) {
 		return errors.New("the index is missing")
 	}
-	if s.exists(damagedMark) {
+	if s.exists(damagedMark) && !s.opt.keepsIndex {
 		return errors.New("the index was marked as damaged")
 	}
 	if err := s.checkAccess(indexDir); err != nil {
@@ -186,6 +187,13 @@ func (s *DB) openExistingIndex(from *position) (why error) {
 	s.index = x
 	s.lastID = from.segment
 	return nil
+}
+
+// canKeepIndex reports whether Open has failed because damaged segments prevent the rebuild of an
+// index that still finds most records. With NoGaps, the store is restored from its peers instead.
+func (s *DB) canKeepIndex(err error) bool {
+	lacksData := errors.Is(err, syscall.EIO) || errors.Is(err, ErrLoss)
+	return lacksData && !s.opt.keepsIndex && !s.opt.NoGaps && s.exists(damagedMark) && s.exists(indexDir)
 }
 
 // checkAccess returns an error if the process lacks permission to read or change the given

@@ -133,7 +133,7 @@ func (l *replay) segment(g *segment, pos uint64) error {
 		wasCompacted := g.id > l.lastIn+1 && at == pos
 		followsLoss := f.seq > l.last+1 && !l.truncated && f.kind != kindVoid && !wasCompacted
 		if followsLoss {
-			s.incomplete = append(s.incomplete, filepath.Base(g.path))
+			s.incomplete = append(s.incomplete, fmt.Sprintf("%s@%d", filepath.Base(g.path), at))
 		}
 		if followsLoss && s.opt.NoGaps {
 			return fmt.Errorf("%w: changes before byte %d of %s are damaged, and it is unknown which records they affect", ErrLoss, at, g.path)

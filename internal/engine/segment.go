@@ -369,6 +369,7 @@ func (s *DB) retire(g *segment) error {
 		delete(s.segments, g.id)
 	}
 	delete(s.live, g.id)
+	delete(s.kept, g.id)
 	s.mu.Unlock()
 	if now {
 		s.removeFile(g)

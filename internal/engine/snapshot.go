@@ -87,7 +87,7 @@ func (p *Snapshot) ReadCached(b []byte, off int64) error {
 }
 
 // Read is like ReadAt. If salvage is true, Read does not verify checksums, and returns zeros in
-// place of lost bytes.
+// place of lost bytes. For bad sectors, see Options.CanSalvage.
 func (p *Snapshot) Read(b []byte, off int64, salvage bool) error {
 	readExtent := p.readExtent
 	if salvage {
@@ -142,8 +142,15 @@ func (p *Snapshot) segmentOf(e extent) (*segment, error) {
 // lost.
 func (p *Snapshot) readRaw(e extent, off uint64, b []byte) error {
 	g, err := p.segmentOf(e)
+	pos := e.pos + headerSize + tableSize(e.dataLen) + e.skip + off
 	if err == nil {
-		err = p.fill(g, b, e.pos+headerSize+tableSize(e.dataLen)+e.skip+off)
+		err = p.fill(g, b, pos)
+	}
+	if errors.Is(err, errBadSector) {
+		if !p.store.opt.CanSalvage(p.rec.info.UserFlags) {
+			return err
+		}
+		return p.store.salvage(g, b, pos)
 	}
 	if errors.Is(err, ErrCorrupt) {
 		clear(b)
@@ -236,7 +243,7 @@ func (p *Snapshot) checkHeader(g *segment, e extent, head []byte) (table []byte,
 // fill reads len(b) bytes from segment g, starting at the offset pos.
 func (p *Snapshot) fill(g *segment, b []byte, pos uint64) error {
 	if !p.cached {
-		return readFull(g, b, pos)
+		return p.store.read(g, b, pos)
 	}
 	if !readCached(g.file, b, int64(pos)) {
 		return ErrNotCached

@@ -47,7 +47,7 @@ const indexShift = 16
 // Errors of the engine, which are returned wrapped.
 var (
 	ErrNotFound = errors.New("no such record")
-	// ErrCorrupt means that data on disk is damaged or missing.
+	// ErrCorrupt means that data on disk is damaged, missing, or in a bad sector.
 	ErrCorrupt = errors.New("data is damaged on disk")
 	// ErrNoSpace means that the file system is full. Reads and deletions still work.
 	ErrNoSpace = errors.New("no space left on the file system")
@@ -125,11 +125,17 @@ type Options struct {
 	// OnDamage is called once, in its own goroutine, when the index is found to be damaged.
 	// Reopening the store rebuilds the index. It is not called if DB.Unlinked finds files.
 	OnDamage func()
+	// OnCorrupt is called for each record that compaction finds damaged. It must not block.
+	OnCorrupt func(Key)
+	// CanSalvage selects the records for which a read without checksums returns zeros in place of a
+	// bad sector, instead of ErrCorrupt. The default selects all records.
+	CanSalvage func(userFlags uint64) bool
 	// Writes is notified of each change, which may not be durable yet. Stores can share it.
 	Writes *loop.Signal
 	Logger *slog.Logger
 	FS     vfs.FS // default: the operating system's file system
 
+	keepsIndex         bool          // the index stays in use even if it is damaged, because its rebuild has failed
 	checkpointInterval time.Duration // how often the progress of a rebuild is saved; default 5 s
 	closeFlushTimeout  time.Duration // how long Close waits for the index to be written; default indexCloseTimeout
 }
@@ -165,6 +171,12 @@ func (o *Options) setDefaults() {
 	if o.OnDamage == nil {
 		o.OnDamage = func() {}
 	}
+	if o.OnCorrupt == nil {
+		o.OnCorrupt = func(Key) {}
+	}
+	if o.CanSalvage == nil {
+		o.CanSalvage = func(uint64) bool { return true }
+	}
 	if o.FS == nil {
 		o.FS = plainFS{systemFS()}
 	}
@@ -192,8 +204,9 @@ type DB struct {
 	opened         atomic.Bool // Open has finished
 	reportOnce     sync.Once   // ensures that reportDamage calls OnDamage only once
 	skipUnreadable bool        // Open continues after read errors
-	incomplete     []string    // the names of the segments in which Open has found a loss
+	incomplete     []string    // the segments in which Open has found a loss, with the offset of a gap
 	lastLoss       time.Time
+	slowFailures   sync.Map // a set of readRange; see slowFailure
 
 	unsynced     *semaphore.Weighted
 	syncRequests atomic.Int32          // the number of callers that are waiting for a sync
@@ -222,10 +235,8 @@ type DB struct {
 	overlay map[Key]*Commit // the newest change of each key, until that change is in the index
 	wake    chan struct{}   // wakes the syncer
 	closed  bool
-	// lost contains the segments that compaction could not empty, because some of their live data
-	// is damaged.
-	lost   map[uint64]struct{}
-	copied atomic.Int64 // bytes written by compaction
+	kept    map[uint64]keptSegment
+	copied  atomic.Int64 // bytes written by compaction
 	// freed is incremented whenever compaction may have released disk space, which tells a change
 	// that failed on a full disk to try again.
 	freed atomic.Int64
@@ -251,11 +262,16 @@ func Open(dir string, opt Options) (*DB, error) {
 		live:       make(map[uint64]int64),
 		overlay:    make(map[Key]*Commit),
 		wake:       make(chan struct{}, 1),
-		lost:       make(map[uint64]struct{}),
+		kept:       make(map[uint64]keptSegment),
 	}
 	if err := s.recover(); err != nil {
 		s.saveRebuild()
 		_ = s.closeFiles()
+		if s.canKeepIndex(err) {
+			opt.Logger.Error("cannot rebuild the damaged index, so it stays in use", "directory", dir, "error", err)
+			opt.keepsIndex = true
+			return Open(dir, opt)
+		}
 		return nil, fmt.Errorf("open %s: %w", dir, err)
 	}
 	s.opened.Store(true)

@@ -2,7 +2,9 @@ package engine
 
 import (
 	"context"
+	"errors"
 	"hash/maphash"
+	"math"
 	"math/bits"
 	"slices"
 )
@@ -86,13 +88,14 @@ func (s *DB) filterOf(ctx context.Context, g *segment) (*bloomFilter, error) {
 		return f, nil
 	}
 	var keys []uint64
-	_, _, err := s.eachFrame(g, 0, nil, func(f *frame, _ uint64) error {
+	err := s.eachHeader(g, func(f *frame) error {
 		if f.kind != kindDelete && f.kind != kindVoid {
 			keys = append(keys, hash(&f.key))
 		}
 		return ctx.Err()
 	})
-	if err != nil {
+	isPartial := errors.Is(err, errBadSector)
+	if err != nil && !isPartial {
 		return nil, err
 	}
 	slices.Sort(keys)
@@ -100,6 +103,9 @@ func (s *DB) filterOf(ctx context.Context, g *segment) (*bloomFilter, error) {
 	f := newBloomFilter(len(keys))
 	for _, k := range keys {
 		f.add(k)
+	}
+	if isPartial { // the unreadable part may contain any key
+		f.bits = []uint64{math.MaxUint64}
 	}
 	if s.tombstones.size+8*len(f.bits) > maxFilters || s.tombstones.filters == nil {
 		s.tombstones.filters, s.tombstones.size = make(map[uint64]*bloomFilter), 0
@@ -146,7 +152,7 @@ func (s *DB) neededTombstones(ctx context.Context, g *segment) (int64, error) {
 		return s.tombstones.needed[g.id], nil
 	}
 	var n int64
-	_, _, err := s.eachFrame(g, 0, nil, func(f *frame, _ uint64) error {
+	err := s.eachHeader(g, func(f *frame) error {
 		if err := ctx.Err(); err != nil || f.kind != kindDelete {
 			return err
 		}
@@ -160,6 +166,9 @@ func (s *DB) neededTombstones(ctx context.Context, g *segment) (int64, error) {
 		}
 		return err
 	})
+	if errors.Is(err, errBadSector) { // it may hide a tombstone
+		s.keep(g)
+	}
 	if err != nil {
 		return 0, err
 	}

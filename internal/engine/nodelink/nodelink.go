@@ -33,6 +33,10 @@ type Node interface {
 	SetVolatile(id wire.ID, data []byte)
 	// Unlinked returns the results of engine.DB.Unlinked for all open stores.
 	Unlinked() []string
+	// DamagedFiles returns the results of engine.DB.DamagedFiles for all open stores.
+	DamagedFiles() []string
+	// OnCorrupt sets the receiver of engine.Options.OnCorrupt for all stores.
+	OnCorrupt(func(wire.ID))
 	// LastLoss returns the latest result of engine.DB.LastLoss among the open stores.
 	LastLoss() time.Time
 	// SetReadOnly makes the whole node refuse or accept writes, like the command STATUS.
@@ -87,7 +91,7 @@ type Replicator interface {
 
 // Records gives the Raft layer exclusive write access to the engine of a replicated group. Errors
 // match wire.ErrChecksum for damage, wire.ErrIO for a read error, and wire.ErrNoSpace for a full
-// disk.
+// disk. A bad sector is both damage and a read error.
 type Records interface {
 	// Get returns the newest version of a record, which may not be durable yet. It returns the zero
 	// Record if there is none, and reads the data only if withData is set.

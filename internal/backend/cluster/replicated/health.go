@@ -104,6 +104,10 @@ func (s *KV) recordRead(id wire.ID, err error) bool {
 		s.readErrors.add(id)
 	case errors.Is(err, wire.ErrTimeout):
 		s.probe(id)
+	case kv.IsDamage(err): // The node's replies have the same status for a bad sector.
+		if _, cause := s.records.Get(s.ctx, id, true); errors.Is(cause, wire.ErrIO) {
+			s.readErrors.add(id)
+		}
 	}
 	return unreadable(err)
 }

@@ -105,7 +105,7 @@ func (r withoutData) Scan(from consensus.Key, f func(consensus.Key, consensus.Re
 // to repair the log from. It is also safe, because there is no peer to diverge from.
 func (s *KV) runOrSalvage() error {
 	err := s.run()
-	if !kv.IsDamage(err) {
+	if !kv.IsDamage(err) || errors.Is(err, wire.ErrIO) { // A bad sector may become readable again.
 		return err
 	}
 	if s.onlyMember == nil || !s.onlyMember() {
