@@ -30,6 +30,9 @@ const lastWithoutRecovery = "elliptics-registry-d4bd919"
 // lastThatStrands is the name of a build of the last version whose rebalancing can hide writes.
 const lastThatStrands = "elliptics-registry-3e13090"
 
+// lastWithoutFindings is the name of a build of the last version that forgets damaged lists.
+const lastWithoutFindings = "elliptics-registry-a5db688"
+
 // take makes an existing program available in bin.
 func take(path string) error {
 	if _, err := os.Stat(path); err != nil || !filepath.IsAbs(path) {
@@ -55,6 +58,7 @@ var tools = map[string]func() error{
 	lastWithoutBuckets:  oldVersion(lastWithoutBuckets, "b4c51f114f64a37529fe0b28788c25550a9b8571"),
 	lastWithoutRecovery: oldVersion(lastWithoutRecovery, "d4bd9191918deb829088f499fe7d9399f38770e5"),
 	lastThatStrands:     oldVersion(lastThatStrands, "3e130906316899e564c4cf1209538f995597be2c"),
+	lastWithoutFindings: oldVersion(lastWithoutFindings, "a5db688dc79cfec87f5dc9d64c3f8285895b0f85"),
 	firstWithClusters:   oldVersion(firstWithClusters, "fa26b40e8fdeb3ea38c11e838cc9c24487224556"),
 
 	"crane":        tool("crane", "../tools", "github.com/google/go-containerregistry/cmd/crane"),

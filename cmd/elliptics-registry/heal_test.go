@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"fmt"
 	"net/http"
 	"path/filepath"
@@ -101,6 +102,31 @@ func TestDiskAndBucketRepairEachOther(t *testing.T) {
 		require.Contains(t, s.run(cli.StatusProblems, "bucket status"), "objects have disappeared")
 		s.run(0, "bucket sync")
 	})
+}
+
+// No client pulls the damaged layer.
+func TestCompactionReportsDamage(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	s := newHealingSite(t, 2)
+	s.stop()
+	damageLayer(t, filepath.Join(s.dir, "data"), s.layers[1][100_000:])
+	s.serve()
+	s.fake.Refuse(http.StatusForbidden, "AccessDenied")
+	for _, filler := range []byte("ab") { // leaves garbage in the file
+		require.NoError(t, s.storage.Store().Save(t.Context(), "memory:filler", bytes.Repeat([]byte{filler}, 50_000)))
+	}
+	require.NoError(t, s.storage.Compact(t.Context()))
+	status := problemtest.Registry{URL: s.base}
+	status.Rehearse(t, "storage-files-damaged", func(problem.Problem) {
+		status.Rehearse(t, "storage-content-lost", func(p problem.Problem) {
+			require.Contains(t, p.Cause, "app:1.")
+			s.fake.Intercept(nil)
+		})
+		status.Await(t, "storage-healed")
+		require.NoError(t, s.storage.Compact(t.Context()))
+	})
+	require.NoError(t, s.pull(1))
 }
 
 func TestFsckHeals(t *testing.T) {

@@ -256,11 +256,12 @@ func TestProblemsOfMaintenance(t *testing.T) {
 	status.Await(t, "storage-content-lost")
 	m.restart(func(config string) string { return config })
 	m.await("/readyz")
-	status.Rehearse(t, "storage-content-lost", func(problem.Problem) { m.run(cli.StatusProblems, "fsck", "--repair") })
-	status.Rehearse(t, "maintenance-damage-left", func(problem.Problem) {
+	m.run(cli.StatusProblems, "fsck", "--repair")
+	status.Rehearse(t, "storage-content-lost", func(p problem.Problem) {
+		require.Contains(t, p.Cause, "app:")
 		pushTestImage(t, members)
-		m.run(0, "fsck", "--repair")
 	})
+	status.Rehearse(t, "maintenance-damage-left", func(problem.Problem) { m.run(0, "fsck", "--repair") })
 }
 
 // A run that was interrupted has not checked everything, so it ends no problem of an earlier run.

@@ -24,6 +24,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
@@ -310,7 +311,8 @@ func (s *simulation) check(o outage) error {
 	n, err := node.OpenOnDisk(s.dir, o.disk, smallSegment)
 	require.NoError(s.t, err)
 	defer n.Close()
-	records, err := store.New(local.New(n, 1, local.Options{}), store.Options{})
+	disk := local.New(n, 1, local.Options{})
+	records, err := store.New(disk, store.Options{})
 	require.NoError(s.t, err)
 	defer records.Close()
 	restarted, err := images.New(records, images.Options{})
@@ -330,5 +332,16 @@ func (s *simulation) check(o outage) error {
 			return fmt.Errorf("%v points to an incomplete image", tag)
 		}
 	}
+	err = disk.Scan(ctx, 1, kv.Range{Last: store.MaxID}, kv.RequireAllNodes, func(info kv.RecordInfo) error {
+		name, err := store.Identify(ctx, disk, 1, info)
+		if err == nil && info.Kind() == format.RecordList {
+			_, err = records.List(ctx, name.Key)
+		}
+		return err
+	})
+	require.NoError(s.t, err)
+	findings, err := records.Findings(ctx)
+	require.NoError(s.t, err)
+	require.Empty(s.t, findings, "a crash is not damage")
 	return nil
 }

@@ -123,6 +123,7 @@ storage:
     #hosts: [registry.internal]  # further names of this registry
     #reviewwindow: 22:00-06:00   # hours for garbage collection; default: any
     #reviewrate: 100      # objects that garbage collection checks per second
+    verify: monthly       # whether a single server reads its data to find damage; or never
     trashgrace: 1h        # how long deleted content is kept in the trash
     netthreadnum: 2       # connections to each node
     iothreadnum: 64       # parallel requests for content

@@ -101,6 +101,8 @@ type Parameters struct {
 	// ReviewRate limits how many objects per second garbage collection checks for references. Zero
 	// means no limit.
 	ReviewRate int
+	// SkipsVerification keeps a single server from reading its data in the background.
+	SkipsVerification bool
 	// LogLevel is the minimum level of the Elliptics client's messages. If it is nil, the level is
 	// "warning" when LogFile is set, and otherwise the log level of the process.
 	LogLevel *slog.Level
@@ -207,6 +209,11 @@ var parameters = map[string]parameter{
 		s, _ := yamldoc.Text(n)
 		p.StaleReads = StaleReads(s)
 		return unexpectedIf(!slices.Contains([]StaleReads{StaleNone, StaleDigests, StaleAll}, p.StaleReads))
+	}},
+	"verify": {textForm, "monthly or never", func(p *Parameters, n *yaml.Node) error {
+		s, _ := yamldoc.Text(n)
+		p.SkipsVerification = s == "never"
+		return unexpectedIf(s != "monthly" && s != "never")
 	}},
 	"groups": {listForm, "a list of positive group numbers, such as [1, 2, 3] or separated by spaces", func(p *Parameters, n *yaml.Node) error {
 		groups, err := groupList(n)

@@ -111,6 +111,13 @@ var forms = map[string]struct {
 		},
 		bad: []any{"", "2h59m", "a day", -1},
 	},
+	"verify": {
+		good: []form{
+			{"never", func(p config.Parameters) bool { return p.SkipsVerification }},
+			{"monthly", func(p config.Parameters) bool { return !p.SkipsVerification }},
+		},
+		bad: []any{"", "weekly", 30},
+	},
 	"reviewwindow": {
 		good: []form{
 			{"22:00-06:30", func(p config.Parameters) bool {

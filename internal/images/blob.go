@@ -80,7 +80,7 @@ func (s *Store) found(ctx context.Context, repository string, d digest.Digest, l
 	}
 	intact := db.Visible(blob) || db.Revivable(blob) // a condemned blob stays while it has a link
 	if !served || !intact {
-		s.requestHealing(ctx, link, blob)
+		s.requestHealing(link, blob)
 		return nil, fmt.Errorf("%s: %w %s", d, ErrBlobUnknown, repository)
 	}
 	s.links.set(db.LinkKey(repository, d), true)

@@ -8,6 +8,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -22,12 +23,11 @@ func CanHeal(rec *format.Record) bool {
 	return isWanted && rec.Evicted == nil
 }
 
-// requestHealing reports a quarantined blob that a client has asked for. No reader has done so if
-// the blob's record itself is damaged, or if a command has quarantined the blob.
-func (s *Store) requestHealing(ctx context.Context, link, blob *format.Record) {
-	isDamaged := db.Visible(link) && blob.Exists() && blob.State == format.StateQuarantined
-	if isDamaged && s.bucket != nil && CanHeal(blob) && !s.records.IsReported(ctx, blob.Name) {
-		s.records.ReportDamage(ctx, blob.Name)
+// requestHealing reports a quarantined blob that a client has asked for, in case that its finding
+// was forgotten, or that an earlier release has quarantined it.
+func (s *Store) requestHealing(link, blob *format.Record) {
+	if db.Visible(link) && db.Unreadable(blob) && s.bucket != nil && CanHeal(blob) {
+		s.records.Suspect(store.DamagedRecord, blob.Name)
 	}
 }
 

@@ -21,6 +21,9 @@
 // A timestamp is from the future if it is more than format.MaxAhead ahead of the wall clock. A
 // write that would have to supersede it fails with quorum.ErrClock.
 //
+// A finding is a record, list, or other value that is known to be damaged in too many replicas.
+// Every read reports such damage to Records.Suspect, and Records.Findings lists what remains.
+//
 // A write is durable when it returns, except within ShareSync.
 //
 // The package uses a kv.Store and knows nothing of networks. It never caches a record. It does

@@ -149,6 +149,15 @@ func (js *Journals[S]) peek(key string) *Journal[S] {
 	return nil
 }
 
+// evict removes the log for a key from the cache.
+func (js *Journals[S]) evict(key string) {
+	js.mu.Lock()
+	defer js.mu.Unlock()
+	if e, ok := js.byKey[key]; ok {
+		js.remove(e)
+	}
+}
+
 // account updates the amount of memory that the cache attributes to j, which may evict other logs.
 func (js *Journals[S]) account(j *Journal[S]) {
 	j.mu.Lock()

@@ -311,6 +311,9 @@ func (s *Records) snapshot(j *Journal[*List]) *List {
 	l.names = l.names.snapshot()
 	l.damaged = j.damaged || j.torn
 	j.mu.Unlock()
+	if l.damaged {
+		s.Suspect(DamagedList, l.name)
+	}
 	if l.newest > 0 {
 		s.observeList(&l)
 	}

@@ -2,17 +2,15 @@ package store
 
 import (
 	"context"
-	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 // A file is quarantined if every group answers, but some part of the file is not intact in any
 // group. The file then reads as missing, so that a client that has the content uploads it again.
 // The file stays in listings and keeps its remaining chunks. If all its parts become readable
-// again, the "scrub" command lifts the quarantine.
+// again, the registry or the "scrub" command lifts the quarantine.
 //
 // The reader that finds the corruption sets the record's state to format.StateQuarantined. If the
 // record itself is corrupted in every group, it reads as missing without any change of state.
@@ -40,55 +38,12 @@ func (s *Records) quarantine(rec *format.Record, part span, why error) (evicted 
 		return false
 	}
 	if _, err := s.groups.SetState(ctx, rec, format.StateQuarantined); err != nil {
+		s.SuspectID(s.groups.Store.ID(format.ChunkKey(part.extent.ID, part.chunk)))
 		s.opt.Logger.Error("a file is damaged in every group, and could not be quarantined", "path", rec.Name, "error", why, "reason", err)
 		return false
 	}
 	s.groups.Quarantined()
 	s.opt.Logger.Error("a file is quarantined because no group has an intact copy; it reads as missing until it is pushed again or scrub finds a good copy",
 		"path", rec.Name, "error", why)
-	s.ReportDamage(ctx, rec.Name)
 	return false
-}
-
-// damageList names the list of the quarantined records that readers have needed.
-const damageList = "elliptics-registry:damaged"
-
-// ReportDamage adds a quarantined record to the result of Damaged. It only logs a failure.
-func (s *Records) ReportDamage(ctx context.Context, name string) {
-	if err := s.Append(kv.UseReserve(ctx), damageList, format.Add(name, s.Now())); err != nil {
-		s.groups.Warn(damageList, "cannot record that a file is damaged", "path", name, "error", err)
-	}
-}
-
-// IsReported reports whether ReportDamage is known to have listed a record.
-func (s *Records) IsReported(ctx context.Context, name string) bool {
-	list, err := s.List(ctx, damageList)
-	return err == nil && list.Has(name)
-}
-
-// Damage is a quarantined record that a reader has needed.
-type Damage struct {
-	Record   *format.Record
-	Reported time.Time
-}
-
-// Damaged returns the reported records that are still quarantined, and forgets the others.
-func (s *Records) Damaged(ctx context.Context) (damaged []Damage, _ error) {
-	list, err := s.List(ctx, damageList)
-	if err != nil {
-		return nil, err
-	}
-	for e := range list.All() {
-		rec, err := s.Read(ctx, e.Name)
-		if err != nil {
-			return nil, err
-		}
-		if rec.Exists() && rec.State == format.StateQuarantined {
-			damaged = append(damaged, Damage{rec, e.Timestamp.Time()})
-		} else {
-			// A later report wins over this entry. After an error, the next call tries again.
-			_ = s.Append(ctx, damageList, format.Drop(e.Name, e.Timestamp.Next()))
-		}
-	}
-	return damaged, nil
 }

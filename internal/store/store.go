@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/ctxlock"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/memory"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
@@ -128,6 +129,8 @@ type Records struct {
 	sending atomic.Int64 // number of chunks that all ContentWriters have in flight
 
 	slots *semaphore.Weighted // limits the workers that hold large records; see AsWorker
+
+	suspects suspects
 }
 
 // New returns a store on the groups of a kv.Store. It does no I/O.
@@ -135,18 +138,23 @@ func New(groups kv.Store, opt Options) (*Records, error) {
 	if err := opt.setDefaults(); err != nil {
 		return nil, err
 	}
+	var s *Records
 	gs, err := quorum.New(groups, quorum.Options{
 		Timeout: opt.Timeout, AllGroups: opt.AllGroups, IgnoreSyncStates: opt.IgnoreSyncStates, ReadOrder: opt.ReadOrder,
 		NoRepair: opt.NoRepair, Logger: opt.Logger, Now: opt.Now, Clock: opt.Clock,
+		OnDamagedRecord: func(name string) { s.Suspect(DamagedRecord, name) },
+		OnDamagedValue:  func(key string) { s.SuspectID(groups.ID(key)) },
 	})
 	if err != nil {
 		return nil, err
 	}
-	s := &Records{
+	s = &Records{
 		opt: opt, groups: gs, clock: gs.Clock,
 		reads:  newBudget(opt.ReadMemory),
 		writes: newBudget(opt.WriteMemory),
 		slots:  semaphore.NewWeighted(LargeSlots),
+
+		suspects: suspects{confirming: ctxlock.New(), all: make(map[subject]suspicion)},
 	}
 	s.lists = NewJournals(s, format.FlagsList, NewList)
 	return s, nil

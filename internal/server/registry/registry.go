@@ -7,6 +7,7 @@ import (
 	"net/url"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
@@ -117,6 +118,7 @@ func New(ctx context.Context, s *config.Settings, parts Parts, opened *backend.S
 	h.closers = append(h.closers, h.Collector.Start())
 	if !options.ReadOnly(s.Config) {
 		h.closers = append(h.closers, storecheck.StartBackfill(h.Records), storecheck.StartRebalancing(h.Records))
+		h.closers = append(h.closers, loop.Start(context.Background(), opened.VerifyDisk), loop.Start(context.Background(), h.Images.RecheckDamage))
 	}
 	h.PullCounts = pullcounts.New(h.Images)
 	h.closers = append(h.closers, h.PullCounts.Start())

@@ -221,3 +221,12 @@ func (r *Record) SetAttrs(attrs map[string][]byte) (changed bool) {
 	}
 	return changed
 }
+
+// SalvageName returns the name in a damaged record. The caller must verify it.
+func SalvageName(b []byte) string {
+	f := fields{b: b[min(len(b), frameHeader):]}
+	for range 3 { // the state and the two times
+		f.uint()
+	}
+	return string(f.bytes())
+}

@@ -11,17 +11,23 @@
 // which the cluster replicates with Raft. Only the groups backend leaves replication to package
 // quorum. Every backend implements Store, and some of these optional interfaces:
 //
-//	interface    purpose                                local  cluster  groups
-//	Batcher      send several requests at once          no     yes      yes
-//	LocalWriter  write a chunk without copying it       yes    yes      no
-//	Watcher      detect a change without reading        yes    yes      no
-//	Placer       move records when nodes join or leave  no     no       yes
-//	SyncTracker  detect that a group has lost records   no     no       yes
+//	interface     purpose                                local  cluster  groups
+//	Batcher       send several requests at once          yes    yes      yes
+//	Deferrer      let several writes share a sync        yes    no       no
+//	IdleReporter  tell whether the registry is busy      no     no       yes
+//	LocalWriter   write a chunk without copying it       yes    yes      no
+//	Watcher       detect a change without reading        yes    yes      no
+//	Placer        move records when nodes join or leave  no     no       yes
+//	SyncTracker   detect that a group has lost records   no     no       yes
 //
-// Batcher, LocalWriter, and Watcher are optimizations: without them, callers use the methods of
-// Store. If a backend is safe only with an optional interface, its Properties say so, and
-// CheckProperties verifies that the interface is present.
+// The first five are optimizations: without them, callers use the methods of Store. If a backend is
+// safe only with an optional interface, its Properties say so, and CheckProperties verifies that
+// the interface is present.
 //
-// Three options apply to a whole operation, and so travel in its context: its read time (AsOf), its
-// permission for stale reads (WithStaleReads), and its Priority on a full disk.
+// Five options apply to a whole operation, and so travel in its context: its read time (AsOf), its
+// permission for stale reads (WithStaleReads), its Priority on a full disk, reads from all groups
+// at once (ReadEagerly), and deferred durability (WithDeferral).
+//
+// An error for which IsDamage is true concerns one value in one group. It may still end without a
+// write, as when a bad sector becomes readable again.
 package kv

@@ -19,7 +19,8 @@ const (
 	ErrConflict = wire.ErrConflict
 	// ErrPastEnd means that a read began at or after the end of a value.
 	ErrPastEnd = wire.ErrTooBig
-	// ErrChecksum means that a read found a value that does not match its checksum.
+	// ErrChecksum means that a read found a value that does not match its checksum. The project's
+	// own nodes also return it for a bad sector.
 	ErrChecksum = wire.ErrChecksum
 	// ErrNoSpace means that a group's disk is too full for a write. The Priority in the write's
 	// context determines how much of the disk's reserved space the write may use.
@@ -62,9 +63,9 @@ func IsDamage(err error) bool {
 // IsRejected reports whether err means that a server has answered, but cannot access the requested
 // record. Unlike damage, a rejection may be temporary, so it never proves that data is lost.
 //
-// One cause is a bad sector. Another is a crash of the original Elliptics server (dnet_ioserv) in
-// the middle of a write. That server then rejects reads of the record that is stored just before
-// the incomplete one, or reports ErrTorn.
+// One cause is a failing disk, or a bad sector of the original Elliptics server (dnet_ioserv).
+// Another is a crash of that server in the middle of a write. It then rejects reads of the record
+// that is stored just before the incomplete one, or reports ErrTorn.
 func IsRejected(err error) bool {
 	return errors.Is(err, wire.ErrInvalid) || errors.Is(err, wire.ErrIO) || errors.Is(err, ErrTorn)
 }

@@ -181,6 +181,9 @@ type vote struct {
 // ballot was read.
 func (gs *Groups) readBallots(ctx context.Context, key string) (ballots, error) {
 	answers, err := Ask(ctx, gs, func(ctx context.Context, g uint32) (format.Ballot, error) { return gs.readBallot(ctx, g, key) }, nil)
+	if onlyDamage(err) {
+		gs.opt.OnDamagedValue(key)
+	}
 	found := make(ballots)
 	for _, a := range answers {
 		if gs.trust().counts(a.syncState) {

@@ -31,6 +31,9 @@ type Options struct {
 	NoRepair bool
 	// ReadOrder selects the group from which a chunk is read first. The default is RoundRobin.
 	ReadOrder ReadOrder
+	// OnDamagedRecord is called for a record that is quarantined, or damaged in too many groups, and
+	// OnDamagedValue for the key of such a log or ballot. They must not block.
+	OnDamagedRecord, OnDamagedValue func(name string)
 	// Logger receives messages for operators. By default, nothing is logged.
 	Logger *slog.Logger
 	// Now is the wall clock. The default is time.Now.
@@ -43,6 +46,12 @@ type Options struct {
 func (o *Options) fill() {
 	if o.Timeout == 0 {
 		o.Timeout = time.Minute
+	}
+	if o.OnDamagedRecord == nil {
+		o.OnDamagedRecord = func(string) {}
+	}
+	if o.OnDamagedValue == nil {
+		o.OnDamagedValue = func(string) {}
 	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)

@@ -54,9 +54,13 @@ func (gs *Groups) ReadGroupLog(ctx context.Context, group uint32, key string) ([
 // The replicas may order the entries differently, contain duplicates, and lack the latest entries,
 // so the caller must take the union of the replicas.
 func (gs *Groups) ReadLog(ctx context.Context, key string, wantAnswers int) ([]Answer[[]byte], error) {
-	return AskN(ctx, gs, wantAnswers, func(ctx context.Context, g uint32) ([]byte, error) {
+	logs, err := AskN(ctx, gs, wantAnswers, func(ctx context.Context, g uint32) ([]byte, error) {
 		return gs.ReadGroupLog(ctx, g, key)
 	}, nil)
+	if onlyDamage(err) {
+		gs.opt.OnDamagedValue(key)
+	}
+	return logs, err
 }
 
 // SalvageLog reads a damaged log from one group, so that the caller can salvage the entries whose
@@ -102,6 +106,7 @@ func (gs *Groups) ReadTails(ctx context.Context, key string, readUpTo []Mark, wa
 	tails, err := ask(gs.Store.Read)
 	if onlyDamage(err) {
 		gs.Warn("damaged "+key, "a list is damaged in too many groups; names may be missing in it until they are pushed again", "list", key)
+		gs.opt.OnDamagedValue(key)
 		return ask(gs.Store.Salvage)
 	}
 	return tails, err

@@ -409,6 +409,7 @@ func (gs *Groups) readDamaged(ctx context.Context, p string, readErr error) (*fo
 	}
 	if majority := len(groups)/2 + 1; good < len(groups)-majority+1 {
 		gs.Warn("damaged "+p, "a record is damaged in too many groups; it reads as missing until it is written again", "path", p, "groups", bad)
+		gs.opt.OnDamagedRecord(p)
 		return &format.Record{State: format.StateQuarantined, Name: p}, nil
 	}
 	if newest.Record == nil {
@@ -426,12 +427,16 @@ func (gs *Groups) readDamaged(ctx context.Context, p string, readErr error) (*fo
 
 // SetState writes rec again with the given state, and returns the changed record. The new timestamp
 // is only just above that of rec, so the change cannot overwrite a version that another writer has
-// stored since.
+// stored since. It works on a full disk.
 func (gs *Groups) SetState(ctx context.Context, rec *format.Record, state format.State) (*format.Record, error) {
 	changed := *rec
 	changed.State, changed.Timestamp = state, rec.Timestamp+1
 	if changed.Timestamp >= rec.Timestamp.After() || state == format.StateLive {
 		changed.Timestamp = rec.Timestamp.Next()
 	}
-	return &changed, gs.WriteRecord(ctx, &changed)
+	err := gs.WriteRecord(kv.UseReserve(ctx), &changed)
+	if state == format.StateQuarantined {
+		gs.opt.OnDamagedRecord(rec.Name)
+	}
+	return &changed, err
 }
