@@ -224,6 +224,7 @@ notifications:
   #  format: distribution     # or cloudevents
   #  repositories: ["shop/**"] # default: all
   #  headers: {Authorization: [Bearer secret]}
+  #  privateheaders: false    # true: the headers do not follow a redirect to another host
   #  timeout: 10s
   #  threshold: 5
   #  backoff: 1s

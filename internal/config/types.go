@@ -204,6 +204,7 @@ type Endpoint struct {
 	Format            string   `is:"distribution|cloudevents"` // the format of the events; default: distribution
 	Repositories      []string `is:"repositories"`             // the repositories whose events are sent; default: all
 	Headers           http.Header
+	PrivateHeaders    bool // Headers do not follow a redirect to another host
 	Timeout           time.Duration
 	Threshold         int
 	Backoff           time.Duration

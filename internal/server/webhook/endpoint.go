@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -46,7 +47,8 @@ type endpoint struct {
 	task   *task.Task
 	onLoss func() // called for each lost event
 
-	isFailing atomic.Bool // the last attempt to send an event has failed
+	isFailing     atomic.Bool // the last attempt to send an event has failed
+	headerWarning sync.Once   // see guardHeaders
 
 	mu      sync.Mutex
 	waiting []queuedEvent // oldest first
@@ -78,9 +80,10 @@ func newEndpoint(c config.Endpoint, tasks *task.Runner, log *slog.Logger, onLoss
 	}
 	e := &endpoint{
 		Endpoint: c, format: formatNamed(c.Format), log: log.With("endpoint", c.Name), task: tasks.TaskFor("webhook", c.Name),
-		client: &http.Client{Timeout: c.Timeout, CheckRedirect: keepEvent}, onLoss: onLoss,
+		client: &http.Client{Timeout: c.Timeout}, onLoss: onLoss,
 		wake: make(chan struct{}, 1), last: make(chan struct{}), done: make(chan struct{}),
 	}
+	e.client.CheckRedirect = e.checkRedirect
 	e.ctx, e.abort = context.WithCancel(context.Background())
 	go e.run()
 	return e
@@ -259,15 +262,37 @@ func (e *endpoint) send(body []byte) error {
 	return nil
 }
 
-// keepEvent is a redirect policy that follows only the redirects that preserve the request. After
-// status 301, 302, or 303, an HTTP client would send a GET without the body, and the event would be
-// lost (RFC 9110, 15.4).
-func keepEvent(next *http.Request, via []*http.Request) error {
+// checkRedirect follows only the redirects that preserve the request. After status 301, 302, or
+// 303, an HTTP client would send a GET without the body, and the event would be lost (RFC 9110,
+// 15.4).
+func (e *endpoint) checkRedirect(next *http.Request, via []*http.Request) error {
 	if next.Method != http.MethodPost || len(via) >= 10 {
 		return http.ErrUseLastResponse
 	}
 	next.Header.Del("Referer") // The previous URL may contain a secret.
+	configured := via[0].URL
+	losesTLS := configured.Scheme == "https" && next.URL.Scheme != "https"
+	if losesTLS || !strings.EqualFold(next.URL.Host, configured.Host) {
+		e.guardHeaders(next)
+	}
 	return nil
+}
+
+// guardHeaders removes the configured headers from a redirected request if they are private, and
+// otherwise warns once. net/http removes only the standard credentials, such as Authorization.
+func (e *endpoint) guardHeaders(next *http.Request) {
+	for name := range e.Headers {
+		switch name := http.CanonicalHeaderKey(name); {
+		case name == "Content-Type", name == "Host", next.Header[name] == nil:
+		case e.PrivateHeaders:
+			next.Header.Del(name)
+		default:
+			e.headerWarning.Do(func() {
+				e.log.Warn("the webhook's headers follow a redirect to another host; configure the final URL, or set privateheaders: true",
+					"to", next.URL.Scheme+"://"+next.URL.Host)
+			})
+		}
+	}
 }
 
 // stop closes the queue. No more events may follow.

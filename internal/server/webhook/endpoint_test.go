@@ -68,6 +68,47 @@ func TestEndpointThatRedirects(t *testing.T) {
 	}
 }
 
+func TestHeadersAfterRedirect(t *testing.T) {
+	received := make(chan http.Header, 1)
+	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if to := r.URL.Query().Get("to"); to != "" {
+			http.Redirect(w, r, to, http.StatusTemporaryRedirect)
+			return
+		}
+		received <- r.Header
+	})
+	configured, other := httptest.NewServer(handler), httptest.NewServer(handler)
+	defer configured.Close()
+	defer other.Close()
+	for _, c := range []struct {
+		to       string
+		private  bool
+		key      string
+		warnings int
+	}{
+		{configured.URL, false, "s3cr3t", 0},
+		{configured.URL, true, "s3cr3t", 0},
+		{other.URL, false, "s3cr3t", 1},
+		{other.URL, true, "", 0},
+	} {
+		var log bytes.Buffer
+		e := newEndpoint(config.Endpoint{
+			Name: "e", URL: configured.URL + "?to=" + c.to + "/s3cr3t", Timeout: time.Minute,
+			Headers: http.Header{"x-api-key": {"s3cr3t"}, "content-type": {"application/json"}}, PrivateHeaders: c.private,
+		}, task.NewRunner(nil), slog.New(slog.NewTextHandler(&log, nil)), func() {})
+		for range 2 {
+			require.NoError(t, e.send([]byte("event")))
+			header := <-received
+			require.Equal(t, c.key, header.Get("X-Api-Key"), "%+v", c)
+			require.Equal(t, "application/json", header.Get("Content-Type"))
+		}
+		e.stop()
+		e.end()
+		require.Equal(t, c.warnings, strings.Count(log.String(), "privateheaders"), "%+v", c)
+		require.NotContains(t, log.String(), "s3cr3t")
+	}
+}
+
 func TestConfiguredHeadersReplaceDefaults(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		assert.Equal(t, "hooks.example.test", r.Host)
