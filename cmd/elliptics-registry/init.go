@@ -298,7 +298,8 @@ func createAll(files []newFile, commit func() error) (err error) {
 		}
 	}
 	if len(existing) > 0 {
-		return fmt.Errorf("init does not overwrite %s; edit the existing configuration, or move the files away to start over", strings.Join(existing, ", "))
+		return fmt.Errorf(`init does not overwrite %s; edit the existing configuration (a new self-signed name also needs "renew-certificate --new-ca"), `+
+			"or move the files away to start over without your access rules", strings.Join(existing, ", "))
 	}
 	for _, f := range files {
 		if err := createFile(f.path, f.data, f.secret); err != nil {

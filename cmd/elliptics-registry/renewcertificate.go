@@ -3,7 +3,9 @@ package main
 import (
 	"cmp"
 	"crypto/tls"
+	"crypto/x509"
 	"fmt"
+	"net/url"
 
 	"github.com/spf13/cobra"
 
@@ -28,8 +30,9 @@ the same key. A running registry loads it within seconds. Clients need no change
 they trust the CA that "init" has created. The CA's key is in the file with the
 certificate's name and the suffix .ca-key.
 
-If that key is lost, or the certificate has no CA, use --new-ca, and then install the new
-certificate on every client.
+If that key is lost, the certificate has no CA, or http.host has a new name, use --new-ca,
+and then install the new certificate on every client. It keeps the previous names, and adds
+the name in http.host.
 
 Exit status: 0 success, 1 failed, 2 wrong usage.`,
 		Args: cobra.NoArgs,
@@ -46,7 +49,19 @@ Exit status: 0 success, 1 failed, 2 wrong usage.`,
 			if certFile == "" {
 				return cli.Usagef("%s has no http.tls.certificate; certificates from Let's Encrypt are renewed automatically", settings.File)
 			}
-			if err := renewCertificate(certFile, settings.Config.HTTP.TLS.Key, newCA); err != nil {
+			pair, err := loadRenewable(certFile, settings.Config.HTTP.TLS.Key)
+			if err != nil {
+				return err
+			}
+			names := certs.Names{DNS: pair.Leaf.DNSNames, IPs: pair.Leaf.IPAddresses}
+			switch host := uncoveredHost(pair.Leaf, settings.Config.HTTP.Host); {
+			case host == "":
+			case newCA:
+				names = names.With(host)
+			default:
+				cmd.PrintErrf("warning: the certificate is not valid for %q, the name in http.host; to add that name, use --new-ca\n", host)
+			}
+			if err := renewCertificate(certFile, pair, names, newCA); err != nil {
 				return err
 			}
 			next := "clients need no change"
@@ -62,20 +77,33 @@ Exit status: 0 success, 1 failed, 2 wrong usage.`,
 	return cmd
 }
 
-// renewCertificate keeps the server's key, so that a running registry never reads a certificate and
-// a key that do not match.
-func renewCertificate(certFile, keyFile string, newCA bool) error {
+// loadRenewable loads a certificate and its key, unless this command must not replace the file.
+func loadRenewable(certFile, keyFile string) (tls.Certificate, error) {
 	pair, err := credentials.LoadKeyPair(certFile, keyFile)
 	if err != nil {
-		return explainPermission(err)
+		return pair, explainPermission(err)
 	}
 	if !certs.IsPrivate(pair.Leaf) {
-		return fmt.Errorf("%s is not self-signed; get a new certificate from its issuer, %q", certFile, pair.Leaf.Issuer)
+		return pair, fmt.Errorf("%s is not self-signed; get a new certificate from its issuer, %q", certFile, pair.Leaf.Issuer)
 	}
 	if _, err := credentials.LoadKeyPair(certFile, certFile); err == nil {
-		return fmt.Errorf("%s also holds the private key; move the key to its own file, and set http.tls.key", certFile)
+		return pair, fmt.Errorf("%s also holds the private key; move the key to its own file, and set http.tls.key", certFile)
 	}
-	names := certs.Names{DNS: pair.Leaf.DNSNames, IPs: pair.Leaf.IPAddresses}
+	return pair, nil
+}
+
+// uncoveredHost returns the host name of publicURL if the certificate is not valid for it, or "".
+func uncoveredHost(leaf *x509.Certificate, publicURL string) string {
+	u, err := url.Parse(publicURL)
+	if err != nil || leaf.VerifyHostname(u.Hostname()) == nil {
+		return ""
+	}
+	return u.Hostname()
+}
+
+// renewCertificate keeps the server's key, so that a running registry never reads a certificate and
+// a key that do not match.
+func renewCertificate(certFile string, pair tls.Certificate, names certs.Names, newCA bool) (err error) {
 	var ca *certs.PrivateCA
 	if newCA {
 		ca, err = createCA(certFile+caKeySuffix, names)

@@ -12,6 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/certs"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
 
 func TestRenewCertificate(t *testing.T) {
@@ -58,4 +59,26 @@ func TestRenewCertificate(t *testing.T) {
 	requireRefusal("add --new-ca")
 	require.Contains(t, renew("--new-ca").out, "install it on every client")
 	requireRenewal(install())
+}
+
+func TestRenamedRegistryGetsACertificate(t *testing.T) {
+	const oldName = "old.example.test"
+	for _, newName := range []string{"new.example.test", "192.0.2.7"} {
+		settings, _ := initialize(t, oldName, "--tls", "self-signed")
+		servertest.Edit(t, settings.File, `host: "https://`+oldName, `host: "https://`+newName)
+		r := runCommand(t, "renew-certificate", "--config", settings.File).expect(t, 0)
+		require.Contains(t, r.errOut, "to add that name, use --new-ca")
+		runCommand(t, "renew-certificate", "--config", settings.File, "--new-ca").expect(t, 0)
+
+		files := settings.Config.HTTP.TLS
+		roots := x509.NewCertPool()
+		require.NoError(t, credentials.AddCertificates(roots, files.Certificate))
+		require.Empty(t, runCommand(t, "renew-certificate", "--config", settings.File).expect(t, 0).errOut)
+		pair, err := credentials.LoadKeyPair(files.Certificate, files.Key)
+		require.NoError(t, err)
+		for _, name := range []string{oldName, newName} {
+			_, err = pair.Leaf.Verify(x509.VerifyOptions{DNSName: name, Roots: roots})
+			require.NoError(t, err)
+		}
+	}
 }

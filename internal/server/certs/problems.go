@@ -109,8 +109,11 @@ func (c *Files) NameProblems(host string, isBehindProxy bool) ([]problem.Problem
 	if mismatch == nil {
 		return nil, nil
 	}
-	p := wrongCertificate.New("The certificate does not match http.host: "+mismatch.Error(),
-		"Install a certificate for that name, or correct http.host and restart the registry.")
+	remedy := "Install a certificate for that name, or correct http.host and restart the registry."
+	if IsPrivate(certificate.Leaf) {
+		remedy = `Run "renew-certificate --new-ca" and install the new certificate on every client, or correct http.host and restart the registry.`
+	}
+	p := wrongCertificate.New("The certificate does not match http.host: "+mismatch.Error(), remedy)
 	if isBehindProxy {
 		return []problem.Problem{p.AsNotice()}, nil // Clients probably see the proxy's certificate.
 	}

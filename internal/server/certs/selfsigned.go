@@ -44,6 +44,12 @@ func NamesOf(host string) Names {
 	return Names{DNS: []string{host}}
 }
 
+// With returns the names with another domain name or IP address in front.
+func (n Names) With(host string) Names {
+	added := NamesOf(host)
+	return Names{DNS: append(added.DNS, n.DNS...), IPs: append(added.IPs, n.IPs...)}
+}
+
 func serverTemplate(names Names) *x509.Certificate {
 	now := time.Now()
 	template := &x509.Certificate{
