@@ -87,7 +87,8 @@ any one.`,
 			if err != nil {
 				return err
 			}
-			if err := known.check(data); err != nil {
+			previous, err := known.check(data)
+			if err != nil {
 				return err
 			}
 			if err := backend.CheckStandalone(data); err != nil {
@@ -115,6 +116,7 @@ any one.`,
 			case err != nil:
 				return unlessStopped(cmd.Context(), err)
 			}
+			warnOfEmptyStart(data, previous, log)
 			known.write(data, log)
 			fmt.Fprintf(cmd.OutOrStdout(), "elliptics node of groups %v at %s, data in %s\n", list, n.Remote(), data)
 			if address == "" {

@@ -40,5 +40,6 @@ func TestReadOnlyFileSystem(t *testing.T) {
 	}
 	r := runIn(t, dir, "serve", "--listen", "0").expect(t, cli.StatusProblems)
 	require.Contains(t, r.errOut, "read-only file system")
+	require.Contains(t, r.errOut, "ReadWritePaths")
 	require.Empty(t, contentsOf(t, os.TempDir()))
 }

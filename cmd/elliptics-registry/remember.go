@@ -27,22 +27,33 @@ func (m *markerFile) add(flags *pflag.FlagSet) {
 
 // check returns an error if the data directory dir holds no store, although the marker file records
 // that it once did. That usually means that the data disk is not mounted.
-func (m markerFile) check(dir string) error {
+//
+// If dir holds no store and the marker file names another directory, check returns that directory.
+// This is not an error, because it may be a deliberate fresh start.
+func (m markerFile) check(dir string) (previous string, err error) {
 	if m == "" || dir == "" {
-		return nil
+		return "", nil
 	}
 	groups, err := node.Groups(dir)
 	if err != nil || len(groups) > 0 {
-		return nil //nolint:nilerr // Opening the store reports the error later.
+		return "", nil //nolint:nilerr // Opening the store reports the error later.
 	}
 	known, err := os.ReadFile(string(m))
 	if err != nil && !os.IsNotExist(err) {
-		return fmt.Errorf("--remember: %w", err)
+		return "", fmt.Errorf("--remember: %w", err)
 	}
-	if absolute(dir) != strings.TrimSpace(string(known)) {
-		return nil
+	previous = strings.TrimSpace(string(known))
+	if previous != absolute(dir) {
+		return previous, nil
 	}
-	return fmt.Errorf("%s held a store before, but is now empty: mount its disk or restore it; for a new, empty store, or to recover from a bucket, remove %s", dir, m)
+	return "", fmt.Errorf("%s held a store before, but is now empty: mount its disk or restore it; for a new, empty store, or to recover from a bucket, remove %s", dir, m)
+}
+
+// warnOfEmptyStart logs the directory that markerFile.check has returned, if there is one.
+func warnOfEmptyStart(dir, previous string, log *slog.Logger) {
+	if previous != "" {
+		log.Warn("the data directory has a new path, and is empty; if you have moved the data, stop, and correct the path", "directory", dir, "previous", previous)
+	}
 }
 
 // write records the path of the data directory in the marker file. Call it only after a store

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"log/slog"
 	"os"
 	"path/filepath"
 	"testing"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
 
 // With --remember, registries and nodes do not mistake the mount point of an unmounted disk for a
@@ -52,4 +54,27 @@ func TestUnmountedDisk(t *testing.T) {
 			starts()
 		})
 	}
+}
+
+// A copy that lies one level too deep leaves the new data directory without a store.
+func TestEmptyStartAtANewPathIsReported(t *testing.T) {
+	dir := t.TempDir()
+	marker := markerFile(filepath.Join(dir, "known"))
+	old, larger := filepath.Join(dir, "data"), filepath.Join(dir, "larger")
+	statusAt := func(data string) string {
+		settings := servertest.Default(t, data)
+		settings.Config.Log.AccessLog.Disabled = true
+		var err error
+		settings.PreviousDirectory, err = marker.check(data)
+		require.NoError(t, err)
+		registry := servertest.Start(t, settings)
+		defer registry.Stop()
+		marker.write(data, slog.Default())
+		return runCommand(t, "status", registry.URL()).out
+	}
+	require.NotContains(t, statusAt(old), "started empty")
+	require.NoError(t, os.Mkdir(larger, 0o700))
+	require.NoError(t, os.Rename(old, filepath.Join(larger, "data")))
+	require.Contains(t, statusAt(larger), old)
+	require.NotContains(t, statusAt(filepath.Join(larger, "data")), "started empty")
 }

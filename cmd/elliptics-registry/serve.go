@@ -85,7 +85,8 @@ Exit status: 0 stopped by a signal, 1 failed, 2 wrong usage or a bad configurati
 			if err := setListen(settings, listen); err != nil {
 				return err
 			}
-			if err := known.check(settings.Storage.Embedded); err != nil {
+			settings.PreviousDirectory, err = known.check(settings.Storage.Embedded)
+			if err != nil {
 				return err
 			}
 			if err := checkDistributionVolume(settings); err != nil {
@@ -95,6 +96,7 @@ Exit status: 0 stopped by a signal, 1 failed, 2 wrong usage or a bad configurati
 			if err != nil {
 				return err
 			}
+			warnOfEmptyStart(settings.Storage.Embedded, settings.PreviousDirectory, log)
 			observe.SetLogOutput(cmd.ErrOrStderr())
 			settings.Version, settings.Commit = programVersion(), programCommit()
 			var running atomic.Pointer[server.Server]

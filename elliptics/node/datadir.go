@@ -109,6 +109,9 @@ const lockTimeout = 300 * time.Millisecond
 // listen on cfg.Listen, it creates nothing.
 func OpenDir(dir string, groups []uint32, cfg Config) (*Node, error) {
 	n, err := openDir(dir, groups, cfg)
+	if errors.Is(err, syscall.EROFS) {
+		return n, fmt.Errorf("%w; mount it writable, or under systemd, add the data directory to the unit's ReadWritePaths", err)
+	}
 	return n, withOwner(dir, os.Geteuid(), err)
 }
 

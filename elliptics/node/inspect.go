@@ -19,7 +19,7 @@ func Groups(dir string) ([]uint32, error) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, err
+		return nil, withOwner(dir, os.Geteuid(), err)
 	}
 	groups := slices.Concat(held.existing, held.listed)
 	if _, err := os.Stat(filepath.Join(dir, idsFile)); err == nil && len(groups) == 0 {

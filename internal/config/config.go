@@ -53,6 +53,9 @@ type Settings struct {
 	// DistributionRoot is the absolute path of storage.filesystem.rootdirectory if the registry
 	// replaces Distribution (see LoadDistribution), and "" otherwise.
 	DistributionRoot string
+	// PreviousDirectory is the data directory of the previous start if the registry now starts with
+	// an empty one at another path, and "" otherwise. It is known only with --remember.
+	PreviousDirectory string
 
 	// Ignored lists the keys of a docker-registry 0.9 configuration file that have no effect in
 	// this registry, each with the reason.

@@ -32,6 +32,7 @@ func (m *Monitor) problemSources() []problem.Source {
 		{Name: "the unused rules", Check: m.unusedRuleProblems, Shared: true, Interval: checksInterval},
 		{Name: "the recent failures", Check: m.failureProblems},
 		{Name: "the data directory", Check: m.newDirectoryCheck(), Interval: 5 * time.Second},
+		{Name: "the previous data directory", Check: m.changedDirectoryNotices},
 		{Name: "the data files", Check: m.lostRecordProblems, Interval: 5 * time.Second},
 		{Name: "the password file", Check: m.newPasswordCheck(), Interval: 5 * time.Second},
 		{Name: "the accounts", Check: m.registry.Logins.Users.Problems, Interval: 30 * time.Second},
