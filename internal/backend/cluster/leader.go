@@ -195,12 +195,7 @@ func (l *leadership) candidatesOf(ms *membership, status *consensus.Status, stat
 		if states[id] == nil {
 			states[id] = &State{ID: id, Error: "it is not in the membership"}
 		}
-		s, m := states[id], ms.find(id)
-		c := candidate{
-			id: id, voter: slices.Contains(status.Voters, raftID), leader: raftID == status.Leader, leaving: m == nil || m.Leaving,
-			running: s.participates(), quorumRTT: time.Duration(s.QuorumRTT * float64(time.Second)),
-		}
-		c.usable = c.running && !s.Full && !s.diskFails() && (c.voter || s.Complete || s.ComparedIndex > 0)
+		c := newCandidate(states[id], ms, status)
 		if !c.usable {
 			unusable[id] = cmp.Or(l.unusable[id], time.Now())
 			c.failed = time.Since(unusable[id]) >= takeoverAfter
@@ -209,6 +204,17 @@ func (l *leadership) candidatesOf(ms *membership, status *consensus.Status, stat
 	}
 	l.unusable = unusable
 	return members
+}
+
+// newCandidate describes a member, except for candidate.failed, which only the leader knows.
+func newCandidate(s *State, ms *membership, status *consensus.Status) candidate {
+	m := ms.find(s.ID)
+	c := candidate{
+		id: s.ID, voter: slices.Contains(status.Voters, uint64(s.ID)), leader: uint64(s.ID) == status.Leader, leaving: m == nil || m.Leaving,
+		running: s.participates(), quorumRTT: time.Duration(s.QuorumRTT * float64(time.Second)),
+	}
+	c.usable = c.running && !s.Full && !s.diskFails() && (c.voter || s.Complete || s.ComparedIndex > 0)
+	return c
 }
 
 // proveChunks checks that no chunk is lost by a change of the voters. It announces the future

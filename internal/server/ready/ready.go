@@ -74,6 +74,8 @@ type Condition struct {
 	// to date. The metrics then report the registry as not ready, even if it still serves pulls
 	// from its possibly outdated data.
 	NoQuorum bool `json:"-"`
+	// AwaitsPromotion is true if this cluster member is about to become a voter.
+	AwaitsPromotion bool `json:"-"`
 }
 
 // ready reports whether /readyz should succeed. A member that is catching up is not ready, so that
@@ -274,6 +276,7 @@ func (r *Readiness) Condition(ctx context.Context) Condition {
 			c.Status = StatusCopying
 			c.Reasons = append(c.Reasons, "this machine is not in sync with the cluster")
 		}
+		c.AwaitsPromotion = r.cluster.AwaitsPromotion()
 	}
 	if reason := r.outdated(); reason != "" {
 		c.Status = StatusOutdated
@@ -332,10 +335,10 @@ func (r *Readiness) Metrics() metrics.Health {
 
 // parameterQuorum is a query parameter of /readyz. A cluster member that has lost its quorum
 // normally stays ready if it still serves pulls from its local data. With this parameter, /readyz
-// fails on such a member.
+// fails on such a member, and on a member that is about to become a voter.
 //
 // Kubernetes readiness probes need this behavior. In a rolling restart, Kubernetes stops the next
-// pod as soon as the other pods are ready, and it must not do so while the cluster has no quorum.
+// pod as soon as the other pods are ready, and it must not do so while the quorum needs that pod.
 const parameterQuorum = "quorum"
 
 // Handler returns the handler for /livez, /readyz, and /startupz.
@@ -354,8 +357,12 @@ func Handler(condition func(context.Context) Condition) http.Handler {
 		status := http.StatusOK
 		if r.URL.Path == observe.PathReady {
 			c := condition(r.Context())
+			outsideQuorum := r.URL.Query().Has(parameterQuorum) && (c.NoQuorum || c.AwaitsPromotion)
+			if outsideQuorum && !c.NoQuorum {
+				c.Reasons = append(c.Reasons, "this machine is not a voter yet")
+			}
 			answer = c
-			if !c.ready() || c.NoQuorum && r.URL.Query().Has(parameterQuorum) {
+			if !c.ready() || outsideQuorum {
 				h.Set("Retry-After", "5") // seconds
 				status = http.StatusServiceUnavailable
 			}

@@ -40,3 +40,12 @@ func TestReadyWithQuorumParameter(t *testing.T) {
 		require.Equal(t, c.want, w.Code, "%+v", c)
 	}
 }
+
+func TestOnlyQuorumParameterAwaitsPromotion(t *testing.T) {
+	checks := Handler(func(context.Context) Condition { return Condition{Status: StatusOK, AwaitsPromotion: true} })
+	for target, want := range map[string]int{"/readyz": http.StatusOK, "/readyz?quorum": http.StatusServiceUnavailable} {
+		w := httptest.NewRecorder()
+		checks.ServeHTTP(w, httptest.NewRequest(http.MethodGet, target, nil))
+		require.Equal(t, want, w.Code, target)
+	}
+}
