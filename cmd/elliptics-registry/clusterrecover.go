@@ -22,8 +22,9 @@ func clusterRecoverCommand() *cobra.Command {
 quorum. Stop the registry on all surviving machines first. This cannot be undone, and
 changes that only the lost machines had are missing afterwards.
 
-If the cluster has a bucket, which is usually newer than any survivor, recover from it
-instead: move all data directories aside, and start all machines with --restore.
+Export each survivor first, because it may have pushes that no other copy has. If the
+cluster has a bucket, recover from the bucket instead: move all data directories aside, and
+start all machines with --restore. Then import any missing pushes from the exports.
 
 Run it with --dry-run on each survivor, and recover the one with the newest change. Then
 start its registry as before, and run fsck --digests. Keep the data of the other survivors
