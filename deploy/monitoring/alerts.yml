@@ -195,6 +195,7 @@ groups:
           description: "The web page Refused pulls lists the images. Sign or rebuild them, or add exceptions."
       - alert: RegistryGarbageStays
         expr: time() - max(elliptics_registry_review_last_success_timestamp_seconds) > 36 * 3600 # reviewwindow may limit collection to once a day
+        for: 90m # after a long stop, cleanup pauses for an hour
         labels: {severity: warning}
         annotations:
           summary: "No garbage has been collected for 36 hours: a group may be unreachable."

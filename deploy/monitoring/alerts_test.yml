@@ -293,8 +293,8 @@ tests:
     input_series:
       - {series: 'elliptics_registry_review_last_success_timestamp_seconds', values: '0x2400'}
     alert_rule_test:
-      - {eval_time: 35h, alertname: RegistryGarbageStays, exp_alerts: []}
-      - eval_time: 37h
+      - {eval_time: 37h, alertname: RegistryGarbageStays, exp_alerts: []}
+      - eval_time: 38h
         alertname: RegistryGarbageStays
         exp_alerts:
           - exp_labels: {"severity": "warning"}
