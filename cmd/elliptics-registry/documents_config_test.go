@@ -50,6 +50,7 @@ var examplePlaces = map[string]string{
 	"accounts":            "auth: {%s}",
 	"groups_direct":       "auth: {oidc: [{name: example, issuer: 'https://gitlab.com', audience: a, claims: {%s}}]}",
 	"signin scopes":       "auth: {oidc: [{name: example, issuer: 'https://example.com', audience: a, %s}]}",
+	"config parallelPods": helmValues,
 	"fullnameOverride envFrom extraVolumes admins scanner cluster cluster.replicas persistence secretHooks": helmValues,
 	"apiVersion imagePullPolicy on mirrors id_tokens":                                                       otherProgram,
 }

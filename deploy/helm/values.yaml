@@ -43,6 +43,7 @@ bucket:
 url: ""
 
 # Authentication, which applies once the registry has a url or a certificate.
+# config.auth.accounts adds invited users to the passwords.
 # config.auth.oidc replaces the passwords with single sign-on, and
 # config.policy.access replaces the rules. If you change admins, the chart adds
 # their permissions to your rules, and a password if the list includes admin.

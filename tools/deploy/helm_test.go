@@ -321,6 +321,16 @@ func TestChartAnonymousPulls(t *testing.T) {
 	}
 }
 
+func TestAccountsKeepPasswordsAndRules(t *testing.T) {
+	want := render(t, "url: https://a").config(t)
+	for _, auth := range []string{"accounts: {}", "accounts: {groups: [a]}", "accounts: {}, oidc: [{name: a}]"} {
+		m := render(t, "{url: 'https://a', config: {auth: {"+auth+"}}}")
+		if text := m.configs[0].Data["config.yml"]; !reflect.DeepEqual(m.config(t), want) || !strings.Contains(text, "accounts:") {
+			t.Errorf("%s:\n%s", auth, text)
+		}
+	}
+}
+
 // The chart does not override an auth section in the user's configuration.
 func TestChartKeepsOwnLogins(t *testing.T) {
 	for _, values := range []string{

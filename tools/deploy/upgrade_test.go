@@ -52,6 +52,7 @@ func TestChartRefusesUpgradesThatWouldFail(t *testing.T) {
 	const orphan = "kubectl -n registry delete statefulset images-elliptics-registry --cascade=orphan"
 	for _, c := range []struct{ from, to, want string }{
 		{"", "cluster: {replicas: 3}", "cluster.replicas=1 first"},
+		{"", "config: {auth: {accounts: {}}}", "set url"},
 		{"", "persistence: {enabled: false}", orphan},
 		{"persistence: {enabled: false}", "", orphan},
 		{"", "persistence: {size: 1Ti}", orphan},
@@ -258,6 +259,23 @@ func TestChartWarnsAboutUpgrades(t *testing.T) {
 		_, warnings, _ := strings.Cut(rendered[notesFile], "WARNING")
 		if err != nil || !strings.Contains(warnings, c.want) || c.want == "" && warnings != "" {
 			t.Errorf("from %q to %q: got %v and the warnings %q, want %q", c.from, c.to, err, warnings, c.want)
+		}
+	}
+}
+
+// A placeholder for a file that the pods lack would let a configuration pass that cannot start.
+func TestCheckGetsTheFilesOfThePods(t *testing.T) {
+	for _, values := range []string{
+		"config: {auth: {htpasswd: {realm: a, path: /etc/elliptics-registry/htpasswd}}}",
+		"{url: 'https://a', config: {auth: {accounts: {}}}}",
+		"{tls: {existingSecret: cert}, auth: {existingSecret: cert}, cluster: {replicas: 1}}",
+	} {
+		m := render(t, values, install(t, "")...)
+		checked := files(t, m.pod(t, "check-config"))
+		delete(checked, "config.yml")
+		got, want := slices.Sorted(maps.Keys(checked)), slices.Sorted(maps.Keys(files(t, m.pod(t, "registry"))))
+		if !slices.Equal(got, want) {
+			t.Errorf("%s: the check has %v, but the pods have %v", values, got, want)
 		}
 	}
 }

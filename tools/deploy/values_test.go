@@ -222,6 +222,8 @@ func TestChartWarns(t *testing.T) {
 		"{url: 'https://a', config: {auth: {oidc: [{name: k8s}]}, policy: {access: [{push: ['k8s:*']}]}}}":                 "issuer k8s can push",
 		"{url: 'https://a', config: {auth: {oidc: [{name: k8s}]}, policy: {access: [{admin: ['k8s:a'], pull: [users]}]}}}": "",
 
+		"{url: 'https://a', config: {auth: {accounts: null}}}": "without a login",
+
 		"{small: &s {cpu: 123m}, resources: {requests: *s}}": "small has no effect",
 		"config: {auth: {oidc: [{name: company}]}}":          "Every user can delete images",
 		"{url: 'https://a', config: {auth: {oidc: [{}]}}}":   "Nobody can delete images",

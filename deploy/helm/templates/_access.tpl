@@ -18,18 +18,26 @@ logins in config.
 {{- if or $v.url $v.tls.existingSecret (($v.config).http).host (($v.config).http).tls -}}true{{- end -}}
 {{- end -}}
 
+{{/* Not empty if config turns on accounts, but neither config nor env names the password file that they need. */}}
+{{- define "registry.accountsNeedPasswords" -}}
+{{- $own := (.Values.config).auth | default dict -}}
+{{- $hasFile := or $own.htpasswd (toJson .Values.env | contains "REGISTRY_AUTH_HTPASSWD") -}}
+{{- if and (kindIs "map" $own.accounts) (not $hasFile) -}}true{{- end -}}
+{{- end -}}
+
 {{/*
 The Secret with the passwords; empty if there is none. With single sign-on, the generated user
-"admin" exists only while a changed auth.admins lists it.
+"admin" exists only while a changed auth.admins lists it, or while there are accounts.
 */}}
 {{- define "registry.users" -}}
 {{- $v := .Values -}}
 {{- $own := ($v.config).auth | default dict -}}
 {{- $wantsAdmin := and (include "registry.choseAdmins" .) (include "registry.admins" . | fromJsonArray | has "admin") -}}
 {{- $besideIssuers := and $own.oidc (not (omit $own "oidc")) (include "registry.hasAddress" .) $wantsAdmin -}}
+{{- $besideAccounts := and (include "registry.accountsNeedPasswords" .) (not (omit $own "accounts" "oidc")) (include "registry.hasAddress" .) -}}
 {{- if not $v.auth.enabled -}}
 {{- else if $v.auth.existingSecret -}}{{ $v.auth.existingSecret }}
-{{- else if and (or (and (not $own) (or $v.url $v.tls.existingSecret)) $besideIssuers) (not $v.configSecret) -}}{{ include "registry.name" . }}-users
+{{- else if and (or (and (not $own) (or $v.url $v.tls.existingSecret)) $besideIssuers $besideAccounts) (not $v.configSecret) -}}{{ include "registry.name" . }}-users
 {{- end -}}
 {{- end -}}
 

@@ -43,6 +43,9 @@ The last two are the new and the installed configuration.
 {{- end -}}
 {{- end -}}
 
+{{- if and (hasKey $auth "accounts") (not (kindIs "map" $auth.accounts)) }}
+WARNING: config.auth.accounts has no value, so accounts are off{{ if eq (len $auth) 1 }}, and everybody can push and delete without a login{{ end }}. Write accounts: {}.
+{{- end -}}
 {{- if and (or $auth.oidc $auth.htpasswd) (not $rules) }}
 WARNING: Every user can delete images, because there are no access rules. Set url and auth.admins.
 {{- end -}}

@@ -29,11 +29,17 @@ stringData:
   htpasswd: {{ htpasswd "admin" (randAlphaNum 24) | quote }}
   cluster.secret: {{ randAlphaNum 64 | quote }}
 ---
-{{- $files := list (dict "secret" (dict "name" (printf "%s-check-config" $name) "items" (list (dict "key" "config.yml" "path" "config.yml")
-  (dict "key" "htpasswd" "path" "htpasswd") (dict "key" "cluster.secret" "path" "cluster.secret" "mode" 288)))) }}
-{{- with $v.tls.existingSecret }}
-{{- $files = append $files (dict "secret" (dict "name" .)) }}
+{{- /* The job gets exactly the files of the pods, so that it notices a missing one. */}}
+{{- $items := list (dict "key" "config.yml" "path" "config.yml") }}
+{{- $files := list }}
+{{- range include "registry.files" . | fromYamlArray | rest }}
+{{- if has (first .secret.items).key (list "htpasswd" "cluster.secret") }}
+{{- $items = concat $items .secret.items }}
+{{- else }}
+{{- $files = append $files . }}
 {{- end }}
+{{- end }}
+{{- $files = prepend $files (dict "secret" (dict "name" (printf "%s-check-config" $name) "items" $items)) }}
 {{- $job := dict "root" . "name" "check-config" "args" (list "check-config") "files" (toYaml $files) "data" (dict "emptyDir" dict) }}
 {{- $spec := include "registry.job" $job | fromYaml }}
 {{- /* The service account may not exist yet either. */}}

@@ -37,6 +37,9 @@ would refuse them only after Helm has replaced other objects.
 {{- fail "with persistence.enabled=false, every new pod starts empty: set bucket.restore=true to load the images from the bucket" -}}
 {{- end -}}
 {{- end -}}
+{{- if and (include "registry.accountsNeedPasswords" .) (not (or (include "registry.users" .) $v.configSecret $v.envFrom)) -}}
+{{- fail "config.auth.accounts needs the chart's passwords: set url and auth.enabled, and remove config.auth.token" -}}
+{{- end -}}
 {{- /* 2 is the default, and 1 describes a single registry correctly. */ -}}
 {{- if and (not $v.nodes) (gt (int $v.replicas) 2) (ne (int $v.replicas) $pods) -}}
 {{- fail "replicas has no effect without nodes: set cluster.replicas to run several registries" -}}
