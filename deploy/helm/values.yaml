@@ -5,6 +5,9 @@ image:
 imagePullSecrets: []
 fullnameOverride: "" # the name of the Service and the pods; changing it starts with empty volumes
 secretHooks: false # true: hooks create the generated Secrets, so that no rollback restores their old content
+# true: a single server always has the podManagementPolicy Parallel, so that Helm
+# and Argo CD render the same StatefulSet. false: only if Helm has installed it.
+parallelPods: false
 
 # By default, one registry stores all images on one volume.
 cluster:

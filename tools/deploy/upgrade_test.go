@@ -107,6 +107,17 @@ func TestSingleServerIsParallelIfNew(t *testing.T) {
 	}
 }
 
+func TestParallelPodsRendersWhatHelmInstalls(t *testing.T) {
+	const values = "parallelPods: true"
+	if got, want := render(t, values).sets, render(t, "", newNamespace...).sets; !reflect.DeepEqual(got, want) {
+		t.Errorf("rendered %+v, but installed %+v", got, want)
+	}
+	render(t, values, install(t, "")...)
+	if _, err := template(t, values, running(render(t, ""))); err == nil || !strings.Contains(err.Error(), "--cascade=orphan") {
+		t.Errorf("an upgrade changes immutable fields: %v", err)
+	}
+}
+
 // The hook of the old revision succeeds if the file that it reads is installed.
 func TestChartRefusesRollbacksThatWouldFail(t *testing.T) {
 	for _, c := range []struct {

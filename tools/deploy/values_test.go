@@ -161,7 +161,8 @@ func with(t *testing.T, values, path string) string {
 // In every mode, a value has its effect, or Helm's output names the value.
 func TestEveryValueHasItsEffect(t *testing.T) {
 	// secretHooks acts only on a new installation, which TestRollbackKeepsSecrets imitates.
-	paths := slices.DeleteFunc(schemaPaths(t), func(path string) bool { return path == "secretHooks" })
+	// parallelPods is implied in most modes, and has its own test.
+	paths := slices.DeleteFunc(schemaPaths(t), func(path string) bool { return path == "secretHooks" || path == "parallelPods" })
 	if tested := slices.Sorted(maps.Keys(changes)); !slices.Equal(paths, tested) {
 		t.Fatalf("the schema has the values\n%v\nbut the test changes\n%v", paths, tested)
 	}

@@ -11,11 +11,11 @@ also read another one.
 Not empty if the registries' StatefulSet has the policy Parallel and the serviceName of a cluster.
 Kubernetes then replaces a pod that cannot start, and a single server can become a cluster. Both
 fields are immutable, and earlier charts gave a single server other values. It keeps those unless
-it is known to be new.
+it is known to be new, or parallelPods is set.
 */}}
 {{- define "registry.parallel" -}}
 {{- $installed := (lookup "apps/v1" "StatefulSet" .Release.Namespace (include "registry.name" .)).spec -}}
-{{- if or .Values.cluster.replicas (not (include "registry.persistence" . | fromJson).enabled) -}}true
+{{- if or .Values.parallelPods .Values.cluster.replicas (not (include "registry.persistence" . | fromJson).enabled) -}}true
 {{- else if $installed -}}{{ if eq ($installed.podManagementPolicy | default "") "Parallel" }}true{{ end }}
 {{- else -}}{{ include "registry.connected" . }}
 {{- end -}}

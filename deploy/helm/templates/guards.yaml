@@ -70,6 +70,9 @@ would refuse them only after Helm has replaced other objects.
 {{- if and $v.cluster.replicas (ne (.podManagementPolicy | default "") "Parallel") -}}
 {{- fail (printf "to make a cluster of this registry, run this command, which keeps the pod running, and then upgrade with cluster.replicas=1 first: %s" $orphan) -}}
 {{- end -}}
+{{- if and $v.parallelPods (ne (.podManagementPolicy | default "") "Parallel") -}}
+{{- fail (printf "parallelPods changes immutable fields of this StatefulSet. Run this command, which keeps the pod running, and upgrade again: %s" $orphan) -}}
+{{- end -}}
 {{- $claim := (.volumeClaimTemplates | default (list dict) | first).spec -}}
 {{- $changed := ne (empty $claim) (or (not $persistence.enabled) (not (empty $persistence.existingClaim))) -}}
 {{- $changed = or $changed (and (not $persistence.enabled) (ne (.podManagementPolicy | default "") "Parallel")) -}}
