@@ -27,6 +27,9 @@ func running(m manifest) (objects installed) {
 	for _, set := range m.sets {
 		objects = append(objects, &set)
 		for i := range *set.Spec.Replicas {
+			if set.Spec.Ordinals != nil {
+				i += set.Spec.Ordinals.Start
+			}
 			objects = append(objects, &corev1.Pod{
 				ObjectMeta: metav1.ObjectMeta{Name: set.Name + "-" + string('0'+i)}, Spec: set.Spec.Template.Spec,
 				Status: corev1.PodStatus{Conditions: []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}}},
@@ -287,6 +290,33 @@ func TestCheckGetsTheFilesOfThePods(t *testing.T) {
 		got, want := slices.Sorted(maps.Keys(checked)), slices.Sorted(maps.Keys(files(t, m.pod(t, "registry"))))
 		if !slices.Equal(got, want) {
 			t.Errorf("%s: the check has %v, but the pods have %v", values, got, want)
+		}
+	}
+}
+
+func TestChartWarnsAboutUnreadyPods(t *testing.T) {
+	const three = "cluster: {replicas: 3}"
+	for _, c := range []struct {
+		from, to, unready string
+		warnings          int
+	}{
+		{three, three, "registry-0", 1},
+		{"nodes: 3", "nodes: 3", "node-3", 1},
+		{three, three, "none", 0},
+		{three, "cluster: {replicas: 5}", "none", 0},
+		{three, "cluster: {replicas: 2}", "registry-2", 0},
+		{"", "", "registry-0", 0},
+	} {
+		cluster := install(t, c.from)
+		for _, object := range cluster {
+			if pod, ok := object.(*corev1.Pod); ok && strings.HasSuffix(pod.Name, c.unready) {
+				pod.Status.Conditions[0].Status = corev1.ConditionFalse
+			}
+		}
+		rendered, err := template(t, c.to, cluster)
+		notes := rendered[notesFile]
+		if err != nil || strings.Count(notes, "WARNING") != c.warnings || strings.Count(notes, c.unready+" was not ready") != c.warnings {
+			t.Errorf("%+v: %v\n%s", c, err, notes)
 		}
 	}
 }

@@ -32,3 +32,10 @@ it is known to be new, or parallelPods is set.
 {{- end -}}
 -{{ list $volumes (and (not $v.nodes) (include "registry.parallel" .)) | toJson | sha256sum | trunc 8 }}
 {{- end -}}
+
+{{/* Not empty if an installed pod is ready: (list . $name). */}}
+{{- define "registry.isReady" -}}
+{{- range ((lookup "v1" "Pod" (index . 0).Release.Namespace (index . 1)).status).conditions -}}
+{{- if and (eq .type "Ready") (eq .status "True") -}}true{{- end -}}
+{{- end -}}
+{{- end -}}

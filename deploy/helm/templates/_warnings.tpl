@@ -78,6 +78,25 @@ WARNING: Passwords no longer work, because config.auth.oidc replaces them. To ke
 {{- end -}}
 {{- end -}}
 
+{{/*
+One line for each installed replica that is not ready. A rollout ignores the disruption budget, and
+pods with lower numbers. It is not refused, because an upgrade may be what repairs the pod.
+*/}}
+{{- define "registry.rolloutWarnings" -}}
+{{- $v := .Values -}}
+{{- $name := print (include "registry.name" .) (empty $v.nodes | ternary "" "-node") -}}
+{{- $set := (lookup "apps/v1" "StatefulSet" .Release.Namespace $name).spec | default dict -}}
+{{- $pods := min (int $set.replicas) (int ($v.nodes | default $v.cluster.replicas)) | int -}}
+{{- if and (gt $pods 1) (not ($v.maintenance).command) -}}
+{{- range until $pods -}}
+{{- $pod := printf "%s-%d" $name (add . (int ($set.ordinals).start)) -}}
+{{- if not (include "registry.isReady" (list $ $pod)) }}
+WARNING: {{ $pod }} was not ready before this upgrade. If the upgrade restarts the other pods, the registry can lose its quorum until they are back.
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
 {{/* One line for each value that is ignored, or that may have been misread. */}}
 {{- define "registry.warnings" -}}
 {{- $v := .Values -}}
@@ -157,6 +176,7 @@ WARNING: bucket.url has changed, and the pod has no volume, so it no longer serv
 {{- end -}}
 {{- end -}}
 {{- include "registry.secretWarnings" . -}}
+{{- include "registry.rolloutWarnings" . -}}
 {{- if not (or $persistence.enabled ($v.bucket).url $v.configSecret) }}
 WARNING: All images are lost when the pod is replaced. Set bucket.url and bucket.restore, or persistence.enabled.
 {{- end -}}

@@ -28,7 +28,10 @@ would refuse them only after Helm has replaced other objects.
 {{- fail (printf "persistence.existingClaim: each node has its own claim: remove this value, and name yours data-%s-node-1 and so on" $name) -}}
 {{- end -}}
 {{- if not $persistence.enabled -}}
-{{- $needVolumes := dict "cluster.replicas" $v.cluster.replicas "nodes" $v.nodes "persistence.existingClaim" $persistence.existingClaim
+{{- if $v.cluster.replicas -}}
+{{- fail "cluster.replicas needs a persistent volume for each pod, or one rollout could end the quorum permanently: set persistence.enabled, and keep the volumes small with bucket.local" -}}
+{{- end -}}
+{{- $needVolumes := dict "nodes" $v.nodes "persistence.existingClaim" $persistence.existingClaim
   "backup.enabled" $v.backup.enabled "maintenance.command" ($v.maintenance).command -}}
 {{- range $path, $value := $needVolumes -}}
 {{- if $value -}}{{- fail (printf "%s needs a persistent volume: remove it, or persistence.enabled" $path) -}}{{- end -}}
@@ -85,10 +88,8 @@ would refuse them only after Helm has replaced other objects.
 {{- end -}}
 {{- /* A pod that the cluster has removed is no longer ready. */ -}}
 {{- range $i := empty $v.cluster.replicas | ternary list (untilStep $pods (int .replicas) 1) -}}
-{{- range ((lookup "v1" "Pod" $namespace (printf "%s-%d" $name $i)).status).conditions -}}
-{{- if and (eq .type "Ready") (eq .status "True") -}}
+{{- if include "registry.isReady" (list $ (printf "%s-%d" $name $i)) -}}
 {{- fail (printf "%s-%d still belongs to the cluster. Before you lower cluster.replicas, run this command, and wait until cluster status no longer lists the pod: %s exec %[1]s-0 -- elliptics-registry cluster remove %[1]s-%[2]d" $name $i $kubectl) -}}
-{{- end -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}
