@@ -72,6 +72,8 @@ service:
   type: ClusterIP
   port: 5000
   nodePort: null # for the type NodePort; default: a free one
+  externalTrafficPolicy: "" # for the types NodePort and LoadBalancer; Local preserves the addresses of clients
+  loadBalancerSourceRanges: [] # the networks that may reach a LoadBalancer, such as [10.0.0.0/8]; default: all
   onlyPod: "" # send all requests to this pod of a cluster, even if it has lost the quorum
   annotations: {}
 

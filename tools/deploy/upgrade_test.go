@@ -56,6 +56,8 @@ func TestChartRefusesUpgradesThatWouldFail(t *testing.T) {
 	for _, c := range []struct{ from, to, want string }{
 		{"", "cluster: {replicas: 3}", "cluster.replicas=1 first"},
 		{"", "config: {auth: {accounts: {}}}", "set url"},
+		{"", "service: {externalTrafficPolicy: Local}", "needs service.type"},
+		{"", "service: {type: NodePort, loadBalancerSourceRanges: [10.0.0.0/8]}", "needs service.type LoadBalancer"},
 		{"", "persistence: {enabled: false}", orphan},
 		{"persistence: {enabled: false}", "", orphan},
 		{"", "persistence: {size: 1Ti}", orphan},

@@ -112,6 +112,9 @@ var changes = map[string]change{
 	"topologySpreadConstraints":    {value: "[{topologyKey: rack}]", effect: `"topologyKey":"rack"`},
 	"url":                          {value: "https://other.example.com", effect: "host: https://other.example.com"},
 	"userID":                       {value: "1000620000", effect: "-65532"},
+
+	"service.externalTrafficPolicy":    {value: "Local", effect: "externalTrafficPolicy: Local"},
+	"service.loadBalancerSourceRanges": {value: "[10.0.0.0/8]", effect: `loadBalancerSourceRanges: ["10.0.0.0/8"]`},
 }
 
 // schemaPaths returns the path of every value in the schema.

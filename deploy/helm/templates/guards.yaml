@@ -59,8 +59,14 @@ would refuse them only after Helm has replaced other objects.
 {{- fail (printf "service.onlyPod: name a pod of a cluster, such as %s-0" $name) -}}
 {{- end -}}
 {{- end -}}
-{{- if and $v.service.nodePort (eq ($v.service.type | default "ClusterIP") "ClusterIP") -}}
-{{- fail "service.nodePort needs service.type NodePort or LoadBalancer" -}}
+{{- $serviceType := $v.service.type | default "ClusterIP" -}}
+{{- range $key, $value := pick $v.service "nodePort" "externalTrafficPolicy" -}}
+{{- if and $value (eq $serviceType "ClusterIP") -}}
+{{- fail (printf "service.%s needs service.type NodePort or LoadBalancer" $key) -}}
+{{- end -}}
+{{- end -}}
+{{- if and $v.service.loadBalancerSourceRanges (ne $serviceType "LoadBalancer") -}}
+{{- fail "service.loadBalancerSourceRanges needs service.type LoadBalancer" -}}
 {{- end -}}
 
 {{- if and (not $v.cluster.replicas) (not $v.nodes) (lookup "v1" "Service" $namespace (printf "%s-cluster" $name)) -}}

@@ -24,6 +24,12 @@ metadata:
   {{- end }}
 spec:
   type: {{ .Values.service.type }}
+  {{- with .Values.service.externalTrafficPolicy }}
+  externalTrafficPolicy: {{ . }}
+  {{- end }}
+  {{- with .Values.service.loadBalancerSourceRanges }}
+  loadBalancerSourceRanges: {{ toJson . }}
+  {{- end }}
   {{- $selector := include "registry.selector" (list . "registry") | fromYaml }}
   {{- with .Values.service.onlyPod }}
   {{- $_ := set $selector "statefulset.kubernetes.io/pod-name" . }}
