@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // The pods trust the test's issuer through a ConfigMap.
@@ -49,6 +51,9 @@ func TestGuide(t *testing.T) {
 	l := install(s, "backup: {enabled: true}")
 
 	l.pullWithKubelet()
+	l.requireRefused(upgrade+"--set config.auth.htpasswd.realm=a,config.auth.htpasswd.path=/etc/elliptics-registry/htpasswd", "auth.htpasswd.path")
+	l.follow("account values", "apply")
+	colleague := l.invite("registry")
 	l.during("restart of a single server", func() {
 		l.follow("sign-on secret", "sign-on values", "apply")
 	})
@@ -83,6 +88,7 @@ func TestGuide(t *testing.T) {
 		l.follow("sign-on secret", "apply")
 		l.awaitInSync("registry", 3)
 	})
+	require.NoError(l, colleague.pull(l.images[0]), "the account is recovered too")
 	l.unnoticed("shrinking to one pod", func() {
 		l.follow("shrink")
 		l.awaitInSync("registry", 1)
@@ -108,6 +114,17 @@ func TestRenderedManifests(t *testing.T) {
 		l.await("kubectl get jobs | grep 'check-config.*Complete'")
 	})
 	l.requireRefused("helm template registry deploy/helm -f values.yaml --dry-run=server --take-ownership --set cluster.replicas=0", "is a cluster")
+}
+
+// A plain rendering, as by Argo CD, takes over a single server without a restart.
+func TestMoveToGitOps(t *testing.T) {
+	l := install(newShell(t), "service: {externalTrafficPolicy: Local}")
+	const revision = "kubectl get statefulset registry -o jsonpath='{.metadata.generation}'"
+	before := l.run(revision)
+	l.set("auth: {existingSecret: registry-users}")
+	l.run("helm template registry deploy/helm -f values.yaml | kubectl apply -f -")
+	require.Equal(l, before, l.run(revision), "the StatefulSet has changed")
+	l.requireAllImages("the move to GitOps")
 }
 
 func TestWithoutVolume(t *testing.T) {
@@ -141,7 +158,30 @@ func TestUpgrade(t *testing.T) {
 		l.awaitInSync(name, 3)
 	})
 	l.unnoticed("drain of each pod after the upgrade", func() { l.drain(name) })
+	l.unnoticed("turning on accounts", func() {
+		l.set("config: {auth: {accounts: {}}}")
+		l.run(upgrade + "--wait")
+	})
+	l.invite(name)
 	l.requireAllImages("the upgrade")
+}
+
+// invite creates an account as the chart's administrator, and checks that the chart's rules apply.
+func (l *load) invite(name string) client {
+	anonymous := registrytest.New(l, "http://"+registryHost).Via(httpClient)
+	admin := anonymous.As("admin", l.run(strings.Replace(adminPassword, "registry", name, 1)))
+	l.eventually(l.pullNewest)
+	invited := admin.PostJSON(http.StatusCreated, "/ui/accounts/invite", `{"name": "bob"}`)
+	link := registrytest.Decode[struct{ URL string }](l, invited.Content).URL
+	bob := client{"bob", "a long s3cr3t of his own", "app"}
+	anonymous.PostJSON(http.StatusOK, "/ui/invitation", fmt.Sprintf(`{"code": %q, "password": %q}`, link, bob.password))
+
+	_, err := bob.push("invited", []byte("invited"))
+	require.NoError(l, err)
+	var refusal *statusError
+	require.ErrorAs(l, bob.do(http.MethodDelete, "/v2/app/manifests/invited"), &refusal)
+	require.Equal(l, http.StatusForbidden, refusal.status)
+	return bob
 }
 
 // awaitInSync waits until the cluster has exactly this many members, and each is an up-to-date
@@ -274,7 +314,7 @@ func (l *load) changeVolumes() {
 func (l *load) loseQuorum() {
 	admin := client{"admin", l.run(adminPassword), "app"}
 	l.run("kubectl delete pvc/data-registry-{1,2} pod/registry-{1,2}; kubectl wait pod/registry-0 --for condition=Ready=false --timeout 1m")
-	l.follow("survivor")
+	require.Contains(l, l.follow("survivor"), "registry-0 was not ready")
 	byDigest := l.images[0]
 	byDigest.tag = byDigest.manifest
 	l.eventually(func() error { return admin.pull(byDigest) })
