@@ -40,6 +40,20 @@ jobs:
         env:
           TARGET: ${{ matrix.target }}
 
+  # Users build from source, usually with the newest Go.
+  newest-go:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
+        with:
+          go-version: stable
+          check-latest: true
+      - run: make build test
+
   # The only test that contacts public registries. It waits for over an hour, until their tokens have expired.
   upstreams:
     runs-on: ubuntu-24.04

@@ -25,11 +25,11 @@ import (
 )
 
 // protocols returns the HTTP versions to serve.
-func protocols(c *config.Config) *http.Protocols {
+func protocols(c *config.Config, hasTLS bool) *http.Protocols {
 	p := new(http.Protocols)
 	p.SetHTTP1(true)
 	p.SetHTTP2(!c.HTTP.HTTP2.Disabled)
-	p.SetUnencryptedHTTP2(c.HTTP.H2C.Enabled)
+	p.SetUnencryptedHTTP2(c.HTTP.H2C.Enabled && !hasTLS)
 	return p
 }
 
@@ -114,7 +114,7 @@ func (s *Server) listen(onBadCertificate func()) error {
 	s.http = &http.Server{
 		Handler:           s.starting.Handler(func() http.Handler { return s.handler }),
 		ConnContext:       s.attachScheduler,
-		Protocols:         protocols(s.config),
+		Protocols:         protocols(s.config, s.tls != nil),
 		ReadHeaderTimeout: headerTimeout,
 		MaxHeaderBytes:    api.MaxHeaderBytes,
 		IdleTimeout:       idleTimeout,

@@ -122,8 +122,12 @@ func TestWorkflowsUseLatestGoPatch(t *testing.T) {
 					continue
 				}
 				found = true
-				if step.With["go-version"] != version || step.With["check-latest"] != true {
-					t.Errorf("%s: job %s needs go-version: %q and check-latest: true", file, name, version)
+				want := version
+				if name == "newest-go" {
+					want = "stable"
+				}
+				if step.With["go-version"] != want || step.With["check-latest"] != true {
+					t.Errorf("%s: job %s needs go-version: %q and check-latest: true", file, name, want)
 				}
 			}
 		}

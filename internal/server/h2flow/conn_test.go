@@ -7,7 +7,9 @@ import (
 	"math/rand/v2"
 	"net"
 	"slices"
+	"strings"
 	"testing"
+	"testing/iotest"
 	"testing/synctest"
 	"time"
 
@@ -148,5 +150,20 @@ func TestPauseEnds(t *testing.T) {
 				require.EqualValues(t, 2*len(data), <-read)
 			})
 		})
+	}
+}
+
+// Only the frames after a complete preface are counted, however the input is split.
+func TestPreface(t *testing.T) {
+	const size = 100
+	data := string(frame(typeData, 1, make([]byte, size)))
+	for start, want := range map[string]int{clientPreface: size, "PUT / HTTP/1.1\r\n\r\n": 0, clientPreface[:20]: 0} {
+		for _, split := range []func(io.Reader) io.Reader{iotest.OneByteReader, iotest.HalfReader, iotest.DataErrReader} {
+			b := &budget{limit: window}
+			read, err := io.ReadAll(newPrefaceConn(&script{in: split(strings.NewReader(start + data))}, b))
+			require.NoError(t, err)
+			require.Equal(t, start+data, string(read))
+			require.EqualValues(t, want, b.used.Load(), start)
+		}
 	}
 }

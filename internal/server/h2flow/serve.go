@@ -15,10 +15,8 @@ package h2flow
 import (
 	"context"
 	"crypto/tls"
-	"io"
 	"net"
 	"net/http"
-	"time"
 
 	"golang.org/x/sync/semaphore"
 
@@ -37,111 +35,103 @@ const (
 
 	// largeFrame and smallFrame are the two limits on the size of incoming frames. Large frames
 	// need less CPU time, but each connection keeps a buffer for the largest frame that it has
-	// read. At most largeFrameConnections connections therefore get the large limit.
+	// read. At most largeFrameConnections TLS connections therefore get the large limit.
 	largeFrame            = 256 << 10
 	smallFrame            = 16 << 10
 	largeFrameConnections = 64
 
-	clientPreface  = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
-	prefaceTimeout = 10 * time.Second
+	// protocolTLS is the name of HTTP/2 in a TLS handshake.
+	protocolTLS = "h2"
 )
 
-// These are the keys in http.Server.TLSNextProto for HTTP/2 with TLS and without TLS.
-const (
-	protocolTLS   = "h2"
-	protocolPlain = "unencrypted_http2"
-)
-
-type protocolHandler = func(*http.Server, *tls.Conn, http.Handler)
-
-// Serve is like server.Serve, but gives HTTP/2 connections large windows with bounded memory. It
-// sets server.BaseContext.
+// Serve is like server.Serve, but gives HTTP/2 connections large windows with bounded memory.
+// server.Protocols must be set, and may allow unencrypted HTTP/2 only if the listener has no TLS.
+// Serve sets server.HTTP2 or server.TLSNextProto.
 func Serve(server *http.Server, listener net.Listener) error {
 	return serve(server, listener, &budget{limit: memory.Scale(bufferLimit)})
 }
 
 func serve(server *http.Server, listener net.Listener, buffers *budget) error {
-	// Wrap net/http's HTTP/2 handlers from within BaseContext. That is the right moment, because
-	// http.Server.Serve calls BaseContext after it has installed these handlers, and before it
-	// accepts the first connection. If the handlers are missing, connections keep the default
-	// flow-control window.
-	server.BaseContext = func(net.Listener) context.Context {
-		if next := server.TLSNextProto[protocolPlain]; next != nil {
-			h := &handler{next: next, buffers: buffers, largeFrames: semaphore.NewWeighted(largeFrameConnections)}
-			server.TLSNextProto[protocolTLS], server.TLSNextProto[protocolPlain] = h.serveTLS, h.servePlain
-		}
-		return context.Background()
+	if server.Protocols.UnencryptedHTTP2() {
+		server.HTTP2 = settings(smallFrame)
+		return server.Serve(plainListener{listener, buffers})
+	}
+	shutdown, beginShutdown := context.WithCancel(context.Background())
+	server.RegisterOnShutdown(beginShutdown)
+	largeFrames := semaphore.NewWeighted(largeFrameConnections)
+	server.TLSNextProto = map[string]func(*http.Server, *tls.Conn, http.Handler){
+		protocolTLS: func(_ *http.Server, c *tls.Conn, requests http.Handler) {
+			frameSize := smallFrame
+			if largeFrames.TryAcquire(1) {
+				defer largeFrames.Release(1)
+				frameSize = largeFrame
+			}
+			serveConn(shutdown, innerServer(server, requests, frameSize), newPrefaceConn(c, buffers))
+		},
 	}
 	return server.Serve(listener)
 }
 
-// handler wraps each HTTP/2 connection to track its buffered bytes, and passes it on to net/http.
-// Even a TLS connection goes to net/http's handler for unencrypted HTTP/2, because only that
-// handler accepts a wrapped connection.
-type handler struct {
-	next        protocolHandler
-	buffers     *budget
-	largeFrames *semaphore.Weighted
-}
-
-// carrier wraps a net.Conn so that it can be passed inside the *tls.Conn parameter of a
-// protocolHandler. The handler unwraps it by calling UnencryptedNetConn. net/http uses the same
-// technique to pass unencrypted connections to golang.org/x/net/http2.
-type carrier struct{ net.Conn }
-
-func (c carrier) UnencryptedNetConn() net.Conn { return c.Conn }
-
-func (h *handler) servePlain(server *http.Server, c *tls.Conn, requests http.Handler) {
-	plain, ok := c.NetConn().(interface{ UnencryptedNetConn() net.Conn })
-	if !ok {
-		h.next(server, c, requests)
-		return
+func settings(frameSize int) *http.HTTP2Config {
+	return &http.HTTP2Config{
+		MaxReceiveBufferPerConnection: window,
+		MaxReceiveBufferPerStream:     window,
+		MaxReadFrameSize:              frameSize,
 	}
-	h.serveFrames(server, newConn(plain.UnencryptedNetConn(), h.buffers), requests)
 }
 
-func (h *handler) serveTLS(server *http.Server, c *tls.Conn, requests http.Handler) {
-	// Read the HTTP/2 client preface here, because the next handler expects that it has already
-	// been read.
-	var preface [len(clientPreface)]byte
-	_ = c.SetReadDeadline(time.Now().Add(prefaceTimeout))
-	if _, err := io.ReadFull(c, preface[:]); err != nil || string(preface[:]) != clientPreface {
-		return // net/http closes the connection
+// innerServer returns a server for the plaintext of one TLS connection. The outer server cannot
+// serve it, because Go 1.26 accepts a wrapped connection only for unencrypted HTTP/2. The handler
+// that TLSNextProto provides restores Request.TLS.
+func innerServer(outer *http.Server, requests http.Handler, frameSize int) *http.Server {
+	protocols := new(http.Protocols)
+	protocols.SetUnencryptedHTTP2(true)
+	return &http.Server{
+		Handler:           requests,
+		Protocols:         protocols,
+		HTTP2:             settings(frameSize),
+		ReadTimeout:       outer.ReadTimeout,
+		ReadHeaderTimeout: outer.ReadHeaderTimeout,
+		WriteTimeout:      outer.WriteTimeout,
+		IdleTimeout:       outer.IdleTimeout,
+		MaxHeaderBytes:    outer.MaxHeaderBytes,
+		ConnContext:       outer.ConnContext,
+		ErrorLog:          outer.ErrorLog,
 	}
-	_ = c.SetReadDeadline(time.Time{})
-	h.serveFrames(server, tlsConn{newConn(c, h.buffers), c.ConnectionState()}, requests)
 }
 
-// tlsConn is a conn that also reports its TLS state, including any client certificates. net/http
-// uses that state to fill http.Request.TLS.
-type tlsConn struct {
-	*conn
-	state tls.ConnectionState
-}
-
-func (c tlsConn) ConnectionState() tls.ConnectionState { return c.state }
-
-func (h *handler) serveFrames(server *http.Server, c net.Conn, requests http.Handler) {
-	defer c.Close()
-	frame := smallFrame
-	if h.largeFrames.TryAcquire(1) {
-		defer h.largeFrames.Release(1)
-		frame = largeFrame
+// serveConn serves one connection until it is closed. When shutdown ends, the server closes the
+// connection gracefully.
+func serveConn(shutdown context.Context, server *http.Server, c net.Conn) {
+	open, markClosed := context.WithCancel(context.Background())
+	defer markClosed()
+	server.ConnState = func(_ net.Conn, state http.ConnState) {
+		if state == http.StateClosed {
+			markClosed()
+		}
 	}
-	// net/http has no per-connection settings, but its handler reads the settings from the
-	// http.Server that is passed to it. So pass a separate http.Server for this connection.
-	h.next(&http.Server{
-		ReadTimeout:       server.ReadTimeout,
-		ReadHeaderTimeout: server.ReadHeaderTimeout,
-		WriteTimeout:      server.WriteTimeout,
-		IdleTimeout:       server.IdleTimeout,
-		MaxHeaderBytes:    server.MaxHeaderBytes,
-		ConnState:         server.ConnState,
-		ErrorLog:          server.ErrorLog,
-		HTTP2: &http.HTTP2Config{
-			MaxReceiveBufferPerConnection: window,
-			MaxReceiveBufferPerStream:     window,
-			MaxReadFrameSize:              frame,
-		},
-	}, tls.Client(carrier{c}, nil), requests)
+	_ = server.Serve(&singleListener{conn: c}) // The connection outlives the listener.
+	select {
+	case <-open.Done():
+	case <-shutdown.Done():
+		_ = server.Shutdown(open) // It fails only if the connection is already closed.
+	}
 }
+
+// singleListener yields one connection, and is then closed.
+type singleListener struct {
+	conn       net.Conn
+	isAccepted bool
+}
+
+func (l *singleListener) Accept() (net.Conn, error) {
+	if l.isAccepted {
+		return nil, net.ErrClosed
+	}
+	l.isAccepted = true
+	return l.conn, nil
+}
+
+func (l *singleListener) Addr() net.Addr { return l.conn.LocalAddr() }
+
+func (l *singleListener) Close() error { return nil }

@@ -152,8 +152,9 @@ func TestDiscardedBodyIsReleased(t *testing.T) {
 func TestTLSStateAndShutdown(t *testing.T) {
 	forEachProtocol(t, func(t *testing.T, start func(*budget, http.HandlerFunc) testServer) {
 		shuttingDown, stopped := make(chan struct{}), make(chan error)
+		servers := make(chan *http.Server, 1)
 		s := start(&budget{}, func(w http.ResponseWriter, r *http.Request) {
-			server := r.Context().Value(http.ServerContextKey).(*http.Server)
+			server := <-servers
 			server.RegisterOnShutdown(func() { close(shuttingDown) })
 			go func() {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -163,6 +164,7 @@ func TestTLSStateAndShutdown(t *testing.T) {
 			<-shuttingDown
 			fmt.Fprint(w, r.Proto, " ", r.TLS != nil && r.TLS.HandshakeComplete)
 		})
+		servers <- s.Server
 		answer, err := s.post(nil)
 		require.NoError(t, err)
 		require.Equal(t, fmt.Sprint("HTTP/2.0 ", s.tls != nil), answer)
