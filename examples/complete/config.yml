@@ -10,6 +10,7 @@ log:
   reportcaller: false     # add the source line to each message
   accesslog:
     disabled: false       # true: no access log
+    #proxyheaders: false  # ignored; see http.trustedproxies
   #audit: /var/log/elliptics-registry/audit.log   # who changed what, and what was denied; or stdout
   hooks: []               # mail is not supported: see deploy/monitoring for alerts
   #- type: mail
@@ -148,6 +149,7 @@ validation:
     indexes:
       platforms: all      # platforms whose manifests must exist when an index is pushed: all, none, list
       #platformlist: [{os: linux, architecture: amd64}]
+      #validateemptyplatform: true   # ignored; entries without a platform are always checked
 
 metrics:
   repositories: 20        # number of most used repositories with separate metrics, 0 to 1000
@@ -230,6 +232,7 @@ notifications:
   #  backoff: 1s
   #  ignore: {mediatypes: [application/octet-stream], actions: [pull], untagged: false}
   #  ignoredmediatypes: []    # an older name
+  #  propagatebaggage: false  # ignored
 
 health:
   storagedriver: {enabled: true, interval: 10s, threshold: 3}
@@ -249,6 +252,8 @@ health:
 #  followdeletions: false
 #  exec: {command: docker-credential-helper, lifetime: 24h}
 #  cachewritetimeout: 5m  # ignored
+#  rangepassthrough: false  # ignored
+#  trustedrealms: []      # ignored
 #mirror:                  # mirror other registries, alongside this registry's own images
 #  images: [docker.io/library/alpine:3]    # fetched in advance
 #  platforms: [linux/amd64, linux/arm64]   # platforms to fetch in advance; default: all

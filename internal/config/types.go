@@ -48,7 +48,10 @@ type Log struct {
 	Formatter    string `is:"text|json|logstash"`
 	Fields       map[string]any
 	ReportCaller bool
-	AccessLog    struct{ Disabled bool }
+	AccessLog    struct {
+		Disabled     bool
+		ProxyHeaders Ignored `json:"-"`
+	}
 	// Audit is the file of the audit log, or "stdout".
 	Audit string `is:"path"`
 	Hooks Ignored
@@ -208,6 +211,7 @@ type Endpoint struct {
 	Timeout           time.Duration
 	Threshold         int
 	Backoff           time.Duration
+	PropagateBaggage  Ignored  `json:"-"`
 	IgnoredMediaTypes []string `is:"words"` // an older name of ignore.mediatypes
 	Ignore            struct {
 		MediaTypes []string `is:"words"`
@@ -260,6 +264,8 @@ type Proxy struct {
 	// forever.
 	TTL               *time.Duration
 	CacheWriteTimeout Ignored
+	RangePassthrough  Ignored `json:"-"`
+	TrustedRealms     Ignored `json:"-"`
 	// Aliases lists other host names of the upstream registry. Clients such as containerd name the
 	// upstream in the query parameter "ns", and may use any of these names there.
 	Aliases []string `is:"words"`
@@ -336,8 +342,9 @@ type Validation struct {
 			Deny  []string `is:"regexp"`
 		}
 		Indexes struct {
-			Platforms    string `is:"all|none|list"`
-			PlatformList []struct{ Architecture, OS string }
+			Platforms             string `is:"all|none|list"`
+			PlatformList          []struct{ Architecture, OS string }
+			ValidateEmptyPlatform Ignored `json:"-"`
 		}
 	}
 }
