@@ -322,3 +322,50 @@ func TestEmptyClusterOnUsedBucket(t *testing.T) {
 	require.NoError(t, site.start())
 	site.requireImage("shop/app:1.0", app, "the app")
 }
+
+func TestRecoveryAfterCrashIsReported(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	fake := s3test.NewServer(t)
+	old := newBucketSite(t, fake)
+	old.serve().image("shop/app", "1.0", "anna", "the app", nil)
+	old.run(0, "bucket sync")
+	fake.Refuse(http.StatusForbidden, "AccessDenied") // The bucket sees no orderly stop.
+	old.stop()
+	fake.Intercept(nil)
+
+	site := newRecoveringSite(t, fake)
+	site.serve()
+	var status bucket.Status
+	site.json(0, "bucket sync", &status)
+	notice := problemtest.Registry{URL: site.base}.Await(t, "recovery-after-crash")
+	require.Contains(t, notice.Cause, status.Recovery.Taken.UTC().Format(time.RFC3339))
+	site.stop()
+
+	next := newRecoveringSite(t, fake)
+	next.serve()
+	next.run(0, "bucket sync")
+	require.NotContains(t, fmt.Sprint(problemtest.Registry{URL: next.base}.Status(t)), notice.Code)
+}
+
+func TestArchivedBackupIsReported(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	fake := s3test.NewServer(t)
+	site := newBucketSite(t, fake)
+	layer := strings.Repeat("large", 1<<16)
+	site.serve().image("shop/app", "1.0", "anna", layer, nil)
+	site.run(0, "bucket sync")
+	fake.Intercept(func(w http.ResponseWriter, r *http.Request) bool {
+		if !isBlobRequest(r, http.MethodGet) {
+			return false
+		}
+		http.Error(w, "<Error><Code>InvalidObjectState</Code></Error>", http.StatusForbidden)
+		return true
+	})
+	problemtest.Registry{URL: site.base}.Rehearse(t, "backup-archived", func(problem.Problem) {
+		site.run(0, "bucket sync")
+		fake.Intercept(nil)
+	})
+	require.Len(t, blobObjects(t, fake.Client(t), layer), 1, "the layer is not uploaded again")
+}

@@ -103,8 +103,9 @@ func (d *slowDisk) Remove(ctx context.Context, group uint32, key string) error {
 // the simulated bucket is not safe for concurrent use.
 type slowClient struct {
 	s3.Client
-	failing string // requests for keys with this prefix fail after half a second
-	mu      sync.Mutex
+	failing    string // requests for keys with this prefix fail after half a second
+	isArchived bool   // blobs cannot be read
+	mu         sync.Mutex
 }
 
 func (c *slowClient) check(key string) error {
@@ -128,8 +129,13 @@ func (c *slowClient) Get(ctx context.Context, key string, offset, length int64) 
 	if err := c.check(key); err != nil {
 		return nil, 0, err
 	}
-	if err := sleep.For(ctx, time.Second); err != nil {
-		return nil, 0, err
+	if c.isArchived && strings.HasPrefix(key, "blobs/") {
+		return nil, 0, s3.ErrArchived
+	}
+	if isProbe := length == 1; !isProbe {
+		if err := sleep.For(ctx, time.Second); err != nil {
+			return nil, 0, err
+		}
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -190,5 +196,21 @@ func TestFailedDownloadDoesNotInterruptOtherReloads(t *testing.T) {
 		after, stranded := b.count()
 		require.GreaterOrEqual(t, before-after, b.objects.Parallel-1)
 		require.Zero(t, stranded)
+	})
+}
+
+func TestUnreadableObjectsKeepLayersOnDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBacklog(t)
+		p := b.start(8)
+		b.client.isArchived = true
+		require.ErrorIs(t, p.Evict(t.Context()), s3.ErrArchived)
+		evicted, _ := b.count()
+		require.Zero(t, evicted)
+
+		b.client.isArchived = false
+		require.NoError(t, p.Evict(t.Context()))
+		evicted, _ = b.count()
+		require.Equal(t, len(b.layers)-8, evicted)
 	})
 }

@@ -22,7 +22,11 @@ var (
 	registryOutdated   = problem.Define("registry-outdated", problem.Critical)
 	blobsReturning     = problem.Define("recovery-blobs-returning", problem.Warning)
 	recoveryIncomplete = problem.Define("recovery-incomplete", problem.Warning)
+	recoveryLossy      = problem.Define("recovery-after-crash", problem.Notice)
 )
+
+// lossNoticePeriod is how long a recovery that may have lost changes is reported.
+const lossNoticePeriod = 7 * 24 * time.Hour
 
 // maxCopyLag is how far a backup may lag behind, while it is still copying, before the lag is
 // reported as a problem.
@@ -163,7 +167,8 @@ func describeDifferences(s Status) string {
 }
 
 // RecoveryProblems reports what is still missing after the registry was restored from the bucket:
-// blobs that have not been copied back to the disk yet, and images that could not be restored.
+// blobs that have not been copied back to the disk yet, changes that may be lost, and images that
+// could not be restored.
 func (b *Backup) RecoveryProblems(ctx context.Context) (problems []problem.Problem, err error) {
 	status := b.Status()
 	if n := status.ReturningBlobs; n > 0 {
@@ -174,6 +179,11 @@ func (b *Backup) RecoveryProblems(ctx context.Context) (problems []problem.Probl
 	r := status.Recovery
 	if r == nil {
 		return problems, nil
+	}
+	if r.Unclean && b.store.Now().Sub(r.Time) < lossNoticePeriod {
+		problems = append(problems, recoveryLossy.New(
+			"The registry has recovered from the bucket after a crash, so any change after "+r.Taken.UTC().Format(time.RFC3339)+" is lost.",
+			"Repeat the pushes, deletions, and revocations since that time. This notice ends after a week.").Dismissible(r.Snapshot.String()))
 	}
 	for _, p := range r.Problems {
 		replaced, err := IsPushedAgain(ctx, b.store, p, r.Time)

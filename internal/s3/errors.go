@@ -13,18 +13,24 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
+const codeArchived = "InvalidObjectState"
+
 // requestError is the error of a failed request. Its text is one line that says what failed and how
 // to fix it.
 type requestError struct {
 	text      string
 	notFound  bool
 	throttled bool
+	archived  bool
 }
 
 func (e *requestError) Error() string { return e.text }
 
 func (e *requestError) Is(target error) bool {
-	return target == ErrNotFound && e.notFound || target == ErrUnavailable && !e.notFound
+	if e.notFound {
+		return target == ErrNotFound
+	}
+	return target == ErrUnavailable || (e.archived && target == ErrArchived)
 }
 
 // explain converts an error from minio-go to a requestError. The argument permission is the IAM
@@ -51,7 +57,11 @@ func (c *client) explain(ctx context.Context, permission, key string, err error)
 	if response.StatusCode == 0 {
 		return &requestError{text: c.explainNetwork(err)}
 	}
-	return &requestError{text: c.explainResponse(permission, &response), throttled: isThrottling(&response)}
+	return &requestError{
+		text:      c.explainResponse(permission, &response),
+		throttled: isThrottling(&response),
+		archived:  response.Code == codeArchived,
+	}
 }
 
 func (c *client) explainNetwork(err error) string {
@@ -101,7 +111,7 @@ func (c *client) explainResponse(permission string, r *minio.ErrorResponse) stri
 			return fmt.Sprintf("%s is in the region %q; set bucket.region or AWS_REGION to that region", c, excerpt(r.Region))
 		}
 		return fmt.Sprintf("%s is in another region (%s); correct bucket.region or AWS_REGION", c, excerpt(r.Message))
-	case r.Code == "InvalidObjectState":
+	case r.Code == codeArchived:
 		return fmt.Sprintf("an object in %s is archived; move it back to a storage class that can be read at once, and remove the lifecycle rule", c)
 	case r.StatusCode == http.StatusForbidden:
 		return c.explainDenial(permission, excerpt(r.Message))

@@ -66,6 +66,9 @@ var (
 	// ErrUnavailable matches every other failure of a request, such as a timeout, a missing
 	// permission, or a missing bucket. Such a failure says nothing about the object.
 	ErrUnavailable = errors.New("the bucket is unavailable")
+	// ErrArchived means that an object is in a storage class that cannot be read at once. Such an
+	// error matches ErrUnavailable too.
+	ErrArchived = errors.New("the object is archived")
 )
 
 // Read returns the content of an object. It fails if the object has more than limit bytes.
@@ -81,4 +84,16 @@ func Read(ctx context.Context, c Client, key string, limit int64) ([]byte, error
 	content := make([]byte, size)
 	_, err = io.ReadFull(r, content)
 	return content, err
+}
+
+// Probe reads the first byte of an object that is not empty. A listing does not prove that an object
+// can be read, because it may be archived, or its encryption key may be disabled.
+func Probe(ctx context.Context, c Client, key string) error {
+	r, _, err := OpenRange(ctx, c, key, 0, 1)
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	_, err = io.Copy(io.Discard, r)
+	return err
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/resident"
+	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -307,7 +308,8 @@ func (e *Evictor) currentCondemnations(ctx context.Context) (map[string]bool, er
 }
 
 // findObject returns the ID of a usable object for a blob of the given size in bytes. If there is
-// none, it returns "", and makes the backup upload the blob again.
+// none, it returns "", and makes the backup upload the blob again. It fails if the object cannot
+// be read.
 func (e *Evictor) findObject(ctx context.Context, d digest.Digest, size int64, condemned map[string]bool) (object string, err error) {
 	object, err = usableObject(ctx, e.bucket, d, size, condemned)
 	if err != nil {
@@ -321,5 +323,5 @@ func (e *Evictor) findObject(ctx context.Context, d digest.Digest, size int64, c
 		}
 		return "", err
 	}
-	return object, nil
+	return object, s3.Probe(ctx, e.bucket, layout.BlobKey(d, object))
 }
