@@ -132,7 +132,7 @@ func TestGoLiveWithREADME(t *testing.T) {
 	readme := filetest.Read(t, "../README.md")
 	install := regexp.MustCompile(`(?m)^\$ sudo (install .*)`).FindStringSubmatch(readme)
 	h.run("sh", "-ec", "cd /home/ann; "+install[1])
-	section := regexp.MustCompile("(?s)## Go live.*?`sudo (.*?)`.*?```console\n(.*?)\n```").FindStringSubmatch(readme)
+	section := regexp.MustCompile("(?s)## Go live.*?```console\n\\$ sudo (.*?)\n(.*?)\n```").FindStringSubmatch(readme)
 	commands, _ := splitTranscript(section[2])
 	lines := strings.Split(commands, "\n")
 	require.Len(t, lines, 3)

@@ -25,9 +25,12 @@ the result, and "import" restores it. REPOSITORY arguments select those reposito
 the ones nested below them; the default is all.
 
 The export holds the images as they were at its start, even if clients push and delete
-meanwhile. It includes untagged manifests, referrers, tag histories, the digests of
-immutable tags, and the hashes of tokens. Layers that are only in the bucket are
-downloaded, so the export fails if the bucket is unavailable.
+meanwhile. It includes untagged manifests, referrers, tag histories, and the digests of
+immutable tags. Layers that are only in the bucket are downloaded, so the export fails if
+the bucket is unavailable.
+
+An export of the whole registry also contains the password hashes of accounts, and the
+hashes of tokens. Select repositories if you hand the export to others.
 
 For backups, use --snapshot. Each run then creates a dated export: a new directory in
 DESTINATION, in which unchanged blobs are hard links to the previous one. Only new blobs
