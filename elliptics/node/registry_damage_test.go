@@ -23,6 +23,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
@@ -178,6 +179,10 @@ func TestRecoveredSectorIsUsedAgain(t *testing.T) {
 		time.Sleep(time.Minute)
 		require.NoError(t, s.pull())
 		s.requireAffected()
+		if len(s.content) > format.InlineLimit {
+			s.disk.to.Store(s.disk.from.Load() + 1)
+			require.NoError(t, s.pull(), "the layer has left the sector")
+		}
 	})
 }
 

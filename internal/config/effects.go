@@ -66,6 +66,7 @@ func (d *decoder) checkEffects(c *Config) {
 		// Only warn, because the --cluster flag can still make this registry a cluster member.
 		d.warn(prefix+"stalereads", "no effect without "+prefix+"cluster or --cluster")
 	}
+	d.noEffect(d.storage.SkipsVerification && len(d.storage.Cluster) > 0, "in a cluster, whose members always verify their disks", prefix, "verify")
 	if d.isSet(prefix + "maxthreads") {
 		d.unsupported = append(d.unsupported, prefix+"maxthreads")
 	}

@@ -135,9 +135,22 @@ func (s *Store) liftQuarantine(ctx context.Context, rec *format.Record) {
 	if _, err := io.Copy(verifier, content); err != nil || !verifier.Verified() {
 		return
 	}
-	live := *rec
-	live.State = format.StateLive
-	if err := s.records.Replace(kv.UseReserve(ctx), &live, rec); err == nil {
+	if s.serveAgain(ctx, o, rec) == nil {
 		s.Logger().Warn("quarantined content is readable again; check the disk", "path", rec.Name)
 	}
+}
+
+// serveAgain prefers to copy a blob, because its sectors may fail again, and because damage just
+// outside its content would make every scrub quarantine it.
+func (s *Store) serveAgain(ctx context.Context, o db.Object, rec *format.Record) error {
+	if o.Repository == "" {
+		content := s.records.Reader(ctx, rec, 0, -1)
+		defer content.Close()
+		if s.Heal(ctx, o.Digest, rec, content) == nil {
+			return nil
+		}
+	}
+	live := *rec
+	live.State = format.StateLive
+	return s.records.Replace(kv.UseReserve(ctx), &live, rec)
 }
