@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -15,8 +14,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 )
 
-var errNoBucketSection = errors.New("this command has no bucket; give it a --config with the registry's bucket section, or set REGISTRY_BUCKET_URL")
-
 // attachBucket connects the store to the configured bucket, so that a command can read blobs that
 // were evicted from the disk. Commands that never read such blobs ignore its error, so that they
 // work without bucket credentials.
@@ -26,7 +23,7 @@ func attachBucket(settings *config.Settings, store *images.Store) (fsck.Bucket, 
 		return nil, err
 	}
 	if b == nil {
-		return nil, errNoBucketSection
+		return nil, fsck.ErrNoBucket
 	}
 	inspector := evict.Inspect(store, b)
 	if settings.Config.Bucket.Local > 0 {

@@ -38,6 +38,8 @@ func Reason(err error) string {
 	case ok:
 	case errors.Is(err, quorum.ErrGroupUnavailable):
 		return "a group does not answer, and this needs all of them"
+	case kv.IsDamage(err):
+		return `stored data that this request needs is damaged; the command "status" has the remedy`
 	default:
 		return ""
 	}

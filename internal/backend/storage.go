@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -18,6 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/local"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine/nodelink"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -199,7 +201,19 @@ func (s *Storage) options() store.Options {
 	return store.Options{
 		ChunkSize: p.ChunkSize, TrashGrace: p.TrashGrace, ReadOrder: p.ReadOrder(), Logger: s.logger,
 		WriteMemory: s.Parameters.WriteMemory, ReadMemory: s.Parameters.ReadMemory, Tasks: s.tasks,
+		LastLoss: s.lossOfOnlyReplica,
 	}
+}
+
+// lossOfOnlyReplica is like LastLoss, but is zero if other replicas have the records. It also works
+// in a command beside a running registry.
+func (s *Storage) lossOfOnlyReplica() time.Time {
+	p := s.Parameters
+	ids := p.WithDefaults().Groups
+	if p.Embedded == "" || len(ids) != 1 || len(p.Cluster) > 0 {
+		return time.Time{}
+	}
+	return engine.LossTime(filepath.Join(p.Embedded, fmt.Sprint("group-", ids[0])))
 }
 
 // connectTimeout limits how long a starting registry waits for its storage.

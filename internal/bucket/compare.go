@@ -15,6 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
 const (
@@ -140,6 +141,7 @@ func (c *comparison) isEmpty() bool {
 
 // compare finds what the registry, whose state is s, lacks of a rival.
 func (b *Backup) compare(ctx context.Context, s *state.State, rival layout.Name) *comparison {
+	ctx = store.IgnoreGaps(ctx) // Damage must not hide that the registry is behind.
 	c := &comparison{rival: rival, read: b.opt.Now()}
 	if s.IsReplacedBy(rival) {
 		c.err = b.readBothWays(ctx, c, s.Synced.Time)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"slices"
 	"time"
@@ -227,6 +228,10 @@ func (p *publisher) save(ctx context.Context) error {
 func (p *publisher) connect(ctx context.Context) error {
 	s := &p.state.Value
 	id, written, err := identify(ctx, p.bucket, s)
+	if errors.Is(err, ErrForeign) && p.state.IsDamaged() {
+		// Only the operator knows whether this is the original registry, or an outdated copy.
+		return fmt.Errorf(`the record of this registry's backup is damaged; if %s is its bucket, run "repair", and then "bucket claim --take-over"`, p.bucket)
+	}
 	if err != nil {
 		return err
 	}
@@ -356,7 +361,10 @@ func hasLostNewest(before, after *layout.History, branch string) bool {
 // hour even without a change.
 func (p *publisher) capture(ctx context.Context) error {
 	if p.contents == nil {
-		p.contents = contents.New(p.store, contents.Options{Salt: p.state.Value.ID, Need: p.uploads.need, Tokens: p.opt.Tokens, PartSize: p.catalogPart})
+		p.contents = contents.New(p.store, contents.Options{
+			Salt: p.state.Value.ID, Need: p.uploads.need, Tokens: p.opt.Tokens, PartSize: p.catalogPart,
+			Saved: state.ReadSaved(p.store, p.bucket),
+		})
 	}
 	began, scan := p.opt.Now(), p.uploads.beginScan()
 	// Some data, such as pull times, is normally read only for the first snapshot of each hour. The

@@ -10,6 +10,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // ErrUnfinished means that a restore into the store was interrupted, so that images are missing.
@@ -85,10 +86,11 @@ func holdsBackup(ctx context.Context, b *layout.Bucket) (bool, error) {
 // prefix, and then corrects it. The backup cannot simply be loaded now: the store has already
 // written records of its own, and their newer timestamps would override the records in the backup.
 func checkChangedURL(ctx context.Context, store *images.Store, b *layout.Bucket, s *state.State) error {
-	if names, _, err := store.Repositories(ctx, "", 1); err != nil || len(names) > 0 {
-		return err
+	names, _, err := store.Repositories(ctx, "", 1)
+	if err != nil || len(names) > 0 {
+		return ignore(err, kv.ErrCorrupt) // A registry with a damaged catalog is not empty.
 	}
-	_, _, err := identify(ctx, b, s)
+	_, _, err = identify(ctx, b, s)
 	switch {
 	case errors.Is(err, ErrForeign):
 		return fmt.Errorf("this registry is empty and has used %s, but %s %w; to recover that backup, start again with empty storage", s.URL, b, ErrForeign)

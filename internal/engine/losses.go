@@ -2,6 +2,7 @@ package engine
 
 import (
 	"errors"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -18,6 +19,15 @@ const lossFile = "losses"
 // LastLoss returns when an Open of this directory last found that acknowledged changes were
 // missing, or zero. A crash is not such a loss.
 func (s *DB) LastLoss() time.Time { return s.lastLoss }
+
+// LossTime is like DB.LastLoss, for a directory that any process may have open.
+func LossTime(dir string) time.Time {
+	info, err := os.Stat(filepath.Join(dir, lossFile))
+	if err != nil {
+		return time.Time{}
+	}
+	return info.ModTime()
+}
 
 // recordLosses adds s.incomplete to lossFile, and sets s.lastLoss.
 func (s *DB) recordLosses() error {

@@ -99,10 +99,14 @@ func (s *Store) isServed(ctx context.Context, repository string, d digest.Digest
 	if !db.Revivable(link) || link.Mtime.Time().Add(s.opt.Grace/2).After(s.opt.Now()) {
 		return db.Visible(link) || db.Revivable(link), nil
 	}
-	if u, err := s.db.ManifestUses(ctx, repository, d); err != nil || u.Current != "" {
+	u, err := s.db.ManifestUses(ctx, repository, d)
+	if errors.Is(err, store.ErrListDamaged) {
+		return true, nil
+	}
+	if err != nil || u.Current != "" {
 		return err == nil, err
 	}
-	backrefs, err := s.records.List(ctx, db.BlobBackrefList(d))
+	backrefs, err := s.records.SalvageList(ctx, db.BlobBackrefList(d))
 	upload, ok := backrefs.Get(repository)
 	return ok && !upload.Dropped() && s.db.MayArrive(upload.Timestamp), err
 }
@@ -317,6 +321,9 @@ func (s *Store) deleteBlob(ctx context.Context, repository string, d digest.Dige
 	}
 	if !db.Visible(rec) && !db.Revivable(rec) {
 		return fmt.Errorf("%s: %w %s", d, ErrBlobUnknown, repository)
+	}
+	if err := s.records.CheckNoLoss(ctx); err != nil {
+		return err
 	}
 	unused := func() error {
 		u, err := s.db.ManifestUses(ctx, repository, d)

@@ -101,29 +101,39 @@ func (s *Store) Block(ctx context.Context, b Block) error {
 	}
 	ctx, cancel := s.db.Detach(ctx)
 	defer cancel()
-	list, err := s.records.List(ctx, db.BlocksList)
+	list, err := s.records.SalvageList(ctx, db.BlocksList)
 	if err != nil {
 		return err
 	}
 	if list.Len() >= maxBlocks && !list.Has(b.Image) {
 		return ErrTooManyBlocks
 	}
-	e := format.Add(b.Image, s.records.Now())
+	ts := s.records.Now()
 	if _, replaces := list.Get(b.Image); !replaces && !b.Since.IsZero() {
-		e.Timestamp = min(e.Timestamp, timestampOf(b.Since))
+		ts = min(ts, timestampOf(b.Since))
 	}
-	if e.Value, err = json.Marshal(blockEntry{b.Digest, b.Reason, b.By[:min(len(b.By), 40)]}); err != nil {
+	partsErr := s.addParts(ctx, &b)
+	entries, err := b.Entries(ts)
+	if err != nil {
 		return err
 	}
+	return errors.Join(partsErr, s.records.Append(ctx, db.BlocksList, entries...))
+}
+
+// Entries returns the block's entries in db.BlocksList. It can fail with ErrReasonInvalid.
+func (b *Block) Entries(ts format.Timestamp) (_ []format.ListEntry, err error) {
+	e := format.Add(b.Image, ts)
+	if e.Value, err = json.Marshal(blockEntry{b.Digest, b.Reason, b.By[:min(len(b.By), 40)]}); err != nil {
+		return nil, err
+	}
 	if len(e.Value) > format.MaxEntryValue { // JSON escaping can make the reason exceed the size limit of a list entry
-		return fmt.Errorf("%w: it is too long, because its special characters need more space", ErrReasonInvalid)
+		return nil, fmt.Errorf("%w: it is too long, because its special characters need more space", ErrReasonInvalid)
 	}
 	entries := []format.ListEntry{e}
-	err = s.addParts(ctx, &b)
 	for _, d := range b.Parts {
-		entries = append(entries, format.Add(b.Image+partOf+string(d), e.Timestamp))
+		entries = append(entries, format.Add(b.Image+partOf+string(d), ts))
 	}
-	return errors.Join(err, s.records.Append(ctx, db.BlocksList, entries...))
+	return entries, nil
 }
 
 // partOf is the separator in the denylist entry that each child of a blocked index gets. The entry
@@ -167,7 +177,7 @@ func (s *Store) addParts(ctx context.Context, b *Block) error {
 func (s *Store) Unblock(ctx context.Context, image string) error {
 	ctx, cancel := s.db.Detach(ctx)
 	defer cancel()
-	list, err := s.records.List(ctx, db.BlocksList)
+	list, err := s.records.SalvageList(ctx, db.BlocksList)
 	if err != nil {
 		return err
 	}
@@ -184,7 +194,8 @@ func (s *Store) Unblock(ctx context.Context, image string) error {
 	return s.records.Append(ctx, db.BlocksList, entries...)
 }
 
-// Blocks returns all entries of the denylist, ordered by Block.Image.
+// Blocks returns all entries of the denylist, ordered by Block.Image. It can fail with
+// store.ErrListDamaged.
 func (s *Store) Blocks(ctx context.Context) ([]Block, error) {
 	list, err := s.records.List(ctx, db.BlocksList)
 	if err != nil {

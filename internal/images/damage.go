@@ -60,7 +60,7 @@ type imageSearch struct {
 }
 
 func (q *imageSearch) above(ctx context.Context, o db.Object) (names []string) {
-	users, err := q.store.db.Users(ctx, db.Majority, o)
+	users, err := q.store.db.Users(store.IgnoreGaps(ctx), db.Majority, o)
 	if err != nil {
 		return nil
 	}

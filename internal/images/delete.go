@@ -332,7 +332,8 @@ func (s *Store) cleanUpAfterDeletion(ctx context.Context, repository string, d d
 	if err := s.db.RemoveFromLedgers(ctx, db.QuotaItem{Kind: db.ItemManifest, Repository: repository, Digest: d}, rec.Timestamp); err != nil {
 		return err
 	}
-	manifests, tags, err := s.db.Lists(ctx, repository)
+	// If damage hides an attached tag, FinishDeletion deletes it after the repair.
+	manifests, tags, err := s.db.Lists(store.IgnoreGaps(ctx), repository)
 	if err != nil {
 		return err
 	}

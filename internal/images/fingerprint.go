@@ -93,7 +93,9 @@ func (f *Fingerprinter) current(ctx context.Context, repositories []string) (map
 	}
 	for i, name := range stale {
 		current[name] = cachedFingerprint{fingerprintOf(lists[i]), current[name].revisions}
-		f.remember(name, current[name])
+		if !slices.ContainsFunc(lists[i], (*store.List).Damaged) { // A disk can recover without a new revision.
+			f.remember(name, current[name])
+		}
 	}
 	return current, nil
 }
@@ -113,9 +115,9 @@ func (f *Fingerprinter) remember(repository string, c cachedFingerprint) {
 
 // Lists reads, with one request, the lists from which the fingerprints of the given repositories
 // are computed. The result has one slice for each repository, in the order that Fingerprint
-// expects.
+// expects. The lists may be damaged, so that one repository cannot hide the changes of the others.
 func (f *Fingerprinter) Lists(ctx context.Context, repositories []string) ([][]*store.List, error) {
-	all, err := f.store.records.ListAll(ctx, f.keys(repositories)...)
+	all, err := f.store.records.ListAll(store.IgnoreGaps(ctx), f.keys(repositories)...)
 	return slices.Collect(slices.Chunk(all, len(f.lists))), err
 }
 
@@ -156,6 +158,9 @@ func fingerprintOf(lists []*store.List) fingerprint {
 			}
 		}
 		hash.Write(binary.AppendUvarint(b[:0], uint64(l.Len())))
+		if l.Damaged() {
+			hash.Write([]byte("damaged"))
+		}
 	}
 	return fingerprint{[16]byte(hash.Sum(nil)), newest}
 }

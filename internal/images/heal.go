@@ -47,7 +47,7 @@ func (s *Store) Heal(ctx context.Context, d digest.Digest, damaged *format.Recor
 			return ErrDigestMismatch
 		}
 		// An unreadable record may have been a tombstone, so the links decide.
-		uses, err := s.db.Uses(ctx, db.Object{Digest: d}, nil)
+		uses, err := s.db.Uses(store.IgnoreGaps(ctx), db.Object{Digest: d}, nil)
 		if err != nil {
 			return err
 		}

@@ -17,6 +17,8 @@ import (
 //   - an existing index that lists it, or
 //   - its subject, for as long as the subject exists.
 //
+// A damaged tag, index, or subject counts as existing.
+//
 // The exception is a tag that is named after the manifest's own digest (sha256-HEX; see
 // GoesWithImage). Such a tag holds the manifest only if the tag is immutable, or if no other tag or
 // index has ever referred to the manifest.
@@ -170,7 +172,7 @@ func (f *holdFinder) addTag(ctx context.Context, name string, announced format.T
 		// deleting an image also deletes that tag.
 		holds = holds && (exists || !f.IgnoredManifests[image])
 	}
-	if holds {
+	if holds || db.Damaged(t.Record) {
 		f.Holder = name
 		return nil
 	}
@@ -202,7 +204,7 @@ func (f *holdFinder) addImage(ctx context.Context, image digest.Digest) (exists 
 	switch {
 	case err != nil || rec == nil || rec.Attrs[db.AttrRefused] != nil:
 		return false, err
-	case (db.Visible(rec) || db.Revivable(rec)) && !f.IgnoredManifests[image]:
+	case (db.Visible(rec) || db.Revivable(rec) || db.Damaged(rec)) && !f.IgnoredManifests[image]:
 		return true, nil
 	case db.WasMirrored(rec) && !db.WasMirrored(f.Record):
 		// The image came from an upstream registry and was removed from the cache, but its

@@ -51,7 +51,7 @@ func (s *Store) Repositories(ctx context.Context, after string, n int) (page []s
 // IsUnused reports whether the registry has never had a repository. The result stays false after
 // all repositories are deleted, because each deletion leaves an entry in the catalog.
 func (s *Store) IsUnused(ctx context.Context) (bool, error) {
-	list, err := s.records.List(ctx, db.CatalogList)
+	list, err := s.records.SalvageList(ctx, db.CatalogList)
 	return list.Empty(), err
 }
 

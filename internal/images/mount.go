@@ -33,7 +33,7 @@ func (s *Store) MountAny(ctx context.Context, repository string, mayBeSource fun
 		return s.Mount(ctx, repository, "", d, actor)
 	}
 	return s.mount(ctx, repository, "", d, actor, func(ctx context.Context) (string, error) {
-		links, err := s.records.List(ctx, db.BlobBackrefList(d))
+		links, err := s.records.SalvageList(ctx, db.BlobBackrefList(d))
 		if err != nil {
 			return "", err
 		}
@@ -161,7 +161,7 @@ func (s *Store) keepMounted(ctx context.Context, source string, d digest.Digest,
 // empty, only that repository is considered.
 func (s *Store) mountable(ctx context.Context, source string, d digest.Digest) (string, error) {
 	if source == "" {
-		u, err := s.db.Uses(ctx, db.Object{Digest: d}, nil)
+		u, err := s.db.Uses(store.IgnoreGaps(ctx), db.Object{Digest: d}, nil)
 		return u.Current, err
 	}
 	rec, err := s.records.Read(ctx, db.LinkKey(source, d))

@@ -2,8 +2,11 @@ package images
 
 import (
 	"cmp"
+	"fmt"
 
 	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store/schema"
 )
 
 // Problem describes a repository, tag, or manifest that an import, an export, or a conversion has
@@ -14,6 +17,11 @@ type Problem struct {
 	Tag        string        `json:"tag,omitempty"`
 	Digest     digest.Digest `json:"digest,omitempty"`
 	Reason     string        `json:"reason"`
+}
+
+// DamagedList returns the Problem of a copy of the registry that may lack entries of a list.
+func DamagedList(name string) Problem {
+	return Problem{Reason: fmt.Sprintf("the list %q is damaged, so entries may be missing; run %q", name, schema.Of(name).Remedy())}
 }
 
 func (p Problem) String() string {

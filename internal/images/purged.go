@@ -55,23 +55,29 @@ func purgeMarkerOf(rec *format.Record) (m PurgeMarker, ok bool) {
 	_, name, _ := strings.Cut(rec.Name, ":")
 	repository, d, _ := strings.Cut(name, "@")
 	m = PurgeMarker{Repository: repository, Digest: digest.Digest(d), Erased: rec.Mtime.Time()}
-	m.Blob = rec.Name != m.key()
-	return m, rec.Name == m.key()
+	m.Blob = rec.Name != m.Key()
+	return m, rec.Name == m.Key()
 }
 
-// key returns the key of the tombstone that the purge has left. It is the key of the manifest or,
+// Key returns the key of the tombstone that the purge has left. It is the key of the manifest or,
 // for a blob, of the record that linked the blob to the repository.
-func (m *PurgeMarker) key() string {
+func (m *PurgeMarker) Key() string {
 	if m.Blob {
 		return db.LinkKey(m.Repository, m.Digest)
 	}
 	return db.ManifestKey(m.Repository, m.Digest)
 }
 
+// IsPurge reports whether a record is the tombstone of an operator's purge.
+func IsPurge(rec *format.Record) bool {
+	_, ok := purgeMarkerOf(rec)
+	return ok
+}
+
 // ListPurge adds the key of a tombstone to the list of purged content (db.PurgedList) if the
 // tombstone results from an operator's purge. It must be called before the tombstone is written.
 func (s *Store) ListPurge(ctx context.Context, tombstone *format.Record) error {
-	if _, ok := purgeMarkerOf(tombstone); !ok {
+	if !IsPurge(tombstone) {
 		return nil
 	}
 	return s.records.Append(ctx, db.PurgedList, format.Add(tombstone.Name, s.records.Now()))
@@ -109,14 +115,14 @@ func (s *Store) EachPurge(ctx context.Context, f func(PurgeMarker) error) error 
 
 // HasContentOf reports whether the repository has the manifest or blob that a purge marker names.
 func (s *Store) HasContentOf(ctx context.Context, m PurgeMarker) (bool, error) {
-	rec, err := s.records.Read(ctx, m.key())
+	rec, err := s.records.Read(ctx, m.Key())
 	return rec.Exists(), err
 }
 
 // LacksPurge reports whether the repository has neither the purge that a marker of another copy of
 // the registry names, nor a later push of that content.
 func (s *Store) LacksPurge(ctx context.Context, m PurgeMarker) (bool, error) {
-	rec, err := s.records.Read(ctx, m.key())
+	rec, err := s.records.Read(ctx, m.Key())
 	if err != nil {
 		return false, err
 	}
@@ -147,7 +153,7 @@ func (l *Loader) AddPurge(ctx context.Context, m PurgeMarker) error {
 	}
 	ts := l.Timestamp(timestampOf(m.Erased))
 	return l.add(ctx, func(b *batch) {
-		b.append(db.PurgedList, format.Add(m.key(), ts))
-		b.write(&format.Record{State: format.StateTombstone, Timestamp: ts, Mtime: ts, Name: m.key(), Attrs: map[string][]byte{db.AttrPurged: []byte(ByPurge)}})
+		b.append(db.PurgedList, format.Add(m.Key(), ts))
+		b.write(&format.Record{State: format.StateTombstone, Timestamp: ts, Mtime: ts, Name: m.Key(), Attrs: map[string][]byte{db.AttrPurged: []byte(ByPurge)}})
 	})
 }

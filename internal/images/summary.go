@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // FollowerHeader is the HTTP header that marks the requests of a follower. Such requests do not
@@ -117,7 +119,7 @@ func (s *Store) Fingerprints(ctx context.Context, repositories []string) ([]Repo
 }
 
 // Inventory returns the tags and referrers of a repository. It fails with ErrNameUnknown if the
-// repository does not exist.
+// repository does not exist. Damage is an error too, because a follower takes absence for deletion.
 func (s *Store) Inventory(ctx context.Context, repository string) (Inventory, error) {
 	entries, err := s.TagList(ctx, repository)
 	if err != nil {
@@ -133,6 +135,9 @@ func (s *Store) Inventory(ctx context.Context, repository string) (Inventory, er
 	}
 	inventory := Inventory{Tags: []TagState{}, Subjects: make(map[digest.Digest]digest.Digest)}
 	for i, t := range tags {
+		if err := checkKnown(t.Record); err != nil {
+			return Inventory{}, err
+		}
 		if t.Digest != "" {
 			inventory.Tags = append(inventory.Tags, TagState{Name: t.Name, Digest: t.Digest, Changed: entries[i].Set})
 		}
@@ -149,8 +154,8 @@ func (s *Store) Inventory(ctx context.Context, repository string) (Inventory, er
 	}
 	key := func(d string) string { return db.ManifestKey(repository, digest.Digest(d)) }
 	return inventory, s.eachRecord(ctx, digests, key, func(d string, rec *format.Record) error {
-		if !db.Visible(rec) {
-			return nil
+		if !db.Visible(rec) && !db.Unreadable(rec) {
+			return checkKnown(rec)
 		}
 		m, err := db.DescribeManifest(digest.Digest(d), rec)
 		if err == nil && m.Subject != "" {
@@ -160,6 +165,14 @@ func (s *Store) Inventory(ctx context.Context, repository string) (Inventory, er
 	})
 }
 
+// checkKnown fails if a record is so damaged that it may or may not exist.
+func checkKnown(rec *format.Record) error {
+	if rec.Unknown() {
+		return fmt.Errorf("%s: %w", rec.Name, kv.ErrCorrupt)
+	}
+	return nil
+}
+
 // TagState returns the last change of a tag, including its deletion.
 func (s *Store) TagState(ctx context.Context, repository, tag string) (TagState, error) {
 	if err := CheckTag(tag); err != nil {
@@ -167,6 +180,9 @@ func (s *Store) TagState(ctx context.Context, repository, tag string) (TagState,
 	}
 	t, err := s.db.ReadTag(ctx, repository, tag)
 	if err != nil {
+		return TagState{}, err
+	}
+	if err := checkKnown(t.Record); err != nil {
 		return TagState{}, err
 	}
 	// Prefer the time in the tag's list entry to the time in its record. If the tag was copied from

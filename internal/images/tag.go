@@ -171,7 +171,7 @@ func (s *Store) finishUntag(ctx context.Context, repository string, t *db.Tag) e
 	if t.Record == nil || t.Record.State != format.StateTombstone {
 		return nil
 	}
-	list, err := s.records.List(ctx, db.TagsList(repository))
+	list, err := s.records.SalvageList(ctx, db.TagsList(repository))
 	if err != nil {
 		return err
 	}

@@ -31,6 +31,9 @@ type ToolState struct {
 // Exists reports whether the tool has a value stored under this name.
 func (t ToolState) Exists() bool { return db.Visible(t.record) }
 
+// IsDamaged reports whether the value is unreadable, and therefore seems not to exist.
+func (t ToolState) IsDamaged() bool { return db.Damaged(t.record) }
+
 // Content returns the bytes that the tool has stored, or nil if the value does not exist.
 func (t ToolState) Content() []byte {
 	if !t.Exists() {

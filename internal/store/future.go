@@ -76,7 +76,7 @@ func (s *Records) FutureRecords(ctx context.Context) (map[string]time.Time, erro
 
 func (s *Records) newestTimestamp(ctx context.Context, item quorum.Item) (format.Timestamp, error) {
 	if item.IsList {
-		list, err := s.List(ctx, item.Name)
+		list, err := s.SalvageList(ctx, item.Name)
 		if err != nil {
 			return 0, err
 		}

@@ -98,8 +98,9 @@ type Journal[S Summary] struct {
 	state           S
 	copies          []logCopy // the read position in each group's replica, indexed like Groups.IDs
 	read            time.Time // the time at which the most recent read began
-	damaged         bool      // the log is corrupted, so an entry may be missing
-	torn            bool      // in the most recent read, a replica ended with a partial entry
+	damaged         bool      // too few replicas are intact, so an acknowledged entry may be missing
+	looksDamaged    bool      // the latest read suggests that; only fetch uses it
+	rereadAfter     time.Time // the earliest time at which a damaged log is read from the beginning
 	accounted       int64     // memory that the cache attributes to this log, in bytes; guarded by Journals.mu
 	compacting      bool
 	compactedLength uint64    // total length of all replicas after the last compaction
@@ -109,9 +110,13 @@ type Journal[S Summary] struct {
 // logCopy is the read position in one group's replica.
 type logCopy struct {
 	quorum.Mark
-	sum   uint32 // the CRC-32 of the bytes that were read
-	fresh bool   // the group answered the most recent read
+	sum    uint32 // the CRC-32 of the bytes that were read
+	fresh  bool   // the group answered the most recent read
+	hasGap bool   // there are invalid bytes between its entries
+	isTorn bool   // it ended with invalid bytes when it was last read
 }
+
+func (c logCopy) isDamaged() bool { return c.hasGap || c.isTorn }
 
 // The approximate memory overhead of a cached log, and of each name in it, in bytes.
 const (
@@ -147,15 +152,6 @@ func (js *Journals[S]) peek(key string) *Journal[S] {
 		return e.Value.(*Journal[S])
 	}
 	return nil
-}
-
-// evict removes the log for a key from the cache.
-func (js *Journals[S]) evict(key string) {
-	js.mu.Lock()
-	defer js.mu.Unlock()
-	if e, ok := js.byKey[key]; ok {
-		js.remove(e)
-	}
 }
 
 // account updates the amount of memory that the cache attributes to j, which may evict other logs.
@@ -243,9 +239,38 @@ func (j *Journal[S]) fetch(ctx context.Context, want int) error {
 	if err != nil {
 		return err
 	}
+	j.confirmDamage(ctx, want, begun)
+	j.mu.Lock()
+	j.damaged = j.looksDamaged
+	j.mu.Unlock()
 	j.all.account(j)
 	j.compactLater()
 	return nil
+}
+
+// rereadRate limits the rereading of a log that stays damaged, in bytes per second.
+const rereadRate = 256 << 10
+
+// confirmDamage rereads a log that looks damaged, if necessary from all groups. The earlier read
+// may have overlapped a write, or the disk may have recovered since.
+func (j *Journal[S]) confirmDamage(ctx context.Context, want int, begun time.Time) {
+	if !j.looksDamaged || begun.Before(j.rereadAfter) {
+		return
+	}
+	for _, groups := range slices.Compact([]int{want, len(j.copies)}) {
+		// After an error, the log still counts as damaged.
+		if j.reload(ctx, groups, begun) != nil || !j.looksDamaged {
+			return
+		}
+	}
+	j.rereadAfter = begun.Add(time.Duration(j.length()/rereadRate) * time.Second)
+}
+
+// hasDamagedReplica reports whether any replica had invalid bytes when it was last read.
+func (j *Journal[S]) hasDamagedReplica() bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return slices.ContainsFunc(j.copies, logCopy.isDamaged)
 }
 
 // errReload means that all replicas must be read from the beginning, for example because compaction
@@ -287,7 +312,9 @@ func (j *Journal[S]) reload(ctx context.Context, want int, begun time.Time) erro
 	defer j.mu.Unlock()
 	j.state = next.state
 	copy(j.copies, next.copies)
-	j.read, j.damaged, j.torn = next.read, next.damaged, next.torn
+	j.read = next.read
+	j.looksDamaged = next.looksDamaged
+	j.damaged = next.looksDamaged
 	return nil
 }
 
@@ -346,7 +373,7 @@ func (j *Journal[S]) marks(now time.Time) []quorum.Mark {
 func (j *Journal[S]) apply(tails []quorum.Answer[quorum.Tail], begun time.Time) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.read, j.torn = begun, false
+	j.read = begun
 	for i := range j.copies {
 		j.copies[i].fresh = false
 	}
@@ -355,12 +382,13 @@ func (j *Journal[S]) apply(tails []quorum.Answer[quorum.Tail], begun time.Time) 
 		c.fresh = true
 		part := t.Value.Data[len(t.Value.From.Last):]
 		used, last, damaged := j.state.Add(part)
-		j.damaged = j.damaged || damaged
-		j.torn = j.torn || used < len(part)
+		c.hasGap = c.hasGap || damaged
+		c.isTorn = used < len(part)
 		if used > 0 {
 			c.Used += uint64(used)
 			c.sum = crc32.Update(c.sum, crc32.IEEETable, part[:used])
 			c.Last = slices.Clone(last)
 		}
 	}
+	j.looksDamaged = quorum.MayLackWrites(j.all.store.groups, tails, func(t quorum.Answer[quorum.Tail]) bool { return j.copies[t.Index].isDamaged() })
 }

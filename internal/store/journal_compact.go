@@ -126,9 +126,15 @@ func (k logKind[S]) compact(ctx context.Context, key string, isWorthwhile func(b
 		return 0, err
 	}
 	states := make([]S, len(logs))
+	isDamaged := make([]bool, len(gs.IDs))
 	for i, log := range logs {
 		states[i] = k.empty(key)
-		states[i].Add(log.Value)
+		used, _, hasGap := states[i].Add(log.Value)
+		isDamaged[log.Index] = hasGap || used < len(log.Value)
+	}
+	// The invalid bytes are the only evidence that a list has lost entries, so they must stay.
+	if k.flags == format.FlagsList && quorum.MayLackWrites(gs, logs, func(log quorum.Answer[[]byte]) bool { return isDamaged[log.Index] }) {
+		return 0, listDamaged(key)
 	}
 	merged := states[0]
 	if len(logs) > 1 {

@@ -112,8 +112,8 @@ func (l *List) Len() int {
 }
 
 // Empty reports whether the list has no names, no tombstones, and no marker entry of the type
-// format.ListFence.
-func (l *List) Empty() bool { return l == nil || l.names.Len() == 0 && l.fence == 0 }
+// format.ListFence. A damaged list is never empty.
+func (l *List) Empty() bool { return l == nil || (l.names.Len() == 0 && l.fence == 0 && !l.damaged) }
 
 // Fence returns the timestamp of the newest fence, or 0 if there is none. A fence is a marker entry
 // whose meaning depends on the list; see format.ListFence.
@@ -124,7 +124,7 @@ func (l *List) Fence() format.Timestamp {
 	return l.fence
 }
 
-// Damaged reports whether a part of the log was corrupted, in which case names may be missing.
+// Damaged reports whether too few replicas are intact, so that entries may be missing.
 func (l *List) Damaged() bool { return l != nil && l.damaged }
 
 // Page returns up to n entries whose names sort after the given name, in byte order. If the filter
@@ -243,7 +243,7 @@ func appendTo(j *Journal[*List], entries []format.ListEntry) (*kv.Write, error) 
 	ts := entries[0].Timestamp
 	var named bool
 	// Scrub may have discarded a damaged list since it was read.
-	j.View(func(l *List) { named = l.named && !j.damaged && !j.torn })
+	j.View(func(l *List) { named = l.named && !slices.ContainsFunc(j.copies, logCopy.isDamaged) })
 	var b []byte
 	if !named || len(j.copies) > 1 && !j.isEverywhere(1) {
 		// Every replica of the log must contain the list's own name, and some group may not have a
@@ -281,7 +281,19 @@ func checkListName(name string) error {
 
 // List reads a list from a majority of the groups, fetching only the entries that are not cached.
 // It advances the clock past the timestamps of all entries.
+//
+// A damaged list fails with ErrListDamaged, unless package schema or the context's Gaps tolerate it.
 func (s *Records) List(ctx context.Context, name string) (*List, error) {
+	list, err := s.SalvageList(ctx, name)
+	if err != nil || !list.damaged {
+		return list, err
+	}
+	return s.tolerate(ctx, list)
+}
+
+// SalvageList is like List, but returns the readable entries of any damaged list. The caller must
+// check List.Damaged before it relies on the presence or absence of a name.
+func (s *Records) SalvageList(ctx context.Context, name string) (*List, error) {
 	var list *List
 	err := s.lists.Get(name).inspect(ctx, func(j *Journal[*List]) { list = s.snapshot(j) })
 	if err != nil {
@@ -299,6 +311,9 @@ func (s *Records) ListEverywhere(ctx context.Context, name string) (*List, error
 	}
 	list := s.snapshot(j)
 	if list.damaged {
+		return nil, listDamaged(name)
+	}
+	if j.hasDamagedReplica() {
 		return nil, pathError("list", name, kv.ErrCorrupt)
 	}
 	return list, nil
@@ -309,7 +324,7 @@ func (s *Records) snapshot(j *Journal[*List]) *List {
 	j.mu.Lock()
 	l := *j.state
 	l.names = l.names.snapshot()
-	l.damaged = j.damaged || j.torn
+	l.damaged = j.damaged
 	j.mu.Unlock()
 	if l.damaged {
 		s.Suspect(DamagedList, l.name)

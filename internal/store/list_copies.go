@@ -72,6 +72,9 @@ func (s *Records) EachEntryFrom(ctx context.Context, start ListStart, name strin
 			s.markUnnamed(name)
 		}
 	}
+	if damaged {
+		s.Suspect(DamagedList, name)
+	}
 	return n, damaged, nil
 }
 
@@ -91,6 +94,7 @@ func (s *Records) eachEntryOf(ctx context.Context, group uint32, name string, pr
 	// The variable "used" is the offset reached so far, and "last" is the entry that ends at this
 	// offset. Each read fetches that entry again, to detect whether the list was rewritten.
 	used, last := uint64(0), []byte(nil)
+	looksDamaged := false
 	for {
 		from := used - uint64(len(last))
 		v, err := read(ctx, group, name, from, listWindow)
@@ -116,10 +120,12 @@ func (s *Records) eachEntryOf(ctx context.Context, group uint32, name string, pr
 		rest := v.Data[len(last):]
 		ended := from+uint64(len(v.Data)) >= v.Size
 		var newest []byte
-		took, _ := format.EachListEntry(rest, func(e format.ListEntry, frame []byte) {
+		took, hasGap := format.EachListEntry(rest, func(e format.ListEntry, frame []byte) {
 			newest = frame
 			f(e)
 		})
+		isTorn := took < len(rest) && (ended || took == 0) // An entry may span two reads.
+		looksDamaged = looksDamaged || hasGap || isTorn
 		switch {
 		case took > 0:
 			last = bytes.Clone(newest)
@@ -128,9 +134,13 @@ func (s *Records) eachEntryOf(ctx context.Context, group uint32, name string, pr
 		}
 		used += uint64(took)
 		v.Release()
-		if ended {
-			return n, damaged, nil
+		if !ended {
+			continue
 		}
+		if looksDamaged && !damaged { // The read may have overlapped a write.
+			_, damaged, err = s.readReplica(ctx, group, name)
+		}
+		return n, damaged, err
 	}
 }
 
@@ -186,25 +196,30 @@ func (s *Records) HasDamagedReplica(ctx context.Context, name string) (bool, err
 	return len(damaged) > 0, err
 }
 
-// readReplicas returns each group's replica of a list, and the groups whose replica is corrupted. A
-// replica is corrupted if the storage says so, if it has bytes that belong to no valid entry, or if
-// it lacks the entry with the list's name.
+// readReplicas returns each group's replica of a list, and the groups whose replica is corrupted.
 func (s *Records) readReplicas(ctx context.Context, name string) (copies [][]byte, damaged []uint32, err error) {
 	for _, g := range s.groups.IDs {
-		b, err := s.groups.ReadGroupLog(ctx, g, name)
-		isUnreadable := kv.IsDamage(err)
-		if isUnreadable {
-			b, err = s.groups.SalvageLog(ctx, g, name)
-		}
+		b, isDamaged, err := s.readReplica(ctx, g, name)
 		if err != nil {
 			return nil, nil, pathError("list", name, fmt.Errorf("group %d: %w", g, err))
 		}
-		used, hasGaps := format.EachListEntry(b, func(format.ListEntry, []byte) {})
-		lostName := len(b) > 0 && format.ListOwner(b) == ""
-		if isUnreadable || hasGaps || used < len(b) || lostName {
+		if isDamaged {
 			damaged = append(damaged, g)
 		}
 		copies = append(copies, b)
 	}
 	return copies, damaged, nil
+}
+
+// readReplica returns one group's replica of a list. It is corrupted if the storage says so, if it
+// has bytes that belong to no valid entry, or if it lacks the entry with the list's name.
+func (s *Records) readReplica(ctx context.Context, group uint32, name string) (log []byte, isDamaged bool, err error) {
+	log, err = s.groups.ReadGroupLog(ctx, group, name)
+	if kv.IsDamage(err) {
+		log, err = s.groups.SalvageLog(ctx, group, name)
+		return log, true, err
+	}
+	used, hasGap := format.EachListEntry(log, func(format.ListEntry, []byte) {})
+	lostName := len(log) > 0 && format.ListOwner(log) == ""
+	return log, hasGap || used < len(log) || lostName, err
 }

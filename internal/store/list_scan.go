@@ -19,7 +19,7 @@ func (s *Records) ScanList(ctx context.Context, name string, f func(format.ListE
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	var failure error
-	_, _, err := s.EachEntry(ctx, name, func(e format.ListEntry) {
+	_, isDamaged, err := s.EachEntry(ctx, name, func(e format.ListEntry) {
 		if failure == nil && e.Type == format.ListAdd {
 			failure = f(e)
 			if failure != nil {
@@ -29,6 +29,9 @@ func (s *Records) ScanList(ctx context.Context, name string, f func(format.ListE
 	})
 	if failure != nil {
 		return failure
+	}
+	if err == nil && isDamaged {
+		return CheckGaps(ctx, name)
 	}
 	return err
 }

@@ -35,17 +35,20 @@ func NewListSummaries[S ListSummary](s *Records, empty func(key string) S) *Jour
 }
 
 // compactSummarized implements Journal.Compact without loading the list, unless it has to compare
-// replicas or remove damage.
+// replicas.
 func compactSummarized[S ListSummary](ctx context.Context, j *Journal[S], isWorthwhile func(before, after int) bool) (length uint64, err error) {
 	s := j.all.store
 	if err := j.Refresh(ctx); err != nil {
 		return 0, err
 	}
 	j.mu.Lock()
-	summarized, isDamaged := j.copies[0], j.damaged || j.torn
+	summarized, isDamaged := j.copies[0], j.damaged
 	_, liveBytes := j.state.Size()
 	j.mu.Unlock()
-	if len(s.groups.IDs) > 1 || isDamaged {
+	if isDamaged {
+		return 0, listDamaged(j.key)
+	}
+	if len(s.groups.IDs) > 1 {
 		return s.lists.uncached(j.key).Compact(ctx, isWorthwhile)
 	}
 	if liveBytes > maxCompacted {

@@ -54,7 +54,9 @@ func TestSummaryIsLoadedInWindows(t *testing.T) {
 			var j *Journal[observedSummary]
 			onPart := func(part []byte) {
 				require.True(t, len(part) <= listWindow || c.damaged)
-				j.View(func(s observedSummary) { require.Zero(t, s.Len(), "a reader sees a part of the list") })
+				j.View(func(s observedSummary) {
+					require.Contains(t, []int{0, c.names}, s.Len(), "a reader sees a part of the list")
+				})
 				if c.rewritten != nil {
 					write(c.rewritten)
 				}
@@ -64,7 +66,7 @@ func TestSummaryIsLoadedInWindows(t *testing.T) {
 			j.compacting = true // Start no background job.
 			require.NoError(t, j.Refresh(t.Context()))
 			require.Equal(t, c.names, j.state.Len())
-			require.Equal(t, c.damaged, j.damaged || j.torn)
+			require.Equal(t, c.damaged, j.damaged)
 		})
 	}
 }

@@ -34,6 +34,8 @@ func (s *Skips) Err() error {
 	switch {
 	case s.first == nil, errors.Is(s.first, ErrSkipped):
 		return s.first
+	case errors.Is(s.first, ErrListDamaged), errors.Is(s.first, ErrLossPending): // These name their remedy.
+		return fmt.Errorf("%w: %w", ErrSkipped, s.first)
 	case kv.IsRejected(s.first):
 		return fmt.Errorf("%w: %w; %s", ErrSkipped, s.first, kv.RemedyRejected)
 	}

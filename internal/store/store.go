@@ -61,6 +61,8 @@ type Options struct {
 	// Tasks is told whether each background job on this store has succeeded or failed. The default
 	// Runner only logs these results.
 	Tasks *task.Runner
+	// LastLoss returns when the only replica last lost unknown records, or zero. See PendingLoss.
+	LastLoss func() time.Time
 	// Now is the wall clock; default time.Now.
 	Now func() time.Time
 	// Clock issues timestamps. The default is a clock based on Now. Set it to make tests
@@ -127,6 +129,8 @@ type Records struct {
 	// chunk, the fastest such write shows the distance to the storage, even under load.
 	nearby  atomic.Bool
 	sending atomic.Int64 // number of chunks that all ContentWriters have in flight
+
+	repairedLoss atomic.Int64 // caches the record repairedLossKey, in nanoseconds since 1970
 
 	slots *semaphore.Weighted // limits the workers that hold large records; see AsWorker
 

@@ -116,26 +116,13 @@ func (s *Records) recheck(ctx context.Context, u subject) (rec *format.Record, i
 		rec, err = s.Read(ctx, u.name)
 		isDamaged = rec != nil && rec.State == format.StateQuarantined
 	case DamagedList:
-		isDamaged, err = s.isListDamaged(ctx, u.name)
+		isDamaged, err = s.IsListDamaged(ctx, u.name)
 	case DamagedValue:
 		isDamaged, err = s.isValueDamaged(ctx, u.name)
 	default:
 		isDamaged = true
 	}
 	return rec, isDamaged, err
-}
-
-// isListDamaged bypasses the cache. It evicts an intact list, whose cached state may have gaps.
-func (s *Records) isListDamaged(ctx context.Context, name string) (bool, error) {
-	j := s.lists.uncached(name)
-	if err := j.reload(ctx, s.groups.Need, s.opt.Now()); err != nil {
-		return false, pathError("list", name, err)
-	}
-	if s.snapshot(j).Damaged() {
-		return true, nil
-	}
-	s.lists.evict(name)
-	return false, nil
 }
 
 // isValueDamaged reports whether damage leaves a value without a majority of intact replicas.

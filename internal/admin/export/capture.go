@@ -432,11 +432,16 @@ func (c *capture) read(ctx context.Context, b *images.Blob, w io.Writer) error {
 // with the export's totals. An export of all repositories also gets the tokens.
 func (c *capture) end(ctx context.Context) error {
 	var err error
+	var gaps store.Gaps
+	ctx = gaps.Tolerate(ctx)
 	if c.opt.Tokens != nil && len(c.opt.Repositories) == 0 {
 		err = c.tokens(ctx)
 	}
 	if err == nil {
 		err = c.blocks(ctx)
+	}
+	for _, list := range gaps.Lists() {
+		c.problem(images.DamagedList(list))
 	}
 	c.Exporter.mu.Lock()
 	counts := c.report.ExportCounts

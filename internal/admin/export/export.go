@@ -19,6 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
 // ExportOptions configure an export.
@@ -89,6 +90,7 @@ func (ex *Exporter) Progress() transfer.Progress { return ex.progress.Now() }
 // everything that could not be exported. After a failed export to a directory, the next run reuses
 // the blobs already copied.
 func (ex *Exporter) Run(ctx context.Context, destination string) (*ExportReport, error) {
+	ctx = store.IgnoreGaps(ctx) // The capture reports each damaged list that it needs.
 	var err error
 	switch {
 	case ex.opt.DryRun:

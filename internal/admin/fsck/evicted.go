@@ -15,6 +15,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
+// ErrNoBucket is the error of Options.Bucket if no bucket is configured.
+var ErrNoBucket = errors.New("this command has no bucket; give it a --config with the registry's bucket section, or set REGISTRY_BUCKET_URL")
+
 // Bucket gives access to the S3 bucket that holds the backup and the evicted blobs. The type
 // evict.Inspector implements the interface and documents its methods.
 type Bucket interface {

@@ -1,18 +1,18 @@
 package fsck
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"sync/atomic"
 
-	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	bucketstate "github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/integrity"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -27,7 +27,6 @@ type listRecovery struct {
 	*run
 	images       *images.Store
 	hasPostponed atomic.Bool
-	names        map[wire.ID]string // the lists that can be salvaged
 }
 
 // withListRecovery returns the step that compares the replicas, followed by the steps that recover
@@ -43,7 +42,7 @@ func (r *run) withListRecovery(compare step) ([]step, error) {
 	recovery := []step{
 		{name: "damaged lists", unit: "records", skip: skip, walk: l.rebuild},
 		{
-			name: "unreadable lists", unit: "records", skip: skip, before: l.loadNames, checkRecord: l.salvageOrDiscard,
+			name: "unreadable lists", unit: "records", skip: skip, checkRecord: l.discard,
 			weight: countOne, total: func(r *run) int64 { return int64(r.census.Records) },
 		},
 		// A concurrent push may have added a back-reference to a list that was then discarded.
@@ -64,39 +63,23 @@ func (l *listRecovery) isUnreadableList(ctx context.Context, s *check.Copies) (b
 	return l.checker.IsUnreadable(ctx, s)
 }
 
-// syncOrPostpone compares the replicas of a record, but leaves an unreadable list to later steps.
+// syncOrPostpone compares the replicas of a record, but leaves a list with losses to later steps.
 func (l *listRecovery) syncOrPostpone(ctx context.Context, s *check.Copies) ([]check.Finding, error) {
 	isUnreadable, err := l.isUnreadableList(ctx, s)
 	if err != nil {
 		return nil, err
 	}
-	if !isUnreadable || !l.checker.AcceptsLoss() {
-		return l.compareReplicas(ctx, s)
+	if isUnreadable && l.checker.AcceptsLoss() {
+		l.hasPostponed.Store(true)
+		return nil, nil
 	}
-	isUnsafe, err := l.mayRestoreAccess(ctx, s.ID)
-	if err != nil {
-		return nil, err
-	}
-	if isUnsafe {
-		return l.checker.Sync(ctx, s) // This discards the list.
+	findings, err := l.compareReplicas(ctx, s)
+	isLeft := slices.ContainsFunc(findings, func(f check.Finding) bool { return f.Problem == check.DamagedList && !f.Repaired })
+	if !isLeft || !l.checker.AcceptsLoss() {
+		return findings, err
 	}
 	l.hasPostponed.Store(true)
-	return nil, nil
-}
-
-// revokedBy maps each list that grants access to the list that holds a copy of its removals.
-var revokedBy = map[string]string{db.AccountsList: db.RevocationsList, db.ExceptionsList: db.WithdrawalsList}
-
-// mayRestoreAccess reports whether salvaging an unreadable list could undo a revocation, because
-// both copies of that revocation may be lost.
-func (l *listRecovery) mayRestoreAccess(ctx context.Context, id wire.ID) (bool, error) {
-	for grants, revocations := range revokedBy {
-		if l.records.Groups().Store.ID(grants) == id {
-			list, err := l.records.List(ctx, revocations)
-			return list.Damaged(), err
-		}
-	}
-	return false, nil
+	return nil, err
 }
 
 // maxRebuilds limits the integrity checks of one step, in case the repairs do not last.
@@ -130,7 +113,7 @@ func (l *listRecovery) rebuildOnce(ctx context.Context) (map[check.Problem]int, 
 		case f.Repaired:
 			repaired[f.Problem]++
 		case f.Problem == check.DamagedList:
-			failure = fmt.Errorf(`cannot rebuild the list %s; run "fsck --repair" to find the cause`, f.Path)
+			failure = fmt.Errorf(`cannot rebuild the list %s: %s`, f.Path, cmp.Or(f.Error, f.Detail))
 		case f.Error == "":
 			return
 		}
@@ -138,6 +121,7 @@ func (l *listRecovery) rebuildOnce(ctx context.Context) (map[check.Problem]int, 
 	}
 	err := integrity.New(l.images).Run(ctx, integrity.Options{
 		Repair: true, Grace: store.MinContentGrace, Parallel: l.opt.Parallel,
+		AcceptLoss: true, Backup: l.backupOf(l.images), Suspected: l.reportedLists(ctx),
 		Throttle: l.throttle, Each: l.eachRecord, Found: found,
 	})
 	if err != nil {
@@ -146,49 +130,38 @@ func (l *listRecovery) rebuildOnce(ctx context.Context) (map[check.Problem]int, 
 	return repaired, failure
 }
 
-// loadNames computes the IDs of the lists that hold the only copy of their data, because the
-// store salvages a list only by its name. A registry-wide list is named by its prefix alone.
-func (l *listRecovery) loadNames(ctx context.Context) error {
-	catalog, err := l.records.List(ctx, db.CatalogList)
-	if err != nil {
-		return err
-	}
-	var names []string
-	for _, kind := range kinds.Facts() {
-		if kind != kinds.Purges { // A registry rebuilds that list if it is missing.
-			names = append(names, kind.Keys...)
-		}
-	}
-	for e := range catalog.All() {
-		names = append(names, db.PulledList(e.Name), db.UntaggedList(e.Name), db.ScansList(e.Name))
-	}
-	l.names = make(map[wire.ID]string, len(names))
-	for _, name := range names {
-		l.names[l.records.Groups().Store.ID(name)] = name
-	}
-	return nil
-}
-
-// salvageOrDiscard salvages an unreadable list if its name is known, and discards it otherwise.
-func (l *listRecovery) salvageOrDiscard(ctx context.Context, s *check.Copies) ([]check.Finding, error) {
+// discard discards a list that is still unreadable, because nothing has revealed its name.
+func (l *listRecovery) discard(ctx context.Context, s *check.Copies) ([]check.Finding, error) {
 	if isUnreadable, err := l.isUnreadableList(ctx, s); err != nil || !isUnreadable {
 		return nil, err
 	}
-	name, isKnown := l.names[s.ID]
-	if !isKnown {
-		return l.checker.Sync(ctx, s)
-	}
-	f := check.Finding{Problem: check.DamagedList, Path: name, Detail: "its unreadable entries are lost", Remedy: "run scrub --accept-loss"}
-	return []check.Finding{l.checker.Repair(f, func() error { return l.salvage(ctx, name) })}, nil
+	return l.checker.Sync(ctx, s)
 }
 
-// salvage rewrites a list with its readable entries.
-func (l *listRecovery) salvage(ctx context.Context, name string) error {
-	if kinds.Of(name) == kinds.Pulls {
-		// An image whose entry is lost looks unused until a client pulls it again.
-		if _, err := gc.PauseRetention(ctx, l.images); err != nil {
-			return err
+// reportedLists returns the damaged lists that any process has found.
+func (r *run) reportedLists(ctx context.Context) (names []string) {
+	findings, _ := r.records.Findings(ctx) // The check finds most lists without them.
+	for _, d := range findings {
+		if d.Kind == store.DamagedList {
+			names = append(names, d.Name)
 		}
 	}
-	return l.records.Renew(ctx, name)
+	return names
+}
+
+// backupOf returns the bucket's version of the lists. It opens the bucket only if a repair needs it.
+func (r *run) backupOf(registry *images.Store) integrity.Backup {
+	if r.opt.Bucket == nil {
+		return nil
+	}
+	return kinds.NewSaved(func(ctx context.Context, kind string, f func(*statefile.Line) error) error {
+		bucket, err := r.opt.Bucket(registry)
+		if errors.Is(err, ErrNoBucket) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		return bucketstate.ReadSaved(registry, bucket.Layout())(ctx, kind, f)
+	})
 }

@@ -101,7 +101,7 @@ func TestAcceptedLossKeepsReadableEntries(t *testing.T) {
 			discarded: []string{db.AccountsList, db.ExceptionsList},
 		},
 		"pulls and scans": {kept: []string{db.PulledList("app"), db.ScansList("app")}, pausesRetention: true},
-		"purges":          {discarded: []string{db.PurgedList}},
+		"purges":          {kept: []string{db.PurgedList}},
 		"wrong clock":     {kept: []string{db.BlocksList}, ahead: 24 * time.Hour},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -230,7 +230,7 @@ func TestAcceptedLossKeepsListThatIsNotRebuilt(t *testing.T) {
 	})
 }
 
-func TestFsckContinuesPastDamagedListOfUnusedLayer(t *testing.T) {
+func TestFsckRepairsDamagedListOfUnusedLayer(t *testing.T) {
 	t.Parallel()
 	racetest.SkipSequential(t)
 	data := t.TempDir()
@@ -242,7 +242,7 @@ func TestFsckContinuesPastDamagedListOfUnusedLayer(t *testing.T) {
 	})
 	erase(t, data, backrefs)
 	onDisk(t, data, func(s *served, _ *groups.KV) {
-		// Fsck reads the list only if the layer has no scheduled review.
+		// Without a scheduled review, Fsck also examines whether the layer is garbage.
 		for hour, err := range gc.New(s.Store, gc.Options{}).PendingHours(t.Context()) {
 			require.NoError(t, err)
 			for shard := range db.ReviewShards {
@@ -251,8 +251,8 @@ func TestFsckContinuesPastDamagedListOfUnusedLayer(t *testing.T) {
 		}
 		r, err := s.fsck(t.Context(), Options{})
 		require.NoError(t, err)
-		require.Equal(t, 1, r.Problems["unchecked list"], lines(r))
-		require.Positive(t, r.Left)
+		require.Contains(t, lines(r), "damaged list "+backrefs)
+		require.Zero(t, r.Left, lines(r))
 	})
 }
 

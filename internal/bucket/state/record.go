@@ -48,6 +48,9 @@ func (r *Record[T]) Save(ctx context.Context) error {
 	return err
 }
 
+// IsDamaged reports whether Value is zero because the record is unreadable.
+func (r *Record[T]) IsDamaged() bool { return r.version.IsDamaged() }
+
 // Timestamp identifies the version of the record.
 func (r *Record[T]) Timestamp() format.Timestamp { return r.version.Timestamp() }
 

@@ -2,7 +2,9 @@ package contents
 
 import (
 	"context"
+	"slices"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
@@ -46,27 +48,46 @@ func (c *Table) scanFacts(ctx context.Context, repositories []string) error {
 	source := kinds.Source{Store: c.store, Repositories: repositories, Tokens: c.opt.Tokens}
 	for _, k := range kinds.Facts() {
 		isUrgent := k.OfScans && scanned != c.scanned
-		if k.Hourly && !c.hourlyDue && !isUrgent {
-			continue
-		}
-		var facts []*fact
-		err := k.Save(ctx, k, source, func(saved kinds.Fact) error {
-			f := &fact{item: item{name: saved.Key}, read: saved.Read}
-			facts = append(facts, f)
-			err := c.setLine(&f.item, "", saved.Line)
-			if f.read != nil {
-				f.line = nil
-				f.size = largeFactSize
+		if !k.Hourly || c.hourlyDue || isUrgent || c.wasRepaired(ctx, k) {
+			if err := c.scanKind(ctx, k, source); err != nil {
+				return err
 			}
-			return err
-		})
-		if err != nil {
-			return err
 		}
-		c.facts[k] = c.divideFacts(k, facts)
+		for _, list := range c.gaps[k] {
+			if p := images.DamagedList(list); !slices.Contains(c.problems, p) {
+				c.problems = append(c.problems, p)
+			}
+		}
 	}
 	c.hourlyDue = false
 	c.scanned = scanned
+	return nil
+}
+
+// scanKind reads the facts of one kind.
+func (c *Table) scanKind(ctx context.Context, k *kinds.Kind, source kinds.Source) error {
+	var facts []*fact
+	add := func(saved kinds.Fact) error {
+		f := &fact{item: item{name: saved.Key}, read: saved.Read}
+		facts = append(facts, f)
+		err := c.setLine(&f.item, "", saved.Line)
+		if f.read != nil {
+			f.line = nil
+			f.size = largeFactSize
+		}
+		return err
+	}
+	gaps := c.newGaps()
+	if err := k.Save(gaps.Tolerate(ctx), k, source, add); err != nil {
+		return err
+	}
+	if k == kinds.Tokens {
+		if err := c.addSavedGrants(ctx, gaps.Lists(), facts, add); err != nil {
+			return err
+		}
+	}
+	c.facts[k] = c.divideFacts(k, facts)
+	c.gaps[k] = gaps.Lists()
 	return nil
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
@@ -20,25 +21,25 @@ import (
 //
 // A push changes the value shortly before it writes its tag. A scan that starts as soon as the
 // value changes may therefore still miss that tag.
-func Fingerprint(ctx context.Context, store *images.Store, tokens func(context.Context, func(stored []byte) error) error) (string, error) {
-	ctx = kv.AsOf(ctx, time.Now())
-	names, _, err := store.Repositories(ctx, "", math.MaxInt)
+func Fingerprint(ctx context.Context, registry *images.Store, tokens func(context.Context, func(stored []byte) error) error) (string, error) {
+	ctx = store.IgnoreGaps(kv.AsOf(ctx, time.Now()))
+	names, _, err := registry.Repositories(ctx, "", math.MaxInt)
 	if err != nil {
 		return "", err
 	}
-	repositories, err := store.Fingerprints(ctx, names)
+	repositories, err := registry.Fingerprints(ctx, names)
 	if err != nil {
 		return "", err
 	}
-	scanned, err := scans.New(store).LastChange(ctx)
+	scanned, err := scans.New(registry).LastChange(ctx)
 	if err != nil {
 		return "", err
 	}
-	blocks, err := store.DB().Records().List(ctx, db.BlocksList)
+	blocks, err := registry.DB().Records().List(ctx, db.BlocksList)
 	if err != nil {
 		return "", err
 	}
-	approved, err := exceptions.Version(ctx, store)
+	approved, err := exceptions.Version(ctx, registry)
 	if err != nil {
 		return "", err
 	}

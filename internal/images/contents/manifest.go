@@ -20,7 +20,7 @@ func (c *Table) describe(ctx context.Context, repository string, d digest.Digest
 	if isMirrored(d, rec) {
 		return nil, nil, nil
 	}
-	if isDamaged(rec) {
+	if db.Damaged(rec) {
 		return nil, nil, ErrLost
 	}
 	if !db.Visible(rec) && !db.Restorable(rec) {
@@ -66,7 +66,7 @@ func (c *Table) isNeeded(ctx context.Context, repository string, parent *format.
 		if images.IsLost(err) {
 			return true, nil
 		}
-		exists := db.Visible(child) || isDamaged(child) || db.Restorable(child) && db.Restorable(parent)
+		exists := db.Visible(child) || db.Damaged(child) || db.Restorable(child) && db.Restorable(parent)
 		return exists && !isMirrored(ref.Digest, child), err
 	case ref.Optional || ref.Child:
 		_, err := c.store.Blob(ctx, repository, ref.Digest)
@@ -77,11 +77,6 @@ func (c *Table) isNeeded(ctx context.Context, repository string, parent *format.
 	}
 	return true, nil
 }
-
-// isDamaged reports whether a record or its content is unreadable. Clients see such a record as
-// missing, but the backup must report it as a problem. Otherwise, the new snapshot would look
-// complete, and the older snapshots, which hold the last intact copy, would be allowed to expire.
-func isDamaged(rec *format.Record) bool { return rec.Unknown() || db.Unreadable(rec) }
 
 func isMirrored(d digest.Digest, rec *format.Record) bool {
 	if rec == nil {

@@ -107,7 +107,7 @@ func (c *Table) scanRepository(ctx context.Context, r *repository) error {
 		}
 	}
 	if tags.Damaged() || manifests.Damaged() {
-		s.report(images.Problem{Reason: "its lists are damaged; run fsck --repair"})
+		s.report(images.Problem{Reason: "its lists are damaged; run repair"})
 	}
 	if err := s.addUnlisted(ctx); err != nil {
 		return err
@@ -144,7 +144,7 @@ func (s *repositoryScan) readTag(ctx context.Context, e *format.ListEntry) (*ite
 	if err != nil {
 		return nil, err
 	}
-	if isDamaged(tag.Record) && !e.Dropped() {
+	if db.Damaged(tag.Record) && !e.Dropped() {
 		return nil, ErrLost
 	}
 	pinned, err := s.store.DB().Records().Decided(ctx, db.BallotKey(s.next.name, e.Name))

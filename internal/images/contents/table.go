@@ -38,6 +38,8 @@ type Options struct {
 	// Tokens lists the access tokens to back up, by calling f with the stored form of each token.
 	// If Tokens is nil, the backup contains no tokens.
 	Tokens func(ctx context.Context, f func(stored []byte) error) error
+	// Saved reads the last snapshot, which fills the gaps of damaged lists. It may be nil.
+	Saved kinds.ReadSaved
 	// PartSize is the approximate number of entries, such as manifests and tags, that the backup
 	// stores in one object (a Part). Default: 200.
 	PartSize int
@@ -61,7 +63,9 @@ type Table struct {
 	hourlyDue    bool             // the next Scan also reads pull times and vulnerability findings
 	scanned      format.Timestamp // the result of scans.Store.LastChange when the findings were last read
 	problems     []images.Problem
-	rereadShare  int // how many items each scan reads again; 0 unless a Reread is in progress
+	saved        *kinds.Saved             // kept only while there are problems
+	gaps         map[*kinds.Kind][]string // the damaged lists from which the facts were read
+	rereadShare  int                      // how many items each scan reads again; 0 unless a Reread is in progress
 }
 
 // item is the in-memory form of one line of the backup. It describes a manifest, a tag, or a piece
@@ -103,7 +107,7 @@ func New(store *images.Store, opt Options) *Table {
 	if opt.PartSize == 0 {
 		opt.PartSize = 200
 	}
-	return &Table{store: store, opt: opt, facts: make(map[*kinds.Kind][]Part), hourlyDue: true}
+	return &Table{store: store, opt: opt, facts: make(map[*kinds.Kind][]Part), gaps: make(map[*kinds.Kind][]string), hourlyDue: true}
 }
 
 // Scan brings the table up to date. Afterwards, the table contains every change that was
@@ -117,7 +121,14 @@ func (c *Table) Scan(ctx context.Context) error {
 	if c.IsRereading() {
 		c.invalidateShare()
 	}
-	ctx = kv.AsOf(ctx, time.Now())
+	if len(c.problems) == 0 {
+		c.saved = kinds.NewSaved(c.opt.Saved)
+	}
+	c.problems = nil
+	if err := c.checkLoss(ctx); err != nil {
+		return err
+	}
+	ctx = c.newGaps().Tolerate(kv.AsOf(ctx, time.Now()))
 	list, err := c.store.DB().Records().List(ctx, db.CatalogList)
 	if err != nil {
 		return err
@@ -127,9 +138,8 @@ func (c *Table) Scan(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	c.problems = nil
 	if list.Damaged() {
-		c.problems = append(c.problems, images.Problem{Reason: "the list of repositories is damaged; run fsck --repair"})
+		c.problems = append(c.problems, images.DamagedList(db.CatalogList))
 	}
 	repositories := make([]*repository, len(summaries))
 	for i, s := range summaries {

@@ -13,7 +13,7 @@ import (
 
 // Uses is the result of searching the back-references of a blob or manifest.
 type Uses struct {
-	// Current is the Name of a visible or unknown User, or "".
+	// Current is the Name of a visible or unknown User, of a damaged manifest, or "".
 	Current string
 	// Pending is the Name of a User that a push may be about to write or revive, or "". It is set
 	// only if Current is not.
@@ -57,7 +57,7 @@ func (us Users) Uses(ctx context.Context, ignored map[digest.Digest]bool) (Uses,
 		case err != nil:
 			return u, err
 		case user.Kind == TagUser:
-		case Visible(user.Record), user.Kind == UnknownUser:
+		case Visible(user.Record), user.Kind == UnknownUser, user.Kind == ManifestUser && Damaged(user.Record):
 			return Uses{Current: user.Name}, nil
 		case user.Keeps(), us.db.IsPending(user.Announced()):
 			u.Pending = cmp.Or(u.Pending, user.Name)

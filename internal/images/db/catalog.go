@@ -2,6 +2,7 @@ package db
 
 import (
 	"context"
+	"errors"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -18,8 +19,11 @@ import (
 func (db *DB) AddToCatalog(ctx context.Context, repository string) error {
 	var manifests, catalog *store.List
 	err := Concurrently(
-		func() (err error) { manifests, err = db.records.List(ctx, ManifestsList(repository)); return err },
-		func() (err error) { catalog, err = db.records.List(ctx, CatalogList); return err },
+		func() (err error) {
+			manifests, err = db.records.SalvageList(ctx, ManifestsList(repository))
+			return err
+		},
+		func() (err error) { catalog, err = db.records.SalvageList(ctx, CatalogList); return err },
 	)
 	if err != nil {
 		return err
@@ -53,7 +57,7 @@ func (db *DB) RemoveIfEmpty(ctx context.Context, repository string) error {
 	// The catalog entry is dropped below with the fence's timestamp, so the fence must be newer
 	// than that entry. Reading the catalog ensures this, because the read advances the logical
 	// clock past the timestamps of all entries.
-	if _, err := db.records.List(ctx, CatalogList); err != nil {
+	if _, err := db.records.SalvageList(ctx, CatalogList); err != nil {
 		return err
 	}
 	fence := format.ListEntry{Type: format.ListFence, Timestamp: db.records.Now()}
@@ -68,6 +72,9 @@ func (db *DB) RemoveIfEmpty(ctx context.Context, repository string) error {
 
 func (db *DB) isEmpty(ctx context.Context, repository string) (bool, error) {
 	manifests, tags, err := db.Lists(ctx, repository)
+	if errors.Is(err, store.ErrListDamaged) {
+		return false, nil
+	}
 	return err == nil && manifests.Len() == 0 && tags.Len() == 0, err
 }
 

@@ -232,6 +232,9 @@ const (
 	RevocationsList = "token-revocations:"
 )
 
+// TokensList is the key of the list of access tokens.
+const TokensList = "tokens:"
+
 // FollowStatusKey returns the key under which the follower of a source registry stores its lease
 // and its status.
 func FollowStatusKey(source string) string { return "follower:" + source }

@@ -126,6 +126,7 @@ func (db *DB) eachUncounted(ctx context.Context, scope *policy.Scope, f func(for
 	if err != nil {
 		return false, err
 	}
+	ctx = store.IgnoreGaps(ctx) // The first verification after the repair counts the rest.
 	repositories, err := db.repositoriesOf(ctx, scope)
 	if err != nil {
 		return false, err

@@ -11,6 +11,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // EachManifest calls f for each existing manifest of a repository.
@@ -113,6 +114,9 @@ type ManifestAttr struct {
 // content, so the field Content of the result is nil.
 func DescribeManifest(d digest.Digest, rec *format.Record) (*Manifest, error) {
 	a, err := attrOf(rec)
+	if rec.Unknown() {
+		err = kv.ErrCorrupt
+	}
 	if err != nil {
 		return nil, fmt.Errorf("record of manifest %s: %w", d, err)
 	}

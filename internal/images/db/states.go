@@ -68,6 +68,10 @@ func Unreadable(r *format.Record) bool {
 	return r != nil && r.State == format.StateQuarantined && !r.Unknown()
 }
 
+// Damaged reports whether a record or its content cannot be read. Clients see such a record as
+// missing, but it may exist, and so keeps whatever it may refer to.
+func Damaged(r *format.Record) bool { return r.Unknown() || Unreadable(r) }
+
 // NeedsRefresh reports whether a manifest's record is older than Options.Renewal. If so, pushing
 // the manifest again must rewrite the record to reset its age. Without the rewrite, a retention
 // rule could remove the manifest before the client has pushed the index or tag that refers to it.

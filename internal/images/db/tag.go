@@ -153,7 +153,7 @@ func TagSet(e format.ListEntry) time.Time {
 // back-references, so LastPush reads that entry. An undelete also renews the entry, but stores the
 // time of the last real push in the entry's Value field.
 func (db *DB) LastPush(ctx context.Context, repository, tag string, state TagChange) (time.Time, error) {
-	backrefs, err := db.records.List(ctx, BackrefList(repository, state.Digest))
+	backrefs, err := db.records.SalvageList(ctx, BackrefList(repository, state.Digest))
 	if err != nil {
 		return time.Time{}, err
 	}
@@ -270,7 +270,7 @@ func (t *Tag) ChangedSince(earlier *Tag) bool {
 // tombstone.
 func (db *DB) RemoveTagName(ctx context.Context, repository string, e format.ListEntry) error {
 	t, err := db.ReadTag(ctx, repository, e.Name)
-	if err != nil || t.Digest != "" {
+	if err != nil || t.Digest != "" || Damaged(t.Record) {
 		return err
 	}
 	ts := e.Timestamp.Step(StepUntagged)

@@ -35,7 +35,7 @@ const (
 )
 
 // Keeps reports whether the user keeps its object, whatever the reason for the removal. A condemned
-// user does, because a push can revive it. Tags are left to images.Store.Holds.
+// or damaged user does, because a push can revive it. Tags are left to images.Store.Holds.
 func (u User) Keeps() bool {
 	switch u.Kind {
 	case UnknownUser:
@@ -43,7 +43,7 @@ func (u User) Keeps() bool {
 	case LinkUser:
 		return u.Record.Exists()
 	}
-	return Visible(u.Record) || Revivable(u.Record)
+	return Visible(u.Record) || Revivable(u.Record) || Damaged(u.Record)
 }
 
 // IsDeleted reports whether the user was deleted in a way that an undelete can reverse.
@@ -70,7 +70,7 @@ const (
 	// Majority finds every acknowledged write, which is enough for a request.
 	Majority Reads = iota
 	// AllGroups also finds the writes of failed requests, which may take effect later. A permanent
-	// removal needs it. It fails if a group is unreachable, or if a list is damaged.
+	// removal needs it. It fails if a group is unreachable, or if any replica of a list is damaged.
 	AllGroups
 )
 

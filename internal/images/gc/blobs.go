@@ -68,7 +68,7 @@ func (r *collection) nextStepOfLink(ctx context.Context, review db.Review, link 
 	}
 	upload, _ := backrefs.Get(review.Repository)
 	grace := format.Timestamp(r.opt.Grace)
-	announced := max(u.pushed.Announced(), u.damaged)
+	announced := u.pushed.Announced()
 	if !db.Visible(link) {
 		return (max(link.Mtime, upload.Timestamp+grace/2, announced, u.deleted) + grace).Time(), nil
 	}

@@ -146,6 +146,6 @@ func (c *Collector) isStorageNew(ctx context.Context) (bool, error) {
 	if cursor != nil || wasUsedEarlier {
 		return false, nil
 	}
-	repositories, err := c.records.List(ctx, db.CatalogList)
+	repositories, err := c.records.SalvageList(ctx, db.CatalogList)
 	return err == nil && repositories.Empty(), err
 }

@@ -43,7 +43,7 @@ func countOnce(db.Review) int { return 1 }
 
 // WeightedGarbage is like Garbage, but multiplies each blob's count and size by its weight.
 func (c *Collector) WeightedGarbage(ctx context.Context, weight Weight) (Garbage, error) {
-	return c.garbage(ctx, weight, db.MaxShortHashes, true)
+	return c.garbage(store.IgnoreGaps(ctx), weight, db.MaxShortHashes, true) // An estimate removes nothing.
 }
 
 // garbage measures unreferenced data by examining the objects that have a pending review. To limit

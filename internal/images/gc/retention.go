@@ -113,6 +113,9 @@ func (c *Collector) retain(ctx context.Context, readList func(context.Context, s
 	if rules == nil || len(rules.Retention) == 0 {
 		return nil
 	}
+	if err := c.records.CheckNoLoss(ctx); err != nil {
+		return err
+	}
 	repositories, err := readList(ctx, db.CatalogList)
 	if err != nil {
 		return err

@@ -68,6 +68,9 @@ func (r *collection) reviewManifest(ctx context.Context, review db.Review) error
 	if err != nil || rec == nil {
 		return err
 	}
+	if err := r.records.CheckNoLoss(ctx); err != nil {
+		return err
+	}
 	if r.deletedMeanwhile(rec) {
 		return r.postpone(ctx, review)
 	}

@@ -14,8 +14,6 @@ type uses struct {
 	keeper string // the name of a user that keeps the object; the other fields are then incomplete
 	// pushed is the newest user whose record a push may still write.
 	pushed db.User
-	// damaged is the time of the latest change to a damaged user, which a push may repair.
-	damaged format.Timestamp
 	// deleted is the time of the latest deletion that an undelete may still reverse.
 	deleted format.Timestamp
 	// manifests lists the deleted manifests that refer to a link, and are not erased yet.
@@ -24,6 +22,9 @@ type uses struct {
 
 // findUses reads the users of a link or blob from all groups. Every mode decides by its result.
 func (r *collection) findUses(ctx context.Context, o db.Object) (u uses, err error) {
+	if err := r.records.CheckNoLoss(ctx); err != nil {
+		return u, err
+	}
 	users, err := r.db.Users(ctx, db.AllGroups, o)
 	if err != nil {
 		return u, err
@@ -48,13 +49,10 @@ func (u *uses) add(user db.User) {
 	if user.Announced() > u.pushed.Announced() {
 		u.pushed = user
 	}
-	switch {
-	case user.IsDeleted():
+	if user.IsDeleted() {
 		u.deleted = max(u.deleted, user.Record.Mtime)
 		if user.Kind == db.ManifestUser {
 			u.manifests = append(u.manifests, digest.Digest(user.Name))
 		}
-	case user.Record.Exists():
-		u.damaged = max(u.damaged, user.Record.Mtime)
 	}
 }

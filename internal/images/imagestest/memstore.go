@@ -191,3 +191,18 @@ func (s *MemStore) ReadID(ctx context.Context, group uint32, id wire.ID, offset,
 	s.Mu.Unlock()
 	return s.Read(ctx, group, key, offset, size)
 }
+
+// FlipLastBit damages the end of each key's value in every group. A list loses its newest entry. A
+// second call undoes the damage, unless the value has changed.
+func (s *MemStore) FlipLastBit(keys ...string) {
+	s.Mu.Lock()
+	defer s.Mu.Unlock()
+	for _, group := range s.Records {
+		for _, key := range keys {
+			v := group[key]
+			v.Data = slices.Clone(v.Data)
+			v.Data[len(v.Data)-1] ^= 1
+			group[key] = v
+		}
+	}
+}

@@ -20,7 +20,7 @@ import (
 // neither if d is missing. referrers lists the manifests whose subject is d.
 func (a *analysis) checkBackrefs(ctx context.Context, repository string, d digest.Digest, existsAs string, wantBackrefs, referrers [][]byte) error {
 	blob, manifest := slices.Contains([]byte(existsAs), 'b'), slices.Contains([]byte(existsAs), 'm')
-	if len(wantBackrefs) > 0 || manifest {
+	if len(wantBackrefs) > 0 || manifest || blob {
 		wasPart := false
 		entries, err := a.readEntries(ctx, db.BackrefList(repository, d), wantBackrefs, func(e *format.ListEntry) {
 			_, tag, err := db.ParseBackref(e.Name)
@@ -272,6 +272,10 @@ func (a *analysis) restoreLink(ctx context.Context, repository string, d digest.
 // which are the repositories that link to it. It also reports a blob that is linked but lost, and
 // notes an unlinked blob as possible garbage.
 func (a *analysis) checkLinks(ctx context.Context, d digest.Digest, blobExists bool, wantRepositories [][]byte) error {
+	entries, err := a.readEntries(ctx, db.BlobBackrefList(d), wantRepositories, nil)
+	if err != nil {
+		return err
+	}
 	if len(wantRepositories) == 0 {
 		a.mu.Lock()
 		unowned := a.unowned[d]
@@ -280,10 +284,6 @@ func (a *analysis) checkLinks(ctx context.Context, d digest.Digest, blobExists b
 			return nil
 		}
 		return a.suspect(ctx, db.Review{Kind: db.ReviewBlob, Digest: d})
-	}
-	entries, err := a.readEntries(ctx, db.BlobBackrefList(d), wantRepositories, nil)
-	if err != nil {
-		return err
 	}
 	for i := range entries {
 		if entries[i].present() {
@@ -327,7 +327,7 @@ func (a *analysis) reportLostBlob(ctx context.Context, repository string, d dige
 	if err != nil || !db.Visible(link) || !includeRecent && !a.stable(link.Timestamp) {
 		return err
 	}
-	list, err := a.records.List(ctx, db.BackrefList(repository, d))
+	list, err := a.records.SalvageList(ctx, db.BackrefList(repository, d))
 	if err != nil {
 		return err
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -18,12 +17,19 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/schema"
 )
 
 // Options configure a check. Fields without a default must be set.
 type Options struct {
 	// Repair makes the check repair what it finds. Otherwise, the check writes nothing.
 	Repair bool
+	// AcceptLoss permits the repairs that give up blocks or discard grants. The default is false.
+	AcceptLoss bool
+	// Backup, if not nil, supplies the entries that damaged lists have lost.
+	Backup Backup
+	// Suspected optionally names lists that may be damaged, even if no record leads to them.
+	Suspected []string
 	// Grace is how long a mismatch between a list and a record must have existed before it is
 	// reported. Such a mismatch is a list entry without its record, or a record without its list
 	// entry.
@@ -74,10 +80,15 @@ type analysis struct {
 	unowned map[digest.Digest]bool
 	// laterPass is true after the first pass over the records. Some checks concern only a single
 	// record, and later passes do not repeat them.
-	laterPass  bool
-	damaged    map[string]bool // damaged lists, which are rewritten after the check
-	incomplete bool            // a record could not be read, or a repair failed
-	checked    int             // the number of facts checked
+	laterPass     bool
+	damaged       map[string]bool // damaged lists, which are rewritten after the check
+	sawUnreadable bool            // a record could not be read
+	incomplete    bool            // a list could not be checked, or a repair failed
+	checked       int             // the number of facts checked
+
+	loss         time.Time      // the loss that was pending at the start, or zero
+	backupErr    error          // why the prohibitions could not be restored after that loss
+	unsafeGrants []*schema.List // the damaged lists of grants whose revocations may be lost
 }
 
 // These are the kinds of lists, in the order in which they are checked. Each fact identifies its
@@ -144,6 +155,14 @@ func (checker *Checker) Run(ctx context.Context, opt Options) error {
 		listKey, entry, _ := strings.Cut(opt.ResumeFrom, "\n")
 		a.facts.from = fact{[]byte(listKey), []byte(entry)}
 	}
+	// Repairs are small, and a full disk cannot be freed without them.
+	ctx = kv.UseReserve(ctx)
+	if err := a.beginLossRepair(ctx); err != nil {
+		return err
+	}
+	if err := a.findDamagedLists(ctx); err != nil {
+		return err
+	}
 	defer func() { a.facts.file.remove() }()
 	for gather := true; ; {
 		if gather {
@@ -163,8 +182,7 @@ func (checker *Checker) Run(ctx context.Context, opt Options) error {
 			return err
 		}
 		if !more {
-			a.rewriteDamaged(ctx)
-			return a.checkPrimaryLists(ctx)
+			break
 		}
 		a.laterPass = true
 		if opt.Checkpoint != nil {
@@ -173,6 +191,11 @@ func (checker *Checker) Run(ctx context.Context, opt Options) error {
 			}
 		}
 	}
+	if err := a.repairDamagedLists(ctx); err != nil {
+		return err
+	}
+	a.endLossRepair(ctx)
+	return nil
 }
 
 // MaxDamaged limits the number of damaged lists that one run repairs. The next run repairs the
@@ -195,32 +218,12 @@ func (a *analysis) recordDamage(list string, damaged bool) {
 	}
 }
 
-// isDamaged reports whether a list is damaged. A damaged list may have lost entries, so the absence
-// of a name from it proves nothing.
+// isDamaged reports whether a list may have lost entries, so that the absence of a name from it
+// proves nothing.
 func (a *analysis) isDamaged(list string) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.damaged[list]
-}
-
-// rewriteDamaged rewrites the damaged lists, so that they no longer count as damaged. It runs after
-// the check has restored their lost entries.
-//
-// If a record was unreadable or a repair failed, some entries may still be missing, and a rewrite
-// would hide that. rewriteDamaged then only reports the lists. For example, a manifest on an
-// offline disk is unreadable, so its entries cannot be restored. They will still be needed when the
-// disk returns.
-func (a *analysis) rewriteDamaged(ctx context.Context) {
-	gaps := a.incomplete
-	for _, list := range slices.Sorted(maps.Keys(a.damaged)) {
-		f := check.Finding{Problem: check.DamagedList, Path: list}
-		if gaps {
-			f.Detail, f.Remedy = "not rewritten, since it may have listed records that cannot be read", "run scrub, push the unreadable content again, and then run fsck --repair"
-			a.report(f, nil)
-			continue
-		}
-		a.report(f, func() error { return a.records.Renew(ctx, list) })
-	}
+	return a.damaged[list] || !a.loss.IsZero()
 }
 
 // errTemporaryFile means that the temporary file could not be written, so the facts must be
@@ -251,7 +254,7 @@ func (a *analysis) gather(ctx context.Context, name string, rec *format.Record) 
 	d := digest.Digest(last)
 	if name == "" {
 		a.mu.Lock()
-		a.incomplete = true
+		a.sawUnreadable = true
 		a.mu.Unlock()
 		return nil
 	}
@@ -267,6 +270,11 @@ func (a *analysis) gather(ctx context.Context, name string, rec *format.Record) 
 			a.facts.add(listKeyOf(keyCatalog, "", ""), listExists)
 		}
 		return nil
+	}
+	if !a.laterPass {
+		if err := a.relist(ctx, rec); err != nil {
+			return err
+		}
 	}
 	if a.laterPass && !db.Visible(rec) {
 		return nil
@@ -391,9 +399,9 @@ func (a *analysis) report(f check.Finding, repair func() error) {
 }
 
 // stable reports whether ts is at least Options.Grace in the past. A request that wrote at such a
-// time is assumed to have finished.
+// time is assumed to have finished, as is any request from before the start that found a loss.
 func (a *analysis) stable(ts format.Timestamp) bool {
-	return !ts.Time().Add(a.Grace).After(a.opt.Now())
+	return !ts.Time().Add(a.Grace).After(a.opt.Now()) || ts.Time().Before(a.loss)
 }
 
 // listEntry holds the newest entry that a list has for one name. The zero value means that the list

@@ -29,7 +29,7 @@ type Survey struct {
 // lost only if it was written before lostAt, which is when records were last lost, or zero.
 func (checker *Checker) Survey(ctx context.Context, lostAt time.Time) (*Survey, error) {
 	result := &Survey{Lost: make(map[images.ImageRef]bool), Incomplete: make(map[images.ImageRef]bool)}
-	catalog, err := checker.records.List(ctx, db.CatalogList)
+	catalog, err := checker.records.SalvageList(ctx, db.CatalogList)
 	if err != nil {
 		return nil, err
 	}
@@ -56,11 +56,11 @@ type repositorySurvey struct {
 }
 
 func (s *repositorySurvey) run(ctx context.Context) error {
-	manifests, err := s.records.List(ctx, db.ManifestsList(s.repository))
+	manifests, err := s.records.SalvageList(ctx, db.ManifestsList(s.repository))
 	if err != nil {
 		return err
 	}
-	tags, err := s.records.List(ctx, db.TagsList(s.repository))
+	tags, err := s.records.SalvageList(ctx, db.TagsList(s.repository))
 	if err != nil {
 		return err
 	}
@@ -192,7 +192,7 @@ func (checker *Checker) Compare(ctx context.Context, image images.ImageRef, vers
 		}
 		return Superseded, nil
 	}
-	list, err := checker.records.List(ctx, listKey)
+	list, err := checker.records.SalvageList(ctx, listKey)
 	if err != nil {
 		return 0, err
 	}

@@ -2,6 +2,7 @@ package integrity
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 
@@ -194,6 +195,9 @@ func (a *analysis) reportOrphanedName(ctx context.Context, k *listKind, name str
 
 // checkCatalog compares the catalog with the repositories that have manifests.
 func (a *analysis) checkCatalog(ctx context.Context, listKey []byte, wantRepositories [][]byte) error {
+	if err := a.findDamagedListsOf(ctx, wantRepositories); err != nil {
+		return err
+	}
 	others := a.unmatched(listKey)
 	entries, err := a.readEntries(ctx, db.CatalogList, wantRepositories, others.add)
 	if err != nil {
@@ -204,7 +208,7 @@ func (a *analysis) checkCatalog(ctx context.Context, listKey []byte, wantReposit
 			continue
 		}
 		repository := string(wantRepositories[i])
-		manifests, err := a.records.List(ctx, db.ManifestsList(repository))
+		manifests, err := a.records.SalvageList(ctx, db.ManifestsList(repository))
 		if err != nil {
 			return err
 		}
@@ -239,6 +243,9 @@ func (a *analysis) checkCatalog(ctx context.Context, listKey []byte, wantReposit
 // the stale entries from the repository's manifest and tag lists.
 func (a *analysis) isAbandoned(ctx context.Context, repository string) (empty bool, left []store.Entries, err error) {
 	manifests, tags, err := a.Lists(ctx, repository)
+	if errors.Is(err, store.ErrListDamaged) {
+		return false, nil, nil
+	}
 	if err != nil || !a.stable(manifests.Fence()) {
 		return false, nil, err
 	}

@@ -62,10 +62,11 @@ func (a *analysis) checkSuspects(ctx context.Context) error {
 		for _, name := range slices.Sorted(maps.Keys(suspects)) {
 			c, _ := db.ParseReview(name)
 			would, err := a.collector.WouldCollect(ctx, c)
-			if kv.IsDamage(err) { // Garbage collection keeps the object while its list is damaged.
-				a.report(check.Finding{Problem: "unchecked list", Detail: err.Error(), Remedy: "run scrub, and then run fsck --repair"}, nil)
-				delete(suspects, name)
-				continue
+			if kv.IsDamage(err) { // A review decides once the damage is repaired.
+				would, err = gc.Decision{}, nil
+				if a.Repair {
+					err = a.ScheduleReviews(ctx, a.records.Now(), c)
+				}
 			}
 			if err != nil {
 				return err

@@ -74,7 +74,7 @@ func (r revocation) IsLacking(ctx context.Context, store *images.Store) (bool, e
 	if expires := int64(r.Entry.Size); expires != 0 && expires <= store.Now().Unix() {
 		return false, nil
 	}
-	list, err := store.DB().Records().List(ctx, db.RevocationsList)
+	list, err := store.DB().Records().SalvageList(ctx, db.RevocationsList)
 	return err == nil && !list.Has(string(r.Entry.Name)), err
 }
 
@@ -127,7 +127,7 @@ type block struct{ *statefile.Line }
 func (b block) String() string { return "the block of " + b.Blocked.Image }
 
 func (b block) IsLacking(ctx context.Context, store *images.Store) (bool, error) {
-	list, err := store.DB().Records().List(ctx, db.BlocksList)
+	list, err := store.DB().Records().SalvageList(ctx, db.BlocksList)
 	if err != nil {
 		return false, err
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/schema"
 )
 
 // This test finds the names in the source code, so it also covers features that no test combines
@@ -33,6 +34,9 @@ func TestTableHasEveryDeclaredKey(t *testing.T) {
 		for n := range ast.Preorder(definition) {
 			if literal, ok := n.(*ast.BasicLit); ok && keyPrefix.MatchString(literal.Value) {
 				found++
+				if strings.HasSuffix(name.Name, "List") && schema.Of(strings.Trim(literal.Value, `"`)) == schema.Undeclared {
+					t.Errorf("%s: add %s of %s to internal/store/schema/table.go", file, literal.Value, name)
+				}
 				if Of(strings.Trim(literal.Value, `"`)) == nil {
 					t.Errorf("%s: add %s of %s to internal/images/kinds/table.go; the package comment explains how", file, literal.Value, name)
 				}

@@ -14,14 +14,14 @@ var (
 		InMixedParts: func(l *statefile.Line) bool { return l.Blocked != nil },
 	}
 	Tokens = &Kind{
-		Keys: []string{"token:", tokensList, db.AccountsList}, Treatment: AsFacts, Name: "tokens", Codec: tokenCodec, FromNewest: true,
+		Keys: []string{"token:", db.TokensList, db.AccountsList}, Treatment: AsFacts, Name: "tokens", Codec: tokenCodec, FromNewest: true,
 		InMixedParts: func(l *statefile.Line) bool { return l.Token != nil },
 	}
 	Exceptions = &Kind{Keys: []string{db.ExceptionsList}, Treatment: AsFacts, Name: "exceptions", Codec: copyLists(once), FromNewest: true, OnlyNewest: true}
 	Findings   = &Kind{Keys: []string{"scan:", "scans:"}, Treatment: AsFacts, Name: "findings", Codec: findingCodec, Hourly: true, OfScans: true, FromNewest: true}
 )
 
-const tokensList = "tokens:"
+var listings = &Kind{Keys: []string{db.CatalogList, "manifests:", "tags:"}, Treatment: Derived}
 
 var revocations = &Kind{Keys: []string{db.RevocationsList}, Treatment: AsFacts, Name: "token-revocations", Codec: copyLists(once), FromNewest: true}
 
@@ -60,7 +60,8 @@ var table = []*Kind{
 
 	// The lists that index the records, the ledgers of quotas, and the schedule of garbage
 	// collection.
-	{Keys: []string{db.CatalogList, "manifests:", "tags:", "referrers:", "users:", "ledger:", "review:", "reaping:"}, Treatment: Derived},
+	listings,
+	{Keys: []string{"referrers:", "users:", "ledger:", "review:", "reaping:"}, Treatment: Derived},
 	// The progress and the leases of background tasks, as well as documents that are cached from
 	// OpenID providers.
 	{Keys: []string{"bucket:", "resident:", "follower:", db.FollowProbeKey, "issuer:"}, Treatment: Derived},

@@ -3,7 +3,6 @@ package kinds
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"maps"
 	"slices"
 	"sync"
@@ -14,9 +13,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 )
-
-// tokenIDLength is how many characters of a token's hash form its ID.
-const tokenIDLength = 16
 
 // Undone finds the revocations, purges, blocks, and withdrawals of a registry that would be undone
 // if it were replaced with another copy's snapshot. It is safe for concurrent use.
@@ -98,9 +94,7 @@ func (u *Undone) See(l *statefile.Line) {
 	case l.Blocked != nil:
 		delete(u.commands, blockCommand(l.Blocked.Image))
 	case l.Token != nil:
-		var token struct{ Hash string }
-		_ = json.Unmarshal(l.Token, &token) // A restore skips a damaged token.
-		id := token.Hash[:min(len(token.Hash), tokenIDLength)]
+		id := db.TokenEntry(l.Token, oldest).Name
 		if when, ok := u.revoked[id]; ok {
 			u.commands["token revoke "+id] = when
 		}
@@ -148,7 +142,7 @@ func (u *Undone) Commands() []string {
 // EndedBy returns the IDs of the registry's tokens and parts of accounts that some of the decisions
 // revoke, and those of its exceptions that they withdraw.
 func EndedBy(ctx context.Context, store *images.Store, decisions []Decision) (ids []string, err error) {
-	list, err := store.DB().Records().List(ctx, tokensList)
+	list, err := store.DB().Records().List(ctx, db.TokensList)
 	if err != nil {
 		return nil, err
 	}

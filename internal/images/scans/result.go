@@ -23,6 +23,8 @@ type Result struct {
 	Summary *Summary
 	// Failure describes the last attempt if that attempt failed. Otherwise it is nil.
 	Failure *Failure
+	// IsDamaged means that the stored result is unreadable. Summary is then nil.
+	IsDamaged bool
 
 	record *format.Record
 }
@@ -108,7 +110,7 @@ func (s *Store) Results(ctx context.Context, repository string, digests ...diges
 func resultOf(rec *format.Record) Result {
 	var attr summaryAttr
 	if !db.Visible(rec) || json.Unmarshal(rec.Attrs[attrSummary], &attr) != nil || attr.Version != formatVersion {
-		return Result{}
+		return Result{IsDamaged: db.Damaged(rec)}
 	}
 	return Result{Summary: &attr.Summary, record: rec}
 }

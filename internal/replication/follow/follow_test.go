@@ -2,7 +2,9 @@ package follow_test
 
 import (
 	"fmt"
+	"maps"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -580,4 +582,25 @@ func testTakeover(t *testing.T, source, local *site, _ *follow.Follower) {
 	status, err := follow.ReadStatus(t.Context(), local.Store, "hq", follow.Settings{URL: source.url, Deletions: true})
 	require.NoError(t, err)
 	require.Equal(t, follow.StateStopped, status.State)
+}
+
+func TestDamageAtTheSourceDeletesNothing(t *testing.T) {
+	source, local := twoSites(t)
+	source.push("app", "v1")
+	sbom := imagestest.Attach(t, source.Store, "app", source.push("app", "v2"), "sbom")
+	pass(t, local.follow(source))
+	before := local.tags()
+	for _, key := range slices.Sorted(maps.Keys(source.disk.Values())) {
+		intact := source.backup()
+		source.disk.FlipLastBit(key)
+		source.mount(source.disk)
+		f := local.follow(source)
+		for range 2 {
+			local.clock.advance(25 * time.Hour)
+			f.Pass(t.Context())
+		}
+		require.Equal(t, before, local.tags(), key)
+		require.True(t, local.has("app", sbom.Digest), key)
+		source.mount(intact)
+	}
 }

@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"strings"
 	"sync"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
 // blocksTTL is how long the list of blocked images is cached. The cached list must expire, because
@@ -40,6 +42,8 @@ type blockList struct {
 	digests map[digest.Digest]*images.Block
 	// algorithms holds the hash algorithms of the blocked digests.
 	algorithms map[digest.Algorithm]bool
+	// damage is set while the stored list is damaged. Any image may then be blocked.
+	damage error
 }
 
 // current returns the blocked images. If the cached list has expired, one request refreshes it
@@ -65,10 +69,12 @@ func (b *blocks) current(ctx context.Context) *blockList {
 	switch {
 	case err == nil:
 		now.fill(list)
+	case errors.Is(err, store.ErrListDamaged), images.IsLost(err):
+		now.damage = err
 	case last != nil:
 		*now = *last
 	}
-	if err != nil {
+	if err != nil && now.damage == nil {
 		b.log.Warn("cannot read the list of blocked images; using the last one", "blocked", len(now.names)+len(now.digests), "error", err)
 	}
 	now.at = time.Now()
@@ -103,17 +109,20 @@ func (l *blockList) fill(list []images.Block) {
 // digest that is blocked in one repository is blocked in all repositories. The tag is "" if the
 // request has no tag, and the digest is "" if it is not known.
 func (m *Mirror) blocked(ctx context.Context, repository, tag string, d digest.Digest) error {
-	list := m.blocks.current(ctx)
-	if len(list.names)+len(list.digests) == 0 {
-		return nil
+	return m.blocks.current(ctx).check(m.cache.name(repository), tag, d)
+}
+
+// check implements Mirror.blocked for the name of a repository in the cache.
+func (l *blockList) check(name, tag string, d digest.Digest) error {
+	if l.damage != nil || len(l.names)+len(l.digests) == 0 {
+		return l.damage
 	}
-	name := m.cache.name(repository)
-	found := list.names[name]
+	found := l.names[name]
 	if found == nil && tag != "" {
-		found = list.names[name+":"+tag]
+		found = l.names[name+":"+tag]
 	}
 	if found == nil {
-		found = list.digests[d]
+		found = l.digests[d]
 	}
 	if found == nil {
 		return nil

@@ -122,9 +122,13 @@ func (m *Mirror) advance(ctx context.Context, repository, tag string) (now advan
 		return now, fmt.Errorf("the tag last moved at %s, which is ahead of this registry's clock; see 'A clock was wrong' in the runbooks", old.Moved.UTC().Format(time.RFC3339))
 	}
 	now.upstream, now.upstreamErr = m.resolve(ctx, repository, tag)
+	blocks := m.blocks.current(ctx)
+	if blocks.damage != nil {
+		return now, blocks.damage
+	}
 	next := old.Next(delay.Observation{
 		Time: m.Now(), Digest: now.upstream, TagDeleted: isDeletion(now.upstreamErr),
-		IsBlocked: func(d digest.Digest) bool { return m.blocked(ctx, repository, tag, d) != nil },
+		IsBlocked: func(d digest.Digest) bool { return blocks.check(m.cache.name(repository), tag, d) != nil },
 		Check: func(d digest.Digest) delay.Availability {
 			_, err := m.resolve(ctx, repository, string(d))
 			switch {

@@ -400,6 +400,22 @@ func TestDamagedStateDoesNotMakeATagNew(t *testing.T) {
 	})
 }
 
+func TestDamagedBlocksRefuseEveryPull(t *testing.T) {
+	withDelayedTag(t, func(t *testing.T, m *delayedTag, first digest.Digest) {
+		require.NoError(t, m.store.Block(t.Context(), images.Block{Image: "docker.io/library/other"}))
+		m.groups.Damage(1, db.BlocksList)
+		m.store = imagestest.Open(t, m.groups, store.Options{}, images.Options{})
+		m.start(testDelay)
+		m.move()
+		_, err := m.Tagged(t.Context(), "app", "stable")
+		require.ErrorIs(t, err, store.ErrListDamaged)
+
+		require.NoError(t, m.store.DB().Records().Renew(t.Context(), db.BlocksList))
+		time.Sleep(5 * time.Second)
+		m.mustPull("amd64", first)
+	})
+}
+
 func TestWrongClockDoesNotShortenTheDelay(t *testing.T) {
 	withDelayedTag(t, func(t *testing.T, m *delayedTag, first digest.Digest) {
 		restart := func(behind time.Duration) {

@@ -10,6 +10,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/schema"
 )
 
 // Log describes a directory log or a list whose replicas SyncLog or RepairLog compares.
@@ -106,7 +107,8 @@ func (l *Log[S]) repair(ctx context.Context, c *Checker, copies []logCopy[S]) (f
 		}
 		f := Finding{Problem: Problem("damaged " + l.What), Path: l.Name, Groups: []uint32{one.group}, Remedy: remedyScrub}
 		if !repairable {
-			f.Remedy = "no group has an intact replica, so the entries of this list are no longer removed; push the missing images again"
+			c.store.Suspect(store.DamagedList, l.Key)
+			f.Remedy = "no group has an intact replica; run " + schema.Of(l.Key).Remedy()
 			findings = append(findings, f)
 			continue
 		}

@@ -105,11 +105,22 @@ func (gs *Groups) ReadTails(ctx context.Context, key string, readUpTo []Mark, wa
 	}
 	tails, err := ask(gs.Store.Read)
 	if onlyDamage(err) {
-		gs.Warn("damaged "+key, "a list is damaged in too many groups; names may be missing in it until they are pushed again", "list", key)
 		gs.opt.OnDamagedValue(key)
+		gs.Warn("damaged "+key, "a list is damaged in too many groups; names may be missing in it until it is repaired", "list", key)
 		return ask(gs.Store.Salvage)
 	}
 	return tails, err
+}
+
+// MayLackWrites reports whether the answers of a quorum read may lack an acknowledged write,
+// because too many of them are damaged.
+func MayLackWrites[T any](gs *Groups, answers []Answer[T], isDamaged func(Answer[T]) bool) bool {
+	if !slices.ContainsFunc(answers, isDamaged) {
+		return false
+	}
+	intact := slices.DeleteFunc(slices.Clone(answers), isDamaged)
+	overlapsEveryMajority := len(intact) >= len(gs.IDs)-len(gs.IDs)/2
+	return !overlapsEveryMajority || !answersInSync(gs, intact)
 }
 
 type readFunc func(ctx context.Context, group uint32, key string, offset, size uint64) (kv.Value, error)

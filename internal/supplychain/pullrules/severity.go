@@ -144,6 +144,9 @@ func (c *Checker) platforms(ctx context.Context, repository string, m *images.Ma
 
 // checkResult compares the scan result of one image with the rule.
 func (k *check) checkResult(ctx context.Context, p platform, result scans.Result) (f failure, failed bool) {
+	if result.IsDamaged {
+		return needsScan(p, result, "must be scanned again, because its result is damaged"), true
+	}
 	if result.Summary == nil {
 		switch began, err := k.scans.Began(ctx); {
 		case err != nil:

@@ -22,7 +22,7 @@ type saved struct {
 
 // Save passes each account to f in JSON, with its hashes, for a backup.
 func (s *Store) Save(ctx context.Context, f func(stored []byte) error) error {
-	snapshot, err := s.readEvenIfDamaged(ctx) // Damage must not stop the backup of the images.
+	snapshot, err := s.readWith(ctx, s.records.List)
 	if err != nil {
 		return err
 	}

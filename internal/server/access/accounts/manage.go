@@ -74,7 +74,7 @@ func (s *Store) SetGroups(ctx context.Context, name string, groups []string) err
 // Remove removes an account permanently, or fails with ErrUnknown. It also works on a full disk,
 // and while the lists are damaged.
 func (s *Store) Remove(ctx context.Context, name string) error {
-	snapshot, err := s.readEvenIfDamaged(ctx)
+	snapshot, err := s.readWith(ctx, s.records.SalvageList)
 	if err != nil {
 		return err
 	}

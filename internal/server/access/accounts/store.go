@@ -58,22 +58,22 @@ func (s *Store) Withhold(hasEnded func(id string) bool) { s.withheld = hasEnded 
 // Read returns the current accounts. It costs two reads of cached lists, and fails with ErrDamaged
 // or an error of the storage.
 func (s *Store) Read(ctx context.Context) (*Snapshot, error) {
-	snapshot, err := s.readEvenIfDamaged(kv.ForCredentials(ctx))
+	snapshot, err := s.readWith(kv.ForCredentials(ctx), s.records.List)
+	if errors.Is(err, store.ErrListDamaged) {
+		return nil, ErrDamaged
+	}
 	if err != nil {
 		return nil, err
-	}
-	if snapshot.entries.Damaged() || snapshot.revoked.Damaged() {
-		return nil, ErrDamaged
 	}
 	s.cached.Store(snapshot)
 	return snapshot, nil
 }
 
-func (s *Store) readEvenIfDamaged(ctx context.Context) (snapshot *Snapshot, err error) {
+func (s *Store) readWith(ctx context.Context, readList func(context.Context, string) (*store.List, error)) (snapshot *Snapshot, err error) {
 	snapshot = &Snapshot{withheld: s.withheld, read: time.Now()}
-	snapshot.entries, err = s.records.List(ctx, db.AccountsList)
+	snapshot.entries, err = readList(ctx, db.AccountsList)
 	if err == nil && snapshot.entries.Len() > 0 {
-		snapshot.revoked, err = s.records.List(ctx, db.RevocationsList)
+		snapshot.revoked, err = readList(ctx, db.RevocationsList)
 	}
 	return snapshot, err
 }

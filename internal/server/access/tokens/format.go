@@ -18,7 +18,7 @@ const (
 	tokenPrefix   = "token:"
 	signInPrefix  = "signin:"
 	signOutPrefix = "signout:"
-	tokensList    = "tokens:"
+	tokensList    = db.TokensList
 	usesList      = "token-uses:"
 	revokedList   = db.RevocationsList
 )

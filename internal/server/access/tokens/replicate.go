@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/jsonlimit"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -47,7 +48,7 @@ func (s *Store) ExportRobots(ctx context.Context) ([]byte, error) {
 			all.Tokens = append(all.Tokens, rec.Inline)
 		}
 	}
-	revoked, err := s.records.List(ctx, revokedList)
+	revoked, err := s.records.SalvageList(ctx, revokedList) // Damage must not hold back new revocations.
 	if err != nil {
 		return nil, err
 	}
@@ -88,7 +89,7 @@ func (s *Store) MergeRobots(ctx context.Context, document []byte, changed func(t
 }
 
 func (s *Store) mergeRevocations(ctx context.Context, revoked map[string]uint64, changed func(t *Token, revoked bool)) (failed error) {
-	lists, err := s.records.ListAll(ctx, tokensList, revokedList)
+	lists, err := s.records.ListAll(store.IgnoreGaps(ctx), tokensList, revokedList)
 	if err != nil {
 		return err
 	}
@@ -152,7 +153,7 @@ func (s *Store) appendRevocation(ctx context.Context, id string, expires uint64,
 
 // removeExpiredRevocations forgets the revocations of tokens that have expired anyway.
 func (s *Store) removeExpiredRevocations(ctx context.Context) error {
-	list, err := s.records.List(ctx, revokedList)
+	list, err := s.records.SalvageList(ctx, revokedList)
 	if err != nil {
 		return err
 	}

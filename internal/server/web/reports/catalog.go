@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // Images is the part of images.Store that the catalog uses.
@@ -113,7 +114,7 @@ func (c *Catalog) refresh(ctx context.Context) ([]string, error) {
 // changed, and computes a missing size only if withSize is true.
 func (c *Catalog) read(ctx context.Context, name string, withSize bool) error {
 	o, err := c.images.Overview(ctx, name)
-	if errors.Is(err, images.ErrNameUnknown) {
+	if errors.Is(err, images.ErrNameUnknown) || kv.IsDamage(err) {
 		return nil
 	}
 	if err != nil {

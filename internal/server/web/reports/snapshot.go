@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
 // Snapshot caches a value that is slow to compute. A request gets the cached value, and starts a
@@ -20,6 +22,7 @@ type Snapshot[T any] struct {
 
 	mu      sync.Mutex
 	value   T
+	gaps    []string      // the damaged lists from which the value was computed
 	at      time.Time     // when the last successful refresh began; zero if there was none
 	took    time.Duration // the duration of the last successful refresh
 	changes int           // how often the value has been invalidated
@@ -77,6 +80,9 @@ func (s *Snapshot[T]) Get(ctx context.Context, timeout time.Duration) Reading[T]
 		}
 		s.mu.Lock()
 	}
+	if err := store.CheckGaps(ctx, s.gaps...); err != nil {
+		return Reading[T]{Err: err}
+	}
 	return Reading[T]{s.value, s.at, s.err, s.included < changes && s.Reading != nil}
 }
 
@@ -89,12 +95,14 @@ func (s *Snapshot[T]) start() {
 		ctx, cancel := context.WithTimeout(s.ctx, snapshotTimeout)
 		defer cancel()
 		began := s.now()
-		value, err := s.read(ctx)
+		gaps := store.Gaps{OnlyIndexes: true}
+		value, err := s.read(gaps.Tolerate(ctx))
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.err = err
 		if err == nil {
 			s.value = value
+			s.gaps = gaps.Lists()
 			s.at = began
 			s.took = s.now().Sub(began)
 			s.included = changes

@@ -62,6 +62,8 @@ func (rt *Router) explain(r *http.Request, err error) *Problem {
 		return NewProblem(http.StatusConflict, err.Error())
 	case errors.Is(err, images.ErrTooLate), errors.Is(err, images.ErrNotDeleted), errors.Is(err, images.ErrPrecondition):
 		return NewProblem(http.StatusConflict, err.Error())
+	case kv.IsDamage(err):
+		return NewProblem(http.StatusServiceUnavailable, `Stored data that this request needs is damaged. The command "status" has the remedy.`)
 	case errors.Is(err, kv.ErrOverlayFull):
 		return NewProblem(http.StatusServiceUnavailable, kv.ErrOverlayFull.Error())
 	case r.Context().Err() != nil:

@@ -45,6 +45,7 @@ type Page struct {
 	Template string
 	// Unfinished is true if the page lacks a part that is still being computed.
 	Unfinished bool
+	HasGaps    bool         // a list that the page needs is damaged
 	View       any          // the page's view model; for a redirect, the action's result for JSON clients
 	Status     int          // default: 200
 	File       *images.Blob // if not nil, the response is a download of this file

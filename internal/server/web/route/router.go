@@ -15,6 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/apicode"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
 // Timeout is the timeout for handling one request for a page.
@@ -99,6 +100,11 @@ func (rt *Router) handler(serve func(*Request) (*Page, error)) http.Handler {
 		defer cancel()
 		r.Body = http.MaxBytesReader(w, r.Body, rt.opt.BodyRules[r.Pattern].MaxBytes())
 		q := &Request{Request: r.WithContext(ctx), Writer: w, Viewer: rt.opt.Viewer(r), Untimed: r.Context(), router: rt}
+		// A page can say that it is incomplete, but a script would take absence for deletion.
+		gaps := store.Gaps{OnlyIndexes: true}
+		if r.Method == http.MethodGet && !q.WantsJSON() {
+			q.Request = r.WithContext(gaps.Tolerate(ctx))
+		}
 		var p *Page
 		var err error
 		if q.Viewer.Refused != "" && q.WantsJSON() { // A script must not silently get the anonymous view.
@@ -126,6 +132,7 @@ func (rt *Router) handler(serve func(*Request) (*Page, error)) http.Handler {
 			w.Header().Set("Location", rt.opt.Base(r)+p.Redirect)
 			p.Status = http.StatusSeeOther
 		}
+		p.HasGaps = len(gaps.Lists()) > 0
 		rt.send(q, p)
 	})
 }

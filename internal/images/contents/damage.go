@@ -1,0 +1,64 @@
+package contents
+
+import (
+	"context"
+	"slices"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/schema"
+)
+
+// Damage must neither stop the backup nor spread to it. A scan merges each damaged list with its
+// version in the last snapshot, and reports a problem, so that the last complete snapshot is kept.
+
+func (c *Table) newGaps() *store.Gaps { return &store.Gaps{Earlier: c.saved.Entries} }
+
+// checkLoss reports a pending loss, during which even intact lists may lack entries. It restores the
+// lost prohibitions first, because a restore takes them only from the newest snapshot.
+func (c *Table) checkLoss(ctx context.Context) error {
+	records := c.store.DB().Records()
+	if loss, err := records.PendingLoss(ctx); err != nil || loss.IsZero() {
+		return err
+	}
+	c.problems = append(c.problems, images.Problem{Reason: `the storage has lost unknown records; run "repair"`})
+	return c.saved.MergeProhibitions(ctx, records)
+}
+
+// wasRepaired reports whether a list that was damaged when the kind was last read is intact now.
+func (c *Table) wasRepaired(ctx context.Context, k *kinds.Kind) bool {
+	return slices.ContainsFunc(c.gaps[k], func(name string) bool {
+		list, err := c.store.DB().Records().SalvageList(ctx, name)
+		return err == nil && !list.Damaged()
+	})
+}
+
+// addSavedGrants keeps the accounts of the last snapshot while a list of grants is damaged, unless
+// a revocation may be lost. A restore merges the versions of an account, and skips the revoked parts.
+func (c *Table) addSavedGrants(ctx context.Context, damaged []string, current []*fact, add func(kinds.Fact) error) error {
+	i := slices.IndexFunc(damaged, func(name string) bool { return schema.Of(name).RevokedBy != "" })
+	if i < 0 {
+		return nil
+	}
+	if isUnsafe, err := c.store.DB().Records().MayLackRevocations(ctx, damaged[i]); err != nil || isUnsafe {
+		return err
+	}
+	lines, err := c.saved.Grants(ctx)
+	if err != nil {
+		return err
+	}
+	isCurrent := make(map[string]bool)
+	for _, f := range current {
+		isCurrent[f.name] = true
+	}
+	for _, l := range lines {
+		if isCurrent[string(l.Token)] {
+			continue
+		}
+		if err := add(kinds.Fact{Key: string(l.Token), Line: l}); err != nil {
+			return err
+		}
+	}
+	return nil
+}

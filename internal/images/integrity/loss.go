@@ -1,0 +1,84 @@
+package integrity
+
+import (
+	"context"
+	"strings"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// beginLossRepair looks for a pending loss of unknown records (store.Records.PendingLoss).
+func (a *analysis) beginLossRepair(ctx context.Context) (err error) {
+	a.loss, err = a.records.PendingLoss(ctx)
+	if err == nil && !a.loss.IsZero() && a.Repair && a.Backup != nil {
+		a.backupErr = a.Backup.MergeProhibitions(ctx, a.records)
+	}
+	return err
+}
+
+// endLossRepair lets garbage collection continue if this run has restored the back-references of
+// all readable records.
+func (a *analysis) endLossRepair(ctx context.Context) {
+	if a.loss.IsZero() || !a.Repair {
+		return
+	}
+	f := check.Finding{Problem: "lost records", Detail: "garbage collection waits until all lists are rebuilt", Remedy: "run repair"}
+	if a.incomplete || a.ResumeFrom != "" || len(a.unsafeGrants) > 0 {
+		a.report(f, nil)
+		return
+	}
+	a.report(f, func() error {
+		if a.backupErr != nil {
+			return a.backupErr
+		}
+		// No record can restore a lost pull, or a lost report of a running image.
+		if _, err := gc.PauseRetention(ctx, a.images); err != nil {
+			return err
+		}
+		return a.records.EndLoss(ctx, a.loss)
+	})
+}
+
+// relist restores the entry of a purge, a token, or a followed repository, if its list may have
+// lost entries.
+func (a *analysis) relist(ctx context.Context, rec *format.Record) error {
+	var name string
+	var entry format.ListEntry
+	switch kind, rest, _ := strings.Cut(rec.Name, ":"); {
+	case images.IsPurge(rec):
+		name, entry = db.PurgedList, format.Add(rec.Name, rec.Mtime)
+	case kind == "token" && db.Visible(rec):
+		name, entry = db.TokensList, db.TokenEntry(rec.Inline, rec.Mtime)
+	case kind == "source" && db.Visible(rec):
+		name, entry = db.FollowedList, format.Add(rest, rec.Mtime)
+	}
+	if entry.Name == "" || !a.isDamaged(name) {
+		return nil
+	}
+	if name == db.TokensList {
+		if isRevoked, err := a.checkRevoked(ctx, rec, entry.Name); err != nil || isRevoked {
+			return err
+		}
+	}
+	list, err := a.records.SalvageList(ctx, name)
+	if _, isKnown := list.Get(entry.Name); err != nil || isKnown {
+		return err
+	}
+	a.report(check.Finding{Problem: "unlisted record", Path: rec.Name}, func() error { return a.records.Append(ctx, name, entry) })
+	return nil
+}
+
+// checkRevoked reports a revoked token that works again, because its tombstone is lost.
+func (a *analysis) checkRevoked(ctx context.Context, token *format.Record, id string) (isRevoked bool, err error) {
+	revoked, err := a.records.SalvageList(ctx, db.RevocationsList)
+	if err != nil || !revoked.Has(id) {
+		return false, err
+	}
+	f := check.Finding{Problem: "unfinished revocation", Path: token.Name}
+	a.report(f, func() error { return a.records.Write(ctx, db.Tombstone(token, a.records.Now())) })
+	return true, nil
+}

@@ -1,0 +1,52 @@
+package store
+
+import (
+	"bytes"
+	"context"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+)
+
+// If the storage loses records without knowing which, as when it rebuilds its index over a damaged
+// data file, any list may lack entries although it looks intact. Such a loss is pending until a
+// repair has compared all lists with the records.
+
+// repairedLossKey names the record with the time of the last loss that was repaired.
+const repairedLossKey = "elliptics-registry:repaired-loss"
+
+// ErrLossPending means that unreferenced data may still be in use. It satisfies kv.IsDamage.
+var ErrLossPending error = damageError(`the storage has lost unknown records, so nothing is erased until "repair" has run`)
+
+// PendingLoss returns when the pending loss was found, or zero. It sends no request if the storage
+// has never lost records.
+func (s *Records) PendingLoss(ctx context.Context) (time.Time, error) {
+	if s.opt.LastLoss == nil {
+		return time.Time{}, nil
+	}
+	loss := s.opt.LastLoss()
+	if loss.IsZero() || s.repairedLoss.Load() == loss.UnixNano() {
+		return time.Time{}, nil
+	}
+	rec, err := s.Read(ctx, repairedLossKey)
+	if err != nil || !rec.Exists() || !bytes.Equal(rec.Inline, encodeLoss(loss)) {
+		return loss, err
+	}
+	s.repairedLoss.Store(loss.UnixNano())
+	return time.Time{}, nil
+}
+
+// CheckNoLoss fails with ErrLossPending while a loss is pending.
+func (s *Records) CheckNoLoss(ctx context.Context) error {
+	if loss, err := s.PendingLoss(ctx); err != nil || loss.IsZero() {
+		return err
+	}
+	return ErrLossPending
+}
+
+// EndLoss records that a complete repair has followed a result of PendingLoss.
+func (s *Records) EndLoss(ctx context.Context, loss time.Time) error {
+	return s.Save(kv.UseReserve(ctx), repairedLossKey, encodeLoss(loss))
+}
+
+func encodeLoss(loss time.Time) []byte { return loss.UTC().AppendFormat(nil, time.RFC3339Nano) }
