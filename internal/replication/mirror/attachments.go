@@ -5,7 +5,6 @@ import (
 	"errors"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/opencontainers/go-digest"
 
@@ -13,10 +12,6 @@ import (
 )
 
 const (
-	// maxPendingAttachments limits the number of images that wait for their attachments to be
-	// fetched in the background. The attachments of further images are fetched only when a client
-	// asks for them.
-	maxPendingAttachments = 1000
 	// maxReferrers limits the number of referrers that are fetched for an image. maxAttachment
 	// limits the size of each blob of these referrers, in bytes.
 	maxReferrers  = 50
@@ -26,55 +21,27 @@ const (
 // attachments fetches the signatures, SBOMs and attestations of pulled images, so that the images
 // can be verified during an outage.
 type attachments struct {
-	m       *Mirror
-	mu      sync.Mutex
-	queue   []attachment
-	running bool
-}
-
-type attachment struct {
-	repository string
-	digest     digest.Digest
+	m     *Mirror
+	queue fetchQueue
 }
 
 // add queues an image, so that its signatures, SBOMs and attestations are fetched in the
 // background.
 func (c *attachments) add(repository string, d digest.Digest) {
-	if c.m.cache.origin == "" || c.m.opt.ReadOnly {
-		return
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if len(c.queue) >= maxPendingAttachments {
-		return
-	}
-	c.queue = append(c.queue, attachment{repository, d})
-	if !c.running {
-		c.running = c.m.background(c.run)
+	if c.m.cache.origin != "" {
+		c.queue.add(repository, d)
 	}
 }
 
-func (c *attachments) run(ctx context.Context) {
-	for {
-		c.mu.Lock()
-		if len(c.queue) == 0 || ctx.Err() != nil {
-			c.running = false
-			c.mu.Unlock()
-			return
-		}
-		next := c.queue[0]
-		c.queue = c.queue[1:]
-		c.mu.Unlock()
-		if err := c.fetch(ctx, next.repository, next.digest, images.CosignTags(next.digest)); err != nil && ctx.Err() == nil {
-			c.m.opt.Logger.Debug("cannot fetch the signatures of an image", "repository", next.repository, "digest", next.digest, "error", err)
-		}
-	}
+// fetchOwn stores everything that is attached to an image itself.
+func (c *attachments) fetchOwn(ctx context.Context, repository string, image digest.Digest) error {
+	return c.fetch(ctx, repository, image, images.CosignTags(image))
 }
 
 // fetchAll stores everything that is attached to an image, and the signatures of its platforms,
 // for which Podman and CRI-O look.
 func (c *attachments) fetchAll(ctx context.Context, repository string, image digest.Digest, platforms []*images.Manifest) error {
-	if err := c.fetch(ctx, repository, image, images.CosignTags(image)); err != nil {
+	if err := c.fetchOwn(ctx, repository, image); err != nil {
 		return err
 	}
 	for _, p := range platforms {

@@ -167,6 +167,7 @@ func New(store *images.Store, opt Options) (*Mirror, error) {
 		m.started = store.Records().Now().Time()
 	}
 	m.attachments.m = m
+	m.attachments.queue = fetchQueue{m: m, what: "signatures", fetch: m.attachments.fetchOwn}
 	m.ctx, m.stop = context.WithCancel(context.Background())
 	return m, nil
 }
