@@ -52,6 +52,7 @@ type indexEntry struct {
 	digest  digest.Digest
 	key     platformKey
 	isIndex bool
+	attests digest.Digest // the platform that a BuildKit attestation describes, or ""
 }
 
 // entriesOf returns the manifests that an index lists, or nil if m is not an index.
@@ -71,13 +72,13 @@ func entriesOf(m *images.Manifest) []indexEntry {
 		if image, ok := d.Annotations[attestedBy]; ok {
 			key = "attestation of " + keys[image]
 		}
-		entries = append(entries, indexEntry{d.Digest, key, db.IsIndex(d.MediaType)})
+		entries = append(entries, indexEntry{d.Digest, key, db.IsIndex(d.MediaType), digest.Digest(d.Annotations[attestedBy])})
 	}
 	return entries
 }
 
 // cachedPlatforms returns the platforms for which an image can be pulled without contacting
-// upstream.
+// upstream. An attestation counts as a platform only if clients use it.
 func (m *Mirror) cachedPlatforms(ctx context.Context, repository string, image *images.Manifest) (map[platformKey]bool, error) {
 	platforms := make(map[platformKey]bool)
 	entries := entriesOf(image)
@@ -119,7 +120,7 @@ func (m *Mirror) addCachedPlatforms(ctx context.Context, repository string, entr
 		if err != nil {
 			return err
 		}
-		if cached {
+		if cached && !m.isUnusedAttestation(ctx, repository, e) {
 			platforms[e.key] = true
 		}
 	}

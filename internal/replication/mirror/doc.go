@@ -26,6 +26,10 @@
 // blocked (blocks.go). If a cache of a single registry is reconfigured to cache several registries,
 // the images that it already has are reused (legacy.go).
 //
+// Docker 29 aborts a pull unless it also gets the platform's BuildKit attestation and that
+// attestation's referrers. They are therefore fetched in the background after a pull by any client
+// (attestations.go).
+//
 // An absence is upstream's answer that a cached image lacks an attached tag, or has no referrers.
 // Absences are stored, and repeated during an outage (absences.go), because clients that look for
 // signatures abort after any other error. They are never guessed, because a follower takes a 404

@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/expiring"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/memo"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/delay"
@@ -116,6 +117,10 @@ type Mirror struct {
 	attachments     attachments
 	blocks          *blocks
 	doubt           doubt
+
+	attestations       fetchQueue
+	attestationsQueued memo.Cache[string, time.Time]
+
 	// These fields default to the constants with the same names. Tests override them.
 	knownTagTimeout, resumeTimeout, mismatchTTL time.Duration
 	partWait                                    time.Duration // maxPartWait, unless a test overrides it
@@ -168,6 +173,8 @@ func New(store *images.Store, opt Options) (*Mirror, error) {
 	}
 	m.attachments.m = m
 	m.attachments.queue = fetchQueue{m: m, what: "signatures", fetch: m.attachments.fetchOwn}
+	m.attestations = fetchQueue{m: m, what: "attestations", fetch: m.fetchAttestations}
+	m.attestationsQueued.Capacity = maxRemembered
 	m.ctx, m.stop = context.WithCancel(context.Background())
 	return m, nil
 }
@@ -197,9 +204,12 @@ func (m *Mirror) background(f func(context.Context)) bool {
 	return !m.closed
 }
 
-// Pulled records a pull of an image, for retention rules and for the order of eviction.
+// Pulled records a pull of an image, for retention rules and for the order of eviction. It also
+// starts to fetch missing attestations.
 func (m *Mirror) Pulled(repository string, d digest.Digest) {
-	m.cache.pulled(m.up.Name(repository), d)
+	repository = m.up.Name(repository)
+	m.cache.pulled(repository, d)
+	m.queueAttestations(repository, d)
 }
 
 // Manifest returns a manifest from the cache or from upstream.

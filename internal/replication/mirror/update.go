@@ -142,6 +142,7 @@ func (m *Mirror) runUpdate(ctx context.Context, repository, tag string, have, ne
 	if stored, err = m.cache.tagged(ctx, repository, tag); err != nil || stored.Digest == have.Digest {
 		return fmt.Errorf("%s: %w", next.Digest, ErrNotKept)
 	}
+	m.attestations.add(repository, next.Digest)
 	return nil
 }
 
@@ -153,6 +154,11 @@ func (m *Mirror) fetchPlatforms(ctx context.Context, repository string, image *i
 	}
 	if _, err := m.pullBlobs(ctx, repository, list, nil); err != nil {
 		return err
+	}
+	for _, e := range entriesFor(image, platforms) {
+		if e.attests != "" { // Clients used its predecessor, so the tag's next move must wait too.
+			m.Store.Pulled(m.cache.name(repository), e.digest)
+		}
 	}
 	return m.checkStored(ctx, repository, list)
 }

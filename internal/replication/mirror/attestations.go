@@ -1,0 +1,126 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
+)
+
+const (
+	// attestationInterval is how often the pulls of one manifest start a search for missing
+	// attestations. It also limits each search, and is the pause after a rate limit.
+	attestationInterval = 10 * time.Minute
+	// maxRemembered is the capacity of Mirror.attestationsQueued.
+	maxRemembered = 10_000
+	// attestationsKey is the key of the pause in upstream.backoffs.
+	attestationsKey = "attestations"
+)
+
+// queueAttestations schedules fetchAttestations for a pulled manifest. It does no I/O.
+func (m *Mirror) queueAttestations(repository string, d digest.Digest) {
+	key := repository + "@" + string(d)
+	if last, _ := m.attestationsQueued.Get(key); time.Since(last) >= attestationInterval {
+		m.attestationsQueued.Put(key, time.Now(), 1)
+		m.attestations.add(repository, d)
+	}
+}
+
+// fetchAttestations stores the attestations of the cached platforms of an index. d is the index, or
+// one of its platforms.
+func (m *Mirror) fetchAttestations(ctx context.Context, repository string, d digest.Digest) error {
+	ctx, cancel := context.WithTimeout(ctx, attestationInterval)
+	defer cancel()
+	index, err := m.cachedIndexOf(ctx, repository, d)
+	if err != nil || index == nil || m.cache.isPushed(index) {
+		return err
+	}
+	var failures []error
+	for _, e := range entriesOf(index) {
+		if e.attests == "" || !m.hasSpareRequests() {
+			continue
+		}
+		if _, err := m.cache.manifest(ctx, repository, e.attests); err != nil {
+			continue
+		}
+		err := m.fetchAttestation(ctx, repository, e.digest)
+		if failed, ok := errors.AsType[*remote.Error](err); ok && failed.IsLimit() {
+			m.up.backOffKey(attestationsKey, attestationInterval)
+		}
+		failures = append(failures, err)
+	}
+	return errors.Join(failures...)
+}
+
+// cachedIndexOf returns d if it is an index, or else the newest index that lists it, or nil.
+func (m *Mirror) cachedIndexOf(ctx context.Context, repository string, d digest.Digest) (*images.Manifest, error) {
+	manifest, err := m.cache.manifest(ctx, repository, d)
+	if err != nil || db.IsIndex(manifest.MediaType) {
+		return manifest, err
+	}
+	parent, err := m.Parent(ctx, m.cache.name(repository), d)
+	if err != nil || parent == "" {
+		return nil, err
+	}
+	return m.cache.manifest(ctx, repository, parent)
+}
+
+// hasSpareRequests reports whether upstream works, and has at least half of its pull limit left.
+func (m *Mirror) hasSpareRequests() bool {
+	isPaused, _ := m.up.isBackingOff(attestationsKey)
+	limit, isLimited := m.up.ReportedLimit()
+	isScarce := isLimited && limit.Remaining < limit.Total/2
+	return !isPaused && !isScarce
+}
+
+// fetchAttestation stores an attestation with its referrers. It requests only what is missing.
+func (m *Mirror) fetchAttestation(ctx context.Context, repository string, d digest.Digest) error {
+	if err := m.complete(ctx, repository, d); err != nil {
+		return err
+	}
+	referrers, _, err := m.cache.referrers(ctx, repository, d, "", "", maxReferrers)
+	if err == nil && len(referrers) == 0 && !m.isAbsent(ctx, repository, referrersOf(d)) {
+		referrers, _, err = m.Referrers(ctx, repository, d, "", "", maxReferrers)
+	}
+	if err != nil {
+		return err
+	}
+	for _, r := range referrers {
+		if err := m.complete(ctx, repository, r.Digest); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// maxStatement limits the size of each blob of an attestation, in bytes. SBOMs can be large.
+const maxStatement = 128 << 20
+
+// complete stores a manifest with its blobs. It counts no hits if they are all cached.
+func (m *Mirror) complete(ctx context.Context, repository string, d digest.Digest) error {
+	manifest, err := m.cache.manifest(ctx, repository, d)
+	if errors.Is(err, images.ErrManifestUnknown) {
+		manifest, err = m.manifest(ctx, repository, d)
+	}
+	if err != nil {
+		return err
+	}
+	if isCached, err := m.hasBlobs(ctx, repository, manifest); err != nil || isCached {
+		return err
+	}
+	return m.fetchBlobs(ctx, repository, manifest, maxStatement)
+}
+
+// isUnusedAttestation reports whether e is an attestation that no client has pulled.
+func (m *Mirror) isUnusedAttestation(ctx context.Context, repository string, e indexEntry) bool {
+	if e.attests == "" {
+		return false
+	}
+	lastPull, err := m.PullTimes(ctx, m.cache.name(repository))
+	return err == nil && lastPull(e.digest).IsZero()
+}
