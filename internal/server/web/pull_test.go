@@ -88,8 +88,18 @@ func TestOllamaModel(t *testing.T) {
 	s.put("app", m, "ci", "1")
 	var v Image
 	s.view("/ui/image/app:1", &v)
-	require.Equal(t, []string{label.Model, "ollama pull registry.example.com/app:1", "model", ""}, []string{v.Kind, v.Command, v.Layers[0].Command, v.Platform})
+	require.Equal(t, []string{label.Model, "model", ""}, []string{v.Kind, v.Layers[0].Command, v.Platform})
 	require.Equal(t, []inspect.Field{{Name: "Architecture", Value: "llama"}, {Name: "Format", Value: "gguf"}}, v.Config)
+
+	for name, want := range map[string]string{
+		"r:5000/ollama/m3.1":             "ollama pull r:5000/ollama/m3.1:1",
+		"r/m":                            "oras copy",
+		"r/ollama.ai/m":                  "oras copy",
+		"r/registry.ollama.ai/library/m": "oras copy",
+	} {
+		commands := inspect.PullCommands(v.Kind, &inspect.Manifest{Config: &m.Config, Layers: m.Layers}, name, "1", v.Digest)
+		require.Contains(t, commands[0].Command, want)
+	}
 }
 
 func TestChartHasItsFileName(t *testing.T) {

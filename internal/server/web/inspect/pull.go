@@ -2,6 +2,7 @@ package inspect
 
 import (
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -17,6 +18,9 @@ type PullCommand struct {
 	By      string `json:"by"`     // "tag" or "digest"
 	Command string `json:"command"`
 }
+
+// ollamaName matches the only form of name that Ollama accepts: HOST/NAMESPACE/MODEL:TAG.
+var ollamaName = regexp.MustCompile(`^[\w.:-]+/[\w-]{1,80}/[\w.-]{1,80}:[\w.-]{1,80}$`)
 
 // PullCommands lists the commands for a kind of artifact, with the most common command first. The
 // tag may be "".
@@ -45,7 +49,9 @@ func PullCommands(kind string, m *Manifest, hostAndRepository, tag string, d dig
 		switch {
 		case tag == "" || m.Config == nil:
 		case isOllamaModel(m):
-			list = append(list, PullCommand{"ollama", "tag", "ollama pull " + hostAndRepository + ":" + tag})
+			if name := hostAndRepository + ":" + tag; ollamaName.MatchString(name) {
+				list = append(list, PullCommand{"ollama", "tag", "ollama pull " + name})
+			}
 		case strings.HasPrefix(m.Config.MediaType, "application/vnd.docker."):
 			list = append(list, PullCommand{"docker", "tag", "docker model pull " + hostAndRepository + ":" + tag})
 		case strings.HasPrefix(m.Config.MediaType, "application/vnd.cncf."):
