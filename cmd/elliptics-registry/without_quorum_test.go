@@ -17,10 +17,13 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // These tests mostly wait for a quorum that never comes. Parallel tests start roughly in reverse
 // order of their files, so this file's name lets the other tests run during that wait.
+
+var survivingBuild = registrytest.Build("1", registrytest.Image("attested"))
 
 // startSurvivor returns the only running member of a cluster of three. The member requires a login,
 // has stored the returned token, and mirrors a registry whose tag app:bad is blocked. After the
@@ -31,6 +34,7 @@ func startSurvivor(t *testing.T, edit func(string) string) (m *testMember, image
 	image = pushTestImage(t, upstream)
 	members, _ := startTestCluster(t, 3)
 	m = members[2]
+	m.api().Push("app", survivingBuild, "attested")
 	users := filetest.Temp(t, "users", usersWith(t, "s3cr3t", "anna"))
 	m.restart(func(s string) string {
 		return s + fmt.Sprintf("auth: {htpasswd: {realm: test, path: %q}}\nmirror: {registries: [{name: example.com, url: %q}]}\n", users, upstream[0].base)
@@ -61,6 +65,18 @@ func TestAccessWithoutQuorum(t *testing.T) {
 	require.Equal(t, http.StatusOK, m.get("/v2/example.com/app/manifests/"+image.String(), "s3cr3t").StatusCode)
 	require.Equal(t, http.StatusOK, m.get("/v2/example.com/app/blobs/"+digest.FromString("{}").String(), "s3cr3t").StatusCode)
 
+	// Docker 29 needs the referrers of an attestation. Those of an image still need a quorum.
+	referrers := "/v2/app/referrers/" + survivingBuild.Children[1].Digest.String()
+	listed := m.get(referrers, "s3cr3t")
+	require.Equal(t, http.StatusOK, listed.StatusCode)
+	require.Contains(t, listed.Header.Get("Warning"), "no quorum")
+	require.Equal(t, http.StatusServiceUnavailable, m.get(referrers, token).StatusCode)
+	for _, subject := range []digest.Digest{image, digest.FromString("unknown")} {
+		refused := m.get("/v2/app/referrers/"+subject.String(), "s3cr3t")
+		require.Equal(t, http.StatusServiceUnavailable, refused.StatusCode)
+		require.Contains(t, refused.Text(), "no quorum")
+	}
+
 	// "status" blames the quorum, and not the token.
 	tokenFile := filetest.Temp(t, "token", token)
 	status := runProgram(t, nil, "status", m.base, "--token-file", tokenFile)
@@ -72,9 +88,10 @@ func TestAccessWithoutQuorum(t *testing.T) {
 func TestAccessWithAllStaleReads(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	m, _, token := startSurvivor(t, func(s string) string { return strings.Replace(s, "embedded:", "stalereads: all, embedded:", 1) })
+	m, image, token := startSurvivor(t, func(s string) string { return strings.Replace(s, "embedded:", "stalereads: all, embedded:", 1) })
 	require.Equal(t, http.StatusOK, m.get("/v2/app/manifests/latest", token).StatusCode)
 	require.Equal(t, http.StatusOK, m.get("/v2/app/tags/list", token).StatusCode)
+	require.Equal(t, http.StatusOK, m.get("/v2/app/referrers/"+image.String(), token).StatusCode)
 	require.Equal(t, http.StatusOK, m.get("/v2/example.com/app/manifests/latest", "s3cr3t").StatusCode)
 	require.Equal(t, http.StatusForbidden, m.get("/v2/example.com/app/manifests/bad", "s3cr3t").StatusCode)
 }

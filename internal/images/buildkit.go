@@ -13,9 +13,9 @@ import (
 // build's index, and attaches to a platform as a referrer.
 const TypeBuildKitAttestation = "application/vnd.docker.attestation.manifest.v1+json"
 
-// isBuildKitAttestation also recognizes the older form, which is an image whose layers are in-toto
-// statements.
-func isBuildKitAttestation(doc *db.Document) bool {
+// IsBuildKitAttestation reports whether doc is an attestation of BuildKit. It also recognizes the
+// older form, which is an image whose layers are in-toto statements.
+func IsBuildKitAttestation(doc *db.Document) bool {
 	if doc.ArtifactType == TypeBuildKitAttestation {
 		return true
 	}

@@ -62,7 +62,7 @@ func (p *put) checkFirstTarget(rule, tag string) error {
 
 // isStrayAttestation reports whether a client pushes a BuildKit attestation to an image's tag.
 func (p *put) isStrayAttestation(tag string) bool {
-	return p.fromClient() && AttachedTo(tag) == "" && isBuildKitAttestation(p.doc)
+	return p.fromClient() && AttachedTo(tag) == "" && IsBuildKitAttestation(p.doc)
 }
 
 // overwriteError refuses the push because an immutable tag points to the manifest current.

@@ -229,7 +229,7 @@ func (u *undeletion) previousBuild(ctx context.Context, t *db.Tag) (int, error) 
 			return i, nil
 		default:
 			previous, err := u.documentOrEmpty(ctx, c.Digest)
-			if err != nil || !isBuildKitAttestation(previous) {
+			if err != nil || !IsBuildKitAttestation(previous) {
 				return i, err
 			}
 		}

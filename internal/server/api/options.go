@@ -81,6 +81,9 @@ type Options struct {
 	CheckPull func(r *http.Request, p Pull) error
 	// Event is called for each pull and change before the response ends. It must not block.
 	Event func(r *http.Request, e Event)
+	// AllStaleReferrers applies a request's kv.StaleReads to every list of referrers. By default,
+	// it applies only to those of a BuildKit attestation, which Docker 29 needs for a pull.
+	AllStaleReferrers bool
 	// CountPull is called once for each image that a client downloads, but not for followers and
 	// scanners. It must not block.
 	CountPull func(repository string)

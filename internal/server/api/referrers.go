@@ -1,13 +1,16 @@
 package api
 
 import (
+	"context"
 	"encoding/json"
 	"strings"
 
 	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 const (
@@ -52,7 +55,7 @@ func (c *call) referrers() error {
 	size := 0
 	for batch, read := firstReferrersBatch, 0; more && len(index.Manifests) < n && size < maxReferrersBytes && read < maxReferrersRead; batch = min(2*batch, maxReferrersRead) {
 		var page []v1.Descriptor
-		page, more, err = c.h.store.Referrers(ctx, c.route.name, c.digest, wanted, after, min(batch, n-len(index.Manifests)))
+		page, more, err = c.readReferrers(ctx, wanted, after, min(batch, n-len(index.Manifests)))
 		if err != nil {
 			return err
 		}
@@ -89,4 +92,22 @@ func (c *call) referrers() error {
 		c.link("/v2/"+c.route.name+"/referrers/"+c.digest.String(), after.String(), n)
 	}
 	return c.json(v1.MediaTypeImageIndex, index)
+}
+
+// readReferrers reads a batch of referrers. If the result is stale and must not be, it reads them
+// again, and insists on a quorum. That order costs nothing while the cluster has a quorum.
+func (c *call) readReferrers(ctx context.Context, artifactType string, after digest.Digest, n int) (page []v1.Descriptor, more bool, err error) {
+	page, more, err = c.h.store.Referrers(ctx, c.route.name, c.digest, artifactType, after, n)
+	if kv.StaleReadsOf(ctx).Used() == nil || c.mayListStaleReferrers(ctx) {
+		return page, more, err
+	}
+	return c.h.store.Referrers(kv.WithStaleReads(ctx, nil), c.route.name, c.digest, artifactType, after, n)
+}
+
+func (c *call) mayListStaleReferrers(ctx context.Context) bool {
+	if c.h.opt.AllStaleReferrers {
+		return true
+	}
+	subject, err := c.h.store.Manifest(ctx, c.route.name, c.digest)
+	return err == nil && images.IsBuildKitAttestation(subject.Document())
 }

@@ -51,7 +51,8 @@ func WithStaleReads(next http.Handler, p *config.Parameters) http.Handler {
 
 // mayBeStale reports whether a cluster member without a quorum may answer a request from its local
 // data. It may always do so for logins and for pulls by digest. If includeTags is true, it may also
-// do so for pulls by tag, and for listings of tags and referrers.
+// do so for pulls by tag, and for listings of tags. Listings of referrers are further limited by
+// api.Options.AllStaleReferrers.
 //
 // A follower registry never gets a stale answer to a pull by tag, because that answer could move
 // the follower's copy of the tag back to an older image.
@@ -61,14 +62,17 @@ func WithStaleReads(next http.Handler, p *config.Parameters) http.Handler {
 func mayBeStale(r *http.Request, includeTags bool) bool {
 	p := strings.TrimSuffix(r.URL.Path, "/")
 	kind, reference := path.Base(path.Dir(p)), path.Base(p)
+	isFollower := r.Header.Get(images.FollowerHeader) != ""
 	switch {
 	case strings.HasSuffix(p, access.TokenPath):
 		return true // OAuth clients log in with POST.
 	case r.Method != http.MethodGet && r.Method != http.MethodHead:
 		return false
 	case kind == "blobs" || kind == "manifests":
-		return includeTags && r.Header.Get(images.FollowerHeader) == "" || strings.Contains(reference, ":")
-	case kind == "referrers" || kind == "tags":
+		return (includeTags && !isFollower) || strings.Contains(reference, ":")
+	case kind == "referrers":
+		return includeTags || !isFollower
+	case kind == "tags":
 		return includeTags
 	}
 	return kind != "uploads" && reference == "v2"

@@ -27,7 +27,7 @@ func TestRequestsThatMayBeStale(t *testing.T) {
 		{"GET", "/v2/app/manifests/v2", false, true},
 		{"GET", "/v2/app/manifests/token", false, true},
 		{"GET", "/v2/app/tags/list", false, true},
-		{"GET", "/v2/app/referrers/sha256:00", false, true},
+		{"GET", "/v2/app/referrers/sha256:00", true, true},
 		{"GET", "/v2/_catalog", false, false},
 		{"GET", "/v2/app/blobs/uploads/id", false, false},
 		{"PUT", "/v2/app/manifests/sha256:00", false, false},

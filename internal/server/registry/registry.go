@@ -166,6 +166,7 @@ func (h *Registry) apiOptions(s *config.Settings, parts Parts, log *slog.Logger)
 		Running:           h.countEnvironments,
 		DeletedTags:       h.Audit != nil,
 		Event:             h.onEvent,
+		AllStaleReferrers: s.Storage.StaleReads == config.StaleAll,
 		CountPull:         h.countPull,
 		Refused:           func(r *http.Request, e api.Event, reason string) { auditRefusal(h.Audit, r, e, reason) },
 	}
