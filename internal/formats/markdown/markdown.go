@@ -4,10 +4,12 @@ package markdown
 import (
 	"bytes"
 	"html/template"
+	"regexp"
 
 	"github.com/yuin/goldmark"
 	"github.com/yuin/goldmark/ast"
 	"github.com/yuin/goldmark/extension"
+	extast "github.com/yuin/goldmark/extension/ast"
 	"github.com/yuin/goldmark/text"
 )
 
@@ -27,21 +29,27 @@ const (
 // topHeading is the level of the highest heading. The page itself uses the levels above.
 const topHeading = 3
 
+// Rendered is a document that is safe to include in a page.
+type Rendered struct {
+	HTML      template.HTML
+	Cut       bool // the end is missing, because the file is too long or too complex
+	OmitsHTML bool // the file has raw HTML other than comments and line breaks
+}
+
 // Render converts CommonMark with tables to HTML. The result has no raw HTML, no images, no styles,
-// and no links other than HTTP and HTTPS URLs. If the source is too long or too complex, only its
-// first lines are rendered, and complete is false.
-func Render(source []byte) (html template.HTML, complete bool) {
-	length := affordableLength(source)
-	complete = length == len(source)
-	source = bytes.TrimPrefix(source[:length], []byte("\ufeff"))
+// and links only to HTTP and HTTPS URLs and to its own headings.
+func Render(file []byte) Rendered {
+	whole := normalize(file)
+	source := whole[:affordableLength(whole)]
+	isCut := len(file) > MaxBytes || len(source) < len(whole)
 	tables := extension.NewTable(extension.WithTableCellAlignMethod(extension.TableCellAlignNone))
 	converter := goldmark.New(goldmark.WithExtensions(tables, extension.Strikethrough))
 	document := converter.Parser().Parse(text.NewReader(source))
-	s := sanitizer{source: source}
+	s := sanitizer{source: source, anchors: anchorsOf(document, source)}
 	s.sanitize(document)
 	var out bytes.Buffer
 	_ = converter.Renderer().Render(&out, source, document) // A buffer never fails.
-	return template.HTML(out.String()), complete
+	return Rendered{HTML: template.HTML(out.String()), Cut: isCut, OmitsHTML: s.omitsHTML}
 }
 
 // affordableLength returns the size of the first lines that stay within the limits.
@@ -79,7 +87,9 @@ func nesting(line []byte) int {
 type sanitizer struct {
 	source    []byte
 	headings  []int // the original levels of the enclosing headings
+	anchors   anchors
 	linkBytes int
+	omitsHTML bool
 }
 
 func (s *sanitizer) sanitize(node ast.Node) {
@@ -91,6 +101,12 @@ func (s *sanitizer) sanitize(node ast.Node) {
 	switch n := node.(type) {
 	case *ast.Heading:
 		n.Level = s.headingLevel(n.Level)
+	case *extast.Table:
+		n.SetAttributeString("tabindex", "0") // lets the keyboard scroll a wide table
+	case *ast.RawHTML:
+		s.sanitizeHTML(n, n.Segments.Value(s.source))
+	case *ast.HTMLBlock:
+		s.sanitizeHTML(n, n.Lines().Value(s.source))
 	case *ast.Image:
 		replaceWithChildren(n)
 	case *ast.Link:
@@ -105,6 +121,21 @@ func (s *sanitizer) sanitize(node ast.Node) {
 	}
 }
 
+var lineBreak = regexp.MustCompile(`(?i)^<br\s*/?>$`)
+
+// sanitizeHTML keeps a line break, for which the cells of a table have no other syntax.
+func (s *sanitizer) sanitizeHTML(n ast.Node, raw []byte) {
+	raw = bytes.TrimSpace(raw)
+	switch {
+	case lineBreak.Match(raw):
+		br := ast.NewString([]byte("<br>"))
+		br.SetCode(true) // The renderer does not escape such a string.
+		n.Parent().ReplaceChild(n.Parent(), n, br)
+	case !bytes.HasPrefix(raw, []byte("<!--")):
+		s.omitsHTML = true
+	}
+}
+
 // headingLevel returns the next heading's level on the page. It skips no level, because screen
 // readers navigate by them.
 func (s *sanitizer) headingLevel(original int) int {
@@ -116,13 +147,18 @@ func (s *sanitizer) headingLevel(original int) int {
 	return level
 }
 
-// admitLink marks a link as untrusted, and reports whether it may stay. A relative link would lead
-// to the registry's own pages.
+// admitLink reports whether a link may stay, and marks an external one as untrusted. A relative
+// link would lead to the registry's own pages.
 func (s *sanitizer) admitLink(link ast.Node, destination []byte) bool {
-	link.SetAttributeString("rel", "nofollow noopener noreferrer")
 	s.linkBytes += len(destination)
-	isWeb := bytes.HasPrefix(destination, []byte("https://")) || bytes.HasPrefix(destination, []byte("http://"))
-	return isWeb && s.linkBytes <= maxLinkBytes
+	if s.linkBytes > maxLinkBytes {
+		return false
+	}
+	if local, ok := link.(*ast.Link); ok && s.anchors.connect(local) {
+		return true
+	}
+	link.SetAttributeString("rel", "nofollow noopener noreferrer")
+	return bytes.HasPrefix(destination, []byte("https://")) || bytes.HasPrefix(destination, []byte("http://"))
 }
 
 func replaceWithChildren(n ast.Node) {

@@ -18,15 +18,25 @@ var examples = map[string]string{
 	"<javascript:a> <b@a.test>":                   "<p>javascript:a b@a.test</p>",
 	"<script>a</script>":                          "<!-- raw HTML omitted -->",
 	"a <img src=b> `<c>`":                         "<p>a <!-- raw HTML omitted --> <code>&lt;c&gt;</code></p>",
-	"|a|\n|-:|":                                   "<table><thead><tr><th>a</th></tr></thead></table>",
+	"|a|\n|-:|":                                   `<table tabindex="0"><thead><tr><th>a</th></tr></thead></table>`,
+	"|a<BR />b|\n|-|":                             `<table tabindex="0"><thead><tr><th>a<br>b</th></tr></thead></table>`,
+	"[a](#Use-b_c) [d](#main)\n# Use `b_c`!":      `<p><a href="#readme-use-b_c">a</a> d</p><h3 id="readme-use-b_c">Use <code>b_c</code>!</h3>`,
+	"# É\n# É\n[a](#%C3%A9-1)":                    `<h3>É</h3><h3 id="readme-é-1">É</h3><p><a href="#readme-%C3%A9-1">a</a></p>`,
+	"\xff\xfe#\x00 \x00\xe9\x00":                  "<h3>é</h3>",
+	"\xfe\xff\x00#\x00 \x00\xe9":                  "<h3>é</h3>",
+	"# caf\xe9\r\x80":                             "<h3>café</h3><p>€</p>",
+	"é \xff":                                      "<p>é \ufffd</p>",
+	"---\r\nlicense: mit\r\n---\r\na":             "<p>a</p>",
 }
 
 func TestRender(t *testing.T) {
 	for source, want := range examples {
-		html, complete := Render([]byte(source))
-		require.True(t, complete, source)
-		require.Equal(t, want, strings.ReplaceAll(string(html), "\n", ""))
+		r := Render([]byte(source))
+		require.False(t, r.Cut, source)
+		require.Equal(t, strings.Contains(want, "omitted"), r.OmitsHTML, source)
+		require.Equal(t, want, strings.ReplaceAll(string(r.HTML), "\n", ""))
 	}
+	require.False(t, Render([]byte("<!-- toc -->\n\na <!-- b -->")).OmitsHTML)
 }
 
 func FuzzRender(f *testing.F) {
@@ -34,9 +44,10 @@ func FuzzRender(f *testing.F) {
 		f.Add(source)
 	}
 	allowed := regexp.MustCompile(`</?(p|h[3-6]|a|em|strong|del|code|pre|blockquote|[ou]l|li|[bh]r|table|thead|tbody|t[rhd])>` +
+		`|<a href="#readme-[^"<]*">|<h[3-6] id="readme-[^"<]*">|<table tabindex="0">` +
 		`|<a href="https?://[^"<]*" rel="nofollow noopener noreferrer">|<ol start="\d+">|<code class="language-[^"<]*">|<!-- raw HTML omitted -->`)
 	f.Fuzz(func(t *testing.T, source string) {
-		html, _ := Render([]byte(source))
+		html := Render([]byte(source)).HTML
 		require.NotContains(t, allowed.ReplaceAllString(string(html), ""), "<")
 	})
 }
@@ -56,10 +67,10 @@ func TestCostlySourcesAreCut(t *testing.T) {
 		"open comments": repeat("a <!-- <? "+repeat("b", 60)+"\n", 5000),
 	} {
 		t.Run(name, func(t *testing.T) {
-			html, complete := Render([]byte("start\n\n" + source))
-			require.False(t, complete)
-			require.Contains(t, html, "start")
-			require.Less(t, len(html), 1<<20)
+			r := Render([]byte("start\n\n" + source))
+			require.True(t, r.Cut)
+			require.Contains(t, r.HTML, "start")
+			require.Less(t, len(r.HTML), 1<<20)
 		})
 	}
 }

@@ -85,3 +85,16 @@ func TestNewestAttachedReadmeIsShown(t *testing.T) {
 	require.NoError(t, s.images.DeleteManifest(t.Context(), "app", second.Digest, "ci"))
 	requireShown("first")
 }
+
+func TestReadmeOfAModel(t *testing.T) {
+	const card = "---\nlicense: mit\n---\n# Model\n<table></table>"
+	s := newSite(t)
+	for format, content := range map[string][]byte{"raw": []byte(card), "tar": registrytest.Tar("README.md", card)} {
+		file := s.blob(format, content, "application/vnd.cncf.model.doc.v1."+format)
+		file.Annotations = map[string]string{"org.cncf.model.filepath": "README.md"}
+		s.put(format, registrytest.ManifestOf(s.blob(format, []byte("{}"), "application/vnd.cncf.model.config.v1+json"), file), "ci", "1")
+		page := s.expect(http.StatusOK, "/ui/repository/"+format)
+		require.Contains(t, page, "<div><h3>Model</h3>")
+		require.Contains(t, page, "contains HTML")
+	}
+}

@@ -43,12 +43,17 @@ func LayersOf(m *Manifest, config *v1.Image) []Layer {
 	commands := commands(config.History, len(m.Layers))
 	list := make([]Layer, len(m.Layers))
 	for i, l := range m.Layers {
-		list[i] = Layer{Digest: l.Digest, MediaType: l.MediaType, Bytes: l.Size, Command: cmp.Or(l.Annotations[v1.AnnotationTitle], l.Annotations["org.cncf.model.filepath"], commands[i])}
+		list[i] = Layer{Digest: l.Digest, MediaType: l.MediaType, Bytes: l.Size, Command: cmp.Or(fileName(l), commands[i])}
 		if part, ok := strings.CutPrefix(l.MediaType, OllamaLayer); ok && list[i].Command == "" {
 			list[i].Command = part
 		}
 	}
 	return list
+}
+
+// fileName returns the path of the file in an artifact's layer, or "".
+func fileName(layer v1.Descriptor) string {
+	return cmp.Or(layer.Annotations[v1.AnnotationTitle], layer.Annotations["org.cncf.model.filepath"])
 }
 
 // HasImageConfig reports whether the manifest's configuration blob describes a container image.

@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"html/template"
 	"io"
 	"path"
 	"slices"
@@ -15,7 +14,6 @@ import (
 	"time"
 
 	"github.com/opencontainers/go-digest"
-	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/markdown"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -24,15 +22,12 @@ import (
 )
 
 // Readme is a rendered README. HTML is empty if there is none.
-type Readme struct {
-	HTML template.HTML
-	Cut  bool // the end is missing, because the file is too long or too complex
-}
+type Readme = markdown.Rendered
 
 const (
 	maxReadmes         = 4 << 10 // the capacity of the cache, in KiB
 	maxReadmeReferrers = 20
-	maxUnpackedChart   = 16 << 20 // in bytes
+	maxUnpacked        = 16 << 20 // in bytes
 	// readmeTimeout keeps a slow bucket or a busy registry from holding up the list of tags.
 	readmeTimeout = 5 * time.Second
 )
@@ -48,8 +43,34 @@ const (
 )
 
 type readmeFile struct {
-	kind   readmeKind
-	digest digest.Digest
+	kind    readmeKind
+	digest  digest.Digest
+	packing packing
+}
+
+// packing is the format of a layer that holds a README.
+type packing int
+
+const (
+	plainFile packing = iota
+	plainTar
+	gzipTar
+	unsupportedTar
+)
+
+func packingOf(mediaType string) packing {
+	_, compression, isTar := strings.Cut(mediaType, ".tar")
+	// The media types of other artifacts say "tar" even for a plain file.
+	isReliable := mediaType == chartArchive || label.OfType(mediaType) == label.Model
+	switch {
+	case !isTar, !isReliable:
+		return plainFile
+	case compression == "":
+		return plainTar
+	case compression == "+gzip":
+		return gzipTar
+	}
+	return unsupportedTar
 }
 
 type readmeKey struct {
@@ -61,18 +82,18 @@ type readmeKey struct {
 // declares every file as a tar archive by default.
 func readmeIn(m *Manifest) (best readmeFile) {
 	for _, layer := range m.Layers {
-		name := strings.ToLower(path.Base(layer.Annotations[v1.AnnotationTitle]))
+		name := strings.ToLower(path.Base(fileName(layer)))
 		kind := noReadme
 		switch {
 		case layer.MediaType == chartArchive:
 			kind = insideChart
-		case name == "readme.md":
+		case name == "readme.md", name == "readme.markdown":
 			kind = namedReadme
-		case path.Ext(name) == ".md", layer.MediaType == "text/markdown":
+		case path.Ext(name) == ".md", path.Ext(name) == ".markdown", layer.MediaType == "text/markdown":
 			kind = otherMarkdown
 		}
 		if kind > best.kind {
-			best = readmeFile{kind, layer.Digest}
+			best = readmeFile{kind: kind, digest: layer.Digest, packing: packingOf(layer.MediaType)}
 		}
 	}
 	return best
@@ -120,27 +141,33 @@ func (in *Inspector) findReadme(ctx context.Context, repository string, d digest
 
 func (in *Inspector) renderReadme(ctx context.Context, repository string, file readmeFile) (readme Readme, err error) {
 	err = in.withBlob(ctx, repository, file.digest, func(source []byte) (err error) {
-		if file.kind == insideChart {
-			if source, err = unpackReadme(source); err != nil {
+		if file.packing != plainFile {
+			if source, err = file.unpack(source); err != nil {
 				return err
 			}
 		}
-		html, complete := markdown.Render(source)
-		readme = Readme{HTML: html, Cut: !complete}
+		readme = markdown.Render(source)
 		return nil
 	})
 	return readme, err
 }
 
-var errChartUnreadable = contentError(fmt.Sprintf("the chart is invalid, or unpacks to more than %d MiB", maxUnpackedChart>>20))
+var errBadArchive = contentError(fmt.Sprintf("its archive is invalid, or unpacks to more than %d MiB", maxUnpacked>>20))
 
-// unpackReadme returns the start of a chart's README, or nil if it has none. It skips subcharts.
-func unpackReadme(chart []byte) ([]byte, error) {
-	unpacked, err := gzip.NewReader(bytes.NewReader(chart))
-	if err != nil {
-		return nil, errChartUnreadable
+// unpack returns the start of the README in an archive, or nil if it has none. It skips subcharts.
+// A model's layer holds only one file.
+func (f readmeFile) unpack(layer []byte) (_ []byte, err error) {
+	var unpacked io.Reader = bytes.NewReader(layer)
+	switch f.packing {
+	case unsupportedTar:
+		return nil, contentError("its compression is not supported")
+	case gzipTar:
+		unpacked, err = gzip.NewReader(unpacked)
+		if err != nil {
+			return nil, errBadArchive
+		}
 	}
-	limited := &io.LimitedReader{R: unpacked, N: maxUnpackedChart}
+	limited := &io.LimitedReader{R: unpacked, N: maxUnpacked}
 	archive := tar.NewReader(limited)
 	for {
 		header, err := archive.Next()
@@ -148,15 +175,17 @@ func unpackReadme(chart []byte) ([]byte, error) {
 			return nil, nil
 		}
 		if err != nil {
-			return nil, errChartUnreadable
+			return nil, errBadArchive
 		}
-		if _, name, _ := strings.Cut(header.Name, "/"); strings.EqualFold(name, "README.md") {
+		_, nameInChart, _ := strings.Cut(header.Name, "/")
+		isWanted := f.kind != insideChart || strings.EqualFold(nameInChart, "README.md")
+		if isWanted && header.Typeflag == tar.TypeReg {
 			break
 		}
 	}
 	source, err := io.ReadAll(io.LimitReader(archive, markdown.MaxBytes+1))
 	if err != nil {
-		return nil, errChartUnreadable
+		return nil, errBadArchive
 	}
 	return source, nil
 }
