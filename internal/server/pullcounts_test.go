@@ -50,4 +50,15 @@ func TestOnlyDownloadsOfImagesAreCounted(t *testing.T) {
 		alice.Expect(http.StatusOK, "GET", manifests+tag, nil)
 	}
 	requirePulls(1)
+
+	// Only the pusher's first read by digest is a part of the push.
+	byDigest := manifests + image.Digest.String()
+	alice.Expect(http.StatusCreated, "PUT", manifests+"2", content, "User-Agent", "Helm")
+	for _, read := range []struct {
+		agent string
+		total int
+	}{{"containerd", 2}, {"Helm", 2}, {"Helm", 3}} {
+		alice.Expect(http.StatusOK, "GET", byDigest, nil, "User-Agent", read.agent)
+		requirePulls(read.total)
+	}
 }

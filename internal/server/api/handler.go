@@ -22,6 +22,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/memo"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/memory"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -41,6 +42,8 @@ type Handler struct {
 	largeLimit     int64                  // the capacity of the semaphore large, in bytes
 	reserveTimeout time.Duration          // how long a request waits to acquire the semaphore large
 	openPause      time.Duration          // the pause after each of the first MiBs of a response to "bytes=N-"
+
+	recentPushes memo.Cache[pushKey, time.Time]
 }
 
 // New returns a Handler that serves the images in store.
@@ -55,6 +58,7 @@ func New(store ImageStore, opt Options) *Handler {
 		largeLimit:     budget,
 		reserveTimeout: reserveTimeout,
 		openPause:      openPause,
+		recentPushes:   memo.Cache[pushKey, time.Time]{Capacity: maxRecentPushes},
 	}
 }
 

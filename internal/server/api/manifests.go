@@ -104,9 +104,10 @@ func (c *call) countPull(m *images.Manifest) {
 	if c.w.head || !c.usesImages() || db.IsIndex(m.MediaType) {
 		return
 	}
+	isPartOfPush := c.takeReadBack()
 	// BuildKit's attestations may have no subject. Searching is much cheaper than parsing.
 	isAttestation := bytes.Contains(m.Content, []byte(`"application/vnd.in-toto+json"`))
-	if !isAttestation && m.Subject == "" && images.AttachedTo(c.tag) == "" {
+	if !isPartOfPush && !isAttestation && m.Subject == "" && images.AttachedTo(c.tag) == "" {
 		c.h.opt.CountPull(c.route.name)
 	}
 }

@@ -66,6 +66,7 @@ func (c *call) putManifest() error {
 		return err
 	}
 	c.digest = m.Digest
+	c.expectReadBack()
 	h := c.w.Header()
 	h.Set("Location", c.manifestLocation(m.Digest))
 	h.Set("Docker-Content-Digest", m.Digest.String())
