@@ -424,7 +424,7 @@ func requirePages(t *testing.T, address string, pages []storePage) {
 			var got any
 			require.NoError(c, json.Unmarshal(body, &got), "%s", body)
 			require.Equal(c, want.Fields, withoutNewFields(got, want.Fields), want.Path)
-		}, time.Minute, 50*time.Millisecond)
+		}, storeTimeout, 50*time.Millisecond)
 	}
 }
 
