@@ -25,7 +25,7 @@ before(async () => {
   const sbom = JSON.stringify({ spdxVersion: "SPDX-2.3", packages: [{ name: evil, versionInfo: "1" }, { name: "zlib", versionInfo: "1.3" }] });
   await registry.push("shop/checkout", { subject: image, artifactType: "application/spdx+json", layers: [sbom] });
   const newer = await registry.push("shop/checkout", { tags: ["1.1", "latest"], layers: ["a newer layer"], labels: { "org.opencontainers.image.description": evil, "org.opencontainers.image.source": evil } });
-  const readme = `## Usage\n\n${evil} ![logo](/logo.png)\n\n#### Values\n\n| key | default |\n| :-: | --: |\n| a | ${"b".repeat(200)} |\n\n    ${"c".repeat(200)}`;
+  const readme = `## Usage\n\n[Settings](#values) ${evil} ![logo](/logo.png)\n\n#### Values\n\n| key | default |\n| :-: | --: |\n| a | ${"b".repeat(200)} |\n\n    ${"c".repeat(200)}`;
   await registry.push("shop/checkout", { subject: newer, artifactType: "text/markdown", layerType: "text/markdown", layers: [readme] });
   assert.ok((await fetch(registry.url + "/v2/shop/checkout/manifests/latest")).ok);
   const findings = Array.from({ length: 15 }, (_, i) => ({
@@ -290,6 +290,26 @@ test("without scripts", async (t) => {
   await page.getByRole("button", { name: "Filter" }).click();
   await page.waitForURL(/q=checkout/);
   assert.equal(await page.locator("tbody tr").count(), 1);
+});
+
+test("on a phone, names wrap at slashes, and a README's table scrolls", async (t) => {
+  const own = await start();
+  t.after(own.stop);
+  await own.push("platform/observability/alertmanager", { tags: ["1"], labels: { "org.opencontainers.image.description": "Routes alerts" } });
+  await own.push("x".repeat(100), { tags: ["1"] });
+  const page = await open(t, own.url + "/ui/", { viewport: { width: 390, height: 800 } });
+  const lines = await page.locator(".leaf", { hasText: "alertmanager" }).evaluate((name) => {
+    const word = document.createRange();
+    word.selectNode(name.lastChild ?? name);
+    return word.getClientRects().length;
+  });
+  assert.equal(lines, 1);
+  await accessible(page);
+
+  await page.goto(registry.url + "/ui/repository/shop/checkout");
+  await page.getByRole("link", { name: "Settings" }).click();
+  assert.equal(await page.locator(":target").textContent(), "Values");
+  assert.ok(await page.locator(".readme table").evaluate((table) => table.scrollWidth > table.clientWidth));
 });
 
 test("find the use, the README, the version, and the manifest without scripts", async (t) => {
