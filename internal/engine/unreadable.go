@@ -45,7 +45,8 @@ func (s *DB) isDiskReadable() bool {
 	var sizes []int64
 	s.mu.Lock()
 	for _, g := range s.segments {
-		if g.synced > 0 && len(probed) < probedSegments {
+		// A file system may keep a smaller file in its metadata, which has a cache of its own.
+		if g.synced > badBlock && len(probed) < probedSegments {
 			g.refs++
 			probed = append(probed, g)
 			sizes = append(sizes, int64(g.synced))

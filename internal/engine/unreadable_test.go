@@ -88,6 +88,19 @@ func TestOutageOfAnyLengthIsNoBadSector(t *testing.T) {
 	fs.fails.Store(nil)
 }
 
+// btrfs serves a tiny file from its cached metadata, even if the disk is gone.
+func TestTinySegmentProvesNothing(t *testing.T) {
+	s, fs := newSectorStore(t, 1, 10, Options{})
+	require.NoError(t, set(s, key(1), pattern(1, 100_000)))
+	require.NoError(t, s.Close())
+	s = newStore(t, Options{FS: fs})
+	large := segmentFiles(t, fs)[1]
+	fs.fail(func(path string, _, _ int64) bool { return strings.HasSuffix(path, large) })
+	_, err := get(s, key(1))
+	require.ErrorIs(t, err, syscall.EIO)
+	require.NotErrorIs(t, err, ErrCorrupt)
+}
+
 func TestSlowBadSectorIsLeftAloneForAWhile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, fs := newSectorStore(t, 2, 20_000, Options{})
