@@ -129,6 +129,18 @@ func TestCompactionReportsDamage(t *testing.T) {
 	require.NoError(t, s.pull(1))
 }
 
+func TestStatusNamesDamagedList(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	s := newHealingSite(t, 1)
+	servertest.DamageList(t, s.storage.Store(), "tags:app")
+	s.api().Status(http.MethodGet, "/v2/app/tags/list")
+	problemtest.Registry{URL: s.base}.Rehearse(t, "storage-damaged", func(p problem.Problem) {
+		require.Contains(t, p.Cause, `"tags:app", so the repository's tags cannot be listed`)
+		s.run(0, "repair")
+	})
+}
+
 func TestFsckHeals(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
