@@ -26,7 +26,8 @@ type Config struct {
 	// WaitTimeout bounds the wait for each packet of a reply. Default 5 s.
 	WaitTimeout time.Duration
 	// CheckTimeout is the interval between connection checks and between refreshes of the list of
-	// nodes; it also bounds the pause between two attempts to connect to a node. Default 20 s.
+	// nodes. Default 20 s. An unreachable node is dialed about every second, or every CheckTimeout
+	// if that is shorter.
 	CheckTimeout time.Duration
 	// Connections is the number of connections to each node. All requests for one key use the same
 	// connection while it lasts, so that a server executes them in order. Default 2.

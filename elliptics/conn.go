@@ -61,6 +61,11 @@ func newConn(r *remote, nc net.Conn) *conn {
 
 // serve runs the connection until it ends, and returns why it ended.
 func (c *conn) serve() error {
+	if c.remote.name.Family != wire.FamilyUnix {
+		ctx, cancel := context.WithCancel(c.remote.ctx)
+		defer cancel()
+		c.remote.client.spawn(func() { c.closeAfterOutage(ctx) })
+	}
 	written := make(chan struct{})
 	go func() {
 		defer close(written)

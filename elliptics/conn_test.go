@@ -62,7 +62,7 @@ func TestConnectedNodeHasNoError(t *testing.T) {
 	})
 }
 
-// The pauses between connection attempts grow up to CheckTimeout, and are reset after a successful
+// The pauses between connection attempts grow up to a second, and are reset after a successful
 // connection.
 func TestBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -86,10 +86,10 @@ func TestBackoff(t *testing.T) {
 		time.Sleep(5 * time.Minute)
 		mu.Lock()
 		require.Greater(t, len(attempts), 20)
-		require.Less(t, len(attempts), 80)
+		require.Less(t, len(attempts), 400)
 		require.Less(t, attempts[1].Sub(attempts[0]), 200*time.Millisecond)
 		for i := range attempts[1:] {
-			require.LessOrEqual(t, attempts[i+1].Sub(attempts[i]), 20*time.Second)
+			require.LessOrEqual(t, attempts[i+1].Sub(attempts[i]), 2*time.Second)
 		}
 		down = false
 		mu.Unlock()
@@ -120,7 +120,7 @@ func TestBackoffOfDroppedConnections(t *testing.T) {
 		})
 		open(t, []string{f.remote()}, oneConnection, f.dialed, func(c *elliptics.Config) { c.CheckTimeout = 10 * time.Second })
 		time.Sleep(5 * time.Minute)
-		require.Less(t, f.dials.Load(), int32(80))
+		require.Less(t, f.dials.Load(), int32(400))
 	})
 }
 

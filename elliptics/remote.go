@@ -29,6 +29,9 @@ type remote struct {
 	conns      []atomic.Pointer[conn]
 	version    atomic.Int32 // the protocol version that the server last accepted, as an index into versions
 	stats      requestStats
+	// forgotten holds the addresses of the nodes that have vanished from this remote's route list.
+	// Only the goroutine of watch uses it.
+	forgotten []string
 
 	// Client.mu guards the following fields.
 	up         int // number of open connections
@@ -60,7 +63,8 @@ func (r *remote) conn(id *wire.ID) *conn {
 func (r *remote) stayConnected(slot int) {
 	pause := backoff.NewExponentialBackOff()
 	pause.InitialInterval = 50 * time.Millisecond
-	pause.MaxInterval = r.client.cfg.CheckTimeout
+	pause.MaxInterval = min(r.client.cfg.CheckTimeout, redialInterval)
+	pause.RandomizationFactor = 0.2
 	for r.ctx.Err() == nil {
 		c, hello, err := r.connect(r.ctx)
 		if err != nil {
@@ -184,8 +188,7 @@ func (r *remote) connect(ctx context.Context) (*conn, hello, error) {
 func (r *remote) tryVersion(ctx context.Context, v wire.Version) (*conn, hello, error) {
 	ctx, cancel := context.WithTimeout(ctx, max(2*time.Second, r.client.cfg.WaitTimeout))
 	defer cancel()
-	network, address := r.name.Dial()
-	nc, err := r.client.cfg.Dial(ctx, network, address)
+	nc, err := r.dial(ctx)
 	if err != nil {
 		return nil, hello{}, err
 	}
@@ -284,7 +287,11 @@ func (r *remote) watch() {
 			}
 			r.client.markListed()
 		}
-		_ = sleep.For(r.ctx, jitter(r.client.cfg.CheckTimeout))
+		pause := r.client.cfg.CheckTimeout
+		if len(r.forgotten) > 0 { // Nothing dials these nodes, so only the route list shows their return.
+			pause = min(pause, redialInterval)
+		}
+		_ = sleep.For(r.ctx, jitter(pause))
 	}
 }
 
@@ -378,9 +385,12 @@ func (r *remote) discover() error {
 		gone := !o.configured && o.up == 0 && o.lastErr != nil && !listed[o.name.String()]
 		if gone {
 			o.cancel()
+			r.forgotten = append(r.forgotten, o.name.String())
 		}
 		return gone
 	})
+	r.forgotten = slices.DeleteFunc(r.forgotten, func(address string) bool { return listed[address] })
+	r.forgotten = r.forgotten[max(0, len(r.forgotten)-maxRemotes):]
 	return nil
 }
 
