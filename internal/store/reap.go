@@ -81,16 +81,17 @@ func (s *Records) reapContent(ctx context.Context, e format.TrashEntry, r *Reape
 			r.Chunks += x.Chunks()
 		}
 	}
-	if len(lost) == len(e.Content.Extents) && len(o.Paths) > 0 {
+	// The entry may list only some extents of the content, and the others still need the log.
+	if !needed[e.Content.ID] && len(lost) == len(e.Content.Extents) && len(o.Paths) > 0 {
 		return s.groups.RemoveEverywhere(ctx, format.OwnerKey(e.Content.ID))
 	}
 	return nil
 }
 
-// Needed returns the IDs of the content's extents that records still reference. It checks the
-// records at the given paths, and then the records in the content's owner log (see format.Owners).
-// It also returns that log, with Timestamp set to the latest change to the log or to any of these
-// records.
+// Needed returns the IDs of the content and of its extents, as far as records still reference them.
+// It checks the records at the given paths, and then the records in the content's owner log (see
+// format.Owners). It also returns that log, with Timestamp set to the latest change to the log or
+// to any of these records.
 //
 // Needed does not miss content that is moving from one record to another. A move first adds both
 // paths to the owner log, then creates the new record, and finally deletes the old record. The log
@@ -125,6 +126,7 @@ func (s *Records) Needed(ctx context.Context, id format.ContentID, paths []strin
 			}
 			changed = max(changed, rec.Changed())
 			if rec.Exists() {
+				needed[rec.Content.ID] = true
 				for _, x := range rec.Content.Extents {
 					needed[x.ID] = true
 				}
