@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -112,6 +113,9 @@ func (gs *Groups) readRecords(ctx context.Context, names []string, maxSize uint6
 	answers, err := ask(ctx, gs, gs.Need, gs.majorityFor(ctx, names[0]), b.read, b.enough)
 	if ctx.Err() != nil {
 		return nil, cmp.Or(err, context.Cause(ctx))
+	}
+	if errors.Is(err, wire.ErrTimeout) {
+		return nil, err // Reading each record again would only double the wait.
 	}
 	var again sync.WaitGroup
 	errs := make([]error, len(names))

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
@@ -37,5 +38,28 @@ func TestManyWritesOnSlowGroups(t *testing.T) {
 			})
 		}
 		require.NoError(t, all.Wait())
+	})
+}
+
+// frozenMajority is a store in which only group 1 answers.
+type frozenMajority struct{ noStore }
+
+func (frozenMajority) Read(_ context.Context, group uint32, _ string, _, _ uint64) (kv.Value, error) {
+	if group == 1 {
+		return kv.Value{}, kv.ErrNotFound
+	}
+	time.Sleep(time.Minute)
+	return kv.Value{}, wire.ErrTimeout
+}
+
+func TestBatchFailsAfterOneTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		gs, err := New(frozenMajority{}, Options{})
+		require.NoError(t, err)
+		defer gs.Tasks.Close()
+		begun := time.Now()
+		_, err = gs.ReadRecords(t.Context(), "a", "b")
+		require.ErrorIs(t, err, wire.ErrTimeout)
+		require.Equal(t, time.Minute, time.Since(begun).Round(time.Second))
 	})
 }
