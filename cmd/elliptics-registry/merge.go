@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -34,6 +35,9 @@ To decommission a node, use --leave. It moves the node's records to the other no
 exits with status 1 until the node can be stopped. --gone declares that the unreachable
 nodes are lost permanently. Both take effect on all registries that use the groups.
 
+--gone cannot be undone, so list its nodes with --dry-run, and name them with --node.
+Without names, it refuses if an unreachable node would cost the majority of the groups.
+
 Registries can keep running; --rate limits the load. An interrupted run can be repeated.
 Only the records of this registry are moved, unless --all-namespaces is given.` + cli.ExitHelp,
 		Args: cobra.NoArgs,
@@ -41,8 +45,11 @@ Only the records of this registry are moved, unless --all-namespaces is given.` 
 			if opt.Parallel < 1 || opt.Parallel > 64 {
 				return cli.Usagef("--parallel: bad value %d; expected a number from 1 to 64", opt.Parallel)
 			}
-			if opt.DryRun && (opt.Gone || len(opt.Leaving) > 0) {
-				return cli.Usagef("--dry-run cannot be combined with --gone or --leave")
+			if opt.DryRun && len(opt.Leaving) > 0 {
+				return cli.Usagef("--dry-run cannot be combined with --leave")
+			}
+			if cmd.Flags().Changed("node") && (!opt.Gone || len(opt.GoneNodes) == 0) {
+				return cli.Usagef("--node needs --gone, and the address of a node")
 			}
 			if cmd.Flags().Changed("leave") && len(opt.Leaving) == 0 {
 				return cli.Usagef("--leave: no node was given")
@@ -61,6 +68,9 @@ Only the records of this registry are moved, unless --all-namespaces is given.` 
 				for i, node := range opt.Leaving {
 					opt.Leaving[i] = nodeName(s.Nodes(), node)
 				}
+				for i, node := range opt.GoneNodes {
+					opt.GoneNodes[i] = nodeName(s.Nodes(), node)
+				}
 				return merge(cmd, s, opt, &report)
 			})
 		}),
@@ -69,10 +79,11 @@ Only the records of this registry are moved, unless --all-namespaces is given.` 
 	rate.AddFlags(cmd, "the nodes")
 	report.AddFlags(cmd, "print failures only")
 	cmd.Flags().IntVar(&opt.Parallel, "parallel", 4, "records to move in parallel, 1 to 64")
-	cmd.Flags().BoolVarP(&opt.DryRun, "dry-run", "d", false, "only count the records that would be moved")
+	cmd.Flags().BoolVarP(&opt.DryRun, "dry-run", "d", false, "only count the records that would be moved, or list the nodes of --gone")
 	cmd.Flags().BoolVar(&opt.AllNamespaces, "all-namespaces", false, "also move records of other namespaces and programs")
 	cmd.Flags().StringSliceVar(&opt.Leaving, "leave", nil, "`address:port` of a node to take out of its group; can be repeated")
 	cmd.Flags().BoolVar(&opt.Gone, "gone", false, "declare the unreachable nodes lost permanently, including data that only they had")
+	cmd.Flags().StringSliceVar(&opt.GoneNodes, "node", nil, "with --gone, declare only the node at `address:port` lost; can be repeated")
 	return cmd
 }
 
@@ -93,7 +104,11 @@ func merge(cmd *cobra.Command, s *backend.Storage, opt fsck.Options, flags *cli.
 		return err
 	}
 	err = errors.Join(err, flags.Write(cmd.OutOrStdout(), report))
-	if !flags.Quiet {
+	switch {
+	case flags.Quiet:
+	case opt.DryRun && opt.Gone:
+		fmt.Fprintf(flags.Text(cmd.OutOrStdout()), "would be lost permanently: %s\n", cmp.Or(strings.Join(report.Gone, " "), "no node"))
+	default:
 		summarizeMerge(flags.Text(cmd.OutOrStdout()), report)
 	}
 	switch {

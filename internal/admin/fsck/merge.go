@@ -27,7 +27,7 @@ type MergeReport struct {
 	Misplaced int64    `json:"misplaced"`         // records found on a node that does not own their key
 	Others    int64    `json:"of_others"`         // misplaced records that were not moved, because they belong to other namespaces
 	Removed   int      `json:"emptied_removed"`   // empty records that earlier moves left on the old nodes, and that this run removed
-	Gone      []string `json:"gone,omitempty"`    // nodes that now count as permanently removed
+	Gone      []string `json:"gone,omitempty"`    // nodes that now count as permanently removed, or in a dry run would
 	Leaving   []string `json:"leaving,omitempty"` // nodes of Options.Leaving that are now empty, and can be stopped
 }
 
@@ -65,7 +65,7 @@ func (o *Options) now() time.Time {
 	return o.Now()
 }
 
-// ErrUnknownNode means that a node in Options.Leaving belongs to no group.
+// ErrUnknownNode means that a node in Options.Leaving or Options.GoneNodes was not found.
 var ErrUnknownNode = errors.New("no group has a node with this address")
 
 // merger holds the state of a running Merge.
@@ -81,7 +81,8 @@ func (m *merger) mergeAll(ctx context.Context) error {
 		if len(m.opt.Leaving) > 0 {
 			return fmt.Errorf("--leave %s: %w", m.opt.Leaving[0], ErrUnknownNode)
 		}
-		return nil
+		_, err := lostNodes{}.only(m.opt.GoneNodes)
+		return err
 	}
 	known := make(map[string]bool)
 	for _, g := range p.Groups() {
@@ -94,12 +95,17 @@ func (m *merger) mergeAll(ctx context.Context) error {
 			return fmt.Errorf("--leave %s: %w; \"elliptics-registry elliptics routes\" lists the nodes", remote, ErrUnknownNode)
 		}
 	}
-	for _, g := range p.Groups() {
-		if err := m.updateNodes(ctx, p, g); err != nil {
-			return fmt.Errorf("group %d: %w", g, err)
+	groups := p.Groups()
+	if m.opt.Gone {
+		var err error
+		if groups, err = m.declareLost(ctx, p); err != nil {
+			return err
 		}
 	}
-	for _, g := range p.Groups() {
+	if err := m.markLeaving(ctx, p); err != nil {
+		return err
+	}
+	for _, g := range groups {
 		if err := m.mergeGroup(ctx, p, g); err != nil && !m.maySkip(ctx, g, err) {
 			return fmt.Errorf("group %d: %w", g, err)
 		}
@@ -172,24 +178,17 @@ func (m *merger) releaseNode(ctx context.Context, p kv.Placer, remote string) er
 	return nil
 }
 
-// updateNodes marks the nodes in Options.Leaving as leaving group g. If Options.Gone is set, it
-// also marks the group's unreachable nodes as permanently removed.
-func (m *merger) updateNodes(ctx context.Context, p kv.Placer, g uint32) error {
+// markLeaving takes the nodes in Options.Leaving off the rings of their groups.
+func (m *merger) markLeaving(ctx context.Context, p kv.Placer) error {
 	if m.opt.DryRun {
 		return nil
 	}
-	if m.opt.Gone {
-		gone, err := p.MarkLost(ctx, g)
-		if err != nil {
-			return err
-		}
-		for _, remote := range gone {
-			if !slices.Contains(m.out.Gone, remote) {
-				m.out.Gone = append(m.out.Gone, remote)
-			}
+	for _, g := range p.Groups() {
+		if err := p.Leave(ctx, g, m.opt.Leaving...); err != nil {
+			return fmt.Errorf("group %d: %w", g, err)
 		}
 	}
-	return p.Leave(ctx, g, m.opt.Leaving...)
+	return nil
 }
 
 // maxPasses limits how many times a group is scanned for misplaced records, which are records on a

@@ -41,14 +41,16 @@ type Options struct {
 	Download bool
 	// Images must hold the options with which the registries on this storage run.
 	Images images.Options
-	// The next three fields control Merge:
+	// The next four fields control Merge:
 	//
 	//   - AllNamespaces moves all records in the Elliptics groups, including those of other
 	//     namespaces and other programs.
 	//   - Gone declares that the currently unreachable nodes will never return.
+	//   - GoneNodes, unless it is empty, restricts Gone to the nodes with these addresses.
 	//   - Leaving lists the addresses of nodes to empty, so that they can be removed.
 	AllNamespaces bool
 	Gone          bool
+	GoneNodes     []string
 	Leaving       []string
 	// AcceptLoss makes Scrub discard data of which no group has a readable copy. Scrub does so only
 	// if every node is reachable.

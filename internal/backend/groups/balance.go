@@ -56,6 +56,12 @@ func (s *KV) ScanIsDue(ctx context.Context, group uint32) bool {
 	return err == nil && v.scanIsDue && v.propagating == 0
 }
 
+// AwaitsMerge implements kv.Placer.
+func (s *KV) AwaitsMerge(ctx context.Context, group uint32) bool {
+	v, err := s.placements[group].view(ctx)
+	return err == nil && v.awaitsMerge
+}
+
 // MarkUnbalanced implements kv.Placer.
 func (s *KV) MarkUnbalanced(ctx context.Context, group uint32) error {
 	p := s.placements[group]

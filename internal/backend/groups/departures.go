@@ -248,8 +248,20 @@ func (p *placement) awaitPlaces(ctx context.Context, ids []wire.ID) error {
 	}
 }
 
+// LostNodes implements kv.Placer.
+func (s *KV) LostNodes(ctx context.Context, group uint32) ([]string, error) {
+	v, err := s.placements[group].refresh(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if wiped, ok := errors.AsType[*kv.WipedError](v.distrust); ok {
+		return slices.Concat(v.missing, wiped.Nodes), nil
+	}
+	return v.missing, v.distrust
+}
+
 // MarkLost implements kv.Placer.
-func (s *KV) MarkLost(ctx context.Context, group uint32) ([]string, error) {
+func (s *KV) MarkLost(ctx context.Context, group uint32, expected ...string) ([]string, error) {
 	p := s.placements[group]
 	if _, err := p.viewForWrite(ctx); err != nil && !errors.Is(err, errOnlySubstitutes) && !errors.Is(err, errWiped) {
 		return nil, err
@@ -257,6 +269,10 @@ func (s *KV) MarkLost(ctx context.Context, group uint32) ([]string, error) {
 	p.lock.Lock()
 	defer p.lock.Unlock()
 	v := p.update(ctx, freshLogs)
+	isUnexpected := func(remote string) bool { return !slices.Contains(expected, remote) }
+	if len(expected) > 0 && slices.ContainsFunc(v.missing, isUnexpected) {
+		return nil, errChangedMeanwhile
+	}
 	v, wiped, err := p.acceptWipes(ctx, v)
 	if err != nil || len(v.missingIDs) == 0 {
 		return wiped, err

@@ -37,6 +37,7 @@ func (p *placement) evaluate(v *view, places []elliptics.Place) {
 		return
 	}
 	isBalancedRing := !hasNewNodes && len(v.missingIDs) == 0 && string(p.log[entryBalanced].Value) == v.fingerprint
+	v.awaitsMerge = !isBalancedRing && len(v.missingIDs) == 0 && p.log.has(entryBalanced)
 	switch {
 	case isBalancedRing:
 		v.balanced = p.log.isBalanced() && v.propagating == 0 && len(p.nodeLogs) > 0

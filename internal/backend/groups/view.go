@@ -30,6 +30,7 @@ type view struct {
 
 	balanced     bool              // every record is on its owner
 	scanIsDue    bool              // the last balanced ring is in use, but records may be misplaced
+	awaitsMerge  bool              // all nodes are connected, but not in the last balanced ring
 	propagating  time.Duration     // how much longer other registries may be unaware of the latest ring change
 	previousRing []elliptics.Place // the ring that other registries may still use; nil if there is none
 	dualWrite    time.Duration     // how much longer records are also written to their owners on previousRing

@@ -31,6 +31,9 @@ type Placer interface {
 	// left. That is so after the restart of a node, and if only an older release has declared the
 	// group balanced. It normally sends no requests.
 	ScanIsDue(ctx context.Context, group uint32) bool
+	// AwaitsMerge reports whether nodes have joined or left since the group was last balanced, and
+	// none is missing. It normally sends no requests.
+	AwaitsMerge(ctx context.Context, group uint32) bool
 	// MarkUnbalanced records that a misplaced record was found. A running search stays valid.
 	MarkUnbalanced(ctx context.Context, group uint32) error
 	// BeginScan starts a search for misplaced records, which the caller then performs with Strays.
@@ -62,9 +65,12 @@ type Placer interface {
 	// allNamespaces is set, the departure applies to every namespace. The caller must then be sure
 	// that the node has no records of any namespace.
 	FinishLeave(ctx context.Context, group uint32, remote string, allNamespaces bool) error
+	// LostNodes returns the addresses of the nodes that MarkLost would declare lost.
+	LostNodes(ctx context.Context, group uint32) ([]string, error)
 	// MarkLost records that the records of all missing or wiped nodes are lost permanently. It
-	// returns the nodes' addresses.
-	MarkLost(ctx context.Context, group uint32) (remotes []string, err error)
+	// returns the nodes' addresses. If any nodes are expected, it fails with ErrDegraded if another
+	// node is missing too.
+	MarkLost(ctx context.Context, group uint32, expected ...string) (remotes []string, err error)
 	// EndScan marks a group as balanced. Call it when the search that BeginScan started is complete
 	// and no misplaced records remain. It fails with ErrDegraded if the ring has changed during the
 	// search, or if another process has written with a different ring.
