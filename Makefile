@@ -126,6 +126,7 @@ soak-models: ## run the models and the simulations with their planted bugs, and 
 	$(GO) test -timeout 4h ./internal/images/model -run RandomScenarios -registers.walks=$(call seeds,1000000)
 	$(GO) test -timeout 4h ./internal/backend/cluster -run TestSimulation -sim.seeds=$(call seeds,1000) -sim.planted
 	$(GO) test -timeout 4h ./internal/backend/groups -run TestSimulation -sim.seeds=$(call seeds,1000) -sim.planted
+	$(GO) test -timeout 4h ./internal/images/catchup -run TestSimulation -sim.seeds=$(call seeds,1000) -sim.planted
 	$(GO) test -timeout 4h ./internal/bucket -run TestSimulation -sim.seeds=$(call seeds,1000) -sim.planted
 	$(GO) test -timeout 4h ./e2e/calendar -run PlantedBugs -planted
 	$(GO) test -timeout 4h ./internal/replication/follow -run TestSimulation -simulation.runs=$(call seeds,2000)

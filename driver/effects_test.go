@@ -58,6 +58,7 @@ var effects = map[string]func(*testing.T){
 	"keepdeleted":            func(*testing.T) {}, // used only by serve and the maintenance commands
 	"reviewwindow":           func(*testing.T) {},
 	"verify":                 func(*testing.T) {},
+	"catchuprate":            func(*testing.T) {},
 	"reviewrate":             func(*testing.T) {},
 	"verbosity":              func(t *testing.T) { levelsFilter(t, "verbosity") },
 	"loglevel":               func(t *testing.T) { levelsFilter(t, "loglevel") },

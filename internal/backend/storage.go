@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"path/filepath"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
@@ -40,6 +41,8 @@ type Storage struct {
 	Stale  bool
 	groups replicas
 	store  *store.Records
+	// finishMarking is the result of startMarkingGaps, or nil with a single group.
+	finishMarking func()
 
 	// localReader reads the local state of a cluster member that has no quorum. It is nil unless
 	// ReadOnly has fallen back to that state.
@@ -174,6 +177,9 @@ func (s *Storage) connect(cfg elliptics.Config) error {
 	}
 	if s.store, err = store.New(s.groups, s.options()); err != nil {
 		return errors.Join(fmt.Errorf("storage.%s: %w", config.Name, err), s.Close())
+	}
+	if len(p.Groups) > 1 {
+		s.finishMarking = sync.OnceFunc(startMarkingGaps(s.store.Groups()))
 	}
 	return nil
 }
@@ -317,6 +323,9 @@ func (s *Storage) UnreachableNodes(ctx context.Context) (nodes []string) {
 // process.
 func (s *Storage) Close() error {
 	var errs []error
+	if s.finishMarking != nil {
+		s.finishMarking()
+	}
 	if s.store != nil {
 		errs = append(errs, s.store.Close())
 	}

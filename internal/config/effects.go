@@ -67,6 +67,9 @@ func (d *decoder) checkEffects(c *Config) {
 		d.warn(prefix+"stalereads", "no effect without "+prefix+"cluster or --cluster")
 	}
 	d.noEffect(d.storage.SkipsVerification && len(d.storage.Cluster) > 0, "in a cluster, whose members always verify their disks", prefix, "verify")
+	if d.storage.CatchUpRate != nil && len(d.storage.Groups) < 2 {
+		d.warn(prefix+"catchuprate", "no effect unless "+prefix+"groups lists several groups")
+	}
 	if d.isSet(prefix + "maxthreads") {
 		d.unsupported = append(d.unsupported, prefix+"maxthreads")
 	}

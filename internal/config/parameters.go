@@ -103,6 +103,8 @@ type Parameters struct {
 	ReviewRate int
 	// SkipsVerification keeps a single server from reading its data in the background.
 	SkipsVerification bool
+	// CatchUpRate is the value of catchuprate, or nil if the key is not set; see CatchUpLimit.
+	CatchUpRate *int64
 	// LogLevel is the minimum level of the Elliptics client's messages. If it is nil, the level is
 	// "warning" when LogFile is set, and otherwise the log level of the process.
 	LogLevel *slog.Level
@@ -110,6 +112,15 @@ type Parameters struct {
 	LogFile string
 
 	Driver
+}
+
+// CatchUpLimit returns how many bytes per second a registry copies to a group that has missed
+// writes. The default is 32 MiB, and 0 turns the copying off.
+func (p *Parameters) CatchUpLimit() int64 {
+	if p.CatchUpRate == nil {
+		return 32 << 20
+	}
+	return *p.CatchUpRate
 }
 
 // Driver holds the parameters that the storage driver for CNCF Distribution uses. It can be
@@ -229,6 +240,13 @@ var parameters = map[string]parameter{
 	"trashgrace":   {textForm, "a positive duration, such as 24h or 86400 (seconds)", func(p *Parameters, n *yaml.Node) error { return setSeconds(&p.TrashGrace, n, 0) }},
 	"stalltimeout": {textForm, "a positive duration, such as 1m or 60 (seconds)", func(p *Parameters, n *yaml.Node) error { return setSeconds(&p.StallTimeout, n, 0) }},
 	"keepdeleted":  {textForm, "a duration of at least 3h, such as 24h", func(p *Parameters, n *yaml.Node) error { return setSeconds(&p.KeepDeleted, n, 3*timescale.Hour) }},
+	"catchuprate": {textForm, "a size per second from 1MiB to 64GiB, or off", func(p *Parameters, n *yaml.Node) error {
+		p.CatchUpRate = new(int64)
+		if s, _ := yamldoc.Text(n); s == "off" || s == "false" { // YAML 1.1 turns off into false.
+			return nil
+		}
+		return setSize(p.CatchUpRate, n, 1<<20, 64<<30)
+	}},
 	"reviewwindow": {textForm, "hours of the day, such as 22:00-06:00", func(p *Parameters, n *yaml.Node) error {
 		s, _ := yamldoc.Text(n)
 		w, ok := parseWindow(s)

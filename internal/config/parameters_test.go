@@ -135,6 +135,14 @@ var forms = map[string]struct {
 	"nonblockingiothreadnum": numbers(func(p config.Parameters) int { return p.NonblockingIOThreads },
 		100_001),
 	"maxthreads": numbers(func(p config.Parameters) int { return p.MaxThreads }, 100_001),
+	"catchuprate": {
+		good: []form{
+			{"8MiB", func(p config.Parameters) bool { return p.CatchUpLimit() == 8<<20 }},
+			{"off", func(p config.Parameters) bool { return p.CatchUpLimit() == 0 }},
+			{false, func(p config.Parameters) bool { return p.CatchUpLimit() == 0 }},
+		},
+		bad: []any{"", 0, 100, "fast", "65GiB"},
+	},
 	"chunksize": {
 		good: []form{
 			{65536, func(p config.Parameters) bool { return p.ChunkSize == 64<<10 }},
@@ -291,7 +299,7 @@ func TestTypos(t *testing.T) {
 	}
 	_, err := config.ParseParameters(map[string]any{"nodes": "a:1:2", "frobnicate": "/", "grops": 1, "waittimeout": "x"})
 	require.Len(t, strings.Split(err.Error(), "\n"), 3, "every mistake is named")
-	require.ErrorContains(t, err, "frobnicate: unknown key; known are checktimeout, chunksize,")
+	require.ErrorContains(t, err, "frobnicate: unknown key; known are catchuprate, checktimeout, chunksize,")
 	_, err = config.ParseParameters(map[string]any{"nodes": "a:1:2", "nodeflags": list("mix_stats")})
 	require.ErrorContains(t, err, "storage.elliptics.nodeflags: unknown flag mix_stats; did you mean mix_states?")
 	_, err = config.ParseParameters(map[string]any{"nodes": "a:1:2", "elliptics_node_flags": list("join")})

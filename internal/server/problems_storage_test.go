@@ -3,14 +3,14 @@ package server_test
 import (
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
-	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -36,16 +36,37 @@ func TestStatusExplainsAFailingBackfill(t *testing.T) {
 func TestMissedWritesAreANoticeUntilAScrub(t *testing.T) {
 	t.Parallel()
 	groups := ellipticstest.Start(t, 1, 2, 3)
-	r := configFile{elliptics: onCluster(groups, 1, 2, 3)}.start(t)
-	status := r.status()
-	pushImage(t, r.url, "", "app", "1")
+	file := configFile{elliptics: onCluster(groups, 1, 2, 3) + "catchuprate: off\n"}
+	writer := file.start(t)
+	pushImage(t, writer.url, "", "app", "1")
 	fault := groups.Fail(2, wire.CmdWrite, -1, node.Fault{Status: wire.ErrAgain})
-	pushImage(t, r.url, "", "app", "2")
-	awaitNotice(t, status, "storage-writes-missed", "Group 3")
-	status.Rehearse(t, "storage-writes-missed", func(problem.Problem) {
-		fault.Stop()
-		// Retries of the refused writes may still fail, so the scrub must seem to begin after them.
-		scrub := backend.LastRun{Command: "scrub", Ended: time.Now().Add(time.Hour), Complete: true}
-		require.NoError(t, r.Storage().SaveLastRun(t.Context(), scrub))
+	pushImage(t, writer.url, "", "app", "2")
+	writer.stop()
+	fault.Stop()
+
+	r := file.start(t)
+	_, err := fsck.Scrub(t.Context(), r.Storage(), fsck.Options{DryRun: true})
+	require.NoError(t, err)
+	awaitNotice(t, r.status(), "storage-writes-missed", "Group 3")
+	r.status().Rehearse(t, "storage-writes-missed", func(problem.Problem) {
+		_, err := fsck.Scrub(t.Context(), r.Storage(), fsck.Options{})
+		require.NoError(t, err)
 	})
+}
+
+func TestAddedNodeIsANoticeUntilAMerge(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	nodes := ellipticstest.Start(t, 1, 1)
+	nodes.Stop(1)
+	r := configFile{elliptics: onCluster(nodes, 1)}.start(t)
+	merge := func(problem.Problem) {
+		_, err := fsck.Merge(t.Context(), r.Storage(), fsck.Options{})
+		require.NoError(t, err)
+	}
+	pushImage(t, r.url, "", "app", "1")
+	merge(problem.Problem{})
+	nodes.Restart(1)
+	awaitNotice(t, r.status(), "storage-merge-pending", "group 1")
+	r.status().Rehearse(t, "storage-merge-pending", merge)
 }

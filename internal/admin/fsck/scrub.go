@@ -53,7 +53,22 @@ func Scrub(ctx context.Context, s *backend.Storage, opt Options) (*Report, error
 			return nil, err
 		}
 	}
-	return r.runSteps(ctx, append(steps, r.evictedStep()))
+	return r.runSteps(ctx, append(steps, r.evictedStep(), r.catchUpStep()))
+}
+
+// catchUpStep ends the notice about missed writes. The comparison alone cannot, because it skips
+// running uploads, and may have begun in an earlier run.
+func (r *run) catchUpStep() step {
+	return step{
+		name: "missed writes",
+		skip: func() bool { return r.opt.DryRun || len(r.skipped) > 0 || len(r.records.Groups().IDs) == 1 },
+		walk: func(ctx context.Context) error {
+			if err := check.CatchUp(ctx, r.records, r.throttle); err != nil && ctx.Err() == nil {
+				r.records.Options().Logger.Warn("a group may still lack writes", "error", err)
+			}
+			return ctx.Err()
+		},
+	}
 }
 
 // moveMisplacedRecords rebalances the groups before their replicas are compared.

@@ -13,6 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/catchup"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/pullcounts"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/delay"
@@ -119,6 +120,7 @@ func New(ctx context.Context, s *config.Settings, parts Parts, opened *backend.S
 	if !options.ReadOnly(s.Config) {
 		h.closers = append(h.closers, storecheck.StartBackfill(h.Records), storecheck.StartRebalancing(h.Records))
 		h.closers = append(h.closers, loop.Start(context.Background(), opened.VerifyDisk), loop.Start(context.Background(), h.Images.RecheckDamage))
+		h.closers = append(h.closers, catchup.Start(h.Records, s.Storage.CatchUpLimit()))
 	}
 	h.PullCounts = pullcounts.New(h.Images)
 	h.closers = append(h.closers, h.PullCounts.Start())

@@ -11,7 +11,6 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/metrics"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/ready"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -64,7 +63,7 @@ func (m *Monitor) storageProblems(ctx context.Context) (list []problem.Problem, 
 			unreachable = append(unreachable, fmt.Sprintf("node %s is not connected", n.Address))
 		}
 	}
-	reconnect := `Restart the nodes, or check the network. Afterwards, run "scrub" to copy the writes that they have missed. ` +
+	reconnect := `Restart the nodes, or check the network. Afterwards, run "scrub" if the notice about missed writes remains. ` +
 		`If a node has left with "merge --leave", remove it from the configuration instead, and restart the registry.`
 	if len(unreachable) == 0 {
 		reconnect = `Check the logs and the disks of the nodes, and run "scrub" once they answer. If a node has run with another disk, ` +
@@ -138,27 +137,7 @@ func (m *Monitor) maintenanceProblems(ctx context.Context) (list []problem.Probl
 				fmt.Sprintf("Run %q, and schedule it at least monthly.", run.Command)))
 		}
 	}
-	return append(list, m.missedWriteNotices(runs)...), err
-}
-
-var writesMissed = problem.Define("storage-writes-missed", problem.Notice)
-
-// missedWriteNotices reports the groups that have missed writes of this process since the last
-// complete scrub began. Every restart of a node has that effect, so it is only a notice.
-func (m *Monitor) missedWriteNotices(runs []metrics.Check) (list []problem.Problem) {
-	var scrubbed time.Time
-	for _, run := range runs {
-		if run.Command == "scrub" && run.Complete {
-			scrubbed = run.Ended.Add(-run.Took)
-		}
-	}
-	for _, g := range m.registry.Records.Stats().Groups {
-		if g.LastMissed.After(scrubbed) {
-			list = append(list, writesMissed.New(fmt.Sprintf("Group %d has missed writes, which therefore have fewer replicas.", g.Group),
-				`Run "scrub" while all nodes are up, and before you take a disk out of service.`))
-		}
-	}
-	return list
+	return list, err
 }
 
 // taskProblems reports the background tasks that keep failing.

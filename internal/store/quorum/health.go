@@ -18,8 +18,8 @@ const StraggleGrace = 100 * time.Millisecond
 // the writes to an unresponsive group would keep the data of all uploads in memory.
 //
 // At the limit, a new write waits for a free slot. If it succeeds or fails in the other groups
-// first, it is never sent to the lagging group. Read repair or the "scrub" command later restores
-// the writes that the group has missed.
+// first, it is never sent to the lagging group. Catching up (check.CatchUp) later restores the
+// writes that the group has missed.
 const maxLaggingWrites = 16
 
 // recordHedgeDelay is how long the read of a record waits for the majority that it queried first,

@@ -25,10 +25,8 @@ type GroupStats struct {
 	// Behind is how long the group has been lagging, or 0 if it is not lagging.
 	Behind time.Duration
 	// Missed counts the writes that a majority acknowledged, but that this group never accepted.
-	// Read repair and the "scrub" command restore these writes.
+	// Read repair, catching up, and the "scrub" command restore these writes.
 	Missed uint64
-	// LastMissed is the time of the last such write, or zero.
-	LastMissed time.Time
 	// QuorumFailures counts the operations in which this group failed or did not answer, and which
 	// then missed their quorum.
 	QuorumFailures uint64
@@ -56,7 +54,7 @@ type counts struct {
 // groupCounts holds the counters of one group.
 type groupCounts struct {
 	missed, quorumFailures, hedged atomic.Uint64
-	lastMissed                     atomic.Int64     // in Unix nanoseconds
+	marked                         atomic.Uint64    // the value of missed that SaveGapMarks has last stored
 	repaired                       [3]atomic.Uint64 // the number of repairs of each kind, indexed like repairKinds
 }
 
@@ -74,9 +72,6 @@ func (gs *Groups) Stats() Stats {
 		}
 		if since := h.since.Load(); h.lagging.Load() && since != 0 {
 			one.Behind = max(1, now.Sub(time.Unix(0, since)))
-		}
-		if last := c.lastMissed.Load(); last != 0 {
-			one.LastMissed = time.Unix(0, last)
 		}
 		for k, kind := range repairKinds {
 			one.Repaired[kind] = c.repaired[k].Load()
@@ -137,7 +132,6 @@ func (gs *Groups) missed(errsByGroupAndPart [][]error) {
 		for group, errs := range errsByGroupAndPart {
 			if errs[part] != nil && !kv.IsConflict(errs[part]) {
 				gs.groupCounts[group].missed.Add(1)
-				gs.groupCounts[group].lastMissed.Store(time.Now().UnixNano())
 			}
 		}
 	}

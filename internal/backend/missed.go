@@ -1,0 +1,40 @@
+package backend
+
+import (
+	"context"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
+)
+
+const (
+	// markInterval is how long a missed write can be known only in memory.
+	markInterval = time.Second
+	// lastMarkTimeout is how long the last marks can delay the end of the process.
+	lastMarkTimeout = 2 * time.Second
+)
+
+// startMarkingGaps stores in the background which groups have missed writes, so that no request
+// waits for that. The returned function ends the work of gs, and stores the last misses.
+func startMarkingGaps(gs *quorum.Groups) (finish func()) {
+	warn := func(err error) {
+		gs.Warn("gap marks", `cannot record that a group has missed writes; run "scrub" when all nodes are up`, "error", err)
+	}
+	stop := loop.Start(context.Background(), func(ctx context.Context) {
+		for range loop.Every(ctx, markInterval) {
+			if err := gs.SaveGapMarks(ctx); err != nil && ctx.Err() == nil {
+				warn(err)
+			}
+		}
+	})
+	return func() {
+		stop()
+		gs.Tasks.Close() // A write counts as missed only when it has ended.
+		ctx, cancel := context.WithTimeout(context.Background(), lastMarkTimeout)
+		defer cancel()
+		if err := gs.SaveGapMarks(ctx); err != nil {
+			warn(err)
+		}
+	}
+}

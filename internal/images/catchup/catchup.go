@@ -1,0 +1,117 @@
+// Package catchup lets one of the registries on a set of Elliptics groups run check.CatchUp after a
+// group has missed writes.
+package catchup
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/throttle"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/lease"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+const (
+	// interval is the pause between two checks for work, and between two renewals of the lease.
+	interval = 20 * time.Second
+	// maxPause limits the pause, which doubles after each pass that leaves work, because a pass
+	// scans all groups.
+	maxPause = time.Hour
+
+	leaseName     = "elliptics-registry:catch-up"
+	leaseDuration = 3 * interval
+)
+
+// Start catches up in the background, at the given rate. It does nothing if the rate is 0, or if
+// the store has only one group. The returned function stops the work.
+func Start(records *store.Records, bytesPerSecond int64) (stop func()) {
+	if bytesPerSecond == 0 || len(records.Groups().IDs) == 1 {
+		return func() {}
+	}
+	w := &worker{
+		records: records,
+		lease:   lease.New(lease.Options{Duration: leaseDuration}),
+		limiter: throttle.New(bytesPerSecond, bytesPerSecond),
+	}
+	return loop.Start(context.Background(), w.run)
+}
+
+type worker struct {
+	records *store.Records
+	lease   *lease.Lease
+	limiter *throttle.Limiter
+}
+
+func (w *worker) run(ctx context.Context) {
+	task := w.records.Tasks().Task("catch-up")
+	pause := interval
+	var nextPass time.Time
+	for range loop.Every(ctx, interval) {
+		if !w.isDue(ctx) {
+			task.Report(ctx, nil)
+			pause = interval
+			nextPass = time.Time{}
+			continue
+		}
+		if time.Now().Before(nextPass) {
+			continue
+		}
+		err := w.pass(ctx)
+		if errors.Is(err, errLeaseHeld) {
+			continue
+		}
+		task.Report(ctx, err)
+		nextPass = time.Now().Add(pause)
+		pause = min(2*pause, maxPause)
+	}
+}
+
+// isDue ignores errors, because the status reports unhealthy groups anyway.
+func (w *worker) isDue(ctx context.Context) bool {
+	groups := w.records.Groups()
+	marks, err := groups.GapMarks(ctx)
+	return err == nil && len(marks) > 0 && groups.CheckHealthy(ctx) == nil
+}
+
+// pass runs check.CatchUp while this process holds the lease.
+func (w *worker) pass(ctx context.Context) error {
+	if err := w.takeLease(ctx); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	stopRenewing := loop.Start(ctx, func(ctx context.Context) {
+		for range loop.Every(ctx, interval) {
+			if err := w.takeLease(ctx); errors.Is(err, errLeaseHeld) {
+				cancel(err)
+			}
+		}
+	})
+	defer stopRenewing()
+	if err := check.CatchUp(ctx, w.records, w.limiter.Wait); err != nil {
+		return errors.Join(context.Cause(ctx), err)
+	}
+	w.records.Options().Logger.Info("copied the writes that groups had missed")
+	return nil
+}
+
+var errLeaseHeld = errors.New("another registry is catching up")
+
+// takeLease takes or renews the lease. If two processes take it at once, one of them notices that
+// at its next renewal.
+func (w *worker) takeLease(ctx context.Context) error {
+	term, err := w.records.Read(ctx, leaseName)
+	if err != nil {
+		return err
+	}
+	if term.Exists() && !w.lease.Available(lease.Term{Holder: string(term.Inline), Renewed: term.Timestamp.Time()}) {
+		return errLeaseHeld
+	}
+	now := w.records.Now()
+	// Reset also replaces a term that a wrong clock has dated in the future.
+	return w.records.Reset(ctx, &format.Record{State: format.StateLive, Timestamp: now, Mtime: now, Name: leaseName, Inline: []byte(w.lease.Holder())})
+}
