@@ -520,3 +520,17 @@ func TestMissInFullCacheExaminesFewEntries(t *testing.T) {
 	require.EqualValues(t, 5, w.nodes[0].cache.Stats().Removed)
 	require.Less(t, fewest, 20)
 }
+
+func TestEvictionSkipsADamagedImage(t *testing.T) {
+	w := &cacheModel{Registry: imagestest.NewRegistry(t, imagestest.NewMemStore(1)), space: 1 << 20}
+	w.restart(0)
+	damaged := upstreamImage(t, 0)
+	w.fetch(w.nodes[0], "docker.io/a", damaged, "damaged")
+	w.Advance(time.Hour)
+	w.fetch(w.nodes[0], "docker.io/a", upstreamImage(t, 2), "intact")
+	w.Advance(time.Hour)
+	w.Groups.FlipLastBit(db.CatalogList, db.BackrefList("docker.io/a", digest.FromBytes(damaged.manifest)))
+	w.restart(0)
+	require.NoError(t, w.nodes[0].cache.Free(t.Context(), 1<<40))
+	require.Equal(t, []string{"damaged"}, imagestest.TagsOf(t, w.Store, "docker.io/a"))
+}

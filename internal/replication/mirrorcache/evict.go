@@ -97,6 +97,11 @@ func (c *Cache) evict(ctx context.Context, e eviction) (freed int64, err error) 
 	if err := c.records.VerifyBalanced(ctx); err != nil {
 		return 0, err
 	}
+	// The layers would stay, so the eviction would remove every manifest and free nothing.
+	if loss, err := c.records.PendingLoss(ctx); err != nil || !loss.IsZero() {
+		c.candidates = nil
+		return 0, err
+	}
 	e.Cache = c
 	e.now = c.store.Now()
 	e.gone = make(map[string]bool)
@@ -174,14 +179,14 @@ func (e *eviction) consider(ctx context.Context, entry *format.ListEntry, t *db.
 	}
 	top, err := e.top(ctx, t.Repository, t.Digest)
 	if err != nil {
-		return err
+		return skipDamaged(err)
 	}
 	if top == "" {
 		return e.unlist(ctx, t.Repository, part{digest: t.Digest})
 	}
 	parts, err := e.parts(ctx, t.Repository, top)
 	if err != nil {
-		return err
+		return skipDamaged(err)
 	}
 	last := entry.Timestamp
 	for _, p := range parts {
@@ -212,6 +217,14 @@ func (e *eviction) consider(ctx context.Context, entry *format.ListEntry, t *db.
 	moved.Timestamp = last
 	e.later = append(e.later, moved)
 	return nil
+}
+
+// skipDamaged lets an eviction continue with the next image. The store has reported the damage.
+func skipDamaged(err error) error {
+	if kv.IsDamage(err) {
+		return nil
+	}
+	return err
 }
 
 // maxParts limits the number of manifests that are evicted as one image.

@@ -159,6 +159,7 @@ func (c *Cache) compare(ctx context.Context) error {
 	if err != nil || list.Fence().Time().Add(listInterval).After(c.store.Now()) {
 		return err
 	}
+	ctx = store.IgnoreGaps(ctx) // The first comparison after the repair adds the rest.
 	repositories, err := c.records.List(ctx, db.CatalogList)
 	if err != nil {
 		return err

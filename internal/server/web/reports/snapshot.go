@@ -57,6 +57,9 @@ func (s *Snapshot[T]) Get(ctx context.Context, timeout time.Duration) Reading[T]
 	defer cancel()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if len(s.gaps) > 0 && s.Reading == nil && s.now().Sub(s.at) >= 10*s.took {
+		s.changes++ // The lists may have been repaired.
+	}
 	changes := s.changes
 	// Wait for up to two refreshes. A refresh that is already running may have started before the
 	// value was invalidated, and a second refresh is then needed.
