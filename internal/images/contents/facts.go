@@ -48,7 +48,8 @@ func (c *Table) scanFacts(ctx context.Context, repositories []string) error {
 	source := kinds.Source{Store: c.store, Repositories: repositories, Tokens: c.opt.Tokens}
 	for _, k := range kinds.Facts() {
 		isUrgent := k.OfScans && scanned != c.scanned
-		if !k.Hourly || c.hourlyDue || isUrgent || c.wasRepaired(ctx, k) {
+		canWait := k.Hourly && !c.hourlyDue && !isUrgent
+		if !canWait || c.wasRepaired(ctx, k) {
 			if err := c.scanKind(ctx, k, source); err != nil {
 				return err
 			}

@@ -156,7 +156,7 @@ func TestAppendToDiscardedList(t *testing.T) {
 		}
 		groups.Damage(1, "users:x")
 		_, err := r.List(ctx, "users:x")
-		require.NoError(t, err)
+		require.ErrorIs(t, err, store.ErrListDamaged)
 		groups.RemovePrefix(1, "users:x")
 		require.NoError(t, r.Append(ctx, "users:x", format.Add("new", r.Now())))
 		require.Empty(t, syncAll(t, groups))
