@@ -282,7 +282,7 @@ func checkListName(name string) error {
 // List reads a list from a majority of the groups, fetching only the entries that are not cached.
 // It advances the clock past the timestamps of all entries.
 //
-// A damaged list fails with ErrListDamaged, unless package schema or the context's Gaps tolerate it.
+// A damaged list fails with ErrListDamaged, unless package schema or a Gaps tolerates it.
 func (s *Records) List(ctx context.Context, name string) (*List, error) {
 	list, err := s.SalvageList(ctx, name)
 	if err != nil || !list.damaged {

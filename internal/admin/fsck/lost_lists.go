@@ -149,7 +149,7 @@ func (r *run) reportedLists(ctx context.Context) (names []string) {
 	return names
 }
 
-// backupOf returns the bucket's version of the lists. It opens the bucket only if a repair needs it.
+// backupOf returns the bucket's version of the lists. It opens the bucket only on demand.
 func (r *run) backupOf(registry *images.Store) integrity.Backup {
 	if r.opt.Bucket == nil {
 		return nil

@@ -15,7 +15,7 @@ import (
 
 func (c *Table) newGaps() *store.Gaps { return &store.Gaps{Earlier: c.saved.Entries} }
 
-// checkLoss reports a pending loss, during which even intact lists may lack entries. It restores the
+// checkLoss reports a pending loss, during which even intact lists may lack entries. It restores
 // lost prohibitions first, because a restore takes them only from the newest snapshot.
 func (c *Table) checkLoss(ctx context.Context) error {
 	records := c.store.DB().Records()
@@ -35,7 +35,7 @@ func (c *Table) wasRepaired(ctx context.Context, k *kinds.Kind) bool {
 }
 
 // addSavedGrants keeps the accounts of the last snapshot while a list of grants is damaged, unless
-// a revocation may be lost. A restore merges the versions of an account, and skips the revoked parts.
+// a revocation may be lost. A restore merges the versions of an account, and skips revoked parts.
 func (c *Table) addSavedGrants(ctx context.Context, damaged []string, current []*fact, add func(kinds.Fact) error) error {
 	i := slices.IndexFunc(damaged, func(name string) bool { return schema.Of(name).RevokedBy != "" })
 	if i < 0 {

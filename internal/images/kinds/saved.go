@@ -14,7 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// ReadSaved calls f, one line at a time, for the lines of the registry's newest snapshot that belong
+// ReadSaved calls f, one line at a time, for the lines of the newest snapshot that belong
 // to the named kind. The kind "" stands for manifests and tags.
 type ReadSaved func(ctx context.Context, kind string, f func(*statefile.Line) error) error
 

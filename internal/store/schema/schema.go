@@ -1,9 +1,9 @@
 // Package schema declares every stored list, and what its damage means. Readers, repairs, the
 // backup, and the status all follow this one table.
 //
-// A list is damaged if too few of its replicas are intact, so that it may lack acknowledged entries.
-// A lost addition hides a name, and a lost removal brings one back. To salvage a list is to keep its
-// readable entries, and to give up the others.
+// A list is damaged if too few of its replicas are intact, so that it may lack entries.
+// A lost addition hides a name, and a lost removal brings one back. To salvage a list is to keep
+// its readable entries, and to give up the others.
 package schema
 
 import (
