@@ -77,7 +77,7 @@ func (r *repair) run(ctx context.Context) error {
 	if r.bucketErr != nil {
 		return fmt.Errorf("cannot look for lost images in the bucket, so nothing was discarded: %w", r.bucketErr)
 	}
-	return nil
+	return forgetFindings(ctx, r.storage.Store(), r.opt)
 }
 
 func (r *repair) runRounds(ctx context.Context) error {
