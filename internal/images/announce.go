@@ -11,6 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // announceBatch is how many of a manifest's layers or children a push handles at a time. The push
@@ -228,6 +229,9 @@ func (p *put) readForCheck(ctx context.Context, names []string) ([]*format.Recor
 // to. An undelete is exempt. rec is the record that names the repository's source (see Owner). The
 // caller reads rec together with its other records, so that this check costs no round trip.
 func (p *put) checkOwner(rec *format.Record) error {
+	if rec.Unknown() && p.fromClient() {
+		return fmt.Errorf(`cannot tell whether %s is followed: %w; run "repair"`, p.repository, kv.ErrCorrupt)
+	}
 	o, err := parseOwner(rec)
 	if err != nil || p.restore != nil {
 		return err

@@ -36,7 +36,8 @@ func (s *Store) CheckOrigin(ctx context.Context) error {
 		if have == s.opt.Origin {
 			return nil
 		}
-		if s.opt.Origin != "" {
+		// Only the storage of a mirror has this record, so a mirror replaces a damaged one.
+		if s.opt.Origin != "" && !rec.Unknown() {
 			if have != "" {
 				return fmt.Errorf("the storage has images of %s, and not of %s: %w", have, s.opt.Origin, ErrOrigin)
 			}
@@ -52,6 +53,10 @@ func (s *Store) CheckOrigin(ctx context.Context) error {
 		next := &format.Record{State: format.StateLive, Mtime: ts, Name: db.OriginKey, Inline: []byte(s.opt.Origin)}
 		if have != "" {
 			next.Attrs = map[string][]byte{db.AttrLegacyUpstream: []byte(have)}
+		}
+		if rec.Unknown() {
+			next.Timestamp = ts
+			return s.overwriteUnreadable(ctx, next)
 		}
 		return s.records.Replace(ctx, next, rec)
 	})
