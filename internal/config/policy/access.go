@@ -44,10 +44,16 @@ type User struct {
 	// Groups lists the user's groups at the OIDC issuer, such as "keycloak:staff", or the stored
 	// groups of an account, whose names have no colon.
 	Groups []string
-	// Delegated is true if the client's robot token was created by a team's manager (see
-	// RobotRule.Managers) and not by an administrator. Such a client never gets the rights that
-	// only administrators may grant: Admin, Scan, and exemptions from pull rules.
+	// Delegated is true if the client's robot token was created by a manager (see
+	// RobotRule.Managers), or belongs to a team. Such a client never gets the rights that only
+	// administrators may grant: Admin, Scan, and exemptions from pull rules.
 	Delegated bool
+	// Account distinguishes an account from other users that have had its name. It is "" unless the
+	// user is an account.
+	Account string
+	// TeamSource provides the teams in which the user may have a role. If it is nil, only the rules
+	// apply.
+	TeamSource TeamSource
 }
 
 // Access holds the access rules. Everything that no rule permits is denied, so an empty or nil
@@ -60,6 +66,8 @@ type Access struct {
 	Robots []RobotRule
 	// Accounts is nil unless accounts can log in.
 	Accounts *Accounts
+	// TeamPrefix is the parent of the namespaces of teams, or "" if teams are off.
+	TeamPrefix string
 
 	indexed map[string]members // see IndexGroups
 }
@@ -97,8 +105,8 @@ const (
 	robotPrefix = "robot:"
 )
 
-// Permits returns the names of the rules that permit an action. The result is empty if the action
-// is denied. For Admin, the repository is ignored.
+// Permits returns the names of the rules that permit an action, and the role in a team that does.
+// The result is empty if the action is denied. For Admin, the repository is ignored.
 func (a *Access) Permits(u User, repository string, action Action) (rules []string) {
 	if a == nil {
 		return nil
@@ -108,11 +116,14 @@ func (a *Access) Permits(u User, repository string, action Action) (rules []stri
 			rules = append(rules, r.Name)
 		}
 	}
+	if reason, ok := a.teamAllows(u, repository, action); ok {
+		rules = append(rules, reason)
+	}
 	return rules
 }
 
 // Allows reports whether the user may perform an action in a repository. If so, it also returns the
-// name of the first rule that permits the action.
+// name of the first rule that permits the action, or else the role in a team.
 func (a *Access) Allows(u User, repository string, action Action) (rule string, ok bool) {
 	if a == nil {
 		return "", false
@@ -122,12 +133,15 @@ func (a *Access) Allows(u User, repository string, action Action) (rule string, 
 			return r.Name, true
 		}
 	}
-	return "", false
+	return a.teamAllows(u, repository, action)
 }
 
-// HasReaders reports whether any rule grants Pull or Push in a repository. It counts a home as
-// readable, because its owner may be added later.
+// HasReaders reports whether any rule grants Pull or Push in a repository. It counts a home or a
+// team's namespace as readable, because its owner may be added later.
 func (a *Access) HasReaders(repository string) bool {
+	if _, ok := a.teamName(repository); ok {
+		return true
+	}
 	matches := func(pattern string) bool {
 		return doublestar.MatchUnvalidated(strings.ReplaceAll(pattern, userInPath, "*"), repository)
 	}
@@ -145,7 +159,8 @@ func (a *Access) HasScanners() bool {
 // repository.
 func (a *Access) OnlyScans(u User, repository string) bool {
 	_, mayScan := a.Allows(u, repository, Scan)
-	return mayScan && !slices.ContainsFunc(a.Rules, func(r AccessRule) bool {
+	_, isMember := a.teamAllows(u, repository, Pull)
+	return mayScan && !isMember && !slices.ContainsFunc(a.Rules, func(r AccessRule) bool {
 		r.Scan = nil
 		return a.permits(&r, u, repository, Pull)
 	})
@@ -168,6 +183,9 @@ func (a *Access) permits(r *AccessRule, u User, repository string, action Action
 
 // grants reports whether a rule lists the user for an action.
 func (a *Access) grants(r *AccessRule, u User, action Action) bool {
+	if IsTeamRobot(u.Name) { // Builds must reach base images and the cache.
+		return action == Pull && a.grants(r, anyLogin, Pull)
+	}
 	switch action {
 	case Admin: // Anonymous clients are never admins, even through a group.
 		return u.Name != "" && !u.Delegated && a.names(r.Admin, u)
@@ -205,9 +223,10 @@ func (r *AccessRule) covers(repository, user string) bool {
 	})
 }
 
-// names reports whether one of the entries in a rule's list matches the user.
+// names reports whether one of the entries in a rule's list matches the user. None matches a
+// team's robot, because any lead can create one with a name of their choice.
 func (a *Access) names(list []string, u User) bool {
-	return slices.ContainsFunc(list, func(entry string) bool {
+	return !IsTeamRobot(u.Name) && slices.ContainsFunc(list, func(entry string) bool {
 		if group, ok := LocalGroup(entry); ok {
 			isAssigned := slices.Contains(u.Groups, group) && a.IsAssignable(group)
 			return isAssigned || a.membersOf(group).include(u)

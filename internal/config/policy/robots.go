@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// RobotRule lets a team manage the tokens of certain robot accounts, and limits the lifetime of
+// RobotRule lets users manage the tokens of certain robot accounts, and limits the lifetime of
 // these tokens. The access rules still decide what the robots may do.
 type RobotRule struct {
 	Name string
@@ -22,7 +22,7 @@ type RobotRule struct {
 // Covers reports whether the rule applies to a user name, such as robot:shop/ci.
 func (r *RobotRule) Covers(name string) bool {
 	robot, isRobot := strings.CutPrefix(name, robotPrefix)
-	return isRobot && r.Robots.Match(robot)
+	return isRobot && !IsTeamRobot(name) && r.Robots.Match(robot)
 }
 
 // ManagedBy returns the robot rules that name a user as a manager.
@@ -101,7 +101,7 @@ func (a *Access) Names(u User) bool {
 // pattern. It compares patterns only up to their first wildcard, so it can return false positives,
 // but no false negatives.
 func (a *Access) MayPermit(u User, pattern string, action Action) bool {
-	return slices.ContainsFunc(a.Rules, func(r AccessRule) bool {
+	return a.TeamsMayPermit(u, pattern, action) || slices.ContainsFunc(a.Rules, func(r AccessRule) bool {
 		overlaps := slices.ContainsFunc(r.Repositories, func(other string) bool { return mayOverlap(pattern, other) })
 		r.Repositories = Patterns{"**"}
 		return (overlaps || action == Admin) && a.permits(&r, u, "any", action)

@@ -1,0 +1,211 @@
+package policy
+
+import (
+	"errors"
+	"slices"
+	"strings"
+)
+
+// Role is what a member may do within a team's namespace. The zero value permits nothing.
+type Role string
+
+// These values are stored, so they must not change.
+const (
+	Reader    Role = "reader"
+	Developer Role = "developer"
+	Lead      Role = "lead"
+)
+
+// Roles lists the roles in ascending order. Each includes the earlier ones.
+var Roles = []Role{Reader, Developer, Lead}
+
+// roleActions holds the action that each of the Roles adds.
+var roleActions = []Action{Pull, Push, Delete}
+
+// Actions returns the actions that the role permits. The caller must not change the result.
+func (r Role) Actions() []Action { return roleActions[:slices.Index(Roles, r)+1] }
+
+// Exceeds reports whether the role permits more than another.
+func (r Role) Exceeds(other Role) bool { return len(r.Actions()) > len(other.Actions()) }
+
+// EveryLogin is the name of the member that makes a team readable by everybody with a login.
+const EveryLogin = users
+
+// Team owns a namespace, which is a repository and all repositories below it.
+type Team struct {
+	Name, Namespace string
+	// Members holds the members by their exact names, which are written as in access rules.
+	Members map[string]Member
+}
+
+// Member is a user, a robot, or a user group of an issuer in a team.
+type Member struct {
+	Role    Role
+	Account string // must equal User.Account
+}
+
+// TeamSource provides the stored teams. It may read them on first use, so that requests which the
+// rules decide do not depend on them.
+type TeamSource interface {
+	// Teams returns the teams by name, or nil if they cannot be read.
+	Teams() map[string]*Team
+	// Err returns the reason if a call of Teams has failed.
+	Err() error
+}
+
+// Teams returns all teams by name, including those of which the user is not a member.
+func (u User) Teams() map[string]*Team {
+	if u.TeamSource == nil || u.Name == "" {
+		return nil
+	}
+	return u.TeamSource.Teams()
+}
+
+// TeamsErr returns an error if the user may have been denied something only because the teams
+// could not be read.
+func (u User) TeamsErr() error {
+	if u.TeamSource == nil {
+		return nil
+	}
+	return u.TeamSource.Err()
+}
+
+// RoleOf returns the highest role that a user has by name or through a user group. It ignores
+// EveryLogin. A nil Team has no members.
+func (t *Team) RoleOf(u User) (role Role) {
+	if t == nil {
+		return ""
+	}
+	if m := t.Members[u.Name]; m.Account == u.Account {
+		role = m.Role
+	}
+	for _, group := range u.Groups {
+		if m := t.Members[groupPrefix+group]; m.Role.Exceeds(role) {
+			role = m.Role
+		}
+	}
+	return role
+}
+
+// Has reports whether a repository is in the team's namespace.
+func (t *Team) Has(repository string) bool {
+	return (&Scope{Name: t.Namespace, Prefix: true}).Has(repository)
+}
+
+// grantedRole is like RoleOf, but includes EveryLogin.
+func (t *Team) grantedRole(u User) Role {
+	role := t.RoleOf(u)
+	if role == "" && t != nil && t.Members[EveryLogin].Role != "" {
+		return Reader
+	}
+	return role
+}
+
+// reason takes the place of a rule's name in explanations and in the audit log.
+func (t *Team) reason(role Role) string { return string(role) + " of the team " + t.Name }
+
+// HasTeams reports whether teams are on.
+func (a *Access) HasTeams() bool { return a != nil && a.TeamPrefix != "" }
+
+// NamespaceOf returns the namespace that a new team with a name gets.
+func (a *Access) NamespaceOf(team string) string { return a.TeamPrefix + "/" + team }
+
+// IsActive reports whether a team, which may be nil, was created under the current prefix. Any
+// other team is suspended, and grants nothing.
+func (a *Access) IsActive(t *Team) bool {
+	return t != nil && a.HasTeams() && t.Namespace == a.NamespaceOf(t.Name)
+}
+
+// teamName returns the name of the team that would own a repository.
+func (a *Access) teamName(repository string) (name string, ok bool) {
+	if !a.HasTeams() {
+		return "", false
+	}
+	rest, ok := strings.CutPrefix(repository, a.TeamPrefix+"/")
+	name, _, _ = strings.Cut(rest, "/")
+	return name, ok
+}
+
+// TeamOf returns the active team among u.Teams that owns a repository, or nil.
+func (a *Access) TeamOf(u User, repository string) *Team {
+	name, ok := a.teamName(repository)
+	if !ok {
+		return nil
+	}
+	if t := u.Teams()[name]; a.IsActive(t) {
+		return t
+	}
+	return nil
+}
+
+func (a *Access) teamAllows(u User, repository string, action Action) (reason string, ok bool) {
+	if !slices.Contains(roleActions, action) {
+		return "", false
+	}
+	t := a.TeamOf(u, repository)
+	if role := t.grantedRole(u); slices.Contains(role.Actions(), action) {
+		return t.reason(role), true
+	}
+	return "", false
+}
+
+// TeamsMayPermit is like MayPermit, but considers only the teams.
+func (a *Access) TeamsMayPermit(u User, pattern string, action Action) bool {
+	if !a.HasTeams() || !slices.Contains(roleActions, action) {
+		return false
+	}
+	for _, t := range u.Teams() {
+		if slices.Contains(t.grantedRole(u).Actions(), action) && a.IsActive(t) && mayOverlap(pattern, t.Namespace) {
+			return true
+		}
+	}
+	return false
+}
+
+// ReachesTeams reports whether a pattern might match a repository of a present or future team.
+func (a *Access) ReachesTeams(pattern string) bool {
+	return a.HasTeams() && mayOverlap(pattern, a.TeamPrefix)
+}
+
+// anyLogin is a user whom only the entries "users" and "anonymous" match.
+var anyLogin = User{Name: "\x00:", Delegated: true}
+
+// RulesOpening returns the names of the rules that give everybody with a login, or every
+// account, a permission that might apply at or below a namespace.
+func (a *Access) RulesOpening(namespace string) (names []string) {
+	reaches := func(pattern string) bool { return mayOverlap(pattern, namespace) }
+	for _, r := range a.Rules {
+		isOpen := a.grants(&r, AnyAccount(), Pull) || a.grants(&r, AnyAccount(), Delete)
+		if isOpen && slices.ContainsFunc(r.Repositories, reaches) {
+			names = append(names, r.Name)
+		}
+	}
+	return names
+}
+
+// TeamRobot returns the user name of a team's robot, such as robot:ci@payments. No other robot has
+// an @ in its name.
+func TeamRobot(robot, team string) string { return robotPrefix + robot + "@" + team }
+
+// ParseTeamRobot reverses TeamRobot. It returns false for any other user.
+func ParseTeamRobot(name string) (robot, team string, ok bool) {
+	rest, isRobot := strings.CutPrefix(name, robotPrefix)
+	if !isRobot {
+		return "", "", false
+	}
+	return strings.Cut(rest, "@")
+}
+
+// IsTeamRobot reports whether a user name has the form of TeamRobot.
+func IsTeamRobot(name string) bool {
+	_, _, ok := ParseTeamRobot(name)
+	return ok
+}
+
+// CheckTeamName checks the name of a team, or of a robot within its team.
+func CheckTeamName(name string) error {
+	if len(name) > 48 || !component.MatchString(name) {
+		return errors.New("the name of a team or its robot has up to 48 lower-case letters and digits, with . _ - between them")
+	}
+	return nil
+}
