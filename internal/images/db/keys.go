@@ -225,6 +225,10 @@ const (
 	WithdrawalsList = "exception-withdrawals:"
 )
 
+// TeamsList is the key of the list of teams and their members, which package teams defines. Its
+// entries end through RevocationsList.
+const TeamsList = "teams:"
+
 // AccountsList is the key of the list of accounts. RevocationsList holds the IDs of revoked tokens,
 // and of the entries of accounts that have ended. Packages accounts and tokens define the entries.
 const (

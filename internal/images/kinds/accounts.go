@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// AccountChange is the reason why a part of an account has ended.
+// AccountChange is the reason why a part of an account or a team has ended.
 type AccountChange string
 
 // These values are stored, so they must not change.
@@ -13,6 +13,11 @@ const (
 	AccountRemoved  AccountChange = "removal"
 	PasswordChanged AccountChange = "password change"
 	GroupRemoved    AccountChange = "group change"
+
+	// The subject of these changes is "TEAM" or "TEAM MEMBER" instead of a user.
+	TeamRemoved   AccountChange = "team removal"
+	MemberRemoved AccountChange = "member removal"
+	MemberDemoted AccountChange = "demotion"
 )
 
 // Of returns the value of the entry in db.RevocationsList for this change of an account.
@@ -24,14 +29,37 @@ func parseAccountChange(value []byte) (c AccountChange, user string, ok bool) {
 	return AccountChange(change), user, ok
 }
 
-// command returns the command that repeats the change in another copy of the registry.
-func (c AccountChange) command(user string) string {
+// describe names the change in a sentence.
+func (c AccountChange) describe(subject string) string {
+	team, member, _ := strings.Cut(subject, " ")
 	switch c {
-	case AccountRemoved:
-		return "user rm URL " + user
-	case GroupRemoved:
-		return "user set-groups URL " + user + " GROUP..."
+	case TeamRemoved:
+		return fmt.Sprintf("the removal of the team %.64q", team)
+	case MemberRemoved:
+		return fmt.Sprintf("the removal of %.64q from the team %.64q", member, team)
+	case MemberDemoted:
+		return fmt.Sprintf("the demotion of %.64q in the team %.64q", member, team)
 	default:
-		return "user invite URL " + user + " --reset"
+		return fmt.Sprintf("the %.20s of the account %.64q", c, subject)
+	}
+}
+
+// command returns the command that repeats the change in another copy of the registry.
+func (c AccountChange) command(subject string) string {
+	team, member, _ := strings.Cut(subject, " ")
+	quoted := "'" + strings.ReplaceAll(member, "'", `'\''`) + "'" // Names at an issuer can have any character.
+	switch c {
+	case TeamRemoved:
+		return "team rm URL " + team
+	case MemberRemoved:
+		return "team rm-member URL " + team + " " + quoted
+	case MemberDemoted:
+		return "team add URL " + team + " " + quoted + " --role ROLE"
+	case AccountRemoved:
+		return "user rm URL " + subject
+	case GroupRemoved:
+		return "user set-groups URL " + subject + " GROUP..."
+	default:
+		return "user invite URL " + subject + " --reset"
 	}
 }

@@ -64,7 +64,7 @@ type revocation struct{ *statefile.Line }
 
 func (r revocation) String() string {
 	if change, user, ok := parseAccountChange(r.Entry.Value); ok {
-		return fmt.Sprintf("the %.20s of the account %.64q", change, user)
+		return change.describe(user)
 	}
 	return "the revocation of the token " + string(r.Entry.Name)
 }

@@ -14,7 +14,7 @@ var (
 		InMixedParts: func(l *statefile.Line) bool { return l.Blocked != nil },
 	}
 	Tokens = &Kind{
-		Keys: []string{"token:", db.TokensList, db.AccountsList}, Treatment: AsFacts, Name: "tokens", Codec: tokenCodec, FromNewest: true,
+		Keys: []string{"token:", db.TokensList, db.AccountsList, db.TeamsList}, Treatment: AsFacts, Name: "tokens", Codec: tokenCodec, FromNewest: true,
 		InMixedParts: func(l *statefile.Line) bool { return l.Token != nil },
 	}
 	Exceptions = &Kind{Keys: []string{db.ExceptionsList}, Treatment: AsFacts, Name: "exceptions", Codec: copyLists(once), FromNewest: true, OnlyNewest: true}

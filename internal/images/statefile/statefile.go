@@ -65,8 +65,11 @@ func (w *Writer) Write(l Line) error {
 func (w *Writer) Close() error { return errors.Join(w.buf.Flush(), w.file.Close()) }
 
 // maxLine limits the length of a line in the state file, in bytes. The longest possible line
-// describes a tag with a full history of 50 entries.
+// describes a team with the maximum number of members.
 const maxLine = 1 << 20
+
+// ErrNameTaken means that one line cannot be restored, which does not affect the others.
+var ErrNameTaken = errors.New("its name is taken in this registry")
 
 // ErrMissing means that the source of an import has no state file.
 var ErrMissing = errors.New("no state")

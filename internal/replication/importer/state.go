@@ -128,6 +128,10 @@ func (im *Importer) restoreState(ctx context.Context) error {
 			if restored {
 				im.report.Tokens++
 			}
+			if errors.Is(err, statefile.ErrNameTaken) {
+				im.problem(Problem{Reason: err.Error()})
+				return nil
+			}
 			return err
 		})
 	})

@@ -25,8 +25,13 @@ var table = []*List{
 		Loss:   "an account whose entries are lost must be invited or reset",
 	},
 	{
+		Prefix: "teams:", Repair: Salvage, RevokedBy: "token-revocations:",
+		Effect: "teams grant nothing",
+		Loss:   "a team or a member whose entries are lost must be added again",
+	},
+	{
 		Prefix: "token-revocations:", Repair: Salvage,
-		Effect: "accounts cannot log in, and tokens cannot be imported",
+		Effect: "accounts cannot log in, teams grant nothing, and tokens cannot be imported",
 		Loss:   "an old export can bring back an account or token whose revocation is lost",
 	},
 	{

@@ -1,0 +1,124 @@
+package teams
+
+import (
+	"encoding/json"
+	"maps"
+	"path"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+)
+
+// Team is the state of a team at the time when it was read. It must not be changed.
+type Team struct {
+	*policy.Team
+
+	entries  []entry            // parents precede their children
+	bindings map[string]binding // by the member's name
+	// rivals are the trees of concurrent creations with the same name, of which the oldest counts.
+	rivals []entry
+}
+
+func (t *Team) id() string { return t.entries[0].ID }
+
+// ChangedSince reports whether the team, a member, or a promotion is newer than a time.
+func (t *Team) ChangedSince(since time.Time) bool {
+	return slices.ContainsFunc(t.entries, func(e entry) bool { return e.Created.After(since) })
+}
+
+func (t *Team) entriesOf(member string) (entries []entry) {
+	for _, e := range t.entries[1:] {
+		if e.Member == member {
+			entries = append(entries, e)
+		}
+	}
+	return entries
+}
+
+// Snapshot holds the teams as of the time at which they were read, including suspended ones. It
+// implements policy.TeamSource. The zero value has no teams.
+type Snapshot struct {
+	ids      []string // of the entries that have not ended, in the order of the list
+	byName   map[string]*Team
+	policies map[string]*policy.Team
+	saved    func() ([][]byte, error)
+}
+
+func newSnapshot(ids []string, list *store.List) *Snapshot {
+	s := &Snapshot{ids: ids, byName: make(map[string]*Team), policies: make(map[string]*policy.Team)}
+	s.saved = sync.OnceValues(s.encode)
+	children := make(map[string][]entry)
+	for _, id := range ids {
+		listed, _ := list.Get(id)
+		var e entry
+		if json.Unmarshal(listed.Value, &e) == nil && e.ID == id {
+			children[e.Parent] = append(children[e.Parent], e)
+		}
+	}
+	for _, siblings := range children {
+		slices.SortStableFunc(siblings, func(a, b entry) int { return a.Created.Compare(b.Created) })
+	}
+	for _, root := range children[""] {
+		tree := []entry{root}
+		for i := 0; i < len(tree); i++ {
+			tree = append(tree, children[tree[i].ID]...)
+		}
+		s.addTeam(tree)
+	}
+	for _, t := range s.byName {
+		// A robot's removal from its own team also ends its memberships in the others.
+		maps.DeleteFunc(t.Members, func(name string, _ policy.Member) bool {
+			return s.Robot(name).Robot != t.bindings[name].Robot
+		})
+	}
+	return s
+}
+
+func (s *Snapshot) addTeam(tree []entry) {
+	namespace := tree[0].Namespace
+	name := path.Base(namespace)
+	if older := s.byName[name]; older != nil {
+		older.rivals = append(older.rivals, tree...)
+		return
+	}
+	t := &Team{entries: tree, bindings: make(map[string]binding)}
+	t.Team = &policy.Team{Name: name, Namespace: namespace, Members: make(map[string]policy.Member)}
+	for _, e := range tree[1:] {
+		if e.Role.Exceeds(t.Members[e.Member].Role) {
+			t.Members[e.Member] = policy.Member{Role: e.Role, Account: e.Account}
+			t.bindings[e.Member] = e.binding
+		}
+	}
+	s.byName[name] = t
+	s.policies[name] = t.Team
+}
+
+// Find returns the team with a name, or nil.
+func (s *Snapshot) Find(name string) *Team { return s.byName[name] }
+
+// All returns the teams, sorted by name.
+func (s *Snapshot) All() (all []*Team) {
+	for _, name := range slices.Sorted(maps.Keys(s.byName)) {
+		all = append(all, s.byName[name])
+	}
+	return all
+}
+
+// Robot returns the ID of the team's robot with a user name, or the zero value if there is none.
+func (s *Snapshot) Robot(name string) RobotID {
+	_, team, _ := policy.ParseTeamRobot(name)
+	t := s.Find(team)
+	if t == nil || t.bindings[name].Robot == "" {
+		return RobotID{}
+	}
+	return RobotID{t.id(), t.bindings[name].Robot}
+}
+
+// Teams implements policy.TeamSource.
+func (s *Snapshot) Teams() map[string]*policy.Team { return s.policies }
+
+// Err implements policy.TeamSource.
+func (*Snapshot) Err() error { return nil }

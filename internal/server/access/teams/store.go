@@ -1,0 +1,155 @@
+package teams
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+)
+
+// cacheLifetime is how long a change on another machine can go unnoticed.
+const cacheLifetime = 5 * time.Second
+
+var (
+	// ErrExists means that the name of a new team is taken.
+	ErrExists = errors.New("a team with this name already exists")
+	// ErrNotMember means that a team has no member with the requested name.
+	ErrNotMember = errors.New("the team has no such member")
+)
+
+// InvalidError explains why a name or a role is not acceptable.
+type InvalidError string
+
+func (e InvalidError) Error() string { return string(e) }
+
+// Store reads and changes teams. It is safe for concurrent use, and any number of Stores may share
+// the same storage.
+type Store struct {
+	records  *store.Records
+	withheld func(id string) bool
+	cached   atomic.Pointer[reading]
+	changed  atomic.Pointer[time.Time] // when this Store last wrote
+
+	decoding sync.Mutex
+	decoded  *Snapshot
+}
+
+// reading is the result of a successful read.
+type reading struct {
+	snapshot *Snapshot
+	began    time.Time
+}
+
+// New returns a Store. It does no I/O.
+func New(records *store.Records) *Store {
+	s := &Store{records: records, withheld: func(string) bool { return false }, decoded: newSnapshot(nil, nil)}
+	s.cached.Store(new(reading))
+	s.changed.Store(new(time.Time))
+	return s
+}
+
+// Withhold makes the Store ignore each entry for which hasEnded reports that a newer copy of the
+// registry has ended it. It must be called before the first read.
+func (s *Store) Withhold(hasEnded func(id string) bool) { s.withheld = hasEnded }
+
+// Read returns the current teams. It costs two reads of cached lists, and fails if one is damaged.
+func (s *Store) Read(ctx context.Context) (*Snapshot, error) {
+	began := time.Now()
+	snapshot, err := s.read(kv.ForCredentials(kv.AsOf(ctx, began)), s.records.List)
+	if err != nil {
+		return nil, fmt.Errorf("cannot read the teams: %w", err)
+	}
+	s.cached.Store(&reading{snapshot, began})
+	return snapshot, nil
+}
+
+func (s *Store) read(ctx context.Context, readList func(context.Context, string) (*store.List, error)) (*Snapshot, error) {
+	var revoked *store.List
+	entries, err := readList(ctx, db.TeamsList)
+	if err == nil && entries.Len() > 0 {
+		revoked, err = readList(ctx, db.RevocationsList)
+	}
+	if err != nil {
+		return nil, err
+	}
+	ids := make([]string, 0, entries.Len())
+	for e := range entries.All() {
+		if !revoked.Has(e.Name) && !s.withheld(e.Name) {
+			ids = append(ids, e.Name)
+		}
+	}
+	s.decoding.Lock()
+	defer s.decoding.Unlock()
+	// Entries never change, so the same IDs mean the same teams.
+	if !slices.Equal(ids, s.decoded.ids) {
+		s.decoded = newSnapshot(ids, entries)
+	}
+	return s.decoded, nil
+}
+
+// Recent is like Read, but may lack the changes that other Stores made in the last five seconds.
+func (s *Store) Recent(ctx context.Context) (*Snapshot, error) {
+	if last := s.cached.Load(); time.Since(last.began) < cacheLifetime && last.began.After(*s.changed.Load()) {
+		return last.snapshot, nil
+	}
+	return s.Read(ctx)
+}
+
+func (s *Store) write(ctx context.Context, list string, entries []format.ListEntry) error {
+	if len(entries) == 0 {
+		return nil
+	}
+	ctx, cancel := s.records.Detach(ctx)
+	defer cancel()
+	err := s.records.Append(ctx, list, entries...)
+	s.changed.Store(new(time.Now()))
+	return err
+}
+
+// add stores entries in one write.
+func (s *Store) add(ctx context.Context, entries []entry) error {
+	ts := s.records.Now()
+	var additions []format.ListEntry
+	for _, e := range entries {
+		value, err := json.Marshal(e)
+		if err != nil || len(value) > format.MaxEntryValue {
+			return InvalidError("the name is too long to store")
+		}
+		addition := format.Add(e.ID, ts)
+		addition.Value = value
+		additions = append(additions, addition)
+	}
+	return s.write(ctx, db.TeamsList, additions)
+}
+
+// end ends entries permanently, even on a full disk. Parents must precede their children. It also
+// drops the entries from their list, so that they stay ended if damage destroys a revocation.
+func (s *Store) end(ctx context.Context, why kinds.AccountChange, subject string, entries []entry) error {
+	ctx = kv.UseReserve(ctx)
+	ts := s.records.Now()
+	isEnding := make(map[string]bool)
+	var revocations, drops []format.ListEntry
+	for _, e := range entries {
+		isEnding[e.ID] = true
+		drops = append(drops, format.Drop(e.ID, ts))
+		if !isEnding[e.Parent] {
+			revocation := format.Add(e.ID, ts)
+			revocation.Value = why.Of(subject)
+			revocations = append(revocations, revocation)
+		}
+	}
+	if err := s.write(ctx, db.RevocationsList, revocations); err != nil {
+		return err
+	}
+	return s.write(ctx, db.TeamsList, drops)
+}
