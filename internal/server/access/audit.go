@@ -16,6 +16,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/stall"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/jsonescape"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
@@ -39,6 +40,11 @@ const (
 	ActionUserRemove  = "user rm"
 	ActionDismiss     = "dismiss"
 	ActionUndismiss   = "dismiss --undo"
+
+	ActionTeamCreate       = "team create"
+	ActionTeamRemove       = "team rm"
+	ActionTeamAdd          = "team add"
+	ActionTeamRemoveMember = "team rm-member"
 
 	ActionExceptionAdd      = "exception add"
 	ActionExceptionWithdraw = "exception withdraw"
@@ -67,9 +73,11 @@ type Record struct {
 	Reason  string `json:"reason,omitempty"`  // why the action was denied or failed
 	Request string `json:"request,omitempty"` // request ID in the access log
 
-	Environment string   `json:"environment,omitempty"` // the environment whose list of running images is changed
-	Problem     string   `json:"problem,omitempty"`     // the ID of the problem that is dismissed
-	Groups      []string `json:"groups,omitempty"`      // the groups that an account is given
+	Environment string      `json:"environment,omitempty"` // the environment whose list of running images is changed
+	Problem     string      `json:"problem,omitempty"`     // the ID of the problem that is dismissed
+	Groups      []string    `json:"groups,omitempty"`      // the groups that an account is given
+	Team        string      `json:"team,omitempty"`        // the team that is changed
+	Role        policy.Role `json:"role,omitempty"`        // the role that a member is given
 	// Exception is the exception to a pull rule that is approved or withdrawn.
 	Exception *exceptions.Exception `json:"exception,omitempty"`
 }

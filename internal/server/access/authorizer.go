@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
 
@@ -29,6 +30,8 @@ type Options struct {
 	Sources []Source
 	// Users provides the groups of accounts for each request. It may be nil.
 	Users *Users
+	// Teams is required if the rules can turn teams on.
+	Teams *teams.Store
 	// External checks the tokens of another token server. If nil, the Authorizer issues tokens
 	// itself.
 	External func(r *http.Request, access []api.Access) (user string, err error)
@@ -162,6 +165,7 @@ func (a *Authorizer) Identify(r *http.Request) (Identity, error) {
 	if err != nil {
 		return Identity{}, a.refusal(r, nil, err)
 	}
+	s.User = a.withTeams(r.Context(), s.User)
 	return s.Identity, nil
 }
 
@@ -305,6 +309,10 @@ func (a *Authorizer) Authorize(r *http.Request, access []api.Access) (api.Grant,
 	if !s.header && !isForRepository(access) {
 		return api.Grant{}, a.refusal(r, access, errScheme)
 	}
+	s.User = a.withTeams(r.Context(), s.User)
+	if err := checkListing(s.User, access); err != nil {
+		return api.Grant{}, err
+	}
 	grant := api.Grant{User: s.Name, Groups: s.Groups, Delegated: s.Delegated, Visible: a.visible(s.Identity)}
 	for _, want := range access {
 		rule, ok := a.permits(s.Identity, want)
@@ -419,6 +427,9 @@ func (a *Authorizer) visible(id Identity) func(string) bool {
 // deny returns the error for a client that lacks the permission want. If the client is anonymous,
 // the error asks it to log in.
 func (a *Authorizer) deny(r *http.Request, s authentication, access []api.Access, want api.Access) error {
+	if err := s.TeamsErr(); err != nil {
+		return err
+	}
 	reason, with := ReasonNoRule, ""
 	if want.Type == "repository" && !s.Limits.Allow(cmp.Or(want.FullName, want.Name), policy.Action(want.Action)) {
 		reason, with = ReasonTokenLimits, " with this token"

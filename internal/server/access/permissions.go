@@ -27,3 +27,20 @@ func (p Permissions) May(id Identity, repository string, action policy.Action) (
 	}
 	return p.Rules.Allows(id.User, repository, action)
 }
+
+// Decide returns the decision about each action that is in use. The first is about policy.Pull.
+func (p Permissions) Decide(user policy.User, repository string) (list []policy.Decision) {
+	actions := []policy.Action{policy.Pull, policy.Push, policy.Delete, policy.Admin}
+	if p.Rules.HasScanners() {
+		actions = append(actions, policy.Scan)
+	}
+	if p.Rules.HasReporters() {
+		actions = append(actions, policy.Report)
+	}
+	for _, action := range actions {
+		_, allowed := p.May(Identity{User: user}, repository, action)
+		rules := append([]string{}, p.Rules.Permits(user, repository, action)...)
+		list = append(list, policy.Decision{Action: action, Allowed: allowed, Rules: rules})
+	}
+	return list
+}

@@ -56,7 +56,7 @@ func (u *Users) Problems(ctx context.Context) ([]problem.Problem, error) {
 	current, err := u.Accounts.Read(ctx)
 	if errors.Is(err, accounts.ErrDamaged) {
 		return []problem.Problem{accountsDamaged.New("The stored accounts are damaged, so none of them can log in.",
-			`Run "scrub". If the problem remains, run "fsck --repair", which keeps only the readable entries, and check the accounts on the Access page.`)}, nil
+			`Run "scrub". If the problem remains, run "fsck --repair", which keeps only the readable entries, and check the accounts on the People page.`)}, nil
 	}
 	if err != nil {
 		return nil, err
@@ -67,7 +67,7 @@ func (u *Users) Problems(ctx context.Context) ([]problem.Problem, error) {
 		return nil, nil
 	}
 	return []problem.Problem{accountHidden.New("Accounts cannot log in, because the password file has users with the same names: "+problem.Examples(hidden),
-		"Delete these lines from the file, or remove the accounts on the Access page.")}, nil
+		"Delete these lines from the file, or remove the accounts on the People page.")}, nil
 }
 
 // Problems reports an audit log whose last record could not be written.

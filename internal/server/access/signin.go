@@ -78,6 +78,7 @@ func (a *Authorizer) SignedIn(ctx context.Context, session string) (Identity, er
 	if err != nil {
 		return Identity{}, err
 	}
+	id.User = a.withTeams(ctx, id.User)
 	return id, nil
 }
 

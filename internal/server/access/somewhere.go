@@ -17,7 +17,7 @@ func (a *Authorizer) MaySomewhere(id Identity, action policy.Action) bool {
 		id.Limits = &Limits{Actions: id.Limits.Actions}
 	}
 	_, ok := p.May(id, "any", action)
-	return ok
+	return ok || (id.Limits.Allow("any", action) && p.Rules.TeamsMayPermit(id.User, "**", action))
 }
 
 // inEveryRepository returns a copy of the rules that applies to all repositories.

@@ -66,8 +66,8 @@ func (u *Users) Check(ctx context.Context, id Identity) error {
 	return ErrRefused
 }
 
-// WithGroups gives an account its current stored groups. It returns other users unchanged, and so
-// does a nil *Users.
+// WithGroups gives an account its current stored groups and its origin. It returns other users
+// unchanged, and so does a nil *Users.
 func (u *Users) WithGroups(ctx context.Context, user policy.User) (policy.User, error) {
 	if u == nil || !u.mayBeAccount(user.Name) {
 		return user, nil
@@ -76,7 +76,9 @@ func (u *Users) WithGroups(ctx context.Context, user policy.User) (policy.User, 
 	if err != nil {
 		return user, err
 	}
-	user.Groups = recent.Find(user.Name).Groups()
+	a := recent.Find(user.Name)
+	user.Groups = a.Groups()
+	user.Account = a.Origin()
 	return user, nil
 }
 
@@ -93,7 +95,7 @@ func (u *Users) ActiveAccounts(ctx context.Context) (list []policy.User, err err
 	for _, a := range current.All() {
 		hasWayIn := a.PasswordHash() != nil || a.InvitedUntil().After(time.Now())
 		if hasWayIn && u.mayBeAccount(a.Name) {
-			list = append(list, policy.User{Name: a.Name, Groups: a.Groups()})
+			list = append(list, a.User())
 		}
 	}
 	return list, nil

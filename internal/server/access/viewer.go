@@ -25,6 +25,8 @@ type Viewer struct {
 	Credential    string
 	Groups        []string
 	GroupsProblem string
+	// User is the viewer as the rules and the teams see it, without the limits of a token.
+	User policy.User
 	// BySignIn is true if the viewer has signed in with an OIDC issuer in a browser.
 	BySignIn bool
 	// ByPassword is true if the viewer has given a password, and HasAccount if it is an account's.
@@ -71,12 +73,27 @@ func (v *Viewer) MayPull(repository string) bool { return v.May(Pull, repository
 
 // MayManage reports whether the viewer may see, create, and revoke the tokens of a user or robot.
 func (v *Viewer) MayManage(owner string) bool {
+	if _, team, ok := policy.ParseTeamRobot(owner); ok {
+		return v.Admin || v.MayManageTeam(v.User.Teams()[team])
+	}
 	return v.Admin || owner == v.Name || slices.ContainsFunc(v.Manages, func(r policy.RobotRule) bool { return r.Covers(owner) })
 }
 
 // MayManageAccounts reports whether the viewer is an administrator in person. A token or a CI job
 // could otherwise give itself lasting access.
-func (v *Viewer) MayManageAccounts() bool { return v.Admin && (v.ByPassword || v.BySignIn) }
+func (v *Viewer) MayManageAccounts() bool { return v.Admin && v.isInPerson() }
+
+func (v *Viewer) isInPerson() bool { return v.ByPassword || v.BySignIn }
+
+// MayManageTeam reports whether the viewer is an administrator or the team's lead, in person.
+func (v *Viewer) MayManageTeam(t *policy.Team) bool {
+	return v.isInPerson() && (v.Admin || t.RoleOf(v.User) == policy.Lead)
+}
+
+// MaySeeTeam reports whether the viewer is an administrator, or a member in person.
+func (v *Viewer) MaySeeTeam(t *policy.Team) bool {
+	return v.Admin || (v.isInPerson() && t.RoleOf(v.User) != "")
+}
 
 // MayScan reports whether the viewer may store scan results.
 func (v *Viewer) MayScan(repository string) bool { return v.May(Scan, repository) }

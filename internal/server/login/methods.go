@@ -84,7 +84,7 @@ func (l *Methods) AcceptsExternal(ctx context.Context, token string) bool {
 
 // tokens returns the store for robot tokens and personal tokens. The store accepts a personal token
 // only while its user still exists.
-func (l *Methods) tokens(s *config.Settings, records *store.Records, log *slog.Logger) *tokens.Store {
+func (l *Methods) tokens(s *config.Settings, records *store.Records, rules func() *policy.Access, log *slog.Logger) *tokens.Store {
 	exists := func(ctx context.Context, id access.Identity) error {
 		for _, source := range l.sources {
 			if err := source.Check(ctx, id); !errors.Is(err, access.ErrUnknown) {
@@ -100,7 +100,7 @@ func (l *Methods) tokens(s *config.Settings, records *store.Records, log *slog.L
 	removed := func(user string, since time.Time) bool {
 		return l.isLocal(user) && l.Users.File.Removed(user, since)
 	}
-	return tokens.New(records, tokens.Options{Check: exists, Removed: removed, Users: l.Users, ReadOnly: options.ReadOnly(s.Config), Logger: log})
+	return tokens.New(records, tokens.Options{Check: exists, Removed: removed, Users: l.Users, Rules: rules, ReadOnly: options.ReadOnly(s.Config), Logger: log})
 }
 
 // isLocal reports whether only the password file or an account can have this name.
@@ -135,7 +135,7 @@ func newAuthorizer(methods *Methods, stored *tokens.Store, parts Options) *acces
 	}
 	opt := access.Options{
 		Rules: s.Policy.Access, Sources: append([]access.Source{stored}, methods.sources...), Users: methods.Users, External: methods.external,
-		Secret: parts.Secret, SignOuts: stored, Host: parts.PublicURL, Prefix: s.Config.HTTP.Prefix, Audit: parts.Audit, Logger: parts.Log,
+		Secret: parts.Secret, SignOuts: stored, Teams: stored.Teams(), Host: parts.PublicURL, Prefix: s.Config.HTTP.Prefix, Audit: parts.Audit, Logger: parts.Log,
 		Client:        func(r *http.Request) string { return observe.ExchangeOf(r).Client },
 		ID:            func(r *http.Request) string { return observe.ExchangeOf(r).ID },
 		Forwarded:     parts.Proxies.Unconfirmed,

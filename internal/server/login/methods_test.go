@@ -20,7 +20,7 @@ func TestTokenServerDoesNotReviveTokensOfAccounts(t *testing.T) {
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, records.Close()) })
 	methods := Methods{external: func(*http.Request, []api.Access) (string, error) { return "", access.ErrRefused }}
-	stored := methods.tokens(&config.Settings{Config: new(config.Config)}, records, nil)
+	stored := methods.tokens(&config.Settings{Config: new(config.Config)}, records, nil, nil)
 	login := func(credential string) error {
 		_, secret, err := stored.Create(t.Context(), tokens.Token{For: policy.User{Name: "bob"}, OwnerCredential: credential})
 		require.NoError(t, err)

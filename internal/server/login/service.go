@@ -40,11 +40,12 @@ func NewService(methods *Methods, opt Options) Service {
 	if methods.Issuers != nil {
 		methods.Issuers.SetCache(issuerMemory{opt.Records, options.ReadOnly(opt.Settings.Config)})
 	}
+	rules := func() *policy.Access { return opt.Rules().Access }
 	if users := methods.Users; users != nil {
 		users.Accounts = accounts.New(opt.Records)
-		users.Rules = func() *policy.Access { return opt.Rules().Access }
+		users.Rules = rules
 	}
-	stored := methods.tokens(opt.Settings, opt.Records, opt.Log)
+	stored := methods.tokens(opt.Settings, opt.Records, rules, opt.Log)
 	authorizer := newAuthorizer(methods, stored, opt)
 	return Service{Tokens: stored, Authorizer: authorizer, SignIn: newSignIn(methods.Issuers, authorizer, stored, opt)}
 }

@@ -65,6 +65,7 @@ func (s *Sessions) Viewer(r *http.Request) *access.Viewer {
 			v.RefusedCode = apicode.LoginUnchecked
 		}
 		v.Name = id.Name
+		v.User = id.User
 		v.Credential = id.Credential
 		v.Groups = id.Groups
 		v.GroupsProblem = id.GroupsProblem

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"reflect"
 	"slices"
+	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
@@ -71,8 +72,38 @@ func (c *comparison) listClients(ctx context.Context) error {
 			logins[t.For.Name] = append(logins[t.For.Name], login{t.Identity(), &t})
 		}
 	}
+	if err := c.addTeams(ctx, logins); err != nil {
+		return err
+	}
 	for _, name := range slices.Sorted(maps.Keys(logins)) {
 		c.clients = append(c.clients, client{cmp.Or(name, "anonymous"), logins[name]})
+	}
+	return nil
+}
+
+// addTeams lets the stored teams take part in the decisions about the logins. If the proposal
+// suspends or resumes teams, it also adds their members at issuers, who may have no token.
+func (c *comparison) addTeams(ctx context.Context, logins map[string][]login) error {
+	before, after := c.current.rules.Access, c.proposed.rules.Access
+	if !before.HasTeams() && !after.HasTeams() {
+		return nil
+	}
+	stored, err := c.Tokens.Teams().Read(ctx)
+	if err != nil {
+		return err
+	}
+	for _, team := range stored.Teams() {
+		for name := range team.Members {
+			isOfIssuer := strings.Contains(name, ":") && !strings.HasPrefix(name, "robot:")
+			if isOfIssuer && logins[name] == nil && before.IsActive(team) != after.IsActive(team) {
+				logins[name] = []login{{Identity: access.Identity{User: policy.User{Name: name}}}}
+			}
+		}
+	}
+	for _, list := range logins {
+		for i := range list {
+			list[i].TeamSource = stored
+		}
 	}
 	return nil
 }
@@ -104,7 +135,7 @@ func (c *comparison) mayGrantDifferently(rule policy.AccessRule) bool {
 // scopeOfAccessEdits returns the patterns of the repositories in which a permission may change.
 func (c *comparison) scopeOfAccessEdits() (scope policy.Patterns) {
 	before, after := c.current.rules.Access, c.proposed.rules.Access
-	if before == nil || after == nil {
+	if before == nil || after == nil || before.TeamPrefix != after.TeamPrefix {
 		return policy.Patterns{"**"}
 	}
 	for _, rule := range filter(slices.Concat(before.Rules, after.Rules), c.mayGrantDifferently) {
@@ -194,6 +225,7 @@ func (s side) narrowed(user policy.User, action policy.Action) side {
 	few := *all
 	few.Rules = filter(all.Rules, func(rule policy.AccessRule) bool {
 		one := *all
+		one.TeamPrefix = ""
 		one.Rules = []policy.AccessRule{rule}
 		return one.MayPermit(user, "**", action)
 	})
@@ -207,7 +239,7 @@ func sameGrants(a, b *policy.Access) bool {
 	if a == nil || b == nil {
 		return a == b
 	}
-	return reflect.DeepEqual(a.Rules, b.Rules)
+	return a.TeamPrefix == b.TeamPrefix && reflect.DeepEqual(a.Rules, b.Rules)
 }
 
 // addToken records that a change affects a token. It does nothing if t is nil.

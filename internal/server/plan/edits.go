@@ -28,7 +28,7 @@ func rulesByID(rules *policy.Rules) map[ruleID][]any {
 	if rules.Access == nil {
 		return all
 	}
-	add("access", "", nil)
+	add("access", "", rules.Access.TeamPrefix)
 	for _, r := range rules.Access.Rules {
 		add("access", r.Name, r)
 	}

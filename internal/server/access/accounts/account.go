@@ -1,9 +1,12 @@
 package accounts
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 )
 
 // InvitationLifetime is how long an unused invitation is valid.
@@ -52,6 +55,20 @@ func (a *Account) Groups() (groups []string) {
 	}
 	slices.Sort(groups)
 	return slices.Compact(groups)
+}
+
+// Origin identifies the account across resets. A later account with the same name has another
+// origin, and that of a nil Account is "".
+func (a *Account) Origin() string {
+	if a == nil {
+		return ""
+	}
+	return cmp.Or(a.invitation.Origin, a.invitation.ID)
+}
+
+// User returns the account as the access rules see it.
+func (a *Account) User() policy.User {
+	return policy.User{Name: a.Name, Groups: a.Groups(), Account: a.Origin()}
 }
 
 // InvitedUntil returns the expiry of the invitation, or the zero time once it has been used.

@@ -181,3 +181,17 @@ func TestSavedForm(t *testing.T) {
 	_, err = m.Restore(t.Context(), []byte(strings.Replace(line, "bob", "robot:ci", 1)))
 	require.ErrorAs(t, err, new(InvalidError))
 }
+
+func TestFindCode(t *testing.T) {
+	const code = "H7RBU6YTNWACKEJSF4B6623DQ2"
+	const link = "https://abcdefghijklmnopqrstuvwxyz.example.com/ui/invitation#" + code
+	for _, pasted := range []string{
+		code, link + ".", "<" + link + ">", "“" + link + "”\n", "_" + code + "_", strings.ToLower(link),
+		code[:9] + "\u200b" + code[9:], strings.Replace(link, "#", "%23", 1),
+	} {
+		require.Equal(t, code, FindCode(pasted), pasted)
+	}
+	for _, pasted := range []string{"", code[1:], code + "A"} {
+		require.Empty(t, FindCode(pasted), pasted)
+	}
+}

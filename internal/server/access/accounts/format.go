@@ -28,6 +28,7 @@ type entry struct {
 	Hash    string    `json:"hash,omitempty"`   // SHA-256 of an invitation's code, or bcrypt of a password
 	Number  int       `json:"number,omitempty"` // of a password
 	Group   string    `json:"group,omitempty"`
+	Origin  string    `json:"origin,omitempty"` // in the invitation of a reset, the ID of the first one
 }
 
 func (e entry) key(user string) string { return user + " " + e.ID }

@@ -24,7 +24,8 @@ func (s *Store) Invite(ctx context.Context, name string, groups []string, reset 
 	if err != nil {
 		return nil, "", err
 	}
-	switch old := snapshot.Find(name); {
+	old := snapshot.Find(name)
+	switch {
 	case old != nil && !reset:
 		return nil, "", ErrExists
 	case old == nil && reset:
@@ -35,6 +36,7 @@ func (s *Store) Invite(ctx context.Context, name string, groups []string, reset 
 	code = rand.Text()
 	id := idOf(code)
 	a = &Account{Name: name, invitation: entry{Kind: invitationEntry, ID: id, Account: id, Created: time.Now().UTC(), Hash: hashOf(code)}}
+	a.invitation.Origin = old.Origin()
 	a.memberships = a.newMemberships(groups)
 	if err := s.add(ctx, name, a.entries()...); err != nil {
 		return nil, "", err

@@ -30,7 +30,7 @@ func checkPassword(password string) error {
 // Accept uses up an invitation, sets the first password, and returns the account's name. It fails
 // with ErrInvitation or an InvalidError.
 func (s *Store) Accept(ctx context.Context, code, password string) (name string, err error) {
-	name, err = s.setPassword(ctx, password, func(in *Snapshot) *Account { return in.invited(code) })
+	name, err = s.setPassword(ctx, password, func(in *Snapshot) *Account { return in.Invited(code) })
 	if errors.Is(err, ErrOutdated) {
 		return "", ErrInvitation
 	}

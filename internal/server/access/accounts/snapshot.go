@@ -90,8 +90,8 @@ func (s *Snapshot) All() (all []*Account) {
 	return all
 }
 
-// invited returns the account whose unused and unexpired invitation has a code, or nil.
-func (s *Snapshot) invited(code string) *Account {
+// Invited returns the account whose unused and unexpired invitation has a code, or nil.
+func (s *Snapshot) Invited(code string) *Account {
 	suffix := " " + idOf(code)
 	for e := range s.entries.All() {
 		name, ok := strings.CutSuffix(e.Name, suffix)

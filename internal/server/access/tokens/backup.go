@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -14,7 +15,7 @@ import (
 // depends on its owner's last sign-in (Token.SignIn) therefore works only once the owner has signed
 // in again.
 //
-// The accounts follow the tokens, so that every kind of backup treats both alike.
+// The teams and accounts follow the tokens, so that every kind of backup treats them alike.
 func (s *Store) Save(ctx context.Context, f func(stored []byte) error) error {
 	list, err := s.records.List(ctx, tokensList)
 	if err != nil {
@@ -36,12 +37,18 @@ func (s *Store) Save(ctx context.Context, f func(stored []byte) error) error {
 			return err
 		}
 	}
+	if err := s.teams.Save(ctx, f); err != nil {
+		return err
+	}
 	return accounts.New(s.records).Save(ctx, f)
 }
 
-// Restore stores a token or an account from the output of Save, unless it exists or is known to
-// have been revoked. It fails with ErrInvalid if the data is invalid.
+// Restore stores a token, an account, or a team from the output of Save, unless it exists or is
+// known to have been revoked. It fails with ErrInvalid if the data is invalid.
 func (s *Store) Restore(ctx context.Context, stored []byte) (restored bool, err error) {
+	if teams.IsSaved(stored) {
+		return s.teams.Restore(ctx, stored)
+	}
 	if accounts.IsSaved(stored) {
 		return accounts.New(s.records).Restore(ctx, stored)
 	}

@@ -16,7 +16,9 @@ const (
 
 // isReplacedManually reports whether an owner is a robot or a local user. OIDC users get new tokens
 // by signing in.
-func isReplacedManually(owner string) bool { return IsRobot(owner) || !strings.Contains(owner, ":") }
+func isReplacedManually(owner string) bool {
+	return IsAnyRobot(owner) || !strings.Contains(owner, ":")
+}
 
 // ExpiredInUse returns the expired tokens that a client probably still needs. It omits the tokens
 // of OIDC users.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -33,7 +32,7 @@ func (s *Store) Expiring(ctx context.Context, limit int) (tokens []Token, err er
 	var entries []format.ListEntry
 	for e := range list.All() {
 		owner := string(e.Value)
-		if int64(e.Size) > s.opt.Now().Unix() && (IsRobot(owner) || !strings.Contains(owner, ":")) {
+		if int64(e.Size) > s.opt.Now().Unix() && isReplacedManually(owner) {
 			entries = append(entries, e)
 		}
 	}

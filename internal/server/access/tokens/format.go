@@ -9,6 +9,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -27,6 +28,9 @@ const (
 // unknown versions. A new field that restricts a token therefore needs a new version, or else older
 // programs would accept the token without the restriction. In backups, version 2 is an account.
 const version = 1
+
+// teamVersion is the version of the token of a team's robot. In backups, version 4 is a team.
+const teamVersion = 3
 
 // storedToken is the content of a token's record, in JSON.
 type storedToken struct {
@@ -50,6 +54,8 @@ type storedToken struct {
 	Creator Role      `json:"creator,omitempty"`
 	Expires time.Time `json:"expires,omitzero"`
 	Name    string    `json:"name,omitempty"`
+	// Team is set if the token belongs to a team's robot.
+	Team teams.RobotID `json:"team,omitzero"`
 }
 
 // dayOf returns the number of days from 1970 to t. usesList stores the last use of each token in
@@ -95,12 +101,13 @@ func parseToken(id string, rec *format.Record) (*known, error) {
 	if err := json.Unmarshal(rec.Inline, &s); err != nil {
 		return nil, fmt.Errorf("%w: token %s: %w", errUnreadable, id, err)
 	}
-	if s.Version > version {
+	isOfTeam := s.Version == teamVersion && policy.IsTeamRobot(s.For)
+	if s.Version > version && !isOfTeam {
 		return nil, fmt.Errorf("%w: token %s was made by a later version of this program", errUnreadable, id)
 	}
 	t := Token{
 		ID: id, For: policy.User{Name: s.For, Groups: s.Groups}, OwnerCredential: s.OwnerCredential, SignIn: s.SignIn,
-		Created: s.Created, By: s.By, Creator: s.Creator, Expires: s.Expires, Name: s.Name,
+		Created: s.Created, By: s.By, Creator: s.Creator, Expires: s.Expires, Name: s.Name, robot: s.Team,
 	}
 	if len(s.Repositories)+len(s.Actions) > 0 {
 		t.Limits = &access.Limits{Repositories: s.Repositories, Actions: s.Actions}
@@ -112,6 +119,10 @@ func (t *Token) encode(hash string) ([]byte, error) {
 	s := storedToken{
 		Version: version, Hash: hash, For: t.For.Name, OwnerCredential: t.OwnerCredential, Groups: t.For.Groups, SignIn: t.SignIn,
 		Created: t.Created, By: t.By, Creator: t.Creator, Expires: t.Expires, Name: t.Name,
+	}
+	if policy.IsTeamRobot(t.For.Name) {
+		s.Version = teamVersion
+		s.Team = t.robot
 	}
 	if t.Limits != nil {
 		s.Repositories, s.Actions = t.Limits.Repositories, t.Limits.Actions

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -30,8 +31,12 @@ const robotPrefix = "robot:"
 
 var robotName = regexp.MustCompile(`^robot:[A-Za-z0-9][A-Za-z0-9._/-]{0,99}$`)
 
-// IsRobot reports whether a name is a valid robot name, such as robot:shop-ci.
+// IsRobot reports whether a name is a valid robot name, such as robot:shop-ci. It is false for the
+// robots of teams, whose tokens must never reach a follower.
 func IsRobot(name string) bool { return robotName.MatchString(name) }
+
+// IsAnyRobot is like IsRobot, but includes the robots of teams.
+func IsAnyRobot(name string) bool { return IsRobot(name) || policy.IsTeamRobot(name) }
 
 // CredentialPrefix precedes the token's ID in the access.Identity.Credential of a client that has
 // logged in with a token.
@@ -69,9 +74,12 @@ func (s *Store) Check(ctx context.Context, id access.Identity) error {
 	return err
 }
 
-// Withhold makes the Store refuse each token for which isRevoked reports that a newer copy of the
-// registry has revoked it. It must be called before the first Login or Check.
-func (s *Store) Withhold(isRevoked func(id string) bool) { s.withheld = isRevoked }
+// Withhold makes the Store refuse each token or part of a team for which isRevoked reports that a
+// newer copy of the registry has revoked it. It must be called before the first Login or Check.
+func (s *Store) Withhold(isRevoked func(id string) bool) {
+	s.withheld = isRevoked
+	s.teams.Withhold(isRevoked)
+}
 
 // identity returns the owner of the token with the given ID, and fails if the token is no longer
 // valid. hash is the hash of the secret that the client has sent, or "" if the secret was verified
@@ -120,6 +128,9 @@ func (t *Token) Identity() access.Identity {
 func (s *Store) whyInvalid(ctx context.Context, t *Token) (string, error) {
 	if !t.Expires.IsZero() && !s.opt.Now().Before(t.Expires) {
 		return "of " + t.For.Name + " expired at " + t.Expires.UTC().Format(time.RFC3339) + "; create a new one", nil
+	}
+	if policy.IsTeamRobot(t.For.Name) {
+		return s.whyRobotEnded(ctx, t)
 	}
 	if strings.HasPrefix(t.For.Name, robotPrefix) {
 		return "", nil

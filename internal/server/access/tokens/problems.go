@@ -46,7 +46,7 @@ func (s *Store) ExpiredProblems(ctx context.Context) ([]problem.Problem, error) 
 	p := tokenExpired.New("Tokens have expired while they were in use: "+problem.Examples(names),
 		`Give each client that should keep its access a new token, and then run "token revoke ID" for the old one.`)
 	// A person's token often expires on purpose, and its owner sees the refusal.
-	if !slices.ContainsFunc(expired, func(t Token) bool { return IsRobot(t.For.Name) }) {
+	if !slices.ContainsFunc(expired, func(t Token) bool { return IsAnyRobot(t.For.Name) }) {
 		p = p.AsRefusal()
 	}
 	return []problem.Problem{p}, err

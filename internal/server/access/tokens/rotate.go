@@ -24,7 +24,7 @@ func (s *Store) Replacement(ctx context.Context, id string) (Request, error) {
 	case !isReplacedManually(old.For.Name):
 		return Request{}, fmt.Errorf("%w: its rights come from the issuer of %s; sign in again for a new token", ErrInvalid, old.For.Name)
 	}
-	why, err := s.whyInvalid(ctx, &Token{For: old.For, OwnerCredential: old.OwnerCredential})
+	why, err := s.whyInvalid(ctx, &Token{For: old.For, OwnerCredential: old.OwnerCredential, Created: old.Created, robot: old.robot})
 	if err != nil {
 		return Request{}, err
 	}

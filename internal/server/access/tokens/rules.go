@@ -53,7 +53,7 @@ func (t *Token) Warnings(all *policy.Rules) (warnings []string) {
 	if rule := rules.LifetimeRule(t.For.Name); rule != nil && (t.Expires.IsZero() || t.Expires.Sub(t.Created) > rule.Expires+time.Second) {
 		warn("the token lasts longer than the %s that the rule %q in policy.robots allows; replace it", policy.Days(rule.Expires), rule.Name)
 	}
-	if !rules.Names(t.For) {
+	if !rules.Names(t.For) && !rules.TeamsMayPermit(t.For, "**", policy.Pull) {
 		warn("no rule in policy.access names %s, so the token allows only anonymous access", t.For.Name)
 		return warnings
 	}
@@ -84,4 +84,9 @@ func orAll(patterns []string) []string {
 		return []string{"**"}
 	}
 	return patterns
+}
+
+// LeftBehind returns the warning about a robot's token whose creator has lost access.
+func LeftBehind(id, robot, creator string) string {
+	return fmt.Sprintf("the token %s of %s, which %s has created, works until you revoke it", id, robot, creator)
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -54,6 +55,8 @@ type Token struct {
 	// Ended is true if the token has expired, or if its owner was removed or has a new password.
 	// Only List sets it.
 	Ended bool
+
+	robot teams.RobotID // zero unless the owner is a team's robot
 }
 
 // ByCommand is the value of Token.By for a token that the command "token create" has created.
@@ -92,6 +95,8 @@ type Options struct {
 	// Users gives the tokens of accounts their current groups in the results of Create and List.
 	// It may be nil.
 	Users *access.Users
+	// Rules returns the current rules, which say which teams are active. By default, none are.
+	Rules func() *policy.Access
 	// ReadOnly disables the writes that the Store makes on its own: recording a token's last use,
 	// removing expired tokens, and revoking the tokens of removed users.
 	ReadOnly bool
@@ -106,6 +111,7 @@ type Options struct {
 type Store struct {
 	opt     Options
 	records *store.Records
+	teams   *teams.Store
 	cache   cache
 	saved   store.RecordSet
 	reading singleflight.Group // merges concurrent reads of the same token ID
@@ -125,13 +131,16 @@ func New(records *store.Records, opt Options) *Store {
 	if opt.Removed == nil {
 		opt.Removed = func(string, time.Time) bool { return false }
 	}
+	if opt.Rules == nil {
+		opt.Rules = func() *policy.Access { return nil }
+	}
 	if opt.Logger == nil {
 		opt.Logger = slog.New(slog.DiscardHandler)
 	}
 	if opt.Now == nil {
 		opt.Now = time.Now
 	}
-	return &Store{opt: opt, records: records}
+	return &Store{opt: opt, records: records, teams: teams.New(records)}
 }
 
 // maxName is the maximum length in bytes of the name of a token's owner. The name must fit into the
@@ -184,6 +193,11 @@ func (s *Store) Create(ctx context.Context, t Token) (Token, string, error) {
 	if err := t.check(now); err != nil {
 		return t, "", err
 	}
+	if policy.IsTeamRobot(t.For.Name) {
+		if err := s.bindToTeam(ctx, &t, now); err != nil {
+			return t, "", err
+		}
+	}
 	secret := newSecret()
 	id, hash := hashOf(secret)
 	t.ID = id
@@ -223,10 +237,16 @@ func (s *Store) Create(ctx context.Context, t Token) (Token, string, error) {
 	return t, secret, err
 }
 
-// addGroups gives an account's token the owner's groups, if they can be read. They only serve
-// reports, because each request looks them up again.
+// addGroups gives a token the owner's stored groups and teams, if they can be read. They only
+// serve reports, because each request looks them up again.
 func (s *Store) addGroups(ctx context.Context, t *Token) {
 	t.For, _ = s.opt.Users.WithGroups(ctx, t.For)
+	if !s.opt.Rules().HasTeams() {
+		return
+	}
+	if recent, err := s.teams.Recent(ctx); err == nil {
+		t.For.TeamSource = recent
+	}
 }
 
 // maxConcurrentReads limits how many tokens List reads concurrently.
