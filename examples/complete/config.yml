@@ -176,7 +176,9 @@ policy:
   #  - name: operators
   #    admin: [root]
   groups: {}              # for access, for example {leads: [alice, bob]}
-  #robots:                # who manages the tokens of a team's robots; requires access
+  #teams:                 # teams that manage their own members; requires access
+  #  prefix: teams        # the team NAME owns teams/NAME
+  #robots:                # who manages the tokens of certain robots; requires access
   #  - name: shop
   #    robots: ["shop-*"]
   #    managers: [alice]

@@ -53,6 +53,9 @@ func (d *decoder) rules(c *Config) *policy.Rules {
 	}
 	for i, t := range p.Quotas {
 		k.rule("quotas", i, t.Name, t.Repositories)
+		if parent, ok := strings.CutSuffix(t.Prefix, "/{team}"); ok {
+			t.Prefix = parent + "/{user}" // Both stand for any one component.
+		}
 		switch {
 		case t.Prefix != "" && len(t.Repositories) > 0:
 			d.bad(k.at+"prefix", t.Prefix, "either prefix or repositories")
@@ -158,6 +161,9 @@ func (k *rulesChecker) access(c *Config) *policy.Access {
 		if len(p.Robots) > 0 {
 			k.refuse("policy.robots", "requires policy.access; without it, every user manages all tokens")
 		}
+		if p.Teams != nil {
+			k.refuse(teamsKey, "requires policy.access; without it, every user has every permission")
+		}
 		return nil
 	}
 	if NeedsHost(c) {
@@ -208,6 +214,7 @@ func (k *rulesChecker) access(c *Config) *policy.Access {
 		access.Rules = append(access.Rules, rule)
 	}
 	access.Robots = k.robots(p)
+	k.addTeams(access)
 	access.IndexGroups()
 	return access
 }

@@ -25,7 +25,7 @@ func (s *Settings) AccessRisks() (risks []string) {
 		risks = append(risks, "no rule in policy.access gives admin to anyone who can log in, so nobody can see the status or manage all tokens remotely; "+
 			"add a rule such as {name: operators, admin: [alice]}")
 	}
-	return append(risks, privilegedGroupRisks(s.Policy)...)
+	return slices.Concat(risks, privilegedGroupRisks(s.Policy), s.teamRisks())
 }
 
 // whyEveryAccountCanPush returns "" unless an arbitrary service account of the issuer may push.

@@ -126,6 +126,7 @@ func TestCompleteExampleUncommented(t *testing.T) {
 	exceptions := map[string]string{
 		"tls":    "letsencrypt",
 		"nodes":  "are both given",
+		"teams":  "requires policy.access",
 		"robots": "requires policy.access",
 		"pull":   "pull rules need policy.access",
 	}

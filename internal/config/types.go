@@ -398,6 +398,7 @@ type Policy struct {
 		Managers []string      `is:"clients"`
 		Expires  time.Duration `is:"age"`
 	} `json:",omitempty"`
+	Teams     *Teams     `json:",omitempty"`
 	Pull      []PullRule `json:",omitempty"`
 	Immutable []struct {
 		Name         string

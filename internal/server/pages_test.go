@@ -188,7 +188,7 @@ func TestTokensOnThePage(t *testing.T) {
 	body = root.submit(http.StatusOK, "/ui/tokens/create", url.Values{"robot": {"ci"}})
 	require.Contains(t, body, "robot:ci")
 	require.Contains(t, body, "Audit log")
-	require.Contains(t, body, "<li>bob</li>")
+	require.Contains(t, root.open("/ui/people").Text(), ">bob<")
 	require.Contains(t, root.open("/ui/access?view=audit").Text(), "token create")
 	root.submit(http.StatusOK, "/ui/tokens/revoke", url.Values{"id": {id}})
 	requireSoon(t, func() bool { return pulls(secret) == http.StatusUnauthorized }, "it was revoked")

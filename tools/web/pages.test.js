@@ -402,7 +402,9 @@ policy: {access: [{name: all, repositories: ["**"], push: [alice], admin: [alice
   await page.getByText("1 token will expire within 14 days.").waitFor();
   await page.getByRole("cell", { name: /no rule in policy.access names robot:shop\/ci/ }).waitFor();
   await accessible(page);
+  await page.getByRole("link", { name: "Rules" }).click();
   await page.getByRole("cell", { name: /admin alice/ }).waitFor();
+  await accessible(page);
   await page.getByRole("link", { name: "Audit log" }).click();
   await page.getByLabel("From").fill("2020-01-01");
   await page.getByRole("main").getByRole("searchbox").fill("token create");
@@ -410,6 +412,16 @@ policy: {access: [{name: all, repositories: ["**"], push: [alice], admin: [alice
   await page.getByRole("cell", { name: /^token create/ }).first().waitFor();
   await accessible(page);
 });
+
+/** Fills in a form, submits it, and checks the next page.
+ * @param {import("playwright-core").Page} page
+ * @param {string} button
+ * @param {Record<string, string>} [fields] by label */
+async function submit(page, button, fields = {}) {
+  for (const [label, value] of Object.entries(fields)) await page.getByLabel(label, { exact: true }).fill(value);
+  await Promise.all([page.waitForEvent("load"), page.getByRole("button", { name: button }).click()]);
+  await accessible(page);
+}
 
 test("a colleague is invited, pushes, changes the password, and is removed", async (t) => {
   const team = await start(`version: 0.1
@@ -426,16 +438,8 @@ policy:
     "--insecure-policy", "copy", "--dest-tls-verify=false", "--dest-creds", `bob:${password}`,
     "tarball:-", team.url.replace("http", "docker") + "/team/app:1",
   ], { input: Buffer.alloc(1024), stdio: "pipe", timeout: 120_000 });
-  /** @param {import("playwright-core").Page} page
-   * @param {string} button
-   * @param {Record<string, string>} [fields] by label */
-  const submit = async (page, button, fields = {}) => {
-    for (const [label, value] of Object.entries(fields)) await page.getByLabel(label, { exact: true }).fill(value);
-    await Promise.all([page.waitForEvent("load"), page.getByRole("button", { name: button }).click()]);
-    await accessible(page);
-  };
 
-  const alice = await open(t, team.url + "/ui/login?next=/ui/access");
+  const alice = await open(t, team.url + "/ui/login?next=/ui/people");
   await submit(alice, "Sign in", { Name: "alice", Password: "alice" });
   await alice.getByLabel("developers").check();
   await submit(alice, "Invite", { "User name": "bob" });
@@ -443,6 +447,7 @@ policy:
 
   const bob = await open(t, link, { colorScheme: "dark", viewport: { width: 390, height: 800 } });
   await bob.reload(); // opening the link does not use it up
+  assert.equal(await bob.getByRole("textbox", { name: "User name" }).inputValue(), "bob");
   await submit(bob, "Set password", { "New password": "first s3cr3t", "Repeat it": "a typo" });
   await bob.getByRole("alert").getByText("passwords differ").waitFor();
   await submit(bob, "Set password", { "New password": "first s3cr3t", "Repeat it": "first s3cr3t" });
@@ -458,7 +463,8 @@ policy:
   push(token);
 
   const second = { "New password": "second s3cr3t", "Repeat it": "second s3cr3t" };
-  await submit(bob, "Change password", { "Current password": "wrong", ...second });
+  await bob.getByRole("link", { name: "Password" }).click();
+  await submit(bob, "Set password", { "Current password": "wrong", ...second });
   await bob.getByRole("alert").getByText("current password is wrong").waitFor();
   await submit(bob, "Set password", { "Current password": "first s3cr3t", ...second });
   push("second s3cr3t");
@@ -472,4 +478,50 @@ policy:
   assert.throws(() => push("second s3cr3t"), /invalid username/);
   await bob.goto(team.url + "/ui/access");
   await bob.getByText("Sign in to see your tokens.").waitFor();
+});
+
+test("an administrator creates teams, and a lead manages one", async (t) => {
+  const hash = "$2a$04$33A816fFnBJuFEjnhWvs6uzyP42onmjjJsFk4qqCXtF7XhXuHDnYm"; // the password is alice
+  const shared = await start(`version: 0.1
+http: {addr: "127.0.0.1:0"}
+storage: {elliptics: {embedded: DIR/data}}
+auth: {htpasswd: {realm: test, path: DIR/htpasswd}}
+policy: {teams: {prefix: teams}, access: [{name: operators, admin: [alice]}]}
+`, { htpasswd: ["alice", "priya", "bob", "guest"].map((name) => `${name}:${hash}\n`).join("") });
+  t.after(() => shared.stop());
+  /** @param {string} login
+   * @param {string} team */
+  const push = (login, team) => execFileSync("skopeo", [
+    "--insecure-policy", "copy", "--dest-tls-verify=false", "--dest-creds", login,
+    "tarball:-", `${shared.url.replace("http", "docker")}/teams/${team}/app:1`,
+  ], { input: Buffer.alloc(1024), stdio: "pipe", timeout: 120_000 });
+
+  const alice = await open(t, shared.url + "/ui/login?next=/ui/teams");
+  await submit(alice, "Sign in", { Name: "alice", Password: "alice" });
+  await submit(alice, "Create team", { "Name of the team": "search" });
+  await alice.getByRole("link", { name: "Teams" }).click();
+  await submit(alice, "Create team", { "Name of the team": "payments", "Lead (optional)": "priya" });
+
+  const priya = await open(t, shared.url + "/ui/login?next=/ui/teams", { colorScheme: "dark", viewport: { width: 390, height: 800 } });
+  await submit(priya, "Sign in", { Name: "priya", Password: "alice" });
+  await priya.getByRole("link", { name: "payments" }).click();
+  await submit(priya, "Add member", { "User name": "bob" });
+  await priya.getByRole("form", { name: "Add a member" }).getByLabel("Role").selectOption("reader");
+  await submit(priya, "Add member", { "User name": "guest" });
+  await submit(priya, "Add robot", { "Name of the robot": "ci" });
+  await submit(priya, "Create token");
+  const robot = "ci:" + await priya.locator(".copy code").innerText();
+  push(robot, "payments");
+  push("bob:alice", "payments");
+  assert.throws(() => push(robot, "search"), /denied|403/);
+  assert.throws(() => push("guest:alice", "payments"), /denied|403/);
+
+  await priya.goto(shared.url + "/ui/repository/teams/payments/app");
+  await priya.getByText("Who has access").click();
+  await priya.getByText("reader of the team payments").waitFor();
+  await accessible(priya);
+  await priya.getByRole("link", { name: "Manage the team" }).click();
+  await priya.getByLabel("Manage bob").click();
+  await submit(priya, "Remove member");
+  assert.throws(() => push("bob:alice", "payments"), /denied|403/);
 });

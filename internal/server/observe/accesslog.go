@@ -21,7 +21,7 @@ func (l AccessLog) Ended(x *Exchange) {
 	}
 	attrs := []slog.Attr{
 		slog.String("id", x.ID), slog.String("client", x.Client), slog.String("user", x.User),
-		slog.String("method", x.Request.Method), slog.String("path", x.Request.URL.EscapedPath()), slog.String("protocol", x.Request.Proto),
+		slog.String("method", x.Request.Method), slog.String("path", withoutCode(x.Request.URL.EscapedPath())), slog.String("protocol", x.Request.Proto),
 		slog.Int("status", x.Status), slog.Int64("in", x.In), slog.Int64("out", x.Out),
 		slog.Float64("seconds", float64(x.Took.Round(10*time.Microsecond).Microseconds())/1e6), slog.String("agent", x.Request.UserAgent()),
 	}

@@ -65,7 +65,7 @@ func requestAttributes(r *http.Request) []attribute.KeyValue {
 		method = []attribute.KeyValue{semconv.HTTPRequestMethodOther, semconv.HTTPRequestMethodOriginal(r.Method)}
 	}
 	list := append(method,
-		semconv.URLScheme(scheme), semconv.URLPath(r.URL.Path),
+		semconv.URLScheme(scheme), semconv.URLPath(withoutCode(r.URL.Path)),
 		semconv.NetworkProtocolVersion(strings.TrimPrefix(r.Proto, "HTTP/")),
 	)
 	if agent := r.UserAgent(); agent != "" {

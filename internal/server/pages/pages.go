@@ -59,6 +59,10 @@ func New(h *registry.Registry, state *ready.Readiness, m *status.Monitor, log *s
 	if h.Authorizer != nil {
 		opt.Tokens = &tokenPage{store: h.Tokens, audit: h.Audit, rules: h.Images.Rules}
 	}
+	opt.Teams = h.Tokens.Teams()
+	for _, issuer := range h.Settings.Config.Auth.OIDC {
+		opt.Issuers = append(opt.Issuers, issuer.Name)
+	}
 	if users := h.Logins.Users; users != nil {
 		opt.Users = users.File.Names
 		opt.Accounts = web.AccountOptions{Store: users.Accounts, Logins: h.Authorizer, Removed: h.Tokens.RevokeOfAccount}

@@ -49,7 +49,7 @@ func (p *tokenPage) List(ctx context.Context, selected func(owner string) bool) 
 }
 
 func (p *tokenPage) Create(r *http.Request, t web.Token, creator *access.Viewer) (web.NewToken, error) {
-	if strings.Contains(t.For, ":") && !tokens.IsRobot(t.For) {
+	if strings.Contains(t.For, ":") && !tokens.IsAnyRobot(t.For) {
 		return web.NewToken{}, route.NewProblem(http.StatusBadRequest, "Names of robots can only have letters, digits, and . _ - /, such as shop-ci.")
 	}
 	request := tokens.Request{Name: t.Name, For: t.For, Expires: t.Expires, Repositories: t.Repositories, Actions: t.Actions}
@@ -67,7 +67,24 @@ func (p *tokenPage) Rotate(r *http.Request, id string, creator *access.Viewer) (
 	return p.create(r, request, creator)
 }
 
+// checkLead refuses a token for a team's robot unless its creator manages that team. It bypasses
+// the cache, so that a lead who has just been removed cannot keep access through a new token.
+func (p *tokenPage) checkLead(ctx context.Context, owner string, creator *access.Viewer) error {
+	_, team, ok := policy.ParseTeamRobot(owner)
+	if !ok {
+		return nil
+	}
+	current, err := p.store.Teams().Read(ctx)
+	if err == nil && !creator.MayManageTeam(current.Teams()[team]) {
+		return web.ErrNotLead
+	}
+	return err
+}
+
 func (p *tokenPage) create(r *http.Request, request tokens.Request, creator *access.Viewer) (web.NewToken, error) {
+	if err := p.checkLead(r.Context(), request.For, creator); err != nil {
+		return web.NewToken{}, err
+	}
 	request.By = creator.Name
 	rules := p.rules()
 	switch {
@@ -130,6 +147,12 @@ func (p *tokenPage) Events(before time.Time, each func(web.Event) bool) error {
 		case r.Exception != nil:
 			e.What = fmt.Sprintf("%s in %s: %s", r.Exception.Target, r.Repository, r.Exception.Reason)
 			e.Rule = r.Exception.Rule
+		case r.Role != "":
+			e.What = fmt.Sprintf("%s as %s in %s", r.For, r.Role, r.Team)
+		case r.Team != "" && r.For != "":
+			e.What = r.For + " in " + r.Team
+		case r.Team != "":
+			e.What = r.Team
 		case len(r.Tags) > 0:
 			e.What += ":" + strings.Join(r.Tags, ", ")
 		case r.Digest != "":

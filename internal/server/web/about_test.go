@@ -54,7 +54,9 @@ func TestPagesShowWhoHasAccess(t *testing.T) {
 	for _, isAdmin := range []bool{true, false} {
 		s.people.viewer.Admin = isAdmin
 		for _, format := range []string{"text/html", "application/json"} {
-			_, body := s.get("/ui/access", "Accept", format)
+			_, body := s.get("/ui/access?view=rules", "Accept", format)
+			_, people := s.get("/ui/people", "Accept", format)
+			body += people
 			for _, text := range []string{"dave", "leads", "base-images"} {
 				require.Equal(t, isAdmin, strings.Contains(body, text), "%s in %s", text, format)
 			}

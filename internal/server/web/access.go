@@ -15,16 +15,19 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
 // Access is the view model of the page that manages tokens. For administrators, it also has the
-// users, the rules, and the audit log. A browser gets the audit log as a separate page.
+// users, the rules, and the audit log. A browser gets each of these as a separate page.
 type Access struct {
 	// Tokens are the tokens of the viewer and of the robots that the viewer manages. An
 	// administrator gets all tokens.
 	Tokens []Token `json:"tokens"`
+	// Filter selects the tokens that contain all of its words.
+	Filter string `json:"filter,omitempty"`
 	// Robots are the robots that the viewer manages.
 	Robots    []ManagedRobots `json:"robots,omitempty"`
 	Directory *Directory      `json:"directory,omitempty"`
@@ -121,6 +124,11 @@ func (t Token) OffersRotation(v *access.Viewer) bool {
 	return !v.ByToken && (isOwn || strings.HasPrefix(t.For, "robot:"))
 }
 
+// IsUnrestricted reports whether neither limits nor a team confine the token.
+func (t Token) IsUnrestricted() bool {
+	return len(t.Actions)+len(t.Repositories) == 0 && !policy.IsTeamRobot(t.For)
+}
+
 // NewToken is the response to a JSON request that creates a token.
 type NewToken struct {
 	ID       string    `json:"id"`
@@ -135,6 +143,11 @@ type NewToken struct {
 	Created      time.Time `json:"created,omitzero"`
 	By           string    `json:"by,omitempty"`
 	ExpiresSoon  bool      `json:"expires_soon,omitempty"`
+}
+
+// IsUnrestricted is like Token.IsUnrestricted.
+func (t NewToken) IsUnrestricted() bool {
+	return Token{For: t.For, Actions: t.Actions, Repositories: t.Repositories}.IsUnrestricted()
 }
 
 // RevokedToken is the response to revoking a token.
@@ -199,9 +212,19 @@ func (e *Event) matches(words []string) bool {
 func (h *Handler) access(r *route.Request) (*route.Page, error) {
 	v := &Access{Search: strings.TrimSpace(r.Query("q")), Since: r.Query("since"), Until: r.Query("until")}
 	v.Rows = r.Rows(shownEvents, moreEvents)
-	wantsAudit := r.Choice("view", "", "audit") != "" || v.Search+v.Since+v.Until != ""
-	if wantsAudit && !r.WantsJSON() && r.Viewer.Admin && h.opt.Tokens != nil {
+	v.Filter = r.Query("filter")
+	view := r.Choice("view", "", "audit", "rules", "password")
+	wantsAudit := view == "audit" || v.Search+v.Since+v.Until != ""
+	switch {
+	case r.WantsJSON() || h.opt.Tokens == nil:
+	case wantsAudit && r.Viewer.Admin:
 		return &route.Page{Title: "Audit log", Section: "audit", Template: "audit.html", View: v}, h.readAudit(v, v.Search == "")
+	case view == "rules" && r.Viewer.Admin:
+		v.Directory = h.readDirectory(&v.Notices)
+		h.addAccounts(r, v.Directory, &v.Notices)
+		return &route.Page{Title: "Rules", Section: "rules", Template: "directory.html", View: v}, nil
+	case view == "password" && r.Viewer.HasAccount:
+		return (&PasswordForm{IsChange: true}).page(), nil
 	}
 	return h.accessPage(r, v)
 }
@@ -210,29 +233,48 @@ func (h *Handler) accessPage(r *route.Request, v *Access) (*route.Page, error) {
 	if h.opt.Tokens == nil || r.Viewer.Name == "" {
 		return nil, route.NewProblem(http.StatusForbidden, "Sign in to see your tokens.")
 	}
-	list, err := h.opt.Tokens.List(r.Context(), r.Viewer.MayManage)
+	list, err := h.tokensOf(r.Context(), r.Viewer.MayManage)
 	if err != nil && len(list) == 0 {
 		return nil, err
 	}
-	if err != nil {
-		h.opt.Logger.Warn("cannot read all tokens", "error", err)
-		v.Notices.Add("Some tokens could not be read. The registry's log has the reason.")
-	}
-	v.Tokens = slices.DeleteFunc(list, func(t Token) bool { return !r.Viewer.MayManage(t.For) })
+	h.noteUnread(&v.Notices, "Some tokens", err)
+	v.Tokens = slices.DeleteFunc(list, func(t Token) bool { return !matchesFilter(v.Filter, t.ID, t.Name, t.For, t.By) })
 	for _, rule := range r.Viewer.Manages {
 		v.Robots = append(v.Robots, ManagedRobots{Rule: rule.Name, Patterns: rule.Robots, MaxSeconds: int64(rule.Expires / time.Second)})
 	}
 	v.MayCreate = !r.Viewer.ByToken && (r.Viewer.Admin || len(v.Robots) > 0 || isLocalName(r.Viewer.Name))
-	if r.Viewer.Admin {
+	if r.Viewer.Admin && r.WantsJSON() {
 		v.Directory = h.readDirectory(&v.Notices)
 		h.addAccounts(r, v.Directory, &v.Notices)
-	}
-	if r.Viewer.Admin && r.WantsJSON() {
 		if err := h.readAudit(v, false); err != nil {
 			return nil, err
 		}
 	}
-	return &route.Page{Title: "Access", Section: "access", Template: "access.html", View: v}, nil
+	return &route.Page{Title: "Tokens", Section: "access", Template: "access.html", View: v}, nil
+}
+
+// tokensOf is like Tokens.List, but returns only the tokens of the selected owners.
+func (h *Handler) tokensOf(ctx context.Context, selected func(owner string) bool) ([]Token, error) {
+	if h.opt.Tokens == nil {
+		return nil, nil
+	}
+	list, err := h.opt.Tokens.List(ctx, selected)
+	return slices.DeleteFunc(list, func(t Token) bool { return !selected(t.For) }), err
+}
+
+// leftTokens describes the valid tokens of robots whose secrets somebody who leaves has seen. They
+// are not revoked, because CI would stop.
+func (h *Handler) leftTokens(ctx context.Context, isCreator, isRobot func(name string) bool) (warnings []string) {
+	list, err := h.tokensOf(ctx, isRobot)
+	if err != nil {
+		warnings = append(warnings, "some tokens could not be read, so check who has created those of robots")
+	}
+	for _, t := range list {
+		if isCreator(t.By) && !t.Ended {
+			warnings = append(warnings, tokens.LeftBehind(t.ID, t.For, t.By))
+		}
+	}
+	return warnings
 }
 
 // readAudit finds the audit events that match the search in v.
@@ -364,6 +406,8 @@ func checkOwner(r *route.Request, owner string) error {
 		return route.BadRequest("You get a token of your own when you sign in with your provider.")
 	case owner != r.Viewer.Name && !strings.HasPrefix(owner, "robot:"):
 		return route.NewProblem(http.StatusForbidden, "A token for another user can be created only on the server. For a robot, write robot:NAME.")
+	case policy.IsTeamRobot(owner) && !r.Viewer.MayManage(owner):
+		return ErrNotLead
 	case !r.Viewer.MayManage(owner):
 		message := fmt.Sprintf("Creating a token for %.120s requires the admin permission, or a rule in policy.robots that makes you its manager.", owner)
 		return route.NewProblem(http.StatusForbidden, message)

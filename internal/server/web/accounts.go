@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
@@ -51,6 +54,8 @@ type Invitation struct {
 	Groups  []string  `json:"groups,omitempty"`
 	URL     string    `json:"url"` // ends with the secret code
 	Expires time.Time `json:"expires"`
+	// Permissions lists everything that the user will be allowed.
+	Permissions []policy.Permission `json:"permissions,omitempty"`
 	// Warnings say what the user gets because of the name alone.
 	Warnings []string `json:"warnings,omitempty"`
 }
@@ -63,7 +68,9 @@ type ChangedAccount struct {
 
 func (h *Handler) addAccountRoutes() {
 	name := route.TextField.Required()
-	h.router.Action("/ui/accounts/invite", route.Parameters{"name": name, "groups": route.ListField, "reset": route.BoolField}, h.invite)
+	h.router.Action("/ui/accounts/invite", route.Parameters{
+		"name": name, "groups": route.ListField, "reset": route.BoolField, "team": route.TextField.OrBlank(), "role": route.TextField,
+	}, h.invite)
 	h.router.Action("/ui/accounts/groups", route.Parameters{"name": name, "groups": route.ListField}, h.setGroups)
 	h.router.Action("/ui/accounts/remove", route.Parameters{"name": name}, h.removeAccount)
 
@@ -71,6 +78,7 @@ func (h *Handler) addAccountRoutes() {
 	repeated := route.FieldType{BlankInForm: true, FormOnly: true}
 	h.router.Page("GET /ui/invitation", h.invitationPage)
 	h.router.Action("/ui/invitation", route.Parameters{"code": secret, "password": secret, "repeated": repeated}, h.acceptInvitation)
+	h.router.Action("/ui/invitation/name", route.Parameters{"code": secret}, h.invitedName)
 	h.router.Action("/ui/accounts/password", route.Parameters{"current": secret, "password": secret, "repeated": repeated}, h.changePassword)
 }
 
@@ -83,8 +91,7 @@ func (h *Handler) addAccounts(r *route.Request, d *Directory, notices *display.N
 	d.AssignableGroups = rules.Accounts.Groups
 	current, err := h.opt.Accounts.Store.Read(r.Context())
 	if err != nil {
-		h.opt.Logger.Warn("cannot list the accounts", "error", err)
-		notices.Add("The accounts could not be read. The registry's log has the reason.")
+		h.noteUnread(notices, "The accounts", err)
 		return
 	}
 	for _, stored := range current.All() {
@@ -142,7 +149,7 @@ func explainAccountError(err error) error {
 	case errors.Is(err, accounts.ErrUnknown):
 		return route.NotFound("There is no account with this name. Users of the password file can be changed only on the server.")
 	case errors.Is(err, accounts.ErrExists):
-		return route.NewProblem(http.StatusConflict, "This account already exists. To replace its password or its invitation, reset it on the Access page or with --reset.")
+		return route.NewProblem(http.StatusConflict, "This account already exists. To replace its password or its invitation, reset it on the People page or with --reset.")
 	case errors.Is(err, accounts.ErrInvitation):
 		return route.NewProblem(http.StatusForbidden, "This invitation is wrong, used, or expired. Ask an administrator for a new one.")
 	case errors.Is(err, accounts.ErrOutdated):
@@ -171,20 +178,51 @@ func (h *Handler) invite(r *route.Request) (*route.Page, error) {
 	if err != nil {
 		return nil, err
 	}
+	team, role, err := h.invitedTo(r, record.For)
+	if err != nil {
+		return nil, err
+	}
 	a, code, err := h.opt.Accounts.Store.Invite(r.Context(), record.For, record.Groups, r.IsSet("reset"))
 	r.Audit(record.WithOutcome(err))
 	if err != nil {
 		return nil, explainAccountError(err)
 	}
+	user := a.User()
+	// The link cannot be shown again, so the remaining steps must not fail the request.
+	if team != nil && h.setRole(r, team, user, role) != nil {
+		warnings = append(warnings, "the account could not be added to the team, so add it on the team's page")
+	}
+	if current, err := h.readTeams(r.Context()); err == nil {
+		user.TeamSource = current
+	} else {
+		warnings = append(warnings, "the teams could not be read, so their permissions are not listed")
+	}
 	// Browsers send a fragment neither in requests nor in the Referer header.
 	link := h.opt.Accounts.Logins.PublicURL(r.Request).JoinPath("ui/invitation")
 	link.Fragment = code
 	v := &Invitation{Name: a.Name, Groups: assignedGroups(a, h.accessRules()), URL: link.String(), Expires: a.InvitedUntil(), Warnings: warnings}
-	return &route.Page{Title: "Invitation", Section: "access", Template: "invited.html", View: v, Status: http.StatusCreated}, nil
+	v.Permissions = h.opt.Running.Store.Rules().PermissionsOf(user)
+	return &route.Page{Title: "Invitation", Section: "people", Template: "invited.html", View: v, Status: http.StatusCreated}, nil
 }
 
-// inheritance describes the rules and the home that belong to any user with a name.
+// invitedTo returns the team that an invitation names, or nil, and the role in it.
+func (h *Handler) invitedTo(r *route.Request, name string) (*teams.Team, policy.Role, error) {
+	if r.PostForm.Get("team") == "" {
+		return nil, "", nil
+	}
+	role := cmp.Or(policy.Role(r.PostForm.Get("role")), policy.Reader)
+	team, _, err := h.checkTeamChange(r, access.ActionTeamAdd)
+	if err != nil {
+		return nil, "", err
+	}
+	return team, role, explainTeamError(teams.CheckMember(team.Name, name, role))
+}
+
+// inheritance describes the rules and the home that belong to any user with a name, and the users
+// with whom that name can be confused.
 func (h *Handler) inheritance(ctx context.Context, name string) (warnings []string, err error) {
+	local, _ := h.localUsers(ctx) // The change itself reports unreadable users.
+	warnings = accounts.CaseWarnings(name, local)
 	rules := h.opt.Running.Store.Rules()
 	if naming := rules.Naming(name); len(naming) > 0 {
 		warnings = append(warnings, fmt.Sprintf("these rules name %s, and apply to any user with this name: %s", name, strings.Join(naming, ", ")))
@@ -210,7 +248,7 @@ func (h *Handler) setGroups(r *route.Request) (*route.Page, error) {
 	if err != nil {
 		return nil, explainAccountError(err)
 	}
-	return h.confirmed(r, "access", "Saved the groups of "+record.For+".", &ChangedAccount{Name: record.For}), nil
+	return h.confirmed(r, "people", "Saved the groups of "+record.For+".", &ChangedAccount{Name: record.For}), nil
 }
 
 func (h *Handler) removeAccount(r *route.Request) (*route.Page, error) {
@@ -219,6 +257,7 @@ func (h *Handler) removeAccount(r *route.Request) (*route.Page, error) {
 		return nil, err
 	}
 	name := record.For
+	before, _ := h.localUsers(r.Context()) // A removal also works while the accounts are damaged.
 	err = h.opt.Accounts.Store.Remove(r.Context(), name)
 	r.Audit(record.WithOutcome(err))
 	if err != nil {
@@ -228,7 +267,13 @@ func (h *Handler) removeAccount(r *route.Request) (*route.Page, error) {
 	warnings, _ := h.inheritance(r.Context(), name) // The removal has succeeded anyway.
 	if inFile, _ := h.opt.Users(); slices.Contains(inFile, name) {
 		warnings = append(warnings, `the password file also has a user with this name, whom "user rm" removes on the server`)
+	} else if err := h.opt.Teams.RemoveUser(r.Context(), name); err != nil {
+		h.opt.Logger.Warn("cannot end the memberships of a removed account", "user", name, "error", err)
+		warnings = append(warnings, "its teams may still list it, although that grants nothing")
 	}
-	message := strings.Join(append([]string{"Removed the account " + name}, warnings...), "; ") + "."
-	return h.confirmed(r, "access", message, &ChangedAccount{Name: name, Warnings: warnings}), nil
+	warnings = append(warnings, h.leftTokens(r.Context(), func(creator string) bool { return creator == name }, tokens.IsAnyRobot)...)
+	if _, wasAdmin := h.accessRules().Allows(before[name], "", policy.Admin); wasAdmin {
+		warnings = append(warnings, h.opt.Accounts.Store.Last().OpenInvitations()...)
+	}
+	return h.confirmed(r, "people", withWarnings("Removed the account "+name, warnings), &ChangedAccount{Name: name, Warnings: warnings}), nil
 }

@@ -3,6 +3,7 @@ package web
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"net/url"
 	"testing"
@@ -12,6 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 )
 
 // anyPassword is a fake AccountLogins that accepts every password.
@@ -26,17 +28,23 @@ func (anyPassword) PublicURL(*http.Request) *url.URL {
 	return &url.URL{Scheme: "https", Host: "registry.example.com"}
 }
 
-// withAccounts turns accounts on, gives bob a password, and returns the code that invites carol.
+// withAccounts turns accounts and teams on, gives bob a password, creates the team shop, and
+// returns the code that invites carol.
 func (s *site) withAccounts() (code string) {
 	store := accounts.New(s.images.DB().Records())
 	s.handler.opt.Accounts = AccountOptions{Store: store, Logins: anyPassword{store}, Removed: func(context.Context, string) {}}
-	s.images.SetRules(&policy.Rules{Access: &policy.Access{Accounts: &policy.Accounts{Groups: []string{"developers"}}}})
+	s.images.SetRules(&policy.Rules{Access: &policy.Access{TeamPrefix: "teams", Accounts: &policy.Accounts{Groups: []string{"developers"}}}})
 	_, code, err := store.Invite(s.t.Context(), "bob", nil, false)
 	require.NoError(s.t, err)
 	_, err = store.Accept(s.t.Context(), code, "long s3cr3t")
 	require.NoError(s.t, err)
 	_, code, err = store.Invite(s.t.Context(), "carol", nil, false)
 	require.NoError(s.t, err)
+	s.handler.opt.Teams = teams.New(s.images.DB().Records())
+	s.handler.opt.Issuers = []string{"company"}
+	shop, err := s.handler.opt.Teams.Create(s.t.Context(), "teams/shop")
+	require.NoError(s.t, err)
+	require.NoError(s.t, s.handler.opt.Teams.SetRole(s.t.Context(), shop, policy.User{Name: "company:lead"}, policy.Lead))
 	return code
 }
 
@@ -53,4 +61,37 @@ func TestWhoManagesAccounts(t *testing.T) {
 	s.people.viewer.WhyNoRelease = "Another registry has claimed the bucket"
 	require.Equal(t, http.StatusForbidden, post("groups"))
 	require.Equal(t, http.StatusOK, post("remove"))
+}
+
+func TestAMemberIsOneExactIdentity(t *testing.T) {
+	s := newSite(t)
+	s.withAccounts()
+	s.people.viewer = access.Viewer{Name: "company:lead", User: policy.User{Name: "company:lead"}, Users: true}
+	add := func(member string) int {
+		return s.status(http.MethodPost, "/ui/teams/add", json.RawMessage(fmt.Sprintf(`{"team": "shop", "member": %q, "role": "developer"}`, member)))
+	}
+	require.Equal(t, http.StatusForbidden, add("bob"), "a CI job manages nothing, even as a lead")
+	s.people.viewer.BySignIn = true
+	for status, members := range map[int][]string{
+		http.StatusOK:       {"bob", " carol ", "company:acme/app", "group:company:Domain Users", "robot:deploy", "robot:ci@shop"},
+		http.StatusNotFound: {"Bob", "nobody"},
+		http.StatusBadRequest: {
+			"anonymous", "users", "b*", "company:*", "company:", "other:ann", "group:developers", "group:robot:x",
+			"robot:", "robot:@shop", "robot:CI@shop", "robot:ci@other", "company:a\nb",
+		},
+	} {
+		for _, member := range members {
+			require.Equal(t, status, add(member), member)
+		}
+	}
+}
+
+func TestPeopleAndTeamsHaveFilters(t *testing.T) {
+	s := newSite(t)
+	s.withAccounts()
+	people := s.expect(http.StatusOK, "/ui/people?filter=CAR")
+	require.Contains(t, people, ">carol<")
+	require.NotContains(t, people, ">bob<")
+	require.Contains(t, s.expect(http.StatusOK, "/ui/teams?filter=company"), "/ui/team/shop")
+	require.NotContains(t, s.expect(http.StatusOK, "/ui/teams?filter=company+bob"), "/ui/team/shop")
 }

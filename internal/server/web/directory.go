@@ -59,10 +59,7 @@ func (h *Handler) readDirectory(notices *display.Notices) *Directory {
 	rules := h.accessRules()
 	d := &Directory{Unrestricted: rules == nil}
 	names, err := h.opt.Users()
-	if err != nil {
-		h.opt.Logger.Warn("cannot list the users", "error", err)
-		notices.Add("The users could not be read. The registry's log has the reason.")
-	}
+	h.noteUnread(notices, "The users", err)
 	for _, name := range names {
 		_, isAdmin := rules.Allows(policy.User{Name: name}, "", policy.Admin)
 		d.Users = append(d.Users, LocalUser{name, isAdmin || d.Unrestricted})

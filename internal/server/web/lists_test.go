@@ -21,10 +21,11 @@ import (
 // handler limits the list and says so, or only the configuration or the program can lengthen it.
 var boundedLists = map[string][]string{
 	"access.html":          {"$.View.Created.Warnings", ".Warnings", ".Actions", ".DayChoices", ".Robots", ".Patterns"},
-	"accounts.html":        {"$groups", "$groups"},
+	"people.html":          {".", "$groups", "$groups"}, // Only administrators add teams.
+	"team.html":            {".", "."},
 	"invited.html":         {".Warnings"},
 	"audit.html":           {".Audit"},
-	"directory.html":       {".", ".Rules", ".Grants"},
+	"directory.html":       {".Rules", ".Grants", "."},
 	"assessment.html":      {".", "."}, // rules and signers
 	"compare.html":         {".Platforms", ".Layers", "."},
 	"delete.html":          {".Images", ".Images"},

@@ -45,7 +45,11 @@ func (h *Handler) menu(v *access.Viewer, current string) []menuEntry {
 		}),
 		section(administration, current, []menuPage{
 			{"status", "Status", "status", v.Admin && h.opt.Status != nil},
-			{"access", "Access", "access", hasLogin},
+			{"people", "People", "people", v.Admin && hasLogin},
+			{"teams", "Teams", "teams", hasLogin && h.accessRules().HasTeams()},
+			{"access", "Tokens", "access", hasLogin},
+			{"password", "Password", "access?view=password", v.HasAccount},
+			{"rules", "Rules", "access?view=rules", v.Admin && hasLogin},
 			{"audit", "Audit log", "access?view=audit", v.Admin && hasLogin},
 			{"running", "Environments", "running", v.Admin && h.seenEnvironments.Load()},
 		}),

@@ -193,3 +193,14 @@ func (h *Handler) confirmed(r *route.Request, path, message string, result any) 
 	}
 	return h.redirect(r.Context(), path, url.Values{"done": {doneMessage}, "text": {message}})
 }
+
+// withWarnings joins a confirmation and as many warnings as fit into a flash message.
+func withWarnings(message string, warnings []string) string {
+	for i, warning := range warnings {
+		if len(url.QueryEscape(message+warning)) > maxNote/2 {
+			return message + "; and " + many(len(warnings)-i, "more warning") + "."
+		}
+		message += "; " + warning
+	}
+	return message + "."
+}

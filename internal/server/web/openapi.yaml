@@ -607,7 +607,8 @@ paths:
       summary: List tokens, users, and rules, and search the audit log
       parameters:
         - {name: q, in: query, schema: {type: string}, description: Words that an audit event must contain.}
-        - {name: view, in: query, schema: {enum: [audit]}, description: Makes the HTML page show the audit log.}
+        - {name: view, in: query, schema: {enum: [audit, rules, password]}, description: Makes the HTML page show another part instead of the tokens.}
+        - {name: filter, in: query, schema: {type: string}, description: "Words that a token's ID, name, owner, or creator must contain."}
         - {name: since, in: query, schema: {type: string, format: date}, description: The first day of the audit events.}
         - {name: until, in: query, schema: {type: string, format: date}, description: The last day of the audit events.}
         - {name: n, in: query, schema: {enum: [100, 1000]}, description: The number of events. The default is 100.}
@@ -615,6 +616,144 @@ paths:
         "200":
           description: Success.
           content: {application/json: {schema: {$ref: "#/components/schemas/Access"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/people:
+    get:
+      operationId: listPeople
+      summary: List the users with their groups and teams
+      description: >-
+        It requires the admin permission.
+      parameters:
+        - {name: filter, in: query, schema: {type: string}, description: "Words that a user's name, groups, or teams must contain."}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/People"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/commands/check-access:
+    get:
+      operationId: checkAccess
+      summary: Show what a user may do in a repository
+      description: >-
+        Asking about another user, or with groups, requires the admin permission.
+      parameters:
+        - {name: user, in: query, required: true, schema: {type: string}, description: "A name as in rules, or anonymous."}
+        - {name: repository, in: query, required: true, schema: {type: string}}
+        - {name: group, in: query, schema: {type: array, items: {type: string}}, description: "The user's groups at the issuer."}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/AccessCheck"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/teams:
+    get:
+      operationId: listTeams
+      summary: List teams with their members
+      description: >-
+        Administrators get all teams. Other users get their own, with a password or a sign-in.
+      parameters:
+        - {name: filter, in: query, schema: {type: string}, description: "Words that a team's name or members must contain."}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/TeamList"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/team/{name}:
+    get:
+      operationId: getTeam
+      summary: Show a team
+      description: >-
+        It requires the admin permission, or a member with a password or a sign-in.
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/TeamPage"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/teams/create:
+    post:
+      operationId: createTeam
+      summary: Create a team
+      description: >-
+        It requires the admin permission, and a password or a sign-in instead of a token.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/CreateTeamRequest"}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/ChangedTeam"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/teams/remove:
+    post:
+      operationId: removeTeam
+      summary: Remove a team, but keep its images
+      description: >-
+        It requires the admin permission, and a password or a sign-in instead of a token.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/RemoveTeamRequest"}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/ChangedTeam"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/teams/add:
+    post:
+      operationId: addMember
+      summary: Add a member or a robot to a team, or change its role
+      description: >-
+        It requires a lead of the team or an administrator, with a password or a sign-in instead of a token.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/AddMemberRequest"}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/ChangedTeam"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/teams/remove-member:
+    post:
+      operationId: removeMember
+      summary: Remove a member or a robot from a team
+      description: >-
+        It requires a lead of the team or an administrator, with a password or a sign-in instead of a token.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/RemoveMemberRequest"}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/ChangedTeam"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/invitation/name:
+    post:
+      operationId: getInvitedName
+      summary: Find the user name of an invitation
+      description: >-
+        It needs no login, and does not use up the invitation.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/InvitedNameRequest"}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/ChangedAccount"}}}
         default: {$ref: "#/components/responses/Error"}
 
   /ui/accounts/invite:
@@ -981,6 +1120,43 @@ components:
         name: {type: string, minLength: 1, description: The name of the account.}
         groups: {$ref: "#/components/schemas/Strings", description: "Groups from auth.accounts.groups. By default, a reset keeps the groups."}
         reset: {type: boolean, description: "End the password, sessions, and tokens of an existing account."}
+        team: {type: string, minLength: 1, description: "A team that the account joins."}
+        role: {type: string, minLength: 1, description: "The role in that team: reader (the default), developer, or lead."}
+    CreateTeamRequest:
+      type: object
+      additionalProperties: false
+      required: [team]
+      properties:
+        team: {type: string, minLength: 1}
+        lead: {type: string, minLength: 1, description: "The first lead."}
+        adopt: {type: boolean, description: "Give the team the images that its namespace already has."}
+    RemoveTeamRequest:
+      type: object
+      additionalProperties: false
+      required: [team]
+      properties:
+        team: {type: string, minLength: 1}
+    AddMemberRequest:
+      type: object
+      additionalProperties: false
+      required: [team, member, role]
+      properties:
+        team: {type: string, minLength: 1}
+        member: {type: string, minLength: 1, description: "One exact name, as in rules. robot:NAME@TEAM creates a robot of the team."}
+        role: {type: string, minLength: 1, description: "One of reader, developer, and lead."}
+    RemoveMemberRequest:
+      type: object
+      additionalProperties: false
+      required: [team, member]
+      properties:
+        team: {type: string, minLength: 1}
+        member: {type: string, minLength: 1}
+    InvitedNameRequest:
+      type: object
+      additionalProperties: false
+      required: [code]
+      properties:
+        code: {type: string, minLength: 1}
     SetGroupsRequest:
       type: object
       additionalProperties: false
@@ -1123,6 +1299,7 @@ components:
         reverse: {type: boolean}
         pulls: {type: array, items: {$ref: "#/components/schemas/Day"}, description: "The last 90 days, oldest first."}
         notices: {type: array, items: {type: string}, description: Says what could not be read.}
+        access: {$ref: "#/components/schemas/RepositoryAccess"}
     UntaggedPage:
       description: A page of a repository's untagged images, newest first.
       type: object
@@ -2562,6 +2739,7 @@ components:
         may_create: {type: boolean}
         secret: {type: string, description: The secret of a token that a form has just created.}
         for: {type: string, description: The owner of that token.}
+        filter: {type: string}
     Directory:
       description: The users, groups, and access rules in effect. Only administrators get it.
       type: object
@@ -2593,6 +2771,111 @@ components:
         url: {type: string, description: "The secret link, which cannot be shown again."}
         expires: {type: string, format: date-time}
         warnings: {type: array, items: {type: string}, description: The rules and the home that come with the name.}
+        permissions: {type: array, items: {$ref: "#/components/schemas/Permission"}}
+    Permission:
+      description: What one rule or one role in a team allows a client.
+      type: object
+      required: [client, actions, reason]
+      properties:
+        client: {type: string}
+        actions: {type: array, items: {type: string}}
+        repositories: {type: array, items: {type: string}}
+        reason: {type: string}
+    RepositoryAccess:
+      description: Who may pull, push, and delete. Only administrators and the team's leads get it.
+      type: object
+      required: [permissions]
+      properties:
+        team: {type: string}
+        permissions: {type: array, items: {$ref: "#/components/schemas/Permission"}}
+        groups: {type: array, items: {$ref: "#/components/schemas/LocalGroup"}}
+    AccessCheck:
+      description: What a user may do in a repository.
+      type: object
+      required: [decisions]
+      properties:
+        decisions: {type: array, items: {$ref: "#/components/schemas/Decision"}}
+        warnings: {type: array, items: {type: string}}
+    Decision:
+      description: Whether an action is allowed, and by which rules or teams.
+      type: object
+      required: [action, allowed, rules]
+      properties:
+        action: {type: string}
+        allowed: {type: boolean}
+        rules: {type: array, items: {type: string}}
+    People:
+      description: The users of the password file, and the accounts.
+      type: object
+      required: [users]
+      properties:
+        users: {type: array, items: {$ref: "#/components/schemas/Profile"}}
+        filter: {type: string}
+        notices: {type: array, items: {type: string}}
+    Profile:
+      description: The local groups and the teams of a user.
+      type: object
+      required: [name, account, groups, teams]
+      properties:
+        name: {type: string}
+        account: {type: boolean}
+        groups: {type: array, items: {type: string}}
+        teams: {type: array, items: {$ref: "#/components/schemas/Membership"}}
+    Membership:
+      description: A user's role in a team.
+      type: object
+      required: [team, role]
+      properties:
+        team: {type: string}
+        role: {type: string, enum: [reader, developer, lead]}
+    TeamList:
+      description: The teams that the viewer may see.
+      type: object
+      required: [teams, prefix]
+      properties:
+        teams: {type: array, items: {$ref: "#/components/schemas/Team"}}
+        prefix: {type: string}
+        filter: {type: string}
+    Team:
+      description: A team with its members and its own robots.
+      type: object
+      required: [name, namespace, members, robots]
+      properties:
+        name: {type: string}
+        namespace: {type: string}
+        suspended: {type: boolean, description: "The team grants nothing, because policy.teams.prefix has changed."}
+        members: {type: array, items: {$ref: "#/components/schemas/TeamMember"}}
+        robots: {type: array, items: {$ref: "#/components/schemas/TeamMember"}}
+    TeamMember:
+      description: A member or a robot of a team.
+      type: object
+      required: [name, role]
+      properties:
+        name: {type: string}
+        role: {type: string, enum: [reader, developer, lead]}
+    TeamPage:
+      description: A team with its repositories.
+      type: object
+      required: [name, namespace, members, robots, repositories, may_manage]
+      properties:
+        name: {type: string}
+        namespace: {type: string}
+        suspended: {type: boolean, description: "The team grants nothing, because policy.teams.prefix has changed."}
+        members: {type: array, items: {$ref: "#/components/schemas/TeamMember"}}
+        robots: {type: array, items: {$ref: "#/components/schemas/TeamMember"}}
+        repositories: {type: array, items: {type: string}}
+        may_manage: {type: boolean}
+        tokens: {type: array, items: {$ref: "#/components/schemas/Token"}}
+        opened_by: {type: array, items: {type: string}, description: "The rules that give access to users outside the team."}
+        notices: {type: array, items: {type: string}}
+    ChangedTeam:
+      description: The team that a request has changed.
+      type: object
+      required: [name, namespace]
+      properties:
+        name: {type: string}
+        namespace: {type: string}
+        warnings: {type: array, items: {type: string}}
     ChangedAccount:
       description: The account that a request has changed.
       type: object

@@ -77,11 +77,17 @@ func TestAPIRefusesWhatOpenAPIForbids(t *testing.T) {
 		"/ui/login":         {`{"name": "alice", "password": "secret"}`},
 		"/ui/logout":        {`{}`},
 
-		"/ui/accounts/invite":   {`{"name": "bob", "groups": ["developers"], "reset": true}`},
+		"/ui/accounts/invite":   {`{"name": "bob", "groups": ["developers"], "reset": true, "team": "shop", "role": "lead"}`},
 		"/ui/accounts/groups":   {`{"name": "bob", "groups": ["developers"]}`},
 		"/ui/accounts/remove":   {`{"name": "bob"}`},
 		"/ui/accounts/password": {`{"current": "long s3cr3t", "password": "other s3cr3t"}`},
 		"/ui/invitation":        {`{"code": "ABC", "password": "long s3cr3t"}`},
+		"/ui/invitation/name":   {`{"code": "ABC"}`},
+
+		"/ui/teams/create":        {`{"team": "shop", "lead": "bob", "adopt": true}`},
+		"/ui/teams/remove":        {`{"team": "shop"}`},
+		"/ui/teams/add":           {`{"team": "shop", "member": "bob", "role": "lead"}`},
+		"/ui/teams/remove-member": {`{"team": "shop", "member": "bob"}`},
 
 		"/ui/untagged/delete":  {`{"repository": "team/app", "cleanup": "0123456789abcdef"}`},
 		"/ui/untagged/restore": {`{"repository": "team/app", "cleanup": "0123456789abcdef"}`},

@@ -330,7 +330,7 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 	c.call(200, "/ui/untagged/delete", `{"repository": "team/nightly"}`)
 	require.Contains(t, c.call(200, "/ui/deleted", ""), `"cleanup"`)
 	c.call(200, "/ui/untagged/restore", `{"repository": "team/nightly"}`)
-	for _, query := range []string{"name?repository=team/app", "ls", "ls?within=team/app", "history?image=team/app:latest", "du"} {
+	for _, query := range []string{"name?repository=team/app", "ls", "ls?within=team/app", "history?image=team/app:latest", "du", "check-access?user=bob&repository=app"} {
 		c.call(200, "/ui/commands/"+query, "")
 	}
 	c.call(200, "/ui/commands/rm", `{"image": "team/app:1", "dry_run": true}`)
@@ -349,10 +349,20 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 	c.call(201, "/ui/tokens/create", `{"name": "ci", "robot": "ci", "repositories": ["a", "b"], "actions": "pull", "days": 7}`)
 	c.call(201, "/ui/tokens/rotate", `{"id": "one"}`)
 	c.call(200, "/ui/tokens/revoke", `{"id": "one"}`)
-	c.call(200, "/ui/invitation", fmt.Sprintf(`{"code": %q, "password": "long s3cr3t"}`, c.withAccounts()))
+	code := c.withAccounts()
+	c.call(200, "/ui/invitation/name", fmt.Sprintf(`{"code": %q}`, code))
+	c.call(200, "/ui/invitation", fmt.Sprintf(`{"code": %q, "password": "long s3cr3t"}`, code))
 	c.call(200, "/ui/invitation", "")
 	c.people.viewer = viewerWho(func(string) bool { return true })
-	c.call(201, "/ui/accounts/invite", `{"name": "dave", "groups": "developers"}`)
+	c.call(201, "/ui/accounts/invite", `{"name": "dave", "groups": "developers", "team": "shop"}`)
+	c.call(200, "/ui/teams/create", `{"team": "payments"}`)
+	c.call(200, "/ui/teams/add", `{"team": "shop", "member": "robot:ci@shop", "role": "developer"}`)
+	c.image("teams/shop/app", "ci", amd64, nil, nil, "1")
+	for _, path := range []string{"people", "teams", "team/shop", "repository/teams/shop/app"} {
+		require.Contains(t, c.call(200, "/ui/"+path, ""), "dave")
+	}
+	c.call(200, "/ui/teams/remove-member", `{"team": "shop", "member": "dave"}`)
+	c.call(200, "/ui/teams/remove", `{"team": "shop"}`)
 	require.Contains(t, c.call(200, "/ui/access", ""), "invited_until")
 	c.call(200, "/ui/accounts/groups", `{"name": "dave"}`)
 	c.call(200, "/ui/accounts/remove", `{"name": "dave"}`)

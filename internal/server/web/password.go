@@ -3,9 +3,9 @@ package web
 import (
 	"errors"
 	"net/http"
-	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
@@ -18,7 +18,11 @@ type PasswordForm struct {
 }
 
 func (f *PasswordForm) page() *route.Page {
-	return &route.Page{Title: "Choose a password", Template: "password.html", View: f}
+	page := &route.Page{Title: "Choose a password", Template: "password.html", View: f}
+	if f.IsChange {
+		page.Section = "password"
+	}
+	return page
 }
 
 // again shows the form again after a browser's mistake.
@@ -43,6 +47,23 @@ func (h *Handler) invitationPage(*route.Request) (*route.Page, error) {
 	return new(PasswordForm).page(), nil
 }
 
+// invitedName tells the form whom an invitation is for, so that a browser can save the password
+// with its user name. It does not use up the invitation.
+func (h *Handler) invitedName(r *route.Request) (*route.Page, error) {
+	if !h.accessRules().HasAccounts() {
+		return nil, errAccountsOff
+	}
+	current, err := h.opt.Accounts.Store.Read(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	a := current.Invited(accounts.FindCode(r.PostForm.Get("code")))
+	if a == nil {
+		return nil, explainAccountError(accounts.ErrInvitation)
+	}
+	return (&route.Page{Redirect: "invitation"}).WithResult(&ChangedAccount{Name: a.Name}), nil
+}
+
 // newPassword returns the password that a request chooses, if the registry accepts changes.
 func (h *Handler) newPassword(r *route.Request) (string, error) {
 	password := r.PostForm.Get("password")
@@ -58,8 +79,7 @@ func (h *Handler) newPassword(r *route.Request) (string, error) {
 }
 
 func (h *Handler) acceptInvitation(r *route.Request) (*route.Page, error) {
-	pasted := strings.TrimSpace(r.PostForm.Get("code"))
-	form := &PasswordForm{Code: pasted[strings.LastIndexByte(pasted, '#')+1:]} // It may be the whole link.
+	form := &PasswordForm{Code: accounts.FindCode(r.PostForm.Get("code"))}
 	password, err := h.newPassword(r)
 	if err != nil {
 		return form.again(r, err)

@@ -45,6 +45,11 @@ var changeRoutes = map[string]struct{ needs, body string }{
 	"accounts/remove":        {"admin password", `{"name": "carol"}`},
 	"accounts/password":      {"password", `{"current": "long s3cr3t", "password": "other s3cr3t"}`},
 	"invitation":             {"", `{"code": "CODE", "password": "long s3cr3t"}`},
+	"invitation/name":        {"", `{"code": "CODE"}`},
+	"teams/create":           {"admin password", `{"team": "payments"}`},
+	"teams/remove":           {"admin password", `{"team": "shop"}`},
+	"teams/add":              {"lead,admin password", `{"team": "shop", "member": "carol", "role": "reader"}`},
+	"teams/remove-member":    {"lead,admin password", `{"team": "shop", "member": "company:lead"}`},
 	"exceptions/add":         {"approve", `{"rule": "signed", "repository": "app", "target": "DIGEST", "reason": "urgent", "expires": "1d"}`},
 	"exceptions/withdraw":    {"approve,admin", `{"id": "EXCEPTION"}`}, // either suffices
 	"login":                  {"", `{"name": "alice", "password": "secret"}`},
@@ -52,8 +57,12 @@ var changeRoutes = map[string]struct{ needs, body string }{
 }
 
 func viewerWho(has func(permission string) bool) access.Viewer {
+	var user policy.User
+	if has("lead") {
+		user.Name = "company:lead"
+	}
 	return access.Viewer{
-		Name: "bob", Users: true, Admin: has("admin"), ByToken: !has("password"), ByPassword: has("password"), HasAccount: has("password"),
+		Name: "bob", User: user, Users: true, Admin: has("admin"), ByToken: !has("password"), ByPassword: has("password"), HasAccount: has("password"),
 		May:      func(action, _ string) bool { return has(action) },
 		Approves: func(*policy.PullRule, string) bool { return has("approve") },
 	}

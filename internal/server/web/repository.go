@@ -47,6 +47,8 @@ type RepositoryPage struct {
 	Source      string `json:"source,omitempty"` // the source code of that image; not necessarily a URL
 	Kind        string `json:"-"`
 	Public      bool   `json:"public,omitempty"` // clients can pull without a login
+	// Access is set for administrators, and for the leads of the repository's team.
+	Access *RepositoryAccess `json:"access,omitempty"`
 	// Waiting lists the new upstream images of this repository that the pull-through cache does not
 	// serve yet, because the configured delay has not passed. It is left out of the JSON document,
 	// because scripts can request /ui/waiting.
@@ -167,6 +169,8 @@ func (h *Handler) repository(r *route.Request) (*route.Page, error) {
 		}
 	}
 	h.addPulls(r.Context(), v)
+	v.Access, err = h.repositoryAccess(r, name)
+	h.noteUnread(&v.Notices, "The permissions", err)
 	if v.Waiting, err = h.waitingIn(r, name); err != nil {
 		return nil, err
 	}

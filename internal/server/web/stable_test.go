@@ -34,6 +34,8 @@ var documentTypes = map[string]any{
 
 	"POST /ui/accounts/invite": Invitation{}, "POST /ui/accounts/remove": ChangedAccount{}, "/ui/invitation": PasswordForm{},
 
+	"/ui/teams": TeamList{}, "/ui/team": TeamPage{}, "POST /ui/teams/add": ChangedTeam{}, "/ui/people": People{}, "/ui/commands/check-access": AccessCheck{},
+
 	"/ui/untagged": UntaggedPage{}, "POST /ui/untagged/delete": CleanupResult{},
 
 	"/ui/running": EnvironmentList{}, "POST /ui/running/report": running.Receipt{}, "POST /ui/running/confirm": running.Release{},

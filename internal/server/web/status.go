@@ -21,7 +21,7 @@ var problemPages = map[string]menuEntry{
 	"quota-":              {Title: "Space", Path: "space"},
 	"storage-full":        {Title: "Space", Path: "space"},
 	"storage-nearly-full": {Title: "Space", Path: "space"},
-	"token-":              {Title: "Access", Path: "access"},
+	"token-":              {Title: "Tokens", Path: "access"},
 	"requests-refused":    {Title: "Audit log", Path: "access?q=denied"},
 	"pull-rule-":          {Title: "Refused pulls", Path: "refusals"},
 	"mirror-delay-":       {Title: "Delayed tags", Path: "waiting"},

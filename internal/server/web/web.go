@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"path"
 	"regexp"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -32,6 +33,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirrorcache"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/plan"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/adminapi"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
@@ -117,6 +120,10 @@ type Options struct {
 	Users func() ([]string, error)
 	// Accounts is required if the rules can turn accounts on.
 	Accounts AccountOptions
+	// Teams is required if the rules can turn teams on.
+	Teams *teams.Store
+	// Issuers are the names of the OIDC issuers, whose users can be members of teams.
+	Issuers []string
 	// Plan previews a policy. If it is nil, POST /ui/plan is not served.
 	Plan func(context.Context, plan.Request) (*plan.Plan, error)
 	// SharedStorage is true if other machines may serve the same registry. Each machine has its own
@@ -222,6 +229,9 @@ func New(opt Options) *Handler {
 	h.router.Action("/ui/tokens/rotate", route.Parameters{"id": route.TextField.Required()}, h.rotateToken)
 	h.router.Action("/ui/tokens/revoke", route.Parameters{"id": route.TextField.Required()}, h.revokeToken)
 	h.addAccountRoutes()
+	h.addTeamRoutes()
+	h.router.Page("GET /ui/people", h.people)
+	h.router.Page("GET /ui/commands/check-access", route.OnlyJSON(h.checkAccess))
 	h.router.Page("GET /ui/login", h.loginPage)
 	h.router.Action("/ui/login", route.Parameters{"name": route.TextField.OrBlank().Required(), "password": route.TextField.OrBlank().Required(), "next": route.PageField}, h.login)
 	h.router.Action("/ui/logout", route.Parameters{}, h.logout)
@@ -250,6 +260,11 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	header.Set("X-Content-Type-Options", "nosniff")
 	header.Set("Referrer-Policy", "same-origin")
 	header.Set("Cache-Control", "no-store")
+	// Some mail programs escape the # in the link of an invitation.
+	if code, ok := strings.CutPrefix(r.URL.Path, "/ui/invitation#"); ok {
+		http.Redirect(w, r, h.Base(r)+"invitation#"+accounts.FindCode(code), http.StatusSeeOther)
+		return
+	}
 	h.router.ServeHTTP(w, r)
 }
 

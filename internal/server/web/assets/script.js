@@ -81,10 +81,26 @@ function prepare(root) {
 for (const form of /** @type {NodeListOf<HTMLFormElement>} */ (document.querySelectorAll("form[data-live]"))) searchLive(form);
 prepare(document);
 
+/** Fills in the user name of an invitation, with which the browser then saves the new password.
+ * @param {HTMLInputElement} code */
+async function showInvitedName(code) {
+  const name = /** @type {HTMLInputElement} */ (document.getElementById("invited"));
+  if (!code.value || !name.parentElement) return;
+  const request = { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify({ code: code.value }) };
+  // Submitting the form explains any failure.
+  const invited = await fetch(`${code.form?.action}/name`, request).then((answer) => answer.json()).catch(() => ({}));
+  name.value = invited.name ?? "";
+  name.parentElement.hidden = !name.value;
+}
+
 // The link of an invitation has the code in its fragment, which never reaches a server's log.
 const code = /** @type {HTMLInputElement | null} */ (document.querySelector("input[data-fragment]"));
 if (code) {
-  const fill = () => { code.value = location.hash.slice(1) || code.value; };
+  const fill = () => {
+    code.value = location.hash.slice(1) || code.value;
+    void showInvitedName(code);
+  };
+  code.addEventListener("change", () => void showInvitedName(code));
   window.addEventListener("hashchange", fill);
   fill();
 }

@@ -65,5 +65,9 @@ func (r *Request) CheckChange(action, repository string) error {
 	case v.Name == "":
 		return r.Deny(record, fmt.Sprintf("Sign in to %s images of %s.", action, repository))
 	}
-	return r.Deny(record, fmt.Sprintf("You may not %s images of %s. Ask an administrator of this registry.", action, repository))
+	missing := access.Delete
+	if v.MayDelete(repository) {
+		missing = access.Push
+	}
+	return r.Deny(record, fmt.Sprintf("You may not %s images of %s, because you lack the permission %s there.", action, repository, missing))
 }

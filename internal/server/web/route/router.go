@@ -112,6 +112,10 @@ func (rt *Router) handler(serve func(*Request) (*Page, error)) http.Handler {
 		} else {
 			p, err = serve(q)
 		}
+		// A refusal or a listing may be wrong if it needed teams that could not be read.
+		if err != nil || r.Method != http.MethodPost {
+			err = cmp.Or(q.Viewer.User.TeamsErr(), err)
+		}
 		if err != nil {
 			failed := rt.markTemporary(r, rt.explain(r, err))
 			p = &Page{Title: http.StatusText(failed.Status), Template: "error.html", View: failed, Status: failed.Status}

@@ -1,0 +1,242 @@
+package web
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
+)
+
+// ChangedTeam is the response to a change of a team.
+type ChangedTeam struct {
+	Name      string   `json:"name"`
+	Namespace string   `json:"namespace"`
+	Warnings  []string `json:"warnings,omitempty"`
+}
+
+// ErrNotLead refuses a change by somebody who does not manage the team, whether or not it exists.
+var ErrNotLead = route.NewProblem(http.StatusForbidden, "Only its leads and administrators can change a team, with a password or a sign-in instead of a token.")
+
+// checkTeamChange returns the team that a request names, which is nil only for its creation, and
+// the audit record. It fails unless the request is permitted. It bypasses the cache, so that a lead
+// who has just been removed cannot undo that.
+func (h *Handler) checkTeamChange(r *route.Request, action string) (*teams.Team, access.Record, error) {
+	record := access.Record{Action: action, Team: strings.TrimSpace(r.PostForm.Get("team"))}
+	if err := h.requireTeams(r); err != nil {
+		return nil, record, err
+	}
+	if err := policy.CheckTeamName(record.Team); err != nil {
+		return nil, record, route.BadRequest("This name cannot be used: %s.", err)
+	}
+	isRemoval := action == access.ActionTeamRemove || action == access.ActionTeamRemoveMember
+	needsAdmin := action == access.ActionTeamRemove || action == access.ActionTeamCreate
+	// A registry that is read-only because of its backup can still lock people out.
+	isUrgent := isRemoval && !r.Viewer.ReadOnly
+	current, err := h.readTeams(r.Context())
+	if err != nil {
+		return nil, record, err
+	}
+	t := current.Find(record.Team)
+	switch {
+	case needsAdmin && !r.Viewer.MayManageAccounts():
+		err = r.Deny(record, "Creating or removing a team requires the admin permission, and a password or a sign-in instead of a token.")
+	case !r.Viewer.MayManageTeam(current.Teams()[record.Team]):
+		err = r.Deny(record, ErrNotLead.Message)
+	case r.Viewer.WhyNoRelease != "" && !isUrgent:
+		err = r.Deny(record, r.Viewer.WhyNoRelease)
+	case t == nil && action != access.ActionTeamCreate:
+		err = errTeamUnknown
+	}
+	return t, record, err
+}
+
+// explainTeamError converts the client's mistakes to a route.Problem.
+func explainTeamError(err error) error {
+	if invalid, ok := errors.AsType[teams.InvalidError](err); ok {
+		return route.BadRequest("Nothing was changed, because %s.", invalid)
+	}
+	switch {
+	case errors.Is(err, teams.ErrExists):
+		return route.NewProblem(http.StatusConflict, "A team with this name already exists.")
+	case errors.Is(err, teams.ErrNotMember):
+		return route.NotFound("The team has no member with this name.")
+	}
+	return err
+}
+
+func (h *Handler) teamChanged(r *route.Request, t *teams.Team, message string, warnings ...string) *route.Page {
+	next := "teams"
+	if current, err := h.readTeams(r.Context()); err == nil && current.Find(t.Name) != nil && r.Viewer.MaySeeTeam(current.Teams()[t.Name]) {
+		next = "team/" + t.Name
+	}
+	return h.confirmed(r, next, withWarnings(message, warnings), &ChangedTeam{t.Name, t.Namespace, warnings})
+}
+
+func (h *Handler) createTeam(r *route.Request) (*route.Page, error) {
+	t, record, err := h.checkTeamChange(r, access.ActionTeamCreate)
+	if err != nil {
+		return nil, err
+	}
+	if t != nil {
+		return nil, explainTeamError(teams.ErrExists)
+	}
+	var lead policy.User
+	if name := strings.TrimSpace(r.PostForm.Get("lead")); name != "" {
+		if lead, err = h.findMember(r.Context(), record.Team, name, policy.Lead); err != nil {
+			return nil, err
+		}
+	}
+	namespace := h.accessRules().NamespaceOf(record.Team)
+	if !r.IsSet("adopt") {
+		if err := h.requireUnused(r.Context(), namespace); err != nil {
+			return nil, err
+		}
+	}
+	t, err = h.opt.Teams.Create(r.Context(), namespace)
+	r.Audit(record.WithOutcome(err))
+	if err == nil && lead.Name != "" {
+		err = h.setRole(r, t, lead, policy.Lead)
+	}
+	if err != nil {
+		return nil, explainTeamError(err)
+	}
+	return h.teamChanged(r, t, "Created the team "+t.Name), nil
+}
+
+// requireUnused fails if a namespace has images, including deleted ones that can be restored.
+func (h *Handler) requireUnused(ctx context.Context, namespace string) error {
+	future := policy.Team{Namespace: namespace}
+	repositories, _, err := h.opt.Running.Store.Repositories(ctx, "", math.MaxInt)
+	if err != nil {
+		return err
+	}
+	deleted, err := h.opt.Usage.Deleted(ctx, math.MaxInt)
+	hasDeleted := slices.ContainsFunc(deleted, func(d usage.DeletedImage) bool { return future.Has(d.Repository) })
+	if hasDeleted || slices.ContainsFunc(repositories, future.Has) {
+		const text = "%s already has images, possibly deleted ones. To give them to the new team, select “Adopt existing images”, or add --adopt."
+		return route.NewProblem(http.StatusConflict, fmt.Sprintf(text, namespace))
+	}
+	return err
+}
+
+func (h *Handler) removeTeam(r *route.Request) (*route.Page, error) {
+	t, record, err := h.checkTeamChange(r, access.ActionTeamRemove)
+	if err != nil {
+		return nil, err
+	}
+	err = h.opt.Teams.Remove(r.Context(), t)
+	r.Audit(record.WithOutcome(err))
+	if err != nil {
+		return nil, err
+	}
+	h.revokeEnded(r, func(owner string) bool { return isRobotOf(t.Name, owner) })
+	return h.teamChanged(r, t, "Removed the team "+t.Name+". Its images stay in "+t.Namespace), nil
+}
+
+// revokeEnded revokes the tokens of removed robots. It only tidies up, because these tokens no
+// longer work, so it merely logs a failure.
+func (h *Handler) revokeEnded(r *route.Request, isRemoved func(owner string) bool) {
+	list, err := h.tokensOf(r.Context(), isRemoved)
+	for _, t := range list {
+		err = errors.Join(err, h.opt.Tokens.Revoke(r.Request, t.ID, r.Viewer.Name))
+	}
+	if err != nil {
+		h.opt.Logger.Warn("cannot revoke the tokens of a removed robot", "error", err)
+	}
+}
+
+// findMember returns the user that a typed name stands for, if it can have a role in a team.
+func (h *Handler) findMember(ctx context.Context, team, name string, role policy.Role) (policy.User, error) {
+	user := policy.User{Name: name}
+	if err := teams.CheckMember(team, name, role); err != nil {
+		return user, explainTeamError(err)
+	}
+	issuer, rest, hasIssuer := strings.Cut(strings.TrimPrefix(name, "group:"), ":")
+	isOfIssuer := rest != "" && slices.Contains(h.opt.Issuers, issuer)
+	switch {
+	case name == policy.EveryLogin, tokens.IsAnyRobot(name), isOfIssuer:
+		return user, nil
+	case hasIssuer:
+		return user, route.BadRequest("Write a robot as robot:NAME, and others as ISSUER:NAME or group:ISSUER:NAME. The issuers are %q.", h.opt.Issuers)
+	}
+	local, err := h.localUsers(ctx)
+	if user, ok := local[name]; ok || err != nil {
+		return user, err
+	}
+	message := withWarnings("There is no user with this name", accounts.CaseWarnings(name, local))
+	return user, route.NotFound(message + " An administrator can invite new users.")
+}
+
+func (h *Handler) setRole(r *route.Request, t *teams.Team, user policy.User, role policy.Role) error {
+	err := h.opt.Teams.SetRole(r.Context(), t, user, role)
+	r.Audit(access.Record{Action: access.ActionTeamAdd, Team: t.Name, For: user.Name, Role: role}.WithOutcome(err))
+	return err
+}
+
+func (h *Handler) addMember(r *route.Request) (*route.Page, error) {
+	t, _, err := h.checkTeamChange(r, access.ActionTeamAdd)
+	if err != nil {
+		return nil, err
+	}
+	name := strings.TrimSpace(r.PostForm.Get("member"))
+	if r.PostForm.Has("robot") {
+		name = policy.TeamRobot(strings.TrimSpace(r.PostForm.Get("robot")), t.Name)
+	}
+	role := policy.Role(r.PostForm.Get("role"))
+	user, err := h.findMember(r.Context(), t.Name, name, role)
+	if err == nil {
+		err = h.setRole(r, t, user, role)
+	}
+	if err != nil {
+		return nil, explainTeamError(err)
+	}
+	warnings := accounts.CaseWarnings(name, t.Members)
+	if role != policy.Lead {
+		warnings = append(warnings, h.leftByLead(r.Context(), t, name)...)
+	}
+	return h.teamChanged(r, t, fmt.Sprintf("%s is now a %s", name, role), warnings...), nil
+}
+
+func (h *Handler) removeMember(r *route.Request) (*route.Page, error) {
+	t, record, err := h.checkTeamChange(r, access.ActionTeamRemoveMember)
+	if err != nil {
+		return nil, err
+	}
+	name := strings.TrimSpace(r.PostForm.Get("member"))
+	err = h.opt.Teams.RemoveMember(r.Context(), t, name)
+	if !errors.Is(err, teams.ErrNotMember) {
+		record.For = name
+		r.Audit(record.WithOutcome(err))
+	}
+	if err != nil {
+		return nil, explainTeamError(err)
+	}
+	if isRobotOf(t.Name, name) {
+		h.revokeEnded(r, func(owner string) bool { return owner == name })
+	}
+	return h.teamChanged(r, t, "Removed "+name+" from the team", h.leftByLead(r.Context(), t, name)...), nil
+}
+
+// leftByLead describes the tokens of a team's robots that a former lead has created.
+func (h *Handler) leftByLead(ctx context.Context, t *teams.Team, member string) []string {
+	if t.Members[member].Role != policy.Lead {
+		return nil
+	}
+	isCreator := func(user string) bool {
+		// Only an issuer knows the members of its user groups, so each of its users may be one.
+		issuer, _, hasIssuer := strings.Cut(user, ":")
+		return user == member || (hasIssuer && strings.HasPrefix(member, "group:"+issuer+":"))
+	}
+	return h.leftTokens(ctx, isCreator, func(owner string) bool { return isRobotOf(t.Name, owner) })
+}
