@@ -1,7 +1,9 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
+	"io"
 	"maps"
 	"slices"
 	"strings"
@@ -20,9 +22,7 @@ import (
 
 // permission is the JSON output of "check-access" for one action, such as pull or push.
 type permission struct {
-	Action  policy.Action `json:"action"`
-	Allowed bool          `json:"allowed"`
-	Rules   []string      `json:"rules"`
+	policy.Decision
 	// Violations lists the pull rules that refuse this user's pull of the image, or that will begin
 	// to refuse it within 14 days. It is set only if the command line names an image.
 	Violations []pullrules.Violation `json:"violations,omitempty"`
@@ -36,13 +36,17 @@ func checkAccessCommand() *cobra.Command {
 	var flags settingsFlags
 	var groups []string
 	var json bool
+	target := registryTarget{takesUser: true, explicitURL: true}
 	cmd := &cobra.Command{
-		Use:   "check-access USER REPOSITORY[:TAG|@DIGEST]",
+		Use:   "check-access [URL] USER REPOSITORY[:TAG|@DIGEST]",
 		Short: "Show what a user may do with a repository, and by which rules",
 		Long: `Show what a user may do with a repository, and by which rules of policy.access. It
-reads only the configuration, the htpasswd file, and the accounts, so rules can be tested
-before a registry uses them. For a user who cannot log in, it still lists the matching
-rules.
+reads only the configuration, the htpasswd file, the accounts, and the teams, so rules can
+be tested before a registry uses them. For a user who cannot log in, it still lists the
+matching rules.
+
+With a URL, it asks that registry instead. Only administrators may ask about other users.
+The URL is never taken from ELLIPTICS_REGISTRY_URL.
 
 USER is a name as in rules: alice, robot:shop-ci, keycloak:ann, or anonymous for
 clients without a login. A token may permit less than its user's rules.
@@ -65,6 +69,14 @@ a pull is refused, or will be within 14 days. That needs access to the storage.`
 					return cli.Usagef("--group: bad value %q; expected a group of an issuer, such as keycloak:staff: local groups are in the configuration", g)
 				}
 			}
+			if target.url != "" && isImage {
+				return cli.Usagef("with a URL, give only the repository; the image's web page shows what policy.pull decides")
+			}
+			if target.url != "" {
+				return cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
+					return target.call(cmd.Context(), func(c *connection) error { return checkRemoteAccess(cmd, c, user, image.Repository, json) })
+				})(cmd, args)
+			}
 			flags.findInstalled()
 			settings, err := flags.load()
 			if err != nil {
@@ -86,10 +98,11 @@ a pull is refused, or will be within 14 days. That needs access to the storage.`
 			}
 			if refusal != "" {
 				if a := readAccounts(cmd, settings).Find(user.Name); a != nil {
-					user.Groups = a.Groups()
+					user = a.User()
 					refusal = ""
 				}
 			}
+			user.TeamSource = readTeams(cmd, settings)
 			list := permissions(settings, user, repository)
 			if refusal != "" {
 				fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s cannot log in, and has only anonymous access: %s\n", cli.Printable(user.Name), cli.Printable(refusal))
@@ -118,18 +131,7 @@ a pull is refused, or will be within 14 days. That needs access to the storage.`
 			if settings.Policy.Access == nil {
 				fmt.Fprintln(out, withoutRules(settings.Config))
 			}
-			rows := [][]string{{"ACTION", "ALLOWED", "RULES"}}
-			for _, p := range list {
-				allowed, rules := "no", "-"
-				if p.Allowed {
-					allowed = "yes"
-				}
-				if len(p.Rules) > 0 {
-					rules = strings.Join(p.Rules, ", ")
-				}
-				rows = append(rows, []string{string(p.Action), allowed, rules})
-			}
-			if err := new(cli.DigestTable).Print(out, rows); err != nil || verdict == "" {
+			if err := printPermissions(out, list); err != nil || verdict == "" {
 				return err
 			}
 			_, err = fmt.Fprintf(out, "\n%s\n", verdict)
@@ -137,9 +139,37 @@ a pull is refused, or will be within 14 days. That needs access to the storage.`
 		},
 	}
 	flags.addWithLookup(cmd)
+	target.attach(cmd)
 	cmd.Flags().StringSliceVar(&groups, "group", nil, "a `group` of the user's issuer, such as keycloak:staff; can be repeated")
 	cmd.Flags().BoolVar(&json, "json", false, "print JSON instead of a table")
 	return cmd
+}
+
+func printPermissions(w io.Writer, list []permission) error {
+	rows := [][]string{{"ACTION", "ALLOWED", "RULES"}}
+	for _, p := range list {
+		allowed, rules := "no", "-"
+		if p.Allowed {
+			allowed = "yes"
+		}
+		if len(p.Rules) > 0 {
+			rules = strings.Join(p.Rules, ", ")
+		}
+		rows = append(rows, []string{string(p.Action), allowed, rules})
+	}
+	return new(cli.DigestTable).Print(w, rows)
+}
+
+func checkRemoteAccess(cmd *cobra.Command, c *connection, user policy.User, repository string, asJSON bool) error {
+	result, err := c.CheckAccess(cmd.Context(), cmp.Or(user.Name, "anonymous"), user.Groups, repository)
+	if err != nil {
+		return err
+	}
+	warnOfEach(cmd, result.Warnings)
+	if asJSON {
+		return (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), result.Decisions)
+	}
+	return printPermissions(cmd.OutOrStdout(), asPermissions(result.Decisions))
 }
 
 // whyLoginFails returns the reason why a user cannot log in with this configuration, or "" if it
@@ -214,18 +244,13 @@ func permissionsOf(s *config.Settings) access.Permissions {
 }
 
 // permissions returns the user's permission for each action.
-func permissions(s *config.Settings, user policy.User, repository string) (list []permission) {
-	actions := []policy.Action{policy.Pull, policy.Push, policy.Delete, policy.Admin}
-	// Most registries have no scanner, so list the scan permission only if a rule grants it.
-	if s.Policy.Access.HasScanners() {
-		actions = append(actions, policy.Scan)
-	}
-	if s.Policy.Access.HasReporters() {
-		actions = append(actions, policy.Report)
-	}
-	for _, action := range actions {
-		_, allowed := permissionsOf(s).May(access.Identity{User: user}, repository, action)
-		list = append(list, permission{Action: action, Allowed: allowed, Rules: slices.Concat([]string{}, s.Policy.Access.Permits(user, repository, action))})
+func permissions(s *config.Settings, user policy.User, repository string) []permission {
+	return asPermissions(permissionsOf(s).Decide(user, repository))
+}
+
+func asPermissions(decisions []policy.Decision) (list []permission) {
+	for _, d := range decisions {
+		list = append(list, permission{Decision: d})
 	}
 	return list
 }

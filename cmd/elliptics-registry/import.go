@@ -115,7 +115,7 @@ func importCommand() *cobra.Command {
 	fs.BoolVar(&f.options.NoTags, "no-tags", false, "import the images without setting tags, as to restore the layers of an earlier export")
 	fs.BoolVarP(&f.options.DryRun, "dry-run", "d", false, "only list what would be imported")
 	fs.BoolVar(&f.options.Verify, "verify", false, "read and verify the whole source, including what this registry already has")
-	fs.BoolVar(&f.tokens, "tokens", false, "also restore tokens and accounts that were not revoked; only use this if nobody could have modified the backup")
+	fs.BoolVar(&f.tokens, "tokens", false, "also restore tokens, accounts, and teams that were not revoked; only use this if nobody could have modified the backup")
 	choiceVars(fs, &f.choice)
 	jobsVar(fs, &f.options.Jobs)
 	return cmd

@@ -50,6 +50,7 @@ type setup struct {
 	TLS                 string
 	Certificate, Key    string // paths of the TLS files; empty with Let's Encrypt or a TLS proxy
 	Admin, Bucket       string
+	Teams               bool
 	Password            string // the generated password; empty if the user has chosen one
 
 	Config, Users, Data string
@@ -73,6 +74,7 @@ func initCommand() *cobra.Command {
 		Short: "Write a configuration with HTTPS and an administrator",
 		Long: `Write a configuration for the registry at https://HOST, and print the administrator's
 password and the next steps. Other users may pull and push, but not delete or administer.
+With --teams, they have only what their teams give them.
 
 --tls selects the source of the certificate:
 
@@ -109,6 +111,7 @@ container image. Exit status: 0 success, 1 failed, 2 wrong usage.`,
 		},
 	}
 	cmd.Flags().StringVar(&s.Admin, "admin", "admin", "user `name` of the administrator")
+	cmd.Flags().BoolVar(&s.Teams, "teams", false, "turn on teams, and give users no permissions outside their teams")
 	cmd.Flags().StringVar(&s.TLS, "tls", tlsLetsEncrypt, "`source` of the certificate: letsencrypt, self-signed, proxy, or CERT.pem,KEY.pem")
 	cmd.Flags().StringVar(&s.Bucket, "bucket", "", "`URL` of an S3 bucket to back up to, and to recover from on an empty disk, as in s3://images/production")
 	pathVar(cmd.Flags(), &s.Config, "config", "", "`file` to write (default: that of the package or the container image, or else ./config.yml)")

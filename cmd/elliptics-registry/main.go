@@ -93,7 +93,7 @@ To try it: elliptics-registry serve`,
 	addGroup(root, "Search and scan", searchCommand(), scanCommand(), exceptionCommand())
 	addGroup(root, "Maintain the storage", duCommand(), collect, repairCommand(), fsckCommand(), scrubCommand())
 	addGroup(root, "Back up and migrate", bucketCommand(), restoreCommand(), exportCommand(), importCommand(), importV1Command(), convertConfigCommand())
-	addGroup(root, "Configuration and access", checkConfigCommand(), checkAccessCommand(), schemaCommand(), userCommand(), tokenCommand(), renewCertificateCommand())
+	addGroup(root, "Configuration and access", checkConfigCommand(), checkAccessCommand(), schemaCommand(), userCommand(), teamCommand(), tokenCommand(), renewCertificateCommand())
 	addGroup(root, "Elliptics servers", nodeCommand(), mergeCommand(), ellipticsCommand())
 	root.AddCommand(versionCommand(), manCommand())
 	root.SetVersionTemplate(versionLine() + "\n")

@@ -18,6 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 )
@@ -66,7 +67,7 @@ func restoreCommand() *cobra.Command {
 	choiceVars(fs, &f.options.Choice)
 	fs.BoolVar(&f.options.Claim, "claim", false, "replace the registry that wrote the backup")
 	fs.BoolVar(&f.drill, "drill", false, "create a read-only copy that never writes to the bucket")
-	fs.BoolVar(&f.tokens, "tokens", false, "also restore the tokens and accounts; only use this if nobody could have modified the backup")
+	fs.BoolVar(&f.tokens, "tokens", false, "also restore the tokens, accounts, and teams; only use this if nobody could have modified the backup")
 	fs.IntVar(&f.options.Jobs, "jobs", restore.DefaultJobs, "`number` of blobs to transfer in parallel")
 	return cmd
 }
@@ -161,6 +162,7 @@ func (f *restoreFlags) restore(t *bucketTool, b *layout.Bucket) error {
 	f.printNextStep(t, b, report)
 	if f.tokens && f.options.Choice != (restore.Choice{}) {
 		warnOfLaterTokens(t.cmd, tokenStore, report.Time)
+		warnOfLaterTeams(t.cmd, tokenStore.Teams(), report.Time)
 		warnOfLaterAccounts(t.cmd, accounts.New(t.storage.Store()), report.Time)
 	}
 	if err := groups.CheckComplete(); err != nil {
@@ -185,6 +187,20 @@ func warnOfLaterTokens(cmd *cobra.Command, store *tokens.Store, taken time.Time)
 		if !t.Created.Before(taken.Truncate(time.Second)) {
 			fmt.Fprintf(w, "warning: the token %s of %s was created after the snapshot, and stays valid; to revoke it: %s\n",
 				t.ID, t.For.Name, suggestLocal(cmd, "token revoke", t.ID))
+		}
+	}
+}
+
+// warnOfLaterTeams is like warnOfLaterTokens, for teams.
+func warnOfLaterTeams(cmd *cobra.Command, store *teams.Store, taken time.Time) {
+	current, err := store.Read(cmd.Context())
+	if err != nil {
+		cmd.PrintErrln("warning:", err)
+		return
+	}
+	for _, t := range current.All() {
+		if t.ChangedSince(taken) {
+			cmd.PrintErrf("warning: the team %q has gained members or roles after the snapshot, which stay valid; check them with \"team list\"\n", t.Name)
 		}
 	}
 }

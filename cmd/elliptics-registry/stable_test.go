@@ -141,6 +141,12 @@ var jsonDocuments = map[string]struct {
 	"token list":                     {"token list", tokenList{}},
 	"token rotate":                   {"", newToken{}},             // TestTokenRotate runs it
 	"user invite":                    {"", apiclient.Invitation{}}, // TestAccountCommands runs it
+	"user list":                      {"", userList{}},             // TestTeamCommands runs it, and the following ones
+	"team list":                      {"", apiclient.TeamList{}},
+	"team create":                    {"", apiclient.ChangedTeam{}},
+	"team add":                       {"", apiclient.ChangedTeam{}},
+	"team rm-member":                 {"", apiclient.ChangedTeam{}},
+	"team rm":                        {"", apiclient.ChangedTeam{}},
 	"token revoke":                   {"token revoke TOKEN", tokenEntry{}},
 	"undelete":                       {"undelete shop/gone@DELETED", imageadmin.Restoration{}},
 	"elliptics backends":             {"elliptics backends", backendDocument{}},

@@ -39,6 +39,9 @@ type registryTarget struct {
 	family    commandFamily
 	needsURL  bool // the command cannot open the local storage
 	takesUser bool // the first argument is a user, whose name can look like a host
+	// explicitURL is for a command that also works without a registry. Neither urlVariable nor a
+	// pasted name may redirect it.
+	explicitURL bool
 
 	cmd       *cobra.Command
 	checkArgs cobra.PositionalArgs
@@ -65,9 +68,11 @@ func (t *registryTarget) attach(cmd *cobra.Command) {
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		t.url, args = cutURL(args)
 		hasOnlyURL := t.url != "" && len(args) == 0 && t.fits(args)
-		args = t.acceptPasted(args)
-		if err := t.useDefaultURL(args); err != nil {
-			return err
+		if !t.explicitURL {
+			args = t.acceptPasted(args)
+			if err := t.useDefaultURL(args); err != nil {
+				return err
+			}
 		}
 		err := t.check(args)
 		if err == nil {

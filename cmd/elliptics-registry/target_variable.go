@@ -34,7 +34,7 @@ func (t *registryTarget) useDefaultURL(args []string) error {
 // explainIgnoredURL adds a remedy to the error of a command that has preferred localConfig to
 // urlVariable. On a workstation, that file is often only a copy.
 func (t *registryTarget) explainIgnoredURL(err error) error {
-	isIgnored := os.Getenv(urlVariable) != "" && t.url == "" && !t.hasLocalFlag() && findConfig() == localConfig
+	isIgnored := !t.explicitURL && os.Getenv(urlVariable) != "" && t.url == "" && !t.hasLocalFlag() && findConfig() == localConfig
 	if !isIgnored || cli.ExitStatus(err) != cli.StatusUsage {
 		return err
 	}

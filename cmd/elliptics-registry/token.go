@@ -86,7 +86,7 @@ func withTokens(cmd *cobra.Command, settings *config.Settings, tool func(*tokens
 		return err
 	}
 	return withStorage(cmd, settings, func(s *backend.Storage) error {
-		err := tool(tokens.New(s.Store(), localOwners(settings, s)), audit)
+		err := tool(localTokens(settings, s), audit)
 		switch {
 		case errors.Is(err, tokens.ErrInvalid):
 			return cli.UsageError{Err: err}
@@ -95,6 +95,12 @@ func withTokens(cmd *cobra.Command, settings *config.Settings, tool func(*tokens
 		}
 		return err
 	})
+}
+
+func localTokens(settings *config.Settings, s *backend.Storage) *tokens.Store {
+	opt := localOwners(settings, s)
+	opt.Rules = func() *policy.Access { return settings.Policy.Access }
+	return tokens.New(s.Store(), opt)
 }
 
 // localOwners returns the options that check a token's owner against the htpasswd file and the
@@ -122,7 +128,7 @@ func localOwners(settings *config.Settings, s *backend.Storage) tokens.Options {
 func checkTokenOwner(name string) error {
 	issuer, _, hasIssuer := strings.Cut(name, ":")
 	switch {
-	case !hasIssuer || tokens.IsRobot(name):
+	case !hasIssuer || tokens.IsAnyRobot(name):
 		return nil
 	case issuer == "robot":
 		return cli.Usagef("--for: bad name %q; expected letters, digits, and . _ - / after robot:, such as robot:shop-ci", name)
@@ -175,6 +181,7 @@ of docker login or any other client, with any user name:
 policy.access determines what robot:shop-ci may do; --repositories and --actions restrict
 that further. The token of a user in auth.htpasswd becomes invalid when the user is removed
 or the password changes. policy.robots can limit the lifetime of a robot's tokens.
+The token of a team's robot, such as robot:ci@payments, lasts 90 days by default.
 
 All registries accept the token immediately.
 
@@ -268,7 +275,7 @@ func (t newToken) print(cmd *cobra.Command, asJSON bool) error {
 	for _, warning := range t.Warnings {
 		fmt.Fprintln(messages, "warning:", warning)
 	}
-	if len(t.Actions)+len(t.Repositories) == 0 {
+	if len(t.Actions)+len(t.Repositories) == 0 && !policy.IsTeamRobot(t.For) {
 		fmt.Fprintln(messages, "the token is unrestricted, so it has all permissions of its owner")
 	}
 	_, err := fmt.Fprintln(cmd.OutOrStdout(), cli.Printable(t.Secret))
@@ -368,6 +375,9 @@ func (l *tokenList) rows() [][]string {
 			only = append(only, string(a))
 		}
 		only = append(only, t.Repositories...)
+		if len(only) == 0 && policy.IsTeamRobot(t.For) {
+			only = []string{"(its role)"}
+		}
 		row := []string{t.ID, t.For, end, used, cmp.Or(strings.Join(only, " "), "(unrestricted)")}
 		if named {
 			row = append(row, t.Name)

@@ -53,13 +53,19 @@ func userAddCommand() *cobra.Command {
 				return cli.UsageError{Err: err}
 			}
 			return users.setPassword(cmd, &source, access.ActionUserAdd, name, func(password string) error {
-				if readAccounts(cmd, users.settings).Find(name) != nil {
+				current := readAccounts(cmd, users.settings)
+				if current.Find(name) != nil {
 					return fmt.Errorf(`%q is the name of an account; choose another name, or remove the account with "user rm"`, name)
 				}
 				if err := createFile(users.path, nil, true); err != nil && !errors.Is(err, fs.ErrExist) {
 					return err
 				}
-				return htpasswd.Add(cmd.Context(), users.path, name, password)
+				if err := htpasswd.Add(cmd.Context(), users.path, name, password); err != nil {
+					return err
+				}
+				warnOfEach(cmd, accounts.CaseWarnings(name, users.with(current)))
+				warnOfEach(cmd, leftoverMemberships(readTeams(cmd, users.settings), name))
+				return nil
 			})
 		},
 	}
@@ -78,7 +84,7 @@ func oneNameWithoutURL(instead string) cobra.PositionalArgs {
 	}
 }
 
-const accountPasswordHint = `an account changes its password on the Access page, and "user invite URL NAME --reset" replaces a forgotten one`
+const accountPasswordHint = `an account changes its password on the Password page, and "user invite URL NAME --reset" replaces a forgotten one`
 
 func userPasswdCommand() *cobra.Command {
 	var users userFile
@@ -106,7 +112,7 @@ func userRmCommand() *cobra.Command {
 		Short: "Remove a user, which also invalidates the user's tokens",
 		Long: `Remove a user. The user's password, tokens, and browser sessions stop working immediately,
 and a later user with the same name does not inherit them. The user's images stay, and so do
-the tokens that the user created for robots.
+the tokens that the user created for robots. The user's roles in teams end.
 
 With a URL, remove an account from any machine. The login must be an administrator's password.`,
 		Args: cobra.ExactArgs(1),
@@ -115,11 +121,20 @@ With a URL, remove an account from any machine. The login must be an administrat
 			if err := users.find(); err != nil {
 				return err
 			}
-			if err := users.remove(cmd, name); err != nil {
+			before := users.with(readAccounts(cmd, users.settings))
+			if err := users.remove(cmd, name, before[name].Account != ""); err != nil {
 				return err
 			}
 			cmd.PrintErrf("removed the user %q\n", name)
-			if users.settings != nil && namesUser(users.settings.Policy.Access, name) {
+			warnOfEach(cmd, accounts.CaseWarnings(name, before))
+			if users.settings == nil {
+				return nil
+			}
+			warnOfEach(cmd, finishRemoval(cmd, users.settings, name))
+			if _, wasAdmin := users.settings.Policy.Access.Allows(before[name], "", policy.Admin); wasAdmin {
+				warnOfEach(cmd, readAccounts(cmd, users.settings).OpenInvitations())
+			}
+			if namesUser(users.settings.Policy.Access, name) {
 				cmd.PrintErrf("remove %q from the policy in %s too, or a later user with this name gets the same permissions\n", name, users.settings.File)
 			}
 			return nil
@@ -130,12 +145,17 @@ With a URL, remove an account from any machine. The login must be an administrat
 	return cmd
 }
 
+// with returns the users of the file and the accounts, by name.
+func (f *userFile) with(current *accounts.Snapshot) map[string]policy.User {
+	inFile, _, _ := credentials.ReadPasswords(f.path) // The change reports an unreadable file.
+	return current.UsersWith(slices.Collect(maps.Keys(inFile)))
+}
+
 // remove removes a name from the file and from the accounts. A user of the file is removed even if
 // the storage fails.
-func (f *userFile) remove(cmd *cobra.Command, name string) error {
+func (f *userFile) remove(cmd *cobra.Command, name string, isAccount bool) error {
 	removeAccount := func() error { return removeLocalAccount(cmd, f.settings, name) }
-	inFile, _, _ := credentials.ReadPasswords(f.path) // The change reports an unreadable file.
-	if inFile[name] == nil && readAccounts(cmd, f.settings).Find(name) != nil {
+	if isAccount {
 		return withAudit(f.settings, false, &access.Record{Action: access.ActionUserRemove, For: name}, removeAccount)
 	}
 	if err := f.change(cmd, access.ActionUserRemove, name, func() error { return htpasswd.Remove(cmd.Context(), f.path, name) }); err != nil {
@@ -162,7 +182,13 @@ func namesUser(a *policy.Access, name string) bool {
 	return slices.Contains(entries, name)
 }
 
+// userList is the JSON output of "user list".
+type userList struct {
+	Users []policy.Profile `json:"users"`
+}
+
 func userListCommand() *cobra.Command {
+	var report cli.ReportFlags
 	var users userFile
 	cmd := &cobra.Command{
 		Use:   "list [URL]",
@@ -179,17 +205,42 @@ func userListCommand() *cobra.Command {
 			for _, mistake := range mistakes {
 				cmd.PrintErrln(mistake)
 			}
-			names := slices.Collect(maps.Keys(passwords))
-			for _, a := range readAccounts(cmd, users.settings).All() {
-				names = append(names, a.Name)
+			all := readAccounts(cmd, users.settings).UsersWith(slices.Collect(maps.Keys(passwords)))
+			if report.JSON {
+				return report.Write(cmd.OutOrStdout(), users.profiles(cmd, all))
 			}
-			printUsers(cmd, names)
+			printUsers(cmd, slices.Collect(maps.Keys(all)))
 			return nil
 		},
 	}
 	users.addFlags(cmd)
-	acceptURL(cmd, listRemoteUsers)
+	cmd.Flags().BoolVar(&report.JSON, "json", false, "print JSON, with the groups and teams of each user")
+	acceptURL(cmd, func(cmd *cobra.Command, c *connection, _ []string) error {
+		if !report.JSON {
+			return listRemoteUsers(cmd, c)
+		}
+		profiles, err := c.Profiles(cmd.Context())
+		if err != nil {
+			return err
+		}
+		return report.Write(cmd.OutOrStdout(), userList{profiles})
+	})
 	return cmd
+}
+
+func (f *userFile) profiles(cmd *cobra.Command, users map[string]policy.User) userList {
+	var rules *policy.Access
+	if f.settings != nil {
+		rules = f.settings.Policy.Access
+	}
+	current := readTeams(cmd, f.settings)
+	list := userList{Users: []policy.Profile{}}
+	for _, name := range slices.Sorted(maps.Keys(users)) {
+		user := users[name]
+		user.TeamSource = current
+		list.Users = append(list.Users, rules.ProfileOf(user))
+	}
+	return list
 }
 
 func printUsers(cmd *cobra.Command, names []string) {

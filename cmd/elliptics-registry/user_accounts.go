@@ -15,9 +15,10 @@ import (
 // mayHaveAccounts reports whether accounts are on, and the registry has already created its
 // storage. settings may be nil.
 func mayHaveAccounts(settings *config.Settings) bool {
-	if settings == nil || !settings.Policy.Access.HasAccounts() {
-		return false
-	}
+	return settings != nil && settings.Policy.Access.HasAccounts() && hasStorage(settings)
+}
+
+func hasStorage(settings *config.Settings) bool {
 	_, isMissing := errors.AsType[cli.UsageError](checkStore(settings.Storage))
 	return !isMissing
 }

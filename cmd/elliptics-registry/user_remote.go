@@ -18,8 +18,7 @@ The registry needs auth.accounts, and the login must be an administrator's passw
 
 func userInviteCommand() *cobra.Command {
 	flags := newCallFlags(dailyFamily)
-	var groups []string
-	var reset bool
+	var request apiclient.AccountRequest
 	cmd := &cobra.Command{
 		Use:   "invite URL NAME",
 		Short: "Create an account, and print the link with which its user chooses a password",
@@ -28,10 +27,17 @@ works once, for seven days. Send it privately, because anybody can use it.` + ac
 		Example: "  elliptics-registry user invite https://registry.example.com bob --group developers",
 		Args:    cobra.ExactArgs(1),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
+			if request.Role != "" && request.Team == "" {
+				return cli.Usagef("--role needs --team")
+			}
+			request.Name = args[0]
 			return callAndPrint(cmd, &flags, func(client *apiclient.Client) (apiclient.Invitation, error) {
-				return client.Commands().Invite(cmd.Context(), args[0], groups, reset)
+				return client.Commands().Invite(cmd.Context(), request)
 			}, func(w io.Writer, invitation apiclient.Invitation) error {
 				warnOfEach(cmd, invitation.Warnings)
+				for _, permission := range invitation.Permissions {
+					cmd.PrintErrln("allowed:", cli.Printable(permission.String()))
+				}
 				cmd.PrintErrf("send this link to %q; it works once, until %s\n", invitation.Name, invitation.Expires.Format(time.RFC3339))
 				_, err := fmt.Fprintln(w, invitation.URL)
 				return err
@@ -39,8 +45,10 @@ works once, for seven days. Send it privately, because anybody can use it.` + ac
 		}),
 	}
 	flags.add(cmd)
-	cmd.Flags().StringSliceVar(&groups, "group", nil, "a `group` from auth.accounts.groups; can be repeated")
-	cmd.Flags().BoolVar(&reset, "reset", false, "end the password and tokens of an existing account, which keeps its groups by default")
+	cmd.Flags().StringSliceVar(&request.Groups, "group", nil, "a `group` from auth.accounts.groups; can be repeated")
+	cmd.Flags().StringVar(&request.Team, "team", "", "`team` that the account joins")
+	cmd.Flags().StringVar(&request.Role, "role", "", "`role` in that team: reader, developer, or lead (default: reader)")
+	cmd.Flags().BoolVar(&request.Reset, "reset", false, "end the password and tokens of an existing account, which keeps its teams, and by default its groups")
 	return cmd
 }
 
@@ -93,7 +101,7 @@ func removeRemoteAccount(cmd *cobra.Command, c *connection, args []string) error
 	return err
 }
 
-func listRemoteUsers(cmd *cobra.Command, c *connection, _ []string) error {
+func listRemoteUsers(cmd *cobra.Command, c *connection) error {
 	directory, notices, err := c.Directory(cmd.Context())
 	if err != nil {
 		return err

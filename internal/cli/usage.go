@@ -202,7 +202,7 @@ func helpOn(cmd *cobra.Command, args []string) error {
 // the same.
 var otherCommands = map[string]string{
 	"backup":    `use "bucket sync" for the continuous backup, or "export" for a copy`,
-	"password":  `use "user passwd", or the Access page for an account`,
+	"password":  `use "user passwd", or the Password page for an account`,
 	"prune":     `use "garbage-collect"`,
 	"reload":    `send SIGHUP to the registry, as "systemctl reload elliptics-registry" does`,
 	"retention": `set policy.retention in the configuration, and preview it with "garbage-collect --dry-run"`,
