@@ -55,6 +55,7 @@ auth:
   existingSecret: "" # a Secret whose key htpasswd holds the users, with bcrypt hashes; default: "admin" with a random password
   admins: [admin] # who may delete images and manage the registry, such as "group:company:ops"; all other users can pull and push
   anonymousPull: false # true: pulls need no login
+  teams: false # true: turns on accounts and teams, and users other than admins have only what their teams give them
 
 tls:
   existingSecret: "" # a certificate for the registry itself (tls.crt, tls.key), unless a proxy in front has one

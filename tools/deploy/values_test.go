@@ -29,6 +29,7 @@ var changes = map[string]change{
 	"auth.anonymousPull":           {value: "true", effect: "pull:\n        - anonymous"},
 	"auth.enabled":                 {value: "false", effect: "-htpasswd:"},
 	"auth.existingSecret":          {value: "people", effect: "{name: people, items: [{key: htpasswd"},
+	"auth.teams":                   {value: "true", effect: "prefix: teams"},
 	"backup.enabled":               {value: "false", effect: "---snapshot"},
 	"backup.existingClaim":         {value: "mine", effect: "claimName: mine"},
 	"backup.keep":                  {value: "3", effect: `"--keep","3"`},

@@ -48,12 +48,12 @@ config gets rules only if the values ask for them, because it may have no user n
 {{- define "registry.hasRules" -}}
 {{- $v := .Values -}}
 {{- $own := ($v.config).auth | default dict -}}
-{{- $requested := or $v.auth.anonymousPull (include "registry.choseAdmins" .) -}}
+{{- $requested := or $v.auth.anonymousPull $v.auth.teams (include "registry.choseAdmins" .) -}}
 {{- if include "registry.users" . -}}true
 {{- else if or (not $v.auth.enabled) $v.configSecret $own.token (not (or $own.oidc (and $own.htpasswd $requested))) -}}
 {{- else if include "registry.hasAddress" . -}}true
 {{- else if and $requested (not (($v.config).policy).access) -}}
-{{- fail "auth.admins and auth.anonymousPull need url, such as https://registry.example.com; without it, every user could delete images" -}}
+{{- fail "auth.teams, auth.admins, and auth.anonymousPull need url, such as https://registry.example.com; without it, every user could delete images" -}}
 {{- end -}}
 {{- end -}}
 
@@ -71,7 +71,9 @@ config gets rules only if the values ask for them, because it may have no user n
 {{- $images = dict "push" . "delete" . -}}
 {{- end -}}
 {{- if not $rules -}}
+{{- if not $v.auth.teams -}}
 {{- $_ := set $images "push" (list "users") -}}
+{{- end -}}
 {{- if $v.auth.anonymousPull -}}
 {{- $_ := set $images "pull" (list "anonymous") -}}
 {{- end -}}

@@ -84,6 +84,12 @@ templates therefore read such sections as in ($v.bucket).url, which tolerates a 
 {{- $config = mustMergeOverwrite $config (deepCopy ($v.config | default dict)) -}}
 {{- if include "registry.hasRules" . -}}
 {{- $_ := set $config "policy" (set ($config.policy | default dict) "access" (include "registry.rules" . | fromYamlArray)) -}}
+{{- if $v.auth.teams -}}
+{{- $_ := set $config.policy "teams" ($config.policy.teams | default (dict "prefix" "teams")) -}}
+{{- if $config.auth.htpasswd -}}
+{{- $_ := set $config.auth "accounts" ($config.auth.accounts | default dict) -}}
+{{- end -}}
+{{- end -}}
 {{- end -}}
 {{- toYaml $config -}}
 {{- end -}}

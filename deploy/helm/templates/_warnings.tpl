@@ -112,7 +112,7 @@ WARNING: {{ . }} has no effect, because it is not a value of this chart. If it h
 
 {{- /* $ignored maps a reason to the values that it affects, each with whether it was changed. */ -}}
 {{- $ignored := dict -}}
-{{- $rules := dict "auth.admins" (include "registry.choseAdmins" .) "auth.anonymousPull" $v.auth.anonymousPull -}}
+{{- $rules := dict "auth.admins" (include "registry.choseAdmins" .) "auth.anonymousPull" $v.auth.anonymousPull "auth.teams" $v.auth.teams -}}
 {{- $bucket := dict -}}
 {{- range $key, $value := omit ($v.bucket | default dict) "url" "existingSecret" -}}
 {{- $_ := set $bucket (print "bucket." $key) $value -}}
