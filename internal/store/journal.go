@@ -232,17 +232,18 @@ func (j *Journal[S]) Refresh(ctx context.Context) error {
 // cached state. Only one goroutine at a time calls fetch for a given log.
 func (j *Journal[S]) fetch(ctx context.Context, want int) error {
 	begun := j.all.store.opt.Now().Round(0) // use the wall clock, because the monotonic clock stops during suspend
+	next := j
 	err := j.catchUp(ctx, want, begun)
 	for errors.Is(err, errReload) {
-		err = j.reload(ctx, want, begun)
+		next, err = j.reload(ctx, want, begun)
 	}
 	if err != nil {
 		return err
 	}
-	j.confirmDamage(ctx, want, begun)
-	j.mu.Lock()
-	j.damaged = j.looksDamaged
-	j.mu.Unlock()
+	if next.looksDamaged && !begun.Before(j.rereadAfter) {
+		next = next.confirmDamage(ctx, want, begun)
+	}
+	j.publish(next)
 	j.all.account(j)
 	j.compactLater()
 	return nil
@@ -251,19 +252,42 @@ func (j *Journal[S]) fetch(ctx context.Context, want int) error {
 // rereadRate limits the rereading of a log that stays damaged, in bytes per second.
 const rereadRate = 256 << 10
 
-// confirmDamage rereads a log that looks damaged, if necessary from all groups. The earlier read
-// may have overlapped a write, or the disk may have recovered since.
-func (j *Journal[S]) confirmDamage(ctx context.Context, want int, begun time.Time) {
-	if !j.looksDamaged || begun.Before(j.rereadAfter) {
+// confirmDamage returns the best available version of a log that looks damaged. The other replicas
+// may be intact, the earlier read may have overlapped a write, or the disk may have recovered since.
+func (j *Journal[S]) confirmDamage(ctx context.Context, want int, begun time.Time) *Journal[S] {
+	if want < len(j.copies) {
+		_ = j.catchUp(ctx, len(j.copies), begun) // After any error here, the log still looks damaged.
+	}
+	best := j
+	for _, groups := range slices.Compact([]int{want, len(j.copies)}) {
+		if !best.looksDamaged {
+			return best
+		}
+		reread, err := j.reload(ctx, groups, begun)
+		if err != nil {
+			return best
+		}
+		best = reread
+	}
+	if best.looksDamaged {
+		best.rereadAfter = begun.Add(time.Duration(best.length()/rereadRate) * time.Second)
+	}
+	return best
+}
+
+// publish shows the result of a fetch to readers, which must see neither a part of the log nor
+// unconfirmed damage. next may be j itself.
+func (j *Journal[S]) publish(next *Journal[S]) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.damaged = next.looksDamaged
+	if next == j {
 		return
 	}
-	for _, groups := range slices.Compact([]int{want, len(j.copies)}) {
-		// After an error, the log still counts as damaged.
-		if j.reload(ctx, groups, begun) != nil || !j.looksDamaged {
-			return
-		}
-	}
-	j.rereadAfter = begun.Add(time.Duration(j.length()/rereadRate) * time.Second)
+	j.state = next.state
+	copy(j.copies, next.copies)
+	j.read = next.read
+	j.rereadAfter = next.rereadAfter
 }
 
 // hasDamagedReplica reports whether any replica had invalid bytes when it was last read.
@@ -290,32 +314,24 @@ func (j *Journal[S]) catchUp(ctx context.Context, want int, begun time.Time) err
 	return err
 }
 
-// reload reads the log from the beginning. It replaces the cached state only at the end, so that no
-// reader sees a part of the log. It fails with errReload if the log is rewritten meanwhile.
-func (j *Journal[S]) reload(ctx context.Context, want int, begun time.Time) error {
+// reload reads the log from the beginning into a new Journal. It fails with errReload if the log is
+// rewritten meanwhile.
+func (j *Journal[S]) reload(ctx context.Context, want int, begun time.Time) (*Journal[S], error) {
 	next := j.all.uncached(j.key)
 	for limit := j.all.window; ; {
 		before := next.length()
 		tails, err := j.readTails(ctx, next.marks(begun), want, limit)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		next.apply(tails, begun)
 		if !slices.ContainsFunc(tails, func(t quorum.Answer[quorum.Tail]) bool { return t.Value.Partial }) {
-			break
+			return next, nil
 		}
 		if next.length() == before { // damage fills an entire window
 			limit = quorum.Unlimited
 		}
 	}
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.state = next.state
-	copy(j.copies, next.copies)
-	j.read = next.read
-	j.looksDamaged = next.looksDamaged
-	j.damaged = next.looksDamaged
-	return nil
 }
 
 // readTails reads the replicas from the known positions. It fails with errReload if any of them was

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -82,4 +83,52 @@ func TestTornReadIsNotDamage(t *testing.T) {
 	_, isDamaged, err := s.EachEntry(t.Context(), "l", func(format.ListEntry) {})
 	require.NoError(t, err)
 	require.False(t, isDamaged)
+}
+
+// observedStore calls a function before each read.
+type observedStore struct {
+	kv.Store
+	beforeRead func(group uint32, offset uint64)
+}
+
+func (s *observedStore) Read(ctx context.Context, group uint32, key string, offset, size uint64) (kv.Value, error) {
+	s.beforeRead(group, offset)
+	return s.Store.Read(ctx, group, key, offset, size)
+}
+
+// One replica has a gap, and another one is slow, so the first two answers are never enough.
+func TestOneDamagedReplicaDisturbsNoReader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		mem := kvtest.NewMem(1, 2, 3)
+		for _, g := range mem.Groups() {
+			log := (&format.ListEntry{Type: format.ListName, Timestamp: 1, Name: "l"}).Append(nil)
+			log = new(format.Add("a", 1)).Append(log)
+			if g == 1 {
+				log[len(log)-1] ^= 1
+			}
+			log = new(format.Add("b", 1)).Append(log)
+			require.NoError(t, mem.Write(t.Context(), g, "l", kv.Write{Data: [][]byte{log}}))
+		}
+		groups := &observedStore{Store: mem}
+		s := newTestStore(t, groups, Options{})
+		var sawDamage, readAll atomic.Bool
+		groups.beforeRead = func(group uint32, offset uint64) {
+			if s.snapshot(s.lists.Get("l")).Damaged() {
+				sawDamage.Store(true)
+			}
+			if offset == 0 {
+				readAll.Store(true)
+			}
+			if group == 3 {
+				time.Sleep(time.Second)
+			}
+		}
+		for range 2 {
+			readAll.Store(false)
+			require.Equal(t, []string{"a", "b"}, namesIn(t, s, "l"))
+			time.Sleep(time.Minute)
+		}
+		require.False(t, sawDamage.Load(), "a concurrent reader would have been refused")
+		require.False(t, readAll.Load(), "the second read needs only the new entries")
+	})
 }
