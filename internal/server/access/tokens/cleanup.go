@@ -85,8 +85,8 @@ func (s *Store) removeExpired(ctx context.Context) error {
 		case errors.Is(err, errUnreadable):
 			err = nil // Keep the token, because a newer version of the program may be able to read it.
 		case err != nil:
-		case t == nil: // The token's creation or revocation was interrupted.
-			err = s.records.Append(ctx, tokensList, format.Drop(e.Name, s.records.Now()))
+		case t == nil:
+			err = s.unlistMissing(ctx, e.Name)
 		case slices.ContainsFunc(reported, func(r Token) bool { return r.ID == e.Name }):
 		case t.pastRetention(now):
 			_, err = s.remove(ctx, e.Name)
@@ -111,4 +111,13 @@ func (s *Store) removeExpired(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// unlistMissing drops the list entry of a token whose creation or revocation was interrupted.
+func (s *Store) unlistMissing(ctx context.Context, id string) error {
+	rec, err := s.records.Read(ctx, tokenPrefix+id)
+	if err != nil || mayExist(rec) {
+		return err
+	}
+	return s.records.Append(ctx, tokensList, format.Drop(id, s.records.Now()))
 }

@@ -89,6 +89,9 @@ var errUnreadable = errors.New("a stored token cannot be used")
 // committed reports whether a record exists and is not a tombstone.
 func committed(rec *format.Record) bool { return rec != nil && rec.State == format.StateLive }
 
+// mayExist also accepts a damaged record, because the disk may recover.
+func mayExist(rec *format.Record) bool { return committed(rec) || rec.Unknown() }
+
 // known is a token that is known to exist, because it was read from the storage. Unlike Token, it
 // includes the hash of the secret.
 type known struct {

@@ -138,7 +138,7 @@ func (s *Store) recordRevocation(ctx context.Context, t *Token) error {
 		return nil
 	}
 	var value []byte
-	if !IsRobot(t.For.Name) {
+	if t.For.Name != "" && !IsRobot(t.For.Name) { // An unreadable token may be a robot's.
 		value = []byte(localRevocation)
 	}
 	return s.appendRevocation(ctx, t.ID, expires, value)

@@ -81,7 +81,7 @@ func parseSignOuts(user string, rec *format.Record) (o storedSignOuts, err error
 	if committed(rec) {
 		err = json.Unmarshal(rec.Inline, &o)
 	}
-	if err != nil || o.Version > version {
+	if err != nil || rec.Unknown() || o.Version > version {
 		return o, fmt.Errorf("%w: the record of the sign-outs of %s is damaged, or was written by a later version of this program", errUnreadable, user)
 	}
 	o.Version = version

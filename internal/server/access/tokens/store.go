@@ -354,7 +354,7 @@ func (s *Store) remove(ctx context.Context, id string) (removed *Token, err erro
 	name := tokenPrefix + id
 	err = s.records.Retry(ctx, "revoke", name, func(format.Timestamp) error {
 		rec, err := s.records.Read(ctx, name)
-		if err != nil || !committed(rec) {
+		if err != nil || !mayExist(rec) {
 			return err
 		}
 		ts := s.records.Now() // The tombstone wins, because this timestamp is later than that of rec.
