@@ -11,6 +11,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -127,7 +128,8 @@ func (s *Store) undelete(ctx context.Context, request Undelete) (Undeleted, erro
 	if u.removal, err = s.db.ReadRemoval(ctx, u.request.Repository); err != nil {
 		return Undeleted{}, err
 	}
-	if u.blocks, err = s.Blocks(ctx); err != nil {
+	// The restore period keeps running, and the mirror serves nothing while the blocks are damaged.
+	if u.blocks, err = s.Blocks(store.IgnoreGaps(ctx)); err != nil {
 		return Undeleted{}, err
 	}
 	if err := u.checkBlocked(u.request.Tag, "", false); err != nil {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // retentionPause is how long PauseRetention suspends the retention rules.
@@ -24,8 +25,12 @@ func (c *Collector) retainUnlessPaused(ctx context.Context, report func(Expired)
 		if err != nil {
 			return err
 		}
+		if pause.Unknown() { // The pause may have just begun.
+			_, err := PauseRetention(kv.UseReserve(ctx), c.images)
+			return err
+		}
 		if db.Visible(pause) && c.opt.Now().Sub(pause.Mtime.Time()) < retentionPause {
-			c.opt.Logger.Warn("retention is paused, because an earlier snapshot was restored, or a list of pulls was repaired", "until", pause.Mtime.Time().Add(retentionPause).Truncate(time.Second))
+			c.opt.Logger.Warn("retention is paused, because an earlier snapshot was restored, or damage was repaired", "until", pause.Mtime.Time().Add(retentionPause).Truncate(time.Second))
 			return nil
 		}
 	}

@@ -294,7 +294,7 @@ func (a *analysis) checkLinks(ctx context.Context, d digest.Digest, blobExists b
 		if err != nil {
 			return err
 		}
-		if !db.Visible(rec) {
+		if !db.Visible(rec) && !db.Revivable(rec) {
 			continue
 		}
 		a.report(check.Finding{Problem: "unrecorded use", Path: repository, Detail: "it is missing among the users of " + string(d) + ", which garbage collection could remove"}, func() error {

@@ -276,6 +276,9 @@ func (a *analysis) gather(ctx context.Context, name string, rec *format.Record) 
 			return err
 		}
 	}
+	if kind == "member" && db.Revivable(rec) { // A condemned link may be in use, and keeps its blob.
+		a.facts.add(listKeyOf(keyLinks, "", d), string(factListed)+repository)
+	}
 	if a.laterPass && !db.Visible(rec) {
 		return nil
 	}
@@ -359,6 +362,11 @@ func (a *analysis) gatherManifest(ctx context.Context, repository string, d dige
 }
 
 func (a *analysis) reportUnreadable(ctx context.Context, repository string, d digest.Digest) {
+	if !a.AcceptLoss { // Its references are unknown, so no rebuilt list would have them.
+		a.mu.Lock()
+		a.sawUnreadable = true
+		a.mu.Unlock()
+	}
 	a.report(check.Finding{Problem: check.UnreadableManifest, Path: repository + "@" + string(d), Detail: "no group has all of it", Remedy: a.remedy(ctx, repository, remedyPushAgain)}, nil)
 }
 

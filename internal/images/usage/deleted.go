@@ -45,7 +45,7 @@ const maxConcurrentManifests = 4
 // restored together with a deleted image. It reads the record of every manifest that was pushed or
 // deleted recently.
 func (c *Reporter) Deleted(ctx context.Context, limit int) ([]DeletedImage, error) {
-	blocks, err := c.images.Blocks(ctx)
+	blocks, err := c.images.Blocks(store.IgnoreGaps(ctx)) // An undelete does the same.
 	if err != nil {
 		return nil, err
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
 // BlockRequest names a repository, a tag, or a digest to block.
@@ -81,12 +82,12 @@ func BlockImage(ctx context.Context, store *images.Store, request BlockRequest) 
 
 // digestToBlock returns the digest that the block of a tag includes, or "" if none is known. An
 // earlier block has removed the tag, so a repeated block takes the digest from that block.
-func digestToBlock(ctx context.Context, store *images.Store, image images.ImageRef) (digest.Digest, error) {
-	t, err := store.Tag(ctx, image.Repository, image.Tag)
+func digestToBlock(ctx context.Context, registry *images.Store, image images.ImageRef) (digest.Digest, error) {
+	t, err := registry.Tag(ctx, image.Repository, image.Tag)
 	if !errors.Is(err, images.ErrTagUnknown) {
 		return t.Digest, err
 	}
-	blocks, err := store.Blocks(ctx)
+	blocks, err := registry.Blocks(store.IgnoreGaps(ctx)) // Damage must not prevent a new block.
 	for _, b := range blocks {
 		if b.Image == image.String() {
 			return b.Digest, nil

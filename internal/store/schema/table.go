@@ -62,9 +62,9 @@ var table = []*List{
 
 	// The inputs of retention rules.
 	{
-		Prefix: "running:", Tolerated: true, Repair: Salvage,
+		Prefix: "running:", Tolerated: true, Repair: Salvage, PausesRetention: true,
 		Effect: "every image counts as running",
-		Loss:   "a running image whose entry is lost is unprotected until it is reported again",
+		Loss:   "a running image whose entry is lost must be reported again within a day",
 	},
 	{
 		Prefix: "pulled:", Scope: Repository, Tolerated: true, Repair: Salvage, PausesRetention: true,
