@@ -17,7 +17,11 @@ import (
 // savedVersion differs from the versions of tokens and accounts, among which a backup stores teams.
 const savedVersion = 4
 
-// saved is a team in a backup.
+// partSize is the number of entries in each part of a saved team. With their ancestors, they must
+// fit into a line of an export. A whole team may not, as concurrent changes can pass maxMembers.
+const partSize = 500
+
+// saved is a team in a backup, or a part of a large one. Parts can be restored in any order.
 type saved struct {
 	Version int     `json:"version"`
 	Entries []entry `json:"entries"` // parents precede their children
@@ -25,13 +29,28 @@ type saved struct {
 
 func (s *Snapshot) encode() (lines [][]byte, err error) {
 	for _, t := range s.All() {
-		line, err := json.Marshal(saved{savedVersion, t.entries})
-		if err != nil {
-			return nil, err
+		for part := range slices.Chunk(t.entries, partSize) {
+			line, err := json.Marshal(saved{savedVersion, t.withAncestors(part)})
+			if err != nil {
+				return nil, err
+			}
+			lines = append(lines, line)
 		}
-		lines = append(lines, line)
 	}
 	return lines, nil
+}
+
+func (t *Team) withAncestors(part []entry) []entry {
+	isNeeded := make(map[string]bool)
+	for _, e := range part {
+		isNeeded[e.ID] = true
+	}
+	for _, e := range slices.Backward(t.entries) {
+		if isNeeded[e.ID] {
+			isNeeded[e.Parent] = true
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(t.entries), func(e entry) bool { return !isNeeded[e.ID] })
 }
 
 // Save passes each team to f in JSON, for a backup. f must not change its argument.

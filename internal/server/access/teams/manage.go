@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// maxMembers limits the members and robots of a team, which must fit into a line of an export.
+	// maxMembers limits the members and robots of a team.
 	maxMembers = 500
 	// maxName limits the name of a member, in bytes.
 	maxName = 200

@@ -3,6 +3,7 @@ package teams
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -180,4 +181,21 @@ func BenchmarkTeams(b *testing.B) {
 			}
 		})
 	}
+}
+
+func TestOversizedTeamFitsIntoAnExport(t *testing.T) {
+	const maxLine = 1 << 20 // as in package statefile
+	source := newMachine(t, kvtest.NewMem(1, 2, 3), 0)
+	empty := source.create("shop")
+	for i := range 2 * maxMembers { // Concurrent requests all see the empty team.
+		source.set(empty, fmt.Sprint("company:", strings.Repeat("&", 55), i), policy.Lead)
+	}
+	lines, err := source.current().saved()
+	require.NoError(t, err)
+	target := newMachine(t, kvtest.NewMem(1, 2, 3), 0)
+	for _, line := range slices.Backward(lines) {
+		require.Less(t, len(line), maxLine)
+		require.NoError(t, target.restore(line))
+	}
+	require.Equal(t, source.shop().Members, target.shop().Members)
 }
