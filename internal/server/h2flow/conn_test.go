@@ -34,6 +34,8 @@ type script struct {
 	out bytes.Buffer
 }
 
+func (*script) SetReadDeadline(time.Time) error { return nil }
+
 func (s *script) Read(p []byte) (int, error)  { return s.in.Read(p) }
 func (s *script) Write(p []byte) (int, error) { return s.out.Write(p) }
 func (s *script) Close() error                { return nil }

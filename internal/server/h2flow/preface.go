@@ -5,6 +5,7 @@ import (
 	"net"
 	"strings"
 	"sync/atomic"
+	"time"
 )
 
 // clientPreface begins every HTTP/2 connection (RFC 9113, section 3.4).
@@ -41,7 +42,11 @@ func (c *prefaceConn) Read(p []byte) (int, error) {
 		return n, err
 	}
 	c.expected = rest
-	c.isHTTP2.Store(rest == "")
+	if rest == "" {
+		c.isHTTP2.Store(true)
+		// Some releases of Go 1.26 keep the deadline of the preface (go.dev/issue/80876).
+		_ = c.SetReadDeadline(time.Time{})
+	}
 	return n, err
 }
 

@@ -17,6 +17,7 @@ import (
 	"crypto/tls"
 	"net"
 	"net/http"
+	"time"
 
 	"golang.org/x/sync/semaphore"
 
@@ -42,6 +43,10 @@ const (
 
 	// protocolTLS is the name of HTTP/2 in a TLS handshake.
 	protocolTLS = "h2"
+
+	// prefaceTimeout limits the wait for the client preface where net/http sets no limit, as in
+	// early releases of Go 1.26 (go.dev/issue/80205).
+	prefaceTimeout = 10 * time.Second
 )
 
 // Serve is like server.Serve, but gives HTTP/2 connections large windows with bounded memory.
@@ -102,7 +107,8 @@ func innerServer(outer *http.Server, requests http.Handler, frameSize int) *http
 
 // serveConn serves one connection until it is closed. When shutdown ends, the server closes the
 // connection gracefully.
-func serveConn(shutdown context.Context, server *http.Server, c net.Conn) {
+func serveConn(shutdown context.Context, server *http.Server, c *prefaceConn) {
+	_ = c.SetReadDeadline(time.Now().Add(prefaceTimeout))
 	open, markClosed := context.WithCancel(context.Background())
 	defer markClosed()
 	server.ConnState = func(_ net.Conn, state http.ConnState) {
