@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
-	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/restore"
 	backup "github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -63,8 +62,8 @@ func AddSavedImages(ctx context.Context, s *backend.Storage, opt Options, report
 	return err
 }
 
-// searchBackup compares the registry with its newest snapshot, and with its last undamaged one.
-// Unless this is a dry run, it restores the lost records whose versions are known to be current.
+// searchBackup compares the registry with its backup. Unless this is a dry run, it restores the
+// lost records whose versions are known to be current.
 func (l *lostImages) searchBackup(ctx context.Context, opt Options) (restored []check.Finding, _ error) {
 	state, err := backup.Load(ctx, l.store)
 	if err != nil || state.Value.URL == "" || opt.Bucket == nil {
@@ -75,16 +74,13 @@ func (l *lostImages) searchBackup(ctx context.Context, opt Options) (restored []
 	if err != nil {
 		return nil, err
 	}
-	for _, name := range slices.Compact([]layout.Name{state.Value.Synced.Snapshot, state.Value.Complete}) {
-		if name.IsZero() {
-			continue
-		}
-		source, err := restore.Open(ctx, b.Layout(), restore.SourceOptions{Choice: restore.Choice{Snapshot: name.String()}})
+	for _, choice := range snapshotsToSearch(state.Value) {
+		source, err := restore.Open(ctx, b.Layout(), restore.SourceOptions{Choice: choice})
 		if err != nil {
 			return restored, err
 		}
 		err = source.EachSaved(func(saved restore.Saved) error {
-			isCurrent, err := l.compare(ctx, saved, source.Time)
+			isCurrent, err := l.compare(ctx, saved, source.At)
 			if err != nil || !isCurrent || opt.DryRun {
 				return err
 			}
@@ -102,6 +98,17 @@ func (l *lostImages) searchBackup(ctx context.Context, opt Options) (restored []
 		}
 	}
 	return restored, nil
+}
+
+// snapshotsToSearch selects the newest snapshot, and the last one without problems.
+func snapshotsToSearch(s backup.State) (choices []restore.Choice) {
+	if !s.Synced.Snapshot.IsZero() {
+		choices = append(choices, restore.Choice{Snapshot: s.Synced.Snapshot.Branch})
+	}
+	if !s.Complete.IsZero() && s.Complete != s.Synced.Snapshot {
+		choices = append(choices, restore.Choice{Snapshot: s.Complete.String()})
+	}
+	return choices
 }
 
 // compare notes what a snapshot tells about an image, and reports whether the saved record may

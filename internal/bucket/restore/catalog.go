@@ -85,6 +85,7 @@ func (s *Source) read(ctx context.Context, name layout.Name) error {
 		return err
 	}
 	s.Snapshot, s.Time = name, snapshot.Time
+	s.At = slices.MaxFunc([]time.Time{snapshot.Time, snapshot.Opened}, time.Time.Compare)
 	if snapshot.Problems > 0 {
 		s.Skipped = append(s.Skipped, images.Problem{
 			Reason: fmt.Sprintf("the registry had %d damaged items when it wrote this snapshot; import them from an earlier one", snapshot.Problems),

@@ -31,6 +31,9 @@ import (
 type Source struct {
 	Snapshot layout.Name
 	Time     time.Time // when the snapshot was taken
+	// At is the Choice.At that selects the snapshot. It is later than Time for the first snapshot
+	// of a branch, which is taken before the branch is opened.
+	At time.Time
 	// Skipped lists what is missing from the Source: images that were left out, tags that fell back
 	// to an earlier image, and snapshots or parts that could not be read.
 	Skipped []images.Problem
