@@ -104,3 +104,15 @@ func TestRepairRestoresOnlyCurrentRecords(t *testing.T) {
 	require.Error(t, s.pull(1))
 	require.Error(t, s.pull(2))
 }
+
+func TestRunbookDeletesADamagedImage(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	m := startSite(t, "embedded", "")[0]
+	image := pushTestImage(t, []*testMember{m})
+	flipLast(t, m.data, "layerlayer")
+	require.Contains(t, m.run(cli.StatusProblems, "repair").out, "rm --free")
+	m.run(0, "rm", "--free", "app@"+string(image))
+	m.run(0, "repair", "--accept-loss")
+	m.status().AwaitHealthy(t)
+}

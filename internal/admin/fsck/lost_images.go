@@ -41,8 +41,12 @@ func findLostImages(ctx context.Context, s *backend.Storage, opt Options) (*lost
 	if err != nil {
 		return nil, err
 	}
+	lostAt, err := s.Store().PendingLoss(ctx)
+	if err != nil {
+		return nil, err
+	}
 	l := &lostImages{store: store, checker: integrity.New(store), savedAt: make(map[images.ImageRef]time.Time)}
-	l.Survey, err = l.checker.Survey(ctx, time.Time{})
+	l.Survey, err = l.checker.Survey(ctx, lostAt)
 	return l, err
 }
 

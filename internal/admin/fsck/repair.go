@@ -19,7 +19,7 @@ const (
 
 	remedyDryRun     = "run repair without --dry-run"
 	remedyAcceptLoss = "bring back the images that you need, and then run repair --accept-loss"
-	remedyPushAgain  = "push or delete the images that need it"
+	remedyPushAgain  = "push the images that need it again, or delete them with rm --free"
 )
 
 // maxRounds limits the rounds of a repair. One repair can enable another: for example, a restored
@@ -216,7 +216,7 @@ func (r *repair) remedy(f check.Finding) string {
 		return "run repair again when the bucket is available"
 	case f.Problem == check.DamagedList || f.Problem.IsUnreadableValue():
 		return remedyAcceptLoss
-	case f.Problem == check.UnreadableBlob || f.Problem == check.WrongDigest:
+	case f.Problem == check.LostContent || f.Problem == check.UnreadableBlob || f.Problem == check.WrongDigest:
 		return remedyPushAgain
 	}
 	return f.Remedy

@@ -2,6 +2,7 @@ package integrity
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -43,7 +44,32 @@ func (checker *Checker) Survey(ctx context.Context, lostAt time.Time) (*Survey, 
 			return nil, err
 		}
 	}
-	return result, nil
+	return result, checker.addUnlistedTags(ctx, result)
+}
+
+// addUnlistedTags adds the unreadable tags that clients have asked for. A tag and its list entry
+// are written together, so one bad sector often destroys both.
+func (checker *Checker) addUnlistedTags(ctx context.Context, result *Survey) error {
+	damaged, err := checker.records.Damaged(ctx)
+	if err != nil {
+		return err
+	}
+	for _, d := range damaged {
+		name, isTag := strings.CutPrefix(d.Name, "tag:")
+		if !isTag {
+			continue
+		}
+		repository, tag, _ := strings.Cut(name, ":")
+		image := images.ImageRef{Repository: repository, Tag: tag}
+		comparison, err := checker.Compare(ctx, image, 0)
+		if err != nil {
+			return err
+		}
+		if comparison == LostUnconfirmed {
+			result.Lost[image] = true
+		}
+	}
+	return nil
 }
 
 type repositorySurvey struct {

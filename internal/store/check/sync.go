@@ -24,10 +24,13 @@ const remedyScrub = "scrub without --dry-run restores it"
 // replica as damaged only if another replica can replace it. Otherwise Sync returns the server's
 // error, because the replica may become readable again.
 //
-// Sync skips ballots, because a ballot is the Paxos acceptor state of one group and must not be
-// copied to another group.
+// A ballot is the Paxos acceptor state of one group, and must not be copied to another group. Sync
+// only reports it if no group can read it.
 func (c *Checker) Sync(ctx context.Context, s *Copies) ([]Finding, error) {
 	if s.Kind() == format.RecordBallot {
+		if _, err := c.name(ctx, s); errors.Is(err, format.ErrDamaged) {
+			return []Finding{c.unreadable(ctx, s)}, nil
+		}
 		return nil, nil
 	}
 	n, err := c.name(ctx, s)
