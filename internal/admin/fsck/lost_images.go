@@ -14,6 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/integrity"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
@@ -33,7 +34,13 @@ type lostImages struct {
 	store   *images.Store
 	checker *integrity.Checker
 	url     string // the bucket's URL
-	savedAt map[images.ImageRef]time.Time
+	copies  map[images.ImageRef]savedCopy
+}
+
+// savedCopy is the newest version of a tag or a manifest in the backup.
+type savedCopy struct {
+	version format.Timestamp
+	at      time.Time // selects the snapshot
 }
 
 func findLostImages(ctx context.Context, s *backend.Storage, opt Options) (*lostImages, error) {
@@ -45,7 +52,7 @@ func findLostImages(ctx context.Context, s *backend.Storage, opt Options) (*lost
 	if err != nil {
 		return nil, err
 	}
-	l := &lostImages{store: store, checker: integrity.New(store), savedAt: make(map[images.ImageRef]time.Time)}
+	l := &lostImages{store: store, checker: integrity.New(store), copies: make(map[images.ImageRef]savedCopy)}
 	l.Survey, err = l.checker.Survey(ctx, lostAt)
 	return l, err
 }
@@ -117,7 +124,7 @@ func snapshotsToSearch(s backup.State) (choices []restore.Choice) {
 
 // compare notes what a snapshot tells about an image, and reports whether the saved record may
 // replace the registry's.
-func (l *lostImages) compare(ctx context.Context, saved restore.Saved, taken time.Time) (bool, error) {
+func (l *lostImages) compare(ctx context.Context, saved restore.Saved, at time.Time) (bool, error) {
 	comparison, err := l.checker.Compare(ctx, saved.Image, saved.Version)
 	if err != nil || comparison == integrity.Superseded {
 		return false, err
@@ -125,10 +132,10 @@ func (l *lostImages) compare(ctx context.Context, saved restore.Saved, taken tim
 	if comparison != integrity.Present {
 		l.Lost[saved.Image] = true
 	}
-	if taken.After(l.savedAt[saved.Image]) {
-		l.savedAt[saved.Image] = taken
+	if saved.Version >= l.copies[saved.Image].version {
+		l.copies[saved.Image] = savedCopy{saved.Version, at}
 	}
-	return comparison == integrity.LostCurrent, nil
+	return comparison == integrity.LostCurrent || comparison == integrity.Reverted, nil
 }
 
 // sorted returns the lost and the incomplete images.
@@ -136,7 +143,7 @@ func (l *lostImages) sorted() (list []Image) {
 	all := maps.Clone(l.Lost)
 	maps.Copy(all, l.Incomplete)
 	for ref := range all {
-		image := Image{Name: ref.String(), Repository: ref.Repository, SavedAt: l.savedAt[ref].UTC()}
+		image := Image{Name: ref.String(), Repository: ref.Repository, SavedAt: l.copies[ref].at.UTC()}
 		if !image.SavedAt.IsZero() {
 			image.Bucket = l.url
 		}

@@ -203,6 +203,9 @@ const (
 	LostCurrent
 	// LostUnconfirmed means that its record is lost, and may have been a tombstone.
 	LostUnconfirmed
+	// Reverted means that a loss has moved a tag back to an earlier image. The tag exists, so
+	// restoring it cannot undo a deletion.
+	Reverted
 )
 
 // Compare takes a tag or a manifest, and the timestamp of its record in a backup.
@@ -228,6 +231,10 @@ func (checker *Checker) Compare(ctx context.Context, image images.ImageRef, vers
 		return LostCurrent, nil
 	case e.Timestamp > version:
 		return Superseded, nil
+	case image.Tag != "" && db.Visible(rec):
+		if lostAt, err := checker.records.PendingLoss(ctx); err != nil || version.Time().Before(lostAt) {
+			return Reverted, err
+		}
 	}
 	return LostUnconfirmed, nil
 }
