@@ -1,0 +1,257 @@
+// Package damage tests what one bad sector costs a single server. A trial damages one sector of a
+// small store, keeps using the registry, and then follows the runbook. The sweep is the set of all
+// trials.
+package damage
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"os"
+	"path/filepath"
+	"runtime/debug"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/envtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
+)
+
+var (
+	sample = flag.Int("sweep.trials", 10, "the number of trials with a bucket, and without one; 0 runs all of them")
+	seed   = flag.Uint64("sweep.seed", 1, "selects the trials, and the flipped bits")
+)
+
+func TestMain(m *testing.M) {
+	fsync.SkipInTests()
+	engine.LimitReserveInTests()
+	envtest.Clear()
+	_ = os.Unsetenv("SSL_CERT_FILE") // Every new S3 client would parse this file again.
+	timescale.Epoch = time.Now().Add(-age - time.Hour)
+	vfs.Default = faultyFS{vfs.Default}
+	debug.SetGCPercent(400)
+	_ = flag.Set("test.parallel", "6") // The trials wait for the backup.
+	m.Run()
+}
+
+type trial struct {
+	name       string
+	sector     sector
+	fault      fault
+	losesIndex bool
+}
+
+func trialsOf(sectors []sector) (trials []trial) {
+	for i, s := range sectors {
+		for _, f := range []fault{unreadable, zeroed, flipped} {
+			trials = append(trials, trial{fmt.Sprintf("%s-%d", f, i), s, f, false})
+			if !s.isInIndex() {
+				trials = append(trials, trial{fmt.Sprintf("%s-%d-rebuild", f, i), s, f, true})
+			}
+		}
+	}
+	if *sample == 0 {
+		return trials
+	}
+	rand.New(rand.NewPCG(*seed, 0)).Shuffle(len(trials), func(i, j int) { trials[i], trials[j] = trials[j], trials[i] })
+	return trials[:min(*sample, len(trials))]
+}
+
+func TestSweep(t *testing.T) {
+	longtest.Skip(t)
+	t.Run("disk", func(t *testing.T) { sweep(t, newOriginal(t, false)) })
+	t.Run("bucket", func(t *testing.T) { sweep(t, newOriginal(t, true)) })
+}
+
+func sweep(t *testing.T, o *original) {
+	sectors := sectorsOf(t, o.dir)
+	trials := trialsOf(sectors)
+	costs := make([]int, len(trials))
+	t.Cleanup(func() {
+		t.Logf("%d trials on %d sectors; at most %d of %d images had to be pushed again", len(trials), len(sectors), slices.Max(costs), len(kept))
+	})
+	for i, tr := range trials {
+		t.Run(tr.name, func(t *testing.T) {
+			t.Parallel()
+			r := &run{trial: tr, site: o.clone(t), revokedToken: o.revokedToken, wanted: slices.Clone(kept)}
+			r.startDamaged()
+			r.keepUsing()
+			costs[i] = r.followRunbook()
+			r.requireHealthy()
+		})
+	}
+}
+
+// run is a trial in progress.
+type run struct {
+	trial
+	*site
+	revokedToken string
+	isRepaired   bool
+	wanted       []image
+	broken       []string // the wanted images that could not be pulled at the last check
+}
+
+func (r *run) startDamaged() {
+	r.sector.damage(r.t, r.dir, r.fault)
+	if r.losesIndex {
+		require.NoError(r.t, os.RemoveAll(filepath.Join(r.dir, "group-1", "index")))
+	}
+	err := r.start()
+	if err != nil && r.losesIndex {
+		require.ErrorContains(r.t, err, "--accept-loss")
+		r.settings.Storage.AcceptLoss = true
+		err = r.start()
+	}
+	if err != nil && r.sector.isInIndex() {
+		err = r.start() // The start that meets the damage fails, and the next one rebuilds the index.
+	}
+	require.NoError(r.t, err, "the registry does not start")
+	if r.sector.isInIndex() {
+		r.await("the index is not rebuilt", func() bool { return r.readsWholeIndex() && len(r.pullAll()) == 0 })
+	}
+	r.broken = r.pullAll()
+	r.t.Log("broken images:", r.broken)
+	if len(r.broken) > 0 {
+		r.await("the status hides the damage", func() bool { return len(r.problems()) > 0 || len(r.pullAll()) == 0 })
+	}
+}
+
+func (r *run) readsWholeIndex() bool {
+	_, err := check.NewChecker(r.registry.Storage().Store(), check.Options{}).Count(r.t.Context(), nil)
+	return err == nil
+}
+
+func (r *run) await(failure string, condition func() bool) {
+	for deadline := time.Now().Add(30 * time.Second); !condition(); time.Sleep(time.Second) {
+		require.True(r.t, time.Now().Before(deadline), failure)
+	}
+}
+
+func (r *run) pullAll() (broken []string) {
+	for _, i := range r.wanted {
+		if r.ci.TryPull(i.repository, i.reference(), i.Manifest) != nil {
+			broken = append(broken, i.String())
+		}
+	}
+	return broken
+}
+
+// keepUsing pushes, collects garbage, and backs up.
+func (r *run) keepUsing() {
+	r.requireContained()
+	// The new image shares no layer, because its push would heal that layer.
+	fresh := image{"fresh", "1", registrytest.Image("fresh")}
+	require.NoError(r.t, r.ci.TryPush(fresh.repository, fresh.Manifest, fresh.tag), "an unrelated push fails")
+	r.wanted = append(r.wanted, fresh)
+	if err := r.collect(); err != nil {
+		require.ErrorIs(r.t, err, store.ErrSkipped, "garbage collection has stopped")
+	}
+	r.sync()
+	r.requireContained()
+	if !r.losesIndex {
+		status := r.ci.Status(http.MethodGet, "/v2/"+strings.Replace(blocked, ":", "/manifests/", 1))
+		require.Contains(r.t, []int{http.StatusForbidden, http.StatusServiceUnavailable}, status, "the block is lifted")
+	}
+}
+
+// requireContained checks that the damage has not spread, and has granted nothing.
+func (r *run) requireContained() {
+	broken := r.pullAll()
+	for _, name := range broken {
+		require.Contains(r.t, r.broken, name, "the damage has spread")
+	}
+	r.broken = broken
+	if r.losesIndex {
+		return // Without the index, nothing tells which records have lost their last change.
+	}
+	for _, i := range r.wanted {
+		listing := r.ci.Do(http.MethodGet, "/v2/"+i.repository+"/tags/list", nil)
+		// A repair drops the names of the lost tags.
+		isListable := i.tag != "" && (!r.isRepaired || !slices.Contains(broken, i.String()))
+		if isListable && listing.StatusCode != http.StatusServiceUnavailable {
+			require.Contains(r.t, listing.Text(), `"`+i.tag+`"`, "a listing has a gap")
+		}
+	}
+	for _, i := range []image{deleted, purged} {
+		require.NotEqual(r.t, http.StatusOK, r.ci.Status(http.MethodGet, "/v2/"+i.repository+"/manifests/"+string(i.Digest)), "%s is back", i)
+	}
+	require.NotEqual(r.t, http.StatusOK, r.ci.As("robot", r.revokedToken).Status(http.MethodGet, "/v2/"), "the token is back")
+	require.NotContains(r.t, r.ci.Do(http.MethodGet, "/ui/exceptions", nil).Text(), "CVE-2026-1000", "the exception is back")
+	if people, err := accounts.New(r.registry.Storage().Store()).Read(r.t.Context()); err == nil {
+		require.Nil(r.t, people.Find("leaver"), "the account is back")
+	}
+}
+
+// followRunbook returns the number of images that had to be pushed again.
+func (r *run) followRunbook() (cost int) {
+	report := r.repair(fsck.Options{})
+	r.isRepaired = true
+	r.requireContained()
+	if r.objects != nil || !report.MayLackImages {
+		for _, name := range r.broken {
+			require.True(r.t, slices.ContainsFunc(report.Images, func(i fsck.Image) bool { return i.Name == name }), "the report omits %s", name)
+		}
+	}
+	if r.objects == nil {
+		cost = len(r.broken)
+	}
+	if err := r.bringBack(report); err != nil {
+		require.Contains(r.t, report.Problems, check.Problem("unreadable ballot"), "only an immutable tag may have to wait: %v", err)
+	}
+	if report.Left > 0 {
+		accepted := r.repair(fsck.Options{AcceptLoss: true})
+		if len(r.broken) == 0 {
+			require.Zero(r.t, accepted.Left, "damage is left")
+		}
+	}
+	require.NoError(r.t, r.bringBack(report))
+	return cost
+}
+
+// bringBack runs the advised imports if there is a bucket, and otherwise pushes the broken images.
+func (r *run) bringBack(report *fsck.Report) (err error) {
+	if len(r.broken) == 0 {
+		return nil
+	}
+	for _, i := range report.Images {
+		if !i.SavedAt.IsZero() {
+			err = errors.Join(err, r.importAt(i.SavedAt, i.Repository))
+		}
+	}
+	for _, i := range r.wanted {
+		if r.objects == nil && slices.Contains(r.broken, i.String()) {
+			err = errors.Join(err, r.ci.TryPush(i.repository, i.Manifest, i.tags()...))
+		}
+	}
+	r.requireContained()
+	if len(r.broken) > 0 {
+		return errors.Join(err, fmt.Errorf("%v cannot be brought back", r.broken))
+	}
+	return err
+}
+
+func (r *run) requireHealthy() {
+	require.Empty(r.t, r.repair(fsck.Options{}).Problems, "a second repair finds more")
+	require.NoError(r.t, r.collect(), "garbage collection has not resumed")
+	r.requireContained()
+	if len(r.problems()) > 0 {
+		r.sync()
+	}
+	require.Empty(r.t, r.problems(), "the status still has problems")
+}
