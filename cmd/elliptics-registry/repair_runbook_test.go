@@ -111,8 +111,9 @@ func TestRunbookDeletesADamagedImage(t *testing.T) {
 	m := startSite(t, "embedded", "")[0]
 	image := pushTestImage(t, []*testMember{m})
 	flipLast(t, m.data, "layerlayer")
-	require.Contains(t, m.run(cli.StatusProblems, "repair").out, "rm --free")
-	m.run(0, "rm", "--free", "app@"+string(image))
+	require.Contains(t, m.run(cli.StatusProblems, "repair").out, "garbage-collect --now")
+	m.run(0, "rm", "app@"+string(image))
+	m.run(0, "garbage-collect", "--now")
 	m.run(0, "repair", "--accept-loss")
 	m.status().AwaitHealthy(t)
 }

@@ -19,7 +19,7 @@ const (
 
 	remedyDryRun     = "run repair without --dry-run"
 	remedyAcceptLoss = "bring back the images that you need, and then run repair --accept-loss"
-	remedyPushAgain  = "push the images that need it again, or delete them with rm --free"
+	remedyPushAgain  = "push the images that need it again, or delete them and run garbage-collect --now"
 )
 
 // maxRounds limits the rounds of a repair. One repair can enable another: for example, a restored
