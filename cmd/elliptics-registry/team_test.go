@@ -140,6 +140,7 @@ func TestTeamCommands(t *testing.T) {
 		s.accept(http.StatusOK, registrytest.Decode[apiclient.Invitation](t, s.manage(http.StatusCreated, "invite", body)).URL)
 		return rightsIn("shop", s.login("Dev", firstPassword))
 	}
+	s.manage(http.StatusBadRequest, "invite", `{"name": "Dev", "reset": true, "team": "shop"}`)
 	require.Equal(t, asDeveloper, reinvite(`{"name": "Dev", "reset": true}`))
 	for _, command := range []string{"check-access URL Dev teams/shop/app", "user list URL --json"} {
 		local := s.run(0, strings.Replace(command, " URL", "", 1))

@@ -48,7 +48,7 @@ func leftoverMemberships(current *teams.Snapshot, name string) (warnings []strin
 // finishRemoval ends the memberships of a removed user, and describes the tokens of robots that the
 // user has created. A failing storage is only a warning, because the user can no longer log in.
 func finishRemoval(cmd *cobra.Command, settings *config.Settings, name string) (warnings []string) {
-	if !mayHaveAccounts(settings) && !mayHaveTeams(settings) {
+	if settings == nil || settings.Policy.Access == nil || !hasStorage(settings) {
 		return nil
 	}
 	err := withStorage(cmd, settings, func(s *backend.Storage) error {

@@ -36,11 +36,13 @@ func OwnRoute(path string) string {
 // IsProbe reports whether a route is a health check.
 func IsProbe(route string) bool { return route == "livez" || route == "readyz" || route == "startupz" }
 
-// withoutCode removes the secret code from the path of an invitation whose # has been escaped.
+// withoutCode removes the secret code from the path of an invitation whose # has been escaped
+// or mistyped.
 func withoutCode(path string) string {
 	const invitation = "/ui/invitation"
-	before, rest, _ := strings.Cut(path, invitation)
-	if strings.ContainsAny(rest, "#%") {
+	before, _, found := strings.Cut(path, invitation)
+	isRepository := strings.Contains(before+"/", "/v2/") || strings.Contains(before, "/ui/")
+	if found && !isRepository {
 		return before + invitation
 	}
 	return path

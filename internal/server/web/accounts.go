@@ -210,11 +210,15 @@ func (h *Handler) invitedTo(r *route.Request, name string) (*teams.Team, policy.
 	if r.PostForm.Get("team") == "" {
 		return nil, "", nil
 	}
-	role := cmp.Or(policy.Role(r.PostForm.Get("role")), policy.Reader)
 	team, _, err := h.checkTeamChange(r, access.ActionTeamAdd)
 	if err != nil {
 		return nil, "", err
 	}
+	role := policy.Role(r.PostForm.Get("role"))
+	if role == "" && r.IsSet("reset") {
+		return nil, "", route.NewProblem(http.StatusBadRequest, "A reset keeps the user's roles. Omit the team, or name the new role.")
+	}
+	role = cmp.Or(role, policy.Reader)
 	return team, role, explainTeamError(teams.CheckMember(team.Name, name, role))
 }
 
