@@ -17,6 +17,7 @@ import (
 const (
 	problemIncomplete check.Problem = "incomplete image"
 
+	remedyNoBucket   = `if the bucket is gone, run "scrub --accept-loss" and "fsck --repair" without it`
 	remedyDryRun     = "run repair without --dry-run"
 	remedyAcceptLoss = "bring back the images that you need, and then run repair --accept-loss"
 	remedyPushAgain  = "push the images that need it again, or delete them and run garbage-collect --now"
@@ -75,7 +76,7 @@ func (r *repair) run(ctx context.Context) error {
 		return err
 	}
 	if r.bucketErr != nil {
-		return fmt.Errorf("cannot look for lost images in the bucket, so nothing was discarded: %w", r.bucketErr)
+		return fmt.Errorf("cannot look for lost images in the bucket, so nothing was discarded: %w; %s", r.bucketErr, remedyNoBucket)
 	}
 	return forgetFindings(ctx, r.storage.Store(), r.opt)
 }
@@ -104,6 +105,12 @@ func (r *repair) runRound(ctx context.Context) error {
 	// intact.
 	if isFirst {
 		if err := r.recoverImages(ctx); err != nil {
+			return err
+		}
+	}
+	if r.bucketErr != nil {
+		// Fsck would end a pending loss, and the next run would not search the bucket.
+		if loss, err := r.storage.Store().PendingLoss(ctx); err != nil || !loss.IsZero() {
 			return err
 		}
 	}
