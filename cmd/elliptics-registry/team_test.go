@@ -222,7 +222,8 @@ func TestUnreadableTeamsAreNotADenial(t *testing.T) {
 	require.Equal(t, http.StatusForbidden, s.as("lea").Status("GET", "/v2/elsewhere/tags/list"))
 	require.Equal(t, asLead, rightsIn("shop", s.as("root")))
 
-	require.Contains(t, runIn(t, s.dir, "fsck", "--repair").out, "damaged list")
+	require.Contains(t, s.run(cli.StatusProblems, "fsck --repair"), "--accept-loss")
+	s.run(0, "repair --accept-loss")
 	require.Equal(t, []string{asDeveloper, asOutsider}, []string{rightsIn("shop", robot), rightsIn("shop", s.as("guest"))})
 }
 

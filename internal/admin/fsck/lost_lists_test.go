@@ -2,6 +2,7 @@ package fsck
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -14,6 +15,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
@@ -278,4 +280,47 @@ func (s *served) acceptLoss(t *testing.T) *Report {
 	require.NoError(t, err)
 	require.Empty(t, lines(next))
 	return r
+}
+
+func TestRepairGivesUpGrantsOnlyWithConsent(t *testing.T) {
+	t.Parallel()
+	racetest.SkipSequential(t)
+	data := t.TempDir()
+	onDisk(t, data, func(s *served, _ *groups.KV) {
+		imagestest.PutImage(t, s.Store, "app", 1, "1")
+		require.NoError(t, s.records.Append(t.Context(), db.AccountsList, format.Add("lost", s.records.Now())))
+	})
+	erase(t, data, db.AccountsList)
+	onDisk(t, data, func(s *served, _ *groups.KV) {
+		for _, accepts := range []bool{false, true} {
+			report, err := Repair(t.Context(), s.storage, Options{AcceptLoss: accepts})
+			require.NoError(t, err)
+			require.Equal(t, accepts, report.Left == 0, report.Findings)
+			isDamaged, err := s.records.IsListDamaged(t.Context(), db.AccountsList)
+			require.NoError(t, err)
+			require.Equal(t, !accepts, isDamaged)
+		}
+	})
+}
+
+func TestIncompleteImageOutlastsAcceptedLoss(t *testing.T) {
+	t.Parallel()
+	racetest.SkipSequential(t)
+	data := t.TempDir()
+	var config digest.Digest
+	onDisk(t, data, func(s *served, _ *groups.KV) {
+		blob := imagestest.PutBlob(t, s.Store, "app", []byte("{}"))
+		imagestest.Put(t, s.Store, "app", imagestest.Image(t, blob, nil), "1")
+		config = blob.Digest
+	})
+	erase(t, data, db.BlobKey(config))
+	onDisk(t, data, func(s *served, _ *groups.KV) {
+		_, err := Repair(t.Context(), s.storage, Options{AcceptLoss: true})
+		require.NoError(t, err)
+		saved, err := s.records.Read(t.Context(), "lastrun:fsck")
+		require.NoError(t, err)
+		var run backend.LastRun
+		require.NoError(t, json.Unmarshal(saved.Inline, &run))
+		require.Positive(t, run.Left)
+	})
 }

@@ -48,9 +48,10 @@ type repair struct {
 	opt     Options
 	report  Report
 
-	left   []check.Finding // the first maxFindings problems that the current round has left
-	chunks chunkFilter
-	lost   *lostImages
+	left     []check.Finding // the first maxFindings problems that the current round has left
+	chunks   chunkFilter
+	lost     *lostImages
+	lastStep *Report // nil in a dry run
 	// bucketErr is why the backup could not be searched.
 	bucketErr error
 }
@@ -121,6 +122,7 @@ func (r *repair) runRound(ctx context.Context) error {
 func (r *repair) stepOptions() Options {
 	opt := r.opt
 	opt.AcceptLoss = false
+	opt.keepsGrants = true
 	opt.chunks = &r.chunks
 	opt.Found = func(f check.Finding) {
 		if f.Repaired {
@@ -146,10 +148,15 @@ func (r *repair) runStep(ctx context.Context, step func(context.Context, *backen
 	if err != nil || opt.DryRun {
 		return err
 	}
-	if err := SaveLastRun(kv.UseReserve(ctx), r.storage, result); err != nil {
+	r.lastStep = result
+	r.saveLastStep(ctx)
+	return nil
+}
+
+func (r *repair) saveLastStep(ctx context.Context) {
+	if err := SaveLastRun(kv.UseReserve(ctx), r.storage, r.lastStep); err != nil {
 		r.storage.Store().Options().Logger.Warn("cannot record this run for the status", "error", err)
 	}
-	return nil
 }
 
 // recoverImages notes which tags and manifests are lost, and restores them from the backup.
@@ -191,6 +198,11 @@ func (r *repair) nameImages(ctx context.Context, hasDiscarded bool) error {
 	if left > 0 {
 		r.report.Problems[problemIncomplete] = left
 		r.report.Left += left
+	}
+	// The status must keep warning of an image that lacks a discarded blob, which no step reports.
+	if len(r.lost.Incomplete) > 0 && r.lastStep != nil && r.lastStep.Left == 0 {
+		r.lastStep.Left = len(r.lost.Incomplete)
+		r.saveLastStep(ctx)
 	}
 	return nil
 }

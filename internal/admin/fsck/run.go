@@ -79,6 +79,7 @@ type Options struct {
 	// for the blobs that it fetches from the bucket.
 	chunks      *chunkFilter
 	usesReserve bool
+	keepsGrants bool // see integrity.Options.KeepGrants
 
 	// These fields are for tests. slices is the number of equal parts into which a run divides the
 	// key space; 0 selects the number automatically. showAll reports every progress update.

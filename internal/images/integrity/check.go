@@ -26,6 +26,8 @@ type Options struct {
 	Repair bool
 	// AcceptLoss permits the repairs that give up blocks or discard grants. The default is false.
 	AcceptLoss bool
+	// KeepGrants makes even the salvage of a list of grants wait for AcceptLoss. The default is false.
+	KeepGrants bool
 	// Backup, if not nil, supplies the entries that damaged lists have lost.
 	Backup Backup
 	// Suspected optionally names lists that may be damaged, even if no record leads to them.

@@ -130,7 +130,7 @@ func (m *Monitor) maintenanceProblems(ctx context.Context) (list []problem.Probl
 	for _, run := range runs {
 		if run.Left > 0 {
 			list = append(list, damageLeft.New(fmt.Sprintf("Problems that the last %s could not repair: %d.", run.Command, run.Left),
-				fmt.Sprintf("Run %q, follow the advice in its report, and run it again.", run.Command)))
+				`Run "repair", follow the advice in its report, and run it again.`))
 		}
 		if time.Since(run.UncheckedSince) > maxCheckAge {
 			list = append(list, checkOverdue.New(fmt.Sprintf("No %s has checked everything for %s.", run.Command, problem.Elapsed(run.UncheckedSince)),

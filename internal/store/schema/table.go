@@ -25,7 +25,7 @@ var table = []*List{
 		Loss:   "an account whose entries are lost must be invited or reset",
 	},
 	{
-		Prefix: "teams:", Repair: Salvage, RevokedBy: "token-revocations:",
+		Prefix: "teams:", Repair: AcceptLoss, RevokedBy: "token-revocations:",
 		Effect: "teams grant nothing",
 		Loss:   "a team or a member whose entries are lost must be added again",
 	},
