@@ -53,8 +53,8 @@ func TestIgnoredFlagsAreReported(t *testing.T) {
 // refuse a combination without effect, or have an entry in flagConditions.
 func TestDependentFlagsHaveACondition(t *testing.T) {
 	t.Parallel()
-	checkedByTheCommand := []string{"cluster status --timeout", "export --keep", "garbage-collect --include-expired", "import --password-file", "rm --yes", "undelete --cleanup"}
-	independent := []string{"elliptics iterate --to", "fsck --dry-run", "health --listen", "node --listen"}
+	checkedByTheCommand := []string{"cluster status --timeout", "export --keep", "garbage-collect --include-expired", "import --password-file", "merge --node", "rm --yes", "undelete --cleanup"}
+	independent := []string{"elliptics iterate --to", "fsck --dry-run", "health --listen", "merge --dry-run", "node --listen"}
 	otherFlag := regexp.MustCompile(`--[a-z]`)
 	root := command()
 	eachCommand(root, func(cmd *cobra.Command, name string) {
