@@ -21,6 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
@@ -130,8 +131,8 @@ func put(t *testing.T, s *images.Store, i image) {
 	imagestest.Put(t, s, i.repository, i.Content, i.tags()...)
 }
 
-// grant creates a token, an account, and an exception. Their revocation comes later, so that it
-// lies in other sectors.
+// grant creates a token, an account, a membership, and an exception. Their revocation comes later,
+// so that it lies in other sectors.
 func (o *original) grant(s *images.Store) (revoke func()) {
 	t, ctx := o.t, o.t.Context()
 	issuer := tokens.New(s.DB().Records(), tokens.Options{Now: s.Now})
@@ -143,6 +144,10 @@ func (o *original) grant(s *images.Store) (revoke func()) {
 	people := accounts.New(s.DB().Records())
 	_, _, err = people.Invite(ctx, "leaver", nil, false)
 	require.NoError(t, err)
+	memberships := teams.New(s.DB().Records())
+	team, err := memberships.Create(ctx, "teams/shop")
+	require.NoError(t, err)
+	require.NoError(t, memberships.SetRole(ctx, team, policy.User{Name: "leaver"}, policy.Reader))
 	exception := exceptions.Exception{Rule: "production", Repository: "shop/app", Target: "CVE-2026-1000", Reason: "test", By: "ci"}
 	exception, err = exceptions.Approve(ctx, s, exception, exceptions.MaxLifetime)
 	require.NoError(t, err)
@@ -150,6 +155,7 @@ func (o *original) grant(s *images.Store) (revoke func()) {
 		_, err := issuer.Revoke(ctx, token.ID)
 		require.NoError(t, err)
 		require.NoError(t, people.Remove(ctx, "leaver"))
+		require.NoError(t, memberships.RemoveUser(ctx, "leaver"))
 		require.NoError(t, exceptions.Withdraw(ctx, s, exception.ID, exception.Until))
 	}
 }

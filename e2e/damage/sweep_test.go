@@ -27,6 +27,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
@@ -195,6 +196,11 @@ func (r *run) requireContained() {
 	require.NotContains(r.t, r.ci.Do(http.MethodGet, "/ui/exceptions", nil).Text(), "CVE-2026-1000", "the exception is back")
 	if people, err := accounts.New(r.registry.Storage().Store()).Read(r.t.Context()); err == nil {
 		require.Nil(r.t, people.Find("leaver"), "the account is back")
+	}
+	if current, err := teams.New(r.registry.Storage().Store()).Read(r.t.Context()); err == nil {
+		for _, team := range current.All() {
+			require.Empty(r.t, team.Members, "the member is back")
+		}
 	}
 }
 
