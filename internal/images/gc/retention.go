@@ -116,7 +116,12 @@ func (c *Collector) retain(ctx context.Context, readList func(context.Context, s
 	if err := c.records.CheckNoLoss(ctx); err != nil {
 		return err
 	}
+	var skips store.Skips
 	repositories, err := readList(ctx, db.CatalogList)
+	if errors.Is(err, store.ErrListDamaged) { // Only the unlisted repositories are skipped.
+		_ = skips.Tolerate(err)
+		repositories, err = c.records.SalvageList(ctx, db.CatalogList)
+	}
 	if err != nil {
 		return err
 	}
@@ -124,7 +129,6 @@ func (c *Collector) retain(ctx context.Context, readList func(context.Context, s
 	if err != nil {
 		return err
 	}
-	var skips store.Skips
 	var deferred []Expired
 	measured := make(budgets)
 	for e := range repositories.All() {

@@ -482,3 +482,19 @@ func TestPeriodsCountFromImport(t *testing.T) {
 	a.Advance(2 * imagestest.Day)
 	require.Equal(t, []string{"old", "restored"}, a.Retain())
 }
+
+func TestRetentionContinuesPastADamagedCatalog(t *testing.T) {
+	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
+	imagestest.PutImage(t, a.Store, "app", 1, "1")
+	a.Pass(1)
+	imagestest.PutImage(t, a.Store, "app", 2, "2")
+	a.Pass(48)
+	a.SetRules(&policy.Rules{Retention: []policy.Retention{{Name: "newest", Repositories: policy.Patterns{"**"}, Tags: policy.Patterns{"*"}, Newest: 1}}})
+	records := a.DB().Records()
+	require.NoError(t, records.Append(t.Context(), db.CatalogList, format.Add("lost", records.Now())))
+	a.Groups.FlipLastBit(db.CatalogList)
+
+	err := gc.New(a.Store, gc.Options{}).ApplyRetention(t.Context(), false, func(gc.Expired) {})
+	require.ErrorIs(t, err, store.ErrSkipped)
+	require.Equal(t, []string{"2"}, imagestest.TagsOf(t, a.Store, "app"))
+}
