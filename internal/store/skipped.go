@@ -39,5 +39,5 @@ func (s *Skips) Err() error {
 	case kv.IsRejected(s.first):
 		return fmt.Errorf("%w: %w; %s", ErrSkipped, s.first, kv.RemedyRejected)
 	}
-	return fmt.Errorf("%w: %w; run scrub, and then fsck --repair", ErrSkipped, s.first)
+	return fmt.Errorf("%w: %w; run repair", ErrSkipped, s.first)
 }

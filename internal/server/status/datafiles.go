@@ -18,10 +18,10 @@ func (m *Monitor) lostRecordProblems(ctx context.Context) ([]problem.Problem, er
 		return nil, nil
 	}
 	command := "fsck"
-	remedy := `Stop the registry, and restore a backup into an empty directory. Or run "fsck --repair --digests", and follow its advice.`
+	remedy := `Stop the registry, and restore a backup into an empty directory. Or run "repair", and follow its advice.`
 	if m.storage.Cluster != nil || len(m.storage.Parameters.Groups) > 1 {
 		command = "scrub"
-		remedy = `Run "scrub" on this machine to copy the records from the other replicas.`
+		remedy = `Run "repair" on this machine to copy the records from the other replicas.`
 	}
 	runs, err := m.Metrics.readChecks(ctx)
 	if slices.ContainsFunc(runs, func(r metrics.Check) bool { return r.Command == command && r.Complete && r.Ended.After(noticed) }) {
