@@ -136,7 +136,7 @@ func TestDamagedInOneGroup(t *testing.T) {
 }
 
 // The only disk has lost all content, but still has its index. Everything reads as missing, and can
-// be pushed again.
+// be pushed again. The listing may lack tags, so it is refused until a repair.
 func TestEverythingLostOnDisk(t *testing.T) {
 	t.Parallel()
 	data := t.TempDir()
@@ -148,8 +148,6 @@ func TestEverythingLostOnDisk(t *testing.T) {
 		anonymous(t).Expect(http.StatusCreated, "PUT", r.url+"/v2/hello/manifests/1", manifest, "Content-Type", "application/vnd.oci.image.manifest.v1+json")
 		got := anonymous(t).Expect(http.StatusOK, "GET", r.url+"/v2/hello/manifests/1", nil).Text()
 		require.Equal(t, string(manifest), got)
-		got = anonymous(t).Expect(http.StatusOK, "GET", r.url+"/v2/hello/tags/list", nil).Text()
-		require.JSONEq(t, `{"name":"hello","tags":["1"]}`, got)
 	}
 	r := settings.start(t)
 	push(r)
@@ -166,4 +164,5 @@ func TestEverythingLostOnDisk(t *testing.T) {
 	r = settings.start(t)
 	anonymous(t).Expect(http.StatusNotFound, "GET", r.url+"/v2/hello/manifests/1", nil)
 	push(r)
+	anonymous(t).Expect(http.StatusServiceUnavailable, "GET", r.url+"/v2/hello/tags/list", nil)
 }
