@@ -100,3 +100,17 @@ func TestNoImagePredatesADamagedFirstScan(t *testing.T) {
 	require.NoError(t, err)
 	require.Zero(t, began.Unix())
 }
+
+func TestQuotaCountsATagWhoseTombstoneIsLost(t *testing.T) {
+	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
+	rules := imagestest.Quota(policy.Quota{Name: "app", Prefix: "app", Bytes: 1 << 30})
+	a.SetRules(rules)
+	imagestest.PutImage(t, a.Store, "app", 1, "1")
+	tag := db.QuotaItem{Kind: db.ItemTag, Repository: "app", Tag: "1"}
+	records := a.DB().Records()
+	require.NoError(t, records.Append(t.Context(), db.LedgerList(&rules.Scopes("app")[0]), format.Drop(tag.Entry(), records.Now())))
+	a.Advance(2 * imagestest.Day)
+
+	require.NotEmpty(t, a.Fsck(true))
+	require.Empty(t, a.Fsck(false))
+}

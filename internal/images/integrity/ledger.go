@@ -47,7 +47,7 @@ func (a *analysis) checkLedger(ctx context.Context, listKey []byte, wantEntries 
 		if entries[i].present() {
 			continue
 		}
-		if err := a.reportUncounted(ctx, list, string(wantEntries[i])); err != nil {
+		if err := a.reportUncounted(ctx, list, string(wantEntries[i]), entries[i].ts); err != nil {
 			return err
 		}
 	}
@@ -72,7 +72,9 @@ func (a *analysis) checkLedger(ctx context.Context, listKey []byte, wantEntries 
 	})
 }
 
-func (a *analysis) reportUncounted(ctx context.Context, list, name string) error {
+// reportUncounted reports an item that a ledger lacks. dropped is the timestamp of its removal from
+// the ledger, or 0. That removal is newer than the item if the item's tombstone was lost.
+func (a *analysis) reportUncounted(ctx context.Context, list, name string, dropped format.Timestamp) error {
 	t, _, ok := db.ParseItem(name)
 	if !ok {
 		return nil
@@ -97,7 +99,7 @@ func (a *analysis) reportUncounted(ctx context.Context, list, name string) error
 		t.Size = rec.Size()
 	}
 	a.report(check.Finding{Problem: "missing in a quota", Path: t.String(), Detail: "exists, but is not counted"}, func() error {
-		e := format.Add(name, item.Timestamp)
+		e := format.Add(name, max(item.Timestamp, dropped.Next()))
 		e.Size = uint64(t.Size)
 		return a.records.Append(ctx, list, e)
 	})
