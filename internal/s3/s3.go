@@ -86,7 +86,7 @@ func Read(ctx context.Context, c Client, key string, limit int64) ([]byte, error
 	return content, err
 }
 
-// Probe reads the first byte of an object that is not empty. A listing does not prove that an object
+// Probe reads the first byte of a nonempty object. A listing does not prove that an object
 // can be read, because it may be archived, or its encryption key may be disabled.
 func Probe(ctx context.Context, c Client, key string) error {
 	r, _, err := OpenRange(ctx, c, key, 0, 1)

@@ -34,7 +34,7 @@ type Damage struct {
 }
 
 const (
-	// damagedRecordsList holds the names of records. Earlier releases use it too, and drop any other
+	// damagedRecordsList holds the names of records. Older releases use it too, and drop any other
 	// entry, so the other findings are in findingsList, as "KIND NAME".
 	damagedRecordsList = "elliptics-registry:damaged"
 	findingsList       = "elliptics-registry:findings"

@@ -253,7 +253,7 @@ func (j *Journal[S]) fetch(ctx context.Context, want int) error {
 const rereadRate = 256 << 10
 
 // confirmDamage returns the best available version of a log that looks damaged. The other replicas
-// may be intact, the earlier read may have overlapped a write, or the disk may have recovered since.
+// may be intact, the earlier read may have overlapped a write, or the disk may have recovered.
 func (j *Journal[S]) confirmDamage(ctx context.Context, want int, begun time.Time) *Journal[S] {
 	if want < len(j.copies) {
 		_ = j.catchUp(ctx, len(j.copies), begun) // After any error here, the log still looks damaged.

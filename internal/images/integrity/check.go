@@ -26,7 +26,7 @@ type Options struct {
 	Repair bool
 	// AcceptLoss permits the repairs that give up blocks or discard grants. The default is false.
 	AcceptLoss bool
-	// KeepGrants makes even the salvage of a list of grants wait for AcceptLoss. The default is false.
+	// KeepGrants makes the salvage of a list of grants wait for AcceptLoss. The default is false.
 	KeepGrants bool
 	// Backup, if not nil, supplies the entries that damaged lists have lost.
 	Backup Backup
