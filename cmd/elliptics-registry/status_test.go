@@ -261,7 +261,7 @@ func TestProblemsOfMaintenance(t *testing.T) {
 		require.Contains(t, p.Cause, "app:")
 		pushTestImage(t, members)
 	})
-	status.Rehearse(t, "maintenance-damage-left", func(problem.Problem) { m.run(0, "repair") })
+	status.Rehearse(t, "maintenance-damage-left", func(problem.Problem) { m.run(0, "repair", "--accept-loss") })
 }
 
 // A run that was interrupted has not checked everything, so it ends no problem of an earlier run.
