@@ -146,11 +146,16 @@ func (s *site) sync() {
 	_, err := bucket.Sync(ctx, s.images(), func(bucket.Status) {})
 	if err != nil && strings.Contains(err.Error(), "bucket claim --take-over") {
 		// The backup's own record is lost, so the operator must confirm whose bucket it is.
-		_, err = bucket.New(s.images(), layout.New(s.objects), bucket.Options{}).Claim(ctx, true)
-		require.NoError(s.t, err, "the advised claim has failed")
+		s.claim()
 		_, err = bucket.Sync(ctx, s.images(), func(bucket.Status) {})
 	}
 	require.NoError(s.t, err, "the backup has stopped")
+}
+
+// claim runs "bucket claim --take-over".
+func (s *site) claim() {
+	_, err := bucket.New(s.images(), layout.New(s.objects), bucket.Options{}).Claim(s.t.Context(), true)
+	require.NoError(s.t, err, "the advised claim has failed")
 }
 
 // repair runs "repair". Like the command, it shares no caches with the registry.

@@ -256,6 +256,9 @@ func (r *run) requireHealthy() {
 	require.Empty(r.t, r.repair(fsck.Options{}).Problems, "a second repair finds more")
 	require.NoError(r.t, r.collect(), "garbage collection has not resumed")
 	r.requireContained()
+	if r.losesIndex && strings.Contains(fmt.Sprint(r.problems()), "before a rollback") {
+		r.claim() // The backup's own record has lost its last change.
+	}
 	if len(r.problems()) > 0 {
 		r.sync()
 	}
