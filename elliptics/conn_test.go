@@ -94,13 +94,14 @@ func TestBackoff(t *testing.T) {
 		down = false
 		mu.Unlock()
 		require.NoError(t, n.Wait(t.Context()))
-		time.Sleep(time.Minute)
+		// An unanswered request causes a dial at each whole second, which must not be counted.
+		time.Sleep(time.Minute + time.Second/2)
 		lost := time.Now()
 		mu.Lock()
 		attempts = nil
 		mu.Unlock()
 		f.hangUp()
-		time.Sleep(time.Second)
+		time.Sleep(time.Second / 4)
 		mu.Lock()
 		defer mu.Unlock()
 		require.Equal(t, []time.Time{lost}, attempts, "a node that was there is tried at once")
