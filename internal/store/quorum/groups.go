@@ -31,7 +31,7 @@ type Options struct {
 	NoRepair bool
 	// ReadOrder selects the group from which a chunk is read first. The default is RoundRobin.
 	ReadOrder ReadOrder
-	// OnDamagedRecord is called for a record that is quarantined, or damaged in too many groups, and
+	// OnDamagedRecord is called for a record that is quarantined or damaged in too many groups, and
 	// OnDamagedValue for the key of such a log or ballot. They must not block.
 	OnDamagedRecord, OnDamagedValue func(name string)
 	// Logger receives messages for operators. By default, nothing is logged.
