@@ -104,6 +104,7 @@ func (f *restoreFlags) run(cmd *cobra.Command, args []string) error {
 	if settings.Config.Bucket.Local > 0 {
 		f.options.CopyUpTo = evict.MaxResident
 	}
+	f.options.Quotas = settings.Policy
 	// Restore into a single server even if the configuration describes a cluster. Also disable the
 	// policies, because they could refuse images that the original registry had accepted.
 	settings.Storage.Cluster = nil

@@ -12,6 +12,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -25,6 +26,10 @@ import (
 // may therefore use the store until Flush has returned. Loading the same backup again completes an
 // interrupted load. A Loader is safe for concurrent use.
 type Loader struct {
+	// Quotas selects the ledgers to fill, so that the first push need not read every image. No
+	// limit is enforced. It may be nil, and must be set before the first call of Repository.
+	Quotas *policy.Rules
+
 	store *Store
 	// sending is held while a batch is written, so that only one batch is in flight. Concurrent
 	// batches would queue up in the storage, and could time out there on a slow machine.
@@ -44,14 +49,16 @@ type Loader struct {
 type batch struct {
 	records []*format.Record
 	lists   map[string][]format.ListEntry
-	writes  int // the number of records and list entries
+	writes  int // the number of records and lists
+	entries int // the number of entries in all lists
 	bytes   int // the total size of the records' inline content
 }
 
 // A Loader sends its batch when the batch reaches one of these limits.
 const (
-	maxBatchWrites = 1000
-	maxBatchBytes  = 2 << 20
+	maxBatchWrites  = 1000
+	maxBatchEntries = 2000
+	maxBatchBytes   = 2 << 20
 )
 
 // maxBatchAttempts limits how often a batch is sent while the storage is unavailable.
@@ -155,7 +162,9 @@ func (l *Loader) sendIf(ctx context.Context, condition func(*batch) bool) (err e
 	return err
 }
 
-func (b *batch) isFull() bool { return b.writes >= maxBatchWrites || b.bytes >= maxBatchBytes }
+func (b *batch) isFull() bool {
+	return b.writes >= maxBatchWrites || b.entries >= maxBatchEntries || b.bytes >= maxBatchBytes
+}
 
 func (b *batch) write(rec *format.Record) {
 	b.records = append(b.records, rec)
@@ -167,14 +176,18 @@ func (b *batch) append(list string, entries ...format.ListEntry) {
 	if b.lists == nil {
 		b.lists = make(map[string][]format.ListEntry)
 	}
+	if b.lists[list] == nil {
+		b.writes++
+	}
 	b.lists[list] = append(b.lists[list], entries...)
-	b.writes += len(entries)
+	b.entries += len(entries)
 }
 
 // RepositoryLoader loads the manifests and tags of one repository. It is safe for concurrent use.
 type RepositoryLoader struct {
 	*Loader
-	name string
+	name    string
+	ledgers []string // the keys of the ledgers that count this repository
 
 	// links holds the blobs that were already linked to this repository (see db.NewLink). Its keys
 	// are digests, encoded by db.PackDigest. Loader.mu guards both links and catalogued.
@@ -184,12 +197,16 @@ type RepositoryLoader struct {
 
 // Repository prepares to load a repository. It fails with ErrNameInvalid if the name is not valid.
 func (l *Loader) Repository(name string) (*RepositoryLoader, error) {
-	return &RepositoryLoader{Loader: l, name: name, links: make(map[string]bool)}, CheckRepository(name)
+	r := &RepositoryLoader{Loader: l, name: name, links: make(map[string]bool)}
+	for _, scope := range l.Quotas.Scopes(name) {
+		r.ledgers = append(r.ledgers, db.LedgerList(&scope))
+	}
+	return r, CheckRepository(name)
 }
 
 // LoadedManifest is a manifest from a backup. RepositoryLoader.AddManifest stores only the manifest
 // itself, and the records of the blobs that the field Evicted lists. The caller must store the
-// manifest's children and all of its other blobs.
+// manifest's children and all of its other blobs first.
 type LoadedManifest struct {
 	Digest   digest.Digest
 	Content  []byte
@@ -234,6 +251,10 @@ func (r *RepositoryLoader) AddManifest(ctx context.Context, m *LoadedManifest) e
 	if err := errors.Join(err, p.storeContent(ctx, rec, nil)); err != nil {
 		return err
 	}
+	// A manifest in a ledger implies its blobs, so they must not be in a later batch.
+	if err := r.countCopiedBlobs(ctx, m); err != nil {
+		return err
+	}
 	now := r.store.records.Now()
 	backref := format.Add(db.ManifestBackref(m.Digest), ts)
 	// Also store the current time in the back-reference's Size field, where db.Announced reads it.
@@ -258,6 +279,8 @@ func (r *RepositoryLoader) AddManifest(ctx context.Context, m *LoadedManifest) e
 				r.addEvicted(b, ref.Digest, e, ts, m.By)
 			}
 		}
+		item := db.QuotaItem{Kind: db.ItemManifest, Repository: r.name, Digest: m.Digest, Size: int64(len(m.Content))}
+		r.count(b, item.PermanentEntry(ts))
 		if !r.catalogued {
 			r.catalogued = true
 			b.append(db.CatalogList, format.Add(r.name, now))
@@ -277,6 +300,48 @@ func (r *RepositoryLoader) addEvicted(b *batch, d digest.Digest, e *format.Evict
 		r.links[name] = true
 		b.write(db.NewLink(r.name, d, ts, actor))
 		b.append(db.BlobBackrefList(d), format.Add(r.name, ts))
+		item := db.QuotaItem{Kind: db.ItemBlob, Repository: r.name, Digest: d, Size: e.Size}
+		r.count(b, item.PermanentEntry(ts))
+	}
+}
+
+// countCopiedBlobs adds the blobs of m that the caller has stored to the ledgers.
+func (r *RepositoryLoader) countCopiedBlobs(ctx context.Context, m *LoadedManifest) error {
+	if len(r.ledgers) == 0 {
+		return nil
+	}
+	for _, ref := range m.Document.References {
+		if m.Evicted[ref.Digest] != nil || r.isLinked(ref.Digest) {
+			continue
+		}
+		e, exists, err := r.store.db.BlobEntry(ctx, r.name, ref.Digest)
+		if err != nil {
+			return err
+		}
+		if !exists {
+			continue
+		}
+		err = r.add(ctx, func(b *batch) {
+			r.links[db.PackDigest(ref.Digest)] = true
+			r.count(b, e)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *RepositoryLoader) isLinked(d digest.Digest) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.links[db.PackDigest(d)]
+}
+
+// count adds an entry to the ledgers of the repository.
+func (r *RepositoryLoader) count(b *batch, e format.ListEntry) {
+	for _, ledger := range r.ledgers {
+		b.append(ledger, e)
 	}
 }
 
@@ -319,6 +384,10 @@ func (r *RepositoryLoader) AddTag(ctx context.Context, name string, states []Tag
 	return r.add(ctx, func(b *batch) {
 		b.write(rec)
 		b.append(db.TagsList(r.name), entry)
+		if current.Digest != "" {
+			item := db.QuotaItem{Kind: db.ItemTag, Repository: r.name, Tag: name}
+			r.count(b, item.PermanentEntry(ts))
+		}
 		for d, e := range backrefs {
 			b.append(db.BackrefList(r.name, d), e)
 		}

@@ -21,6 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
@@ -56,6 +57,8 @@ type Options struct {
 	// Erase removes all records of the store, other than the record named except. It is needed if
 	// the store holds an unfinished restore that cannot be continued.
 	Erase func(ctx context.Context, except string) error
+	// Quotas selects the ledgers to fill; see images.Loader.Quotas.
+	Quotas *policy.Rules
 	// Jobs limits the number of concurrent transfers.
 	Jobs int
 	// Rate limits the transfers, in bytes per second.
@@ -204,6 +207,7 @@ func (r *Restore) load(ctx context.Context, source *Source, mark state.Restore, 
 		r.bytes.Store(source.Bytes)
 	}
 	l := newLoader(source, r.store, loadOptions{Jobs: r.opt.Jobs, Rate: r.opt.Rate, Tokens: r.opt.Tokens, KeepTokens: r.opt.KeepTokens, Evicted: leave})
+	l.records.Quotas = r.opt.Quotas
 	r.loader.Store(l)
 	report := &Report{Snapshot: source.Snapshot, Time: source.Time}
 	report.Report, err = l.run(ctx)

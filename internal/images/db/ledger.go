@@ -67,8 +67,8 @@ func (i *QuotaItem) Entry() string {
 	return string(append(append(name, d...), i.Repository...))
 }
 
-// permanentEntry returns the ledger entry for an item whose record has the timestamp ts.
-func (i *QuotaItem) permanentEntry(ts format.Timestamp) format.ListEntry {
+// PermanentEntry returns the ledger entry for an item whose record has the timestamp ts.
+func (i *QuotaItem) PermanentEntry(ts format.Timestamp) format.ListEntry {
 	e := format.Add(i.Entry(), ts)
 	e.Size = uint64(i.Size)
 	return e
@@ -198,7 +198,7 @@ func (db *DB) claim(ctx context.Context, repository string, items []QuotaItem, u
 func (db *DB) Counts(item QuotaItem, ts format.Timestamp) bool {
 	counts := true
 	for _, scope := range db.Rules().Scopes(item.Repository) {
-		e := item.permanentEntry(ts)
+		e := item.PermanentEntry(ts)
 		db.ledgers.cache.Get(LedgerList(&scope)).View(func(t *totals) { counts = counts && t.IsCurrent(&e) })
 	}
 	return counts
@@ -326,7 +326,7 @@ func (c *Claim) Confirmation(recordTimestamp func(t *QuotaItem) format.Timestamp
 	for i := range c.Items {
 		t := &c.Items[i]
 		if ts := recordTimestamp(t); ts > 0 {
-			entries = append(entries, t.permanentEntry(ts))
+			entries = append(entries, t.PermanentEntry(ts))
 		}
 		entries = append(entries, format.Drop(t.Entry()+ClaimSeparator+c.id, c.ts))
 	}

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/opencontainers/go-digest"
+
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -194,25 +196,34 @@ func (db *DB) eachEntryOf(ctx context.Context, item QuotaItem, f func(format.Lis
 		return err
 	}
 	if item.Kind == ItemTag {
-		return f(item.permanentEntry(rec.Timestamp))
+		return f(item.PermanentEntry(rec.Timestamp))
 	}
 	doc, err := db.Document(ctx, item.Digest, rec)
 	if err != nil {
 		return err
 	}
 	for _, r := range doc.References {
-		link, blob, err := db.ReadBlob(ctx, item.Repository, r.Digest)
+		e, exists, err := db.BlobEntry(ctx, item.Repository, r.Digest)
 		if err != nil {
 			return err
 		}
-		if !Visible(link) || !Visible(blob) {
+		if !exists {
 			continue
 		}
-		layer := QuotaItem{Kind: ItemBlob, Repository: item.Repository, Digest: r.Digest, Size: blob.Size()}
-		if err := f(layer.permanentEntry(link.Timestamp)); err != nil {
+		if err := f(e); err != nil {
 			return err
 		}
 	}
 	item.Size = rec.Size()
-	return f(item.permanentEntry(rec.Timestamp))
+	return f(item.PermanentEntry(rec.Timestamp))
+}
+
+// BlobEntry returns the ledger entry for a blob, if the repository has that blob.
+func (db *DB) BlobEntry(ctx context.Context, repository string, d digest.Digest) (e format.ListEntry, exists bool, err error) {
+	link, blob, err := db.ReadBlob(ctx, repository, d)
+	if err != nil || !Visible(link) || !Visible(blob) {
+		return e, false, err
+	}
+	item := QuotaItem{Kind: ItemBlob, Repository: repository, Digest: d, Size: blob.Size()}
+	return item.PermanentEntry(link.Timestamp), true, nil
 }

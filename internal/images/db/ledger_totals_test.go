@@ -46,7 +46,7 @@ func randomEntry(r *rand.Rand, earliest format.Timestamp) format.ListEntry {
 		Tag:        "t",
 		Size:       r.Int64N(3),
 	}
-	e := item.permanentEntry(earliest + format.Timestamp(r.IntN(3)))
+	e := item.PermanentEntry(earliest + format.Timestamp(r.IntN(3)))
 	e.Name += []string{"", "", ClaimSeparator + "a", ClaimSeparator + "b"}[r.IntN(4)]
 	if r.IntN(2) == 0 {
 		e = format.Drop(e.Name, e.Timestamp)

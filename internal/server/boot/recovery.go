@@ -206,7 +206,7 @@ func (l *Loader) withOwnStore(storage *backend.Storage, f func(*store.Records, *
 func (l *Loader) recoverFrom(ctx context.Context, b *layout.Bucket, storage *backend.Storage, records *store.Records, store *images.Store) error {
 	opt := restore.Options{
 		Claim: !options.ReadOnly(l.settings.Config), Jobs: restore.DefaultJobs, Room: storage.Free, Erase: storage.Erase,
-		Tokens: tokens.New(records, tokens.Options{}).Restore, TempDir: l.settings.Storage.Embedded,
+		Tokens: tokens.New(records, tokens.Options{}).Restore, TempDir: l.settings.Storage.Embedded, Quotas: l.settings.Policy,
 	}
 	if l.settings.Config.Bucket.Local > 0 {
 		opt.CopyUpTo = evict.MaxResident
