@@ -63,8 +63,8 @@ func (u *uploader) oldestLargeBlob(prefix string) (oldest digest.Digest) {
 		return ""
 	}
 	uploaded := int64(math.MaxInt64)
-	for key, object := range u.inventory.blobs {
-		if !key.isSHA256 || object.size <= minArchivedSize || object.uploaded >= uploaded {
+	for key, object := range u.inventory.blobs.all {
+		if !key.isSHA256() || object.size <= minArchivedSize || object.uploaded >= uploaded {
 			continue
 		}
 		if encoded := hex.EncodeToString(key.sum[:]); strings.HasPrefix(encoded, prefix) {

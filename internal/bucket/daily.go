@@ -57,7 +57,7 @@ func (u *uploader) finishReading() {
 // mayRelyOn is true for each blob of the catalog that has an object or waits for one, and for those
 // that have left the catalog recently. The caller holds u.mu.
 func (u *uploader) mayRelyOn(d digest.Digest) bool {
-	return u.pending[d] != nil || u.inventory.blobs[keyOf(d)].needed >= u.inventory.finishedReading
+	return u.isPending(d) || u.inventory.object(d).needed >= u.inventory.finishedReading
 }
 
 // condemnation describes the list that a sweep writes to the bucket.
@@ -97,7 +97,7 @@ func (u *uploader) removeCondemned(condemned map[string]bool) bool {
 		inv.remove(d)
 	}
 	// The keys that the new list omits are deleted, but a running upload may have listed them.
-	maps.DeleteFunc(inv.condemned, func(key string, _ bool) bool { return u.pending[layout.BlobDigest(key)] == nil })
+	maps.DeleteFunc(inv.condemned, func(key string, _ bool) bool { return !u.isPending(layout.BlobDigest(key)) })
 	maps.Copy(inv.condemned, condemned)
 	return true
 }
@@ -163,7 +163,7 @@ func (u *uploader) relistBlobs(ctx context.Context, inv *inventory) (isIntact bo
 	err = u.bucket.Blobs(ctx, func(d digest.Digest, o s3.Object) error {
 		u.mu.Lock()
 		defer u.mu.Unlock()
-		switch known, ok := inv.blobs[keyOf(d)]; {
+		switch known, ok := inv.blobs.get(keyOf(d)); {
 		case inv.condemned[o.Key]:
 		case !ok, o.Size == known.size:
 			inv.set(d, o.Size, o.Modified)
@@ -174,7 +174,7 @@ func (u *uploader) relistBlobs(ctx context.Context, inv *inventory) (isIntact bo
 	})
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	for _, o := range inv.blobs {
+	for _, o := range inv.blobs.all {
 		isIntact = isIntact && o.seen == inv.listing
 	}
 	return isIntact, err

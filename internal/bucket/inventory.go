@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -25,10 +26,10 @@ type inventory struct {
 
 	// The uploader's mutex guards the remaining fields.
 	condemned map[string]bool
-	blobs     map[blobKey]blobObject // each blob's newest object
-	bytes     int64                  // the total size of the objects in blobs
-	listed    time.Time              // when a listing last agreed with the inventory; zero if one has disagreed
-	listing   uint32                 // the number of the latest listing
+	blobs     blobMap[blobObject] // each blob's newest object
+	bytes     int64               // the total size of the objects in blobs
+	listed    time.Time           // when a listing last agreed with the inventory; zero if one has disagreed
+	listing   uint32              // the number of the latest listing
 	// reading numbers the passes in which scans read the whole registry, starting at 1.
 	// finishedReading is the last pass that has ended, or 1 during the first pass.
 	reading, finishedReading uint32
@@ -36,16 +37,20 @@ type inventory struct {
 
 // blobKey stands for a digest. Unlike a string, it refers to no further memory.
 type blobKey struct {
-	sum      [sha256.Size]byte // truncated for the other algorithms
-	isSHA256 bool
+	sum    [sha256.Size]byte // truncated for the other algorithms
+	length uint8             // of the entire hash in bytes, which identifies the algorithm
 }
 
+// keyOf returns the key of a valid digest, or the zero key for "".
 func keyOf(d digest.Digest) blobKey {
-	key := blobKey{isSHA256: d.Algorithm() == digest.SHA256}
-	sum, _ := hex.DecodeString(d.Encoded()) // The digests of blobs are valid.
+	_, encoded, _ := strings.Cut(string(d), ":")
+	sum, _ := hex.DecodeString(encoded)
+	key := blobKey{length: uint8(len(sum))}
 	copy(key.sum[:], sum)
 	return key
 }
+
+func (k blobKey) isSHA256() bool { return k.length == sha256.Size }
 
 type blobObject struct {
 	size     int64
@@ -59,7 +64,7 @@ type blobObject struct {
 // removed after its object was deleted. If the objects were listed first, one of them could be
 // deleted and unmarked before the marks are read, and would then appear to be usable.
 func listInventory(ctx context.Context, b *layout.Bucket) (_ *inventory, err error) {
-	inv := &inventory{parts: make(map[string]int64), blobs: make(map[blobKey]blobObject), reading: 1, finishedReading: 1}
+	inv := &inventory{parts: make(map[string]int64), reading: 1, finishedReading: 1}
 	if inv.sweeps, inv.condemned, err = b.Condemned(ctx); err != nil {
 		return nil, err
 	}
@@ -77,35 +82,40 @@ func listInventory(ctx context.Context, b *layout.Bucket) (_ *inventory, err err
 // addListed adds an object from a listing, unless it is marked for deletion. If a blob has several
 // objects, the inventory keeps the newest, because a restore tries the newest object first.
 func (inv *inventory) addListed(d digest.Digest, o s3.Object) {
-	if !inv.condemned[o.Key] && o.Modified.UnixMilli() >= inv.blobs[keyOf(d)].uploaded {
+	if !inv.condemned[o.Key] && o.Modified.UnixMilli() >= inv.object(d).uploaded {
 		inv.set(d, o.Size, o.Modified)
 	}
 }
 
+// object returns a blob's newest object, or the zero value.
+func (inv *inventory) object(d digest.Digest) blobObject {
+	o, _ := inv.blobs.get(keyOf(d))
+	return o
+}
+
 func (inv *inventory) set(d digest.Digest, size int64, uploaded time.Time) {
-	key := keyOf(d)
-	inv.bytes += size - inv.blobs[key].size
-	inv.blobs[key] = blobObject{size: size, uploaded: uploaded.UnixMilli(), seen: inv.listing, needed: inv.blobs[key].needed}
+	old := inv.object(d)
+	inv.bytes += size - old.size
+	inv.blobs.set(keyOf(d), blobObject{size: size, uploaded: uploaded.UnixMilli(), seen: inv.listing, needed: old.needed})
 }
 
 func (inv *inventory) remove(d digest.Digest) {
-	key := keyOf(d)
-	inv.bytes -= inv.blobs[key].size
-	delete(inv.blobs, key)
+	inv.bytes -= inv.object(d).size
+	inv.blobs.delete(keyOf(d))
 }
 
 // markNeeded records that the catalog relies on a blob's object, if there is one.
 func (inv *inventory) markNeeded(d digest.Digest) {
 	key := keyOf(d)
-	if o, ok := inv.blobs[key]; ok {
+	if o, ok := inv.blobs.get(key); ok {
 		o.needed = inv.reading
-		inv.blobs[key] = o
+		inv.blobs.set(key, o)
 	}
 }
 
 // has reports whether the bucket has a blob with the given size in bytes.
 func (inv *inventory) has(d digest.Digest, size int64) bool {
-	o, ok := inv.blobs[keyOf(d)]
+	o, ok := inv.blobs.get(keyOf(d))
 	return ok && o.size == size
 }
 

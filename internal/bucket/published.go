@@ -14,7 +14,7 @@ import (
 // setPublished records that the registry scan with the given number has been written to a snapshot
 // on the given branch. The blobs that this scan has found can be evicted once they are uploaded.
 func (u *uploader) setPublished(branch string, scan uint64, snapshot layout.Name, parts []layout.Part) {
-	keys := []string{snapshot.Key()}
+	keys := append(make([]string, 0, 1+len(parts)), snapshot.Key())
 	for _, part := range parts {
 		keys = append(keys, part.Key)
 	}
@@ -50,7 +50,7 @@ func (u *uploader) IsPublished(d digest.Digest, size int64) bool {
 func (u *uploader) IsPending(d digest.Digest) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	return u.pending[d] != nil
+	return u.isPending(d)
 }
 
 func (u *uploader) Unpublish(d digest.Digest) bool {

@@ -103,8 +103,8 @@ func (u *uploader) blobsWithPrefix(prefix string) map[digest.Digest]bool {
 		return nil
 	}
 	blobs := make(map[digest.Digest]bool)
-	for key := range u.inventory.blobs {
-		if encoded := hex.EncodeToString(key.sum[:]); key.isSHA256 && strings.HasPrefix(encoded, prefix) {
+	for key := range u.inventory.blobs.all {
+		if encoded := hex.EncodeToString(key.sum[:]); key.isSHA256() && strings.HasPrefix(encoded, prefix) {
 			blobs[digest.NewDigestFromEncoded(digest.SHA256, encoded)] = true
 		}
 	}

@@ -47,7 +47,7 @@ type uploader struct {
 	branch    string
 	snapshot  []string      // the keys of that snapshot and of its parts
 	parts     []layout.Part // the parts of that snapshot
-	pending   map[digest.Digest]*upload
+	pending   blobMap[struct{}]
 	bytes     int64 // the total size of the pending blobs
 	queues    [2][]*upload
 	scan      uint64         // the number of the current scan
@@ -59,23 +59,40 @@ type uploader struct {
 	// upload is not tried again while the record has that timestamp.
 	corrupt map[digest.Digest]format.Timestamp
 	failed  *upload       // the last upload that failed; reset to nil when its retry succeeds
+	failure error         // the error of that upload
 	changed chan struct{} // closed to wake the workers, which then check their queues again
 	retry   chan struct{} // closed to end the pauses after failures
 }
 
+// upload is small, because the first backup of a registry queues all of its blobs.
 type upload struct {
-	digest digest.Digest
-	size   int64
-	scan   uint64
-	tried  bool // an earlier attempt was made, so the blob may already be in the bucket
-	err    error
+	key   blobKey
+	tried bool           // an earlier attempt was made, so the blob may already be in the bucket
+	long  *digest.Digest // nil unless key is truncated
+	size  int64
+	scan  uint64
+}
+
+func newUpload(d digest.Digest, size int64, scan uint64) *upload {
+	up := &upload{key: keyOf(d), size: size, scan: scan}
+	if !up.key.isSHA256() {
+		up.long = new(d)
+	}
+	return up
+}
+
+func (up *upload) digest() digest.Digest {
+	if up.long != nil {
+		return *up.long
+	}
+	return digest.NewDigestFromBytes(digest.SHA256, up.key.sum[:])
 }
 
 func newUploader(w *blobWriter, evictAbove int64, maxPause time.Duration) *uploader {
 	return &uploader{
 		blobWriter: w, evictAbove: evictAbove, maxPause: maxPause,
 		finished: make(chan struct{}, 1), changed: make(chan struct{}), retry: make(chan struct{}),
-		pending: make(map[digest.Digest]*upload), byScan: make(map[uint64]int), corrupt: make(map[digest.Digest]format.Timestamp),
+		byScan: make(map[uint64]int), corrupt: make(map[digest.Digest]format.Timestamp),
 	}
 }
 
@@ -146,9 +163,9 @@ func (u *uploader) beginScan() uint64 {
 func (u *uploader) need(ctx context.Context, d digest.Digest, statedSize int64) error {
 	u.mu.Lock()
 	u.inventory.markNeeded(d)
-	known := u.inventory.has(d, statedSize) || u.pending[d] != nil
-	if name := db.PackDigest(d); statedSize > u.evictAbove && u.named[name] == 0 {
-		u.named[name] = u.scan
+	known := u.inventory.has(d, statedSize) || u.isPending(d)
+	if statedSize > u.evictAbove && u.named[db.PackDigest(d)] == 0 {
+		u.named[db.PackDigest(d)] = u.scan
 	}
 	u.mu.Unlock()
 	if known {
@@ -166,14 +183,20 @@ func (u *uploader) need(ctx context.Context, d digest.Digest, statedSize int64) 
 	u.inventory.markNeeded(d) // A listing may have added the blob meanwhile.
 	// Check the inventory again with the blob's real size, because statedSize comes from a
 	// manifest, and an imported manifest can state a wrong size.
-	if size := rec.Size(); !u.inventory.has(d, size) {
-		up := &upload{digest: d, size: size, scan: u.scan}
-		u.pending[d] = up
+	if size := rec.Size(); !u.inventory.has(d, size) && !u.isPending(d) {
+		up := newUpload(d, size, u.scan)
+		u.pending.set(up.key, struct{}{})
 		u.byScan[up.scan]++
 		u.bytes += size
 		u.enqueue(up)
 	}
 	return nil
+}
+
+// isPending reports whether a blob waits for its upload. The caller holds u.mu.
+func (u *uploader) isPending(d digest.Digest) bool {
+	_, found := u.pending.get(keyOf(d))
+	return found
 }
 
 // readRecord returns the record of a blob, or fails with contents.ErrLost if it has no content.
@@ -217,13 +240,13 @@ func (u *uploader) progress() (done uint64, lost bool) {
 func (u *uploader) describe(r *report) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	r.PendingBlobs, r.PendingBytes = len(u.pending), u.bytes
+	r.PendingBlobs, r.PendingBytes = u.pending.count, u.bytes
 	r.Counted = u.inventory != nil
 	if r.Counted {
-		r.Blobs, r.Bytes = len(u.inventory.blobs), u.inventory.bytes
+		r.Blobs, r.Bytes = u.inventory.blobs.count, u.inventory.bytes
 	}
 	if u.failed != nil && r.Error == "" {
-		r.Error = fmt.Sprintf("cannot upload %s: %v", u.failed.digest, u.failed.err)
+		r.Error = fmt.Sprintf("cannot upload %s: %v", u.failed.digest(), u.failure)
 	}
 }
 
@@ -274,22 +297,22 @@ func (u *uploader) uploadNext(ctx context.Context, queue int) (found bool, err e
 		// Queue the blob again after an error, and also if the inventory was replaced during the
 		// upload, because a new sweep may have marked the uploaded object for deletion.
 		up.tried = true
-		up.err = err
 		if err != nil && inv == u.inventory {
 			u.failed = up
+			u.failure = err
 			signal(u.finished)
 		}
 		u.enqueue(up)
 		return true, err
 	default:
-		inv.markNeeded(up.digest)
+		inv.markNeeded(up.digest())
 	}
 	u.finish(up)
 	return true, nil
 }
 
 func (u *uploader) finish(up *upload) {
-	delete(u.pending, up.digest)
+	u.pending.delete(up.key)
 	u.bytes -= up.size
 	if u.failed == up {
 		u.failed = nil
@@ -303,36 +326,37 @@ func (u *uploader) finish(up *upload) {
 
 // attempt uploads a blob and adds it to the inventory, unless the bucket already has the blob.
 func (u *uploader) attempt(ctx context.Context, up *upload, inv *inventory) error {
+	d := up.digest()
 	u.mu.Lock()
-	stored := inv.has(up.digest, up.size)
+	stored := inv.has(d, up.size)
 	u.mu.Unlock()
 	if !stored && up.tried {
-		objects, err := u.bucket.ObjectsOf(ctx, up.digest)
+		objects, err := u.bucket.ObjectsOf(ctx, d)
 		if err != nil {
 			return err
 		}
 		u.mu.Lock()
 		for _, o := range objects {
-			inv.addListed(up.digest, o)
+			inv.addListed(d, o)
 		}
-		stored = inv.has(up.digest, up.size)
+		stored = inv.has(d, up.size)
 		u.mu.Unlock()
 	}
 	if stored {
 		return nil
 	}
-	rec, err := u.readRecord(ctx, up.digest)
+	rec, err := u.readRecord(ctx, d)
 	if err != nil {
 		return err
 	}
-	err = u.Upload(ctx, up.digest, rec)
+	err = u.Upload(ctx, d, rec)
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	switch {
 	case err == nil:
-		inv.set(up.digest, up.size, time.Time{})
+		inv.set(d, up.size, time.Time{})
 	case errors.Is(err, errMismatch), images.IsLost(err), errors.Is(err, images.ErrBlobUnknown):
-		u.corrupt[up.digest] = rec.Timestamp
+		u.corrupt[d] = rec.Timestamp
 		return contents.ErrLost
 	}
 	return err
