@@ -75,7 +75,7 @@ var plantedBugs = []struct{ name, file, old, new string }{
 	{"an unrelated registry may write", "identity.go", `case id != "" && len(h.Entries) > 0:`, `case !BUG && id != "" && len(h.Entries) > 0:`},
 	{"a drill may write", "status.go", "case s.Drill:", "case s.Drill && !BUG:"},
 	{"a tag is not read again after its list entry", "../images/contents/repository.go", "db.Pending(e, rec)", "!BUG && OLD"},
-	{"a manifest that is deleted during a scan is left out", "../images/contents/repository.go", "(e == nil || !db.Restorable(rec))", "(e == nil && !BUG || !db.Restorable(rec))"},
+	{"a manifest that is deleted during a scan is left out", "../images/contents/manifest.go", "e == nil || !db.Restorable(rec)", "(e == nil && !BUG || !db.Restorable(rec))"},
 	{"a restore offers incomplete images", "restore/fallback.go", `m.missing != ""`, "!BUG && OLD"},
 	{"a restore ignores earlier snapshots", "restore/fallback.go", "e.Sequence < s.Snapshot.Sequence", "!BUG && OLD"},
 	{"an unfinished restore is served", "status.go", "case st.Restore != nil:", "case st.Restore != nil && !BUG:"},

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/evict"
@@ -363,7 +364,7 @@ func (p *publisher) capture(ctx context.Context) error {
 	if p.contents == nil {
 		p.contents = contents.New(p.store, contents.Options{
 			Salt: p.state.Value.ID, Need: p.uploads.need, Tokens: p.opt.Tokens, PartSize: p.catalogPart,
-			Saved: state.ReadSaved(p.store, p.bucket),
+			Saved: state.ReadSaved(p.store, p.bucket), Sequential: p.bucket.Parallel == 1,
 		})
 	}
 	began, scan := p.opt.Now(), p.uploads.beginScan()
@@ -379,7 +380,7 @@ func (p *publisher) capture(ctx context.Context) error {
 	}
 	p.hourlyDue = false
 	parts, problems := p.contents.Parts(), p.contents.Problems()
-	unchanged := slices.EqualFunc(parts, p.headParts, func(a contents.Part, b layout.Part) bool { return a.Fingerprint == b.Fingerprint })
+	unchanged := slices.EqualFunc(parts, p.headParts, func(a *contents.Part, b layout.Part) bool { return a.Fingerprint == b.Fingerprint })
 	if !unchanged || p.head.IsZero() || len(problems) != p.problems || p.state.Value.IsHourOver(began) {
 		if err := p.publish(ctx, parts); err != nil {
 			return err
@@ -400,14 +401,13 @@ func (p *publisher) capture(ctx context.Context) error {
 // publish writes a snapshot with the result of the last scan. It then lists the sweeps, and fails
 // if a new one may have condemned an object that the snapshot needs. That sweep may have missed the
 // new snapshot, and may therefore delete the object.
-func (p *publisher) publish(ctx context.Context, parts []contents.Part) (err error) {
+func (p *publisher) publish(ctx context.Context, parts []*contents.Part) (err error) {
 	s := &p.state.Value
 	snapshot := &layout.Snapshot{Time: p.opt.Now().UTC(), Complete: s.Complete, Kinds: p.contents.Kinds(), Problems: len(p.contents.Problems())}
 	snapshot.Manifests, snapshot.Tags = p.contents.Count()
 	snapshot.Attended = p.opt.Server
 	noteRecovery(snapshot, s.Recovery)
 	if snapshot.Parts, err = p.writeParts(ctx, parts); errors.Is(err, contents.ErrChanged) {
-		p.contents = nil
 		return errContentChanged
 	} else if err != nil {
 		return err
@@ -441,16 +441,23 @@ func (p *publisher) publish(ctx context.Context, parts []contents.Part) (err err
 
 // writeParts uploads the parts of the catalog that the bucket lacks, and returns the locations of
 // all parts. If it fails, the next call reuses the parts that were already uploaded.
-func (p *publisher) writeParts(ctx context.Context, parts []contents.Part) ([]layout.Part, error) {
+func (p *publisher) writeParts(ctx context.Context, parts []*contents.Part) ([]layout.Part, error) {
 	written := make([]layout.Part, len(parts))
+	var missing []int
 	for i, part := range parts {
 		written[i] = p.parts[part.Fingerprint]
+		if written[i].Key == "" {
+			missing = append(missing, i)
+		}
 	}
-	err := p.bucket.Each(ctx, len(parts), func(ctx context.Context, i int) error {
-		if written[i].Key != "" {
+	var hasChanged atomic.Bool
+	err := p.bucket.Each(ctx, len(missing), func(ctx context.Context, n int) error {
+		i := missing[n]
+		lines, err := p.contents.Lines(ctx, parts[i])
+		if errors.Is(err, contents.ErrChanged) {
+			hasChanged.Store(true) // Continue, so that one more scan handles all such manifests.
 			return nil
 		}
-		lines, err := p.contents.Lines(ctx, parts[i])
 		if err != nil {
 			return err
 		}
@@ -463,6 +470,9 @@ func (p *publisher) writeParts(ctx context.Context, parts []contents.Part) ([]la
 	clear(p.parts)
 	for _, part := range written {
 		p.parts[part.Fingerprint] = part
+	}
+	if err == nil && hasChanged.Load() {
+		err = contents.ErrChanged
 	}
 	return written, err
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -43,14 +44,21 @@ type TagTimes struct {
 // TagTimes returns the times that a backup stores for the tag t. t.Record must not be nil. e is the
 // tag's entry in the tag list.
 func (s *Store) TagTimes(ctx context.Context, repository string, t *db.Tag, e format.ListEntry) (TagTimes, error) {
-	times := TagTimes{Version: t.Record.Timestamp}
 	if t.Digest == "" {
-		return times, nil
+		return TagTimesOf(t, e, nil), nil
 	}
-	pushed, err := s.db.LastPush(ctx, repository, t.Name, t.TagChange)
-	times.Pushed = unlessEqual(pushed, t.Set)
-	times.Listed = unlessEqual(db.TagSet(e), t.Set)
-	return times, err
+	backrefs, err := s.records.SalvageList(ctx, db.BackrefList(repository, t.Digest))
+	return TagTimesOf(t, e, backrefs), err
+}
+
+// TagTimesOf is like Store.TagTimes, given the back-references of the tag's manifest, if any.
+func TagTimesOf(t *db.Tag, e format.ListEntry, backrefs *store.List) TagTimes {
+	times := TagTimes{Version: t.Record.Timestamp}
+	if t.Digest != "" {
+		times.Pushed = unlessEqual(db.LastPushIn(backrefs, t.Name, t.TagChange), t.Set)
+		times.Listed = unlessEqual(db.TagSet(e), t.Set)
+	}
+	return times
 }
 
 // unlessEqual returns t in UTC, or the zero time if t equals byDefault.

@@ -2,6 +2,7 @@ package contents
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -12,6 +13,8 @@ import (
 
 // Damage must neither stop the backup nor spread to it. A scan merges each damaged list with its
 // version in the last snapshot, and reports a problem, so that the last complete snapshot is kept.
+
+func isLost(err error) bool { return images.IsLost(err) || errors.Is(err, ErrLost) }
 
 func (c *Table) newGaps() *store.Gaps { return &store.Gaps{Earlier: c.saved.Entries} }
 
@@ -36,7 +39,7 @@ func (c *Table) wasRepaired(ctx context.Context, k *kinds.Kind) bool {
 
 // addSavedGrants keeps the accounts of the last snapshot while a list of grants is damaged, unless
 // a revocation may be lost. A restore merges the versions of an account, and skips revoked parts.
-func (c *Table) addSavedGrants(ctx context.Context, damaged []string, current []*fact, add func(kinds.Fact) error) error {
+func (c *Table) addSavedGrants(ctx context.Context, damaged []string, isCurrent map[string]bool, add func(kinds.Fact) error) error {
 	i := slices.IndexFunc(damaged, func(name string) bool { return schema.Of(name).RevokedBy != "" })
 	if i < 0 {
 		return nil
@@ -47,10 +50,6 @@ func (c *Table) addSavedGrants(ctx context.Context, damaged []string, current []
 	lines, err := c.saved.Grants(ctx)
 	if err != nil {
 		return err
-	}
-	isCurrent := make(map[string]bool)
-	for _, f := range current {
-		isCurrent[f.name] = true
 	}
 	for _, l := range lines {
 		if isCurrent[string(l.Token)] {

@@ -2,33 +2,43 @@ package contents
 
 import (
 	"context"
+	"math/bits"
 	"slices"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
-// fact is a backed-up item that is neither a manifest nor a tag, such as a token.
+// fact is a single fact, or a run of them (see factList).
 type fact struct {
-	item
-	// read, if not nil, fetches the fact's line from the store. It is set for a line that is too
-	// large to keep in memory.
-	read func(context.Context) (statefile.Line, error)
+	sum   checksum // changes whenever the lines change
+	place uint32   // see Table.placeOf
+	size  int      // the length of the lines in bytes, which is an estimate for a run
+	lines func(context.Context) ([]byte, error)
 }
 
-// largeFactSize is the assumed length in bytes of a line that is too large to keep in memory, such
-// as a vulnerability report. The length is needed to divide the lines into parts.
-const largeFactSize = 8 << 10
+func factLines(ctx context.Context, facts []*fact) (all []byte, _ error) {
+	for _, f := range facts {
+		lines, err := f.lines(ctx)
+		if isLost(err) {
+			return nil, ErrChanged
+		}
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, lines...)
+	}
+	return all, nil
+}
 
 // RefreshHourly makes the next Scan also read the frequently changing data that is backed up only
 // once an hour, such as pull times and scan findings. Without this call, only the first Scan reads
 // that data.
 func (c *Table) RefreshHourly() { c.hourlyDue = true }
 
-// scanFacts reads the backed-up data other than manifests and tags, such as tokens. There is no
-// cheap way to detect changes in this data, so it is read in full.
+// scanFacts reads the backed-up data other than manifests and tags, such as tokens.
 //
 // The facts include the records of purges (images.PurgeMarker), which keep a restore from bringing
 // purged images back. scanFacts must therefore run after the images were read. In the opposite
@@ -45,12 +55,11 @@ func (c *Table) scanFacts(ctx context.Context, repositories []string) error {
 	if err != nil {
 		return err
 	}
-	source := kinds.Source{Store: c.store, Repositories: repositories, Tokens: c.opt.Tokens}
 	for _, k := range kinds.Facts() {
 		isUrgent := k.OfScans && scanned != c.scanned
 		canWait := k.Hourly && !c.hourlyDue && !isUrgent
 		if !canWait || c.wasRepaired(ctx, k) {
-			if err := c.scanKind(ctx, k, source); err != nil {
+			if err := c.scanKind(ctx, k, repositories); err != nil {
 				return err
 			}
 		}
@@ -66,45 +75,61 @@ func (c *Table) scanFacts(ctx context.Context, repositories []string) error {
 }
 
 // scanKind reads the facts of one kind.
-func (c *Table) scanKind(ctx context.Context, k *kinds.Kind, source kinds.Source) error {
+func (c *Table) scanKind(ctx context.Context, k *kinds.Kind, repositories []string) (err error) {
 	var facts []*fact
-	add := func(saved kinds.Fact) error {
-		f := &fact{item: item{name: saved.Key}, read: saved.Read}
-		facts = append(facts, f)
-		err := c.setLine(&f.item, "", saved.Line)
-		if f.read != nil {
-			f.line = nil
-			f.size = largeFactSize
-		}
-		return err
-	}
 	gaps := c.newGaps()
-	if err := k.Save(gaps.Tolerate(ctx), k, source, add); err != nil {
-		return err
+	if k.PerRepository != nil {
+		facts, err = c.readLists(gaps.Tolerate(ctx), k, repositories)
+	} else {
+		facts, err = c.readFacts(ctx, k, gaps)
 	}
-	if k == kinds.Tokens {
-		if err := c.addSavedGrants(ctx, gaps.Lists(), facts, add); err != nil {
-			return err
-		}
+	if err != nil {
+		return err
 	}
 	c.facts[k] = c.divideFacts(k, facts)
 	c.gaps[k] = gaps.Lists()
 	return nil
 }
 
-// divideFacts divides the lines of one kind of data, such as pull times, into parts. The number of
-// parts depends on the total size of the lines, not on their count. Most lines are tiny, so this
-// yields few parts, and thus few uploads even if many lines have changed.
-func (c *Table) divideFacts(k *kinds.Kind, facts []*fact) []Part {
-	bytes := 0
-	for _, f := range facts {
-		bytes += int(f.size)
+// readFacts reads a kind in full, because there is no cheap way to detect its changes.
+func (c *Table) readFacts(ctx context.Context, k *kinds.Kind, gaps *store.Gaps) (facts []*fact, err error) {
+	isCurrent := make(map[string]bool)
+	add := func(saved kinds.Fact) error {
+		line, err := saved.Line.Encode()
+		isCurrent[saved.Key] = true
+		facts = append(facts, &fact{
+			sum: checksumOf(line), place: c.placeOf("", saved.Key), size: len(line),
+			lines: func(context.Context) ([]byte, error) { return line, nil },
+		})
+		return err
 	}
-	return c.divide(k.Name, (bytes+bytesPerEntry-1)/bytesPerEntry, func(yield func(entry) bool) {
-		for _, f := range facts {
-			if !yield(entry{item: &f.item, read: f.read}) {
-				return
-			}
+	err = k.Save(gaps.Tolerate(ctx), k, kinds.Source{Store: c.store, Tokens: c.opt.Tokens}, add)
+	if err == nil && k == kinds.Tokens {
+		err = c.addSavedGrants(ctx, gaps.Lists(), isCurrent, add)
+	}
+	return facts, err
+}
+
+// divideFacts distributes facts over parts by linear hashing, so that a changed fact changes only
+// its own part, and growth splits only one part at a time. The number of parts depends on the total
+// size of the lines. Most lines are tiny, so there are few uploads even if many lines have changed.
+func (c *Table) divideFacts(k *kinds.Kind, facts []*fact) (parts []*Part) {
+	size := 0
+	for _, f := range facts {
+		size += f.size
+	}
+	partBytes := c.opt.PartSize * bytesPerEntry
+	shares := make([][]*fact, (size+partBytes-1)/partBytes)
+	mask := uint32(1)<<bits.Len(uint(len(shares))) - 1
+	for _, f := range facts {
+		i := f.place & mask
+		if int(i) >= len(shares) {
+			i &= mask >> 1
 		}
-	})
+		shares[i] = append(shares[i], f)
+	}
+	for _, share := range shares {
+		parts = append(parts, newPart(k.Name, nil, share))
+	}
+	return parts
 }

@@ -3,6 +3,7 @@ package contents
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/opencontainers/go-digest"
 
@@ -12,22 +13,76 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
+func (s *repositoryScan) readManifests(ctx context.Context, batch []unread) error {
+	keys := make([]string, len(batch))
+	for i, u := range batch {
+		keys[i] = db.ManifestKey(s.name, digestOf(u.name))
+	}
+	return s.eachManifest(ctx, keys, func(ctx context.Context, i int, rec *format.Record) error {
+		return s.fillManifest(ctx, batch[i].item, &batch[i].entry, rec)
+	})
+}
+
+// fillManifest fills a new item from a manifest's record. e is the manifest's entry in the
+// repository's list of manifests, or nil if the list lacks it.
+func (s *repositoryScan) fillManifest(ctx context.Context, it *item, e *format.ListEntry, rec *format.Record) (err error) {
+	d := digestOf(it.name)
+	var line *statefile.Manifest
+	var sizes []int64
+	if e == nil || !db.Restorable(rec) {
+		line, sizes, err = s.describe(ctx, s.name, d, rec)
+	}
+	if isLost(err) {
+		s.report(damagedManifest(d))
+		return nil
+	}
+	if e != nil {
+		it.stamp = stamp(e, rec)
+	}
+	if line == nil {
+		it.set(isCached, isMirrored(d, rec))
+		return err
+	}
+	if err := s.needBlobs(ctx, it, line.Blobs, sizes); err != nil {
+		return err
+	}
+	return s.setManifest(it, line)
+}
+
+func damagedManifest(d digest.Digest) images.Problem {
+	return images.Problem{Digest: d, Reason: "the manifest is damaged; run fsck --repair, and then push the image again, or delete it"}
+}
+
+// needBlobs passes a manifest's blobs to Options.Need.
+func (s *repositoryScan) needBlobs(ctx context.Context, it *item, blobs []digest.Digest, sizes []int64) error {
+	for i, blob := range blobs {
+		if err := s.opt.Need(ctx, blob, sizes[i]); errors.Is(err, ErrLost) {
+			remedy := "run fsck --digests --repair, and then push the image again, or delete it"
+			if errors.Is(err, ErrObjectLost) {
+				remedy = `copy the object back, and run "bucket sync"; if there is no copy, push the image again, or delete it`
+			}
+			s.report(images.Problem{Digest: digestOf(it.name), Reason: fmt.Sprintf("its blob %s is %v; %s", blob, err, remedy)})
+			it.stamp = 0
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // describe returns the line that represents a manifest in the backup. It also returns the size of
 // each blob that the line lists, as stated in the manifest. The line is nil if the manifest belongs
 // to the pull-through cache, or if its content no longer exists. describe fails with ErrLost if the
 // manifest is damaged.
 func (c *Table) describe(ctx context.Context, repository string, d digest.Digest, rec *format.Record) (*statefile.Manifest, []int64, error) {
-	if isMirrored(d, rec) {
-		return nil, nil, nil
-	}
-	if db.Damaged(rec) {
-		return nil, nil, ErrLost
-	}
-	if !db.Visible(rec) && !db.Restorable(rec) {
+	if !db.Visible(rec) && !db.Restorable(rec) && !db.Damaged(rec) {
 		return nil, nil, nil
 	}
 	m, err := db.DescribeManifest(d, rec)
-	if err != nil {
+	if err == nil && m.Origin != "" {
+		return nil, nil, nil
+	}
+	if err != nil || db.Damaged(rec) {
 		return nil, nil, ErrLost
 	}
 	content, err := c.store.DB().Content(ctx, rec)

@@ -1,5 +1,10 @@
 package contents
 
+import (
+	"maps"
+	"slices"
+)
+
 // rereadScans is the greatest number of scans over which Reread spreads its work.
 const rereadScans = 240
 
@@ -7,10 +12,14 @@ const rereadScans = 240
 // they find all that the first scan of a new Table would find.
 func (c *Table) Reread() {
 	total := 0
-	c.eachItem(func(_ *repository, it *item) {
-		it.awaitsReread = true
-		total++
-	})
+	for _, r := range c.repositories {
+		r.awaitsReread = true
+		for _, it := range r.items() {
+			it.set(awaitsReread, true)
+			total++
+		}
+	}
+	clear(c.lists)
 	c.rereadShare = max(2*c.opt.PartSize, total/rereadScans+1)
 }
 
@@ -19,29 +28,31 @@ func (c *Table) IsRereading() bool { return c.rereadShare > 0 }
 
 // invalidateShare selects the items that the current scan reads again.
 func (c *Table) invalidateShare() {
-	waiting := 0
-	c.eachItem(func(r *repository, it *item) {
-		if !it.awaitsReread {
-			return
+	left := c.rereadShare
+	for _, name := range slices.Sorted(maps.Keys(c.repositories)) {
+		r := c.repositories[name]
+		if !r.awaitsReread {
+			continue
 		}
-		waiting++
-		if waiting <= c.rereadShare {
-			it.stamp = 0
-			r.fingerprint = ""
+		for _, it := range r.items() {
+			if !it.has(awaitsReread) {
+				continue
+			}
+			if left == 0 {
+				return
+			}
+			left--
+			c.invalidate(r, it)
 		}
-	})
-	if waiting <= c.rereadShare {
-		c.rereadShare = 0
+		r.awaitsReread = false
 	}
+	c.rereadShare = 0
 }
 
-func (c *Table) eachItem(f func(*repository, *item)) {
-	for _, r := range c.repositories {
-		for _, it := range r.manifests {
-			f(r, it)
-		}
-		for _, it := range r.tags {
-			f(r, it)
-		}
-	}
+// invalidate makes the next scan read an item again.
+func (c *Table) invalidate(r *repository, it *item) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	it.stamp = 0
+	r.fingerprint = ""
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/go-json-experiment/json"
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -157,15 +158,20 @@ func (db *DB) LastPush(ctx context.Context, repository, tag string, state TagCha
 	if err != nil {
 		return time.Time{}, err
 	}
+	return LastPushIn(backrefs, tag, state), nil
+}
+
+// LastPushIn is like DB.LastPush, given the back-references of the manifest state.Digest.
+func LastPushIn(backrefs *store.List, tag string, state TagChange) time.Time {
 	e, ok := backrefs.Get(TagBackref(tag))
 	if !ok || e.Dropped() {
-		return time.Time{}, nil
+		return time.Time{}
 	}
 	if state.undeleted() && len(e.Value) == 0 && !e.Timestamp.Time().After(state.Set) {
 		// The tag was undeleted by an earlier release, which did not store the push time.
-		return time.Time{}, nil
+		return time.Time{}
 	}
-	return TagSet(e), nil
+	return TagSet(e)
 }
 
 func (c *TagChange) undeleted() bool { return c.Undeleted || c.By == ByUndelete }

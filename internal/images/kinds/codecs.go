@@ -119,27 +119,22 @@ func eachFollowed(ctx context.Context, from Source, f func(*statefile.Followed) 
 // codec reads it only when the backup has to upload it. To detect which results have changed, the
 // codec reads just each repository's list of scans (db.ScansList).
 var findingCodec = Codec{
-	Save: func(ctx context.Context, _ *Kind, from Source, add func(Fact) error) error {
-		attempts := &Kind{Keys: []string{db.ScansList("")}}
-		return eachEntry(ctx, attempts, from, perRepository, func(list string, e format.ListEntry) error {
-			fact := entryFact(list, e)
-			fact.Read = func(ctx context.Context) (statefile.Line, error) {
-				saved, err := scans.New(from.Store).Save(ctx, strings.TrimPrefix(list, db.ScansList("")), e)
-				if err != nil {
-					return statefile.Line{}, err
-				}
-				limitFindings(saved)
-				return statefile.Line{Scan: saved}, nil
-			}
-			return add(fact)
-		})
-	},
+	PerRepository: &RepositoryLists{List: db.ScansList, Line: findingsLine, LineSize: 8 << 10},
 	Load: func(ctx context.Context, _ *Kind, to Target, l *statefile.Line) error {
 		if l.Scan == nil {
 			return ErrInvalid
 		}
 		return scans.Load(ctx, to.Loader, l.Scan)
 	},
+}
+
+func findingsLine(ctx context.Context, from *images.Store, repository string, e format.ListEntry) (statefile.Line, error) {
+	saved, err := scans.New(from).Save(ctx, repository, e)
+	if err != nil {
+		return statefile.Line{}, err
+	}
+	limitFindings(saved)
+	return statefile.Line{Scan: saved}, nil
 }
 
 // maxFindingsText limits the total size in bytes of the text in one scan's findings. Even if JSON

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -12,18 +13,13 @@ import (
 // This file has the codecs for records and lists that can be copied as they are.
 
 // suffixes is a function that helps to list the names of a kind's records or lists. Each name is a
-// prefix from Kind.Keys followed by a suffix, such as a repository's name. The function returns all
+// prefix from Kind.Keys followed by a suffix, such as a source's name. The function returns all
 // of the suffixes.
 type suffixes func(ctx context.Context, from Source) ([]string, error)
 
 // once is the suffixes function for a kind whose Keys are already complete names. It returns a
 // single empty suffix.
 func once(context.Context, Source) ([]string, error) { return []string{""}, nil }
-
-// perRepository is the suffixes function for a kind that has one record or list per repository,
-// named by the kind's prefix followed by the repository's name. It returns the names of all
-// repositories.
-func perRepository(_ context.Context, from Source) ([]string, error) { return from.Repositories, nil }
 
 // perSource is the suffixes function for a kind that has one record or list per source registry. It
 // returns the names of the registries that this registry follows or once followed.
@@ -84,16 +80,26 @@ func copyLists(of suffixes) Codec {
 		Save: func(ctx context.Context, k *Kind, from Source, add func(Fact) error) error {
 			return eachEntry(ctx, k, from, of, func(list string, e format.ListEntry) error { return add(entryFact(list, e)) })
 		},
-		Load: func(ctx context.Context, k *Kind, to Target, l *statefile.Line) error {
-			if l.Entry == nil || !k.has(l.Entry.List) {
-				return ErrInvalid
-			}
-			e := format.Add(string(l.Entry.Name), to.Timestamp(l.Entry.Timestamp))
-			e.Size = l.Entry.Size
-			e.Value = l.Entry.Value
-			return to.AddEntry(ctx, l.Entry.List, e)
-		},
+		Load: loadEntry,
 	}
+}
+
+// copyRepositoryLists is like copyLists for one list of digests in each repository.
+func copyRepositoryLists(list func(repository string) string) Codec {
+	line := func(_ context.Context, _ *images.Store, repository string, e format.ListEntry) (statefile.Line, error) {
+		return entryFact(list(repository), e).Line, nil
+	}
+	return Codec{PerRepository: &RepositoryLists{List: list, Line: line, LineSize: 128}, Load: loadEntry}
+}
+
+func loadEntry(ctx context.Context, k *Kind, to Target, l *statefile.Line) error {
+	if l.Entry == nil || !k.has(l.Entry.List) {
+		return ErrInvalid
+	}
+	e := format.Add(string(l.Entry.Name), to.Timestamp(l.Entry.Timestamp))
+	e.Size = l.Entry.Size
+	e.Value = l.Entry.Value
+	return to.AddEntry(ctx, l.Entry.List, e)
 }
 
 func entryFact(list string, e format.ListEntry) Fact {

@@ -21,6 +21,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
 // Treatment specifies whether and how a backup saves one kind of record.
@@ -74,16 +75,26 @@ type Kind struct {
 type Codec struct {
 	// Save calls add for each fact, in an order that depends only on the facts.
 	Save func(ctx context.Context, k *Kind, from Source, add func(Fact) error) error
+	// PerRepository replaces Save for a kind that can have a fact for each image.
+	PerRepository *RepositoryLists
 	// Load stores a line that Save has produced. It must be idempotent, and safe for concurrent
 	// use. It must validate the line, because the backup may have been tampered with.
 	Load func(ctx context.Context, k *Kind, to Target, l *statefile.Line) error
 }
 
+// RepositoryLists describes facts that correspond to the entries of one list in each repository.
+type RepositoryLists struct {
+	// List returns the name of a repository's list.
+	List func(repository string) string
+	// Line returns the line for an entry. The entry must change whenever the line changes.
+	Line func(ctx context.Context, from *images.Store, repository string, e format.ListEntry) (statefile.Line, error)
+	// LineSize is the typical length of a line in bytes.
+	LineSize int
+}
+
 // Source is the registry whose facts are saved.
 type Source struct {
 	*images.Store
-	// Repositories holds the sorted names of the repositories.
-	Repositories []string
 	// Tokens calls f with the stored form of each token. If it is nil, no tokens are saved.
 	Tokens func(ctx context.Context, f func(stored []byte) error) error
 }
@@ -101,10 +112,6 @@ type Fact struct {
 	// Key identifies the fact within its kind.
 	Key  string
 	Line statefile.Line
-	// Read, if not nil, returns the complete line of a fact that is too large to keep in memory.
-	// The field Line is then only a placeholder for detecting changes: it must change whenever the
-	// result of Read changes.
-	Read func(ctx context.Context) (statefile.Line, error)
 }
 
 // ErrInvalid means that a line of a backup is not valid for the kind of fact that is being loaded.

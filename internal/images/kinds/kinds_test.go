@@ -70,7 +70,7 @@ func TestTableIsConsistent(t *testing.T) {
 			require.Same(t, k, Of(key), "%s is in two kinds", key)
 		}
 		require.NotZero(t, k.Treatment, k.Keys)
-		require.Equal(t, k.Treatment == AsFacts, k.Name != "" && k.Save != nil && k.Load != nil, k.Keys)
+		require.Equal(t, k.Treatment == AsFacts, k.Name != "" && (k.Save != nil) != (k.PerRepository != nil) && k.Load != nil, k.Keys)
 	}
 	require.Len(t, slices.Compact(slices.Sorted(slices.Values(Names()))), len(Facts()))
 }

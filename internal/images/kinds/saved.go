@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"sync"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
@@ -19,9 +20,11 @@ import (
 type ReadSaved func(ctx context.Context, kind string, f func(*statefile.Line) error) error
 
 // Saved provides the backup's version of the registry's lists. It downloads each kind at most once,
-// and is not safe for concurrent use.
+// and is safe for concurrent use.
 type Saved struct {
-	read     ReadSaved
+	read ReadSaved
+
+	mu       sync.Mutex
 	isLoaded map[string]bool               // by kind
 	entries  map[string][]format.ListEntry // by list
 	grants   []statefile.Line
@@ -34,6 +37,8 @@ func NewSaved(read ReadSaved) *Saved {
 
 // Entries returns the saved entries of a list. Those of an index may have only their names.
 func (s *Saved) Entries(ctx context.Context, list string) ([]format.ListEntry, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	var err error
 	if k := Of(list); k != nil && (k.Treatment == AsFacts || k == listings) {
 		err = s.load(ctx, k.Name)
@@ -44,6 +49,8 @@ func (s *Saved) Entries(ctx context.Context, list string) ([]format.ListEntry, e
 // Grants returns the lines that are saved among the tokens without being tokens, such as accounts.
 // Entries cannot decode them.
 func (s *Saved) Grants(ctx context.Context) ([]statefile.Line, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	err := s.load(ctx, Tokens.Name)
 	return s.grants, err
 }

@@ -8,7 +8,7 @@ import (
 // These kinds are exported because a restore or an import needs to refer to them individually.
 var (
 	Purges = &Kind{Keys: []string{db.PurgedList}, Treatment: AsFacts, Name: "purges", Codec: purgeCodec, FromNewest: true}
-	Pulls  = &Kind{Keys: []string{"pulled:"}, Treatment: AsFacts, Name: "pulls", Codec: copyLists(perRepository), Hourly: true}
+	Pulls  = &Kind{Keys: []string{"pulled:"}, Treatment: AsFacts, Name: "pulls", Codec: copyRepositoryLists(db.PulledList), Hourly: true}
 	Blocks = &Kind{
 		Keys: []string{db.BlocksList}, Treatment: AsFacts, Name: "blocks", Codec: blockCodec, FromNewest: true,
 		InMixedParts: func(l *statefile.Line) bool { return l.Blocked != nil },
@@ -46,7 +46,7 @@ var table = []*Kind{
 	{Keys: []string{db.RetentionPauseKey}, Treatment: AsFacts, Name: "retention-pause", Codec: copyRecords(once)},
 	{Keys: []string{db.RunningList}, Treatment: AsFacts, Name: "running", Codec: copyLists(once)},
 	Pulls,
-	{Keys: []string{"untagged:"}, Treatment: AsFacts, Name: "untagged-times", Codec: copyLists(perRepository), Hourly: true},
+	{Keys: []string{"untagged:"}, Treatment: AsFacts, Name: "untagged-times", Codec: copyRepositoryLists(db.UntaggedList), Hourly: true},
 	// The date of the first vulnerability scan must be restored. A pull rule that limits the
 	// severity of vulnerabilities accepts an unscanned image only if the image predates the first
 	// scan. Without the date, the rule would accept every unscanned image.

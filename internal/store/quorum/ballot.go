@@ -2,6 +2,7 @@ package quorum
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha512"
 	"errors"
@@ -164,6 +165,48 @@ func (gs *Groups) Replace(ctx context.Context, rec, base *format.Record) error {
 func (gs *Groups) Decided(ctx context.Context, key string) ([]byte, error) {
 	votes, err := gs.readBallots(ctx, key)
 	return votes.accepted(), err
+}
+
+// DecidedAll is like Decided for several keys, with one batch for each group. A damaged ballot
+// fails its group's entire batch, so Decided may succeed where DecidedAll fails.
+func (gs *Groups) DecidedAll(ctx context.Context, keys []string) ([][]byte, error) {
+	answers, err := Ask(ctx, gs, func(ctx context.Context, g uint32) ([]format.Ballot, error) { return gs.readBallotBatch(ctx, g, keys) }, nil)
+	if err != nil {
+		return nil, err
+	}
+	values := make([][]byte, len(keys))
+	for i := range keys {
+		found := make(ballots)
+		for _, a := range answers {
+			if gs.trust().counts(a.syncState) {
+				found[gs.IDs[a.Index]] = vote{a.Value[i], a.syncState.LostAt}
+			}
+		}
+		values[i] = found.accepted()
+	}
+	return values, nil
+}
+
+func (gs *Groups) readBallotBatch(ctx context.Context, g uint32, keys []string) (_ []format.Ballot, failure error) {
+	parts := make([]kv.Part, len(keys))
+	for i, key := range keys {
+		parts[i].Key = key
+	}
+	gs.Send(ctx, g, parts)
+	found := make([]format.Ballot, len(keys))
+	for i, p := range parts {
+		if kv.IsNotFound(p.Err) {
+			continue
+		}
+		b, err := format.DecodeBallot(p.Key, p.Value.Data)
+		p.Value.Release()
+		if err == nil {
+			found[i] = *b
+		} else {
+			failure = cmp.Or[error](p.Err, kv.ErrCorrupt)
+		}
+	}
+	return found, failure
 }
 
 // ballots maps the ID of each group to the ballot of that group.
