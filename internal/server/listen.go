@@ -19,6 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/boot"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/certs"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/cork"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/h2flow"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/systemd"
@@ -57,6 +58,7 @@ func listen(c *config.Config, t *certs.TLS) (net.Listener, error) {
 	if err != nil {
 		return nil, listenError("http.addr", c.HTTP.Addr, err, "choose another address with --listen or http.addr")
 	}
+	ln = cork.Listener(ln)
 	if t != nil {
 		ln = tls.NewListener(ln, t.Config)
 	}
@@ -112,8 +114,8 @@ func (s *Server) listen(onBadCertificate func()) error {
 		s.starting.PassProbes("/", "/debug/health")
 	}
 	s.http = &http.Server{
-		Handler:           s.starting.Handler(func() http.Handler { return s.handler }),
-		ConnContext:       s.attachScheduler,
+		Handler:           cork.Handler(s.starting.Handler(func() http.Handler { return s.handler })),
+		ConnContext:       s.connContext,
 		Protocols:         protocols(s.config, s.tls != nil),
 		ReadHeaderTimeout: headerTimeout,
 		MaxHeaderBytes:    api.MaxHeaderBytes,
@@ -141,10 +143,10 @@ func (s *Server) listeningMessage() string {
 	return message
 }
 
-func (s *Server) attachScheduler(ctx context.Context, conn net.Conn) context.Context {
+func (s *Server) connContext(ctx context.Context, conn net.Conn) context.Context {
 	var client string // A Unix socket has no address.
 	if tcp, ok := conn.RemoteAddr().(*net.TCPAddr); ok {
 		client = tcp.IP.String()
 	}
-	return s.scheduler.Attach(ctx, client)
+	return s.scheduler.Attach(cork.Attach(ctx, conn), client)
 }

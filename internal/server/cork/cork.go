@@ -1,0 +1,155 @@
+// Package cork sends each write of an HTTP/1 response with as few system calls as possible.
+//
+// net/http sends the first 4 KiB of a response separately from the rest, and crypto/tls sends each
+// record of 16 KiB separately. Every part costs a system call and wakes up the client. While a
+// connection is corked, it collects such parts, as with the socket option TCP_CORK. It is corked
+// only during one Write of a handler, so no data is delayed beyond that call.
+package cork
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"net"
+	"net/http"
+	"sync"
+
+	"golang.org/x/sync/semaphore"
+)
+
+const (
+	// minWrite is the size in bytes below which net/http's own buffer usually holds a write.
+	minWrite = 3 << 10
+	// maxPart is the size of the largest part that is worth copying. It exceeds a TLS record.
+	maxPart = 17 << 10
+	// bufferSize is how many bytes a connection collects.
+	bufferSize = 4 * maxPart
+	// maxCorked limits the buffers that slow clients can hold. Further writes are not corked.
+	maxCorked = 64
+)
+
+var buffers = sync.Pool{New: func() any { return new([bufferSize]byte) }}
+
+// Listener returns a listener whose connections can be corked. TLS must be layered on top of it.
+func Listener(inner net.Listener) net.Listener {
+	return listener{inner, semaphore.NewWeighted(maxCorked)}
+}
+
+type listener struct {
+	net.Listener
+	slots *semaphore.Weighted
+}
+
+func (l listener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return &conn{Conn: c, slots: l.slots}, nil
+}
+
+type conn struct {
+	net.Conn
+	slots *semaphore.Weighted
+
+	mu      sync.Mutex // crypto/tls also writes while it reads.
+	pending []byte     // nil unless the connection is corked
+}
+
+// cork reports whether it has corked the connection, in which case the caller must call uncork.
+func (c *conn) cork() bool {
+	if !c.slots.TryAcquire(1) {
+		return false
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.pending = buffers.Get().(*[bufferSize]byte)[:0]
+	return true
+}
+
+func (c *conn) uncork() (err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.pending) > 0 {
+		err = c.flush(nil)
+	}
+	buffers.Put((*[bufferSize]byte)(c.pending[:bufferSize]))
+	c.pending = nil
+	c.slots.Release(1)
+	return err
+}
+
+func (c *conn) Write(p []byte) (int, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	room := cap(c.pending) - len(c.pending)
+	if len(p) <= min(room, maxPart) {
+		c.pending = append(c.pending, p...)
+		return len(p), nil
+	}
+	if len(c.pending) == 0 {
+		return c.Conn.Write(p)
+	}
+	if err := c.flush(p); err != nil {
+		return 0, err
+	}
+	return len(p), nil
+}
+
+// flush sends the pending data and then last. The caller holds c.mu.
+func (c *conn) flush(last []byte) error {
+	parts := net.Buffers{c.pending, last}
+	c.pending = c.pending[:0]
+	_, err := parts.WriteTo(c.Conn)
+	if err != nil {
+		_ = c.Close() // Data that was reported as written is lost, so nothing may follow it.
+	}
+	return err
+}
+
+// CloseWrite lets net/http deliver a response before it closes a connection with unread data.
+func (c *conn) CloseWrite() error {
+	if inner, ok := c.Conn.(interface{ CloseWrite() error }); ok {
+		return inner.CloseWrite()
+	}
+	return errors.ErrUnsupported
+}
+
+type connKey struct{}
+
+// Attach returns a context in which Handler finds a connection. It is for http.Server.ConnContext.
+func Attach(ctx context.Context, c net.Conn) context.Context {
+	if encrypted, ok := c.(*tls.Conn); ok {
+		c = encrypted.NetConn()
+	}
+	return context.WithValue(ctx, connKey{}, c)
+}
+
+// Handler returns a handler that corks the connection during the writes of next. It leaves HTTP/2
+// and the connections of other listeners alone.
+func Handler(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if c, ok := r.Context().Value(connKey{}).(*conn); ok && r.ProtoMajor == 1 {
+			w = response{w, c}
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+type response struct {
+	http.ResponseWriter
+	conn *conn
+}
+
+func (w response) Write(p []byte) (int, error) {
+	isCorked := len(p) >= minWrite && w.conn.cork()
+	n, err := w.ResponseWriter.Write(p)
+	if isCorked {
+		err = cmp.Or(err, w.conn.uncork())
+	}
+	return n, err
+}
+
+// Unwrap is used by http.ResponseController.
+func (w response) Unwrap() http.ResponseWriter { return w.ResponseWriter }

@@ -1,0 +1,127 @@
+package cork
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+)
+
+type countingListener struct {
+	net.Listener
+	writes *atomic.Int64
+}
+
+func (l countingListener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	return countingConn{c, l.writes}, err
+}
+
+type countingConn struct {
+	net.Conn
+	writes *atomic.Int64
+}
+
+func (c countingConn) Write(p []byte) (int, error) {
+	if len(p) > 0 {
+		c.writes.Add(1)
+	}
+	return c.Conn.Write(p)
+}
+
+func newServer(t *testing.T, handler http.HandlerFunc) (_ *httptest.Server, writes *atomic.Int64) {
+	t.Helper()
+	writes = new(atomic.Int64)
+	server := httptest.NewUnstartedServer(Handler(handler))
+	corkable := Listener(countingListener{server.Listener, writes}).(listener)
+	server.Listener = corkable
+	server.Config.ConnContext = Attach
+	t.Cleanup(func() {
+		server.Close()
+		assert.True(t, corkable.slots.TryAcquire(maxCorked), "a connection has stayed corked")
+	})
+	return server, writes
+}
+
+func get(server *httptest.Server, query int) ([]byte, error) {
+	resp, err := server.Client().Get(fmt.Sprint(server.URL, "?", query))
+	if err != nil {
+		return nil, err
+	}
+	defer resp.Body.Close()
+	return io.ReadAll(resp.Body)
+}
+
+func TestWritesOfAnySizeArriveInOrder(t *testing.T) {
+	content := make([]byte, 1<<20)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(content)
+	for _, start := range []func(*httptest.Server){(*httptest.Server).Start, (*httptest.Server).StartTLS} {
+		server, _ := newServer(t, func(w http.ResponseWriter, r *http.Request) {
+			seed, _ := strconv.ParseUint(r.URL.RawQuery, 10, 64)
+			random := rand.New(rand.NewPCG(seed, 1))
+			for rest := bytes.NewBuffer(content); rest.Len() > 0; {
+				_, _ = w.Write(rest.Next(random.IntN(1 << random.IntN(19))))
+			}
+		})
+		start(server)
+		var clients sync.WaitGroup
+		for seed := range 16 {
+			clients.Go(func() {
+				got, err := get(server, seed)
+				assert.NoError(t, err)
+				assert.True(t, bytes.Equal(content, got), "seed %d", seed)
+			})
+		}
+		clients.Wait()
+	}
+}
+
+func TestSmallResponseTakesOneWriteWhileBuffersLast(t *testing.T) {
+	server, writes := newServer(t, func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Length", "50000")
+		_, _ = w.Write(make([]byte, 50000))
+	})
+	slots := server.Listener.(listener).slots
+	server.StartTLS()
+	countWrites := func() int64 {
+		_, err := get(server, 0)
+		require.NoError(t, err)
+		return writes.Swap(0)
+	}
+	countWrites() // The first request includes the handshake.
+	require.EqualValues(t, 1, countWrites())
+
+	require.NoError(t, slots.Acquire(t.Context(), maxCorked))
+	defer slots.Release(maxCorked)
+	require.Greater(t, countWrites(), int64(3))
+}
+
+func TestNothingFollowsAFailedWrite(t *testing.T) {
+	server, _ := newServer(t, func(w http.ResponseWriter, _ *http.Request) {
+		control := http.NewResponseController(w)
+		w.Header().Set("Content-Length", "20000")
+		assert.NoError(t, control.Flush())
+		assert.NoError(t, control.SetWriteDeadline(time.Unix(1, 0)))
+		_, err := w.Write(make([]byte, 10000))
+		assert.ErrorIs(t, err, os.ErrDeadlineExceeded)
+		_ = control.SetWriteDeadline(time.Time{})
+		_, err = w.Write(make([]byte, 10000))
+		assert.ErrorIs(t, err, net.ErrClosed)
+	})
+	server.Start()
+	got, err := get(server, 0)
+	require.Error(t, err)
+	require.Empty(t, got)
+}
