@@ -26,18 +26,29 @@ func (n *Node) OpenRecord(ctx context.Context, group uint32, key wire.ID) (*Reco
 		return nil, err
 	}
 	record := &Record{backend: r.backend, store: r.store}
-	err = r.await(ctx, func() error {
-		snap, err := r.store.Get(ctx, engine.Key(key))
-		if err != nil {
-			return err
-		}
+	use := func(snap *engine.Snapshot) error {
 		snap.Close()
 		record.snap = snap
 		if snap.Info().Flags&wire.RecordUncommitted != 0 {
 			return wire.ErrNotFound
 		}
 		return nil
-	})
+	}
+	var cached *engine.Snapshot
+	if r.delay() == 0 && ctx.Err() == nil {
+		cached, _ = r.store.Recent(engine.Key(key))
+	}
+	if cached != nil {
+		err = r.finish(use(cached))
+	} else {
+		err = r.await(ctx, func() error {
+			snap, err := r.store.Get(ctx, engine.Key(key))
+			if err != nil {
+				return err
+			}
+			return use(snap)
+		})
+	}
 	if err != nil {
 		return nil, err
 	}

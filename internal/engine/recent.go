@@ -2,24 +2,33 @@ package engine
 
 import (
 	"encoding/binary"
-	"sync/atomic"
+	"slices"
+	"sync"
 )
 
-// recentRecords is a direct-mapped cache of index entries. The cache pays off because requests for
-// the same record often follow each other.
-type recentRecords [4096]atomic.Pointer[recentRecord]
+// recentRecords is a set-associative cache of index entries. The cache pays off because requests
+// for the same record often follow each other. When it is full, it takes about 4 MiB.
+type recentRecords [4096]recentSet
+
+type recentSet struct {
+	mu      sync.Mutex
+	entries []*recentRecord // at most recentWays, with the newest last
+	changes uint64          // counts the changes of all keys that map to this set
+}
 
 type recentRecord struct {
 	key    Key
 	record *record // immutable; nil if the key does not exist
-	void   bool    // the cache slot was invalidated, and holds no entry
 }
 
-// maxRecentExtents is the maximum number of extents that a cached record may have. Each extent
-// takes 48 bytes of memory.
-const maxRecentExtents = 256
+const (
+	recentWays = 4
+	// maxRecentExtents is the maximum number of extents that a cached record may have. Each extent
+	// takes 48 bytes of memory.
+	maxRecentExtents = 256
+)
 
-func (r *recentRecords) slot(key *Key) *atomic.Pointer[recentRecord] {
+func (r *recentRecords) setOf(key *Key) *recentSet {
 	// Mix bytes from several parts of the key, because keys that are derived from each other may
 	// differ in only a few bytes.
 	n := binary.LittleEndian.Uint16(key[:]) ^ binary.LittleEndian.Uint16(key[30:]) ^ binary.LittleEndian.Uint16(key[62:])
@@ -27,17 +36,19 @@ func (r *recentRecords) slot(key *Key) *atomic.Pointer[recentRecord] {
 }
 
 // get returns the cached record for a key. On a cache miss, it loads the record with the function
-// "read". It caches the result, unless the record has changed during that call or has too many
+// "read". It caches the result, unless the record may have changed during that call or has too many
 // extents (maxRecentExtents).
 func (r *recentRecords) get(key Key, read func() (*record, error)) (*record, error) {
-	place := r.slot(&key)
-	old := place.Load()
-	if old != nil && !old.void && old.key == key {
-		return old.record, nil
+	set := r.setOf(&key)
+	cached, changes := set.find(&key)
+	if cached != nil {
+		return cached.record, nil
 	}
 	rec, err := read()
-	if err == nil && rec.isShort() {
-		place.CompareAndSwap(old, &recentRecord{key: key, record: rec})
+	set.mu.Lock()
+	defer set.mu.Unlock()
+	if err == nil && rec.isShort() && set.changes == changes {
+		set.put(&recentRecord{key: key, record: rec})
 	}
 	return rec, err
 }
@@ -45,23 +56,50 @@ func (r *recentRecords) get(key Key, read func() (*record, error)) (*record, err
 // peek looks up a key only in the cache; known is false on a cache miss. A nil record with known
 // set means that the key does not exist.
 func (r *recentRecords) peek(key *Key) (rec *record, known bool) {
-	if c := r.slot(key).Load(); c != nil && !c.void && c.key == *key {
-		return c.record, true
+	if cached, _ := r.setOf(key).find(key); cached != nil {
+		return cached.record, true
 	}
 	return nil, false
 }
 
 // changed stores the entry c in the cache after c was written to the index; err is the result of
 // that write. If the write failed, or if the record has too many extents (maxRecentExtents),
-// changed clears the key's cache slot instead.
+// changed removes the key from the cache instead.
 func (r *recentRecords) changed(c *recentRecord, err error) {
-	place := r.slot(&c.key)
-	if err != nil || !c.record.isShort() {
-		// Clear the slot with a new placeholder instead of nil, so that a concurrent
-		// recentRecords.get notices the change and does not cache its stale result.
-		c = &recentRecord{void: true}
+	set := r.setOf(&c.key)
+	set.mu.Lock()
+	defer set.mu.Unlock()
+	set.changes++
+	if err == nil && c.record.isShort() {
+		set.put(c)
+	} else {
+		set.remove(&c.key)
 	}
-	place.Store(c)
+}
+
+func (s *recentSet) find(key *Key) (_ *recentRecord, changes uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, entry := range s.entries {
+		if entry.key == *key {
+			return entry, s.changes
+		}
+	}
+	return nil, s.changes
+}
+
+// put adds an entry, and evicts the oldest one if the set is full. The caller holds s.mu.
+func (s *recentSet) put(entry *recentRecord) {
+	s.remove(&entry.key)
+	if len(s.entries) == recentWays {
+		s.entries = slices.Delete(s.entries, 0, 1)
+	}
+	s.entries = append(s.entries, entry)
+}
+
+// remove drops the entry of a key. The caller holds s.mu.
+func (s *recentSet) remove(key *Key) {
+	s.entries = slices.DeleteFunc(s.entries, func(entry *recentRecord) bool { return entry.key == *key })
 }
 
 func (r *record) isShort() bool { return r == nil || len(r.extents)+len(r.base) <= maxRecentExtents }

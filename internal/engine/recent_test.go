@@ -13,6 +13,9 @@ func TestRecentRecords(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 1))
 	var recent recentRecords
 	keys := []Key{{}, {1}, {0: 2, 30: 2}, {0: 1, 62: 7}, {0: 1, 5: 9}}
+	for i := range byte(recentWays) {
+		keys = append(keys, Key{5: i + 1}) // These keys overfill one set.
+	}
 	index := make(map[Key]*record)
 	change := func() {
 		c := &recentRecord{key: keys[random.IntN(len(keys))]}
