@@ -3,6 +3,8 @@ package images
 import (
 	"fmt"
 	"regexp"
+	"slices"
+	"strings"
 
 	"github.com/opencontainers/go-digest"
 
@@ -16,13 +18,26 @@ const (
 	maxTag        = 128
 )
 
-// These patterns come from "Pulling manifests" in the OCI distribution specification. tagPattern
-// omits the limit on a tag's length, because a counted repetition such as {0,127} makes a pattern
-// slow. CheckTag checks the length instead.
-var (
-	repositoryPattern = regexp.MustCompile(`^[a-z0-9]+((\.|_|__|-+)[a-z0-9]+)*(/[a-z0-9]+((\.|_|__|-+)[a-z0-9]+)*)*$`)
-	tagPattern        = regexp.MustCompile(`^[a-zA-Z0-9_][a-zA-Z0-9._-]*$`)
-)
+// tagPattern comes from "Pulling manifests" in the OCI distribution specification. It omits the
+// limit on a tag's length, because a counted repetition such as {0,127} makes a pattern slow.
+// CheckTag checks the length instead.
+var tagPattern = regexp.MustCompile(`^[a-zA-Z0-9_][a-zA-Z0-9._-]*$`)
+
+// isRepositoryName is equivalent to the specification's pattern, which is slow because it needs
+// backtracking.
+func isRepositoryName(name string) bool {
+	isAlphanumeric := func(r rune) bool { return 'a' <= r && r <= 'z' || '0' <= r && r <= '9' }
+	if name == "" || !isAlphanumeric(rune(name[0])) || !isAlphanumeric(rune(name[len(name)-1])) {
+		return false
+	}
+	for separator := range strings.FieldsFuncSeq(name, isAlphanumeric) {
+		isDashes := strings.Trim(separator, "-") == ""
+		if !isDashes && !slices.Contains([]string{"/", ".", "_", "__"}, separator) {
+			return false
+		}
+	}
+	return true
+}
 
 // CheckRepository returns ErrNameInvalid for a name that the specification does not allow, or that
 // is longer than 255 bytes.
@@ -30,7 +45,7 @@ func CheckRepository(name string) error {
 	if len(name) > maxRepository {
 		return fmt.Errorf("%w: the name has %d bytes, and the maximum is %d", ErrNameInvalid, len(name), maxRepository)
 	}
-	if !repositoryPattern.MatchString(name) {
+	if !isRepositoryName(name) {
 		return fmt.Errorf("%w: %q", ErrNameInvalid, name)
 	}
 	return nil

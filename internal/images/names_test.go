@@ -1,6 +1,7 @@
 package images_test
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 
@@ -15,5 +16,25 @@ func TestCheckTag(t *testing.T) {
 	}
 	for _, invalid := range []string{"", ".a", "-a", "a/b", "a\n", "é", strings.Repeat("a", 129)} {
 		require.ErrorIs(t, images.CheckTag(invalid), images.ErrTagInvalid, invalid)
+	}
+}
+
+func TestRepositoryNamesFollowTheSpecification(t *testing.T) {
+	specified := regexp.MustCompile(`^[a-z0-9]+((\.|_|__|-+)[a-z0-9]+)*(/[a-z0-9]+((\.|_|__|-+)[a-z0-9]+)*)*$`)
+	var extend func(name string)
+	extend = func(name string) {
+		require.Equal(t, specified.MatchString(name), images.CheckRepository(name) == nil, "%q", name)
+		if len(name) < 6 {
+			for _, next := range "a._-/" {
+				extend(name + string(next))
+			}
+		}
+	}
+	extend("")
+	for b := range 256 {
+		other := string([]byte{byte(b)})
+		extend(other + "abcde")
+		extend("ab" + other + "cde")
+		extend("abcde" + other)
 	}
 }

@@ -33,7 +33,7 @@ func (c *call) getBlob() error {
 	}
 	h := c.w.Header()
 	h.Set("Docker-Content-Digest", c.digest.String())
-	h.Set("ETag", etag(c.digest))
+	h.Set("Etag", etag(c.digest))
 	h.Set("Accept-Ranges", "bytes")
 	if strings.HasPrefix(c.r.UserAgent(), "ollama/") {
 		// Set Location for Ollama, which expects a redirect and reads the header even from a

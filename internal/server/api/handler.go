@@ -26,6 +26,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/memory"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
 
 // maxURL limits the length of the request line. It leaves room for more than a hundred tags in the
@@ -86,7 +87,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	for key, values := range h.opt.Header {
 		c.w.Header()[key] = slices.Clone(values)
 	}
-	c.w.Header().Set("Docker-Distribution-API-Version", "registry/2.0")
+	c.w.Header().Set("Docker-Distribution-Api-Version", "registry/2.0")
 	c.w.Header().Set("X-Content-Type-Options", "nosniff")
 	if err := c.serve(); err != nil {
 		c.fail(err)
@@ -298,7 +299,8 @@ func (c *call) setDigest(s string) (err error) {
 
 // parseDigest parses a digest from a client.
 func parseDigest(s string) (digest.Digest, error) {
-	d, err := digest.Parse(s)
+	d := digest.Digest(s)
+	err := db.ValidateDigest(d)
 	switch {
 	case errors.Is(err, digest.ErrDigestUnsupported):
 		return "", newProblem(http.StatusBadRequest, codeDigestInvalid, "unsupported digest algorithm: use sha256, sha384, or sha512", map[string]string{"digest": clip(s)})

@@ -56,7 +56,7 @@ func (c *call) getManifest() error {
 	c.digest = m.Digest
 	h := c.w.Header()
 	h.Set("Docker-Content-Digest", m.Digest.String())
-	h.Set("ETag", etag(m.Digest))
+	h.Set("Etag", etag(m.Digest))
 	if c.tag != "" {
 		h.Set("Vary", "Accept")
 	}
