@@ -21,7 +21,7 @@ const (
 )
 
 var commands = []command{
-	{"compare", "throughput, beside other registries", "cluster old reuse" + rivalFlags + tableFlags, withRivals(runComparison)},
+	{"compare", "throughput, beside other registries", "cluster old reuse tls" + rivalFlags + tableFlags, withRivals(runComparison)},
 	{"slow-disk", "writes under a quota, on a disk with slow syncs", "sync old reuse" + rivalFlags + tableFlags, withRivals(runSlowDisk)},
 	{"regress", "fails if any row is slower than with the -old program", "old limit groups cluster reuse" + tableFlags, runRegression},
 	{"lived-in", "each operation under all rules, as the registry grows", "sizes teams bucket old rounds counts" + rivalFlags, withRivals(runLivedIn)},
@@ -51,6 +51,11 @@ func withRivals(run func(context.Context, options, comparison) error) func(conte
 func runComparison(ctx context.Context, o options, c comparison) (err error) {
 	if c.rows, err = selectRows(o.rows); err != nil {
 		return err
+	}
+	if o.tls {
+		if c.cert, err = newCertificate(c.dir); err != nil {
+			return err
+		}
 	}
 	if o.reuse {
 		defer c.reuseServers()()

@@ -42,7 +42,8 @@ type comparison struct {
 	scale  load.Scale
 	first  int // the number of the first round; a round's number determines which registry runs first
 	rounds int
-	dir    string // the parent directory of the registries' stores
+	dir    string       // the parent directory of the registries' stores
+	cert   *certificate // nil for plain HTTP
 	say    func(format string, args ...any)
 }
 
@@ -83,13 +84,13 @@ func interleave(first, rounds, n int) iter.Seq2[int, int] {
 }
 
 func (c *comparison) once(ctx context.Context, k kind, row load.Row) (s sample, err error) {
-	err = withServer(ctx, k, setup{dir: c.dir}, func(server *server) (err error) {
+	err = withServer(ctx, k, setup{dir: c.dir, cert: c.cert}, func(server *server) (err error) {
 		if row.Large {
 			if err := warmUp(c.dir, c.scale.Size); err != nil {
 				return err
 			}
 		}
-		s, err = measure(ctx, server, row, c.scale, "")
+		s, err = c.measureRow(ctx, server, row, "")
 		return err
 	})
 	return s, err
@@ -118,16 +119,16 @@ func unique() string {
 	return "80x" + hex.EncodeToString(b)
 }
 
-// measure runs a row on a server. If the server fails the row, measure records that failure in the
+// measureRow runs a row on a server. If the server fails the row, it records that failure in the
 // sample. It returns an error only if the benchmark program itself fails or is interrupted.
-func measure(ctx context.Context, s *server, row load.Row, scale load.Scale, grown string) (sample, error) {
+func (c *comparison) measureRow(ctx context.Context, s *server, row load.Row, grown string) (sample, error) {
 	runtime.GC() // so that collecting the garbage of earlier rows does not slow down this row
 	limited, cancel := context.WithTimeout(ctx, rowTimeout)
 	defer cancel()
 	u := &usage{server: s}
-	client := load.NewClient(s.url)
+	client := load.NewTLSClient(s.url, c.cert.clientConfig(), load.HTTP1)
 	defer client.Close()
-	bench := load.Bench{Client: client, Scale: scale, Unique: unique(), Grown: grown, Meter: u}
+	bench := load.Bench{Client: client, Scale: c.scale, Unique: unique(), Grown: grown, Meter: u}
 	result, err := bench.Run(limited, row)
 	got := sample{Result: result, CPU: u.after.cpu - u.before.cpu, Peak: u.after.peak,
 		Read: u.after.read - u.before.read, Written: u.after.written - u.before.written}

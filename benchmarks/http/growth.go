@@ -121,7 +121,7 @@ func (g *growth) rowsOnBoth(ctx context.Context, servers [2]*server) ([]measurem
 		of := make([]measurement, len(servers))
 		for round, i := range interleave(0, g.rounds, len(servers)) {
 			g.say("%s, round %d, %s", row.Key, round+1, g.kinds[i].name)
-			s, err := measure(ctx, servers[i], row, g.scale, load.FilledRepository)
+			s, err := g.measureRow(ctx, servers[i], row, load.FilledRepository)
 			if err != nil {
 				return all, err
 			}

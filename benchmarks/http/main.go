@@ -48,7 +48,7 @@ type options struct {
 	pushes, images, nodes, slow, teams                   int
 	sizes                                                []int
 	counts                                               float64
-	reuse, login, nat                                    bool
+	reuse, login, nat, tls                               bool
 	settle, limit, period, sync                          time.Duration
 	size, layer                                          byteSize
 	others                                               others
@@ -76,6 +76,7 @@ func (o *options) allFlags() *flag.FlagSet {
 	f.IntVar(&o.rounds, "rounds", 3, "rounds of each measurement; the median counts")
 	f.DurationVar(&o.limit, "limit", 9*time.Minute, "`time` for all rounds")
 	f.BoolVar(&o.reuse, "reuse", false, "start each registry only once, and run all rows on its growing store; much faster with -cluster")
+	f.BoolVar(&o.tls, "tls", false, "the registries serve HTTP/1.1 over TLS")
 	f.Var(&o.size, "size", "`size` of a large blob, in bytes or with KiB, MiB or GiB")
 	f.Var(&o.layer, "layer", "`size` of the layer of each image")
 	f.Float64Var(&o.counts, "counts", 1, "`factor` for the number of images, tags, requests and so on")

@@ -13,7 +13,7 @@ func reuse(kinds []kind, dir string) (reused []kind, stop func() error) {
 	started := make([]*server, len(kinds))
 	for i, k := range kinds {
 		reused = append(reused, kind{k.name, func(ctx context.Context, with setup) (*server, error) {
-			if with != (setup{dir: with.dir}) {
+			if with != (setup{dir: with.dir, cert: with.cert}) {
 				return nil, errors.ErrUnsupported
 			}
 			if started[i] == nil {
@@ -21,7 +21,7 @@ func reuse(kinds []kind, dir string) (reused []kind, stop func() error) {
 				if err != nil {
 					return nil, err
 				}
-				s, err := k.start(ctx, setup{dir: store})
+				s, err := k.start(ctx, setup{dir: store, cert: with.cert})
 				if err != nil {
 					return nil, err
 				}
