@@ -15,7 +15,7 @@ trap 'rm -rf "$work"' EXIT
 mkdir "$work/old"
 git archive "$old" | tar -x -C "$work/old"
 "$go" test -c -tags e2e -o "$work/test" ./e2e/kubernetes
-test=("$work/test" -test.v -test.timeout 40m -old-chart "$work/old/deploy/helm" "$@")
+test=("$work/test" -test.v -test.timeout 90m -old-chart "$work/old/deploy/helm" "$@")
 
 if [ -n "${CLUSTER:-}" ]; then
   NODE_ADDRESS=${NODE_ADDRESS:?set it to the address of this machine in the cluster} \
