@@ -26,7 +26,7 @@ var commands = []command{
 	{"regress", "fails if any row is slower than with the -old program", "old limit groups cluster reuse" + tableFlags, runRegression},
 	{"lived-in", "each operation under all rules, as the registry grows", "sizes teams bucket old rounds counts" + rivalFlags, withRivals(runLivedIn)},
 	{"growth", "a small registry, beside one with the content of -fill", "fill store groups" + tableFlags, runGrowth},
-	{"large", "pushes, memory, and the backup's lag with very many images", "store images bucket period rounds counts", withBucket(runLarge)},
+	{"large", "starts, requests, memory, and recovery with very many images", "store images rows fixture cgroup period rounds counts", runLarge},
 	{"reports", "du, garbage-collect, and the pages on a -store that growth has filled", "store old rows rounds", runReports},
 	{"links", "real clients over TLS and long links", "cluster rows rounds size" + rivalFlags, withRivals(runLinks)},
 	{"storm", "small requests while many nodes pull an image", "nodes layer slow nat login cache bucket cluster old rounds counts" + rivalFlags, runStorm},

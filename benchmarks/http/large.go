@@ -5,144 +5,239 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
+	"math/rand/v2"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
-	"strings"
+	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/benchmarks/http/load"
 )
 
-// large measures one registry that has all rules, a bucket, and many images under a single quota.
-// Filling it can take an hour, so its store and its backup are kept for later runs.
+// large measures one registry that has the guide's rules, a bucket, and many images.
 type large struct {
-	livedIn
-	proxy *bucketProxy
+	options
+	home string       // holds the configuration, and the directories "data" and "bucket"
+	next atomic.Int64 // the number of the latest new image
+
+	// These fields describe the latest start.
+	started             time.Time
+	server              *server
+	client              *load.Client
+	proxy               *bucketProxy
+	failed, unavailable atomic.Int64 // the responses with status 500 and 503
 }
 
-func runLarge(ctx context.Context, o options, b *buckets) (err error) {
+// largeRow is a measurement that begins with a start of the registry.
+type largeRow struct {
+	key string
+	run func(*large, context.Context) error
+	// copied lists the directories that the row needs, if it would spoil them for later runs.
+	copied []string
+}
+
+var largeRows = []largeRow{
+	{key: "start", run: (*large).measureStart},
+	{key: "requests", run: (*large).measureRequests},
+	{key: "busy", run: (*large).measureBusyStart, copied: []string{"bucket", "data"}},
+	{key: "recovery", run: (*large).measureRecovery, copied: []string{"bucket"}},
+}
+
+func runLarge(ctx context.Context, o options, c comparison) error {
 	if !filepath.IsAbs(o.store) {
 		return errors.New("large needs -store with the absolute path of a directory")
 	}
-	if err := os.MkdirAll(o.store, 0o700); err != nil {
-		return err
-	}
-	company, err := newCompany(o.store, 1, o.bucket)
+	rows, err := selectByKey(largeRows, func(row largeRow) string { return row.key }, o.rows)
 	if err != nil {
 		return err
 	}
-	r := &large{proxy: b.proxy, livedIn: livedIn{
-		kind:    ours("large", o.ours, 1),
-		company: company,
-		batch:   max(1, int(buildsPerRound*o.counts)),
-		built:   int(time.Now().UnixMilli()), // Every run pushes new images.
-		record:  func(row string, value float64) { printRow(os.Stdout, []string{row, number(value)}) },
-	}}
-	defer func() { err = errors.Join(err, r.stop()) }()
-	if err := r.fillTo(ctx, o.images); err != nil {
-		return err
-	}
-
-	company.bucket.Host = strings.TrimPrefix(b.endpoint, "http://") // Only the fill bypasses the slow proxy.
-	printHead(os.Stdout, "", []string{fmt.Sprint(r.stored, " images")})
-	if err := r.measureStart(ctx); err != nil {
-		return err
-	}
-	for range o.rounds {
-		if err := r.measureWrites(ctx); err != nil {
+	if o.fixture == "" {
+		o.fixture = filepath.Join(c.dir, "fixture")
+		if err := build(ctx, "..", o.fixture, "./fixture"); err != nil {
 			return err
 		}
 	}
-	if err := r.measureMemory("peak RSS, MiB"); err != nil || o.period == 0 {
+	kept := filepath.Join(o.store, fmt.Sprint(o.images))
+	if err := (&large{options: o, home: kept}).fill(ctx); err != nil {
 		return err
 	}
-	return r.measureDailyPass(ctx, o.period)
+	for _, row := range rows {
+		r := &large{options: o, home: kept}
+		for _, name := range row.copied {
+			r.home = filepath.Join(c.dir, row.key)
+			if err := os.CopyFS(filepath.Join(r.home, name), os.DirFS(filepath.Join(kept, name))); err != nil {
+				return err
+			}
+		}
+		printHead(os.Stdout, row.key, []string{fmt.Sprint(o.images, " images")})
+		if err := r.withRegistry(ctx, row.run); err != nil {
+			return fmt.Errorf("%s: %w", row.key, err)
+		}
+		fmt.Println()
+	}
+	return nil
 }
 
-// fillTo pushes tiny images until the registry has the given number, and stops it. It continues
-// where an earlier run has ended.
-func (r *large) fillTo(ctx context.Context, images int) error {
-	progress := filepath.Join(r.dir, "images")
-	text, err := os.ReadFile(progress)
-	if err == nil {
-		r.stored, err = strconv.Atoi(string(text))
-	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	if r.stored >= images {
-		return nil
-	}
-	if err := r.launch(ctx, roomyQuota); err != nil {
-		return err
-	}
-	for r.stored < images {
-		const portion = 3000
-		n := min(portion, images-r.stored)
-		if err := inJobs(ctx, n, func(i int) error { return r.pushTiny(ctx, r.stored+i) }); err != nil {
+func (r *large) record(row string, value float64) { printRow(os.Stdout, []string{row, number(value)}) }
+
+func (r *large) reached(event string) {
+	r.record("start until "+event+", seconds", time.Since(r.started).Seconds())
+}
+
+func (r *large) measureMemory(row string) error {
+	used, err := r.server.counters()
+	r.record(row, float64(used.peak>>20))
+	return err
+}
+
+func (r *large) push(ctx context.Context, n int64) error {
+	b := nightlyBuild(n)
+	return r.client.PushImage(ctx, b.Repository, b.Tag, b.Image)
+}
+
+func (r *large) pullAny(ctx context.Context) error {
+	b := nightlyBuild(rand.Int64N(int64(r.images)))
+	return r.client.PullImage(ctx, b.Repository, b.Tag, b.Image)
+}
+
+// pushPatiently pushes a new image. It counts the responses with status 500 or 503, and retries.
+func (r *large) pushPatiently(ctx context.Context) error {
+	for n := r.next.Add(1); ; time.Sleep(time.Second) {
+		err := r.push(ctx, n)
+		response, _ := errors.AsType[*load.StatusError](err)
+		switch {
+		case response != nil && response.Status == http.StatusInternalServerError:
+			r.failed.Add(1)
+		case response != nil && response.Status == http.StatusServiceUnavailable:
+			r.unavailable.Add(1)
+		default:
 			return err
 		}
-		r.stored += n
-		if err := os.WriteFile(progress, []byte(strconv.Itoa(r.stored)), 0o600); err != nil {
-			return err
-		}
-		say("filling: %d images", r.stored)
 	}
-	return errors.Join(r.awaitBackup(ctx), r.stop())
 }
 
-// pushTiny pushes an image with a new configuration and a new layer, in three requests.
-func (r *large) pushTiny(ctx context.Context, n int) error {
-	b := r.build(n)
-	image := load.NewImage(b.Tag, 1, smallLayer)
-	return errors.Join(
-		r.robot.PutBlob(ctx, b.Repository, image.Config),
-		r.robot.PutBlob(ctx, b.Repository, image.Layers[0]),
-		r.robot.PutManifest(ctx, b.Repository, b.Tag, image),
-	)
-}
-
-func (r *large) pushNext(ctx context.Context) error {
-	r.built++
-	return r.robot.PushBuild(ctx, r.build(r.built-1))
+// measureFirstRequests waits for a pull, for a push, and then for a push under each other quota.
+func (r *large) measureFirstRequests(ctx context.Context) error {
+	if err := r.client.Ready(ctx); err != nil {
+		return err
+	}
+	r.reached("ready")
+	if err := r.pullAny(ctx); err != nil {
+		return err
+	}
+	r.reached("the first pull")
+	if err := r.pushPatiently(ctx); err != nil {
+		return err
+	}
+	r.reached("the first push")
+	err := inJobs(ctx, largeTeams-1, func(int) error { return r.pushPatiently(ctx) })
+	r.reached("a push under every quota")
+	return err
 }
 
 func (r *large) measureStart(ctx context.Context) error {
-	for _, step := range []struct {
-		name string
-		run  func(context.Context) error
-	}{
-		{"start", func(ctx context.Context) error { return r.launch(ctx, roomyQuota) }},
-		{"first push", r.pushNext},
-		{"second push", r.pushNext},
-		{"their backup", r.awaitBackup},
-	} {
-		began := time.Now()
-		if err := step.run(ctx); err != nil {
-			return fmt.Errorf("%s: %w", step.name, err)
+	g, running := errgroup.WithContext(ctx)
+	g.Go(func() error { return r.measureFirstRequests(running) })
+	g.Go(func() error {
+		for r.proxy.snapshotPuts.Load() == 0 && running.Err() == nil {
+			time.Sleep(20 * time.Millisecond)
 		}
-		r.record(step.name+", seconds", time.Since(began).Seconds())
+		r.reached("the first snapshot")
+		return running.Err()
+	})
+	if err := g.Wait(); err != nil {
+		return err
 	}
-	seconds, err := r.awaitIdle(ctx)
-	r.record("from the start until idle, CPU seconds", seconds)
+	err := r.awaitBackup(ctx)
+	r.reached("the bucket has all earlier pushes")
+	printRow(os.Stdout, []string{"responses with status 500", fmt.Sprint(r.failed.Load())})
+	printRow(os.Stdout, []string{"responses with status 503", fmt.Sprint(r.unavailable.Load())})
 	return errors.Join(err, r.measureMemory("peak RSS until then, MiB"))
 }
 
+// measureBusyStart is like measureStart, but other clients push as fast as they can.
+func (r *large) measureBusyStart(ctx context.Context) error {
+	const clients = 24
+	var done atomic.Bool
+	var pushes atomic.Int64
+	g, running := errgroup.WithContext(ctx)
+	for range clients {
+		g.Go(func() error {
+			for !done.Load() {
+				if err := r.pushPatiently(running); err != nil {
+					return err
+				}
+				pushes.Add(1)
+			}
+			return nil
+		})
+	}
+	err := r.measureStart(running)
+	done.Store(true)
+	r.record("pushes per second", float64(pushes.Load())/time.Since(r.started).Seconds())
+	return errors.Join(err, g.Wait())
+}
+
+func (r *large) measureRecovery(ctx context.Context) error {
+	return errors.Join(r.measureFirstRequests(ctx), r.measureMemory("peak RSS until then, MiB"))
+}
+
+// measureRequests deletes the images that it pushes, so that each round finds the same number.
+func (r *large) measureRequests(ctx context.Context) error {
+	if err := r.measureStart(ctx); err != nil {
+		return err
+	}
+	seconds, err := r.server.awaitIdle(ctx)
+	if err != nil {
+		return err
+	}
+	r.record("start until idle, CPU seconds", seconds)
+	n := max(1, int(buildsPerRound*r.counts))
+	for range r.rounds {
+		last := r.next.Add(int64(n))
+		err := errors.Join(
+			r.measure(ctx, "push", n, func(i int) error { return r.push(ctx, last-int64(i)) }),
+			r.measure(ctx, "pull", n, func(int) error { return r.pullAny(ctx) }),
+			r.measure(ctx, "deletion", n, func(i int) error {
+				b := nightlyBuild(last - int64(i))
+				return r.client.DeleteManifest(ctx, b.Repository, b.Image)
+			}),
+		)
+		if err != nil {
+			return err
+		}
+	}
+	if err := r.measureMemory("peak RSS, MiB"); err != nil || r.period == 0 {
+		return err
+	}
+	return r.measureDailyPass(ctx)
+}
+
+// measure records the server's CPU time for each of n operations, including their backup.
+func (r *large) measure(ctx context.Context, name string, n int, operation func(i int) error) error {
+	seconds, err := r.server.cpuDuring(ctx, func() error {
+		return errors.Join(inJobs(ctx, n, operation), r.awaitBackup(ctx))
+	})
+	r.record(name+" with its backup, CPU ms", 1000*seconds/float64(n))
+	return err
+}
+
 // measureDailyPass makes the backup's daily cleanup due, and pushes about one image a second for
-// the given time. The daily comparison follows the server's own clock, so it is included only if
-// the program was built with a short bucket.checkInterval.
-func (r *large) measureDailyPass(ctx context.Context, period time.Duration) error {
+// the time of -period. The daily comparison follows the server's own clock, so it is included only
+// if the program was built with a short bucket.checkInterval.
+func (r *large) measureDailyPass(ctx context.Context) error {
 	if err := r.awaitBackup(ctx); err != nil {
 		return err
 	}
 	r.proxy.skipDay()
 	var longest time.Duration
 	synced := time.Now()
-	for began := time.Now(); time.Since(began) < period; {
-		if err := r.pushNext(ctx); err != nil {
+	for began := time.Now(); time.Since(began) < r.period; {
+		if err := r.push(ctx, r.next.Add(1)); err != nil {
 			return err
 		}
 		next, err := r.pollBackup(ctx)
@@ -164,7 +259,7 @@ func (r *large) measureDailyPass(ctx context.Context, period time.Duration) erro
 
 // awaitBackup waits until the bucket has everything that was pushed before the call.
 func (r *large) awaitBackup(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, rowTimeout)
+	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
 	defer cancel()
 	for began := time.Now(); ; {
 		if synced, err := r.pollBackup(ctx); err != nil || synced.After(began) {
@@ -177,7 +272,7 @@ func (r *large) awaitBackup(ctx context.Context) error {
 func (r *large) pollBackup(ctx context.Context) (time.Time, error) {
 	time.Sleep(time.Second)
 	// The command also prints the status when it fails because the backup is behind.
-	output, failure := exec.CommandContext(ctx, r.server.program, "bucket", "status", "--json", "--config", r.config).Output()
+	output, failure := exec.CommandContext(ctx, r.ours, "bucket", "status", "--json", "--config", r.config()).Output()
 	var status struct{ Synced time.Time }
 	if err := json.Unmarshal(output, &status); err != nil {
 		return time.Time{}, fmt.Errorf("bucket status: %w", errors.Join(failure, err))

@@ -168,7 +168,7 @@ func (r *livedIn) restart(ctx context.Context, quota string) error {
 	if err := r.launch(ctx, quota); err != nil {
 		return err
 	}
-	_, err := r.awaitIdle(ctx)
+	_, err := r.server.awaitIdle(ctx)
 	return err
 }
 
@@ -244,26 +244,26 @@ func inJobs(ctx context.Context, n int, f func(i int) error) error {
 
 // measure records the server's CPU time for each of n operations.
 func (r *livedIn) measure(ctx context.Context, name string, n int, operation func(i int) error) error {
-	seconds, err := r.cpuDuring(ctx, func() error { return inJobs(ctx, n, operation) })
+	seconds, err := r.server.cpuDuring(ctx, func() error { return inJobs(ctx, n, operation) })
 	r.record(name+", CPU ms", 1000*seconds/float64(n))
 	return err
 }
 
 // cpuDuring returns the server's CPU time for f, and for the background work that follows it.
-func (r *livedIn) cpuDuring(ctx context.Context, f func() error) (seconds float64, err error) {
-	before, err := r.server.counters()
+func (s *server) cpuDuring(ctx context.Context, f func() error) (seconds float64, err error) {
+	before, err := s.counters()
 	if err != nil {
 		return 0, err
 	}
 	if err := f(); err != nil {
 		return 0, err
 	}
-	after, err := r.awaitIdle(ctx)
+	after, err := s.awaitIdle(ctx)
 	return after - before.cpu, err
 }
 
 // awaitIdle waits until the server's background work has ended, and returns its total CPU time.
-func (r *livedIn) awaitIdle(ctx context.Context) (seconds float64, err error) {
+func (s *server) awaitIdle(ctx context.Context) (seconds float64, err error) {
 	const (
 		window   = 1500 * time.Millisecond // longer than the backup takes to notice a change
 		idleCost = 0.045                   // the CPU seconds that an idle server may use in a window
@@ -271,8 +271,8 @@ func (r *livedIn) awaitIdle(ctx context.Context) (seconds float64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
 	defer cancel()
 	for last := -1.0; ; {
-		now, err := r.server.counters()
-		if err != nil || !r.hasRules() || now.cpu-last < idleCost {
+		now, err := s.counters()
+		if err != nil || s.program == "" || now.cpu-last < idleCost {
 			return now.cpu, err
 		}
 		last = now.cpu
@@ -288,7 +288,7 @@ func (r *livedIn) awaitIdle(ctx context.Context) (seconds float64, err error) {
 func (r *livedIn) measureWrites(ctx context.Context) error {
 	first := r.built
 	r.built += r.batch
-	seconds, err := r.cpuDuring(ctx, func() error {
+	seconds, err := r.server.cpuDuring(ctx, func() error {
 		began := time.Now()
 		err := inJobs(ctx, r.batch, func(i int) error { return r.robot.PushBuild(ctx, r.build(first+i)) })
 		r.record("pushes per second", float64(r.batch)/time.Since(began).Seconds())
@@ -335,7 +335,7 @@ func (r *livedIn) measureCollection(ctx context.Context, deleted int) error {
 	var millis [2]float64
 	for run := range millis {
 		var command time.Duration
-		seconds, err := r.cpuDuring(ctx, func() (err error) {
+		seconds, err := r.server.cpuDuring(ctx, func() (err error) {
 			_, command, err = r.command(ctx, "garbage-collect", "--now", "--quiet")
 			return err
 		})

@@ -42,8 +42,9 @@ func main() {
 
 // options are the values of the flags.
 type options struct {
-	ours, old, distribution                              string // absolute paths of programs
+	ours, old, distribution, fixture                     string // absolute paths of programs
 	rows, servers, dir, json, fill, store, cache, bucket string
+	cgroup                                               string
 	rounds, groups, cluster                              int
 	pushes, images, nodes, slow, teams                   int
 	sizes                                                []int
@@ -66,6 +67,7 @@ func (o *options) allFlags() *flag.FlagSet {
 	}
 	program(&o.ours, "ours", "elliptics-registry `program` to measure (default: built from this repository)")
 	program(&o.distribution, "distribution", "CNCF Distribution `program` to measure (default: built from ./distribution)")
+	program(&o.fixture, "fixture", "`program` that fills the store and serves the bucket (default: built from ../fixture)")
 	program(&o.old, "old", "also measures this older `program`")
 	f.Func("zot", "also measures this zot `program`", o.others.addZot)
 	f.Var(&o.others, "url", "also measures the registry `NAME=URL`, which must accept pushes; can be repeated")
@@ -85,6 +87,7 @@ func (o *options) allFlags() *flag.FlagSet {
 	f.StringVar(&o.fill, "fill", "tags=100000", "content of the large registry, as `WHAT=N,...`: tags in one repository, repositories, blobs")
 	f.StringVar(&o.store, "store", "", "`directory` that keeps the filled store for later runs")
 	f.StringVar(&o.bucket, "bucket", "", "`URL` of a bucket, such as http://127.0.0.1:9000/BUCKET; needs the AWS_* variables")
+	f.StringVar(&o.cgroup, "cgroup", "", "runs the registry in the control group with this `directory`, to limit its memory")
 	f.IntVar(&o.images, "images", 10000, "`number` of images")
 	f.DurationVar(&o.period, "period", 0, "also measures the backup's lag; each observation of the backup lasts this `time`")
 	f.DurationVar(&o.sync, "sync", 10*time.Millisecond, "`time` that each sync of the slow disk takes")

@@ -57,6 +57,12 @@ func (b *Blob) sum() {
 	b.Digest = "sha256:" + hex.EncodeToString(h.Sum(nil))
 }
 
+// Bytes returns the whole content.
+func (b *Blob) Bytes() []byte {
+	content, _ := io.ReadAll(b.Reader(0, b.Size)) // never fails
+	return content
+}
+
 // next returns a slice of the blob's content that begins at the given offset. The slice stops at
 // the end of b.unit or at the end of the blob, whichever comes first.
 func (b *Blob) next(at int64) []byte {

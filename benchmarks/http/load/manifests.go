@@ -38,6 +38,14 @@ func NewImage(seed string, layers int, size int64) *Image {
 	return i
 }
 
+// NewTinyImage returns an image whose configuration and single layer have about 100 bytes each.
+func NewTinyImage(seed string) *Image {
+	config := fmt.Appendf(nil, `{"architecture":"amd64","os":"linux","comment":%q}`, seed)
+	i := &Image{Config: textBlob(config), Layers: []*Blob{NewBlob(seed, 100)}}
+	i.describe(seed)
+	return i
+}
+
 // again returns an image with the same blobs and a different manifest.
 func (i *Image) again(seed string) *Image {
 	other := *i
