@@ -85,17 +85,13 @@ func Expire(rules []*Retention, tags []Tag, now time.Time) (expired []Expired) {
 // IsTooYoung reports whether Expire returns the same with and without a tag of at most the given
 // age, because a rule keeps it, and no rule ranks it among other tags.
 func IsTooYoung(rules []*Retention, tag string, age time.Duration) bool {
-	isKept := false
-	for _, r := range rules {
-		if !r.AppliesTo(tag) {
-			continue
-		}
-		if r.Newest > 0 || r.NewestImages > 0 {
-			return false
-		}
-		isKept = isKept || age < max(r.Pushed, r.Pulled)
-	}
-	return isKept
+	ranks := func(r *Retention) bool { return (r.Newest > 0 || r.NewestImages > 0) && r.AppliesTo(tag) }
+	return IsKeptByAge(rules, tag, age) && !slices.ContainsFunc(rules, ranks)
+}
+
+// IsKeptByAge reports whether the period of a rule keeps a tag of at most the given age.
+func IsKeptByAge(rules []*Retention, tag string, age time.Duration) bool {
+	return slices.ContainsFunc(rules, func(r *Retention) bool { return age < max(r.Pushed, r.Pulled) && r.AppliesTo(tag) })
 }
 
 // reason explains why the rule does not keep a tag. tagRank is the tag's position among the tags

@@ -210,19 +210,31 @@ func (r *retainer) run(ctx context.Context) (err error) {
 // maxConcurrentTags limits how many tags are read at the same time.
 const maxConcurrentTags = 16
 
-// readCandidates fills r.tags with the tags that the retention rules may delete. It omits immutable
-// tags and attached tags, so these tags do not count towards the number of newest tags that a rule
-// keeps.
+// mayDelete reports whether a rule applies to a tag. It is false for immutable and attached tags,
+// so these do not count towards the number of newest tags that a rule keeps.
+func (r *retainer) mayDelete(tag string) bool {
+	applies := slices.ContainsFunc(r.rules, func(rule *policy.Retention) bool { return rule.AppliesTo(tag) })
+	return applies && images.AttachedTo(tag) == "" && r.db.CheckDeletable(r.repository, tag) == nil
+}
+
+// hasOldTag reports whether any tag is old enough to expire. If not, their ranks do not matter.
+func (r *retainer) hasOldTag() bool {
+	for e := range r.tagList.All() {
+		age := max(r.now.Sub(db.TagSet(e)), 0)
+		if !policy.IsKeptByAge(r.rules, e.Name, age) && r.mayDelete(e.Name) {
+			return true
+		}
+	}
+	return false
+}
+
+// readCandidates fills r.tags with the tags that the retention rules may delete.
 func (r *retainer) readCandidates(ctx context.Context) error {
 	r.tags = make(map[string]*candidate)
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(maxConcurrentTags)
 	for e := range r.tagList.All() {
-		applies := slices.ContainsFunc(r.rules, func(rule *policy.Retention) bool { return rule.AppliesTo(e.Name) })
-		if !applies || images.AttachedTo(e.Name) != "" || r.db.CheckDeletable(r.repository, e.Name) != nil {
-			continue
-		}
-		if policy.IsTooYoung(r.rules, e.Name, r.now.Sub(db.TagSet(e))) {
+		if !r.mayDelete(e.Name) || policy.IsTooYoung(r.rules, e.Name, r.now.Sub(db.TagSet(e))) {
 			continue
 		}
 		c := new(candidate)
@@ -263,6 +275,9 @@ func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Ti
 // push. An undelete does not reset that age, because the restored tag would otherwise displace a
 // newer tag under a rule that keeps the newest N tags.
 func (r *retainer) expiredTags(ctx context.Context) (expired []Expired, err error) {
+	if !r.hasOldTag() {
+		return nil, nil
+	}
 	if err := r.readCandidates(ctx); err != nil {
 		return nil, err
 	}

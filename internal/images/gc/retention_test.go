@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -126,6 +127,25 @@ func TestRetentionByAgeReadsNoYoungTags(t *testing.T) {
 	require.Equal(t, []string{"old"}, a.Retain())
 	require.Contains(t, keys, format.RecordKey(db.TagKey("r", "old")))
 	require.NotContains(t, keys, format.RecordKey(db.TagKey("r", "young")))
+}
+
+func TestRetentionRanksTagsOnlyIfOneIsOld(t *testing.T) {
+	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
+	a.DB().SetRules(retentionRule(policy.Retention{Tags: policy.Patterns{"*"}, Newest: 1, Pulled: 7 * imagestest.Day}))
+	imagestest.PutImage(t, a.Store, "r", 1, "first")
+	a.Advance(5 * imagestest.Day)
+	imagestest.PutImage(t, a.Store, "r", 2, "second")
+	var reads atomic.Int64
+	a.Groups.Count = func(_, key string) {
+		if key == format.RecordKey(db.TagKey("r", "second")) {
+			reads.Add(1)
+		}
+	}
+	require.Empty(t, a.Retain())
+	require.Zero(t, reads.Load())
+	a.Advance(3 * imagestest.Day)
+	require.Equal(t, []string{"first"}, a.Retain(), "the young tag displaces the old one")
+	require.Positive(t, reads.Load())
 }
 
 func TestRetentionOfUntaggedManifests(t *testing.T) {
