@@ -14,3 +14,7 @@ var (
 func pathError(op, name string, err error) error {
 	return &fs.PathError{Op: op, Path: name, Err: err}
 }
+
+// ErrLoading means that a request has timed out while it waited for the totals of a long list. The
+// work continues in the background.
+var ErrLoading = errors.New("the totals are still being counted; try again shortly")

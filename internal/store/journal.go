@@ -25,6 +25,12 @@ type Summary interface {
 	Size() (names, bytes int)
 }
 
+// Successor is a Summary that holds more than its log says.
+type Successor[S any] interface {
+	// Succeed is called when the summary replaces old, because the log was read from the beginning.
+	Succeed(old S)
+}
+
 // State is a Summary that keeps the newest entry of each name, including removed names, so that it
 // can repair and compact the log.
 type State[S any] interface {
@@ -42,10 +48,11 @@ type State[S any] interface {
 
 // Journals caches the most recently used logs of one kind, up to a memory limit.
 type Journals[S Summary] struct {
-	store   *Records
-	compact compactFunc[S]
-	empty   func(key string) S
-	window  int // how many bytes of a replica Journal.reload holds in memory at a time
+	store      *Records
+	compact    compactFunc[S]
+	empty      func(key string) S
+	window     int  // how many bytes of a replica Journal.reload holds in memory at a time
+	omitsNames bool // the summaries take the same memory for a name of any length
 
 	mu    sync.Mutex
 	byKey map[string]*list.Element
@@ -59,7 +66,12 @@ type Journals[S Summary] struct {
 type lruQueue struct {
 	logs         list.List // elements are *Journal[S], most recently used first
 	bytes, limit int64
+	spare        int64 // the bytes by which logs that are in use may exceed limit
 }
+
+// maxIdle is how long an unread log may take spare memory. Without this limit, the obsolete lists
+// of a small registry would eventually fill it.
+const maxIdle = 7 * 24 * time.Hour
 
 const (
 	// maxShortLog is the most memory, in bytes, that a cached log may use and still belong to the
@@ -93,6 +105,8 @@ type Journal[S Summary] struct {
 	key   string
 	all   *Journals[S]
 	reads quorum.SharedReads
+	// partial is the progress of a reload whose context has ended. Only fetch uses it.
+	partial *Journal[S]
 
 	mu              sync.Mutex
 	state           S
@@ -102,6 +116,7 @@ type Journal[S Summary] struct {
 	looksDamaged    bool      // the latest read suggests that; only fetch uses it
 	rereadAfter     time.Time // the earliest time at which a damaged log is read from the beginning
 	accounted       int64     // memory that the cache attributes to this log, in bytes; guarded by Journals.mu
+	accountedAt     time.Time // the time of the latest read; guarded by Journals.mu
 	compacting      bool
 	compactedLength uint64    // total length of all replicas after the last compaction
 	compactAfter    time.Time // the earliest time of the next compaction
@@ -158,10 +173,16 @@ func (js *Journals[S]) peek(key string) *Journal[S] {
 func (js *Journals[S]) account(j *Journal[S]) {
 	j.mu.Lock()
 	names, bytes := j.state.Size()
+	read := j.read
 	j.mu.Unlock()
-	size := int64(logOverhead + names*nameOverhead + bytes)
+	js.store.noteSize(j.key, names, bytes)
+	size := int64(logOverhead + names*nameOverhead)
+	if !js.omitsNames {
+		size += int64(bytes)
+	}
 	js.mu.Lock()
 	defer js.mu.Unlock()
+	j.accountedAt = read
 	if e, ok := js.byKey[j.key]; ok && e.Value.(*Journal[S]) == j && size != j.accounted {
 		js.remove(e)
 		js.insert(j, size)
@@ -185,7 +206,12 @@ func (js *Journals[S]) insert(j *Journal[S], bytes int64) {
 	js.byKey[j.key] = q.logs.PushFront(j)
 	q.bytes += bytes
 	for q.bytes > q.limit && q.logs.Len() > 1 {
-		js.remove(q.logs.Back())
+		oldest := q.logs.Back()
+		idle := j.accountedAt.Sub(oldest.Value.(*Journal[S]).accountedAt)
+		if q.bytes <= q.limit+q.spare && idle < maxIdle {
+			return
+		}
+		js.remove(oldest)
 	}
 }
 
@@ -197,6 +223,9 @@ func (js *Journals[S]) remove(e *list.Element) {
 	q.bytes -= j.accounted
 	delete(js.byKey, j.key)
 }
+
+// Key returns the key of the log.
+func (j *Journal[S]) Key() string { return j.key }
 
 // View calls f with the state. f must not retain it or change its entries.
 func (j *Journal[S]) View(f func(state S)) {
@@ -243,6 +272,7 @@ func (j *Journal[S]) fetch(ctx context.Context, want int) error {
 	if next.looksDamaged && !begun.Before(j.rereadAfter) {
 		next = next.confirmDamage(ctx, want, begun)
 	}
+	j.partial = nil
 	j.publish(next)
 	j.all.account(j)
 	j.compactLater()
@@ -284,6 +314,9 @@ func (j *Journal[S]) publish(next *Journal[S]) {
 	if next == j {
 		return
 	}
+	if successor, ok := any(next.state).(Successor[S]); ok {
+		successor.Succeed(j.state)
+	}
 	j.state = next.state
 	copy(j.copies, next.copies)
 	j.read = next.read
@@ -315,13 +348,20 @@ func (j *Journal[S]) catchUp(ctx context.Context, want int, begun time.Time) err
 }
 
 // reload reads the log from the beginning into a new Journal. It fails with errReload if the log is
-// rewritten meanwhile.
+// rewritten meanwhile. If ctx ends, the next call resumes, so that a log of any length gets loaded.
 func (j *Journal[S]) reload(ctx context.Context, want int, begun time.Time) (*Journal[S], error) {
-	next := j.all.uncached(j.key)
+	next := j.partial
+	j.partial = nil
+	if next == nil || begun.Sub(next.read) > maxUnread {
+		next = j.all.uncached(j.key)
+	}
 	for limit := j.all.window; ; {
 		before := next.length()
 		tails, err := j.readTails(ctx, next.marks(begun), want, limit)
 		if err != nil {
+			if ctx.Err() != nil && !errors.Is(err, errReload) {
+				j.partial = next
+			}
 			return nil, err
 		}
 		next.apply(tails, begun)

@@ -23,6 +23,9 @@ type ListSummary interface {
 // It is generous, because a request that needs an evicted summary rereads the entire list.
 const summaryMemoryFactor = 4
 
+// summarySparePercent is the share of the spare memory for summaries. Lists get the rest.
+const summarySparePercent = 40
+
 // maxCompacted is the longest compacted list, in bytes, that fits into one request to a node.
 const maxCompacted = 63 << 20
 
@@ -31,6 +34,8 @@ const maxCompacted = 63 << 20
 func NewListSummaries[S ListSummary](s *Records, empty func(key string) S) *Journals[S] {
 	js := newJournals(s, empty, compactSummarized[S], summaryMemoryFactor*s.opt.ListMemory)
 	js.window = listWindow
+	js.omitsNames = true
+	js.long.spare = s.spareMemory / 100 * summarySparePercent
 	return js
 }
 
@@ -76,7 +81,7 @@ func compactSummarized[S ListSummary](ctx context.Context, j *Journal[S], isWort
 	if err := s.writeUncopied(ctx, j.key, w); err != nil && !kv.IsConflict(err) {
 		return 0, err
 	}
-	return uint64(filter.size), nil
+	return uint64(filter.size), j.Refresh(ctx) // Otherwise, the next request would reload the list.
 }
 
 // writeUncopied writes to the only group. The caller must never change the data afterwards.

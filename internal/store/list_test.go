@@ -314,6 +314,30 @@ func TestListCacheIsBounded(t *testing.T) {
 	require.False(t, e.Dropped())
 }
 
+func TestOnlyLongListsInUseTakeSpareMemory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const limit, spare = 64 << 10, 1 << 20
+		r := newTestStore(t, kvtest.NewMem(1), Options{ListMemory: limit})
+		require.Zero(t, r.lists.long.spare, "an explicit limit is final")
+		r.lists.long.spare = spare
+		cachedAfter := func(prefix string, lists, names int) int {
+			for i := range lists {
+				for j := range names {
+					require.NoError(t, r.Append(t.Context(), fmt.Sprint(prefix, i), format.Add(fmt.Sprintf("%02000d", j), r.Now())))
+				}
+				require.Len(t, namesIn(t, r, fmt.Sprint(prefix, i)), names)
+			}
+			return int(r.lists.short.bytes + r.lists.long.bytes)
+		}
+		require.Less(t, cachedAfter("short", 100, 1), limit)
+		cached := cachedAfter("long", 100, 10)
+		require.Greater(t, cached, spare)
+		require.LessOrEqual(t, cached, limit+spare)
+		time.Sleep(maxIdle)
+		require.Less(t, cachedAfter("later", 1, 10), limit)
+	})
+}
+
 func TestShortListsDoNotFillTheCache(t *testing.T) {
 	r := newTestStore(t, kvtest.NewMem(1), Options{ListMemory: 1 << 20})
 	var entries []format.ListEntry

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -47,8 +48,9 @@ type Options struct {
 	// ReadOrder selects the group that is queried first for a chunk. By default, the chunk number
 	// determines the group.
 	ReadOrder quorum.ReadOrder
-	// ListMemory limits the cache of lists, in bytes; default 64 MiB. A single list that exceeds
-	// the limit stays cached while it is in use.
+	// ListMemory limits the cache of lists, in bytes. The default is 64 MiB, and long lists may then
+	// also use a share of memory.Spare. A single list that exceeds the limit stays cached while it
+	// is in use.
 	ListMemory int64
 	// WriteMemory limits the total buffer memory of all ContentWriters, in bytes; default 128 MiB.
 	// A writer that would exceed the limit waits for memory.
@@ -134,11 +136,15 @@ type Records struct {
 
 	slots *semaphore.Weighted // limits the workers that hold large records; see AsWorker
 
+	spareMemory int64    // what the caches of lists and summaries may add to their limits, in bytes
+	nearlyFull  sync.Map // the result of NearlyFullLists
+
 	suspects suspects
 }
 
 // New returns a store on the groups of a kv.Store. It does no I/O.
 func New(groups kv.Store, opt Options) (*Records, error) {
+	cachesGrow := opt.ListMemory == 0
 	if err := opt.setDefaults(); err != nil {
 		return nil, err
 	}
@@ -161,6 +167,10 @@ func New(groups kv.Store, opt Options) (*Records, error) {
 		suspects: suspects{confirming: ctxlock.New(), all: make(map[subject]suspicion)},
 	}
 	s.lists = NewJournals(s, format.FlagsList, NewList)
+	if cachesGrow {
+		s.spareMemory = memory.Spare((1 + summaryMemoryFactor) * opt.ListMemory)
+	}
+	s.lists.long.spare = s.spareMemory / 100 * (100 - summarySparePercent)
 	return s, nil
 }
 

@@ -1,11 +1,13 @@
 // Package memory fits the process's memory use to its work and to its container. Scale shrinks the
-// default sizes of buffers and caches in a small container, and TuneCollector limits the garbage in
-// the heap.
+// default sizes of buffers and caches in a small container, Spare lets caches grow in a large one,
+// and TuneCollector limits the garbage in the heap.
 package memory
 
 import (
 	"math"
 	"sync"
+
+	"github.com/KimMachineGun/automemlimit/memlimit"
 )
 
 // unlimited is the value that stands for "no memory limit".
@@ -34,4 +36,16 @@ func Scale(limit int64) int64 { return scale(limit, initialLimit()) }
 func scale(limit, container int64) int64 {
 	container = min(max(container, minSize), fullSize)
 	return (limit*container + fullSize - 1) / fullSize
+}
+
+// Spare returns the bytes by which caches of the given total size may grow. They then take a third
+// of the physical memory or of the container's limit, whichever is lower.
+func Spare(caches int64) int64 {
+	physical, _ := memlimit.FromSystem() // If it is unknown, it is 0, and no cache grows.
+	addressable := int64(min(physical, math.MaxInt))
+	return spare(caches, addressable, initialLimit())
+}
+
+func spare(caches, physical, container int64) int64 {
+	return max(min(physical, container)/3-caches, 0)
 }

@@ -22,6 +22,13 @@ func TestScale(t *testing.T) {
 	require.EqualValues(t, 1, scale(3, 256<<20), "a number of buffers never becomes 0")
 }
 
+func TestSpare(t *testing.T) {
+	require.EqualValues(t, 704<<20, spare(320<<20, 3<<30, unlimited))
+	require.EqualValues(t, 704<<20, spare(320<<20, 64<<30, 3<<30))
+	require.Zero(t, spare(320<<20, 512<<20, unlimited), "caches never shrink")
+	require.Zero(t, spare(320<<20, 0, unlimited), "the physical memory is unknown")
+}
+
 func TestGarbageFollowsTheCostOfACycle(t *testing.T) {
 	garbage := func(h heap) int64 { return (h.live + h.stacks) * int64(h.garbagePercent()) / 100 }
 	require.EqualValues(t, 6<<20, garbage(heap{live: 2 << 20, scanned: 1 << 20}), "a tiny heap")
