@@ -28,6 +28,8 @@ func Reason(err error) string {
 	switch {
 	case errors.Is(err, store.ErrBusy):
 		return "the registry is busy: the memory for uploads is in use by others"
+	case errors.Is(err, store.ErrLoading):
+		return "the registry is still counting the usage of this repository's quota; try again shortly"
 	case errors.Is(err, replicated.ErrPaused):
 		return replicated.ErrPaused.Error()
 	case errors.Is(err, kv.ErrNoQuorum):

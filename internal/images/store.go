@@ -9,6 +9,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/ctxlock"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
@@ -93,6 +94,16 @@ func (s *Store) Tasks() *task.Runner { return s.records.Tasks() }
 
 // Rules returns the current policies.
 func (s *Store) Rules() *policy.Rules { return s.db.Rules() }
+
+// PreloadLedgers counts the usage of large quotas until ctx ends; see db.DB.PreloadLedgers.
+func (s *Store) PreloadLedgers(ctx context.Context, mayWrite func() bool) {
+	s.db.PreloadLedgers(ctx, mayWrite)
+}
+
+// LengthProblems reports the lists that will soon be too long to compact or repair.
+func (s *Store) LengthProblems(ctx context.Context) ([]problem.Problem, error) {
+	return s.db.LengthProblems(ctx)
+}
 
 // SetRules replaces the policies for subsequent operations. Registries on the same storage should
 // have the same rules: each registry enforces only its own rules.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"regexp"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -85,10 +86,12 @@ type DB struct {
 	locks ctxlock.Keyed[string]
 	rules atomic.Pointer[policy.Rules]
 	// quotaChanges counts how often the quotas have changed in this process.
-	quotaChanges atomic.Uint64
-	ledgers      *Ledgers
-	reconciled   reconcileLimiter
-	started      time.Time
+	quotaChanges  atomic.Uint64
+	quotasChanged chan struct{} // wakes PreloadLedgers
+	ledgers       *Ledgers
+	verifying     sync.Map // the running *verifyJob of each ledger, by its key
+	reconciled    reconcileLimiter
+	started       time.Time
 }
 
 // defaultGrace is the default of Options.Grace.
@@ -120,7 +123,7 @@ func New(records *store.Records, opt Options) (*DB, error) {
 	default:
 		return nil, fmt.Errorf("unknown mode %q for the validation of platforms; expected all, none or list", opt.Validation.Platforms)
 	}
-	s := &DB{opt: &opt, records: records, ledgers: NewLedgers(records, nil), started: opt.Now()}
+	s := &DB{opt: &opt, records: records, ledgers: NewLedgers(records, nil), quotasChanged: make(chan struct{}, 1), started: opt.Now()}
 	s.rules.Store(opt.Rules)
 	return s, nil
 }

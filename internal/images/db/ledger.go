@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strconv"
@@ -145,6 +146,8 @@ const (
 	// claimTries is the number of attempts to reserve quota. Retrying helps when concurrent pushes
 	// have reserved the remaining quota, but are then refused themselves and release it.
 	claimTries = 6
+	// withdrawTimeout is how long a request may exceed its deadline to release its claim.
+	withdrawTimeout = 5 * time.Second
 	// ClaimTTL is how long a claim keeps its quota reserved if the blob, manifest, or tag has not
 	// been written. The time is long because the storage may execute a delayed write up to an hour
 	// after it was sent.
@@ -177,8 +180,11 @@ func (db *DB) claim(ctx context.Context, repository string, items []QuotaItem, u
 		if err == nil {
 			return c, nil
 		}
-		if err := c.Withdraw(ctx); err != nil {
+		if err := c.withdrawDetached(ctx); err != nil {
 			return nil, err
+		}
+		if errors.Is(err, errUnverified) && try < claimTries-1 {
+			continue
 		}
 		if !errors.As(err, &refused) {
 			return nil, err
@@ -210,7 +216,8 @@ func (c *Claim) reserve(ctx context.Context, try int) error {
 	s := c.db
 	for i := range c.scopes {
 		scope := &c.scopes[i]
-		if err := s.OpenLedger(ctx, scope); err != nil {
+		ledger, err := s.openLedger(ctx, scope)
+		if err != nil {
 			return err
 		}
 		entries := make([]format.ListEntry, 0, len(c.Items))
@@ -222,13 +229,13 @@ func (c *Claim) reserve(ctx context.Context, try int) error {
 		if err := s.records.Append(ctx, LedgerList(scope), entries...); err != nil {
 			return err
 		}
-		refused, err := c.checkQuota(ctx, scope)
+		refused, err := c.checkQuota(ctx, scope, ledger)
 		if err == nil && refused != nil && (try == 0 && refused.definitive || try == claimTries-1) {
 			// Before refusing the push, check the ledger against the records. The ledger may still
 			// count removed blobs, manifests, and tags, or the reservations of processes that were
 			// killed.
 			if err = s.Reconcile(ctx, scope); err == nil {
-				refused, err = c.checkQuota(ctx, scope)
+				refused, err = c.checkQuota(ctx, scope, ledger)
 			}
 		}
 		if err != nil {
@@ -241,10 +248,21 @@ func (c *Claim) reserve(ctx context.Context, try int) error {
 	return nil
 }
 
+// errUnverified means that a ledger has lost entries, or that the quotas have changed, since the
+// ledger was opened. The claim may be lost too, so the reservation must start over.
+var errUnverified = fmt.Errorf("the quota must be counted again: %w", store.ErrLoading)
+
 // checkQuota reads the ledger of a scope, to which the claim has already been added. It returns a
 // refusal if the claim exceeds one of the scope's quotas, and nil if the claim fits.
-func (c *Claim) checkQuota(ctx context.Context, scope *policy.Scope) (refused *refusal, err error) {
-	_, err = c.db.ledgers.read(ctx, LedgerList(scope), func(t *totals) { refused = c.refusalBy(scope, t) })
+func (c *Claim) checkQuota(ctx context.Context, scope *policy.Scope, ledger *cachedLedger) (refused *refusal, err error) {
+	var isComplete bool
+	err = c.db.ledgers.refresh(ctx, ledger, func(t *totals) {
+		isComplete = c.db.isComplete(t)
+		refused = c.refusalBy(scope, t)
+	})
+	if err == nil && !isComplete {
+		return nil, errUnverified
+	}
 	return refused, err
 }
 
@@ -305,6 +323,16 @@ func (c *Claim) Withdraw(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// withdrawDetached is like Withdraw, but also works after the request's deadline.
+func (c *Claim) withdrawDetached(ctx context.Context) error {
+	if ctx.Err() == nil {
+		return c.Withdraw(ctx)
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), withdrawTimeout)
+	defer cancel()
+	return c.Withdraw(ctx)
 }
 
 // Confirm replaces the reservation with permanent ledger entries for the blobs, manifests, and tags

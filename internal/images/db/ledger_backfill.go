@@ -2,7 +2,6 @@ package db
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -43,39 +42,30 @@ func (v verification) holds(now verification, maxAge time.Duration) bool {
 	return v.quotaChanges == now.quotaChanges && now.at.Sub(v.at).Abs() < maxAge
 }
 
-// isVerified reports, without I/O, whether a ledger is known to be complete.
-func (db *DB) isVerified(list string) bool {
-	var last verification
-	db.ledgers.cache.Get(list).View(func(t *totals) { last = t.verified })
-	return last.holds(db.verificationNow(), verifyInterval)
+// isFresh reports whether a ledger needs no verification.
+func (db *DB) isFresh(t *totals) bool { return t.verified.holds(db.verificationNow(), verifyInterval) }
+
+// isComplete reports whether a ledger was verified under the current quotas, however long ago.
+func (db *DB) isComplete(t *totals) bool {
+	return !t.verified.at.IsZero() && t.verified.quotaChanges == db.quotaChanges.Load()
 }
 
-// OpenLedger backfills a quota's ledger with the blobs, manifests, and tags that were pushed
+// verifyLedger backfills a quota's ledger with the blobs, manifests, and tags that were pushed
 // without the quota. An interrupted backfill resumes at the next call. The first backfill ends with
 // a fence, which tells fsck and earlier releases that the ledger is complete.
-func (db *DB) OpenLedger(ctx context.Context, scope *policy.Scope) error {
-	list := LedgerList(scope)
-	if db.isVerified(list) {
-		return nil
-	}
-	unlock, err := db.Lock(ctx, list)
+func (db *DB) verifyLedger(ctx context.Context, scope *policy.Scope, ledger *cachedLedger) error {
+	c, err := db.beginComparison(ctx, scope, ledger)
 	if err != nil {
 		return err
 	}
-	defer unlock()
-	ctx = store.WithoutWorker(ctx)
-	if db.isVerified(list) {
-		return nil
-	}
-	begun := db.verificationNow()
 	var entries []format.ListEntry
 	flush := func() error {
 		batch := entries
 		entries = nil
 		newestFirst(batch)
-		return db.records.Append(ctx, list, batch...)
+		return db.records.Append(ctx, ledger.Key(), batch...)
 	}
-	hasFence, err := db.eachUncounted(ctx, scope, func(e format.ListEntry) error {
+	err = db.eachUncounted(ctx, c, func(e format.ListEntry) error {
 		entries = append(entries, e)
 		if len(entries) < MaxAppendEntries {
 			return nil
@@ -85,74 +75,104 @@ func (db *DB) OpenLedger(ctx context.Context, scope *policy.Scope) error {
 	if err != nil {
 		return err
 	}
-	if !hasFence {
+	if !c.hasFence {
 		entries = append(entries, format.ListEntry{Type: format.ListFence, Timestamp: db.records.Now()})
 	}
 	if err := flush(); err != nil {
 		return err
 	}
-	_, err = db.ledgers.read(ctx, list, func(t *totals) { t.verified = begun })
-	return err
+	return db.ledgers.refresh(ctx, ledger, c.pass)
 }
 
 // QuotaUsed returns the current usage of a scope's quotas, without the reservations of pushes in
 // progress. It includes the items that the next push will backfill. It writes nothing, so it works
 // on a full or read-only disk.
 func (db *DB) QuotaUsed(ctx context.Context, scope *policy.Scope) (used Tally, err error) {
-	list := LedgerList(scope)
-	if db.isVerified(list) {
-		return db.ledgers.Used(ctx, list)
+	var isFresh bool
+	ledger, err := db.ledgers.read(ctx, LedgerList(scope), func(t *totals) {
+		used = t.used
+		isFresh = db.isFresh(t)
+	})
+	if err != nil || isFresh {
+		return used, err
 	}
-	begun := db.verificationNow()
+	c, err := db.beginComparison(ctx, scope, ledger)
+	if err != nil {
+		return used, err
+	}
 	uncounted := make(map[string]int64)
-	hasFence, err := db.eachUncounted(ctx, scope, func(e format.ListEntry) error {
+	err = db.eachUncounted(ctx, c, func(e format.ListEntry) error {
 		uncounted[CountKey(e.Name)] = int64(e.Size)
 		return nil
 	})
 	if err != nil {
 		return used, err
 	}
-	_, err = db.ledgers.read(ctx, list, func(t *totals) {
+	err = db.ledgers.refresh(ctx, ledger, func(t *totals) {
 		used = t.with(uncounted)
-		if hasFence && len(uncounted) == 0 {
-			t.verified = begun
+		if c.hasFence && len(uncounted) == 0 {
+			c.pass(t)
 		}
 	})
 	return used, err
 }
 
+// comparison is a verification in progress.
+type comparison struct {
+	scope    *policy.Scope
+	ledger   *cachedLedger
+	begun    verification
+	hasFence bool
+	verified *verification // totals.verified at the beginning
+}
+
+func (db *DB) beginComparison(ctx context.Context, scope *policy.Scope, ledger *cachedLedger) (*comparison, error) {
+	c := &comparison{scope: scope, ledger: ledger, begun: db.verificationNow()}
+	err := db.ledgers.refresh(ctx, ledger, func(t *totals) {
+		c.hasFence = t.fence > 0
+		c.verified = t.verified
+	})
+	return c, err
+}
+
+// pass marks the ledger as verified, unless it has lost entries during the comparison.
+func (c *comparison) pass(t *totals) {
+	if t.verified == c.verified {
+		*t.verified = c.begun
+	}
+}
+
+// counts locks the totals for only one item, so that pushes continue during the comparison.
+func (c *comparison) counts(item *QuotaItem) (counts bool) {
+	c.ledger.View(func(t *totals) { counts = t.has(item) })
+	return counts
+}
+
 // eachUncounted calls f with the entries that a scope's ledger lacks. It may pass a blob
 // repeatedly, or one that the ledger has.
-func (db *DB) eachUncounted(ctx context.Context, scope *policy.Scope, f func(format.ListEntry) error) (hasFence bool, err error) {
-	ledger, err := db.ledgers.read(ctx, LedgerList(scope), func(t *totals) { hasFence = t.fence > 0 })
-	if err != nil {
-		return false, err
-	}
+func (db *DB) eachUncounted(ctx context.Context, c *comparison, f func(format.ListEntry) error) error {
 	ctx = store.IgnoreGaps(ctx) // The first verification after the repair counts the rest.
-	repositories, err := db.repositoriesOf(ctx, scope)
+	repositories, err := db.repositoriesOf(ctx, c.scope)
 	if err != nil {
-		return false, err
+		return err
 	}
 	// Once a quota works, damage in one repository must not stop the pushes to all others.
 	var skips *store.Skips
-	if hasFence {
+	if c.hasFence {
 		skips = new(store.Skips)
 	}
 	for _, repository := range repositories {
-		items, err := db.listedItems(ctx, repository)
+		items, err := db.uncountedItems(ctx, c, repository)
 		if err := skips.Tolerate(err); err != nil {
-			return false, err
+			return err
 		}
-		ledger.View(func(t *totals) {
-			items = slices.DeleteFunc(items, func(item QuotaItem) bool { return t.has(&item) })
-		})
 		for _, item := range items {
 			if err := skips.Tolerate(db.eachEntryOf(ctx, item, f)); err != nil {
-				return false, err
+				return err
 			}
 		}
 	}
-	return hasFence, nil
+	return nil
 }
 
 // repositoriesOf lists the repositories that a quota's scope covers.
@@ -170,20 +190,25 @@ func (db *DB) repositoriesOf(ctx context.Context, scope *policy.Scope) (names []
 	return names, err
 }
 
-// listedItems returns the manifests and tags in the lists of a repository, without sizes.
-func (db *DB) listedItems(ctx context.Context, repository string) ([]QuotaItem, error) {
+// uncountedItems returns the manifests and tags, without sizes, that are in the lists of a
+// repository but not in the ledger.
+func (db *DB) uncountedItems(ctx context.Context, c *comparison, repository string) (items []QuotaItem, err error) {
 	manifests, tags, err := db.Lists(ctx, repository)
 	if err != nil {
 		return nil, err
 	}
-	items := make([]QuotaItem, 0, manifests.Len()+tags.Len())
+	check := func(item QuotaItem) {
+		if !c.counts(&item) {
+			items = append(items, item)
+		}
+	}
 	for e := range manifests.All() {
 		if d, err := UnpackDigest(e.Name); err == nil {
-			items = append(items, QuotaItem{Kind: ItemManifest, Repository: repository, Digest: d})
+			check(QuotaItem{Kind: ItemManifest, Repository: repository, Digest: d})
 		}
 	}
 	for e := range tags.All() {
-		items = append(items, QuotaItem{Kind: ItemTag, Repository: repository, Tag: e.Name})
+		check(QuotaItem{Kind: ItemTag, Repository: repository, Tag: e.Name})
 	}
 	return items, nil
 }

@@ -35,18 +35,26 @@ func (l *Ledgers) Used(ctx context.Context, list string) (used Tally, err error)
 
 // read applies all entries that any registry has appended before the call, and then calls f. The
 // result gives further access to the totals, without I/O.
-func (l *Ledgers) read(ctx context.Context, list string, f func(*totals)) (*store.Journal[*totals], error) {
+func (l *Ledgers) read(ctx context.Context, list string, f func(*totals)) (*cachedLedger, error) {
 	ledger := l.cache.Get(list)
+	return ledger, l.refresh(ctx, ledger, f)
+}
+
+// cachedLedger holds the totals of a ledger. It stays usable after the cache has evicted it.
+type cachedLedger = store.Journal[*totals]
+
+// refresh is like read, for totals that the caller already has.
+func (l *Ledgers) refresh(ctx context.Context, ledger *cachedLedger, f func(*totals)) error {
 	var newest format.Timestamp
 	err := ledger.Read(ctx, func(t *totals) {
 		newest = t.newest
 		f(t)
 	})
 	if err != nil {
-		return nil, fmt.Errorf("list %s: %w", list, err)
+		return fmt.Errorf("list %s: %w", ledger.Key(), err)
 	}
-	_ = l.records.Observe(newest, list) // a timestamp in the future must not fail a read
-	return ledger, nil
+	_ = l.records.Observe(newest, ledger.Key()) // a timestamp in the future must not fail a read
+	return nil
 }
 
 // eachCurrent calls f with each entry that is present in a ledger, until f fails.
@@ -115,7 +123,8 @@ type totals struct {
 	names, nameBytes int // the number and length of the permanent entries that count
 	newest           format.Timestamp
 	fence            format.Timestamp // of the newest fence, or 0
-	verified         verification
+	// verified is shared with the earlier totals of the ledger, unless it has lost entries since.
+	verified *verification
 }
 
 func newTotals(selected func(repository string) bool) *totals {
@@ -125,6 +134,7 @@ func newTotals(selected func(repository string) bool) *totals {
 		largest:  make(map[nameHash]int64),
 		others:   make(map[nameHash][]int64),
 		claims:   newClaimSet(),
+		verified: new(verification),
 	}
 }
 
@@ -140,6 +150,19 @@ func (t *totals) Add(part []byte) (used int, last []byte, damaged bool) {
 // Size implements store.Summary. It leaves out tombstones, so that the finished claims of a ledger
 // trigger its compaction.
 func (t *totals) Size() (names, bytes int) { return t.names, t.nameBytes }
+
+// Succeed implements store.Successor. A verification outlasts a compaction, but not a loss.
+func (t *totals) Succeed(old *totals) {
+	if t.fence < old.fence {
+		return
+	}
+	for name, version := range old.versions {
+		if version.size != droppedSize && version.wins(t.versions[name]) {
+			return
+		}
+	}
+	t.verified = old.verified
+}
 
 func (t *totals) apply(e *format.ListEntry) {
 	if e.Type == format.ListName {

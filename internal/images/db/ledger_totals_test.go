@@ -113,6 +113,32 @@ func TestCompactionAfterAMissedRewrite(t *testing.T) {
 	}
 }
 
+// A ledger gets loaded even if no reader has time for more than a part of it.
+func TestInterruptedLoadResumes(t *testing.T) {
+	const key, tags = "ledger:", 5000
+	interrupted := &interruptedStore{Store: kvtest.NewMem(1)}
+	records := newRecords(t, interrupted)
+	var entries []format.ListEntry
+	for i := range tags {
+		entries = append(entries, format.Add(fmt.Sprintf("tr:%02000d", i), 1))
+	}
+	require.NoError(t, records.Append(t.Context(), key, entries...))
+	ledgers := NewLedgers(records, nil)
+	for attempt := range 20 {
+		ctx, cancel := context.WithCancel(t.Context())
+		interrupted.reads = 2
+		interrupted.interrupt = cancel
+		used, err := ledgers.Used(ctx, key)
+		cancel()
+		if err == nil {
+			require.Positive(t, attempt)
+			require.EqualValues(t, tags, used.Tags)
+			return
+		}
+	}
+	t.Fatal("each attempt has started over")
+}
+
 // interruptedStore calls interrupt after the given number of reads.
 type interruptedStore struct {
 	kv.Store
@@ -121,6 +147,9 @@ type interruptedStore struct {
 }
 
 func (s *interruptedStore) Read(ctx context.Context, group uint32, key string, offset, size uint64) (kv.Value, error) {
+	if ctx.Err() != nil {
+		return kv.Value{}, ctx.Err()
+	}
 	v, err := s.Store.Read(ctx, group, key, offset, size)
 	if s.reads--; s.reads == 0 {
 		s.interrupt()

@@ -17,6 +17,10 @@ func (db *DB) SetRules(rules *policy.Rules) {
 	old := db.rules.Swap(rules)
 	if !slices.EqualFunc(quotasOf(old), quotasOf(rules), func(a, b policy.Quota) bool { return reflect.DeepEqual(a, b) }) {
 		db.quotaChanges.Add(1)
+		select {
+		case db.quotasChanged <- struct{}{}:
+		default:
+		}
 	}
 }
 

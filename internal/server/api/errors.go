@@ -166,6 +166,9 @@ func (c *call) problem(err error) *Problem {
 		return respond(http.StatusForbidden, codeDenied)
 	case c.body != nil && c.body.err != nil:
 		return c.brokenBody()
+	case errors.Is(err, context.DeadlineExceeded):
+		c.log().Error("request timed out", "error", err)
+		return Unavailable("the registry did not finish this request in time; try again shortly", c.detail())
 	}
 	c.log().Error("unexpected error", "error", err)
 	return newProblem(http.StatusInternalServerError, codeUnknown, "internal error: see the log of the registry", c.detail())

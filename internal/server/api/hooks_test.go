@@ -224,7 +224,7 @@ func TestErrorsHaveTheirCodes(t *testing.T) {
 		{images.ErrDenied, 403, "DENIED"},
 		{errUnreachable, 503, "UNAVAILABLE"},
 		{errors.New("a bug"), 500, "UNKNOWN"},
-		{context.DeadlineExceeded, 500, "UNKNOWN"},
+		{context.DeadlineExceeded, 503, "UNAVAILABLE"},
 	} {
 		g.store.fail = fmt.Errorf("around: %w\nand below", test.err)
 		for _, request := range []string{"GET /v2/a/tags/list", "GET /v2/a/blobs/" + digest.FromString("x").String(), "PUT /v2/a/manifests/v"} {

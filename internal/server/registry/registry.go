@@ -139,8 +139,15 @@ func New(ctx context.Context, s *config.Settings, parts Parts, opened *backend.S
 	if err := h.newBackup(ctx, parts.Bucket); err != nil {
 		return nil, err
 	}
+	if !options.ReadOnly(s.Config) {
+		h.closers = append(h.closers, loop.Start(context.Background(), h.preloadLedgers))
+	}
 	h.Search = search.New(h.Images, search.Options{})
 	return h, nil
+}
+
+func (h *Registry) preloadLedgers(ctx context.Context) {
+	h.Images.PreloadLedgers(ctx, func() bool { return h.suspended() == "" })
 }
 
 func (h *Registry) apiOptions(s *config.Settings, parts Parts, log *slog.Logger) api.Options {

@@ -63,6 +63,7 @@ func (m *Monitor) problemSources() []problem.Source {
 		{Name: "the tokens", Check: m.tokenProblems, Shared: true, Interval: checksInterval},
 		{Name: "the scans", Check: m.scanProblems, Shared: true, Interval: usageInterval},
 		{Name: "the budgets of retention rules", Check: m.registry.Collector.BudgetProblems, Shared: true, Interval: usageInterval},
+		{Name: "the lengths of lists", Check: m.registry.Images.LengthProblems},
 		{Name: "the running images", Check: m.runningProblems, Shared: true, Interval: time.Minute},
 		{Name: "the delayed tags", Check: m.delayProblems, Shared: true, Interval: time.Minute},
 		{Name: "the pulls of delayed tags", Check: m.delayedPullProblems, Interval: 5 * time.Second},
