@@ -11,6 +11,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"io"
 	"net"
 	"net/http"
 	"sync"
@@ -53,8 +54,10 @@ type conn struct {
 	net.Conn
 	slots *semaphore.Weighted
 
-	mu      sync.Mutex // crypto/tls also writes while it reads.
-	pending []byte     // nil unless the connection is corked
+	mu          sync.Mutex // crypto/tls also writes while it reads.
+	pending     []byte     // nil unless the connection is corked
+	isUncorking bool       // uncork is sending, and will also send late
+	late        []byte
 }
 
 // cork reports whether it has corked the connection, in which case the caller must call uncork.
@@ -68,12 +71,20 @@ func (c *conn) cork() bool {
 	return true
 }
 
+// uncork sends without holding c.mu. crypto/tls does not know of this write, so its Close writes an
+// alert, which must not wait for a stalled client.
 func (c *conn) uncork() (err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.pending) > 0 {
-		err = c.flush(nil)
+	c.isUncorking = true
+	for data := c.pending; len(data) > 0 && err == nil; {
+		c.mu.Unlock()
+		err = c.send(data)
+		c.mu.Lock()
+		data = c.late
+		c.late = nil
 	}
+	c.isUncorking = false
 	buffers.Put((*[bufferSize]byte)(c.pending[:bufferSize]))
 	c.pending = nil
 	c.slots.Release(1)
@@ -83,6 +94,13 @@ func (c *conn) uncork() (err error) {
 func (c *conn) Write(p []byte) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.isUncorking {
+		if len(c.late)+len(p) > maxPart {
+			return 0, io.ErrShortWrite
+		}
+		c.late = append(c.late, p...)
+		return len(p), nil
+	}
 	room := cap(c.pending) - len(c.pending)
 	if len(p) <= min(room, maxPart) {
 		c.pending = append(c.pending, p...)
@@ -91,17 +109,17 @@ func (c *conn) Write(p []byte) (int, error) {
 	if len(c.pending) == 0 {
 		return c.Conn.Write(p)
 	}
-	if err := c.flush(p); err != nil {
+	err := c.send(c.pending, p)
+	c.pending = c.pending[:0]
+	if err != nil {
 		return 0, err
 	}
 	return len(p), nil
 }
 
-// flush sends the pending data and then last. The caller holds c.mu.
-func (c *conn) flush(last []byte) error {
-	parts := net.Buffers{c.pending, last}
-	c.pending = c.pending[:0]
-	_, err := parts.WriteTo(c.Conn)
+func (c *conn) send(parts ...[]byte) error {
+	vector := net.Buffers(parts)
+	_, err := vector.WriteTo(c.Conn)
 	if err != nil {
 		_ = c.Close() // Data that was reported as written is lost, so nothing may follow it.
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/semaphore"
 )
 
 type countingListener struct {
@@ -124,4 +125,29 @@ func TestNothingFollowsAFailedWrite(t *testing.T) {
 	got, err := get(server, 0)
 	require.Error(t, err)
 	require.Empty(t, got)
+}
+
+// tls.Conn.Close writes an alert. If that waited, each stalled client would delay a shutdown.
+func TestAlertDoesNotWaitForAStalledClient(t *testing.T) {
+	server, client := net.Pipe()
+	defer client.Close()
+	require.NoError(t, server.SetDeadline(time.Now().Add(30*time.Second)))
+	c := &conn{Conn: server, slots: semaphore.NewWeighted(1)}
+	require.True(t, c.cork())
+	_, err := io.WriteString(c, "-body,")
+	require.NoError(t, err)
+	go func() {
+		_ = c.uncork()
+		_ = c.Close()
+	}()
+	_, err = client.Read(make([]byte, 1))
+	require.NoError(t, err)
+
+	_, err = io.WriteString(c, "alert")
+	require.NoError(t, err)
+	_, err = c.Write(make([]byte, maxPart))
+	require.ErrorIs(t, err, io.ErrShortWrite)
+	rest, err := io.ReadAll(client)
+	require.NoError(t, err)
+	require.Equal(t, "body,alert", string(rest))
 }
