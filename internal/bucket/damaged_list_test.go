@@ -96,6 +96,21 @@ func TestBackupMergesDamagedLists(t *testing.T) {
 	}
 }
 
+func TestBackupKeepsDamagedImages(t *testing.T) {
+	s := newDamagedSite(t)
+	old, err := s.registry.Tagged(t.Context(), "old", "1")
+	require.NoError(t, err)
+	s.damageAndRestart(format.RecordKey(db.ManifestKey("old", old.Digest)), format.RecordKey(db.TagKey("old", "1")))
+	require.Equal(t, 2, s.backUp())
+	s.addEverything("new")
+	require.Equal(t, 2, s.backUp())
+
+	restored := s.restored()
+	s.requireLen(restored, db.CatalogList, 2)
+	require.Equal(t, old.Digest, imagestest.Resolve(t, restored, "old", "1"))
+	imagestest.RequireComplete(t, restored, "old", old)
+}
+
 func TestBackupKeepsBlocksAfterALoss(t *testing.T) {
 	s := newDamagedSite(t)
 	s.disk.Lose(t, db.BlocksList)

@@ -22,7 +22,9 @@ func (c *Table) newGaps() *store.Gaps { return &store.Gaps{Earlier: c.saved.Entr
 // lost prohibitions first, because a restore takes them only from the newest snapshot.
 func (c *Table) checkLoss(ctx context.Context) error {
 	records := c.store.DB().Records()
-	if loss, err := records.PendingLoss(ctx); err != nil || loss.IsZero() {
+	loss, err := records.PendingLoss(ctx)
+	c.loss = loss
+	if err != nil || loss.IsZero() {
 		return err
 	}
 	c.problems = append(c.problems, images.Problem{Reason: `the storage has lost unknown records; run "repair"`})

@@ -32,9 +32,10 @@ func (s *repositoryScan) fillManifest(ctx context.Context, it *item, e *format.L
 	if e == nil || !db.Restorable(rec) {
 		line, sizes, err = s.describe(ctx, s.name, d, rec)
 	}
-	if isLost(err) {
+	hasVanished := rec == nil && e != nil && s.isDamaged(e, rec)
+	if isLost(err) || hasVanished {
 		s.report(damagedManifest(d))
-		return nil
+		return s.keepManifest(ctx, it)
 	}
 	if e != nil {
 		it.stamp = stamp(e, rec)

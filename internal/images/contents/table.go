@@ -14,6 +14,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -39,7 +40,7 @@ type Options struct {
 	// Tokens lists the access tokens to back up, by calling f with the stored form of each token.
 	// If Tokens is nil, the backup contains no tokens.
 	Tokens func(ctx context.Context, f func(stored []byte) error) error
-	// Saved reads the last snapshot, which fills the gaps of damaged lists. It may be nil.
+	// Saved reads the last snapshot, which stands in for damaged lists and records. It may be nil.
 	Saved kinds.ReadSaved
 	// PartSize is the approximate number of entries, such as manifests and tags, that the backup
 	// stores in one object (a Part). Default: 200.
@@ -72,7 +73,9 @@ type Table struct {
 	problems     []images.Problem
 	saved        *kinds.Saved             // kept only while there are problems
 	gaps         map[*kinds.Kind][]string // the damaged lists from which the facts were read
-	rereadShare  int                      // how many items each scan reads again; 0 unless a Reread is in progress
+	lastGood     lastGood
+	loss         time.Time // when the pending loss was found, or zero
+	rereadShare  int       // how many items each scan reads again; 0 unless a Reread is in progress
 }
 
 // New returns an empty Table.
@@ -151,10 +154,21 @@ func (c *Table) setRepositories(summaries []images.RepositorySummary) (changed [
 	return changed
 }
 
+// scanRepositories repeats the scans that need newly loaded lines of damaged items.
 func (c *Table) scanRepositories(ctx context.Context, repositories []*repository) error {
-	return c.each(ctx, len(repositories), parallelBatches, func(ctx context.Context, i int) error {
-		return c.scanRepository(ctx, repositories[i])
-	})
+	c.lastGood.requested = make(map[string]bool)
+	for {
+		err := c.each(ctx, len(repositories), parallelBatches, func(ctx context.Context, i int) error {
+			return c.scanRepository(ctx, repositories[i])
+		})
+		if err != nil {
+			return err
+		}
+		if hasLoaded, err := c.lastGood.load(ctx, c.opt.Saved); !hasLoaded {
+			return err
+		}
+		repositories = slices.DeleteFunc(slices.Clone(repositories), func(r *repository) bool { return len(r.problems) == 0 })
+	}
 }
 
 // Problems returns the items that the last scan could not read.

@@ -101,12 +101,14 @@ func (s *repositoryScan) fillTag(ctx context.Context, it *item, e *format.ListEn
 		line.States = states
 		line.TagTimes = tag.times
 	}
-	isDamaged := db.Damaged(tag.Record) && !e.Dropped()
-	if isDamaged || tag.isPinDamaged {
+	if s.isDamaged(e, tag.Record) || tag.isPinDamaged {
 		s.report(images.Problem{Tag: e.Name, Reason: "the tag is damaged; run fsck, and push the tag again"})
-		return nil
+		if err := s.keepTag(ctx, line, e, tag); err != nil {
+			return err
+		}
+	} else {
+		it.stamp = stamp(e, tag.Record)
 	}
-	it.stamp = stamp(e, tag.Record)
 	return s.setTag(it, line)
 }
 
