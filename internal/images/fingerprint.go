@@ -26,6 +26,7 @@ import (
 type Fingerprinter struct {
 	store *Store
 	lists []func(repository string) string // each function returns the key of one list of a repository
+	hash  func([]*store.List) fingerprint
 	cache memo.Cache[string, cachedFingerprint]
 }
 
@@ -45,7 +46,7 @@ type cachedFingerprint struct {
 // list of tags, and any further lists, in that order. Each function in further returns the key of
 // one additional list of a repository.
 func (s *Store) NewFingerprinter(further ...func(repository string) string) *Fingerprinter {
-	f := &Fingerprinter{store: s, lists: append([]func(string) string{db.ManifestsList, db.TagsList}, further...)}
+	f := &Fingerprinter{store: s, hash: fingerprintOf, lists: append([]func(string) string{db.ManifestsList, db.TagsList}, further...)}
 	f.cache.Capacity = maxFingerprints
 	return f
 }
@@ -92,7 +93,7 @@ func (f *Fingerprinter) current(ctx context.Context, repositories []string) (map
 		return nil, err
 	}
 	for i, name := range stale {
-		current[name] = cachedFingerprint{fingerprintOf(lists[i]), current[name].revisions}
+		current[name] = cachedFingerprint{f.hash(lists[i]), current[name].revisions}
 		if !slices.ContainsFunc(lists[i], (*store.List).Damaged) { // A disk can recover without a new revision.
 			f.remember(name, current[name])
 		}
@@ -163,4 +164,32 @@ func fingerprintOf(lists []*store.List) fingerprint {
 		}
 	}
 	return fingerprint{[16]byte(hash.Sum(nil)), newest}
+}
+
+// LocalFingerprints is like Store.Fingerprints, but its cost does not grow with the cached lists.
+// The fingerprints are comparable only within one process, and the ages are meaningless.
+func (s *Store) LocalFingerprints(ctx context.Context, repositories []string) ([]RepositorySummary, error) {
+	return s.localFingerprinter.Fingerprints(ctx, repositories)
+}
+
+// LocalFingerprint returns what Store.LocalFingerprints reports for the given lists.
+func LocalFingerprint(manifests, tags *store.List) string {
+	return localFingerprintOf([]*store.List{manifests, tags}).String()
+}
+
+func (s *Store) newLocalFingerprinter() *Fingerprinter {
+	f := s.NewFingerprinter()
+	f.hash = localFingerprintOf
+	return f
+}
+
+func localFingerprintOf(lists []*store.List) (f fingerprint) {
+	for i, l := range lists {
+		sum := l.Checksum()
+		if l.Damaged() {
+			sum = ^sum
+		}
+		binary.BigEndian.PutUint64(f.hash[8*i:], sum)
+	}
+	return f
 }

@@ -60,7 +60,7 @@ type Store struct {
 	// a majority of the groups.
 	catalogEntries directCache[format.Timestamp]
 
-	fingerprinter *Fingerprinter
+	fingerprinter, localFingerprinter *Fingerprinter
 }
 
 // New returns a Store on top of records, which must stay open while the Store is in use. It does no
@@ -73,6 +73,7 @@ func New(records *store.Records, opt Options) (*Store, error) {
 	s := &Store{db: d, opt: d.Options(), records: records}
 	s.pulls.writer = ctxlock.New()
 	s.fingerprinter = s.NewFingerprinter()
+	s.localFingerprinter = s.newLocalFingerprinter()
 	return s, nil
 }
 

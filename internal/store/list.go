@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"fmt"
+	"hash/maphash"
 	"iter"
 	"slices"
 
@@ -13,14 +14,15 @@ import (
 // List is a sorted set of names, each with a small value. A List returned by Records is an
 // immutable snapshot. A nil List is empty.
 type List struct {
-	name    string
-	names   entryMap // newest entry for each name, which is a tombstone if the name was removed
-	present int      // number of names in the list, not counting removed names
-	bytes   int      // total length of all names and values
-	fence   format.Timestamp
-	newest  format.Timestamp // newest timestamp of all entries
-	named   bool             // the log has a format.ListName entry
-	damaged bool
+	name     string
+	names    entryMap // newest entry for each name, which is a tombstone if the name was removed
+	present  int      // number of names in the list, not counting removed names
+	bytes    int      // total length of all names and values
+	checksum uint64   // the sum of the hashes of the present entries
+	fence    format.Timestamp
+	newest   format.Timestamp // newest timestamp of all entries
+	named    bool             // the log has a format.ListName entry
+	damaged  bool
 }
 
 // NewList returns an empty list, to which entries can be added.
@@ -53,13 +55,32 @@ func (l *List) apply(e format.ListEntry) {
 		l.bytes -= len(old.Name) + len(old.Value)
 		if !old.Dropped() {
 			l.present--
+			l.checksum -= HashEntry(&old)
 		}
 	}
 	l.names.Set(e)
 	l.bytes += len(e.Name) + len(e.Value)
 	if !e.Dropped() {
 		l.present++
+		l.checksum += HashEntry(&e)
 	}
+}
+
+var entrySeed = maphash.MakeSeed()
+
+// HashEntry returns a hash of an entry. It is comparable only within one process.
+func HashEntry(e *format.ListEntry) uint64 {
+	name, value := maphash.String(entrySeed, e.Name), maphash.Bytes(entrySeed, e.Value)
+	return maphash.Comparable(entrySeed, [...]uint64{uint64(e.Type), uint64(e.Timestamp), e.Size, name, value})
+}
+
+// Checksum returns a hash of the entries that All yields, in constant time. It is comparable only
+// within one process.
+func (l *List) Checksum() uint64 {
+	if l == nil {
+		return 0
+	}
+	return l.checksum
 }
 
 // Newest implements State.

@@ -27,7 +27,7 @@ func Fingerprint(ctx context.Context, registry *images.Store, tokens func(contex
 	if err != nil {
 		return "", err
 	}
-	repositories, err := registry.Fingerprints(ctx, names)
+	repositories, err := registry.LocalFingerprints(ctx, names)
 	if err != nil {
 		return "", err
 	}

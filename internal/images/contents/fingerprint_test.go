@@ -1,12 +1,16 @@
 package contents
 
 import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
@@ -32,4 +36,27 @@ func TestFingerprintChangesWithBlocks(t *testing.T) {
 	}
 	require.NoError(t, s.Unblock(t.Context(), "docker.io/library/app:1"))
 	require.True(t, hasChanged())
+}
+
+func TestLocalFingerprintAgreesWithFingerprint(t *testing.T) {
+	r := rand.New(rand.NewPCG(1, 1))
+	localOf := make(map[string]string)
+	distinct := make(map[string]bool)
+	for range 2000 {
+		lists := []*store.List{store.NewList("manifests"), store.NewList("tags")}
+		for range r.IntN(5) {
+			e := format.Add(fmt.Sprint(r.IntN(2)), format.Timestamp(1+r.IntN(2)))
+			e.Size = r.Uint64N(2)
+			e.Value = make([]byte, r.IntN(2))
+			if r.IntN(3) == 0 {
+				e = format.Drop(e.Name, e.Timestamp)
+			}
+			lists[r.IntN(2)].Add(e.Append(nil))
+		}
+		global, own := images.Fingerprint(lists...), images.LocalFingerprint(lists[0], lists[1])
+		require.Equal(t, cmp.Or(localOf[global], own), own)
+		localOf[global] = own
+		distinct[own] = true
+	}
+	require.Len(t, distinct, len(localOf))
 }

@@ -2,7 +2,6 @@ package contents
 
 import (
 	"context"
-	"hash/maphash"
 	"iter"
 	"maps"
 	"slices"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -35,8 +35,6 @@ func find(items []*item, name string) *item {
 	return nil
 }
 
-var stampSeed = maphash.MakeSeed()
-
 // stamp returns the value for item.stamp, which is a hash of the list entry e. The next scan skips
 // the entry's record if the hash is unchanged.
 //
@@ -49,10 +47,7 @@ func stamp(e *format.ListEntry, rec *format.Record) uint64 {
 	return hashEntry(e)
 }
 
-func hashEntry(e *format.ListEntry) uint64 {
-	fields := [...]uint64{uint64(e.Type), uint64(e.Timestamp), e.Size, maphash.Bytes(stampSeed, e.Value)}
-	return maphash.Comparable(stampSeed, fields) | 1
-}
+func hashEntry(e *format.ListEntry) uint64 { return store.HashEntry(e) | 1 }
 
 // repositoryScan is the state of scanning one repository.
 type repositoryScan struct {
@@ -105,7 +100,7 @@ func (c *Table) scanRepository(ctx context.Context, r *repository) error {
 	}
 	s.commit(r)
 	if len(r.problems) == 0 && !slices.ContainsFunc(s.affected, func(it *item) bool { return it.stamp == 0 }) {
-		r.fingerprint = images.Fingerprint(manifests, tags)
+		r.fingerprint = images.LocalFingerprint(manifests, tags)
 	}
 	return nil
 }

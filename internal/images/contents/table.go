@@ -113,7 +113,7 @@ func (c *Table) Scan(ctx context.Context) error {
 		return err
 	}
 	names, _ := list.Names("", list.Len())
-	summaries, err := c.store.Fingerprints(ctx, names)
+	summaries, err := c.store.LocalFingerprints(ctx, names)
 	if err != nil {
 		return err
 	}
