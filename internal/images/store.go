@@ -9,6 +9,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/ctxlock"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/memory"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
@@ -61,6 +62,8 @@ type Store struct {
 	catalogEntries directCache[format.Timestamp]
 
 	fingerprinter, localFingerprinter *Fingerprinter
+
+	inventories *inventoryCache
 }
 
 // New returns a Store on top of records, which must stay open while the Store is in use. It does no
@@ -74,6 +77,7 @@ func New(records *store.Records, opt Options) (*Store, error) {
 	s.pulls.writer = ctxlock.New()
 	s.fingerprinter = s.NewFingerprinter()
 	s.localFingerprinter = s.newLocalFingerprinter()
+	s.inventories = newInventoryCache(memory.Scale(inventoryMemory))
 	return s, nil
 }
 

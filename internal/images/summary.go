@@ -13,6 +13,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -120,49 +121,88 @@ func (s *Store) Fingerprints(ctx context.Context, repositories []string) ([]Repo
 
 // Inventory returns the tags and referrers of a repository. It fails with ErrNameUnknown if the
 // repository does not exist. Damage is an error too, because a follower takes absence for deletion.
+//
+// It rereads a record only if its list entry has changed, or after maxInventoryAge.
 func (s *Store) Inventory(ctx context.Context, repository string) (Inventory, error) {
-	entries, err := s.TagList(ctx, repository)
+	return s.inventory(ctx, s.inventories, repository)
+}
+
+// UncachedInventory is like Inventory, but reads every record.
+func (s *Store) UncachedInventory(ctx context.Context, repository string) (Inventory, error) {
+	return s.inventory(ctx, newInventoryCache(0), repository)
+}
+
+func (s *Store) inventory(ctx context.Context, cache *inventoryCache, repository string) (Inventory, error) {
+	manifests, tags, err := s.db.Lists(ctx, repository)
 	if err != nil {
 		return Inventory{}, err
 	}
-	names := make([]string, len(entries))
-	for i, e := range entries {
-		names[i] = e.Name
+	if manifests.Len()+tags.Len() == 0 {
+		return Inventory{}, fmt.Errorf("%s: %w", repository, ErrNameUnknown)
 	}
-	tags, err := s.ReadTags(ctx, repository, names)
+	targets, err := s.readValues(ctx, cache, tagTargets(repository, tags))
 	if err != nil {
 		return Inventory{}, err
 	}
-	inventory := Inventory{Tags: []TagState{}, Subjects: make(map[digest.Digest]digest.Digest)}
-	for i, t := range tags {
-		if err := checkKnown(t.Record); err != nil {
-			return Inventory{}, err
-		}
-		if t.Digest != "" {
-			inventory.Tags = append(inventory.Tags, TagState{Name: t.Name, Digest: t.Digest, Changed: entries[i].Set})
-		}
+	// Read the manifests after the tags, so that no tag is newer than the list of its referrers.
+	if manifests, err = s.records.List(ctx, db.ManifestsList(repository)); err != nil {
+		return Inventory{}, err
 	}
-	manifests, err := s.records.List(ctx, db.ManifestsList(repository))
+	subjects, err := s.readValues(ctx, cache, manifestSubjects(repository, manifests))
 	if err != nil {
 		return Inventory{}, err
 	}
-	var digests []string
-	for e := range manifests.All() {
-		if d, err := db.UnpackDigest(e.Name); err == nil {
-			digests = append(digests, string(d))
+	inventory := Inventory{Tags: make([]TagState, 0, len(targets)), Subjects: make(map[digest.Digest]digest.Digest)}
+	for e := range tags.All() {
+		if d, ok := targets[e.Name]; ok {
+			inventory.Tags = append(inventory.Tags, TagState{Name: e.Name, Digest: d, Changed: db.TagSet(e)})
 		}
 	}
-	key := func(d string) string { return db.ManifestKey(repository, digest.Digest(d)) }
-	return inventory, s.eachRecord(ctx, digests, key, func(d string, rec *format.Record) error {
-		if !db.Visible(rec) && !db.Unreadable(rec) {
-			return checkKnown(rec)
-		}
-		m, err := db.DescribeManifest(digest.Digest(d), rec)
-		if err == nil && m.Subject != "" {
-			inventory.Subjects[m.Digest] = m.Subject
-		}
-		return err
-	})
+	for name, subject := range subjects {
+		d, _ := db.UnpackDigest(name) // Invalid names were skipped.
+		inventory.Subjects[d] = subject
+	}
+	return inventory, nil
+}
+
+func tagTargets(repository string, tags *store.List) listedRecords {
+	return listedRecords{
+		listKey: db.TagsList(repository),
+		list:    tags,
+		key:     func(name string) string { return db.TagKey(repository, name) },
+		value: func(name string, rec *format.Record) (digest.Digest, error) {
+			t, err := db.ParseTagState(repository, name, rec)
+			if err != nil {
+				return "", err
+			}
+			return t.Digest, checkKnown(rec)
+		},
+	}
+}
+
+func manifestSubjects(repository string, manifests *store.List) listedRecords {
+	return listedRecords{
+		listKey: db.ManifestsList(repository),
+		list:    manifests,
+		key: func(name string) string {
+			d, err := db.UnpackDigest(name)
+			if err != nil {
+				return ""
+			}
+			return db.ManifestKey(repository, d)
+		},
+		value: func(name string, rec *format.Record) (digest.Digest, error) {
+			if !db.Visible(rec) && !db.Unreadable(rec) {
+				return "", checkKnown(rec)
+			}
+			d, _ := db.UnpackDigest(name) // Invalid names were skipped.
+			m, err := db.DescribeManifest(d, rec)
+			if err != nil {
+				return "", err
+			}
+			return m.Subject, nil
+		},
+	}
 }
 
 // checkKnown fails if a record is so damaged that it may or may not exist.

@@ -109,7 +109,7 @@ func (d *differ) note(ctx context.Context, name string, err error) error {
 // repository compares a local repository with its counterpart at the source. name is the local
 // name. sourceName is the name at the source, or "" if the source does not offer the repository.
 func (d *differ) repository(ctx context.Context, name, sourceName string) error {
-	ours, err := d.store.Inventory(ctx, name)
+	ours, err := d.store.UncachedInventory(ctx, name)
 	if err != nil && !errors.Is(err, images.ErrNameUnknown) {
 		return err
 	}
