@@ -61,7 +61,7 @@ func (f *importFlags) importRegistry(cmd *cobra.Command, address string) error {
 	if f.tokens {
 		return cli.Usagef("--tokens needs a backup as the SOURCE")
 	}
-	client, err := f.registry.client(cmd.Context(), address)
+	client, err := f.registry.client(cmd.Context(), address, f.options.Rate)
 	if err != nil {
 		return cli.UsageError{Err: err}
 	}
@@ -92,7 +92,7 @@ func (f *importFlags) importRegistry(cmd *cobra.Command, address string) error {
 	return err
 }
 
-func (f *registryFlags) client(ctx context.Context, address string) (*remote.Client, error) {
+func (f *registryFlags) client(ctx context.Context, address string, rate int64) (*remote.Client, error) {
 	u, err := url.Parse(address)
 	switch {
 	case err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Host == "" || u.RawQuery != "":
@@ -127,6 +127,7 @@ func (f *registryFlags) client(ctx context.Context, address string) (*remote.Cli
 	}
 	opt := source.pullOptions(login.get)
 	opt.LoginHint = `no login was found; use "docker login", or --username and --password-file`
+	opt.OneConnection = rate > 0
 	return remote.NewClient(opt)
 }
 

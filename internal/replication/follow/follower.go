@@ -97,6 +97,7 @@ type Follower struct {
 // New returns a Follower. It does no I/O.
 func New(store *images.Store, opt Options) (*Follower, error) {
 	opt.Logger = cmp.Or(opt.Logger, slog.New(slog.DiscardHandler)).With("source", opt.Name)
+	opt.Client.OneConnection = opt.Rate > 0
 	source, err := newSource(opt.Client)
 	if err != nil {
 		return nil, err

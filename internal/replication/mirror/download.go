@@ -206,11 +206,10 @@ func (u *upload) requests(ctx context.Context) (*images.Blob, error) {
 	}
 }
 
-// request sends one request to upstream for the bytes of the blob that are still missing, stores
-// them, and completes the blob.
+// request downloads the bytes that are still missing, stores them, and completes the blob.
 func (u *upload) request(ctx context.Context) (*images.Blob, error) {
 	if u.size < 0 || u.have < u.size {
-		body, err := u.m.up.Blob(ctx, u.repository, u.digest, u.have, 0)
+		body, err := u.m.up.Download(ctx, u.repository, u.digest, u.have)
 		if err != nil {
 			return nil, err
 		}

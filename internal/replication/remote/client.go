@@ -75,6 +75,8 @@ type ClientOptions struct {
 	// Attempts is the maximum number of times that a request is sent if it fails temporarily. The
 	// default is 1. Attempts that a rate limit refuses do not count.
 	Attempts int
+	// OneConnection disables parallel ranges, whose read-ahead would exceed a limit on the rate.
+	OneConnection bool
 	// Dial replaces the dialer in tests.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
@@ -105,6 +107,9 @@ func NewClient(opt ClientOptions) (*Client, error) {
 	up.minProgress = minClientProgress
 	up.loginHint = cmp.Or(opt.LoginHint, up.loginHint)
 	up.limits.ignoreQuota = true
+	if opt.OneConnection {
+		up.buffers = nil
+	}
 	return &Client{up: up, attempts: opt.Attempts, hint: opt.LoginHint}, nil
 }
 
@@ -264,7 +269,7 @@ func (c *Client) Blob(ctx context.Context, repository string, blob images.Refere
 	err := c.call(ctx, requestTimeout, func(context.Context) (err error) {
 		// Use the caller's ctx rather than the context that c.call passes, which ends when this
 		// function returns. The blob is read later, and the returned reader detects stalls itself.
-		content, err = c.up.Blob(ctx, repository, blob.Digest, offset, 0)
+		content, err = c.up.Download(ctx, repository, blob.Digest, offset)
 		return err
 	})
 	if err != nil {

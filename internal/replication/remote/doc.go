@@ -8,4 +8,8 @@
 //
 // A Client adds retries and deadlines, and reports content as missing only if the registry's
 // response proves it. Importing and following use a Client.
+//
+// Both read blobs with Endpoint.Download. A download begins as a stream: one unbuffered response
+// with the rest of the blob. If the stream is slow, parallel ranges take over, each with its own
+// connection and buffer. If a range fails repeatedly, the download returns to a stream.
 package remote

@@ -89,6 +89,7 @@ type Endpoint struct {
 	lastResponse atomic.Int64         // Unix time in ns of the last response
 	retryAfter   expiring.Map[string] // the last Retry-After header for each URL, recorded by retryAfterTransport
 	limits       limits
+	buffers      *rangeBuffers // nil if each download keeps one connection
 
 	mu     sync.Mutex
 	login  auth.Credential // the credentials with which u.client was created
@@ -145,7 +146,7 @@ func newEndpoint(opt EndpointOptions) (*Endpoint, error) {
 	}
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	transport.ResponseHeaderTimeout = headerTimeout
-	transport.MaxIdleConnsPerHost = 16
+	transport.MaxIdleConnsPerHost = maxRanges
 	transport.MaxConnsPerHost = maxConnections
 	transport.DisableCompression = true // Content-Length must be the size of the content.
 	transport.HTTP2 = &http.HTTP2Config{SendPingTimeout: pingAfter, PingTimeout: pingTimeout}
@@ -153,6 +154,7 @@ func newEndpoint(opt EndpointOptions) (*Endpoint, error) {
 		transport.TLSClientConfig = &tls.Config{RootCAs: opt.RootCAs, Certificates: opt.Certificates}
 	}
 	u := &Endpoint{URL: address, Names: namesOf(address, opt.Aliases), credentials: opt.Credentials, Lookup: net.DefaultResolver.LookupNetIP, StallTimeout: stallTimeout}
+	u.buffers = sharedBuffers()
 	u.loginHint = "see username in the configuration"
 	u.IsHub = u.Names[0] == dockerHub || HostName(opt.Name, "https") == dockerHub
 	dial := (&net.Dialer{Timeout: dialTimeout, KeepAlive: headerTimeout}).DialContext
@@ -284,8 +286,11 @@ func (u *Endpoint) broken(ctx context.Context, err error, sent int64) error {
 // such as an object store or a web page. The response to r then says nothing about upstream itself.
 func (u *Endpoint) isRedirected(r *http.Request) bool {
 	api := strings.TrimSuffix(u.URL.Path, "/") + "/v2/"
-	isOtherHost := HostName(r.URL.Host, r.URL.Scheme) != HostName(u.URL.Host, u.URL.Scheme)
-	return r.Response != nil && (isOtherHost || !strings.HasPrefix(r.URL.Path, api))
+	return r.Response != nil && (u.isOtherHost(r.URL) || !strings.HasPrefix(r.URL.Path, api))
+}
+
+func (u *Endpoint) isOtherHost(target *url.URL) bool {
+	return HostName(target.Host, target.Scheme) != HostName(u.URL.Host, u.URL.Scheme)
 }
 
 // retryAfterTransport records the Retry-After headers of error responses, because the errors of

@@ -21,6 +21,8 @@ const (
 	// burstPause.
 	burstPause      = time.Second
 	maxBurstRetries = 5
+	// rangePause is how long downloads keep one connection after a blob request got status 429.
+	rangePause = 10 * time.Minute
 	// maxConnections limits the number of concurrent connections to one registry.
 	maxConnections = 600
 )
@@ -76,6 +78,21 @@ type limits struct {
 	// registry reports that its rate limit allows no more pulls.
 	exhaustedUntil time.Time
 	lastAdmitted   time.Time
+	noRangesUntil  time.Time
+}
+
+func (l *limits) pauseRanges() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.noRangesUntil = time.Now().Add(rangePause)
+}
+
+// allowsRanges reports whether downloads may request parallel ranges.
+func (l *limits) allowsRanges() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	now := time.Now()
+	return now.After(l.noRangesUntil) && now.After(l.until[blobRequest])
 }
 
 // admitted records that a request has passed the rate limit.
@@ -110,6 +127,9 @@ func (l *limits) wait(kind requestKind) time.Duration {
 // the response's Retry-After header, gives the length of the pause. A refused blobRequest pauses
 // only blob requests. Any other refused request pauses both tagRequest and digestRequest.
 func (l *limits) refused(kind requestKind, retryAfter string) {
+	if kind == blobRequest {
+		l.pauseRanges()
+	}
 	pause, ok := ParseRetryAfter(retryAfter)
 	if !ok {
 		return

@@ -160,6 +160,16 @@ func (u *Endpoint) Size(ctx context.Context, repository string, d digest.Digest)
 // Blob reads a blob starting at offset. If length is positive, it requests only that many bytes,
 // although upstream may send more. The reader fails if upstream stalls.
 func (u *Endpoint) Blob(ctx context.Context, repository string, d digest.Digest, offset, length int64) (io.ReadCloser, error) {
+	source := blobSource{up: u, repository: repository, digest: d}
+	content, err := source.open(ctx, offset, length)
+	if err != nil {
+		return nil, err
+	}
+	return content, nil
+}
+
+// openBlob is like Blob, but calls get to send the request.
+func (u *Endpoint) openBlob(ctx context.Context, d digest.Digest, offset, length int64, get func(context.Context, http.Header) (*http.Response, error)) (*body, error) {
 	header := http.Header{}
 	switch {
 	case length > 0:
@@ -171,7 +181,7 @@ func (u *Endpoint) Blob(ctx context.Context, repository string, d digest.Digest,
 	// Limit the time until the blob starts to arrive. The transport's own timeouts do not cover
 	// reading the body of an error response or of a token server's response.
 	opening := time.AfterFunc(requestTimeout, func() { stop(context.DeadlineExceeded) })
-	resp, err := u.do(ctx, http.MethodGet, repository, "blobs/"+d.String(), nil, header)
+	resp, err := get(ctx, header)
 	if inTime := opening.Stop(); err != nil {
 		if !inTime {
 			err = u.Failed(context.DeadlineExceeded)
@@ -179,11 +189,11 @@ func (u *Endpoint) Blob(ctx context.Context, repository string, d digest.Digest,
 		stop(err)
 		return nil, err
 	}
-	b := &body{ctx: ctx, from: resp.Body, stop: stop, up: u}
+	b := &body{ctx: ctx, response: resp, stop: stop, up: u}
 	b.timer = time.AfterFunc(u.StallTimeout, func() { stop(fmt.Errorf("the transfer has stalled for %s", u.StallTimeout)) })
 	b.timer.Stop()
 	skip := offset
-	if resp.StatusCode == http.StatusPartialContent {
+	if b.isPartial() {
 		if !strings.HasPrefix(resp.Header.Get("Content-Range"), fmt.Sprintf("bytes %d-", offset)) {
 			_ = b.Close()
 			return nil, &Error{Upstream: u.URL.Host, Sent: "another part of the blob than requested", Err: fmt.Errorf("%s: the response has a different range than requested", d)}
@@ -203,11 +213,11 @@ func (u *Endpoint) Blob(ctx context.Context, repository string, d digest.Digest,
 
 // body is a response body that detects stalls. All its errors except io.EOF have the type *Error.
 type body struct {
-	ctx   context.Context
-	from  io.ReadCloser
-	stop  context.CancelCauseFunc
-	timer *time.Timer // cancels the request if a Read stalls; stopped between Reads
-	up    *Endpoint
+	ctx      context.Context
+	response *http.Response
+	stop     context.CancelCauseFunc
+	timer    *time.Timer // cancels the request if a Read stalls; stopped between Reads
+	up       *Endpoint
 	// The fields waited and received detect a transfer that is too slow. waited is the time spent
 	// waiting for data, and received is the number of bytes that have arrived in that time. Both
 	// are reset when received reaches Endpoint.minProgress. The transfer fails if waited reaches
@@ -216,10 +226,12 @@ type body struct {
 	received int
 }
 
+func (b *body) isPartial() bool { return b.response.StatusCode == http.StatusPartialContent }
+
 func (b *body) Read(p []byte) (int, error) {
 	began := time.Now()
 	b.timer.Reset(b.up.StallTimeout - b.waited)
-	n, err := b.from.Read(p)
+	n, err := b.response.Body.Read(p)
 	b.timer.Stop()
 	b.waited += time.Since(began)
 	b.received += n
@@ -238,5 +250,5 @@ func (b *body) Read(p []byte) (int, error) {
 func (b *body) Close() error {
 	b.timer.Stop()
 	b.stop(context.Canceled)
-	return b.from.Close()
+	return b.response.Body.Close()
 }

@@ -44,6 +44,8 @@ type Fake struct {
 	Content http.Handler
 	Public  bool          // everybody may pull every repository
 	Latency time.Duration // the delay of each response
+	// RedirectLifetime is how long the target of a redirect to a blob is valid; 0 means forever.
+	RedirectLifetime time.Duration
 
 	mu        sync.Mutex
 	used      int // the requests that count towards the limit in the current window
@@ -60,6 +62,8 @@ func (f *Fake) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case r.Host == storageHost && r.Header.Get("Authorization") != "":
 		http.Error(w, "only one kind of authentication is allowed", http.StatusBadRequest)
+	case r.Host == storageHost && hasExpired(r):
+		http.Error(w, "the request has expired", http.StatusForbidden)
 	case r.Host == storageHost && parts != nil:
 		f.serveContent(w, r, parts[1], parts[2], parts[3])
 	case !f.Limit.PullsOnly && !f.admit(w, r):
@@ -83,11 +87,24 @@ func (f *Fake) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		f.challenge(w, r, pullScope(parts[1]))
 	case f.Limit.PullsOnly && parts[2] == "manifests" && !f.admit(w, r):
 	case slices.Contains(f.Redirects, parts[2]):
-		w.Header().Set("Location", "http://"+storageHost+r.URL.RequestURI())
-		w.WriteHeader(http.StatusTemporaryRedirect)
+		f.redirect(w, r, parts[2])
 	default:
 		f.serveContent(w, r, parts[1], parts[2], parts[3])
 	}
+}
+
+func (f *Fake) redirect(w http.ResponseWriter, r *http.Request, kind string) {
+	target := *r.URL
+	if kind == "blobs" && f.RedirectLifetime > 0 {
+		target.RawQuery = fmt.Sprint("expires=", time.Now().Add(f.RedirectLifetime).UnixMilli())
+	}
+	w.Header().Set("Location", "http://"+storageHost+target.RequestURI())
+	w.WriteHeader(http.StatusTemporaryRedirect)
+}
+
+func hasExpired(r *http.Request) bool {
+	expires, err := strconv.ParseInt(r.FormValue("expires"), 10, 64)
+	return err == nil && time.Now().UnixMilli() > expires
 }
 
 func (f *Fake) serveContent(w http.ResponseWriter, r *http.Request, repository, kind, reference string) {

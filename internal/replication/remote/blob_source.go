@@ -1,0 +1,124 @@
+package remote
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"net/http"
+	"sync/atomic"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
+)
+
+// rangeAttempts is how often a range is requested before its download returns to one connection.
+const rangeAttempts = 3
+
+// blobSource sends the requests of one download. It is safe for concurrent use.
+type blobSource struct {
+	up         *Endpoint
+	repository string
+	digest     digest.Digest
+
+	target       atomic.Pointer[http.Request] // upstream's last redirect to another host, or nil
+	servesRanges atomic.Bool
+}
+
+// open implements Endpoint.Blob.
+func (s *blobSource) open(ctx context.Context, offset, length int64) (*body, error) {
+	return s.up.openBlob(ctx, s.digest, offset, length, func(ctx context.Context, header http.Header) (*http.Response, error) {
+		return s.up.do(ctx, http.MethodGet, s.repository, "blobs/"+s.digest.String(), nil, header)
+	})
+}
+
+// reopen opens a stream in the middle of a download. It waits up to requestTimeout for the end of a
+// rate limit, which the download's own ranges may have exhausted.
+func (s *blobSource) reopen(ctx context.Context, offset int64) (*body, error) {
+	deadline := time.Now().Add(requestTimeout)
+	for pause := burstPause; ; pause = min(2*pause, maxRetryPause) {
+		stream, err := s.open(ctx, offset, 0)
+		wait := max(pause, s.up.limits.wait(blobRequest))
+		if !isTooManyRequests(err) || wait > time.Until(deadline) {
+			return stream, err
+		}
+		if err := sleep.For(ctx, wait); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// fetch fills a range. After a break, it requests only the missing bytes.
+func (s *blobSource) fetch(ctx context.Context, r *bufferedRange) error {
+	for attempt := 1; ; attempt++ {
+		content, err := s.up.openBlob(ctx, s.digest, r.end-r.missing(), r.missing(), s.requestRange)
+		if err == nil {
+			s.servesRanges.Store(true)
+			err = r.fill(content)
+			_ = content.Close()
+		}
+		if isTooManyRequests(err) {
+			s.up.limits.pauseRanges()
+			return err
+		}
+		if err == nil || IsFinal(err) || attempt == rangeAttempts {
+			return err
+		}
+		if err := sleep.For(ctx, firstRetryPause); err != nil {
+			return err
+		}
+	}
+}
+
+// requestRange prefers the target of the last redirect, which spares upstream's rate limit. If the
+// target fails, as it does when its signature has expired, requestRange asks upstream again.
+func (s *blobSource) requestRange(ctx context.Context, header http.Header) (*http.Response, error) {
+	if target := s.target.Load(); target != nil {
+		resp, err := s.requestTarget(ctx, target, header)
+		if err == nil || isTooManyRequests(err) {
+			return resp, err
+		}
+		s.target.CompareAndSwap(target, nil)
+	}
+	// A range is optional, so its refusal must not pause other downloads, as it would with send.
+	name := s.up.wireName(s.repository)
+	resp, err := s.up.sendNow(ctx, http.MethodGet, name, s.up.URL.JoinPath("v2", name, "blobs", s.digest.String()), header)
+	if err != nil {
+		return nil, err
+	}
+	if resp.StatusCode != http.StatusPartialContent {
+		resp.Body.Close()
+		return nil, &Error{Upstream: s.up.URL.Host, Sent: "a whole blob instead of a range", Err: errors.New("it ignores ranges")}
+	}
+	s.rememberTarget(resp)
+	return resp, nil
+}
+
+// requestTarget repeats a redirected request for another range. The clone has no credentials and
+// keeps its chain of redirects, so the transport treats it like the original.
+func (s *blobSource) requestTarget(ctx context.Context, target *http.Request, header http.Header) (*http.Response, error) {
+	req := target.Clone(ctx)
+	maps.Copy(req.Header, header)
+	resp, err := s.up.http.Do(req)
+	if err != nil {
+		return nil, s.up.Failed(err)
+	}
+	if resp.StatusCode != http.StatusPartialContent {
+		defer resp.Body.Close()
+		return nil, s.up.refused(resp)
+	}
+	return resp, nil
+}
+
+func (s *blobSource) rememberTarget(resp *http.Response) {
+	if s.up.isOtherHost(resp.Request.URL) {
+		s.target.Store(resp.Request)
+	}
+}
+
+// isTooManyRequests is like Error.IsLimit, but includes the targets of redirects.
+func isTooManyRequests(err error) bool {
+	refused, ok := errors.AsType[*Error](err)
+	return ok && refused.Status == http.StatusTooManyRequests
+}
