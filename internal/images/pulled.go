@@ -201,7 +201,7 @@ func (s *Store) PullTimes(ctx context.Context, repository string) (func(...diges
 			if s.hasUnstoredPull(repository, d) {
 				return s.opt.Now()
 			}
-			if e, ok := pulled.Get(db.PackDigest(d)); ok && e.Timestamp.Time().After(last) {
+			if e, ok := pulled.Get(db.PackDigest(d)); ok && !e.Dropped() && e.Timestamp.Time().After(last) {
 				last = e.Timestamp.Time()
 			}
 		}
@@ -220,7 +220,7 @@ func (s *Store) LastPullIn(ctx context.Context, pulled *store.List, repository s
 		if s.hasUnstoredPull(repository, d) {
 			return s.opt.Now(), nil
 		}
-		if e, ok := pulled.Get(db.PackDigest(d)); ok && e.Timestamp.Time().After(last) {
+		if e, ok := pulled.Get(db.PackDigest(d)); ok && !e.Dropped() && e.Timestamp.Time().After(last) {
 			last = e.Timestamp.Time()
 		}
 		rec, err := s.records.Read(ctx, db.ManifestKey(repository, d))

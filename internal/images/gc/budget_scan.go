@@ -70,7 +70,7 @@ func (m *sizedManifest) lastPull(pulls *store.List, seen map[*sizedManifest]bool
 		return last
 	}
 	seen[m] = true
-	if e, ok := pulls.Get(db.PackDigest(m.Digest)); ok {
+	if e, ok := pulls.Get(db.PackDigest(m.Digest)); ok && !e.Dropped() {
 		last = e.Timestamp.Time().Add(db.PulledPrecision)
 	}
 	for _, child := range m.children {

@@ -55,3 +55,8 @@ func (c *Collector) NeededAtOnce(ctx context.Context) (decided int, wrong []db.R
 	}
 	return decided, wrong, nil
 }
+
+// DropPullTime runs the last step of a manifest's review.
+func (c *Collector) DropPullTime(ctx context.Context, repository string, m *db.Manifest) error {
+	return c.newCollection(scheduled).dropPullTime(ctx, db.Review{Kind: db.ReviewManifest, Repository: repository, Digest: m.Digest})
+}

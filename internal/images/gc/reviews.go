@@ -76,7 +76,7 @@ func (r *collection) reviewManifest(ctx context.Context, review db.Review) error
 	}
 	switch rec.State {
 	case format.StateTombstone:
-		return nil
+		return r.dropPullTime(ctx, review)
 	case format.StateDeleted:
 		return r.eraseDeleted(ctx, review, rec)
 	case format.StateDeleting:
@@ -238,6 +238,9 @@ func (r *collection) eraseDeleted(ctx context.Context, review db.Review, rec *fo
 	}
 	r.Erased++
 	r.reportManifest(review)
+	if err := r.dropPullTime(ctx, review); err != nil {
+		return err
+	}
 	if r.mode.isImmediate() || referrers == 0 {
 		return nil
 	}

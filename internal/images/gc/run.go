@@ -107,6 +107,8 @@ type collection struct {
 	usedBlobs        usedBlobs // nil until collectNow runs
 	// deletedOrphans holds the timestamp of each deletion by deleteOrphan, by the manifest's key.
 	deletedOrphans map[string]format.Timestamp
+	// knowsDamage saves further calls of Records.Findings, each of which rereads the damaged data.
+	knowsDamage bool
 
 	// skips lets the run continue past unreadable records, and remembers the first such error. If
 	// skips is nil, an unreadable record ends the run.
