@@ -1,6 +1,7 @@
 package mirror_test
 
 import (
+	"flag"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -34,10 +35,12 @@ func TestLargeLayerArrivesInRanges(t *testing.T) {
 	})
 }
 
-// BenchmarkColdLayer pulls a layer of 512 MiB from an upstream that limits each connection to
-// 4 MiB/s and answers after 50 ms: directly, and through an empty cache that stores in memory.
+var connectionLimit = flag.Int64("connection-limit", 2, "the speed of each upstream connection in BenchmarkColdLayer, in `MiB/s`")
+
+// BenchmarkColdLayer pulls a layer of 256 MiB from an upstream that limits each connection and
+// answers after 50 ms: directly, and through an empty cache that stores in memory.
 func BenchmarkColdLayer(b *testing.B) {
-	blob := &remotetest.SlowBlob{Content: imagestest.Random(512<<20, 1), Speed: 4 << 20}
+	blob := &remotetest.SlowBlob{Content: imagestest.Random(256<<20, 1), Speed: *connectionLimit << 20}
 	path := "/v2/app/blobs/" + digest.FromBytes(blob.Content).String()
 	upstream := httptest.NewServer(&remotetest.Fake{Product: remotetest.Product{NoLogin: true}, Public: true, Content: blob, Latency: 50 * time.Millisecond})
 	b.Cleanup(upstream.Close)
