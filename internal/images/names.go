@@ -26,7 +26,7 @@ var tagPattern = regexp.MustCompile(`^[a-zA-Z0-9_][a-zA-Z0-9._-]*$`)
 // isRepositoryName is equivalent to the specification's pattern, which is slow because it needs
 // backtracking.
 func isRepositoryName(name string) bool {
-	isAlphanumeric := func(r rune) bool { return 'a' <= r && r <= 'z' || '0' <= r && r <= '9' }
+	isAlphanumeric := func(r rune) bool { return ('a' <= r && r <= 'z') || ('0' <= r && r <= '9') }
 	if name == "" || !isAlphanumeric(rune(name[0])) || !isAlphanumeric(rune(name[len(name)-1])) {
 		return false
 	}
