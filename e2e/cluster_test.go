@@ -82,6 +82,8 @@ func TestClusterLosesNodes(t *testing.T) {
 		_, err := pushBlob(p, "cluster", content(4, 1<<20))
 		return err == nil
 	}, 30*time.Second, 100*time.Millisecond, "the registry did not recover")
+	run(1, listen(remotes[1]))
+	requireNoDamage(t, p, "--config", config)
 }
 
 // If the storage is unreachable at startup, the registry still starts, answers with a 503 that

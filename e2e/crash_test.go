@@ -5,6 +5,7 @@ package e2e
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	"encoding/json"
 	"io"
 	"sync/atomic"
 	"testing"
@@ -65,7 +66,24 @@ func TestKilledDuringPush(t *testing.T) {
 	// Pushing the blob from scratch to another repository also works.
 	again := mustPushBlob(t, p, "again", content(1, size))
 	require.Equal(t, digest, again)
+	requireNoDamage(t, p, "--data", data)
 	p.stop()
+}
+
+// requireNoDamage reads all records and lists of a running registry, and fails if "status" then
+// reports damage or a loss. flags select its storage.
+func requireNoDamage(t *testing.T, p *process, flags ...string) {
+	t.Helper()
+	must(t, nil, "elliptics-registry", append([]string{"fsck"}, flags...)...)
+	var status json.RawMessage
+	p.api(t).GetJSON("/ui/status", &status)
+	requireNoFinding(t, string(status))
+}
+
+func requireNoFinding(t *testing.T, status string) {
+	t.Helper()
+	require.Contains(t, status, `"problems"`)
+	require.NotRegexp(t, "storage-(content-lost|damaged|files-damaged|records-lost|access-suspended)", status, "a crash is not damage")
 }
 
 type readerFunc func([]byte) (int, error)

@@ -21,11 +21,12 @@ import (
 // After a loss, garbage collection waits for a repair, which must therefore work without space.
 func TestDamagedAndFullDisk(t *testing.T) {
 	longtest.Skip(t)
+	if os.Geteuid() != 0 {
+		t.Skip("only root can mount a file system") // CI runs as root.
+	}
 	s := newSite(t, false)
 	require.NoError(t, os.Mkdir(s.dir, 0o700))
-	if err := syscall.Mount("tmpfs", s.dir, "tmpfs", 0, "size=64m"); err != nil {
-		t.Skip("this test needs to mount a small file system:", err)
-	}
+	require.NoError(t, syscall.Mount("tmpfs", s.dir, "tmpfs", 0, "size=64m"), "cannot mount a small file system")
 	t.Cleanup(func() { require.NoError(t, syscall.Unmount(s.dir, syscall.MNT_DETACH)) })
 	require.NoError(t, s.start())
 	lost := s.ci.Push("app", onBase("lost"), "lost")
