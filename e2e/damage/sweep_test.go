@@ -98,6 +98,20 @@ func sweep(t *testing.T, o *original) {
 	}
 }
 
+// With a bucket, the start itself reads records.
+func TestStartRebuildsTheIndex(t *testing.T) {
+	longtest.Skip(t)
+	o := newOriginal(t, true)
+	for _, place := range sectorsOf(t, o.dir) {
+		if place.isInIndex() {
+			s := o.clone(t)
+			place.damage(t, s.dir, flipped)
+			require.NoError(t, s.start())
+			s.registry.Stop()
+		}
+	}
+}
+
 // run is a trial in progress.
 type run struct {
 	trial
@@ -118,9 +132,6 @@ func (r *run) startDamaged() {
 		require.ErrorContains(r.t, err, "--accept-loss")
 		r.settings.Storage.AcceptLoss = true
 		err = r.start()
-	}
-	if err != nil && r.sector.isInIndex() {
-		err = r.start() // The start that meets the damage fails, and the next one rebuilds the index.
 	}
 	require.NoError(r.t, err, "the registry does not start")
 	if r.sector.isInIndex() {

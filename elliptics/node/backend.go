@@ -30,16 +30,17 @@ type backend struct {
 
 	replicator atomic.Pointer[nodelink.Replicator] // nil unless the group is replicated
 
-	mu       sync.Mutex
-	store    *engine.DB // nil while the backend is disabled or closing
-	users    int        // reference count of the field store
-	unused   sync.Cond  // signaled when the reference count reaches 0
-	ids      []wire.ID
-	state    wire.BackendState
-	started  time.Time // when the backend was last opened
-	startErr wire.Status
-	compact  context.CancelFunc // non-nil while a requested compaction is running
-	reopened time.Time          // when reopenDamaged last reopened the store; guarded by control
+	mu         sync.Mutex
+	store      *engine.DB // nil while the backend is disabled or closing
+	users      int        // reference count of the field store
+	unused     sync.Cond  // signaled when the reference count reaches 0
+	ids        []wire.ID
+	state      wire.BackendState
+	started    time.Time // when the backend was last opened
+	startErr   wire.Status
+	compact    context.CancelFunc // non-nil while a requested compaction is running
+	reopened   time.Time          // when reopenDamaged last reopened the store; guarded by control
+	wasDamaged atomic.Bool        // reopenDamaged was called
 }
 
 func newBackend(n *Node, cfg Backend) *backend {

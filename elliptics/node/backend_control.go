@@ -117,6 +117,7 @@ const minReopenInterval = time.Hour
 // reopenDamaged closes and reopens a backend when the engine's index of record locations is
 // damaged, because opening rebuilds that index. Until it is rebuilt, some records cannot be found.
 func (b *backend) reopenDamaged() {
+	b.wasDamaged.Store(true)
 	b.control.Lock()
 	defer b.control.Unlock()
 	select {

@@ -65,6 +65,17 @@ func (n linkedNode) LastLoss() (last time.Time) {
 	return last
 }
 
+func (n linkedNode) FoundIndexDamage() (found bool) {
+	for _, b := range n.backends {
+		if store := b.acquire(); store != nil {
+			found = found || store.HasDamagedIndex()
+			b.release()
+		}
+		found = found || b.wasDamaged.Load()
+	}
+	return found
+}
+
 func (n linkedNode) SetReadOnly(readOnly bool) { n.readOnly.Store(readOnly) }
 
 func (n linkedNode) SetClassifier(c engine.Classifier) { n.classifier.Store(&c) }

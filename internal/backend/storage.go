@@ -289,6 +289,12 @@ func (s *Storage) LastLoss() time.Time {
 	return nodelink.Of(s.Node).LastLoss()
 }
 
+// FoundIndexDamage reports whether the embedded node has found damage in an index. The next Open
+// rebuilds that index, unless the node has already done so.
+func (s *Storage) FoundIndexDamage() bool {
+	return s.Node != nil && nodelink.Of(s.Node).FoundIndexDamage()
+}
+
 // RetryRefused tests whether the groups that are full or read-only accept writes again.
 func (s *Storage) RetryRefused(ctx context.Context) { s.groups.RetryRefused(ctx) }
 

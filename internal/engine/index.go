@@ -174,6 +174,9 @@ func (s *DB) reportDamage(x *index) {
 	}
 }
 
+// HasDamagedIndex reports whether a read has found damage in the index.
+func (s *DB) HasDamagedIndex() bool { return s.index.damaged.Load() }
+
 // shrinks reports whether the index is about to release disk space, because pebble is compacting or
 // has obsolete tables to delete. A compaction that is itself waiting for disk space does not count.
 // If pebble panics, shrinks returns false, so that the caller does not wait for space.

@@ -92,7 +92,18 @@ func New(ctx context.Context, settings *config.Settings, log *slog.Logger) (*Ser
 }
 
 // NewExtended is like New, and adds an extension to the server.
-func NewExtended(ctx context.Context, settings *config.Settings, extension Extension, log *slog.Logger) (_ *Server, err error) {
+func NewExtended(ctx context.Context, settings *config.Settings, extension Extension, log *slog.Logger) (*Server, error) {
+	s, err := newServer(ctx, settings, extension, log)
+	if errors.Is(err, errIndexDamaged) {
+		log.Warn("starting again with a rebuilt index", "error", err)
+		return newServer(ctx, settings, extension, log)
+	}
+	return s, err
+}
+
+var errIndexDamaged = errors.New("the storage's index is damaged")
+
+func newServer(ctx context.Context, settings *config.Settings, extension Extension, log *slog.Logger) (_ *Server, err error) {
 	if len(settings.Ignored) > 0 {
 		log.Warn("the configuration file is from docker-registry; unsupported keys are ignored, see elliptics-registry convert-config",
 			"ignored", strings.Join(settings.Ignored, "; "))
@@ -113,9 +124,13 @@ func NewExtended(ctx context.Context, settings *config.Settings, extension Exten
 		extension: extension, logs: observe.NewLogOutputs(settings.Config.Log, parts.Audit.Guard(), failures.Logged),
 	}
 	defer func() {
-		if err != nil {
-			_ = s.close()
+		if err == nil {
+			return
 		}
+		if s.storage != nil && s.storage.FoundIndexDamage() {
+			err = fmt.Errorf("%w: %w", errIndexDamaged, err)
+		}
+		_ = s.close()
 	}()
 	habits := traffic.ReadHabits(settings)
 	if err := s.listen(habits.HandshakeFailed); err != nil {

@@ -39,6 +39,9 @@ type Node interface {
 	OnCorrupt(func(wire.ID))
 	// LastLoss returns the latest result of engine.DB.LastLoss among the open stores.
 	LastLoss() time.Time
+	// FoundIndexDamage reports whether the index of any store has been found damaged, even if it
+	// was rebuilt since.
+	FoundIndexDamage() bool
 	// SetReadOnly makes the whole node refuse or accept writes, like the command STATUS.
 	SetReadOnly(readOnly bool)
 	// SetClassifier makes requests for defragmentation use engine.DB.CompactContent.

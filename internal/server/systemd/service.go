@@ -5,23 +5,25 @@ package systemd
 import (
 	"fmt"
 	"net"
+	"os"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/coreos/go-systemd/v22/activation"
 	"github.com/coreos/go-systemd/v22/daemon"
 )
 
+// passedFiles stay open, so that a server can start again after it has closed its listener.
+var passedFiles = sync.OnceValue(func() []*os.File { return activation.Files(true) })
+
 // Listener returns the listening socket passed by the service manager (socket activation), or nil
-// if there is none. Only the first call returns the socket, because that call removes the sockets
-// from the environment. It is an error if several sockets are passed, because the registry could
-// not tell them apart.
+// if there is none. It is an error if several sockets are passed, because the registry could not
+// tell them apart.
 func Listener() (net.Listener, error) {
 	var found []net.Listener
-	files := activation.Files(true)
-	for _, f := range files {
+	for _, f := range passedFiles() {
 		ln, err := net.FileListener(f)
-		f.Close()
 		if err != nil {
 			closeAll(found)
 			return nil, fmt.Errorf("socket activation: %s is not a listening stream socket: %w", f.Name(), err)
