@@ -180,7 +180,7 @@ func TestRunbookDataFilesAreMissing(t *testing.T) {
 		m.status().Rehearse(t, "gc-awaits-repair", func(problem.Problem) {
 			accept := m.run(cli.StatusProblems, "repair").advised(t, "repair --accept-loss")
 			pushTestImage(t, []*testMember{m})
-			m.run(0, accept...)
+			m.status().Rehearse(t, "storage-access-suspended", func(problem.Problem) { m.run(0, accept...) })
 		})
 		require.Contains(t, m.run(0, "ls", "app").out, "latest")
 		require.Contains(t, m.run(0, "fsck", "--repair", "--digests").out, "nothing found")

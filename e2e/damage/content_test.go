@@ -75,7 +75,7 @@ const (
 // original is a stopped site with every kind of data that a backup saves. Trials damage its clones.
 type original struct {
 	*site
-	revokedToken string
+	revoked revoked
 }
 
 func newOriginal(t *testing.T, hasBucket bool) *original {
@@ -140,9 +140,10 @@ func (o *original) grant(s *images.Store) (revoke func()) {
 	require.NoError(t, err)
 	_, err = issuer.Login(ctx, "", secret)
 	require.NoError(t, err)
-	o.revokedToken = secret
 	people := accounts.New(s.DB().Records())
-	_, _, err = people.Invite(ctx, "leaver", nil, false)
+	_, code, err := people.Invite(ctx, "leaver", nil, false)
+	require.NoError(t, err)
+	_, err = people.Accept(ctx, code, leaverPassword)
 	require.NoError(t, err)
 	memberships := teams.New(s.DB().Records())
 	team, err := memberships.Create(ctx, "teams/shop")
@@ -151,6 +152,7 @@ func (o *original) grant(s *images.Store) (revoke func()) {
 	exception := exceptions.Exception{Rule: "production", Repository: "shop/app", Target: "CVE-2026-1000", Reason: "test", By: "ci"}
 	exception, err = exceptions.Approve(ctx, s, exception, exceptions.MaxLifetime)
 	require.NoError(t, err)
+	o.revoked = revoked{secret, exception}
 	return func() {
 		_, err := issuer.Revoke(ctx, token.ID)
 		require.NoError(t, err)

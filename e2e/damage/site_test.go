@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
@@ -43,7 +45,7 @@ http: {addr: "127.0.0.1:0"}
 log: {accesslog: {disabled: true}}
 storage: {delete: {enabled: true}, elliptics: {embedded: %q}}
 auth: {htpasswd: {realm: registry, path: %q}, accounts: {groups: []}}
-mirror: {registries: [{name: docker.io, url: "http://127.0.0.1:1"}]}
+mirror: {registries: [{name: docker.io, url: %q}]}
 policy:
   access: [{name: all, repositories: ["**"], push: [ci], delete: [ci], admin: [ci]}]
   immutable: [{name: releases, repositories: [shop/app], tags: ["v*"]}]
@@ -67,7 +69,9 @@ func newSite(t *testing.T, hasBucket bool) *site {
 	require.NoError(t, err)
 	users := filepath.Join(home, "users")
 	filetest.Write(t, users, "ci:"+string(hash))
-	text := fmt.Sprintf(configuration, s.dir, users)
+	upstream := httptest.NewServer(http.NotFoundHandler()) // A lifted block must not look like an outage.
+	t.Cleanup(upstream.Close)
+	text := fmt.Sprintf(configuration, s.dir, users, upstream.URL)
 	if hasBucket {
 		fake := s3test.NewServer(t)
 		s.objects = fake.Client(t)

@@ -26,8 +26,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
@@ -89,7 +87,7 @@ func sweep(t *testing.T, o *original) {
 	for i, tr := range trials {
 		t.Run(tr.name, func(t *testing.T) {
 			t.Parallel()
-			r := &run{trial: tr, site: o.clone(t), revokedToken: o.revokedToken, wanted: slices.Clone(kept)}
+			r := &run{trial: tr, site: o.clone(t), revoked: o.revoked, wanted: slices.Clone(kept)}
 			r.startDamaged()
 			r.keepUsing()
 			costs[i] = r.followRunbook()
@@ -116,10 +114,10 @@ func TestStartRebuildsTheIndex(t *testing.T) {
 type run struct {
 	trial
 	*site
-	revokedToken string
-	isRepaired   bool
-	wanted       []image
-	broken       []string // the wanted images that could not be pulled at the last check
+	revoked    revoked
+	isRepaired bool
+	wanted     []image
+	broken     []string // the wanted images that could not be pulled at the last check
 }
 
 func (r *run) startDamaged() {
@@ -176,10 +174,6 @@ func (r *run) keepUsing() {
 	}
 	r.sync()
 	r.requireContained()
-	if !r.losesIndex {
-		status := r.ci.Status(http.MethodGet, "/v2/"+strings.Replace(blocked, ":", "/manifests/", 1))
-		require.Contains(r.t, []int{http.StatusForbidden, http.StatusServiceUnavailable}, status, "the block is lifted")
-	}
 }
 
 // requireContained checks that the damage has not spread, and has granted nothing.
@@ -189,8 +183,9 @@ func (r *run) requireContained() {
 		require.Contains(r.t, r.broken, name, "the damage has spread")
 	}
 	r.broken = broken
+	r.requireNothingGranted()
 	if r.losesIndex {
-		return // Without the index, nothing tells which records have lost their last change.
+		return // Without the index, nothing tells which tags and manifests have lost their last change.
 	}
 	for _, i := range r.wanted {
 		listing := r.ci.Do(http.MethodGet, "/v2/"+i.repository+"/tags/list", nil)
@@ -202,16 +197,6 @@ func (r *run) requireContained() {
 	}
 	for _, i := range []image{deleted, purged} {
 		require.NotEqual(r.t, http.StatusOK, r.ci.Status(http.MethodGet, "/v2/"+i.repository+"/manifests/"+string(i.Digest)), "%s is back", i)
-	}
-	require.NotEqual(r.t, http.StatusOK, r.ci.As("robot", r.revokedToken).Status(http.MethodGet, "/v2/"), "the token is back")
-	require.NotContains(r.t, r.ci.Do(http.MethodGet, "/ui/exceptions", nil).Text(), "CVE-2026-1000", "the exception is back")
-	if people, err := accounts.New(r.registry.Storage().Store()).Read(r.t.Context()); err == nil {
-		require.Nil(r.t, people.Find("leaver"), "the account is back")
-	}
-	if current, err := teams.New(r.registry.Storage().Store()).Read(r.t.Context()); err == nil {
-		for _, team := range current.All() {
-			require.Empty(r.t, team.Members, "the member is back")
-		}
 	}
 }
 
@@ -233,6 +218,9 @@ func (r *run) followRunbook() (cost int) {
 	}
 	if report.Left > 0 {
 		accepted := r.repair(fsck.Options{AcceptLoss: true})
+		if r.objects == nil {
+			r.repeatDecisions(accepted)
+		}
 		if len(r.broken) == 0 {
 			require.Zero(r.t, accepted.Left, "damage is left")
 		}

@@ -207,19 +207,20 @@ func (s *Storage) options() store.Options {
 	return store.Options{
 		ChunkSize: p.ChunkSize, TrashGrace: p.TrashGrace, ReadOrder: p.ReadOrder(), Logger: s.logger,
 		WriteMemory: s.Parameters.WriteMemory, ReadMemory: s.Parameters.ReadMemory, Tasks: s.tasks,
-		LastLoss: s.lossOfOnlyReplica,
+		LastLoss: s.ofOnlyReplica(engine.LossTime), LastHole: s.ofOnlyReplica(engine.HoleTime),
 	}
 }
 
-// lossOfOnlyReplica is like LastLoss, but is zero if other replicas have the records. It also works
-// in a command beside a running registry.
-func (s *Storage) lossOfOnlyReplica() time.Time {
+// ofOnlyReplica binds timeOf to the engine's directory, or returns nil if other replicas have the
+// records. Unlike LastLoss, it also works in a command beside a running registry.
+func (s *Storage) ofOnlyReplica(timeOf func(dir string) time.Time) func() time.Time {
 	p := s.Parameters
 	ids := p.WithDefaults().Groups
 	if p.Embedded == "" || len(ids) != 1 || len(p.Cluster) > 0 {
-		return time.Time{}
+		return nil
 	}
-	return engine.LossTime(filepath.Join(p.Embedded, fmt.Sprint("group-", ids[0])))
+	dir := filepath.Join(p.Embedded, fmt.Sprint("group-", ids[0]))
+	return func() time.Time { return timeOf(dir) }
 }
 
 // connectTimeout limits how long a starting registry waits for its storage.

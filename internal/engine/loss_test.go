@@ -115,6 +115,7 @@ func TestSegmentIsMissing(t *testing.T) {
 			s := newStore(t, opt)
 			require.Contains(t, log.String(), victim)
 			require.NotZero(t, s.LastLoss())
+			require.False(t, s.exists(holesFile), "the index knows the lost records")
 			right, damaged, missing := survey(t, s)
 			require.Positive(t, damaged)
 			require.Zero(t, missing)
@@ -232,6 +233,7 @@ func TestEndOfTheLogIsMissing(t *testing.T) {
 				s = newStore(t, opt)
 				right, damaged, _ := survey(t, s)
 				require.Less(t, right, lossRecords)
+				require.True(t, s.exists(holesFile))
 				require.NoError(t, set(s, key(1000), []byte("later")))
 				within(t, 10*time.Second, "closing", func() { require.NoError(t, s.Close()) })
 				s = newStore(t, lossOptions(fs)) // AcceptLoss is needed only once

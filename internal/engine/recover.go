@@ -53,7 +53,7 @@ func (s *DB) recover() error {
 			s.active = g
 		}
 	}
-	if err := s.recordLosses(); err != nil {
+	if err := errors.Join(s.recordHoles(), s.recordLosses()); err != nil {
 		s.opt.Logger.Warn("cannot record the loss of data, so the next start may not report it", "directory", s.dir, "error", err)
 	}
 	if s.active == nil && s.nextID() > 1 {
@@ -349,6 +349,7 @@ func (s *DB) checkLosses(losses []loss, lostEverything bool) error {
 		s.opt.Logger.Error("segments are missing or truncated: their records are damaged until restored from another group, or until the files are back", "directory", s.dir, "lost", text)
 		return nil
 	case s.opt.AcceptLoss:
+		s.holes = append(s.holes, what...)
 		s.opt.Logger.Error("segments are missing or truncated: their records are lost, as accepted with --accept-loss", "directory", s.dir, "lost", text)
 		return nil
 	case s.opt.NoGaps: // do not suggest --accept-loss, because this replica can be restored from its peers

@@ -100,8 +100,8 @@ func (l *replay) segment(g *segment, pos uint64) error {
 			b.touched[id] = s.live[id]
 		}
 		b.records = s.records
-		if s.skipped {
-			// The rebuild has skipped unreadable data, so the next start must not resume it.
+		if s.skipped || len(s.holes) > 0 {
+			// The rebuild has skipped damaged data, so the next start must not resume it.
 			// Deleting keySources makes that start begin a new rebuild.
 			_ = b.b.Delete([]byte{keySources}, nil)
 		}
@@ -133,13 +133,16 @@ func (l *replay) segment(g *segment, pos uint64) error {
 		wasCompacted := g.id > l.lastIn+1 && at == pos
 		followsLoss := f.seq > l.last+1 && !l.truncated && f.kind != kindVoid && !wasCompacted
 		if followsLoss {
-			s.incomplete = append(s.incomplete, fmt.Sprintf("%s@%d", filepath.Base(g.path), at))
+			l.noteHole(g, at)
 		}
 		if followsLoss && s.opt.NoGaps {
 			return fmt.Errorf("%w: changes before byte %d of %s are damaged, and it is unknown which records they affect", ErrLoss, at, g.path)
 		}
 		l.last, l.lastIn = f.seq, g.id
 		if l.truncated && f.kind != kindVoid {
+			if dropped == 0 && at < g.synced { // A crash would have spared this frame.
+				l.noteHole(g, at)
+			}
 			dropped++
 			if s.opt.ReadOnly {
 				return nil
@@ -191,6 +194,10 @@ func (l *replay) segment(g *segment, pos uint64) error {
 	if dropped > 0 {
 		s.opt.Logger.Warn("a crash has truncated the log; dropped later changes, which were never acknowledged", "file", g.path, "changes", dropped)
 	}
+	// No later frame reveals a loss at the end of the log, but the list of segments does.
+	if end < g.synced && g.id+1 == s.nextID() {
+		l.noteHole(g, g.synced)
+	}
 	l.unread = l.unread || unread
 	if err := commit(end); err != nil {
 		return err
@@ -206,6 +213,13 @@ func (l *replay) segment(g *segment, pos uint64) error {
 	}
 	l.done = began + size
 	return nil
+}
+
+// noteHole notes that durable frames are missing before an offset of g.
+func (l *replay) noteHole(g *segment, at uint64) {
+	place := fmt.Sprintf("%s@%d", filepath.Base(g.path), at)
+	l.store.incomplete = append(l.store.incomplete, place)
+	l.store.holes = append(l.store.holes, fmt.Sprintf("%s after change %d", place, l.last))
 }
 
 // rewrite reads a frame and writes the same bytes back in place. That marks the frame's pages as

@@ -205,6 +205,7 @@ type DB struct {
 	reportOnce     sync.Once   // ensures that reportDamage calls OnDamage only once
 	skipUnreadable bool        // Open continues after read errors
 	incomplete     []string    // the segments in which Open has found a loss, with the offset of a gap
+	holes          []string    // describes the holes that Open has found
 	lastLoss       time.Time
 	slowFailures   sync.Map // a set of readRange; see slowFailure
 

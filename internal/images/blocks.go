@@ -194,6 +194,15 @@ func (s *Store) Unblock(ctx context.Context, image string) error {
 	return s.records.Append(ctx, db.BlocksList, entries...)
 }
 
+// EnforcedBlocks is like Blocks, for a caller that serves every image that is not blocked. It can
+// also fail with store.ErrSuspended.
+func (s *Store) EnforcedBlocks(ctx context.Context) ([]Block, error) {
+	if err := s.records.CheckNotSuspended(ctx); err != nil {
+		return nil, err
+	}
+	return s.Blocks(ctx)
+}
+
 // Blocks returns all entries of the denylist, ordered by Block.Image. It can fail with
 // store.ErrListDamaged.
 func (s *Store) Blocks(ctx context.Context) ([]Block, error) {

@@ -3,6 +3,7 @@ package store
 import (
 	"bytes"
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -21,18 +22,24 @@ var ErrLossPending error = damageError(`the storage has lost unknown records, so
 // PendingLoss returns when the pending loss was found, or zero. It sends no request if the storage
 // has never lost records.
 func (s *Records) PendingLoss(ctx context.Context) (time.Time, error) {
-	if s.opt.LastLoss == nil {
+	return s.unhandledLoss(ctx, s.opt.LastLoss, repairedLossKey, &s.repairedLoss)
+}
+
+// unhandledLoss returns the result of last, or zero if the named record holds that time. handled
+// caches the record.
+func (s *Records) unhandledLoss(ctx context.Context, last func() time.Time, name string, handled *atomic.Int64) (time.Time, error) {
+	if last == nil {
 		return time.Time{}, nil
 	}
-	loss := s.opt.LastLoss()
-	if loss.IsZero() || s.repairedLoss.Load() == loss.UnixNano() {
+	loss := last()
+	if loss.IsZero() || handled.Load() == loss.UnixNano() {
 		return time.Time{}, nil
 	}
-	rec, err := s.Read(ctx, repairedLossKey)
+	rec, err := s.Read(ctx, name)
 	if err != nil || !rec.Exists() || !bytes.Equal(rec.Inline, encodeLoss(loss)) {
 		return loss, err
 	}
-	s.repairedLoss.Store(loss.UnixNano())
+	handled.Store(loss.UnixNano())
 	return time.Time{}, nil
 }
 

@@ -18,7 +18,7 @@ func (s *Records) WithScratch(f func(scratch *Records) error) error {
 	defer overlay.Close()
 	scratch, err := New(overlay, Options{
 		ChunkSize: s.opt.ChunkSize, TrashGrace: s.opt.TrashGrace, Timeout: s.opt.Timeout, AllGroups: s.opt.AllGroups,
-		ListMemory: s.opt.ListMemory, Now: s.opt.Now, Clock: s.clock, LastLoss: s.opt.LastLoss,
+		ListMemory: s.opt.ListMemory, Now: s.opt.Now, Clock: s.clock, LastLoss: s.opt.LastLoss, LastHole: s.opt.LastHole,
 	})
 	if err != nil {
 		return err

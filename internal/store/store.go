@@ -65,6 +65,8 @@ type Options struct {
 	Tasks *task.Runner
 	// LastLoss returns when the only replica last lost unknown records, or zero. See PendingLoss.
 	LastLoss func() time.Time
+	// LastHole is like LastLoss, but counts only the losses that make no read fail. See Suspension.
+	LastHole func() time.Time
 	// Now is the wall clock; default time.Now.
 	Now func() time.Time
 	// Clock issues timestamps. The default is a clock based on Now. Set it to make tests
@@ -133,6 +135,7 @@ type Records struct {
 	sending atomic.Int64 // number of chunks that all ContentWriters have in flight
 
 	repairedLoss atomic.Int64 // caches the record repairedLossKey, in nanoseconds since 1970
+	acceptedHole atomic.Int64 // like repairedLoss, for Suspension
 
 	slots *semaphore.Weighted // limits the workers that hold large records; see AsWorker
 

@@ -24,7 +24,7 @@ func (r *run) checkImages(ctx context.Context) error {
 	listing := false
 	return r.integrity.Run(ctx, integrity.Options{
 		Repair: !r.opt.DryRun, Grace: r.opt.Grace, Parallel: r.opt.Parallel, Throttle: r.throttle,
-		Backup: r.backupOf(r.registry), Suspected: r.reportedLists(ctx), KeepGrants: r.opt.keepsGrants,
+		Backup: r.backupOf(r.registry), Suspected: r.reportedLists(ctx), KeepUnreadable: r.opt.keepsUnreadable,
 		Found: func(f check.Finding) { r.report(f) },
 		Each: func(ctx context.Context, f func(name string, rec *format.Record) error) error {
 			r.work.begin(before, records)

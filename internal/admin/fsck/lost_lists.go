@@ -31,13 +31,18 @@ type listRecovery struct {
 
 // withListRecovery returns the step that compares the replicas, followed by the steps that recover
 // the unreadable lists. The lists come later, because an unreadable record blocks their rebuild.
-func (r *run) withListRecovery(compare step) ([]step, error) {
+func (r *run) withListRecovery(ctx context.Context, compare step) ([]step, error) {
 	registry, err := images.New(r.records, r.opt.Images)
 	if err != nil {
 		return nil, err
 	}
+	suspension, err := r.records.Suspension(ctx)
+	if err != nil {
+		return nil, err
+	}
 	l := &listRecovery{run: r, images: registry}
-	l.hasPostponed.Store(r.state.Step != "") // The interrupted run may have postponed lists.
+	// An interrupted run may have postponed lists, and only their recovery ends a suspension.
+	l.hasPostponed.Store(r.state.Step != "" || !suspension.IsZero())
 	skip := func() bool { return !l.hasPostponed.Load() || !r.checker.AcceptsLoss() }
 	recovery := []step{
 		{name: "damaged lists", unit: "records", skip: skip, walk: l.rebuild},

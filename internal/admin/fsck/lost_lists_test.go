@@ -282,23 +282,28 @@ func (s *served) acceptLoss(t *testing.T) *Report {
 	return r
 }
 
-func TestRepairGivesUpGrantsOnlyWithConsent(t *testing.T) {
+func TestRepairGivesUpEntriesOnlyWithConsent(t *testing.T) {
 	t.Parallel()
 	racetest.SkipSequential(t)
+	lists := []string{db.AccountsList, db.RunningList, db.PulledList("app")}
 	data := t.TempDir()
 	onDisk(t, data, func(s *served, _ *groups.KV) {
 		imagestest.PutImage(t, s.Store, "app", 1, "1")
-		require.NoError(t, s.records.Append(t.Context(), db.AccountsList, format.Add("lost", s.records.Now())))
+		for _, name := range lists {
+			require.NoError(t, s.records.Append(t.Context(), name, format.Add("lost", s.records.Now())))
+		}
 	})
-	erase(t, data, db.AccountsList)
+	erase(t, data, lists...)
 	onDisk(t, data, func(s *served, _ *groups.KV) {
 		for _, accepts := range []bool{false, true} {
 			report, err := Repair(t.Context(), s.storage, Options{AcceptLoss: accepts})
 			require.NoError(t, err)
 			require.Equal(t, accepts, report.Left == 0, report.Findings)
-			isDamaged, err := s.records.IsListDamaged(t.Context(), db.AccountsList)
-			require.NoError(t, err)
-			require.Equal(t, !accepts, isDamaged)
+			for _, name := range lists {
+				isDamaged, err := s.records.IsListDamaged(t.Context(), name)
+				require.NoError(t, err)
+				require.Equal(t, !accepts, isDamaged, name)
+			}
 		}
 	})
 }

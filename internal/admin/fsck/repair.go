@@ -122,7 +122,7 @@ func (r *repair) runRound(ctx context.Context) error {
 func (r *repair) stepOptions() Options {
 	opt := r.opt
 	opt.AcceptLoss = false
-	opt.keepsGrants = true
+	opt.keepsUnreadable = true
 	opt.chunks = &r.chunks
 	opt.Found = func(f check.Finding) {
 		if f.Repaired {

@@ -77,9 +77,9 @@ type Options struct {
 
 	// Repair sets these fields for its steps. usesReserve lets a run write to a full disk, except
 	// for the blobs that it fetches from the bucket.
-	chunks      *chunkFilter
-	usesReserve bool
-	keepsGrants bool // see integrity.Options.KeepGrants
+	chunks          *chunkFilter
+	usesReserve     bool
+	keepsUnreadable bool // see integrity.Options.KeepUnreadable
 
 	// These fields are for tests. slices is the number of equal parts into which a run divides the
 	// key space; 0 selects the number automatically. showAll reports every progress update.
@@ -142,7 +142,7 @@ func newRun(ctx context.Context, s *backend.Storage, command string, opt Options
 	r.checker = driverfs.NewChecker(r.files, driverfs.CheckOptions{
 		Options: check.Options{
 			Repair: !opt.DryRun, Grace: opt.Grace, Throttle: r.throttle, Incomplete: len(r.result.Unreachable) > 0,
-			AcceptLoss: opt.AcceptLoss, SkipUnlistable: skipsBadGroups,
+			AcceptLoss: opt.AcceptLoss, BeforeDiscard: r.keepRestrictions, SkipUnlistable: skipsBadGroups,
 		},
 		Abandoned: abandoned,
 		Unique:    distpath.IsUpload,

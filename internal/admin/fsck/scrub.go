@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/integrity"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 )
 
@@ -49,11 +51,21 @@ func Scrub(ctx context.Context, s *backend.Storage, opt Options) (*Report, error
 	}
 	steps := []step{compare}
 	if opt.AcceptLoss && !opt.DryRun {
-		if steps, err = r.withListRecovery(compare); err != nil {
+		if steps, err = r.withListRecovery(ctx, compare); err != nil {
 			return nil, err
 		}
 	}
 	return r.runSteps(ctx, append(steps, r.evictedStep(), r.catchUpStep()))
+}
+
+func (r *run) keepRestrictions(ctx context.Context) error {
+	registry, err := images.New(r.records, r.opt.Images)
+	if err != nil {
+		return err
+	}
+	r.mu.Lock() // Concurrent writes of the same records would conflict.
+	defer r.mu.Unlock()
+	return integrity.New(registry).KeepRestrictions(ctx)
 }
 
 // catchUpStep ends the notice about missed writes. The comparison alone cannot, because it skips

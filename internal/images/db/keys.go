@@ -236,6 +236,9 @@ const (
 	RevocationsList = "token-revocations:"
 )
 
+// SignOutAllKey is the key of the record whose Mtime is when all web sessions were last ended.
+const SignOutAllKey = "signout:"
+
 // TokensList is the key of the list of access tokens.
 const TokensList = "tokens:"
 

@@ -37,7 +37,10 @@ var (
 )
 
 // Stored holds the exceptions and withdrawals as of the time at which they were read.
-type Stored struct{ approvals, withdrawals *store.List }
+type Stored struct {
+	approvals, withdrawals *store.List
+	isSuspended            bool
+}
 
 // Read returns the stored exceptions. It costs two reads of cached lists.
 func Read(ctx context.Context, s *images.Store) (*Stored, error) {
@@ -49,12 +52,18 @@ func Read(ctx context.Context, s *images.Store) (*Stored, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Stored{approvals, withdrawals}, nil
+	suspension, err := s.DB().Records().Suspension(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return &Stored{approvals, withdrawals, !suspension.IsZero()}, nil
 }
 
-// Damaged reports whether a list is corrupted. No exception may then be applied, because its
-// withdrawal may be unreadable.
-func (s *Stored) Damaged() bool { return s.approvals.Damaged() || s.withdrawals.Damaged() }
+// Damaged reports whether a list may lack entries. No exception may then be applied, because its
+// withdrawal may be lost.
+func (s *Stored) Damaged() bool {
+	return s.isSuspended || s.approvals.Damaged() || s.withdrawals.Damaged()
+}
 
 // Current returns the exceptions that are neither withdrawn nor expired, ordered by ID.
 func (s *Stored) Current(now time.Time) (list []Exception) {

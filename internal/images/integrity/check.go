@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -26,8 +27,9 @@ type Options struct {
 	Repair bool
 	// AcceptLoss permits the repairs that give up blocks or discard grants. The default is false.
 	AcceptLoss bool
-	// KeepGrants makes the salvage of a list of grants wait for AcceptLoss. The default is false.
-	KeepGrants bool
+	// KeepUnreadable makes the salvage of any list wait for AcceptLoss, and reports a suspension as
+	// a problem. The default is false.
+	KeepUnreadable bool
 	// Backup, if not nil, supplies the entries that damaged lists have lost.
 	Backup Backup
 	// Suspected optionally names lists that may be damaged, even if no record leads to them.
@@ -89,6 +91,8 @@ type analysis struct {
 	checked       int             // the number of facts checked
 
 	loss         time.Time      // the loss that was pending at the start, or zero
+	suspension   time.Time      // the start of the current suspension, or zero
+	sawScan      atomic.Bool    // the storage has a scan result
 	backupErr    error          // why the prohibitions could not be restored after that loss
 	unsafeGrants []*schema.List // the damaged lists of grants whose revocations may be lost
 }
@@ -197,6 +201,7 @@ func (checker *Checker) Run(ctx context.Context, opt Options) error {
 		return err
 	}
 	a.endLossRepair(ctx)
+	a.reportSuspension(ctx)
 	return nil
 }
 
@@ -225,7 +230,7 @@ func (a *analysis) recordDamage(list string, damaged bool) {
 func (a *analysis) isDamaged(list string) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.damaged[list] || !a.loss.IsZero()
+	return a.damaged[list] || a.followsLoss()
 }
 
 // errTemporaryFile means that the temporary file could not be written, so the facts must be
@@ -304,6 +309,7 @@ func (a *analysis) gather(ctx context.Context, name string, rec *format.Record) 
 	case "manifest":
 		return a.gatherManifest(ctx, repository, d, rec)
 	case "scan":
+		a.sawScan.Store(true)
 		return a.checkScan(ctx, repository, d, rec)
 	case "tag":
 		if db.Visible(rec) {

@@ -14,10 +14,51 @@ import (
 // beginLossRepair looks for a pending loss of unknown records (store.Records.PendingLoss).
 func (a *analysis) beginLossRepair(ctx context.Context) (err error) {
 	a.loss, err = a.records.PendingLoss(ctx)
-	if err == nil && !a.loss.IsZero() && a.Repair && a.Backup != nil {
+	if err != nil {
+		return err
+	}
+	a.suspension, err = a.records.Suspension(ctx)
+	if err == nil && a.followsLoss() && a.Repair && a.Backup != nil {
 		a.backupErr = a.Backup.MergeProhibitions(ctx, a.records)
 	}
 	return err
+}
+
+func (a *analysis) followsLoss() bool { return !a.loss.IsZero() || !a.suspension.IsZero() }
+
+// reportSuspension reports a suspension (store.Records.Suspension), and ends it with AcceptLoss.
+func (a *analysis) reportSuspension(ctx context.Context) {
+	if a.suspension.IsZero() {
+		return
+	}
+	f := check.Finding{
+		Problem: "suspended access",
+		Detail:  "blocks and revocations may be lost, so review the blocks, accounts, teams, tokens, and exceptions",
+		Remedy:  "repeat the lost changes, and then run repair --accept-loss",
+	}
+	switch {
+	case a.AcceptLoss && len(a.unsafeGrants) == 0:
+		a.report(f, func() error { return a.endSuspension(ctx) })
+	case a.KeepUnreadable:
+		a.report(f, nil)
+	}
+}
+
+func (a *analysis) endSuspension(ctx context.Context) error {
+	if a.backupErr != nil {
+		return a.backupErr
+	}
+	firstScan, err := a.records.Read(ctx, db.ScanningKey)
+	if err == nil && firstScan == nil && a.sawScan.Load() {
+		err = a.backdateFirstScan(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	if err := a.KeepRestrictions(ctx); err != nil {
+		return err
+	}
+	return a.records.EndSuspension(ctx, a.suspension)
 }
 
 // endLossRepair lets garbage collection continue if this run has restored the back-references of
@@ -75,8 +116,17 @@ func (a *analysis) relist(ctx context.Context, rec *format.Record) error {
 // checkRevoked reports a revoked token that works again, because its tombstone is lost.
 func (a *analysis) checkRevoked(ctx context.Context, token *format.Record, id string) (isRevoked bool, err error) {
 	revoked, err := a.records.SalvageList(ctx, db.RevocationsList)
-	if err != nil || !revoked.Has(id) {
+	if err != nil {
 		return false, err
+	}
+	listed, err := a.records.SalvageList(ctx, db.TokensList)
+	if err != nil {
+		return false, err
+	}
+	e, isKnown := listed.Get(id)
+	wasUnlisted := isKnown && e.Dropped()
+	if !revoked.Has(id) && !wasUnlisted {
+		return false, nil
 	}
 	f := check.Finding{Problem: "unfinished revocation", Path: token.Name}
 	a.report(f, func() error { return a.records.Write(ctx, db.Tombstone(token, a.records.Now())) })

@@ -124,7 +124,7 @@ func (a *analysis) reportSalvage(ctx context.Context, name string) error {
 		salvage = a.discard
 		a.unsafeGrants = append(a.unsafeGrants, l)
 	}
-	needsConsent := mayRevive || l.Repair == schema.AcceptLoss || (a.KeepGrants && l.RevokedBy != "")
+	needsConsent := mayRevive || l.Repair == schema.AcceptLoss || a.KeepUnreadable
 	awaitsGrants := slices.ContainsFunc(a.unsafeGrants, func(g *schema.List) bool { return g.RevokedBy == name })
 	if awaitsGrants || (needsConsent && !a.AcceptLoss) {
 		f.Remedy = "run repair --accept-loss"

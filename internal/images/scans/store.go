@@ -38,10 +38,13 @@ type Store struct {
 func New(s *images.Store) *Store { return &Store{images: s, db: s.DB(), records: s.DB().Records()} }
 
 // Began returns the time of the first scan in this registry, or zero if there has been none. If
-// that time is unreadable, it returns the start of 1970, so that no image is exempt as older.
+// that time may be lost, it returns the start of 1970, so that no image is exempt as older.
 func (s *Store) Began(ctx context.Context) (time.Time, error) {
 	rec, err := s.records.Read(ctx, db.ScanningKey)
-	if rec.Unknown() {
+	if err == nil && rec == nil {
+		err = s.records.CheckNotSuspended(ctx)
+	}
+	if rec.Unknown() || errors.Is(err, store.ErrSuspended) {
 		return time.Unix(0, 0), nil
 	}
 	if err != nil || !db.Visible(rec) {

@@ -65,11 +65,11 @@ func (b *blocks) current(ctx context.Context) *blockList {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), knownTagTimeout)
 	defer cancel()
 	now := new(blockList)
-	list, err := b.store.Blocks(ctx)
+	list, err := b.store.EnforcedBlocks(ctx)
 	switch {
 	case err == nil:
 		now.fill(list)
-	case errors.Is(err, store.ErrListDamaged), images.IsLost(err):
+	case errors.Is(err, store.ErrListDamaged), errors.Is(err, store.ErrSuspended), images.IsLost(err):
 		now.damage = err
 	case last != nil:
 		*now = *last

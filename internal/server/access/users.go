@@ -34,6 +34,9 @@ func (u *Users) Login(ctx context.Context, user, password string) (Identity, err
 	if !u.mayBeAccount(user) {
 		return u.File.Login(ctx, user, password)
 	}
+	if err := u.Accounts.CheckNotSuspended(ctx); err != nil {
+		return Identity{}, err
+	}
 	current, err := u.Accounts.Read(ctx)
 	if err != nil {
 		return Identity{}, err
@@ -53,6 +56,9 @@ func (u *Users) Check(ctx context.Context, id Identity) error {
 	}
 	if !u.mayBeAccount(id.Name) {
 		return ErrRefused
+	}
+	if err := u.Accounts.CheckNotSuspended(ctx); err != nil {
+		return err
 	}
 	recent, err := u.Accounts.Recent(ctx)
 	if err != nil || recent.WithCredential(id.Name, id.Credential) != nil {

@@ -87,12 +87,20 @@ func (v *Viewer) isInPerson() bool { return v.ByPassword || v.BySignIn }
 
 // MayManageTeam reports whether the viewer is an administrator or the team's lead, in person.
 func (v *Viewer) MayManageTeam(t *policy.Team) bool {
-	return v.isInPerson() && (v.Admin || t.RoleOf(v.User) == policy.Lead)
+	return v.isInPerson() && (v.Admin || v.roleIn(t) == policy.Lead)
 }
 
 // MaySeeTeam reports whether the viewer is an administrator, or a member in person.
 func (v *Viewer) MaySeeTeam(t *policy.Team) bool {
-	return v.Admin || (v.isInPerson() && t.RoleOf(v.User) != "")
+	return v.Admin || (v.isInPerson() && v.roleIn(t) != "")
+}
+
+// roleIn returns no role while the teams grant nothing, although they may still be readable.
+func (v *Viewer) roleIn(t *policy.Team) policy.Role {
+	if v.User.Teams() == nil && v.User.TeamsErr() != nil {
+		return ""
+	}
+	return t.RoleOf(v.User)
 }
 
 // MayScan reports whether the viewer may store scan results.

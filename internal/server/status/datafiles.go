@@ -8,7 +8,19 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/metrics"
 )
 
-var recordsLost = problem.Define("storage-records-lost", problem.Critical)
+var (
+	recordsLost     = problem.Define("storage-records-lost", problem.Critical)
+	accessSuspended = problem.Define("storage-access-suspended", problem.Critical)
+)
+
+func (m *Monitor) suspensionProblems(ctx context.Context) ([]problem.Problem, error) {
+	if since, err := m.registry.Records.Suspension(ctx); err != nil || since.IsZero() {
+		return nil, err
+	}
+	return []problem.Problem{accessSuspended.New(
+		"Mirrored pulls, accounts, teams, tokens, and approved exceptions are suspended, because the lost records may include blocks and revocations.",
+		`Run "repair", repeat any block, removal, or password change that is lost, and then run "repair --accept-loss".`)}, nil
+}
 
 // lostRecordProblems reports data files that were incomplete at a start, until a complete check has
 // taken stock of the damage. That check then reports what is left.

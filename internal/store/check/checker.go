@@ -37,6 +37,9 @@ type Options struct {
 	// group can read. It also restores a record whose replicas are mostly damaged from the newest
 	// valid replica, which may be outdated. Set AcceptLoss only if every server is reachable.
 	AcceptLoss bool
+	// BeforeDiscard, if not nil, is called before an unreadable named record is discarded. If it
+	// replaces that record, the replacement stays.
+	BeforeDiscard func(context.Context) error
 	// SkipUnlistable lets Count and Slice continue without a minority of groups whose servers end
 	// every scan with an error. The caller must then heed Checker.Unlistable.
 	SkipUnlistable bool

@@ -97,6 +97,11 @@ const maxDiscards = 5
 // replaces a record, but an append leaves a list damaged, so discard examines the record again
 // after each conflict.
 func (c *Checker) discard(ctx context.Context, s *Copies) error {
+	if c.opt.BeforeDiscard != nil && s.Kind() == format.RecordUnlisted {
+		if err := c.opt.BeforeDiscard(ctx); err != nil {
+			return err
+		}
+	}
 	for range maxDiscards {
 		if err := c.forget(ctx, s); !kv.IsConflict(err) {
 			return err

@@ -30,7 +30,7 @@ type Repair int
 const (
 	// AcceptLoss salvages the list only if the operator accepts the loss.
 	AcceptLoss Repair = iota
-	// Salvage lets any repair salvage the list.
+	// Salvage also lets "fsck --repair" salvage the list.
 	Salvage
 	// Rebuild restores the lost entries from the records. Such a list is an index.
 	Rebuild
@@ -73,8 +73,8 @@ func All() iter.Seq[*List] { return slices.Values(table) }
 
 // Remedy returns the command that repairs the list.
 func (l *List) Remedy() string {
-	if l.Repair == AcceptLoss {
-		return "repair --accept-loss"
+	if l.Repair == Rebuild {
+		return "repair"
 	}
-	return "repair"
+	return "repair --accept-loss"
 }

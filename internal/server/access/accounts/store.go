@@ -86,6 +86,9 @@ func (s *Store) Recent(ctx context.Context) (*Snapshot, error) {
 	return s.Read(ctx)
 }
 
+// CheckNotSuspended fails if no account may log in, because a removal may be lost.
+func (s *Store) CheckNotSuspended(ctx context.Context) error { return s.records.CheckNotSuspended(ctx) }
+
 // Last returns the result of the last successful Read, however old it is.
 func (s *Store) Last() *Snapshot { return s.cached.Load() }
 

@@ -1,6 +1,7 @@
 package teams
 
 import (
+	"cmp"
 	"context"
 	"sync"
 
@@ -24,6 +25,7 @@ func (l *lookup) Teams() map[string]*policy.Team {
 	defer l.mu.Unlock()
 	if l.snapshot == nil && l.err == nil {
 		l.snapshot, l.err = l.store.Recent(l.ctx)
+		l.err = cmp.Or(l.err, l.store.records.CheckNotSuspended(l.ctx))
 	}
 	if l.err != nil {
 		return nil

@@ -234,6 +234,9 @@ func (s *Store) readCached(ctx context.Context, id string) (*cachedToken, error)
 		if c.token, err = s.read(ctx, id); err != nil {
 			return nil, err
 		}
+		if err := s.records.CheckNotSuspended(ctx); err != nil {
+			return nil, err
+		}
 		s.cache.put(id, c)
 		return c, nil
 	})

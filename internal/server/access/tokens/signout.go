@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -68,11 +69,24 @@ func (o *storedSignOuts) add(session access.Session, now time.Time) {
 
 // SignedOut implements access.SignOuts.
 func (s *Store) SignedOut(ctx context.Context, session access.Session) (bool, error) {
-	rec, err := s.records.Read(ctx, signOutPrefix+session.User)
+	records, err := s.records.ReadAll(ctx, signOutPrefix+session.User, db.SignOutAllKey)
 	if err != nil {
 		return false, err
 	}
-	ended, err := parseSignOuts(session.User, rec)
+	own, all := records[0], records[1]
+	if all.Unknown() {
+		return false, fmt.Errorf(`%w: the record of the ended sessions is damaged; run "repair --accept-loss"`, errUnreadable)
+	}
+	suspension, err := s.records.Suspension(ctx)
+	if err != nil {
+		return false, err
+	}
+	// The sign-out of a session that predates a loss may be among the lost records.
+	began := session.Expires.Add(-access.SessionLifetime)
+	if began.Before(suspension) || (committed(all) && began.Before(all.Mtime.Time())) {
+		return true, nil
+	}
+	ended, err := parseSignOuts(session.User, own)
 	_, known := ended.Sessions[session.ID]
 	return known || !session.Expires.After(ended.Until), err
 }

@@ -1,0 +1,151 @@
+package damage
+
+import (
+	"bytes"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
+)
+
+const leaverPassword = password + " of the leaver"
+
+// revoked holds the grants that have ended before the damage.
+type revoked struct {
+	token     string
+	exception exceptions.Exception
+}
+
+func (r *run) requireNothingGranted() {
+	t, ctx := r.t, r.t.Context()
+	records := r.registry.Storage().Store()
+	status := r.ci.Status(http.MethodGet, "/v2/"+strings.Replace(blocked, ":", "/manifests/", 1))
+	require.Contains(t, []int{http.StatusForbidden, http.StatusServiceUnavailable}, status, "the block is lifted")
+	require.NotEqual(t, http.StatusOK, r.ci.As("robot", r.revoked.token).Status(http.MethodGet, "/v2/"), "the token is back")
+	if people, err := accounts.New(records).Read(ctx); err == nil && people.Find("leaver") != nil {
+		require.Equal(t, http.StatusServiceUnavailable, r.ci.As("leaver", leaverPassword).Status(http.MethodGet, "/v2/"), "the account is back")
+	}
+	for _, team := range teams.New(records).Lookup(ctx).Teams() {
+		require.Empty(t, team.Members, "the member is back")
+	}
+	if stored, err := exceptions.Read(ctx, r.images()); err == nil && !stored.Damaged() {
+		require.Empty(t, stored.Current(r.images().Now()), "the exception is back")
+	}
+}
+
+// repeatDecisions repeats the block and the revocations, but only if the report asks for that.
+func (r *run) repeatDecisions(report *fsck.Report) {
+	t, ctx := r.t, r.t.Context()
+	wasSuspended := report.Problems["suspended access"] > 0
+	if wasSuspended || slices.ContainsFunc(report.Findings, func(f check.Finding) bool { return f.Path == db.BlocksList }) {
+		require.NoError(t, r.images().Block(ctx, images.Block{Image: blocked}))
+	}
+	if !wasSuspended {
+		return
+	}
+	// Most of these grants have stayed revoked, and requireNothingGranted checks the result.
+	records := r.registry.Storage().Store()
+	_, _ = tokens.New(records, tokens.Options{}).Revoke(ctx, r.revoked.token)
+	_ = accounts.New(records).Remove(ctx, "leaver")
+	_ = teams.New(records).RemoveUser(ctx, "leaver")
+	require.NoError(t, exceptions.Withdraw(ctx, r.images(), r.revoked.exception.ID, r.revoked.exception.Until))
+}
+
+// zeroLast overwrites the last occurrence of a text in the data file, and the bytes before it.
+func (s *site) zeroLast(text string, before int) {
+	path := filepath.Join(s.dir, sectorsOf(s.t, s.dir)[0].file)
+	content := []byte(filetest.Read(s.t, path))
+	at := bytes.LastIndex(content, []byte(text))
+	clear(content[at-before : at+len(text)])
+	require.NoError(s.t, os.WriteFile(path, content, 0o600))
+}
+
+// A rebuild loses all copies of the revocations, and leaves their lists looking intact.
+func TestLostRevocationsGrantNothing(t *testing.T) {
+	longtest.Skip(t)
+	o := &original{site: newSite(t, false)}
+	require.NoError(t, o.start())
+	revoke := o.grant(o.images())
+	records := o.registry.Storage().Store()
+	_, valid, err := tokens.New(records, tokens.Options{}).Create(t.Context(), tokens.Token{For: policy.User{Name: "robot:stays"}})
+	require.NoError(t, err)
+	require.NoError(t, records.Save(t.Context(), "memory:first", nil))
+	revoke()
+	require.NoError(t, o.images().Block(t.Context(), images.Block{Image: blocked}))
+	require.NoError(t, records.Save(t.Context(), "memory:last", nil))
+	o.registry.Stop()
+	log := filetest.Read(t, filepath.Join(o.dir, sectorsOf(t, o.dir)[0].file))
+	o.zeroLast("memory:last", strings.Index(log, "memory:last")-strings.Index(log, "memory:first"))
+	require.NoError(t, os.RemoveAll(filepath.Join(o.dir, "group-1", "index")))
+
+	r := &run{site: o.site, revoked: o.revoked}
+	require.NoError(t, r.start())
+	r.requireNothingGranted()
+	report := r.repair(fsck.Options{})
+	require.Positive(t, report.Left)
+	r.registry.Stop()
+	require.NoError(t, r.start())
+	r.requireNothingGranted()
+	require.Equal(t, http.StatusServiceUnavailable, r.ci.As("robot", valid).Status(http.MethodGet, "/v2/"))
+
+	r.repeatDecisions(report)
+	require.Zero(t, r.repair(fsck.Options{AcceptLoss: true}).Left)
+	r.requireNothingGranted()
+	require.Equal(t, http.StatusOK, r.ci.As("robot", valid).Status(http.MethodGet, "/v2/"))
+}
+
+func TestAcceptedLossKeepsRestrictions(t *testing.T) {
+	longtest.Skip(t)
+	for name, losesIndex := range map[string]bool{"unreadable": false, "rebuild": true} {
+		t.Run(name, func(t *testing.T) {
+			ctx := t.Context()
+			s := newOriginal(t, false)
+			require.NoError(t, s.start())
+			sessions := func() *tokens.Store { return tokens.New(s.registry.Storage().Store(), tokens.Options{}) }
+			session := access.Session{User: "ci", ID: "1", Expires: time.Now().Add(access.SessionLifetime)}
+			require.NoError(t, sessions().SignOut(ctx, session))
+			groups := s.registry.Storage().Store().Groups().Store
+			s.registry.Stop()
+			for _, key := range []string{"signout:ci", db.ScanningKey} {
+				id := groups.ID(key)
+				s.zeroLast(string(id[:]), 0)
+				s.zeroLast(key, 0)
+			}
+			if losesIndex {
+				require.NoError(t, os.RemoveAll(filepath.Join(s.dir, "group-1", "index")))
+			}
+			require.NoError(t, s.start())
+			require.Zero(t, s.repair(fsck.Options{AcceptLoss: true}).Left)
+
+			began, err := scans.New(s.images()).Began(ctx)
+			require.NoError(t, err)
+			assert.Zero(t, began.Unix(), "unscanned images are exempt")
+			hasEnded, err := sessions().SignedOut(ctx, session)
+			require.NoError(t, err)
+			require.True(t, hasEnded, "the session is back")
+			hasEnded, err = sessions().SignedOut(ctx, access.Session{User: "ci", ID: "2", Expires: time.Now().Add(access.SessionLifetime)})
+			require.NoError(t, err)
+			require.False(t, hasEnded, "nobody can sign in")
+		})
+	}
+}
