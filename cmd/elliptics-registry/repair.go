@@ -58,6 +58,9 @@ func printLostImages(cmd *cobra.Command, w io.Writer, report *fsck.Report) {
 		if !image.SavedAt.IsZero() {
 			command := suggestLocal(cmd, "import", image.Bucket, image.Repository, "--at", image.SavedAt.Format(time.RFC3339Nano))
 			remedy = "Unless you had deleted the following images, run: " + command
+			if image.Reverted {
+				remedy = "The following tags point to earlier images. Push them again, or reset all tags of their repository with: " + command + " --overwrite"
+			}
 		}
 		byRemedy[remedy] = append(byRemedy[remedy], cli.Printable(image.Name))
 	}

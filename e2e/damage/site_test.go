@@ -178,12 +178,12 @@ func (s *site) repair(opt fsck.Options) *fsck.Report {
 }
 
 // importAt runs "import --at".
-func (s *site) importAt(at time.Time, repository string) error {
+func (s *site) importAt(lost fsck.Image) error {
 	ctx := s.t.Context()
-	source, err := restore.Open(ctx, layout.New(s.objects), restore.SourceOptions{Choice: restore.Choice{At: at}, Repositories: []string{repository}})
+	source, err := restore.Open(ctx, layout.New(s.objects), restore.SourceOptions{Choice: restore.Choice{At: lost.SavedAt}, Repositories: []string{lost.Repository}})
 	require.NoError(s.t, err)
 	defer source.Close()
 	require.NoError(s.t, source.PrepareImport(ctx))
-	_, err = importer.NewForBucket(source, source.Skipped, s.images(), importer.Options{Repositories: []string{repository}}).Run(ctx)
+	_, err = importer.NewForBucket(source, source.Skipped, s.images(), importer.Options{Repositories: []string{lost.Repository}, Overwrite: lost.Reverted}).Run(ctx)
 	return err
 }

@@ -236,7 +236,7 @@ func (r *run) bringBack(report *fsck.Report) (err error) {
 	}
 	for _, i := range report.Images {
 		if !i.SavedAt.IsZero() {
-			err = errors.Join(err, r.importAt(i.SavedAt, i.Repository))
+			err = errors.Join(err, r.importAt(i))
 		}
 	}
 	for _, i := range r.wanted {

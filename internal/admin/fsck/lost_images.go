@@ -26,6 +26,8 @@ type Image struct {
 	// zero if the image must be pushed again.
 	Bucket  string    `json:"bucket,omitempty"`
 	SavedAt time.Time `json:"saved_at,omitzero"`
+	// Reverted means that the tag points to an earlier image, so the import needs --overwrite.
+	Reverted bool `json:"reverted,omitempty"`
 }
 
 // lostImages names the images that damage has cost, and looks for them in the backup.
@@ -39,8 +41,9 @@ type lostImages struct {
 
 // savedCopy is the newest version of a tag or a manifest in the backup.
 type savedCopy struct {
-	version format.Timestamp
-	at      time.Time // selects the snapshot
+	version    format.Timestamp
+	at         time.Time // selects the snapshot
+	isReverted bool      // the registry has an earlier version
 }
 
 func findLostImages(ctx context.Context, s *backend.Storage, opt Options) (*lostImages, error) {
@@ -133,9 +136,9 @@ func (l *lostImages) compare(ctx context.Context, saved restore.Saved, at time.T
 		l.Lost[saved.Image] = true
 	}
 	if saved.Version >= l.copies[saved.Image].version {
-		l.copies[saved.Image] = savedCopy{saved.Version, at}
+		l.copies[saved.Image] = savedCopy{saved.Version, at, comparison == integrity.Reverted}
 	}
-	return comparison == integrity.LostCurrent || comparison == integrity.Reverted, nil
+	return comparison == integrity.LostCurrent, nil
 }
 
 // sorted returns the lost and the incomplete images.
@@ -146,6 +149,7 @@ func (l *lostImages) sorted() (list []Image) {
 		image := Image{Name: ref.String(), Repository: ref.Repository, SavedAt: l.copies[ref].at.UTC()}
 		if !image.SavedAt.IsZero() {
 			image.Bucket = l.url
+			image.Reverted = l.copies[ref].isReverted
 		}
 		list = append(list, image)
 	}

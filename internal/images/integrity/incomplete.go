@@ -203,8 +203,8 @@ const (
 	LostCurrent
 	// LostUnconfirmed means that its record is lost, and may have been a tombstone.
 	LostUnconfirmed
-	// Reverted means that a loss has moved a tag back to an earlier image. The tag exists, so
-	// restoring it cannot undo a deletion.
+	// Reverted means that a loss has moved a tag back to an earlier image. The lost changes may
+	// include a later one than the backup's.
 	Reverted
 )
 
@@ -232,9 +232,7 @@ func (checker *Checker) Compare(ctx context.Context, image images.ImageRef, vers
 	case e.Timestamp > version:
 		return Superseded, nil
 	case image.Tag != "" && db.Visible(rec):
-		if lostAt, err := checker.records.PendingLoss(ctx); err != nil || version.Time().Before(lostAt) {
-			return Reverted, err
-		}
+		return Reverted, nil
 	}
 	return LostUnconfirmed, nil
 }

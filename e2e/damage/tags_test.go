@@ -1,0 +1,37 @@
+package damage
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
+)
+
+func TestOnlyTheOperatorMovesARevertedTag(t *testing.T) {
+	longtest.Skip(t)
+	s := newSite(t, true)
+	require.NoError(t, s.start())
+	earlier := s.ci.Push("app", registrytest.Image("earlier"), "latest")
+	saved := s.ci.Push("app", registrytest.Image("saved"), "latest")
+	s.sync()
+	groups := s.registry.Storage().Store().Groups().Store
+	s.registry.Stop()
+	for _, key := range []string{db.TagKey("app", "latest"), db.TagsList("app")} {
+		id := groups.ID(key)
+		s.zeroLast(string(id[:]), 0)
+	}
+	require.NoError(t, os.RemoveAll(filepath.Join(s.dir, "group-1", "index")))
+	require.NoError(t, s.start())
+
+	report := s.repair(fsck.Options{})
+	s.ci.Pull("app", "latest", earlier)
+	require.Len(t, report.Images, 1)
+	require.NoError(t, s.importAt(report.Images[0]))
+	s.ci.Pull("app", "latest", saved)
+}
