@@ -53,11 +53,15 @@ func (n linkedNode) files(of func(*engine.DB) []string) (paths []string) {
 	return paths
 }
 
-func (n linkedNode) LastLoss() (last time.Time) {
+func (n linkedNode) LastLoss() time.Time { return n.latest((*engine.DB).LastLoss) }
+
+func (n linkedNode) LastHole() time.Time { return n.latest((*engine.DB).LastHole) }
+
+func (n linkedNode) latest(of func(*engine.DB) time.Time) (last time.Time) {
 	for _, b := range n.backends {
 		if store := b.acquire(); store != nil {
-			if store.LastLoss().After(last) {
-				last = store.LastLoss()
+			if of(store).After(last) {
+				last = of(store)
 			}
 			b.release()
 		}

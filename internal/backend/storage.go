@@ -207,7 +207,7 @@ func (s *Storage) options() store.Options {
 	return store.Options{
 		ChunkSize: p.ChunkSize, TrashGrace: p.TrashGrace, ReadOrder: p.ReadOrder(), Logger: s.logger,
 		WriteMemory: s.Parameters.WriteMemory, ReadMemory: s.Parameters.ReadMemory, Tasks: s.tasks,
-		LastLoss: s.ofOnlyReplica(engine.LossTime), LastHole: s.ofOnlyReplica(engine.HoleTime),
+		LastLoss: s.ofOnlyReplica(engine.LossTime), LastHole: s.ofOnlyReplica(s.holeTime),
 	}
 }
 
@@ -221,6 +221,14 @@ func (s *Storage) ofOnlyReplica(timeOf func(dir string) time.Time) func() time.T
 	}
 	dir := filepath.Join(p.Embedded, fmt.Sprint("group-", ids[0]))
 	return func() time.Time { return timeOf(dir) }
+}
+
+// holeTime reads no file in a registry, whose requests call it.
+func (s *Storage) holeTime(dir string) time.Time {
+	if s.Node == nil {
+		return engine.HoleTime(dir)
+	}
+	return nodelink.Of(s.Node).LastHole()
 }
 
 // connectTimeout limits how long a starting registry waits for its storage.

@@ -34,6 +34,16 @@ func TestHoleIsFoundOnce(t *testing.T) {
 		at := bytes.Index(log, pattern(first, 1000))
 		clear(log[at:min(at+1500, len(log))])
 		require.NoError(t, os.WriteFile(path, log, 0o600))
+
+		obstacle := filepath.Join(dir, holesFile+".new")
+		if first == 0 {
+			require.NoError(t, os.MkdirAll(filepath.Join(obstacle, "file"), 0o700))
+			s = rebuild()
+			require.NotZero(t, s.LastHole(), "a hole that cannot be recorded")
+			_ = s.Close()
+			require.NoDirExists(t, filepath.Join(dir, indexDir))
+			require.NoError(t, os.RemoveAll(obstacle))
+		}
 		require.NoError(t, rebuild().Close())
 		found := HoleTime(dir)
 		require.NotZero(t, found, first)

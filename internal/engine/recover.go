@@ -53,7 +53,8 @@ func (s *DB) recover() error {
 			s.active = g
 		}
 	}
-	if err := errors.Join(s.recordHoles(), s.recordLosses()); err != nil {
+	s.recordHoles()
+	if err := s.recordLosses(); err != nil {
 		s.opt.Logger.Warn("cannot record the loss of data, so the next start may not report it", "directory", s.dir, "error", err)
 	}
 	if s.active == nil && s.nextID() > 1 {

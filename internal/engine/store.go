@@ -206,6 +206,7 @@ type DB struct {
 	skipUnreadable bool        // Open continues after read errors
 	incomplete     []string    // the segments in which Open has found a loss, with the offset of a gap
 	holes          []string    // describes the holes that Open has found
+	lastHole       time.Time
 	lastLoss       time.Time
 	slowFailures   sync.Map // a set of readRange; see slowFailure
 

@@ -9,7 +9,7 @@ import (
 
 // A hole in the engine's log may have held a block or a revocation, and no repair can tell. Access
 // that depends on them is therefore suspended until the operator accepts the loss. Their lists stay
-// readable, so that the operator can first repeat the lost changes.
+// readable, so that the operator can first repeat the lost changes. Tokens keep working.
 
 // acceptedHoleKey names the record with the time of the last hole that was accepted.
 const acceptedHoleKey = "elliptics-registry:accepted-hole"

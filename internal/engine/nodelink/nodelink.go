@@ -39,6 +39,8 @@ type Node interface {
 	OnCorrupt(func(wire.ID))
 	// LastLoss returns the latest result of engine.DB.LastLoss among the open stores.
 	LastLoss() time.Time
+	// LastHole is like LastLoss, for engine.DB.LastHole.
+	LastHole() time.Time
 	// FoundIndexDamage reports whether the index of any store has been found damaged, even if it
 	// was rebuilt since.
 	FoundIndexDamage() bool

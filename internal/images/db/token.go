@@ -1,9 +1,11 @@
 package db
 
 import (
+	"context"
 	"encoding/json"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -24,4 +26,15 @@ func TokenEntry(stored []byte, ts format.Timestamp) format.ListEntry {
 		e.Size = uint64(token.Expires.Unix())
 	}
 	return e
+}
+
+// IsListedAsRevoked reports whether any readable list entry shows the revocation of a token.
+func IsListedAsRevoked(ctx context.Context, records *store.Records, id string) (bool, error) {
+	revoked, err := records.SalvageList(ctx, RevocationsList)
+	if err != nil {
+		return false, err
+	}
+	listed, err := records.SalvageList(ctx, TokensList)
+	e, isKnown := listed.Get(id)
+	return revoked.Has(id) || (isKnown && e.Dropped()), err
 }

@@ -26,7 +26,8 @@ func (a *analysis) beginLossRepair(ctx context.Context) (err error) {
 
 func (a *analysis) followsLoss() bool { return !a.loss.IsZero() || !a.suspension.IsZero() }
 
-// reportSuspension reports a suspension (store.Records.Suspension), and ends it with AcceptLoss.
+// reportSuspension ends a suspension (store.Records.Suspension) after a complete repair. With
+// KeepUnreadable, it only reports the suspension.
 func (a *analysis) reportSuspension(ctx context.Context) {
 	if a.suspension.IsZero() {
 		return
@@ -37,10 +38,10 @@ func (a *analysis) reportSuspension(ctx context.Context) {
 		Remedy:  "repeat the lost changes, and then run repair --accept-loss",
 	}
 	switch {
-	case a.AcceptLoss && len(a.unsafeGrants) == 0:
-		a.report(f, func() error { return a.endSuspension(ctx) })
 	case a.KeepUnreadable:
 		a.report(f, nil)
+	case a.Repair && a.ResumeFrom == "" && len(a.unsafeGrants) == 0:
+		a.report(f, func() error { return a.endSuspension(ctx) })
 	}
 }
 
@@ -115,18 +116,8 @@ func (a *analysis) relist(ctx context.Context, rec *format.Record) error {
 
 // checkRevoked reports a revoked token that works again, because its tombstone is lost.
 func (a *analysis) checkRevoked(ctx context.Context, token *format.Record, id string) (isRevoked bool, err error) {
-	revoked, err := a.records.SalvageList(ctx, db.RevocationsList)
-	if err != nil {
+	if isRevoked, err := db.IsListedAsRevoked(ctx, a.records, id); err != nil || !isRevoked {
 		return false, err
-	}
-	listed, err := a.records.SalvageList(ctx, db.TokensList)
-	if err != nil {
-		return false, err
-	}
-	e, isKnown := listed.Get(id)
-	wasUnlisted := isKnown && e.Dropped()
-	if !revoked.Has(id) && !wasUnlisted {
-		return false, nil
 	}
 	f := check.Finding{Problem: "unfinished revocation", Path: token.Name}
 	a.report(f, func() error { return a.records.Write(ctx, db.Tombstone(token, a.records.Now())) })

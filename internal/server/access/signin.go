@@ -24,6 +24,7 @@ var sessionAudience = jwt.Audience{"pages"}
 type Session struct {
 	User    string
 	ID      string // identifies the session, but cannot be used to sign in
+	Began   time.Time
 	Expires time.Time
 }
 
@@ -36,7 +37,7 @@ type SignOuts interface {
 
 func sessionOf(secret string, c *claims) Session {
 	sum := sha256.Sum256([]byte(secret))
-	return Session{User: c.Subject, ID: hex.EncodeToString(sum[:16]), Expires: c.Expiry.Time()}
+	return Session{User: c.Subject, ID: hex.EncodeToString(sum[:16]), Began: c.IssuedAt.Time(), Expires: c.Expiry.Time()}
 }
 
 // SignIn checks a password and returns a session for the web pages. If the user is at fault, the

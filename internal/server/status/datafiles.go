@@ -18,8 +18,8 @@ func (m *Monitor) suspensionProblems(ctx context.Context) ([]problem.Problem, er
 		return nil, err
 	}
 	return []problem.Problem{accessSuspended.New(
-		"Mirrored pulls, accounts, teams, tokens, and approved exceptions are suspended, because the lost records may include blocks and revocations.",
-		`Run "repair", repeat any block, removal, or password change that is lost, and then run "repair --accept-loss".`)}, nil
+		"Mirrored pulls, accounts, teams, and approved exceptions are suspended, because the lost records may include blocks and revocations. A revoked token may work again.",
+		`Run "repair", and review the tokens. Repeat any lost revocation, block, removal, or password change, and then run "repair --accept-loss".`)}, nil
 }
 
 // lostRecordProblems reports data files that were incomplete at a start, until a complete check has

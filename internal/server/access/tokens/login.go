@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -209,6 +210,20 @@ func (s *Store) read(ctx context.Context, id string) (*known, error) {
 	return t, s.addSignIn(ctx, &t.Token)
 }
 
+// readUnlessRevoked is like read, but also consults the lists while a tombstone may be lost.
+func (s *Store) readUnlessRevoked(ctx context.Context, id string) (*known, error) {
+	suspension, err := s.records.Suspension(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if !suspension.IsZero() {
+		if isRevoked, err := db.IsListedAsRevoked(ctx, s.records, id); err != nil || isRevoked {
+			return nil, err
+		}
+	}
+	return s.read(ctx, id)
+}
+
 // cachedToken is a cache entry. It contains either a token or the fact that the token does not
 // exist.
 type cachedToken struct {
@@ -231,10 +246,7 @@ func (s *Store) readCached(ctx context.Context, id string) (*cachedToken, error)
 		defer cancel()
 		c := &cachedToken{at: s.opt.Now()}
 		var err error
-		if c.token, err = s.read(ctx, id); err != nil {
-			return nil, err
-		}
-		if err := s.records.CheckNotSuspended(ctx); err != nil {
+		if c.token, err = s.readUnlessRevoked(ctx, id); err != nil {
 			return nil, err
 		}
 		s.cache.put(id, c)

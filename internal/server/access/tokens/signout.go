@@ -82,8 +82,7 @@ func (s *Store) SignedOut(ctx context.Context, session access.Session) (bool, er
 		return false, err
 	}
 	// The sign-out of a session that predates a loss may be among the lost records.
-	began := session.Expires.Add(-access.SessionLifetime)
-	if began.Before(suspension) || (committed(all) && began.Before(all.Mtime.Time())) {
+	if session.Began.Before(suspension) || (committed(all) && session.Began.Before(all.Mtime.Time())) {
 		return true, nil
 	}
 	ended, err := parseSignOuts(session.User, own)
