@@ -186,7 +186,7 @@ func (r *large) measureRecovery(ctx context.Context) error {
 	return errors.Join(r.measureFirstRequests(ctx), r.measureMemory("peak RSS until then, MiB"))
 }
 
-// measureRequests deletes the images that it pushes, so that each round finds the same number.
+// measureRequests deletes the images that each round pushes, so that the store keeps its size.
 func (r *large) measureRequests(ctx context.Context) error {
 	if err := r.measureStart(ctx); err != nil {
 		return err
@@ -196,13 +196,20 @@ func (r *large) measureRequests(ctx context.Context) error {
 		return err
 	}
 	r.record("start until idle, CPU seconds", seconds)
+	for range r.rounds {
+		if err := r.measureWrites(ctx, "lone push", 1, func(int) error { return r.push(ctx, r.next.Add(1)) }); err != nil {
+			return err
+		}
+	}
 	n := max(1, int(buildsPerRound*r.counts))
 	for range r.rounds {
 		last := r.next.Add(int64(n))
 		err := errors.Join(
-			r.measure(ctx, "push", n, func(i int) error { return r.push(ctx, last-int64(i)) }),
-			r.measure(ctx, "pull", n, func(int) error { return r.pullAny(ctx) }),
-			r.measure(ctx, "deletion", n, func(i int) error {
+			r.measureWrites(ctx, "push", n, func(i int) error { return r.push(ctx, last-int64(i)) }),
+			r.measure(ctx, "pull", n, func() error { // Pull times are backed up only hourly.
+				return inJobs(ctx, n, func(int) error { return r.pullAny(ctx) })
+			}),
+			r.measureWrites(ctx, "deletion", n, func(i int) error {
 				b := nightlyBuild(last - int64(i))
 				return r.client.DeleteManifest(ctx, b.Repository, b.Image)
 			}),
@@ -217,13 +224,17 @@ func (r *large) measureRequests(ctx context.Context) error {
 	return r.measureDailyPass(ctx)
 }
 
-// measure records the server's CPU time for each of n operations, including their backup.
-func (r *large) measure(ctx context.Context, name string, n int, operation func(i int) error) error {
-	seconds, err := r.server.cpuDuring(ctx, func() error {
-		return errors.Join(inJobs(ctx, n, operation), r.awaitBackup(ctx))
-	})
-	r.record(name+" with its backup, CPU ms", 1000*seconds/float64(n))
+// measure records the server's CPU time for each of the n operations that run performs.
+func (r *large) measure(ctx context.Context, name string, n int, run func() error) error {
+	seconds, err := r.server.cpuDuring(ctx, run)
+	r.record(name+", CPU ms", 1000*seconds/float64(n))
 	return err
+}
+
+func (r *large) measureWrites(ctx context.Context, name string, n int, write func(i int) error) error {
+	return r.measure(ctx, name+" with its backup", n, func() error {
+		return errors.Join(inJobs(ctx, n, write), r.awaitBackup(ctx))
+	})
 }
 
 // measureDailyPass makes the backup's daily cleanup due, and pushes about one image a second for
