@@ -23,10 +23,14 @@ type List struct {
 	newest   format.Timestamp // newest timestamp of all entries
 	named    bool             // the log has a format.ListName entry
 	damaged  bool
+	version  ListVersion
+	recent   []string // the names of the latest changes, oldest first
 }
 
 // NewList returns an empty list, to which entries can be added.
-func NewList(name string) *List { return &List{name: name, names: newEntryMap()} }
+func NewList(name string) *List {
+	return &List{name: name, names: newEntryMap(), version: ListVersion{load: listLoads.Add(1)}}
+}
 
 // Add implements State.
 func (l *List) Add(part []byte) (used int, last []byte, damaged bool) {
@@ -59,6 +63,7 @@ func (l *List) apply(e format.ListEntry) {
 		}
 	}
 	l.names.Set(e)
+	l.noteChange(e.Name)
 	l.bytes += len(e.Name) + len(e.Value)
 	if !e.Dropped() {
 		l.present++

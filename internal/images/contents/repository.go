@@ -2,7 +2,6 @@ package contents
 
 import (
 	"context"
-	"iter"
 	"maps"
 	"slices"
 	"strings"
@@ -21,15 +20,22 @@ type repository struct {
 	fingerprint     string
 	tags, manifests []*item // ordered by name
 	problems        []images.Problem
-	awaitsReread    bool // some items may have that flag
+	awaitsReread    bool         // some items may have that flag
+	versions        listVersions // of the last scan; valid only with a fingerprint
 }
+
+type listVersions struct{ tags, manifests store.ListVersion }
 
 func (r *repository) items() []*item { return slices.Concat(r.manifests, r.tags) }
 
 func byName(a, b *item) int { return strings.Compare(a.name, b.name) }
 
+func search(items []*item, name string) (position int, found bool) {
+	return slices.BinarySearchFunc(items, name, func(it *item, name string) int { return strings.Compare(it.name, name) })
+}
+
 func find(items []*item, name string) *item {
-	if i, ok := slices.BinarySearchFunc(items, name, func(it *item, name string) int { return strings.Compare(it.name, name) }); ok {
+	if i, ok := search(items, name); ok {
 		return items[i]
 	}
 	return nil
@@ -71,6 +77,9 @@ type unread struct {
 // each list only once, so it ends even if pushes keep arriving.
 func (c *Table) scanRepository(ctx context.Context, r *repository) error {
 	s := repositoryScan{Table: c, name: r.name, reported: make(map[images.Problem]bool)}
+	if r.fingerprint == "" {
+		r.versions = listVersions{}
+	}
 	r.fingerprint = ""
 	records := c.store.DB().Records()
 	tags, err := records.List(ctx, db.TagsList(r.name))
@@ -79,7 +88,7 @@ func (c *Table) scanRepository(ctx context.Context, r *repository) error {
 	}
 	// Include deleted tags, because an immutability rule may still pin them to a digest.
 	var changed []unread
-	s.tags, changed = s.compare(r.tags, tags.WithTombstones(), func(string) bool { return true })
+	s.tags, changed = s.compare(r.tags, tags, r.versions.tags, func(format.ListEntry) bool { return true })
 	if err := c.inBatches(ctx, changed, s.readTags); err != nil {
 		return err
 	}
@@ -87,7 +96,7 @@ func (c *Table) scanRepository(ctx context.Context, r *repository) error {
 	if err != nil {
 		return err
 	}
-	s.manifests, changed = s.compare(r.manifests, manifests.All(), isDigest)
+	s.manifests, changed = s.compare(r.manifests, manifests, r.versions.manifests, isManifest)
 	if err := c.inBatches(ctx, changed, s.readManifests); err != nil {
 		return err
 	}
@@ -101,32 +110,59 @@ func (c *Table) scanRepository(ctx context.Context, r *repository) error {
 	s.commit(r)
 	if len(r.problems) == 0 && !slices.ContainsFunc(s.affected, func(it *item) bool { return it.stamp == 0 }) {
 		r.fingerprint = images.LocalFingerprint(manifests, tags)
+		r.versions = listVersions{tags.Version(), manifests.Version()}
 	}
 	return nil
 }
 
-// isDigest is false for a manifest's name that only a newer release can decode.
-func isDigest(name string) bool {
-	_, err := db.UnpackDigest(name)
+// isManifest is false for a deleted manifest, and for a name that only a newer release can decode.
+func isManifest(e format.ListEntry) bool {
+	if e.Dropped() {
+		return false
+	}
+	_, err := db.UnpackDigest(e.Name)
 	return err == nil
 }
 
-// compare returns an item for each valid entry of a list. It reuses the unchanged old items.
-func (s *repositoryScan) compare(old []*item, entries iter.Seq[format.ListEntry], isValid func(name string) bool) (all []*item, changed []unread) {
-	all = make([]*item, 0, len(old)+1)
-	for e := range entries {
-		for len(old) > 0 && old[0].name < e.Name {
-			s.obsolete = append(s.obsolete, old[0])
-			old = old[1:]
-		}
-		if len(old) > 0 && old[0].name == e.Name && old[0].stamp == hashEntry(&e) {
-			all = append(all, old[0])
-			old = old[1:]
-		} else if isValid(e.Name) {
+// compare returns an item for each wanted entry of a list. It reuses the unchanged old items, which
+// match the given version of the list unless that is zero.
+func (s *repositoryScan) compare(old []*item, list *store.List, since store.ListVersion, isWanted func(format.ListEntry) bool) (all []*item, changed []unread) {
+	names, isKnown := list.ChangedSince(since)
+	all = make([]*item, 0, len(old)+len(names))
+	add := func(e format.ListEntry) {
+		if isWanted(e) {
 			it := newItem(e.Name)
 			all = append(all, it)
 			changed = append(changed, unread{it, e})
 			s.affected = append(s.affected, it)
+		}
+	}
+	discard := func() {
+		s.obsolete = append(s.obsolete, old[0])
+		old = old[1:]
+	}
+	if isKnown {
+		for _, name := range names {
+			unchanged, found := search(old, name)
+			all = append(all, old[:unchanged]...)
+			old = old[unchanged:]
+			if found {
+				discard()
+			}
+			e, _ := list.Get(name) // A removed name has a tombstone.
+			add(e)
+		}
+		return append(all, old...), changed
+	}
+	for e := range list.WithTombstones() {
+		for len(old) > 0 && old[0].name < e.Name {
+			discard()
+		}
+		if len(old) > 0 && old[0].name == e.Name && old[0].stamp == hashEntry(&e) {
+			all = append(all, old[0])
+			old = old[1:]
+		} else {
+			add(e)
 		}
 	}
 	s.obsolete = append(s.obsolete, old...)

@@ -89,7 +89,7 @@ func TestUpdatedTableEqualsAFreshOne(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 1))
 	c := scanned(t, s, 3)
 	deletable := make(map[string][]digest.Digest)
-	for step := range uint64(60) {
+	for step := range uint64(100) {
 		repository := fmt.Sprint("app", r.IntN(3))
 		own := deletable[repository]
 		switch action := r.IntN(7); {
@@ -104,6 +104,9 @@ func TestUpdatedTableEqualsAFreshOne(t *testing.T) {
 			c.Reread()
 		default:
 			require.NoError(t, s.MarkPulled(ctx, repository, own[r.IntN(len(own)):]...))
+		}
+		if step%5 < 2 { // Some scans find several changes.
+			continue
 		}
 		c.RefreshHourly()
 		require.NoError(t, c.Scan(ctx))
