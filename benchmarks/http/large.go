@@ -134,29 +134,36 @@ func (r *large) measureFirstRequests(ctx context.Context) error {
 		return err
 	}
 	r.reached("the first push")
-	err := inJobs(ctx, largeTeams-1, func(int) error { return r.pushPatiently(ctx) })
+	if err := inJobs(ctx, largeTeams-1, func(int) error { return r.pushPatiently(ctx) }); err != nil {
+		return err
+	}
 	r.reached("a push under every quota")
-	return err
+	return nil
 }
 
 func (r *large) measureStart(ctx context.Context) error {
 	g, running := errgroup.WithContext(ctx)
 	g.Go(func() error { return r.measureFirstRequests(running) })
 	g.Go(func() error {
-		for r.proxy.snapshotPuts.Load() == 0 && running.Err() == nil {
+		for r.proxy.snapshotPuts.Load() == 0 {
+			if err := running.Err(); err != nil {
+				return err
+			}
 			time.Sleep(20 * time.Millisecond)
 		}
 		r.reached("the first snapshot")
-		return running.Err()
+		return nil
 	})
 	if err := g.Wait(); err != nil {
 		return err
 	}
-	err := r.awaitBackup(ctx)
+	if err := r.awaitBackup(ctx); err != nil {
+		return err
+	}
 	r.reached("the bucket has all earlier pushes")
 	printRow(os.Stdout, []string{"responses with status 500", fmt.Sprint(r.failed.Load())})
 	printRow(os.Stdout, []string{"responses with status 503", fmt.Sprint(r.unavailable.Load())})
-	return errors.Join(err, r.measureMemory("peak RSS until then, MiB"))
+	return r.measureMemory("peak RSS until then, MiB")
 }
 
 // measureBusyStart is like measureStart, but other clients push as fast as they can.
