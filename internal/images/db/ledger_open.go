@@ -49,10 +49,11 @@ func (db *DB) openLedger(ctx context.Context, scope *policy.Scope) (*cachedLedge
 	if db.records.Groups().Tasks.Closed() {
 		return nil, fmt.Errorf("quota of %s: %w", scope, context.Canceled)
 	}
-	job := db.startVerification(*scope, ledger)
 	if mayProceed {
+		db.startVerification(*scope, ledger, nil)
 		return ledger, nil
 	}
+	job := db.startVerification(*scope, ledger, kv.DeferralOf(ctx))
 	select {
 	case <-job.done:
 		return job.ledger, job.err
@@ -61,15 +62,16 @@ func (db *DB) openLedger(ctx context.Context, scope *policy.Scope) (*cachedLedge
 	}
 }
 
-// startVerification returns the running verification of a ledger, or starts one.
-func (db *DB) startVerification(scope policy.Scope, ledger *cachedLedger) *verifyJob {
+// startVerification returns the running verification of a ledger, or starts one. A new one shares
+// the sync of the waiting request, if there is one, until that request ends.
+func (db *DB) startVerification(scope policy.Scope, ledger *cachedLedger, request *kv.Deferral) *verifyJob {
 	job := &verifyJob{ledger: ledger, done: make(chan struct{})}
 	running, isRunning := db.verifying.LoadOrStore(ledger.Key(), job)
 	if isRunning {
 		return running.(*verifyJob)
 	}
 	db.records.Groups().Tasks.Start(verifyTimeout, func(ctx context.Context) {
-		job.err = db.verifyLedger(ctx, &scope, ledger)
+		job.err = db.verifyLedger(kv.WithDeferral(ctx, request), &scope, ledger)
 		if job.err != nil {
 			// The next push waits for another attempt, and reports its error.
 			ledger.View(func(t *totals) { *t.verified = verification{} })
