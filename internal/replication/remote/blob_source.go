@@ -51,6 +51,8 @@ func (s *blobSource) reopen(ctx context.Context, offset int64) (*body, error) {
 
 // fetch fills a range. After a break, it requests only the missing bytes.
 func (s *blobSource) fetch(ctx context.Context, r *bufferedRange) error {
+	ctx, end := s.up.limits.beginRange(ctx)
+	defer end()
 	for attempt := 1; ; attempt++ {
 		content, err := s.up.openBlob(ctx, s.digest, r.end-r.missing(), r.missing(), s.requestRange)
 		if err == nil {

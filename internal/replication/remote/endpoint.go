@@ -209,6 +209,10 @@ func (u *Endpoint) send(ctx context.Context, method, name string, target *url.UR
 		return nil, u.limited(wait)
 	}
 	resp, err := u.sendNow(ctx, method, name, target, header)
+	hasYielded := u.limits.yieldRanges(err)
+	if hasYielded && sleep.For(ctx, burstPause) == nil {
+		resp, err = u.sendNow(ctx, method, name, target, header)
+	}
 	for range u.limits.burstRetries {
 		if !u.limits.isBurst(err) || sleep.For(ctx, burstPause) != nil {
 			break

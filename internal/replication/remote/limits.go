@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"context"
 	"errors"
 	"net/http"
 	"strconv"
@@ -21,7 +22,7 @@ const (
 	// burstPause.
 	burstPause      = time.Second
 	maxBurstRetries = 5
-	// rangePause is how long downloads keep one connection after a blob request got status 429.
+	// rangePause is how long downloads keep one connection after upstream was overloaded.
 	rangePause = 10 * time.Minute
 	// maxConnections limits the number of concurrent connections to one registry.
 	maxConnections = 600
@@ -79,6 +80,47 @@ type limits struct {
 	exhaustedUntil time.Time
 	lastAdmitted   time.Time
 	noRangesUntil  time.Time
+	openRanges     map[*context.CancelFunc]struct{}
+	lastRangeEnded time.Time
+}
+
+// beginRange returns the context of a range, which yieldRanges cancels. The caller must call end.
+func (l *limits) beginRange(ctx context.Context) (_ context.Context, end func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.openRanges == nil {
+		l.openRanges = make(map[*context.CancelFunc]struct{})
+	}
+	l.openRanges[&cancel] = struct{}{}
+	return ctx, func() {
+		cancel()
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		delete(l.openRanges, &cancel)
+		l.lastRangeEnded = time.Now()
+	}
+}
+
+// yieldRanges reports whether a request may have failed because ranges have taken all connections
+// that a proxy allows. If so, it cancels and pauses them.
+func (l *limits) yieldRanges(err error) bool {
+	refused, ok := errors.AsType[*Error](err)
+	if !ok || refused.RetryAfter != "" {
+		return false
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	isBusy := refused.Status == http.StatusTooManyRequests || refused.Status == http.StatusServiceUnavailable
+	hadRanges := len(l.openRanges) > 0 || time.Since(l.lastRangeEnded) < burstPause
+	if !isBusy || !hadRanges {
+		return false
+	}
+	l.noRangesUntil = time.Now().Add(rangePause)
+	for cancel := range l.openRanges {
+		(*cancel)()
+	}
+	return true
 }
 
 func (l *limits) pauseRanges() {

@@ -266,3 +266,32 @@ func readSome(ctx context.Context, t *testing.T, u *Endpoint, rng *rand.Rand, wa
 	}
 	return offset, err
 }
+
+// A proxy that limits connections would have admitted the second request beside one stream.
+func TestRangesYieldToOtherRequests(t *testing.T) {
+	const buffers = 4
+	for _, status := range []int{http.StatusTooManyRequests, http.StatusServiceUnavailable} {
+		inBubble(t, fmt.Sprint(status), func(t *testing.T) {
+			blob := slowBlob(64 * testRange)
+			var open atomic.Int64
+			u := rangedEndpoint(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				defer open.Add(-1)
+				if open.Add(1) > buffers && r.Header.Get("Range") == "" {
+					w.WriteHeader(status)
+					return
+				}
+				blob.ServeHTTP(w, r)
+			}), buffers)
+			var other sync.WaitGroup
+			other.Go(func() {
+				time.Sleep(5100 * time.Millisecond)
+				if r, err := download(t.Context(), u, 0); assert.NoError(t, err) {
+					r.Close()
+				}
+			})
+			requireDownload(t, u, blob.Content)
+			other.Wait()
+			require.False(t, u.limits.allowsRanges())
+		})
+	}
+}
