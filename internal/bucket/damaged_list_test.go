@@ -4,7 +4,9 @@ import (
 	"maps"
 	"slices"
 	"testing"
+	"time"
 
+	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
@@ -109,6 +111,20 @@ func TestBackupKeepsDamagedImages(t *testing.T) {
 	s.requireLen(restored, db.CatalogList, 2)
 	require.Equal(t, old.Digest, imagestest.Resolve(t, restored, "old", "1"))
 	imagestest.RequireComplete(t, restored, "old", old)
+}
+
+func TestBackupKeepsDamagedPurges(t *testing.T) {
+	s := newDamagedSite(t)
+	purge := images.PurgeMarker{Repository: "old", Digest: digest.FromString("secret"), Erased: time.Now()}
+	loader := s.registry.NewLoader()
+	require.NoError(t, loader.AddPurge(t.Context(), purge))
+	require.NoError(t, loader.Flush(t.Context()))
+	require.Zero(t, s.backUp())
+
+	s.damageAndRestart(format.RecordKey(purge.Key()))
+	s.addEverything("new")
+	require.Equal(t, 1, s.backUp())
+	require.ErrorIs(t, s.restored().CheckNotPurged(t.Context(), "old", purge.Digest), images.ErrPurged)
 }
 
 func TestBackupKeepsBlocksAfterALoss(t *testing.T) {

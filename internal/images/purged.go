@@ -98,8 +98,8 @@ func (s *Store) ListEarlierPurges(ctx context.Context) error {
 }
 
 // EachPurge calls f for each manifest or blob that an operator has purged and that has not been
-// pushed again since.
-func (s *Store) EachPurge(ctx context.Context, f func(PurgeMarker) error) error {
+// pushed again since. It passes the keys of unreadable records to onDamage, unless that is nil.
+func (s *Store) EachPurge(ctx context.Context, onDamage func(key string), f func(PurgeMarker) error) error {
 	list, err := s.records.List(ctx, db.PurgedList)
 	if err != nil {
 		return err
@@ -108,6 +108,10 @@ func (s *Store) EachPurge(ctx context.Context, f func(PurgeMarker) error) error 
 	return s.records.EachRecord(ctx, keys, func(_ int, rec *format.Record) error {
 		if m, ok := purgeMarkerOf(rec); ok {
 			return f(m)
+		}
+		isUnreadable := rec != nil && rec.State == format.StateQuarantined && rec.Timestamp == 0
+		if isUnreadable && onDamage != nil {
+			onDamage(rec.Name)
 		}
 		return nil
 	})

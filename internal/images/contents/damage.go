@@ -63,3 +63,22 @@ func (c *Table) addSavedGrants(ctx context.Context, damaged []string, isCurrent 
 	}
 	return nil
 }
+
+// addSavedPurges keeps the purges of the last snapshot whose tombstones are damaged. Without them,
+// the restore of an older snapshot would bring the purged content back.
+func (c *Table) addSavedPurges(ctx context.Context, isDamaged map[string]bool, add func(kinds.Fact) error) error {
+	c.problems = append(c.problems, images.Problem{Reason: `the record of a purge is damaged; run "repair"`})
+	lines, err := c.saved.Purges(ctx)
+	if err != nil {
+		return err
+	}
+	for _, l := range lines {
+		if !isDamaged[l.Purged.Key()] {
+			continue
+		}
+		if err := add(kinds.Fact{Key: l.Purged.Key(), Line: l}); err != nil {
+			return err
+		}
+	}
+	return nil
+}

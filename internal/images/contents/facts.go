@@ -103,7 +103,12 @@ func (c *Table) readFacts(ctx context.Context, k *kinds.Kind, gaps *store.Gaps) 
 		})
 		return err
 	}
-	err = k.Save(gaps.Tolerate(ctx), k, kinds.Source{Store: c.store, Tokens: c.opt.Tokens}, add)
+	damagedPurges := make(map[string]bool)
+	source := kinds.Source{Store: c.store, Tokens: c.opt.Tokens, OnDamagedPurge: func(key string) { damagedPurges[key] = true }}
+	err = k.Save(gaps.Tolerate(ctx), k, source, add)
+	if err == nil && len(damagedPurges) > 0 {
+		err = c.addSavedPurges(ctx, damagedPurges, add)
+	}
 	if err == nil && k == kinds.Tokens {
 		err = c.addSavedGrants(ctx, gaps.Lists(), isCurrent, add)
 	}

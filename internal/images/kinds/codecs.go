@@ -16,7 +16,7 @@ import (
 
 var purgeCodec = Codec{
 	Save: func(ctx context.Context, _ *Kind, from Source, add func(Fact) error) error {
-		return from.EachPurge(ctx, func(m images.PurgeMarker) error {
+		return from.EachPurge(ctx, from.OnDamagedPurge, func(m images.PurgeMarker) error {
 			return add(Fact{Key: m.Repository + "@" + string(m.Digest), Line: statefile.Line{Purged: &m}})
 		})
 	},

@@ -97,6 +97,8 @@ type Source struct {
 	*images.Store
 	// Tokens calls f with the stored form of each token. If it is nil, no tokens are saved.
 	Tokens func(ctx context.Context, f func(stored []byte) error) error
+	// OnDamagedPurge, which may be nil, gets the key of each purge whose tombstone is unreadable.
+	OnDamagedPurge func(key string)
 }
 
 // Target is the registry into which facts are loaded. It already has its images.

@@ -28,6 +28,7 @@ type Saved struct {
 	isLoaded map[string]bool               // by kind
 	entries  map[string][]format.ListEntry // by list
 	grants   []statefile.Line
+	purges   []statefile.Line
 }
 
 // NewSaved does no I/O. If read is nil, there is no backup.
@@ -53,6 +54,14 @@ func (s *Saved) Grants(ctx context.Context) ([]statefile.Line, error) {
 	defer s.mu.Unlock()
 	err := s.load(ctx, Tokens.Name)
 	return s.grants, err
+}
+
+// Purges returns the lines of the saved purges.
+func (s *Saved) Purges(ctx context.Context) ([]statefile.Line, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	err := s.load(ctx, Purges.Name)
+	return s.purges, err
 }
 
 // Merge appends the saved entries that a list has lost. The list must not be an index.
@@ -96,6 +105,7 @@ func (s *Saved) load(ctx context.Context, kind string) error {
 	}
 	maps.Copy(s.entries, loaded.entries)
 	s.grants = append(s.grants, loaded.grants...)
+	s.purges = append(s.purges, loaded.purges...)
 	s.isLoaded[kind] = true
 	return nil
 }
@@ -131,6 +141,7 @@ func (s *Saved) addLine(l *statefile.Line) error {
 		add(db.ScansList(l.Scan.Repository), e)
 	case l.Purged != nil:
 		add(db.PurgedList, format.Add(l.Purged.Key(), oldest))
+		s.purges = append(s.purges, *l)
 	case l.Followed != nil:
 		add(db.FollowedList, format.Add(l.Followed.Repository, oldest))
 	case l.Token != nil:

@@ -54,7 +54,7 @@ func NewUndone(ctx context.Context, store *images.Store, backedUp time.Time) (*U
 			u.commands[blockCommand(b.Image)] = b.Since
 		}
 	}
-	return u, store.EachPurge(ctx, func(m images.PurgeMarker) error {
+	return u, store.EachPurge(ctx, nil, func(m images.PurgeMarker) error {
 		u.purged[images.Name(m.Repository, "", m.Digest)] = m.Erased
 		return nil
 	})
