@@ -73,7 +73,7 @@ func (o *options) allFlags() *flag.FlagSet {
 	f.Var(&o.others, "url", "also measures the registry `NAME=URL`, which must accept pushes; can be repeated")
 	f.IntVar(&o.groups, "groups", 1, "measures this registry with this `number` of groups, each in a node process")
 	f.IntVar(&o.cluster, "cluster", 0, "measures this registry as a cluster of this `number` of members")
-	f.StringVar(&o.servers, "servers", "", "only registries whose name matches this `regexp`: elliptics, elliptics-N, follower, leader, filesystem, memory, zot, or a name of -url")
+	f.StringVar(&o.servers, "servers", "", "only registries whose name matches this `regexp`: elliptics, elliptics-N, leader, member (any other machine of a cluster), filesystem, memory, zot, or a name of -url")
 	f.StringVar(&o.rows, "rows", "", "only rows whose key matches this `regexp`; see load/rows.go, or the command's source file")
 	f.IntVar(&o.rounds, "rounds", 3, "rounds of each measurement; the median counts")
 	f.DurationVar(&o.limit, "limit", 9*time.Minute, "`time` for all rounds")
@@ -191,7 +191,7 @@ func selectKinds(ctx context.Context, o options, dir string) ([]kind, error) {
 		all = append(all, ours(fmt.Sprintf("elliptics-%d", o.groups), o.ours, o.groups))
 	}
 	if o.cluster > 1 {
-		all = append(all, clustered("follower", o.ours, o.cluster, false), clustered("leader", o.ours, o.cluster, true))
+		all = append(all, clustered("member", o.ours, o.cluster, false), clustered("leader", o.ours, o.cluster, true))
 	}
 	all = append(all, distribution(other), fastest)
 	if o.old != "" && o.cluster > 1 {
@@ -200,7 +200,10 @@ func selectKinds(ctx context.Context, o options, dir string) ([]kind, error) {
 		all = append(all, ours("old", o.old, o.groups))
 	}
 	all = append(all, o.others...)
-	all = slices.DeleteFunc(all, func(k kind) bool { return !which.MatchString(k.name) })
+	all = slices.DeleteFunc(all, func(k kind) bool {
+		hasFormerName := k.name == "member" && which.MatchString("follower")
+		return !which.MatchString(k.name) && !hasFormerName
+	})
 	if len(all) == 0 {
 		return nil, fmt.Errorf("-servers: nothing matches %s", o.servers)
 	}
