@@ -285,8 +285,9 @@ func (w *testbed) verify(owners []*lifeClient, arenas ...*arena) (seen []string)
 // requireRepaired runs "scrub" and "fsck", as an operator would, and then pulls everything from
 // each group alone.
 func (w *testbed) requireRepaired(owners []*lifeClient, arenas []*arena) {
-	status, _ := w.tool(0, "status", "--json")
-	requireNoFinding(w.t, status)
+	for _, m := range w.registries {
+		requireNoFinding(w.t, m.process)
+	}
 	w.mustTool("scrub")
 	if w.days > 0 || w.names != nil {
 		w.mustTool("fsck", "--repair") // removes the leftovers of operations interrupted a day ago

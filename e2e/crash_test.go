@@ -75,15 +75,16 @@ func TestKilledDuringPush(t *testing.T) {
 func requireNoDamage(t *testing.T, p *process, flags ...string) {
 	t.Helper()
 	must(t, nil, "elliptics-registry", append([]string{"fsck"}, flags...)...)
-	var status json.RawMessage
-	p.api(t).GetJSON("/ui/status", &status)
-	requireNoFinding(t, string(status))
+	requireNoFinding(t, p)
 }
 
-func requireNoFinding(t *testing.T, status string) {
+// requireNoFinding fails if the status of a running registry reports damage or a loss.
+func requireNoFinding(t *testing.T, p *process) {
 	t.Helper()
-	require.Contains(t, status, `"problems"`)
-	require.NotRegexp(t, "storage-(content-lost|damaged|files-damaged|records-lost|access-suspended)", status, "a crash is not damage")
+	var status json.RawMessage
+	p.api(t).GetJSON("/ui/status", &status)
+	require.Contains(t, string(status), `"problems"`)
+	require.NotRegexp(t, "storage-(content-lost|damaged|files-damaged|records-lost|access-suspended)", string(status), "a crash is not damage")
 }
 
 type readerFunc func([]byte) (int, error)
