@@ -48,9 +48,9 @@ type Options struct {
 	// ReadOrder selects the group that is queried first for a chunk. By default, the chunk number
 	// determines the group.
 	ReadOrder quorum.ReadOrder
-	// ListMemory limits the cache of lists, in bytes. The default is 64 MiB, and long lists may then
-	// also use a share of memory.Spare. A single list that exceeds the limit stays cached while it
-	// is in use.
+	// ListMemory limits the cache of lists, in bytes. The default is 64 MiB, and long lists may
+	// then also use a share of memory.Spare. A single list that exceeds the limit stays cached
+	// while it is in use.
 	ListMemory int64
 	// WriteMemory limits the total buffer memory of all ContentWriters, in bytes; default 128 MiB.
 	// A writer that would exceed the limit waits for memory.

@@ -3,6 +3,7 @@ package remote
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -258,7 +259,7 @@ func readSome(ctx context.Context, t *testing.T, u *Endpoint, rng *rand.Rand, wa
 		n, err = r.Read(buffer[:rng.IntN(len(buffer))])
 		assert.True(t, bytes.HasPrefix(want[offset:], buffer[:n]), "wrong bytes at %d", offset)
 		offset += n
-		if err == io.EOF {
+		if errors.Is(err, io.EOF) {
 			assert.Equal(t, len(want), offset)
 			return offset, nil
 		}
