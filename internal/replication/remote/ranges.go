@@ -2,6 +2,7 @@ package remote
 
 import (
 	"context"
+	"errors"
 	"io"
 	"sync"
 	"sync/atomic"
@@ -50,6 +51,8 @@ type rangeReader struct {
 
 	stream io.ReadCloser // positioned at offset; nil while ranges supply the bytes
 	speed  speedometer
+	// reopenedAt is the offset at which a stream was last reopened.
+	reopenedAt int64
 
 	window       []*bufferedRange // consecutive ranges
 	rangeCtx     context.Context  //nolint:containedctx // Read has no context.
@@ -134,11 +137,20 @@ func (r *rangeReader) readStream(p []byte) (int, error) {
 			return 0, err
 		}
 		r.stream = stream
+		r.reopenedAt = r.offset
 	}
 	began := time.Now()
 	n, err := r.stream.Read(p)
 	r.speed.observe(n, time.Since(began))
 	r.offset += int64(n)
+	if errors.Is(err, io.EOF) && r.offset < r.end {
+		// Upstream may limit the length of a range, so the next Read requests the rest.
+		r.closeStream()
+		if r.offset-r.reopenedAt > int64(r.source.up.minProgress) {
+			return n, nil
+		}
+		return n, r.source.up.Failed(io.ErrUnexpectedEOF)
+	}
 	return n, err
 }
 

@@ -296,3 +296,30 @@ func TestRangesYieldToOtherRequests(t *testing.T) {
 		})
 	}
 }
+
+// A server may answer with less than the requested range (RFC 9110, section 15.3.7).
+func TestDownloadContinuesAfterShortRanges(t *testing.T) {
+	shortening := func(blob *remotetest.SlowBlob, limit int) http.Handler {
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			var start int
+			if _, err := fmt.Sscanf(r.Header.Get("Range"), "bytes=%d", &start); err == nil {
+				r.Header.Set("Range", fmt.Sprintf("bytes=%d-%d", start, start+limit-1))
+			}
+			blob.ServeHTTP(w, r)
+		})
+	}
+	const limit = testRange / 4
+	blob := slowBlob(8 * testRange)
+	inBubble(t, "enough progress", func(t *testing.T) {
+		requireDownload(t, rangedEndpoint(t, shortening(blob, limit), maxRanges), blob.Content)
+	})
+	inBubble(t, "too little progress", func(t *testing.T) {
+		u := rangedEndpoint(t, shortening(blob, limit), maxRanges)
+		u.minProgress = 2 * limit
+		r, err := download(t.Context(), u, 0)
+		require.NoError(t, err)
+		defer r.Close()
+		_, err = io.ReadAll(r)
+		require.ErrorIs(t, err, io.ErrUnexpectedEOF)
+	})
+}
