@@ -18,6 +18,8 @@ const (
 	// connection. speedWindow is the duration of a measurement.
 	fastConnection = 50 << 20
 	speedWindow    = time.Second
+	// maxStreamIdle is how long an open stream waits for the range that replaces it.
+	maxStreamIdle = 5 * time.Second
 )
 
 // Download reads a blob from offset to its end. It begins like Blob, and continues with parallel
@@ -75,6 +77,11 @@ func (r *rangeReader) Read(p []byte) (int, error) {
 	first := r.window[0]
 	if gap := first.start - r.offset; gap > 0 {
 		return r.readStream(p[:min(int64(len(p)), gap)])
+	}
+	if r.stream != nil {
+		// A proxy that limits connections may queue the range until the stream ends.
+		idle := time.AfterFunc(maxStreamIdle, r.cancelRanges)
+		defer idle.Stop()
 	}
 	data := first.await(r.offset)
 	if len(data) == 0 {

@@ -19,6 +19,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/pipetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote/remotetest"
@@ -321,5 +322,26 @@ func TestDownloadContinuesAfterShortRanges(t *testing.T) {
 		defer r.Close()
 		_, err = io.ReadAll(r)
 		require.ErrorIs(t, err, io.ErrUnexpectedEOF)
+	})
+}
+
+// A proxy such as HAProxy queues the requests above its limit, so a range cannot begin while the
+// stream is open. Waiting for the range would leave the stream idle until the proxy closes it.
+func TestStreamDoesNotWaitForAQueuedRange(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		blob := slowBlob(20 * testRange)
+		slot := semaphore.NewWeighted(1)
+		var ranges atomic.Int64
+		u := rangedEndpoint(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.Header.Get("Range") != "" {
+				ranges.Add(1)
+			}
+			if slot.Acquire(r.Context(), 1) == nil {
+				defer slot.Release(1)
+				blob.ServeHTTP(w, r)
+			}
+		}), maxRanges)
+		requireDownload(t, u, blob.Content)
+		require.EqualValues(t, 1, ranges.Load(), "the range has timed out, and was repeated")
 	})
 }
