@@ -209,6 +209,9 @@ func (u *Endpoint) send(ctx context.Context, method, name string, target *url.UR
 		return nil, u.limited(wait)
 	}
 	resp, err := u.sendNow(ctx, method, name, target, header)
+	if kind == blobRequest && isTooManyRequests(err) {
+		u.limits.pauseRanges()
+	}
 	hasYielded := u.limits.yieldRanges(err)
 	if hasYielded && sleep.For(ctx, burstPause) == nil {
 		resp, err = u.sendNow(ctx, method, name, target, header)

@@ -169,9 +169,6 @@ func (l *limits) wait(kind requestKind) time.Duration {
 // the response's Retry-After header, gives the length of the pause. A refused blobRequest pauses
 // only blob requests. Any other refused request pauses both tagRequest and digestRequest.
 func (l *limits) refused(kind requestKind, retryAfter string) {
-	if kind == blobRequest {
-		l.pauseRanges()
-	}
 	pause, ok := ParseRetryAfter(retryAfter)
 	if !ok {
 		return

@@ -345,3 +345,21 @@ func TestStreamDoesNotWaitForAQueuedRange(t *testing.T) {
 		require.EqualValues(t, 1, ranges.Load(), "the range has timed out, and was repeated")
 	})
 }
+
+func TestBriefRateLimitPausesRanges(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		blob := slowBlob(20 * testRange)
+		var requests atomic.Int64
+		u := rangedEndpoint(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if requests.Add(1) == 2 {
+				w.WriteHeader(http.StatusTooManyRequests)
+				return
+			}
+			blob.ServeHTTP(w, r)
+		}), maxRanges)
+		_, err := u.Size(t.Context(), "shop/app", digest.FromString("layer"))
+		require.NoError(t, err)
+		requireDownload(t, u, blob.Content)
+		require.EqualValues(t, 3, requests.Load())
+	})
+}
