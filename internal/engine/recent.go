@@ -7,7 +7,7 @@ import (
 )
 
 // recentRecords is a set-associative cache of index entries. The cache pays off because requests
-// for the same record often follow each other. When it is full, it takes about 4 MiB.
+// for the same record often follow each other. Full of records with few extents, it takes 4 MiB.
 type recentRecords [4096]recentSet
 
 type recentSet struct {
