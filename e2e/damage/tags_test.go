@@ -35,3 +35,21 @@ func TestOnlyTheOperatorMovesARevertedTag(t *testing.T) {
 	require.NoError(t, s.importAt(report.Images[0]))
 	s.ci.Pull("app", "latest", saved)
 }
+
+func TestImportedTagIsNotReverted(t *testing.T) {
+	longtest.Skip(t)
+	s := newSite(t, true)
+	require.NoError(t, s.start())
+	saved := s.ci.Push("app", registrytest.Image("saved"), "latest")
+	s.sync()
+	s.registry.Stop()
+	s.zeroLast(db.TagKey("app", "latest"), 0)
+	s.zeroLast(db.TagsList("app"), 0)
+	require.NoError(t, s.start())
+
+	report := s.repair(fsck.Options{})
+	require.Len(t, report.Images, 1)
+	require.NoError(t, s.importAt(report.Images[0]))
+	s.ci.Pull("app", "latest", saved)
+	require.Empty(t, s.repair(fsck.Options{AcceptLoss: true}).Images)
+}

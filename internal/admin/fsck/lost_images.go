@@ -128,7 +128,7 @@ func snapshotsToSearch(s backup.State) (choices []restore.Choice) {
 // compare notes what a snapshot tells about an image, and reports whether the saved record may
 // replace the registry's.
 func (l *lostImages) compare(ctx context.Context, saved restore.Saved, at time.Time) (bool, error) {
-	comparison, err := l.checker.Compare(ctx, saved.Image, saved.Version)
+	comparison, err := l.checker.Compare(ctx, saved.Image, saved.Version, saved.Target)
 	if err != nil || comparison == integrity.Superseded {
 		return false, err
 	}

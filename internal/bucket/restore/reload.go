@@ -13,6 +13,7 @@ import (
 type Saved struct {
 	Image   images.ImageRef
 	Version format.Timestamp // the timestamp of its record
+	Target  digest.Digest    // the manifest that a tag points to
 
 	add func(context.Context, *images.RepositoryLoader) error
 }
@@ -40,7 +41,7 @@ func (s *Source) EachSaved(f func(Saved) error) error {
 	for name, r := range s.repositories {
 		for _, m := range r.manifests {
 			add := func(ctx context.Context, l *images.RepositoryLoader) error { return s.reloadManifest(ctx, l, r, m) }
-			if err := f(Saved{images.ImageRef{Repository: name, Digest: m.digest}, m.times.Version, add}); err != nil {
+			if err := f(Saved{images.ImageRef{Repository: name, Digest: m.digest}, m.times.Version, "", add}); err != nil {
 				return err
 			}
 		}
@@ -56,7 +57,7 @@ func (s *Source) EachSaved(f func(Saved) error) error {
 			add := func(ctx context.Context, l *images.RepositoryLoader) error {
 				return l.AddTag(ctx, t.name, line.States, line.TagTimes, func(d digest.Digest) bool { return d == t.digest })
 			}
-			if err := f(Saved{image, line.Version, add}); err != nil {
+			if err := f(Saved{image, line.Version, t.digest, add}); err != nil {
 				return err
 			}
 		}

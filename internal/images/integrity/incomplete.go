@@ -61,7 +61,7 @@ func (checker *Checker) addUnlistedTags(ctx context.Context, result *Survey) err
 		}
 		repository, tag, _ := strings.Cut(name, ":")
 		image := images.ImageRef{Repository: repository, Tag: tag}
-		comparison, err := checker.Compare(ctx, image, 0)
+		comparison, err := checker.Compare(ctx, image, 0, "")
 		if err != nil {
 			return err
 		}
@@ -208,8 +208,9 @@ const (
 	Reverted
 )
 
-// Compare takes a tag or a manifest, and the timestamp of its record in a backup.
-func (checker *Checker) Compare(ctx context.Context, image images.ImageRef, version format.Timestamp) (Comparison, error) {
+// Compare takes a tag or a manifest, and the timestamp of its record in a backup. For a tag, target
+// is its manifest in that backup.
+func (checker *Checker) Compare(ctx context.Context, image images.ImageRef, version format.Timestamp, target digest.Digest) (Comparison, error) {
 	key, listKey, name := locate(image)
 	rec, err := checker.records.Read(ctx, key)
 	if err != nil {
@@ -232,6 +233,10 @@ func (checker *Checker) Compare(ctx context.Context, image images.ImageRef, vers
 	case e.Timestamp > version:
 		return Superseded, nil
 	case image.Tag != "" && db.Visible(rec):
+		// An import is a conditional write, whose timestamp can be far below the saved version.
+		if tag, err := db.ParseTag(image.Repository, image.Tag, rec); err != nil || tag.Digest == target {
+			return Present, err
+		}
 		return Reverted, nil
 	}
 	return LostUnconfirmed, nil
