@@ -53,3 +53,21 @@ func TestImportedTagIsNotReverted(t *testing.T) {
 	s.ci.Pull("app", "latest", saved)
 	require.Empty(t, s.repair(fsck.Options{AcceptLoss: true}).Images)
 }
+
+// The backup's own record changes with every snapshot, so it lies in the newest data file.
+func TestRepairSearchesTheBucketWithoutItsRecord(t *testing.T) {
+	longtest.Skip(t)
+	s := newSite(t, true)
+	require.NoError(t, s.start())
+	saved := s.ci.Push("app", registrytest.Image("saved"), "latest")
+	s.sync()
+	s.registry.Stop()
+	require.NoError(t, os.Remove(filepath.Join(s.dir, sectorsOf(t, s.dir)[0].file)))
+	s.settings.Storage.AcceptLoss = true
+	require.NoError(t, s.start())
+
+	report := s.repair(fsck.Options{})
+	require.NotEmpty(t, report.Images)
+	require.NoError(t, s.importAt(report.Images[0]))
+	s.ci.Pull("app", "latest", saved)
+}

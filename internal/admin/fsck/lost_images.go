@@ -80,15 +80,31 @@ func AddSavedImages(ctx context.Context, s *backend.Storage, opt Options, report
 // lost records whose versions are known to be current.
 func (l *lostImages) searchBackup(ctx context.Context, opt Options) (restored []check.Finding, _ error) {
 	state, err := backup.Load(ctx, l.store)
-	if err != nil || state.Value.URL == "" || opt.Bucket == nil {
+	if err != nil || opt.Bucket == nil {
 		return nil, err
 	}
+	if state.IsDamaged() {
+		// Only the configuration tells whether there is a backup. Search its newest snapshot.
+		restored, err = l.searchSnapshots(ctx, opt, restore.Choice{})
+		if errors.Is(err, ErrNoBucket) || errors.Is(err, restore.ErrNoBackup) || errors.Is(err, restore.ErrChoice) {
+			return restored, nil
+		}
+		return restored, err
+	}
+	if state.Value.URL == "" {
+		return nil, nil
+	}
 	l.url = state.Value.URL
+	return l.searchSnapshots(ctx, opt, snapshotsToSearch(state.Value)...)
+}
+
+func (l *lostImages) searchSnapshots(ctx context.Context, opt Options, choices ...restore.Choice) (restored []check.Finding, _ error) {
 	b, err := opt.Bucket(l.store)
 	if err != nil {
 		return nil, err
 	}
-	for _, choice := range snapshotsToSearch(state.Value) {
+	l.url = cmp.Or(l.url, b.Layout().String())
+	for _, choice := range choices {
 		source, err := restore.Open(ctx, b.Layout(), restore.SourceOptions{Choice: choice})
 		if err != nil {
 			return restored, err
