@@ -72,7 +72,11 @@ func (s *KV) ReadID(ctx context.Context, group uint32, id wire.ID, offset, size 
 		})
 		return val, err
 	}
-	return value(v.owner(s.sessions[group], id).Read(ctx, id, offset, size))
+	sess := s.sessions[group]
+	if kv.IsSalvaging(ctx) {
+		sess = s.raw[group]
+	}
+	return value(v.owner(sess, id).Read(ctx, id, offset, size))
 }
 
 // ForgetID implements kv.Store. It must not delete a version that is newer than ts, but Elliptics

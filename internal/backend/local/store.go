@@ -88,7 +88,7 @@ func (s *KV) ReadUnverified(ctx context.Context, id wire.ID) (kv.Value, error) {
 
 // ReadID implements kv.Store.
 func (s *KV) ReadID(ctx context.Context, _ uint32, id wire.ID, offset, size uint64) (kv.Value, error) {
-	return s.read(ctx, "", id, offset, size, false)
+	return s.read(ctx, "", id, offset, size, kv.IsSalvaging(ctx))
 }
 
 func (s *KV) read(ctx context.Context, key string, id wire.ID, offset, size uint64, raw bool) (v kv.Value, err error) {

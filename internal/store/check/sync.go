@@ -37,6 +37,8 @@ func (c *Checker) Sync(ctx context.Context, s *Copies) ([]Finding, error) {
 	switch {
 	case errors.Is(err, store.ErrForeign):
 		return nil, nil
+	case errors.Is(err, format.ErrDamaged) && s.Kind() == format.RecordChunk:
+		return c.salvageChunk(ctx, s)
 	case errors.Is(err, format.ErrDamaged):
 		return []Finding{c.unreadable(ctx, s)}, nil
 	case err != nil:
@@ -60,6 +62,29 @@ func (c *Checker) Sync(ctx context.Context, s *Copies) ([]Finding, error) {
 		return c.syncOwners(ctx, n.Content)
 	}
 	return c.syncSmallRecord(ctx, n.Key, s)
+}
+
+// salvageChunk rewrites an unreadable chunk if its own checksums are valid. The damage is then only
+// in the server's header or checksums, which pulls do not read, so its images are still intact.
+func (c *Checker) salvageChunk(ctx context.Context, s *Copies) ([]Finding, error) {
+	holders := c.holders(s)
+	for _, holder := range holders {
+		v, err := c.groups.Store.ReadID(kv.Salvaging(ctx), holder, s.ID, 0, 0)
+		if err != nil && !kv.IsLost(err) {
+			return nil, fmt.Errorf("group %d: %w", holder, err)
+		}
+		chunk := bytes.Clone(v.Data)
+		v.Release()
+		n, err := format.ParseChunkName(chunk)
+		key := format.ChunkKey(n.Extent, n.Number)
+		if err != nil || c.groups.Store.ID(key) != s.ID || format.CheckChunk(n.Extent, n.Number, n.Size, chunk) != nil {
+			continue
+		}
+		return c.Restore("damaged chunk", "", key, holders, func(g uint32) error {
+			return c.groups.Store.Write(ctx, g, key, kv.Write{Data: [][]byte{chunk}, Timestamp: s.newest(), Flags: format.FlagsChunk})
+		}), nil
+	}
+	return []Finding{c.unreadable(ctx, s)}, nil
 }
 
 // IsUnreadable reports whether the replicas of a record are all so damaged that even its key is

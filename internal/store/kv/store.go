@@ -42,13 +42,23 @@ type Store interface {
 	// first error. Records that change during the scan may be skipped or repeated. Records of other
 	// namespaces and programs are included.
 	Scan(ctx context.Context, group uint32, r Range, missing MissingNodes, f func(RecordInfo) error) error
-	// ReadID is like Read, for callers that know only the ID of a key.
+	// ReadID is like Read, for callers that know only the ID of a key. See also Salvaging.
 	ReadID(ctx context.Context, group uint32, id wire.ID, offset, size uint64) (Value, error)
 	// ForgetID deletes a record by its ID, for callers that do not know the record's key. It fails
 	// with ErrConflict if the record is newer than ts. Like Remove, it can fail with ErrNoSpace,
 	// ErrReadOnly, or ErrDegraded.
 	ForgetID(ctx context.Context, group uint32, id wire.ID, ts format.Timestamp) error
 }
+
+type salvagingKey struct{}
+
+// Salvaging returns a context that lets Store.ReadID skip the checksums, as Store.Salvage does.
+func Salvaging(ctx context.Context) context.Context {
+	return context.WithValue(ctx, salvagingKey{}, true)
+}
+
+// IsSalvaging reports whether ctx comes from Salvaging.
+func IsSalvaging(ctx context.Context) bool { return ctx.Value(salvagingKey{}) != nil }
 
 // Value is the result of Read. The caller must release it.
 type Value struct {
