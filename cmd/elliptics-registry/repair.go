@@ -27,8 +27,7 @@ registry's configuration and S3 key. In a cluster, it checks the machine where i
 The report ends with the images that cannot be pulled. Push them again, import them
 with the printed command, or delete them. Then run "repair --accept-loss", which
 discards the data that is still unreadable. Without that flag, such data is kept, in
-case the disk recovers. Only a damaged list, such as that of the pull times, is rewritten
-at once with its readable entries, unless it holds blocks, accounts, teams, or exceptions.
+case the disk recovers.
 
 The command performs the steps of "scrub" and "fsck --digests --repair".` + cli.ExitHelp,
 		Args: cobra.NoArgs,
