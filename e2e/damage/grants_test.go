@@ -25,6 +25,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 )
 
@@ -112,6 +113,13 @@ func TestLostRevocationsGrantNothing(t *testing.T) {
 	require.NoError(t, r.start())
 	r.requireNothingGranted()
 	require.Equal(t, http.StatusOK, r.ci.As("robot", valid).Status(http.MethodGet, "/v2/"))
+
+	_, err = fsck.Fsck(t.Context(), r.registry.Storage(), fsck.Options{Images: r.imageOptions(), Rate: 50 << 20})
+	require.NoError(t, err)
+	require.ErrorIs(t, r.registry.Storage().Store().CheckNotSuspended(t.Context()), store.ErrSuspended, "the weekly timer has accepted the loss")
+	stored, err := exceptions.Read(t.Context(), r.images())
+	require.NoError(t, err)
+	assert.Empty(t, stored.Problems(), "intact exceptions are reported as damaged")
 
 	r.repeatDecisions(report)
 	report, err = fsck.Fsck(t.Context(), r.registry.Storage(), fsck.Options{Images: r.imageOptions()})

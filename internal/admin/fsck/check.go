@@ -22,10 +22,13 @@ func (r *run) checkImages(ctx context.Context) error {
 	}
 	before, records := r.work.from, recordsCost(r.census)
 	listing := false
+	// The timers run "fsck --repair --rate", and nobody has reviewed the access before such a run.
+	mayBeUnattended := !r.opt.DryRun && r.opt.Rate > 0
 	return r.integrity.Run(ctx, integrity.Options{
 		Repair: !r.opt.DryRun, Grace: r.opt.Grace, Parallel: r.opt.Parallel, Throttle: r.throttle,
 		Backup: r.backupOf(r.registry), Suspected: r.reportedLists(ctx), KeepUnreadable: r.opt.keepsUnreadable,
-		Found: func(f check.Finding) { r.report(f) },
+		KeepSuspension: r.opt.keepsUnreadable || mayBeUnattended,
+		Found:          func(f check.Finding) { r.report(f) },
 		Each: func(ctx context.Context, f func(name string, rec *format.Record) error) error {
 			r.work.begin(before, records)
 			r.phase("images", "records", 0, int64(r.census.Records))

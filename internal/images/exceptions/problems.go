@@ -4,9 +4,9 @@ import "github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 
 var listDamaged = problem.Define("pull-exceptions-damaged", problem.Warning)
 
-// Problems reports a damaged list.
+// Problems reports a damaged list. A suspension has a problem of its own.
 func (s *Stored) Problems() []problem.Problem {
-	if !s.Damaged() {
+	if !s.approvals.Damaged() && !s.withdrawals.Damaged() {
 		return nil
 	}
 	return []problem.Problem{listDamaged.New("The approved exceptions of pull rules are damaged, so none of them applies.",

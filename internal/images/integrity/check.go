@@ -27,9 +27,10 @@ type Options struct {
 	Repair bool
 	// AcceptLoss permits the repairs that give up blocks or discard grants. The default is false.
 	AcceptLoss bool
-	// KeepUnreadable makes the salvage of any list wait for AcceptLoss, and reports a suspension
-	// instead of ending it. The default is false.
+	// KeepUnreadable makes the salvage of any list wait for AcceptLoss. The default is false.
 	KeepUnreadable bool
+	// KeepSuspension reports a suspension instead of ending it. The default is false.
+	KeepSuspension bool
 	// Backup, if not nil, supplies the entries that damaged lists have lost.
 	Backup Backup
 	// Suspected optionally names lists that may be damaged, even if no record leads to them.

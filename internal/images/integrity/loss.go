@@ -27,7 +27,7 @@ func (a *analysis) beginLossRepair(ctx context.Context) (err error) {
 func (a *analysis) followsLoss() bool { return !a.loss.IsZero() || !a.suspension.IsZero() }
 
 // reportSuspension ends a suspension (store.Records.Suspension) after a complete repair. With
-// KeepUnreadable, it only reports the suspension.
+// KeepSuspension, it only reports the suspension.
 func (a *analysis) reportSuspension(ctx context.Context) {
 	if a.suspension.IsZero() {
 		return
@@ -38,7 +38,7 @@ func (a *analysis) reportSuspension(ctx context.Context) {
 		Remedy:  "repeat the lost changes, and then run repair --accept-loss",
 	}
 	switch {
-	case a.KeepUnreadable:
+	case a.KeepSuspension:
 		a.report(f, nil)
 	case a.Repair && a.ResumeFrom == "" && len(a.unsafeGrants) == 0:
 		a.report(f, func() error { return a.endSuspension(ctx) })
