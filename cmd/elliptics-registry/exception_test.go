@@ -130,7 +130,7 @@ func TestExceptionCommands(t *testing.T) {
 	require.NoError(t, records.Append(t.Context(), db.WithdrawalsList, format.Add("another", records.Now())))
 	problemtest.Registry{URL: s.base, User: "root", Password: worldPassword}.Rehearse(t, "pull-exceptions-damaged", func(p problem.Problem) {
 		require.Equal(t, http.StatusForbidden, s.pull("node", "1"))
-		require.Contains(t, p.Remedy, "fsck --repair")
+		require.Contains(t, p.Remedy, "repair --accept-loss")
 		require.Contains(t, runIn(t, s.dir, "fsck", "--repair").out, "damaged list")
 	})
 	require.Equal(t, http.StatusOK, s.pull("node", "1"))

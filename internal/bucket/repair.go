@@ -133,7 +133,7 @@ func (b *Backup) RepairNotices(ctx context.Context) (list []problem.Problem, _ e
 	if b.opt.Now().Sub(r.Healed) < repairNoticePeriod {
 		list = append(list, storageHealed.New(
 			fmt.Sprintf("Damaged blobs were repaired from the bucket, most recently %s at %s.", r.HealedBlob, r.Healed.UTC().Format(time.RFC3339)),
-			`Check the disk, and run "scrub" to find any other damage. This notice ends after a week.`))
+			`Check the disk, and run "repair" to find any other damage. This notice ends after a week.`))
 	}
 	if b.opt.Now().Sub(r.Refilled) < repairNoticePeriod {
 		list = append(list, backupRefilled.New(

@@ -203,7 +203,7 @@ func TestDamagedListsAreProblems(t *testing.T) {
 	r := configFile{more: u.config("3d")}.start(t)
 	records := r.Storage().Store()
 	repair := func(p problem.Problem) {
-		require.Contains(t, p.Remedy, "fsck --repair")
+		require.Contains(t, p.Remedy, "repair --accept-loss")
 		for _, dryRun := range []bool{true, false} {
 			report, err := fsck.Fsck(t.Context(), r.Storage(), fsck.Options{DryRun: dryRun})
 			require.NoError(t, err)

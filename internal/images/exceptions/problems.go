@@ -10,5 +10,5 @@ func (s *Stored) Problems() []problem.Problem {
 		return nil
 	}
 	return []problem.Problem{listDamaged.New("The approved exceptions of pull rules are damaged, so none of them applies.",
-		`Run "scrub". If the problem remains, run "fsck --repair", which keeps only the readable entries, and check them with "exception list".`)}
+		`Run "repair". If the problem remains, run "repair --accept-loss", which keeps only the readable entries, and check them with "exception list".`)}
 }

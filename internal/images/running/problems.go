@@ -23,7 +23,7 @@ func (l *List) Problems() (list []problem.Problem) {
 	switch {
 	case l.Damaged():
 		return []problem.Problem{runningDamaged.New("The list of running images is damaged, so retention and the cache delete nothing.",
-			`Run "scrub". If the problem remains, report every environment again, and then run "fsck --repair", which keeps only the readable entries.`)}
+			`Run "repair". If the problem remains, report every environment again, and then run "repair --accept-loss", which keeps only the readable entries.`)}
 	case l.Empty():
 		return nil
 	}

@@ -72,7 +72,7 @@ func (r *Registries) StorageProblems(ctx context.Context) ([]problem.Problem, er
 		}
 		if damaged {
 			return []problem.Problem{delayDamaged.New("The list of delayed tags is damaged, so pulls of tags that are neither in that list nor cached fail.",
-				`Run "scrub". If the problem remains, run "fsck --repair", after which such tags count as new and are served without a delay. `+
+				`Run "repair". If the problem remains, run "repair --accept-loss", after which such tags count as new and are served without a delay. `+
 					`To allow only one tag, run "mirror release IMAGE".`)}, nil
 		}
 	}
