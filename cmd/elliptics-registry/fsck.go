@@ -25,6 +25,9 @@ Registries can keep running, because data younger than --grace is not touched. I
 group is unreachable, fsck checks the other groups, repairs nothing, and exits with
 status 3.
 
+After a loss of unknown records, --repair also ends the suspension of access. With
+--rate, which the timers use, it only reports the suspension.
+
 Blobs that are only in the bucket are compared with a listing, which finds missing and
 truncated objects. Only --download verifies their content.
 

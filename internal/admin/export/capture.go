@@ -111,7 +111,7 @@ func (ex *Exporter) captureOnce(ctx context.Context, dir string, earlier []strin
 		return nil, err
 	}
 	if damaged {
-		ex.problem(Problem{Reason: "the list of repositories is damaged, and some may be missing; fsck --repair restores it"})
+		ex.problem(Problem{Reason: "the list of repositories is damaged, and some may be missing; run repair"})
 	}
 	all, err := c.moment.Repositories(ctx)
 	if err != nil {
@@ -160,7 +160,7 @@ func (c *capture) repository(ctx context.Context, name string) error {
 	if damaged, err := r.at.Damaged(ctx); err != nil {
 		return err
 	} else if damaged {
-		c.problem(Problem{Repository: name, Reason: "its lists are damaged, and tags or manifests may be missing; fsck --repair restores them"})
+		c.problem(Problem{Repository: name, Reason: "its lists are damaged, and tags or manifests may be missing; run repair"})
 	}
 	type tag struct {
 		name string

@@ -51,14 +51,14 @@ func (s *repositoryScan) fillManifest(ctx context.Context, it *item, e *format.L
 }
 
 func damagedManifest(d digest.Digest) images.Problem {
-	return images.Problem{Digest: d, Reason: "the manifest is damaged; run fsck --repair, and then push the image again, or delete it"}
+	return images.Problem{Digest: d, Reason: "the manifest is damaged; run repair, and then push the image again, or delete it"}
 }
 
 // needBlobs passes a manifest's blobs to Options.Need.
 func (s *repositoryScan) needBlobs(ctx context.Context, it *item, blobs []digest.Digest, sizes []int64) error {
 	for i, blob := range blobs {
 		if err := s.opt.Need(ctx, blob, sizes[i]); errors.Is(err, ErrLost) {
-			remedy := "run fsck --digests --repair, and then push the image again, or delete it"
+			remedy := "run repair, and then push the image again, or delete it"
 			if errors.Is(err, ErrObjectLost) {
 				remedy = `copy the object back, and run "bucket sync"; if there is no copy, push the image again, or delete it`
 			}

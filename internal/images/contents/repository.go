@@ -235,7 +235,7 @@ func (s *repositoryScan) readUnlisted(ctx context.Context, name string) (*item, 
 		return s.fillManifest(ctx, it, nil, rec)
 	})
 	if it.isMissing() && !s.reported[damagedManifest(d)] {
-		s.report(images.Problem{Digest: d, Reason: "a tag or an index points to this missing manifest; run fsck --repair"})
+		s.report(images.Problem{Digest: d, Reason: "a tag or an index points to this missing manifest; run repair"})
 	}
 	return it, err
 }

@@ -102,7 +102,7 @@ func (s *repositoryScan) fillTag(ctx context.Context, it *item, e *format.ListEn
 		line.TagTimes = tag.times
 	}
 	if s.isDamaged(e, tag.Record) || tag.isPinDamaged {
-		s.report(images.Problem{Tag: e.Name, Reason: "the tag is damaged; run fsck, and push the tag again"})
+		s.report(images.Problem{Tag: e.Name, Reason: "the tag is damaged; run repair, and push the tag again if it stays lost"})
 		if err := s.keepTag(ctx, line, e, tag); err != nil {
 			return err
 		}

@@ -32,7 +32,7 @@ func (c *Collector) BudgetProblems(ctx context.Context) (list []problem.Problem,
 		case b.Incomplete != "":
 			list = append(list, budgetUnmeasured.New(
 				fmt.Sprintf("The retention rule %q keeps all of its images, because it cannot measure them: %s.", b.Rule, b.Incomplete),
-				"Run `elliptics-registry scrub`, and then `elliptics-registry fsck --repair --config FILE` with the registry's configuration file."))
+				`Run "repair". If the problem remains, run "repair --accept-loss".`))
 		case b.Protected > b.Limit:
 			list = append(list, budgetExceeded.New(
 				fmt.Sprintf("The retention rule %q has a budget of %s, but must keep %s of recently used, newest, immutable, or running images.",
