@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups/ioservtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
@@ -25,9 +26,14 @@ import (
 // flipLast changes a byte in the last copy of a text in a data file.
 func flipLast(t *testing.T, data, text string) {
 	t.Helper()
-	segment := firstSegment(t, data)
-	at := strings.LastIndex(filetest.Read(t, segment), text)
-	file, err := os.OpenFile(segment, os.O_WRONLY, 0)
+	flipLastInFile(t, firstSegment(t, data), text)
+}
+
+// flipLastInFile flips one bit in the first byte of the last copy of a text.
+func flipLastInFile(t *testing.T, path, text string) {
+	t.Helper()
+	at := strings.LastIndex(filetest.Read(t, path), text)
+	file, err := os.OpenFile(path, os.O_WRONLY, 0)
 	require.NoError(t, err)
 	defer file.Close()
 	_, err = file.WriteAt([]byte{text[0] ^ 1}, int64(at))
@@ -66,6 +72,40 @@ func TestRunbookImagesAreDamaged(t *testing.T) {
 			m.run(0, first.advised(t, "repair --accept-loss")...)
 			require.Contains(t, m.run(0, "repair").out, "nothing found")
 		})
+	}
+}
+
+// A real server has no checksum for a list that has been appended to, so the registry must notice
+// the damage itself. The repair rewrites the list with a checksum, which the second round breaks.
+func TestRepairCatalogOnServer(t *testing.T) {
+	t.Parallel()
+	c := ioservtest.Start(t, 1)
+	m := startMembers(t, "", "nodes: ["+c.Remote(0)+"], groups: [1]")[0]
+	repositories := []string{"one", "shop/app", "two"}
+	for _, name := range repositories {
+		m.api().Push(name, registrytest.Image(name), "1")
+	}
+	storage, closeStorage := servertest.OpenStorage(t, servertest.Load(t, m.config).Storage)
+	defer closeStorage()
+
+	for range 2 {
+		m.stop() // A running registry would answer from its cache.
+		log, err := storage.Store().Groups().ReadGroupLog(t.Context(), 1, db.CatalogList)
+		require.NoError(t, err)
+		flipLastInFile(t, c.DataFile(0), string(log))
+		m.start()
+		m.await("/readyz")
+		m.api().Expect(http.StatusServiceUnavailable, "GET", "/v2/_catalog", nil)
+		m.status().Await(t, "storage-damaged")
+
+		require.Contains(t, m.run(0, "repair").out, "damaged list "+db.CatalogList)
+		var catalog struct{ Repositories []string }
+		m.api().GetJSON("/v2/_catalog", &catalog)
+		require.Equal(t, repositories, catalog.Repositories)
+		m.status().AwaitHealthy(t)
+		require.Contains(t, m.run(0, "repair").out, "nothing found")
+		m.run(0, "export", filepath.Join(t.TempDir(), "export"))
+		m.api().Pull("shop/app", "1", registrytest.Image("shop/app"))
 	}
 }
 

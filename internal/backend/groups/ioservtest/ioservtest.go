@@ -98,6 +98,9 @@ func (c *Cluster) Remotes() []string {
 	return remotes
 }
 
+// DataFile returns the path of the first data file of server i, which holds its first 64 MiB.
+func (c *Cluster) DataFile(i int) string { return filepath.Join(c.servers[i].dir, "data-0.0") }
+
 // Stop stops server i with SIGTERM. It does nothing if the server is stopped.
 func (c *Cluster) Stop(i int) {
 	c.t.Helper()
