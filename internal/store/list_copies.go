@@ -11,8 +11,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
-// ListHead is the number of bytes to read from the start of a list's log in order to find the name
-// of the list.
+// ListHead is the number of bytes at the start of a list's log that usually contain the name of the
+// list.
 const ListHead = 4 << 10
 
 // listWindow is the size of the buffer through which EachEntry streams a list, in bytes.

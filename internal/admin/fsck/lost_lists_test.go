@@ -258,6 +258,29 @@ func TestFsckRepairsDamagedListOfUnusedLayer(t *testing.T) {
 	})
 }
 
+// A repair or a compaction keeps only the newest entry with the list's own name, which can be far
+// from the start of the list.
+func TestFsckFindsListWithLateName(t *testing.T) {
+	t.Parallel()
+	racetest.SkipSequential(t)
+	onDisk(t, t.TempDir(), func(s *served, groups *groups.KV) {
+		list, now := db.TagsList("app"), s.records.Now()
+		var log []byte
+		tags := 0
+		for ; len(log) < store.ListHead; tags++ {
+			entry := format.Add(fmt.Sprintf("%0100d", tags), now)
+			log = entry.Append(log)
+		}
+		w := kv.Write{Data: [][]byte{store.Joined(list, store.NewList, log)}, Timestamp: now, Flags: format.FlagsList}
+		require.NoError(t, groups.Write(t.Context(), 1, list, w))
+
+		r, err := s.fsck(t.Context(), Options{Offline: true})
+		require.NoError(t, err)
+		require.EqualValues(t, tags, r.Problems["name without tag"])
+		require.Zero(t, r.Left, lines(r))
+	})
+}
+
 // beforePhase returns options that call f once, when a phase begins.
 func beforePhase(phase string, opt Options, f func()) Options {
 	once := sync.OnceFunc(f)

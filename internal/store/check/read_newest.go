@@ -41,7 +41,7 @@ func (c *Checker) ReadNewest(ctx context.Context, s *Copies) (name string, rec *
 		if s.copies[i].Flags == 0 {
 			continue
 		}
-		err := store.ReadID(ctx, c.reader(s), c.groups.IDs[i], s.ID, size, func(b []byte) (err error) {
+		decode := func(b []byte) (err error) {
 			if kind == format.RecordList {
 				name = format.ListOwner(b)
 				return nil
@@ -50,7 +50,15 @@ func (c *Checker) ReadNewest(ctx context.Context, s *Copies) (name string, rec *
 				name = rec.Name
 			}
 			return err
-		})
+		}
+		err := store.ReadID(ctx, c.reader(s), c.groups.IDs[i], s.ID, size, decode)
+		if err == nil && kind == format.RecordList && name == "" {
+			// A repair or a compaction can leave the entry with the name anywhere in the list.
+			if err := c.Throttle(ctx, int(s.Size())); err != nil {
+				return "", nil, err
+			}
+			err = store.ReadID(ctx, c.reader(s), c.groups.IDs[i], s.ID, 0, decode)
+		}
 		switch {
 		case err == nil && name != "" && c.groups.Store.ID(keyOf(name, rec)) == s.ID:
 			c.noteEvicted(rec)
