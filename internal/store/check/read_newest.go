@@ -54,10 +54,10 @@ func (c *Checker) ReadNewest(ctx context.Context, s *Copies) (name string, rec *
 		err := store.ReadID(ctx, c.reader(s), c.groups.IDs[i], s.ID, size, decode)
 		if err == nil && kind == format.RecordList && name == "" {
 			// A repair or a compaction can leave the entry with the name anywhere in the list.
-			if err := c.Throttle(ctx, int(s.Size())); err != nil {
+			if err := c.Throttle(ctx, int(min(s.Size(), kv.MaxRecord))); err != nil {
 				return "", nil, err
 			}
-			err = store.ReadID(ctx, c.reader(s), c.groups.IDs[i], s.ID, 0, decode)
+			err = store.ReadID(ctx, c.reader(s), c.groups.IDs[i], s.ID, kv.MaxRecord, decode)
 		}
 		switch {
 		case err == nil && name != "" && c.groups.Store.ID(keyOf(name, rec)) == s.ID:
