@@ -181,7 +181,7 @@ func (u *Endpoint) openBlob(ctx context.Context, d digest.Digest, offset, length
 	// Limit the time until the blob starts to arrive. The transport's own timeouts do not cover
 	// reading the body of an error response or of a token server's response.
 	opening := time.AfterFunc(requestTimeout, func() { stop(context.DeadlineExceeded) })
-	resp, err := get(ctx, header)
+	resp, err := get(ctx, header) //nolint:bodyclose // body.Close closes it.
 	if inTime := opening.Stop(); err != nil {
 		if !inTime {
 			err = u.Failed(context.DeadlineExceeded)
