@@ -134,7 +134,7 @@ func (r *large) withRegistry(ctx context.Context, use func(*large, context.Conte
 	if err != nil {
 		return err
 	}
-	defer proxy.Close()
+	defer func() { _ = proxy.Close() }()
 	start := func() (*server, error) { return r.startRegistry(ctx, proxy.Addr) }
 	return session(start, func(s *server, c *load.Client) error {
 		c.LogIn()

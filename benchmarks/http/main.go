@@ -73,7 +73,8 @@ func (o *options) allFlags() *flag.FlagSet {
 	f.Var(&o.others, "url", "also measures the registry `NAME=URL`, which must accept pushes; can be repeated")
 	f.IntVar(&o.groups, "groups", 1, "measures this registry with this `number` of groups, each in a node process")
 	f.IntVar(&o.cluster, "cluster", 0, "measures this registry as a cluster of this `number` of members")
-	f.StringVar(&o.servers, "servers", "", "only registries whose name matches this `regexp`: elliptics, elliptics-N, leader, member (any other machine of a cluster), filesystem, memory, zot, or a name of -url")
+	f.StringVar(&o.servers, "servers", "", "only registries whose name matches this `regexp`: "+
+		"elliptics, elliptics-N, leader, member (any other machine of a cluster), filesystem, memory, zot, or a name of -url")
 	f.StringVar(&o.rows, "rows", "", "only rows whose key matches this `regexp`; see load/rows.go, or the command's source file")
 	f.IntVar(&o.rounds, "rounds", 3, "rounds of each measurement; the median counts")
 	f.DurationVar(&o.limit, "limit", 9*time.Minute, "`time` for all rounds")
