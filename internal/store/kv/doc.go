@@ -26,7 +26,8 @@
 //
 // Five options apply to a whole operation, and so travel in its context: its read time (AsOf), its
 // permission for stale reads (WithStaleReads), its Priority on a full disk, reads from all groups
-// at once (ReadEagerly), and deferred durability (WithDeferral).
+// at once (ReadEagerly), and deferred durability (WithDeferral). A sixth option, Salvaging, applies
+// only to Store.ReadID.
 //
 // An error for which IsDamage is true concerns one value in one group. It may still end without a
 // write, as when a bad sector becomes readable again.
