@@ -1,0 +1,157 @@
+package remotetest
+
+import (
+	"errors"
+	"io"
+	"net/http"
+	"net/http/httputil"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/linktest"
+)
+
+// Nginx imitates nginx with proxy_cache, in front of the registry behind a link. Each GET of an
+// uncached blob downloads the whole blob, even if the client asks for a range or disconnects.
+func Nginx(origin *linktest.Link) http.Handler {
+	p := newProxy(origin)
+	return p.handler(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodHead {
+			p.forward.ServeHTTP(w, r)
+			return
+		}
+		blob, _ := p.fetch(r, (*proxiedBlob).isComplete)
+		blob.ServeHTTP(w, r)
+	})
+}
+
+// DistributionProxy imitates Distribution in proxy mode, in front of the registry behind a link. It
+// streams an uncached blob to the first GET. Every other request, even a HEAD, waits until the
+// whole blob has arrived.
+func DistributionProxy(origin *linktest.Link) http.Handler {
+	p := newProxy(origin)
+	return p.handler(func(w http.ResponseWriter, r *http.Request) {
+		blob, isNew := p.fetch(r, func(b *proxiedBlob) bool { return !b.hasFailed() })
+		if isNew && r.Method == http.MethodGet {
+			r.Header.Del("Range")
+		} else {
+			<-blob.ended
+		}
+		blob.ServeHTTP(w, r)
+	})
+}
+
+type proxy struct {
+	client  *http.Client
+	forward *httputil.ReverseProxy
+
+	mu    sync.Mutex
+	blobs map[string][]*proxiedBlob // by path
+}
+
+func newProxy(origin *linktest.Link) *proxy {
+	client := origin.Client()
+	forward := &httputil.ReverseProxy{Transport: client.Transport, Rewrite: func(r *httputil.ProxyRequest) {
+		r.Out.URL.Scheme, r.Out.URL.Host = "http", r.In.Host
+	}}
+	return &proxy{client: client, forward: forward, blobs: make(map[string][]*proxiedBlob)}
+}
+
+func (p *proxy) handler(serveBlob http.HandlerFunc) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.Contains(r.URL.Path, "/blobs/") {
+			serveBlob(w, r)
+			return
+		}
+		p.forward.ServeHTTP(w, r)
+	})
+}
+
+// fetch returns an earlier download of the requested blob that isUsable accepts, or starts one.
+func (p *proxy) fetch(r *http.Request, isUsable func(*proxiedBlob) bool) (_ *proxiedBlob, isNew bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, b := range p.blobs[r.URL.Path] {
+		if isUsable(b) {
+			return b, false
+		}
+	}
+	b := &proxiedBlob{answered: make(chan struct{}), ended: make(chan struct{}), grown: sync.NewCond(new(sync.Mutex))}
+	p.blobs[r.URL.Path] = append(p.blobs[r.URL.Path], b)
+	go b.download(p.client, linktest.URL+r.URL.Path)
+	return b, true
+}
+
+// proxiedBlob is a download from the origin, which clients can read while it grows.
+type proxiedBlob struct {
+	answered, ended chan struct{}
+	status          int    // valid once answered is closed
+	content         []byte // allocated once answered is closed
+
+	grown  *sync.Cond // its lock guards the fields below
+	filled int
+	err    error // io.EOF once the blob is complete
+}
+
+func (b *proxiedBlob) download(client *http.Client, url string) {
+	defer close(b.ended)
+	b.status = http.StatusBadGateway
+	resp, err := client.Get(url)
+	if err == nil {
+		defer resp.Body.Close()
+		b.status = resp.StatusCode
+		b.content = make([]byte, max(resp.ContentLength, 0))
+	}
+	close(b.answered)
+	if b.status != http.StatusOK {
+		b.advance(0, errors.New("status "+strconv.Itoa(b.status)))
+		return
+	}
+	for err == nil {
+		var n int
+		n, err = resp.Body.Read(b.content[b.filled:])
+		b.advance(n, err)
+	}
+}
+
+func (b *proxiedBlob) advance(n int, err error) {
+	b.grown.L.Lock()
+	defer b.grown.L.Unlock()
+	b.filled += n
+	b.err = err
+	b.grown.Broadcast()
+}
+
+func (b *proxiedBlob) result() error {
+	b.grown.L.Lock()
+	defer b.grown.L.Unlock()
+	return b.err
+}
+
+func (b *proxiedBlob) isComplete() bool { return errors.Is(b.result(), io.EOF) }
+func (b *proxiedBlob) hasFailed() bool  { return b.result() != nil && !b.isComplete() }
+
+// ReadAt waits until the requested bytes have arrived.
+func (b *proxiedBlob) ReadAt(p []byte, offset int64) (int, error) {
+	b.grown.L.Lock()
+	defer b.grown.L.Unlock()
+	for b.filled < int(offset)+len(p) {
+		if b.err != nil {
+			return 0, b.err
+		}
+		b.grown.Wait()
+	}
+	return copy(p, b.content[offset:]), nil
+}
+
+func (b *proxiedBlob) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	<-b.answered
+	if b.status != http.StatusOK {
+		refuse(w, b.status, "BLOB_UNKNOWN")
+		return
+	}
+	w.Header().Set("Content-Type", "application/octet-stream")
+	http.ServeContent(w, r, "", time.Time{}, io.NewSectionReader(b, 0, int64(len(b.content))))
+}
