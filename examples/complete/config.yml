@@ -178,6 +178,7 @@ policy:
   groups: {}              # for access, for example {leads: [alice, bob]}
   #teams:                 # teams that manage their own members; requires access
   #  prefix: teams        # the team NAME owns teams/NAME
+  #  retention: true      # leads can add retention rules for their team; default: false
   #robots:                # who manages the tokens of certain robots; requires access
   #  - name: shop
   #    robots: ["shop-*"]

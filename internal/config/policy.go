@@ -44,6 +44,8 @@ func (d *decoder) rules(c *Config) *policy.Rules {
 	k := rulesChecker{decoder: d, config: c, names: make(map[string]bool), clients: newClients(c)}
 	rules := &policy.Rules{Access: k.access(c)}
 	rules.Pull = k.pullRules(c, rules.Access)
+	rules.TeamRetention = p.Teams != nil && p.Teams.Retention
+	d.noEffect(rules.TeamRetention && !c.Storage.Delete.Enabled, "without storage.delete.enabled", teamsKey+".", "retention")
 	for i, t := range p.Immutable {
 		k.rule("immutable", i, t.Name, t.Repositories)
 		k.needs("repositories", t.Repositories)

@@ -15,6 +15,8 @@ const (
 // Teams turns on teams, which are stored in the registry with their members.
 type Teams struct {
 	Prefix string // the team NAME owns PREFIX/NAME, and all repositories below it
+	// Retention lets each team store retention rules for its namespace.
+	Retention bool `json:",omitempty"`
 }
 
 // addTeams validates policy.teams against the access rules, and adds it to them.

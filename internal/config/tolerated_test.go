@@ -46,6 +46,7 @@ func TestTolerated(t *testing.T) {
 
 		pull("[bob]"): "bob cannot log in without auth.htpasswd",
 		issuers + "policy: {access: [{name: a, repositories: [b], delete: [users]}]}": "delete: no effect without storage.delete.enabled",
+		issuers + "policy: {access: [], teams: {prefix: t, retention: true}}":         "retention: no effect without storage.delete.enabled",
 	}
 	mistakes := map[string]string{
 		immutable("['release-.*']"):  "write release-* or, for a dot, release-[.]*",

@@ -15,6 +15,8 @@ type Rules struct {
 	Quotas    []Quota
 	Retention []Retention
 	Pull      []PullRule
+	// TeamRetention turns on the retention rules that teams store in the registry.
+	TeamRetention bool
 }
 
 // Immutable is a rule for tags that cannot change once they are set.
