@@ -100,6 +100,7 @@ func TestBucketOfEarlierVersion(t *testing.T) {
 		{"01183edb", ".", true}, {"01183edb-cluster", "reg1", false},
 		{"3e130906", ".", false}, {"3e130906-cluster", "reg1", true},
 		{"a5db688d", ".", true}, {"a5db688d-cluster", "reg1", false},
+		{"ea152088", ".", false}, {"ea152088-cluster", "reg1", true},
 	} {
 		t.Run(c.archive, func(t *testing.T) {
 			t.Parallel()
@@ -116,6 +117,7 @@ func TestBucketOfEarlierVersion(t *testing.T) {
 			requirePages(t, address, want.BackedUpPages)
 			requireTokens(t, address, want)
 			requireAccounts(t, dir, address, want)
+			requireTeams(t, dir, address, want)
 			if want.Decisions != nil {
 				want.Decisions.requireExceptions(t, dir, address)
 			}

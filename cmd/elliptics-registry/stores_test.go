@@ -61,6 +61,8 @@ type storeContents struct {
 	Untagged  map[digest.Digest]time.Time
 	Healed    digest.Digest
 	Accounts  *storeAccounts
+	Teams     *storeTeams
+	Damage    struct{ Record, List string }
 	Pulls     map[string]int
 	DownSince time.Time `json:"down_since"`
 	Archived  time.Time
@@ -101,7 +103,8 @@ func storeOf(t *testing.T, commit string) (dir string, contents storeContents) {
 		}
 		require.NoError(t, err)
 		name := filepath.Join(dir, filepath.FromSlash(h.Name))
-		if strings.HasPrefix(h.Name, "volume/") { // The import compares the times of these files.
+		// The import compares the times of a volume's files, and ea152088 dated a loss by its file.
+		if strings.HasPrefix(h.Name, "volume/") || filepath.Base(name) == "losses" {
 			times[name] = h.ModTime
 		}
 		if h.Typeflag == tar.TypeDir {
@@ -221,7 +224,7 @@ func requireUpload(t *testing.T, address string, want storeContents) {
 // testdata/stores/README.md lists.
 func TestStoreOfEarlierVersion(t *testing.T) {
 	t.Parallel()
-	commits := []string{"ee2d9e7", "d687163", "fa26b40", "b4c51f11", "d4bd9191", "eddac052", "4b952b8a", "01183edb", "3e130906", "a5db688d"}
+	commits := []string{"ee2d9e7", "d687163", "fa26b40", "b4c51f11", "d4bd9191", "eddac052", "4b952b8a", "01183edb", "3e130906", "a5db688d", "ea152088"}
 	for _, commit := range commits {
 		t.Run(commit, func(t *testing.T) {
 			if commit != commits[len(commits)-1] {
@@ -238,7 +241,7 @@ func TestStoreOfEarlierVersion(t *testing.T) {
 func TestVolumeOfEarlierVersion(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	for _, commit := range []string{"01183edb", "3e130906", "a5db688d"} {
+	for _, commit := range []string{"01183edb", "3e130906", "a5db688d", "ea152088"} {
 		t.Run(commit, func(t *testing.T) { testEarlierVolume(t, commit) })
 	}
 }
@@ -261,7 +264,7 @@ func testEarlierVolume(t *testing.T, commit string) {
 
 // forEachArchivedCluster runs a test on the unpacked directory of each archived cluster.
 func forEachArchivedCluster(t *testing.T, test func(t *testing.T, dir string, want storeContents)) {
-	for _, commit := range []string{"fa26b40", "b4c51f11", "d4bd9191", "eddac052", "4b952b8a", "01183edb", "3e130906", "a5db688d"} {
+	for _, commit := range []string{"fa26b40", "b4c51f11", "d4bd9191", "eddac052", "4b952b8a", "01183edb", "3e130906", "a5db688d", "ea152088"} {
 		t.Run(commit, func(t *testing.T) {
 			t.Parallel()
 			dir, want := storeOf(t, commit+"-cluster")
@@ -314,6 +317,7 @@ func testEarlierCluster(t *testing.T, dir string, want storeContents) {
 	requirePages(t, registries[2], slices.Concat(want.Pages, want.BackedUpPages))
 	requirePullCounts(t, filepath.Join(dir, "reg3"), want)
 	requireAccounts(t, filepath.Join(dir, "reg3"), registries[2], want)
+	requireTeams(t, filepath.Join(dir, "reg3"), registries[2], want)
 	for _, address := range registries {
 		requireAnswers(t, address, want.Answers)
 	}
@@ -350,6 +354,7 @@ func testEarlierStore(t *testing.T, dir, sourceDir string, want storeContents) {
 	}
 	requireTokens(t, address, want)
 	requireAccounts(t, dir, address, want)
+	requireTeams(t, dir, address, want)
 	if want.Decisions != nil {
 		want.Decisions.requireExceptions(t, dir, address)
 		want.Decisions.requireDismissal(t, dir)

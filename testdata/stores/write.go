@@ -56,6 +56,8 @@ type Contents struct {
 	// Healed is the digest of a blob that was repaired from the bucket.
 	Healed   string    `json:"healed,omitempty"`
 	Accounts *Accounts `json:"accounts,omitempty"`
+	Teams    *Teams    `json:"teams,omitempty"`
+	Damage   *Damage   `json:"damage,omitempty"`
 	// Pulls holds the pull counts of library/hello, by date.
 	Pulls map[string]int `json:"pulls,omitempty"`
 	// DownSince is the start of downtime that ended just before Archived.
@@ -107,7 +109,7 @@ policy:
     - {name: releases, repositories: ["team/**"], tags: ["v*"]}
   quotas:
     - {name: team, prefix: team, bytes: 1GiB}
-` + pullConfig + accessConfig + `mirror:
+` + pullConfig + teamsConfig + accessConfig + `mirror:
   registries:
     - {name: upstream.example.com, url: "` + nobody + `", username: ` + user + `, password: ` + password + `, private: ["**"], check: 1s, delay: 36500d}
 ` + followConfig + bucketConfig
@@ -120,8 +122,8 @@ func main() {
 	if len(os.Args) == 4 {
 		mode = os.Args[3]
 	}
-	if len(os.Args) != 3 && !slices.Contains([]string{"first", "cluster", "volume", "group", "aged", "resumed"}, mode) {
-		log.Fatal("usage: go run ./testdata/stores PROGRAM NAME [first|cluster|volume|group|aged|resumed]")
+	if len(os.Args) != 3 && !slices.Contains([]string{"first", "cluster", "volume", "group", "aged", "resumed", "damaged", "repaired"}, mode) {
+		log.Fatal("usage: go run ./testdata/stores PROGRAM NAME [first|cluster|volume|group|aged|resumed|damaged|repaired]")
 	}
 	program, err := filepath.Abs(os.Args[1])
 	check(err)
@@ -143,6 +145,10 @@ func main() {
 		contents = writeAged(program, dir)
 	case "resumed":
 		contents = writeResumed(program, dir)
+	case "damaged":
+		contents = writeDamaged(program, dir)
+	case "repaired":
+		contents = writeRepaired(program, dir)
 	default:
 		contents = writeStandalone(program, dir)
 	}
@@ -222,6 +228,7 @@ func (w *writer) fill(program, dir string, upstream *writer, s *source, b *bucke
 	w.recordRunning()
 	w.delayTag(upstream)
 	w.cleanUp()
+	w.manageTeams(program, dir)
 	w.push()
 	w.recordHistories(program, dir)
 	w.token(program, dir, "robot:ci", "team/**", "/v2/team/app/manifests/v1", "/v2/library/hello/manifests/1.0")
@@ -479,6 +486,15 @@ func (w *writer) takeAnswers(kept int) []Answer {
 
 // must sends a request, and exits if the response has a different status.
 func (w *writer) must(status int, method, target, contentType string, body []byte) ([]byte, http.Header) {
+	answer, content := w.send(method, target, contentType, body)
+	if answer.StatusCode != status {
+		log.Fatalf("%s %s: %s, expected %d: %s", method, target, answer.Status, status, content)
+	}
+	return content, answer.Header
+}
+
+// send returns the response to a request, and its body.
+func (w *writer) send(method, target, contentType string, body []byte) (*http.Response, []byte) {
 	if strings.HasPrefix(target, "/") {
 		target = w.base + target
 	}
@@ -496,10 +512,7 @@ func (w *writer) must(status int, method, target, contentType string, body []byt
 	defer answer.Body.Close()
 	content, err := io.ReadAll(answer.Body)
 	check(err)
-	if answer.StatusCode != status {
-		log.Fatalf("%s %s: %s, expected %d: %s", method, target, answer.Status, status, content)
-	}
-	return content, answer.Header
+	return answer, content
 }
 
 // pack writes the files of a directory to an archive, skipping sockets.

@@ -1,0 +1,64 @@
+package main
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+)
+
+// The findings, the pending loss, and the suspension of an earlier version still hold.
+func TestDamageOfEarlierVersion(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	dir, want := storeOf(t, "ea152088-damaged")
+	store, closeStore := openArchivedStore(t, dir)
+	findings, err := store.DB().Records().Findings(t.Context())
+	require.NoError(t, err)
+	var damaged []string
+	for _, finding := range findings {
+		damaged = append(damaged, finding.Name)
+	}
+	require.ElementsMatch(t, []string{want.Damage.Record, want.Damage.List}, damaged)
+	closeStore()
+
+	address, stop := serveStore(t, dir)
+	defer stop()
+	requireAnswers(t, address, want.Answers)
+	isPending, isSuspended := lossOf(t, dir)
+	require.True(t, isPending)
+	require.True(t, isSuspended)
+	status := runIn(t, dir, "status", "--json").out
+	for _, code := range []string{"storage-content-lost", "storage-damaged", "storage-records-lost", "storage-access-suspended"} {
+		require.Contains(t, status, code)
+	}
+}
+
+// A loss that an earlier version has repaired and accepted raises no alarm again.
+func TestRepairedLossOfEarlierVersion(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	dir, want := storeOf(t, "ea152088-repaired")
+	address, stop := serveStore(t, dir)
+	defer stop()
+	requireAnswers(t, address, want.Answers)
+	isPending, isSuspended := lossOf(t, dir)
+	require.False(t, isPending)
+	require.False(t, isSuspended)
+	status := runIn(t, dir, "status", "--json").out
+	require.Contains(t, status, `"problems"`)
+	require.NotContains(t, status, "storage-records-lost")
+}
+
+// lossOf reports whether the registry in dir has a pending loss, and whether access is suspended.
+func lossOf(t *testing.T, dir string) (isPending, isSuspended bool) {
+	t.Helper()
+	store, closeStore := openArchivedStore(t, dir)
+	defer closeStore()
+	loss, err := store.DB().Records().PendingLoss(t.Context())
+	require.NoError(t, err)
+	suspension, err := store.DB().Records().Suspension(t.Context())
+	require.NoError(t, err)
+	return !loss.IsZero(), !suspension.IsZero()
+}

@@ -1,0 +1,96 @@
+package main
+
+import (
+	"encoding/json"
+	"net/http"
+	"time"
+)
+
+// teamsConfig is part of the section "policy".
+const teamsConfig = "  teams: {prefix: teams}\n"
+
+// Teams describes what the teams in a store permit.
+type Teams struct {
+	Members []Permissions `json:"members"`
+	Robots  []RobotToken  `json:"robots"`
+}
+
+// Permissions says what an account may do in a repository.
+type Permissions struct {
+	Name       string `json:"name"`
+	Secret     string `json:"secret"`
+	Repository string `json:"repository"`
+	MayPull    bool   `json:"may_pull"`
+	MayPush    bool   `json:"may_push"`
+}
+
+// RobotToken is the token of a team's robot.
+type RobotToken struct {
+	Secret  string    `json:"secret"`
+	For     string    `json:"for"`
+	Expires time.Time `json:"expires"`
+	Valid   bool      `json:"valid"`
+}
+
+// manageTeams creates two teams. After they have reached the bucket, it removes one of them, and
+// demotes or removes members of the other.
+func (w *writer) manageTeams(program, dir string) {
+	const (
+		kept, removed   = "payments", "closed"
+		robot, replaced = "robot:ci@" + kept, "robot:replaced@" + kept
+	)
+	admin := &writer{base: w.base, name: administrator}
+	for _, team := range []string{kept, removed} {
+		admin.post(http.StatusOK, "/ui/teams/create", fields{"team": team, "lead": user})
+		w.image("teams/"+team+"/app", "1.0", "of the team "+team)
+	}
+	developer := admin.createAccount("developer")
+	reader := admin.createAccount("reader")
+	former := admin.createAccount("former")
+	w.setRole(removed, developer.name, "developer")
+	for _, member := range []string{developer.name, reader.name, former.name, robot, replaced} {
+		w.setRole(kept, member, "developer")
+	}
+	validToken := w.robotToken(robot)
+	validToken.Valid = true
+	endedToken := w.robotToken(replaced)
+	syncBucket(program, dir)
+
+	admin.post(http.StatusOK, "/ui/teams/remove", fields{"team": removed})
+	w.setRole(kept, reader.name, "reader")
+	for _, member := range []string{former.name, replaced} {
+		w.post(http.StatusOK, "/ui/teams/remove-member", fields{"team": kept, "member": member})
+	}
+	w.setRole(kept, replaced, "reader") // The new robot must not inherit the token.
+
+	w.found.Teams = &Teams{
+		Members: []Permissions{
+			developer.permissions("teams/" + kept + "/app"),
+			developer.permissions("teams/" + removed + "/app"),
+			reader.permissions("teams/" + kept + "/app"),
+			former.permissions("teams/" + kept + "/app"),
+		},
+		Robots: []RobotToken{validToken, endedToken},
+	}
+	client := &writer{base: w.base}
+	client.page("/ui/team/"+kept, "namespace", "members", "robots")
+	w.found.BackedUpPages = append(w.found.BackedUpPages, client.found.Pages...)
+}
+
+func (w *writer) setRole(team, member, role string) {
+	w.post(http.StatusOK, "/ui/teams/add", fields{"team": team, "member": member, "role": role})
+}
+
+func (w *writer) robotToken(robot string) (token RobotToken) {
+	check(json.Unmarshal(w.post(http.StatusCreated, "/ui/tokens/create", fields{"for": robot}), &token))
+	return token
+}
+
+func (w *writer) permissions(repository string) Permissions {
+	pull, _ := w.send(http.MethodGet, "/v2/"+repository+"/tags/list", "", nil)
+	push, _ := w.send(http.MethodPost, "/v2/"+repository+"/blobs/uploads/", "", nil)
+	return Permissions{
+		Name: w.name, Secret: w.secret, Repository: repository,
+		MayPull: pull.StatusCode == http.StatusOK, MayPush: push.StatusCode == http.StatusAccepted,
+	}
+}
