@@ -114,31 +114,13 @@ func userRmCommand() *cobra.Command {
 and a later user with the same name does not inherit them. The user's images stay, and so do
 the tokens that the user created for robots. The user's roles in teams end.
 
-With a URL, remove an account from any machine. The login must be an administrator's password.`,
+ISSUER:NAME removes a user of single sign-on. The issuer must refuse the user too, because the
+user's groups and the rules apply again at the next sign-in.
+
+With a URL, remove an account or a user of an issuer from any machine. The login must be an
+administrator's password.`,
 		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			name := args[0]
-			if err := users.find(); err != nil {
-				return err
-			}
-			before := users.with(readAccounts(cmd, users.settings))
-			if err := users.remove(cmd, name, before[name].Account != ""); err != nil {
-				return err
-			}
-			cmd.PrintErrf("removed the user %q\n", name)
-			warnOfEach(cmd, accounts.CaseWarnings(name, before))
-			if users.settings == nil {
-				return nil
-			}
-			warnOfEach(cmd, finishRemoval(cmd, users.settings, name))
-			if _, wasAdmin := users.settings.Policy.Access.Allows(before[name], "", policy.Admin); wasAdmin {
-				warnOfEach(cmd, readAccounts(cmd, users.settings).OpenInvitations())
-			}
-			if namesUser(users.settings.Policy.Access, name) {
-				cmd.PrintErrf("remove %q from the policy in %s too, or a later user with this name gets the same permissions\n", name, users.settings.File)
-			}
-			return nil
-		},
+		RunE: func(cmd *cobra.Command, args []string) error { return removeLocalUser(cmd, &users, args[0]) },
 	}
 	users.addFlags(cmd)
 	acceptURL(cmd, removeRemoteAccount)
@@ -149,37 +131,6 @@ With a URL, remove an account from any machine. The login must be an administrat
 func (f *userFile) with(current *accounts.Snapshot) map[string]policy.User {
 	inFile, _, _ := credentials.ReadPasswords(f.path) // The change reports an unreadable file.
 	return current.UsersWith(slices.Collect(maps.Keys(inFile)))
-}
-
-// remove removes a name from the file and from the accounts. A user of the file is removed even if
-// the storage fails.
-func (f *userFile) remove(cmd *cobra.Command, name string, isAccount bool) error {
-	removeAccount := func() error { return removeLocalAccount(cmd, f.settings, name) }
-	if isAccount {
-		return withAudit(f.settings, false, &access.Record{Action: access.ActionUserRemove, For: name}, removeAccount)
-	}
-	if err := f.change(cmd, access.ActionUserRemove, name, func() error { return htpasswd.Remove(cmd.Context(), f.path, name) }); err != nil {
-		return err
-	}
-	if err := removeAccount(); err != nil && !errors.Is(err, accounts.ErrUnknown) {
-		cmd.PrintErrln("warning: cannot check for an account with the same name:", err)
-	}
-	return nil
-}
-
-// namesUser reports whether a group or a rule lists a user by name.
-func namesUser(a *policy.Access, name string) bool {
-	if a == nil {
-		return false
-	}
-	entries := slices.Concat(slices.Collect(maps.Values(a.Groups))...)
-	for _, r := range a.Rules {
-		entries = append(entries, r.Clients()...)
-	}
-	for _, r := range a.Robots {
-		entries = append(entries, r.Managers...)
-	}
-	return slices.Contains(entries, name)
 }
 
 // userList is the JSON output of "user list".
@@ -263,7 +214,15 @@ func (f *userFile) addFlags(cmd *cobra.Command) {
 
 // find determines the htpasswd file from --file or from the configuration, and stores its path in
 // f.path. If it loads a configuration, it also sets f.settings.
-func (f *userFile) find() (err error) {
+func (f *userFile) find() error {
+	if err := f.load(); err != nil || f.path != "" {
+		return err
+	}
+	return cli.Usagef(`%s has no auth.htpasswd; add that section, or write a new configuration with "init"`, f.config)
+}
+
+// load is like find, but leaves f.path empty if the configuration has no htpasswd file.
+func (f *userFile) load() (err error) {
 	switch {
 	case f.config != "" && f.path != "":
 		return cli.Usagef("--config and --file cannot be combined: the file is auth.htpasswd.path in the configuration")
@@ -278,11 +237,9 @@ func (f *userFile) find() (err error) {
 	if f.settings, err = loadConfig(f.config); err != nil {
 		return cli.UsageError{Err: explainPermission(err)}
 	}
-	passwords := f.settings.Config.Auth.HTPasswd
-	if passwords == nil {
-		return cli.Usagef(`%s has no auth.htpasswd; add that section, or write a new configuration with "init"`, f.config)
+	if passwords := f.settings.Config.Auth.HTPasswd; passwords != nil {
+		f.path = passwords.Path
 	}
-	f.path = passwords.Path
 	return nil
 }
 
@@ -306,7 +263,7 @@ func (f *userFile) change(cmd *cobra.Command, action, name string, edit func() e
 	case errors.Is(err, htpasswd.ErrNotFound) && action == access.ActionUserPasswd && mayHaveAccounts(f.settings):
 		return fmt.Errorf("there is no user %q in %s; %s", name, f.path, accountPasswordHint)
 	case errors.Is(err, htpasswd.ErrNotFound):
-		return fmt.Errorf(`there is no user %q in %s; see "user list"`, name, f.path)
+		return f.noUser(name)
 	case errors.Is(err, syscall.EROFS), errors.Is(err, syscall.EBUSY):
 		return fmt.Errorf("%w; the file is mounted or read-only, so change its original with --file, or mount its directory", err)
 	case errors.Is(err, fs.ErrPermission):
@@ -315,6 +272,10 @@ func (f *userFile) change(cmd *cobra.Command, action, name string, edit func() e
 		cmd.PrintErrf("copy %s to the other machines of the cluster\n", f.path)
 	}
 	return err
+}
+
+func (f *userFile) noUser(name string) error {
+	return fmt.Errorf(`there is no user %q in %s; see "user list"`, name, f.path)
 }
 
 // setPassword gets a password, stores it with write, and shows it if it was generated.

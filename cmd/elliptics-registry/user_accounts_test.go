@@ -21,9 +21,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
@@ -261,4 +263,31 @@ func TestBackupsTreatAccountsAsTokens(t *testing.T) {
 	recovered := newTeamSite(t, fake)
 	recovered.configure("bucket: {", "bucket: {restore: true, ")
 	requireNothingRevived(recovered)
+}
+
+func TestLocalRemovalOfAnAccountInADamagedList(t *testing.T) {
+	t.Parallel()
+	s := newTeamSite(t, s3test.NewServer(t))
+	require.NoError(t, s.start())
+	s.accept(http.StatusOK, s.invite("bob"))
+	records := s.storage.Store()
+	servertest.DamageList(t, records, db.RevocationsList)
+	require.NoError(t, records.Append(t.Context(), db.RevocationsList, format.Add("another", records.Now())))
+
+	require.Contains(t, s.run(0, "user rm bob"), `removed the user "bob"`)
+	require.Contains(t, s.run(cli.StatusProblems, "user rm bob"), `there is no user "bob"`)
+}
+
+func TestLocalRemovalOfAUserOfAnIssuer(t *testing.T) {
+	t.Parallel()
+	s := newAuditedSite(t, s3test.NewServer(t), nil, `auth: {oidc: [{name: company, issuer: "https://127.0.0.1:1", audience: registry, claims: {org: shop}}]}
+policy: {access: [{name: all, repositories: ["**"], pull: ["company:*"]}]}
+`)
+	require.NoError(t, s.start())
+	_, _, err := tokens.New(s.storage.Store(), tokens.Options{}).Create(t.Context(), tokens.Token{For: policy.User{Name: "company:sam"}})
+	require.NoError(t, err)
+
+	require.Contains(t, s.run(cli.StatusProblems, "user rm robot:ci"), "token revoke")
+	require.Contains(t, s.run(0, "user rm company:sam"), "the issuer must refuse the user too")
+	require.NotContains(t, s.run(0, "token list"), "company:sam")
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -95,7 +96,11 @@ func acceptURL(cmd *cobra.Command, remote func(cmd *cobra.Command, c *connection
 func removeRemoteAccount(cmd *cobra.Command, c *connection, args []string) error {
 	warnings, err := c.Commands().RemoveAccount(cmd.Context(), args[0])
 	if err == nil {
-		cmd.PrintErrf("removed the account %q\n", args[0])
+		kind := "account"
+		if strings.Contains(args[0], ":") {
+			kind = "user"
+		}
+		cmd.PrintErrf("removed the %s %q\n", kind, args[0])
 		warnOfEach(cmd, warnings)
 	}
 	return err

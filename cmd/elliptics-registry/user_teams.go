@@ -9,7 +9,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 )
 
 // mayHaveTeams is like mayHaveAccounts, for teams.
@@ -41,31 +40,6 @@ func leftoverMemberships(current *teams.Snapshot, name string) (warnings []strin
 			const text = `%q inherits the role %s in the team %q from an earlier user with this name; "team rm-member" ends that`
 			warnings = append(warnings, fmt.Sprintf(text, name, role, t.Name))
 		}
-	}
-	return warnings
-}
-
-// finishRemoval ends the memberships of a removed user, and describes the tokens of robots that the
-// user has created. A failing storage is only a warning, because the user can no longer log in.
-func finishRemoval(cmd *cobra.Command, settings *config.Settings, name string) (warnings []string) {
-	if settings == nil || settings.Policy.Access == nil || !hasStorage(settings) {
-		return nil
-	}
-	err := withStorage(cmd, settings, func(s *backend.Storage) error {
-		store := localTokens(settings, s)
-		if err := store.Teams().RemoveUser(cmd.Context(), name); err != nil {
-			return err
-		}
-		list, err := store.ListOf(cmd.Context(), tokens.IsAnyRobot)
-		for _, t := range list {
-			if t.By == name && !t.Ended {
-				warnings = append(warnings, tokens.LeftBehind(t.ID, t.For.Name, name))
-			}
-		}
-		return err
-	})
-	if err != nil {
-		warnings = append(warnings, "the user may still be in teams, or have created tokens of robots: "+err.Error())
 	}
 	return warnings
 }

@@ -47,15 +47,17 @@ func (c AccountChange) describe(subject string) string {
 // command returns the command that repeats the change in another copy of the registry.
 func (c AccountChange) command(subject string) string {
 	team, member, _ := strings.Cut(subject, " ")
-	quoted := "'" + strings.ReplaceAll(member, "'", `'\''`) + "'" // Names at an issuer can have any character.
 	switch c {
 	case TeamRemoved:
 		return "team rm URL " + team
 	case MemberRemoved:
-		return "team rm-member URL " + team + " " + quoted
+		return "team rm-member URL " + team + " " + quoted(member)
 	case MemberDemoted:
-		return "team add URL " + team + " " + quoted + " --role ROLE"
+		return "team add URL " + team + " " + quoted(member) + " --role ROLE"
 	case AccountRemoved:
+		if strings.Contains(subject, ":") {
+			subject = quoted(subject)
+		}
 		return "user rm URL " + subject
 	case GroupRemoved:
 		return "user set-groups URL " + subject + " GROUP..."
@@ -63,3 +65,6 @@ func (c AccountChange) command(subject string) string {
 		return "user invite URL " + subject + " --reset"
 	}
 }
+
+// quoted quotes a name for a shell, because names at an issuer can have any character.
+func quoted(name string) string { return "'" + strings.ReplaceAll(name, "'", `'\''`) + "'" }

@@ -15,6 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/people"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/login"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
@@ -59,13 +60,12 @@ func New(h *registry.Registry, state *ready.Readiness, m *status.Monitor, log *s
 	if h.Authorizer != nil {
 		opt.Tokens = &tokenPage{store: h.Tokens, audit: h.Audit, rules: h.Images.Rules}
 	}
+	opt.TokenStore = h.Tokens
 	opt.Teams = h.Tokens.Teams()
-	for _, issuer := range h.Settings.Config.Auth.OIDC {
-		opt.Issuers = append(opt.Issuers, issuer.Name)
-	}
+	opt.Issuers = people.IssuersOf(h.Settings.Config)
 	if users := h.Logins.Users; users != nil {
 		opt.Users = users.File.Names
-		opt.Accounts = web.AccountOptions{Store: users.Accounts, Logins: h.Authorizer, Removed: h.Tokens.RevokeOfAccount}
+		opt.Accounts = web.AccountOptions{Store: users.Accounts, Logins: h.Authorizer}
 	}
 	if h.PublicURL != nil {
 		opt.Host = h.PublicURL.Host

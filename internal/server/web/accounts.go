@@ -2,7 +2,6 @@ package web
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -17,7 +16,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
@@ -26,8 +24,6 @@ import (
 type AccountOptions struct {
 	Store  *accounts.Store
 	Logins AccountLogins
-	// Removed is called after the removal of an account.
-	Removed func(ctx context.Context, name string)
 }
 
 // AccountLogins is the part of access.Authorizer that the pages for accounts use.
@@ -72,7 +68,7 @@ func (h *Handler) addAccountRoutes() {
 		"name": name, "groups": route.ListField, "reset": route.BoolField, "team": route.TextField.OrBlank(), "role": route.TextField,
 	}, h.invite)
 	h.router.Action("/ui/accounts/groups", route.Parameters{"name": name, "groups": route.ListField}, h.setGroups)
-	h.router.Action("/ui/accounts/remove", route.Parameters{"name": name}, h.removeAccount)
+	h.router.Action("/ui/accounts/remove", route.Parameters{"name": name}, h.removeUser)
 
 	secret := route.TextField.OrBlank().Required()
 	repeated := route.FieldType{BlankInForm: true, FormOnly: true}
@@ -115,17 +111,14 @@ var errAccountsOff = route.NewProblem(http.StatusConflict, "Accounts are off. To
 func (h *Handler) checkAccountChange(r *route.Request, action string) (access.Record, error) {
 	record := access.Record{Action: action}
 	rules := h.accessRules()
-	// A registry that is read-only because of its backup still lets administrators lock people out.
-	isUrgent := action == access.ActionUserRemove && !r.Viewer.ReadOnly
 	switch {
 	case r.Viewer.IsVisitor():
 		return record, route.ErrNoLogin
 	case !rules.HasAccounts():
 		return record, errAccountsOff
-	case !r.Viewer.MayManageAccounts():
-		return record, r.Deny(record, "Managing accounts requires the admin permission, and a password or a sign-in instead of a token.")
-	case r.Viewer.WhyNoRelease != "" && !isUrgent:
-		return record, r.Deny(record, r.Viewer.WhyNoRelease)
+	}
+	if err := requireAccountManager(r, action); err != nil {
+		return record, err
 	}
 	record.For = strings.TrimSpace(r.PostForm.Get("name"))
 	if err := htpasswd.CheckName(record.For); err != nil {
@@ -138,6 +131,20 @@ func (h *Handler) checkAccountChange(r *route.Request, action string) (access.Re
 		}
 	}
 	return record, nil
+}
+
+// requireAccountManager denies an action on a user unless an administrator requests it in person.
+func requireAccountManager(r *route.Request, action string) error {
+	record := access.Record{Action: action}
+	// A registry that is read-only because of its backup still lets administrators lock people out.
+	isUrgent := action == access.ActionUserRemove && !r.Viewer.ReadOnly
+	switch {
+	case !r.Viewer.MayManageAccounts():
+		return r.Deny(record, "Managing accounts requires the admin permission, and a password or a sign-in instead of a token.")
+	case r.Viewer.WhyNoRelease != "" && !isUrgent:
+		return r.Deny(record, r.Viewer.WhyNoRelease)
+	}
+	return nil
 }
 
 // explainAccountError converts the client's mistakes to a route.Problem.
@@ -174,7 +181,7 @@ func (h *Handler) invite(r *route.Request) (*route.Page, error) {
 	if slices.Contains(inFile, record.For) {
 		return nil, route.NewProblem(http.StatusConflict, `The password file has a user with this name. Choose another name, or run "user passwd" on the server to reset that password.`)
 	}
-	warnings, err := h.inheritance(r.Context(), record.For)
+	warnings, err := h.inheritance(r, record.For)
 	if err != nil {
 		return nil, err
 	}
@@ -224,8 +231,8 @@ func (h *Handler) invitedTo(r *route.Request, name string) (*teams.Team, policy.
 
 // inheritance describes the rules and the home that belong to any user with a name, and the users
 // with whom that name can be confused.
-func (h *Handler) inheritance(ctx context.Context, name string) (warnings []string, err error) {
-	local, _ := h.localUsers(ctx) // The change itself reports unreadable users.
+func (h *Handler) inheritance(r *route.Request, name string) (warnings []string, err error) {
+	local, _ := h.localUsers(r.Context()) // The change itself reports unreadable users.
 	warnings = accounts.CaseWarnings(name, local)
 	rules := h.opt.Running.Store.Rules()
 	if naming := rules.Naming(name); len(naming) > 0 {
@@ -235,7 +242,7 @@ func (h *Handler) inheritance(ctx context.Context, name string) (warnings []stri
 	if len(home) == 0 {
 		return warnings, nil
 	}
-	repositories, _, err := h.opt.Running.Store.Repositories(ctx, "", math.MaxInt)
+	repositories, _, err := h.opt.Running.Store.Repositories(r.Context(), "", math.MaxInt)
 	if slices.ContainsFunc(repositories, home.Match) {
 		warnings = append(warnings, fmt.Sprintf("the home %s has repositories, which belong to any user with this name", strings.Join(home, ", ")))
 	}
@@ -255,29 +262,38 @@ func (h *Handler) setGroups(r *route.Request) (*route.Page, error) {
 	return h.confirmed(r, "people", "Saved the groups of "+record.For+".", &ChangedAccount{Name: record.For}), nil
 }
 
-func (h *Handler) removeAccount(r *route.Request) (*route.Page, error) {
-	record, err := h.checkAccountChange(r, access.ActionUserRemove)
-	if err != nil {
+func (h *Handler) removeUser(r *route.Request) (*route.Page, error) {
+	name := strings.TrimSpace(r.PostForm.Get("name"))
+	if err := h.checkRemoval(r, name); err != nil {
 		return nil, err
 	}
-	name := record.For
-	before, _ := h.localUsers(r.Context()) // A removal also works while the accounts are damaged.
-	err = h.opt.Accounts.Store.Remove(r.Context(), name)
-	r.Audit(record.WithOutcome(err))
+	warnings, err := h.peopleOperator(r).RemoveUser(r.Context(), name)
 	if err != nil {
 		return nil, explainAccountError(err)
 	}
-	h.opt.Accounts.Removed(r.Context(), name)
-	warnings, _ := h.inheritance(r.Context(), name) // The removal has succeeded anyway.
-	if inFile, _ := h.opt.Users(); slices.Contains(inFile, name) {
-		warnings = append(warnings, `the password file also has a user with this name, whom "user rm" removes on the server`)
-	} else if err := h.opt.Teams.RemoveUser(r.Context(), name); err != nil {
-		h.opt.Logger.Warn("cannot end the memberships of a removed account", "user", name, "error", err)
-		warnings = append(warnings, "its teams may still list it, although that grants nothing")
+	message := "Removed " + name
+	if !h.opt.Issuers.HasUser(name) {
+		inherited, _ := h.inheritance(r, name) // The removal has succeeded anyway.
+		warnings = append(inherited, warnings...)
+		message = "Removed the account " + name
 	}
-	warnings = append(warnings, h.leftTokens(r.Context(), func(creator string) bool { return creator == name }, tokens.IsAnyRobot)...)
-	if _, wasAdmin := h.accessRules().Allows(before[name], "", policy.Admin); wasAdmin {
-		warnings = append(warnings, h.opt.Accounts.Store.Last().OpenInvitations()...)
+	return h.confirmed(r, "people", withWarnings(message, warnings), &ChangedAccount{Name: name, Warnings: warnings}), nil
+}
+
+// checkRemoval is checkAccountChange for a removal, which can also name a user of an issuer.
+func (h *Handler) checkRemoval(r *route.Request, name string) error {
+	if len(h.opt.Issuers) == 0 || !strings.Contains(name, ":") {
+		_, err := h.checkAccountChange(r, access.ActionUserRemove)
+		return err
 	}
-	return h.confirmed(r, "people", withWarnings("Removed the account "+name, warnings), &ChangedAccount{Name: name, Warnings: warnings}), nil
+	if r.Viewer.IsVisitor() {
+		return route.ErrNoLogin
+	}
+	if err := requireAccountManager(r, access.ActionUserRemove); err != nil {
+		return err
+	}
+	if err := h.opt.Issuers.CheckUser(name); err != nil {
+		return route.BadRequest("This name cannot be used: %s.", err)
+	}
+	return nil
 }

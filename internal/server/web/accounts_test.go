@@ -1,7 +1,6 @@
 package web
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -13,7 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 )
 
 // anyPassword is a fake AccountLogins that accepts every password.
@@ -32,7 +31,7 @@ func (anyPassword) PublicURL(*http.Request) *url.URL {
 // returns the code that invites carol.
 func (s *site) withAccounts() (code string) {
 	store := accounts.New(s.images.DB().Records())
-	s.handler.opt.Accounts = AccountOptions{Store: store, Logins: anyPassword{store}, Removed: func(context.Context, string) {}}
+	s.handler.opt.Accounts = AccountOptions{Store: store, Logins: anyPassword{store}}
 	s.images.SetRules(&policy.Rules{Access: &policy.Access{TeamPrefix: "teams", Accounts: &policy.Accounts{Groups: []string{"developers"}}}})
 	_, code, err := store.Invite(s.t.Context(), "bob", nil, false)
 	require.NoError(s.t, err)
@@ -40,7 +39,8 @@ func (s *site) withAccounts() (code string) {
 	require.NoError(s.t, err)
 	_, code, err = store.Invite(s.t.Context(), "carol", nil, false)
 	require.NoError(s.t, err)
-	s.handler.opt.Teams = teams.New(s.images.DB().Records())
+	s.handler.opt.TokenStore = tokens.New(s.images.DB().Records(), tokens.Options{})
+	s.handler.opt.Teams = s.handler.opt.TokenStore.Teams()
 	s.handler.opt.Issuers = []string{"company"}
 	shop, err := s.handler.opt.Teams.Create(s.t.Context(), "teams/shop")
 	require.NoError(s.t, err)

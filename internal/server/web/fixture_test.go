@@ -38,7 +38,7 @@ type site struct {
 	storage countingStore
 	images  *images.Store
 	handler *Handler
-	people  *people
+	people  *fakeSessions
 	log     *bytes.Buffer
 	ago     atomic.Int64 // how far the store's clock is behind, in nanoseconds
 	// signer makes fill sign most images. Without it, their signatures are invalid.
@@ -47,21 +47,21 @@ type site struct {
 	describe func(repository string) string
 }
 
-// people is a fake session store that returns the viewer chosen by the test.
-type people struct{ viewer access.Viewer }
+// fakeSessions is a session store that returns the viewer chosen by the test.
+type fakeSessions struct{ viewer access.Viewer }
 
-func (p *people) Viewer(*http.Request) *access.Viewer { v := p.viewer; return &v }
+func (p *fakeSessions) Viewer(*http.Request) *access.Viewer { v := p.viewer; return &v }
 
-func (p *people) Providers(*http.Request) []access.Provider {
+func (p *fakeSessions) Providers(*http.Request) []access.Provider {
 	return []access.Provider{{Name: "Example", URL: "login/example"}}
 }
 
-func (p *people) Logout(http.ResponseWriter, *http.Request) error {
+func (p *fakeSessions) Logout(http.ResponseWriter, *http.Request) error {
 	p.viewer = access.Viewer{May: func(string, string) bool { return false }}
 	return nil
 }
 
-func (p *people) Login(_ http.ResponseWriter, _ *http.Request, name, password string) error {
+func (p *fakeSessions) Login(_ http.ResponseWriter, _ *http.Request, name, password string) error {
 	if name != "alice" || password != "secret" {
 		return fmt.Errorf("the name or the password is wrong")
 	}
@@ -83,7 +83,7 @@ func newOldSite(t testing.TB, change ...func(*Options)) *site {
 }
 
 func newSiteOfAge(t testing.TB, age time.Duration, change ...func(*Options)) *site {
-	s := &site{t: t, people: &people{everything("alice")}, log: new(bytes.Buffer)}
+	s := &site{t: t, people: &fakeSessions{everything("alice")}, log: new(bytes.Buffer)}
 	s.storage.Mem = kvtest.NewMem(1)
 	now := func() time.Time { return time.Now().Add(-time.Duration(s.ago.Load())) }
 	records, err := store.New(&s.storage, store.Options{ChunkSize: 4 << 20, Now: now})

@@ -791,8 +791,9 @@ paths:
   /ui/accounts/remove:
     post:
       operationId: removeAccount
-      summary: Remove an account
+      summary: Remove an account, or a user of an issuer
       description: >-
+        The user's sessions, tokens, and direct memberships end.
         It requires the admin permission, and a password or a sign-in instead of a token.
       requestBody:
         required: true
@@ -1169,7 +1170,7 @@ components:
       additionalProperties: false
       required: [name]
       properties:
-        name: {type: string, minLength: 1, description: The name of the account.}
+        name: {type: string, minLength: 1, description: "The name of an account, or ISSUER:NAME."}
     ChangePasswordRequest:
       type: object
       additionalProperties: false
@@ -2810,6 +2811,7 @@ components:
       required: [users]
       properties:
         users: {type: array, items: {$ref: "#/components/schemas/Profile"}}
+        issuer_users: {type: array, items: {$ref: "#/components/schemas/Profile"}, description: "The users of issuers who have a token, or who are direct members of a team."}
         filter: {type: string}
         notices: {type: array, items: {type: string}}
     Profile:

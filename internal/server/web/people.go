@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -9,20 +10,24 @@ import (
 	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/people"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
-// People is the administrators' page with the users of the password file and the accounts.
+// People is the administrators' page with the users.
 type People struct {
-	Users   []policy.Profile `json:"users"`
-	Filter  string           `json:"filter,omitempty"`
-	Notices display.Notices  `json:"notices,omitempty"`
+	Users []policy.Profile `json:"users"`
+	// IssuerUsers are the users of issuers who have a token, or who are direct members of a team.
+	// Their profiles omit what their groups at the issuer give them.
+	IssuerUsers []policy.Profile `json:"issuer_users,omitempty"`
+	Filter      string           `json:"filter,omitempty"`
+	Notices     display.Notices  `json:"notices,omitempty"`
 
 	Directory *Directory `json:"-"`
 	Teams     []string   `json:"-"` // the teams that an invitation can name
+	Issuers   []string   `json:"-"`
 }
 
 // Profile returns the profile of a listed user.
@@ -42,7 +47,7 @@ func (h *Handler) people(r *route.Request) (*route.Page, error) {
 	if err != nil {
 		return nil, err
 	}
-	v := &People{Users: []policy.Profile{}, Filter: r.Query("filter")}
+	v := &People{Users: []policy.Profile{}, Filter: r.Query("filter"), Issuers: h.opt.Issuers}
 	current, err := h.readTeams(r.Context())
 	if err != nil && r.WantsJSON() {
 		return nil, err
@@ -52,12 +57,19 @@ func (h *Handler) people(r *route.Request) (*route.Page, error) {
 		current = new(teams.Snapshot)
 	}
 	v.Teams = slices.Sorted(maps.Keys(current.Teams()))
-	for _, name := range slices.Sorted(maps.Keys(local)) {
-		user := local[name]
+	list := func(profiles *[]policy.Profile, user policy.User) {
 		user.TeamSource = current
-		if p := h.accessRules().ProfileOf(user); matchesFilter(v.Filter, name, fmt.Sprint(p.Groups, p.Teams)) {
-			v.Users = append(v.Users, p)
+		if p := h.accessRules().ProfileOf(user); matchesFilter(v.Filter, user.Name, fmt.Sprint(p.Groups, p.Teams)) {
+			*profiles = append(*profiles, p)
 		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(local)) {
+		list(&v.Users, local[name])
+	}
+	ofIssuers, err := h.peopleReader().IssuerUsers(r.Context(), current)
+	h.noteUnread(&v.Notices, "The owners of tokens", err)
+	for _, name := range ofIssuers {
+		list(&v.IssuerUsers, policy.User{Name: name})
 	}
 	d := h.readDirectory(&v.Notices)
 	h.addAccounts(r, d, &v.Notices)
@@ -88,13 +100,20 @@ func (h *Handler) noteUnread(notices *display.Notices, what string, err error) {
 
 // localUsers returns the users of the password file and the accounts, by name.
 func (h *Handler) localUsers(ctx context.Context) (map[string]policy.User, error) {
-	inFile, err := h.opt.Users()
-	current := new(accounts.Snapshot)
-	if err == nil && h.accessRules().HasAccounts() {
-		current, err = h.opt.Accounts.Store.Read(ctx)
+	return h.peopleReader().LocalUsers(ctx)
+}
+
+// peopleReader returns an operator that cannot make changes, because it has no audit log.
+func (h *Handler) peopleReader() people.Operator {
+	return people.Operator{
+		Tokens: h.opt.TokenStore, Accounts: h.opt.Accounts.Store, FileUsers: h.opt.Users, Issuers: h.opt.Issuers,
+		Rules: cmp.Or(h.opt.Running.Store.Rules(), new(policy.Rules)), Logger: h.opt.Logger,
 	}
-	if err != nil {
-		return nil, err
-	}
-	return current.UsersWith(inFile), nil
+}
+
+// peopleOperator returns the operator for a request's changes of users and tokens.
+func (h *Handler) peopleOperator(r *route.Request) people.Operator {
+	operator := h.peopleReader()
+	operator.Audit = r.Audit
+	return operator
 }

@@ -162,12 +162,11 @@ func (h *Handler) findMember(ctx context.Context, team, name string, role policy
 	if err := teams.CheckMember(team, name, role); err != nil {
 		return user, explainTeamError(err)
 	}
-	issuer, rest, hasIssuer := strings.Cut(strings.TrimPrefix(name, "group:"), ":")
-	isOfIssuer := rest != "" && slices.Contains(h.opt.Issuers, issuer)
+	isOfIssuer := h.opt.Issuers.HasUser(strings.TrimPrefix(name, "group:"))
 	switch {
 	case name == policy.EveryLogin, tokens.IsAnyRobot(name), isOfIssuer:
 		return user, nil
-	case hasIssuer:
+	case strings.Contains(name, ":"):
 		return user, route.BadRequest("Write a robot as robot:NAME, and others as ISSUER:NAME or group:ISSUER:NAME. The issuers are %q.", h.opt.Issuers)
 	}
 	local, err := h.localUsers(ctx)

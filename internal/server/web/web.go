@@ -34,7 +34,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirrorcache"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/people"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/plan"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/adminapi"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
@@ -116,6 +118,8 @@ type Options struct {
 	// Tokens provides the tokens and the audit log for the page that manages tokens. It is nil if
 	// the registry has no authentication.
 	Tokens Tokens
+	// TokenStore is required with Tokens.
+	TokenStore *tokens.Store
 	// Users returns the names of the local users. By default, there are none.
 	Users func() ([]string, error)
 	// Accounts is required if the rules can turn accounts on.
@@ -123,7 +127,7 @@ type Options struct {
 	// Teams is required if the rules can turn teams on.
 	Teams *teams.Store
 	// Issuers are the names of the OIDC issuers, whose users can be members of teams.
-	Issuers []string
+	Issuers people.Issuers
 	// Plan previews a policy. If it is nil, POST /ui/plan is not served.
 	Plan func(context.Context, plan.Request) (*plan.Plan, error)
 	// SharedStorage is true if other machines may serve the same registry. Each machine has its own

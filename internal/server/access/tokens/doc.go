@@ -13,5 +13,5 @@
 //	signout:<name>    sessions of the web pages that a user has ended
 //	tokens:           a list of the ids, with the expiry and the owner of each
 //	token-uses:       a list of the ids, with the day of the last use of each
-//	token-revocations: a list of the ids of revoked tokens, with the expiry of each
+//	token-revocations: a list of the ids of revoked tokens and sessions, with the expiry of each
 package tokens

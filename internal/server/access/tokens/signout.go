@@ -32,17 +32,21 @@ const maxSignOuts = 100
 func (s *Store) SignOut(ctx context.Context, session access.Session) error {
 	ctx, cancel := s.records.Detach(kv.UseReserve(ctx)) // UseReserve lets a sign-out succeed on a full disk.
 	defer cancel()
-	name := signOutPrefix + session.User
+	return s.changeSignOuts(ctx, session.User, func(ended *storedSignOuts) { ended.add(session, s.opt.Now()) })
+}
+
+func (s *Store) changeSignOuts(ctx context.Context, user string, change func(*storedSignOuts)) error {
+	name := signOutPrefix + user
 	return s.records.Retry(ctx, "sign out", name, func(ts format.Timestamp) error {
 		old, err := s.records.Read(ctx, name)
 		if err != nil {
 			return err
 		}
-		ended, err := parseSignOuts(session.User, old)
+		ended, err := parseSignOuts(user, old)
 		if err != nil {
 			return err
 		}
-		ended.add(session, s.opt.Now())
+		change(&ended)
 		body, err := json.Marshal(ended)
 		if err != nil {
 			return err
@@ -62,8 +66,15 @@ func (o *storedSignOuts) add(session access.Session, now time.Time) {
 		}
 	}
 	if len(o.Sessions) > maxSignOuts {
-		o.Until = o.Sessions[oldest]
+		o.endUntil(o.Sessions[oldest])
 		delete(o.Sessions, oldest)
+	}
+}
+
+// endUntil never moves the cutoff back, because that would revive sessions.
+func (o *storedSignOuts) endUntil(cutoff time.Time) {
+	if cutoff.After(o.Until) {
+		o.Until = cutoff
 	}
 }
 
@@ -84,6 +95,9 @@ func (s *Store) SignedOut(ctx context.Context, session access.Session) (bool, er
 	// The sign-out of a session that predates a loss may be among the lost records.
 	if session.Began.Before(suspension) || (committed(all) && session.Began.Before(all.Mtime.Time())) {
 		return true, nil
+	}
+	if isLockedOut, err := s.isLockedOut(ctx, session); err != nil || isLockedOut {
+		return isLockedOut, err
 	}
 	ended, err := parseSignOuts(session.User, own)
 	_, known := ended.Sessions[session.ID]

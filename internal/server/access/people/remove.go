@@ -1,0 +1,116 @@
+package people
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+)
+
+// RemoveUser removes an account or a user of an issuer, and ends the user's sessions, tokens, and
+// memberships. The warnings describe what the user leaves behind. It fails with accounts.ErrUnknown
+// for any other name, and also works while the accounts or the teams are damaged.
+func (o Operator) RemoveUser(ctx context.Context, name string) (warnings []string, err error) {
+	if o.Issuers.HasUser(name) {
+		return o.removeIssuerUser(ctx, name)
+	}
+	before, _ := o.LocalUsers(ctx) // The user's groups only decide about a warning.
+	err = o.removeAccount(ctx, name)
+	o.Audit(access.Record{Action: access.ActionUserRemove, For: name}.WithOutcome(err))
+	if err != nil {
+		return nil, err
+	}
+	if inFile, _ := o.FileUsers(); slices.Contains(inFile, name) {
+		warnings = []string{`the password file also has a user with this name, whom "user rm" removes on the server`}
+	} else {
+		warnings = o.leaveTeams(ctx, name)
+	}
+	return append(warnings, o.leftBehind(ctx, policy.User{Name: name, Groups: before[name].Groups})...), nil
+}
+
+// FinishRemoval is RemoveUser for a user who has just been removed from the password file. It also
+// removes an account that the user has hidden. Failures are warnings, because the user's password
+// no longer works.
+func (o Operator) FinishRemoval(ctx context.Context, name string) (warnings []string) {
+	if err := o.removeAccount(ctx, name); err != nil && !errors.Is(err, accounts.ErrUnknown) {
+		warnings = append(warnings, "cannot check for an account with the same name: "+err.Error())
+	}
+	return slices.Concat(warnings, o.leaveTeams(ctx, name), o.leftBehind(ctx, policy.User{Name: name}))
+}
+
+func (o Operator) removeAccount(ctx context.Context, name string) error {
+	if !o.Rules.Access.HasAccounts() {
+		return accounts.ErrUnknown
+	}
+	if err := o.Accounts.Remove(ctx, name); err != nil {
+		return err
+	}
+	o.Tokens.RevokeOfAccount(ctx, name)
+	return nil
+}
+
+func (o Operator) removeIssuerUser(ctx context.Context, name string) (warnings []string, err error) {
+	user, hasSignedIn := o.Tokens.LastSeen(ctx, name)
+	// A mistyped name must not look like a successful removal.
+	if !hasSignedIn && !o.mayHaveTokenOrRole(ctx, name) {
+		warnings = append(warnings, "no sign-in, token, or team has this name, so check its spelling")
+	}
+	// The user can sign in again, so a remaining membership is a failure, unlike that of an account.
+	err = errors.Join(o.Tokens.LockOut(ctx, name), o.Tokens.Teams().RemoveUser(ctx, name))
+	o.Audit(access.Record{Action: access.ActionUserRemove, For: name}.WithOutcome(err))
+	if err != nil {
+		return nil, err
+	}
+	warnings = append(warnings, "the user's groups and the rules of the configuration apply again at the next sign-in, so the issuer must refuse the user too")
+	return append(warnings, o.leftBehind(ctx, user)...), nil
+}
+
+func (o Operator) mayHaveTokenOrRole(ctx context.Context, name string) bool {
+	current, err := o.Tokens.Teams().Read(ctx)
+	if err != nil {
+		return true
+	}
+	known, err := o.IssuerUsers(ctx, current)
+	return err != nil || slices.Contains(known, name)
+}
+
+func (o Operator) leaveTeams(ctx context.Context, name string) (warnings []string) {
+	if err := o.Tokens.Teams().RemoveUser(ctx, name); err != nil {
+		o.Logger.Warn("cannot end the memberships of a removed user", "user", name, "error", err)
+		return []string{fmt.Sprintf(`teams may still list %s; "team rm-member" ends that`, name)}
+	}
+	return nil
+}
+
+// leftBehind describes the secrets that a removed user may have kept.
+func (o Operator) leftBehind(ctx context.Context, user policy.User) []string {
+	warnings := o.leftTokens(ctx, func(creator string) bool { return creator == user.Name }, tokens.IsAnyRobot)
+	if _, wasAdmin := o.Rules.Access.Allows(user, "", policy.Admin); !wasAdmin || !o.Rules.Access.HasAccounts() {
+		return warnings
+	}
+	current, err := o.Accounts.Read(ctx)
+	if err != nil {
+		return append(warnings, "the accounts could not be read, so check for open invitations")
+	}
+	return append(warnings, current.OpenInvitations()...)
+}
+
+// leftTokens describes the valid tokens of robots whose secrets a leaver has seen. They are not
+// revoked, because CI would stop.
+func (o Operator) leftTokens(ctx context.Context, isCreator, isRobot func(name string) bool) (warnings []string) {
+	list, err := o.Tokens.ListOf(ctx, isRobot)
+	if err != nil {
+		warnings = append(warnings, "some tokens could not be read, so check who has created those of robots")
+	}
+	for _, t := range list {
+		if isCreator(t.By) && !t.Ended {
+			warnings = append(warnings, tokens.LeftBehind(t.ID, t.For.Name, t.By))
+		}
+	}
+	return warnings
+}

@@ -1,0 +1,95 @@
+package tokens
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+)
+
+// LockOut ends all sessions of a user of an issuer, and revokes the user's tokens. It also works on
+// a full disk. If the list of tokens is damaged, it revokes those that it finds, and then fails.
+func (s *Store) LockOut(ctx context.Context, user string) error {
+	ctx, cancel := s.records.Detach(kv.UseReserve(ctx))
+	defer cancel()
+	cutoff := s.opt.Now().Add(access.SessionLifetime).UTC()
+	removal := kinds.AccountRemoved.Of(user)
+	removal = removal[:min(len(removal), format.MaxEntryValue)] // The value only serves messages.
+	// Only the revocation is backed up, whereas earlier versions read only the sign-outs.
+	if err := s.appendRevocation(ctx, lockOutID(user), uint64(cutoff.Unix()), removal); err != nil {
+		return err
+	}
+	err := s.changeSignOuts(ctx, user, func(ended *storedSignOuts) { ended.endUntil(cutoff) })
+	if err != nil && !errors.Is(err, errUnreadable) { // An unreadable record refuses every session.
+		return err
+	}
+	list, err := s.records.SalvageList(ctx, tokensList)
+	if err != nil {
+		return err
+	}
+	for e := range list.All() {
+		if string(e.Value) != user {
+			continue
+		}
+		if _, err := s.remove(ctx, e.Name); err != nil {
+			return err
+		}
+	}
+	if list.Damaged() {
+		return fmt.Errorf("some tokens may be missing from their list, so repeat the removal after a repair: %w", store.ErrListDamaged)
+	}
+	return nil
+}
+
+// lockOutID names the entry in revokedList that ends a user's sessions. The entry's size is the
+// latest expiry of these sessions.
+func lockOutID(user string) string {
+	id, _ := hashOf("sessions of " + user)
+	return id
+}
+
+// isLockedOut reports whether LockOut has ended a session, possibly in a newer copy of the
+// registry.
+func (s *Store) isLockedOut(ctx context.Context, session access.Session) (bool, error) {
+	id := lockOutID(session.User)
+	if s.withheld != nil && s.withheld(id) {
+		return true, nil
+	}
+	revoked, err := s.records.SalvageList(ctx, revokedList)
+	if err != nil {
+		return false, err
+	}
+	e, found := revoked.Get(id)
+	return found && session.Expires.Unix() <= int64(e.Size), nil
+}
+
+// LastSeen returns a user of an issuer with the groups of the last sign-in. found is false if no
+// sign-in can be read.
+func (s *Store) LastSeen(ctx context.Context, name string) (user policy.User, found bool) {
+	last, err := s.lastSignIn(ctx, name)
+	if err != nil || last == nil {
+		return policy.User{Name: name}, false
+	}
+	return policy.User{Name: name, Groups: last.Groups}, true
+}
+
+// Owners returns the sorted names of all users and robots that have a token. It reads no token.
+func (s *Store) Owners(ctx context.Context) ([]string, error) {
+	list, err := s.records.List(ctx, tokensList)
+	if err != nil {
+		return nil, err
+	}
+	owners := make(map[string]bool)
+	for e := range list.All() {
+		owners[string(e.Value)] = true
+	}
+	return slices.Sorted(maps.Keys(owners)), nil
+}

@@ -1,0 +1,86 @@
+package server_test
+
+import (
+	"crypto/tls"
+	"fmt"
+	"net/http"
+	"net/url"
+	"regexp"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidctest"
+)
+
+// company is a registry with single sign-on and without accounts. The administrator alice has a
+// password, and company:sam leads the team shop, which has a robot.
+type company struct {
+	*running
+	audit      string
+	alice, sam browser
+	// samsToken is the password that sam got for docker login.
+	samsToken string
+}
+
+var tokenSecret = regexp.MustCompile(`ellreg_[A-Z2-7]{33}`)
+
+func newCompany(t *testing.T) company {
+	issuer := oidctest.Start(t, "")
+	issuer.Person = func() oidctest.Claims { return oidctest.Claims{"sub": "sam"} }
+	address := porttest.Address(t)
+	settings := configFile{http: "addr: " + address + "\nhost: http://" + address, elliptics: oneGroup(t), audit: true, more: fmt.Sprintf(`
+auth:
+  htpasswd: {realm: test, path: %s}
+  oidc: [{name: company, issuer: '%s', audience: registry, ca: %s, signin: true}]
+policy:
+  teams: {prefix: teams}
+  access: [{name: administrators, admin: [alice]}]
+`, passwords(t, "alice"), issuer.URL, filetest.Temp(t, "ca.pem", issuer.PEM))}.load(t)
+	c := company{running: run(t, settings), audit: settings.Config.Log.Audit}
+
+	c.alice = c.newBrowser(http.Client{})
+	c.alice.signIn("alice", secrettest.Password("alice"))
+	c.alice.submit(http.StatusOK, "/ui/teams/create", url.Values{"team": {"shop"}, "lead": {"company:sam"}})
+
+	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: issuer.CAs}}
+	t.Cleanup(transport.CloseIdleConnections)
+	c.sam = c.newBrowser(http.Client{Transport: transport})
+	c.samsToken = tokenSecret.FindString(c.sam.open("/login/with/company").Text())
+	c.sam.submit(http.StatusOK, "/ui/teams/add", url.Values{"team": {"shop"}, "robot": {"ci"}, "role": {"developer"}})
+	return c
+}
+
+func TestAnAdministratorRemovesAUserOfAnIssuer(t *testing.T) {
+	t.Parallel()
+	c := newCompany(t)
+	forRobot := url.Values{"for": {"robot:ci@shop"}}
+	c.sam.submit(http.StatusOK, "/ui/tokens/create", forRobot)
+	anonymous(t).Expect(http.StatusOK, "GET", c.url+"/v2/", nil, loginWith(c.samsToken)...)
+	people := func() string { return as(t, "alice").Expect(http.StatusOK, "GET", c.url+"/ui/people", nil).Text() }
+	require.Regexp(t, `"issuer_users": \[\s*\{\s*"name": "company:sam"`, people())
+	require.Contains(t, c.alice.open("/ui/people").Text(), "Yes, remove company:sam")
+
+	remove := func(b browser, status int, name string) string {
+		return b.submit(status, "/ui/accounts/remove", url.Values{"name": {name}})
+	}
+	remove(c.sam, http.StatusForbidden, "company:sam")
+	for _, name := range []string{"robot:ci@shop", "group:company:leads", "company:", "company:a\nb", "alice:s3cr3t"} {
+		require.NotContains(t, remove(c.alice, http.StatusBadRequest, name), "s3cr3t")
+	}
+	require.Contains(t, remove(c.alice, http.StatusOK, "company:Sam"), "check its spelling")
+
+	page := remove(c.alice, http.StatusOK, "company:sam")
+	require.NotContains(t, page, "check its spelling")
+	require.Contains(t, page, "the issuer must refuse the user too")
+	require.Contains(t, page, "of robot:ci@shop, which company:sam has created")
+	require.Contains(t, c.sam.submit(http.StatusForbidden, "/ui/tokens/create", forRobot), "Sign in to create")
+	anonymous(t).Expect(http.StatusUnauthorized, "GET", c.url+"/v2/", nil, loginWith(c.samsToken)...)
+	require.NotContains(t, people(), "company:sam", "neither a token nor a membership is left")
+	requireSoon(t, func() bool {
+		return regexp.MustCompile(`"user rm","user":"alice".*"for":"company:sam"`).MatchString(filetest.Read(t, c.audit))
+	}, "the removal is audited")
+}
