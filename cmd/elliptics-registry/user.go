@@ -188,7 +188,7 @@ func (f *userFile) profiles(cmd *cobra.Command, users map[string]policy.User) us
 	list := userList{Users: []policy.Profile{}}
 	for _, name := range slices.Sorted(maps.Keys(users)) {
 		user := users[name]
-		user.TeamSource = current
+		user.TeamSource = current.Naming(name)
 		list.Users = append(list.Users, rules.ProfileOf(user))
 	}
 	return list

@@ -179,6 +179,7 @@ policy:
   #teams:                 # teams that manage their own members; requires access
   #  prefix: teams        # the team NAME owns teams/NAME
   #  retention: true      # leads can add retention rules for their team; default: false
+  #  namespaces: [legacy/etl]  # the team etl owns this namespace instead
   #robots:                # who manages the tokens of certain robots; requires access
   #  - name: shop
   #    robots: ["shop-*"]
@@ -206,6 +207,7 @@ policy:
   #  prefix: team         # total of team and all repositories below it; "home/{user}" for each home; or repositories: ["team/*"] for each
   #  bytes: 100GiB
   #  tags: 1000
+  #  except: []           # namespaces, such as home/ann, that a prefix with {user} or {team} skips
   # Retention also deletes the images of running containers, unless they are reported: see docs/recipes/running-images.md.
   retention: []           # what to keep; the rest is deleted, and can be restored for storage.elliptics.keepdeleted:
   #- name: nightly

@@ -58,6 +58,8 @@ func (k *clients) whyUnmatched(entry string) (why string, mayChange bool) {
 		return fmt.Sprintf("the issuer %s has no key groups in auth.oidc, so its users have no groups", prefix), false
 	case hasPrefix && rest == "" && (isIssuer || prefix == "robot"):
 		return "a name is missing after the colon; * stands for all", false
+	case policy.IsTeamRobot(entry) && !strings.ContainsAny(rest, patternMarks):
+		return teamRobotAdvice, false
 	case prefix == "robot" && hasPrefix && !strings.ContainsAny(rest, patternMarks) && !robotName.MatchString(rest):
 		return "names of robots have only letters, digits, and . _ - /", false
 	case isIssuer || prefix == "robot" && hasPrefix:

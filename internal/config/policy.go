@@ -53,33 +53,7 @@ func (d *decoder) rules(c *Config) *policy.Rules {
 		k.exceptions(t.Tags, t.Except)
 		rules.Immutable = append(rules.Immutable, policy.Immutable{Name: t.Name, Repositories: t.Repositories, Tags: t.Tags, Except: t.Except})
 	}
-	for i, t := range p.Quotas {
-		k.rule("quotas", i, t.Name, t.Repositories)
-		if parent, ok := strings.CutSuffix(t.Prefix, "/{team}"); ok {
-			t.Prefix = parent + "/{user}" // Both stand for any one component.
-		}
-		switch {
-		case t.Prefix != "" && len(t.Repositories) > 0:
-			d.bad(k.at+"prefix", t.Prefix, "either prefix or repositories")
-		case t.Prefix == "" && len(t.Repositories) == 0:
-			d.missing(k.at+"repositories", "; give repositories for a quota of each, or prefix for a quota of all below it")
-		case t.Prefix != "" && !policy.IsQuotaPrefix(t.Prefix):
-			d.bad(k.at+"prefix", t.Prefix, "the first part of repository names, such as team, team/apps, or home/{user}, without wildcards")
-		case k.withoutHost(t.Prefix) != t.Prefix:
-			d.tolerate(k.at+"prefix", fmt.Sprintf("bad value %q: no repository here has this name; write %s", t.Prefix, k.withoutHost(t.Prefix)))
-		}
-		switch {
-		case t.Tags < 0:
-			d.bad(k.at+"tags", t.Tags, "a number of tags")
-		case d.given(k.at+"bytes") && t.Bytes == 0:
-			d.bad(k.at+"bytes", t.Bytes, "bytes, such as 500GiB")
-		case t.Bytes == 0 && t.Tags == 0:
-			d.missing(k.at+"bytes", "; give it, or tags, or both")
-		case d.given(k.at+"tags") && t.Tags == 0:
-			d.warn(k.at+"tags", "0 means no limit, like a missing key; give a positive number, or remove the key")
-		}
-		rules.Quotas = append(rules.Quotas, policy.Quota{Name: t.Name, Repositories: t.Repositories, Prefix: t.Prefix, Bytes: int64(t.Bytes), Tags: int64(t.Tags)})
-	}
+	rules.Quotas = k.quotas(p)
 	for i, t := range p.Retention {
 		k.rule("retention", i, t.Name, t.Repositories)
 		k.needs("repositories", t.Repositories)

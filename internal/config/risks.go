@@ -8,7 +8,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 )
 
-// AccessRisks describes the ways in which the access rules probably grant too much or too little.
+// AccessRisks describes the ways in which the rules probably permit too much or too little.
 // Each of them can be intended, so they are not part of Warnings, for which a strict check fails.
 func (s *Settings) AccessRisks() (risks []string) {
 	for _, issuer := range s.Config.Auth.OIDC {
@@ -25,7 +25,7 @@ func (s *Settings) AccessRisks() (risks []string) {
 		risks = append(risks, "no rule in policy.access gives admin to anyone who can log in, so nobody can see the status or manage all tokens remotely; "+
 			"add a rule such as {name: operators, admin: [alice]}")
 	}
-	return slices.Concat(risks, privilegedGroupRisks(s.Policy), s.teamRisks())
+	return slices.Concat(risks, privilegedGroupRisks(s.Policy), s.teamRisks(), teamRobotRisks(s.Policy), quotaRisks(s.Policy))
 }
 
 // whyEveryAccountCanPush returns "" unless an arbitrary service account of the issuer may push.

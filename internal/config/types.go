@@ -410,6 +410,7 @@ type Policy struct {
 		Name         string
 		Repositories []string `is:"repositories"`
 		Prefix       string
+		Except       []string `is:"words" json:",omitempty"`
 		Bytes        Size
 		Tags         int
 	}

@@ -4,11 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 
 	"github.com/sirupsen/logrus"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/systemd"
 )
@@ -52,6 +55,7 @@ func (s *Server) Reload() error {
 	s.reloading.Lock()
 	defer s.reloading.Unlock()
 	s.logWarning(systemd.Reloading())
+	oldRules, oldTrust := s.registry.Images.Rules(), s.registry.PullRules.Trust()
 	var errs []error
 	failed := make(map[string]error)
 	done := make([]string, 0, len(s.reloaders))
@@ -69,13 +73,32 @@ func (s *Server) Reload() error {
 		s.log.Info("reloaded", "parts", done)
 	}
 	err := errors.Join(errs...)
-	record := access.Record{Action: actionReload}
+	record := access.Record{Action: actionReload, Changes: s.changesSince(oldRules, oldTrust)}
 	if err != nil {
 		record.Reason = err.Error()
 	}
 	s.registry.Audit.Write(record)
 	s.logWarning(systemd.Ready(s.status()))
 	return err
+}
+
+// maxAuditedChanges keeps the record of a reload short enough for log collectors.
+const maxAuditedChanges = 200
+
+// changesSince describes how the current rules and trusted keys differ from earlier ones.
+func (s *Server) changesSince(rules *policy.Rules, trust *signature.TrustStore) (changes []string) {
+	edits := policy.Edits(rules, s.registry.Images.Rules())
+	if trust.Digest() != s.registry.PullRules.Trust().Digest() {
+		edits[policy.RuleID{Kind: "signatures"}] = "changed"
+	}
+	for id, how := range edits {
+		changes = append(changes, id.String()+" "+how)
+	}
+	slices.Sort(changes)
+	if more := len(changes) - maxAuditedChanges; more > 0 {
+		return append(changes[:maxAuditedChanges], fmt.Sprintf("and %d more", more))
+	}
+	return changes
 }
 
 // SetRules applies the policies and the trusted keys of a reloaded configuration.

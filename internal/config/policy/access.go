@@ -68,6 +68,9 @@ type Access struct {
 	Accounts *Accounts
 	// TeamPrefix is the parent of the namespaces of teams, or "" if teams are off.
 	TeamPrefix string
+	// TeamNamespaces holds the offered namespaces by their last component, which is the name of
+	// their team. Each replaces that team's namespace below TeamPrefix.
+	TeamNamespaces map[string]string
 
 	indexed map[string]members // see IndexGroups
 }
@@ -139,7 +142,7 @@ func (a *Access) Allows(u User, repository string, action Action) (rule string, 
 // HasReaders reports whether any rule grants Pull or Push in a repository. It counts a home or a
 // team's namespace as readable, because its owner may be added later.
 func (a *Access) HasReaders(repository string) bool {
-	if _, ok := a.teamName(repository); ok {
+	if _, ok := a.TeamName(repository); ok {
 		return true
 	}
 	matches := func(pattern string) bool {

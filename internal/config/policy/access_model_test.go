@@ -36,7 +36,7 @@ func matchesText(pattern, text string) bool {
 	return false
 }
 
-func path(s string) []string { return strings.Split(s, "/") }
+func components(s string) []string { return strings.Split(s, "/") }
 
 // naive is a simple reference implementation of docs/guide/03-people-and-ci.md, for patterns whose
 // only wildcards are stars.
@@ -54,12 +54,12 @@ func naive(a *Access, u User, repository string, action Action) bool {
 				}
 			case parts[0] == "group":
 				for _, g := range u.Groups {
-					if by, rest, _ := strings.Cut(g, ":"); u.Name != "" && by == parts[1] && matchesPath(path(parts[2]), path(rest)) {
+					if by, rest, _ := strings.Cut(g, ":"); u.Name != "" && by == parts[1] && matchesPath(components(parts[2]), components(rest)) {
 						return true
 					}
 				}
 			case entry == "users" || u.Name == "" || len(parts) != len(name):
-			case len(parts) == 1 && matchesPath(path(entry), path(u.Name)), len(parts) == 2 && parts[0] == name[0] && matchesPath(path(parts[1]), path(name[1])):
+			case len(parts) == 1 && matchesPath(components(entry), components(u.Name)), len(parts) == 2 && parts[0] == name[0] && matchesPath(components(parts[1]), components(name[1])):
 				return true
 			}
 		}
@@ -83,14 +83,14 @@ func naive(a *Access, u User, repository string, action Action) bool {
 			continue
 		}
 		for _, p := range r.Repositories {
-			pattern := path(p)
+			pattern := components(p)
 			if i := slices.Index(pattern, "{user}"); i >= 0 {
 				if strings.Trim(u.Name, "abcdefghijklmnopqrstuvwxyz") != "" || u.Name == "" {
 					continue
 				}
 				pattern[i] = u.Name
 			}
-			if matchesPath(pattern, path(repository)) {
+			if matchesPath(pattern, components(repository)) {
 				return true
 			}
 		}

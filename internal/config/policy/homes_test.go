@@ -64,7 +64,7 @@ func TestUserFromChangesOnlyItsOwnHomes(t *testing.T) {
 			if len(got) > len(want) {
 				gains++
 				require.Contains(t, []string{"kc:ann", "kc:bob", "kc:home"}, u.Name, "seed %d", seed)
-				require.Contains(t, path(repository), u.Name[len("kc:"):], "seed %d", seed)
+				require.Contains(t, components(repository), u.Name[len("kc:"):], "seed %d", seed)
 				want = slices.Insert(want, 0, "changed")
 			}
 			require.Equal(t, want, got, "seed %d: %s may %s %s", seed, u.Name, action, repository)

@@ -2,6 +2,7 @@ package policy
 
 import (
 	"errors"
+	"maps"
 	"slices"
 	"strings"
 )
@@ -88,9 +89,7 @@ func (t *Team) RoleOf(u User) (role Role) {
 }
 
 // Has reports whether a repository is in the team's namespace.
-func (t *Team) Has(repository string) bool {
-	return (&Scope{Name: t.Namespace, Prefix: true}).Has(repository)
-}
+func (t *Team) Has(repository string) bool { return isWithin(repository, t.Namespace) }
 
 // grantedRole is like RoleOf, but includes EveryLogin.
 func (t *Team) grantedRole(u User) Role {
@@ -108,27 +107,44 @@ func (t *Team) reason(role Role) string { return string(role) + " of the team " 
 func (a *Access) HasTeams() bool { return a != nil && a.TeamPrefix != "" }
 
 // NamespaceOf returns the namespace that a new team with a name gets.
-func (a *Access) NamespaceOf(team string) string { return a.TeamPrefix + "/" + team }
+func (a *Access) NamespaceOf(team string) string {
+	if offered, ok := a.TeamNamespaces[team]; ok {
+		return offered
+	}
+	return a.TeamPrefix + "/" + team
+}
 
-// IsActive reports whether a team, which may be nil, was created under the current prefix. Any
-// other team is suspended, and grants nothing.
+// OfferedNamespaces returns the namespaces of teams outside the prefix, in sorted order.
+func (a *Access) OfferedNamespaces() []string { return slices.Sorted(maps.Values(a.TeamNamespaces)) }
+
+// IsActive reports whether a team, which may be nil, has the namespace that the rules give to its
+// name. Any other team is suspended, and grants nothing.
 func (a *Access) IsActive(t *Team) bool {
 	return t != nil && a.HasTeams() && t.Namespace == a.NamespaceOf(t.Name)
 }
 
-// teamName returns the name of the team that would own a repository.
-func (a *Access) teamName(repository string) (name string, ok bool) {
+// TeamName returns the name of the team that owns a repository, if that team exists and is active.
+// It returns false if no team can own the repository.
+func (a *Access) TeamName(repository string) (name string, ok bool) {
 	if !a.HasTeams() {
 		return "", false
 	}
-	rest, ok := strings.CutPrefix(repository, a.TeamPrefix+"/")
-	name, _, _ = strings.Cut(rest, "/")
-	return name, ok
+	if rest, isBelow := strings.CutPrefix(repository, a.TeamPrefix+"/"); isBelow {
+		name, _, _ = strings.Cut(rest, "/")
+		_, isReplaced := a.TeamNamespaces[name]
+		return name, !isReplaced
+	}
+	for name := range strings.SplitSeq(repository, "/") {
+		if offered, ok := a.TeamNamespaces[name]; ok && isWithin(repository, offered) {
+			return name, true
+		}
+	}
+	return "", false
 }
 
 // TeamOf returns the active team among u.Teams that owns a repository, or nil.
 func (a *Access) TeamOf(u User, repository string) *Team {
-	name, ok := a.teamName(repository)
+	name, ok := a.TeamName(repository)
 	if !ok {
 		return nil
 	}
@@ -162,21 +178,15 @@ func (a *Access) TeamsMayPermit(u User, pattern string, action Action) bool {
 	return false
 }
 
-// ReachesTeams reports whether a pattern might match a repository of a present or future team.
-func (a *Access) ReachesTeams(pattern string) bool {
-	return a.HasTeams() && mayOverlap(pattern, a.TeamPrefix)
-}
-
 // anyLogin is a user whom only the entries "users" and "anonymous" match.
 var anyLogin = User{Name: "\x00:", Delegated: true}
 
 // RulesOpening returns the names of the rules that give everybody with a login, or every
 // account, a permission that might apply at or below a namespace.
 func (a *Access) RulesOpening(namespace string) (names []string) {
-	reaches := func(pattern string) bool { return mayOverlap(pattern, namespace) }
 	for _, r := range a.Rules {
 		isOpen := a.grants(&r, AnyAccount(), Pull) || a.grants(&r, AnyAccount(), Delete)
-		if isOpen && slices.ContainsFunc(r.Repositories, reaches) {
+		if isOpen && r.Repositories.Reaches(namespace) {
 			names = append(names, r.Name)
 		}
 	}

@@ -147,6 +147,8 @@ func (p *tokenPage) Events(before time.Time, each func(web.Event) bool) error {
 		case r.Exception != nil:
 			e.What = fmt.Sprintf("%s in %s: %s", r.Exception.Target, r.Repository, r.Exception.Reason)
 			e.Rule = r.Exception.Rule
+		case len(r.Changes) > 0:
+			e.What = strings.Join(r.Changes, ", ")
 		case r.Role != "":
 			e.What = fmt.Sprintf("%s as %s in %s", r.For, r.Role, r.Team)
 		case r.Team != "" && r.For != "":

@@ -126,16 +126,16 @@ func (c *comparison) compareAccess(ctx context.Context) error {
 
 // mayGrantDifferently reports whether an access rule was edited, or names a group that was.
 func (c *comparison) mayGrantDifferently(rule policy.AccessRule) bool {
-	return c.edited[ruleID{"access", rule.Name}] != "" || slices.ContainsFunc(rule.Clients(), func(entry string) bool {
+	return c.edited[ruleID("access", rule.Name)] != "" || slices.ContainsFunc(rule.Clients(), func(entry string) bool {
 		group, isGroup := policy.LocalGroup(entry)
-		return isGroup && c.edited[ruleID{"group", group}] != ""
+		return isGroup && c.edited[ruleID("group", group)] != ""
 	})
 }
 
 // scopeOfAccessEdits returns the patterns of the repositories in which a permission may change.
 func (c *comparison) scopeOfAccessEdits() (scope policy.Patterns) {
 	before, after := c.current.rules.Access, c.proposed.rules.Access
-	if before == nil || after == nil || before.TeamPrefix != after.TeamPrefix {
+	if before == nil || after == nil || !sameNamespaces(before, after) {
 		return policy.Patterns{"**"}
 	}
 	for _, rule := range filter(slices.Concat(before.Rules, after.Rules), c.mayGrantDifferently) {
@@ -199,7 +199,7 @@ func (c *comparison) compareAction(ctx context.Context, client client, action po
 			}
 			changes[effect].addToken(l.token)
 			rule, _ := granting.permissions.May(l.Identity, repository, action)
-			c.shown[ruleID{"access", rule}] = true
+			c.shown[ruleID("access", rule)] = true
 		}
 	}
 	switch {
@@ -239,7 +239,12 @@ func sameGrants(a, b *policy.Access) bool {
 	if a == nil || b == nil {
 		return a == b
 	}
-	return a.TeamPrefix == b.TeamPrefix && reflect.DeepEqual(a.Rules, b.Rules)
+	return sameNamespaces(a, b) && reflect.DeepEqual(a.Rules, b.Rules)
+}
+
+// sameNamespaces reports whether two sets of rules give every team the same namespace.
+func sameNamespaces(a, b *policy.Access) bool {
+	return a.TeamPrefix == b.TeamPrefix && maps.Equal(a.TeamNamespaces, b.TeamNamespaces)
 }
 
 // addToken records that a change affects a token. It does nothing if t is nil.

@@ -90,9 +90,9 @@ type comparison struct {
 	repositories      []string
 	clients           []client
 	accessDiffers     bool
-	unknownSigners    []string          // the entries of the signatures section whose files are unknown
-	edited            map[ruleID]string // the result of editedRules
-	shown             map[ruleID]bool   // the rules whose effect a change shows
+	unknownSigners    []string                 // the entries of the signatures section whose files are unknown
+	edited            map[policy.RuleID]string // the result of editedRules
+	shown             map[policy.RuleID]bool   // the rules whose effect a change shows
 	skips             store.Skips
 }
 
@@ -162,7 +162,7 @@ const unreadableRepositories = `repositories with unreadable records, which "scr
 func (c *comparison) run(ctx context.Context) error {
 	c.accessDiffers = !reflect.DeepEqual(c.current.rules.Access, c.proposed.rules.Access)
 	c.edited = c.editedRules()
-	c.shown = make(map[ruleID]bool)
+	c.shown = make(map[policy.RuleID]bool)
 	// Access comes last, because it can use up the room for items.
 	steps := []func(context.Context) error{
 		c.listRepositories, c.listClients, c.comparePulls, c.compareRetention, c.compareQuotas, c.compareImmutable,

@@ -20,6 +20,7 @@ policy:
   pull: [{name: safe, repositories: ['prod/**'], signers: [release], severity: high, grace: 1d, mode: enforce, exempt: [alice]}]
   immutable: [{name: releases, repositories: ['**'], tags: ['v*']}]
   retention: [{name: old, repositories: ['**'], tags: ['*'], except: [stable], pushed: 90d}]
+  teams: {prefix: teams}
   quotas: [{name: all, prefix: shop, tags: 100}]
 `
 
@@ -49,6 +50,7 @@ func TestEditsWithoutAVisibleEffect(t *testing.T) {
 		{", departed", "", `group: "builders" is changed`},
 		{"'prod/**'", "'**'", `pull: rule "safe" is changed`},
 		{"[alice]", "[bob, alice]", `pull: rule "safe" is changed`},
+		{"prefix: teams}", "prefix: teams, namespaces: [legacy/etl]}", `namespace: "legacy/etl" is added`},
 		{"tags: 100", "tags: 50", `quota: rule "all" is changed`},
 	} {
 		p := w.plan(w.request(strings.Replace(current, healthyPolicy, strings.Replace(healthyPolicy, c.old, c.next, 1), 1)))

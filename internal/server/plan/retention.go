@@ -86,6 +86,6 @@ func (c *comparison) addDeletion(effect Effect, e gc.Expired, reason string) {
 	}
 	c.add(s, e.Repository, Item{Name: nameOf(e.Repository, e.Tag, e.Digest), Digest: e.Digest, Reason: reason})
 	for rule := range strings.SplitSeq(e.Rule, ", ") {
-		c.shown[ruleID{"retention", rule}] = true
+		c.shown[ruleID("retention", rule)] = true
 	}
 }

@@ -2607,7 +2607,7 @@ components:
       type: object
       required: [kind, effect, loss, summary, unit, count, hidden, items]
       properties:
-        kind: {type: string, description: "It is access, retention, pull, quota, immutable, robots, group, or signatures."}
+        kind: {type: string, description: "It is access, retention, pull, quota, immutable, robots, group, namespace, or signatures."}
         effect:
           type: string
           description: |

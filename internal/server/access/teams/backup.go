@@ -121,13 +121,13 @@ func (s *Store) Restore(ctx context.Context, stored []byte) (restored bool, err 
 
 // hasTeam decodes only the likely entries, because a restore calls it once for each team.
 func hasTeam(entries, revoked *store.List, name string) bool {
-	ending := []byte("/" + name + `"}`)
+	ending := []byte(name + `"}`)
 	for listed := range entries.All() {
 		if !bytes.HasSuffix(listed.Value, ending) || revoked.Has(listed.Name) {
 			continue
 		}
 		var e entry
-		if json.Unmarshal(listed.Value, &e) == nil && e.Parent == "" {
+		if json.Unmarshal(listed.Value, &e) == nil && e.Parent == "" && path.Base(e.Namespace) == name {
 			return true
 		}
 	}

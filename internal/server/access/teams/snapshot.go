@@ -24,6 +24,9 @@ type Team struct {
 
 func (t *Team) id() string { return t.entries[0].ID }
 
+// Created returns when the team was created.
+func (t *Team) Created() time.Time { return t.entries[0].Created }
+
 // ChangedSince reports whether the team, a member, or a promotion is newer than a time.
 func (t *Team) ChangedSince(since time.Time) bool {
 	return slices.ContainsFunc(t.entries, func(e entry) bool { return e.Created.After(since) })
@@ -45,13 +48,21 @@ type Snapshot struct {
 	byName   map[string]*Team
 	policies map[string]*policy.Team
 	saved    func() ([][]byte, error)
+	byMember func() map[string][]*policy.Team
 }
 
-func newSnapshot(ids []string, list *store.List) *Snapshot {
+// newSnapshot decodes the entries with the given IDs, unless they are in an earlier snapshot.
+func newSnapshot(ids []string, list *store.List, earlier *Snapshot) *Snapshot {
 	s := &Snapshot{ids: ids, byName: make(map[string]*Team), policies: make(map[string]*policy.Team)}
 	s.saved = sync.OnceValues(s.encode)
+	s.byMember = sync.OnceValue(s.indexMembers)
+	known := earlier.entriesByID()
 	children := make(map[string][]entry)
 	for _, id := range ids {
+		if e := known[id]; e != nil {
+			children[e.Parent] = append(children[e.Parent], *e)
+			continue
+		}
 		listed, _ := list.Get(id)
 		var e entry
 		if json.Unmarshal(listed.Value, &e) == nil && e.ID == id {
@@ -75,6 +86,16 @@ func newSnapshot(ids []string, list *store.List) *Snapshot {
 		})
 	}
 	return s
+}
+
+func (s *Snapshot) entriesByID() map[string]*entry {
+	entries := make(map[string]*entry, len(s.ids))
+	for _, t := range s.byName {
+		for i := range t.entries {
+			entries[t.entries[i].ID] = &t.entries[i]
+		}
+	}
+	return entries
 }
 
 func (s *Snapshot) addTeam(tree []entry) {
@@ -105,6 +126,29 @@ func (s *Snapshot) All() (all []*Team) {
 		all = append(all, s.byName[name])
 	}
 	return all
+}
+
+// Naming returns only the teams that have a member with a name. For a user without the groups of an
+// issuer, these are all teams in which the user can have a role.
+func (s *Snapshot) Naming(member string) policy.TeamSource {
+	subset := &Snapshot{policies: make(map[string]*policy.Team)}
+	if len(s.byName) == 0 {
+		return subset
+	}
+	for _, t := range s.byMember()[member] {
+		subset.policies[t.Name] = t
+	}
+	return subset
+}
+
+func (s *Snapshot) indexMembers() map[string][]*policy.Team {
+	index := make(map[string][]*policy.Team)
+	for _, t := range s.policies {
+		for name := range t.Members {
+			index[name] = append(index[name], t)
+		}
+	}
+	return index
 }
 
 // Robot returns the ID of the team's robot with a user name, or the zero value if there is none.

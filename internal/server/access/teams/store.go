@@ -52,7 +52,7 @@ type reading struct {
 
 // New returns a Store. It does no I/O.
 func New(records *store.Records) *Store {
-	s := &Store{records: records, withheld: func(string) bool { return false }, decoded: newSnapshot(nil, nil)}
+	s := &Store{records: records, withheld: func(string) bool { return false }, decoded: newSnapshot(nil, nil, new(Snapshot))}
 	s.cached.Store(new(reading))
 	s.changed.Store(new(time.Time))
 	return s
@@ -92,7 +92,7 @@ func (s *Store) read(ctx context.Context, readList func(context.Context, string)
 	defer s.decoding.Unlock()
 	// Entries never change, so the same IDs mean the same teams.
 	if !slices.Equal(ids, s.decoded.ids) {
-		s.decoded = newSnapshot(ids, entries)
+		s.decoded = newSnapshot(ids, entries, s.decoded)
 	}
 	return s.decoded, nil
 }

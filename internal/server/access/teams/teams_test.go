@@ -3,6 +3,7 @@ package teams
 import (
 	"fmt"
 	"math/rand/v2"
+	"path"
 	"slices"
 	"strings"
 	"testing"
@@ -198,4 +199,25 @@ func TestOversizedTeamFitsIntoAnExport(t *testing.T) {
 		require.NoError(t, target.restore(line))
 	}
 	require.Equal(t, source.shop().Members, target.shop().Members)
+}
+
+func TestRestoreSkipsATakenNameInAnyNamespace(t *testing.T) {
+	namespaces := []string{"shop", "teams/shop", "legacy/workshop", "workshop"}
+	for _, saved := range namespaces {
+		source := newMachine(t, kvtest.NewMem(1), 0)
+		_, err := source.Create(t.Context(), saved)
+		require.NoError(t, err)
+		for _, existing := range namespaces {
+			target := newMachine(t, kvtest.NewMem(1), 0)
+			_, err := target.Create(t.Context(), existing)
+			require.NoError(t, err)
+			err = target.restore(source.save())
+			if path.Base(saved) == path.Base(existing) {
+				require.ErrorIs(t, err, statefile.ErrNameTaken, "%s beside %s", saved, existing)
+			} else {
+				require.NoError(t, err)
+				require.Equal(t, saved, target.current().Find(path.Base(saved)).Namespace)
+			}
+		}
+	}
 }
