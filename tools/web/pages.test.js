@@ -486,6 +486,7 @@ test("an administrator creates teams, and a lead manages one", async (t) => {
 http: {addr: "127.0.0.1:0"}
 storage: {elliptics: {embedded: DIR/data}}
 auth: {htpasswd: {realm: test, path: DIR/htpasswd}}
+log: {audit: DIR/audit.log}
 policy: {teams: {prefix: teams}, access: [{name: operators, admin: [alice]}]}
 `, { htpasswd: ["alice", "priya", "bob", "guest"].map((name) => `${name}:${hash}\n`).join("") });
   t.after(() => shared.stop());
@@ -502,12 +503,14 @@ policy: {teams: {prefix: teams}, access: [{name: operators, admin: [alice]}]}
   await alice.getByRole("link", { name: "Teams" }).click();
   await submit(alice, "Create team", { "Name of the team": "payments", "Lead (optional)": "priya" });
 
-  const priya = await open(t, shared.url + "/ui/login?next=/ui/teams", { colorScheme: "dark", viewport: { width: 390, height: 800 } });
+  const priya = await open(t, shared.url + "/ui/login", { colorScheme: "dark", viewport: { width: 390, height: 800 } });
   await submit(priya, "Sign in", { Name: "priya", Password: "alice" });
   await priya.getByRole("link", { name: "payments" }).click();
+  await priya.getByRole("link", { name: "Members" }).click();
   await submit(priya, "Add member", { "User name": "bob" });
   await priya.getByRole("form", { name: "Add a member" }).getByLabel("Role").selectOption("reader");
   await submit(priya, "Add member", { "User name": "guest" });
+  await priya.getByRole("link", { name: "Robots" }).click();
   await submit(priya, "Add robot", { "Name of the robot": "ci" });
   await submit(priya, "Create token");
   const robot = "ci:" + await priya.locator(".copy code").innerText();
@@ -516,7 +519,10 @@ policy: {teams: {prefix: teams}, access: [{name: operators, admin: [alice]}]}
   assert.throws(() => push(robot, "search"), /denied|403/);
   assert.throws(() => push("guest:alice", "payments"), /denied|403/);
 
-  await priya.goto(shared.url + "/ui/repository/teams/payments/app");
+  await priya.goto(shared.url + "/ui/team/payments");
+  await priya.getByText("guest as reader").waitFor();
+  await accessible(priya);
+  await priya.getByRole("link", { name: "teams/payments/app" }).click();
   await priya.getByText("Who has access").click();
   await priya.getByText("reader of the team payments").waitFor();
   await accessible(priya);

@@ -181,6 +181,15 @@ func (a *Access) TeamsMayPermit(u User, pattern string, action Action) bool {
 // anyLogin is a user whom only the entries "users" and "anonymous" match.
 var anyLogin = User{Name: "\x00:", Delegated: true}
 
+// IsOpenToLogins reports whether everybody with a login may pull from a repository, as is the case
+// without access rules. teams may be nil.
+func (a *Access) IsOpenToLogins(teams TeamSource, repository string) bool {
+	user := anyLogin
+	user.TeamSource = teams
+	_, ok := a.Allows(user, repository, Pull)
+	return ok || a == nil
+}
+
 // RulesOpening returns the names of the rules that give everybody with a login, or every
 // account, a permission that might apply at or below a namespace.
 func (a *Access) RulesOpening(namespace string) (names []string) {

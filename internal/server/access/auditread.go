@@ -28,6 +28,16 @@ var (
 // It reads at most 8 MiB, and returns ErrAuditLimit if older records remain unread. It returns
 // ErrNoAuditFile if the log is not written to a file.
 func (a *Audit) Backward(before time.Time, each func(Record) bool) error {
+	return a.backward(before, nil, each)
+}
+
+// Mentioning is like Backward from the end of the log, but is much faster, because it decodes only
+// the records whose JSON contains a word.
+func (a *Audit) Mentioning(word string, each func(Record) bool) error {
+	return a.backward(time.Time{}, []byte(word), each)
+}
+
+func (a *Audit) backward(before time.Time, word []byte, each func(Record) bool) error {
 	if a == nil || a.out != nil {
 		return ErrNoAuditFile
 	}
@@ -61,6 +71,9 @@ func (a *Audit) Backward(before time.Time, each func(Record) bool) error {
 			rest, lines = lines[0], lines[1:]
 		}
 		for _, line := range slices.Backward(lines) {
+			if !bytes.Contains(line, word) {
+				continue
+			}
 			var r Record
 			if json.Unmarshal(line, &r) != nil || !before.IsZero() && !r.Time.Before(before) {
 				continue

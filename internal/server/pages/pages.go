@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"net/http"
+	"os"
 	"slices"
 
 	"github.com/opencontainers/go-digest"
@@ -63,6 +64,8 @@ func New(h *registry.Registry, state *ready.Readiness, m *status.Monitor, log *s
 	opt.TokenStore = h.Tokens
 	opt.Teams = h.Tokens.Teams()
 	opt.Issuers = people.IssuersOf(h.Settings.Config)
+	opt.AuditLog = h.Audit
+	opt.Machine, _ = os.Hostname() // Without a name, the page says "this machine".
 	if users := h.Logins.Users; users != nil {
 		opt.Users = users.File.Names
 		opt.Accounts = web.AccountOptions{Store: users.Accounts, Logins: h.Authorizer}

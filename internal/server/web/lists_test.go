@@ -22,7 +22,9 @@ import (
 var boundedLists = map[string][]string{
 	"access.html":          {"$.View.Created.Warnings", ".Warnings", ".Actions", ".DayChoices", ".Robots", ".Patterns"},
 	"people.html":          {".", "$groups", "$groups"}, // Only administrators add teams.
-	"team.html":            {".", "."},
+	"team.html":            {".Rules", ".Repositories", ".Tabs", "."},
+	"team_members.html":    {".", ".Issuers", "."},
+	"team_robots.html":     {"."},
 	"invited.html":         {".Warnings"},
 	"audit.html":           {".Audit"},
 	"directory.html":       {".Rules", ".Grants", "."},
@@ -40,7 +42,7 @@ var boundedLists = map[string][]string{
 	"repositories.html":    {".", ".Repositories"},
 	"repository.html":      {".Rows", ".Tags", ".Pulls"},
 	"search.html":          {".Repositories", ".Hits"},
-	"space.html":           {".Parts", ".Parts", ".Namespaces", ".Repositories", ".Expiring"},
+	"space.html":           {".Parts", ".Parts", ".Teams", ".Namespaces", ".Repositories", ".Expiring"},
 	"vulnerabilities.html": {".Levels", ".Vulnerabilities", ".Exceptions"},
 	"untagged.html":        {".Quotas", ".Images"},
 	"waiting.html":         {".Images"},

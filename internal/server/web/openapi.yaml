@@ -670,10 +670,28 @@ paths:
         It requires the admin permission, or a member with a password or a sign-in.
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: sort, in: query, schema: {enum: [pushed, name, size, tags, pulled]}, description: The order of the listing.}
+        - {name: reverse, in: query, schema: {enum: [1]}, description: Reverses the order.}
+        - {name: page, in: query, schema: {type: integer}, description: "The page of the listing, from 1."}
       responses:
         "200":
           description: Success.
           content: {application/json: {schema: {$ref: "#/components/schemas/TeamPage"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/team/{name}/{tab}:
+    get:
+      operationId: getTeamMembers
+      summary: Show only the members and robots of a team
+      description: >-
+        It requires the admin permission, or a member with a password or a sign-in. Both tabs return the same JSON.
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: tab, in: path, required: true, schema: {enum: [members, robots]}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/TeamMembers"}}}
         default: {$ref: "#/components/responses/Error"}
 
   /ui/teams/create:
@@ -2230,6 +2248,7 @@ components:
         more_quotas: {type: integer}
         namespaces: {type: array, items: {$ref: "#/components/schemas/SpaceLine"}}
         repositories: {type: array, items: {$ref: "#/components/schemas/SpaceLine"}, description: "The largest repositories, largest first."}
+        teams: {type: array, items: {$ref: "#/components/schemas/SpaceLine"}, description: "The largest teams that the user may see, largest first."}
         budgets: {type: array, items: {$ref: "#/components/schemas/Budget"}, description: Only administrators get them.}
         expiring: {type: array, items: {$ref: "#/components/schemas/Expired"}, description: The images that retention rules delete next.}
         more_expiring: {type: integer}
@@ -2838,6 +2857,8 @@ components:
         teams: {type: array, items: {$ref: "#/components/schemas/Team"}}
         prefix: {type: string}
         filter: {type: string}
+        offered: {type: array, items: {type: string}, description: "The namespaces outside the prefix that have no team yet. Only administrators get them."}
+        notices: {type: array, items: {type: string}}
     Team:
       description: A team with its members and its own robots.
       type: object
@@ -2845,9 +2866,10 @@ components:
       properties:
         name: {type: string}
         namespace: {type: string}
-        suspended: {type: boolean, description: "The team grants nothing, because policy.teams.prefix has changed."}
+        suspended: {type: boolean, description: "The team grants nothing, because policy.teams has changed."}
         members: {type: array, items: {$ref: "#/components/schemas/TeamMember"}}
         robots: {type: array, items: {$ref: "#/components/schemas/TeamMember"}}
+        bytes: {type: integer, description: "The size of the team's repositories as last calculated. Absent while it is unknown."}
     TeamMember:
       description: A member or a robot of a team.
       type: object
@@ -2855,6 +2877,51 @@ components:
       properties:
         name: {type: string}
         role: {type: string, enum: [reader, developer, lead]}
+        inactive: {type: string, description: "Why the role grants nothing."}
+    TeamMembers:
+      description: A team without its repositories and its size.
+      type: object
+      required: [name, namespace, members, robots, may_manage]
+      properties:
+        name: {type: string}
+        namespace: {type: string}
+        suspended: {type: boolean}
+        members: {type: array, items: {$ref: "#/components/schemas/TeamMember"}}
+        robots: {type: array, items: {$ref: "#/components/schemas/TeamMember"}}
+        bytes: {type: integer}
+        may_manage: {type: boolean}
+        tokens: {type: array, items: {$ref: "#/components/schemas/Token"}}
+        notices: {type: array, items: {type: string}}
+    TeamRule:
+      description: A rule of the configuration, as far as it applies to a team.
+      type: object
+      required: [kind, name, repositories, effect]
+      properties:
+        kind: {type: string, description: "It is immutable, retention, pull, or quota."}
+        name: {type: string}
+        repositories: {type: array, items: {type: string}, description: "Patterns within the team's namespace."}
+        effect: {type: string, description: Sentences for people.}
+    TeamActivity:
+      description: Up to 100 successful actions in a team, except scans, from the audit log of one machine.
+      type: object
+      required: [machine, events]
+      properties:
+        machine: {type: string}
+        events: {type: array, items: {$ref: "#/components/schemas/TeamEvent"}, description: Newest first.}
+        notices: {type: array, items: {type: string}}
+    TeamEvent:
+      description: The part of an audit record that the leads of a team may see.
+      type: object
+      required: [time, action]
+      properties:
+        time: {type: string, format: date-time}
+        action: {type: string}
+        user: {type: string}
+        repository: {type: string}
+        tags: {type: array, items: {type: string}}
+        digest: {type: string}
+        member: {type: string, description: The affected member or robot.}
+        role: {type: string}
     TeamPage:
       description: A team with its repositories.
       type: object
@@ -2862,12 +2929,18 @@ components:
       properties:
         name: {type: string}
         namespace: {type: string}
-        suspended: {type: boolean, description: "The team grants nothing, because policy.teams.prefix has changed."}
+        suspended: {type: boolean, description: "The team grants nothing, because policy.teams has changed."}
         members: {type: array, items: {$ref: "#/components/schemas/TeamMember"}}
         robots: {type: array, items: {$ref: "#/components/schemas/TeamMember"}}
+        bytes: {type: integer, description: "The size of the team's repositories as last calculated. Absent while it is unknown."}
         repositories: {type: array, items: {type: string}}
         may_manage: {type: boolean}
         tokens: {type: array, items: {$ref: "#/components/schemas/Token"}}
+        listing: {$ref: "#/components/schemas/Repositories"}
+        calculated: {type: string, format: date-time, description: When the field bytes was calculated.}
+        quotas: {type: array, items: {$ref: "#/components/schemas/Quota"}}
+        rules: {type: array, items: {$ref: "#/components/schemas/TeamRule"}}
+        activity: {$ref: "#/components/schemas/TeamActivity"}
         opened_by: {type: array, items: {type: string}, description: "The rules that give access to users outside the team."}
         notices: {type: array, items: {type: string}}
     ChangedTeam:

@@ -358,7 +358,7 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 	c.call(200, "/ui/teams/create", `{"team": "payments"}`)
 	c.call(200, "/ui/teams/add", `{"team": "shop", "member": "robot:ci@shop", "role": "developer"}`)
 	c.image("teams/shop/app", "ci", amd64, nil, nil, "1")
-	for _, path := range []string{"people", "teams", "team/shop", "repository/teams/shop/app"} {
+	for _, path := range []string{"people", "teams", "team/shop", "team/shop/members", "repository/teams/shop/app"} {
 		require.Contains(t, c.call(200, "/ui/"+path, ""), "dave")
 	}
 	c.call(200, "/ui/teams/remove-member", `{"team": "shop", "member": "dave"}`)

@@ -48,6 +48,8 @@ type Repositories struct {
 	// order by time or size may be wrong.
 	Incomplete bool            `json:"incomplete,omitempty"`
 	Notices    display.Notices `json:"notices,omitempty"`
+	// Teams are the viewer's own teams, for links to their pages.
+	Teams []policy.Membership `json:"-"`
 }
 
 // HasScans reports whether any repository on the page has a scan status.
@@ -119,11 +121,8 @@ func (r Repository) RunningScan() *inspect.ScanStatus {
 }
 
 func (h *Handler) repositories(r *route.Request) (*route.Page, error) {
-	v := &Repositories{Search: strings.ToLower(strings.TrimSpace(r.Query("q"))), Namespace: r.Query("in"), Repositories: []Repository{}}
-	v.Order = requestedOrder(r, "pushed", "name", "size", "tags", "pulled")
+	v := &Repositories{Search: strings.ToLower(strings.TrimSpace(r.Query("q"))), Namespace: r.Query("in")}
 	v.Rows = r.Rows(pageSize, largePage)
-	known := h.reports.Catalog.Names.Get(r.Context(), 50*time.Millisecond)
-	v.Incomplete = known.At.IsZero()
 	names, err := h.reports.Catalog.All(r.Context()) // list the current names, not cached ones
 	if err != nil {
 		return nil, err
@@ -131,11 +130,26 @@ func (h *Handler) repositories(r *route.Request) (*route.Page, error) {
 	names = slices.DeleteFunc(names, func(name string) bool {
 		return !strings.HasPrefix(name, v.Namespace) || !strings.Contains(name, v.Search) || !r.Viewer.MayPull(name)
 	})
-	v.Total = len(names)
 	v.Namespaces = namespaces(names, v.Namespace)
 	if len(names) > v.Rows {
 		v.Letters = letters(r.URL.Query(), names, len(v.Namespace), v.Rows)
 	}
+	if !r.WantsJSON() {
+		v.Teams = h.ownTeams(r.Viewer)
+	}
+	if err := h.listRepositories(r, v, names); err != nil {
+		return nil, err
+	}
+	return &route.Page{Title: "Repositories", Section: "repositories", Template: "repositories.html", View: v}, nil
+}
+
+// listRepositories sorts names as the request says, and fills v with the requested page of v.Rows
+// repositories.
+func (h *Handler) listRepositories(r *route.Request, v *Repositories, names []string) error {
+	v.Order = requestedOrder(r, "pushed", "name", "size", "tags", "pulled")
+	v.Incomplete = h.reports.Catalog.Names.Get(r.Context(), 50*time.Millisecond).At.IsZero()
+	v.Total = len(names)
+	v.Repositories = []Repository{}
 	h.sort(names, v.Sort)
 	if v.Reverse {
 		slices.Reverse(names)
@@ -145,7 +159,7 @@ func (h *Handler) repositories(r *route.Request) (*route.Page, error) {
 	shown := names[min(from, len(names)):min(from+v.Rows, len(names))]
 	lines, err := h.reports.Catalog.Current(r.Context(), shown)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	largest := int64(1)
 	for i, name := range shown {
@@ -168,11 +182,8 @@ func (h *Handler) repositories(r *route.Request) (*route.Page, error) {
 	if !r.WantsJSON() {
 		h.describeRepositories(r, v.Repositories)
 	}
-	if err := h.assessRepositories(r.Context(), r.Viewer, v); err != nil {
-		return nil, err
-	}
 	v.Paging = pages(r.URL.Query(), from, len(names), v.Rows)
-	return &route.Page{Title: "Repositories", Section: "repositories", Template: "repositories.html", View: v}, nil
+	return h.assessRepositories(r.Context(), r.Viewer, v)
 }
 
 // assessRepositories fills in, for each repository on the page, the assessment of its newest image,

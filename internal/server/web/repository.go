@@ -47,6 +47,7 @@ type RepositoryPage struct {
 	Source      string `json:"source,omitempty"` // the source code of that image; not necessarily a URL
 	Kind        string `json:"-"`
 	Public      bool   `json:"public,omitempty"` // clients can pull without a login
+	Internal    bool   `json:"-"`                // everybody with a login can pull
 	// Access is set for administrators, and for the leads of the repository's team.
 	Access *RepositoryAccess `json:"access,omitempty"`
 	// Waiting lists the new upstream images of this repository that the pull-through cache does not
@@ -115,6 +116,7 @@ func (h *Handler) repository(r *route.Request) (*route.Page, error) {
 	}
 	v := &RepositoryPage{Name: name, Search: strings.TrimSpace(r.Query("q")), Images: []TagLine{}, MayDelete: r.Viewer.MayDelete(name)}
 	v.Public = h.isPublic(r.Viewer, name)
+	v.Internal = h.accessRules().IsOpenToLogins(r.Viewer.User.TeamSource, name)
 	v.Order = requestedOrder(r, "pushed", "version")
 	tags, err := h.opt.Images.TagList(r.Context(), name)
 	if err != nil {

@@ -21,6 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/pullcounts"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/reports"
 )
 
@@ -34,10 +35,11 @@ func TestShow(t *testing.T) {
 		t.Skip("it is for people: see -show")
 	}
 	signer := signaturetest.NewSigner(t)
-	rules := withRules(t, signer, policy.PullRule{
+	production := policy.PullRule{
 		Name: "production", Repositories: policy.Patterns{"shop/**"}, Signers: []string{"release"}, Severity: scan.Critical, Enforce: true,
 		Exceptions: []policy.Exception{{ID: lodash.ID, Until: exceptionsEnd}},
-	}, policy.PullRule{Name: "platform", Repositories: policy.Patterns{"platform/**"}, Severity: scan.Critical, Grace: 7 * 24 * time.Hour, Enforce: true})
+	}
+	rules := withRules(t, signer, production, policy.PullRule{Name: "platform", Repositories: policy.Patterns{"platform/**"}, Severity: scan.Critical, Grace: 7 * 24 * time.Hour, Enforce: true})
 	s := newOldSite(t, rules, func(o *Options) {
 		o.Status = func(context.Context) problem.Status { return problem.NewStatus(nil, nil) }
 		o.RecentStatus = o.Status
@@ -64,6 +66,7 @@ func TestShow(t *testing.T) {
 	for build := range byte(5) {
 		s.image("ci/nightly", "ci-shop", amd64, []string{"COPY . /app"}, [][]byte{bytes.Repeat([]byte{build}, 3<<20)}, "latest")
 	}
+	s.showTeam(production)
 	mux := http.NewServeMux()
 	mux.Handle("/ui/", s.handler)
 	mux.Handle("/{$}", http.RedirectHandler("/ui/", http.StatusFound))
@@ -102,6 +105,23 @@ func (s *site) describeAndPull(repository string) {
 		}
 	}
 	s.ago.Store(0)
+}
+
+// showTeam gives the namespace shop to a team that the viewer leads.
+func (s *site) showTeam(production policy.PullRule) {
+	rules := s.withTeams("alice", "bob")
+	rules.Pull = []policy.PullRule{production}
+	shop := policy.Patterns{"shop/**"}
+	rules.Immutable = []policy.Immutable{{Name: "releases", Repositories: shop, Tags: policy.Patterns{"1.*"}}}
+	rules.Retention = []policy.Retention{{Name: "CI builds", Repositories: shop, Tags: policy.Patterns{"pr-*"}, Newest: 10, Pulled: 30 * 24 * time.Hour}}
+	rules.Quotas = []policy.Quota{{Name: "shop", Prefix: "shop", Bytes: 100 << 20}}
+	s.createTeam("shop", map[string]policy.Role{
+		"alice": policy.Lead, "bob": policy.Developer, "group:company:support": policy.Reader, "robot:ci@shop": policy.Developer,
+	})
+	s.handler.opt.AuditLog.Write(access.Record{Action: access.ActionTeamAdd, User: "alice", Team: "shop", For: "bob", Role: policy.Developer})
+	s.handler.opt.AuditLog.Write(access.Record{Action: access.Push, User: "robot:ci@shop", Repository: "shop/checkout", Tags: []string{"latest"}})
+	s.people.viewer.ByPassword = true
+	s.people.viewer.User = policy.User{Name: "alice", TeamSource: s.handler.opt.Teams.Lookup(s.t.Context())}
 }
 
 // scanAndRun scans the images of the sample registry, and reports some as running.

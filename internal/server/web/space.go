@@ -32,6 +32,8 @@ type SpacePage struct {
 	// component of a repository name. Data that the repositories of a namespace share counts once.
 	Namespaces   []SpaceLine `json:"namespaces"`
 	Repositories []SpaceLine `json:"repositories"`
+	// Teams lists the size of each team that the viewer may see, largest first.
+	Teams []SpaceLine `json:"teams,omitempty"`
 	// Budgets can span any repositories, so only administrators see them.
 	Budgets []gc.Budget `json:"budgets,omitempty"`
 	// Expiring lists the images that the retention rules will remove next.
@@ -108,6 +110,7 @@ func (h *Handler) spacePage(r *route.Request) (*route.Page, error) {
 	}
 	if shares := now.Value.Shares; shares != nil {
 		v.Namespaces, v.Repositories = spaceLines(shares, r.Viewer, &v.Notices)
+		v.Teams = h.largestTeams(r, shares, &v.Notices)
 		for i, q := range v.Quotas {
 			v.Quotas[i].Untagged = withUntagged(shares, q.Repositories, r.Viewer)
 		}

@@ -36,6 +36,8 @@ var documentTypes = map[string]any{
 
 	"/ui/teams": TeamList{}, "/ui/team": TeamPage{}, "POST /ui/teams/add": ChangedTeam{}, "/ui/people": People{}, "/ui/commands/check-access": AccessCheck{},
 
+	"/ui/team/members": TeamMembers{},
+
 	"/ui/untagged": UntaggedPage{}, "POST /ui/untagged/delete": CleanupResult{},
 
 	"/ui/running": EnvironmentList{}, "POST /ui/running/report": running.Receipt{}, "POST /ui/running/confirm": running.Release{},

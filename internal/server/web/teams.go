@@ -3,14 +3,15 @@ package web
 import (
 	"context"
 	"maps"
-	"math"
 	"net/http"
+	"path"
 	"slices"
+	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/web/reports"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
@@ -19,45 +20,39 @@ type TeamList struct {
 	Teams  []Team `json:"teams"`
 	Prefix string `json:"prefix"`
 	Filter string `json:"filter,omitempty"`
+	// Offered lists the namespaces outside the prefix that have no team yet, for an administrator.
+	Offered []string        `json:"offered,omitempty"`
+	Notices display.Notices `json:"notices,omitempty"`
 }
 
 // Team is a team with its members.
 type Team struct {
 	Name      string `json:"name"`
 	Namespace string `json:"namespace"`
-	// Suspended is true if the team grants nothing, because policy.teams.prefix has changed.
+	// Suspended is true if the team grants nothing, because policy.teams has changed.
 	Suspended bool         `json:"suspended,omitempty"`
 	Members   []TeamMember `json:"members"`
 	Robots    []TeamMember `json:"robots"` // only the team's own robots
+	// Bytes is the size of the team's repositories as last calculated, or nil if it is unknown.
+	Bytes *int64 `json:"bytes,omitempty"`
 }
 
 // TeamMember is a member or a robot of a team.
 type TeamMember struct {
 	Name string      `json:"name"`
 	Role policy.Role `json:"role"`
+	// Inactive explains why the member's role grants nothing, or is "".
+	Inactive string `json:"inactive,omitempty"`
 }
 
 // Leads returns the names of the members who manage the team.
 func (t Team) Leads() (names []string) {
 	for _, m := range t.Members {
-		if m.Role == policy.Lead {
+		if m.Role == policy.Lead && m.Inactive == "" {
 			names = append(names, m.Name)
 		}
 	}
 	return names
-}
-
-// TeamPage shows one team to its members and to administrators.
-type TeamPage struct {
-	Team
-	Repositories []string        `json:"repositories"` // those that the viewer may pull
-	Quotas       []reports.Quota `json:"-"`
-	MayManage    bool            `json:"may_manage"`
-	// Tokens are those of the team's robots, if the viewer may manage them.
-	Tokens []Token `json:"tokens,omitempty"`
-	// OpenedBy names the rules that give users outside the teams access to their repositories.
-	OpenedBy []string        `json:"opened_by,omitempty"`
-	Notices  display.Notices `json:"notices,omitempty"`
 }
 
 var (
@@ -68,7 +63,8 @@ var (
 func (h *Handler) addTeamRoutes() {
 	name := route.TextField.Required()
 	h.router.Page("GET /ui/teams", h.teamList)
-	h.router.Page("GET /ui/team/{name}", h.team)
+	h.router.Page("GET /ui/team/{name}", h.teamHome)
+	h.router.Page("GET /ui/team/{name}/{tab}", h.teamMembers)
 	h.router.Action("/ui/teams/create", route.Parameters{"team": name, "lead": route.TextField.OrBlank(), "adopt": route.BoolField}, h.createTeam)
 	h.router.Action("/ui/teams/remove", route.Parameters{"team": name}, h.removeTeam)
 	h.router.Action("/ui/teams/add", route.Parameters{"team": name, "member": name, "role": name, "robot": {FormOnly: true, BlankInForm: true}}, h.addMember)
@@ -99,10 +95,11 @@ func isRobotOf(team, name string) bool {
 	return ok && owner == team
 }
 
-func (h *Handler) describeTeam(t *policy.Team) Team {
+// describeTeam returns the view of a team. local is the result of localUsers, or nil if unknown.
+func (h *Handler) describeTeam(t *policy.Team, local map[string]policy.User) Team {
 	v := Team{Name: t.Name, Namespace: t.Namespace, Suspended: !h.accessRules().IsActive(t), Members: []TeamMember{}, Robots: []TeamMember{}}
 	for _, name := range slices.Sorted(maps.Keys(t.Members)) {
-		member := TeamMember{name, t.Members[name].Role}
+		member := TeamMember{Name: name, Role: t.Members[name].Role, Inactive: h.whyInactive(t, name, local)}
 		if isRobotOf(t.Name, name) {
 			v.Robots = append(v.Robots, member)
 		} else {
@@ -110,6 +107,32 @@ func (h *Handler) describeTeam(t *policy.Team) Team {
 		}
 	}
 	return v
+}
+
+// whyInactive returns "" unless no login can have the role of a member.
+func (h *Handler) whyInactive(t *policy.Team, member string, local map[string]policy.User) string {
+	issuer, _, hasIssuer := strings.Cut(strings.TrimPrefix(member, "group:"), ":")
+	user, exists := local[member]
+	switch {
+	case member == policy.EveryLogin, strings.HasPrefix(member, "robot:"):
+		return ""
+	case hasIssuer && !slices.Contains(h.opt.Issuers, issuer):
+		return "the registry no longer has this issuer"
+	case hasIssuer, local == nil:
+		return ""
+	case !exists:
+		return "no user has this name"
+	case t.RoleOf(user) == "":
+		return "it was given to an earlier user with this name; give the role again if it is meant for the current one"
+	}
+	return ""
+}
+
+// knownUsers is like localUsers, but turns a failure into a notice, and then returns nil.
+func (h *Handler) knownUsers(ctx context.Context, notices *display.Notices) map[string]policy.User {
+	local, err := h.localUsers(ctx)
+	h.noteUnread(notices, "The users", err)
+	return local
 }
 
 func (h *Handler) teamList(r *route.Request) (*route.Page, error) {
@@ -121,46 +144,28 @@ func (h *Handler) teamList(r *route.Request) (*route.Page, error) {
 		return nil, err
 	}
 	v := &TeamList{Teams: []Team{}, Prefix: h.accessRules().TeamPrefix, Filter: r.Query("filter")}
+	local := h.knownUsers(r.Context(), &v.Notices)
+	sizes, _ := h.readTeamSizes(r, h.isVisibleIn(current, r.Viewer), &v.Notices)
 	for _, t := range current.All() {
 		if r.Viewer.MaySeeTeam(t.Team) && matchesFilter(v.Filter, slices.AppendSeq([]string{t.Name}, maps.Keys(t.Members))...) {
-			v.Teams = append(v.Teams, h.describeTeam(t.Team))
+			team := h.describeTeam(t.Team, local)
+			team.Bytes = sizes.bytesOf(team)
+			v.Teams = append(v.Teams, team)
 		}
+	}
+	if r.Viewer.Admin {
+		hasTeam := func(namespace string) bool { return current.Find(path.Base(namespace)) != nil }
+		v.Offered = slices.DeleteFunc(h.accessRules().OfferedNamespaces(), hasTeam)
 	}
 	return &route.Page{Title: "Teams", Section: "teams", Template: "teams.html", View: v}, nil
 }
 
-func (h *Handler) team(r *route.Request) (*route.Page, error) {
-	if err := h.requireTeams(r); err != nil {
-		return nil, err
+// ownTeams returns the active teams in which the viewer has a role, and whose pages they may see.
+func (h *Handler) ownTeams(v *access.Viewer) []policy.Membership {
+	if !h.accessRules().HasTeams() {
+		return nil
 	}
-	current, err := h.readTeams(r.Context())
-	if err != nil {
-		return nil, err
-	}
-	t := current.Teams()[r.PathValue("name")]
-	if t == nil || !r.Viewer.MaySeeTeam(t) {
-		return nil, errTeamUnknown
-	}
-	v := &TeamPage{Team: h.describeTeam(t), Repositories: []string{}, MayManage: r.Viewer.MayManageTeam(t)}
-	v.OpenedBy = h.accessRules().RulesOpening(t.Namespace)
-	all, _, err := h.opt.Running.Store.Repositories(r.Context(), "", math.MaxInt)
-	if err != nil {
-		return nil, err
-	}
-	for _, name := range all {
-		if t.Has(name) && r.Viewer.MayPull(name) {
-			v.Repositories = append(v.Repositories, name)
-		}
-	}
-	quotas, err := h.opt.Usage.QuotasOf(r.Context(), t.Namespace)
-	h.noteUnread(&v.Notices, "The quotas", err)
-	for i := range quotas {
-		quotas[i].Repositories = v.Repositories
-	}
-	v.Quotas = reports.VisibleQuotas(quotas, r.Viewer)
-	if v.MayManage {
-		v.Tokens, err = h.tokensOf(r.Context(), func(owner string) bool { return isRobotOf(t.Name, owner) })
-		h.noteUnread(&v.Notices, "Some tokens", err)
-	}
-	return &route.Page{Title: "Team " + t.Name, Section: "teams", Template: "team.html", View: v}, nil
+	return slices.DeleteFunc(h.accessRules().ProfileOf(v.User).Teams, func(m policy.Membership) bool {
+		return !v.MaySeeTeam(v.User.Teams()[m.Team])
+	})
 }

@@ -75,10 +75,11 @@ func explainTeamError(err error) error {
 	return err
 }
 
-func (h *Handler) teamChanged(r *route.Request, t *teams.Team, message string, warnings ...string) *route.Page {
+// teamChanged confirms a change on the tab that lists a member, who may be "".
+func (h *Handler) teamChanged(r *route.Request, t *teams.Team, member, message string, warnings ...string) *route.Page {
 	next := "teams"
 	if current, err := h.readTeams(r.Context()); err == nil && current.Find(t.Name) != nil && r.Viewer.MaySeeTeam(current.Teams()[t.Name]) {
-		next = "team/" + t.Name
+		next = tabOf(t.Name, member)
 	}
 	return h.confirmed(r, next, withWarnings(message, warnings), &ChangedTeam{t.Name, t.Namespace, warnings})
 }
@@ -111,7 +112,7 @@ func (h *Handler) createTeam(r *route.Request) (*route.Page, error) {
 	if err != nil {
 		return nil, explainTeamError(err)
 	}
-	return h.teamChanged(r, t, "Created the team "+t.Name), nil
+	return h.teamChanged(r, t, "", "Created the team "+t.Name), nil
 }
 
 // requireUnused fails if a namespace has images, including deleted ones that can be restored.
@@ -141,7 +142,7 @@ func (h *Handler) removeTeam(r *route.Request) (*route.Page, error) {
 		return nil, err
 	}
 	h.revokeEnded(r, func(owner string) bool { return isRobotOf(t.Name, owner) })
-	return h.teamChanged(r, t, "Removed the team "+t.Name+". Its images stay in "+t.Namespace), nil
+	return h.teamChanged(r, t, "", "Removed the team "+t.Name+". Its images stay in "+t.Namespace), nil
 }
 
 // revokeEnded revokes the tokens of removed robots. It only tidies up, because these tokens no
@@ -204,7 +205,7 @@ func (h *Handler) addMember(r *route.Request) (*route.Page, error) {
 	if role != policy.Lead {
 		warnings = append(warnings, h.leftByLead(r.Context(), t, name)...)
 	}
-	return h.teamChanged(r, t, fmt.Sprintf("%s is now a %s", name, role), warnings...), nil
+	return h.teamChanged(r, t, name, fmt.Sprintf("%s is now a %s", name, role), warnings...), nil
 }
 
 func (h *Handler) removeMember(r *route.Request) (*route.Page, error) {
@@ -224,7 +225,7 @@ func (h *Handler) removeMember(r *route.Request) (*route.Page, error) {
 	if isRobotOf(t.Name, name) {
 		h.revokeEnded(r, func(owner string) bool { return owner == name })
 	}
-	return h.teamChanged(r, t, "Removed "+name+" from the team", h.leftByLead(r.Context(), t, name)...), nil
+	return h.teamChanged(r, t, name, "Removed "+name+" from the team", h.leftByLead(r.Context(), t, name)...), nil
 }
 
 // leftByLead describes the tokens of a team's robots that a former lead has created.

@@ -44,6 +44,8 @@ var functions = template.FuncMap{
 	"author":      author,
 	"few":         few,
 	"breakable":   breakable,
+	"userName":    userName,
+	"clientKind":  clientKind,
 }
 
 // excerpt is the part of a list that a page shows. The template "more" describes the rest.
@@ -64,6 +66,30 @@ func few(limit int, slice any, cut ...bool) excerpt {
 // breakable lets a browser wrap a name after its slashes, rather than inside its words.
 func breakable(name string) template.HTML {
 	return template.HTML(strings.ReplaceAll(template.HTMLEscapeString(name), "/", "/<wbr>"))
+}
+
+var afterSeparators = strings.NewReplacer(":", ":<wbr>", "@", "@<wbr>", "/", "/<wbr>")
+
+// userName is like breakable, for a name such as robot:ci@payments.
+func userName(name string) template.HTML {
+	return template.HTML(afterSeparators.Replace(template.HTMLEscapeString(name)))
+}
+
+// clientKind explains a client in a rule or a team, unless it is a local user, a group, or a robot.
+func clientKind(client string) string {
+	name, isGroup := strings.CutPrefix(client, "group:")
+	issuer, _, hasIssuer := strings.Cut(name, ":")
+	switch {
+	case client == "users":
+		return "everybody with a login"
+	case client == "anonymous":
+		return "everybody"
+	case !hasIssuer, issuer == "robot":
+		return ""
+	case isGroup:
+		return "user group of the issuer " + issuer
+	}
+	return "logs in through the issuer " + issuer
 }
 
 // link returns base followed by the concatenated parts. It URL-escapes the parts, but keeps their

@@ -135,6 +135,10 @@ type Options struct {
 	SharedStorage bool
 	// Audit writes a record to the audit log. It may be nil.
 	Audit func(*http.Request, access.Record)
+	// AuditLog provides the activity of teams. It may be nil.
+	AuditLog *access.Audit
+	// Machine names the machine whose AuditLog the pages show.
+	Machine string
 	// FoundCritical is called when a scan has found critical vulnerabilities that the image's
 	// previous scan did not have. It may be nil.
 	FoundCritical func(r *http.Request, user, repository string, d digest.Digest, findings []scan.Finding)

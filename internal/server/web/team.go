@@ -1,0 +1,149 @@
+package web
+
+import (
+	"slices"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/reports"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
+)
+
+// teamRows is the number of repositories on a team's page, which leaves its rules within reach.
+const teamRows = 10
+
+// TeamHeader is the top of each page of a team. The template "team top" shows it.
+type TeamHeader struct {
+	Name, Namespace string
+	Suspended       bool
+	MayManage       bool
+	Tabs            []menuEntry
+}
+
+// TeamMembers is a team with what the tabs Members and Robots show.
+type TeamMembers struct {
+	Team
+	Header    TeamHeader `json:"-"`
+	Issuers   []string   `json:"-"`
+	MayManage bool       `json:"may_manage"`
+	// Tokens are those of the team's robots, if the viewer may manage them.
+	Tokens  []Token         `json:"tokens,omitempty"`
+	Notices display.Notices `json:"notices,omitempty"`
+}
+
+// TeamPage is the home of a team, for its members and for administrators.
+type TeamPage struct {
+	TeamMembers
+	Repositories []string      `json:"repositories"` // those that the viewer may pull
+	Listing      *Repositories `json:"listing"`      // one page of Repositories, with their details
+	// Calculated is when Bytes was calculated.
+	Calculated time.Time       `json:"calculated,omitzero"`
+	Quotas     []reports.Quota `json:"quotas,omitempty"`
+	Rules      []TeamRule      `json:"rules,omitempty"`
+	// OpenedBy names the rules that give users outside the teams access to their repositories.
+	OpenedBy []string `json:"opened_by,omitempty"`
+	// Activity is nil unless the team is active, and the viewer may manage it.
+	Activity *TeamActivity `json:"activity,omitempty"`
+}
+
+// teamTabs returns the tabs of a team's pages. current is the last part of one path, or "".
+func (h *Handler) teamTabs(team, current string) []menuEntry {
+	home := "team/" + team
+	return section("Team", current, []menuPage{
+		{"", "Overview", home, true},
+		{"members", "Members", home + "/members", true},
+		{"robots", "Robots", home + "/robots", true},
+	}).Tabs
+}
+
+// tabOf returns the path of the tab that lists a member or a robot of a team.
+func tabOf(team, member string) string {
+	if isRobotOf(team, member) {
+		return "team/" + team + "/robots"
+	}
+	return "team/" + team + "/members"
+}
+
+// visibleTeam returns the team that the path names, and the header for one of its tabs. It fails
+// unless the viewer may see the team.
+func (h *Handler) visibleTeam(r *route.Request, tab string) (*teams.Team, TeamHeader, error) {
+	if err := h.requireTeams(r); err != nil {
+		return nil, TeamHeader{}, err
+	}
+	current, err := h.readTeams(r.Context())
+	if err != nil {
+		return nil, TeamHeader{}, err
+	}
+	t := current.Find(r.PathValue("name"))
+	if t == nil || !r.Viewer.MaySeeTeam(t.Team) {
+		return nil, TeamHeader{}, errTeamUnknown
+	}
+	return t, TeamHeader{
+		Name: t.Name, Namespace: t.Namespace, Suspended: !h.accessRules().IsActive(t.Team),
+		MayManage: r.Viewer.MayManageTeam(t.Team), Tabs: h.teamTabs(t.Name, tab),
+	}, nil
+}
+
+func (h *Handler) teamMembers(r *route.Request) (*route.Page, error) {
+	tab := r.PathValue("tab")
+	if tab != "members" && tab != "robots" {
+		return nil, route.NotFound("A team has no page with this name.")
+	}
+	t, header, err := h.visibleTeam(r, tab)
+	if err != nil {
+		return nil, err
+	}
+	v := h.describeMembers(r, t, header)
+	return &route.Page{Title: "Team " + t.Name + ": " + tab, Section: "teams", Template: "team_" + tab + ".html", View: &v}, nil
+}
+
+func (h *Handler) describeMembers(r *route.Request, t *teams.Team, header TeamHeader) TeamMembers {
+	v := TeamMembers{Header: header, Issuers: h.opt.Issuers, MayManage: header.MayManage}
+	v.Team = h.describeTeam(t.Team, h.knownUsers(r.Context(), &v.Notices))
+	if v.MayManage {
+		var err error
+		v.Tokens, err = h.tokensOf(r.Context(), func(owner string) bool { return isRobotOf(t.Name, owner) })
+		h.noteUnread(&v.Notices, "Some tokens", err)
+	}
+	return v
+}
+
+func (h *Handler) teamHome(r *route.Request) (*route.Page, error) {
+	t, header, err := h.visibleTeam(r, "")
+	if err != nil {
+		return nil, err
+	}
+	v := &TeamPage{TeamMembers: h.describeMembers(r, t, header), Repositories: []string{}}
+	v.OpenedBy = h.accessRules().RulesOpening(t.Namespace)
+	v.Rules = rulesWithin(h.opt.Running.Store.Rules(), t.Namespace)
+
+	all, err := h.reports.Catalog.All(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range all {
+		if t.Has(name) && r.Viewer.MayPull(name) {
+			v.Repositories = append(v.Repositories, name)
+		}
+	}
+	v.Listing = &Repositories{Rows: teamRows}
+	if err := h.listRepositories(r, v.Listing, slices.Clone(v.Repositories)); err != nil {
+		return nil, err
+	}
+
+	var sizes teamSizes
+	sizes, v.Calculated = h.readTeamSizes(r, func(name string) bool { return name == t.Name && !v.Suspended }, &v.Notices)
+	v.Bytes = sizes.bytesOf(v.Team)
+	quotas, err := h.opt.Usage.QuotasOf(r.Context(), t.Namespace)
+	h.noteUnread(&v.Notices, "The quotas", err)
+	for i := range quotas {
+		quotas[i].Repositories = v.Repositories
+	}
+	v.Quotas = reports.VisibleQuotas(quotas, r.Viewer)
+
+	if v.MayManage && !v.Suspended {
+		v.Activity = h.readActivity(t)
+	}
+	return &route.Page{Title: "Team " + t.Name, Section: "teams", Template: "team.html", View: v}, nil
+}
