@@ -26,6 +26,9 @@ func (r *Rules) byID() map[RuleID][]any {
 	for _, rule := range r.Retention {
 		add("retention", rule.Name, rule)
 	}
+	if r.TeamRetention {
+		add("retention", "policy.teams.retention", true)
+	}
 	for _, rule := range r.Pull {
 		add("pull", rule.Name, rule)
 	}
