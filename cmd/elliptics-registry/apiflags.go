@@ -54,6 +54,11 @@ func newEndpoint(address, caFile string) (endpoint, error) {
 // errNoURL omits the argument, which may contain a password.
 var errNoURL = cli.Usagef("the first argument must be the URL of the registry without a login, such as https://registry.example.com")
 
+// importAttempts is the maximum number of attempts for each request to the source registry. The
+// pauses between the attempts total about eight seconds, so an import survives an outage of that
+// length.
+const importAttempts = 6
+
 // pullOptions returns the options for a client that pulls images.
 func (e endpoint) pullOptions(login remote.Credentials) remote.ClientOptions {
 	config := e.transport.TLSClientConfig

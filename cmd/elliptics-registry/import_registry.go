@@ -20,13 +20,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
 )
 
-const (
-	// importAttempts is the maximum number of attempts for each request to the source registry. The
-	// pauses between the attempts total about eight seconds, so an import survives an outage of
-	// that length.
-	importAttempts = 6
-)
-
 // registryFlags are the flags of "import" that apply only if the source is a running registry.
 type registryFlags struct {
 	set                        *pflag.FlagSet

@@ -37,10 +37,7 @@ type mirrorTarget struct {
 	json bool
 }
 
-const (
-	adminURLHelp   = "\n\nWith a URL, the command works from any machine. The login needs the admin permission."
-	mirrorListHelp = "\n\nWith a URL, the command works from any machine, and lists what the login may see."
-)
+const mirrorListHelp = "\n\nWith a URL, the command works from any machine, and lists what the login may see."
 
 func (t *mirrorTarget) addFlags(cmd *cobra.Command, jsonUsage string) {
 	t.family = mirrorFamily

@@ -68,7 +68,7 @@ input or the login was refused, 3 the registry was unreachable or failed.`,
 				receipt, err := client.ReportRunning(cmd.Context(), args[0], list, hosts)
 				receipt.Missing = slices.DeleteFunc(receipt.Missing, func(m running.Missing) bool { return isWrongGuess(m, list) })
 				return receipt, err
-			}, flags.printReceipt)
+			}, func(w io.Writer, r *running.Receipt) error { return printReceipt(w, &flags.registryTarget, r) })
 		}),
 	}
 	flags.add(cmd)
@@ -113,7 +113,7 @@ func warnOfIgnored(w io.Writer, what string, items []string) {
 	}
 }
 
-func (f *callFlags) printReceipt(w io.Writer, r *running.Receipt) error {
+func printReceipt(w io.Writer, registry *registryTarget, r *running.Receipt) error {
 	e := r.Environment
 	fmt.Fprintf(w, "%s: %s of this registry, and %d of other registries", e.Name, cli.Plural(e.Images, "reference"), r.Others)
 	if r.Others > 0 {
@@ -124,7 +124,7 @@ func (f *callFlags) printReceipt(w io.Writer, r *running.Receipt) error {
 		fmt.Fprintf(w, "denied: the login lacks the report permission for %s; check policy.access, and a token's own repositories\n", firstFew(r.Denied))
 	}
 	if e.Unconfirmed > 0 {
-		confirm := commandLine([]string{"running", "confirm", f.url, e.Name}) // without the reporter's token
+		confirm := commandLine([]string{"running", "confirm", registry.url, e.Name}) // without the reporter's token
 		fmt.Fprintf(w, "unconfirmed: keeping %s until an administrator runs: %s\n", cli.Plural(e.Unconfirmed, "earlier reference"), confirm)
 	}
 	for _, m := range r.Missing {
@@ -133,7 +133,7 @@ func (f *callFlags) printReceipt(w io.Writer, r *running.Receipt) error {
 			image, _ := imageadmin.ParseReference(m.Image)
 			image.Digest = cmp.Or(m.Digest, image.Digest)
 			fmt.Fprintf(w, "missing: %s was deleted %s; to restore it until %s: %s\n",
-				m.Image, humanize.Time(m.Deleted), m.Until.Format(time.RFC3339), f.suggest("undelete", image.String()))
+				m.Image, humanize.Time(m.Deleted), m.Until.Format(time.RFC3339), registry.suggest("undelete", image.String()))
 		case !m.Deleted.IsZero():
 			fmt.Fprintf(w, "missing: %s was deleted %s; push it again\n", m.Image, humanize.Time(m.Deleted))
 		default:

@@ -54,6 +54,8 @@ type registryTarget struct {
 
 const urlHelp = "\n\nWith a URL, the command works from any machine, with the permissions of its login."
 
+const adminURLHelp = "\n\nWith a URL, the command works from any machine. The login needs the admin permission."
+
 // attach defines the flags, and lets the command take a URL before its own arguments. The command's
 // Args and RunE do not see that URL.
 func (t *registryTarget) attach(cmd *cobra.Command) {
