@@ -116,7 +116,7 @@ func TestExceptionCommands(t *testing.T) {
 	events := func(words string) int {
 		return len(registrytest.Decode[web.Access](t, s.get("root", "/ui/access?q="+words)).Audit)
 	}
-	(&world{t: t}).await("the audit log", func() bool { return events("exception+withdraw+lead+production+unreachable") == 4 })
+	await(t, "the audit log", func() bool { return events("exception+withdraw+lead+production+unreachable") == 4 })
 	require.Equal(t, 4, events("exception+add+lead+production+unreachable"))
 	require.Equal(t, 1, events("exception+add+denied+root"))
 
@@ -175,7 +175,7 @@ func TestOlderDiskRevivesNoException(t *testing.T) {
 
 	require.NoError(t, older.start())
 	// On a busy machine, the start does not wait for the comparison with the bucket.
-	(&world{t: t}).await("the comparison", func() bool { return older.pull("node", "later") == http.StatusForbidden })
+	await(t, "the comparison", func() bool { return older.pull("node", "later") == http.StatusForbidden })
 	requirePulls(older, 403, 200, 200)
 	older.withdraw(ids["disk"])
 	older.shutDown()

@@ -57,7 +57,7 @@ func TestHijackedImageManual(t *testing.T) {
 	fix := hub.image("library/alpine", "3", "", "the fix", nil).Digest
 	require.Equal(t, hijacked, served())
 	// A pull does not wait long for a slow upstream, so the cache may see the new image later.
-	(&world{t: t}).await("the waiting image", func() bool { return strings.Contains(string(s.get("root", "/ui/waiting")), string(fix)) })
+	await(t, "the waiting image", func() bool { return strings.Contains(string(s.get("root", "/ui/waiting")), string(fix)) })
 	s.requireSameByURL(0, "waiting")
 	s.requireSameByURL(0, "waiting --json")
 

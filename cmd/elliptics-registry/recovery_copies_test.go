@@ -42,14 +42,14 @@ func TestOlderDiskIsNotReady(t *testing.T) {
 
 	p = older.serve()
 	// On a slow machine, the comparison with the bucket continues after the start.
-	(&world{t: t}).await("the comparison", func() bool {
+	await(t, "the comparison", func() bool {
 		return older.api().Status("GET", "/readyz") == http.StatusServiceUnavailable
 	})
 	older.requireImage("shop/app:1.0", first, "the first app")
 	older.awaitPushStatus(http.StatusMethodNotAllowed)
 	require.Contains(t, runCommand(t, "mirror", "block", older.base, "docker.io/app").message(t), "a registry that accepts changes")
 	status := problemtest.Registry{URL: older.base}
-	(&world{t: t}).await("the advice", func() bool { return strings.Contains(status.Await(t, "registry-outdated").Remedy, "--restore") })
+	await(t, "the advice", func() bool { return strings.Contains(status.Await(t, "registry-outdated").Remedy, "--restore") })
 	status.Rehearse(t, "registry-outdated", func(found problem.Problem) {
 		require.Contains(t, found.Remedy, "bucket claim")
 		require.Contains(t, older.run(0, "bucket claim"), "lacks: the images shop/app:2.0\n")
@@ -93,7 +93,7 @@ func TestOlderDiskLosesNoDecision(t *testing.T) {
 	users := filetest.Write(t, filepath.Join(older.dir, "htpasswd"), usersWith(t, "secret", "anna"))
 	older.configure("bucket: {", "auth: {htpasswd: {realm: r, path: "+users+"}}\nbucket: {")
 	older.serve()
-	(&world{t: t}).await("the refusal", func() bool { return older.loginStatus(revokedLater) == http.StatusUnauthorized })
+	await(t, "the refusal", func() bool { return older.loginStatus(revokedLater) == http.StatusUnauthorized })
 	require.Equal(t, http.StatusOK, older.loginStatus(kept))
 	older.stop()
 

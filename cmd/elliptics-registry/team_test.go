@@ -269,7 +269,7 @@ func TestBackupsTreatTeamsAsAccounts(t *testing.T) {
 	requireNothingRevived(imported)
 
 	require.NoError(t, older.start())
-	(&world{t: t}).await("the comparison", func() bool {
+	await(t, "the comparison", func() bool {
 		return older.as("guest").Status("GET", "/v2/teams/shop/app/tags/list") == http.StatusForbidden
 	})
 	older.post(http.StatusOK, "root", "teams/remove-member", `{"team": "shop", "member": "lea"}`)
@@ -294,7 +294,7 @@ func TestRemovedLeadIsRefusedOnEveryMachine(t *testing.T) {
 	}
 	awaitEverywhere := func(status int) {
 		for _, m := range members {
-			(&world{t: t}).await("the change", func() bool { return as("lea", m).Status("GET", "/v2/teams/shop/app/tags/list") == status })
+			await(t, "the change", func() bool { return as("lea", m).Status("GET", "/v2/teams/shop/app/tags/list") == status })
 		}
 	}
 	root := as("root", members[0])

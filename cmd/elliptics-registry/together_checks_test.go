@@ -70,7 +70,7 @@ func (w *world) awaitFollower() {
 			w.t.Logf("the follower: %+v", last)
 		}
 	}()
-	w.await("the follower", func() bool {
+	await(w.t, "the follower", func() bool {
 		last = registrytest.Decode[web.Cluster](w.t, w.follower.get("root", "/ui/cluster")).Following[0]
 		switch {
 		case w.promoted:

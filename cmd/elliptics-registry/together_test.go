@@ -247,7 +247,7 @@ func (w *world) undelete() {
 		w.t.Log("  ", m.tag)
 		// Retry, because a restored registry refuses the command until it has compared its evicted
 		// blobs with the bucket.
-		w.await("the undeletion", func() bool {
+		await(w.t, "the undeletion", func() bool {
 			return runIn(w.t, w.hq.dir, "undelete", "prod/app:"+m.tag).status == 0
 		})
 		m.deleted = false
@@ -360,9 +360,9 @@ func (w *world) importCopy() {
 }
 
 // await waits for a condition. Unlike require.Eventually, it lets the condition fail the test.
-func (w *world) await(what string, done func() bool) {
-	w.t.Helper()
+func await(t *testing.T, what string, done func() bool) {
+	t.Helper()
 	for deadline := time.Now().Add(storeTimeout); !done(); time.Sleep(10 * time.Millisecond) {
-		require.True(w.t, time.Now().Before(deadline), "timeout while waiting for %s", what)
+		require.True(t, time.Now().Before(deadline), "timeout while waiting for %s", what)
 	}
 }

@@ -252,7 +252,7 @@ func TestBackupsTreatAccountsAsTokens(t *testing.T) {
 	require.Equal(t, "changer\ndisk\nkept\nlater\nroot\nslow\n", imported.run(0, "user list"))
 
 	require.NoError(t, older.start())
-	(&world{t: t}).await("the comparison", func() bool { return pull(older, "leaver") == http.StatusUnauthorized })
+	await(t, "the comparison", func() bool { return pull(older, "leaver") == http.StatusUnauthorized })
 	older.manage(http.StatusOK, "remove", `{"name": "disk"}`)
 	older.shutDown()
 	advice := older.run(cli.StatusProblems, "bucket sync")
