@@ -104,7 +104,7 @@ func TestTranscripts(t *testing.T) {
 		t.Skip("the race detector does not change the output, and makes this test take minutes")
 	}
 	shown := 0
-	for _, page := range []string{"guide/04-everyday-work.md", "guide/05-space-and-retention.md"} {
+	for _, page := range []string{"guide/04-everyday-work.md", "guide/05-space-and-retention.md", "reference/retention.md"} {
 		shown += play(t, filepath.Join("../../docs", page))
 	}
 	require.Len(t, transcripts, shown)

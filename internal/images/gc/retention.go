@@ -152,7 +152,7 @@ func (c *Collector) retain(ctx context.Context, readList func(context.Context, s
 }
 
 // retainer applies retention rules to a repository. Its guarantees are described in
-// docs/guide/05-space-and-retention.md.
+// docs/reference/retention.md.
 type retainer struct {
 	*Collector
 	repository string

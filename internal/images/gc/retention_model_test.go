@@ -37,7 +37,7 @@ const (
 )
 
 // retentionHistory is a registry with a reference model of the guarantees in
-// docs/guide/05-space-and-retention.md.
+// docs/reference/retention.md.
 type retentionHistory struct {
 	*imagestest.Registry
 	rand  *rand.Rand
