@@ -129,7 +129,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Group {{ $labels.group }} has missed writes."
-          description: "Run elliptics-registry scrub when it works again."
+          description: "Bring its nodes back. It then catches up by itself; elliptics-registry status shows when it has."
       - alert: RegistryQuorumFailures
         expr: rate(elliptics_registry_quorum_failures_total[5m]) > 0
         for: 5m
@@ -142,7 +142,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Content was damaged in every group."
-          description: "Push the image again, or restore the disk and run elliptics-registry scrub."
+          description: "Run elliptics-registry repair, which names the images that you must push again."
       - alert: RegistryErrors
         expr: sum by (instance) (rate(elliptics_registry_http_requests_total{code=~"5..",route!~"readyz"}[5m])) > 0.05 * sum by (instance) (rate(elliptics_registry_http_requests_total[5m]))
         for: 5m

@@ -189,7 +189,7 @@ tests:
         alertname: RegistryGroupMissesWrites
         exp_alerts:
           - exp_labels: {"group": "3", "severity": "warning"}
-            exp_annotations: {"summary": "Group 3 has missed writes.", "description": "Run elliptics-registry scrub when it works again."}
+            exp_annotations: {"summary": "Group 3 has missed writes.", "description": "Bring its nodes back. It then catches up by itself; elliptics-registry status shows when it has."}
   - name: RegistryQuorumFailures
     interval: 1m
     input_series:
@@ -209,7 +209,7 @@ tests:
         alertname: RegistryContentLost
         exp_alerts:
           - exp_labels: {"severity": "critical"}
-            exp_annotations: {"summary": "Content was damaged in every group.", "description": "Push the image again, or restore the disk and run elliptics-registry scrub."}
+            exp_annotations: {"summary": "Content was damaged in every group.", "description": "Run elliptics-registry repair, which names the images that you must push again."}
   - name: RegistryErrors
     interval: 1m
     input_series:

@@ -12,9 +12,9 @@ maintainer: elliptics-registry authors <elliptics-registry@users.noreply.github.
 homepage: https://github.com/elliptics-registry/elliptics-registry
 license: Apache-2.0
 description: |
-  Image registry that keeps its images in Elliptics
-  A Docker and OCI image registry that keeps its images on one machine, or on
-  a cluster of machines that have nothing but disks.
+  Container registry in one binary, without a database
+  A Docker and OCI image registry that keeps images on the local disk. It can
+  back itself up to an S3 bucket, and three machines can form a cluster.
 scripts:
   postinstall: deploy/packages/postinstall.sh
   preremove: deploy/packages/preremove.sh

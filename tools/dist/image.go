@@ -130,7 +130,7 @@ func (r *release) imageOf(t target) (v1.Image, error) {
 		},
 		Labels: map[string]string{
 			"org.opencontainers.image.title":       name,
-			"org.opencontainers.image.description": "Image registry that keeps its images in Elliptics",
+			"org.opencontainers.image.description": "Container registry in one binary, without a database",
 			"org.opencontainers.image.source":      "https://github.com/elliptics-registry/elliptics-registry",
 			"org.opencontainers.image.licenses":    "Apache-2.0",
 			"org.opencontainers.image.version":     r.version,
