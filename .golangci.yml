@@ -38,7 +38,7 @@ linters:
           arguments: [200]
   exclusions:
     rules:
-      - path: _test\.go
+      - path: _test\.go|/clitest/
         linters: [errcheck, revive]
       # lll checks only prose: not code, directives, or indented blocks within a comment.
       - source: '^\s*([^/\s]|/[^/]|//[^ ])'

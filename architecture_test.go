@@ -107,7 +107,7 @@ var parseSources = sync.OnceValues(func() (files []*ast.File, err error) {
 		switch name := d.Name(); {
 		case err != nil:
 			return err
-		case d.IsDir() && path != "." && (strings.HasPrefix(name, ".") || name == "testdata" || name == "tools"):
+		case d.IsDir() && path != "." && (strings.HasPrefix(name, ".") || name == "testdata" || name == "tools" || name == "clitest"):
 			return filepath.SkipDir
 		case d.IsDir() && path != "." && isModule(path):
 			return filepath.SkipDir
@@ -152,6 +152,26 @@ func TestImportsGoOneWay(t *testing.T) {
 			}
 		}
 	})
+}
+
+// The commands of one subject do not depend on those of another. Code that several subjects need
+// belongs in a shared package below internal/cli.
+func TestOnlyTheRootImportsCommands(t *testing.T) {
+	commands := regexp.MustCompile(`/internal/cli/\w+cmd"$`)
+	assembled := 0
+	sources(t, func(dir, file string, _ *token.FileSet, parsed *ast.File) {
+		for _, i := range parsed.Imports {
+			isRoot := strings.HasSuffix(i.Path.Value, `/rootcmd"`)
+			switch {
+			case !commands.MatchString(i.Path.Value):
+			case dir == "internal/cli/rootcmd":
+				assembled++
+			case !isRoot || dir != "cmd/elliptics-registry":
+				t.Errorf("%s imports %s; move the code that it needs to a shared package", file, i.Path.Value)
+			}
+		}
+	})
+	require.NotZero(t, assembled, "this test no longer recognizes the packages of commands")
 }
 
 // The storage driver exists for other registries, so the server links neither the driver nor
@@ -239,11 +259,11 @@ func TestOnlyImagesUseTheDatabase(t *testing.T) {
 	require.NotZero(t, allowed, "this test no longer recognizes the calls")
 }
 
-// Libraries receive a logger as a parameter. Only main packages use the global logger.
+// Libraries receive a logger as a parameter. Only commands use the global logger.
 func TestLoggersAreGiven(t *testing.T) {
 	global := []string{"Default", "SetDefault", "Debug", "Info", "Warn", "Error", "Log", "DebugContext", "InfoContext", "WarnContext", "ErrorContext"}
 	sources(t, func(dir, file string, set *token.FileSet, parsed *ast.File) {
-		if strings.HasPrefix(dir, "cmd/") || strings.HasPrefix(dir, "benchmarks/") {
+		if strings.HasPrefix(dir, "internal/cli/") || strings.HasPrefix(dir, "benchmarks/") {
 			return
 		}
 		ast.Inspect(parsed, func(n ast.Node) bool {

@@ -7,101 +7,16 @@ import (
 	"go/token"
 	"io/fs"
 	"path/filepath"
-	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
 
-	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/rootcmd"
 )
-
-// advice is a command that a message or a runbook tells the operator to run.
-type advice struct {
-	words []string // the command's names, followed by its flags and their values
-	err   error    // why the program would reject the command
-}
-
-// String returns the command and its flags, without values.
-func (a advice) String() string {
-	return strings.Join(slices.DeleteFunc(slices.Clone(a.words), func(w string) bool { return w != strings.ToLower(w) }), " ")
-}
-
-var (
-	// commandStart matches the text before a command. The first group is set if that text leaves no
-	// doubt that a command follows.
-	commandStart = regexp.MustCompile("((?:[\"'`]|\\b(?:[Rr]un|see|with) )elliptics-registry |\\b[Rr]un [\"`])|\\b(?:[Rr]un|see|with|use) |[\"`]")
-	commandWord  = regexp.MustCompile(`^(?:--)?[A-Za-z][A-Za-z0-9-]*`)
-	// otherPrograms lists the other programs whose commands appear in messages and runbooks.
-	otherPrograms = []string{"aws", "chown", "docker", "helm", "make", "systemctl"}
-)
-
-// adviceIn returns the commands that a text names.
-func adviceIn(root *cobra.Command, text string) (list []advice) {
-	for _, m := range commandStart.FindAllStringSubmatchIndex(text, -1) {
-		words := leadingWords(text[m[1]:])
-		if len(words) > 0 && words[0] == root.Name() {
-			words = words[1:]
-		}
-		if len(words) == 0 || strings.HasPrefix(words[0], "-") || slices.Contains(otherPrograms, words[0]) {
-			continue
-		}
-		a, known := parseAdvice(root, words)
-		certain := m[2] >= 0 || strings.EqualFold(text[m[0]:m[1]], "run ") && known
-		if a.err == nil || certain || known && len(a.words) > 1 {
-			list = append(list, a)
-		}
-	}
-	return list
-}
-
-// leadingWords returns the words of a text up to its first punctuation mark.
-func leadingWords(text string) (words []string) {
-	for field := range strings.FieldsSeq(text) {
-		if strings.HasPrefix(field, "/") {
-			field = "PATH"
-		}
-		word := commandWord.FindString(field)
-		if word != "" {
-			words = append(words, word)
-		}
-		if word != field {
-			break
-		}
-	}
-	return words
-}
-
-// parseAdvice reads a command from the start of a sentence. known is false if the first word is not
-// a command.
-func parseAdvice(root *cobra.Command, words []string) (a advice, known bool) {
-	cmd := root
-	for len(words) > 0 {
-		i := slices.IndexFunc(cmd.Commands(), func(c *cobra.Command) bool { return c.Name() == words[0] })
-		if i < 0 {
-			break
-		}
-		cmd, a.words, words = cmd.Commands()[i], append(a.words, words[0]), words[1:]
-	}
-	if cmd.HasSubCommands() && (len(words) == 0 || words[0] != "--help") {
-		a.err = fmt.Errorf("%q is not followed by one of its commands", cmd.CommandPath())
-		return a, cmd != root
-	}
-	cmd.InitDefaultHelpFlag()
-	for _, word := range words {
-		name, isFlag := strings.CutPrefix(word, "--")
-		if !isFlag && word != strings.ToUpper(word) { // A word that is neither a flag nor a placeholder ends the command.
-			break
-		}
-		if a.words = append(a.words, word); isFlag && cmd.Flag(name) == nil {
-			a.err = fmt.Errorf("%q has no flag %s", cmd.CommandPath(), word)
-		}
-	}
-	return a, true
-}
 
 // eachMessage calls f for each string in the program's source code. Concatenated strings count as
 // one.
@@ -149,12 +64,12 @@ var runbooks = []string{
 }
 
 // eachAdvice calls f for each command that a message or a runbook names.
-func eachAdvice(t *testing.T, f func(position string, a advice)) {
+func eachAdvice(t *testing.T, f func(position string, a clitest.Advice)) {
 	t.Helper()
-	root := command()
+	root := rootcmd.New()
 	root.InitDefaultHelpCmd()
 	visit := func(position, text string) {
-		for _, a := range adviceIn(root, text) {
+		for _, a := range clitest.AdviceIn(root, text) {
 			f(position, a)
 		}
 	}
@@ -170,10 +85,10 @@ func eachAdvice(t *testing.T, f func(position string, a advice)) {
 func TestAdvisedCommandsExist(t *testing.T) {
 	t.Parallel()
 	n := 0
-	eachAdvice(t, func(position string, a advice) {
+	eachAdvice(t, func(position string, a clitest.Advice) {
 		n++
-		if a.err != nil {
-			t.Errorf("%s: %v", position, a.err)
+		if a.Err != nil {
+			t.Errorf("%s: %v", position, a.Err)
 		} else if testing.Verbose() {
 			t.Logf("%s: %s", position, a)
 		}
@@ -193,8 +108,8 @@ func TestWrongAdviceIsFound(t *testing.T) {
 		"delete images, then `garbage-collect --all`": true,
 		`use "cluster rejoin --export DIR --force"`:   true,
 	} {
-		list := adviceIn(command(), text)
+		list := clitest.AdviceIn(rootcmd.New(), text)
 		require.Len(t, list, 1, text)
-		require.Equal(t, wrong, list[0].err != nil, text)
+		require.Equal(t, wrong, list[0].Err != nil, text)
 	}
 }

@@ -20,6 +20,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/export"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/target"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
@@ -124,18 +126,18 @@ func (c *client) change(i int) {
 	case what < 4 || len(known) == 0:
 		config := c.api.PushBlob(repository, registrytest.Config("{}"))
 		layer := c.api.PushBlob(repository, registrytest.Layer(fmt.Sprint(c.name, i)))
-		content := registrytest.JSON(ociImage, registrytest.ManifestOf(config, layer)).Content
+		content := registrytest.JSON(clitest.OciImage, registrytest.ManifestOf(config, layer)).Content
 		known = append(known, string(content))
 		c.pushed[repository] = known[max(0, len(known)-5):]
 		changed[repository+":"+tag] = digest.FromBytes(content)
 		request = func() {
-			c.api.Expect(http.StatusCreated, "PUT", "/v2/"+repository+"/manifests/"+tag, content, "Content-Type", ociImage)
+			c.api.Expect(http.StatusCreated, "PUT", "/v2/"+repository+"/manifests/"+tag, content, "Content-Type", clitest.OciImage)
 		}
 	case what < 8: // push a deleted image again
 		content := known[c.random.IntN(len(known))]
 		changed[repository+":"+tag] = digest.FromString(content)
 		request = func() {
-			c.api.Expect(http.StatusCreated, "PUT", "/v2/"+repository+"/manifests/"+tag, []byte(content), "Content-Type", ociImage)
+			c.api.Expect(http.StatusCreated, "PUT", "/v2/"+repository+"/manifests/"+tag, []byte(content), "Content-Type", clitest.OciImage)
 		}
 	case c.now[repository+":"+tag] == "":
 		return
@@ -170,9 +172,9 @@ type snapshot struct {
 func TestBackupWhileClientsPush(t *testing.T) {
 	longtest.SkipConcurrent(t)
 	t.Parallel()
-	site := newSite(t, "")
-	site.configure("storage: {", "storage: {delete: {enabled: true}, ")
-	dir := site.dir
+	site := clitest.NewSite(t, "")
+	site.Configure("storage: {", "storage: {delete: {enabled: true}, ")
+	dir := site.Dir
 	address, stop := serveStore(t, dir)
 	defer stop()
 
@@ -265,10 +267,10 @@ func restored(t *testing.T, path string) map[string]digest.Digest {
 	require.NoError(t, err)
 	require.Empty(t, report.Problems)
 	operator := imageadmin.Operator{Store: s}
-	all, err := listImages(t.Context(), operator, images.ImageRef{})
+	all, err := target.ListImages(t.Context(), operator, images.ImageRef{})
 	require.NoError(t, err)
 	for _, name := range all.Repositories {
-		list, err := listImages(t.Context(), operator, images.ImageRef{Repository: name})
+		list, err := target.ListImages(t.Context(), operator, images.ImageRef{Repository: name})
 		if errors.Is(err, images.ErrNameUnknown) {
 			continue
 		}

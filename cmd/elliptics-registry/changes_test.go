@@ -18,6 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/untagged"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
@@ -58,40 +59,40 @@ var imageChanges = []struct {
 
 // changeTrial is one attempt at a change, in a repository of its own.
 type changeTrial struct {
-	*dailySite
+	*clitest.DailySite
 	root       registrytest.Client
 	repository string
 	next       digest.Digest
 }
 
 func (c *changeTrial) prepare(store *images.Store, cleaned bool) {
-	ctx := c.t.Context()
-	p := &pusher{t: c.t, store: store}
+	ctx := c.T.Context()
+	p := &clitest.Pusher{T: c.T, Store: store}
 	layer := strings.Repeat(c.repository, 200)
-	c.overwritten = p.image(c.repository, "latest", "anna", layer, nil).Digest
-	c.next = p.image(c.repository, "latest", "anna", "new", nil).Digest
+	c.Overwritten = p.Image(c.repository, "latest", "anna", layer, nil).Digest
+	c.next = p.Image(c.repository, "latest", "anna", "new", nil).Digest
 	if cleaned {
 		_, err := untagged.Delete(ctx, store, untagged.Request{Repository: c.repository})
-		require.NoError(c.t, err)
+		require.NoError(c.T, err)
 	}
 	switch path.Dir(c.repository) {
 	case "followed":
-		require.NoError(c.t, store.SetOwner(ctx, c.repository, images.Owner{Source: "hq", URL: "https://hq.test", Repository: "app"}))
+		require.NoError(c.T, store.SetOwner(ctx, c.repository, images.Owner{Source: "hq", URL: "https://hq.test", Repository: "app"}))
 	case "full": // A quota refuses only to restore a layer that no longer counts.
-		require.NoError(c.t, store.DeleteBlob(ctx, c.repository, digest.FromString(layer)))
+		require.NoError(c.T, store.DeleteBlob(ctx, c.repository, digest.FromString(layer)))
 	}
 }
 
 // attempt sends a request, or runs a command, and reports whether it has succeeded.
 func (c *changeTrial) attempt(way, user, route string) bool {
-	route = strings.NewReplacer("NAME", c.repository, "OLD", string(c.overwritten), "NEW", string(c.next)).Replace(route)
-	client := c.root.As(user, worldPassword)
+	route = strings.NewReplacer("NAME", c.repository, "OLD", string(c.Overwritten), "NEW", string(c.next)).Replace(route)
+	client := c.root.As(user, clitest.WorldPassword)
 	target, form, _ := strings.Cut(route, "?")
 	switch way {
 	case "local":
-		return c.locally(route).status == 0
+		return c.Locally(route).Status == 0
 	case "remote":
-		return c.remotely(user+":"+worldPassword, route).status == 0
+		return c.Remotely(user+":"+clitest.WorldPassword, route).Status == 0
 	case "form":
 		return client.Do(http.MethodPost, target, []byte(form), "Content-Type", "application/x-www-form-urlencoded").StatusCode == http.StatusOK
 	case "JSON":
@@ -115,12 +116,12 @@ func waysTo(route string) []string {
 
 func (c *changeTrial) state() string {
 	tagged := c.root.Do(http.MethodHead, "/v2/"+c.repository+"/manifests/latest", nil).Header.Get("Docker-Content-Digest")
-	state := map[digest.Digest]string{"": "none", c.overwritten: "OLD", c.next: "NEW"}[digest.Digest(tagged)]
-	for _, d := range []digest.Digest{c.overwritten, c.next} {
+	state := map[digest.Digest]string{"": "none", c.Overwritten: "OLD", c.next: "NEW"}[digest.Digest(tagged)]
+	for _, d := range []digest.Digest{c.Overwritten, c.next} {
 		switch page := c.root.Do(http.MethodGet, "/ui/image/"+images.Name(c.repository, "", d), nil); {
 		case page.StatusCode == http.StatusOK:
 			state += " present"
-		case registrytest.Decode[web.Gone](c.t, page.Content).MayRestore:
+		case registrytest.Decode[web.Gone](c.T, page.Content).MayRestore:
 			state += " deleted"
 		default:
 			state += " gone"
@@ -140,8 +141,8 @@ func (c *changeTrial) spaceIsCurrent(query string) bool {
 }
 
 func (c *changeTrial) requireAudited(t *testing.T, action string, denied bool) {
-	c.awaitAudit(strconv.Quote(c.repository))
-	log := filetest.Read(t, filepath.Join(c.dir, "audit.log"))
+	c.AwaitAudit(strconv.Quote(c.repository))
+	log := filetest.Read(t, filepath.Join(c.Dir, "audit.log"))
 	for _, line := range regexp.MustCompile(`.*"`+c.repository+`".*`).FindAllString(log, -1) {
 		record := registrytest.Decode[access.Record](t, line)
 		require.Equal(t, action, record.Action)
@@ -151,11 +152,11 @@ func (c *changeTrial) requireAudited(t *testing.T, action string, denied bool) {
 	}
 }
 
-func newChangesSite(t *testing.T) *dailySite {
+func newChangesSite(t *testing.T) *clitest.DailySite {
 	dir := t.TempDir()
-	filetest.Write(t, filepath.Join(dir, "users"), usersWith(t, worldPassword, "root", "writer"))
-	m := startMembers(t, strings.ReplaceAll(changesConfig, "DIR", dir), "embedded: DATA, sync: none")[0]
-	return &dailySite{testMember: m, dir: dir}
+	filetest.Write(t, filepath.Join(dir, "users"), clitest.UsersWith(t, clitest.WorldPassword, "root", "writer"))
+	m := clitest.StartMembers(t, strings.ReplaceAll(changesConfig, "DIR", dir), "embedded: DATA, sync: none")[0]
+	return &clitest.DailySite{Member: m, Dir: dir}
 }
 
 func TestEveryRouteMakesTheSameChange(t *testing.T) {
@@ -163,11 +164,11 @@ func TestEveryRouteMakesTheSameChange(t *testing.T) {
 	trials := 0
 	for _, change := range imageChanges {
 		s := newChangesSite(t) // Small registries keep the measurements cheap.
-		root := registrytest.New(t, s.base).As("root", worldPassword)
+		root := registrytest.New(t, s.Base).As("root", clitest.WorldPassword)
 		try := func(t *testing.T, route, way, user, namespace string) {
 			trials++
-			c := &changeTrial{dailySite: s, root: root, repository: fmt.Sprint(namespace, "/app", trials)}
-			withImageStore(t, s.data, time.Now, nil, func(store *images.Store) { c.prepare(store, change.cleaned) })
+			c := &changeTrial{DailySite: s, root: root, repository: fmt.Sprint(namespace, "/app", trials)}
+			clitest.WithImageStore(t, s.Data, time.Now, nil, func(store *images.Store) { c.prepare(store, change.cleaned) })
 			refreshSpace := func() {
 				require.Eventually(t, func() bool { return c.spaceIsCurrent("?refresh=1") }, time.Minute, 10*time.Millisecond)
 			}

@@ -16,6 +16,8 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
@@ -152,7 +154,7 @@ func writeExampleFiles(t *testing.T) {
 		require.NoError(t, os.Symlink(source, name))
 	}
 	for _, name := range []string{"cluster.secret", "hq.token", "dr.token", "harbor.secret"} {
-		filetest.Write(t, name, mustRun(t, "cluster", "secret").out)
+		filetest.Write(t, name, clitest.MustRun(t, "cluster", "secret").Out)
 	}
 }
 
@@ -173,9 +175,9 @@ func TestConfigurationInDocuments(t *testing.T) {
 	t.Setenv("AWS_ACCESS_KEY_ID", "id")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "s3cr3t")
 	writeExampleFiles(t)
-	localPaths := strings.NewReplacer("/etc/elliptics-registry/", "", "/etc/kube-ca/", "", installedData, "data")
-	mustRun(t, "init", "registry.example.com", "--admin", "alice", "--tls", "self-signed", "--config", localConfig)
-	settings := parseYAML(t, filetest.Read(t, localConfig))
+	localPaths := strings.NewReplacer("/etc/elliptics-registry/", "", "/etc/kube-ca/", "", local.InstalledData, "data")
+	clitest.MustRun(t, "init", "registry.example.com", "--admin", "alice", "--tls", "self-signed", "--config", local.ConfigFile)
+	settings := parseYAML(t, filetest.Read(t, local.ConfigFile))
 
 	checked := 0
 	for i, p := range slices.Concat(guide, others) {
@@ -189,9 +191,9 @@ func TestConfigurationInDocuments(t *testing.T) {
 			result := applyExample(t, expected, localPaths.Replace(example))
 			text, err := yaml.Marshal(result)
 			require.NoError(t, err)
-			filetest.Write(t, localConfig, strings.ReplaceAll(string(text), "T00:00:00Z", "")) // Marshal adds a time to dates.
-			r := runCommand(t, "check-config", localConfig)
-			assert.Zero(t, r.status, "%s: correct this example, or add its first key to examplePlaces:\n%s\n%s", p.name, example, r.errOut)
+			filetest.Write(t, local.ConfigFile, strings.ReplaceAll(string(text), "T00:00:00Z", "")) // Marshal adds a time to dates.
+			r := clitest.Run(t, "check-config", local.ConfigFile)
+			assert.Zero(t, r.Status, "%s: correct this example, or add its first key to examplePlaces:\n%s\n%s", p.name, example, r.ErrOut)
 			checked++
 			if isBlock && i < len(guide) && result["proxy"] == nil {
 				settings = result

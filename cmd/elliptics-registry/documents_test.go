@@ -11,6 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/rootcmd"
 )
 
 // documents calls f for each documentation file, and for each script or unit file that runs the
@@ -59,7 +61,7 @@ func codeOf(path, text string) (lines []string) {
 // Every command and flag that the documentation mentions exists.
 func TestCommandsInDocuments(t *testing.T) {
 	t.Parallel()
-	root := command()
+	root := rootcmd.New()
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
 	n := 0

@@ -21,6 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
 )
@@ -33,19 +34,19 @@ type robotClient struct {
 
 const sharedHost = "127.0.0.1:1"
 
-func newRobotClient(t *testing.T, token string, active *atomic.Pointer[testMember]) *robotClient {
+func newRobotClient(t *testing.T, token string, active *atomic.Pointer[clitest.Member]) *robotClient {
 	transport := &http.Transport{DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, network, strings.TrimPrefix(active.Load().base, "http://"))
+		return new(net.Dialer).DialContext(ctx, network, strings.TrimPrefix(active.Load().Base, "http://"))
 	}}
 	t.Cleanup(transport.CloseIdleConnections)
 	return &robotClient{&auth.Client{
-		Client: &http.Client{Transport: transport, Timeout: storeTimeout}, Cache: auth.NewCache(), BlockedRealmPrefixes: []netip.Prefix{},
+		Client: &http.Client{Transport: transport, Timeout: clitest.StoreTimeout}, Cache: auth.NewCache(), BlockedRealmPrefixes: []netip.Prefix{},
 		Credential: auth.StaticCredential(sharedHost, auth.Credential{Username: "robot", Password: token}),
 	}}
 }
 
 func (c *robotClient) do(method, path, body string) error {
-	r, err := registrytest.New(nil, "http://"+sharedHost).Via(c.auth).Try(method, path, strings.NewReader(body), "Content-Type", ociIndex)
+	r, err := registrytest.New(nil, "http://"+sharedHost).Via(c.auth).Try(method, path, strings.NewReader(body), "Content-Type", clitest.OciIndex)
 	if err == nil && r.StatusCode >= http.StatusMultipleChoices {
 		return fmt.Errorf("%s %s: status %d: %s", method, path, r.StatusCode, r.Content)
 	}
@@ -70,34 +71,34 @@ func TestFailoverKeepsLogins(t *testing.T) {
 	t.Parallel()
 	const rules = `policy: {access: [{name: shop, repositories: ["shop/**"], push: ["robot:ci"], pull: ["robot:dr"]}, {name: dr, admin: ["robot:dr"]}]}
 `
-	hq := startSite(t, "embedded", rules)[0]
-	command := func(site *testMember, args string) string {
-		r := mustRun(t, append(strings.Fields(args), "--config", site.config)...)
-		return strings.TrimSpace(r.out)
+	hq := clitest.StartSite(t, "embedded", rules)[0]
+	command := func(site *clitest.Member, args string) string {
+		r := clitest.MustRun(t, append(strings.Fields(args), "--config", site.Config)...)
+		return strings.TrimSpace(r.Out)
 	}
-	var active, second atomic.Pointer[testMember]
+	var active, second atomic.Pointer[clitest.Member]
 	active.Store(hq)
 	token, leaked := command(hq, "token create --for robot:ci"), command(hq, "token create --for robot:ci")
 	robot := newRobotClient(t, token, &active)
 	require.NoError(t, robot.push("release"))
-	require.Equal(t, http.StatusUnauthorized, hq.get(follow.TokensPath, "").StatusCode)
+	require.Equal(t, http.StatusUnauthorized, hq.Get(follow.TokensPath, "").StatusCode)
 
 	password := filepath.Join(t.TempDir(), "hq.token")
 	login := func(actions string) {
 		filetest.Write(t, password, command(hq, "token create --for robot:dr --actions "+actions))
 	}
 	login("pull")
-	dr := startSite(t, "embedded", rules+fmt.Sprintf(`follow: [{name: hq, url: %q, check: 100ms, username: robot, passwordfile: %q, tokens: true}]`, hq.base, password))[0]
+	dr := clitest.StartSite(t, "embedded", rules+fmt.Sprintf(`follow: [{name: hq, url: %q, check: 100ms, username: robot, passwordfile: %q, tokens: true}]`, hq.Base, password))[0]
 	second.Store(dr)
-	dr.awaitFollowStatus("robot tokens: 127.0.0.1")
+	dr.AwaitFollowStatus("robot tokens: 127.0.0.1")
 	login("pull,admin")
-	dr.awaitFollowStatus("in sync")
+	dr.AwaitFollowStatus("in sync")
 	require.Equal(t, "tags: 1 equal, 0 missing, 0 different, 0 only here", command(dr, "follow compare hq"))
 
 	thief := newRobotClient(t, leaked, &second)
 	require.NoError(t, thief.pull("release"))
 	command(hq, "token revoke "+leaked)
-	require.Eventually(t, func() bool { return thief.pull("release") != nil }, storeTimeout, 20*time.Millisecond)
+	require.Eventually(t, func() bool { return thief.pull("release") != nil }, clitest.StoreTimeout, 20*time.Millisecond)
 
 	ctx, stop := context.WithCancel(t.Context())
 	var load sync.WaitGroup
@@ -117,11 +118,11 @@ func TestFailoverKeepsLogins(t *testing.T) {
 	awaitRounds := func() {
 		for i := range rounds {
 			want := rounds[i].Load() + 3
-			require.Eventually(t, func() bool { return rounds[i].Load() >= want }, storeTimeout, 10*time.Millisecond)
+			require.Eventually(t, func() bool { return rounds[i].Load() >= want }, clitest.StoreTimeout, 10*time.Millisecond)
 		}
 	}
 	awaitRounds()
-	hq.kill()
+	hq.Kill()
 	active.Store(dr)
 	command(dr, "follow promote hq")
 	awaitRounds()

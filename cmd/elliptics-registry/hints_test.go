@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -9,15 +8,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
-	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
-	"github.com/elliptics-registry/elliptics-registry/internal/config"
-	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
 )
 
 func TestMistakesNameTheirRemedy(t *testing.T) {
 	t.Parallel()
-	_, settings := stopped(t, func(p *pusher) { p.image("shop/app", "1", "anna", "the app", nil) })
+	_, settings := clitest.Stopped(t, func(p *clitest.Pusher) { p.Image("shop/app", "1", "anna", "the app", nil) })
 	for line, want := range map[string]string{
 		"ls https://registry.test":            "cannot be combined",
 		"du shop https://registry.test":       "du [URL]",
@@ -38,36 +36,19 @@ func TestMistakesNameTheirRemedy(t *testing.T) {
 		"reload":                              "SIGHUP",
 		"export --dry-run anna@nas.test:copy": "is a local path",
 	} {
-		r := runCommand(t, append(strings.Fields(line), "--data", settings.Storage.Embedded)...)
-		require.Contains(t, r.errOut, want, line)
+		r := clitest.Run(t, append(strings.Fields(line), "--data", settings.Storage.Embedded)...)
+		require.Contains(t, r.ErrOut, want, line)
 	}
 }
 
 func TestCommandsFindTheConfigurationOfInit(t *testing.T) {
 	t.Chdir(t.TempDir())
-	setForTest(t, &installedConfig, filepath.Join(t.TempDir(), "missing.yml"))
-	require.Equal(t, cli.StatusUsage, runCommand(t, "user", "list").status)
+	clitest.SetForTest(t, &local.InstalledConfig, filepath.Join(t.TempDir(), "missing.yml"))
+	require.Equal(t, cli.StatusUsage, clitest.Run(t, "user", "list").Status)
 
 	filetest.Write(t, "users", "")
-	filetest.Write(t, localConfig, "version: 0.1\nstorage: {elliptics: {embedded: data}}\nauth: {htpasswd: {realm: r, path: users}}\n")
-	mustRun(t, "user", "add", "bob")
-	require.Equal(t, "bob\n", runCommand(t, "user", "list").out)
-	require.Contains(t, runCommand(t, "check-config").out, "config.yml: ok")
-}
-
-func TestGreetingNamesThePublicAddress(t *testing.T) {
-	lines := greeting(t, t.TempDir(), "tcp", "127.0.0.1:0", func(c *config.HTTP) { c.Host = "https://registry.test" })
-	require.Contains(t, lines[2], "docker push registry.test/hello:1")
-	require.Contains(t, lines[3], "https://registry.test/ui/")
-}
-
-func TestBucketStatusAlwaysListsSupersededBranches(t *testing.T) {
-	var out bytes.Buffer
-	cmd := command()
-	cmd.SetOut(&out)
-	tool := &bucketTool{cmd: cmd, report: &cli.ReportFlags{JSON: true}}
-	require.NoError(t, tool.finish(bucket.Status{Error: "a\u202eb"}, true))
-	fields := registrytest.Decode[map[string]any](t, out.Bytes())
-	require.Equal(t, []any{}, fields["superseded_branches"])
-	require.Contains(t, out.String(), `a\u202eb`)
+	filetest.Write(t, local.ConfigFile, "version: 0.1\nstorage: {elliptics: {embedded: data}}\nauth: {htpasswd: {realm: r, path: users}}\n")
+	clitest.MustRun(t, "user", "add", "bob")
+	require.Equal(t, "bob\n", clitest.Run(t, "user", "list").Out)
+	require.Contains(t, clitest.Run(t, "check-config").Out, "config.yml: ok")
 }

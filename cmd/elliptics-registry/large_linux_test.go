@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/memory"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
@@ -53,13 +54,13 @@ func TestLargeRegistry(t *testing.T) {
 		dir = filepath.Join(t.TempDir(), "data")
 	}
 	begun := time.Now()
-	withImageStore(t, dir, func() time.Time { return time.Now().Add(-20 * 24 * time.Hour) }, nil, func(store *images.Store) { fillLarge(t, store, many) })
+	clitest.WithImageStore(t, dir, func() time.Time { return time.Now().Add(-20 * 24 * time.Hour) }, nil, func(store *images.Store) { fillLarge(t, store, many) })
 	t.Logf("filled with %d images in %s", many, time.Since(begun).Round(time.Second))
 	if os.Getenv(largeData) != "" {
 		dir = copyDir(t, dir)
 	}
 
-	node := forLong(context.Background(), program(t, nil, "node", "--data", dir, "--sync", "none")) // the node is stopped below
+	node := forLong(context.Background(), clitest.Program(t, nil, "node", "--data", dir, "--sync", "none")) // the node is stopped below
 	out, err := node.StdoutPipe()
 	require.NoError(t, err)
 	require.NoError(t, node.Start())
@@ -71,9 +72,9 @@ func TestLargeRegistry(t *testing.T) {
 	require.NoError(t, err)
 
 	for _, args := range [][]string{{"garbage-collect", "--quiet"}, {"du"}, {"fsck"}} {
-		runLarge(t, program(t, nil, append(args, "--data", dir)...), "")
+		runLarge(t, clitest.Program(t, nil, append(args, "--data", dir)...), "")
 	}
-	review := program(t, []string{largeReview + "=" + dir}, "-test.run=^TestLargeReview$", "-test.v", "-test.timeout=0")
+	review := clitest.Program(t, []string{largeReview + "=" + dir}, "-test.run=^TestLargeReview$", "-test.v", "-test.timeout=0")
 	review.Env = review.Env[1:] // drop asProgram, so that the child runs as a test
 	reads := 0
 	said := runLarge(t, review, "read ")
@@ -142,7 +143,7 @@ func TestLargeReview(t *testing.T) {
 		}
 		return ctx, func(error) {}
 	}
-	withImageStore(t, dir, now, count, func(store *images.Store) {
+	clitest.WithImageStore(t, dir, now, count, func(store *images.Store) {
 		ctx := t.Context()
 		tags, _, err := store.Tags(ctx, "r", "", 1_000_000)
 		require.NoError(t, err)

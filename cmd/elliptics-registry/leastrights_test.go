@@ -11,6 +11,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/accesscmd"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
@@ -21,12 +23,12 @@ var tokenRecipe = regexp.MustCompile(`token create((?: --[a-z]+ [^\s"` + "`" + `
 // Every token that the manual creates may do only its job, even if the rules permit everything.
 func TestTokensOfTheManualHaveTheLeastRights(t *testing.T) {
 	t.Parallel()
-	settings, password := initialize(t, "127.0.0.1:5443", "--tls", "self-signed")
+	settings, password := clitest.Initialize(t, "127.0.0.1:5443", "--tls", "self-signed")
 	users := []string{"users"}
 	settings.Policy.Access.Rules = []policy.AccessRule{
 		{Name: "all", Repositories: policy.Patterns{"**"}, Push: users, Delete: users, Scan: users, Report: users, Admin: users},
 	}
-	registry := serveInitialized(t, settings, password)
+	registry := clitest.ServeInitialized(t, settings, password)
 	recipes := 0
 	check := func(path, text string) {
 		for _, m := range tokenRecipe.FindAllStringSubmatch(text, -1) {
@@ -36,11 +38,11 @@ func TestTokensOfTheManualHaveTheLeastRights(t *testing.T) {
 			recipes++
 			where := path + ": " + m[0]
 			flags := strings.Fields(strings.ReplaceAll(m[1], "'", ""))
-			r := runCommand(t, slices.Concat([]string{"token", "create"}, flags, []string{"--config", registry.config, "--json"})...)
-			require.Zero(t, r.status, "%s: %s", where, r.errOut)
-			token := registrytest.Decode[newToken](t, r.out)
+			r := clitest.Run(t, slices.Concat([]string{"token", "create"}, flags, []string{"--config", registry.Config, "--json"})...)
+			require.Zero(t, r.Status, "%s: %s", where, r.ErrOut)
+			token := registrytest.Decode[accesscmd.NewToken](t, r.Out)
 			may := func(method, path string) bool {
-				status := registry.api.As("robot", token.Secret).Do(method, path, nil).StatusCode
+				status := registry.API.As("robot", token.Secret).Do(method, path, nil).StatusCode
 				return status != http.StatusUnauthorized && status != http.StatusForbidden
 			}
 
@@ -59,7 +61,7 @@ func TestTokensOfTheManualHaveTheLeastRights(t *testing.T) {
 		}
 	}
 	documents(t, check)
-	check("help", tokenCreateCommand().Long)
+	check("help", accesscmd.TokenCreate().Long)
 	require.Greater(t, recipes, 6)
 }
 
@@ -77,7 +79,7 @@ func TestCheckConfigWarnsAboutAccessRisks(t *testing.T) {
 		return "policy: {groups: {ops: [" + admin + "], ci: [" + push + "]}, access: [{name: a, repositories: [a], push: ['group:ci']}, {name: b, admin: ['group:ops']}]}"
 	}
 	users := filepath.Join(t.TempDir(), "users")
-	mustRun(t, "user", "add", "alice", "--file", users)
+	clitest.MustRun(t, "user", "add", "alice", "--file", users)
 	for text, want := range map[string]string{
 		kubernetes: everyPod,
 		kubernetes + rules("users", "'robot:ops'"): everyPod,
@@ -92,10 +94,10 @@ func TestCheckConfigWarnsAboutAccessRisks(t *testing.T) {
 
 		passwords + "policy: {access: [{name: a, repositories: [a], push: [alice]}]}": nobody,
 	} {
-		file := configOf(t, "data", "http: {addr: '127.0.0.1:0'}", strings.Replace(text, "USERS", users, 1))
-		r := mustRun(t, "check-config", file)
+		file := clitest.ConfigOf(t, "data", "http: {addr: '127.0.0.1:0'}", strings.Replace(text, "USERS", users, 1))
+		r := clitest.MustRun(t, "check-config", file)
 		for _, warning := range []string{everyPod, nobody} {
-			assert.Equal(t, warning == want, strings.Contains(r.out, warning), "%s\n%s", text, r.out)
+			assert.Equal(t, warning == want, strings.Contains(r.Out, warning), "%s\n%s", text, r.Out)
 		}
 	}
 }

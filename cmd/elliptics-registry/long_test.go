@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -17,39 +16,17 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
-	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
-	v1 "github.com/elliptics-registry/elliptics-registry/v1"
+	"github.com/elliptics-registry/elliptics-registry/v1"
 )
-
-// onStore calls the given function with a session on the store in a data directory.
-func onStore(t *testing.T, dir string, do func(ctx context.Context, s *elliptics.Session)) {
-	t.Helper()
-	settings := servertest.Default(t, dir)
-	opened, closeStorage := servertest.OpenStorage(t, settings.Storage)
-	defer closeStorage()
-	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
-	defer cancel()
-	do(ctx, opened.Client.NewSession(settings.Storage.Groups...).WithNamespace(settings.Storage.Namespace))
-}
-
-// newStore creates a store, including the cursors that record how far garbage collection has got,
-// as the first start of a registry does. Without the cursors, each maintenance command would send a
-// query for every hour since timescale.Epoch.
-func newStore(t *testing.T, p config.Parameters) {
-	t.Helper()
-	opened, closeStorage := servertest.OpenStorage(t, p)
-	defer closeStorage()
-	imagestest.CollectedUntil(t, opened.Store(), time.Now())
-}
 
 // oldRegistry makes a data directory with two images of docker-registry 0.9, one of them damaged.
 func oldRegistry(t *testing.T) string {
-	dir := makeStore(t)
+	dir := clitest.MakeStore(t)
 	noise := imagestest.Random(6<<20, 0)
-	onStore(t, dir, func(ctx context.Context, s *elliptics.Session) {
+	clitest.OnStore(t, dir, func(ctx context.Context, s *elliptics.Session) {
 		old := v1.New(s)
 		app := &v1test.Image{Files: []v1test.File{{Name: "app", Body: string(noise)}}}
 		v1test.Push(ctx, t, old, "team/app", "1", app)
@@ -60,7 +37,7 @@ func oldRegistry(t *testing.T) string {
 
 // loseLargest removes the largest record from a store.
 func loseLargest(t *testing.T, dir string) {
-	onStore(t, dir, func(ctx context.Context, s *elliptics.Session) {
+	clitest.OnStore(t, dir, func(ctx context.Context, s *elliptics.Session) {
 		var largest elliptics.Key
 		var size uint64
 		for e, err := range s.Iterate(ctx, s.Groups()[0], elliptics.Iteration{}) {
@@ -97,13 +74,13 @@ func TestLongCommands(t *testing.T) {
 			`planned   team/app:1`, broken, `tags: 1 planned, 1 failed`, `layers: 1 to convert \(6\.0 MiB\), 0 known`,
 			`elliptics-registry: import-v1: 1 of 2 tags cannot be imported for the reasons above`,
 		}, "import-v1", "--data", dir, "--dry-run")
-		a := screen{cols: 200, rows: 24}.run(t, nil, "import-v1", "--data", dir, "--rate", "16MiB")
-		require.Equal(t, cli.StatusProblems, a.status, a.raw)
+		a := clitest.Screen{Cols: 200, Rows: 24}.Run(t, nil, "import-v1", "--data", dir, "--rate", "16MiB")
+		require.Equal(t, cli.StatusProblems, a.Status, a.Raw)
 		requireLines(t, []string{
 			`imported  team/app:1`, broken, `tags: 1 imported, 1 failed`,
 			`layers: 1 converted \(6\.0 MiB read, \S+ MiB written\), 0 known, 0 failed`,
 			`elliptics-registry: import-v1: 1 of 2 tags cannot be imported for the reasons above`,
-		}, a.lines)
+		}, a.Lines)
 		everywhere(t, 0, []string{`unchanged team/app:1: an earlier run imported it`, `tags: 1 unchanged`, `layers: 0 converted .*`},
 			"import-v1", "--data", dir, "team/app:1")
 	})
@@ -146,8 +123,8 @@ func TestProgressLineFitsTerminal(t *testing.T) {
 		200: `^import-v1: layers \[=*>?-*\] [0-9.]+ \S?i?B of 6\.0 MiB \(\d+%\).*; 1 of 2 tags, 1 failed$`,
 		40:  `^import-v1: layers [0-9.]+ \S?i?B of 6\.0 MiB.*…$`,
 	} {
-		a := screen{cols: cols, rows: 24, interruptAt: want}.run(t, nil, "import-v1", "--data", dir, "--rate", "10KiB")
-		require.Regexp(t, `^not done  team/app:1`, a.lines[0], "the line is erased")
+		a := clitest.Screen{Cols: cols, Rows: 24, InterruptAt: want}.Run(t, nil, "import-v1", "--data", dir, "--rate", "10KiB")
+		require.Regexp(t, `^not done  team/app:1`, a.Lines[0], "the line is erased")
 	}
 }
 
@@ -157,18 +134,18 @@ func TestLongCommandInterrupted(t *testing.T) {
 	longtest.SkipConcurrent(t)
 	t.Parallel()
 	dir := oldRegistry(t)
-	mustRun(t, "import-v1", "--data", dir, "team/app:1")
+	clitest.MustRun(t, "import-v1", "--data", dir, "team/app:1")
 	state := filepath.Join(t.TempDir(), "state")
-	press := screen{cols: 200, rows: 24, interruptAt: `^scrub: copies \[=*>?-*\] [0-9.]+ \S?i?B of 6\.\d MiB \(\d+%\)`}
-	a := press.run(t, nil, "scrub", "--data", dir, "--rate", "100KiB", "--state", state)
-	require.Equal(t, cli.StatusIncomplete, a.status, a.raw)
+	press := clitest.Screen{Cols: 200, Rows: 24, InterruptAt: `^scrub: copies \[=*>?-*\] [0-9.]+ \S?i?B of 6\.\d MiB \(\d+%\)`}
+	a := press.Run(t, nil, "scrub", "--data", dir, "--rate", "100KiB", "--state", state)
+	require.Equal(t, cli.StatusIncomplete, a.Status, a.Raw)
 	requireLines(t, []string{
 		`\d+ records, 6\.\d MiB; read \S+ .?i?B in \S+s`,
 		`nothing found so far, but not everything was checked`,
 		`elliptics-registry: scrub: interrupted; run the same command again to continue`,
-	}, a.lines)
-	a = screen{cols: 200, rows: 24}.run(t, nil, "scrub", "--data", dir, "--state", state)
-	require.Zero(t, a.status, a.raw)
+	}, a.Lines)
+	a = clitest.Screen{Cols: 200, Rows: 24}.Run(t, nil, "scrub", "--data", dir, "--state", state)
+	require.Zero(t, a.Status, a.Raw)
 	require.NoFileExists(t, state)
 }
 
@@ -184,28 +161,28 @@ func TestReports(t *testing.T) {
 		t.Run(args[0], func(t *testing.T) {
 			args := append(args, "--data", dir)
 			file := filetest.Temp(t, "report.json", "old")
-			r := mustRun(t, append(args, "--report", file)...)
-			require.NotEmpty(t, r.out)
+			r := clitest.MustRun(t, append(args, "--report", file)...)
+			require.NotEmpty(t, r.Out)
 			inFile := registrytest.Decode[map[string]any](t, filetest.Read(t, file))
-			require.Len(t, contentsOf(t, filepath.Dir(file)), 1)
+			require.Len(t, clitest.ContentsOf(t, filepath.Dir(file)), 1)
 
 			for _, how := range [][]string{{"--json"}, {"--report", "-"}} {
-				printed := registrytest.Decode[map[string]any](t, mustRun(t, append(args, how...)...).out)
+				printed := registrytest.Decode[map[string]any](t, clitest.MustRun(t, append(args, how...)...).Out)
 				require.ElementsMatch(t, slices.Collect(maps.Keys(inFile)), slices.Collect(maps.Keys(printed)))
 			}
 
 			// An unwritable report file is detected before any work starts.
 			nowhere := filepath.Join(t.TempDir(), "nowhere", "report.json")
-			r = runCommand(t, append(args, "--report", nowhere)...).expect(t, cli.StatusUsage)
-			require.Empty(t, r.out)
-			require.Contains(t, r.message(t), "--report: open "+nowhere)
-			runCommand(t, append(args, "--report", t.TempDir())...).expectError(t, cli.StatusUsage, "is a directory; give a file")
+			r = clitest.Run(t, append(args, "--report", nowhere)...).Expect(t, cli.StatusUsage)
+			require.Empty(t, r.Out)
+			require.Contains(t, r.Message(t), "--report: open "+nowhere)
+			clitest.Run(t, append(args, "--report", t.TempDir())...).ExpectError(t, cli.StatusUsage, "is a directory; give a file")
 		})
 	}
 	// The report is also written when problems are found.
 	loseLargest(t, dir)
 	loseLargest(t, dir)
-	r := runCommand(t, "scrub", "--data", dir, "--json").expect(t, cli.StatusProblems)
-	report := registrytest.Decode[fsck.Report](t, r.out)
+	r := clitest.Run(t, "scrub", "--data", dir, "--json").Expect(t, cli.StatusProblems)
+	report := registrytest.Decode[fsck.Report](t, r.Out)
 	require.Positive(t, report.Left)
 }

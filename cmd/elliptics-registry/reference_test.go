@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/goldentest"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/rootcmd"
 )
 
 const referenceIntroduction = `# Commands
@@ -149,5 +150,5 @@ func commandReference(root *cobra.Command) string {
 }
 
 func TestCommandReference(t *testing.T) {
-	goldentest.Check(t, "../../docs/reference/commands.md", commandReference(command()))
+	goldentest.Check(t, "../../docs/reference/commands.md", commandReference(rootcmd.New()))
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
 
@@ -24,7 +25,7 @@ import (
 func TestWipeBeforeLastGroupStarts(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	addresses := unusedAddresses(t, 3)
+	addresses := clitest.UnusedAddresses(t, 3)
 	start := func(group uint32) *node.Node {
 		n, err := node.OpenDir(t.TempDir(), []uint32{group}, node.Config{Listen: addresses[group-1], Sync: node.SyncNone, MinFree: 1, Logger: slog.New(slog.DiscardHandler)})
 		require.NoError(t, err)
@@ -32,36 +33,36 @@ func TestWipeBeforeLastGroupStarts(t *testing.T) {
 		return n
 	}
 	wiped, intact := start(1), start(2)
-	m := startMembers(t, "", fmt.Sprintf("nodes: %q, groups: [1, 2, 3], checktimeout: 1s", strings.Join(addresses, " ")))[0]
-	image := pushTestImage(t, []*testMember{m})
+	m := clitest.StartMembers(t, "", fmt.Sprintf("nodes: %q, groups: [1, 2, 3], checktimeout: 1s", strings.Join(addresses, " ")))[0]
+	image := clitest.PushTestImage(t, []*clitest.Member{m})
 
 	require.NoError(t, wiped.Close())
 	start(1)
 	start(3)
-	var ready result
+	var ready clitest.Result
 	require.Eventually(t, func() bool {
-		ready.out = m.get("/readyz", "").Text()
-		return strings.Contains(ready.out, "no backfill can run")
-	}, storeTimeout, 50*time.Millisecond)
-	require.Equal(t, http.StatusServiceUnavailable, m.get("/v2/app/manifests/latest", "").StatusCode)
+		ready.Out = m.Get("/readyz", "").Text()
+		return strings.Contains(ready.Out, "no backfill can run")
+	}, clitest.StoreTimeout, 50*time.Millisecond)
+	require.Equal(t, http.StatusServiceUnavailable, m.Get("/v2/app/manifests/latest", "").StatusCode)
 
-	require.Contains(t, ready.out, "dnet_recovery")
-	m.run(0, ready.advised(t, "scrub --accept-loss")...)
-	m.await("/readyz")
-	m.run(0, "fsck", "--digests")
+	require.Contains(t, ready.Out, "dnet_recovery")
+	m.Run(0, clitest.Advised(ready, t, "scrub --accept-loss")...)
+	m.Await("/readyz")
+	m.Run(0, "fsck", "--digests")
 	require.NoError(t, intact.Close())
-	m.await("/v2/app/manifests/latest")
-	m.await("/v2/app/manifests/" + image.String())
-	m.await("/v2/app/blobs/" + digest.FromString(strings.Repeat("layer", 50_000)).String())
+	m.Await("/v2/app/manifests/latest")
+	m.Await("/v2/app/manifests/" + image.String())
+	m.Await("/v2/app/blobs/" + digest.FromString(strings.Repeat("layer", 50_000)).String())
 }
 
 // stoppedRegistryOn returns a stopped registry that has stored app:latest on the nodes, and a
 // session for its records in group 1.
-func stoppedRegistryOn(t *testing.T, nodes *ellipticstest.Cluster, groups string) (*testMember, *elliptics.Session) {
-	m := startMembers(t, "", nodesOf(nodes)+", checktimeout: 1s, groups: "+groups)[0]
-	pushTestImage(t, []*testMember{m})
-	m.run(0, "merge")
-	m.kill()
+func stoppedRegistryOn(t *testing.T, nodes *ellipticstest.Cluster, groups string) (*clitest.Member, *elliptics.Session) {
+	m := clitest.StartMembers(t, "", clitest.NodesOf(nodes)+", checktimeout: 1s, groups: "+groups)[0]
+	clitest.PushTestImage(t, []*clitest.Member{m})
+	m.Run(0, "merge")
+	m.Kill()
 
 	client, err := elliptics.New(elliptics.Config{Remotes: nodes.Remotes()})
 	require.NoError(t, err)
@@ -71,27 +72,27 @@ func stoppedRegistryOn(t *testing.T, nodes *ellipticstest.Cluster, groups string
 }
 
 // startAfterDnetRecovery starts the registry, and returns the first status that suspects the tool.
-func (m *testMember) startAfterDnetRecovery() (status result) {
-	m.start()
-	m.await("/startupz")
-	require.Eventually(m.t, func() bool {
-		status = runProgram(m.t, nil, "status", "--config", m.config)
-		return strings.Contains(status.out, "dnet_recovery")
-	}, storeTimeout, 200*time.Millisecond)
+func startAfterDnetRecovery(m *clitest.Member) (status clitest.Result) {
+	m.Start()
+	m.Await("/startupz")
+	require.Eventually(m.T, func() bool {
+		status = clitest.RunProgram(m.T, nil, "status", "--config", m.Config)
+		return strings.Contains(status.Out, "dnet_recovery")
+	}, clitest.StoreTimeout, 200*time.Millisecond)
 	return status
 }
 
 // requireRestoredBy stops the registry, runs the advised commands, and expects app:latest back.
-func (m *testMember) requireRestoredBy(status result, commands ...string) {
-	m.kill()
+func requireRestoredBy(m *clitest.Member, status clitest.Result, commands ...string) {
+	m.Kill()
 	for _, prefix := range commands {
-		m.run(0, status.advised(m.t, prefix)...)
+		m.Run(0, clitest.Advised(status, m.T, prefix)...)
 	}
-	m.start()
-	m.await("/v2/app/manifests/latest")
-	m.await("/v2/app/tags/list")
-	tags := m.get("/v2/app/tags/list", "").Text()
-	require.Contains(m.t, tags, `"latest"`)
+	m.Start()
+	m.Await("/v2/app/manifests/latest")
+	m.Await("/v2/app/tags/list")
+	tags := m.Get("/v2/app/tags/list", "").Text()
+	require.Contains(m.T, tags, `"latest"`)
 }
 
 // "dnet_recovery merge" removes the disk markers from the nodes that do not own their key, and can
@@ -107,12 +108,12 @@ func TestAdviceAfterDnetRecoveryMerge(t *testing.T) {
 	_, err = session.Remove(t.Context(), session.Key(db.TagsList("app")))
 	require.NoError(t, err)
 
-	status := m.startAfterDnetRecovery()
+	status := startAfterDnetRecovery(m)
 	reason := "node " + wiped.Remote + " has lost its records"
-	require.Contains(t, status.out, reason)
-	ready := m.get("/readyz", "").Text()
+	require.Contains(t, status.Out, reason)
+	ready := m.Get("/readyz", "").Text()
 	require.Contains(t, ready, reason)
-	m.requireRestoredBy(status, "merge --gone", "fsck --repair")
+	requireRestoredBy(m, status, "merge --gone", "fsck --repair")
 }
 
 // "dnet_recovery dc" copies the topology log and the disk markers of one group to the others.
@@ -126,5 +127,5 @@ func TestAdviceAfterDnetRecoveryDC(t *testing.T) {
 		_, err = session.WithGroups(2, 3).WithUserFlags(record.UserFlags).WriteData(t.Context(), key, record.Data)
 		require.NoError(t, err)
 	}
-	m.requireRestoredBy(m.startAfterDnetRecovery(), "merge --gone", "scrub --accept-loss", "fsck --repair")
+	requireRestoredBy(m, startAfterDnetRecovery(m), "merge --gone", "scrub --accept-loss", "fsck --repair")
 }

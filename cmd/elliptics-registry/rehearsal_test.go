@@ -4,7 +4,6 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -18,6 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
@@ -26,48 +26,25 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// The tests in this file take their commands from the program's own messages.
-
-// advised returns the arguments of the last command in the output that begins with the given words.
-func (r result) advised(t *testing.T, prefix string) []string {
-	t.Helper()
-	for _, a := range slices.Backward(adviceIn(command(), r.out+r.errOut)) {
-		if strings.HasPrefix(a.String(), prefix) {
-			require.NoError(t, a.err)
-			return a.words
-		}
-	}
-	require.Failf(t, "the output does not advise "+prefix, "%s%s", r.out, r.errOut)
-	return nil
-}
-
-// run runs a command with the member's configuration, and requires the given exit status.
-func (m *testMember) run(status int, args ...string) result {
-	m.t.Helper()
-	r := runProgram(m.t, nil, append(args, "--config", m.config)...)
-	require.Equal(m.t, status, r.status, "%v: %s%s", args, r.out, r.errOut)
-	return r
-}
-
 // eraseChunks makes a stopped member lack all chunks, as if it had not fetched them yet.
-func (m *testMember) eraseChunks() {
-	m.t.Helper()
-	n, err := node.OpenDir(m.data, []uint32{1}, node.Config{})
-	require.NoError(m.t, err)
-	defer func() { require.NoError(m.t, n.Close()) }()
+func eraseChunks(m *clitest.Member) {
+	m.T.Helper()
+	n, err := node.OpenDir(m.Data, []uint32{1}, node.Config{})
+	require.NoError(m.T, err)
+	defer func() { require.NoError(m.T, n.Close()) }()
 	disk := local.New(n, 1, local.Options{Namespace: config.Parameters{}.WithDefaults().Namespace})
 	var chunks []kv.RecordInfo
-	require.NoError(m.t, disk.Scan(m.t.Context(), 1, kv.Range{Last: store.MaxID}, kv.RequireAllNodes, func(r kv.RecordInfo) error {
+	require.NoError(m.T, disk.Scan(m.T.Context(), 1, kv.Range{Last: store.MaxID}, kv.RequireAllNodes, func(r kv.RecordInfo) error {
 		if r.Kind() == format.RecordChunk {
 			chunks = append(chunks, r)
 		}
 		return nil
 	}))
-	require.NotEmpty(m.t, chunks)
+	require.NotEmpty(m.T, chunks)
 	for _, chunk := range chunks {
-		name, err := store.Identify(m.t.Context(), disk, 1, chunk)
-		require.NoError(m.t, err)
-		require.NoError(m.t, disk.Remove(m.t.Context(), 1, name.Key))
+		name, err := store.Identify(m.T.Context(), disk, 1, chunk)
+		require.NoError(m.T, err)
+		require.NoError(m.T, disk.Remove(m.T.Context(), 1, name.Key))
 	}
 }
 
@@ -76,46 +53,46 @@ func (m *testMember) eraseChunks() {
 func TestSurvivorsLackALayer(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	members, _ := startTestCluster(t, 3)
+	members, _ := clitest.StartTestCluster(t, 3)
 	recovered, lacking, complete := members[0], members[1], members[2]
 	layer := "/v2/app/blobs/" + digest.FromString(strings.Repeat("layer", 50_000)).String()
 	for _, m := range members {
-		m.kill()
+		m.Kill()
 	}
-	recovered.eraseChunks()
-	lacking.eraseChunks()
+	eraseChunks(recovered)
+	eraseChunks(lacking)
 	dir := t.TempDir()
 
-	recovered.start()
-	recovered.await("/startupz")
-	r := recovered.run(cli.StatusProblems, "export", filepath.Join(dir, "running"), "--verify")
-	require.Contains(t, r.out, "is lost")
+	recovered.Start()
+	recovered.Await("/startupz")
+	r := recovered.Run(cli.StatusProblems, "export", filepath.Join(dir, "running"), "--verify")
+	require.Contains(t, r.Out, "is lost")
 	require.FileExists(t, filepath.Join(dir, "running/app/blobs/sha256", digest.FromString("{}").Encoded()), "the readable data is saved")
-	recovered.kill()
+	recovered.Kill()
 
-	fsck := recovered.run(0, "cluster", "recover", "--dry-run").advised(t, "fsck")
-	require.Contains(t, recovered.run(cli.StatusProblems, fsck...).out, "lost content")
-	complete.run(0, fsck...)
+	fsck := clitest.Advised(recovered.Run(0, "cluster", "recover", "--dry-run"), t, "fsck")
+	require.Contains(t, recovered.Run(cli.StatusProblems, fsck...).Out, "lost content")
+	complete.Run(0, fsck...)
 
-	fsck = recovered.run(0, "cluster", "recover").advised(t, "fsck")
-	recovered.start()
-	recovered.await("/v2/app/manifests/latest")
-	recovered.run(cli.StatusProblems, fsck...)
-	complete.run(0, "export", filepath.Join(dir, "complete"))
-	recovered.run(0, "import", filepath.Join(dir, "complete"))
-	recovered.run(0, fsck...)
-	require.Equal(t, http.StatusOK, recovered.get(layer, "").StatusCode)
+	fsck = clitest.Advised(recovered.Run(0, "cluster", "recover"), t, "fsck")
+	recovered.Start()
+	recovered.Await("/v2/app/manifests/latest")
+	recovered.Run(cli.StatusProblems, fsck...)
+	complete.Run(0, "export", filepath.Join(dir, "complete"))
+	recovered.Run(0, "import", filepath.Join(dir, "complete"))
+	recovered.Run(0, fsck...)
+	require.Equal(t, http.StatusOK, recovered.Get(layer, "").StatusCode)
 
-	refused := runProgram(t, nil, "serve", "--config", lacking.config)
-	rejoin := refused.advised(t, "cluster rejoin --export")
+	refused := clitest.RunProgram(t, nil, "serve", "--config", lacking.Config)
+	rejoin := clitest.Advised(refused, t, "cluster rejoin --export")
 	rejoin[len(rejoin)-1] = filepath.Join(dir, "lacking")
-	lacking.run(0, lacking.run(cli.StatusProblems, rejoin...).advised(t, "cluster rejoin --accept-loss")...)
+	lacking.Run(0, clitest.Advised(lacking.Run(cli.StatusProblems, rejoin...), t, "cluster rejoin --accept-loss")...)
 	rejoin[len(rejoin)-1] = filepath.Join(dir, "complete again")
-	complete.run(0, rejoin...)
-	for _, m := range []*testMember{lacking, complete} {
-		m.start()
-		m.await("/v2/app/manifests/latest")
-		m.await(layer)
+	complete.Run(0, rejoin...)
+	for _, m := range []*clitest.Member{lacking, complete} {
+		m.Start()
+		m.Await("/v2/app/manifests/latest")
+		m.Await(layer)
 	}
 }
 
@@ -124,11 +101,11 @@ func TestSurvivorsLackALayer(t *testing.T) {
 func TestBackupOfOutdatedMember(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	members, _ := startTestCluster(t, 3)
+	members, _ := clitest.StartTestCluster(t, 3)
 	m, dir := members[2], t.TempDir()
-	backup := func(status, snapshots int) result {
+	backup := func(status, snapshots int) clitest.Result {
 		t.Helper()
-		r := m.run(status, "export", dir, "--snapshot", "--keep", "1")
+		r := m.Run(status, "export", dir, "--snapshot", "--keep", "1")
 		found, err := filepath.Glob(filepath.Join(dir, "2*"))
 		require.NoError(t, err)
 		require.Len(t, found, snapshots)
@@ -136,18 +113,18 @@ func TestBackupOfOutdatedMember(t *testing.T) {
 	}
 	backup(0, 1)
 	for _, m := range members {
-		m.kill()
+		m.Kill()
 	}
 	r := backup(cli.StatusProblems, 2)
-	require.Contains(t, r.errOut, "its newest tag was set at "+time.Now().UTC().Format("2006-"))
-	require.NotContains(t, r.out, "as of")
+	require.Contains(t, r.ErrOut, "its newest tag was set at "+time.Now().UTC().Format("2006-"))
+	require.NotContains(t, r.Out, "as of")
 
-	m.start()
-	m.await("/startupz")
+	m.Start()
+	m.Await("/startupz")
 	r = backup(cli.StatusProblems, 3)
-	require.Contains(t, m.run(0, r.advised(t, "cluster status")...).out, "Restart")
-	members[0].start()
-	m.await("/v2/app/manifests/latest")
+	require.Contains(t, m.Run(0, clitest.Advised(r, t, "cluster status")...).Out, "Restart")
+	members[0].Start()
+	m.Await("/v2/app/manifests/latest")
 	backup(0, 1)
 }
 
@@ -155,9 +132,9 @@ func TestBackupOfOutdatedMember(t *testing.T) {
 // succeeds even while the machine is stopped.
 func TestBackupOfStoppedOnlyMember(t *testing.T) {
 	t.Parallel()
-	members, _ := startTestCluster(t, 1)
-	members[0].kill()
-	require.Contains(t, members[0].run(0, "export", t.TempDir(), "--snapshot", "--keep", "1").out, "as of")
+	members, _ := clitest.StartTestCluster(t, 1)
+	members[0].Kill()
+	require.Contains(t, members[0].Run(0, "export", t.TempDir(), "--snapshot", "--keep", "1").Out, "as of")
 }
 
 // A single server has lost a data file. The steps of the runbook lead to a registry without
@@ -165,48 +142,48 @@ func TestBackupOfStoppedOnlyMember(t *testing.T) {
 func TestRunbookDataFilesAreMissing(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	m := startSite(t, "embedded", "")[0]
-	pushTestImage(t, []*testMember{m})
-	m.stop()
-	require.NoError(t, os.Remove(firstSegment(t, m.data)))
+	m := clitest.StartSite(t, "embedded", "")[0]
+	clitest.PushTestImage(t, []*clitest.Member{m})
+	m.Stop()
+	require.NoError(t, os.Remove(clitest.FirstSegment(t, m.Data)))
 
-	refused := runProgram(t, nil, "serve", "--config", m.config)
-	require.Contains(t, refused.errOut, "--accept-loss")
-	m.process = program(t, nil, "serve", "--accept-loss", "--config", m.config)
-	require.NoError(t, m.process.Start())
-	defer m.kill()
-	m.await("/readyz")
-	m.status().Rehearse(t, "storage-records-lost", func(problem.Problem) {
-		m.status().Rehearse(t, "gc-awaits-repair", func(problem.Problem) {
-			accept := m.run(cli.StatusProblems, "repair").advised(t, "repair --accept-loss")
-			pushTestImage(t, []*testMember{m})
-			m.status().Rehearse(t, "storage-access-suspended", func(problem.Problem) { m.run(0, accept...) })
+	refused := clitest.RunProgram(t, nil, "serve", "--config", m.Config)
+	require.Contains(t, refused.ErrOut, "--accept-loss")
+	m.Process = clitest.Program(t, nil, "serve", "--accept-loss", "--config", m.Config)
+	require.NoError(t, m.Process.Start())
+	defer m.Kill()
+	m.Await("/readyz")
+	m.Status().Rehearse(t, "storage-records-lost", func(problem.Problem) {
+		m.Status().Rehearse(t, "gc-awaits-repair", func(problem.Problem) {
+			accept := clitest.Advised(m.Run(cli.StatusProblems, "repair"), t, "repair --accept-loss")
+			clitest.PushTestImage(t, []*clitest.Member{m})
+			m.Status().Rehearse(t, "storage-access-suspended", func(problem.Problem) { m.Run(0, accept...) })
 		})
-		require.Contains(t, m.run(0, "ls", "app").out, "latest")
-		require.Contains(t, m.run(0, "fsck", "--repair", "--digests").out, "nothing found")
+		require.Contains(t, m.Run(0, "ls", "app").Out, "latest")
+		require.Contains(t, m.Run(0, "fsck", "--repair", "--digests").Out, "nothing found")
 	})
-	m.run(0, "scrub")
+	m.Run(0, "scrub")
 }
 
 // The last machine of a cluster has lost the end of a data file, so it refuses a plain recovery.
 func TestRecoverWithMissingData(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	members, _ := startTestCluster(t, 2)
+	members, _ := clitest.StartTestCluster(t, 2)
 	m := members[0]
 	// The test destroys the last record below. Write another record first, so that the last record
 	// is not the image's tag.
-	m.api().PushBlob("other", registrytest.Layer("the last write"))
-	members[1].kill()
-	m.stop()
-	cutLastByte(t, firstSegment(t, m.data))
+	m.API().PushBlob("other", registrytest.Layer("the last write"))
+	members[1].Kill()
+	m.Stop()
+	clitest.CutLastByte(t, clitest.FirstSegment(t, m.Data))
 
-	refused := runProgram(t, nil, "cluster", "recover", "--config", m.config)
-	require.NotZero(t, refused.status)
-	m.run(0, refused.advised(t, "cluster recover --accept-loss")...)
-	m.start()
-	m.await("/v2/app/manifests/latest")
-	pushTestImage(t, members[:1])
+	refused := clitest.RunProgram(t, nil, "cluster", "recover", "--config", m.Config)
+	require.NotZero(t, refused.Status)
+	m.Run(0, clitest.Advised(refused, t, "cluster recover --accept-loss")...)
+	m.Start()
+	m.Await("/v2/app/manifests/latest")
+	clitest.PushTestImage(t, members[:1])
 }
 
 // One of the two nodes of a group is lost permanently. After the advised command, scrub restores
@@ -216,16 +193,16 @@ func TestNodeIsGone(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 1, 2, 3)
 	dir := t.TempDir()
-	tool := &testMember{t: t, config: configWith(t, nodesOf(c)+", groups: [1, 2, 3], checktimeout: 100ms")}
-	source := stored(t, "[1]", func(p *pusher) { p.image("shop/app", "1.0", "anna", "the app", nil) })
-	mustRun(t, "export", filepath.Join(dir, "images"), "--config", source)
-	tool.run(0, "import", filepath.Join(dir, "images"))
-	tool.run(0, "merge")
+	tool := &clitest.Member{T: t, Config: clitest.ConfigWith(t, clitest.NodesOf(c)+", groups: [1, 2, 3], checktimeout: 100ms")}
+	source := clitest.Stored(t, "[1]", func(p *clitest.Pusher) { p.Image("shop/app", "1.0", "anna", "the app", nil) })
+	clitest.MustRun(t, "export", filepath.Join(dir, "images"), "--config", source)
+	tool.Run(0, "import", filepath.Join(dir, "images"))
+	tool.Run(0, "merge")
 
-	servertest.Edit(t, tool.config, c.Remote(1)+", ", "")
+	servertest.Edit(t, tool.Config, c.Remote(1)+", ", "")
 	c.Stop(1)
-	tool.run(0, tool.run(cli.StatusIncomplete, "scrub").advised(t, "merge --gone")...)
-	tool.run(0, "scrub")
-	tool.run(0, "export", filepath.Join(dir, "group 1"), "--group", "1", "--verify")
-	require.Equal(t, []string{"1.0"}, tagsIn(t, filepath.Join(dir, "group 1", "shop/app")))
+	tool.Run(0, clitest.Advised(tool.Run(cli.StatusIncomplete, "scrub"), t, "merge --gone")...)
+	tool.Run(0, "scrub")
+	tool.Run(0, "export", filepath.Join(dir, "group 1"), "--group", "1", "--verify")
+	require.Equal(t, []string{"1.0"}, clitest.TagsIn(t, filepath.Join(dir, "group 1", "shop/app")))
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -75,37 +76,37 @@ func TestRestoredRegistryIsTheSame(t *testing.T) {
 			fake := s3test.NewServer(t)
 			original, restored := newSiteWithRules(t, fake, ""), newSiteWithRules(t, fake, []string{"", "local: 1GiB, "}[seed%2])
 			questions := writeRandomHistory(t, original, seed)
-			require.NoError(t, original.start())
+			require.NoError(t, original.Start())
 			var status bucket.Status
-			original.json(0, "bucket sync", &status)
+			original.JSON(0, "bucket sync", &status)
 			parts := partsOf(t, fake, status.Snapshot)
 			for _, kind := range kinds.Names() {
 				require.Contains(t, parts, kind, "the random history must use every kind of facts")
 			}
-			want := original.answers(questions)
+			want := answersOf(original, questions)
 			require.Contains(t, want["/ui/waiting"], "docker.io/library/debian")
 			require.Contains(t, want["/ui/exceptions"], "reason ")
 			requireKnownKinds(t, original)
-			original.stop()
+			original.Stop()
 
-			restored.run(0, "restore "+fake.Options.URL+" --claim --tokens")
-			restored.run(0, "fsck")
-			require.NoError(t, restored.start())
-			got := restored.answers(questions)
+			restored.Run(0, "restore "+fake.Options.URL+" --claim --tokens")
+			restored.Run(0, "fsck")
+			require.NoError(t, restored.Start())
+			got := answersOf(restored, questions)
 			for _, question := range questions {
 				assert.Equal(t, want[question], got[question], question)
 			}
-			restored.json(0, "bucket sync", &status)
+			restored.JSON(0, "bucket sync", &status)
 			require.Equal(t, parts, partsOf(t, fake, status.Snapshot), "the restored registry has the same catalog")
 		})
 	}
 }
 
-func newSiteWithRules(t *testing.T, fake *s3test.Server, bucketKeys string) *bucketSite {
-	site := newSite(t, servertest.BucketSection(fake.Options)+sameRules)
-	site.configure("embedded: ", "reviewwindow: "+distantWindow()+", embedded: ")
-	site.configure("bucket: {", "bucket: {"+bucketKeys)
-	site.configure("DIR/htpasswd", site.write("htpasswd", usersWith(t, "s3cr3t", "anna")))
+func newSiteWithRules(t *testing.T, fake *s3test.Server, bucketKeys string) *clitest.Site {
+	site := clitest.NewSite(t, servertest.BucketSection(fake.Options)+sameRules)
+	site.Configure("embedded: ", "reviewwindow: "+distantWindow()+", embedded: ")
+	site.Configure("bucket: {", "bucket: {"+bucketKeys)
+	site.Configure("DIR/htpasswd", site.Write("htpasswd", clitest.UsersWith(t, "s3cr3t", "anna")))
 	return site
 }
 
@@ -125,7 +126,7 @@ func partsOf(t *testing.T, fake *s3test.Server, snapshot string) map[string]stri
 
 // randomHistory makes random changes to a registry, using every feature that stores data.
 type randomHistory struct {
-	*pusher
+	*clitest.Pusher
 	rand   *rand.Rand
 	tokens *tokens.Store
 	pushed map[string][]v1.Descriptor // by repository; some of them were deleted
@@ -137,18 +138,18 @@ func pickFrom[T any](r *rand.Rand, from []T) T { return from[r.IntN(len(from))] 
 
 // writeRandomHistory fills a data directory, and returns the commands and paths that show its
 // contents.
-func writeRandomHistory(t *testing.T, site *bucketSite, seed int) (questions []string) {
+func writeRandomHistory(t *testing.T, site *clitest.Site, seed int) (questions []string) {
 	const steps, stepLength, quietDays = 200, 6 * time.Hour, 14
 	var past atomic.Int64
 	past.Store(int64(steps*stepLength + quietDays*24*time.Hour))
 	now := func() time.Time { return time.Now().Add(-time.Duration(past.Load())) }
-	settings := servertest.Load(t, site.file())
-	withImageStore(t, settings.Storage.Embedded, now, nil, func(s *images.Store) {
+	settings := servertest.Load(t, site.File())
+	clitest.WithImageStore(t, settings.Storage.Embedded, now, nil, func(s *images.Store) {
 		records := s.DB().Records()
 		imagestest.CollectedUntil(t, records, now())
 		s.SetRules(&policy.Rules{Immutable: settings.Policy.Immutable})
 		h := &randomHistory{
-			pusher: &pusher{t, s}, rand: rand.New(rand.NewPCG(uint64(seed), 66)),
+			Pusher: &clitest.Pusher{T: t, Store: s}, rand: rand.New(rand.NewPCG(uint64(seed), 66)),
 			tokens: tokens.New(records, tokens.Options{Now: now}), pushed: make(map[string][]v1.Descriptor),
 		}
 		h.changeTokens()
@@ -166,7 +167,7 @@ func writeRandomHistory(t *testing.T, site *bucketSite, seed int) (questions []s
 		h.changeTokens() // At least one token remains.
 		h.moveUpstreamTag("latest")
 		h.moveUpstreamTag("latest") // Ensure that at least one image is waiting for the mirror's delay to end.
-		leak := h.image("prod/app", "leak", "anna", "a password", nil)
+		leak := h.Image("prod/app", "leak", "anna", "a password", nil)
 		h.pushed["prod/app"] = append(h.pushed["prod/app"], leak)
 		_, err = gc.New(s, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: "prod/app", Digest: leak.Digest, By: images.ByPurge})
 		require.NoError(t, err)
@@ -192,60 +193,60 @@ func writeRandomHistory(t *testing.T, site *bucketSite, seed int) (questions []s
 
 // step makes a random change. It ignores errors, because many of these changes are refused.
 func (h *randomHistory) step(repository string, scanning bool) {
-	ctx, tag, by := h.t.Context(), pickFrom(h.rand, sameTags), pickFrom(h.rand, []string{"anna", "robot:ci"})
+	ctx, tag, by := h.T.Context(), pickFrom(h.rand, sameTags), pickFrom(h.rand, []string{"anna", "robot:ci"})
 	h.serial++
 	if len(h.pushed[repository]) == 0 || h.rand.IntN(4) == 0 {
 		h.pushed[repository] = append(h.pushed[repository], h.newImage(repository, by))
 	}
 	all := h.pushed[repository]
 	image := pickFrom(h.rand, all[max(0, len(all)-6):])
-	m, err := h.store.Manifest(ctx, repository, image.Digest)
+	m, err := h.Store.Manifest(ctx, repository, image.Digest)
 	if err != nil {
-		_, _ = h.store.Undelete(ctx, images.Undelete{Repository: repository, Digest: image.Digest, By: by})
+		_, _ = h.Store.Undelete(ctx, images.Undelete{Repository: repository, Digest: image.Digest, By: by})
 		return
 	}
 	put := images.PutManifest{Content: m.Content, By: by, Tags: []string{tag}}
 	switch n := h.rand.IntN(26); {
 	case n < 6:
-		_, _ = h.store.PutManifest(ctx, repository, put)
+		_, _ = h.Store.PutManifest(ctx, repository, put)
 	case n < 8: // Push a tag again.
-		if current, err := h.store.Tag(ctx, repository, tag); err == nil {
-			m, err := h.store.Manifest(ctx, repository, current.Digest)
-			require.NoError(h.t, err)
+		if current, err := h.Store.Tag(ctx, repository, tag); err == nil {
+			m, err := h.Store.Manifest(ctx, repository, current.Digest)
+			require.NoError(h.T, err)
 			put.Content = m.Content
-			_, _ = h.store.PutManifest(ctx, repository, put)
+			_, _ = h.Store.PutManifest(ctx, repository, put)
 		}
 	case n < 9: // Copy a tag, as a follower does.
 		put.Pushed = m.Pushed
 		put.Imported = true
 		put.IfNoneMatch = append(put.IfNoneMatch, image.Digest)
-		_, _ = h.store.PutManifest(ctx, repository, put)
+		_, _ = h.Store.PutManifest(ctx, repository, put)
 	case n < 10:
-		h.put(repository, "", by, json.RawMessage(m.Content))
+		h.Put(repository, "", by, json.RawMessage(m.Content))
 	case n < 11:
 		index := registrytest.IndexOf(image)
-		h.pushed[repository] = append(all, h.put(repository, "multi", by, index))
+		h.pushed[repository] = append(all, h.Put(repository, "multi", by, index))
 	case n < 12:
-		h.pushed[repository] = append(all, h.image(repository, "", by, fmt.Sprint("signature ", h.serial), &image))
+		h.pushed[repository] = append(all, h.Image(repository, "", by, fmt.Sprint("signature ", h.serial), &image))
 	case n < 14:
-		_ = h.store.DeleteTag(ctx, repository, tag, by)
+		_ = h.Store.DeleteTag(ctx, repository, tag, by)
 	case n < 15:
-		_, _ = h.store.Undelete(ctx, images.Undelete{Repository: repository, Tag: tag, By: by})
+		_, _ = h.Store.Undelete(ctx, images.Undelete{Repository: repository, Tag: tag, By: by})
 	case n < 16:
-		_ = h.store.DeleteManifest(ctx, repository, image.Digest, by)
+		_ = h.Store.DeleteManifest(ctx, repository, image.Digest, by)
 	case n < 17:
-		_, _ = gc.New(h.store, gc.Options{}).Purge(ctx, gc.Purge{Repository: repository, Digest: image.Digest, By: images.ByPurge})
+		_, _ = gc.New(h.Store, gc.Options{}).Purge(ctx, gc.Purge{Repository: repository, Digest: image.Digest, By: images.ByPurge})
 	case n < 19:
 		h.moveUpstreamTag(tag)
 	case n < 20:
-		require.NoError(h.t, h.store.MarkPulled(ctx, repository, image.Digest))
+		require.NoError(h.T, h.Store.MarkPulled(ctx, repository, image.Digest))
 	case n < 21:
 		h.changeTokens()
 	case n < 22:
-		require.NoError(h.t, h.store.Block(ctx, images.Block{Image: "docker.io/library/alpine:" + tag, Reason: fmt.Sprint("reason ", h.serial), By: by}))
+		require.NoError(h.T, h.Store.Block(ctx, images.Block{Image: "docker.io/library/alpine:" + tag, Reason: fmt.Sprint("reason ", h.serial), By: by}))
 	case !scanning:
 	case n < 23:
-		_ = scans.New(h.store).Fail(ctx, repository, image.Digest, "out of memory")
+		_ = scans.New(h.Store).Fail(ctx, repository, image.Digest, "out of memory")
 	default:
 		finding := scan.Finding{ID: fmt.Sprint("CVE-2026-", 1000+h.serial/30), Severity: scan.Critical, Package: "lodash", Version: "1", Fix: "2"}
 		report := &scan.Report{Scanner: "test 1", Packages: []scan.Package{{Name: "lodash", Version: "1"}}, Findings: []scan.Finding{finding}[:h.rand.IntN(2)]}
@@ -253,16 +254,16 @@ func (h *randomHistory) step(repository string, scanning bool) {
 			report.VEX = "f00d"
 			report.Suppressed = 1
 		}
-		_, _ = scans.New(h.store).Put(ctx, repository, image.Digest, report)
+		_, _ = scans.New(h.Store).Put(ctx, repository, image.Digest, report)
 	}
 }
 
 // newImage pushes an image without a tag. Some images share their layers.
 func (h *randomHistory) newImage(repository, by string) v1.Descriptor {
-	config := h.blob(repository, fmt.Sprintf(`{"os":"linux","architecture":"amd64","author":"%d"}`, h.serial))
+	config := h.Blob(repository, fmt.Sprintf(`{"os":"linux","architecture":"amd64","author":"%d"}`, h.serial))
 	config.MediaType = v1.MediaTypeImageConfig
-	layer := h.blob(repository, fmt.Sprint("layer ", h.serial%50))
-	return h.put(repository, "", by, json.RawMessage(imagestest.Image(h.t, config, nil, layer)))
+	layer := h.Blob(repository, fmt.Sprint("layer ", h.serial%50))
+	return h.Put(repository, "", by, json.RawMessage(imagestest.Image(h.T, config, nil, layer)))
 }
 
 // reportRunning reports a random list of running images. The lengths vary so much that some lists
@@ -272,7 +273,7 @@ func (h *randomHistory) reportRunning(r *rand.Rand) {
 	for range 1 + r.IntN(4) {
 		report.Images = append(report.Images, running.Image{Repository: pickFrom(r, sameRepositories), Reference: pickFrom(r, sameTags)})
 	}
-	require.NoError(h.t, running.Replace(h.t.Context(), h.store, report))
+	require.NoError(h.T, running.Replace(h.T.Context(), h.Store, report))
 }
 
 // changeExceptions approves an exception for a vulnerability and one for an image, and withdraws
@@ -286,40 +287,40 @@ func (h *randomHistory) changeExceptions(r *rand.Rand) {
 	var approved []exceptions.Exception
 	for _, target := range targets {
 		e := exceptions.Exception{Rule: "production", Repository: repository, Target: target, Reason: fmt.Sprint("reason ", h.serial), By: "anna"}
-		e, err := exceptions.Approve(h.t.Context(), h.store, e, pickFrom(r, []time.Duration{time.Hour, exceptions.MaxLifetime, exceptions.MaxLifetime}))
-		require.NoError(h.t, err)
+		e, err := exceptions.Approve(h.T.Context(), h.Store, e, pickFrom(r, []time.Duration{time.Hour, exceptions.MaxLifetime, exceptions.MaxLifetime}))
+		require.NoError(h.T, err)
 		approved = append(approved, e)
 	}
 	e := pickFrom(r, approved)
-	require.NoError(h.t, exceptions.Withdraw(h.t.Context(), h.store, e.ID, e.Until))
+	require.NoError(h.T, exceptions.Withdraw(h.T.Context(), h.Store, e.ID, e.Until))
 }
 
 // moveUpstreamTag records that the mirror has seen a delayed upstream tag point to a new digest.
 func (h *randomHistory) moveUpstreamTag(tag string) {
 	h.serial++
-	delayed := delay.NewStore(h.store.DB().Records())
-	old, err := delayed.Read(h.t.Context(), "docker.io/library/debian", tag)
-	require.NoError(h.t, err)
+	delayed := delay.NewStore(h.Store.DB().Records())
+	old, err := delayed.Read(h.T.Context(), "docker.io/library/debian", tag)
+	require.NoError(h.T, err)
 	next := old.Next(delay.Observation{
-		Time: h.store.DB().Options().Now(), Digest: digest.FromString(fmt.Sprint(h.serial)),
+		Time: h.Store.DB().Options().Now(), Digest: digest.FromString(fmt.Sprint(h.serial)),
 		IsBlocked: func(digest.Digest) bool { return false }, Check: func(digest.Digest) delay.Availability { return delay.Present },
 	}, delay.Rules{Delay: 72 * time.Hour})
 	if n := len(next.Waiting); n > 0 && h.serial%2 == 0 {
 		next.Waiting[n-1].Stable = true
 	}
-	require.NoError(h.t, delayed.Write(h.t.Context(), old, next))
+	require.NoError(h.T, delayed.Write(h.T.Context(), old, next))
 }
 
 func (h *randomHistory) changeTokens() {
 	if len(h.issued) > 0 && h.rand.IntN(3) == 0 {
-		_, _ = h.tokens.Revoke(h.t.Context(), pickFrom(h.rand, h.issued))
+		_, _ = h.tokens.Revoke(h.T.Context(), pickFrom(h.rand, h.issued))
 		return
 	}
-	token, secret, err := h.tokens.Create(h.t.Context(), tokens.Token{For: policy.User{Name: "robot:ci"}, By: "anna"})
-	require.NoError(h.t, err)
+	token, secret, err := h.tokens.Create(h.T.Context(), tokens.Token{For: policy.User{Name: "robot:ci"}, By: "anna"})
+	require.NoError(h.T, err)
 	h.issued = append(h.issued, token.ID)
-	_, err = h.tokens.Login(h.t.Context(), "", secret)
-	require.NoError(h.t, err)
+	_, err = h.tokens.Login(h.T.Context(), "", secret)
+	require.NoError(h.T, err)
 }
 
 // questions returns the JSON API paths and the command lines whose output is compared before and
@@ -333,7 +334,7 @@ func (h *randomHistory) questions() []string {
 	for _, repository := range sameRepositories {
 		questions["/ui/repository/"+repository] = true
 		questions["ls --json "+repository] = true
-		for _, tag := range imagestest.TagsOf(h.t, h.store, repository) {
+		for _, tag := range imagestest.TagsOf(h.T, h.Store, repository) {
 			if tag == "latest" {
 				questions["history --json "+repository+":latest"] = true
 			}
@@ -362,29 +363,29 @@ var mayDiffer = regexp.MustCompile(strings.Join([]string{
 	`"with_packages": \d+`,                                            // lists of packages
 }, "|"))
 
-// answers sends each question, which is a JSON API path or a command line, to the running registry,
-// and returns the output for each question.
-func (s *bucketSite) answers(questions []string) map[string]string {
-	opened := servertest.Images(s.t, s.storage)
+// answersOf sends each question, which is a JSON API path or a command line, to the running
+// registry, and returns the output for each question.
+func answersOf(s *clitest.Site, questions []string) map[string]string {
+	opened := servertest.Images(s.T, s.Storage)
 	answers := make(map[string]string)
 	for _, question := range questions {
 		var answer string
 		if name, ok := strings.CutPrefix(question, "purged "); ok {
 			repository, d, _ := strings.Cut(name, "@")
-			answer = fmt.Sprint(opened.CheckNotPurged(s.t.Context(), repository, digest.Digest(d)))
+			answer = fmt.Sprint(opened.CheckNotPurged(s.T.Context(), repository, digest.Digest(d)))
 		} else if strings.HasPrefix(question, "/") {
 			for range 100 { // On a busy machine, a page omits the sizes that are not computed yet.
-				resp := registrytest.New(s.t, s.base).As("anna", "s3cr3t").Do(http.MethodGet, question, nil, "Accept", "application/json")
-				require.Contains(s.t, []int{http.StatusOK, http.StatusNotFound}, resp.StatusCode, "%s: %s", question, resp.Content)
+				resp := registrytest.New(s.T, s.Base).As("anna", "s3cr3t").Do(http.MethodGet, question, nil, "Accept", "application/json")
+				require.Contains(s.T, []int{http.StatusOK, http.StatusNotFound}, resp.StatusCode, "%s: %s", question, resp.Content)
 				answer = resp.Text()
 				if !strings.Contains(answer, `"incomplete": true`) {
 					break
 				}
 			}
 		} else {
-			r := runIn(s.t, s.dir, strings.Fields(question)...)
-			require.True(s.t, r.out != "" || strings.HasPrefix(question, "history"), "%s: %s", question, r.errOut)
-			answer = fmt.Sprintln(r.status, r.out)
+			r := clitest.RunIn(s.T, s.Dir, strings.Fields(question)...)
+			require.True(s.T, r.Out != "" || strings.HasPrefix(question, "history"), "%s: %s", question, r.ErrOut)
+			answer = fmt.Sprintln(r.Status, r.Out)
 		}
 		answers[question] = mayDiffer.ReplaceAllString(answer, "")
 	}
@@ -393,8 +394,8 @@ func (s *bucketSite) answers(questions []string) map[string]string {
 
 // requireKnownKinds fails if a running registry has stored a record or list that package kinds does
 // not classify.
-func requireKnownKinds(t *testing.T, site *bucketSite) {
-	groups := site.storage.Store().Groups()
+func requireKnownKinds(t *testing.T, site *clitest.Site) {
+	groups := site.Storage.Store().Groups()
 	var all []kv.RecordInfo
 	require.NoError(t, groups.Store.Scan(t.Context(), groups.IDs[0], kv.Range{Last: store.MaxID}, kv.RequireAllNodes, func(info kv.RecordInfo) error {
 		if k := info.Kind(); k == format.RecordUnlisted || k == format.RecordList || k == format.RecordBallot {

@@ -12,12 +12,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 )
 
 // removalTrial is a running image that a removalPath tries to remove.
 type removalTrial struct {
-	*runningSite
-	upstream        *pusher
+	*clitest.RunningSite
+	upstream        *clitest.Pusher
 	repository, tag string
 	digest          digest.Digest
 }
@@ -26,13 +27,13 @@ func (r *removalTrial) byTag() string    { return r.repository + ":" + r.tag }
 func (r *removalTrial) byDigest() string { return r.repository + "@" + string(r.digest) }
 
 func (r *removalTrial) pullStatus() int {
-	status, _ := r.do("ci", "GET", "/v2/"+r.repository+"/manifests/"+r.tag, "", nil)
+	status, _ := r.Do("ci", "GET", "/v2/"+r.repository+"/manifests/"+r.tag, "", nil)
 	return status
 }
 
 // deleteManifest sends a DELETE request, and returns the warning of the response.
 func (r *removalTrial) deleteManifest(reference string) string {
-	return r.as("ci").Do(http.MethodDelete, "/v2/"+r.repository+"/manifests/"+reference, nil).Header.Get("Warning")
+	return r.As("ci").Do(http.MethodDelete, "/v2/"+r.repository+"/manifests/"+reference, nil).Header.Get("Warning")
 }
 
 // removalPath is one way in which an image leaves the registry.
@@ -49,24 +50,24 @@ type removalPath struct {
 // TestCacheKeepsRunningImages and TestDeletionOfRunningImageIsHeld.
 var removalPaths = []removalPath{
 	{name: "retention", remove: func(r *removalTrial) string {
-		r.push("newer")
-		return r.run(0, "garbage-collect --now --include-expired")
+		r.Push("newer")
+		return r.Run(0, "garbage-collect --now --include-expired")
 	}},
 	{
 		name: "rm", warning: "runs in production", problem: "running-image-deleted",
-		remove: func(r *removalTrial) string { return r.run(0, "rm "+r.byTag()) },
+		remove: func(r *removalTrial) string { return r.Run(0, "rm "+r.byTag()) },
 	},
 	{
 		name: "rm-from-cache", mirrored: true, warning: "runs in production",
-		remove: func(r *removalTrial) string { return r.run(0, "rm "+r.byTag()) },
+		remove: func(r *removalTrial) string { return r.Run(0, "rm "+r.byTag()) },
 	},
 	{
 		name: "repository-rm", warning: "runs in production", problem: "running-image-deleted",
-		remove: func(r *removalTrial) string { return r.run(0, "repository rm "+r.repository) },
+		remove: func(r *removalTrial) string { return r.Run(0, "repository rm "+r.repository) },
 	},
 	{
 		name: "purge", warning: "runs in production", problem: "running-image-lost",
-		remove: func(r *removalTrial) string { return r.run(0, "purge --yes "+r.byDigest()) },
+		remove: func(r *removalTrial) string { return r.Run(0, "purge --yes "+r.byDigest()) },
 	},
 	{
 		name: "delete-tag", warning: "is running", problem: "running-image-deleted",
@@ -79,18 +80,18 @@ var removalPaths = []removalPath{
 	{
 		name: "page", warning: `"production"`, problem: "running-image-deleted",
 		remove: func(r *removalTrial) string {
-			return string(r.must(http.StatusOK, "ci", "POST", "/ui/delete", "application/json", fmt.Appendf(nil, `{"repository": %q, "tag": %q}`, r.repository, r.tag)))
+			return string(r.Must(http.StatusOK, "ci", "POST", "/ui/delete", "application/json", fmt.Appendf(nil, `{"repository": %q, "tag": %q}`, r.repository, r.tag)))
 		},
 	},
 	{
 		name: "mirror-block", mirrored: true, warning: "runs in production", problem: "running-image-unavailable",
-		remove: func(r *removalTrial) string { return r.run(0, "mirror block "+r.byDigest()) },
+		remove: func(r *removalTrial) string { return r.Run(0, "mirror block "+r.byDigest()) },
 	},
 	{
 		name: "withdrawn-upstream", mirrored: true, problem: "running-image-unavailable",
 		remove: func(r *removalTrial) string {
-			require.NoError(r.t, r.upstream.store.DeleteManifest(r.t.Context(), "library/app", r.digest, ""))
-			require.Eventually(r.t, func() bool { return r.pullStatus() == http.StatusNotFound }, time.Minute, 100*time.Millisecond)
+			require.NoError(r.T, r.upstream.Store.DeleteManifest(r.T.Context(), "library/app", r.digest, ""))
+			require.Eventually(r.T, func() bool { return r.pullStatus() == http.StatusNotFound }, time.Minute, 100*time.Millisecond)
 			return ""
 		},
 	},
@@ -101,21 +102,21 @@ var removalPaths = []removalPath{
 func TestRemovalsSpareOrReportRunningImages(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	var source *pusher
-	s := newRunningSite(t, upstream(t, func(p *pusher) { source = p }))
-	s.running(0, "root", "rm", "abandoned")
-	status := problemtest.Registry{URL: s.base, User: "root", Password: worldPassword}
+	var source *clitest.Pusher
+	s := clitest.NewRunningSite(t, clitest.Upstream(t, func(p *clitest.Pusher) { source = p }))
+	s.Running(0, "root", "rm", "abandoned")
+	status := problemtest.Registry{URL: s.Base, User: "root", Password: clitest.WorldPassword}
 	for _, path := range removalPaths {
 		t.Log(path.name)
-		r := &removalTrial{runningSite: s, upstream: source, repository: "prod/app", tag: path.name}
+		r := &removalTrial{RunningSite: s, upstream: source, repository: "prod/app", tag: path.name}
 		if path.mirrored {
 			r.repository = "docker.io/library/app"
-			r.digest = source.image("library/app", r.tag, "", r.tag, nil).Digest
+			r.digest = source.Image("library/app", r.tag, "", r.tag, nil).Digest
 		} else {
-			r.digest = s.push(r.tag)
+			r.digest = s.Push(r.tag)
 		}
 		require.Equal(t, http.StatusOK, r.pullStatus())
-		s.report(0, "k8s", "registry.test/"+r.byTag())
+		s.Report(0, "k8s", "registry.test/"+r.byTag())
 
 		require.Contains(t, path.remove(r), path.warning)
 		if path.problem == "" {
@@ -127,10 +128,10 @@ func TestRemovalsSpareOrReportRunningImages(t *testing.T) {
 		}
 		switch path.name {
 		case "purge":
-			status.Rehearse(t, "running-image-lost", func(problem.Problem) { s.push(r.tag) })
+			status.Rehearse(t, "running-image-lost", func(problem.Problem) { s.Push(r.tag) })
 		case "mirror-block":
-			status.Rehearse(t, "running-image-unavailable", func(problem.Problem) { s.run(0, "mirror unblock "+r.byDigest()) })
+			status.Rehearse(t, "running-image-unavailable", func(problem.Problem) { s.Run(0, "mirror unblock "+r.byDigest()) })
 		}
-		s.running(0, "root", "rm", "production")
+		s.Running(0, "root", "rm", "production")
 	}
 }

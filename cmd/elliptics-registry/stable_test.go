@@ -29,6 +29,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/restore"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/accesscmd"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/backupcmd"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/ellipticscmd"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/imagecmd"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/mirrorcmd"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/rootcmd"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/storagecmd"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/stabletest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
@@ -39,18 +47,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
 )
 
-// eachCommand calls f with each command and its name, except for the root command.
-func eachCommand(cmd *cobra.Command, f func(cmd *cobra.Command, name string)) {
-	for _, sub := range cmd.Commands() {
-		f(sub, strings.TrimPrefix(sub.CommandPath(), sub.Root().Name()+" "))
-		eachCommand(sub, f)
-	}
-}
-
 // For compatibility with scripts, no command, alias, or flag is removed, and flags keep their types
 // and defaults. Flags shared by all commands are listed once.
 func TestCommandsAreStable(t *testing.T) {
-	root := command()
+	root := rootcmd.New()
 	var lines []string
 	flags := func(name string) func(f *pflag.Flag) {
 		return func(f *pflag.Flag) {
@@ -65,7 +65,7 @@ func TestCommandsAreStable(t *testing.T) {
 		}
 	}
 	root.PersistentFlags().VisitAll(flags("*"))
-	eachCommand(root, func(cmd *cobra.Command, name string) {
+	clitest.EachCommand(root, func(cmd *cobra.Command, name string) {
 		lines = append(lines, name)
 		for _, alias := range cmd.Aliases {
 			lines = append(lines, name+" = "+alias)
@@ -86,47 +86,47 @@ var jsonDocuments = map[string]struct {
 	is   any
 }{
 	"bucket claim":                   {"", bucket.Status{}}, // the tests in bucket_test.go run this command and the next five
-	"bucket drop":                    {"", dropReport{}},
-	"bucket snapshots":               {"", snapshotList{}},
+	"bucket drop":                    {"", backupcmd.DropReport{}},
+	"bucket snapshots":               {"", backupcmd.SnapshotList{}},
 	"bucket status":                  {"", bucket.Status{}},
 	"bucket sync":                    {"", bucket.Status{}},
 	"restore":                        {"", restore.Report{}},
 	"cluster status":                 {"", cluster.Status{}},
-	"check-access":                   {"check-access anna shop/app", permission{}},
+	"check-access":                   {"check-access anna shop/app", accesscmd.Permission{}},
 	"check-config":                   {"", plan.Plan{}}, // TestPlan runs it
 	"du":                             {"du", imageadmin.SpaceReport{}},
 	"exception add":                  {"", exceptions.Exception{}}, // TestExceptionCommands runs these three
 	"exception list":                 {"", exceptions.ExceptionList{}},
 	"exception withdraw":             {"", exceptions.Exception{}},
 	"fsck":                           {"fsck", fsck.Report{}},
-	"garbage-collect":                {"garbage-collect", collectReport{}},
+	"garbage-collect":                {"garbage-collect", storagecmd.CollectReport{}},
 	"health":                         {"health", ready.Condition{}},
 	"history":                        {"history shop/app:1.0", imageadmin.HistoryEntry{}},
 	"ls":                             {"ls shop/app", imageadmin.ImageList{}},
 	"rm":                             {"rm shop/other:1.0", imageadmin.ImageRemoval{}},
-	"ls --untagged":                  {"ls shop/app --untagged", untaggedList{}},
-	"rm --untagged":                  {"rm shop/app --untagged", cleanupReport{}},
-	"rm --free":                      {"", freeReport{}}, // TestDailyCommandsAreTheSameByURL runs it
+	"ls --untagged":                  {"ls shop/app --untagged", imagecmd.UntaggedList{}},
+	"rm --untagged":                  {"rm shop/app --untagged", imagecmd.CleanupReport{}},
+	"rm --free":                      {"", imagecmd.FreeReport{}}, // TestDailyCommandsAreTheSameByURL runs it
 	"export":                         {"export FILE-images", export.ExportReport{}},
 	"import":                         {"", importer.Report{}}, // TestImport runs it
 	"import-v1":                      {"", importv1.Report{}}, // TestImportV1 runs it
 	"merge":                          {"merge --dry-run", fsck.MergeReport{}},
 	"mirror block":                   {"", mirroradmin.BlockResult{}}, // TestMirror runs this command and the next two
-	"follow acknowledge":             {"", followChangeReport{}},
-	"follow unacknowledge":           {"", followChangeReport{}},
+	"follow acknowledge":             {"", mirrorcmd.FollowChangeReport{}},
+	"follow unacknowledge":           {"", mirrorcmd.FollowChangeReport{}},
 	"follow compare":                 {"", follow.Diff{}},
-	"follow confirm":                 {"", followChangeReport{}},
-	"follow failback":                {"", followChangeReport{}},
-	"follow promote":                 {"", followChangeReport{}},
-	"follow resume":                  {"", followChangeReport{}},
-	"follow status":                  {"", followStatusReport{}},
-	"mirror pull":                    {"", mirrorPullReport{}},
+	"follow confirm":                 {"", mirrorcmd.FollowChangeReport{}},
+	"follow failback":                {"", mirrorcmd.FollowChangeReport{}},
+	"follow promote":                 {"", mirrorcmd.FollowChangeReport{}},
+	"follow resume":                  {"", mirrorcmd.FollowChangeReport{}},
+	"follow status":                  {"", mirrorcmd.FollowStatusReport{}},
+	"mirror pull":                    {"", mirrorcmd.MirrorPullReport{}},
 	"mirror release":                 {"", mirroradmin.ReleasedImage{}},
 	"mirror waiting":                 {"", mirroradmin.WaitingList{}},
 	"mirror unblock":                 {"", mirroradmin.BlockEntry{}},
 	"mirror blocked":                 {"mirror blocked", mirroradmin.BlockList{}},
 	"probe":                          {"", probe.Report{}}, // TestProbe runs it
-	"purge":                          {"purge --yes shop/app@DIGEST", purgeReport{}},
+	"purge":                          {"purge --yes shop/app@DIGEST", backupcmd.PurgeReport{}},
 	"repository rm":                  {"repository rm shop/old", imageadmin.RepositoryRemoval{}},
 	"running confirm":                {"", running.Release{}}, // TestRunningImages runs these four
 	"running list":                   {"", running.EnvironmentList{}},
@@ -137,38 +137,38 @@ var jsonDocuments = map[string]struct {
 	"status":                         {"", problem.Status{}}, // TestStatus runs it
 	"repair":                         {"repair", fsck.Report{}},
 	"scrub":                          {"scrub", fsck.Report{}},
-	"token create":                   {"token create --for robot:ci --actions pull --expires 1d", newToken{}},
-	"token list":                     {"token list", tokenList{}},
-	"token rotate":                   {"", newToken{}},             // TestTokenRotate runs it
+	"token create":                   {"token create --for robot:ci --actions pull --expires 1d", accesscmd.NewToken{}},
+	"token list":                     {"token list", accesscmd.TokenList{}},
+	"token rotate":                   {"", accesscmd.NewToken{}},   // TestTokenRotate runs it
 	"user invite":                    {"", apiclient.Invitation{}}, // TestAccountCommands runs it
-	"user list":                      {"", userList{}},             // TestTeamCommands runs it, and the following ones
+	"user list":                      {"", accesscmd.UserList{}},   // TestTeamCommands runs it, and the following ones
 	"team list":                      {"", apiclient.TeamList{}},
 	"team create":                    {"", apiclient.ChangedTeam{}},
 	"team add":                       {"", apiclient.ChangedTeam{}},
 	"team rm-member":                 {"", apiclient.ChangedTeam{}},
 	"team rm":                        {"", apiclient.ChangedTeam{}},
-	"token revoke":                   {"token revoke TOKEN", tokenEntry{}},
+	"token revoke":                   {"token revoke TOKEN", accesscmd.TokenEntry{}},
 	"undelete":                       {"undelete shop/gone@DELETED", imageadmin.Restoration{}},
-	"elliptics backends":             {"elliptics backends", backendDocument{}},
-	"elliptics backends defrag":      {"", backendDocument{}}, // not run, like the next commands: it changes the store
-	"elliptics backends disable":     {"", backendDocument{}},
-	"elliptics backends enable":      {"", backendDocument{}},
-	"elliptics backends read-only":   {"", backendDocument{}},
-	"elliptics backends stop-defrag": {"", backendDocument{}},
-	"elliptics backends writable":    {"", backendDocument{}},
-	"elliptics iterate":              {"elliptics iterate --with-data", entryDocument{}},
-	"elliptics lookup":               {"elliptics lookup greeting --checksum", resultDocument{}},
-	"elliptics read":                 {"elliptics read greeting", recordDocument{}},
-	"elliptics remove":               {"elliptics remove greeting", removedDocument{}},
-	"elliptics routes":               {"elliptics routes", routeDocument{}},
-	"elliptics routes KEY":           {"elliptics routes greeting", ownerDocument{}},
-	"elliptics stat":                 {"elliptics stat", statDocument{}},
-	"elliptics write":                {"elliptics write greeting FILE", resultDocument{}},
+	"elliptics backends":             {"elliptics backends", ellipticscmd.BackendDocument{}},
+	"elliptics backends defrag":      {"", ellipticscmd.BackendDocument{}}, // not run, like the next commands: it changes the store
+	"elliptics backends disable":     {"", ellipticscmd.BackendDocument{}},
+	"elliptics backends enable":      {"", ellipticscmd.BackendDocument{}},
+	"elliptics backends read-only":   {"", ellipticscmd.BackendDocument{}},
+	"elliptics backends stop-defrag": {"", ellipticscmd.BackendDocument{}},
+	"elliptics backends writable":    {"", ellipticscmd.BackendDocument{}},
+	"elliptics iterate":              {"elliptics iterate --with-data", ellipticscmd.EntryDocument{}},
+	"elliptics lookup":               {"elliptics lookup greeting --checksum", ellipticscmd.ResultDocument{}},
+	"elliptics read":                 {"elliptics read greeting", ellipticscmd.RecordDocument{}},
+	"elliptics remove":               {"elliptics remove greeting", ellipticscmd.RemovedDocument{}},
+	"elliptics routes":               {"elliptics routes", ellipticscmd.RouteDocument{}},
+	"elliptics routes KEY":           {"elliptics routes greeting", ellipticscmd.OwnerDocument{}},
+	"elliptics stat":                 {"elliptics stat", ellipticscmd.StatDocument{}},
+	"elliptics write":                {"elliptics write greeting FILE", ellipticscmd.ResultDocument{}},
 }
 
 // For compatibility with scripts, no JSON field is removed or changes its type.
 func TestJSONIsStable(t *testing.T) {
-	eachCommand(command(), func(cmd *cobra.Command, name string) {
+	clitest.EachCommand(rootcmd.New(), func(cmd *cobra.Command, name string) {
 		if cmd.Runnable() && cmd.RunE != nil && (cmd.Flag("json") != nil) && name != "elliptics" {
 			require.Contains(t, jsonDocuments, name, "%s prints JSON: say here of which type", name)
 		}
@@ -186,21 +186,21 @@ func TestJSONIsStable(t *testing.T) {
 func TestDocuments(t *testing.T) {
 	t.Parallel()
 	var secret, gone v1.Descriptor
-	dir := serving(t, func(p *pusher) {
-		p.image("shop/app", "1.0", "anna", "the app", nil)
-		secret = p.blob("shop/app", "a password")
-		p.image("shop/old", "1.0", "anna", "an old app", nil)
-		p.image("shop/other", "1.0", "anna", "another app", nil)
-		gone = p.image("shop/gone", "1.0", "anna", "a deleted app", nil)
-		p.delete("shop/gone", gone, "anna")
+	dir := clitest.Serving(t, func(p *clitest.Pusher) {
+		p.Image("shop/app", "1.0", "anna", "the app", nil)
+		secret = p.Blob("shop/app", "a password")
+		p.Image("shop/old", "1.0", "anna", "an old app", nil)
+		p.Image("shop/other", "1.0", "anna", "another app", nil)
+		gone = p.Image("shop/gone", "1.0", "anna", "a deleted app", nil)
+		p.Delete("shop/gone", gone, "anna")
 	})
 	filetest.Write(t, filepath.Join(dir, "greeting"), "hello")
-	var token newToken
+	var token accesscmd.NewToken
 	run := func(args string) []byte {
 		args = strings.NewReplacer("TOKEN", token.Secret, "FILE", filepath.Join(dir, "greeting"), "DIGEST", string(secret.Digest), "DELETED", string(gone.Digest)).Replace(args)
-		r := runIn(t, dir, append(strings.Fields(args), "--json")...)
-		require.Zero(t, r.status, "%s: %s", args, r.errOut)
-		return []byte(r.out)
+		r := clitest.RunIn(t, dir, append(strings.Fields(args), "--json")...)
+		require.Zero(t, r.Status, "%s: %s", args, r.ErrOut)
+		return []byte(r.Out)
 	}
 	run("elliptics write greeting FILE")
 	require.NoError(t, json.Unmarshal(run("token create --for robot:old"), &token))

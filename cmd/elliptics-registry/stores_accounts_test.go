@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
 )
 
@@ -45,7 +46,7 @@ func requireAccounts(t *testing.T, dir, address string, want storeContents) {
 	switch left := time.Until(invited.InvitedUntil()); {
 	case left > 0:
 		require.Equal(t, http.StatusOK, status)
-	case left < -storeTimeout:
+	case left < -clitest.StoreTimeout:
 		require.Equal(t, http.StatusForbidden, status)
 	}
 }

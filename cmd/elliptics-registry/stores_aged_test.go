@@ -11,6 +11,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/clockguard"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
@@ -25,7 +26,7 @@ func TestUntaggedTimesOfEarlierVersion(t *testing.T) {
 	t.Parallel()
 	dir, want := storeOf(t, "3e130906-aged")
 	restored := replacementOf(t, dir, false)
-	inStore(t, restored, "restore", archivedBucket, "--drill")
+	clitest.InStore(t, restored, "restore", archivedBucket, "--drill")
 	forgetPulls(t, restored, "library/hello")
 	requireUntaggedTimes(t, dir, want.Untagged)
 	requireUntaggedTimes(t, restored, want.Untagged)
@@ -49,7 +50,7 @@ func requireUntaggedTimes(t *testing.T, dir string, want map[digest.Digest]time.
 		period = max(period, time.Since(since).Round(time.Hour)+24*time.Hour)
 	}
 	servertest.Edit(t, filepath.Join(dir, "registry.yml"), "36500d", fmt.Sprintf("%.0fh", period.Hours()))
-	report := registrytest.Decode[struct{ Deferred []gc.Expired }](t, inStore(t, dir, "garbage-collect", "--dry-run", "--json"))
+	report := registrytest.Decode[struct{ Deferred []gc.Expired }](t, clitest.InStore(t, dir, "garbage-collect", "--dry-run", "--json"))
 	got := make(map[digest.Digest]time.Time)
 	for _, deletion := range report.Deferred {
 		got[deletion.Digest] = deletion.NotBefore.Add(-period)
@@ -65,7 +66,7 @@ func TestRepairsOfEarlierVersion(t *testing.T) {
 	address, stop := serveStore(t, dir)
 	defer stop()
 	requireAnswers(t, address, want.Answers)
-	inStore(t, dir, "fsck", "--digests", "--download")
+	clitest.InStore(t, dir, "fsck", "--digests", "--download")
 
 	// Read the record, because "status" shows a repair only for a week.
 	store, closeStore := openArchivedStore(t, dir)

@@ -17,6 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
 )
@@ -55,21 +56,21 @@ func (*storeBackup) serve(t *testing.T, dir string) {
 // evicted layers are intact, and that it remembers what was purged.
 func requireBackupContinues(t *testing.T, dir, address string, want storeContents) {
 	t.Helper()
-	status := registrytest.Decode[bucket.Status](t, inStore(t, dir, "bucket", "sync", "--json"))
+	status := registrytest.Decode[bucket.Status](t, clitest.InStore(t, dir, "bucket", "sync", "--json"))
 	require.True(t, strings.HasPrefix(want.Backup.Earlier, status.Branch), "the branch changed to %s", status.Branch)
 	require.Empty(t, status.OpenBranches)
 	require.Equal(t, want.Backup.EvictedBlobs, status.EvictedBlobs)
-	inStore(t, dir, "fsck", "--download")
+	clitest.InStore(t, dir, "fsck", "--download")
 
-	r := runIn(t, dir, "import", archivedBucket, "library/leak", "--snapshot", want.Backup.Earlier)
-	require.Contains(t, r.out+r.errOut, "purged")
+	r := clitest.RunIn(t, dir, "import", archivedBucket, "library/leak", "--snapshot", want.Backup.Earlier)
+	require.Contains(t, r.Out+r.ErrOut, "purged")
 	requireMissing(t, address, want.Backup.Purged)
 }
 
 func requireMissing(t *testing.T, address string, answers []storeAnswer) {
 	t.Helper()
 	for _, a := range answers {
-		storeClient(t, address).Expect(http.StatusNotFound, http.MethodGet, a.Path, nil, "Accept", ociImage)
+		storeClient(t, address).Expect(http.StatusNotFound, http.MethodGet, a.Path, nil, "Accept", clitest.OciImage)
 	}
 }
 
@@ -106,7 +107,7 @@ func TestBucketOfEarlierVersion(t *testing.T) {
 			t.Parallel()
 			archive, want := storeOf(t, c.archive)
 			dir := replacementOf(t, filepath.Join(archive, c.registry), c.evict)
-			inStore(t, dir, "restore", archivedBucket, "--claim", "--tokens")
+			clitest.InStore(t, dir, "restore", archivedBucket, "--claim", "--tokens")
 			address, stop := serveStore(t, dir)
 			defer stop()
 
@@ -122,13 +123,13 @@ func TestBucketOfEarlierVersion(t *testing.T) {
 				want.Decisions.requireExceptions(t, dir, address)
 			}
 			for _, tag := range []string{"library/hello:latest", "library/hello:moved", "hq/shop/app:moved"} {
-				require.Equal(t, historyDigests(t, string(want.Histories[tag])), historyDigests(t, inStore(t, dir, "history", "--json", tag)), tag)
+				require.Equal(t, historyDigests(t, string(want.Histories[tag])), historyDigests(t, clitest.InStore(t, dir, "history", "--json", tag)), tag)
 			}
 			resp := storeClient(t, address).Do(http.MethodPost, "/v2/hq/shop/app/blobs/uploads/", nil)
 			require.Contains(t, resp.Text(), "follows shop/app", resp.Status)
 			storeClient(t, address).Expect(http.StatusAccepted, http.MethodPost, "/v2/hq/shop/promoted/blobs/uploads/", nil)
-			inStore(t, dir, "bucket", "sync")
-			inStore(t, dir, "fsck", "--digests", "--download")
+			clitest.InStore(t, dir, "bucket", "sync")
+			clitest.InStore(t, dir, "fsck", "--digests", "--download")
 		})
 	}
 }
@@ -139,7 +140,7 @@ func TestOlderSnapshotOfEarlierVersion(t *testing.T) {
 	t.Parallel()
 	archive, want := storeOf(t, "d4bd9191")
 	dir := replacementOf(t, archive, false)
-	inStore(t, dir, "restore", archivedBucket, "--drill", "--snapshot", want.Backup.Earlier)
+	clitest.InStore(t, dir, "restore", archivedBucket, "--drill", "--snapshot", want.Backup.Earlier)
 	address, stop := serveStore(t, dir)
 	defer stop()
 	requireAnswers(t, address, want.Backup.Purged)

@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 )
 
 // The findings, the pending loss, and the suspension of an earlier version still hold.
@@ -29,7 +30,7 @@ func TestDamageOfEarlierVersion(t *testing.T) {
 	isPending, isSuspended := lossOf(t, dir)
 	require.True(t, isPending)
 	require.True(t, isSuspended)
-	status := runIn(t, dir, "status", "--json").out
+	status := clitest.RunIn(t, dir, "status", "--json").Out
 	for _, code := range []string{"storage-content-lost", "storage-damaged", "storage-records-lost", "storage-access-suspended"} {
 		require.Contains(t, status, code)
 	}
@@ -46,7 +47,7 @@ func TestRepairedLossOfEarlierVersion(t *testing.T) {
 	isPending, isSuspended := lossOf(t, dir)
 	require.False(t, isPending)
 	require.False(t, isSuspended)
-	status := runIn(t, dir, "status", "--json").out
+	status := clitest.RunIn(t, dir, "status", "--json").Out
 	require.Contains(t, status, `"problems"`)
 	require.NotContains(t, status, "storage-records-lost")
 }

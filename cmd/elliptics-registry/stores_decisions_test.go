@@ -17,6 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
@@ -54,11 +55,11 @@ func (d *storeDecisions) requireExceptions(t *testing.T, dir, address string) {
 	require.True(t, stored.IsWithdrawn(d.Withdrawn.ID))
 
 	pull := func(e exceptions.Exception) int {
-		return storeClient(t, address).Do(http.MethodGet, "/v2/"+e.Repository+"/manifests/"+e.Target, nil, "Accept", ociImage).StatusCode
+		return storeClient(t, address).Do(http.MethodGet, "/v2/"+e.Repository+"/manifests/"+e.Target, nil, "Accept", clitest.OciImage).StatusCode
 	}
 	require.Equal(t, http.StatusForbidden, pull(d.Withdrawn))
 	switch left := time.Until(d.Approved.Until); {
-	case left > storeTimeout:
+	case left > clitest.StoreTimeout:
 		require.Equal(t, http.StatusOK, pull(d.Approved))
 	case left < 0:
 		require.Equal(t, http.StatusForbidden, pull(d.Approved))
@@ -71,11 +72,11 @@ func (d *storeDecisions) requireDismissal(t *testing.T, dir string) {
 	t.Helper()
 	isDismissed := func(p problem.Problem) bool { return p.ID == d.Dismissed }
 	require.EventuallyWithT(t, func(c *assert.CollectT) {
-		out := runIn(t, dir, "status", "--json").out
+		out := clitest.RunIn(t, dir, "status", "--json").Out
 		var status problem.Status
 		require.NoError(c, json.Unmarshal([]byte(out), &status))
 		require.True(c, slices.ContainsFunc(status.Notices, isDismissed), out)
-	}, storeTimeout, 200*time.Millisecond)
+	}, clitest.StoreTimeout, 200*time.Millisecond)
 }
 
 // The file "habits" of an earlier version still tells which requests have worked.

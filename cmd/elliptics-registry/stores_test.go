@@ -29,6 +29,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/pullcounts"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
@@ -131,9 +132,6 @@ func distantWindow() string {
 	return from.Format("15:04-") + from.Add(2*time.Hour).Format("15:04")
 }
 
-// storeTimeout limits each wait for a registry on an unpacked store.
-const storeTimeout = 3 * time.Minute
-
 // serveStore runs "serve" in a directory, and returns the registry's address and a function that
 // stops the registry.
 func serveStore(t *testing.T, dir string) (address string, stop func()) {
@@ -149,7 +147,7 @@ func serveStoreWith(t *testing.T, exe, dir string) (address string, stop func())
 	ctx, kill := context.WithCancel(t.Context())
 	t.Cleanup(kill)
 	cmd := exec.CommandContext(ctx, exe, "serve", "--config", "registry.yml")
-	cmd.Dir, cmd.Env = dir, environment(dir)
+	cmd.Dir, cmd.Env = dir, clitest.Environment(dir)
 	var errOut bytes.Buffer
 	cmd.Stderr = &errOut
 	out, err := cmd.StdoutPipe()
@@ -157,7 +155,7 @@ func serveStoreWith(t *testing.T, exe, dir string) (address string, stop func())
 	require.NoError(t, cmd.Start())
 	// Only the start and the stop have a deadline, because the test in between can take much longer
 	// under the race detector.
-	deadline := time.AfterFunc(storeTimeout, kill)
+	deadline := time.AfterFunc(clitest.StoreTimeout, kill)
 	defer deadline.Stop()
 	here := regexp.MustCompile(`push to +(localhost:\d+),`)
 	for lines := bufio.NewScanner(out); address == "" && lines.Scan(); {
@@ -170,7 +168,7 @@ func serveStoreWith(t *testing.T, exe, dir string) (address string, stop func())
 		require.Fail(t, "the registry does not start", errOut.String())
 	}
 	return address, func() {
-		deadline.Reset(storeTimeout)
+		deadline.Reset(clitest.StoreTimeout)
 		defer deadline.Stop()
 		require.NoError(t, cmd.Process.Signal(syscall.SIGTERM))
 		require.NoError(t, cmd.Wait(), errOut.String())
@@ -179,19 +177,14 @@ func serveStoreWith(t *testing.T, exe, dir string) (address string, stop func())
 
 // storeClient returns a client with the login that all archived stores have.
 func storeClient(t *testing.T, address string) registrytest.Client {
-	return registrytest.New(t, address).Via(&http.Client{Timeout: storeTimeout}).As("anna", "secret")
+	return registrytest.New(t, address).Via(&http.Client{Timeout: clitest.StoreTimeout}).As("anna", "secret")
 }
-
-const (
-	ociImage = "application/vnd.oci.image.manifest.v1+json"
-	ociIndex = "application/vnd.oci.image.index.v1+json"
-)
 
 // requireAnswers compares a registry's responses with the recorded ones.
 func requireAnswers(t *testing.T, address string, answers []storeAnswer) {
 	t.Helper()
 	for _, want := range answers {
-		resp := storeClient(t, address).Expect(http.StatusOK, http.MethodGet, want.Path, nil, "Accept", ociImage+", "+ociIndex)
+		resp := storeClient(t, address).Expect(http.StatusOK, http.MethodGet, want.Path, nil, "Accept", clitest.OciImage+", "+clitest.OciIndex)
 		body := resp.Content
 		isList := strings.Contains(want.Path, "/tags/list") || strings.Contains(want.Path, "/_catalog")
 		if isList && !strings.HasSuffix(want.Body, "\n") { // 4b952b8a and earlier did not end the line.
@@ -256,7 +249,7 @@ func testEarlierVolume(t *testing.T, commit string) {
 	defer stop()
 	require.Eventually(t, func() bool {
 		return storeClient(t, address).Do(http.MethodGet, "/readyz", nil).StatusCode == http.StatusOK
-	}, storeTimeout, 50*time.Millisecond)
+	}, clitest.StoreTimeout, 50*time.Millisecond)
 	requirePages(t, address, want.Pages)
 	requireAnswers(t, address, want.Answers)
 	requireMissing(t, address, want.Deleted)
@@ -288,7 +281,7 @@ func testRecoverEarlierMember(t *testing.T, dir string, want storeContents) {
 	address := porttest.Address(t)
 	moveMember(t, dir, address, []string{address})
 
-	inStore(t, dir, "cluster", "recover")
+	clitest.InStore(t, dir, "cluster", "recover")
 	testEarlierStore(t, dir, source, want)
 }
 
@@ -300,7 +293,7 @@ func TestClusterOfEarlierVersion(t *testing.T) {
 }
 
 func testEarlierCluster(t *testing.T, dir string, want storeContents) {
-	addresses := unusedAddresses(t, 3)
+	addresses := clitest.UnusedAddresses(t, 3)
 	for i, address := range addresses {
 		moveMember(t, filepath.Join(dir, fmt.Sprint("reg", i+1)), address, addresses)
 	}
@@ -311,9 +304,9 @@ func testEarlierCluster(t *testing.T, dir string, want storeContents) {
 		registries = append(registries, address)
 	}
 	require.Eventually(t, func() bool {
-		r := runIn(t, filepath.Join(dir, "reg3"), "cluster", "status")
-		return strings.Contains(r.out, "Any one machine can fail") && !slices.ContainsFunc(addresses, func(a string) bool { return !strings.Contains(r.out, a) })
-	}, storeTimeout, 200*time.Millisecond)
+		r := clitest.RunIn(t, filepath.Join(dir, "reg3"), "cluster", "status")
+		return strings.Contains(r.Out, "Any one machine can fail") && !slices.ContainsFunc(addresses, func(a string) bool { return !strings.Contains(r.Out, a) })
+	}, clitest.StoreTimeout, 200*time.Millisecond)
 	requirePages(t, registries[2], slices.Concat(want.Pages, want.BackedUpPages))
 	requirePullCounts(t, filepath.Join(dir, "reg3"), want)
 	requireAccounts(t, filepath.Join(dir, "reg3"), registries[2], want)
@@ -329,13 +322,13 @@ func testEarlierCluster(t *testing.T, dir string, want storeContents) {
 	if want.Backup != nil {
 		requireBackupContinues(t, filepath.Join(dir, "reg3"), registries[2], want)
 	}
-	inStore(t, filepath.Join(dir, "reg3"), "fsck", "--digests")
+	clitest.InStore(t, filepath.Join(dir, "reg3"), "fsck", "--digests")
 }
 
 // testEarlierStore serves the unpacked store in dir, and compares it with its recorded contents. If
 // the store follows another registry, that registry is served from sourceDir.
 func testEarlierStore(t *testing.T, dir, sourceDir string, want storeContents) {
-	run := func(args ...string) string { return inStore(t, dir, args...) }
+	run := func(args ...string) string { return clitest.InStore(t, dir, args...) }
 	var source string
 	if want.Follow != nil {
 		var stopSource func()
@@ -360,7 +353,7 @@ func testEarlierStore(t *testing.T, dir, sourceDir string, want storeContents) {
 		want.Decisions.requireDismissal(t, dir)
 	}
 
-	resp := storeClient(t, address).Do(http.MethodPut, "/v2/team/app/manifests/v1", registrytest.Index().Content, "Content-Type", ociIndex)
+	resp := storeClient(t, address).Do(http.MethodPut, "/v2/team/app/manifests/v1", registrytest.Index().Content, "Content-Type", clitest.OciIndex)
 	require.Equal(t, http.StatusForbidden, resp.StatusCode, "the tag is immutable: %s", resp.Content)
 
 	run("undelete", want.Undelete) // works at any age, because garbage collection has not run on this store
@@ -389,8 +382,8 @@ func testEarlierStore(t *testing.T, dir, sourceDir string, want storeContents) {
 func requireTokens(t *testing.T, address string, want storeContents) {
 	t.Helper()
 	for _, token := range want.Tokens {
-		registrytest.New(t, address).As("anna", token.Secret).Expect(http.StatusOK, http.MethodGet, token.Allowed, nil, "Accept", ociImage+", "+ociIndex)
-		resp := registrytest.New(t, address).As("anna", token.Secret).Do(http.MethodGet, token.Forbidden, nil, "Accept", ociImage+", "+ociIndex)
+		registrytest.New(t, address).As("anna", token.Secret).Expect(http.StatusOK, http.MethodGet, token.Allowed, nil, "Accept", clitest.OciImage+", "+clitest.OciIndex)
+		resp := registrytest.New(t, address).As("anna", token.Secret).Do(http.MethodGet, token.Forbidden, nil, "Accept", clitest.OciImage+", "+clitest.OciIndex)
 		require.Contains(t, []int{http.StatusUnauthorized, http.StatusForbidden}, resp.StatusCode, "%s", resp.Content)
 	}
 	if want.Revoked != "" {
@@ -429,7 +422,7 @@ func requirePages(t *testing.T, address string, pages []storePage) {
 			var got any
 			require.NoError(c, json.Unmarshal(body, &got), "%s", body)
 			require.Equal(c, want.Fields, withoutNewFields(got, want.Fields), want.Path)
-		}, storeTimeout, 50*time.Millisecond)
+		}, clitest.StoreTimeout, 50*time.Millisecond)
 	}
 }
 
@@ -459,16 +452,16 @@ func withoutNewFields(value, recorded any) any {
 // tag, keeps its paused tag, and accepts pushes only in the promoted repository.
 func requireFollowing(t *testing.T, dir, follower, source string, want storeContents) {
 	t.Helper()
-	manifest := storeClient(t, source).Do(http.MethodGet, "/v2/shop/app/manifests/copied", nil, "Accept", ociImage).Content
-	storeClient(t, source).Expect(http.StatusCreated, http.MethodPut, "/v2/shop/app/manifests/new", manifest, "Content-Type", ociImage)
+	manifest := storeClient(t, source).Do(http.MethodGet, "/v2/shop/app/manifests/copied", nil, "Accept", clitest.OciImage).Content
+	storeClient(t, source).Expect(http.StatusCreated, http.MethodPut, "/v2/shop/app/manifests/new", manifest, "Content-Type", clitest.OciImage)
 	counts := *want.Follow
 	counts.Tags++
 	require.EventuallyWithT(t, func(c *assert.CollectT) {
 		var status struct{ Sources []followCounts }
-		require.NoError(c, json.Unmarshal([]byte(runIn(t, dir, "follow", "status", "--json").out), &status))
+		require.NoError(c, json.Unmarshal([]byte(clitest.RunIn(t, dir, "follow", "status", "--json").Out), &status))
 		require.Equal(c, []followCounts{counts}, status.Sources)
-	}, storeTimeout, 300*time.Millisecond)
-	copied := storeClient(t, follower).Do(http.MethodGet, "/v2/hq/shop/app/manifests/new", nil, "Accept", ociImage).Content
+	}, clitest.StoreTimeout, 300*time.Millisecond)
+	copied := storeClient(t, follower).Do(http.MethodGet, "/v2/hq/shop/app/manifests/new", nil, "Accept", clitest.OciImage).Content
 	require.Equal(t, manifest, copied)
 	requireAnswers(t, follower, slices.DeleteFunc(slices.Clone(want.Answers), func(a storeAnswer) bool {
 		return !strings.HasPrefix(a.Path, "/v2/hq/") || strings.HasSuffix(a.Path, "/tags/list")
@@ -491,7 +484,7 @@ func TestStoreOfEarlierVersionAfterYears(t *testing.T) {
 	short := regexp.MustCompile(`(?m)^ *maintenance: .*\n`).ReplaceAll(text, nil)
 	require.NotEqual(t, text, short)
 	require.NoError(t, os.WriteFile(file, short, 0o600))
-	inStore(t, dir, "garbage-collect")
+	clitest.InStore(t, dir, "garbage-collect")
 	address, stop := serveStore(t, dir)
 	deleted, _, _ := strings.Cut(want.Undelete, "@")
 	requireAnswers(t, address, withoutRepository(t, want.Answers, deleted))
@@ -512,12 +505,6 @@ func withoutRepository(t *testing.T, answers []storeAnswer, repository string) [
 	return answers
 }
 
-// inStore runs a command on the registry in a directory.
-func inStore(t *testing.T, dir string, args ...string) string {
-	t.Helper()
-	return mustRun(t, append(args, "--config", filepath.Join(dir, "registry.yml"))...).out
-}
-
 // A store that commit af6ed6b wrote uses the layout of CNCF Distribution. The first start converts
 // it in place, keeping all data, including an unfinished upload.
 func TestStoreOfDistribution(t *testing.T) {
@@ -533,7 +520,7 @@ func TestStoreOfDistribution(t *testing.T) {
 	requireAnswers(t, address, want.Answers)
 	requireUpload(t, address, want)
 	stop()
-	run := func(args ...string) string { return inStore(t, dir, args...) }
+	run := func(args ...string) string { return clitest.InStore(t, dir, args...) }
 	var history []struct{ Digest string }
 	require.NoError(t, json.Unmarshal([]byte(run("history", "--json", "library/hello:latest")), &history))
 	require.Len(t, history, 3)
@@ -550,10 +537,10 @@ func TestImportConverts(t *testing.T) {
 	t.Parallel()
 	dir, want := storeOf(t, "af6ed6b")
 	var plan, done upgrade.Report
-	require.NoError(t, json.Unmarshal([]byte(inStore(t, dir, "import", "--dry-run", "--json", "--quiet")), &plan))
+	require.NoError(t, json.Unmarshal([]byte(clitest.InStore(t, dir, "import", "--dry-run", "--json", "--quiet")), &plan))
 	require.Equal(t, upgrade.Counts{Repositories: 4, Manifests: 11, Tags: 5, Blobs: 15, Uploads: 1}, plan.Counts)
 	require.Empty(t, plan.Problems)
-	cmd := program(t, nil, "import", "data", "--report", "report.json", "--config", "registry.yml")
+	cmd := clitest.Program(t, nil, "import", "data", "--report", "report.json", "--config", "registry.yml")
 	cmd.Dir = dir
 	said, err := cmd.CombinedOutput()
 	require.NoError(t, err, "%s", said)
@@ -563,10 +550,10 @@ func TestImportConverts(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, json.Unmarshal(report, &done))
 	require.Equal(t, plan.Counts, done.Counts)
-	require.Contains(t, inStore(t, dir, "import"), "nothing to convert")
+	require.Contains(t, clitest.InStore(t, dir, "import"), "nothing to convert")
 	address, stop := serveStore(t, dir)
 	for _, a := range want.Answers {
-		storeClient(t, address).Expect(http.StatusOK, http.MethodGet, a.Path, nil, "Accept", ociImage+", "+ociIndex)
+		storeClient(t, address).Expect(http.StatusOK, http.MethodGet, a.Path, nil, "Accept", clitest.OciImage+", "+clitest.OciIndex)
 	}
 	stop()
 }

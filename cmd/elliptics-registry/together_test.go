@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
@@ -20,6 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/plantedtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/evict"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
@@ -57,8 +57,8 @@ func TestFeaturesTogether(t *testing.T) {
 				step.run(w)
 				w.check()
 			}
-			w.hq.run(0, "fsck --download")
-			w.follower.run(0, "fsck")
+			w.hq.Run(0, "fsck --download")
+			w.follower.Run(0, "fsck")
 		})
 	}
 }
@@ -124,12 +124,12 @@ var worldSteps = []worldStep{
 	{"delete", 3, func(w *world) { w.with(func(m *modelImage) bool { return !m.isImmutable() }, w.delete) }},
 	{"undelete", 3, (*world).undelete},
 	{"deploy", 2, func(w *world) { w.with((*modelImage).isNightly, w.deploy) }},
-	{"apply retention", 2, func(w *world) { w.hq.run(0, "garbage-collect") }},
+	{"apply retention", 2, func(w *world) { w.hq.Run(0, "garbage-collect") }},
 	{"collect all garbage", 1, (*world).collectNow},
 	{"push under a quota", 3, (*world).pushUnderQuota},
 	{"reload", 4, (*world).changePolicy},
 	{"approve an exception for an image", 2, func(w *world) { w.with(func(m *modelImage) bool { return !w.accepts(m) }, w.approveImage) }},
-	{"approve an exception for the vulnerability", 1, func(w *world) { w.approve(worldVulnerability) }},
+	{"approve an exception for the vulnerability", 1, func(w *world) { w.approve(clitest.WorldVulnerability) }},
 	{"withdraw an exception", 2, (*world).withdraw},
 	{"restore from the bucket", 1, (*world).restore},
 	{"promote the follower, or fail back", 2, (*world).switchFollower},
@@ -159,13 +159,13 @@ func (w *world) push(tag string, large bool) *modelImage {
 	if large {
 		m.layer = imagestest.Random(evict.MaxResident+1, w.serial)
 	}
-	config := w.hq.putBlob(v1.MediaTypeImageConfig, fmt.Appendf(nil, `{"os":"linux","architecture":"amd64","author":%q}`, tag))
-	content := imagestest.Image(w.t, config, nil, w.hq.putBlob(v1.MediaTypeImageLayer, m.layer))
+	config := w.hq.PutBlob(v1.MediaTypeImageConfig, fmt.Appendf(nil, `{"os":"linux","architecture":"amd64","author":%q}`, tag))
+	content := imagestest.Image(w.t, config, nil, w.hq.PutBlob(v1.MediaTypeImageLayer, m.layer))
 	m.platform = digest.FromBytes(content)
 	if w.chance(3) {
-		content = imagestest.Index(w.t, w.hq.putManifest("", content))
+		content = imagestest.Index(w.t, w.hq.PutManifest("", content))
 	}
-	m.Descriptor = w.hq.putManifest(tag, content)
+	m.Descriptor = w.hq.PutManifest(tag, content)
 	w.images = append(slices.DeleteFunc(w.images, func(old *modelImage) bool { return old.tag == tag }), m)
 	w.touched = m
 	return m
@@ -176,7 +176,7 @@ func (w *world) publish(m *modelImage, vulnerable bool) {
 	w.sign(m)
 	m.vulnerable = vulnerable
 	w.scan(w.hq, m)
-	if w.follower.hasScanner {
+	if w.follower.HasScanner {
 		w.awaitFollower()
 		w.scan(w.follower, m)
 	}
@@ -186,58 +186,58 @@ func (w *world) publish(m *modelImage, vulnerable bool) {
 func (w *world) sign(m *modelImage) {
 	m.revoked = ""
 	m.signer = w.random.IntN(len(w.signers))
-	signer, config := w.signers[m.signer], w.hq.putBlob(v1.MediaTypeEmptyJSON, []byte("{}"))
+	signer, config := w.signers[m.signer], w.hq.PutBlob(v1.MediaTypeEmptyJSON, []byte("{}"))
 	if w.chance(3) {
 		payload, annotations := signer.Legacy(m.Descriptor)
-		layer := w.hq.putBlob(string(signaturetest.Legacy), payload)
+		layer := w.hq.PutBlob(string(signaturetest.Legacy), payload)
 		layer.Annotations = annotations
 		m.signature = images.DigestTag(m.Digest) + ".sig"
-		w.hq.putManifest(m.signature, imagestest.Image(w.t, config, nil, layer))
+		w.hq.PutManifest(m.signature, imagestest.Image(w.t, config, nil, layer))
 		return
 	}
 	attach := func(manifest *v1.Manifest) {
 		manifest.Subject, manifest.ArtifactType = &m.Descriptor, string(signaturetest.Bundle)
 	}
-	layer := w.hq.putBlob(string(signaturetest.Bundle), signer.Bundle(m.Descriptor))
-	m.signature = string(w.hq.putManifest("", imagestest.Image(w.t, config, attach, layer)).Digest)
+	layer := w.hq.PutBlob(string(signaturetest.Bundle), signer.Bundle(m.Descriptor))
+	m.signature = string(w.hq.PutManifest("", imagestest.Image(w.t, config, attach, layer)).Digest)
 }
 
 func (w *world) revoke(m *modelImage) {
-	w.hq.must(http.StatusAccepted, "ci", "DELETE", prodApp+"manifests/"+m.signature, "", nil)
+	w.hq.Must(http.StatusAccepted, "ci", "DELETE", clitest.ProdApp+"manifests/"+m.signature, "", nil)
 	m.revoked = m.signature
 	m.signature = ""
 }
 
 // scan stores an image's true findings at a site, if the site has the image.
-func (w *world) scan(s *worldSite, m *modelImage) {
+func (w *world) scan(s *clitest.WorldSite, m *modelImage) {
 	findings := ""
 	if m.vulnerable {
-		findings = `{"id": "` + worldVulnerability + `", "severity": "critical", "package": "lodash", "version": "4.17.4", "fix": "4.17.12"}`
+		findings = `{"id": "` + clitest.WorldVulnerability + `", "severity": "critical", "package": "lodash", "version": "4.17.4", "fix": "4.17.12"}`
 	}
 	report := `{"report": {"scanner": "test", "packages": [{"name": "lodash", "version": "4.17.4"}], "findings": [` + findings + `]}}`
-	status, body := s.do("scanner", "POST", "/ui/scans/prod/app@"+string(m.platform), "application/json", []byte(report))
+	status, body := s.Do("scanner", "POST", "/ui/scans/prod/app@"+string(m.platform), "application/json", []byte(report))
 	require.True(w.t, status < 300 || status == http.StatusNotFound && s != w.hq, "%d: %s", status, body)
 	m.scanned = m.scanned || s == w.hq
 }
 
-func (w *world) scanAll(s *worldSite) {
+func (w *world) scanAll(s *clitest.WorldSite) {
 	for _, m := range w.live() {
 		w.scan(s, m)
 	}
-	s.hasScanner = true
+	s.HasScanner = true
 }
 
 // findVulnerability lets every site that has a scanner find a new vulnerability.
 func (w *world) findVulnerability(m *modelImage) {
 	m.vulnerable = true
 	w.scan(w.hq, m)
-	if w.follower.hasScanner {
+	if w.follower.HasScanner {
 		w.scan(w.follower, m)
 	}
 }
 
 func (w *world) delete(m *modelImage) {
-	w.hq.run(0, "rm prod/app:"+m.tag)
+	w.hq.Run(0, "rm prod/app:"+m.tag)
 	m.deleted = true
 }
 
@@ -247,8 +247,8 @@ func (w *world) undelete() {
 		w.t.Log("  ", m.tag)
 		// Retry, because a restored registry refuses the command until it has compared its evicted
 		// blobs with the bucket.
-		await(w.t, "the undeletion", func() bool {
-			return runIn(w.t, w.hq.dir, "undelete", "prod/app:"+m.tag).status == 0
+		clitest.Await(w.t, "the undeletion", func() bool {
+			return clitest.RunIn(w.t, w.hq.Dir, "undelete", "prod/app:"+m.tag).Status == 0
 		})
 		m.deleted = false
 		w.touched = m
@@ -257,8 +257,8 @@ func (w *world) undelete() {
 
 // deploy reports an image as running in an environment of its own.
 func (w *world) deploy(m *modelImage) {
-	report := fmt.Sprintf(`{"environment": %q, "images": "%s/prod/app:%[1]s"}`, m.tag, w.hq.address)
-	receipt := registrytest.Decode[running.Receipt](w.t, w.hq.must(http.StatusOK, "node", "POST", "/ui/running/report", "application/json", []byte(report)))
+	report := fmt.Sprintf(`{"environment": %q, "images": "%s/prod/app:%[1]s"}`, m.tag, w.hq.Address)
+	receipt := registrytest.Decode[running.Receipt](w.t, w.hq.Must(http.StatusOK, "node", "POST", "/ui/running/report", "application/json", []byte(report)))
 	require.Empty(w.t, receipt.Missing)
 	m.runs = true
 }
@@ -267,27 +267,27 @@ func (w *world) deploy(m *modelImage) {
 // may delete any nightly build that is neither among the newest nor running.
 func (w *world) noteExpired() {
 	nightly := slices.DeleteFunc(w.live(), func(m *modelImage) bool { return !m.isNightly() })
-	for _, m := range nightly[:max(0, len(nightly)-keptNightlies)] {
-		m.deleted = w.hq.pull("ci", m.tag) == http.StatusNotFound
+	for _, m := range nightly[:max(0, len(nightly)-clitest.KeptNightlies)] {
+		m.deleted = w.hq.Pull("ci", m.tag) == http.StatusNotFound
 		require.False(w.t, m.deleted && m.runs, "retention has deleted the running image %s", m.tag)
 	}
 }
 
 func (w *world) collectNow() {
-	w.hq.run(0, "garbage-collect --now --include-expired")
+	w.hq.Run(0, "garbage-collect --now --include-expired")
 	w.noteExpired()
 	w.images = slices.DeleteFunc(w.images, func(m *modelImage) bool { return m.deleted && !m.runs })
 }
 
 func (w *world) pushUnderQuota() {
 	want := http.StatusForbidden
-	if w.quotaTags < tagQuota {
+	if w.quotaTags < clitest.TagQuota {
 		want = http.StatusCreated
 		w.quotaTags++
 	}
 	w.serial++
 	tag := fmt.Sprint("t", w.serial)
-	w.hq.must(want, "ci", "PUT", "/v2/dev/app/manifests/"+tag, ociIndex, registrytest.EmptyIndex(tag).Content)
+	w.hq.Must(want, "ci", "PUT", "/v2/dev/app/manifests/"+tag, clitest.OciIndex, registrytest.EmptyIndex(tag).Content)
 }
 
 // changePolicy reloads both sites with new rules.
@@ -298,9 +298,9 @@ func (w *world) changePolicy() {
 		w.with(func(m *modelImage) bool { return !w.accepts(m) }, func(m *modelImage) { w.policy.excepted = m.Digest })
 	}
 	w.t.Logf("   %+v", w.policy)
-	for _, s := range []*worldSite{w.hq, w.follower} {
+	for _, s := range []*clitest.WorldSite{w.hq, w.follower} {
 		w.configure(s)
-		reloadServer(w.t, s.server)
+		clitest.ReloadServer(w.t, s.Server)
 	}
 }
 
@@ -309,39 +309,39 @@ func (w *world) approveImage(m *modelImage) { w.approve(string(m.Digest)) }
 // approve adds an exception at the main site, if its rule has approvers.
 func (w *world) approve(target string) {
 	if !w.policy.hasNoApprovers {
-		w.approved = append(w.approved, exceptions.Exception{ID: w.hq.approve(target), Target: target})
+		w.approved = append(w.approved, exceptions.Exception{ID: approveOn(w.hq, target), Target: target})
 	}
 }
 
 // withdraw ends the oldest exception.
 func (w *world) withdraw() {
 	if len(w.approved) > 0 {
-		w.hq.withdraw(w.approved[0].ID)
+		withdrawOn(w.hq, w.approved[0].ID)
 		w.approved = w.approved[1:]
 	}
 }
 
 // restore replaces the disk of the main site. The large layers stay in the bucket.
 func (w *world) restore() {
-	w.hq.run(0, "bucket sync")
-	w.hq.shutDown()
-	require.NoError(w.t, os.RemoveAll(filepath.Join(w.hq.dir, "data")))
-	w.hq.run(0, "restore s3://images/production --claim --tokens")
+	w.hq.Run(0, "bucket sync")
+	w.hq.ShutDown()
+	require.NoError(w.t, os.RemoveAll(filepath.Join(w.hq.Dir, "data")))
+	w.hq.Run(0, "restore s3://images/production --claim --tokens")
 	var report fsck.Report
-	w.hq.json(0, "fsck", &report)
+	w.hq.JSON(0, "fsck", &report)
 	require.Positive(w.t, report.Evicted.Blobs)
-	require.NoError(w.t, w.hq.start())
+	require.NoError(w.t, w.hq.Start())
 	w.images = w.live() // A backup holds no deleted images.
 }
 
 func (w *world) switchFollower() {
 	w.promoted = !w.promoted
 	if w.promoted {
-		w.follower.run(0, "follow promote hq")
+		w.follower.Run(0, "follow promote hq")
 		return
 	}
-	w.follower.run(0, "follow failback hq")
-	if w.follower.hasScanner {
+	w.follower.Run(0, "follow failback hq")
+	if w.follower.HasScanner {
 		w.awaitFollower()
 		w.scanAll(w.follower)
 	}
@@ -350,19 +350,11 @@ func (w *world) switchFollower() {
 // importCopy fills a new registry from the running main site, and checks it once.
 func (w *world) importCopy() {
 	s, password := w.newSite("copy", ""), filepath.Join(w.t.TempDir(), "password")
-	filetest.Write(w.t, password, worldPassword)
-	s.run(0, "import "+w.hq.base+" prod --username ci --password-file "+password)
-	require.NoError(w.t, s.start())
-	defer s.shutDown()
+	filetest.Write(w.t, password, clitest.WorldPassword)
+	s.Run(0, "import "+w.hq.Base+" prod --username ci --password-file "+password)
+	require.NoError(w.t, s.Start())
+	defer s.ShutDown()
 	w.checkRefusals(s)
 	w.checkContent(s)
 	w.checkAgreement(s, w.images[0])
-}
-
-// await waits for a condition. Unlike require.Eventually, it lets the condition fail the test.
-func await(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(storeTimeout); !done(); time.Sleep(10 * time.Millisecond) {
-		require.True(t, time.Now().Before(deadline), "timeout while waiting for %s", what)
-	}
 }

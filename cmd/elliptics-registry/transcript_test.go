@@ -2,100 +2,43 @@ package main
 
 import (
 	"bytes"
-	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/goldentest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
-	"github.com/elliptics-registry/elliptics-registry/internal/config"
-	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
-	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 )
-
-// pusher pushes images directly into a store.
-type pusher struct {
-	t     *testing.T
-	store *images.Store
-}
-
-func (p *pusher) blob(repository, content string) v1.Descriptor {
-	d := digest.FromString(content)
-	_, err := p.store.PutBlob(p.t.Context(), repository, strings.NewReader(content), d, "")
-	require.NoError(p.t, err)
-	return v1.Descriptor{MediaType: v1.MediaTypeImageLayer, Digest: d, Size: int64(len(content))}
-}
-
-func (p *pusher) put(repository, tag, by string, manifest any) v1.Descriptor {
-	content, err := json.Marshal(manifest)
-	require.NoError(p.t, err)
-	put := images.PutManifest{Content: content, By: by}
-	if tag != "" {
-		put.Tags = []string{tag}
-	}
-	m, err := p.store.PutManifest(p.t.Context(), repository, put)
-	require.NoError(p.t, err)
-	return v1.Descriptor{MediaType: m.MediaType, Digest: m.Digest, Size: m.Size}
-}
-
-// image pushes an image whose layer no other image shares.
-func (p *pusher) image(repository, tag, by, layer string, subject *v1.Descriptor) v1.Descriptor {
-	config := p.blob(repository, "{}")
-	config.MediaType = v1.MediaTypeImageConfig
-	m := registrytest.ManifestOf(config, p.blob(repository, layer))
-	m.Subject = subject
-	if subject != nil {
-		m.ArtifactType = "application/vnd.example.signature"
-	}
-	return p.put(repository, tag, by, m)
-}
-
-func (p *pusher) delete(repository string, d v1.Descriptor, by string) {
-	require.NoError(p.t, p.store.DeleteManifest(p.t.Context(), repository, d.Digest, by))
-}
 
 // transcripts maps the name of each transcript in the manual to the function that sets up its
 // registry. A comment above each transcript gives its name.
-var transcripts = map[string]func(p *pusher){
-	"undelete": func(p *pusher) {
-		p.image("shop/app", "1.0", "anna", "the first app", nil)
-		app := p.image("shop/app", "1.0", "anna", "the app", nil)
-		p.image("shop/app", "", "ci", "a signature of the app", &app)
-		p.delete("shop/app", app, "bert")
+var transcripts = map[string]func(p *clitest.Pusher){
+	"undelete": func(p *clitest.Pusher) {
+		p.Image("shop/app", "1.0", "anna", "the first app", nil)
+		app := p.Image("shop/app", "1.0", "anna", "the app", nil)
+		p.Image("shop/app", "", "ci", "a signature of the app", &app)
+		p.Delete("shop/app", app, "bert")
 	},
-	"du": func(p *pusher) {
+	"du": func(p *clitest.Pusher) {
 		layer := strings.Repeat("a large layer ", 100_000)
-		p.image("shop/app", "1.0", "anna", layer, nil)
-		p.image("shop/app", "2.0", "anna", "the next app", nil)
-		p.image("shop/copy", "1.0", "anna", layer, nil)
-		p.image("tools", "1.0", "anna", strings.Repeat("a tool ", 100_000), nil)
+		p.Image("shop/app", "1.0", "anna", layer, nil)
+		p.Image("shop/app", "2.0", "anna", "the next app", nil)
+		p.Image("shop/copy", "1.0", "anna", layer, nil)
+		p.Image("tools", "1.0", "anna", strings.Repeat("a tool ", 100_000), nil)
 	},
-	"retention": func(p *pusher) {
+	"retention": func(p *clitest.Pusher) {
 		for i := range 4 {
-			p.image("ci/app", fmt.Sprint("nightly-", i+1), "ci", fmt.Sprint("the app of night ", i+1), nil)
+			p.Image("ci/app", fmt.Sprint("nightly-", i+1), "ci", fmt.Sprint("the app of night ", i+1), nil)
 		}
 	},
 }
-
-// transcriptRules is the policy of the registries in the transcripts.
-const transcriptRules = `
-policy:
-  immutable:
-    - {name: releases, repositories: ["team/**"], tags: ["v[0-9]*"]}
-  retention:
-    - {name: nightly, repositories: ["ci/**"], tags: ["nightly-*"], newest: 2}
-`
 
 // The transcripts in the documentation match the program's output.
 func TestTranscripts(t *testing.T) {
@@ -120,12 +63,12 @@ func play(t *testing.T, page string) int {
 		t.Run(b[1], func(t *testing.T) {
 			before := transcripts[b[1]]
 			require.NotNil(t, before)
-			dir, url := servingAt(t, before)
+			dir, url := clitest.ServingAt(t, before)
 			for _, part := range regexp.MustCompile(`(?m)^\$ `).Split(b[2], -1)[1:] {
 				command, want, _ := strings.Cut(part, "\n")
 				args := strings.Fields(strings.Replace(command, "https://registry.example.com", url, 1))
 				require.Equal(t, "elliptics-registry", args[0])
-				cmd := program(t, nil, args[1:]...)
+				cmd := clitest.Program(t, nil, args[1:]...)
 				cmd.Dir = dir
 				out, _ := cmd.CombinedOutput()
 				if goldentest.Updating() && steady(want) != steady(string(out)) {
@@ -154,35 +97,10 @@ func steady(s string) string {
 	return regexp.MustCompile(` +\n`).ReplaceAllString(s, "\n")
 }
 
-// stopped creates and fills a store without starting a registry. It returns the directory that
-// holds the configuration, registry.yml.
-func stopped(t *testing.T, before func(p *pusher)) (dir string, settings *config.Settings) {
-	site := newSite(t, transcriptRules)
-	site.configure("storage: {", "storage: {delete: {enabled: true}, ")
-	settings = servertest.Load(t, site.file())
-	fillStorage(t, settings.Storage, func(p *pusher) {
-		imagestest.CollectedUntil(t, p.store.DB().Records(), time.Now())
-		before(p)
-	})
-	return site.dir, settings
-}
-
-// serving is like stopped, but also runs the registry until the test ends.
-func serving(t *testing.T, before func(p *pusher)) (dir string) {
-	dir, _ = servingAt(t, before)
-	return dir
-}
-
-// servingAt is like serving, but also returns the registry's URL.
-func servingAt(t *testing.T, before func(p *pusher)) (dir, url string) {
-	dir, settings := stopped(t, before)
-	return dir, servertest.Start(t, settings).URL()
-}
-
 // The commands "undelete", "history", and "repository" report errors in one line.
 func TestUndeleteRefuses(t *testing.T) {
 	t.Parallel()
-	dir := serving(t, func(p *pusher) { p.image("shop/app", "1.0", "anna", "the app", nil) })
+	dir := clitest.Serving(t, func(p *clitest.Pusher) { p.Image("shop/app", "1.0", "anna", "the app", nil) })
 	for _, c := range []struct {
 		status int
 		args   string
@@ -206,7 +124,7 @@ func TestUndeleteRefuses(t *testing.T) {
 		{cli.StatusProblems, "history shop/app:2.0", "unknown tag"},
 		{cli.StatusProblems, "repository rm other", "unknown repository"},
 	} {
-		runIn(t, dir, strings.Fields(c.args)...).expectError(t, c.status, c.want)
+		clitest.RunIn(t, dir, strings.Fields(c.args)...).ExpectError(t, c.status, c.want)
 	}
 }
 
@@ -214,9 +132,9 @@ func TestUndeleteRefuses(t *testing.T) {
 func TestPurgeAgain(t *testing.T) {
 	t.Parallel()
 	var secret v1.Descriptor
-	dir := serving(t, func(p *pusher) { secret = p.blob("shop/app", "a password") })
+	dir := clitest.Serving(t, func(p *clitest.Pusher) { secret = p.Blob("shop/app", "a password") })
 	for _, want := range []string{"with its content\nearlier backups .*\n.* garbage-collect --now .*\nthe trash .*", "already deleted"} {
-		r := runIn(t, dir, "purge", "--yes", "shop/app@"+string(secret.Digest)).expect(t, 0)
-		require.Regexp(t, "^purged blob "+string(secret.Digest)+", "+want+"\n$", r.out)
+		r := clitest.RunIn(t, dir, "purge", "--yes", "shop/app@"+string(secret.Digest)).Expect(t, 0)
+		require.Regexp(t, "^purged blob "+string(secret.Digest)+", "+want+"\n$", r.Out)
 	}
 }

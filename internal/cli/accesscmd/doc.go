@@ -1,0 +1,3 @@
+// Package accesscmd holds the commands that manage users, teams, and tokens, and explain
+// permissions.
+package accesscmd

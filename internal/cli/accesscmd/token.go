@@ -1,0 +1,440 @@
+package accesscmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/target"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+)
+
+// TokenList is the JSON output of "token list".
+type TokenList struct {
+	Tokens []TokenEntry `json:"tokens"`
+}
+
+// TokenEntry describes one token in the JSON output of the "token" commands.
+type TokenEntry struct {
+	ID           string          `json:"id"`
+	Name         string          `json:"name,omitempty"`
+	For          string          `json:"for"`
+	Repositories []string        `json:"repositories,omitempty"` // the repositories that the token is limited to; empty if unrestricted
+	Actions      []policy.Action `json:"actions,omitempty"`      // the actions that the token is limited to; empty if unrestricted
+	Created      time.Time       `json:"created"`
+	By           string          `json:"by,omitempty"`
+	Expires      *time.Time      `json:"expires,omitempty"`
+	Used         string          `json:"used,omitempty"` // the day of the last use, in UTC
+	Ended        bool            `json:"ended,omitempty"`
+	ExpiresSoon  bool            `json:"expires_soon,omitempty"` // whether the token expires within 14 days
+	// Warnings describes mismatches between the token and the access rules, such as an action that
+	// the token allows but its owner may not perform.
+	Warnings []string `json:"warnings,omitempty"`
+}
+
+// NewToken is the JSON output of "token create".
+type NewToken struct {
+	TokenEntry
+	Secret string `json:"secret"`
+}
+
+func entryOf(t *tokens.Token, settings *config.Settings) TokenEntry {
+	e := TokenEntry{ID: t.ID, Name: t.Name, For: t.For.Name, Created: t.Created, By: t.By, Ended: t.Ended, ExpiresSoon: t.ExpiresSoon(time.Now())}
+	if !t.Ended {
+		e.Warnings = t.Warnings(settings.Policy)
+	}
+	if t.Limits != nil {
+		e.Repositories, e.Actions = t.Limits.Repositories, t.Limits.Actions
+	}
+	if !t.Expires.IsZero() {
+		e.Expires = &t.Expires
+	}
+	if !t.Used.IsZero() {
+		e.Used = t.Used.Format(time.DateOnly)
+	}
+	return e
+}
+
+// Token returns the command "token".
+func Token() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "token",
+		Short: "Manage tokens of robots and users",
+		Args:  cobra.NoArgs,
+	}
+	cmd.AddCommand(TokenCreate(), tokenListCommand(), tokenRotateCommand(), tokenRevokeCommand())
+	return cmd
+}
+
+// withTokens opens the token store and the audit log of a registry, and passes both to tool. The
+// registry may be running.
+func withTokens(cmd *cobra.Command, settings *config.Settings, tool func(*tokens.Store, *access.Audit) error) error {
+	audit, err := local.OpenAudit(settings)
+	if err != nil {
+		return err
+	}
+	return local.WithStorage(cmd, settings, func(s *backend.Storage) error {
+		err := tool(localTokens(settings, s), audit)
+		switch {
+		case errors.Is(err, tokens.ErrInvalid):
+			return cli.UsageError{Err: err}
+		case errors.Is(err, tokens.ErrTokenUnknown):
+			return cli.ProblemsError{Err: err}
+		}
+		return err
+	})
+}
+
+func localTokens(settings *config.Settings, s *backend.Storage) *tokens.Store {
+	opt := localOwners(settings, s)
+	opt.Rules = func() *policy.Access { return settings.Policy.Access }
+	return tokens.New(s.Store(), opt)
+}
+
+// localOwners returns the options that check a token's owner against the htpasswd file and the
+// accounts. They check nothing if there is no readable htpasswd file.
+func localOwners(settings *config.Settings, s *backend.Storage) tokens.Options {
+	passwords := settings.Config.Auth.HTPasswd
+	if passwords == nil || settings.Config.Auth.Token != nil {
+		return tokens.Options{}
+	}
+	file, err := access.NewPasswords(passwords.Path, slog.New(slog.DiscardHandler))
+	if err != nil {
+		return tokens.Options{}
+	}
+	users := &access.Users{File: file, Accounts: accounts.New(s.Store()), Rules: func() *policy.Access { return settings.Policy.Access }}
+	check := func(ctx context.Context, id access.Identity) error {
+		if strings.Contains(id.Name, ":") { // a user of an OIDC issuer, who cannot be checked here
+			return nil
+		}
+		return users.Check(ctx, id)
+	}
+	return tokens.Options{Check: check, Users: users}
+}
+
+// checkTokenOwner checks the syntax of --for.
+func checkTokenOwner(name string) error {
+	issuer, _, hasIssuer := strings.Cut(name, ":")
+	switch {
+	case !hasIssuer || tokens.IsAnyRobot(name):
+		return nil
+	case issuer == "robot":
+		return cli.Usagef("--for: bad name %q; expected letters, digits, and . _ - / after robot:, such as robot:shop-ci", name)
+	}
+	return cli.Usagef("--for: %q: users of an issuer get a token by signing in; expected robot:NAME, or a user of auth.htpasswd", name)
+}
+
+// ownerCredential returns a value derived from the current password of a user or an account.
+// A token stores this value, so that the token becomes invalid when the password changes. The
+// result is "" for robots, and for users of an OIDC issuer or a token server. ownerCredential fails
+// for an unknown user, whose token would not work.
+func ownerCredential(cmd *cobra.Command, settings *config.Settings, name string) (string, error) {
+	passwords := settings.Config.Auth.HTPasswd
+	// Robots and OIDC users, whose names contain a colon, have no password in the htpasswd file.
+	// Neither do the users of a token server.
+	if strings.Contains(name, ":") || settings.Config.Auth.Token != nil {
+		return "", nil
+	}
+	if passwords == nil {
+		return "", cli.Usagef("--for: there is no user %q without auth.htpasswd; give a --config with that section, or for a robot, give robot:%s", name, name)
+	}
+	users, err := access.NewPasswords(passwords.Path, slog.Default())
+	if err != nil {
+		return "", cli.UsageError{Err: local.ExplainPermission(err)}
+	}
+	credential, err := users.Credential(name)
+	if errors.Is(err, access.ErrUnknown) {
+		if credential := readAccounts(cmd, settings).Find(name).Credential(); credential != "" {
+			return credential, nil
+		}
+		return "", cli.Usagef("--for: there is no user %q in %s; for a robot, give robot:%s", name, passwords.Path, name)
+	}
+	return credential, err
+}
+
+// TokenCreate returns the command "create".
+func TokenCreate() *cobra.Command {
+	var registry target.Registry
+	var owner, name, expires string
+	var repositories, actions []string
+	var asJSON bool
+	cmd := &cobra.Command{
+		Use:   "create [URL] --for robot:NAME",
+		Short: "Create a token, and print its secret",
+		Long: `Create a token, and print its secret, which cannot be shown again. Use it as the password
+of docker login or any other client, with any user name:
+
+  elliptics-registry token create --for robot:shop-ci --repositories 'shop/**' --actions push \
+    --expires 90d | docker login -u robot --password-stdin registry.example.com
+
+policy.access determines what robot:shop-ci may do; --repositories and --actions restrict
+that further. The token of a user in auth.htpasswd becomes invalid when the user is removed
+or the password changes. policy.robots can limit the lifetime of a robot's tokens.
+The token of a team's robot, such as robot:ci@payments, lasts 90 days by default.
+
+All registries accept the token immediately.
+
+With a URL, the command works from any machine. The login must be a password, and the
+owner must be that user, or a robot that the user manages.` + cli.ExitHelp,
+		Args: cobra.NoArgs,
+		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
+			if owner == "" {
+				return cli.Usagef("--for is missing; name the owner, for example --for robot:shop-ci")
+			}
+			for _, flag := range []string{"repositories", "actions"} {
+				// Reject an empty list, which would mean "unrestricted". Otherwise, an unset shell
+				// variable could silently remove a restriction.
+				if cli.IsEmptyList(cmd.Flag(flag)) {
+					return cli.Usagef("--%s is empty; omit the flag if the token needs no such restriction", flag)
+				}
+			}
+			if err := checkTokenOwner(owner); err != nil {
+				return err
+			}
+			request := tokens.Request{Name: name, For: owner, By: tokens.ByCommand, Repositories: repositories, Actions: actions}
+			if expires != "" {
+				after, ok := config.ParseDuration(expires)
+				if !ok || after <= 0 {
+					return cli.Usagef("--expires: bad value %q; expected a duration, such as 90d or 12h", expires)
+				}
+				request.Expires = time.Now().Add(after)
+			}
+			if registry.URL == "" {
+				settings, err := registry.Settings.LoadWithoutURL()
+				if err != nil {
+					return err
+				}
+				return createLocalToken(cmd, settings, request, asJSON)
+			}
+			return registry.Call(cmd.Context(), func(c *target.Connection) error {
+				var made NewToken
+				if err := c.Commands().CreateToken(cmd.Context(), remoteTokenRequest{owner, name, expires, repositories, actions}, &made); err != nil {
+					return err
+				}
+				return made.print(cmd, asJSON)
+			})
+		}),
+	}
+	registry.Attach(cmd)
+	cmd.Flags().StringVar(&owner, "for", "", "owner of the token: robot:`NAME`, an account, or a user of auth.htpasswd")
+	cmd.Flags().StringVar(&name, "name", "", "`name` that identifies the token, such as laptop")
+	cmd.Flags().StringSliceVar(&repositories, "repositories", nil, "restrict the token to repositories that match these `patterns`, such as 'shop/**'")
+	cmd.Flags().StringSliceVar(&actions, "actions", nil, "restrict the token to these `actions`: pull, push, delete, admin, scan, report")
+	cmd.Flags().StringVar(&expires, "expires", "", "`duration` until the token expires, such as 90d (default: the maximum in policy.robots, or never)")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print the token in JSON, with its secret")
+	return cmd
+}
+
+func createLocalToken(cmd *cobra.Command, settings *config.Settings, request tokens.Request, asJSON bool) (err error) {
+	if request.OwnerCredential, err = ownerCredential(cmd, settings, request.For); err != nil {
+		return err
+	}
+	t, err := request.Token(settings.Policy.Access, time.Now())
+	if err != nil {
+		return cli.UsageError{Err: err}
+	}
+	return withTokens(cmd, settings, func(store *tokens.Store, audit *access.Audit) error {
+		made, secret, err := store.Create(cmd.Context(), t)
+		if err != nil {
+			return err
+		}
+		audit.Write(access.Record{Action: access.ActionTokenCreate, User: local.SystemUser(), Credential: made.Credential(), For: made.For.Name})
+		entry := entryOf(&made, settings)
+		if settings.Policy.Access == nil && settings.Config.Auth.Type() == "" {
+			warning := "tokens have no effect until the configuration has auth or policy.access"
+			if settings.File == "" {
+				warning = "no --config was given, so the token was not checked against any rules; it takes effect if the registry has auth or policy.access"
+			}
+			entry.Warnings = append(entry.Warnings, warning)
+		}
+		return NewToken{entry, secret}.print(cmd, asJSON)
+	})
+}
+
+func (t NewToken) print(cmd *cobra.Command, asJSON bool) error {
+	if asJSON {
+		return (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), t)
+	}
+	end := "it does not expire"
+	if t.Expires != nil {
+		end = "it expires at " + t.Expires.Format(time.RFC3339)
+	}
+	messages := cli.PrintableLines(cmd.ErrOrStderr())
+	fmt.Fprintf(messages, "token %s for %s; %s\n", t.ID, t.For, end)
+	for _, warning := range t.Warnings {
+		fmt.Fprintln(messages, "warning:", warning)
+	}
+	if len(t.Actions)+len(t.Repositories) == 0 && !policy.IsTeamRobot(t.For) {
+		fmt.Fprintln(messages, "the token is unrestricted, so it has all permissions of its owner")
+	}
+	_, err := fmt.Fprintln(cmd.OutOrStdout(), cli.Printable(t.Secret))
+	return err
+}
+
+func tokenListCommand() *cobra.Command {
+	registry := target.Registry{Family: target.TokenFamily}
+	var asJSON bool
+	cmd := &cobra.Command{
+		Use:     "list [URL]",
+		Aliases: []string{"ls"},
+		Short:   "List tokens, with the day of their last use",
+		Long: `List the tokens of robots and users, with their owner, restrictions, expiry, and the day
+of their last use. If any token was created on the web page, the list also names the
+creators. Secrets are not stored. Expired tokens stay in the list for a week, or for as long
+as "status" reports them.
+"ended" marks a token that is invalid because its owner was removed or changed their
+password. A warning follows for each token that expires within 14 days, or that does not
+agree with the access rules.
+
+With a URL, list the tokens that the login manages in that registry.` + cli.ExitHelp,
+		Args: cobra.NoArgs,
+		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
+			if registry.URL != "" {
+				return registry.Call(cmd.Context(), func(c *target.Connection) error {
+					list, err := listRemoteTokens(cmd.Context(), c.Client)
+					if err != nil {
+						return err
+					}
+					return list.print(cmd, asJSON)
+				})
+			}
+			settings, err := registry.Settings.LoadWithoutURL()
+			if err != nil {
+				return err
+			}
+			return withTokens(cmd, settings, func(store *tokens.Store, _ *access.Audit) error {
+				all, err := store.List(cmd.Context())
+				list := TokenList{Tokens: make([]TokenEntry, 0, len(all))}
+				for i := range all {
+					list.Tokens = append(list.Tokens, entryOf(&all[i], settings))
+				}
+				return errors.Join(err, list.print(cmd, asJSON))
+			})
+		}),
+	}
+	registry.Attach(cmd)
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print the list in JSON")
+	return cmd
+}
+
+func (l *TokenList) print(cmd *cobra.Command, asJSON bool) error {
+	if asJSON {
+		return (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), l)
+	}
+	err := new(cli.DigestTable).Print(cmd.OutOrStdout(), l.rows())
+	l.printWarnings(cli.PrintableLines(cmd.ErrOrStderr()))
+	return err
+}
+
+func (l *TokenList) printWarnings(w io.Writer) {
+	for _, t := range l.Tokens {
+		if t.ExpiresSoon {
+			fmt.Fprintf(w, "warning: token %s of %s expires at %s\n", t.ID, t.For, t.Expires.Format(time.RFC3339))
+		}
+		for _, warning := range t.Warnings {
+			fmt.Fprintf(w, "warning: token %s: %s\n", t.ID, warning)
+		}
+	}
+}
+
+// rows returns the list as a table.
+func (l *TokenList) rows() [][]string {
+	rows := [][]string{{"ID", "FOR", "EXPIRES", "LAST USE", "ONLY FOR"}}
+	named := slices.ContainsFunc(l.Tokens, func(t TokenEntry) bool { return t.Name != "" })
+	if named {
+		rows[0] = append(rows[0], "NAME")
+	}
+	hasCreators := slices.ContainsFunc(l.Tokens, func(t TokenEntry) bool { return t.By != "" && t.By != tokens.ByCommand })
+	if hasCreators {
+		rows[0] = append(rows[0], "CREATED BY")
+	}
+	for _, t := range l.Tokens {
+		end, used := "never", "never"
+		switch {
+		case t.Expires != nil:
+			end = t.Expires.Format(time.RFC3339)
+		case t.Ended:
+			end = "ended"
+		}
+		if t.Used != "" {
+			used = t.Used
+		}
+		var only []string
+		for _, a := range t.Actions {
+			only = append(only, string(a))
+		}
+		only = append(only, t.Repositories...)
+		if len(only) == 0 && policy.IsTeamRobot(t.For) {
+			only = []string{"(its role)"}
+		}
+		row := []string{t.ID, t.For, end, used, cmp.Or(strings.Join(only, " "), "(unrestricted)")}
+		if named {
+			row = append(row, t.Name)
+		}
+		if hasCreators {
+			row = append(row, t.By)
+		}
+		rows = append(rows, row)
+	}
+	return rows
+}
+
+func tokenRevokeCommand() *cobra.Command {
+	registry := target.Registry{Family: target.TokenFamily}
+	var asJSON bool
+	cmd := &cobra.Command{
+		Use:     "revoke [URL] ID|SECRET",
+		Aliases: []string{"rm", "delete"},
+		Short:   "Revoke a token",
+		Long: `Revoke a token by its ID from "token list", or by its secret, for example one found in a
+leak. All registries refuse the token within ten seconds.
+
+With a URL, revoke the token in that registry, from any machine. The login can be a password of
+somebody who manages the token, or a token with the permission admin.` + cli.ExitHelp,
+		Args: cobra.ExactArgs(1),
+		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
+			if registry.URL != "" {
+				return registry.Call(cmd.Context(), func(c *target.Connection) error { return revokeRemoteToken(cmd, c.Client, args[0], asJSON) })
+			}
+			settings, err := registry.Settings.LoadWithoutURL()
+			if err != nil {
+				return err
+			}
+			return withTokens(cmd, settings, func(store *tokens.Store, audit *access.Audit) error {
+				gone, err := store.Revoke(cmd.Context(), args[0])
+				if err != nil {
+					return err
+				}
+				gone.Ended = true
+				audit.Write(access.Record{Action: access.ActionTokenRevoke, User: local.SystemUser(), Credential: gone.Credential(), For: gone.For.Name})
+				return printRevoked(cmd, entryOf(&gone, settings), asJSON)
+			})
+		}),
+	}
+	registry.Attach(cmd)
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print the token in JSON")
+	return cmd
+}
+
+func printRevoked(cmd *cobra.Command, t TokenEntry, asJSON bool) error {
+	if asJSON {
+		return (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), t)
+	}
+	_, err := fmt.Fprintf(cli.PrintableLines(cmd.OutOrStdout()), "revoked token %s of %s\n", t.ID, t.For)
+	return err
+}

@@ -1,0 +1,240 @@
+package backupcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	"github.com/spf13/cobra"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/purge"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/target"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
+)
+
+// PurgeReport is what "purge" reports in JSON.
+type PurgeReport struct {
+	DryRun    bool            `json:"dry_run"`
+	Reference string          `json:"reference"`
+	Complete  bool            `json:"complete"`
+	Manifest  bool            `json:"manifest"` // whether the digest identifies a manifest
+	Tags      []string        `json:"tags"`     // tags that were removed with the manifest
+	Children  []digest.Digest `json:"children"` // if an index was purged, the manifests that it listed; they are not removed
+	Blobs     []digest.Digest `json:"blobs"`    // blobs that were removed from the repository
+	Gone      []digest.Digest `json:"gone"`     // the entries of Blobs whose content was also removed from the storage
+	Bytes     int64           `json:"bytes"`    // the total size of the objects in Gone
+	Shared    []sharedBlob    `json:"shared"`   // blobs that were kept, because other images or repositories use them
+	// Attachments lists the manifest's signatures, attestations, and SBOMs. They are not removed.
+	Attachments []digest.Digest `json:"attachments,omitempty"`
+	// Evicted lists the blobs in Gone that had been evicted, so that their only copy was in the
+	// bucket. The bucket keeps these copies unless --backups deletes them (see the field Bucket).
+	Evicted []digest.Digest `json:"evicted,omitempty"`
+	// Bucket describes what --backups has deleted from the bucket.
+	Bucket *bucket.Purged `json:"bucket,omitempty"`
+}
+
+type sharedBlob struct {
+	Digest digest.Digest `json:"digest"`
+	User   string        `json:"user"`
+}
+
+const includePurgedUsage = "also import content that was purged from this registry"
+
+// Purge returns the command "purge".
+func Purge() *cobra.Command {
+	var flags local.Flags
+	var report cli.ReportFlags
+	var yes, backups bool
+	cmd := &cobra.Command{
+		Use:   "purge REPOSITORY@DIGEST",
+		Short: "Remove a manifest or a blob immediately and permanently",
+		Long: `Remove a manifest or a blob from all groups immediately and permanently, for example a
+secret that was pushed by mistake.
+
+Purging a manifest also removes its tags and its blobs. Blobs that are still in use are
+kept, and listed with the objects that use them. A blob that is also in another
+repository stays readable there until it is purged there too. To purge a part of an
+existing image or index, remove that image or index first. The platforms of an index and
+the attachments of an image are only listed, so purge each of them too.
+
+The registry's bucket keeps the blobs for bucket.history. --backups deletes them there
+too, even if the registry no longer has them, and names the snapshots that lose images.
+The manifest's own text stays in those snapshots until they expire. --backups is refused
+while another copy of the registry writes to the bucket.
+
+Exports and other registries keep their copies. "import" skips purged content, but a
+backup that is restored into a new registry brings it back. A pull-through cache fetches
+it again, unless "mirror block" forbids that.
+
+Without --yes, the command only lists what it would remove, and exits with status 2.
+Every group must be reachable. Registries can keep running, but running downloads of the
+blob fail. The bytes stay on disk until "garbage-collect --now" compacts the data files.` + cli.ExitHelp,
+		Args: cobra.ExactArgs(1),
+		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
+			want, err := target.ParseReference(args[0])
+			if err != nil {
+				return err
+			}
+			if want.Digest == "" {
+				return cli.Usagef("%q names no digest; expected REPOSITORY@DIGEST", args[0])
+			}
+			settings, err := flags.LoadFor(&report)
+			if err != nil {
+				return err
+			}
+			want.Repository, _ = options.FullName(settings, want.Repository)
+			return local.WithImages(cmd, settings, func(s *backend.Storage, store *images.Store) error {
+				want.Digest, err = imageadmin.Operator{Store: store}.ExpandDigest(cmd.Context(), want)
+				if err != nil {
+					return target.AsProblem(err)
+				}
+				request := gc.Purge{Repository: want.Repository, Digest: want.Digest, By: images.ByPurge, DryRun: !yes}
+				local.WarnBeforeRemoval(cmd, store, want)
+				tool := &bucketTool{cmd, settings, s, store, &report}
+				return local.WithAudit(settings, !yes, local.AuditRecord(access.ActionPurge, want), func() error { return runPurge(tool, request, backups) })
+			})
+		}),
+	}
+	flags.AddWithLookup(cmd)
+	report.AddFlags(cmd, "print nothing")
+	cmd.Flags().BoolVar(&backups, "backups", false, "also delete the blobs from the registry's bucket")
+	cmd.Flags().BoolVar(&yes, "yes", false, "remove it; this cannot be undone")
+	return cmd
+}
+
+func runPurge(t *bucketTool, request gc.Purge, backups bool) (err error) {
+	var report PurgeReport
+	opt := purge.Options{Removed: func(done gc.Purged) {
+		report = newPurgeReport(request, done)
+		printPurged(t.text(), &report)
+		if done.Manifest || len(done.Gone) > 0 {
+			printBytesOnDisk(t)
+		}
+	}}
+	if backups { // Find mistakes in the settings before anything is removed.
+		opt.Backup, err = t.backup()
+		if err != nil {
+			return err
+		}
+		opt.Sync = func(context.Context) error {
+			_, err := t.sync(defaultSyncTimeout)
+			return err
+		}
+	}
+	done, err := purge.Run(t.cmd.Context(), t.store, request, opt)
+	if errors.Is(err, purge.ErrNotStarted) {
+		return cli.ProblemsError{Err: fmt.Errorf("%w, or omit --backups", err)}
+	}
+	report.Complete = err == nil
+	report.Bucket = done.Bucket
+	if done.Bucket == nil {
+		if s, failed := t.status(); err == nil && failed == nil {
+			fmt.Fprintf(t.text(), "%s keeps its copies until its snapshots expire; --backups deletes them now\n", s.URL)
+		}
+	} else if !errors.Is(err, purge.ErrBucketFailed) {
+		printBucketPurged(t, done.Bucket, request.DryRun)
+	}
+	if len(report.Evicted) > 0 {
+		fmt.Fprintln(t.text(), "a machine that has served a blob from the bucket removes it from its cache within a minute")
+		if !request.DryRun {
+			local.RecountEvicted(t.cmd.Context(), t.store)
+		}
+	}
+	err = errors.Join(target.AsProblem(err), t.report.Write(t.cmd.OutOrStdout(), report))
+	if err == nil && request.DryRun {
+		return cli.Usagef("nothing was removed; to purge it, add --yes, which cannot be undone")
+	}
+	return err
+}
+
+func newPurgeReport(request gc.Purge, done gc.Purged) PurgeReport {
+	report := PurgeReport{
+		DryRun: request.DryRun, Reference: request.Repository + "@" + string(request.Digest),
+		Manifest: done.Manifest, Tags: append([]string{}, done.Tags...), Bytes: done.Bytes, Evicted: done.Evicted, Shared: []sharedBlob{},
+		Children: append([]digest.Digest{}, done.Children...), Blobs: append([]digest.Digest{}, done.Blobs...), Gone: append([]digest.Digest{}, done.Gone...),
+		Attachments: done.Attachments,
+	}
+	for _, s := range done.Shared {
+		report.Shared = append(report.Shared, sharedBlob(s))
+	}
+	return report
+}
+
+// printBytesOnDisk says which purged bytes stay on the disk, and how to remove them.
+func printBytesOnDisk(t *bucketTool) {
+	// The trash is emptied by whole hours.
+	emptied := time.Now().Add(t.storage.Store().Options().TrashGrace + time.Hour).UTC().Truncate(time.Hour)
+	collect := target.SuggestLocal(t.cmd, "garbage-collect", "--now")
+	fmt.Fprintf(t.text(), "purged bytes stay in the data files; to erase them, and all other deleted images, run this on each machine: %s\n", collect)
+	fmt.Fprintf(t.text(), "the trash keeps recent duplicate uploads of a blob until %s, so repeat that command afterwards\n", emptied.Format(time.RFC3339))
+}
+
+func printBucketPurged(t *bucketTool, done *bucket.Purged, dryRun bool) {
+	verb := "deleted"
+	if dryRun {
+		verb = "would delete"
+	}
+	for _, d := range done.Blobs {
+		fmt.Fprintf(t.text(), "%s blob %s from the bucket\n", verb, d)
+	}
+	if done.Versioned {
+		fmt.Fprintln(t.cmd.ErrOrStderr(), "warning:", local.VersioningWarning)
+	}
+	for _, d := range done.Kept {
+		fmt.Fprintf(t.text(), "kept blob %s in the bucket, because the registry still has it\n", d)
+	}
+	for _, name := range done.Snapshots {
+		fmt.Fprintf(t.text(), "snapshot %s loses the images with these blobs\n", name)
+	}
+}
+
+func printPurged(w io.Writer, r *PurgeReport) {
+	verb := "purged"
+	if r.DryRun {
+		verb = "would purge"
+	}
+	if r.Manifest {
+		fmt.Fprintln(w, verb, "manifest", r.Reference)
+	}
+	for _, tag := range r.Tags {
+		fmt.Fprintln(w, verb, "tag", tag)
+	}
+	for _, d := range r.Blobs {
+		what := "already deleted"
+		switch {
+		case slices.Contains(r.Evicted, d):
+			what = "whose content is only in the bucket"
+		case slices.Contains(r.Gone, d):
+			what = "with its content"
+		case slices.ContainsFunc(r.Shared, func(s sharedBlob) bool { return s.Digest == d }):
+			what = "but not its content"
+		}
+		fmt.Fprintf(w, "%s blob %s, %s\n", verb, d, what)
+	}
+	repository, _, _ := strings.Cut(r.Reference, "@")
+	for _, d := range r.Children {
+		fmt.Fprintf(w, "kept the layers of %s@%s, which the index lists; purge that manifest too\n", repository, d)
+	}
+	for _, d := range r.Attachments {
+		fmt.Fprintf(w, "kept the attachment %s@%s, which may repeat a secret; purge that manifest too\n", repository, d)
+	}
+	for _, s := range r.Shared {
+		fmt.Fprintf(w, "kept %s: used by %s\n", s.Digest, s.User)
+	}
+	if r.Manifest || len(r.Gone) > 0 {
+		fmt.Fprintln(w, "earlier backups and other registries may keep their copies, so revoke any leaked secret")
+	}
+}

@@ -1,0 +1,2 @@
+// Package clustercmd holds the subcommands of "cluster".
+package clustercmd

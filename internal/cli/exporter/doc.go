@@ -1,0 +1,2 @@
+// Package exporter runs an export for the commands "export" and "cluster rejoin".
+package exporter

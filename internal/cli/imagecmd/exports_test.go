@@ -1,0 +1,6 @@
+package imagecmd
+
+// The external tests use these names.
+
+var ImageRows = imageRows
+var WriteHistory = writeHistory

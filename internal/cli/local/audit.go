@@ -1,0 +1,63 @@
+package local
+
+import (
+	"log/slog"
+	"os"
+	"os/user"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+)
+
+// WithAudit calls run, which changes the storage, and then writes record to the configured audit
+// log. The function run may fill in more fields of the record. A dry run is not logged.
+func WithAudit(settings *config.Settings, dryRun bool, record *access.Record, run func() error) error {
+	if dryRun {
+		return run()
+	}
+	log, err := OpenAudit(settings)
+	if err != nil {
+		return err
+	}
+	err = run()
+	record.User = SystemUser()
+	log.Write(record.WithOutcome(err))
+	return err
+}
+
+// OpenAudit opens the audit log of the registry. If the audit log is configured as "stdout", the
+// command writes its audit records to its own standard error, because it cannot write to the
+// standard output of the registry's process.
+func OpenAudit(settings *config.Settings) (*access.Audit, error) {
+	if settings.Config.Log.Audit == "stdout" {
+		return access.AuditTo(os.Stderr, slog.Default()), nil
+	}
+	log, err := access.OpenAudit(settings.Config.Log.Audit, slog.Default())
+	return log, ExplainPermission(err)
+}
+
+// SystemUser returns the name of the system user who runs the command, in parentheses, such as
+// "(root)". The parentheses distinguish it from the name of a registry user.
+func SystemUser() string {
+	u, err := user.Current()
+	if err != nil {
+		return ""
+	}
+	return "(" + u.Username + ")"
+}
+
+// AuditRecord returns the audit record for a command that acts on an image.
+func AuditRecord(action string, image images.ImageRef) *access.Record {
+	return new(access.ImageRecord(action, image))
+}
+
+// ImageAuditor opens the audit log, and returns a function that records an action on an image.
+func ImageAuditor(settings *config.Settings) (func(action string, image images.ImageRef, err error), error) {
+	log, err := OpenAudit(settings)
+	return func(action string, image images.ImageRef, err error) {
+		record := AuditRecord(action, image)
+		record.User = SystemUser()
+		log.Write(record.WithOutcome(err))
+	}, err
+}

@@ -1,0 +1,27 @@
+package local
+
+import (
+	"cmp"
+	"path/filepath"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/compat"
+)
+
+// DistributionVolume returns the volume of the Distribution registry that s replaces. Otherwise,
+// it returns the volume at the usual path, which may not exist.
+func DistributionVolume(s *config.Settings) *compat.Volume {
+	return &compat.Volume{Root: cmp.Or(s.DistributionRoot, config.DistributionRoot), Data: Absolute(s.Storage.Embedded)}
+}
+
+// ImportsDistribution reports whether the registry imports its volume. A cache starts empty.
+func ImportsDistribution(s *config.Settings) bool {
+	return s.DistributionRoot != "" && s.Config.Proxy.RemoteURL == ""
+}
+
+func Absolute(dir string) string {
+	if abs, err := filepath.Abs(dir); err == nil {
+		return abs
+	}
+	return dir
+}

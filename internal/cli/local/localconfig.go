@@ -1,0 +1,78 @@
+package local
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/registry"
+)
+
+// AddWithLookup is like add, and also lets the command find the file that "init" has written.
+func (f *Flags) AddWithLookup(cmd *cobra.Command) {
+	f.Add(cmd.Flags())
+	f.LookupFor = cmd
+}
+
+// withLocalConfig returns the settings of ConfigFile if that file is valid and names the same data
+// directory as the defaults. Otherwise it returns the defaults.
+//
+// The registry may run with another file, so this one must not let a command delete more. It lifts
+// none of the recorded protections, and its retention rules are set aside.
+func (f *Flags) withLocalConfig(defaults *config.Settings) *config.Settings {
+	if os.Getenv(DirectoryVariable) != "" { // The variable would make every file match.
+		return defaults
+	}
+	found, err := LoadConfig(ConfigFile)
+	if err != nil || !isSameDirectory(found.Storage.Embedded, defaults.Storage.Embedded) {
+		// The user might otherwise mistake a leftover directory for the installed registry.
+		isSetUp := Exists(InstalledConfig) && !IsDefaultConfig(InstalledConfig)
+		if isSetUp && defaults.Storage.Embedded != "" {
+			f.announce("using " + config.DefaultData + "; for the installed registry, add --config " + InstalledConfig)
+		}
+		return defaults
+	}
+	if registry.ApplyProtections(defaults) != nil {
+		return defaults // OpenTool reports the error.
+	}
+	found.Policy.Immutable = slices.Concat(defaults.Policy.Immutable, found.Policy.Immutable)
+	if len(defaults.Policy.Quotas) > 0 {
+		found.Policy.Quotas = defaults.Policy.Quotas
+	}
+	found.Storage.KeepDeleted = defaults.Storage.KeepDeleted
+	f.UnappliedRetention = found.Policy.Retention
+	found.Policy.Retention = defaults.Policy.Retention // The environment may set rules.
+
+	f.announce("using ./" + ConfigFile)
+	if _, err := OpenAudit(found); err != nil {
+		f.LookupFor.PrintErrln("warning: this command cannot write the audit log:", cli.Printable(err.Error()))
+		found.Config.Log.Audit = ""
+	}
+	return found
+}
+
+// announce prints a line to standard error, unless the command runs with --quiet.
+func (f *Flags) announce(line string) {
+	if quiet, _ := f.LookupFor.Flags().GetBool("quiet"); !quiet {
+		f.LookupFor.PrintErrln(line)
+	}
+}
+
+// isSameDirectory reports whether two paths name one directory, which need not exist yet.
+func isSameDirectory(a, b string) bool {
+	if a == "" || b == "" {
+		return false
+	}
+	infoA, errA := os.Stat(a)
+	infoB, errB := os.Stat(b)
+	if errA == nil && errB == nil {
+		return os.SameFile(infoA, infoB)
+	}
+	a, errA = filepath.Abs(a)
+	b, errB = filepath.Abs(b)
+	return errA == nil && errB == nil && a == b
+}

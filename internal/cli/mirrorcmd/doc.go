@@ -1,0 +1,2 @@
+// Package mirrorcmd holds the commands of the pull-through cache and of followers.
+package mirrorcmd

@@ -1,0 +1,126 @@
+package rootcmd
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+)
+
+// The code in this file warns about flags that have no effect on a command. They cause only a
+// warning, not an error, because existing scripts may pass them. No script depends on a new flag,
+// so do not list new flags here. Make the command reject them wherever they have no effect.
+
+// unusedFlags describes when a command does not use some of its flags.
+type unusedFlags struct {
+	Command string // the command's name; the entry also applies to its subcommands
+	Flags   []string
+	// The following fields say when the flags are ignored. At most one of them is set:
+	//   - with: when the flag of that name is given.
+	//   - without: when the flag of that name is not given.
+	//   - withoutArgs: when the command has no arguments.
+	//
+	// If none is set, the flags are always ignored.
+	With, Without string // each is the name of another flag
+	withoutArgs   bool
+}
+
+var flagConditions = []unusedFlags{
+	{Command: "check-config", Flags: []string{"timeout"}, Without: "connect"},
+	{Command: "export", Flags: []string{"verify"}, With: "dry-run"},
+	{Command: "fsck", Flags: []string{"grace"}, With: "offline"},
+	{Command: "fsck", Flags: []string{"grace"}, With: "rewrite-future"},
+	{Command: "import", Flags: []string{"jobs", "overwrite", "rate", "tokens", "verify"}, withoutArgs: true},
+	{Command: "mirror check", Flags: []string{"containerd-config"}, With: "hosts-dir"},
+	{Command: "node", Flags: []string{"allow-remote"}, Without: "listen"},
+	{Command: "elliptics backends", Flags: []string{"checker", "id", "namespace"}},
+	{Command: "elliptics iterate", Flags: []string{"checker", "id", "namespace"}},
+	{Command: "elliptics routes", Flags: []string{"id", "namespace"}, withoutArgs: true},
+	{Command: "elliptics routes", Flags: []string{"checker"}},
+	{Command: "elliptics stat", Flags: []string{"checker", "id", "namespace"}},
+	{Command: "elliptics", Flags: []string{"namespace"}, With: "id"},
+}
+
+// why returns a phrase such as "with --dry-run" that says why u.flags have no effect on this
+// command line. It returns "" if the flags do have an effect.
+func (u *unusedFlags) why(cmd *cobra.Command, args []string) string {
+	switch {
+	case !strings.HasPrefix(cmd.CommandPath()+" ", cmd.Root().Name()+" "+u.Command+" "):
+	case u.With != "":
+		if cli.IsGiven(cmd.Flags(), u.With) {
+			return "with --" + u.With
+		}
+	case u.Without != "":
+		if !cli.IsGiven(cmd.Flags(), u.Without) {
+			return "without --" + u.Without
+		}
+	case u.withoutArgs:
+		if len(args) == 0 {
+			return "without an argument"
+		}
+	default:
+		return "on this command"
+	}
+	return ""
+}
+
+// refusesEmptyLists reports whether a command returns an error for a list flag with an empty value.
+// Such a command needs no warning about the empty value.
+func refusesEmptyLists(cmd *cobra.Command) bool {
+	name := strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ")
+	return name == "token create" || name == "merge"
+}
+
+// ignoredFlags returns warnings about the flags on a parsed command line that have no effect.
+func ignoredFlags(cmd *cobra.Command, args []string) (warnings []string) {
+	for _, u := range flagConditions {
+		why := u.why(cmd, args)
+		for _, name := range u.Flags {
+			if why != "" && cli.IsGiven(cmd.Flags(), name) {
+				warnings = append(warnings, fmt.Sprintf("--%s has no effect %s", name, why))
+			}
+		}
+	}
+	cmd.Flags().Visit(func(f *pflag.Flag) {
+		if cli.IsEmptyList(f) && !refusesEmptyLists(cmd) {
+			warnings = append(warnings, fmt.Sprintf("--%s is empty, and has no effect", f.Name))
+		}
+	})
+	return warnings
+}
+
+// overriddenFlags returns a warning for each single-valued flag that was given more than once with
+// different values. It needs the unparsed command line, because parsing keeps only the last value.
+func overriddenFlags(cmd *cobra.Command, commandLine []string) (warnings []string) {
+	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
+	flags.AddFlagSet(cmd.Flags())
+	values := make(map[string]string)
+	// Ignore the error, because the command has already parsed the same command line successfully.
+	_ = flags.ParseAll(commandLine, func(f *pflag.Flag, value string) error {
+		_, isList := f.Value.(pflag.SliceValue)
+		if earlier, seen := values[f.Name]; seen && earlier != value && !isList {
+			warnings = append(warnings, fmt.Sprintf("--%s takes one value, so only the last one has an effect", f.Name))
+		}
+		values[f.Name] = value
+		return nil
+	})
+	return slices.Compact(warnings)
+}
+
+// warnOfIgnoredFlags makes every command warn of its flags that have no effect.
+func warnOfIgnoredFlags(root *cobra.Command, commandLine []string) {
+	check := root.PersistentPreRunE
+	root.PersistentPreRunE = func(cmd *cobra.Command, args []string) error {
+		if err := check(cmd, args); err != nil {
+			return err
+		}
+		for _, warning := range slices.Concat(overriddenFlags(cmd, commandLine), ignoredFlags(cmd, args)) {
+			cli.PrintWarning(cmd, warning)
+		}
+		return nil
+	}
+}

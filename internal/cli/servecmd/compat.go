@@ -1,0 +1,66 @@
+package servecmd
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/compat"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
+)
+
+// hasImageDefaults reports whether s comes from the unchanged file of the ordinary image.
+func hasImageDefaults(s *config.Settings) bool {
+	return s.File == local.InstalledConfig && s.Storage.Embedded != "" && local.HasDigest(s.File, local.ImageConfigDigest)
+}
+
+// checkDistributionVolume refuses a start that would lose the pushes or the logins of a deployment
+// that was made for Distribution.
+func checkDistributionVolume(s *config.Settings) error {
+	if s.DistributionRoot != "" {
+		return local.DistributionVolume(s).Check()
+	}
+	if !hasImageDefaults(s) {
+		return nil
+	}
+	groups, _ := node.Groups(s.Storage.Embedded) // Opening the store reports the error.
+	if err := compat.Container.CheckAbsent(s.File); err != nil && len(groups) == 0 {
+		return cli.UsageError{Err: err}
+	}
+	return nil
+}
+
+// distributionExtension makes a server import Distribution's volume, or report that it does not.
+func distributionExtension(s *config.Settings, log *slog.Logger) (e server.Extension) {
+	const subject = "the files of Distribution"
+	volume := local.DistributionVolume(s)
+	switch {
+	case local.ImportsDistribution(s):
+		e.Import = func(ctx context.Context, storage *backend.Storage, store *images.Store, progress func(string)) error {
+			return volume.ImportAtStart(ctx, compat.Target{Images: store, Free: storage.Free, Progress: progress, Log: log})
+		}
+		e.Run = func(ctx context.Context, storage *backend.Storage, store *images.Store) {
+			volume.ImportAfter(ctx, compat.Overlap, compat.Target{Images: store, Free: storage.Free, Progress: func(string) {}, Log: log})
+		}
+		e.Problems = func(*images.Store) problem.Source {
+			return problem.Source{Name: subject, Check: volume.Problems, Interval: 5 * time.Minute}
+		}
+	case s.DistributionRoot != "":
+		e.Problems = func(*images.Store) problem.Source {
+			return problem.Source{Name: subject, Check: volume.CacheProblems, Interval: 5 * time.Minute}
+		}
+	case hasImageDefaults(s):
+		e.Problems = func(store *images.Store) problem.Source {
+			check := func(ctx context.Context) ([]problem.Problem, error) { return volume.UnusedProblems(ctx, store) }
+			return problem.Source{Name: subject, Check: check, Interval: 5 * time.Minute}
+		}
+	}
+	return e
+}

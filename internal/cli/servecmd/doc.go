@@ -1,0 +1,2 @@
+// Package servecmd holds the commands that run a server: "serve" and "node".
+package servecmd

@@ -1,0 +1,183 @@
+package servecmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/url"
+	"strings"
+	"sync/atomic"
+
+	"github.com/spf13/cobra"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/s3"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
+)
+
+// Serve returns the command "serve".
+func Serve() *cobra.Command {
+	var flags local.Flags
+	var listen string
+	var acceptLoss, restore bool
+	var cluster []string
+	var secret, bucketURL string
+	var known markerFile
+	cmd := &cobra.Command{
+		Use:   "serve",
+		Short: "Run the registry",
+		Long: `Run the registry. Without --config, images are stored in the directory --data.
+
+SIGTERM or SIGINT stops the registry after the running requests have finished. SIGHUP
+reloads the settings that can change without a restart. So does an update of the
+Kubernetes ConfigMap or Secret that holds the configuration.
+
+Exit status: 0 stopped by a signal, 1 failed, 2 wrong usage or a bad configuration.`,
+		Args: cobra.ArbitraryArgs,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) > 0 && len(cluster) > 0 {
+				return cli.Usagef("unexpected %q; separate the machines of --cluster with commas only, as in reg1,reg2,reg3", args[0])
+			}
+			// "serve" takes no arguments, so suggest the flag that the user probably meant. That is
+			// usually --config, because registry:3 takes its configuration file as an argument.
+			if len(args) > 0 {
+				flag := "--config"
+				if _, err := local.ListenAddress(args[0]); err == nil {
+					flag = "--listen"
+				}
+				return cli.Usagef("unexpected %q; did you mean %s %s? %s", args[0], flag, args[0], cli.SeeHelp(cmd))
+			}
+			// If the configuration file is in a Kubernetes volume, the server reloads it whenever
+			// the volume's version changes. Record the version before reading the file, so that an
+			// update between these two steps still causes a reload.
+			volume := newProjectedVolume(flags.Config)
+			settings, err := flags.Load()
+			if err != nil {
+				return err
+			}
+			local.WarnWithoutEmbeddedNode(cmd, &settings.Storage, "data", "accept-loss", "remember")
+			settings.Storage.AcceptLoss = acceptLoss
+			if len(cluster) > 0 {
+				settings.Storage.Cluster = cluster
+			}
+			if secret != "" {
+				settings.Storage.Secret = secret
+			}
+			if cmd.Flags().Changed("bucket") {
+				if _, err := s3.ParseURL(bucketURL); err != nil {
+					return cli.Usagef("--bucket: %w", err)
+				}
+				settings.Config.Bucket.URL = bucketURL
+			}
+			if cmd.Flags().Changed("restore") {
+				settings.Config.Bucket.Restore = restore
+			}
+			if restore && settings.Config.Bucket.URL == "" {
+				return cli.Usagef("--restore needs --bucket, or bucket.url in the configuration")
+			}
+			if err := settings.Storage.CheckCluster(); err != nil {
+				return cli.UsageError{Err: err}
+			}
+			if err := local.SetListen(settings, listen); err != nil {
+				return err
+			}
+			settings.PreviousDirectory, err = known.Check(settings.Storage.Embedded)
+			if err != nil {
+				return err
+			}
+			if err := checkDistributionVolume(settings); err != nil {
+				return err
+			}
+			log, err := local.StartLog(cmd, settings.Config.Log)
+			if err != nil {
+				return err
+			}
+			warnOfEmptyStart(settings.Storage.Embedded, settings.PreviousDirectory, log)
+			observe.SetLogOutput(cmd.ErrOrStderr())
+			settings.Version, settings.Commit = cli.ProgramVersion(), cli.ProgramCommit()
+			var running atomic.Pointer[server.Server]
+			defer onHangup(func() {
+				if server := running.Load(); server != nil {
+					_ = server.Reload() // Reload logs its errors.
+				}
+			})()
+			server, err := server.NewExtended(cmd.Context(), settings, distributionExtension(settings, log), log)
+			if err != nil {
+				return unlessStopped(cmd.Context(), err)
+			}
+			if out := cmd.OutOrStdout(); !flags.Given("config") && cli.IsTerminal(out) {
+				server.ShowPushes(out)
+			}
+			known.Write(settings.Storage.Embedded, log)
+			running.Store(server)
+			defer volume.onUpdate(volumePollInterval, func() { _ = server.Reload() })()
+			printWelcome(cmd.OutOrStdout(), settings, server)
+			return server.Run(cmd.Context())
+		},
+	}
+	flags.Add(cmd.Flags())
+	cmd.Flags().StringVar(&listen, "listen", "", "`address` to listen on, or a port on localhost (default "+config.DefaultListen+", or http.addr of the configuration)")
+	cmd.Flags().StringSliceVar(&cluster, "cluster", nil, "`machines` of the cluster, including this one, as in reg1,reg2,reg3")
+	cli.PathVar(cmd.Flags(), &secret, "secret", "", "`file` with the secret of the cluster, see cluster secret")
+	cmd.Flags().StringVar(&bucketURL, "bucket", "", "`URL` of an S3 bucket to back up to continuously, as in s3://images/production")
+	cmd.Flags().BoolVar(&restore, "restore", false, "if the registry is empty, recover it from the backup in its bucket")
+	known.add(cmd.Flags())
+	cmd.Flags().BoolVar(&acceptLoss, "accept-loss", false, acceptLossUsage)
+	return cmd
+}
+
+// unlessStopped returns the given startup error, or nil if a signal interrupted the startup.
+func unlessStopped(ctx context.Context, err error) error {
+	if ctx.Err() != nil && errors.Is(err, ctx.Err()) {
+		return nil
+	}
+	return err
+}
+
+const acceptLossUsage = "start even if files of the embedded node are missing or truncated, and use the remaining data"
+
+// printWelcome prints what a new user needs to know.
+func printWelcome(w io.Writer, s *config.Settings, server *server.Server) {
+	where := "Elliptics nodes " + strings.Join(s.Storage.Nodes, " ")
+	if server.Storage().Node != nil {
+		where = s.Storage.Embedded + " (embedded node)"
+	}
+	if len(s.Storage.Cluster) > 0 {
+		where = s.Storage.Embedded + ", and on the other machines of the cluster"
+	}
+	fmt.Fprintf(w, "elliptics-registry %s\n", cli.ProgramVersion())
+	fmt.Fprintf(w, "  images in  %s\n", where)
+	if backup := s.Config.Bucket.URL; backup != "" {
+		if local := int64(s.Config.Bucket.Local); local > 0 {
+			backup += ", which has the only copy of the layers beyond " + cli.Size(local)
+		}
+		fmt.Fprintf(w, "  backup in  %s\n", backup)
+	}
+	if _, ok := server.Addr().(*net.TCPAddr); ok {
+		here := server.PushAddress(&s.Config.HTTP)
+		public, err := url.Parse(s.Config.HTTP.Host)
+		if err != nil || public.Host == "" {
+			public = &url.URL{Scheme: local.Scheme(&s.Config.HTTP), Host: here}
+		}
+		prefix := strings.TrimRight(s.Config.HTTP.Prefix, "/")
+		switch mirrored := s.Config.Proxy.RemoteURL; {
+		case prefix != "": // Container clients always request /v2/, and cannot add a path prefix.
+			fmt.Fprintf(w, "  listens on %s; clients need a reverse proxy that rewrites /v2/ to %s/v2/ (http.prefix)\n", here, prefix)
+		case mirrored != "":
+			fmt.Fprintf(w, "  pull from  %s, a cache of %s\n", here, config.WithoutLogin(mirrored))
+		case public.Host != here: // Scripts read the listener's address from this line.
+			fmt.Fprintf(w, "  push to    %s, from this machine; from others: docker push %s/hello:1\n", here, public.Host)
+		default:
+			fmt.Fprintf(w, "  push to    %s, as in: docker push %s/hello:1\n", here, here)
+		}
+		fmt.Fprintf(w, "  browse at  %s://%s%s/ui/\n", public.Scheme, public.Host, prefix)
+	} else {
+		fmt.Fprintf(w, "  listens on %s, a unix socket\n", server.Addr())
+	}
+	fmt.Fprintf(w, "  stop with  Ctrl-C\n")
+}

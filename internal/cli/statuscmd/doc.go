@@ -1,0 +1,2 @@
+// Package statuscmd holds the commands that report the health of a running registry.
+package statuscmd

@@ -1,0 +1,72 @@
+package storagecmd
+
+import (
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/target"
+)
+
+// Repair returns the command "repair".
+func Repair() *cobra.Command {
+	var flags local.Flags
+	tool := repairFlags{options: fsck.Options{Parallel: defaultParallelChecks}}
+	cmd := &cobra.Command{
+		Use:   "repair",
+		Short: "Repair damaged data, and name the images that are lost",
+		Long: `Read all data, and repair what is damaged from other replicas, from the bucket, or from
+the intact records. Registries can keep running. With a bucket, give the command the
+registry's configuration and S3 key. In a cluster, it checks the machine where it runs.
+
+The report ends with the images that cannot be pulled. Push them again, import them
+with the printed command, or delete them. Then run "repair --accept-loss", which
+discards the data that is still unreadable. Without that flag, such data is kept, in
+case the disk recovers.
+
+The command performs the steps of "scrub" and "fsck --digests --repair".` + cli.ExitHelp,
+		Args: cobra.NoArgs,
+		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
+			return tool.run(cmd, &flags, withComparison(fsck.Repair))
+		}),
+	}
+	flags.AddWithLookup(cmd)
+	tool.rate.AddFlags(cmd, "the storage")
+	tool.report.AddFlags(cmd, "print findings only")
+	cmd.Flags().BoolVarP(&tool.options.DryRun, "dry-run", "d", false, "only report")
+	cmd.Flags().BoolVar(&tool.options.AcceptLoss, "accept-loss", false, "discard the data that is still unreadable after all repairs")
+	return cmd
+}
+
+// printLostImages prints the images that cannot be pulled, grouped by their remedies.
+func printLostImages(cmd *cobra.Command, w io.Writer, report *fsck.Report) {
+	if report.MayLackImages {
+		fmt.Fprintln(w, "Names of images may have been lost too, so compare the repositories with your deployments.")
+	}
+	byRemedy := make(map[string][]string)
+	for _, image := range report.Images {
+		remedy := "Push these images again, or delete them:"
+		if report.DryRun {
+			remedy = "These images cannot be pulled:"
+		}
+		if !image.SavedAt.IsZero() {
+			command := target.SuggestLocal(cmd, "import", image.Bucket, image.Repository, "--at", image.SavedAt.Format(time.RFC3339Nano))
+			remedy = "Unless you had deleted the following images, run: " + command
+			if image.Reverted {
+				remedy = "The following tags point to earlier images. Push them again, or reset all tags of their repository with: " + command + " --overwrite"
+			}
+		}
+		byRemedy[remedy] = append(byRemedy[remedy], cli.Printable(image.Name))
+	}
+	for _, remedy := range slices.Sorted(maps.Keys(byRemedy)) {
+		fmt.Fprintf(w, "%s\n  %s\n", remedy, strings.Join(byRemedy[remedy], "\n  "))
+	}
+}

@@ -1,0 +1,5 @@
+package target
+
+// The external tests use these names.
+
+var PodmanAuthFiles = podmanAuthFiles

@@ -1,0 +1,185 @@
+package target
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/untagged"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
+)
+
+// ImageOperator is an imageadmin.Operator on the local storage, or an apiclient.Commands.
+type ImageOperator interface {
+	Resolve(ctx context.Context, repository string) (imageadmin.ResolvedName, error)
+	List(ctx context.Context, within images.ImageRef, after string) (*imageadmin.ListPage, error)
+	History(ctx context.Context, image images.ImageRef) (*imageadmin.History, error)
+	Space(ctx context.Context, q imageadmin.SpaceQuery) (*imageadmin.SpaceReport, error)
+	Remove(ctx context.Context, wanted []images.ImageRef, dryRun bool) (*imageadmin.Removals, error)
+	RemoveRepository(ctx context.Context, repository string, dryRun bool, progress imageadmin.Progress) (*imageadmin.RemovedRepository, error)
+	Undelete(ctx context.Context, image images.ImageRef, dryRun bool) (*imageadmin.Restoration, error)
+	Untagged(ctx context.Context, repository string, onlyTotals bool) (*untagged.Listing, error)
+	RemoveUntagged(ctx context.Context, preview *untagged.Listing, progress imageadmin.Progress) (untagged.Result, error)
+	RestoreUntagged(ctx context.Context, repository, cleanup string, dryRun bool, progress imageadmin.Progress) (untagged.Result, error)
+	Free(ctx context.Context, repository string) (imageadmin.FreedQuota, error)
+}
+
+// Registry is the registry of a command: the one at a leading URL, or else the local one, or
+// else the one in URLVariable.
+type Registry struct {
+	Family    commandFamily
+	NeedsURL  bool // the command cannot open the local storage
+	TakesUser bool // the first argument is a user, whose name can look like a host
+	// ExplicitURL is for a command that also works without a registry. Neither URLVariable nor a
+	// pasted name may redirect it.
+	ExplicitURL bool
+
+	Cmd       *cobra.Command
+	checkArgs cobra.PositionalArgs
+
+	URL      string
+	local    *config.Settings // set once run has opened the local registry
+	Settings local.Flags
+	API      APIFlags
+}
+
+const URLHelp = "\n\nWith a URL, the command works from any machine, with the permissions of its login."
+
+const AdminURLHelp = "\n\nWith a URL, the command works from any machine. The login needs the admin permission."
+
+// Attach defines the flags, and lets the command take a URL before its own arguments. The command's
+// Args and RunE do not see that URL.
+func (t *Registry) Attach(cmd *cobra.Command) {
+	if !t.NeedsURL && cmd.Flags().Lookup("config") == nil {
+		t.Settings.AddWithLookup(cmd)
+	}
+	t.API.Add(cmd.Flags())
+	t.Cmd = cmd
+	t.checkArgs = cmd.Args
+	run := cmd.RunE
+	cmd.Args = cobra.ArbitraryArgs
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		t.URL, args = cutURL(args)
+		hasOnlyURL := t.URL != "" && len(args) == 0 && t.fits(args)
+		if !t.ExplicitURL {
+			args = t.acceptPasted(args)
+			if err := t.useDefaultURL(args); err != nil {
+				return err
+			}
+		}
+		err := t.check(args)
+		if err == nil {
+			err = run(cmd, args)
+		}
+		if hasOnlyURL && len(args) > 0 && cli.ExitStatus(err) == cli.StatusProblems {
+			// The path is neither a prefix nor a repository, and scripts rely on this status.
+			return cli.WithStatus(exitStatuses[t.Family].wrongURL, err)
+		}
+		return t.suggestCorrection(t.completeError(t.explainIgnoredURL(err)), args)
+	}
+}
+
+// check returns a usage error if the arguments after the URL do not fit the command, or if it mixes
+// the two ways to reach a registry.
+func (t *Registry) check(args []string) error {
+	lacksURL := t.URL == "" && t.NeedsURL
+	switch {
+	case lacksURL && len(args) > 0:
+		return errNoURL
+	case lacksURL || !t.fits(args):
+		return cli.WrongArguments(t.Cmd)
+	case t.Family == DailyFamily && slices.ContainsFunc(args, cli.IsURL):
+		return cli.Usagef("the registry's URL must be the first argument")
+	case t.URL != "" && t.hasLocalFlag():
+		return cli.Usagef("a URL cannot be combined with --config or --data")
+	case t.URL == "" && t.hasRemoteFlag():
+		return cli.Usagef("--token-file and --ca need the registry's URL as the first argument")
+	}
+	return nil
+}
+
+func (t *Registry) fits(args []string) bool { return t.checkArgs(t.Cmd, args) == nil }
+
+func (t *Registry) hasLocalFlag() bool {
+	return t.Cmd.Flags().Changed("config") || t.Cmd.Flags().Changed("data")
+}
+
+func (t *Registry) hasRemoteFlag() bool {
+	given := t.Cmd.Flags().Changed
+	needsToken := given("token-file") && t.Family != StatusFamily // A local status may need a login.
+	return needsToken || given("ca")
+}
+
+func cutURL(args []string) (address string, rest []string) {
+	if len(args) > 0 && cli.IsURL(strings.ToLower(args[0])) {
+		return args[0], args[1:]
+	}
+	return "", args
+}
+
+// Call connects to the registry at the URL, calls tool, and gives its error a remedy and an exit
+// status.
+func (t *Registry) Call(ctx context.Context, tool func(*Connection) error) error {
+	c, err := t.API.Connect(ctx, t.URL)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	return t.Explain(tool(c))
+}
+
+// Run calls tool with the registry's operator, and gives its error an exit status.
+func (t *Registry) Run(cmd *cobra.Command, tool func(ImageOperator) error) error {
+	if t.URL != "" {
+		return t.Call(cmd.Context(), func(c *Connection) error { return AsProblem(tool(c.Commands())) })
+	}
+	settings, err := t.Settings.LoadWithoutURL()
+	if err != nil {
+		return err
+	}
+	t.local = settings
+	return local.WithImages(cmd, settings, func(_ *backend.Storage, store *images.Store) error {
+		operator := imageadmin.Operator{
+			Store:       store,
+			FullName:    func(repository string) (string, bool) { return options.FullName(settings, repository) },
+			MirrorSpace: int64(settings.Config.Mirror.Space),
+			By:          "(" + strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ") + ")",
+		}
+		if dryRun, _ := cmd.Flags().GetBool("dry-run"); !dryRun && !local.OnlyReads(cmd) {
+			if operator.Audit, err = local.ImageAuditor(settings); err != nil {
+				return err
+			}
+		}
+		return AsProblem(tool(operator))
+	})
+}
+
+// RunOn is like run, but first replaces the repository in image with its stored name.
+func (t *Registry) RunOn(cmd *cobra.Command, image *images.ImageRef, tool func(ImageOperator) error) error {
+	return t.Run(cmd, func(operator ImageOperator) error {
+		if image.Repository != "" {
+			name, err := operator.Resolve(cmd.Context(), image.Repository)
+			if err != nil {
+				return err
+			}
+			image.Repository = name.Repository
+		}
+		return tool(operator)
+	})
+}
+
+// ShowStage starts a stage of the progress display, and returns the function that advances it.
+func ShowStage(show *cli.Progress, name, unit string) imageadmin.Progress {
+	show.Update(cli.Stage{Name: name})
+	return func(done, total int) {
+		show.Update(cli.Stage{Name: name, Done: int64(done), Total: int64(total), Unit: unit})
+	}
+}

@@ -1,0 +1,54 @@
+package target
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
+)
+
+// URLVariable holds the default URL of the registry.
+const URLVariable = "ELLIPTICS_REGISTRY_URL"
+
+// useDefaultURL takes the URL from URLVariable if the command would otherwise fail for lack of one.
+// The variable never overrides a local registry, because that could redirect an existing script.
+func (t *Registry) useDefaultURL(args []string) error {
+	address := strings.TrimSpace(os.Getenv(URLVariable))
+	if address == "" || t.URL != "" || t.hasLocalFlag() || t.mayNameRegistry(args) {
+		return nil
+	}
+	requiresURL := t.NeedsURL || t.hasRemoteFlag()
+	if !requiresURL && t.hasLocalRegistry() {
+		return nil
+	}
+	if !IsAPIAddress(address) { // The error omits the value, which may contain a password.
+		return cli.Usagef("%s must be the URL of the registry without a login, such as https://registry.example.com", URLVariable)
+	}
+	t.URL = address
+	t.Cmd.PrintErrf("using %s from %s\n", cli.Printable(address), URLVariable)
+	return nil
+}
+
+// explainIgnoredURL adds a remedy to the error of a command that has preferred local.ConfigFile to
+// URLVariable. On a workstation, that file is often only a copy.
+func (t *Registry) explainIgnoredURL(err error) error {
+	isIgnored := !t.ExplicitURL && os.Getenv(URLVariable) != "" && t.URL == "" && !t.hasLocalFlag() && local.FindConfig() == local.ConfigFile
+	if !isIgnored || cli.ExitStatus(err) != cli.StatusUsage {
+		return err
+	}
+	return fmt.Errorf("%w; to use %s, run the command in a directory without %s", err, URLVariable, local.ConfigFile)
+}
+
+// mayNameRegistry reports whether the arguments seem to name a registry in a wrong form, as in
+// "rm staging.example.com app:1". Such a command must not run on the default registry.
+func (t *Registry) mayNameRegistry(args []string) bool {
+	if len(args) == 0 {
+		return false
+	}
+	_, name, isHost := cutHost(args[0])
+	startsWithHost := isHost && name == "" && !t.TakesUser && t.fits(args[1:])
+	return startsWithHost || slices.ContainsFunc(args, cli.IsURL)
+}
