@@ -219,7 +219,7 @@ func TestDesignNamesFunctions(t *testing.T) {
 	for _, step := range steps {
 		source, err := os.ReadFile(step[1])
 		require.NoError(t, err)
-		require.Regexp(t, `(?m)^func (\([^)]*\) )?`+step[2]+`\(`, string(source), "%s has no such function", step[0])
+		require.Regexp(t, `(?m)^func (\([^)]*\) )?`+step[2]+`[(\[]`, string(source), "%s has no such function", step[0])
 	}
 }
 
@@ -275,4 +275,46 @@ func TestLoggersAreGiven(t *testing.T) {
 			return true
 		})
 	})
+}
+
+// The operations on tokens, accounts, and teams are declared in package ops. Their handlers get a
+// typed request, so that the name of a parameter is spelled only in its declaration.
+func TestOperationsReadNoRawFields(t *testing.T) {
+	raw := []string{"PostForm", "PostFormValue", "Form", "FormValue", "IsSet", "Words", "ParseBody", "ReadBody"}
+	declared := regexp.MustCompile(`^"(POST )?/ui/(tokens|accounts|teams?|invitation)\b`)
+	handlers := 0
+	sources(t, func(dir, _ string, set *token.FileSet, parsed *ast.File) {
+		if !strings.HasPrefix(dir, "internal/server/") || dir == "internal/server/web/route" {
+			return
+		}
+		usesOps := slices.ContainsFunc(parsed.Imports, func(i *ast.ImportSpec) bool {
+			return i.Path.Value == strconv.Quote(module+"internal/admin/ops")
+		})
+		if usesOps {
+			handlers++
+		}
+		for n := range ast.Preorder(parsed) {
+			if s, ok := n.(*ast.SelectorExpr); ok && usesOps && slices.Contains(raw, s.Sel.Name) {
+				t.Errorf("%s: add a field to the operation's request instead of using %s", set.Position(n.Pos()), s.Sel.Name)
+			}
+			if declared.MatchString(pathOfAction(n)) {
+				t.Errorf("%s: declare this operation in package ops, and register it with route.Handle", set.Position(n.Pos()))
+			}
+		}
+	})
+	require.NotZero(t, handlers, "this test no longer recognizes the handlers")
+}
+
+// pathOfAction returns the quoted path if n calls Router.Action or Router.Upload, and otherwise "".
+func pathOfAction(n ast.Node) string {
+	call, ok := n.(*ast.CallExpr)
+	if !ok || len(call.Args) == 0 {
+		return ""
+	}
+	method, isMethod := call.Fun.(*ast.SelectorExpr)
+	path, isLiteral := call.Args[0].(*ast.BasicLit)
+	if !isMethod || !isLiteral || !slices.Contains([]string{"Action", "Upload"}, method.Sel.Name) {
+		return ""
+	}
+	return path.Value
 }

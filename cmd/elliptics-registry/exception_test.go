@@ -10,6 +10,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
@@ -84,7 +85,7 @@ func TestExceptionCommands(t *testing.T) {
 	reload("approvers: [lead]", `approvers: [lead, "robot:sec"]`)
 	s.Must(http.StatusForbidden, "ci", "POST", "/ui/tokens/create", "application/json", []byte(`{"robot": "sec"}`))
 	lead, root, narrow := token("lead"), token("root"), token("lead --repositories prod/app")
-	for _, refused := range []string{root, tokenFile(registrytest.Decode[web.NewToken](t, managed).Secret), token("lead --actions pull"), token("lead --repositories prod/other")} {
+	for _, refused := range []string{root, tokenFile(registrytest.Decode[ops.NewToken](t, managed).Secret), token("lead --actions pull"), token("lead --repositories prod/other")} {
 		require.Contains(t, exception(cli.StatusUsage, refused, "add", inApp), "Only the approvers")
 	}
 	exception(cli.StatusUsage, token("lead --repositories *"), "add", everywhere)

@@ -12,6 +12,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
@@ -19,7 +20,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/web"
 )
 
 // world holds the registries of TestFeaturesTogether, and a model of their state.
@@ -63,7 +63,7 @@ bucket: {url: %s, endpoint: %s, region: %s, credentials: %s, local: 16MiB}`, cli
 	require.NoError(t, w.cache.Start())
 
 	created := w.hq.Must(http.StatusCreated, "lead", "POST", "/ui/tokens/create", "application/json", []byte(`{"robot": "shop/ci"}`))
-	w.managersToken = registrytest.Decode[web.NewToken](t, created).Secret
+	w.managersToken = registrytest.Decode[ops.NewToken](t, created).Secret
 	return w
 }
 

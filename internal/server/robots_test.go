@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
@@ -28,10 +29,10 @@ policy:
 `
 
 // changeToken lets a user create, rotate, or revoke a token, and requires a status.
-func (r *running) changeToken(status int, user, action, body string) web.NewToken {
+func (r *running) changeToken(status int, user, action, body string) ops.NewToken {
 	r.t.Helper()
 	resp := as(r.t, user).PostJSON(status, r.url+"/ui/tokens/"+action, body)
-	return registrytest.Decode[web.NewToken](r.t, resp.Content)
+	return registrytest.Decode[ops.NewToken](r.t, resp.Content)
 }
 
 func TestTeamRobots(t *testing.T) {
@@ -45,8 +46,8 @@ func TestTeamRobots(t *testing.T) {
 		anonymous(t).With(login...).GetJSON(r.url+"/ui/access", &v)
 		return v
 	}
-	bearer := func(token web.NewToken) []string { return []string{"Authorization", "Bearer " + token.Secret} }
-	upload := func(token web.NewToken, repository string) int {
+	bearer := func(token ops.NewToken) []string { return []string{"Authorization", "Bearer " + token.Secret} }
+	upload := func(token ops.NewToken, repository string) int {
 		return anonymous(t).Do("POST", r.url+"/v2/"+repository+"/blobs/uploads/", nil, bearer(token)...).StatusCode
 	}
 
@@ -67,7 +68,7 @@ func TestTeamRobots(t *testing.T) {
 	require.Contains(t, filetest.Read(t, r.audit), `"action":"token create","denied":true,"user":"lead"`)
 
 	// A rotation has the checks of a creation.
-	rotate := func(status int, user string, old web.NewToken) web.NewToken {
+	rotate := func(status int, user string, old ops.NewToken) ops.NewToken {
 		t.Helper()
 		return r.changeToken(status, user, "rotate", `{"id": "`+old.ID+`"}`)
 	}
@@ -158,7 +159,7 @@ policy:
 func TestRobotNeedsARuleToRevokeTokens(t *testing.T) {
 	t.Parallel()
 	r := configFile{elliptics: oneGroup(t), more: loginsOf(t, "alice")}.start(t)
-	revoke := func(status int, by, token web.NewToken) {
+	revoke := func(status int, by, token ops.NewToken) {
 		anonymous(t).With("Authorization", "Bearer "+by.Secret).PostJSON(status, r.url+"/ui/tokens/revoke", fmt.Sprintf(`{"id": %q}`, token.ID))
 	}
 	robot := r.changeToken(http.StatusCreated, "alice", "create", `{"robot": "ci"}`)

@@ -59,9 +59,9 @@ func New(h *registry.Registry, state *ready.Readiness, m *status.Monitor, log *s
 		opt.Cache = h.Cache.Stats
 	}
 	if h.Authorizer != nil {
-		opt.Tokens = &tokenPage{store: h.Tokens, audit: h.Audit, rules: h.Images.Rules}
+		opt.Tokens = h.Tokens
+		opt.Events = auditPage{h.Audit}.events
 	}
-	opt.TokenStore = h.Tokens
 	opt.Teams = h.Tokens.Teams()
 	opt.Issuers = people.IssuersOf(h.Settings.Config)
 	opt.AuditLog = h.Audit

@@ -35,7 +35,7 @@ func TestDescriptionsStayTextAndOnlyWebAddressesAreLinks(t *testing.T) {
 
 func TestPagesShowWhoHasAccess(t *testing.T) {
 	s := newSite(t, func(o *Options) {
-		o.Tokens = new(clerk)
+		withTokens(o)
 		o.Users = func() ([]string, error) { return []string{"carol", "dave"}, nil }
 	})
 	s.images.SetRules(&policy.Rules{Access: &policy.Access{

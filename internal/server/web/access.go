@@ -4,14 +4,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
@@ -21,7 +20,7 @@ import (
 type Access struct {
 	// Tokens are the tokens of the viewer and of the robots that the viewer manages. An
 	// administrator gets all tokens.
-	Tokens []Token `json:"tokens"`
+	Tokens []ops.Token `json:"tokens"`
 	// Filter selects the tokens that contain all of its words.
 	Filter string `json:"filter,omitempty"`
 	// Robots are the robots that the viewer manages.
@@ -45,8 +44,8 @@ type Access struct {
 	Secret    string `json:"secret,omitempty"` // a new token's secret, which is shown only once
 	For       string `json:"for,omitempty"`    // the owner of the new token
 	// Created is the new token. Replaced is the ID of its predecessor after a rotation.
-	Created  NewToken `json:"-"`
-	Replaced string   `json:"-"`
+	Created  ops.NewToken `json:"-"`
+	Replaced string       `json:"-"`
 }
 
 // ManagedRobots describes a rule in the setting policy.robots, which lets the viewer manage the
@@ -96,59 +95,10 @@ func (a *Access) DayChoices() []int {
 	return slices.Compact(slices.Sorted(slices.Values([]int{30, 90, 365, a.DefaultDays()})))
 }
 
-// Token is a password that the registry generated.
-type Token struct {
-	ID           string    `json:"id"`
-	Name         string    `json:"name,omitempty"` // such as "laptop"
-	For          string    `json:"for"`
-	Repositories []string  `json:"repositories,omitempty"` // the allowed repositories; empty means no restriction
-	Actions      []string  `json:"actions,omitempty"`      // the allowed actions; empty means no restriction
-	Created      time.Time `json:"created,omitzero"`
-	Expires      time.Time `json:"expires,omitzero"`
-	Used         time.Time `json:"used,omitzero"` // the day of its last use
-	Ended        bool      `json:"ended,omitempty"`
-	By           string    `json:"by,omitempty"`           // the creator
-	ExpiresSoon  bool      `json:"expires_soon,omitempty"` // the token expires within 14 days
-	// Warnings describe mismatches between the token and the access rules, such as a permission
-	// that no rule gives to the token's owner.
-	Warnings []string `json:"warnings,omitempty"`
-}
-
-// OffersRotation reports whether the page has a button with which a viewer rotates the token.
-func (t Token) OffersRotation(v *access.Viewer) bool {
-	isOwn := t.For == v.Name && isLocalName(t.For) && !t.Ended
-	return !v.ByToken && (isOwn || strings.HasPrefix(t.For, "robot:"))
-}
-
-// IsUnrestricted reports whether neither limits nor a team confine the token.
-func (t Token) IsUnrestricted() bool {
-	return len(t.Actions)+len(t.Repositories) == 0 && !policy.IsTeamRobot(t.For)
-}
-
-// NewToken is the response to a JSON request that creates a token.
-type NewToken struct {
-	ID       string    `json:"id"`
-	For      string    `json:"for"`
-	Secret   string    `json:"secret"`
-	Expires  time.Time `json:"expires,omitzero"`
-	Warnings []string  `json:"warnings,omitempty"` // mismatches between the token and the access rules
-
-	Name         string    `json:"name,omitempty"`
-	Repositories []string  `json:"repositories,omitempty"`
-	Actions      []string  `json:"actions,omitempty"`
-	Created      time.Time `json:"created,omitzero"`
-	By           string    `json:"by,omitempty"`
-	ExpiresSoon  bool      `json:"expires_soon,omitempty"`
-}
-
-// IsUnrestricted is like Token.IsUnrestricted.
-func (t NewToken) IsUnrestricted() bool {
-	return Token{For: t.For, Actions: t.Actions, Repositories: t.Repositories}.IsUnrestricted()
-}
-
-// RevokedToken is the response to revoking a token.
-type RevokedToken struct {
-	ID string `json:"id"`
+// OffersRotation reports whether the page has a button with which the viewer rotates a token.
+func (f *frame) OffersRotation(t ops.Token) bool {
+	isOwn := t.For == f.Viewer.Name && isLocalName(t.For) && !t.Ended
+	return !f.Viewer.ByToken && (isOwn || strings.HasPrefix(t.For, "robot:"))
 }
 
 // Event is an entry of the audit log.
@@ -162,23 +112,6 @@ type Event struct {
 	What   string    `json:"what,omitempty"`   // the affected repository or image, or the owner of the affected token
 	Rule   string    `json:"rule,omitempty"`
 	Reason string    `json:"reason,omitempty"` // why the action was denied
-}
-
-// Tokens manages tokens and reads the audit log.
-type Tokens interface {
-	// List returns at least the tokens of the selected owners. If only some cannot be read, it
-	// returns the rest with the error.
-	List(ctx context.Context, selected func(owner string) bool) ([]Token, error)
-	// Create applies the rules in policy.robots to a new token, stores the token, and writes an
-	// audit record.
-	Create(r *http.Request, t Token, creator *access.Viewer) (NewToken, error)
-	// Rotate is like Create, for a replacement of the token with the given ID.
-	Rotate(r *http.Request, id string, creator *access.Viewer) (NewToken, error)
-	Revoke(r *http.Request, id, user string) error
-	// Events passes the audit events that precede the given time to the callback, newest first. It
-	// stops when the callback returns false. The error is access.ErrNoAuditFile if there is no
-	// audit log to read, and access.ErrAuditLimit if the search stopped at its size limit.
-	Events(before time.Time, each func(Event) bool) error
 }
 
 // shownEvents is the default number of audit events on the page, and moreEvents is the larger
@@ -226,15 +159,11 @@ func (h *Handler) access(r *route.Request) (*route.Page, error) {
 }
 
 func (h *Handler) accessPage(r *route.Request, v *Access) (*route.Page, error) {
-	if h.opt.Tokens == nil || r.Viewer.Name == "" {
-		return nil, route.NewProblem(http.StatusForbidden, "Sign in to see your tokens.")
-	}
-	list, err := h.tokensOf(r.Context(), r.Viewer.MayManage)
-	if err != nil && len(list) == 0 {
+	list, err := h.managedTokens(r, &v.Notices)
+	if err != nil {
 		return nil, err
 	}
-	h.noteUnread(&v.Notices, "Some tokens", err)
-	v.Tokens = slices.DeleteFunc(list, func(t Token) bool { return !matchesFilter(v.Filter, t.ID, t.Name, t.For, t.By) })
+	v.Tokens = slices.DeleteFunc(list, func(t ops.Token) bool { return !matchesFilter(v.Filter, t.ID, t.Name, t.For, t.By) })
 	for _, rule := range r.Viewer.Manages {
 		v.Robots = append(v.Robots, ManagedRobots{Rule: rule.Name, Patterns: rule.Robots, MaxSeconds: int64(rule.Expires / time.Second)})
 	}
@@ -249,28 +178,26 @@ func (h *Handler) accessPage(r *route.Request, v *Access) (*route.Page, error) {
 	return &route.Page{Title: "Tokens", Section: "access", Template: "access.html", View: v}, nil
 }
 
-// tokensOf is like Tokens.List, but returns only the tokens of the selected owners.
-func (h *Handler) tokensOf(ctx context.Context, selected func(owner string) bool) ([]Token, error) {
+// managedTokens returns the tokens that the viewer manages. If only some cannot be read, it adds a
+// notice.
+func (h *Handler) managedTokens(r *route.Request, notices *display.Notices) ([]ops.Token, error) {
+	if err := h.requireLogin(r, "see your tokens"); err != nil {
+		return nil, err
+	}
+	list, err := h.tokensOf(r.Context(), r.Viewer.MayManage)
+	if err != nil && len(list) == 0 {
+		return nil, err
+	}
+	h.noteUnread(notices, "Some tokens", err)
+	return list, nil
+}
+
+// tokensOf is people.Operator.ListTokens, but also works in a registry without authentication.
+func (h *Handler) tokensOf(ctx context.Context, selected func(owner string) bool) ([]ops.Token, error) {
 	if h.opt.Tokens == nil {
 		return nil, nil
 	}
-	list, err := h.opt.Tokens.List(ctx, selected)
-	return slices.DeleteFunc(list, func(t Token) bool { return !selected(t.For) }), err
-}
-
-// leftTokens describes the valid tokens of robots whose secrets somebody who leaves has seen. They
-// are not revoked, because CI would stop.
-func (h *Handler) leftTokens(ctx context.Context, isCreator, isRobot func(name string) bool) (warnings []string) {
-	list, err := h.tokensOf(ctx, isRobot)
-	if err != nil {
-		warnings = append(warnings, "some tokens could not be read, so check who has created those of robots")
-	}
-	for _, t := range list {
-		if isCreator(t.By) && !t.Ended {
-			warnings = append(warnings, tokens.LeftBehind(t.ID, t.For, t.By))
-		}
-	}
-	return warnings
+	return h.peopleReader().ListTokens(ctx, selected)
 }
 
 // readAudit finds the audit events that match the search in v.
@@ -292,7 +219,7 @@ func (h *Handler) readAudit(v *Access, hideRoutine bool) error {
 	if err != nil {
 		return err
 	}
-	err = h.opt.Tokens.Events(before, func(e Event) bool {
+	err = h.opt.Events(before, func(e Event) bool {
 		switch {
 		case e.Time.Before(from):
 			return false

@@ -1,39 +1,41 @@
 package web
 
 import (
-	"context"
+	"cmp"
 	"net/http"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 )
 
-// clerk is a fake implementation of Tokens, with two tokens and an audit log.
-type clerk struct{ revoked []string }
-
-func (*clerk) List(context.Context, func(string) bool) ([]Token, error) {
-	return []Token{{ID: "one", For: "alice"}, {ID: "two", For: "robot:ci"}}, nil
+// withTokens gives a site a store for tokens, and an audit log.
+func withTokens(o *Options) {
+	o.Tokens = tokens.New(o.Exceptions.Records(), tokens.Options{Rules: func() *policy.Access {
+		return cmp.Or(o.Exceptions.Rules(), new(policy.Rules)).Access
+	}})
+	o.Events = fakeEvents
 }
 
-func (*clerk) Create(*http.Request, Token, *access.Viewer) (NewToken, error) {
-	return NewToken{ID: "three", For: "alice", Secret: "secret"}, nil
+// token creates a token, and returns its ID.
+func (s *site) token(owner string) string {
+	made, _, err := s.handler.opt.Tokens.Create(s.t.Context(), tokens.Token{For: policy.User{Name: owner}})
+	require.NoError(s.t, err)
+	return made.ID
 }
 
-func (c *clerk) Rotate(r *http.Request, _ string, v *access.Viewer) (NewToken, error) {
-	return c.Create(r, Token{}, v)
-}
-
-func (c *clerk) Revoke(_ *http.Request, id, _ string) error {
-	c.revoked = append(c.revoked, id)
-	return nil
+func (s *site) tokens() []tokens.Token {
+	list, err := s.handler.opt.Tokens.List(s.t.Context())
+	require.NoError(s.t, err)
+	return list
 }
 
 var lastEvent = time.Date(2026, 12, 10, 12, 0, 0, 0, time.UTC)
 
-func (*clerk) Events(before time.Time, each func(Event) bool) error {
+func fakeEvents(before time.Time, each func(Event) bool) error {
 	log := []Event{{User: "alice", Action: "push", What: "shop/app:1"}, {Action: "pull", What: "shop/app:1", Denied: true}, {User: "bob", Action: "delete", What: "shop/app:1"}}
 	for range 200 {
 		log = append(log, Event{User: "ci", Action: "pull", What: "shop/web:1"})
@@ -49,7 +51,7 @@ func (*clerk) Events(before time.Time, each func(Event) bool) error {
 }
 
 func TestSearchAuditLog(t *testing.T) {
-	s := newSite(t, func(o *Options) { o.Tokens = new(clerk) })
+	s := newSite(t, withTokens)
 	for search, want := range map[string]int{
 		"": 100, "q=alice": 2, "q=ALICE+push": 1, "q=denied": 1, "q=anonymous": 1, "q=failed+alice": 1, "q=ci": 100, "q=carol": 0, "n=1000": 204, "n=1000&q=ci": 200,
 		"since=2026-12-10": 13, "since=2026-12-09&until=2026-12-09": 24, "until=2026-12-09&q=alice": 1, "since=2027-01-01": 0,
@@ -65,18 +67,18 @@ func TestSearchAuditLog(t *testing.T) {
 
 // Revoking a token asks for confirmation, which works without JavaScript.
 func TestRevokeToken(t *testing.T) {
-	c := new(clerk)
-	s := newSite(t, func(o *Options) { o.Tokens = c })
+	s := newSite(t, withTokens)
+	id := s.token("alice")
 	_, body := s.get("/ui/access")
-	require.Contains(t, body, `<details><summary aria-label="Revoke one">Revoke</summary>`)
+	require.Contains(t, body, `<details><summary aria-label="Revoke `+id+`">Revoke</summary>`)
 	status, body := s.press(body, "Yes, revoke")
 	require.Equal(t, http.StatusOK, status)
 	require.Contains(t, body, "The token was revoked.")
-	require.Equal(t, []string{"one"}, c.revoked)
+	require.Empty(t, s.tokens())
 }
 
 func TestAccessPageShowsTheGroupsOfASignIn(t *testing.T) {
-	s := newSite(t, func(o *Options) { o.Tokens = new(clerk) })
+	s := newSite(t, withTokens)
 	require.NotContains(t, s.expect(http.StatusOK, "/ui/access"), "Your sign-in")
 	s.people.viewer.BySignIn = true
 	require.Contains(t, s.expect(http.StatusOK, "/ui/access"), "Your sign-in brought no groups.")

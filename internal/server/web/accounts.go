@@ -2,6 +2,7 @@ package web
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/htpasswd"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
@@ -44,38 +46,14 @@ type Account struct {
 // IsIn reports whether the account has been given a group.
 func (a Account) IsIn(group string) bool { return slices.Contains(a.Groups, group) }
 
-// Invitation is the response to inviting a user.
-type Invitation struct {
-	Name    string    `json:"name"`
-	Groups  []string  `json:"groups,omitempty"`
-	URL     string    `json:"url"` // ends with the secret code
-	Expires time.Time `json:"expires"`
-	// Permissions lists everything that the user will be allowed.
-	Permissions []policy.Permission `json:"permissions,omitempty"`
-	// Warnings say what the user gets because of the name alone.
-	Warnings []string `json:"warnings,omitempty"`
-}
-
-// ChangedAccount is the response to any other change of an account.
-type ChangedAccount struct {
-	Name     string   `json:"name"`
-	Warnings []string `json:"warnings,omitempty"`
-}
-
 func (h *Handler) addAccountRoutes() {
-	name := route.TextField.Required()
-	h.router.Action("/ui/accounts/invite", route.Parameters{
-		"name": name, "groups": route.ListField, "reset": route.BoolField, "team": route.TextField.OrBlank(), "role": route.TextField,
-	}, h.invite)
-	h.router.Action("/ui/accounts/groups", route.Parameters{"name": name, "groups": route.ListField}, h.setGroups)
-	h.router.Action("/ui/accounts/remove", route.Parameters{"name": name}, h.removeUser)
-
-	secret := route.TextField.OrBlank().Required()
-	repeated := route.FieldType{BlankInForm: true, FormOnly: true}
 	h.router.Page("GET /ui/invitation", h.invitationPage)
-	h.router.Action("/ui/invitation", route.Parameters{"code": secret, "password": secret, "repeated": repeated}, h.acceptInvitation)
-	h.router.Action("/ui/invitation/name", route.Parameters{"code": secret}, h.invitedName)
-	h.router.Action("/ui/accounts/password", route.Parameters{"current": secret, "password": secret, "repeated": repeated}, h.changePassword)
+	route.Handle(h.router, ops.Invite, h.invite)
+	route.Handle(h.router, ops.SetGroups, h.setGroups)
+	route.Handle(h.router, ops.RemoveUser, h.removeUser)
+	route.Handle(h.router, ops.ChangePassword, h.changePassword)
+	route.Handle(h.router, ops.AcceptInvitation, h.acceptInvitation)
+	route.Handle(h.router, ops.FindInvitation, h.findInvitation)
 }
 
 func (h *Handler) addAccounts(r *route.Request, d *Directory, notices *display.Notices) {
@@ -108,7 +86,7 @@ var errAccountsOff = route.NewProblem(http.StatusConflict, "Accounts are off. To
 
 // checkAccountChange returns the audit record for an administrator's request, which names the
 // account and its groups. It fails unless the request is permitted.
-func (h *Handler) checkAccountChange(r *route.Request, action string) (access.Record, error) {
+func (h *Handler) checkAccountChange(r *route.Request, action, name string, groups []string) (access.Record, error) {
 	record := access.Record{Action: action}
 	rules := h.accessRules()
 	switch {
@@ -120,11 +98,11 @@ func (h *Handler) checkAccountChange(r *route.Request, action string) (access.Re
 	if err := requireAccountManager(r, action); err != nil {
 		return record, err
 	}
-	record.For = strings.TrimSpace(r.PostForm.Get("name"))
+	record.For = strings.TrimSpace(name)
 	if err := htpasswd.CheckName(record.For); err != nil {
 		return record, route.BadRequest("This name cannot be used: %s.", err)
 	}
-	record.Groups = slices.Compact(slices.Sorted(slices.Values(r.Words("groups"))))
+	record.Groups = slices.Compact(slices.Sorted(slices.Values(groups)))
 	for _, group := range record.Groups {
 		if !rules.IsAssignable(group) {
 			return record, route.BadRequest("The group %.64q cannot be assigned, because auth.accounts.groups allows only %q.", group, rules.Accounts.Groups)
@@ -165,12 +143,12 @@ func explainAccountError(err error) error {
 	return err
 }
 
-func (h *Handler) invite(r *route.Request) (*route.Page, error) {
+func (h *Handler) invite(r *route.Request, request ops.InviteRequest) (*route.Reply[ops.Invitation], error) {
 	action := access.ActionUserInvite
-	if r.IsSet("reset") {
+	if request.Reset {
 		action = access.ActionUserReset
 	}
-	record, err := h.checkAccountChange(r, action)
+	record, err := h.checkAccountChange(r, action, request.Name, request.Groups)
 	if err != nil {
 		return nil, err
 	}
@@ -181,15 +159,15 @@ func (h *Handler) invite(r *route.Request) (*route.Page, error) {
 	if slices.Contains(inFile, record.For) {
 		return nil, route.NewProblem(http.StatusConflict, `The password file has a user with this name. Choose another name, or run "user passwd" on the server to reset that password.`)
 	}
-	warnings, err := h.inheritance(r, record.For)
+	warnings, err := h.inheritance(r.Context(), record.For)
 	if err != nil {
 		return nil, err
 	}
-	team, role, err := h.invitedTo(r, record.For)
+	team, role, err := h.invitedTo(r, record.For, request)
 	if err != nil {
 		return nil, err
 	}
-	a, code, err := h.opt.Accounts.Store.Invite(r.Context(), record.For, record.Groups, r.IsSet("reset"))
+	a, code, err := h.opt.Accounts.Store.Invite(r.Context(), record.For, record.Groups, request.Reset)
 	r.Audit(record.WithOutcome(err))
 	if err != nil {
 		return nil, explainAccountError(err)
@@ -207,22 +185,23 @@ func (h *Handler) invite(r *route.Request) (*route.Page, error) {
 	// Browsers send a fragment neither in requests nor in the Referer header.
 	link := h.opt.Accounts.Logins.PublicURL(r.Request).JoinPath("ui/invitation")
 	link.Fragment = code
-	v := &Invitation{Name: a.Name, Groups: assignedGroups(a, h.accessRules()), URL: link.String(), Expires: a.InvitedUntil(), Warnings: warnings}
+	v := ops.Invitation{Name: a.Name, Groups: assignedGroups(a, h.accessRules()), URL: link.String(), Expires: a.InvitedUntil(), Warnings: warnings}
 	v.Permissions = h.opt.Running.Store.Rules().PermissionsOf(user)
-	return &route.Page{Title: "Invitation", Section: "people", Template: "invited.html", View: v, Status: http.StatusCreated}, nil
+	page := &route.Page{Title: "Invitation", Section: "people", Template: "invited.html", View: v, Status: http.StatusCreated}
+	return &route.Reply[ops.Invitation]{Result: v, Status: page.Status, Page: page}, nil
 }
 
 // invitedTo returns the team that an invitation names, or nil, and the role in it.
-func (h *Handler) invitedTo(r *route.Request, name string) (*teams.Team, policy.Role, error) {
-	if r.PostForm.Get("team") == "" {
+func (h *Handler) invitedTo(r *route.Request, name string, request ops.InviteRequest) (*teams.Team, policy.Role, error) {
+	if request.Team == "" {
 		return nil, "", nil
 	}
-	team, _, err := h.checkTeamChange(r, access.ActionTeamAdd)
+	team, _, err := h.checkTeamChange(r, access.ActionTeamAdd, request.Team)
 	if err != nil {
 		return nil, "", err
 	}
-	role := policy.Role(r.PostForm.Get("role"))
-	if role == "" && r.IsSet("reset") {
+	role := policy.Role(request.Role)
+	if role == "" && request.Reset {
 		return nil, "", route.NewProblem(http.StatusBadRequest, "A reset keeps the user's roles. Omit the team, or name the new role.")
 	}
 	role = cmp.Or(role, policy.Reader)
@@ -231,8 +210,8 @@ func (h *Handler) invitedTo(r *route.Request, name string) (*teams.Team, policy.
 
 // inheritance describes the rules and the home that belong to any user with a name, and the users
 // with whom that name can be confused.
-func (h *Handler) inheritance(r *route.Request, name string) (warnings []string, err error) {
-	local, _ := h.localUsers(r.Context()) // The change itself reports unreadable users.
+func (h *Handler) inheritance(ctx context.Context, name string) (warnings []string, err error) {
+	local, _ := h.localUsers(ctx) // The change itself reports unreadable users.
 	warnings = accounts.CaseWarnings(name, local)
 	rules := h.opt.Running.Store.Rules()
 	if naming := rules.Naming(name); len(naming) > 0 {
@@ -242,15 +221,15 @@ func (h *Handler) inheritance(r *route.Request, name string) (warnings []string,
 	if len(home) == 0 {
 		return warnings, nil
 	}
-	repositories, _, err := h.opt.Running.Store.Repositories(r.Context(), "", math.MaxInt)
+	repositories, _, err := h.opt.Running.Store.Repositories(ctx, "", math.MaxInt)
 	if slices.ContainsFunc(repositories, home.Match) {
 		warnings = append(warnings, fmt.Sprintf("the home %s has repositories, which belong to any user with this name", strings.Join(home, ", ")))
 	}
 	return warnings, err
 }
 
-func (h *Handler) setGroups(r *route.Request) (*route.Page, error) {
-	record, err := h.checkAccountChange(r, access.ActionUserGroups)
+func (h *Handler) setGroups(r *route.Request, request ops.SetGroupsRequest) (*route.Reply[ops.ChangedAccount], error) {
+	record, err := h.checkAccountChange(r, access.ActionUserGroups, request.Name, request.Groups)
 	if err != nil {
 		return nil, err
 	}
@@ -259,11 +238,11 @@ func (h *Handler) setGroups(r *route.Request) (*route.Page, error) {
 	if err != nil {
 		return nil, explainAccountError(err)
 	}
-	return h.confirmed(r, "people", "Saved the groups of "+record.For+".", &ChangedAccount{Name: record.For}), nil
+	return confirm(h, r, "people", "Saved the groups of "+record.For+".", ops.ChangedAccount{Name: record.For}), nil
 }
 
-func (h *Handler) removeUser(r *route.Request) (*route.Page, error) {
-	name := strings.TrimSpace(r.PostForm.Get("name"))
+func (h *Handler) removeUser(r *route.Request, request ops.RemoveUserRequest) (*route.Reply[ops.ChangedAccount], error) {
+	name := strings.TrimSpace(request.Name)
 	if err := h.checkRemoval(r, name); err != nil {
 		return nil, err
 	}
@@ -273,17 +252,17 @@ func (h *Handler) removeUser(r *route.Request) (*route.Page, error) {
 	}
 	message := "Removed " + name
 	if !h.opt.Issuers.HasUser(name) {
-		inherited, _ := h.inheritance(r, name) // The removal has succeeded anyway.
+		inherited, _ := h.inheritance(r.Context(), name) // The removal has succeeded anyway.
 		warnings = append(inherited, warnings...)
 		message = "Removed the account " + name
 	}
-	return h.confirmed(r, "people", withWarnings(message, warnings), &ChangedAccount{Name: name, Warnings: warnings}), nil
+	return confirm(h, r, "people", withWarnings(message, warnings), ops.ChangedAccount{Name: name, Warnings: warnings}), nil
 }
 
 // checkRemoval is checkAccountChange for a removal, which can also name a user of an issuer.
 func (h *Handler) checkRemoval(r *route.Request, name string) error {
 	if len(h.opt.Issuers) == 0 || !strings.Contains(name, ":") {
-		_, err := h.checkAccountChange(r, access.ActionUserRemove)
+		_, err := h.checkAccountChange(r, access.ActionUserRemove, name, nil)
 		return err
 	}
 	if r.Viewer.IsVisitor() {

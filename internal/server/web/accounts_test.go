@@ -12,7 +12,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 )
 
 // anyPassword is a fake AccountLogins that accepts every password.
@@ -39,8 +38,8 @@ func (s *site) withAccounts() (code string) {
 	require.NoError(s.t, err)
 	_, code, err = store.Invite(s.t.Context(), "carol", nil, false)
 	require.NoError(s.t, err)
-	s.handler.opt.TokenStore = tokens.New(s.images.DB().Records(), tokens.Options{})
-	s.handler.opt.Teams = s.handler.opt.TokenStore.Teams()
+	withTokens(&s.handler.opt)
+	s.handler.opt.Teams = s.handler.opt.Tokens.Teams()
 	s.handler.opt.Issuers = []string{"company"}
 	shop, err := s.handler.opt.Teams.Create(s.t.Context(), "teams/shop")
 	require.NoError(s.t, err)

@@ -54,7 +54,7 @@ func hostileBodies(accepted route.Parameters, limit int) (bodies []string) {
 func TestEveryRouteBoundsItsBody(t *testing.T) {
 	longtest.Skip(t)
 	racetest.SkipSequential(t)
-	s := newAPIClient(t, func(o *Options) { o.Tokens = new(clerk) }).site
+	s := newAPIClient(t, withTokens).site
 	// Allocations add up, so they include every discarded step of a growing buffer.
 	const maxGrowth, slack = 20, 4 << 20
 	never := func(string, string) bool { return false }

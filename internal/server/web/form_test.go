@@ -3,7 +3,6 @@ package web
 import (
 	"fmt"
 	"maps"
-	"net/http"
 	"strings"
 	"testing"
 
@@ -58,31 +57,19 @@ func TestFailedUndeleteRefreshesDeletedImages(t *testing.T) {
 }
 
 func TestFormsKeepTheirStatuses(t *testing.T) {
-	c := newAPIClient(t, func(o *Options) { o.Tokens = new(clerk) })
+	c := newAPIClient(t, withTokens)
 	c.pushTags("a")
 	require.JSONEq(t, `{"repository": "app", "tags": ["a"], "digests": []}`, c.call(303, "/ui/delete", "repository=app&tag=a", asForm...))
 	c.call(303, "/ui/delete", "repository=app&tag=a", asForm...)
 	c.call(303, "/ui/undelete", "repository=app&tag=a", asForm...)
-	require.Contains(t, c.call(200, "/ui/tokens/create", "robot=ci", asForm...), `"secret": "secret"`)
-	c.call(303, "/ui/tokens/revoke", "id=one", asForm...)
+	require.Contains(t, c.call(200, "/ui/tokens/create", "robot=ci", asForm...), `"secret": "ellreg_`)
+	c.call(303, "/ui/tokens/revoke", "id="+c.token("alice"), asForm...)
 	c.call(200, "/ui/login", "name=alice&password=wrong", asForm...)
 	c.call(303, "/ui/login", "name=alice&password=secret", asForm...)
 }
 
-// tokenRecorder records the tokens that were created.
-type tokenRecorder struct {
-	clerk
-	created []Token
-}
-
-func (r *tokenRecorder) Create(_ *http.Request, t Token, _ *access.Viewer) (NewToken, error) {
-	r.created = append(r.created, t)
-	return NewToken{}, nil
-}
-
 func TestBadJSONChangesNothing(t *testing.T) {
-	tokens := new(tokenRecorder)
-	c := newAPIClient(t, func(o *Options) { o.Tokens = tokens })
+	c := newAPIClient(t, withTokens)
 	for _, body := range []string{
 		`null`, `[]`, `{`, `{} {}`, `{"repository": "a"}`, `{"repositories": []}`, `{"repositories": null}`, `{"repositories": [null]}`, `{"repositories": " "}`,
 		`{"repositories": ","}`, `{"repositories": [["a"]]}`, `{"actions": []}`, `{"robot": 1}`, `{"days": "7"}`, `{"days": 1.5}`, `{"days": 0}`, `{"days": null}`,
@@ -92,9 +79,10 @@ func TestBadJSONChangesNothing(t *testing.T) {
 		c.call(400, "/ui/tokens/create", body)
 	}
 	c.call(400, "/ui/tokens/create", `{"actions": "pull"}`, asForm...)
-	require.Empty(t, tokens.created)
+	c.call(400, "/ui/tokens/create", "actions=,", asForm...)
+	require.Empty(t, c.tokens())
 	c.call(201, "/ui/tokens/create", `{"repositories": ["a", "b"]}`, "Content-Type", "application/json; charset=utf-8")
-	require.Equal(t, []Token{{For: "alice", Repositories: []string{"a", "b"}}}, tokens.created)
+	require.Equal(t, &access.Limits{Repositories: []string{"a", "b"}}, c.tokens()[0].Limits)
 
 	d := c.pushTags("a")["a"]
 	for _, rest := range []string{`"tags": "a"`, `"tag": []`, `"tag": "a", "now": "` + string(d) + `"`, `"tag": ["a", "b"], "version": "` + string(d) + `"`} {
@@ -139,13 +127,11 @@ func TestActionsRefuseUnreadInput(t *testing.T) {
 
 // Windows PowerShell saves files with a byte-order mark, in UTF-8 or UTF-16.
 func TestJSONWithByteOrderMark(t *testing.T) {
-	tokens := new(tokenRecorder)
-	c := newAPIClient(t, func(o *Options) { o.Tokens = tokens })
+	c := newAPIClient(t, withTokens)
 	const body = `{"actions": "pull"}`
 	utf16 := strings.Join(strings.Split(body, ""), "\x00")
-	for i, encoded := range []string{"\xef\xbb\xbf" + body, "\xff\xfe" + utf16 + "\x00", "\xfe\xff\x00" + utf16} {
-		c.call(201, "/ui/tokens/create", encoded)
-		require.Equal(t, []string{access.Pull}, tokens.created[i].Actions)
+	for _, encoded := range []string{"\xef\xbb\xbf" + body, "\xff\xfe" + utf16 + "\x00", "\xfe\xff\x00" + utf16} {
+		require.Contains(t, c.call(201, "/ui/tokens/create", encoded), `"pull"`)
 	}
 }
 

@@ -181,23 +181,16 @@ func TestCompareDoesNotCallUnreadImagesTheSame(t *testing.T) {
 	require.Equal(t, []Difference{{"$A", `""`, ""}, {"l", "0, 1", "0, 2"}}, v.Config)
 }
 
-// failingAudit has an audit log that ends with an error.
-type failingAudit struct {
-	clerk
-	err error
-}
-
-func (f *failingAudit) Events(time.Time, func(Event) bool) error { return f.err }
-
 func TestAuditLogSaysWhatItLacks(t *testing.T) {
 	for text, err := range map[string]error{"no audit log to show": access.ErrNoAuditFile, "Only 8 MiB": access.ErrAuditLimit, "could not be read": errors.New("I/O error")} {
-		newSite(t, func(o *Options) { o.Tokens = &failingAudit{err: err} }).requireNotice("/ui/access?view=audit", text)
+		failing := func(o *Options) { o.Events = func(time.Time, func(Event) bool) error { return err } }
+		newSite(t, withTokens, failing).requireNotice("/ui/access?view=audit", text)
 	}
-	s := newSite(t, func(o *Options) { o.Tokens, o.SharedStorage = new(clerk), true })
+	s := newSite(t, withTokens, func(o *Options) { o.SharedStorage = true })
 	s.requireNotice("/ui/access?view=audit", "only the requests that this machine served")
 	s.requireNotice("/ui/access?view=audit", "Only the newest 100")
 	var v Access
-	newSite(t, func(o *Options) { o.Tokens = new(clerk) }).view("/ui/access?n=1000", &v)
+	newSite(t, withTokens).view("/ui/access?n=1000", &v)
 	require.Empty(t, v.AuditNotices)
 }
 

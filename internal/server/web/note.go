@@ -194,6 +194,11 @@ func (h *Handler) confirmed(r *route.Request, path, message string, result any) 
 	return h.redirect(r.Context(), path, url.Values{"done": {doneMessage}, "text": {message}})
 }
 
+// confirm is Handler.confirmed for an operation.
+func confirm[Result any](h *Handler, r *route.Request, path, message string, result Result) *route.Reply[Result] {
+	return &route.Reply[Result]{Result: result, Page: h.confirmed(r, path, message, result)}
+}
+
 // withWarnings joins a confirmation and as many warnings as fit into a flash message.
 func withWarnings(message string, warnings []string) string {
 	for i, warning := range warnings {

@@ -3026,6 +3026,8 @@ components:
         id: {type: string}
         for: {type: string}
         secret: {type: string, description: The password. It cannot be retrieved later.}
+        used: {type: string, format: date-time, description: Absent from a new token.}
+        ended: {type: boolean, description: Absent from a new token.}
         name: {type: string}
         repositories: {type: array, items: {type: string}}
         actions: {type: array, items: {type: string}}

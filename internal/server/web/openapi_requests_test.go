@@ -114,7 +114,7 @@ func TestAPIRefusesWhatOpenAPIForbids(t *testing.T) {
 		if !hasBody {
 			continue
 		}
-		c := newAPIClient(t, hub{}.configure, func(o *Options) { o.Tokens = new(clerk) }) // Some operations change the viewer.
+		c := newAPIClient(t, hub{}.configure, withTokens) // Some operations change the viewer.
 		image := c.image("team/app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("one")}, "1").Digest
 		schema, err := c.compiler.Compile("file:///openapi.yaml" + operation.RequestBody.Content[route.JSONType].Schema.Ref)
 		require.NoError(t, err)

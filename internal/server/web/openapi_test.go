@@ -253,7 +253,7 @@ func (c *apiClient) checkQueries() {
 
 func TestResponsesMatchOpenAPI(t *testing.T) {
 	c := newAPIClient(t, hub{}.configure, func(o *Options) {
-		o.Tokens = new(clerk)
+		withTokens(o)
 		o.Waiting = func(context.Context, string) ([]delay.Image, error) {
 			return []delay.Image{{Repository: "docker.io/library/alpine", Tag: "3", Since: time.Now(), Until: time.Now(), Skipped: true}}, nil
 		}
@@ -347,8 +347,9 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 	require.Contains(t, c.call(200, "/ui/deleted", ""), "team/app")
 	c.call(200, "/ui/free", `{"repository": "team/app"}`)
 	c.call(201, "/ui/tokens/create", `{"name": "ci", "robot": "ci", "repositories": ["a", "b"], "actions": "pull", "days": 7}`)
-	c.call(201, "/ui/tokens/rotate", `{"id": "one"}`)
-	c.call(200, "/ui/tokens/revoke", `{"id": "one"}`)
+	token := fmt.Sprintf(`{"id": %q}`, c.token("alice"))
+	c.call(201, "/ui/tokens/rotate", token)
+	c.call(200, "/ui/tokens/revoke", token)
 	code := c.withAccounts()
 	c.call(200, "/ui/invitation/name", fmt.Sprintf(`{"code": %q}`, code))
 	c.call(200, "/ui/invitation", fmt.Sprintf(`{"code": %q, "password": "long s3cr3t"}`, code))

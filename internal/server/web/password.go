@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net/http"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
@@ -26,7 +27,7 @@ func (f *PasswordForm) page() *route.Page {
 }
 
 // again shows the form again after a browser's mistake.
-func (f *PasswordForm) again(r *route.Request, err error) (*route.Page, error) {
+func (f *PasswordForm) again(r *route.Request, err error) (*route.Reply[ops.ChangedAccount], error) {
 	err = explainAccountError(err)
 	if r.WantsJSON() {
 		return nil, err
@@ -35,7 +36,7 @@ func (f *PasswordForm) again(r *route.Request, err error) (*route.Page, error) {
 	f.Error = failed.Message
 	page := f.page()
 	page.Status = failed.Status
-	return page, nil
+	return &route.Reply[ops.ChangedAccount]{Page: page}, nil
 }
 
 var errWrongPassword = route.NewProblem(http.StatusForbidden, "The current password is wrong. If you have forgotten it, ask an administrator for a reset.")
@@ -47,9 +48,9 @@ func (h *Handler) invitationPage(*route.Request) (*route.Page, error) {
 	return new(PasswordForm).page(), nil
 }
 
-// invitedName tells the form whom an invitation is for, so that a browser can save the password
-// with its user name. It does not use up the invitation.
-func (h *Handler) invitedName(r *route.Request) (*route.Page, error) {
+// findInvitation tells the form whom an invitation is for, so that a browser can save the
+// password with its user name. It does not use up the invitation.
+func (h *Handler) findInvitation(r *route.Request, request ops.FindInvitationRequest) (*route.Reply[ops.ChangedAccount], error) {
 	if !h.accessRules().HasAccounts() {
 		return nil, errAccountsOff
 	}
@@ -57,57 +58,56 @@ func (h *Handler) invitedName(r *route.Request) (*route.Page, error) {
 	if err != nil {
 		return nil, err
 	}
-	a := current.Invited(accounts.FindCode(r.PostForm.Get("code")))
+	a := current.Invited(accounts.FindCode(request.Code))
 	if a == nil {
 		return nil, explainAccountError(accounts.ErrInvitation)
 	}
-	return (&route.Page{Redirect: "invitation"}).WithResult(&ChangedAccount{Name: a.Name}), nil
+	result := ops.ChangedAccount{Name: a.Name}
+	return &route.Reply[ops.ChangedAccount]{Result: result, Page: &route.Page{Redirect: "invitation", View: result}}, nil
 }
 
-// newPassword returns the password that a request chooses, if the registry accepts changes.
-func (h *Handler) newPassword(r *route.Request) (string, error) {
-	password := r.PostForm.Get("password")
+// checkNewPassword fails unless the registry accepts changes, and a form has the password twice.
+func (h *Handler) checkNewPassword(r *route.Request, chosen ops.NewPassword) error {
 	switch {
 	case !h.accessRules().HasAccounts():
-		return "", errAccountsOff
+		return errAccountsOff
 	case r.Viewer.WhyNoRelease != "":
-		return "", route.NewProblem(http.StatusForbidden, r.Viewer.WhyNoRelease)
-	case r.PostForm.Has("repeated") && r.PostForm.Get("repeated") != password:
-		return "", route.BadRequest("The two new passwords differ. Type them again.")
+		return route.NewProblem(http.StatusForbidden, r.Viewer.WhyNoRelease)
+	case chosen.Repeated != nil && *chosen.Repeated != chosen.Password:
+		return route.BadRequest("The two new passwords differ. Type them again.")
 	}
-	return password, nil
+	return nil
 }
 
-func (h *Handler) acceptInvitation(r *route.Request) (*route.Page, error) {
-	form := &PasswordForm{Code: accounts.FindCode(r.PostForm.Get("code"))}
-	password, err := h.newPassword(r)
+func (h *Handler) acceptInvitation(r *route.Request, request ops.AcceptInvitationRequest) (*route.Reply[ops.ChangedAccount], error) {
+	form := &PasswordForm{Code: accounts.FindCode(request.Code)}
+	if err := h.checkNewPassword(r, request.NewPassword); err != nil {
+		return form.again(r, err)
+	}
+	name, err := h.opt.Accounts.Store.Accept(r.Context(), form.Code, request.Password)
 	if err != nil {
 		return form.again(r, err)
 	}
-	name, err := h.opt.Accounts.Store.Accept(r.Context(), form.Code, password)
-	if err != nil {
-		return form.again(r, err)
-	}
-	return h.passwordSet(r, name, password, "Your name is "+name+". Use it with your new password here and for docker login."), nil
+	return h.passwordSet(r, name, request.Password, "Your name is "+name+". Use it with your new password here and for docker login."), nil
 }
 
-func (h *Handler) changePassword(r *route.Request) (*route.Page, error) {
+func (h *Handler) changePassword(r *route.Request, request ops.ChangePasswordRequest) (*route.Reply[ops.ChangedAccount], error) {
 	if !r.Viewer.HasAccount {
 		return nil, route.NewProblem(http.StatusForbidden, `Sign in with the password of an account. For a user of the password file, run "user passwd" on the server.`)
 	}
-	password, err := h.newPassword(r)
+	err := h.checkNewPassword(r, request.NewPassword)
 	if err == nil {
-		err = h.replacePassword(r, password)
+		err = h.replacePassword(r, request.Current, request.Password)
 	}
 	if err != nil {
 		return (&PasswordForm{IsChange: true}).again(r, err)
 	}
-	return h.passwordSet(r, r.Viewer.Name, password, "Your password was changed. Your tokens and your other sessions have ended, so run docker login again."), nil
+	return h.passwordSet(r, r.Viewer.Name, request.Password, "Your password was changed. Your tokens and your other sessions have ended, so run docker login again."), nil
 }
 
 // replacePassword checks the current password like a login, which limits wrong guesses.
-func (h *Handler) replacePassword(r *route.Request, password string) error {
-	id, _, err := h.opt.Accounts.Logins.SignIn(r.Request, r.Viewer.Name, r.PostForm.Get("current"))
+func (h *Handler) replacePassword(r *route.Request, current, password string) error {
+	id, _, err := h.opt.Accounts.Logins.SignIn(r.Request, r.Viewer.Name, current)
 	switch refusal, isRefused := errors.AsType[*api.Refusal](err); {
 	case isRefused && refusal.Status == http.StatusTooManyRequests:
 		return route.NewProblem(refusal.Status, "Too many wrong passwords. Try again in a moment.")
@@ -120,11 +120,11 @@ func (h *Handler) replacePassword(r *route.Request, password string) error {
 }
 
 // passwordSet records a new password, and signs a browser in with it.
-func (h *Handler) passwordSet(r *route.Request, name, password, message string) *route.Page {
+func (h *Handler) passwordSet(r *route.Request, name, password, message string) *route.Reply[ops.ChangedAccount] {
 	h.opt.Audit(r.Request, access.Record{Action: access.ActionUserPasswd, User: name, For: name})
 	next := "access"
 	if !r.WantsJSON() && h.opt.Sessions.Login(r.Writer, r.Request, name, password) != nil {
 		next = "login"
 	}
-	return h.confirmed(r, next, message, &ChangedAccount{Name: name})
+	return confirm(h, r, next, message, ops.ChangedAccount{Name: name})
 }

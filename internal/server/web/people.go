@@ -106,7 +106,7 @@ func (h *Handler) localUsers(ctx context.Context) (map[string]policy.User, error
 // peopleReader returns an operator that cannot make changes, because it has no audit log.
 func (h *Handler) peopleReader() people.Operator {
 	return people.Operator{
-		Tokens: h.opt.TokenStore, Accounts: h.opt.Accounts.Store, FileUsers: h.opt.Users, Issuers: h.opt.Issuers,
+		Tokens: h.opt.Tokens, Accounts: h.opt.Accounts.Store, FileUsers: h.opt.Users, Issuers: h.opt.Issuers,
 		Rules: cmp.Or(h.opt.Running.Store.Rules(), new(policy.Rules)), Logger: h.opt.Logger,
 	}
 }

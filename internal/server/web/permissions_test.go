@@ -38,8 +38,8 @@ var changeRoutes = map[string]struct{ needs, body string }{
 	"dismiss":                {"admin", `{"id": "backup-dropped:5f0c9a4e"}`},
 	"plan":                   {"admin", `{"configuration": "policy: {}"}`},
 	"tokens/create":          {"admin password", `{"robot": "ci"}`},
-	"tokens/rotate":          {"admin password", `{"id": "two"}`},
-	"tokens/revoke":          {"admin password", `{"id": "one"}`},
+	"tokens/rotate":          {"admin password", `{"id": "TOKEN"}`},
+	"tokens/revoke":          {"admin password", `{"id": "TOKEN"}`},
 	"accounts/invite":        {"admin password", `{"name": "dave"}`},
 	"accounts/groups":        {"admin password", `{"name": "carol", "groups": "developers"}`},
 	"accounts/remove":        {"admin password", `{"name": "carol"}`},
@@ -83,7 +83,7 @@ func checkPermissions(t *testing.T, name string) {
 	attempted := false
 	s := newSite(t, hub{}.configure, func(o *Options) {
 		o.Audit = func(_ *http.Request, r access.Record) { attempted = attempted || !r.Denied }
-		o.Tokens = new(clerk)
+		withTokens(o)
 		o.PullRules = pullrules.New(o.Exceptions, pullrules.Options{})
 		o.PullRules.Configure(&policy.Rules{Pull: []policy.PullRule{{Name: "signed", Repositories: policy.Patterns{"app"}, Approvers: []string{"bob"}}}}, nil)
 		o.Plan = func(context.Context, plan.Request) (*plan.Plan, error) { return new(plan.Plan), nil }
@@ -92,7 +92,7 @@ func checkPermissions(t *testing.T, name string) {
 	s.run("production", "app:1")
 	e, err := exceptions.Approve(t.Context(), s.images, exceptions.Exception{Rule: "signed", Repository: "app", Target: d, Reason: "urgent", By: "bob"}, time.Hour)
 	require.NoError(t, err)
-	fill := strings.NewReplacer("{reference...}", "app@"+d, "DIGEST", d, "EXCEPTION", e.ID, "CODE", s.withAccounts()).Replace
+	fill := strings.NewReplacer("{reference...}", "app@"+d, "DIGEST", d, "EXCEPTION", e.ID, "CODE", s.withAccounts(), "TOKEN", s.token("robot:ci")).Replace
 	change := changeRoutes[name]
 	post := func(viewer access.Viewer, header ...string) int {
 		s.people.viewer = viewer

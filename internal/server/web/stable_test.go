@@ -6,6 +6,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/mirroradmin"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/stabletest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
@@ -30,11 +31,11 @@ var documentTypes = map[string]any{
 	"POST /ui/exceptions/add": exceptions.Exception{},
 	"/ui/refusals":            Refusals{},
 	"/ui/waiting":             WaitingImages{},
-	"POST /ui/delete":         DeleteResult{}, "POST /ui/undelete": RestoreResult{}, "POST /ui/tokens/create": NewToken{}, "POST /ui/tokens/revoke": RevokedToken{}, "POST /ui/login": Session{},
+	"POST /ui/delete":         DeleteResult{}, "POST /ui/undelete": RestoreResult{}, "POST /ui/tokens/create": ops.NewToken{}, "POST /ui/tokens/revoke": ops.RevokedToken{}, "POST /ui/login": Session{},
 
-	"POST /ui/accounts/invite": Invitation{}, "POST /ui/accounts/remove": ChangedAccount{}, "/ui/invitation": PasswordForm{},
+	"POST /ui/accounts/invite": ops.Invitation{}, "POST /ui/accounts/remove": ops.ChangedAccount{}, "/ui/invitation": PasswordForm{},
 
-	"/ui/teams": TeamList{}, "/ui/team": TeamPage{}, "POST /ui/teams/add": ChangedTeam{}, "/ui/people": People{}, "/ui/commands/check-access": AccessCheck{},
+	"/ui/teams": TeamList{}, "/ui/team": TeamPage{}, "POST /ui/teams/add": ops.ChangedTeam{}, "/ui/people": People{}, "/ui/commands/check-access": AccessCheck{},
 
 	"/ui/team/members": TeamMembers{},
 

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/reports"
@@ -23,12 +24,12 @@ type TeamHeader struct {
 
 // TeamMembers is a team with what the tabs Members and Robots show.
 type TeamMembers struct {
-	Team
+	ops.Team
 	Header    TeamHeader `json:"-"`
 	Issuers   []string   `json:"-"`
 	MayManage bool       `json:"may_manage"`
 	// Tokens are those of the team's robots, if the viewer may manage them.
-	Tokens  []Token         `json:"tokens,omitempty"`
+	Tokens  []ops.Token     `json:"tokens,omitempty"`
 	Notices display.Notices `json:"notices,omitempty"`
 }
 

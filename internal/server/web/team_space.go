@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
@@ -17,7 +18,7 @@ import (
 type teamSizes map[string]SpaceLine
 
 // bytesOf returns nil if the size of a team is unknown.
-func (s teamSizes) bytesOf(t Team) *int64 {
+func (s teamSizes) bytesOf(t ops.Team) *int64 {
 	if s == nil || t.Suspended {
 		return nil
 	}

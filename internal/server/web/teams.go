@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
@@ -17,42 +18,12 @@ import (
 
 // TeamList is the page with the viewer's teams. An administrator gets all teams.
 type TeamList struct {
-	Teams  []Team `json:"teams"`
-	Prefix string `json:"prefix"`
-	Filter string `json:"filter,omitempty"`
+	Teams  []ops.Team `json:"teams"`
+	Prefix string     `json:"prefix"`
+	Filter string     `json:"filter,omitempty"`
 	// Offered lists the namespaces outside the prefix that have no team yet, for an administrator.
 	Offered []string        `json:"offered,omitempty"`
 	Notices display.Notices `json:"notices,omitempty"`
-}
-
-// Team is a team with its members.
-type Team struct {
-	Name      string `json:"name"`
-	Namespace string `json:"namespace"`
-	// Suspended is true if the team grants nothing, because policy.teams has changed.
-	Suspended bool         `json:"suspended,omitempty"`
-	Members   []TeamMember `json:"members"`
-	Robots    []TeamMember `json:"robots"` // only the team's own robots
-	// Bytes is the size of the team's repositories as last calculated, or nil if it is unknown.
-	Bytes *int64 `json:"bytes,omitempty"`
-}
-
-// TeamMember is a member or a robot of a team.
-type TeamMember struct {
-	Name string      `json:"name"`
-	Role policy.Role `json:"role"`
-	// Inactive explains why the member's role grants nothing, or is "".
-	Inactive string `json:"inactive,omitempty"`
-}
-
-// Leads returns the names of the members who manage the team.
-func (t Team) Leads() (names []string) {
-	for _, m := range t.Members {
-		if m.Role == policy.Lead && m.Inactive == "" {
-			names = append(names, m.Name)
-		}
-	}
-	return names
 }
 
 var (
@@ -61,14 +32,13 @@ var (
 )
 
 func (h *Handler) addTeamRoutes() {
-	name := route.TextField.Required()
 	h.router.Page("GET /ui/teams", h.teamList)
 	h.router.Page("GET /ui/team/{name}", h.teamHome)
 	h.router.Page("GET /ui/team/{name}/{tab}", h.teamMembers)
-	h.router.Action("/ui/teams/create", route.Parameters{"team": name, "lead": route.TextField.OrBlank(), "adopt": route.BoolField}, h.createTeam)
-	h.router.Action("/ui/teams/remove", route.Parameters{"team": name}, h.removeTeam)
-	h.router.Action("/ui/teams/add", route.Parameters{"team": name, "member": name, "role": name, "robot": {FormOnly: true, BlankInForm: true}}, h.addMember)
-	h.router.Action("/ui/teams/remove-member", route.Parameters{"team": name, "member": name}, h.removeMember)
+	route.Handle(h.router, ops.CreateTeam, h.createTeam)
+	route.Handle(h.router, ops.RemoveTeam, h.removeTeam)
+	route.Handle(h.router, ops.AddMember, h.addMember)
+	route.Handle(h.router, ops.RemoveMember, h.removeMember)
 }
 
 // requireTeams fails unless teams are on, and the viewer has logged in.
@@ -96,10 +66,10 @@ func isRobotOf(team, name string) bool {
 }
 
 // describeTeam returns the view of a team. local is the result of localUsers, or nil if unknown.
-func (h *Handler) describeTeam(t *policy.Team, local map[string]policy.User) Team {
-	v := Team{Name: t.Name, Namespace: t.Namespace, Suspended: !h.accessRules().IsActive(t), Members: []TeamMember{}, Robots: []TeamMember{}}
+func (h *Handler) describeTeam(t *policy.Team, local map[string]policy.User) ops.Team {
+	v := ops.Team{Name: t.Name, Namespace: t.Namespace, Suspended: !h.accessRules().IsActive(t), Members: []ops.TeamMember{}, Robots: []ops.TeamMember{}}
 	for _, name := range slices.Sorted(maps.Keys(t.Members)) {
-		member := TeamMember{Name: name, Role: t.Members[name].Role, Inactive: h.whyInactive(t, name, local)}
+		member := ops.TeamMember{Name: name, Role: t.Members[name].Role, Inactive: h.whyInactive(t, name, local)}
 		if isRobotOf(t.Name, name) {
 			v.Robots = append(v.Robots, member)
 		} else {
@@ -143,7 +113,7 @@ func (h *Handler) teamList(r *route.Request) (*route.Page, error) {
 	if err != nil {
 		return nil, err
 	}
-	v := &TeamList{Teams: []Team{}, Prefix: h.accessRules().TeamPrefix, Filter: r.Query("filter")}
+	v := &TeamList{Teams: []ops.Team{}, Prefix: h.accessRules().TeamPrefix, Filter: r.Query("filter")}
 	local := h.knownUsers(r.Context(), &v.Notices)
 	sizes, _ := h.readTeamSizes(r, h.isVisibleIn(current, r.Viewer), &v.Notices)
 	for _, t := range current.All() {

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
@@ -18,21 +19,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
-// ChangedTeam is the response to a change of a team.
-type ChangedTeam struct {
-	Name      string   `json:"name"`
-	Namespace string   `json:"namespace"`
-	Warnings  []string `json:"warnings,omitempty"`
-}
-
-// ErrNotLead refuses a change by somebody who does not manage the team, whether or not it exists.
-var ErrNotLead = route.NewProblem(http.StatusForbidden, "Only its leads and administrators can change a team, with a password or a sign-in instead of a token.")
+// errNotLead refuses a change by somebody who does not manage the team, whether or not it exists.
+var errNotLead = route.NewProblem(http.StatusForbidden, "Only its leads and administrators can change a team, with a password or a sign-in instead of a token.")
 
 // checkTeamChange returns the team that a request names, which is nil only for its creation, and
 // the audit record. It fails unless the request is permitted. It bypasses the cache, so that a lead
 // who has just been removed cannot undo that.
-func (h *Handler) checkTeamChange(r *route.Request, action string) (*teams.Team, access.Record, error) {
-	record := access.Record{Action: action, Team: strings.TrimSpace(r.PostForm.Get("team"))}
+func (h *Handler) checkTeamChange(r *route.Request, action, team string) (*teams.Team, access.Record, error) {
+	record := access.Record{Action: action, Team: strings.TrimSpace(team)}
 	if err := h.requireTeams(r); err != nil {
 		return nil, record, err
 	}
@@ -52,7 +46,7 @@ func (h *Handler) checkTeamChange(r *route.Request, action string) (*teams.Team,
 	case needsAdmin && !r.Viewer.MayManageAccounts():
 		err = r.Deny(record, "Creating or removing a team requires the admin permission, and a password or a sign-in instead of a token.")
 	case !r.Viewer.MayManageTeam(current.Teams()[record.Team]):
-		err = r.Deny(record, ErrNotLead.Message)
+		err = r.Deny(record, errNotLead.Message)
 	case r.Viewer.WhyNoRelease != "" && !isUrgent:
 		err = r.Deny(record, r.Viewer.WhyNoRelease)
 	case t == nil && action != access.ActionTeamCreate:
@@ -76,16 +70,16 @@ func explainTeamError(err error) error {
 }
 
 // teamChanged confirms a change on the tab that lists a member, who may be "".
-func (h *Handler) teamChanged(r *route.Request, t *teams.Team, member, message string, warnings ...string) *route.Page {
+func (h *Handler) teamChanged(r *route.Request, t *teams.Team, member, message string, warnings ...string) *route.Reply[ops.ChangedTeam] {
 	next := "teams"
 	if current, err := h.readTeams(r.Context()); err == nil && current.Find(t.Name) != nil && r.Viewer.MaySeeTeam(current.Teams()[t.Name]) {
 		next = tabOf(t.Name, member)
 	}
-	return h.confirmed(r, next, withWarnings(message, warnings), &ChangedTeam{t.Name, t.Namespace, warnings})
+	return confirm(h, r, next, withWarnings(message, warnings), ops.ChangedTeam{Name: t.Name, Namespace: t.Namespace, Warnings: warnings})
 }
 
-func (h *Handler) createTeam(r *route.Request) (*route.Page, error) {
-	t, record, err := h.checkTeamChange(r, access.ActionTeamCreate)
+func (h *Handler) createTeam(r *route.Request, request ops.CreateTeamRequest) (*route.Reply[ops.ChangedTeam], error) {
+	t, record, err := h.checkTeamChange(r, access.ActionTeamCreate, request.Team)
 	if err != nil {
 		return nil, err
 	}
@@ -93,13 +87,13 @@ func (h *Handler) createTeam(r *route.Request) (*route.Page, error) {
 		return nil, explainTeamError(teams.ErrExists)
 	}
 	var lead policy.User
-	if name := strings.TrimSpace(r.PostForm.Get("lead")); name != "" {
+	if name := strings.TrimSpace(request.Lead); name != "" {
 		if lead, err = h.findMember(r.Context(), record.Team, name, policy.Lead); err != nil {
 			return nil, err
 		}
 	}
 	namespace := h.accessRules().NamespaceOf(record.Team)
-	if !r.IsSet("adopt") {
+	if !request.Adopt {
 		if err := h.requireUnused(r.Context(), namespace); err != nil {
 			return nil, err
 		}
@@ -131,8 +125,8 @@ func (h *Handler) requireUnused(ctx context.Context, namespace string) error {
 	return err
 }
 
-func (h *Handler) removeTeam(r *route.Request) (*route.Page, error) {
-	t, record, err := h.checkTeamChange(r, access.ActionTeamRemove)
+func (h *Handler) removeTeam(r *route.Request, request ops.TeamRequest) (*route.Reply[ops.ChangedTeam], error) {
+	t, record, err := h.checkTeamChange(r, access.ActionTeamRemove, request.Team)
 	if err != nil {
 		return nil, err
 	}
@@ -150,7 +144,7 @@ func (h *Handler) removeTeam(r *route.Request) (*route.Page, error) {
 func (h *Handler) revokeEnded(r *route.Request, isRemoved func(owner string) bool) {
 	list, err := h.tokensOf(r.Context(), isRemoved)
 	for _, t := range list {
-		err = errors.Join(err, h.opt.Tokens.Revoke(r.Request, t.ID, r.Viewer.Name))
+		err = errors.Join(err, h.revoke(r, t.ID))
 	}
 	if err != nil {
 		h.opt.Logger.Warn("cannot revoke the tokens of a removed robot", "error", err)
@@ -184,16 +178,16 @@ func (h *Handler) setRole(r *route.Request, t *teams.Team, user policy.User, rol
 	return err
 }
 
-func (h *Handler) addMember(r *route.Request) (*route.Page, error) {
-	t, _, err := h.checkTeamChange(r, access.ActionTeamAdd)
+func (h *Handler) addMember(r *route.Request, request ops.AddMemberRequest) (*route.Reply[ops.ChangedTeam], error) {
+	t, _, err := h.checkTeamChange(r, access.ActionTeamAdd, request.Team)
 	if err != nil {
 		return nil, err
 	}
-	name := strings.TrimSpace(r.PostForm.Get("member"))
-	if r.PostForm.Has("robot") {
-		name = policy.TeamRobot(strings.TrimSpace(r.PostForm.Get("robot")), t.Name)
+	name := strings.TrimSpace(request.Member)
+	if request.Robot != nil {
+		name = policy.TeamRobot(strings.TrimSpace(*request.Robot), t.Name)
 	}
-	role := policy.Role(r.PostForm.Get("role"))
+	role := policy.Role(request.Role)
 	user, err := h.findMember(r.Context(), t.Name, name, role)
 	if err == nil {
 		err = h.setRole(r, t, user, role)
@@ -208,12 +202,12 @@ func (h *Handler) addMember(r *route.Request) (*route.Page, error) {
 	return h.teamChanged(r, t, name, fmt.Sprintf("%s is now a %s", name, role), warnings...), nil
 }
 
-func (h *Handler) removeMember(r *route.Request) (*route.Page, error) {
-	t, record, err := h.checkTeamChange(r, access.ActionTeamRemoveMember)
+func (h *Handler) removeMember(r *route.Request, request ops.RemoveMemberRequest) (*route.Reply[ops.ChangedTeam], error) {
+	t, record, err := h.checkTeamChange(r, access.ActionTeamRemoveMember, request.Team)
 	if err != nil {
 		return nil, err
 	}
-	name := strings.TrimSpace(r.PostForm.Get("member"))
+	name := strings.TrimSpace(request.Member)
 	err = h.opt.Teams.RemoveMember(r.Context(), t, name)
 	if !errors.Is(err, teams.ErrNotMember) {
 		record.For = name
@@ -238,5 +232,5 @@ func (h *Handler) leftByLead(ctx context.Context, t *teams.Team, member string) 
 		issuer, _, hasIssuer := strings.Cut(user, ":")
 		return user == member || (hasIssuer && strings.HasPrefix(member, "group:"+issuer+":"))
 	}
-	return h.leftTokens(ctx, isCreator, func(owner string) bool { return isRobotOf(t.Name, owner) })
+	return h.peopleReader().LeftTokens(ctx, isCreator, func(owner string) bool { return isRobotOf(t.Name, owner) })
 }

@@ -2,93 +2,110 @@ package web
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
-	"strconv"
 	"strings"
-	"time"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/people"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
-// isLocalName reports whether a user name could come from the htpasswd file, that is, whether it
-// has no colon. Only such local users can create personal tokens on the access page. The names of
-// OIDC users have a colon, and these users get a token by signing in instead.
-func isLocalName(name string) bool { return !strings.Contains(name, ":") }
+var (
+	errCreatorIsToken = route.NewProblem(http.StatusForbidden, "A token cannot create other tokens. Sign in with your password.")
+	// errTokenUnknown does not repeat the ID, because it may be the secret.
+	errTokenUnknown = route.NotFound("There is no token with this ID, or you do not manage it.")
+)
 
-var tokenParameters = route.Parameters{
-	"name": route.TextField.OrBlank(), "repositories": route.ListField.OrBlank(), "actions": route.ListField.OrBlank(),
-	"robot": route.TextField.OrBlank(), "for": route.TextField, "days": route.NumberField.OrBlank(), "expires": route.TextField,
+// requireLogin refuses an anonymous viewer. purpose completes the sentence "Sign in to".
+func (h *Handler) requireLogin(r *route.Request, purpose string) error {
+	if h.opt.Tokens == nil || r.Viewer.Name == "" {
+		return route.NewProblem(http.StatusForbidden, "Sign in to "+purpose+".")
+	}
+	return nil
 }
 
-func (h *Handler) createToken(r *route.Request) (*route.Page, error) {
-	if h.opt.Tokens == nil || r.Viewer.Name == "" {
-		return nil, route.NewProblem(http.StatusForbidden, "Sign in to create a token.")
+func (h *Handler) createToken(r *route.Request, request ops.CreateTokenRequest) (*route.Reply[ops.NewToken], error) {
+	if err := h.requireLogin(r, "create a token"); err != nil {
+		return nil, err
 	}
-	t, err := h.requestedToken(r)
-	var created NewToken
-	if err == nil {
-		created, err = h.opt.Tokens.Create(r.Request, t, r.Viewer)
+	return h.issueToken(r, "", func() (_ ops.NewToken, err error) {
+		if request.Actions != nil && len(request.Actions) == 0 {
+			return ops.NewToken{}, route.ListField.Mismatch("actions")
+		}
+		request.Name = strings.TrimSpace(request.Name)
+		if request.For, err = requestedOwner(r, request); err != nil {
+			return ops.NewToken{}, err
+		}
+		return h.peopleOperator(r).CreateToken(r.Context(), request, h.authorizeToken(r))
+	})
+}
+
+func (h *Handler) rotateToken(r *route.Request, request ops.TokenRequest) (*route.Reply[ops.NewToken], error) {
+	if err := h.requireLogin(r, "rotate a token"); err != nil {
+		return nil, err
 	}
-	if err != nil {
+	return h.issueToken(r, request.ID, func() (ops.NewToken, error) {
+		list, err := h.tokensOf(r.Context(), r.Viewer.MayManage)
+		i := slices.IndexFunc(list, func(t ops.Token) bool { return t.ID == request.ID })
+		if i < 0 {
+			return ops.NewToken{}, cmp.Or(err, error(errTokenUnknown))
+		}
+		if err := checkOwner(r, list[i].For); err != nil {
+			return ops.NewToken{}, err
+		}
+		return h.peopleOperator(r).RotateToken(r.Context(), request.ID, h.authorizeToken(r))
+	})
+}
+
+// issueToken responds with the result of create, unless the viewer has only a token, and audits
+// each refusal. replaced is the ID of the new token's predecessor, or "".
+func (h *Handler) issueToken(r *route.Request, replaced string, create func() (ops.NewToken, error)) (*route.Reply[ops.NewToken], error) {
+	if r.Viewer.ByToken {
+		return nil, r.Deny(access.Record{Action: access.ActionTokenCreate}, errCreatorIsToken.Message)
+	}
+	created, err := create()
+	switch {
+	case errors.Is(err, tokens.ErrInvalid), errors.Is(err, tokens.ErrTokenUnknown), errors.As(err, new(people.LifetimeError)):
+		return nil, route.BadRequest("%v", err)
+	case err != nil:
 		h.denied(r, access.ActionTokenCreate, err)
 		return nil, err
 	}
-	return h.showToken(r, created, "")
-}
-
-// showToken responds with a new token. replaced is the ID of its predecessor, or "".
-func (h *Handler) showToken(r *route.Request, created NewToken, replaced string) (*route.Page, error) {
-	if r.SentJSON() {
-		return &route.Page{View: &created, Status: http.StatusCreated}, nil
+	reply := &route.Reply[ops.NewToken]{Result: created, Status: http.StatusCreated}
+	if !r.SentJSON() {
+		reply.Page, err = h.accessPage(r, &Access{Secret: created.Secret, For: created.For, Created: created, Replaced: replaced})
 	}
-	return h.accessPage(r, &Access{Secret: created.Secret, For: created.For, Created: created, Replaced: replaced})
-}
-
-var errCreatorIsToken = route.NewProblem(http.StatusForbidden, "A token cannot create other tokens. Sign in with your password.")
-
-// requestedToken returns the token that a request describes, if the viewer may create it. The token
-// store checks the repositories and the actions.
-func (h *Handler) requestedToken(r *route.Request) (t Token, err error) {
-	if r.Viewer.ByToken {
-		return t, errCreatorIsToken
-	}
-	t.Name = strings.TrimSpace(r.PostForm.Get("name"))
-	t.Repositories = r.Words("repositories")
-	t.Actions = r.Words("actions")
-	if len(t.Actions) == 0 && r.PostForm.Get("actions") != "" {
-		return t, route.ListField.Mismatch("actions")
-	}
-	if t.For, err = requestedOwner(r); err != nil {
-		return t, err
-	}
-	lifetime, err := requestedLifetime(r.PostForm.Get("days"), r.PostForm.Get("expires"))
-	if lifetime > 0 {
-		t.Expires = h.opt.Now().Add(lifetime)
-	}
-	return t, err
+	return reply, err
 }
 
 // requestedOwner returns the owner of a new token: the viewer, or a robot that the viewer manages.
-func requestedOwner(r *route.Request) (string, error) {
-	owner := cmp.Or(r.PostForm.Get("for"), r.Viewer.Name)
-	robot := strings.TrimSpace(r.PostForm.Get("robot"))
+func requestedOwner(r *route.Request, request ops.CreateTokenRequest) (string, error) {
+	owner := cmp.Or(request.For, r.Viewer.Name)
+	robot := strings.TrimSpace(request.Robot)
 	if robot != "" {
 		owner = "robot:" + strings.TrimPrefix(robot, "robot:")
 	}
 	switch {
-	case robot != "" && r.PostForm.Has("for"):
+	case robot != "" && request.For != "":
 		return "", route.BadRequest(`The parameters "for" and "robot" cannot be combined.`)
 	case owner == "robot:":
 		return "", route.BadRequest("The name of the robot is missing after the colon.")
 	}
 	return owner, checkOwner(r, owner)
 }
+
+// isLocalName reports whether a user name could come from the htpasswd file, that is, whether it
+// has no colon. Only such local users can create personal tokens on the access page. The names of
+// OIDC users have a colon, and these users get a token by signing in instead.
+func isLocalName(name string) bool { return !strings.Contains(name, ":") }
 
 // checkOwner returns an error unless the viewer may create tokens for an owner.
 func checkOwner(r *route.Request, owner string) error {
@@ -98,7 +115,7 @@ func checkOwner(r *route.Request, owner string) error {
 	case owner != r.Viewer.Name && !strings.HasPrefix(owner, "robot:"):
 		return route.NewProblem(http.StatusForbidden, "A token for another user can be created only on the server. For a robot, write robot:NAME.")
 	case policy.IsTeamRobot(owner) && !r.Viewer.MayManage(owner):
-		return ErrNotLead
+		return errNotLead
 	case !r.Viewer.MayManage(owner):
 		message := fmt.Sprintf("Creating a token for %.120s requires the admin permission, or a rule in policy.robots that makes you its manager.", owner)
 		return route.NewProblem(http.StatusForbidden, message)
@@ -106,72 +123,65 @@ func checkOwner(r *route.Request, owner string) error {
 	return nil
 }
 
-// requestedLifetime returns the lifetime of a new token, or 0 if both parameters are empty.
-func requestedLifetime(days, expires string) (time.Duration, error) {
+// authorizeToken makes the viewer the creator of a token whose owner has passed checkOwner.
+func (h *Handler) authorizeToken(r *route.Request) people.Authorize {
+	return func(t *tokens.Request) error {
+		t.By = r.Viewer.Name
+		switch _, team, isOfTeam := policy.ParseTeamRobot(t.For); {
+		case isOfTeam:
+			// Bypass the cache, so that a lead who has just been removed cannot keep access.
+			current, err := h.opt.Teams.Read(r.Context())
+			if err == nil && !r.Viewer.MayManageTeam(current.Teams()[team]) {
+				return errNotLead
+			}
+			return err
+		case tokens.IsRobot(t.For):
+			return h.authorizeRobotToken(r.Viewer, t)
+		case !isLocalName(t.For):
+			return route.BadRequest("Names of robots can only have letters, digits, and . _ - /, such as shop-ci.")
+		case r.Viewer.ByPassword:
+			// The password may have changed since the request began, and that must end this token too.
+			t.OwnerCredential = r.Viewer.Credential
+		}
+		return nil
+	}
+}
+
+func (h *Handler) authorizeRobotToken(creator *access.Viewer, t *tokens.Request) error {
+	if key := h.peopleReader().Rules.Privilege(policy.User{Name: t.For}); key != "" && !creator.Admin {
+		message := fmt.Sprintf("Only an administrator can create a token for %s, because a rule lists it under %s.", t.For, key)
+		return route.NewProblem(http.StatusForbidden, message)
+	}
+	if creator.Admin && t.Creator != tokens.Manager {
+		t.Creator = tokens.Administrator
+	} else {
+		t.Creator = tokens.Manager
+	}
+	return nil
+}
+
+func (h *Handler) revokeToken(r *route.Request, request ops.TokenRequest) (*route.Reply[ops.RevokedToken], error) {
+	list, err := h.managedTokens(r, new(display.Notices))
 	switch {
-	case days != "" && expires != "":
-		return 0, route.BadRequest(`The parameters "days" and "expires" cannot be combined.`)
-	case days != "":
-		n, err := strconv.Atoi(days)
-		if err != nil || n < 1 || n > 3650 {
-			return 0, route.BadRequest("The token can last from 1 to 3650 days.")
-		}
-		return time.Duration(n) * 24 * time.Hour, nil
-	case expires != "":
-		lifetime, ok := config.ParseDuration(expires)
-		if !ok || lifetime <= 0 {
-			return 0, route.BadRequest(`The parameter "expires" must be a duration, such as 90d or 12h.`)
-		}
-		return lifetime, nil
-	}
-	return 0, nil
-}
-
-// errTokenUnknown does not repeat the ID, because it may be the secret.
-var errTokenUnknown = route.NotFound("There is no token with this ID, or you do not manage it.")
-
-func (h *Handler) rotateToken(r *route.Request) (*route.Page, error) {
-	if h.opt.Tokens == nil || r.Viewer.Name == "" {
-		return nil, route.NewProblem(http.StatusForbidden, "Sign in to rotate a token.")
-	}
-	id := r.PostForm.Get("id")
-	created, err := h.replaceToken(r, id)
-	if err != nil {
-		h.denied(r, access.ActionTokenCreate, err)
+	case err != nil:
 		return nil, err
-	}
-	return h.showToken(r, created, id)
-}
-
-func (h *Handler) replaceToken(r *route.Request, id string) (NewToken, error) {
-	if r.Viewer.ByToken {
-		return NewToken{}, errCreatorIsToken
-	}
-	list, err := h.opt.Tokens.List(r.Context(), r.Viewer.MayManage)
-	i := slices.IndexFunc(list, func(t Token) bool { return t.ID == id && r.Viewer.MayManage(t.For) })
-	if i < 0 {
-		return NewToken{}, cmp.Or(err, error(errTokenUnknown))
-	}
-	if err := checkOwner(r, list[i].For); err != nil {
-		return NewToken{}, err
-	}
-	return h.opt.Tokens.Rotate(r.Request, id, r.Viewer)
-}
-
-func (h *Handler) revokeToken(r *route.Request) (*route.Page, error) {
-	now, err := h.accessPage(r, &Access{})
-	if err != nil {
-		return nil, err
-	}
-	if r.Viewer.ByToken && !r.Viewer.MayRevoke {
+	case r.Viewer.ByToken && !r.Viewer.MayRevoke:
 		return nil, route.NewProblem(http.StatusForbidden, "A token can revoke tokens only if a rule gives it the admin permission. Sign in with your password.")
-	}
-	id := r.PostForm.Get("id")
-	if !slices.ContainsFunc(now.View.(*Access).Tokens, func(t Token) bool { return t.ID == id }) {
+	case !slices.ContainsFunc(list, func(t ops.Token) bool { return t.ID == request.ID }):
 		return nil, errTokenUnknown
 	}
-	if err := h.opt.Tokens.Revoke(r.Request, id, r.Viewer.Name); err != nil {
+	if err := h.revoke(r, request.ID); err != nil {
 		return nil, err
 	}
-	return h.redirect(r.Context(), "access", url.Values{"done": {doneRevoked}}).WithResult(&RevokedToken{id}), nil
+	result := ops.RevokedToken(request)
+	page := h.redirect(r.Context(), "access", url.Values{"done": {doneRevoked}}).WithResult(result)
+	return &route.Reply[ops.RevokedToken]{Result: result, Page: page}, nil
+}
+
+// revoke also succeeds if the token has just been revoked.
+func (h *Handler) revoke(r *route.Request, id string) error {
+	if _, err := h.peopleOperator(r).RevokeToken(r.Context(), id); !errors.Is(err, tokens.ErrTokenUnknown) {
+		return err
+	}
+	return nil
 }

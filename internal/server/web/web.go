@@ -18,6 +18,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/mirroradmin"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/ctxlock"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/memo"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
@@ -115,11 +116,11 @@ type Options struct {
 	Exceptions *images.Store
 	// ReadRunning returns the images that run in each environment. By default, there are none.
 	ReadRunning func(context.Context) (*running.List, error)
-	// Tokens provides the tokens and the audit log for the page that manages tokens. It is nil if
-	// the registry has no authentication.
-	Tokens Tokens
-	// TokenStore is required with Tokens.
-	TokenStore *tokens.Store
+	// Tokens is nil if the registry has no authentication.
+	Tokens *tokens.Store
+	// Events passes the audit events that precede the given time to the callback, newest first,
+	// until it returns false. It fails like access.Audit.Backward, and is required with Tokens.
+	Events func(before time.Time, each func(Event) bool) error
 	// Users returns the names of the local users. By default, there are none.
 	Users func() ([]string, error)
 	// Accounts is required if the rules can turn accounts on.
@@ -233,9 +234,9 @@ func New(opt Options) *Handler {
 		"repository": route.TextField.Required(), "tag": route.ListField, "digest": route.ListField, "version": route.TextField, "now": route.TextField,
 	}, h.undelete)
 	h.router.Page("GET /ui/access", h.access)
-	h.router.Action("/ui/tokens/create", tokenParameters, h.createToken)
-	h.router.Action("/ui/tokens/rotate", route.Parameters{"id": route.TextField.Required()}, h.rotateToken)
-	h.router.Action("/ui/tokens/revoke", route.Parameters{"id": route.TextField.Required()}, h.revokeToken)
+	route.Handle(h.router, ops.CreateToken, h.createToken)
+	route.Handle(h.router, ops.RotateToken, h.rotateToken)
+	route.Handle(h.router, ops.RevokeToken, h.revokeToken)
 	h.addAccountRoutes()
 	h.addTeamRoutes()
 	h.router.Page("GET /ui/people", h.people)

@@ -89,7 +89,7 @@ func (o Operator) leaveTeams(ctx context.Context, name string) (warnings []strin
 
 // leftBehind describes the secrets that a removed user may have kept.
 func (o Operator) leftBehind(ctx context.Context, user policy.User) []string {
-	warnings := o.leftTokens(ctx, func(creator string) bool { return creator == user.Name }, tokens.IsAnyRobot)
+	warnings := o.LeftTokens(ctx, func(creator string) bool { return creator == user.Name }, tokens.IsAnyRobot)
 	if _, wasAdmin := o.Rules.Access.Allows(user, "", policy.Admin); !wasAdmin || !o.Rules.Access.HasAccounts() {
 		return warnings
 	}
@@ -100,9 +100,9 @@ func (o Operator) leftBehind(ctx context.Context, user policy.User) []string {
 	return append(warnings, current.OpenInvitations()...)
 }
 
-// leftTokens describes the valid tokens of robots whose secrets a leaver has seen. They are not
+// LeftTokens describes the valid tokens of robots whose secrets a leaver has seen. They are not
 // revoked, because CI would stop.
-func (o Operator) leftTokens(ctx context.Context, isCreator, isRobot func(name string) bool) (warnings []string) {
+func (o Operator) LeftTokens(ctx context.Context, isCreator, isRobot func(name string) bool) (warnings []string) {
 	list, err := o.Tokens.ListOf(ctx, isRobot)
 	if err != nil {
 		warnings = append(warnings, "some tokens could not be read, so check who has created those of robots")
