@@ -122,7 +122,7 @@ func TestExceptionCommands(t *testing.T) {
 	problemtest.Registry{URL: s.Base, User: "root", Password: clitest.WorldPassword}.Rehearse(t, "pull-exceptions-damaged", func(p problem.Problem) {
 		require.Equal(t, http.StatusForbidden, s.Pull("node", "1"))
 		require.Contains(t, p.Remedy, "repair --accept-loss")
-		require.Contains(t, clitest.RunIn(t, s.Dir, "fsck", "--repair").Out, "damaged list")
+		require.Contains(t, clitest.RunIn(t, s.Dir, "repair", "--accept-loss").Out, "damaged list")
 	})
 	require.Equal(t, http.StatusOK, s.Pull("node", "1"))
 

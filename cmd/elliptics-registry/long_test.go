@@ -106,7 +106,7 @@ func TestLongCommands(t *testing.T) {
 		loseLargest(t, dir) // the largest record belongs to the docker-registry 0.9 data
 		loseLargest(t, dir)
 		everywhere(t, cli.StatusProblems, []string{
-			`lost content blob:.*: run fsck --repair to mark it as missing, then push the file again, or delete the images that refer to it`, `\S+ records, .*`, `found: 1 × lost content`,
+			`lost content blob:.*: run repair to mark it as missing, then push the file again, or delete the images that refer to it`, `\S+ records, .*`, `found: 1 × lost content`,
 			`repaired 0, 1 remaining`, `elliptics-registry: scrub: 1 problem is left`,
 		}, "scrub", "--data", dir, "--rate", "8MiB", "--dry-run")
 	})

@@ -8,6 +8,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -27,7 +28,7 @@ func TestRepairKeepsAnIntactChunkInADamagedFrame(t *testing.T) {
 	s.ci.Pull("app", "latest", pushed)
 
 	require.Positive(t, s.repair(fsck.Options{DryRun: true}).Left)
-	require.Zero(t, s.repair(fsck.Options{AcceptLoss: true}).Left)
+	require.Zero(t, s.repair(fsck.Options{Consent: check.DiscardUnreadable}).Left)
 	s.ci.Pull("app", "latest", pushed)
 	require.Empty(t, s.repair(fsck.Options{}).Problems)
 }

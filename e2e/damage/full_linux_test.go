@@ -16,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 )
 
 // After a loss, garbage collection waits for a repair, which must therefore work without space.
@@ -47,7 +48,7 @@ func TestDamagedAndFullDisk(t *testing.T) {
 		require.Less(t, i, 3000, "the disk does not fill up")
 	}
 
-	report := s.repair(fsck.Options{AcceptLoss: true})
+	report := s.repair(fsck.Options{Consent: check.DiscardUnreadable})
 	require.Positive(t, report.Repaired)
 	require.Zero(t, report.Left)
 	s.ci.Expect(http.StatusAccepted, http.MethodDelete, "/v2/large/manifests/"+string(large.Digest), nil)

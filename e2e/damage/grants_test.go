@@ -2,6 +2,7 @@ package damage
 
 import (
 	"bytes"
+	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -114,7 +115,11 @@ func TestLostRevocationsGrantNothing(t *testing.T) {
 	r.requireNothingGranted()
 	require.Equal(t, http.StatusOK, r.ci.As("robot", valid).Status(http.MethodGet, "/v2/"))
 
-	_, err = fsck.Fsck(t.Context(), r.registry.Storage(), fsck.Options{Images: r.imageOptions(), Rate: 50 << 20})
+	preview, err := fsck.Fsck(t.Context(), r.registry.Storage(), fsck.Options{Images: r.imageOptions(), DryRun: true})
+	require.NoError(t, err)
+	require.Contains(t, preview.Problems, check.Problem("suspended access"))
+	require.NotContains(t, fmt.Sprint(preview.Findings), "fsck --repair")
+	_, err = fsck.Fsck(t.Context(), r.registry.Storage(), fsck.Options{Images: r.imageOptions(), Consent: fsck.Flags{Repair: true, Rate: 50 << 20}.Consent()})
 	require.NoError(t, err)
 	require.ErrorIs(t, r.registry.Storage().Store().CheckNotSuspended(t.Context()), store.ErrSuspended, "the weekly timer has accepted the loss")
 	stored, err := exceptions.Read(t.Context(), r.images())
@@ -122,7 +127,7 @@ func TestLostRevocationsGrantNothing(t *testing.T) {
 	assert.Empty(t, stored.Problems(), "intact exceptions are reported as damaged")
 
 	r.repeatDecisions(report)
-	report, err = fsck.Fsck(t.Context(), r.registry.Storage(), fsck.Options{Images: r.imageOptions()})
+	report, err = fsck.Fsck(t.Context(), r.registry.Storage(), fsck.Options{Images: r.imageOptions(), Consent: fsck.Flags{Repair: true}.Consent()})
 	require.NoError(t, err)
 	require.Contains(t, report.Problems, check.Problem("suspended access"))
 	require.NoError(t, r.registry.Storage().Store().CheckNotSuspended(t.Context()))
@@ -160,7 +165,7 @@ func TestAcceptedLossKeepsRestrictions(t *testing.T) {
 				require.NoError(t, os.RemoveAll(filepath.Join(s.dir, "group-1", "index")))
 			}
 			require.NoError(t, s.start())
-			require.Zero(t, s.repair(fsck.Options{AcceptLoss: true}).Left)
+			require.Zero(t, s.repair(fsck.Options{Consent: check.DiscardUnreadable}).Left)
 
 			began, err := scans.New(s.images()).Began(ctx)
 			require.NoError(t, err)

@@ -173,7 +173,7 @@ func (s *site) repair(opt fsck.Options) *fsck.Report {
 	}
 	report, err := fsck.Repair(s.t.Context(), storage, opt)
 	require.NoError(s.t, err, "the repair has failed")
-	s.t.Logf("repair (accepting losses: %t): %d repaired, %d left, images %v", opt.AcceptLoss, report.Repaired, report.Left, report.Images)
+	s.t.Logf("repair (consent %d): %d repaired, %d left, images %v", opt.Consent, report.Repaired, report.Left, report.Images)
 	return report
 }
 

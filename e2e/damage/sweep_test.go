@@ -217,7 +217,7 @@ func (r *run) followRunbook() (cost int) {
 		require.Contains(r.t, report.Problems, check.Problem("unreadable ballot"), "only an immutable tag may have to wait: %v", err)
 	}
 	if report.Left > 0 {
-		accepted := r.repair(fsck.Options{AcceptLoss: true})
+		accepted := r.repair(fsck.Options{Consent: check.DiscardUnreadable})
 		if r.objects == nil {
 			r.repeatDecisions(accepted)
 		}

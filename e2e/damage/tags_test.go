@@ -11,6 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 )
 
 func TestOnlyTheOperatorMovesARevertedTag(t *testing.T) {
@@ -51,7 +52,7 @@ func TestImportedTagIsNotReverted(t *testing.T) {
 	require.Len(t, report.Images, 1)
 	require.NoError(t, s.importAt(report.Images[0]))
 	s.ci.Pull("app", "latest", saved)
-	require.Empty(t, s.repair(fsck.Options{AcceptLoss: true}).Images)
+	require.Empty(t, s.repair(fsck.Options{Consent: check.DiscardUnreadable}).Images)
 }
 
 // The backup's own record changes with every snapshot, so it lies in the newest data file.

@@ -80,7 +80,7 @@ func salvage(ctx context.Context, p config.Parameters, logger *slog.Logger) (err
 		return err
 	}
 	defer func() { err = errors.Join(err, n.Close()) }()
-	logger.Error("the data directory is damaged, and this cluster has no other machine; continuing with the data that can be read; run fsck to see what is missing")
+	logger.Error("the data directory is damaged, and this cluster has no other machine; continuing with the data that can be read; run repair to see what is missing")
 	return cluster.Salvage(ctx, n, p.Embedded, p.WithDefaults().Groups[0])
 }
 

@@ -21,6 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -89,7 +90,7 @@ func TestBackupMergesDamagedLists(t *testing.T) {
 
 	live := &imagestest.Registry{T: t, Store: s.registry, Groups: s.disk}
 	live.Fsck(true, func(opt *integrity.Options) {
-		opt.AcceptLoss = true
+		opt.Consent = check.DiscardUnreadable
 		opt.Backup = kinds.NewSaved(state.ReadSaved(s.registry, s.checker))
 	})
 	for name, n := range want {

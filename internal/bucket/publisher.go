@@ -85,7 +85,7 @@ func (e outdatedError) Error() string { return string(e) }
 const (
 	errBucketChanged  outdatedError = "the bucket keeps changing; check that no other process writes to its prefix"
 	errStateChanged   outdatedError = "another process keeps changing the state of the backup; check the clocks of the machines"
-	errContentChanged outdatedError = "manifests or blobs keep becoming unreadable during the backup; run fsck"
+	errContentChanged outdatedError = "manifests or blobs keep becoming unreadable during the backup; run repair"
 )
 
 func newPublisher(b *Backup) *publisher {

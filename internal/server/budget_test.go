@@ -11,6 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -31,7 +32,7 @@ func TestUnenforceableBudgetIsReported(t *testing.T) {
 	require.NoError(t, records.Append(t.Context(), db.PulledList("app"), format.Add(db.PackDigest(registrytest.Image("x").Digest), records.Now())))
 	servertest.DamageList(t, records, db.PulledList("app"))
 	r.status().Rehearse(t, "retention-budget-unmeasured", func(problem.Problem) {
-		_, err := fsck.Repair(t.Context(), r.Storage(), fsck.Options{AcceptLoss: true, Images: db.Options{Rules: servertest.Load(t, r.file).Policy}})
+		_, err := fsck.Repair(t.Context(), r.Storage(), fsck.Options{Consent: check.DiscardUnreadable, Images: db.Options{Rules: servertest.Load(t, r.file).Policy}})
 		require.NoError(t, err)
 	})
 }

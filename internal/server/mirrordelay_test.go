@@ -208,7 +208,10 @@ func TestDamagedListsAreProblems(t *testing.T) {
 			report, err := fsck.Fsck(t.Context(), r.Storage(), fsck.Options{DryRun: dryRun})
 			require.NoError(t, err)
 			require.EqualValues(t, 1, report.Problems["damaged list"])
+			require.Equal(t, 1, report.Left)
 		}
+		_, err := fsck.Repair(t.Context(), r.Storage(), fsck.Options{Consent: fsck.Flags{AcceptLoss: true}.Consent()})
+		require.NoError(t, err)
 	}
 
 	require.NoError(t, records.Append(t.Context(), db.RunningList, format.Add(" production", records.Now())))

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -151,6 +152,16 @@ func (s *Records) eachEntryOf(ctx context.Context, group uint32, name string, pr
 // corrupted, garbage collection keeps every object that a lost entry could refer to. After Renew,
 // it trusts the list again, and may remove those objects.
 func (s *Records) Renew(ctx context.Context, name string) error {
+	return s.renew(ctx, name, true)
+}
+
+// RenewWithoutLoss is like Renew, but fails with ErrListDamaged if it could lose an entry. An
+// earlier read cannot rule that out, because a weak sector fails only some reads.
+func (s *Records) RenewWithoutLoss(ctx context.Context, name string) error {
+	return s.renew(ctx, name, false)
+}
+
+func (s *Records) renew(ctx context.Context, name string, mayLose bool) error {
 	gs := s.groups
 	for range maxAttempts {
 		// Take the timestamp before reading. Any append after this point is newer, and makes the
@@ -159,6 +170,10 @@ func (s *Records) Renew(ctx context.Context, name string) error {
 		copies, damaged, err := s.readReplicas(ctx, name)
 		if err != nil {
 			return err
+		}
+		valid := slices.DeleteFunc(slices.Clone(copies), hasInvalidBytes)
+		if !mayLose && len(copies)-len(valid) >= gs.Need {
+			return listDamaged(name)
 		}
 		changed := false
 		for _, g := range damaged {
@@ -219,7 +234,11 @@ func (s *Records) readReplica(ctx context.Context, group uint32, name string) (l
 		log, err = s.groups.SalvageLog(ctx, group, name)
 		return log, true, err
 	}
-	used, hasGap := format.EachListEntry(log, func(format.ListEntry, []byte) {})
 	lostName := len(log) > 0 && format.ListOwner(log) == ""
-	return log, hasGap || used < len(log) || lostName, err
+	return log, hasInvalidBytes(log) || lostName, err
+}
+
+func hasInvalidBytes(log []byte) bool {
+	used, hasGap := format.EachListEntry(log, func(format.ListEntry, []byte) {})
+	return hasGap || used < len(log)
 }

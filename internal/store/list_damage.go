@@ -60,7 +60,7 @@ func (g *Gaps) Lists() []string {
 // addGap adds a damaged list to the context's Gaps, if they tolerate it.
 func addGap(ctx context.Context, name string) (added bool) {
 	g, _ := ctx.Value(gapsKey{}).(*Gaps)
-	if g == nil || (g.OnlyIndexes && schema.Of(name).Repair != schema.Rebuild) {
+	if g == nil || (g.OnlyIndexes && !schema.Of(name).IsIndex) {
 		return false
 	}
 	g.mu.Lock()

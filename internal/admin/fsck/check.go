@@ -22,13 +22,10 @@ func (r *run) checkImages(ctx context.Context) error {
 	}
 	before, records := r.work.from, recordsCost(r.census)
 	listing := false
-	// The timers run "fsck --repair --rate", and nobody has reviewed the access before such a run.
-	mayBeUnattended := !r.opt.DryRun && r.opt.Rate > 0
 	return r.integrity.Run(ctx, integrity.Options{
 		Repair: !r.opt.DryRun, Grace: r.opt.Grace, Parallel: r.opt.Parallel, Throttle: r.throttle,
-		Backup: r.backupOf(r.registry), Suspected: r.reportedLists(ctx), KeepUnreadable: r.opt.keepsUnreadable,
-		KeepSuspension: r.opt.keepsUnreadable || mayBeUnattended,
-		Found:          func(f check.Finding) { r.report(f) },
+		Backup: r.backupOf(r.registry), Suspected: r.reportedLists(ctx), Consent: r.opt.Consent,
+		Found: func(f check.Finding) { r.report(f) },
 		Each: func(ctx context.Context, f func(name string, rec *format.Record) error) error {
 			r.work.begin(before, records)
 			r.phase("images", "records", 0, int64(r.census.Records))
@@ -81,7 +78,7 @@ func (r *run) eachRecord(ctx context.Context, f func(name string, rec *format.Re
 				if first {
 					r.report(check.Finding{
 						Problem: check.UnreadableRecord, Key: copies.ID.String(), Detail: "no group has an intact copy, so a tag, manifest, or layer may be missing",
-						Remedy: "push the missing images again, then discard the rest with scrub --accept-loss",
+						Remedy: "run repair, push the images that it names again, and discard the rest with repair --accept-loss",
 					})
 				}
 				err = f("", nil)

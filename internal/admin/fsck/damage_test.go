@@ -135,9 +135,9 @@ func TestAcceptedLoss(t *testing.T) {
 			require.Equal(t, []int{repaired, left}, []int{r.Repaired, r.Left}, lines(r))
 		}
 		scrub(Options{}, 0, 3)
-		scrub(Options{AcceptLoss: true, DryRun: true}, 0, 3)
-		scrub(Options{AcceptLoss: true}, 3, 0)
-		scrub(Options{AcceptLoss: true}, 0, 0)
+		scrub(Options{Consent: check.DiscardUnreadable, DryRun: true}, 0, 3)
+		scrub(Options{Consent: check.DiscardUnreadable}, 3, 0)
+		scrub(Options{Consent: check.DiscardUnreadable}, 0, 0)
 		for range 2 {
 			_, err := s.fsck(t.Context(), Options{Offline: true})
 			require.NoError(t, err)
@@ -288,7 +288,7 @@ func TestFsckFindsMissingChunk(t *testing.T) {
 			r, err := s.fsck(t.Context(), Options{DryRun: dryRun})
 			require.NoError(t, err)
 			require.Equal(t, []string{"lost content blob:" + string(blob)}, lines(r))
-			require.Equal(t, dryRun, strings.Contains(r.Findings[0].Remedy, "fsck --repair"))
+			require.Equal(t, dryRun, strings.Contains(r.Findings[0].Remedy, "run repair"))
 		}
 		s.push(t, "shop/app", "1", layer)
 		r, err := s.fsck(t.Context(), Options{DryRun: true, Digests: true})

@@ -60,7 +60,7 @@ func (r *run) checkDistributionDigest(ctx context.Context, p string) error {
 			break
 		}
 		if err != nil {
-			r.report(check.Finding{Problem: check.UnreadableBlob, Path: p, Detail: err.Error(), Remedy: "run scrub, then push the layer again"})
+			r.report(check.Finding{Problem: check.UnreadableBlob, Path: p, Detail: err.Error(), Remedy: "run repair, then push the layer again"})
 			return ctx.Err()
 		}
 	}
@@ -68,7 +68,7 @@ func (r *run) checkDistributionDigest(ctx context.Context, p string) error {
 	if got == want.Hex {
 		return nil
 	}
-	wrong := check.Finding{Problem: check.WrongDigest, Path: p, Detail: "its content is sha256:" + got, Remedy: "run fsck --repair to quarantine it, then push the layer again"}
+	wrong := check.Finding{Problem: check.WrongDigest, Path: p, Detail: "its content is sha256:" + got, Remedy: "run repair to quarantine it, then push the layer again"}
 	if !r.opt.DryRun {
 		marked, err := r.checker.Quarantine(ctx, p)
 		switch {

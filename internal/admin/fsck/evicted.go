@@ -164,7 +164,7 @@ func (c *evictedCheck) lost(ctx context.Context, d digest.Digest, rec *format.Re
 	if c.opt.DryRun {
 		repair := check.RemedyRepair
 		if c.opt.Download {
-			repair += " --download"
+			repair = "run fsck --download --repair"
 		}
 		f.Remedy = repair + " to mark it as missing, then " + f.Remedy
 		return f

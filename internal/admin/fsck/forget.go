@@ -17,7 +17,7 @@ func forgetFindings(ctx context.Context, records *store.Records, opt Options) er
 		return err
 	}
 	for _, d := range findings {
-		if !opt.AcceptLoss && d.Kind != store.DamageOverflow {
+		if !opt.acceptsLoss() && d.Kind != store.DamageOverflow {
 			continue
 		}
 		if err := records.Forget(ctx, d); err != nil {

@@ -126,7 +126,7 @@ func (l *listRecovery) rebuildOnce(ctx context.Context) (map[check.Problem]int, 
 	}
 	err := integrity.New(l.images).Run(ctx, integrity.Options{
 		Repair: true, Grace: store.MinContentGrace, Parallel: l.opt.Parallel,
-		AcceptLoss: true, Backup: l.backupOf(l.images), Suspected: l.reportedLists(ctx),
+		Consent: l.opt.Consent, Backup: l.backupOf(l.images), Suspected: l.reportedLists(ctx),
 		Throttle: l.throttle, Each: l.eachRecord, Found: found,
 	})
 	if err != nil {

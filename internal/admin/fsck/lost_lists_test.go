@@ -23,6 +23,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -35,7 +36,7 @@ func TestAcceptedLossKeepsIntactImages(t *testing.T) {
 	intact := filepath.Join(t.TempDir(), "data")
 	var kept *db.Manifest
 	var expendable []string // all lists, and the records that the image does not need
-	opt := Options{AcceptLoss: true}
+	opt := Options{Consent: check.DiscardUnreadable}
 	opt.Images.Validation = db.Validation{Platforms: "list", List: []db.Platform{{OS: "linux", Architecture: "amd64"}}}
 	opt.Images.Rules = imagestest.Quota(policy.Quota{Name: "app", Prefix: "app", Bytes: 1 << 30})
 	onDisk(t, intact, func(s *served, groups *groups.KV) {
@@ -154,7 +155,7 @@ func TestAcceptedLossResumes(t *testing.T) {
 	t.Parallel()
 	racetest.SkipSequential(t)
 	data := t.TempDir()
-	opt := Options{AcceptLoss: true, State: filepath.Join(t.TempDir(), "state")}
+	opt := Options{Consent: check.DiscardUnreadable, State: filepath.Join(t.TempDir(), "state")}
 	onDisk(t, data, func(s *served, _ *groups.KV) { imagestest.PutImage(t, s.Store, "app", 1, "1", "2") })
 	erase(t, data, db.CatalogList)
 	onDisk(t, data, func(s *served, _ *groups.KV) {
@@ -204,7 +205,7 @@ func TestAcceptedLossDuringPush(t *testing.T) {
 	erase(t, data, backrefs)
 	onDisk(t, data, func(s *served, _ *groups.KV) {
 		push := func() { s.push(t, "app", "2", layer) }
-		_, err := s.scrub(t.Context(), beforePhase("unreadable lists", Options{AcceptLoss: true}, push))
+		_, err := s.scrub(t.Context(), beforePhase("unreadable lists", Options{Consent: check.DiscardUnreadable}, push))
 		require.NoError(t, err)
 		list, err := s.records.ListEverywhere(t.Context(), backrefs)
 		require.NoError(t, err)
@@ -225,7 +226,7 @@ func TestAcceptedLossKeepsListThatIsNotRebuilt(t *testing.T) {
 			w := kv.Write{Data: [][]byte{[]byte("noise")}, Timestamp: s.records.Now(), Flags: format.FlagsUnlisted}
 			require.NoError(t, groups.Write(t.Context(), 1, format.RecordKey(db.TagKey("app", "2")), w))
 		}
-		_, err := s.scrub(t.Context(), beforePhase("damaged lists", Options{AcceptLoss: true}, damageTag))
+		_, err := s.scrub(t.Context(), beforePhase("damaged lists", Options{Consent: check.DiscardUnreadable}, damageTag))
 		require.ErrorContains(t, err, "cannot rebuild the list "+db.TagsList("app"))
 		s.acceptLoss(t)
 		require.Contains(t, imagestest.TagsOf(t, s.Store, "app"), "1")
@@ -295,7 +296,7 @@ func beforePhase(phase string, opt Options, f func()) Options {
 // acceptLoss requires that one run of Scrub removes all damage, and returns its report.
 func (s *served) acceptLoss(t *testing.T) *Report {
 	t.Helper()
-	r, err := s.scrub(t.Context(), Options{AcceptLoss: true})
+	r, err := s.scrub(t.Context(), Options{Consent: check.DiscardUnreadable})
 	require.NoError(t, err)
 	require.Positive(t, r.Repaired)
 	require.Zero(t, r.Left, lines(r))
@@ -319,7 +320,7 @@ func TestRepairGivesUpEntriesOnlyWithConsent(t *testing.T) {
 	erase(t, data, lists...)
 	onDisk(t, data, func(s *served, _ *groups.KV) {
 		for _, accepts := range []bool{false, true} {
-			report, err := Repair(t.Context(), s.storage, Options{AcceptLoss: accepts})
+			report, err := Repair(t.Context(), s.storage, Options{Consent: Flags{AcceptLoss: accepts}.Consent()})
 			require.NoError(t, err)
 			require.Equal(t, accepts, report.Left == 0, report.Findings)
 			for _, name := range lists {
@@ -343,7 +344,7 @@ func TestIncompleteImageOutlastsAcceptedLoss(t *testing.T) {
 	})
 	erase(t, data, db.BlobKey(config))
 	onDisk(t, data, func(s *served, _ *groups.KV) {
-		_, err := Repair(t.Context(), s.storage, Options{AcceptLoss: true})
+		_, err := Repair(t.Context(), s.storage, Options{Consent: check.DiscardUnreadable})
 		require.NoError(t, err)
 		saved, err := s.records.Read(t.Context(), "lastrun:fsck")
 		require.NoError(t, err)

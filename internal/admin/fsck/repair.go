@@ -27,8 +27,8 @@ const (
 // link reveals that its blob is lost.
 const maxRounds = 4
 
-// Repair runs all repairs that lose no data. With Options.AcceptLoss, it then discards the data
-// that is still unreadable. Registries may keep running.
+// Repair runs all repairs that lose no data. If Options.Consent permits, it then discards the
+// data that is still unreadable. Registries may keep running.
 //
 // It works in rounds of Scrub and Fsck, until a round repairs nothing. Only the first round reads
 // all content. The report has the repairs of all rounds, the problems that the last round has left,
@@ -61,10 +61,10 @@ func (r *repair) run(ctx context.Context) error {
 		return err
 	}
 	// Nothing is given up while the bucket may have a copy.
-	discards := r.opt.AcceptLoss && !r.opt.DryRun && r.bucketErr == nil
+	discards := r.opt.acceptsLoss() && !r.opt.DryRun && r.bucketErr == nil
 	if discards && len(r.left) > 0 {
 		opt := r.stepOptions()
-		opt.AcceptLoss = true
+		opt.Consent = r.opt.Consent
 		opt.usesReserve = true
 		if err := r.runStep(ctx, Scrub, opt); err != nil {
 			return err
@@ -121,8 +121,7 @@ func (r *repair) runRound(ctx context.Context) error {
 
 func (r *repair) stepOptions() Options {
 	opt := r.opt
-	opt.AcceptLoss = false
-	opt.keepsUnreadable = true
+	opt.Consent = check.NoConsent
 	opt.chunks = &r.chunks
 	opt.Found = func(f check.Finding) {
 		if f.Repaired {

@@ -52,9 +52,9 @@ type Options struct {
 	Gone          bool
 	GoneNodes     []string
 	Leaving       []string
-	// AcceptLoss makes Scrub discard data of which no group has a readable copy. Scrub does so only
-	// if every node is reachable.
-	AcceptLoss bool
+	// Consent comes from Flags.Consent. Only Scrub and Repair discard unreadable data, and only if
+	// every node is reachable.
+	Consent check.Consent
 	// Parallel is the number of concurrent checks; default 4. Each check holds up to two chunks in
 	// memory.
 	Parallel int
@@ -77,9 +77,8 @@ type Options struct {
 
 	// Repair sets these fields for its steps. usesReserve lets a run write to a full disk, except
 	// for the blobs that it fetches from the bucket.
-	chunks          *chunkFilter
-	usesReserve     bool
-	keepsUnreadable bool // see integrity.Options.KeepUnreadable
+	chunks      *chunkFilter
+	usesReserve bool
 
 	// These fields are for tests. slices is the number of equal parts into which a run divides the
 	// key space; 0 selects the number automatically. showAll reports every progress update.
@@ -132,7 +131,7 @@ func newRun(ctx context.Context, s *backend.Storage, command string, opt Options
 	r := &run{opt: opt, records: s.Store()}
 	r.result = Report{Command: command, DryRun: opt.DryRun, Begun: opt.Now().UTC(), Problems: make(map[check.Problem]int), Findings: []check.Finding{}, Unreachable: s.UnreachableNodes(ctx)}
 	skipsBadGroups := command == "fsck" || command == "scrub"
-	if skipsBadGroups && !opt.AcceptLoss {
+	if skipsBadGroups && !opt.acceptsLoss() {
 		if err := r.skipUnreachable(ctx); err != nil {
 			return nil, err
 		}
@@ -142,7 +141,7 @@ func newRun(ctx context.Context, s *backend.Storage, command string, opt Options
 	r.checker = driverfs.NewChecker(r.files, driverfs.CheckOptions{
 		Options: check.Options{
 			Repair: !opt.DryRun, Grace: opt.Grace, Throttle: r.throttle, Incomplete: len(r.result.Unreachable) > 0,
-			AcceptLoss: opt.AcceptLoss, BeforeDiscard: r.keepRestrictions, SkipUnlistable: skipsBadGroups,
+			Consent: opt.Consent, BeforeDiscard: r.keepRestrictions, SkipUnlistable: skipsBadGroups,
 		},
 		Abandoned: abandoned,
 		Unique:    distpath.IsUpload,

@@ -25,10 +25,10 @@ func Scrub(ctx context.Context, s *backend.Storage, opt Options) (*Report, error
 		return nil, err
 	}
 	defer r.close()
-	if opt.AcceptLoss && len(r.result.Unreachable) > 0 {
+	if opt.acceptsLoss() && len(r.result.Unreachable) > 0 {
 		return nil, fmt.Errorf("no connection to %s; every node must answer before data can be discarded", strings.Join(r.result.Unreachable, " "))
 	}
-	if opt.AcceptLoss && !opt.DryRun {
+	if opt.acceptsLoss() && !opt.DryRun {
 		if err := r.checker.AcceptLoss(ctx); err != nil {
 			return nil, err
 		}
@@ -50,7 +50,7 @@ func Scrub(ctx context.Context, s *backend.Storage, opt Options) (*Report, error
 		total:       func(r *run) int64 { return int64(r.census.Bytes) },
 	}
 	steps := []step{compare}
-	if opt.AcceptLoss && !opt.DryRun {
+	if opt.acceptsLoss() && !opt.DryRun {
 		if steps, err = r.withListRecovery(ctx, compare); err != nil {
 			return nil, err
 		}

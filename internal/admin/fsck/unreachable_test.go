@@ -58,7 +58,7 @@ func TestUnreachableGroup(t *testing.T) {
 	for _, f := range r.Findings {
 		require.NotRegexp(t, "--repair|--accept-loss|delete", f.Remedy)
 	}
-	_, err = s.scrub(ctx, Options{AcceptLoss: true})
+	_, err = s.scrub(ctx, Options{Consent: check.DiscardUnreadable})
 	require.ErrorContains(t, err, "every node must answer")
 	rec, err := groups.ReadCopy(ctx, 1, "blob:"+string(blob))
 	require.NoError(t, err)

@@ -197,7 +197,9 @@ func TestProblemsOfAccounts(t *testing.T) {
 	require.NoError(t, records.Append(t.Context(), db.RevocationsList, format.Add("another", records.Now())))
 	status.Rehearse(t, "auth-accounts-damaged", func(problem.Problem) {
 		require.Equal(t, http.StatusServiceUnavailable, s.login("bob", firstPassword).Status("GET", "/v2/token"))
-		require.Contains(t, clitest.RunIn(t, s.Dir, "fsck", "--repair").Out, "damaged list")
+		require.Contains(t, s.Run(cli.StatusProblems, "fsck --repair"), "damaged list")
+		require.Equal(t, http.StatusServiceUnavailable, s.login("bob", firstPassword).Status("GET", "/v2/token"))
+		s.Run(0, "repair --accept-loss")
 	})
 	require.Equal(t, http.StatusAccepted, s.push("bob", firstPassword))
 

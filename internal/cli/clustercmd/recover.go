@@ -28,7 +28,7 @@ cluster has a bucket, recover from the bucket instead: move all data directories
 start all machines with --restore. Then import any missing pushes from the exports.
 
 Run it with --dry-run on each survivor, and recover the one with the newest change. Then
-start its registry as before, and run fsck --digests. Keep the data of the other survivors
+start its registry as before, and run repair. Keep the data of the other survivors
 until that check finds nothing.
 
 While the cluster has a quorum, use cluster remove instead.`,
@@ -83,7 +83,7 @@ func describeRecovery(dir string, r cluster.Recovery, dryRun bool) string {
 		b.WriteString("Layers were not checked. Run fsck to find incomplete images.\n")
 		return b.String()
 	}
-	b.WriteString(`Layers were not checked. Start the registry, and run fsck --digests --repair to find incomplete images.
+	b.WriteString(`Layers were not checked. Start the registry, and run repair to find incomplete images.
 Keep the data directories of the other survivors until it finds nothing: export can read images from them.
 Run cluster rejoin --export DIRECTORY on each other machine before you start it, or it could resume the old cluster.
 `)

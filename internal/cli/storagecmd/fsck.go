@@ -13,7 +13,7 @@ import (
 func Fsck() *cobra.Command {
 	var flags local.Flags
 	var tool repairFlags
-	var repairs, dryRun, future bool
+	var dryRun, future bool
 	cmd := &cobra.Command{
 		Use:   "fsck",
 		Short: "Check images for inconsistencies, and repair them",
@@ -21,14 +21,16 @@ func Fsck() *cobra.Command {
 to manifests, lists match records, and unreferenced data is scheduled for removal. fsck
 also finds the leftovers of crashes, such as orphaned chunks and damaged journals.
 --repair fixes the problems that can be fixed without data loss, and prints advice for
-the rest.
+the rest. It discards no unreadable data; only "repair --accept-loss" and
+"scrub --accept-loss" do.
 
 Registries can keep running, because data younger than --grace is not touched. If a
 group is unreachable, fsck checks the other groups, repairs nothing, and exits with
 status 3.
 
-After a loss of unknown records, --repair also ends the suspension of access. With
---rate, which the timers use, it only reports the suspension.
+After a loss of unknown records, access is suspended, and you should run "repair".
+Without --rate, --repair ends the suspension, which can revive a removed account or a
+blocked image. With --rate, which the timers use, it only reports the suspension.
 
 Blobs that are only in the bucket are compared with a listing, which finds missing and
 truncated objects. Only --download verifies their content.
@@ -40,24 +42,24 @@ all registries.` + cli.ExitHelp,
 		Args: cobra.NoArgs,
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
 			switch {
-			case repairs && dryRun:
+			case tool.given.Repair && dryRun:
 				return cli.Usagef("--repair and --dry-run cannot be combined")
 			case tool.options.Grace < store.MinContentGrace && !tool.options.Offline:
 				return cli.Usagef("--grace: %s is too short while a registry runs, at least %s is needed; if no registry is running, add --offline", tool.options.Grace, store.MinContentGrace)
 			}
 			if future {
-				if repairs || dryRun || tool.options.Digests || tool.options.Download || tool.options.State != "" {
+				if tool.given.Repair || dryRun || tool.options.Digests || tool.options.Download || tool.options.State != "" {
 					return cli.Usagef("--rewrite-future cannot be combined with --repair, --dry-run, --digests, --download, or --state; fsck without flags lists the data with future timestamps")
 				}
 				return tool.rewriteFuture(cmd, &flags)
 			}
-			tool.options.DryRun = !repairs
+			tool.options.DryRun = !tool.given.Repair
 			return tool.run(cmd, &flags, standalone(fsck.Fsck))
 		}),
 	}
 	flags.AddWithLookup(cmd)
 	tool.add(cmd)
-	cmd.Flags().BoolVar(&repairs, "repair", false, "repair what is found (default: only report it)")
+	cmd.Flags().BoolVar(&tool.given.Repair, "repair", false, "repair what is found (default: only report it)")
 	cmd.Flags().BoolVarP(&dryRun, "dry-run", "d", false, "only report, as without --repair")
 	cmd.Flags().BoolVar(&future, "rewrite-future", false, "repair data that was written while a clock was ahead; outside a cluster, all registries must be stopped")
 	cmd.Flags().BoolVar(&tool.options.Digests, "digests", false, "also read every blob and manifest on the disk, and verify its digest")

@@ -26,6 +26,7 @@ const defaultParallelChecks = 4
 // repairFlags are the common flags of "repair", "fsck", and "scrub".
 type repairFlags struct {
 	options fsck.Options
+	given   fsck.Flags
 	rate    cli.ByteRate
 	report  cli.ReportFlags
 }
@@ -66,6 +67,8 @@ func (f *repairFlags) run(cmd *cobra.Command, flags *local.Flags, tool repairToo
 		return cli.Usagef("--parallel: bad value %d; expected a number from 1 to 64", f.options.Parallel)
 	}
 	f.options.Rate = int64(f.rate)
+	f.given.Rate = f.options.Rate
+	f.options.Consent = f.given.Consent()
 	settings, err := flags.LoadFor(&f.report)
 	if err != nil {
 		return err

@@ -72,7 +72,7 @@ func (o fileOverlay) SyncLog(ctx context.Context, name string) ([]check.Finding,
 func (c *Checker) checkFile(ctx context.Context, rec *format.Record) (findings []check.Finding, done bool, err error) {
 	if rec.State == format.StateQuarantined {
 		findings = append(findings, check.Finding{Problem: "quarantined file", Path: rec.Name, Detail: "no group has an intact copy",
-			Remedy: "push it again, or delete the images that refer to it; if a lost disk was recovered, run scrub"})
+			Remedy: "push it again, or delete the images that refer to it; if a lost disk was recovered, run repair"})
 	}
 	if f, err := c.checkListed(ctx, rec); err != nil {
 		return findings, false, err

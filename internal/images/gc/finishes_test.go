@@ -193,7 +193,7 @@ func TestCollectionContinuesAfterBadRecord(t *testing.T) {
 
 // scrub returns the findings of comparing all replicas.
 func (s *faultySite) scrub(key string) (all []check.Finding) {
-	c := check.NewChecker(s.records, check.Options{Repair: true, AcceptLoss: true})
+	c := check.NewChecker(s.records, check.Options{Repair: true, Consent: check.DiscardUnreadable})
 	require.NoError(s.t, c.LoadTrash(s.t.Context()), key)
 	list, err := c.Slice(s.t.Context(), 0, 1)
 	require.NoError(s.t, err)

@@ -25,12 +25,8 @@ import (
 type Options struct {
 	// Repair makes the check repair what it finds. Otherwise, the check writes nothing.
 	Repair bool
-	// AcceptLoss permits the repairs that give up blocks or discard grants. The default is false.
-	AcceptLoss bool
-	// KeepUnreadable makes the salvage of any list wait for AcceptLoss. The default is false.
-	KeepUnreadable bool
-	// KeepSuspension reports a suspension instead of ending it. The default is false.
-	KeepSuspension bool
+	// Consent says what the repairs may give up. The default is nothing.
+	Consent check.Consent
 	// Backup, if not nil, supplies the entries that damaged lists have lost.
 	Backup Backup
 	// Suspected optionally names lists that may be damaged, even if no record leads to them.
@@ -371,7 +367,7 @@ func (a *analysis) gatherManifest(ctx context.Context, repository string, d dige
 }
 
 func (a *analysis) reportUnreadable(ctx context.Context, repository string, d digest.Digest) {
-	if !a.AcceptLoss { // Its references are unknown, so no rebuilt list would have them.
+	if !a.Consent.Includes(check.DiscardUnreadable) { // Its references are unknown, so no rebuilt list would have them.
 		a.mu.Lock()
 		a.sawUnreadable = true
 		a.mu.Unlock()

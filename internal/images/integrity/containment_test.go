@@ -70,7 +70,7 @@ func TestRetentionPausesAfterARunningImageIsLost(t *testing.T) {
 	require.NoError(t, records.Append(t.Context(), db.RunningList, format.Add("app 1 production", records.Now())))
 	a.Groups.FlipLastBit(db.RunningList)
 
-	a.Fsck(true)
+	a.Fsck(true, acceptLoss)
 	require.Equal(t, []string{"1", "2"}, retained())
 	a.Groups.FlipLastBit(format.RecordKey(db.RetentionPauseKey))
 	require.Equal(t, []string{"1", "2"}, retained(), "a damaged pause begins again")

@@ -57,12 +57,12 @@ func (checker *Checker) CheckDigest(ctx context.Context, name string, rec *forma
 			if rerr != nil || !db.Visible(now) && (now == nil || now.State != format.StateQuarantined) {
 				return nil, rerr // the record was removed concurrently
 			}
-			return &check.Finding{Problem: check.UnreadableBlob, Path: name, Detail: err.Error(), Remedy: "run scrub, then " + remedyRestore}, ctx.Err()
+			return &check.Finding{Problem: check.UnreadableBlob, Path: name, Detail: err.Error(), Remedy: "run repair, then " + remedyRestore}, ctx.Err()
 		}
 	}
 	got := digest.NewDigest(want.Algorithm(), sum)
 	if got == want {
 		return nil, nil
 	}
-	return &check.Finding{Problem: check.WrongDigest, Path: name, Detail: fmt.Sprintf("its content is %s", got), Remedy: "run fsck --repair to quarantine it, then " + remedyRestore}, nil
+	return &check.Finding{Problem: check.WrongDigest, Path: name, Detail: fmt.Sprintf("its content is %s", got), Remedy: "run repair to quarantine it, then " + remedyRestore}, nil
 }

@@ -26,23 +26,23 @@ func (a *analysis) beginLossRepair(ctx context.Context) (err error) {
 
 func (a *analysis) followsLoss() bool { return !a.loss.IsZero() || !a.suspension.IsZero() }
 
-// reportSuspension ends a suspension (store.Records.Suspension) after a complete repair. With
-// KeepSuspension, it only reports the suspension.
+// reportSuspension reports a suspension (store.Records.Suspension). With consent, it ends the
+// suspension after a complete repair.
 func (a *analysis) reportSuspension(ctx context.Context) {
 	if a.suspension.IsZero() {
 		return
 	}
 	f := check.Finding{
 		Problem: "suspended access",
-		Detail:  "blocks and revocations may be lost, so review the blocks, accounts, teams, tokens, and exceptions",
-		Remedy:  "repeat the lost changes, and then run repair --accept-loss",
+		Detail:  "blocks and revocations may be lost, so ending the suspension can revive a blocked image, or a removed account, team member, or exception",
+		Remedy:  "run repair, repeat the lost changes, and then run repair --accept-loss",
 	}
-	switch {
-	case a.KeepSuspension:
+	isComplete := a.ResumeFrom == "" && len(a.unsafeGrants) == 0
+	if !isComplete || !a.Consent.Includes(check.ResumeAccess) {
 		a.report(f, nil)
-	case a.Repair && a.ResumeFrom == "" && len(a.unsafeGrants) == 0:
-		a.report(f, func() error { return a.endSuspension(ctx) })
+		return
 	}
+	a.report(f, func() error { return a.endSuspension(ctx) })
 }
 
 func (a *analysis) endSuspension(ctx context.Context) error {

@@ -39,7 +39,7 @@ func (a *analysis) findDamagedLists(ctx context.Context) error {
 func (a *analysis) findDamagedListsOf(ctx context.Context, repositories [][]byte) error {
 	var names []string
 	for l := range schema.All() {
-		if l.Scope == schema.Repository && l.Repair != schema.Rebuild {
+		if l.Scope == schema.Repository && !l.IsIndex {
 			for _, repository := range repositories {
 				names = append(names, l.Prefix+string(repository))
 			}
@@ -62,7 +62,7 @@ func (a *analysis) findDamage(ctx context.Context, names []string) error {
 	return nil
 }
 
-func isIndex(list string) bool { return schema.Of(list).Repair == schema.Rebuild }
+func isIndex(list string) bool { return schema.Of(list).IsIndex }
 
 // repairDamagedLists rewrites the damaged lists, so that readers trust them again. It runs after
 // the check has restored the entries of the indexes.
@@ -100,8 +100,8 @@ func (a *analysis) renewIndex(ctx context.Context, name string) {
 	a.report(f, func() error { return a.records.Renew(ctx, name) })
 }
 
-// reportSalvage reports a damaged list that holds the only copy of its data, and salvages it if its
-// description permits that.
+// reportSalvage reports a damaged list that holds the only copy of its data, and salvages it
+// with consent.
 func (a *analysis) reportSalvage(ctx context.Context, name string) error {
 	f := check.Finding{Problem: check.DamagedList, Path: name}
 	hasLoss, err := a.records.IsListDamaged(ctx, name)
@@ -109,7 +109,7 @@ func (a *analysis) reportSalvage(ctx context.Context, name string) error {
 		return err
 	}
 	if !hasLoss {
-		a.report(f, func() error { return a.records.Renew(ctx, name) })
+		a.report(f, func() error { return a.records.RenewWithoutLoss(ctx, name) })
 		return nil
 	}
 	mayRevive, err := a.records.MayLackRevocations(ctx, name)
@@ -124,10 +124,9 @@ func (a *analysis) reportSalvage(ctx context.Context, name string) error {
 		salvage = a.discard
 		a.unsafeGrants = append(a.unsafeGrants, l)
 	}
-	needsConsent := mayRevive || l.Repair == schema.AcceptLoss || a.KeepUnreadable
 	awaitsGrants := slices.ContainsFunc(a.unsafeGrants, func(g *schema.List) bool { return g.RevokedBy == name })
-	if awaitsGrants || (needsConsent && !a.AcceptLoss) {
-		f.Remedy = "run repair --accept-loss"
+	if awaitsGrants || !a.Consent.Includes(check.DiscardUnreadable) {
+		f.Remedy = "run repair, and if the list stays unreadable, repair --accept-loss"
 		a.report(f, nil)
 		return nil
 	}

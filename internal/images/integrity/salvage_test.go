@@ -14,11 +14,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/integrity"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/schema"
 )
 
-func acceptLoss(opt *integrity.Options) { opt.AcceptLoss = true }
+func acceptLoss(opt *integrity.Options) { opt.Consent = check.DiscardUnreadable }
 
 func TestEveryListFollowsItsDescription(t *testing.T) {
 	for l := range schema.All() {
@@ -43,14 +44,17 @@ func TestEveryListFollowsItsDescription(t *testing.T) {
 			require.Equal(t, !l.Tolerated, errors.Is(err, store.ErrListDamaged))
 			page := store.Gaps{OnlyIndexes: true}
 			_, err = records.List(page.Tolerate(ctx), name)
-			require.Equal(t, l.Tolerated || l.Repair == schema.Rebuild, err == nil)
+			require.Equal(t, l.Tolerated || l.IsIndex, err == nil)
 
 			suspect := func(opt *integrity.Options) { opt.Suspected = []string{name} }
 			require.NotEmpty(t, a.Fsck(false, suspect))
 			require.True(t, isDamaged())
-			a.Fsck(true, suspect)
-			require.Equal(t, l.Repair == schema.AcceptLoss, isDamaged())
-			a.Fsck(true, acceptLoss)
+			a.Fsck(true, suspect, func(opt *integrity.Options) { opt.Consent = check.ResumeAccess })
+			require.Equal(t, !l.IsIndex, isDamaged(), "only consent gives up the unreadable entries")
+			if !l.IsIndex {
+				require.ErrorIs(t, records.RenewWithoutLoss(ctx, name), store.ErrListDamaged)
+			}
+			a.Fsck(true, suspect, acceptLoss)
 			require.False(t, isDamaged())
 			require.Empty(t, a.Fsck(false))
 		})
@@ -97,8 +101,8 @@ func TestNoRepairRevivesAGrant(t *testing.T) {
 		require.NoError(t, records.Append(ctx, l.RevokedBy, format.Add("grant", records.Now())))
 		require.NoError(t, records.Append(ctx, l.Prefix, format.Drop("grant", records.Now())))
 		a.Groups.FlipLastBit(l.Prefix, l.RevokedBy)
-		for _, accepts := range []bool{false, false, true} {
-			require.Len(t, a.Fsck(true, func(opt *integrity.Options) { opt.AcceptLoss = accepts }), 2)
+		for _, consent := range []check.Consent{check.NoConsent, check.ResumeAccess, check.DiscardUnreadable} {
+			require.Len(t, a.Fsck(true, func(opt *integrity.Options) { opt.Consent = consent }), 2)
 			list, err := records.List(store.IgnoreGaps(ctx), l.Prefix)
 			require.NoError(t, err)
 			require.False(t, list.Has("grant"), l.Prefix)

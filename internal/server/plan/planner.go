@@ -157,7 +157,7 @@ func (c *comparison) proposedTrust(entries []config.Authority, files map[string]
 	return trust, nil
 }
 
-const unreadableRepositories = `repositories with unreadable records, which "scrub" finds`
+const unreadableRepositories = `repositories with unreadable records, which "repair" finds`
 
 func (c *comparison) run(ctx context.Context) error {
 	c.accessDiffers = !reflect.DeepEqual(c.current.rules.Access, c.proposed.rules.Access)

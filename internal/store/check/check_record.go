@@ -190,7 +190,7 @@ func (c *Checker) origin(ctx context.Context, rec *format.Record) (string, error
 func (c *Checker) checkOwner(ctx context.Context, n store.Name) ([]Finding, error) {
 	o, err := c.store.ReadOwners(ctx, n.Content)
 	if kv.IsDamage(err) {
-		return []Finding{{Problem: "damaged owner record", Key: n.Key, Remedy: "run scrub to restore it from another group"}}, nil
+		return []Finding{{Problem: "damaged owner record", Key: n.Key, Remedy: "run repair to restore it from another group"}}, nil
 	}
 	if err != nil || !c.Old(o.Timestamp) {
 		return nil, err

@@ -33,10 +33,8 @@ type Options struct {
 	// Incomplete must be set if some servers may be unreachable. The data on those servers may then
 	// appear to be lost, so the checker does not quarantine any files.
 	Incomplete bool
-	// AcceptLoss permits two repairs that can lose data. The checker discards a record that no
-	// group can read. It also restores a record whose replicas are mostly damaged from the newest
-	// valid replica, which may be outdated. Set AcceptLoss only if every server is reachable.
-	AcceptLoss bool
+	// Consent may include DiscardUnreadable only if every server is reachable.
+	Consent Consent
 	// BeforeDiscard, if not nil, is called before an unreadable named record is discarded. If it
 	// replaces that record, the replacement stays.
 	BeforeDiscard func(context.Context) error
@@ -130,7 +128,7 @@ func (f Finding) String() string {
 }
 
 // RemedyRepair is the Remedy of the findings that a checker can repair.
-const RemedyRepair = "run fsck --repair"
+const RemedyRepair = "run repair"
 
 // Repair calls the function "repair" to fix the problem that f describes, and returns f with the
 // outcome filled in. If Options.Repair is not set, it returns f unchanged and repairs nothing.

@@ -101,10 +101,10 @@ func (c *Checker) IsUnreadable(ctx context.Context, s *Copies) (bool, error) {
 }
 
 // unreadable returns the finding for an unreadable record. It discards the record if
-// Options.AcceptLoss is set.
+// Options.Consent permits that.
 func (c *Checker) unreadable(ctx context.Context, s *Copies) Finding {
 	f := Finding{Problem: unreadableProblem(s.Kind()), Key: s.ID.String(), Groups: c.holders(s), Detail: "no group has a replica that identifies the record",
-		Remedy: "reconnect the disk that had it, or push the images that fsck reports again and discard the rest with scrub --accept-loss"}
+		Remedy: "reconnect the disk that had it, or run repair, push the images that it names again, and discard the rest with repair --accept-loss"}
 	if !c.AcceptsLoss() {
 		return f
 	}
@@ -339,7 +339,7 @@ func (c *Checker) syncNamed(ctx context.Context, s *Copies, p string) (findings 
 		overlay := c.overlay(p)
 		if overlay == nil {
 			return []Finding{{Problem: "damaged record", Path: p, Groups: bad, Detail: "too few groups have a good copy",
-				Remedy: "it reads as missing; push its image again, or keep the good copy with scrub --accept-loss"}}, nil
+				Remedy: "it reads as missing; push its image again, or keep the good copy with repair --accept-loss"}}, nil
 		}
 		if outdated, err := overlay.Outdated(ctx, newest.Record); err != nil {
 			return nil, err

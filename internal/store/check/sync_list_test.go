@@ -128,7 +128,7 @@ func TestAcceptLossAfterConcurrentWrite(t *testing.T) {
 		}
 		writeDamaged("pulled:app", format.FlagsList)
 		writeDamaged("blob:x", format.RecordFlags("blob:x"))
-		c := check.NewChecker(r, check.Options{Repair: true, AcceptLoss: true})
+		c := check.NewChecker(r, check.Options{Repair: true, Consent: check.DiscardUnreadable})
 		listed, err := c.Slice(ctx, 0, 1)
 		require.NoError(t, err)
 

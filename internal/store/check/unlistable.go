@@ -63,7 +63,7 @@ func (c *Checker) scanGroups(ctx context.Context, tolerate func(g uint32) bool, 
 }
 
 // Unlistable returns a finding for each group that the last call of Count could not list. While
-// there is one, the Checker ignores Options.AcceptLoss, and callers must not use Slice to decide
+// there is one, the Checker ignores Options.Consent, and callers must not use Slice to decide
 // that data is unreferenced.
 func (c *Checker) Unlistable() (findings []Finding) {
 	for _, g := range c.unlistable.groups() {
@@ -73,7 +73,9 @@ func (c *Checker) Unlistable() (findings []Finding) {
 }
 
 // AcceptsLoss reports whether repairs that can lose data are permitted.
-func (c *Checker) AcceptsLoss() bool { return c.opt.AcceptLoss && len(c.unlistable) == 0 }
+func (c *Checker) AcceptsLoss() bool {
+	return c.opt.Consent.Includes(DiscardUnreadable) && len(c.unlistable) == 0
+}
 
 // checkSources returns nil if a backfill that could not list some groups may mark its targets as in
 // sync. That requires the listed groups to form a read quorum, because only then has the backfill

@@ -24,18 +24,6 @@ const (
 	Object
 )
 
-// Repair says how a damaged list becomes intact again.
-type Repair int
-
-const (
-	// AcceptLoss salvages the list only if the operator accepts the loss.
-	AcceptLoss Repair = iota
-	// Salvage also lets "fsck --repair" salvage the list.
-	Salvage
-	// Rebuild restores the lost entries from the records. Such a list is an index.
-	Rebuild
-)
-
 // List describes the lists whose names begin with Prefix. The defaults are the safest choices.
 type List struct {
 	Prefix string
@@ -43,7 +31,9 @@ type List struct {
 	// Tolerated makes a read return the readable entries instead of an error. It requires that a
 	// lost entry is harmless, or that every reader checks store.List.Damaged.
 	Tolerated bool
-	Repair    Repair
+	// IsIndex means that a repair restores the lost entries from the records. Any other list is
+	// salvaged, and only if the operator accepts the loss.
+	IsIndex bool
 	// RevokedBy is set for a list of grants, and names the list with a second copy of its removals.
 	// If both lists are damaged, a revocation may be lost, so no backup or repair keeps the grants.
 	RevokedBy string
@@ -73,7 +63,7 @@ func All() iter.Seq[*List] { return slices.Values(table) }
 
 // Remedy returns the command that repairs the list.
 func (l *List) Remedy() string {
-	if l.Repair == Rebuild {
+	if l.IsIndex {
 		return "repair"
 	}
 	return "repair --accept-loss"

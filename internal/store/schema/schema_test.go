@@ -10,7 +10,7 @@ func TestTableIsConsistent(t *testing.T) {
 	for l := range All() {
 		require.Same(t, l, Of(l.Prefix), "an earlier row hides %s", l.Prefix)
 		require.NotEmpty(t, l.Effect, l.Prefix)
-		require.Equal(t, l.Repair == Rebuild, l.Loss == "", l.Prefix)
+		require.Equal(t, l.IsIndex, l.Loss == "", l.Prefix)
 		if l.RevokedBy != "" {
 			require.Equal(t, l.RevokedBy, Of(l.RevokedBy).Prefix)
 			require.Equal(t, Registry, l.Scope, l.Prefix)

@@ -2,129 +2,129 @@ package schema
 
 var table = []*List{
 	// Indexes.
-	{Prefix: "catalog:", Repair: Rebuild, Effect: "the repositories cannot be listed"},
-	{Prefix: "tags:", Scope: Repository, Repair: Rebuild, Effect: "the repository's tags cannot be listed"},
-	{Prefix: "manifests:", Scope: Repository, Repair: Rebuild, Effect: "the repository cannot be followed or cleaned up"},
-	{Prefix: "referrers:", Scope: Object, Repair: Rebuild, Effect: "the image's signatures and other attachments cannot be listed"},
-	{Prefix: "users:", Scope: Object, Repair: Rebuild, Effect: "the layer or manifest cannot be deleted"},
-	{Prefix: "ledger:", Scope: Object, Tolerated: true, Repair: Rebuild, Effect: "the quota may be miscounted"},
-	{Prefix: "review:", Scope: Object, Tolerated: true, Repair: Rebuild, Effect: "some garbage may not be collected"},
-	{Prefix: "purged:", Tolerated: true, Repair: Rebuild, Effect: "the backup may miss a recent purge"},
-	{Prefix: "tokens:", Tolerated: true, Repair: Rebuild, Effect: "some tokens may work without being listed"},
-	{Prefix: "followed:", Tolerated: true, Repair: Rebuild, Effect: "some followed repositories may not be updated"},
+	{Prefix: "catalog:", IsIndex: true, Effect: "the repositories cannot be listed"},
+	{Prefix: "tags:", Scope: Repository, IsIndex: true, Effect: "the repository's tags cannot be listed"},
+	{Prefix: "manifests:", Scope: Repository, IsIndex: true, Effect: "the repository cannot be followed or cleaned up"},
+	{Prefix: "referrers:", Scope: Object, IsIndex: true, Effect: "the image's signatures and other attachments cannot be listed"},
+	{Prefix: "users:", Scope: Object, IsIndex: true, Effect: "the layer or manifest cannot be deleted"},
+	{Prefix: "ledger:", Scope: Object, Tolerated: true, IsIndex: true, Effect: "the quota may be miscounted"},
+	{Prefix: "review:", Scope: Object, Tolerated: true, IsIndex: true, Effect: "some garbage may not be collected"},
+	{Prefix: "purged:", Tolerated: true, IsIndex: true, Effect: "the backup may miss a recent purge"},
+	{Prefix: "tokens:", Tolerated: true, IsIndex: true, Effect: "some tokens may work without being listed"},
+	{Prefix: "followed:", Tolerated: true, IsIndex: true, Effect: "some followed repositories may not be updated"},
 
 	// Grants and prohibitions.
 	{
-		Prefix: "blocks:", Repair: AcceptLoss,
+		Prefix: "blocks:",
 		Effect: "mirrored images cannot be pulled",
 		Loss:   "an image whose block is lost can be pulled again, so review the blocks",
 	},
 	{
-		Prefix: "accounts:", Repair: Salvage, RevokedBy: "token-revocations:",
+		Prefix: "accounts:", RevokedBy: "token-revocations:",
 		Effect: "accounts cannot log in",
 		Loss:   "an account whose entries are lost must be invited or reset",
 	},
 	{
-		Prefix: "teams:", Repair: AcceptLoss, RevokedBy: "token-revocations:",
+		Prefix: "teams:", RevokedBy: "token-revocations:",
 		Effect: "teams grant nothing",
 		Loss:   "a team or a member whose entries are lost must be added again",
 	},
 	{
-		Prefix: "token-revocations:", Repair: Salvage,
+		Prefix: "token-revocations:",
 		Effect: "accounts cannot log in, teams grant nothing, and tokens cannot be imported",
 		Loss:   "an old export can bring back an account or token whose revocation is lost",
 	},
 	{
-		Prefix: "exceptions:", Tolerated: true, Repair: Salvage, RevokedBy: "exception-withdrawals:",
+		Prefix: "exceptions:", Tolerated: true, RevokedBy: "exception-withdrawals:",
 		Effect: "no approved exception applies",
 		Loss:   "an exception whose entry is lost must be approved again",
 	},
 	{
-		Prefix: "exception-withdrawals:", Tolerated: true, Repair: Salvage,
+		Prefix: "exception-withdrawals:", Tolerated: true,
 		Effect: "no approved exception applies",
 		Loss:   "an older copy of the registry can keep an exception whose withdrawal is lost",
 	},
 	{
-		Prefix: "delayed:", Tolerated: true, Repair: Salvage,
+		Prefix: "delayed:", Tolerated: true,
 		Effect: "new delayed tags cannot be pulled",
 		Loss:   "a delayed tag whose entries are lost counts as new, unless it is cached",
 	},
 	{
-		Prefix: "scans:", Scope: Repository, Tolerated: true, Repair: Salvage,
+		Prefix: "scans:", Scope: Repository, Tolerated: true,
 		Effect: "some images may be shown as unscanned",
 		Loss:   "an image whose entry is lost must be scanned again",
 	},
 	{
-		Prefix: "fixes:", Tolerated: true, Repair: Salvage,
+		Prefix: "fixes:", Tolerated: true,
 		Effect: "some fixes may count as new",
 		Loss:   "a fix whose date is lost counts as new",
 	},
 
 	// The inputs of retention rules.
 	{
-		Prefix: "running:", Tolerated: true, Repair: Salvage, PausesRetention: true,
+		Prefix: "running:", Tolerated: true, PausesRetention: true,
 		Effect: "every image counts as running",
 		Loss:   "a running image whose entry is lost must be reported again within a day",
 	},
 	{
-		Prefix: "pulled:", Scope: Repository, Tolerated: true, Repair: Salvage, PausesRetention: true,
+		Prefix: "pulled:", Scope: Repository, Tolerated: true, PausesRetention: true,
 		Effect: "the repository's images count as just pulled",
 		Loss:   "clients have a day to pull their images again before retention relies on it",
 	},
 	{
-		Prefix: "untagged:", Scope: Repository, Repair: Salvage,
+		Prefix: "untagged:", Scope: Repository,
 		Effect: "retention keeps the repository's untagged images",
 		Loss:   "an image whose entry is lost counts as just untagged",
 	},
 
 	// Bookkeeping.
 	{
-		Prefix: "changes:", Scope: Object, Repair: Salvage,
+		Prefix: "changes:", Scope: Object,
 		Effect: "the follower cannot move or delete tags",
 		Loss:   "a change whose confirmation is lost must be confirmed again",
 	},
 	{
-		Prefix: "differences:", Scope: Object, Tolerated: true, Repair: Salvage,
+		Prefix: "differences:", Scope: Object, Tolerated: true,
 		Effect: "acknowledged differences may be reported again",
 		Loss:   "a difference whose entry is lost must be acknowledged again",
 	},
 	{
-		Prefix: "imported:", Repair: Salvage,
+		Prefix: "imported:",
 		Effect: "exports cannot be imported",
 		Loss:   "an import may not notice that it is older than an earlier one",
 	},
 	{
-		Prefix: "removed:", Scope: Object, Repair: Salvage,
+		Prefix: "removed:", Scope: Object,
 		Effect: "the deleted repository cannot be restored at once",
 		Loss:   "an image whose entry is lost must be restored by its digest",
 	},
 	{
-		Prefix: "mirrored:", Tolerated: true, Repair: Salvage,
+		Prefix: "mirrored:", Tolerated: true,
 		Effect: "the cache may exceed its limit",
 		Loss:   "cached content whose entry is lost may not count towards the limit",
 	},
 	{
-		Prefix: "absent:", Scope: Repository, Tolerated: true, Repair: Salvage,
+		Prefix: "absent:", Scope: Repository, Tolerated: true,
 		Effect: "the cache may repeat requests for signatures",
 		Loss:   "the cache repeats some requests for signatures",
 	},
 	{
-		Prefix: "resident:", Tolerated: true, Repair: Salvage,
+		Prefix: "resident:", Tolerated: true,
 		Effect: "some layers may be evicted early or late",
 		Loss:   "a layer whose entry is lost may be evicted early or late",
 	},
 	{
-		Prefix: "token-uses:", Tolerated: true, Repair: Salvage,
+		Prefix: "token-uses:", Tolerated: true,
 		Effect: "some tokens may look unused",
 		Loss:   "a token whose entry is lost looks unused until its next use",
 	},
 	{
-		Prefix: "elliptics-registry:damaged", Tolerated: true, Repair: Salvage,
+		Prefix: "elliptics-registry:damaged", Tolerated: true,
 		Effect: "other damage may be unreported",
 		Loss:   "damage whose entry is lost is reported when it is found again",
 	},
 	{
-		Prefix: "elliptics-registry:findings", Tolerated: true, Repair: Salvage,
+		Prefix: "elliptics-registry:findings", Tolerated: true,
 		Effect: "other damage may be unreported",
 		Loss:   "damage whose entry is lost is reported when it is found again",
 	},

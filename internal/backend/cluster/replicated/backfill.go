@@ -216,7 +216,7 @@ func (s *KV) runBackfill() {
 		b.finished, b.last = requested, result
 		b.mu.Unlock()
 		if moreLost {
-			s.log.Error("some chunks are damaged on every machine that has them; run fsck to find the affected images", "chunks", result.lost)
+			s.log.Error("some chunks are damaged on every machine that has them; run repair to find the affected images", "chunks", result.lost)
 		}
 		// After the first comparison since startup, ask all other members to compare their chunks
 		// too. Before its restart, this member may have failed to send them chunks, and it keeps

@@ -118,7 +118,7 @@ func (s *KV) runOrSalvage() error {
 		return errors.Join(err, failed)
 	}
 	if r.LostChanges > 0 || r.Incomplete {
-		s.log.Error("the Raft log was damaged, and recent changes may be missing; run fsck", "changes", r.LostChanges, "error", err)
+		s.log.Error("the Raft log was damaged, and recent changes may be missing; run repair", "changes", r.LostChanges, "error", err)
 	} else {
 		s.log.Warn("the Raft log was damaged, but all of its changes were applied; check the disk", "error", err)
 	}
@@ -165,7 +165,7 @@ func (s *KV) repairOrKeep(ctx context.Context, id wire.ID) error {
 		err = member.Do(ctx, func(m *consensus.Member) error { return m.RepairRecord(consensus.Key(id), damaged, 0) })
 	}
 	if err == nil {
-		s.log.Error("a record is damaged, and no machine has a good copy; run fsck to see what is affected", "record", id.Short())
+		s.log.Error("a record is damaged, and no machine has a good copy; run repair to see what is affected", "record", id.Short())
 	}
 	return err
 }
