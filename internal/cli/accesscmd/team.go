@@ -113,9 +113,10 @@ func teamRmMemberCommand() *cobra.Command {
 func teamListCommand() *cobra.Command {
 	flags := target.NewCallFlags(target.DailyFamily)
 	cmd := &cobra.Command{
-		Use:   "list URL",
-		Short: "List your teams with their members; administrators see all teams",
-		Args:  cobra.NoArgs,
+		Use:         "list URL",
+		Short:       "List your teams with their members; administrators see all teams",
+		Args:        cobra.NoArgs,
+		Annotations: cli.ReadOnly(),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
 			return target.CallAndPrint(cmd, &flags, func(client *apiclient.Client) (apiclient.TeamList, error) {
 				return client.Teams(cmd.Context())

@@ -302,7 +302,8 @@ password. A warning follows for each token that expires within 14 days, or that 
 agree with the access rules.
 
 With a URL, list the tokens that the login manages in that registry.` + cli.ExitHelp,
-		Args: cobra.NoArgs,
+		Args:        cobra.NoArgs,
+		Annotations: cli.ReadOnly(),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
 			if registry.URL != "" {
 				return registry.Call(cmd.Context(), func(c *target.Connection) error {

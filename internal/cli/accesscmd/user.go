@@ -47,9 +47,10 @@ func userAddCommand() *cobra.Command {
 	var users userFile
 	var source cli.PasswordSource
 	cmd := &cobra.Command{
-		Use:   "add NAME",
-		Short: "Add a user to the password file, and print a generated password",
-		Args:  oneNameWithoutURL(`to add a colleague from any machine, run "user invite URL NAME"`),
+		Use:         "add NAME",
+		Short:       "Add a user to the password file, and print a generated password",
+		Args:        oneNameWithoutURL(`to add a colleague from any machine, run "user invite URL NAME"`),
+		Annotations: cli.ReadOnly(),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name := args[0]
 			if err := htpasswd.CheckName(name); err != nil {
@@ -145,9 +146,10 @@ func userListCommand() *cobra.Command {
 	var report cli.ReportFlags
 	var users userFile
 	cmd := &cobra.Command{
-		Use:   "list [URL]",
-		Short: "List the users and accounts, one on each line",
-		Args:  cobra.NoArgs,
+		Use:         "list [URL]",
+		Short:       "List the users and accounts, one on each line",
+		Args:        cobra.NoArgs,
+		Annotations: cli.ReadOnly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := users.find(); err != nil {
 				return err

@@ -242,7 +242,8 @@ func bucketStatusCommand() *cobra.Command {
 		Short: "Show how far the backup lags",
 		Long: `Show the time up to which the registry can be restored from its bucket, as the registry
 last found it. Any state other than "in sync" counts as a problem.`,
-		Args: cobra.NoArgs,
+		Args:        cobra.NoArgs,
+		Annotations: cli.ReadOnly(),
 	}, func(t *bucketTool, _ []string) error {
 		s, err := t.status()
 		if err != nil {

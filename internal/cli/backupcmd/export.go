@@ -46,12 +46,13 @@ const exportExamples = `  elliptics-registry export images
 func Export() *cobra.Command {
 	var f exporter.Flags
 	cmd := &cobra.Command{
-		Use:     "export DESTINATION [REPOSITORY ...]",
-		Short:   "Write images as OCI layouts, and make backups",
-		Long:    exportHelp,
-		Example: exportExamples,
-		Args:    cobra.MinimumNArgs(1),
-		RunE:    cli.WithExitStatus(func(cmd *cobra.Command, args []string) error { return f.Run(cmd, args[0], args[1:]) }),
+		Use:         "export DESTINATION [REPOSITORY ...]",
+		Short:       "Write images as OCI layouts, and make backups",
+		Long:        exportHelp,
+		Example:     exportExamples,
+		Args:        cobra.MinimumNArgs(1),
+		Annotations: cli.ReadOnly(),
+		RunE:        cli.WithExitStatus(func(cmd *cobra.Command, args []string) error { return f.Run(cmd, args[0], args[1:]) }),
 	}
 	f.Settings.AddWithLookup(cmd)
 	f.Report.AddFlags(cmd, "print only what failed")

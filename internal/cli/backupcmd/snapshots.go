@@ -56,7 +56,8 @@ func bucketSnapshotsCommand() *cobra.Command {
 		Short: "List the snapshots in a bucket",
 		Long: `List the snapshots that "restore" and "import" can read. The part of a name before the
 slash is the branch. Without an argument, the command lists this registry's bucket.` + cli.ExitHelp,
-		Args: cobra.MaximumNArgs(1),
+		Args:        cobra.MaximumNArgs(1),
+		Annotations: cli.ReadOnly(),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			if err := report.Check(); err != nil {
 				return err

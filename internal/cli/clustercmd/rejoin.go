@@ -23,11 +23,12 @@ func clusterRejoinCommand() *cobra.Command {
 	var destination string
 	var acceptLoss bool
 	cmd := &cobra.Command{
-		Use:     "rejoin",
-		Short:   "Make a diverged or removed machine join its cluster again",
-		Long:    clusterRejoinHelp,
-		Example: "  elliptics-registry cluster rejoin --export /backup/reg2 && systemctl restart elliptics-registry",
-		Args:    cobra.NoArgs,
+		Use:         "rejoin",
+		Short:       "Make a diverged or removed machine join its cluster again",
+		Long:        clusterRejoinHelp,
+		Example:     "  elliptics-registry cluster rejoin --export /backup/reg2 && systemctl restart elliptics-registry",
+		Args:        cobra.NoArgs,
+		Annotations: cli.ReadOnly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if (destination != "") == acceptLoss {
 				return cli.Usagef("give either --export DIRECTORY to save this machine's images first, or --accept-loss to discard the images that the cluster lacks")

@@ -39,7 +39,8 @@ signatures and other attachments (sha256-...). Sizes and quotas include the laye
 only in the bucket, and the untagged images, whose share is shown below the table.` + target.URLHelp + `
 Without the admin permission, it omits deleted data, uploads, the mirror's total, and the
 bucket.` + cli.ExitHelp,
-		Args: cobra.MaximumNArgs(1),
+		Args:        cobra.MaximumNArgs(1),
+		Annotations: cli.ReadOnly(),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			within := ""
 			if len(args) > 0 {

@@ -26,7 +26,8 @@ changes that set the tag to that image.
 
 The user is shown if the registry requires authentication. Names in parentheses, such as
 (undelete) and (review), are commands and background jobs of this program.` + target.URLHelp + cli.ExitHelp,
-		Args: cobra.ExactArgs(1),
+		Args:        cobra.ExactArgs(1),
+		Annotations: cli.ReadOnly(),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			want, err := target.ParseReference(args[0])
 			if err != nil {

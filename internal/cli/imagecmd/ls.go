@@ -32,7 +32,8 @@ each with its platforms and referrers. "rm --untagged" removes them.
 
 See also "history" for earlier states of a tag, and "du" for the space that repositories
 use.` + target.URLHelp + cli.ExitHelp,
-		Args: cobra.MaximumNArgs(1),
+		Args:        cobra.MaximumNArgs(1),
+		Annotations: cli.ReadOnly(),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			var want images.ImageRef
 			if len(args) > 0 {

@@ -148,7 +148,8 @@ func runningListCommand() *cobra.Command {
 
 The columns count tags and digests. RUNNING were in the last report. DEPARTED have left
 the list, and are kept for a rollback. UNCONFIRMED are kept until "running confirm".` + cli.ExitHelp,
-		Args: cobra.NoArgs,
+		Args:        cobra.NoArgs,
+		Annotations: cli.ReadOnly(),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
 			return target.CallAndPrint(cmd, &flags, func(client *apiclient.Client) (*running.EnvironmentList, error) {
 				return client.Environments(cmd.Context())

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -41,7 +40,7 @@ func OpenTool(cmd *cobra.Command, settings *config.Settings) (*backend.Storage, 
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := registry.ApplyProtections(settings); err != nil && !OnlyReads(cmd) {
+	if err := registry.ApplyProtections(settings); err != nil && !cli.OnlyReads(cmd) {
 		return nil, nil, ExplainPermission(err)
 	}
 	WarnWithoutEmbeddedNode(cmd, &settings.Storage, "data")
@@ -51,27 +50,11 @@ func OpenTool(cmd *cobra.Command, settings *config.Settings) (*backend.Storage, 
 		storageLog = slog.New(errorsOnly{log.Handler()})
 	}
 	open := backend.OpenForTool
-	if OnlyReads(cmd) {
+	if cli.OnlyReads(cmd) {
 		open = backend.OpenForReading
 	}
 	s, err := open(cmd.Context(), settings.Storage, storageLog)
 	return s, log, ExplainPermission(err)
-}
-
-// OnlyReads reports whether a command, with its current flags, changes nothing in the storage. Such
-// a command can also read the data directory of a cluster member that is not running.
-func OnlyReads(cmd *cobra.Command) bool {
-	isSet := func(flag string) bool { return cmd.Flag(flag).Value.String() == "true" }
-	switch strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ") {
-	case "bucket snapshots", "bucket status", "cluster rejoin", "du", "export", "follow status", "history", "ls", "mirror blocked", "token list",
-		"user add", "user list":
-		return true
-	case "fsck":
-		return !isSet("repair") && !isSet("rewrite-future")
-	case "repair", "scrub":
-		return isSet("dry-run")
-	}
-	return false
 }
 
 // ExplainPermission adds advice to a permission error, which usually means that the data directory

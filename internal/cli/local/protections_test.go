@@ -16,7 +16,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
-	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/rootcmd"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
@@ -87,7 +86,7 @@ func TestEveryCommandObeysTheRegistrysProtections(t *testing.T) {
 	clitest.EachCommand(rootcmd.New(), func(cmd *cobra.Command, name string) {
 		attempt, isAttempted := attempts[name]
 		if !isAttempted {
-			if cmd.Flag("data") != nil && !local.OnlyReads(cmd) {
+			if cmd.Flag("data") != nil && !cli.OnlyReads(cmd) {
 				require.Contains(t, exempt, strings.Fields(name)[0], "add an attempt for %q", name)
 			}
 			return

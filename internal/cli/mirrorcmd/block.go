@@ -119,10 +119,11 @@ a cluster follow within seconds.` + target.AdminURLHelp + cli.ExitHelp,
 func mirrorBlockedCommand() *cobra.Command {
 	registry := mirrorTarget{onlyStorage: true}
 	cmd := &cobra.Command{
-		Use:   "blocked [URL]",
-		Short: "List blocked images",
-		Long:  `List the images that "mirror block" has blocked.` + mirrorListHelp + cli.ExitHelp,
-		Args:  cobra.NoArgs,
+		Use:         "blocked [URL]",
+		Short:       "List blocked images",
+		Long:        `List the images that "mirror block" has blocked.` + mirrorListHelp + cli.ExitHelp,
+		Args:        cobra.NoArgs,
+		Annotations: cli.ReadOnly(),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
 			return registry.run(cmd, func(operator mirrorOperator) error {
 				list, err := operator.Blocked(cmd.Context())

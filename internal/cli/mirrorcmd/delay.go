@@ -20,7 +20,8 @@ func mirrorWaitingCommand() *cobra.Command {
 		Short: "List the images that delayed tags do not serve yet",
 		Long: `List the images that wait because their tag has moved in an upstream registry with a
 delay. Until an image has waited, clients get the tag's previous image.` + mirrorListHelp + cli.ExitHelp,
-		Args: cobra.NoArgs,
+		Args:        cobra.NoArgs,
+		Annotations: cli.ReadOnly(),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
 			return registry.run(cmd, func(operator mirrorOperator) error {
 				list, err := operator.Waiting(cmd.Context())

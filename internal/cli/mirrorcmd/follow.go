@@ -218,7 +218,8 @@ func followStatusCommand() *cobra.Command {
 		Short: "Show the lag and the problems of each source",
 		Long: `Show each source in the follow section. LAG is the time since the start of the last pass
 that copied everything. A source that is not in sync counts as a problem.` + cli.ExitHelp,
-		Args: cobra.NoArgs,
+		Args:        cobra.NoArgs,
+		Annotations: cli.ReadOnly(),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
 			settings, err := flags.LoadFor(&report)
 			if err != nil {

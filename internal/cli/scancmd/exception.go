@@ -133,7 +133,8 @@ func exceptionListCommand() *cobra.Command {
 		Short:   "List the approved exceptions",
 		Long: `List the approved exceptions that the login may withdraw, and those for repositories that
 it may pull. Exceptions in the configuration file are not listed.` + exceptionExitHelp,
-		Args: cobra.NoArgs,
+		Args:        cobra.NoArgs,
+		Annotations: cli.ReadOnly(),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
 			return target.CallAndPrint(cmd, &flags, func(client *apiclient.Client) (*exceptions.ExceptionList, error) {
 				return client.Exceptions(cmd.Context())

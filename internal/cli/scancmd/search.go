@@ -35,7 +35,8 @@ Exit status: 0 the search finished, with or without results, 2 wrong usage, or a
 cannot be evaluated, 3 the search failed, or the registry has not finished indexing.`,
 		Example: `  elliptics-registry search https://registry.example.com CVE-2021-44228 CVE-2021-45046
   elliptics-registry search https://registry.example.com 'log4j-core >=2.0 <2.15'`,
-		Args: cobra.MinimumNArgs(1),
+		Args:        cobra.MinimumNArgs(1),
+		Annotations: cli.ReadOnly(),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			query := strings.Join(args, " ")
 			if _, err := search.ParseQuery(query); err != nil {

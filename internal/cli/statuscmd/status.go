@@ -42,10 +42,11 @@ func Status() *cobra.Command {
 	registry := target.Registry{Family: target.StatusFamily}
 	var asJSON bool
 	cmd := &cobra.Command{
-		Use:   "status [URL]",
-		Short: "List the problems of a running registry, and their remedies",
-		Long:  statusHelp,
-		Args:  cobra.NoArgs,
+		Use:         "status [URL]",
+		Short:       "List the problems of a running registry, and their remedies",
+		Long:        statusHelp,
+		Args:        cobra.NoArgs,
+		Annotations: cli.ReadOnly(),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) (err error) {
 			var status problem.Status
 			if registry.URL == "" {

@@ -39,7 +39,8 @@ truncated objects. Only --download verifies their content.
 otherwise cannot be changed until the time in its timestamp. Correct all clocks first.
 A cluster must be running, and refuses changes during the repair. In other setups, stop
 all registries.` + cli.ExitHelp,
-		Args: cobra.NoArgs,
+		Args:        cobra.NoArgs,
+		Annotations: cli.ReadOnly("repair", "rewrite-future"),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
 			switch {
 			case tool.given.Repair && dryRun:

@@ -33,7 +33,8 @@ discards the data that is still unreadable. Without that flag, such data is kept
 case the disk recovers.
 
 The command performs the steps of "scrub" and "fsck --digests --repair".` + cli.ExitHelp,
-		Args: cobra.NoArgs,
+		Args:        cobra.NoArgs,
+		Annotations: cli.ReadOnlyWith("dry-run"),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
 			return tool.run(cmd, &flags, withComparison(fsck.Repair))
 		}),

@@ -38,7 +38,8 @@ compares the other groups, discards nothing, and exits with status 3.
 In a cluster, scrub checks the disk of the machine where it runs, and compares that
 machine's records with those of its peers. A machine that differs from the majority stops,
 except with --dry-run. Each machine also does both in the background.` + cli.ExitHelp,
-		Args: cobra.NoArgs,
+		Args:        cobra.NoArgs,
+		Annotations: cli.ReadOnlyWith("dry-run"),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
 			return tool.run(cmd, &flags, standalone(withComparison(fsck.Scrub)))
 		}),

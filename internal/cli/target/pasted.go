@@ -52,10 +52,6 @@ func splitURL(address string) (origin, path string) {
 	return u.Scheme + "://" + u.Host, strings.Trim(u.Path, "/")
 }
 
-func (t *Registry) onlyReads() bool {
-	return local.OnlyReads(t.Cmd) || slices.Contains([]string{"list", "search", "status", "waiting"}, t.Cmd.Name())
-}
-
 // withName puts a name, which may be "", before the arguments, and reports whether they then fit.
 func (t *Registry) withName(name string, args []string) ([]string, bool) {
 	if name == "" {
@@ -82,9 +78,9 @@ func (t *Registry) acceptPasted(args []string) []string {
 	origin, name := splitURL(t.URL)
 	endsInVersion := strings.ContainsAny(path.Base(name), ":@")
 	switch {
-	case t.URL == "" && len(args) > 0 && t.onlyReads():
+	case t.URL == "" && len(args) > 0 && cli.OnlyReads(t.Cmd):
 		return t.acceptHost(args)
-	case name != "" && t.onlyReads():
+	case name != "" && cli.OnlyReads(t.Cmd):
 		return t.findPrefix(args)
 	case endsInVersion && len(args) == 0:
 		if named, ok := t.withName(name, args); ok {

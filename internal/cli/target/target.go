@@ -153,7 +153,7 @@ func (t *Registry) Run(cmd *cobra.Command, tool func(ImageOperator) error) error
 			MirrorSpace: int64(settings.Config.Mirror.Space),
 			By:          "(" + strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ") + ")",
 		}
-		if dryRun, _ := cmd.Flags().GetBool("dry-run"); !dryRun && !local.OnlyReads(cmd) {
+		if dryRun, _ := cmd.Flags().GetBool("dry-run"); !dryRun && !cli.OnlyReads(cmd) {
 			if operator.Audit, err = local.ImageAuditor(settings); err != nil {
 				return err
 			}
