@@ -33,10 +33,10 @@ func (t *Registry) useDefaultURL(args []string) error {
 }
 
 // explainIgnoredURL adds a remedy to the error of a command that has preferred local.ConfigFile to
-// URLVariable. On a workstation, that file is often only a copy.
+// URLVariable. On a workstation, that file is often only a copy, or another program's.
 func (t *Registry) explainIgnoredURL(err error) error {
 	isIgnored := !t.ExplicitURL && os.Getenv(URLVariable) != "" && t.URL == "" && !t.hasLocalFlag() && local.FindConfig() == local.ConfigFile
-	if !isIgnored || cli.ExitStatus(err) != cli.StatusUsage {
+	if err == nil || !isIgnored {
 		return err
 	}
 	return fmt.Errorf("%w; to use %s, run the command in a directory without %s", err, URLVariable, local.ConfigFile)

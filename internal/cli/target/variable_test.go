@@ -5,12 +5,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/assert"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/rootcmd"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/target"
 )
 
@@ -43,4 +45,24 @@ func TestDefaultURL(t *testing.T) {
 	refused := run("running list")
 	assert.Equal(t, cli.StatusUsage, refused.Status)
 	assert.Contains(t, refused.Message(t), target.URLVariable)
+}
+
+func TestEveryErrorSaysThatAFileOverridesTheDefaultURL(t *testing.T) {
+	t.Chdir(t.TempDir())
+	clitest.SetForTest(t, &local.InstalledConfig, "missing.yml")
+	t.Setenv(target.URLVariable, "http://127.0.0.1:1")
+	filetest.Write(t, local.ConfigFile, "name: another program\n")
+	checked := 0
+	clitest.EachCommand(rootcmd.New(), func(cmd *cobra.Command, name string) {
+		// "check-access" also works without a registry, so it never uses the variable.
+		if strings.Contains(cmd.Use, " [URL]") && name != "check-access" {
+			args := strings.Fields(name)
+			if required := strings.Fields(cmd.Use)[2:]; len(required) > 0 && required[0][0] != '[' {
+				args = append(args, "app:1")
+			}
+			assert.Contains(t, clitest.MustFail(t, args...), "without config.yml", name)
+			checked++
+		}
+	})
+	assert.Greater(t, checked, 10)
 }
