@@ -212,14 +212,23 @@ const maxNotices = 5
 
 func printStatus(out io.Writer, status problem.Status, registry *target.Registry) error {
 	t := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(t, status.Summary())
+	printProblem := func(severity problem.Severity, code, cause, remedy string) {
+		code, cause, remedy = cli.Printable(code), cli.Printable(cause), cli.Printable(remedy)
+		format := "%s\t%s\t%s\n\t\t%s\n"
+		if cli.IsTerminal(out) { // A third column would leave half of the width to the text.
+			format = "%s %s\n%s\n%s\n"
+			cause, remedy = cli.Wrap(out, "  ", cause), cli.Wrap(out, "  ", remedy)
+		}
+		fmt.Fprintf(t, format, cli.Printable(string(severity)), code, cause, remedy)
+	}
+	fmt.Fprintln(t, cli.Wrap(out, "", status.Summary()))
 	notices := make(map[string]int)
 	for _, p := range slices.Concat(status.Problems, status.Notices) {
 		if p.Severity == problem.Notice {
 			notices[p.Code]++
 		}
 		if notices[p.Code] == maxNotices+1 {
-			fmt.Fprintf(t, "notice\t%s\tThere are more of these.\n\t\tAdd --json to see all.\n", cli.Printable(p.Code))
+			printProblem(problem.Notice, p.Code, "There are more of these.", "Add --json to see all.")
 		}
 		if notices[p.Code] > maxNotices {
 			continue
@@ -228,10 +237,9 @@ func printStatus(out io.Writer, status problem.Status, registry *target.Registry
 		if len(p.Machines) > 0 {
 			cause = "On " + strings.Join(p.Machines, ", ") + ": " + cause
 		}
-		fmt.Fprintf(t, "%s\t%s\t%s\n", cli.Printable(string(p.Severity)), cli.Printable(p.Code), cli.Printable(cause))
-		fmt.Fprintf(t, "\t\t%s\n", cli.Printable(registry.CompleteAdvice(p.Remedy)))
+		printProblem(p.Severity, p.Code, cause, registry.CompleteAdvice(p.Remedy))
 	}
-	fmt.Fprintln(t, "Version:", cli.Printable(describeVersions(status.Machines)))
+	fmt.Fprintln(t, cli.Wrap(out, "", "Version: "+cli.Printable(describeVersions(status.Machines))))
 	return t.Flush()
 }
 
