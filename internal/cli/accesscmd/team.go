@@ -10,6 +10,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/apiclient"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/target"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 )
 
 // Team returns the command "team".
@@ -93,6 +94,7 @@ func teamAddCommand() *cobra.Command {
 		Args:    cobra.ExactArgs(2),
 	}
 	cmd.Flags().StringVar(&change.Role, "role", "", "`role` of the member: reader, developer, or lead")
+	cli.OfferValues(cmd, "role", policy.Roles...)
 	return sendTeamChange(cmd, &change, func(t apiclient.ChangedTeam) string {
 		return fmt.Sprintf("%q is now a %s of the team %q", change.Member, change.Role, t.Name)
 	})

@@ -235,6 +235,7 @@ owner must be that user, or a robot that the user manages.` + cli.ExitHelp,
 	cmd.Flags().StringVar(&name, "name", "", "`name` that identifies the token, such as laptop")
 	cmd.Flags().StringSliceVar(&repositories, "repositories", nil, "restrict the token to repositories that match these `patterns`, such as 'shop/**'")
 	cmd.Flags().StringSliceVar(&actions, "actions", nil, "restrict the token to these `actions`: pull, push, delete, admin, scan, report")
+	cli.OfferValues(cmd, "actions", tokens.Actions...)
 	cmd.Flags().StringVar(&expires, "expires", "", "`duration` until the token expires, such as 90d (default: the maximum in policy.robots, or never)")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the token in JSON, with its secret")
 	return cmd

@@ -12,6 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/apiclient"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/target"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 )
 
 const accountLoginHelp = `
@@ -50,6 +51,7 @@ works once, for seven days. Send it privately, because anybody can use it.` + ac
 	cmd.Flags().StringSliceVar(&request.Groups, "group", nil, "a `group` from auth.accounts.groups; can be repeated")
 	cmd.Flags().StringVar(&request.Team, "team", "", "`team` that the account joins")
 	cmd.Flags().StringVar(&request.Role, "role", "", "`role` in that team: reader, developer, or lead (default: reader)")
+	cli.OfferValues(cmd, "role", policy.Roles...)
 	cmd.Flags().BoolVar(&request.Reset, "reset", false, "end the password and tokens of an existing account, which keeps its teams, and by default its groups")
 	return cmd
 }

@@ -115,6 +115,7 @@ container image. Exit status: 0 success, 1 failed, 2 wrong usage.`,
 	cmd.Flags().StringVar(&s.Admin, "admin", "admin", "user `name` of the administrator")
 	cmd.Flags().BoolVar(&s.Teams, "teams", false, "turn on teams, and give users no permissions outside their teams")
 	cmd.Flags().StringVar(&s.TLS, "tls", tlsLetsEncrypt, "`source` of the certificate: letsencrypt, self-signed, proxy, or CERT.pem,KEY.pem")
+	cli.OfferValuesOrFiles(cmd, "tls", tlsLetsEncrypt, tlsSelfSigned, tlsProxy)
 	cmd.Flags().StringVar(&s.Bucket, "bucket", "", "`URL` of an S3 bucket to back up to, and to recover from on an empty disk, as in s3://images/production")
 	cli.PathVar(cmd.Flags(), &s.Config, "config", "", "`file` to write (default: that of the package or the container image, or else ./config.yml)")
 	source.AddFlag(cmd)

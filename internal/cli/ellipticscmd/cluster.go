@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"math/big"
 	"slices"
 	"strconv"
@@ -59,6 +60,7 @@ in "statistics".`,
 		}),
 	}
 	cmd.Flags().StringSliceVar(&names, "category", []string{"all"}, "`part` of the statistics: cache, io, commands, backend, stats, procfs, top, or all; can be repeated")
+	cli.OfferValues(cmd, "category", slices.Sorted(maps.Keys(categories))...)
 	return cmd
 }
 

@@ -64,6 +64,7 @@ record: 128 hexadecimal digits, as printed by lookup and iterate.`,
 	p.Lookup("group").DefValue = "" // The usage text already states the default, so do not print a second one.
 	p.StringVar(&f.namespace, "namespace", "", "`name` to hash together with the keys (default: that of --config, or none)")
 	p.StringVar(&f.checker, "checker", "quorum", "`groups` that must succeed: one, quorum, or all")
+	cli.OfferValues(cmd, "checker", "one", "quorum", "all")
 	p.BoolVar(&f.rawID, "id", false, "KEY is a record ID of 128 hexadecimal digits")
 	p.BoolVar(&f.json, "json", false, "print JSON, with one document per line for lists")
 	p.DurationVar(&f.timeout, "timeout", 10*time.Second, "`time` to wait for a node")

@@ -19,6 +19,7 @@ const logFormatFlag = "log-format"
 
 func (f *LogFormat) Add(root *cobra.Command) {
 	root.PersistentFlags().Var(f, logFormatFlag, "`format` of the log: text or json (default: log.formatter of the configuration, or text)")
+	cli.OfferValues(root, logFormatFlag, "text", "json")
 }
 
 // Set implements pflag.Value.

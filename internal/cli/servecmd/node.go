@@ -142,6 +142,7 @@ any one.`,
 	cli.PathVar(f, &data, "data", "./node-data", "data `directory`")
 	known.add(f)
 	f.StringVar(&sync, "sync", "always", "sync `mode`: always (before a write is acknowledged), interval, or none")
+	cli.OfferValues(cmd, "sync", "always", "interval", "none")
 	f.BoolVar(&acceptLoss, "accept-loss", false, acceptLossUsage)
 	f.BoolVar(&remote, "allow-remote", false, "allow --listen on an address that other machines can reach")
 	return cmd
