@@ -202,6 +202,8 @@ func helpOn(cmd *cobra.Command, args []string) error {
 // the same.
 var otherCommands = map[string]string{
 	"backup":    `use "bucket sync" for the continuous backup, or "export" for a copy`,
+	"login":     `use "docker login", whose stored login these commands find`,
+	"push":      `use a client such as "docker push"`,
 	"password":  `use "user passwd", or the Password page for an account`,
 	"prune":     `use "garbage-collect"`,
 	"reload":    `send SIGHUP to the registry, as "systemctl reload elliptics-registry" does`,

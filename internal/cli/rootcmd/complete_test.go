@@ -15,7 +15,7 @@ import (
 
 // completions returns what a shell offers for the last argument.
 func completions(t *testing.T, args ...string) []string {
-	offered, _, _ := strings.Cut(clitest.MustRun(t, append([]string{"__complete"}, args...)...).Out, ":")
+	offered, _, _ := strings.Cut(clitest.MustRun(t, append([]string{"__completeNoDesc"}, args...)...).Out, ":")
 	return strings.Fields(offered)
 }
 

@@ -12,6 +12,32 @@ import (
 func init() {
 	cobra.EnableCommandSorting = false // The help lists the most common commands first.
 	cobra.AddTemplateFunc("worksByURL", worksByURL)
+	cobra.AddTemplateFunc("isRare", isRare)
+	cobra.AddTemplateFunc("everydayGroups", everydayGroups)
+}
+
+// rareCommands are only named in the main help. They keep their group for the command reference.
+var rareCommands = []string{"convert-config", "dismiss", "elliptics", "fsck", "health", "import-v1", "merge", "node", "renew-certificate", "schema", "scrub"}
+
+func isRare(cmd *cobra.Command) bool {
+	return cmd.Parent() == cmd.Root() && slices.Contains(rareCommands, cmd.Name())
+}
+
+// everydayGroups returns the groups of subcommands that do not consist of rare commands.
+func everydayGroups(parent *cobra.Command) []*cobra.Group {
+	return slices.DeleteFunc(slices.Clone(parent.Groups()), func(group *cobra.Group) bool {
+		return !slices.ContainsFunc(parent.Commands(), func(cmd *cobra.Command) bool { return cmd.GroupID == group.ID && !isRare(cmd) })
+	})
+}
+
+// foldRareCommands makes the main help name the rare commands on one line.
+func foldRareCommands(root *cobra.Command) {
+	const afterGroups = "{{if not .AllChildCommandsHaveGroup}}"
+	root.SetUsageTemplate(strings.NewReplacer(
+		":= .Groups}}", ":= everydayGroups .}}",
+		"(eq .GroupID $group.ID)", "(eq .GroupID $group.ID) (not (isRare .))",
+		afterGroups, "{{if not .HasParent}}\n\nMore commands:\n  "+strings.Join(rareCommands, ", ")+"{{end}}"+afterGroups,
+	).Replace(root.UsageTemplate()))
 }
 
 // markURLCommands makes the help show which commands take the URL of a registry.

@@ -1,6 +1,7 @@
 package rootcmd_test
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -38,4 +39,20 @@ func TestNounsAcceptTheSameVerbs(t *testing.T) {
 			assert.Same(t, cmd, found, "another command has the name %q of %q", verb, name)
 		}
 	})
+}
+
+func TestMainHelpNamesRareCommandsOnOneLine(t *testing.T) {
+	help := clitest.MustRun(t, "--help").Out
+	everyday, rest, _ := strings.Cut(help, "More commands:\n")
+	line, _, _ := strings.Cut(rest, "\n")
+	rare := strings.Split(strings.TrimSpace(line), ", ")
+	require.Contains(t, rare, "fsck")
+	assert.NotRegexp(t, `:\n\n`, everyday, "a group is empty")
+	assert.Subset(t, completions(t, ""), rare)
+	for _, cmd := range rootcmd.New().Commands() {
+		if cmd.GroupID != "" {
+			isListed := strings.Contains(everyday, "\n  "+cmd.Name()+" ")
+			assert.NotEqual(t, isListed, slices.Contains(rare, cmd.Name()), "the help must name %q once", cmd.Name())
+		}
+	}
 }

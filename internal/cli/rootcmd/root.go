@@ -63,9 +63,9 @@ func exitStatus(root *cobra.Command, err error) int {
 func New() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "elliptics-registry",
-		Short: "A container registry that stores images in Elliptics",
-		Long: `elliptics-registry is a container registry that stores images in a local directory, on a
-self-forming cluster of registries, or on Elliptics servers.
+		Short: "A container registry in one binary, without a database",
+		Long: `elliptics-registry is a container registry in one binary, without a database. It keeps images
+on the local disk, on a cluster of machines, or on Elliptics servers.
 
 To try it: elliptics-registry serve`,
 		Version:           cli.ProgramVersion(),
@@ -105,6 +105,7 @@ To try it: elliptics-registry serve`,
 	new(local.LogFormat).Add(root)
 	addSynonyms(root)
 	markURLCommands(root)
+	foldRareCommands(root)
 	cli.CheckUsage(root)
 	return root
 }
