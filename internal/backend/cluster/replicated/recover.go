@@ -105,11 +105,14 @@ func (r withoutData) Scan(from consensus.Key, f func(consensus.Key, consensus.Re
 // to repair the log from. It is also safe, because there is no peer to diverge from.
 func (s *KV) runOrSalvage() error {
 	err := s.run()
-	if !kv.IsDamage(err) || errors.Is(err, wire.ErrIO) { // A bad sector may become readable again.
+	if !kv.IsDamage(err) {
 		return err
 	}
 	if s.onlyMember == nil || !s.onlyMember() {
 		return fmt.Errorf("the Raft log of this machine is damaged (%w); %s", err, DamageAdvice)
+	}
+	if errors.Is(err, wire.ErrIO) { // A bad sector may become readable again.
+		return fmt.Errorf("the Raft log of this machine is unreadable (%w); check the disk, and if the error remains, save the images with export, and run cluster recover", err)
 	}
 	cfg := s.config
 	cfg.Records = withoutData{records{all: s.records, ctx: s.ctx, bootstrap: true}}

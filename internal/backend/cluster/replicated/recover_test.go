@@ -3,6 +3,7 @@ package replicated_test
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"log/slog"
 	"testing"
 	"testing/synctest"
@@ -10,9 +11,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/replicated"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/local"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine/nodelink"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -49,6 +52,48 @@ func TestDamagedLogWithPeers(t *testing.T) {
 		err = s.Start(replicated.Config{ID: 3, Peers: ms, Logger: slog.New(slog.DiscardHandler)})
 		require.ErrorContains(t, err, "keep this data directory")
 	})
+}
+
+// badSectors is a disk on which the data of no record can be read.
+type badSectors struct{ nodelink.Records }
+
+var errBadSector = fmt.Errorf("%w: %w", wire.ErrChecksum, wire.ErrIO)
+
+func (d badSectors) Scan(ctx context.Context, first, last wire.ID, f func(wire.ID, nodelink.Record, func() ([]byte, error)) bool) error {
+	return d.Records.Scan(ctx, first, last, func(id wire.ID, r nodelink.Record, _ func() ([]byte, error)) bool {
+		return f(id, r, func() ([]byte, error) { return nil, errBadSector })
+	})
+}
+
+func (d badSectors) Get(ctx context.Context, id wire.ID, withData bool) (nodelink.Record, error) {
+	r, err := d.Records.Get(ctx, id, withData)
+	if withData && r.Exists {
+		return r, errBadSector
+	}
+	return r, err
+}
+
+// An unreadable log may become readable again, so even the only member keeps it.
+func TestUnreadableLogNamesItsRemedy(t *testing.T) {
+	for members, remedy := range map[int]string{1: "check the disk, and if the error remains", 3: replicated.DamageAdvice} {
+		synctest.Test(t, func(t *testing.T) {
+			ms := newMachines(t, members)
+			stored := ms.storeEverywhere(1, false)
+			dir := ms.stop(1)
+			n, err := openNode(dir)
+			require.NoError(t, err)
+			s, err := replicated.New(n, 1, local.Options{})
+			require.NoError(t, err)
+			s.WrapRecords(func(records nodelink.Records) nodelink.Records { return badSectors{records} })
+			err = s.Start(replicated.Config{ID: 1, Peers: ms, OnlyMember: func() bool { return members == 1 }, Logger: slog.New(slog.DiscardHandler)})
+			s.Close()
+			require.NoError(t, n.Close())
+			require.ErrorIs(t, err, wire.ErrIO)
+			require.ErrorContains(t, err, remedy)
+
+			require.NoError(t, stored.read(t.Context(), ms.start(1, dir).store))
+		})
+	}
 }
 
 // A conditional write needs the current data of its record. If no member has an intact copy of the
