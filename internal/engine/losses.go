@@ -2,18 +2,14 @@ package engine
 
 import (
 	"errors"
-	"os"
 	"path/filepath"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// lossFile lists the segments that have lost acknowledged changes, one on each line. Its
-// modification time is when the last one was found. Often only one Open can notice a loss, and that
-// may be the Open of a command.
+// lossFile is a datedList of the segments that have lost acknowledged changes. Often only one Open
+// can notice a loss, and that may be the Open of a command.
 const lossFile = "losses"
 
 // LastLoss returns when an Open of this directory last found that acknowledged changes were
@@ -21,30 +17,18 @@ const lossFile = "losses"
 func (s *DB) LastLoss() time.Time { return s.lastLoss }
 
 // LossTime is like DB.LastLoss, for a directory that any process may have open.
-func LossTime(dir string) time.Time {
-	info, err := os.Stat(filepath.Join(dir, lossFile))
-	if err != nil {
-		return time.Time{}
-	}
-	return info.ModTime()
-}
+func LossTime(dir string) time.Time { return listTime(filepath.Join(dir, lossFile)) }
 
 // recordLosses adds s.incomplete to lossFile, and sets s.lastLoss.
 func (s *DB) recordLosses() error {
-	if info, err := s.opt.FS.Stat(filepath.Join(s.dir, lossFile)); err == nil {
-		s.lastLoss = info.ModTime()
+	losses := s.readDatedList(lossFile)
+	isNew := losses.add(s.incomplete)
+	s.lastLoss = losses.time
+	// Earlier versions stored no time. Add it before a copy of the directory loses it.
+	if isNew || (losses.lacksTime && !s.opt.ReadOnly) {
+		return s.replaceSmall(lossFile, losses.encode())
 	}
-	if len(s.incomplete) == 0 {
-		return nil
-	}
-	text, _ := s.readSmall(lossFile) // If it is unreadable, every loss counts as new.
-	known := strings.Fields(string(text))
-	all := slices.Compact(slices.Sorted(slices.Values(slices.Concat(known, s.incomplete))))
-	if slices.Equal(all, known) {
-		return nil
-	}
-	s.lastLoss = time.Now()
-	return s.replaceSmall(lossFile, []byte(strings.Join(all, "\n")+"\n"))
+	return nil
 }
 
 // indexedSizes reads the whole index, and returns the length that each segment needs to hold its
