@@ -12,8 +12,13 @@ import (
 // one succeeds. Most servers answer the lookup of an empty record with ErrNotFound, even though
 // Read can read that record.
 func (s *Session) Lookup(ctx context.Context, key Key) (GroupResult, error) {
+	return s.LookupWithFlags(ctx, key, 0)
+}
+
+// LookupWithFlags is like Lookup, but adds header flags, such as wire.FlagCheckDisk.
+func (s *Session) LookupWithFlags(ctx context.Context, key Key, flags wire.Flags) (GroupResult, error) {
 	return inFirstGroup(ctx, s, "lookup", key, func(g uint32) (GroupResult, error) {
-		info, err := s.lookupGroup(ctx, g, key, 0)
+		info, err := s.lookupGroup(ctx, g, key, flags)
 		return GroupResult{g, info, err}, err
 	})
 }

@@ -22,6 +22,13 @@ func lookup(r *request) wire.Status {
 		snap.Close()
 		return wire.ErrNotFound
 	}
+	if r.hdr.Flags&diskFlags != 0 {
+		r.withoutSlot(func() { err = r.checkDisk(r.conn.ctx) })
+		if err != nil {
+			snap.Close()
+			return n.statusOf(r, err)
+		}
+	}
 	r.describe(info, snap.Position)
 	if r.hdr.Flags&wire.FlagChecksum != 0 {
 		if r.info.Checksum, err = r.conn.checksum(snap); err != nil {

@@ -80,6 +80,13 @@ const (
 	// for operations that free space immediately, such as garbage collection. A deletion that can
 	// still be undone does not qualify.
 	FlagReclaim Flags = 1 << 41
+
+	// FlagCheckDisk makes a LOOKUP verify the disk's copy of a record's cached parts, and fail with
+	// ErrOnlyCached if only the page cache is intact. dnet_ioserv and earlier versions of the
+	// embedded node ignore this flag and FlagRewrite.
+	FlagCheckDisk Flags = 1 << 42
+	// FlagRewrite makes a LOOKUP store the record again without changing it.
+	FlagRewrite Flags = 1 << 43
 )
 
 // Header precedes every payload, in both directions.

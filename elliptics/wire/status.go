@@ -31,6 +31,7 @@ const (
 	ErrRefused         Status = -111 // ECONNREFUSED: the node refused the connection
 	ErrAlready         Status = -114 // EALREADY: the backend is already in the requested state
 	ErrInProgress      Status = -115 // EINPROGRESS: backend is changing state
+	ErrOnlyCached      Status = -117 // EUCLEAN: see FlagCheckDisk
 )
 
 var statusText = map[Status]string{
@@ -56,6 +57,7 @@ var statusText = map[Status]string{
 	ErrRefused:         "connection refused",
 	ErrAlready:         "already in that state",
 	ErrInProgress:      "in progress",
+	ErrOnlyCached:      "only the page cache has an intact copy",
 }
 
 // Error returns a description of the status, with its number.

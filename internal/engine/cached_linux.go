@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"slices"
 	"syscall"
 	"unsafe"
 
@@ -37,12 +38,28 @@ func evictPage(f vfs.File, pos int64) bool {
 		return true
 	}
 	_ = unix.Fadvise(int(f.Fd()), pos-pos%maxFolio, maxFolio, unix.FADV_DONTNEED)
-	page, err := unix.Mmap(int(f.Fd()), pos-pos%int64(unix.Getpagesize()), 1, unix.PROT_READ, unix.MAP_SHARED)
+	isCached, err := hasCachedPage(f, pos, 1)
+	return err != nil || !isCached
+}
+
+// mayBeCached returns false if no part of a range of a file is in the page cache.
+func mayBeCached(f vfs.File, pos, n int64) bool {
+	isCached, err := hasCachedPage(f, pos, n)
+	return err != nil || isCached
+}
+
+func hasCachedPage(f vfs.File, pos, n int64) (bool, error) {
+	pageSize := int64(unix.Getpagesize())
+	skip := pos % pageSize
+	pages, err := unix.Mmap(int(f.Fd()), pos-skip, int(skip+n), unix.PROT_READ, unix.MAP_SHARED)
 	if err != nil {
-		return true
+		return false, err
 	}
-	defer func() { _ = unix.Munmap(page) }()
-	var resident byte
-	_, _, _ = unix.Syscall(unix.SYS_MINCORE, uintptr(unsafe.Pointer(&page[0])), 1, uintptr(unsafe.Pointer(&resident)))
-	return resident&1 == 0
+	defer func() { _ = unix.Munmap(pages) }()
+	states := make([]byte, (skip+n+pageSize-1)/pageSize)
+	_, _, errno := unix.Syscall(unix.SYS_MINCORE, uintptr(unsafe.Pointer(&pages[0])), uintptr(len(pages)), uintptr(unsafe.Pointer(&states[0])))
+	if errno != 0 {
+		return false, errno
+	}
+	return slices.ContainsFunc(states, func(state byte) bool { return state&1 != 0 }), nil
 }

@@ -2,10 +2,18 @@
 
 package engine
 
-import "github.com/cockroachdb/pebble/v2/vfs"
+import (
+	"errors"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
 
 func readCached(vfs.File, []byte, int64) bool { return false }
 
 func dropCached(vfs.File, int64, int64) {}
 
 func evictPage(vfs.File, int64) bool { return true }
+
+func mayBeCached(vfs.File, int64, int64) bool { return true }
+
+func readDirect(*segment, []byte, uint64) error { return errors.ErrUnsupported }

@@ -101,6 +101,8 @@
 // Nothing is discarded in either case. Compaction keeps a segment with unreadable headers or live
 // data. A bad sector in the index causes a rebuild; if that fails, the old index stays in use.
 //
+// The page cache can hide damage until the next boot; see DB.CheckDisk.
+//
 // # Compaction and full disks
 //
 // Live data is data that the current version of a record needs; all other data is dead, or garbage.

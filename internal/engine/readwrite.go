@@ -187,7 +187,7 @@ func (s *DB) Recent(key Key) (snap *Snapshot, known bool) {
 	}
 	snap, known = s.snapshot(key, r)
 	if known {
-		snap.cached = true
+		snap.read = readOnlyCached
 	}
 	return snap, known
 }

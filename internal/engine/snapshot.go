@@ -17,8 +17,7 @@ type Snapshot struct {
 	key    Key
 	rec    *record
 	closed atomic.Bool
-	// If cached is set, ReadAt returns ErrNotCached instead of waiting for the disk.
-	cached bool
+	read   readFunc // replaces DB.read, unless it is nil
 }
 
 func (s *DB) snapshot(key Key, r *record) (*Snapshot, bool) {
@@ -82,7 +81,7 @@ var ErrNotCached = errors.New("the data is not in the page cache")
 // ReadCached reads data from the page cache without verifying checksums. Instead of waiting for the
 // disk, it returns ErrNotCached.
 func (p *Snapshot) ReadCached(b []byte, off int64) error {
-	p.cached = true
+	p.read = readOnlyCached
 	return p.Read(b, off, true)
 }
 
@@ -242,9 +241,14 @@ func (p *Snapshot) checkHeader(g *segment, e extent, head []byte) (table []byte,
 
 // fill reads len(b) bytes from segment g, starting at the offset pos.
 func (p *Snapshot) fill(g *segment, b []byte, pos uint64) error {
-	if !p.cached {
-		return p.store.read(g, b, pos)
+	if p.read != nil {
+		return p.read(g, b, pos)
 	}
+	return p.store.read(g, b, pos)
+}
+
+// readOnlyCached returns ErrNotCached instead of waiting for the disk.
+func readOnlyCached(g *segment, b []byte, pos uint64) error {
 	if !readCached(g.file, b, int64(pos)) {
 		return ErrNotCached
 	}

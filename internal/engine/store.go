@@ -135,6 +135,7 @@ type Options struct {
 	Logger *slog.Logger
 	FS     vfs.FS // default: the operating system's file system
 
+	readDirect         readFunc      // reads without the page cache; default readDirect
 	keepsIndex         bool          // the index stays in use even if it is damaged, because its rebuild has failed
 	checkpointInterval time.Duration // how often the progress of a rebuild is saved; default 5 s
 	closeFlushTimeout  time.Duration // how long Close waits for the index to be written; default indexCloseTimeout
@@ -154,6 +155,9 @@ func (o *Options) setDefaults() {
 	}
 	if o.closeFlushTimeout == 0 {
 		o.closeFlushTimeout = indexCloseTimeout
+	}
+	if o.readDirect == nil {
+		o.readDirect = readDirect
 	}
 	def(&o.MaxUnsynced, 64<<20)
 	if o.Logger == nil {

@@ -16,7 +16,7 @@ const (
 	// rereads is how often a failed read is repeated before it counts as damage. A disk that fails
 	// a third of its reads at random then causes one false verdict in 170,000 reads.
 	rereads = 10
-	// probedSegments limits the segments in which isDiskReadable looks for a readable sector.
+	// probedSegments limits the segments in which probeDisk looks for a readable sector.
 	probedSegments = 3
 )
 
@@ -38,6 +38,13 @@ func (s *DB) classify(err error, read func() error) error {
 
 // isDiskReadable reports whether a read that bypasses the page cache succeeds in any segment.
 func (s *DB) isDiskReadable() bool {
+	return s.probeDisk(func(g *segment, pos int64) bool {
+		return evictPage(g.file, pos) && readFull(g, make([]byte, 1), uint64(pos)) == nil
+	})
+}
+
+// probeDisk reports whether isReadable holds for any of a few synced places.
+func (s *DB) probeDisk(isReadable func(g *segment, pos int64) bool) bool {
 	if !s.opened.Load() { // Open changes the segments without the lock.
 		return false
 	}
@@ -56,7 +63,7 @@ func (s *DB) isDiskReadable() bool {
 	defer s.release(probed)
 	for i, g := range probed {
 		for _, pos := range []int64{0, sizes[i] / 2, sizes[i] - 1} {
-			if evictPage(g.file, pos) && readFull(g, make([]byte, 1), uint64(pos)) == nil {
+			if isReadable(g, pos) {
 				return true
 			}
 		}

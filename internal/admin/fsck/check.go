@@ -114,6 +114,9 @@ func (r *run) checkDigest(ctx context.Context, s *check.Copies) ([]check.Finding
 	if err != nil || rec == nil {
 		return nil, err
 	}
+	if r.opt.chunks == nil { // In a repair, Scrub has just checked the disks.
+		r.report(r.checker.CheckContentOnDisk(ctx, s, rec)...)
+	}
 	f, err := r.integrity.CheckDigest(ctx, name, rec, r.throttle)
 	if f == nil || err != nil {
 		return nil, err

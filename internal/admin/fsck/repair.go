@@ -253,16 +253,16 @@ type chunkFilter struct {
 	isComplete bool     // the first run has ended
 }
 
-// compareReplicas calls Checker.Sync, unless Options.chunks skips the record.
+// compareReplicas calls Checker.SyncOnDisk, unless Options.chunks skips the record.
 func (r *run) compareReplicas(ctx context.Context, s *check.Copies) ([]check.Finding, error) {
 	filter := r.opt.chunks
 	if filter == nil || s.Kind() != format.RecordChunk {
-		return r.checker.Sync(ctx, s)
+		return r.checker.SyncOnDisk(ctx, s)
 	}
 	if _, isFaulty := filter.faulty.Load(s.ID); filter.isComplete && !isFaulty {
 		return nil, nil
 	}
-	findings, err := r.checker.Sync(ctx, s)
+	findings, err := r.checker.SyncOnDisk(ctx, s)
 	if err != nil || len(findings) > 0 {
 		filter.faulty.Store(s.ID, true)
 	}

@@ -41,11 +41,15 @@ type Verifier struct {
 	disk    Disk
 	group   uint32
 	limiter *throttle.Limiter
+	checker *Checker
 }
 
 // NewVerifier returns a Verifier for a store on the given disk.
 func NewVerifier(s *store.Records, disk Disk) *Verifier {
-	return &Verifier{store: s, disk: disk, group: disk.Groups()[0], limiter: throttle.New(verifyRate, verifyRate)}
+	return &Verifier{
+		store: s, disk: disk, group: disk.Groups()[0], limiter: throttle.New(verifyRate, verifyRate),
+		checker: NewChecker(s, Options{Repair: true}),
+	}
 }
 
 // Run verifies one batch a day until ctx ends, and makes up for the days that it has missed.
@@ -130,6 +134,8 @@ func (v *Verifier) verify(ctx context.Context, info kv.RecordInfo) error {
 	if err := v.limiter.Wait(ctx, max(int(info.Size), seekCost)); err != nil {
 		return err
 	}
+	onDisk, _ := v.checker.checkDisks(ctx, info.ID, v.disk.Groups()) // The read reports a failing disk.
+	v.logUnrepaired(onDisk)
 	name, err := store.Identify(ctx, v.disk, v.group, info)
 	if kv.IsDamage(err) {
 		v.suspect(ctx, info)
@@ -142,6 +148,14 @@ func (v *Verifier) verify(ctx context.Context, info kv.RecordInfo) error {
 		return nil
 	}
 	return err
+}
+
+func (v *Verifier) logUnrepaired(findings []Finding) {
+	for _, f := range findings {
+		if !f.Repaired {
+			v.store.Options().Logger.Error("cannot repair damaged data; check the disk, and run repair", "record", f.Key, "error", f.Error)
+		}
+	}
 }
 
 // suspect reports a damaged value, by its name if that has survived.
@@ -163,6 +177,7 @@ func (v *Verifier) readContent(ctx context.Context, name string) error {
 	if err != nil || rec == nil || rec.State != format.StateLive || rec.Content.Empty() {
 		return err
 	}
+	v.logUnrepaired(v.checker.checkChunksOnDisk(ctx, rec))
 	r := v.store.Reader(ctx, rec, 0, -1)
 	defer r.Close()
 	for {

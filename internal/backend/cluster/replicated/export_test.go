@@ -10,6 +10,12 @@ import (
 // SweepAll erases all tombstones.
 func (s *KV) SweepAll(ctx context.Context) error { return s.sweepOnce(ctx, 0, 0) }
 
+// VerifyAll does the reads of a whole pass of the background verification.
+func (s *KV) VerifyAll(ctx context.Context) error {
+	_, err := s.findDamage(ctx, wire.ID{}, lastID)
+	return err
+}
+
 // HasData reports whether any record on the member's disk, including its log, has data for which
 // match returns true.
 func (s *KV) HasData(ctx context.Context, match func([]byte) bool) (found bool) {

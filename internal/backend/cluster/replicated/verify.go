@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"time"
 
@@ -62,12 +63,24 @@ func (s *KV) findDamage(ctx context.Context, first, last wire.ID) (damaged []wir
 		if !r.Exists || r.UserFlags == format.FlagsRoutes || consensus.IsReserved((*consensus.Key)(&id)) {
 			return true // skip tombstones and the records that are local to this member, such as the Raft log
 		}
+		s.checkDisk(ctx, id)
 		if _, err := data(); s.recordRead(id, err) {
 			damaged = append(damaged, id)
 		}
 		return true
 	})
 	return damaged, err
+}
+
+// checkDisk repairs a record whose damage the page cache would hide from the next read.
+func (s *KV) checkDisk(ctx context.Context, id wire.ID) {
+	group := s.own.Groups()[0]
+	if err := s.own.CheckDisk(ctx, group, id); !errors.Is(err, kv.ErrOnlyCached) {
+		return
+	}
+	if err := s.own.Rewrite(ctx, group, id); err != nil && ctx.Err() == nil {
+		s.log.Error("cannot repair damaged data; check the disk, and run repair on this machine", "record", id.Short(), "error", err)
+	}
 }
 
 // replaceDamaged replaces the given records and chunks, which are damaged or missing, with copies
