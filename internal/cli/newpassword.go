@@ -16,10 +16,12 @@ import (
 // arguments.
 type PasswordSource struct{ FromStdin bool }
 
+// AddFlag defines --password-stdin.
 func (s *PasswordSource) AddFlag(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&s.FromStdin, "password-stdin", false, "read the password from standard input instead of generating one")
 }
 
+// Get returns the new password. An empty or too long password is a usage error.
 func (s *PasswordSource) Get(cmd *cobra.Command) (string, error) {
 	if !s.FromStdin {
 		return strings.ToLower(rand.Text()), nil

@@ -24,6 +24,7 @@ func (t *LocalTime) String() string {
 	return time.Time(*t).Format(time.RFC3339)
 }
 
+// Set implements pflag.Value.
 func (t *LocalTime) Set(s string) error {
 	parsed, ok := parseTime(s, time.Now())
 	if !ok {

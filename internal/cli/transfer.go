@@ -16,6 +16,7 @@ func JobsVar(flags *pflag.FlagSet, jobs *int) {
 	flags.IntVar(jobs, "jobs", DefaultJobs, "`number` of blobs to transfer in parallel")
 }
 
+// CheckJobs returns a usage error if the value of --jobs is out of range.
 func CheckJobs(n int) error {
 	if n < 1 || n > 64 {
 		return Usagef("--jobs: bad value %d; expected a number from 1 to 64", n)
@@ -23,7 +24,7 @@ func CheckJobs(n int) error {
 	return nil
 }
 
-// TransferStage converts the progress of an import or an export to a cli.Stage, which the command
+// TransferStage converts the progress of an import or an export to a Stage, which the command
 // shows as its progress line.
 func TransferStage(name string, p transfer.Progress) Stage {
 	note := fmt.Sprintf("%d of %d repositories, %s", p.RepositoriesDone, p.Repositories, Plural(int(p.Manifests), "manifest"))

@@ -15,6 +15,7 @@ func IsGiven(flags *pflag.FlagSet, name string) bool {
 	return flags.Changed(name) && flags.Lookup(name).Value.String() != "false"
 }
 
+// IsEmptyList reports whether a list flag was given without any value.
 func IsEmptyList(f *pflag.Flag) bool {
 	list, ok := f.Value.(pflag.SliceValue)
 	return ok && f.Changed && len(list.GetSlice()) == 0
@@ -31,6 +32,7 @@ func WarnOfPatterns(cmd *cobra.Command, patterns []string) {
 	}
 }
 
+// PrintWarning prints a warning to standard error. The text may be untrusted.
 func PrintWarning(cmd *cobra.Command, text string) {
 	fmt.Fprintln(cmd.ErrOrStderr(), "warning:", Printable(text))
 }

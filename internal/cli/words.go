@@ -5,6 +5,7 @@ import (
 	"strings"
 )
 
+// HasScheme reports whether an argument is a URL of any kind, rather than a path.
 func HasScheme(source string) bool { return strings.Contains(source, "://") }
 
 var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)

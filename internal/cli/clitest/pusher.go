@@ -153,13 +153,13 @@ func Stopped(t *testing.T, before func(p *Pusher)) (dir string, settings *config
 	return site.Dir, settings
 }
 
-// Serving is like stopped, but also runs the registry until the test ends.
+// Serving is like Stopped, but also runs the registry until the test ends.
 func Serving(t *testing.T, before func(p *Pusher)) (dir string) {
 	dir, _ = ServingAt(t, before)
 	return dir
 }
 
-// ServingAt is like serving, but also returns the registry's URL.
+// ServingAt is like Serving, but also returns the registry's URL.
 func ServingAt(t *testing.T, before func(p *Pusher)) (dir, url string) {
 	dir, settings := Stopped(t, before)
 	return dir, servertest.Start(t, settings).URL()

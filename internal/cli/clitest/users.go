@@ -65,7 +65,7 @@ func (s *WorldSite) Do(user, method, path, mediaType string, body []byte) (int, 
 	return r.StatusCode, r.Content
 }
 
-// Must is like do, but requires a status.
+// Must is like Do, but requires a status.
 func (s *WorldSite) Must(want int, user, method, path, mediaType string, body []byte) []byte {
 	s.T.Helper()
 	status, content := s.Do(user, method, path, mediaType, body)

@@ -95,6 +95,7 @@ func waitToStop(ctx context.Context, control cluster.Control, machine string, ti
 	}
 }
 
+// PrintCluster prints the table and the advice of "cluster status".
 func PrintCluster(w io.Writer, s *cluster.Status) error {
 	const unknown = "-"
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)

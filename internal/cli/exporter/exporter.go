@@ -36,6 +36,7 @@ type Flags struct {
 // userAtHost matches a destination in the notation of scp and rsync.
 var userAtHost = regexp.MustCompile(`^[^/@]+@[^/]+:`)
 
+// Run checks the flags, and exports the repositories, or all if there are none, to destination.
 func (f *Flags) Run(cmd *cobra.Command, destination string, repositories []string) error {
 	for _, r := range repositories {
 		if err := target.CheckRepository(r); err != nil {

@@ -19,6 +19,7 @@ func ImportsDistribution(s *config.Settings) bool {
 	return s.DistributionRoot != "" && s.Config.Proxy.RemoteURL == ""
 }
 
+// Absolute returns the absolute path of dir, or dir itself if the working directory is unknown.
 func Absolute(dir string) string {
 	if abs, err := filepath.Abs(dir); err == nil {
 		return abs

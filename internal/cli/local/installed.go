@@ -38,6 +38,7 @@ const ImageConfigDigest = "a7d5152bf47b4e63bc7dbce13fbdf1a92f970cecbd202a030fb61
 // IsDefaultConfig reports whether a file is an installed configuration that nobody has edited.
 func IsDefaultConfig(path string) bool { return HasDigest(path, defaultConfigs...) }
 
+// HasDigest reports whether a regular file has one of the SHA-256 digests, which are hexadecimal.
 func HasDigest(path string, digests ...string) bool {
 	if info, err := os.Lstat(path); err != nil || !info.Mode().IsRegular() {
 		return false
@@ -49,6 +50,7 @@ func HasDigest(path string, digests ...string) bool {
 // IsInstalled reports whether an absolute path is in the directory of the installed configuration.
 func IsInstalled(path string) bool { return filepath.Dir(path) == filepath.Dir(InstalledConfig) }
 
+// Exists reports whether a path exists, without following a symbolic link.
 func Exists(path string) bool {
 	_, err := os.Lstat(path)
 	return err == nil

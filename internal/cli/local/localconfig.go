@@ -12,7 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/registry"
 )
 
-// AddWithLookup is like add, and also lets the command find the file that "init" has written.
+// AddWithLookup is like Add, and also lets the command find the file that "init" has written.
 func (f *Flags) AddWithLookup(cmd *cobra.Command) {
 	f.Add(cmd.Flags())
 	f.LookupFor = cmd

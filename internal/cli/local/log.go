@@ -17,6 +17,7 @@ type LogFormat string
 
 const logFormatFlag = "log-format"
 
+// Add defines --log-format for all commands.
 func (f *LogFormat) Add(root *cobra.Command) {
 	root.PersistentFlags().Var(f, logFormatFlag, "`format` of the log: text or json (default: log.formatter of the configuration, or text)")
 	cli.OfferValues(root, logFormatFlag, "text", "json")

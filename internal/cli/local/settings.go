@@ -21,16 +21,18 @@ type Flags struct {
 	Config string
 	Data   string
 	Given  func(flag string) bool
-	// installed is true if FindInstalled has set the field config to InstalledConfig.
+	// installed is true if FindInstalled has set the field Config to InstalledConfig.
 	installed bool
-	// LookupFor is the command for which load looks for ConfigFile, or nil.
+	// LookupFor is the command for which Load looks for ConfigFile, or nil.
 	LookupFor *cobra.Command
-	// UnappliedRetention holds the retention rules of a ConfigFile that load has found.
+	// UnappliedRetention holds the retention rules of a ConfigFile that Load has found.
 	UnappliedRetention []policy.Retention
 }
 
+// ConfigUsage is the help text of --config.
 const ConfigUsage = "configuration `file`, in the YAML format of CNCF Distribution"
 
+// Add defines --config and --data.
 func (f *Flags) Add(flags *pflag.FlagSet) {
 	cli.PathVar(flags, &f.Config, "config", "", ConfigUsage)
 	cli.PathVar(flags, &f.Data, "data", config.DefaultData, "data `directory` of the embedded node, without --config")
@@ -75,6 +77,8 @@ func (f *Flags) FindInstalled() {
 // no configuration file.
 const DirectoryVariable = "REGISTRY_STORAGE_ELLIPTICS_EMBEDDED"
 
+// Load returns the settings that the flags select. The registry need not exist yet. All errors are
+// usage errors.
 func (f *Flags) Load() (*config.Settings, error) {
 	load, from := config.Default, ""
 	switch {

@@ -23,6 +23,7 @@ type APIFlags struct {
 	PodmanIsOptional bool // see LoginFinder
 }
 
+// Add defines --token-file and --ca.
 func (f *APIFlags) Add(flags *pflag.FlagSet) {
 	flags.StringVar(&f.tokenFile, "token-file", "", "`file` with a token from \"token create\" (default: the login from docker login or podman login)")
 	flags.StringVar(&f.ca, "ca", "", "`file` with additional CA certificates for the registry")
@@ -92,6 +93,7 @@ func IsAPIAddress(address string) bool {
 	return err == nil && (u.Scheme == "https" || u.Scheme == "http") && u.Host != "" && u.RawQuery == "" && u.User == nil
 }
 
+// LoginFor returns the token in --token-file, or else the login that Docker or Podman has stored.
 func (f *APIFlags) LoginFor(e Endpoint) remote.Credentials {
 	login := &CachedLogin{Read: f.readToken}
 	if f.tokenFile == "" {

@@ -15,10 +15,12 @@ type CallFlags struct {
 	JSON bool
 }
 
+// NewCallFlags returns the flags of a command that works only by URL.
 func NewCallFlags(family commandFamily) CallFlags {
 	return CallFlags{Registry: Registry{Family: family, NeedsURL: true}}
 }
 
+// Add is like Attach, and also defines --json.
 func (f *CallFlags) Add(cmd *cobra.Command) {
 	f.Attach(cmd)
 	cmd.Flags().BoolVar(&f.JSON, "json", false, "print JSON instead of text")

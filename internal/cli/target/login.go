@@ -132,6 +132,7 @@ type CachedLogin struct {
 	user, password string
 }
 
+// Get implements remote.Credentials.
 func (l *CachedLogin) Get(ctx context.Context, refused bool) (user, password string, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -72,7 +72,7 @@ func (t *Registry) hasLocalRegistry() bool {
 	return err != nil || !errors.Is(local.CheckStore(settings.Storage), fs.ErrNotExist)
 }
 
-// acceptPasted moves a registry from the first argument to t.url, or a name from t.url to the
+// acceptPasted moves a registry from the first argument to t.URL, or a name from t.URL to the
 // arguments, where that is safe.
 func (t *Registry) acceptPasted(args []string) []string {
 	origin, name := splitURL(t.URL)

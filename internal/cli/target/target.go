@@ -46,13 +46,15 @@ type Registry struct {
 	checkArgs cobra.PositionalArgs
 
 	URL      string
-	local    *config.Settings // set once run has opened the local registry
+	local    *config.Settings // set once Run has opened the local registry
 	Settings local.Flags
 	API      APIFlags
 }
 
+// URLHelp ends the help of a command that works both locally and by URL.
 const URLHelp = "\n\nWith a URL, the command works from any machine, with the permissions of its login."
 
+// AdminURLHelp replaces URLHelp if a command is only for administrators.
 const AdminURLHelp = "\n\nWith a URL, the command works from any machine. The login needs the admin permission."
 
 // Attach defines the flags, and lets the command take a URL before its own arguments. The command's
@@ -162,7 +164,7 @@ func (t *Registry) Run(cmd *cobra.Command, tool func(ImageOperator) error) error
 	})
 }
 
-// RunOn is like run, but first replaces the repository in image with its stored name.
+// RunOn is like Run, but first replaces the repository in image with its stored name.
 func (t *Registry) RunOn(cmd *cobra.Command, image *images.ImageRef, tool func(ImageOperator) error) error {
 	return t.Run(cmd, func(operator ImageOperator) error {
 		if image.Repository != "" {
