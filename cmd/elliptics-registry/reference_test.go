@@ -63,9 +63,6 @@ func sharedFlag(root *cobra.Command, name string) *pflag.Flag {
 	return example.Flag(name)
 }
 
-// summarizedCommand has low-level subcommands, which the reference leaves to the help.
-const summarizedCommand = "elliptics"
-
 // markdownText escapes help text for a table cell.
 var markdownText = strings.NewReplacer(`|`, `\|`, `*`, `\*`, `<`, `\<`)
 
@@ -111,20 +108,21 @@ func withSubcommands(cmd *cobra.Command) []*cobra.Command {
 }
 
 // commandRow renders one command as a row of a table.
-func commandRow(cmd *cobra.Command) string {
+func commandRow(cmd *cobra.Command, flags string) string {
 	usage := strings.TrimPrefix(strings.TrimSuffix(cmd.UseLine(), " [flags]"), cmd.Root().Name()+" ")
 	usage = strings.ReplaceAll(usage, "|", `\|`)
-	return fmt.Sprintf("| `%s`<br>%s. | %s |\n", usage, markdownText.Replace(cmd.Short), flagsCell(cmd))
+	return fmt.Sprintf("| `%s`<br>%s. | %s |\n", usage, markdownText.Replace(cmd.Short), flags)
 }
 
-// commandRows renders a top-level command, or its subcommands.
+// commandRows renders a top-level command, or its subcommands. It leaves the details of rare
+// commands to their help.
 func commandRows(top *cobra.Command) (rows string) {
-	if top.Name() == summarizedCommand {
-		return commandRow(top)
+	if rootcmd.IsRare(top) {
+		return commandRow(top, "See its help.")
 	}
 	for _, cmd := range withSubcommands(top) {
 		if !cmd.HasSubCommands() || cmd.HasAvailableLocalFlags() {
-			rows += commandRow(cmd)
+			rows += commandRow(cmd, flagsCell(cmd))
 		}
 	}
 	return rows

@@ -12,21 +12,22 @@ import (
 func init() {
 	cobra.EnableCommandSorting = false // The help lists the most common commands first.
 	cobra.AddTemplateFunc("worksByURL", worksByURL)
-	cobra.AddTemplateFunc("isRare", isRare)
+	cobra.AddTemplateFunc("isRare", IsRare)
 	cobra.AddTemplateFunc("everydayGroups", everydayGroups)
 }
 
-// rareCommands are only named in the main help. They keep their group for the command reference.
+// rareCommands keep their group, which the command reference uses.
 var rareCommands = []string{"convert-config", "dismiss", "elliptics", "fsck", "health", "import-v1", "merge", "node", "renew-certificate", "schema", "scrub"}
 
-func isRare(cmd *cobra.Command) bool {
+// IsRare reports whether the main help only names a command, instead of describing it.
+func IsRare(cmd *cobra.Command) bool {
 	return cmd.Parent() == cmd.Root() && slices.Contains(rareCommands, cmd.Name())
 }
 
 // everydayGroups returns the groups of subcommands that do not consist of rare commands.
 func everydayGroups(parent *cobra.Command) []*cobra.Group {
 	return slices.DeleteFunc(slices.Clone(parent.Groups()), func(group *cobra.Group) bool {
-		return !slices.ContainsFunc(parent.Commands(), func(cmd *cobra.Command) bool { return cmd.GroupID == group.ID && !isRare(cmd) })
+		return !slices.ContainsFunc(parent.Commands(), func(cmd *cobra.Command) bool { return cmd.GroupID == group.ID && !IsRare(cmd) })
 	})
 }
 
