@@ -36,8 +36,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/delay"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/teamretention"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -178,6 +180,10 @@ func writeRandomHistory(t *testing.T, site *clitest.Site, seed int) (questions [
 			require.NoError(t, records.Append(t.Context(), list, format.Add("hq/web", records.Now())))
 		}
 		require.NoError(t, records.Append(t.Context(), db.UntaggedList("hq/web"), format.Add(db.PackDigest(leak.Digest), records.Now())))
+		team, err := teams.New(records).Create(t.Context(), "teams/shop")
+		require.NoError(t, err)
+		_, err = teamretention.New(s, nil, nil).Save(t.Context(), team, "", []teamretention.Rule{{Name: "all", Tags: []string{"*"}, Newest: 1}}, "anna")
+		require.NoError(t, err)
 		_, err = gc.PauseRetention(t.Context(), s)
 		require.NoError(t, err)
 		// The backup omits deleted images, so let garbage collection remove them.

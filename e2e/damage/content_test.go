@@ -24,6 +24,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/teamretention"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
@@ -131,8 +132,8 @@ func put(t *testing.T, s *images.Store, i image) {
 	imagestest.Put(t, s, i.repository, i.Content, i.tags()...)
 }
 
-// grant creates a token, an account, a membership, and an exception. Their revocation comes later,
-// so that it lies in other sectors.
+// grant creates a token, an account, a membership, a team's retention rule, and an exception. Their
+// revocation comes later, so that it lies in other sectors.
 func (o *original) grant(s *images.Store) (revoke func()) {
 	t, ctx := o.t, o.t.Context()
 	issuer := tokens.New(s.DB().Records(), tokens.Options{Now: s.Now})
@@ -149,15 +150,19 @@ func (o *original) grant(s *images.Store) (revoke func()) {
 	team, err := memberships.Create(ctx, "teams/shop")
 	require.NoError(t, err)
 	require.NoError(t, memberships.SetRole(ctx, team, policy.User{Name: "leaver"}, policy.Reader))
+	retention := teamretention.New(s, memberships, nil)
+	_, err = retention.Save(ctx, team, "", []teamretention.Rule{{Name: "all", Tags: []string{"*"}, Pushed: "1h"}}, "leaver")
+	require.NoError(t, err)
 	exception := exceptions.Exception{Rule: "production", Repository: "shop/app", Target: "CVE-2026-1000", Reason: "test", By: "ci"}
 	exception, err = exceptions.Approve(ctx, s, exception, exceptions.MaxLifetime)
 	require.NoError(t, err)
-	o.revoked = revoked{secret, exception}
+	o.revoked = revoked{secret, exception, team}
 	return func() {
 		_, err := issuer.Revoke(ctx, token.ID)
 		require.NoError(t, err)
 		require.NoError(t, people.Remove(ctx, "leaver"))
 		require.NoError(t, memberships.RemoveUser(ctx, "leaver"))
+		require.NoError(t, retention.Remove(ctx, team))
 		require.NoError(t, exceptions.Withdraw(ctx, s, exception.ID, exception.Until))
 	}
 }

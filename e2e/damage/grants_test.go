@@ -26,6 +26,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/teamretention"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 )
@@ -36,6 +37,7 @@ const leaverPassword = password + " of the leaver"
 type revoked struct {
 	token     string
 	exception exceptions.Exception
+	team      *teams.Team // its retention rules were removed
 }
 
 func (r *run) requireNothingGranted() {
@@ -54,6 +56,9 @@ func (r *run) requireNothingGranted() {
 	}
 	for _, team := range teams.New(records).Lookup(ctx).Teams() {
 		require.Empty(t, team.Members, "the member is back")
+	}
+	if saved, err := teamretention.New(r.images(), nil, nil).Read(ctx, r.revoked.team); err == nil && records.CheckNotSuspended(ctx) == nil {
+		require.Zero(t, saved, "the team's retention rule is back")
 	}
 	if stored, err := exceptions.Read(ctx, r.images()); err == nil && !stored.Damaged() {
 		require.Empty(t, stored.Current(r.images().Now()), "the exception is back")
@@ -75,6 +80,7 @@ func (r *run) repeatDecisions(report *fsck.Report) {
 	_, _ = tokens.New(records, tokens.Options{}).Revoke(ctx, r.revoked.token)
 	_ = accounts.New(records).Remove(ctx, "leaver")
 	_ = teams.New(records).RemoveUser(ctx, "leaver")
+	_ = teamretention.New(r.images(), nil, nil).Remove(ctx, r.revoked.team)
 	require.NoError(t, exceptions.Withdraw(ctx, r.images(), r.revoked.exception.ID, r.revoked.exception.Until))
 }
 

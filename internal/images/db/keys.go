@@ -229,6 +229,10 @@ const (
 // entries end through RevocationsList.
 const TeamsList = "teams:"
 
+// TeamRetentionList is the key of the list of the teams' own retention rules, which package
+// teamretention defines. Its entries end through RevocationsList.
+const TeamRetentionList = "team-retention:"
+
 // AccountsList is the key of the list of accounts. RevocationsList holds the IDs of revoked tokens,
 // and of the entries of accounts that have ended. Packages accounts and tokens define the entries.
 const (

@@ -1,6 +1,7 @@
 package gc
 
 import (
+	"context"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
@@ -31,6 +32,9 @@ type Options struct {
 	// the times of their latest pulls. Set it unless this process is the only one that uses the
 	// storage.
 	AwaitPulls bool
+	// TeamRules returns the teams' retention rules that apply now. It is called only if
+	// policy.Rules.TeamRetention is set. If it is nil, those rules are omitted.
+	TeamRules func(context.Context) ([]*TeamRules, error)
 }
 
 // Collector removes unreferenced data from a registry.
@@ -60,7 +64,7 @@ func (c *Collector) Clock() *clockguard.Guard { return c.clock }
 // dryRun calls f with a Collector whose changes are discarded.
 func (c *Collector) dryRun(f func(*Collector) error) error {
 	return c.images.WithScratch(func(scratch *images.Store) error {
-		dry := New(scratch, Options{})
+		dry := New(scratch, Options{TeamRules: c.background.TeamRules})
 		dry.isDry = true
 		return f(dry)
 	})

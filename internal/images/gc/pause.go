@@ -20,7 +20,7 @@ func PauseRetention(ctx context.Context, s *images.Store) (until time.Time, err 
 
 // retainUnlessPaused applies the retention rules, unless PauseRetention has suspended them.
 func (c *Collector) retainUnlessPaused(ctx context.Context, report func(Expired)) error {
-	if rules := c.db.Rules(); rules != nil && len(rules.Retention) > 0 {
+	if c.mayHaveRules() {
 		pause, err := c.records.Read(ctx, db.RetentionPauseKey)
 		if err != nil {
 			return err

@@ -30,6 +30,8 @@ type Expired struct {
 	Why        string        `json:"why"`
 	// NotBefore is the earliest time of a deferred deletion, and otherwise zero.
 	NotBefore time.Time `json:"not_before,omitzero"`
+
+	isOfTeam bool // only a team's rules expire the tag
 }
 
 // IsDeferred reports whether the deletion only waits for a timer. Only dry runs report such
@@ -80,9 +82,17 @@ func (c *Collector) awaitPulls(ctx context.Context) error {
 	return c.images.StorePulls(ctx)
 }
 
+// mayHaveRules reports whether there may be any retention rule. It does no I/O.
+func (c *Collector) mayHaveRules() bool {
+	rules := c.db.Rules()
+	return c.appliesTeamRules() || (rules != nil && len(rules.Retention) > 0)
+}
+
+// dependsOnPulls reports whether a retention rule may depend on pull times. It does no I/O.
 func (c *Collector) dependsOnPulls() bool {
 	rules := c.db.Rules()
-	return rules != nil && slices.ContainsFunc(rules.Retention, func(r policy.Retention) bool { return r.Pulled > 0 || r.Untagged > 0 || r.Bytes > 0 })
+	usesPulls := func(r policy.Retention) bool { return r.Pulled > 0 || r.Untagged > 0 || r.Bytes > 0 }
+	return c.appliesTeamRules() || (rules != nil && slices.ContainsFunc(rules.Retention, usesPulls))
 }
 
 // retainEverywhere applies the retention rules. It deletes nothing unless every group answers.
@@ -109,10 +119,10 @@ func (c *Collector) retain(ctx context.Context, readList func(context.Context, s
 			return err
 		}
 	}
-	rules := c.db.Rules()
-	if rules == nil || len(rules.Retention) == 0 {
+	if !c.mayHaveRules() {
 		return nil
 	}
+	rules := c.db.Rules()
 	if err := c.records.CheckNoLoss(ctx); err != nil {
 		return err
 	}
@@ -129,14 +139,18 @@ func (c *Collector) retain(ctx context.Context, readList func(context.Context, s
 	if err != nil {
 		return err
 	}
+	teams, err := c.readTeamRules(ctx)
+	if skips.Tolerate(err) != nil {
+		return err
+	}
 	var deferred []Expired
 	measured := make(budgets)
 	for e := range repositories.All() {
-		of := rules.Retained(e.Name)
-		if len(of) == 0 {
+		of, team := rules.Retained(e.Name), teams.of(e.Name)
+		if len(of) == 0 && team == nil {
 			continue
 		}
-		r := &retainer{Collector: c, repository: e.Name, rules: of, budgets: measured, report: report, now: c.opt.Now(), downSince: downSince}
+		r := &retainer{Collector: c, repository: e.Name, rules: of, team: team, budgets: measured, report: report, now: c.opt.Now(), downSince: downSince}
 		if err := r.run(ctx); err != nil {
 			err = fmt.Errorf("retention in %s: %w", e.Name, err)
 			if skips.Tolerate(err) != nil {
@@ -157,6 +171,7 @@ type retainer struct {
 	*Collector
 	repository string
 	rules      []*policy.Retention
+	team       *TeamRules // nil unless a team has rules for the repository
 	budgets    budgets
 	report     func(Expired)
 	deferred   []Expired // filled only in a dry run
@@ -176,18 +191,26 @@ type candidate struct {
 	imported     time.Time // when the tag was imported from Distribution's volume, or zero
 }
 
-func (r *retainer) run(ctx context.Context) (err error) {
+// evaluate reads the repository, and returns the tags that r.rules expire.
+func (r *retainer) evaluate(ctx context.Context) (expired []Expired, err error) {
 	if err := r.measureBudgets(ctx); err != nil {
-		return err
+		return nil, err
 	}
 	if r.pulled, err = r.records.List(ctx, db.PulledList(r.repository)); err != nil {
-		return err
+		return nil, err
 	}
 	if r.tagList, err = r.records.List(ctx, db.TagsList(r.repository)); err != nil {
+		return nil, err
+	}
+	return r.expiredTags(ctx)
+}
+
+func (r *retainer) run(ctx context.Context) error {
+	expired, err := r.evaluate(ctx)
+	if err != nil {
 		return err
 	}
-	expired, err := r.expiredTags(ctx)
-	if err != nil {
+	if expired, err = r.addExpiredByTeam(ctx, expired); err != nil {
 		return err
 	}
 	byDigest := make(map[digest.Digest][]Expired)
@@ -195,7 +218,10 @@ func (r *retainer) run(ctx context.Context) (err error) {
 		byDigest[e.Digest] = append(byDigest[e.Digest], e)
 	}
 	for _, e := range expired { // oldest first; each manifest is handled with all its expired tags
-		tags := byDigest[e.Digest]
+		tags, err := r.withoutStopped(ctx, byDigest[e.Digest])
+		if err != nil {
+			return err
+		}
 		delete(byDigest, e.Digest)
 		if len(tags) == 0 {
 			continue
@@ -230,7 +256,6 @@ func (r *retainer) hasOldTag() bool {
 
 // readCandidates fills r.tags with the tags that the retention rules may delete.
 func (r *retainer) readCandidates(ctx context.Context) error {
-	r.tags = make(map[string]*candidate)
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(maxConcurrentTags)
 	for e := range r.tagList.All() {
@@ -275,6 +300,7 @@ func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Ti
 // push. An undelete does not reset that age, because the restored tag would otherwise displace a
 // newer tag under a rule that keeps the newest N tags.
 func (r *retainer) expiredTags(ctx context.Context) (expired []Expired, err error) {
+	r.tags = make(map[string]*candidate)
 	if !r.hasOldTag() {
 		return nil, nil
 	}

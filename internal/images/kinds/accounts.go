@@ -15,9 +15,10 @@ const (
 	GroupRemoved    AccountChange = "group change"
 
 	// The subject of these changes is "TEAM" or "TEAM MEMBER" instead of a user.
-	TeamRemoved   AccountChange = "team removal"
-	MemberRemoved AccountChange = "member removal"
-	MemberDemoted AccountChange = "demotion"
+	TeamRemoved          AccountChange = "team removal"
+	MemberRemoved        AccountChange = "member removal"
+	MemberDemoted        AccountChange = "demotion"
+	TeamRetentionChanged AccountChange = "retention change"
 )
 
 // Of returns the value of the entry in db.RevocationsList for this change of an account.
@@ -39,6 +40,8 @@ func (c AccountChange) describe(subject string) string {
 		return fmt.Sprintf("the removal of %.64q from the team %.64q", member, team)
 	case MemberDemoted:
 		return fmt.Sprintf("the demotion of %.64q in the team %.64q", member, team)
+	case TeamRetentionChanged:
+		return fmt.Sprintf("the change of the retention rules of the team %.64q", team)
 	default:
 		return fmt.Sprintf("the %.20s of the account %.64q", c, subject)
 	}
@@ -54,6 +57,8 @@ func (c AccountChange) command(subject string) string {
 		return "team rm-member URL " + team + " " + quoted(member)
 	case MemberDemoted:
 		return "team add URL " + team + " " + quoted(member) + " --role ROLE"
+	case TeamRetentionChanged:
+		return "team retention rm URL " + team
 	case AccountRemoved:
 		if strings.Contains(subject, ":") {
 			subject = quoted(subject)

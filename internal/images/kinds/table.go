@@ -44,6 +44,7 @@ var table = []*Kind{
 	{Keys: []string{"changes:", "differences:"}, Treatment: AsFacts, Name: "follow-decisions", Codec: copyLists(perSource), Hourly: true},
 	{Keys: []string{db.ImportedList}, Treatment: AsFacts, Name: "imports", Codec: copyLists(once)},
 	{Keys: []string{db.RetentionPauseKey}, Treatment: AsFacts, Name: "retention-pause", Codec: copyRecords(once)},
+	{Keys: []string{db.TeamRetentionList}, Treatment: AsFacts, Name: "team-retention", Codec: copyLists(once), FromNewest: true, OnlyNewest: true},
 	{Keys: []string{db.RunningList}, Treatment: AsFacts, Name: "running", Codec: copyLists(once)},
 	Pulls,
 	{Keys: []string{"untagged:"}, Treatment: AsFacts, Name: "untagged-times", Codec: copyRepositoryLists(db.UntaggedList), Hourly: true},

@@ -26,6 +26,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/ready"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/teamretention"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/webhook"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	storecheck "github.com/elliptics-registry/elliptics-registry/internal/store/check"
@@ -37,20 +38,21 @@ import (
 type Registry struct {
 	login.Service
 
-	Settings    *config.Settings // the settings of the start
-	Storage     *backend.Storage
-	PublicURL   *url.URL // the public URL from http.host; nil if that is not set
-	API         http.Handler
-	Search      *search.Index
-	compatible  ready.Check
-	Records     *store.Records
-	Images      *images.Store
-	Collector   *gc.Collector
-	PullCounts  *pullcounts.Counter
-	PullRules   *pullrules.Checker
-	Logins      login.Methods
-	Writes      options.Writes
-	MirrorStats func() mirror.Stats // returns the pull-through cache's statistics; nil without one
+	Settings      *config.Settings // the settings of the start
+	Storage       *backend.Storage
+	PublicURL     *url.URL // the public URL from http.host; nil if that is not set
+	API           http.Handler
+	Search        *search.Index
+	compatible    ready.Check
+	Records       *store.Records
+	Images        *images.Store
+	Collector     *gc.Collector
+	TeamRetention *teamretention.Store
+	PullCounts    *pullcounts.Counter
+	PullRules     *pullrules.Checker
+	Logins        login.Methods
+	Writes        options.Writes
+	MirrorStats   func() mirror.Stats // returns the pull-through cache's statistics; nil without one
 	// Mirrors is the pull-through cache for the upstream registries in the configuration's
 	// mirror section. It is nil if that section lists none.
 	Mirrors *mirror.Registries
@@ -70,6 +72,7 @@ type Registry struct {
 	hooks    Hooks
 	unlinked unlinked
 	closers  []func()
+	created  chan struct{} // closed when New has succeeded
 	log      *slog.Logger
 
 	recordProtections func(*policy.Rules)
@@ -87,7 +90,7 @@ type Hooks struct {
 func New(ctx context.Context, s *config.Settings, parts Parts, opened *backend.Storage, notify Hooks, log *slog.Logger) (_ *Registry, err error) {
 	h := &Registry{
 		Settings: s, Storage: opened, Records: opened.Store(), PublicURL: parts.publicURL, Logins: parts.logins, Audit: parts.Audit,
-		hooks: notify, closers: []func(){parts.logins.Close}, log: log,
+		hooks: notify, closers: []func(){parts.logins.Close}, created: make(chan struct{}), log: log,
 	}
 	h.Writes = options.Writes{Config: s.Config, Suspended: h.suspended}
 	defer func() {
@@ -109,7 +112,8 @@ func New(ctx context.Context, s *config.Settings, parts Parts, opened *backend.S
 		Settings: s, Records: h.Records, Rules: h.Images.Rules, Secret: h.Images.SharedSecret,
 		PublicURL: parts.publicURL, Proxies: parts.Proxies, Audit: parts.Audit, Log: log,
 	})
-	h.Collector = gc.New(h.Images, collectOptions(s, opened, parts))
+	h.TeamRetention = teamretention.New(h.Images, h.Tokens.Teams(), h.Writes.WhyRefused)
+	h.Collector = gc.New(h.Images, h.collectOptions(parts))
 	h.Tokens.PauseCleanupWhile(h.Collector.Clock().IsPaused)
 	served, err := h.openMirror(s.Config, parts, opened, log)
 	if err != nil {
@@ -143,6 +147,7 @@ func New(ctx context.Context, s *config.Settings, parts Parts, opened *backend.S
 		h.closers = append(h.closers, loop.Start(context.Background(), h.preloadLedgers))
 	}
 	h.Search = search.New(h.Images, search.Options{})
+	close(h.created)
 	return h, nil
 }
 
@@ -269,10 +274,22 @@ func (h *Registry) Close() {
 	}
 }
 
-func collectOptions(s *config.Settings, opened *backend.Storage, parts Parts) gc.Options {
+// teamRules waits for the end of New, because an outdated copy must not apply its teams' rules.
+func (h *Registry) teamRules(ctx context.Context) ([]*gc.TeamRules, error) {
+	select {
+	case <-h.created:
+		return h.TeamRetention.Active(ctx)
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+}
+
+func (h *Registry) collectOptions(parts Parts) gc.Options {
+	s, opened := h.Settings, h.Storage
 	opt := gc.Options{
 		Rate: s.Storage.ReviewRate, Refused: opened.LastRefusal, Refusals: opened.Single().Refusals, AwaitPulls: true,
-		Expired: func(e gc.Expired) { parts.Audit.Write(ExpiredRecord(e)) },
+		Expired:   func(e gc.Expired) { parts.Audit.Write(ExpiredRecord(e)) },
+		TeamRules: h.teamRules,
 	}
 	if w := s.Storage.ReviewWindow; w != nil {
 		opt.Window = w.Left

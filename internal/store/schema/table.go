@@ -62,6 +62,11 @@ var table = []*List{
 
 	// The inputs of retention rules.
 	{
+		Prefix: "team-retention:", RevokedBy: "token-revocations:",
+		Effect: "the retention rules of teams delete nothing",
+		Loss:   "a team whose entry is lost must save its retention rules again",
+	},
+	{
 		Prefix: "running:", Tolerated: true, PausesRetention: true,
 		Effect: "every image counts as running",
 		Loss:   "a running image whose entry is lost must be reported again within a day",

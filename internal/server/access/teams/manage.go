@@ -42,7 +42,7 @@ func (s *Store) Create(ctx context.Context, namespace string) (*Team, error) {
 	if err != nil {
 		return nil, err
 	}
-	if t := after.Find(name); t != nil && t.id() == root.ID {
+	if t := after.Find(name); t != nil && t.ID() == root.ID {
 		return t, nil
 	}
 	return nil, ErrExists // A concurrent creation has won.

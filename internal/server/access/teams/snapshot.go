@@ -22,7 +22,8 @@ type Team struct {
 	rivals []entry
 }
 
-func (t *Team) id() string { return t.entries[0].ID }
+// ID distinguishes the team from others that have had its name.
+func (t *Team) ID() string { return t.entries[0].ID }
 
 // Created returns when the team was created.
 func (t *Team) Created() time.Time { return t.entries[0].Created }
@@ -158,7 +159,7 @@ func (s *Snapshot) Robot(name string) RobotID {
 	if t == nil || t.bindings[name].Robot == "" {
 		return RobotID{}
 	}
-	return RobotID{t.id(), t.bindings[name].Robot}
+	return RobotID{t.ID(), t.bindings[name].Robot}
 }
 
 // Teams implements policy.TeamSource.

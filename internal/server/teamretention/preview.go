@@ -1,0 +1,55 @@
+package teamretention
+
+import (
+	"context"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
+)
+
+const (
+	// maxListed limits each list of a Preview.
+	maxListed = 1000
+	// previewTimeout includes the wait for the team's earlier previews.
+	previewTimeout = 2 * time.Minute
+)
+
+// Preview says which tags a team's rules would delete when they start, if nothing changed until
+// then. The lists are limited, but the counts are not.
+type Preview struct {
+	Starts time.Time
+	// Kept holds the tags that the configured rules apply to and would keep. Others holds the rest.
+	Kept, Others     []gc.Expired
+	Count, KeptCount int // Count includes KeptCount
+}
+
+// Preview evaluates rules as if they were saved now, and changes nothing. It fails with an
+// InvalidError.
+func (s *Store) Preview(ctx context.Context, c *gc.Collector, t *teams.Team, rules []Rule) (*Preview, error) {
+	compiled, err := compile(t.Namespace, rules)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, previewTimeout)
+	defer cancel()
+	unlock, err := s.previewing.Lock(ctx, t.ID())
+	if err != nil {
+		return nil, err
+	}
+	defer unlock()
+	p := &Preview{Starts: s.images.Now().Add(StartDelay)}
+	return p, c.PreviewTeam(ctx, &gc.TeamRules{Team: t.Team, Rules: compiled}, p.Starts, p.add)
+}
+
+func (p *Preview) add(e gc.Expired, isKept bool) {
+	p.Count++
+	list := &p.Others
+	if isKept {
+		p.KeptCount++
+		list = &p.Kept
+	}
+	if len(*list) < maxListed {
+		*list = append(*list, e)
+	}
+}

@@ -1,0 +1,135 @@
+package teamretention
+
+import (
+	"encoding/json"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+)
+
+const (
+	// MaxRules limits the rules of a team.
+	MaxRules = 10
+	// maxEncoded limits a team's rules in bytes of JSON, so that they fit into the name of an entry.
+	maxEncoded = 2000
+)
+
+// Rule is a retention rule as a team has written it. The fields mean the same as those of
+// policy.Retention. They are stored, so their names must not change.
+type Rule struct {
+	Name string `json:"name"`
+	// Repositories are relative to the team's namespace. Default: the whole namespace.
+	Repositories []string `json:"repositories,omitempty"`
+	Tags         []string `json:"tags"`
+	Except       []string `json:"except,omitempty"`
+	Newest       int      `json:"newest,omitempty"`
+	Pushed       string   `json:"pushed,omitempty"` // a period, such as 30d
+	Pulled       string   `json:"pulled,omitempty"`
+}
+
+// InvalidError explains why rules are not acceptable.
+type InvalidError string
+
+func (e InvalidError) Error() string { return string(e) }
+
+func invalidf(format string, args ...any) error { return InvalidError(fmt.Sprintf(format, args...)) }
+
+// Decode parses rules in JSON, or fails with an InvalidError. It refuses unknown fields, because a
+// later version may use them to keep more.
+func Decode(text string) (rules []Rule, err error) {
+	decoder := json.NewDecoder(strings.NewReader(text))
+	decoder.DisallowUnknownFields()
+	if !json.Valid([]byte(text)) || decoder.Decode(&rules) != nil {
+		return nil, InvalidError("the rules must be a JSON array of objects with only name, repositories, tags, except, newest, pushed, and pulled")
+	}
+	return rules, nil
+}
+
+// Encode reverses Decode.
+func Encode(rules []Rule) string {
+	text, _ := json.Marshal(rules) // It cannot fail for this type.
+	return string(text)
+}
+
+// compile validates a team's rules, and makes their repositories absolute.
+func compile(namespace string, rules []Rule) (compiled []policy.Retention, _ error) {
+	if len(rules) > MaxRules || len(Encode(rules)) > maxEncoded {
+		return nil, invalidf("a team has at most %d rules, with %d bytes of JSON in all", MaxRules, maxEncoded)
+	}
+	for _, rule := range rules {
+		if !ruleName.MatchString(rule.Name) {
+			return nil, InvalidError("the name of a rule has 1 to 40 letters, digits, spaces, dots, underscores, and hyphens")
+		}
+		if slices.ContainsFunc(compiled, func(other policy.Retention) bool { return other.Name == rule.Name }) {
+			return nil, invalidf("two rules have the name %q", rule.Name)
+		}
+		r, err := rule.compile(namespace)
+		if err != nil {
+			return nil, invalidf("the rule %q %s", rule.Name, err)
+		}
+		compiled = append(compiled, r)
+	}
+	return compiled, nil
+}
+
+var ruleName = regexp.MustCompile(`^[\pL\pN][\pL\pN ._-]{0,39}$`)
+
+// compile returns errors that continue a sentence about the rule.
+func (r Rule) compile(namespace string) (compiled policy.Retention, err error) {
+	compiled = policy.Retention{Name: r.Name, Tags: r.Tags, Except: r.Except, Newest: r.Newest}
+	if compiled.Pushed, err = parsePeriod("pushed", r.Pushed, time.Hour); err != nil {
+		return compiled, err
+	}
+	if compiled.Pulled, err = parsePeriod("pulled", r.Pulled, 2*24*time.Hour); err != nil {
+		return compiled, err
+	}
+	switch {
+	case len(r.Tags) == 0:
+		return compiled, InvalidError("names no tags; * matches all")
+	case r.Newest < 0:
+		return compiled, InvalidError("has a negative number for newest")
+	case !compiled.OfTags():
+		return compiled, InvalidError("keeps nothing; give newest, pushed, or pulled")
+	}
+	if err := checkPatterns(slices.Concat(r.Tags, r.Except), policy.CheckTags); err != nil {
+		return compiled, err
+	}
+	for _, pattern := range r.Repositories {
+		if strings.HasPrefix(pattern, namespace+"/") {
+			return compiled, invalidf("names %q, but its repositories are relative to %s/; omit that part", pattern, namespace)
+		}
+		compiled.Repositories = append(compiled.Repositories, namespace+"/"+pattern)
+	}
+	if len(r.Repositories) == 0 {
+		compiled.Repositories = policy.Patterns{namespace + "/**"}
+	}
+	return compiled, checkPatterns(r.Repositories, policy.CheckRepositories)
+}
+
+func parsePeriod(field, text string, minimum time.Duration) (time.Duration, error) {
+	if text == "" {
+		return 0, nil
+	}
+	period, ok := config.ParseDuration(text)
+	if !ok || period < minimum {
+		return 0, invalidf("needs a period of at least %s for %s, such as 30d", policy.Days(minimum), field)
+	}
+	return period, nil
+}
+
+func checkPatterns(patterns []string, check func(string) error) error {
+	for _, pattern := range patterns {
+		if strings.Contains(pattern, "{") { // Matching them can take exponential time.
+			return invalidf("has braces in %.64q; write several patterns instead", pattern)
+		}
+		if err := check(pattern); err != nil {
+			return invalidf("has the bad pattern %.64q: %s", pattern, err)
+		}
+	}
+	return nil
+}
