@@ -165,8 +165,9 @@ func with(t *testing.T, values, path string) string {
 // In every mode, a value has its effect, or Helm's output names the value.
 func TestEveryValueHasItsEffect(t *testing.T) {
 	// secretHooks acts only on a new installation, which TestRollbackKeepsSecrets imitates.
-	// parallelPods is implied in most modes, and has its own test.
-	paths := slices.DeleteFunc(schemaPaths(t), func(path string) bool { return path == "secretHooks" || path == "parallelPods" })
+	// parallelPods is implied in most modes, and has its own test, as does auth.passwordFile.
+	testedElsewhere := []string{"secretHooks", "parallelPods", "auth.passwordFile"}
+	paths := slices.DeleteFunc(schemaPaths(t), func(path string) bool { return slices.Contains(testedElsewhere, path) })
 	if tested := slices.Sorted(maps.Keys(changes)); !slices.Equal(paths, tested) {
 		t.Fatalf("the schema has the values\n%v\nbut the test changes\n%v", paths, tested)
 	}
@@ -227,7 +228,9 @@ func TestChartWarns(t *testing.T) {
 		"{url: 'https://a', config: {auth: {oidc: [{name: k8s}]}, policy: {access: [{push: ['k8s:*']}]}}}":                 "issuer k8s can push",
 		"{url: 'https://a', config: {auth: {oidc: [{name: k8s}]}, policy: {access: [{admin: ['k8s:a'], pull: [users]}]}}}": "",
 
-		"{url: 'https://a', config: {auth: {accounts: null}}}": "without a login",
+		"{url: 'https://a', config: {auth: {accounts: null}}}":                "without a login",
+		"{url: 'https://a', auth: {passwordFile: environment}}":               "auth.passwordFile has no effect",
+		"{auth: {passwordFile: environment}, config: {auth: {accounts: {}}}}": "Every user can delete images",
 
 		"{small: &s {cpu: 123m}, resources: {requests: *s}}": "small has no effect",
 		"config: {auth: {oidc: [{name: company}]}}":          "Every user can delete images",

@@ -48,6 +48,8 @@ WARNING: config.auth.accounts has no value, so accounts are off{{ if eq (len $au
 {{- end -}}
 {{- if and (or $auth.oidc $auth.htpasswd) (not $rules) }}
 WARNING: Every user can delete images, because there are no access rules. Set url and auth.admins.
+{{- else if and (kindIs "map" $auth.accounts) (not $rules) }}
+WARNING: Every user can delete images, because there are no access rules. Add them in config.policy.access.
 {{- end -}}
 
 {{- /* An issuer without sign-in is for machines, and accepts all of them unless it has claims. */ -}}
@@ -121,9 +123,12 @@ WARNING: {{ . }} has no effect, because it is not a value of this chart. If it h
 {{- $others := dict "config" $v.config "auth.enabled" (not $v.auth.enabled) "bucket.url" ($v.bucket).url -}}
 {{- $_ := set $ignored "on the configuration, which comes from configSecret" (merge $others $rules $bucket (dict "url" $v.url "metrics.enabled" (include "registry.metrics" .))) -}}
 {{- else if not (include "registry.hasRules" .) -}}
-{{- $_ := set $ignored "without url and auth.enabled, or with config.auth.token" (set $rules "auth.existingSecret" $v.auth.existingSecret) -}}
+{{- $_ := set $ignored "without url and auth.enabled, or with config.auth.token or a password file from the environment" (set $rules "auth.existingSecret" $v.auth.existingSecret) -}}
 {{- else if (($v.config).policy).access -}}
 {{- $_ := set $ignored "with config.policy.access; add a rule with pull: [anonymous]" (pick $rules "auth.anonymousPull") -}}
+{{- end -}}
+{{- if not (kindIs "map" (($v.config).auth).accounts) -}}
+{{- $_ := set $ignored "without config.auth.accounts" (dict "auth.passwordFile" $v.auth.passwordFile) -}}
 {{- end -}}
 {{- if not ($v.bucket).url -}}
 {{- $_ := set $ignored "without bucket.url" (set $bucket "maintenance.drill" ($v.maintenance).drill) -}}

@@ -43,6 +43,9 @@ would refuse them only after Helm has replaced other objects.
 {{- if and (include "registry.accountsNeedPasswords" .) (not (or (include "registry.users" .) $v.configSecret $v.envFrom)) -}}
 {{- fail "config.auth.accounts needs the chart's passwords: set url and auth.enabled, and remove config.auth.token" -}}
 {{- end -}}
+{{- with include "registry.riskyGuesses" . | fromJsonArray -}}
+{{- fail (printf "the chart cannot see whether envFrom or REGISTRY_AUTH names the password file for config.auth.accounts, and %s could grant more than before: set auth.passwordFile=environment to use that file without the chart's rules, or auth.passwordFile=chart to apply the chart's passwords and rules" (join " and " .)) -}}
+{{- end -}}
 {{- /* 2 is the default, and 1 describes a single registry correctly. */ -}}
 {{- if and (not $v.nodes) (gt (int $v.replicas) 2) (ne (int $v.replicas) $pods) -}}
 {{- fail "replicas has no effect without nodes: set cluster.replicas to run several registries" -}}
