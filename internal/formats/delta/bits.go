@@ -61,6 +61,12 @@ func (r *bitReader) fill() {
 	clear(r.buf[n:])
 }
 
+// peekBytes returns at least one byte from the current position, which must begin a byte.
+func (r *bitReader) peekBytes() []byte {
+	r.peek()
+	return r.buf[r.pos>>3-r.offset:]
+}
+
 // take reads a number of n bits, where n is at most wordBits.
 func (r *bitReader) take(n uint) uint64 {
 	v := lowBits(r.peek(), n)

@@ -122,11 +122,8 @@ func readCodeLengths(r *bitReader, n int) (lengths []uint8, ok bool) {
 }
 
 // decode returns the token that begins the input, and its size in bits, which is at most 48. The
-// size is 0 if the input is invalid.
+// size is 0 if the input is invalid. The block must not be a stored one.
 func (b *block) decode(input uint64) (t token, size uint) {
-	if b.isStored {
-		return token(byte(input)), 8
-	}
 	symbol, size := b.symbols.decode(input)
 	if symbol < firstLengthSymbol {
 		return token(symbol), size
@@ -144,12 +141,21 @@ func (b *block) decode(input uint64) (t token, size uint) {
 	return backReference(symbol, lengthExtra, distance, distanceExtra), size
 }
 
+func (b *block) write(w *bitWriter, tokens []token) {
+	if b.isStored {
+		for _, t := range tokens {
+			w.buf = append(w.buf, byte(t)) // The content of a stored block begins at a whole byte.
+		}
+		return
+	}
+	for _, t := range tokens {
+		w.put(b.encode(t))
+	}
+}
+
 // encode is the inverse of decode. If the block has no code for the token, the bits are wrong,
 // which the target's digest reveals.
 func (b *block) encode(t token) (bits uint64, size uint) {
-	if b.isStored {
-		return uint64(byte(t)), 8
-	}
 	symbol := b.symbols.codes[t.symbol()]
 	bits, size = uint64(symbol.bits), uint(symbol.length)
 	if t.symbol() < firstLengthSymbol {

@@ -266,9 +266,7 @@ func (d *decoder) copyTokens(count int) error {
 			return invalid("it refers to data outside the base")
 		}
 		tokens = tokens[:min(len(tokens), count)]
-		for _, t := range tokens {
-			d.out.put(d.block.encode(t))
-		}
+		d.block.write(&d.out, tokens)
 		d.lastEnd += int64(len(tokens))
 		count -= len(tokens)
 	}

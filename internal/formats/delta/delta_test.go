@@ -331,7 +331,11 @@ func FuzzScanner(f *testing.F) {
 		for n := s.read(tokens, bounds); n > 0; n = s.read(tokens, bounds) {
 			for i, token := range tokens[:n] {
 				original.pos = bounds[i]
-				if bits, size := s.block.encode(token); bits != original.take(size) || original.pos != bounds[i+1] {
+				bits, size := uint64(token), uint(8)
+				if !s.block.isStored {
+					bits, size = s.block.encode(token)
+				}
+				if bits != original.take(size) || original.pos != bounds[i+1] {
 					t.Fatalf("the token at bit %d changes", bounds[i])
 				}
 				length += expandedLength(token)

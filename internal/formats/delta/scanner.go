@@ -46,11 +46,13 @@ func (s *scanner) restore(c checkpoint) {
 // at the end. Token i occupies the bits from bounds[i] to bounds[i+1].
 func (s *scanner) read(tokens []token, bounds []int64) (n int) {
 	for n == 0 && s.state != finished && s.in.budget.err == nil {
-		switch s.state {
-		case beforeMember:
+		switch {
+		case s.state == beforeMember:
 			s.beginMember()
-		case beforeBlock:
+		case s.state == beforeBlock:
 			s.beginBlock()
+		case s.block.isStored:
+			n = s.readStored(tokens, bounds)
 		default:
 			n = s.readTokens(tokens, bounds)
 		}
@@ -124,17 +126,32 @@ func (s *scanner) endBlock() {
 	}
 }
 
+func (s *scanner) readStored(tokens []token, bounds []int64) int {
+	in := s.in
+	if s.storedLeft == 0 {
+		s.endBlock()
+		return 0
+	}
+	if in.pos >= in.end {
+		s.state = finished
+		return 0
+	}
+	content := in.peekBytes()
+	n := min(int64(len(content)), int64(len(tokens)), int64(s.storedLeft), (in.end-in.pos)/8)
+	bounds[0] = in.pos
+	for i, literal := range content[:n] {
+		tokens[i] = token(literal)
+		bounds[i+1] = in.pos + 8*int64(i+1)
+	}
+	in.skipBytes(n)
+	s.storedLeft -= int32(n)
+	return int(n)
+}
+
 func (s *scanner) readTokens(tokens []token, bounds []int64) int {
 	in := s.in
 	bounds[0] = in.pos
 	for i := range tokens {
-		if s.block.isStored {
-			if s.storedLeft == 0 {
-				s.endBlock()
-				return i
-			}
-			s.storedLeft--
-		}
 		t, size := s.block.decode(in.peek())
 		in.pos += int64(size)
 		if size == 0 || in.pos > in.end {
