@@ -31,6 +31,8 @@ type Summary struct {
 	// same ID as this registry. The follower is then talking either to itself or to a copy of its
 	// storage, and the probe tells it which.
 	Probe string `json:"probe,omitempty"`
+	// DeltaVersions lists the formats in which the follower may request deltas (see package delta).
+	DeltaVersions []int `json:"delta_versions,omitempty"`
 }
 
 // RepositorySummary tells a follower whether a repository may have changed.

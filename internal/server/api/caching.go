@@ -12,6 +12,8 @@ func (c *call) setCacheControl() {
 	header := c.w.Header()
 	directives := header.Values("Cache-Control") // Options.Header may have set the header already.
 	switch {
+	case c.route.kind == kindDelta:
+		directives = []string{"no-store"}
 	case len(directives) > 0:
 	case c.route.kind == kindBlob:
 		directives = []string{"max-age=31536000"} // The content of a digest never changes.

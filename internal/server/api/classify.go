@@ -18,6 +18,7 @@ var routeNames = map[kind]string{
 	kindReferrers: "referrers",
 	kindSummary:   "summary",
 	kindInventory: "inventory",
+	kindDelta:     "delta",
 }
 
 // Patterns maps the names returned by Classify to readable paths.
@@ -32,6 +33,7 @@ var Patterns = map[string]string{
 	"referrers": "/v2/{name}/referrers/{digest}",
 	"summary":   "/v2/_elliptics/follow/summary",
 	"inventory": "/v2/{name}/_elliptics/follow/inventory",
+	"delta":     "/v2/{name}/_elliptics/follow/delta/{base}/{digest}",
 }
 
 // Classify returns the name of the route that a path belongs to. It also returns the repository in

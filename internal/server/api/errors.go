@@ -266,6 +266,9 @@ func (c *call) send(p *Problem) {
 	for _, key := range []string{"ETag", "Cache-Control", "Content-Range", "Accept-Ranges", "Content-Disposition", "Docker-Content-Digest", "Link", "Location"} {
 		c.w.Header().Del(key) // These headers describe the content that could not be sent.
 	}
+	if c.route.kind == kindDelta {
+		c.w.Header().Set("Cache-Control", "no-store")
+	}
 	p.ServeHTTP(c.w, c.r)
 }
 

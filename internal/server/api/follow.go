@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/delta"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
@@ -32,6 +33,9 @@ func (c *call) summary() error {
 	}
 	if more {
 		summary.Next = page[len(page)-1]
+	}
+	if c.h.opt.Deltas && c.mayGetDeltas() {
+		summary.DeltaVersions = []int{delta.Version}
 	}
 	if c.h.opt.PullsUnknown {
 		for i, r := range summary.Repositories {

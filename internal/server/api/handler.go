@@ -44,6 +44,7 @@ type Handler struct {
 	reserveTimeout time.Duration          // how long a request waits to acquire the semaphore large
 	openPause      time.Duration          // the pause after each of the first MiBs of a response to "bytes=N-"
 
+	deltas       *semaphore.Weighted // limits the deltas that are computed at once
 	recentPushes memo.Cache[pushKey, time.Time]
 }
 
@@ -59,6 +60,7 @@ func New(store ImageStore, opt Options) *Handler {
 		largeLimit:     budget,
 		reserveTimeout: reserveTimeout,
 		openPause:      openPause,
+		deltas:         semaphore.NewWeighted(maxDeltas),
 		recentPushes:   memo.Cache[pushKey, time.Time]{Capacity: maxRecentPushes},
 	}
 }
@@ -127,7 +129,7 @@ func (c *call) serve() (err error) {
 	ok := false
 	if ours {
 		c.route, ok = parseRoute(path)
-		ok = ok && (c.h.opt.Followable != nil || c.route.kind != kindSummary && c.route.kind != kindInventory)
+		ok = ok && c.h.serves(c.route.kind)
 	}
 	if !ok {
 		if !ours && strings.HasPrefix(path+"/", "/v2/") {
@@ -173,6 +175,17 @@ func (c *call) serve() (err error) {
 	return c.dispatch()
 }
 
+// serves reports whether the options enable a kind of path.
+func (h *Handler) serves(k kind) bool {
+	switch k {
+	case kindSummary, kindInventory:
+		return h.opt.Followable != nil
+	case kindDelta:
+		return h.opt.Deltas
+	}
+	return true
+}
+
 func (c *call) dispatch() error {
 	switch c.route.kind {
 	case kindBase:
@@ -187,6 +200,8 @@ func (c *call) dispatch() error {
 		return c.summary()
 	case kindInventory:
 		return c.inventory()
+	case kindDelta:
+		return c.getDelta()
 	case kindUploads:
 		if err := c.h.opt.CheckUpload(c.r.Context(), c.route.name); err != nil {
 			return err
@@ -275,7 +290,7 @@ func (c *call) named(a Access) Access {
 // reference parses the digest or tag in the path.
 func (c *call) reference() error {
 	switch c.route.kind {
-	case kindBlob, kindReferrers:
+	case kindBlob, kindReferrers, kindDelta:
 		return c.setDigest(c.route.ref)
 	case kindManifest:
 		if strings.Contains(c.route.ref, ":") {

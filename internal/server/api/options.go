@@ -74,6 +74,8 @@ type Options struct {
 	// Followable serves the endpoints that follower registries query to replicate this registry. If
 	// it is nil, these endpoints respond with 404.
 	Followable Followable
+	// Deltas lets followers download a layer as its differences from another layer.
+	Deltas bool
 	// CheckUpload can refuse an upload to a repository before the client sends any data.
 	CheckUpload func(ctx context.Context, repository string) error
 	// CheckPull is called for each GET or HEAD of an existing manifest, and refuses the request by

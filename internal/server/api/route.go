@@ -19,6 +19,7 @@ const (
 	kindUpload
 	kindReferrers
 	kindInventory
+	kindDelta
 )
 
 // methods maps each kind of path to the HTTP methods that it supports.
@@ -33,6 +34,7 @@ var methods = map[kind][]string{
 	kindReferrers: {http.MethodGet, http.MethodHead},
 	kindSummary:   {http.MethodGet, http.MethodHead},
 	kindInventory: {http.MethodGet, http.MethodHead},
+	kindDelta:     {http.MethodGet},
 }
 
 // route is a parsed path. Its parts are not validated.
@@ -40,6 +42,7 @@ type route struct {
 	kind kind
 	name string // the repository's name
 	ref  string // tag, digest, or ID of an upload
+	base string // the digest of a delta's base
 }
 
 // parseRoute parses a path (see "Endpoints" in the OCI specification). It parses from the end of
@@ -61,7 +64,7 @@ func parseRoute(path string) (route, bool) {
 		return route{}, false
 	}
 	if name, ok := strings.CutSuffix(path, "/_elliptics/follow/inventory"); ok {
-		return route{kindInventory, name, ""}, true
+		return route{kind: kindInventory, name: name}, true
 	}
 	rest, last, ok := cutLast(path)
 	if !ok {
@@ -71,23 +74,26 @@ func parseRoute(path string) (route, bool) {
 	if !ok {
 		return route{}, false
 	}
+	if name, ok := strings.CutSuffix(name, "/_elliptics/follow/delta"); ok {
+		return route{kind: kindDelta, name: name, ref: last, base: word}, true
+	}
 	switch {
 	case word == "tags" && last == "list":
-		return route{kindTags, name, ""}, true
+		return route{kind: kindTags, name: name}, true
 	case word == "manifests" && last != "":
-		return route{kindManifest, name, last}, true
+		return route{kind: kindManifest, name: name, ref: last}, true
 	case word == "referrers" && last != "":
-		return route{kindReferrers, name, last}, true
+		return route{kind: kindReferrers, name: name, ref: last}, true
 	case word == "blobs" && last == "uploads":
-		return route{kindUploads, name, ""}, true
+		return route{kind: kindUploads, name: name}, true
 	case word == "blobs" && last != "":
-		return route{kindBlob, name, last}, true
+		return route{kind: kindBlob, name: name, ref: last}, true
 	case word == "uploads":
 		if name, word, ok = cutLast(name); ok && word == "blobs" {
 			if last == "" {
-				return route{kindUploads, name, ""}, true
+				return route{kind: kindUploads, name: name}, true
 			}
-			return route{kindUpload, name, last}, true
+			return route{kind: kindUpload, name: name, ref: last}, true
 		}
 	}
 	return route{}, false

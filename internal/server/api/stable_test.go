@@ -15,7 +15,7 @@ func TestRoutesAreStable(t *testing.T) {
 	paths := []string{
 		"/v2", "/v2/", "/v2/_catalog", "/v2/NAME/tags/list", "/v2/NAME/manifests/REFERENCE", "/v2/NAME/blobs/DIGEST",
 		"/v2/NAME/blobs/uploads", "/v2/NAME/blobs/uploads/", "/v2/NAME/blobs/uploads/ID", "/v2/NAME/referrers/DIGEST",
-		"/v2/_elliptics/follow/summary", "/v2/NAME/_elliptics/follow/inventory",
+		"/v2/_elliptics/follow/summary", "/v2/NAME/_elliptics/follow/inventory", "/v2/NAME/_elliptics/follow/delta/BASE/DIGEST",
 	}
 	var lines []string
 	seen := make(map[kind]bool)

@@ -70,7 +70,7 @@ func (*lockout) Begun(*observe.Exchange) {}
 
 func (l *lockout) Ended(x *observe.Exchange) {
 	switch {
-	case x.User == "" || x.Repository == "" || x.Route == "blob":
+	case x.User == "" || x.Repository == "" || x.Route == "blob" || x.Route == "delta":
 		// Blobs would give a pull that works more weight than one that fails.
 	case x.Status < http.StatusBadRequest:
 		l.allowed.Add(1)

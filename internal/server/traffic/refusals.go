@@ -139,7 +139,7 @@ func (*refusals) Begun(*observe.Exchange) {}
 
 func (f *refusals) Ended(x *observe.Exchange) {
 	// A pull fails at the manifest first, so blobs need not count.
-	if x.Route == "blob" || x.Route == observe.LocalStatusPath[1:] || observe.IsProbe(x.Route) {
+	if x.Route == "blob" || x.Route == "delta" || x.Route == observe.LocalStatusPath[1:] || observe.IsProbe(x.Route) {
 		return
 	}
 	_, isGeneral := errors.AsType[*api.Problem](x.Err)
