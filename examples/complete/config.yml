@@ -29,6 +29,7 @@ http:
   #relativeurls: false    # true: use relative URLs in Location headers
   #secret: a-long-random-text   # signs upload URLs; by default, the registries of a cluster share a generated one
   #maxchunk: 100MiB             # maximum request size of a proxy in front; sent as OCI-Chunk-Max-Length, which most clients ignore
+  #deltas: true                 # let followers download rebuilt layers as deltas; default: false
   #trustedproxies: [127.0.0.1]  # proxies whose X-Forwarded-For and X-Request-Id are trusted: addresses, networks, or unix for a Unix socket's clients
   draintimeout: 8s        # time for requests to complete after a stop signal
   headers:
@@ -303,6 +304,7 @@ health:
 #    into: hq                       # prefix of the local names; default: none
 #    check: 1m                      # polling interval
 #    rate: 10MiB                    # per second; default: no limit
+#    deltas: true                   # for a slow link; needs http.deltas at the source; default: false
 #    followdeletions: true          # default: false
 #    followretention: true          # accept what the source's retention deletes; default: false
 #    maxchanged: 25                 # percentage of tags that may move or be deleted in a day without confirmation

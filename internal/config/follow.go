@@ -24,6 +24,9 @@ type FollowedRegistry struct {
 	Into         string        // the prefix that is added to the names of the copied repositories; default: none
 	Check        time.Duration // the polling interval; default: one minute
 	Rate         Size          // limits the download rate, in bytes per second; 0 means no limit
+	// Deltas makes this registry request rebuilt layers as deltas. It is omitted from JSON like
+	// Tokens.
+	Deltas bool `json:",omitzero"`
 	// FollowDeletions makes this registry delete its copy of a tag once the source has deleted the
 	// tag.
 	FollowDeletions bool

@@ -169,6 +169,8 @@ type HTTP struct {
 	// MaxChunk is the maximum upload chunk size that is advertised to clients, in bytes. Zero means
 	// no limit.
 	MaxChunk Size
+	// Deltas lets followers download layers as deltas, which costs CPU time.
+	Deltas bool `json:",omitzero"`
 	// TrustedProxies lists the addresses and networks of trusted proxies. The registry uses the
 	// X-Forwarded-For and X-Request-Id headers that these proxies send. The entry "unix" means all
 	// connections to a Unix socket.

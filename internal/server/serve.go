@@ -249,7 +249,7 @@ func (s *Server) Run(ctx context.Context) error {
 	s.log.Info(s.listeningMessage())
 	warnWithoutAuthentication(s.settings, s.listener.Addr(), s.log)
 	s.logWarning(systemd.Ready(s.status()))
-	stopRegistry := s.registry.Start(ctx)
+	stopRegistry := s.registry.Start(s.scheduler.Attach(ctx, "")) // Followers decode deltas as bulk work.
 	stopExtension := s.extension.start(ctx, s.storage, s.registry.Images)
 	var err error
 	select {

@@ -270,5 +270,8 @@ func printFollowStatus(w io.Writer, sources []follow.Status) {
 		for _, advice := range s.Advice() {
 			fmt.Fprintf(w, "%s: %s\n", s.Name, advice)
 		}
+		if text := s.DeltaText(); text != "" {
+			fmt.Fprintf(w, "%s: %s\n", s.Name, text)
+		}
 	}
 }

@@ -70,6 +70,36 @@ func TestFollowOnEveryBackend(t *testing.T) {
 	}
 }
 
+// Both sites use the same backend, and the repository is public, so the follower logs in only
+// because deltas demand it.
+func TestDeltasOnEveryBackend(t *testing.T) {
+	longtest.Skip(t)
+	users := filetest.Temp(t, "htpasswd", clitest.UsersWith(t, "s3cr3t", "alice", "dr"))
+	for _, backend := range clitest.SiteBackends {
+		t.Run(backend, func(t *testing.T) {
+			source := clitest.StartSite(t, backend, fmt.Sprintf(`auth: {htpasswd: {realm: hq, path: %q}}
+policy: {access: [{name: all, repositories: ["**"], push: [alice], pull: [anonymous, dr]}]}`, users))[0]
+			source.Stop()
+			servertest.Edit(t, source.Config, "http: {", "http: {deltas: true, ")
+			source.Start()
+			source.Await("/readyz")
+			follower := func(backend, login string) *clitest.Member {
+				return clitest.StartSite(t, backend, fmt.Sprintf("follow: [{name: hq, url: %q, check: 100ms, deltas: true%s}]", source.Base, login))[0]
+			}
+			dr := follower(backend, ", username: dr, password: s3cr3t")
+			for _, tag := range []string{"v1", "v2"} {
+				image := registrytest.ImageFor("amd64", registrytest.RebuiltLayer("app", tag, 2<<20))
+				source.API().As("alice", "s3cr3t").Push("shop/app", image, tag)
+				dr.Await("/v2/shop/app/manifests/" + tag)
+			}
+			dr.AwaitFollowStatus("hq: Deltas have saved 2.0 MiB.")
+			if backend == "embedded" {
+				follower(backend, "").AwaitFollowStatus("hq: The source offers no deltas.")
+			}
+		})
+	}
+}
+
 // The source's summary of repositories lists only those that the follower's login may pull.
 // Anonymous clients are refused.
 func TestFollowWithAccessRules(t *testing.T) {

@@ -120,6 +120,7 @@ type comparison struct {
 	// copiedEarlier holds the images whose download began in an earlier pass. It maps each image to
 	// the transfer.Repository that performed the download.
 	copiedEarlier map[digest.Digest]*transfer.Repository
+	newest        []digest.Digest // the repository's newest local images, the newest one first
 	result
 }
 
@@ -301,6 +302,7 @@ func (c *comparison) run(ctx context.Context, inventory images.Inventory) error 
 	if err != nil {
 		return err
 	}
+	c.findNewestImages(local)
 	// Begin with the tag whose download could not start in the previous comparison. The tags thus
 	// take turns, and tags that keep moving cannot occupy all download slots forever.
 	if i := slices.IndexFunc(local, func(t *db.Tag) bool { return t.Name == c.r.next }); i > 0 {
@@ -504,12 +506,13 @@ func (c *comparison) syncReferrer(ctx context.Context, referrer, subject digest.
 }
 
 // copy copies an image from the source, with its children and referrers. If the source has recently
-// failed to deliver the image, copy returns that earlier error until a retry is due.
-func (c *comparison) copy(ctx context.Context, d digest.Digest) error {
+// failed to deliver the image, copy returns that earlier error until a retry is due. similar is
+// the result of similarImages.
+func (c *comparison) copy(ctx context.Context, d digest.Digest, similar ...digest.Digest) error {
 	now := c.now()
 	last, failed := c.r.failed[d]
 	if !failed || now.Sub(last.last) >= min(last.last.Sub(last.first), maxRetryDelay) {
-		err := c.download(ctx, d)
+		err := c.download(ctx, d, similar)
 		if err == nil && c.search && !c.source.extended {
 			c.noteSearched(d)
 		}

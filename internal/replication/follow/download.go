@@ -40,8 +40,8 @@ func (d *download) stop() { d.cancel(); <-d.done }
 
 // download copies an image. If that takes longer than the polling interval, it returns errCopying,
 // so that the pass can end. The copy continues, and a later pass collects its result.
-func (c *comparison) download(ctx context.Context, image digest.Digest) error {
-	d := c.startDownload(ctx, image)
+func (c *comparison) download(ctx context.Context, image digest.Digest, similar []digest.Digest) error {
+	d := c.startDownload(ctx, image, similar)
 	if d == nil {
 		return errCopying
 	}
@@ -80,7 +80,7 @@ func (c *comparison) catchUp(ctx context.Context, newest *change) (*change, erro
 	if earlier := c.r.pending[name]; earlier != nil && earlier.local.Digest == newest.local.Digest && earlier.local.Set.Equal(newest.local.Set) {
 		oldest = earlier
 		if earlier.to.Digest != newest.to.Digest {
-			err = c.copyWithAttachedTags(ctx, name, earlier.to.Digest)
+			err = c.copyWithAttachedTags(ctx, newest.local, earlier.to.Digest)
 		}
 	}
 	if err != nil && !errors.Is(err, errCopying) { // for example, the source has deleted the older image
@@ -96,7 +96,7 @@ func (c *comparison) catchUp(ctx context.Context, newest *change) (*change, erro
 
 // startDownload returns the download of an image, and starts it if necessary. It returns nil if too
 // many other downloads are running.
-func (c *comparison) startDownload(ctx context.Context, image digest.Digest) *download {
+func (c *comparison) startDownload(ctx context.Context, image digest.Digest, similar []digest.Digest) *download {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	d := cmp.Or(c.copying[image], c.r.copying[image])
@@ -116,7 +116,7 @@ func (c *comparison) startDownload(ctx context.Context, image digest.Digest) *do
 		c.r.downloads.Add(1)
 		go func() {
 			defer cancel()
-			d.err = c.copies.Copy(ctx, image, "")
+			d.err = c.copies.Copy(ctx, image, "", similar...)
 			c.downloads.Add(-1)
 			c.r.downloads.Add(-1)
 			close(d.done)

@@ -31,3 +31,6 @@ func (f *Follower) Overlook(ctx context.Context, kind string) error {
 	}
 	return appendAll(ctx, records, key, updates)
 }
+
+// SavedBytes returns the figure that Run stores in the status.
+func (f *Follower) SavedBytes() int64 { return f.copier.SavedBytes() }

@@ -47,6 +47,11 @@ type Options struct {
 	// lease that a crashed process left behind, without waiting for the lease to expire.
 	Exclusive bool
 
+	// Deltas requests rebuilt layers as deltas, if the source offers them. DeltaTurns, if not nil,
+	// limits the concurrent deltas of all Followers that share it.
+	Deltas     bool
+	DeltaTurns *semaphore.Weighted
+
 	// Room, if not nil, delays the copy of each image until the disk has enough free space for it.
 	Room *transfer.Room
 	// Mirrored reports whether a local repository name is reserved for the pull-through cache. Such
@@ -105,6 +110,7 @@ func New(store *images.Store, opt Options) (*Follower, error) {
 	f := &Follower{opt: opt, store: store, source: source, actor: images.FollowActor(opt.Name), repositories: make(map[string]*repository)}
 	f.copier = transfer.NewCopier(source.Client, store, transfer.Options{
 		By: f.actor, Rate: opt.Rate, SlowAfter: slowAfter, Reuse: f.owns, Purged: transfer.SkipPurgedManifests, Room: opt.Room,
+		Deltas: f.deltaOptions(),
 	})
 	f.selection = transfer.Selection{Repositories: opt.Repositories, Tags: opt.Tags}
 	f.largeComparison = semaphore.NewWeighted(1)
@@ -234,6 +240,7 @@ func (f *Follower) renew(ctx context.Context, l *lease.Lease, holder string) err
 	status.Interval = f.opt.Interval.Seconds()
 	status.Renewed = f.now()
 	status.Bytes = f.copier.Bytes()
+	status.SavedBytes = f.copier.SavedBytes()
 	if holder == "" {
 		status.Renewed = time.Time{}
 	}
@@ -251,5 +258,6 @@ func (f *Follower) renew(ctx context.Context, l *lease.Lease, holder string) err
 	f.status.Interval = status.Interval
 	f.status.Renewed = status.Renewed
 	f.status.Bytes = status.Bytes
+	f.status.SavedBytes = status.SavedBytes
 	return nil
 }

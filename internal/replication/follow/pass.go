@@ -126,6 +126,7 @@ func (f *Follower) Pass(ctx context.Context) Status {
 		f.status.Error = clip(err.Error())
 	} else {
 		f.status.Error, f.status.Report = "", report
+		f.status.Deltas = f.deltaState()
 	}
 	if err == nil && report.Problems+report.Held+report.Copying == 0 {
 		f.status.Synced = f.pollStart

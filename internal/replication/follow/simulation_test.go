@@ -46,9 +46,10 @@ type simulation struct {
 	source, local *site
 	observer      *images.Store // reads the source's disk
 	images        map[string][]*images.Manifest
-	late          []func() error // pending writes of killed source processes
-	sourceWrites  atomic.Int64   // the number of writes left until the source is killed
-	link          middleware     // between the follower and the source; may inject a bug on purpose
+	late          []func() error   // pending writes of killed source processes
+	sourceWrites  atomic.Int64     // the number of writes left until the source is killed
+	link          middleware       // between the follower and the source; may inject a bug on purpose
+	deltas        *simulatedDeltas // nil if deltas are off
 
 	mu         sync.Mutex
 	history    map[string][]digest.Digest // the states of each source tag; "" while it is absent
@@ -102,7 +103,22 @@ func (s *simulation) startSource() {
 			s.late = append(s.late, recorded)
 		}
 		return imagestest.ErrDown
-	}}, api.Options{})
+	}}, api.Options{Deltas: s.deltas != nil})
+}
+
+// useDeltas must be called before run.
+func (s *simulation) useDeltas(seed uint64) {
+	s.deltas = new(simulatedDeltas)
+	s.link = s.deltas.link(seed)
+	s.startSource()
+}
+
+// push pushes a new image without a tag.
+func (s *simulation) push(repository string) *images.Manifest {
+	if s.deltas != nil {
+		return s.deltas.push(s.source, repository)
+	}
+	return s.source.push(repository)
 }
 
 // changeSource makes one random change, during which the source may be killed.
@@ -113,11 +129,11 @@ func (s *simulation) changeSource() {
 	var m *images.Manifest
 	switch {
 	case action < 3 || len(known) == 0:
-		m = s.source.push(repository)
+		m = s.push(repository)
 	case action < 5:
 		// Set the tag last. A running pass could otherwise copy the index before its signature
 		// exists, which checkComplete would report as a violation.
-		m = imagestest.PutIndex(s.t, s.source.Store, repository, "", s.source.push(repository), s.source.push(repository))
+		m = imagestest.PutIndex(s.t, s.source.Store, repository, "", s.push(repository), s.source.push(repository))
 		imagestest.Attach(s.t, s.source.Store, repository, m, "signature")
 		imagestest.Put(s.t, s.source.Store, repository, m.Content, "anchor")
 	default:
@@ -172,7 +188,10 @@ func (s *simulation) startFollower() *process {
 		}
 		return err
 	}})
-	p.Follower = newFollower(s.t, store, s.source, func(o *follow.Options) { o.MaxChanged = 100 })
+	p.Follower = newFollower(s.t, store, s.source, func(o *follow.Options) {
+		o.MaxChanged = 100
+		o.Deltas = s.deltas != nil
+	})
 	return p
 }
 
@@ -351,7 +370,13 @@ func TestSimulation(t *testing.T) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			// Parallel subtests would keep their stores in memory until all seeds have finished.
 			s := newSimulation(t, seed, seed%3 == 0)
+			if seed%6 == 2 {
+				s.useDeltas(seed)
+			}
 			require.Empty(t, s.run())
+			if s.deltas != nil {
+				require.NotZero(t, s.deltas.requests.Load())
+			}
 			require.Empty(t, s.operate(operationBug{}))
 		})
 	}

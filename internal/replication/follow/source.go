@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/delta"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/jsonlimit"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
@@ -41,6 +42,8 @@ type source struct {
 	// probe is the random value that the source reported in its last listing. Follower.checkNotSelf
 	// uses it to detect that the source is this very registry.
 	probe string
+	// offersDeltas says whether the last listing announced deltas in a known format.
+	offersDeltas bool
 }
 
 func newSource(opt remote.ClientOptions) (*source, error) {
@@ -77,6 +80,7 @@ func (s *source) list(ctx context.Context, follower string, patterns []string) (
 		names = append(names, found...)
 	}
 	s.extended = false
+	s.offersDeltas = false
 	s.id = ""
 	list = make([]images.RepositorySummary, len(names))
 	for i, name := range names {
@@ -121,6 +125,7 @@ func (s *source) summary(ctx context.Context, follower string) (list []images.Re
 			return nil, errMalformed
 		}
 		s.id, s.probe = page.Registry, page.Probe
+		s.offersDeltas = slices.Contains(page.DeltaVersions, delta.Version)
 		for _, r := range page.Repositories {
 			r.Via = append(r.Via, page.Registry)
 			if len(r.Via) > maxVia || len(r.Fingerprint)+len(strings.Join(r.Via, "")) > maxID*(1+len(r.Via)) {

@@ -47,8 +47,9 @@ type Status struct {
 	Synced time.Time `json:"synced,omitzero"`
 	// FirstCopied is the end of the first pass that copied tags and left no download running.
 	FirstCopied time.Time `json:"first_copied,omitzero"`
-	Bytes       int64     `json:"received_bytes"`  // bytes downloaded since the process that holds the lease started
-	Error       string    `json:"error,omitempty"` // why the last pass failed as a whole
+	Bytes       int64     `json:"received_bytes"`       // bytes downloaded since the process that holds the lease started
+	SavedBytes  int64     `json:"saved_bytes,omitzero"` // bytes that deltas have saved in that time
+	Error       string    `json:"error,omitempty"`      // why the last pass failed as a whole
 	Report
 
 	otherSettings bool // the process that stored the status has different Settings than the process that reads it
@@ -74,6 +75,8 @@ type Report struct {
 	// UnusedTagPatterns lists the tag patterns that match no tag at the source. It is set only if
 	// some other tag pattern does match.
 	UnusedTagPatterns []string `json:"unused_tag_patterns,omitempty"`
+	// Deltas is DeltasOffered or DeltasNotOffered, or "" if the follower has not turned them on.
+	Deltas string `json:"deltas,omitempty"`
 	// Details gives up to maxDetails examples, each with an explanation, for every counter of the
 	// report except Kept and Public.
 	Details []Detail `json:"details,omitempty"`

@@ -114,7 +114,7 @@ func (c *comparison) copyAndSubmit(ctx context.Context, local *db.Tag, theirs im
 	theirs.Changed = pushed
 	newest := &change{local: local, to: theirs}
 
-	err = c.copyWithAttachedTags(ctx, local.Name, theirs.Digest)
+	err = c.copyWithAttachedTags(ctx, local, theirs.Digest)
 	if errors.Is(err, errCopying) {
 		earlier, err := c.catchUp(ctx, newest)
 		if err != nil {
@@ -298,11 +298,13 @@ func (c *comparison) wasRemoved(local *db.Tag, theirs images.TagState) bool {
 
 // copyWithAttachedTags copies the image d, and then its attached tags. The caller sets the tag only
 // afterwards, so the tag never appears without its signatures.
-func (c *comparison) copyWithAttachedTags(ctx context.Context, tag string, d digest.Digest) error {
-	err := c.copy(ctx, d)
+func (c *comparison) copyWithAttachedTags(ctx context.Context, local *db.Tag, d digest.Digest) error {
+	tag := local.Name
+	err := c.copy(ctx, d, c.similarImages(local)...)
 	if err != nil {
 		return err
 	}
+	c.noteNewestImage(tag, d)
 	c.record(func() { err = cmp.Or(c.copiedEarlier[d], c.copies).CheckTag(tag, d) })
 	if err != nil || images.AttachedTo(tag) != "" {
 		return err

@@ -9,6 +9,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/delta"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
@@ -27,8 +28,8 @@ const (
 )
 
 // blob adds a blob to the repository, unless an earlier call for the same blob has already
-// succeeded or failed.
-func (r *Repository) blob(ctx context.Context, ref images.Reference) error {
+// succeeded or failed. If base has a digest, it first tries a delta.
+func (r *Repository) blob(ctx context.Context, ref, base images.Reference) error {
 	if ref.Digest.Validate() != nil {
 		return badBlob(ref.Digest)
 	}
@@ -59,7 +60,7 @@ func (r *Repository) blob(ctx context.Context, ref images.Reference) error {
 		case r.copier.opt.DryRun:
 			return r.plan(ctx, ref)
 		}
-		return r.download(ctx, ref)
+		return r.download(ctx, ref, base)
 	})
 	if ctx.Err() == nil {
 		r.blobs.add(ref.Digest, err)
@@ -130,22 +131,22 @@ func (r *Repository) plan(ctx context.Context, ref images.Reference) error {
 }
 
 // download transfers a blob from the source to the target. The target verifies the digest.
-func (r *Repository) download(ctx context.Context, ref images.Reference) (err error) {
-	for interruptions := 0; interruptions < maxInterruptions; {
-		var b *images.Blob
-		var added int64
-		if ref.Size < resumableSize {
-			err = r.stream(ctx, ref, 0, func(content io.Reader) (err error) {
-				b, err = r.copier.target.PutBlob(ctx, r.to, content, ref.Digest, r.copier.opt.By)
-				return err
-			})
-		} else {
-			b, added, err = r.resume(ctx, ref)
+func (r *Repository) download(ctx context.Context, ref, base images.Reference) (err error) {
+	mayHaveDeltaOutput := base.Digest != ""
+	if mayHaveDeltaOutput {
+		err := r.downloadDelta(ctx, base, ref)
+		if err == nil || ctx.Err() != nil {
+			return err
 		}
+		r.copier.opt.Deltas.Failed(r.to, ref.Digest, err)
+	}
+	stream := func(offset int64, consume func(io.Reader) error) error { return r.stream(ctx, ref, offset, consume) }
+	for interruptions := 0; interruptions < maxInterruptions; {
+		var added int64
+		added, err = r.receive(ctx, ref, stream)
 		var broken interruption
 		switch {
 		case err == nil:
-			r.count(func(n *Counts) { n.Blobs++; n.Bytes += b.Size })
 			return nil
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
@@ -155,8 +156,12 @@ func (r *Repository) download(ctx context.Context, ref images.Reference) (err er
 				return err
 			}
 			// This attempt has downloaded only the rest of the blob, so the damage may be in the
-			// part that an earlier attempt stored. Download the whole blob again.
-			interruptions++
+			// part that an earlier attempt stored. Download the whole blob again. A wrong delta
+			// says nothing about the blob, so it does not count.
+			if !mayHaveDeltaOutput {
+				interruptions++
+			}
+			mayHaveDeltaOutput = false
 		case !errors.As(err, &broken):
 			return err
 		case added < minProgress:
@@ -166,25 +171,46 @@ func (r *Repository) download(ctx context.Context, ref images.Reference) (err er
 	return err
 }
 
-// resume continues the upload of a blob, and returns how many bytes it has added to the upload.
-func (r *Repository) resume(ctx context.Context, ref images.Reference) (b *images.Blob, added int64, err error) {
+// streamFunc passes the content of a blob from an offset on to consume.
+type streamFunc func(offset int64, consume func(io.Reader) error) error
+
+// receive makes one attempt to store a blob. If the blob is resumable, it returns how many bytes it
+// has added to the upload.
+func (r *Repository) receive(ctx context.Context, ref images.Reference, stream streamFunc) (added int64, err error) {
+	var b *images.Blob
+	if ref.Size < resumableSize {
+		err = stream(0, func(content io.Reader) (err error) {
+			b, err = r.copier.target.PutBlob(ctx, r.to, content, ref.Digest, r.copier.opt.By)
+			return err
+		})
+	} else {
+		b, added, err = r.resume(ctx, ref, stream)
+	}
+	if err == nil {
+		r.count(func(n *Counts) { n.Blobs++; n.Bytes += b.Size })
+	}
+	return added, err
+}
+
+// resume continues the upload of a blob, and returns how many bytes it has added to the upload. It
+// cancels an upload whose content is wrong.
+func (r *Repository) resume(ctx context.Context, ref images.Reference, stream streamFunc) (b *images.Blob, added int64, err error) {
 	target := r.copier.target
 	upload, err := r.upload(ctx, ref.Digest)
 	if err != nil {
 		return nil, 0, err
 	}
 	if upload.Size < ref.Size {
-		err = r.stream(ctx, ref, upload.Size, func(content io.Reader) error {
+		err = stream(upload.Size, func(content io.Reader) error {
 			now, err := target.Append(ctx, r.to, upload.ID, upload.Size, ref.Digest.Algorithm(), content)
 			added = now.Size - upload.Size
 			return err
 		})
-		if err != nil {
-			return nil, added, err
-		}
 	}
-	b, err = target.Finish(ctx, r.to, upload.ID, -1, nil, ref.Digest, r.copier.opt.By)
-	if errors.Is(err, images.ErrDigestMismatch) {
+	if err == nil {
+		b, err = target.Finish(ctx, r.to, upload.ID, -1, nil, ref.Digest, r.copier.opt.By)
+	}
+	if errors.Is(err, images.ErrDigestMismatch) || (errors.Is(err, delta.ErrInvalid) && added > 0) {
 		if err := target.CancelUpload(ctx, r.to, upload.ID); err != nil {
 			return nil, added, err
 		}
@@ -233,11 +259,13 @@ type reader struct {
 	ctx    context.Context //nolint:containedctx // Read has no context.
 	from   io.Reader
 	copier *Copier
+	bytes  int64
 	err    error
 }
 
 func (r *reader) Read(b []byte) (int, error) {
 	n, err := r.from.Read(b)
+	r.bytes += int64(n)
 	r.copier.bytes.Add(int64(n))
 	if err := r.copier.limit.Wait(r.ctx, n); err != nil {
 		return n, err

@@ -72,6 +72,8 @@ type Options struct {
 	Reuse func(repository string) bool
 	// Room, if not nil, makes each image wait until the disk has room for it.
 	Room *Room
+	// Deltas apply to the images for which Repository.Copy gets similar images.
+	Deltas DeltaOptions
 	// Origin, if not nil, tells the Copier which of the source's manifests came from a pull-through
 	// cache. It returns the upstream registry of such a manifest, and "" for a manifest that was
 	// pushed. A cached manifest may lack blobs, because a cache stores only the blobs that were
@@ -87,6 +89,7 @@ type Copier struct {
 
 	slots     *semaphore.Weighted // limits concurrent blob transfers
 	slowSlots *semaphore.Weighted // limits the transfers that have exceeded Options.SlowAfter
+	deltaTurn *semaphore.Weighted
 	limit     *throttle.Limiter
 	transfers ctxlock.Keyed[digest.Digest]
 	planned   results // blobs that a dry run has counted
@@ -94,17 +97,19 @@ type Copier struct {
 	// These limit how many copies, and how many brief operations, hold a large manifest.
 	largeCopies, largeUses *semaphore.Weighted
 
-	bytes, manifests atomic.Int64
+	bytes, savedBytes, manifests atomic.Int64
 }
 
 // NewCopier returns a Copier. It does no I/O.
 func NewCopier(source Source, target *images.Store, opt Options) *Copier {
 	opt.Jobs = cmp.Or(opt.Jobs, 4)
+	opt.Deltas.Turns = cmp.Or(opt.Deltas.Turns, semaphore.NewWeighted(1))
 	return &Copier{
 		source: source, target: target, opt: opt,
 		slots: semaphore.NewWeighted(int64(opt.Jobs)), slowSlots: semaphore.NewWeighted(maxSlowTransfers),
 		largeCopies: semaphore.NewWeighted(store.LargeSlots), largeUses: semaphore.NewWeighted(store.LargeSlots),
-		limit: throttle.New(opt.Rate, min(opt.Rate, 1<<20)),
+		deltaTurn: semaphore.NewWeighted(1),
+		limit:     throttle.New(opt.Rate, min(opt.Rate, 1<<20)),
 	}
 }
 

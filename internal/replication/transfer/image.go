@@ -29,12 +29,15 @@ const (
 //
 // If the source lacks some children of an index, the index is stored without them. It may then have
 // no children at all, so call CheckTag before tagging it.
-func (r *Repository) Copy(ctx context.Context, d digest.Digest, mediaType string) error {
-	return withSlotIfNeeded(ctx, r.copier.largeCopies, func(hasSlot bool) error { return r.tryCopy(ctx, d, mediaType, hasSlot) })
+//
+// similar lists images of the target repository that can supply the bases of deltas, in the order
+// of preference.
+func (r *Repository) Copy(ctx context.Context, d digest.Digest, mediaType string, similar ...digest.Digest) error {
+	return withSlotIfNeeded(ctx, r.copier.largeCopies, func(hasSlot bool) error { return r.tryCopy(ctx, d, mediaType, similar, hasSlot) })
 }
 
-func (r *Repository) tryCopy(ctx context.Context, d digest.Digest, mediaType string, hasSlot bool) error {
-	im := &image{Repository: r, hasSlot: hasSlot, visited: make(map[digest.Digest]error)}
+func (r *Repository) tryCopy(ctx context.Context, d digest.Digest, mediaType string, similar []digest.Digest, hasSlot bool) error {
+	im := &image{Repository: r, similar: similar, hasSlot: hasSlot, visited: make(map[digest.Digest]error)}
 	if err := im.manifest(ctx, d, mediaType, 0); err != nil {
 		return err
 	}
@@ -91,7 +94,8 @@ func isMissing(err error) bool {
 // image is the state of one attempt of Copy.
 type image struct {
 	*Repository
-	hasSlot bool // see withSlotIfNeeded
+	similar []digest.Digest // see Copy
+	hasSlot bool            // see withSlotIfNeeded
 	visited map[digest.Digest]error
 	// subjects lists the manifests that the target now has. Copy later copies the referrers of each
 	// of them.
@@ -157,7 +161,11 @@ func (im *image) store(ctx context.Context, d digest.Digest, mediaType string, d
 	if !isNew && !opt.Verify {
 		references = slices.DeleteFunc(references, func(ref images.Reference) bool { return ref.Optional && !ref.Manifest })
 	}
-	if err := im.copyBlobs(ctx, d, references); err != nil {
+	var layerBases bases
+	if isNew {
+		layerBases = im.findBases(ctx, m)
+	}
+	if err := im.copyBlobs(ctx, d, references, layerBases); err != nil {
 		return err
 	}
 	absent, err := im.copyChildren(ctx, d, references, depth+1)
@@ -232,12 +240,12 @@ func (im *image) copyChildren(ctx context.Context, d digest.Digest, references [
 // CopyBlobs copies blobs without their manifest. It skips the optional blobs that are missing or
 // damaged.
 func (r *Repository) CopyBlobs(ctx context.Context, blobs []images.Reference) error {
-	return r.copyBlobs(ctx, "", blobs)
+	return r.copyBlobs(ctx, "", blobs, nil)
 }
 
 // copyBlobs copies the blobs of the manifest d. After a failure, it starts no more transfers but
 // lets the running transfers finish, because other manifests may need their blobs too.
-func (r *Repository) copyBlobs(ctx context.Context, d digest.Digest, references []images.Reference) error {
+func (r *Repository) copyBlobs(ctx context.Context, d digest.Digest, references []images.Reference, layerBases bases) error {
 	release, err := r.awaitRoom(ctx, references)
 	if err != nil {
 		return err
@@ -251,7 +259,7 @@ func (r *Repository) copyBlobs(ctx context.Context, d digest.Digest, references 
 			continue
 		}
 		g.Go(func() error {
-			err := r.blob(ctx, ref)
+			err := r.blob(ctx, ref, layerBases[ref.Digest])
 			if errors.Is(err, errBadBlob) && (ref.Optional || mirrored || ref.Child) {
 				return nil
 			}

@@ -15,6 +15,7 @@ var (
 	followProblems    = desc("follow_problems", "Repositories of a source that have failed, vanished, or conflict with local ones.", "source")
 	followDifferences = desc("follow_differences", "Differences from a source that nobody has acknowledged, as in follow status.", "source")
 	followBytes       = desc("follow_received_bytes_total", "Bytes that the following process has received from a source.", "source")
+	followSavedBytes  = desc("follow_saved_bytes_total", "Bytes that the following process did not have to receive because of deltas.", "source")
 )
 
 func collectFollow(ch chan<- prometheus.Metric, sources []follow.Status) {
@@ -27,5 +28,6 @@ func collectFollow(ch chan<- prometheus.Metric, sources []follow.Status) {
 		ch <- gauge(followProblems, float64(s.Problems), s.Name)
 		ch <- gauge(followDifferences, float64(s.Differences()), s.Name)
 		ch <- count(followBytes, uint64(s.Bytes), s.Name)
+		ch <- count(followSavedBytes, uint64(s.SavedBytes), s.Name)
 	}
 }

@@ -172,6 +172,7 @@ func (h *Registry) apiOptions(s *config.Settings, parts Parts, log *slog.Logger)
 		Public:            login.IsPublic(h.Authorizer),
 		PullsUnknown:      c.Auth.Token != nil,
 		Followable:        h.Images,
+		Deltas:            c.HTTP.Deltas,
 		CheckUpload:       h.checkUpload,
 		CheckPull:         checkPull(h.PullRules, h.Authorizer, log),
 		Host:              parts.publicURL,

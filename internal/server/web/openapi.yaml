@@ -2498,6 +2498,8 @@ components:
         renewed: {type: string, format: date-time, description: When the following process last renewed its lease.}
         synced: {type: string, format: date-time, description: The start of the last pass in which nothing failed and nothing was held.}
         received_bytes: {type: integer, description: Since the following process started.}
+        saved_bytes: {type: integer, description: By deltas since the following process started.}
+        deltas: {type: string, description: "Either offered or not offered by the source. It is absent if the follower has not turned deltas on."}
         error: {type: string, description: Why the last pass failed as a whole.}
         repositories: {type: integer}
         tags: {type: integer}
