@@ -257,6 +257,7 @@ health:
 #  aliases: [docker.io]     # other names that containerd may request for the upstream, as when that is itself a cache
 #  checkinterval: 1m        # between two checks of a tag with upstream
 #  followdeletions: false
+#  connections: 16          # the most for one layer; 1 turns parallel ranges off
 #  exec: {command: docker-credential-helper, lifetime: 24h}
 #  cachewritetimeout: 5m  # ignored
 #  rangepassthrough: false  # ignored
@@ -280,6 +281,7 @@ health:
 #      delay: 3d                    # a moved tag keeps its previous image this long; default: 0
 #      minlifetime: 12h             # a delayed tag skips an image that upstream replaces sooner; default: 0
 #      followdeletions: false
+#      connections: 16              # the most for one layer; 1 turns parallel ranges off
 #bucket:                  # continuous backup to S3: see docs/reference/bucket.md
 #  url: s3://images/production
 #  endpoint: https://s3.example.com   # default: AWS_ENDPOINT_URL, or AWS
@@ -304,6 +306,7 @@ health:
 #    into: hq                       # prefix of the local names; default: none
 #    check: 1m                      # polling interval
 #    rate: 10MiB                    # per second; default: no limit
+#    connections: 1                 # the most for one layer; default: 16, or 1 with a rate
 #    deltas: true                   # for a slow link; needs http.deltas at the source; default: false
 #    followdeletions: true          # default: false
 #    followretention: true          # accept what the source's retention deletes; default: false

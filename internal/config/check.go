@@ -277,6 +277,7 @@ func (d *decoder) checkEndpoints(c *Config) {
 		d.missing("proxy.exec.command", "; give a credential helper, such as docker-credential-ecr-login")
 	}
 	d.checkLogin("proxy.", &c.Proxy.Login)
+	d.checkConnections("proxy.", c.Proxy.Connections)
 	d.checkMirror(c)
 	d.checkFollow(c)
 	for i, h := range c.Health.HTTP {
@@ -337,8 +338,18 @@ func (d *decoder) checkMirror(c *Config) {
 			d.missing(key+"exec.command", "; give a credential helper, such as docker-credential-ecr-login")
 		}
 		d.checkLogin(key, &r.Login)
+		d.checkConnections(key, r.Connections)
 		d.checkUpstreamNames(key+"repositories", r.Name, r.Repositories)
 		d.checkUpstreamNames(key+"private", r.Name, r.Private)
+	}
+}
+
+// MaxConnections is the default and the highest number of connections for one layer.
+const MaxConnections = 16
+
+func (d *decoder) checkConnections(section string, n int) {
+	if d.given(section+"connections") && (n < 1 || n > MaxConnections) {
+		d.bad(section+"connections", n, fmt.Sprintf("a number from 1 to %d; 1 turns parallel ranges off", MaxConnections))
 	}
 }
 

@@ -116,7 +116,7 @@ func (d *decoder) checkAuthEffects(c *Config) {
 
 func (d *decoder) checkUpstreamEffects(c *Config) {
 	d.noEffect(c.Proxy.RemoteURL == "", "without proxy.remoteurl", "proxy.",
-		"ca", "username", "password", "passwordfile", "exec", "ttl", "aliases", "checkinterval", "followdeletions")
+		"ca", "username", "password", "passwordfile", "exec", "ttl", "aliases", "checkinterval", "followdeletions", "connections")
 	const helper = "because the credential helper in exec provides the login"
 	d.noEffect(c.Proxy.RemoteURL != "" && c.Proxy.Exec != nil, helper, "proxy.", "username", "password")
 	d.noEffect(len(c.Mirror.Images) == 0, "without mirror.images; the cache fetches every platform that a client pulls", "mirror.", "platforms")
@@ -130,6 +130,7 @@ func (d *decoder) checkUpstreamEffects(c *Config) {
 	for i, f := range c.Follow {
 		section := fmt.Sprintf("follow[%d].", i)
 		d.noEffect(f.Exec != nil, helper, section, "username", "password")
+		d.noEffect(f.Rate > 0 && f.Connections > 1, "because a rate keeps one connection for each layer", section, "connections")
 		d.noEffect(!f.FollowDeletions, "without followdeletions: true", section, "followretention")
 		d.emptyMeansAll(section+"repositories", f.Repositories)
 		d.emptyMeansAll(section+"tags", f.Tags)

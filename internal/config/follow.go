@@ -24,6 +24,7 @@ type FollowedRegistry struct {
 	Into         string        // the prefix that is added to the names of the copied repositories; default: none
 	Check        time.Duration // the polling interval; default: one minute
 	Rate         Size          // limits the download rate, in bytes per second; 0 means no limit
+	Connections  int           `json:",omitzero"` // limits the connections for one layer; default: 16
 	// Deltas makes this registry request rebuilt layers as deltas. It is omitted from JSON like
 	// Tokens.
 	Deltas bool `json:",omitzero"`
@@ -102,6 +103,7 @@ func (d *decoder) checkFollow(c *Config) {
 		if d.given(key+"maxchanged") && (f.MaxChanged < 1 || f.MaxChanged > 100) {
 			d.bad(key+"maxchanged", f.MaxChanged, "a percentage from 1 to 100")
 		}
+		d.checkConnections(key, f.Connections)
 		if f.Exec != nil && f.Exec.Command == "" {
 			d.missing(key+"exec.command", "; give a credential helper, such as docker-credential-ecr-login")
 		}

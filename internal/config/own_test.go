@@ -36,7 +36,7 @@ func TestOwnKeys(t *testing.T) {
 	require.True(t, own.Proxy.FollowDeletions)
 	require.Equal(t, []string{"docker.io", "r:5000"}, own.Proxy.Aliases)
 	require.Equal(t, time.Minute, load("proxy: {remoteurl: 'https://r.example.org', checkinterval: }\n").Proxy.CheckEvery())
-	for _, bad := range []string{"checkinterval: -1s", "checkinterval: soon", "followdeletions: 7", "aliases: ['https://docker.io']", "aliases: ['']", "alias: docker.io"} {
+	for _, bad := range []string{"checkinterval: -1s", "checkinterval: soon", "connections: 0", "connections: 17", "followdeletions: 7", "aliases: ['https://docker.io']", "aliases: ['']", "alias: docker.io"} {
 		_, err := config.Load(file(t, "version: 0.1\nstorage: {elliptics: {embedded: /data}}\nproxy: {remoteurl: 'https://r.example.org', "+bad+"}\n"))
 		require.Error(t, err, bad)
 	}

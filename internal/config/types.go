@@ -276,6 +276,7 @@ type Proxy struct {
 	CheckInterval *time.Duration
 	// FollowDeletions makes the cache delete a tag once the upstream registry has deleted it.
 	FollowDeletions bool
+	Connections     int `json:",omitzero"` // limits the connections for one layer; default: 16
 }
 
 // CheckEvery returns how long a cached tag is served before it is compared with the upstream
@@ -314,6 +315,7 @@ type MirroredRegistry struct {
 	Delay           time.Duration  `is:"age" json:",omitzero"` // how long the previous image is still served after a tag has moved upstream
 	MinLifetime     time.Duration  `is:"age" json:",omitzero"` // a delayed tag skips an image that upstream replaces sooner; 0 skips none
 	FollowDeletions bool
+	Connections     int `json:",omitzero"` // limits the connections for one layer; default: 16
 }
 
 // HasDelay reports whether any mirrored registry has a Delay, which makes the cache keep serving a

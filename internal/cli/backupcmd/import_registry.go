@@ -14,6 +14,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/target"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -25,6 +26,7 @@ import (
 type registryFlags struct {
 	set                        *pflag.FlagSet
 	username, passwordFile, ca string
+	connections                int
 	filter                     importer.Filter
 }
 
@@ -35,6 +37,7 @@ func (f *registryFlags) add(cmd *cobra.Command) {
 	f.set.StringVar(&f.ca, "ca", "", "`file` with additional CA certificates for a registry")
 	f.set.StringArrayVar((*[]string)(&f.filter.Tags), "tags", nil, "import only a registry's tags that match this `pattern`, such as 'v*'; can be repeated")
 	f.set.StringArrayVar((*[]string)(&f.filter.Exclude), "exclude", nil, "skip a registry's repositories that match this `pattern`, such as 'ci/**'; can be repeated")
+	f.set.IntVar(&f.connections, "connections", config.MaxConnections, "highest `number` of connections to a registry for one layer; 1 turns parallel ranges off, as --rate does")
 	cmd.Flags().AddFlagSet(f.set)
 }
 
@@ -94,6 +97,8 @@ func (f *registryFlags) client(ctx context.Context, address string, rate int64) 
 		return nil, errors.New("the URL must not contain a login; use --username and --password-file, or \"docker login\"")
 	case (f.username == "") != (f.passwordFile == ""):
 		return nil, errors.New("--username and --password-file must be given together")
+	case f.connections < 1 || f.connections > config.MaxConnections:
+		return nil, fmt.Errorf("--connections must be from 1 to %d", config.MaxConnections)
 	}
 	for _, pattern := range f.filter.Tags {
 		if err := policy.CheckTags(pattern); err != nil {
@@ -119,7 +124,10 @@ func (f *registryFlags) client(ctx context.Context, address string, rate int64) 
 	}
 	opt := source.PullOptions(login.Get)
 	opt.LoginHint = `no login was found; use "docker login", or --username and --password-file`
-	opt.OneConnection = rate > 0
+	opt.Connections = f.connections
+	if rate > 0 {
+		opt.Connections = 1 // Ranges would read ahead of the rate.
+	}
 	return remote.NewClient(opt)
 }
 

@@ -102,7 +102,9 @@ type Follower struct {
 // New returns a Follower. It does no I/O.
 func New(store *images.Store, opt Options) (*Follower, error) {
 	opt.Logger = cmp.Or(opt.Logger, slog.New(slog.DiscardHandler)).With("source", opt.Name)
-	opt.Client.OneConnection = opt.Rate > 0
+	if opt.Rate > 0 {
+		opt.Client.Connections = 1 // Ranges would read ahead of the rate.
+	}
 	source, err := newSource(opt.Client)
 	if err != nil {
 		return nil, err

@@ -209,7 +209,7 @@ func (u *upload) requests(ctx context.Context) (*images.Blob, error) {
 // request downloads the bytes that are still missing, stores them, and completes the blob.
 func (u *upload) request(ctx context.Context) (*images.Blob, error) {
 	if u.size < 0 || u.have < u.size {
-		body, err := u.m.up.Download(ctx, u.repository, u.digest, u.have)
+		body, _, err := u.m.up.Download(ctx, u.repository, u.digest, u.have)
 		if err != nil {
 			return nil, err
 		}
@@ -229,6 +229,7 @@ func (u *upload) request(ctx context.Context) (*images.Blob, error) {
 func (u *upload) finish(ctx context.Context, rest io.Reader) (*images.Blob, error) {
 	b, err := u.m.cache.finish(ctx, u.repository, u.id, u.have, rest, u.digest)
 	if errors.Is(err, images.ErrDigestMismatch) {
+		u.m.up.BlameRanges(u.digest)
 		return nil, &remote.Error{Upstream: u.m.up.URL.Host, Sent: "a blob that does not match its digest", Err: fmt.Errorf("%w: %w", errDigestMismatch, err)}
 	}
 	return b, err

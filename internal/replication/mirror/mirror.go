@@ -63,6 +63,8 @@ type Options struct {
 	// FollowDeletions deletes a tag when upstream no longer has it. Otherwise the tag stays until
 	// it is evicted.
 	FollowDeletions bool
+	// Connections limits the connections of one download. 1 turns ranges off, and 0 means 16.
+	Connections int
 	// MaxManifest is the maximum size of a manifest in bytes. The default is 4 MiB.
 	MaxManifest int64
 	// ReadOnly disables storing, so that missing content is only proxied.
@@ -144,6 +146,7 @@ func New(store *images.Store, opt Options) (*Mirror, error) {
 		opt.Logger = slog.New(slog.DiscardHandler)
 	}
 	endpoint := remote.EndpointOptions{URL: opt.URL, Name: opt.Name, Aliases: opt.Aliases, Credentials: opt.Credentials, Dial: opt.Dial, Lookup: opt.Lookup}
+	endpoint.Connections = opt.Connections
 	if opt.RootCAs != nil {
 		var err error
 		if endpoint.RootCAs, err = opt.RootCAs(); err != nil {

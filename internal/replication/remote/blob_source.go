@@ -13,8 +13,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 )
 
-// rangeAttempts is how often a range is requested before its download returns to one connection.
-const rangeAttempts = 3
+const (
+	// rangeAttempts is how many requests in a row may add no bytes to a range before it has failed.
+	rangeAttempts = 3
+	// maxOutagePause is the longest pause between two attempts to use a broken link.
+	maxOutagePause = 2 * time.Second
+)
 
 // blobSource sends the requests of one download. It is safe for concurrent use.
 type blobSource struct {
@@ -22,8 +26,7 @@ type blobSource struct {
 	repository string
 	digest     digest.Digest
 
-	target       atomic.Pointer[http.Request] // upstream's last redirect to another host, or nil
-	servesRanges atomic.Bool
+	target atomic.Pointer[http.Request] // upstream's last redirect to another host, or nil
 }
 
 // open implements Endpoint.Blob.
@@ -34,17 +37,29 @@ func (s *blobSource) open(ctx context.Context, offset, length int64) (*body, err
 }
 
 // reopen opens a stream in the middle of a download. It waits up to requestTimeout for the end of a
-// rate limit, which the download's own ranges may have exhausted.
-func (s *blobSource) reopen(ctx context.Context, offset int64) (*body, error) {
-	deadline := time.Now().Add(requestTimeout)
-	for pause := burstPause; ; pause = min(2*pause, maxRetryPause) {
+// rate limit, which the download's own ranges may have exhausted, and up to maxOutage for a broken
+// link.
+func (s *blobSource) reopen(ctx context.Context, offset int64, maxOutage time.Duration) (_ *body, hadOutage bool, err error) {
+	began := time.Now()
+	for pause := firstRetryPause; ; pause = min(2*pause, maxRetryPause) {
 		stream, err := s.open(ctx, offset, 0)
-		wait := max(pause, s.up.limits.wait(blobRequest))
-		if !isTooManyRequests(err) || wait > time.Until(deadline) {
-			return stream, err
+		var wait, limit time.Duration
+		switch {
+		case isTooManyRequests(err):
+			wait = max(pause, burstPause, s.up.limits.wait(blobRequest))
+			limit = requestTimeout
+		case isBreak(err):
+			hadOutage = true
+			wait = min(pause, maxOutagePause)
+			limit = maxOutage
+		default:
+			return stream, hadOutage, err
+		}
+		if time.Since(began)+wait > limit {
+			return nil, hadOutage, err
 		}
 		if err := sleep.For(ctx, wait); err != nil {
-			return nil, err
+			return nil, hadOutage, err
 		}
 	}
 }
@@ -53,10 +68,10 @@ func (s *blobSource) reopen(ctx context.Context, offset int64) (*body, error) {
 func (s *blobSource) fetch(ctx context.Context, r *bufferedRange) error {
 	ctx, end := s.up.limits.beginRange(ctx)
 	defer end()
-	for attempt := 1; ; attempt++ {
-		content, err := s.up.openBlob(ctx, s.digest, r.end-r.missing(), r.missing(), s.requestRange)
+	for failures := 0; ; {
+		missing := r.missing()
+		content, err := s.up.openBlob(ctx, s.digest, r.end-missing, missing, s.requestRange)
 		if err == nil {
-			s.servesRanges.Store(true)
 			err = r.fill(content)
 			_ = content.Close()
 		}
@@ -64,7 +79,11 @@ func (s *blobSource) fetch(ctx context.Context, r *bufferedRange) error {
 			s.up.limits.pauseRanges()
 			return err
 		}
-		if err == nil || IsFinal(err) || attempt == rangeAttempts {
+		failures++
+		if missing-r.missing() > int64(s.up.minProgress) {
+			failures = 0
+		}
+		if err == nil || IsFinal(err) || failures == rangeAttempts {
 			return err
 		}
 		if err := sleep.For(ctx, firstRetryPause); err != nil {
@@ -117,6 +136,12 @@ func (s *blobSource) rememberTarget(resp *http.Response) {
 	if s.up.isOtherHost(resp.Request.URL) {
 		s.target.Store(resp.Request)
 	}
+}
+
+// isBreak reports whether a connection has failed, rather than upstream refusing a request.
+func isBreak(err error) bool {
+	failed, ok := errors.AsType[*Error](err)
+	return ok && failed.Status == 0 && failed.Sent == "" && !errors.Is(err, context.Canceled)
 }
 
 // isTooManyRequests is like Error.IsLimit, but includes the targets of redirects.

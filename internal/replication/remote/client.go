@@ -75,8 +75,8 @@ type ClientOptions struct {
 	// Attempts is the maximum number of times that a request is sent if it fails temporarily. The
 	// default is 1. Attempts that a rate limit refuses do not count.
 	Attempts int
-	// OneConnection disables parallel ranges, whose read-ahead would exceed a limit on the rate.
-	OneConnection bool
+	// Connections limits the connections of one download. 1 turns ranges off, and 0 means 16.
+	Connections int
 	// Dial replaces the dialer in tests.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
@@ -99,7 +99,10 @@ type Client struct {
 
 // NewClient returns a Client. It does no I/O.
 func NewClient(opt ClientOptions) (*Client, error) {
-	up, err := newEndpoint(EndpointOptions{URL: opt.URL, Credentials: opt.Credentials, Dial: opt.Dial, RootCAs: opt.RootCAs, Certificates: opt.Certificates})
+	up, err := newEndpoint(EndpointOptions{
+		URL: opt.URL, Credentials: opt.Credentials, Dial: opt.Dial, RootCAs: opt.RootCAs, Certificates: opt.Certificates,
+		Connections: opt.Connections,
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -107,9 +110,6 @@ func NewClient(opt ClientOptions) (*Client, error) {
 	up.minProgress = minClientProgress
 	up.loginHint = cmp.Or(opt.LoginHint, up.loginHint)
 	up.limits.ignoreQuota = true
-	if opt.OneConnection {
-		up.buffers = nil
-	}
 	return &Client{up: up, attempts: opt.Attempts, hint: opt.LoginHint}, nil
 }
 
@@ -269,7 +269,7 @@ func (c *Client) Blob(ctx context.Context, repository string, blob images.Refere
 	err := c.call(ctx, requestTimeout, func(context.Context) (err error) {
 		// Use the caller's ctx rather than the context that c.call passes, which ends when this
 		// function returns. The blob is read later, and the returned reader detects stalls itself.
-		content, err = c.up.Download(ctx, repository, blob.Digest, offset)
+		content, _, err = c.up.Download(ctx, repository, blob.Digest, offset)
 		return err
 	})
 	if err != nil {
@@ -283,6 +283,9 @@ func (c *Client) Blob(ctx context.Context, repository string, blob images.Refere
 	}
 	return &boundedBlob{content, size - offset}, nil
 }
+
+// BlameRanges is like Endpoint.BlameRanges.
+func (c *Client) BlameRanges(d digest.Digest) bool { return c.up.BlameRanges(d) }
 
 // boundedBlob is a blob reader that fails if the registry sends more than the expected size, so
 // that the disk does not fill up.

@@ -10,6 +10,9 @@
 // response proves it. Importing and following use a Client.
 //
 // Both read blobs with Endpoint.Download. A download begins as a stream: one unbuffered response
-// with the rest of the blob. If the stream is slow, parallel ranges take over, each with its own
-// connection and buffer. If a range fails repeatedly, the download returns to a stream.
+// with the rest of the blob. If the stream is slow, the download takes steps, each of which doubles
+// its connections (ramp.go). The first step is the probe: a single range, with its own connection
+// and buffer, beside the stream. If the probe raises the total speed, ranges take over. Otherwise,
+// the verdict is bad, and no download from that upstream probes for a while (link.go). If a range
+// fails repeatedly, the download returns to a stream.
 package remote

@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -62,6 +63,8 @@ type EndpointOptions struct {
 	RootCAs     *x509.CertPool // nil selects the system's root CAs
 	// Certificates are presented to a server that asks for a client certificate.
 	Certificates []tls.Certificate
+	// Connections limits the connections of one download. 1 turns ranges off, and 0 means 16.
+	Connections int
 	// Dial and Lookup let tests replace the dialer and the DNS resolver.
 	Dial   func(ctx context.Context, network, address string) (net.Conn, error)
 	Lookup func(ctx context.Context, network, host string) ([]netip.Addr, error)
@@ -89,7 +92,9 @@ type Endpoint struct {
 	lastResponse atomic.Int64         // Unix time in ns of the last response
 	retryAfter   expiring.Map[string] // the last Retry-After header for each URL, recorded by retryAfterTransport
 	limits       limits
-	buffers      *rangeBuffers // nil if each download keeps one connection
+	link         link
+	buffers      *rangeBuffers
+	connections  int64 // the limit for each download
 
 	mu     sync.Mutex
 	login  auth.Credential // the credentials with which u.client was created
@@ -155,6 +160,7 @@ func newEndpoint(opt EndpointOptions) (*Endpoint, error) {
 	}
 	u := &Endpoint{URL: address, Names: namesOf(address, opt.Aliases), credentials: opt.Credentials, Lookup: net.DefaultResolver.LookupNetIP, StallTimeout: stallTimeout}
 	u.buffers = sharedBuffers()
+	u.connections = int64(cmp.Or(opt.Connections, maxRanges))
 	u.loginHint = "see username in the configuration"
 	u.IsHub = u.Names[0] == dockerHub || HostName(opt.Name, "https") == dockerHub
 	dial := (&net.Dialer{Timeout: dialTimeout, KeepAlive: headerTimeout}).DialContext

@@ -12,7 +12,8 @@ import (
 
 const (
 	rangeSize = 8 << 20
-	// maxRanges limits the buffered ranges of all downloads together.
+	// maxRanges limits the buffered ranges of all downloads together, and so the connections of
+	// each.
 	maxRanges = 16
 )
 
@@ -20,13 +21,14 @@ var sharedBuffers = sync.OnceValue(func() *rangeBuffers { return newRangeBuffers
 
 // rangeBuffers is a budget of buffers. Unused buffers are left to the garbage collector.
 type rangeBuffers struct {
+	count int64
 	size  int64 // of each buffer, in bytes
 	slots *semaphore.Weighted
 	pool  sync.Pool
 }
 
 func newRangeBuffers(count, size int64) *rangeBuffers {
-	b := &rangeBuffers{size: size, slots: semaphore.NewWeighted(count)}
+	b := &rangeBuffers{count: count, size: size, slots: semaphore.NewWeighted(count)}
 	b.pool.New = func() any { return new(make([]byte, size)) }
 	return b
 }
@@ -36,7 +38,7 @@ func (b *rangeBuffers) tryGet(start, end int64) *bufferedRange {
 	if !b.slots.TryAcquire(1) {
 		return nil
 	}
-	return &bufferedRange{start: start, end: end, buffer: b.pool.Get().(*[]byte), progress: make(chan struct{}, 1)}
+	return &bufferedRange{start: start, end: end, buffer: b.pool.Get().(*[]byte)}
 }
 
 // put frees the buffer of a range that is full, or whose writer has ended.
@@ -51,6 +53,7 @@ type bufferedRange struct {
 	start, end int64
 	buffer     *[]byte
 	filled     atomic.Int64
+	hasFailed  atomic.Bool   // the writer has given up
 	progress   chan struct{} // signals that filled has grown; closed when the writer has ended
 }
 

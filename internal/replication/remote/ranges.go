@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -11,36 +12,35 @@ import (
 	"github.com/opencontainers/go-digest"
 )
 
-const (
-	// minRanges is the length, in ranges, below which a download keeps one connection.
-	minRanges = 4
-	// fastConnection is the speed, in bytes per second, above which a download keeps one
-	// connection. speedWindow is the duration of a measurement.
-	fastConnection = 50 << 20
-	speedWindow    = time.Second
-	// maxStreamIdle is how long an open stream waits for the range that replaces it.
-	maxStreamIdle = 5 * time.Second
-)
+// minRanges is the length, in ranges, below which a download keeps one connection.
+const minRanges = 4
 
 // Download reads a blob from offset to its end. It begins like Blob, and continues with parallel
-// ranges if the blob is large and the connection is slow. The reader returns the bytes in order,
-// does not verify them, and is not safe for concurrent use.
-func (u *Endpoint) Download(ctx context.Context, repository string, d digest.Digest, offset int64) (io.ReadCloser, error) {
+// ranges if they make a large blob arrive faster. The reader returns the bytes in order, does not
+// verify them, and is not safe for concurrent use.
+//
+// size is the length of the response if it contains the whole blob, or else -1.
+func (u *Endpoint) Download(ctx context.Context, repository string, d digest.Digest, offset int64) (_ io.ReadCloser, size int64, err error) {
 	source := &blobSource{up: u, repository: repository, digest: d}
 	stream, err := source.open(ctx, offset, 0)
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	length := stream.response.ContentLength
+	size = length
+	if stream.isPartial() {
+		size = -1
+	}
 	ignoresRanges := offset > 0 && !stream.isPartial()
-	if u.buffers == nil || ignoresRanges || length < minRanges*u.buffers.size {
-		return stream, nil
+	connections := min(u.connections, u.buffers.count)
+	if connections < 2 || ignoresRanges || length < minRanges*u.buffers.size {
+		return u.link.track(stream), size, nil
 	}
 	source.rememberTarget(stream.response)
 	r := &rangeReader{ctx: ctx, source: source, buffers: u.buffers, stream: stream, offset: offset, end: offset + length}
 	r.rangeCtx, r.cancelRanges = context.WithCancel(ctx)
-	r.speed.since = time.Now()
-	return r, nil
+	r.ramp = ramp{link: &u.link, connections: 1, maxConnections: connections, minSample: u.buffers.size / 8}
+	return u.link.track(r), size, nil
 }
 
 // rangeReader reads ahead with a sliding window of ranges. Wherever it has no range, it reads a
@@ -50,115 +50,197 @@ type rangeReader struct {
 	source      *blobSource
 	buffers     *rangeBuffers
 	offset, end int64
+	ramp        ramp
 
 	stream io.ReadCloser // positioned at offset; nil while ranges supply the bytes
-	speed  speedometer
 	// reopenedAt is the offset at which a stream was last reopened.
 	reopenedAt int64
 
-	window       []*bufferedRange // consecutive ranges
+	window       []*bufferedRange // sorted by offset, possibly with gaps
 	rangeCtx     context.Context  //nolint:containedctx // Read has no context.
 	cancelRanges context.CancelFunc
 	fetching     sync.WaitGroup
-	hasFailed    atomic.Bool // a range has failed, so no more are requested
+	// After a range has failed, no more are requested. If its connections broke, that lasts only
+	// until the link returns from an outage.
+	isBroken, isRefused atomic.Bool
 }
 
 func (r *rangeReader) Read(p []byte) (int, error) {
 	if r.offset >= r.end {
 		return 0, io.EOF
 	}
-	if r.stream != nil && r.hasFailed.Load() {
+	r.steer()
+	if r.stream != nil && r.isRefused.Load() {
 		r.dropRanges() // Upstream might refuse a new stream too, so keep this one.
 	}
 	r.extendWindow()
-	if len(r.window) == 0 {
-		return r.readStream(p)
-	}
-	first := r.window[0]
-	if gap := first.start - r.offset; gap > 0 {
-		return r.readStream(p[:min(int64(len(p)), gap)])
-	}
-	if r.stream != nil {
-		// A proxy that limits connections may queue the range until the stream ends.
-		idle := time.AfterFunc(maxStreamIdle, r.cancelRanges)
-		defer idle.Stop()
-	}
-	data := first.await(r.offset)
-	if len(data) == 0 {
-		r.dropRanges()
+	began := time.Now()
+	n, err := r.read(p)
+	r.ramp.observe(n, time.Since(began))
+	return n, err
+}
+
+func (r *rangeReader) read(p []byte) (int, error) {
+	if len(r.window) == 0 || r.window[0].start > r.offset {
 		return r.readStream(p)
 	}
 	r.closeStream()
+	first := r.window[0]
+	data := first.await(r.offset)
+	if len(data) == 0 {
+		r.removeFirst()
+		if r.isRefused.Load() {
+			r.dropRanges()
+		}
+		return r.readStream(p)
+	}
+	if r.offset == first.start {
+		r.source.up.link.noteRanges(r.source.digest)
+	}
 	n := copy(p, data)
 	r.offset += int64(n)
 	if r.offset == first.end {
-		r.buffers.put(first)
-		r.window = r.window[1:]
+		r.removeFirst()
 		r.extendWindow() // Reuse the buffer before another download takes it.
 	}
 	return n, nil
 }
 
-// extendWindow requests a range for each free buffer.
+func (r *rangeReader) removeFirst() {
+	r.buffers.put(r.window[0])
+	r.window = r.window[1:]
+}
+
+// extendWindow requests ranges for the connections that the ramp allows.
 func (r *rangeReader) extendWindow() {
 	for r.wantsRange() {
-		start := r.nextRange()
-		next := r.buffers.tryGet(start, min(start+r.buffers.size, r.end))
+		index, start, end := r.firstGap()
+		if start >= end {
+			return
+		}
+		next := r.buffers.tryGet(start, min(start+r.buffers.size, end))
 		if next == nil {
 			return
 		}
-		r.window = append(r.window, next)
-		r.fetching.Go(func() {
-			defer close(next.progress)
-			if r.source.fetch(r.rangeCtx, next) != nil {
-				r.hasFailed.Store(true)
-			}
-		})
+		r.window = slices.Insert(r.window, index, next)
+		r.fetch(next)
 	}
 }
 
 func (r *rangeReader) wantsRange() bool {
-	if !r.speed.isSlow || r.hasFailed.Load() || r.nextRange() >= r.end {
-		return false
-	}
-	// A single request finds out whether upstream serves ranges.
-	isProbing := len(r.window) > 0 && !r.source.servesRanges.Load()
-	return !isProbing && r.source.up.limits.allowsRanges()
+	// Full ranges wait for the earlier ones, so a connection may need a second buffer.
+	hasRoom := int64(len(r.window)) < 2*r.ramp.connections
+	return r.ramp.hasHelped && hasRoom && r.openConnections() < r.ramp.connections && r.allowsRanges()
 }
 
-// nextRange returns the offset of the next range to request.
-func (r *rangeReader) nextRange() int64 {
-	switch {
-	case len(r.window) > 0:
-		return r.window[len(r.window)-1].end
-	case r.stream != nil:
-		return r.offset + r.buffers.size // The stream stays busy while the first ranges arrive.
-	}
-	return r.offset
+func (r *rangeReader) allowsRanges() bool {
+	return !r.isBroken.Load() && !r.isRefused.Load() && r.source.up.limits.allowsRanges()
 }
 
+func (r *rangeReader) openConnections() (n int64) {
+	if r.stream != nil {
+		n++
+	}
+	for _, buffered := range r.window {
+		if buffered.missing() > 0 {
+			n++
+		}
+	}
+	return n
+}
+
+// firstGap returns the first bytes that no connection is going to deliver, and their position in
+// the window.
+func (r *rangeReader) firstGap() (index int, start, end int64) {
+	start = r.offset
+	if r.stream != nil {
+		start += r.buffers.size // The stream stays busy while the first ranges arrive.
+	}
+	for i, buffered := range r.window {
+		if buffered.start > start {
+			return i, start, buffered.start
+		}
+		start = max(start, buffered.end)
+	}
+	return len(r.window), start, r.end
+}
+
+// fetch requests the missing bytes of a range in the background.
+func (r *rangeReader) fetch(buffered *bufferedRange) {
+	ctx := r.rangeCtx
+	progress := make(chan struct{}, 1)
+	buffered.progress = progress
+	buffered.hasFailed.Store(false)
+	r.fetching.Go(func() {
+		defer close(progress)
+		err := r.source.fetch(ctx, buffered)
+		switch {
+		case err == nil, ctx.Err() != nil:
+			return
+		case isBreak(err):
+			r.isBroken.Store(true)
+		default:
+			r.isRefused.Store(true)
+		}
+		buffered.hasFailed.Store(true)
+	})
+}
+
+// readStream reads up to the first range.
 func (r *rangeReader) readStream(p []byte) (int, error) {
 	if r.stream == nil {
-		stream, err := r.source.reopen(r.ctx, r.offset)
-		if err != nil {
+		if err := r.reopen(); err != nil {
 			return 0, err
 		}
-		r.stream = stream
-		r.reopenedAt = r.offset
 	}
-	began := time.Now()
+	if len(r.window) > 0 {
+		p = p[:min(int64(len(p)), r.window[0].start-r.offset)]
+	}
 	n, err := r.stream.Read(p)
-	r.speed.observe(n, time.Since(began))
 	r.offset += int64(n)
-	if errors.Is(err, io.EOF) && r.offset < r.end {
-		// Upstream may limit the length of a range, so the next Read requests the rest.
-		r.closeStream()
-		if r.offset-r.reopenedAt > int64(r.source.up.minProgress) {
-			return n, nil
-		}
+	if err == nil || r.offset == r.end {
+		return n, err
+	}
+	r.closeStream()
+	r.ramp.interrupt()
+	// The next Read requests the rest if upstream limits the length of a range, or if an error
+	// would make the caller discard the buffered ranges.
+	isShort := errors.Is(err, io.EOF) && !isBreak(err)
+	hasAdvanced := r.offset-r.reopenedAt > int64(r.source.up.minProgress)
+	switch {
+	case hasAdvanced && (isShort || r.hasBufferedBytes()):
+		return n, nil
+	case isShort:
 		return n, r.source.up.Failed(io.ErrUnexpectedEOF)
 	}
 	return n, err
+}
+
+// reopen opens a stream. If that takes the download through an outage, the failed ranges resume.
+func (r *rangeReader) reopen() error {
+	var maxOutage time.Duration
+	if r.hasBufferedBytes() {
+		maxOutage = r.source.up.StallTimeout
+	}
+	stream, hadOutage, err := r.source.reopen(r.ctx, r.offset, maxOutage)
+	if err != nil {
+		return err
+	}
+	r.stream = stream
+	r.reopenedAt = r.offset
+	if hadOutage {
+		r.isBroken.Store(false)
+		for _, buffered := range r.window {
+			if buffered.hasFailed.Load() && r.allowsRanges() {
+				r.fetch(buffered)
+			}
+		}
+	}
+	return nil
+}
+
+func (r *rangeReader) hasBufferedBytes() bool {
+	return slices.ContainsFunc(r.window, func(buffered *bufferedRange) bool { return buffered.filled.Load() > 0 })
 }
 
 func (r *rangeReader) closeStream() {
@@ -169,37 +251,22 @@ func (r *rangeReader) closeStream() {
 }
 
 func (r *rangeReader) dropRanges() {
+	if len(r.window) == 0 {
+		return
+	}
 	r.cancelRanges()
 	r.fetching.Wait()
-	for _, dropped := range r.window {
-		r.buffers.put(dropped)
+	for len(r.window) > 0 {
+		r.removeFirst()
 	}
-	r.window = nil
+	r.rangeCtx, r.cancelRanges = context.WithCancel(r.ctx)
 }
 
 func (r *rangeReader) Close() error {
+	r.ramp.interrupt()
 	r.dropRanges()
+	r.cancelRanges()
+	r.fetching.Wait()
 	r.closeStream()
 	return nil
-}
-
-// speedometer detects that a connection limits a download.
-type speedometer struct {
-	isSlow bool // the result of the last measurement
-	since  time.Time
-	waited time.Duration
-	bytes  int64
-}
-
-// observe records a read of n bytes.
-func (s *speedometer) observe(n int, waited time.Duration) {
-	s.bytes += int64(n)
-	s.waited += waited
-	elapsed := time.Since(s.since)
-	if elapsed < speedWindow {
-		return
-	}
-	// If reads hardly wait, the consumer is the limit, and more connections would not help.
-	isSlow := s.waited > elapsed/4 && float64(s.bytes) <= fastConnection*elapsed.Seconds()
-	*s = speedometer{isSlow: isSlow, since: time.Now()}
 }

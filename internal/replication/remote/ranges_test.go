@@ -21,40 +21,48 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/semaphore"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/pipetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/linktest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote/remotetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
-const testRange = 8 << 10
+const testRange = 32 << 10
 
-// slowBlob returns a blob of which one connection delivers a range per second.
-func slowBlob(size int) *remotetest.SlowBlob {
-	return &remotetest.SlowBlob{Content: kvtest.Random(size, 1), Speed: testRange}
+var (
+	// perConnection is a link on which each connection delivers a range per second.
+	perConnection = linktest.Options{ConnectionRate: testRange}
+	// sharedLink is a link on which all connections together deliver a range in two seconds.
+	sharedLink = linktest.Options{Rate: testRange / 2, RoundTrip: 20 * time.Millisecond}
+)
+
+func newBlob(size int) *remotetest.Blob { return &remotetest.Blob{Content: kvtest.Random(size, 1)} }
+
+// rangedEndpoint connects to upstream over a link that limits each connection.
+func rangedEndpoint(t *testing.T, upstream http.Handler, buffers int64) *Endpoint {
+	return endpointBehind(t, linktest.Serve(t, perConnection, upstream), buffers)
 }
 
-// rangedEndpoint connects to upstream in memory. The test fails unless every buffer is returned,
-// and synctest fails it if a goroutine is left.
-func rangedEndpoint(t *testing.T, upstream http.Handler, buffers int64) *Endpoint {
-	listener := pipetest.Listen()
-	server := &http.Server{Handler: upstream}
-	go server.Serve(listener)
+// endpointBehind returns an Endpoint with small ranges. The test fails unless every buffer is
+// returned, and synctest fails it if a goroutine is left.
+func endpointBehind(t *testing.T, link *linktest.Link, buffers int64) *Endpoint {
 	u, err := NewEndpoint(EndpointOptions{
-		URL: "http://127.0.0.1:1", Dial: listener.Dial,
+		URL: linktest.URL, Dial: link.Dial,
 		Credentials: func(context.Context, bool) (string, string, error) { return remotetest.User, remotetest.Password, nil },
 	})
 	require.NoError(t, err)
 	u.buffers = newRangeBuffers(buffers, testRange)
 	t.Cleanup(func() {
 		assert.True(t, u.buffers.slots.TryAcquire(buffers), "a buffer was not returned")
-		server.Close()
+		assert.False(t, u.link.isStepping.Load(), "a turn was not ended")
 		u.Close()
 	})
 	return u
 }
 
 func download(ctx context.Context, u *Endpoint, offset int) (io.ReadCloser, error) {
-	return u.Download(ctx, "shop/app", digest.FromString("layer"), int64(offset))
+	r, _, err := u.Download(ctx, "shop/app", digest.FromString("layer"), int64(offset))
+	return r, err
 }
 
 func requireDownload(t *testing.T, u *Endpoint, want []byte) {
@@ -72,25 +80,26 @@ func inBubble(t *testing.T, name string, test func(t *testing.T)) {
 }
 
 func TestRangesOfEachProduct(t *testing.T) {
+	longtest.Skip(t)
 	const ranges = 128
 	for _, product := range remotetest.Products {
 		inBubble(t, product.Name, func(t *testing.T) {
-			blob := slowBlob(ranges*testRange + 7)
-			blob.BreakAt = ranges * testRange * 9 / 10
+			blob := newBlob(ranges*testRange + 7)
 			product.TokenLifetime = 4 * time.Second
 			fake := &remotetest.Fake{Product: product, Content: blob, Latency: 20 * time.Millisecond, RedirectLifetime: 3 * time.Second}
 			var redirects atomic.Int64
-			u := rangedEndpoint(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			opt := linktest.Options{ConnectionRate: testRange, BreakEvery: ranges * testRange * 3 / 4}
+			link := linktest.Serve(t, opt, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				fake.ServeHTTP(w, r)
 				if w.Header().Get("Location") != "" {
 					redirects.Add(1)
 				}
-			}), maxRanges)
+			}))
 			began := time.Now()
-			requireDownload(t, u, blob.Content)
+			requireDownload(t, endpointBehind(t, link, maxRanges), blob.Content)
 			require.Less(t, time.Since(began), ranges*time.Second/8, "in virtual time")
-			require.True(t, blob.Traffic().HasBroken)
-			require.Less(t, blob.Traffic().Bytes, len(blob.Content)+2*testRange)
+			require.EqualValues(t, 1, link.Breaks())
+			require.InEpsilon(t, len(blob.Content), link.Bytes(), 0.03)
 			if slices.Contains(product.Redirects, "blobs") {
 				require.Greater(t, redirects.Load(), int64(1), "an expired target is renewed")
 				require.Less(t, redirects.Load(), int64(ranges/2), "a valid target is reused")
@@ -106,14 +115,14 @@ func TestDownloadKeepsOneConnection(t *testing.T) {
 		rangeStatus int
 		requests    int64 // of two downloads
 	}{
-		"small blob":     {ranges: minRanges - 1, buffers: maxRanges, requests: 2},
-		"no free buffer": {ranges: 20, requests: 2},
-		"ignored range":  {ranges: 20, buffers: maxRanges, rangeStatus: http.StatusOK, requests: 4},
-		"refused range":  {ranges: 20, buffers: maxRanges, rangeStatus: http.StatusRequestedRangeNotSatisfiable, requests: 4},
-		"rate limit":     {ranges: 20, buffers: maxRanges, rangeStatus: http.StatusTooManyRequests, requests: 3},
+		"small blob":    {ranges: minRanges - 1, buffers: maxRanges, requests: 2},
+		"no buffers":    {ranges: 20, requests: 2},
+		"ignored range": {ranges: 20, buffers: maxRanges, rangeStatus: http.StatusOK, requests: 3},
+		"refused range": {ranges: 20, buffers: maxRanges, rangeStatus: http.StatusRequestedRangeNotSatisfiable, requests: 3},
+		"rate limit":    {ranges: 20, buffers: maxRanges, rangeStatus: http.StatusTooManyRequests, requests: 3},
 	} {
 		inBubble(t, name, func(t *testing.T) {
-			blob := slowBlob(c.ranges * testRange)
+			blob := newBlob(c.ranges * testRange)
 			var requests atomic.Int64
 			u := rangedEndpoint(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				requests.Add(1)
@@ -132,25 +141,11 @@ func TestDownloadKeepsOneConnection(t *testing.T) {
 	}
 }
 
-func TestSpeedometer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := speedometer{since: time.Now()}
-		isSlow := func(bytes int, waited time.Duration) bool {
-			time.Sleep(time.Second)
-			s.observe(bytes, waited)
-			return s.isSlow
-		}
-		require.False(t, isSlow(51<<20, time.Second))
-		require.True(t, isSlow(49<<20, time.Second))
-		require.False(t, isSlow(1<<20, time.Millisecond), "the consumer is slow")
-	})
-}
-
 // One connection would have stayed within the limit, so the download must not fail.
 func TestDownloadOutlastsTheLimitThatItExhausts(t *testing.T) {
 	for _, retryAfter := range []bool{false, true} {
 		inBubble(t, fmt.Sprint("Retry-After ", retryAfter), func(t *testing.T) {
-			blob := slowBlob(64 * testRange)
+			blob := newBlob(64 * testRange)
 			product := remotetest.Product{Limit: remotetest.Limit{Requests: 30, Window: time.Minute, RetryAfter: retryAfter}}
 			u := rangedEndpoint(t, &remotetest.Fake{Product: product, Content: blob}, maxRanges)
 			requireDownload(t, u, blob.Content)
@@ -162,7 +157,7 @@ func TestDownloadOutlastsTheLimitThatItExhausts(t *testing.T) {
 // A reused target gets no credentials, and cannot lead into the private network.
 func TestReusedTargetIsGuarded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		blob := slowBlob(20 * testRange)
+		blob := newBlob(20 * testRange)
 		var misled atomic.Bool
 		u := rangedEndpoint(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			hasLogin := r.Header.Get("Authorization") != ""
@@ -189,14 +184,31 @@ func TestReusedTargetIsGuarded(t *testing.T) {
 	})
 }
 
+// spoiledWriter delays a response, and breaks it off after a number of bytes.
+type spoiledWriter struct {
+	http.ResponseWriter
+	delay time.Duration
+	left  int
+}
+
+func (w *spoiledWriter) Write(p []byte) (int, error) {
+	time.Sleep(w.delay)
+	n, err := w.ResponseWriter.Write(p[:min(len(p), w.left)])
+	w.left -= n
+	if n < len(p) {
+		err = io.ErrShortWrite
+	}
+	return n, err
+}
+
 // withFaults spoils the given share of the responses.
-func withFaults(blob *remotetest.SlowBlob, seed uint64, share float64) http.Handler {
+func withFaults(blob *remotetest.Blob, seed uint64, share float64) http.Handler {
 	var requests atomic.Uint64
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		rng := rand.New(rand.NewPCG(seed, requests.Add(1)))
-		response := &remotetest.SlowBlob{Content: blob.Content, Speed: blob.Speed/2 + rng.Int64N(2*blob.Speed)}
+		spoiled := &spoiledWriter{w, time.Duration(rng.IntN(100)) * time.Millisecond, len(blob.Content)}
 		if rng.Float64() >= share {
-			response.ServeHTTP(w, r)
+			blob.ServeHTTP(spoiled, r)
 			return
 		}
 		switch rng.IntN(6) {
@@ -211,10 +223,9 @@ func withFaults(blob *remotetest.SlowBlob, seed uint64, share float64) http.Hand
 		case 3:
 			r.Header.Set("Range", "bytes=1-")
 		default:
-			fmt.Sscanf(r.Header.Get("Range"), "bytes=%d", &response.BreakAt)
-			response.BreakAt += rng.Int64N(testRange)
+			spoiled.left = rng.IntN(testRange)
 		}
-		response.ServeHTTP(w, r)
+		blob.ServeHTTP(spoiled, r)
 	})
 }
 
@@ -224,9 +235,15 @@ func TestModelOfRanges(t *testing.T) {
 	for seed := range uint64(60) {
 		inBubble(t, fmt.Sprint("seed ", seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 0))
-			blob := slowBlob(minRanges*testRange + rng.IntN(20*testRange))
+			blob := newBlob(minRanges*testRange + rng.IntN(20*testRange))
 			faults := float64(seed%3) / 6
-			u := rangedEndpoint(t, withFaults(blob, seed, faults), 1+rng.Int64N(8))
+			opt := linktest.Options{ConnectionRate: testRange, Rate: testRange << rng.IntN(6)}
+			if faults > 0 {
+				opt.BreakEvery = testRange * (5 + rng.Int64N(30))
+				opt.Downtime = time.Duration(rng.IntN(3)) * time.Second
+			}
+			u := endpointBehind(t, linktest.Serve(t, opt, withFaults(blob, seed, faults)), 2+rng.Int64N(8))
+			defer time.Sleep(time.Second) // Delayed responses must end.
 			var clients sync.WaitGroup
 			for range 1 + rng.IntN(3) {
 				rng := rand.New(rand.NewPCG(seed, rng.Uint64()))
@@ -239,6 +256,7 @@ func TestModelOfRanges(t *testing.T) {
 							assert.NoError(t, err)
 						}
 						cancel()
+						time.Sleep(100 * time.Millisecond)
 					}
 				})
 			}
@@ -255,7 +273,7 @@ func readSome(ctx context.Context, t *testing.T, u *Endpoint, rng *rand.Rand, wa
 	}
 	defer r.Close()
 	buffer := make([]byte, 2*testRange)
-	for err == nil && rng.IntN(50) > 0 {
+	for err == nil && rng.IntN(1000) > 0 {
 		var n int
 		n, err = r.Read(buffer[:rng.IntN(len(buffer))])
 		assert.True(t, bytes.HasPrefix(want[offset:], buffer[:n]), "wrong bytes at %d", offset)
@@ -264,7 +282,9 @@ func readSome(ctx context.Context, t *testing.T, u *Endpoint, rng *rand.Rand, wa
 			assert.Equal(t, len(want), offset)
 			return offset, nil
 		}
-		time.Sleep(time.Duration(rng.IntN(100)) * time.Millisecond)
+		if rng.IntN(50) == 0 {
+			time.Sleep(time.Duration(rng.IntN(200)) * time.Millisecond)
+		}
 	}
 	return offset, err
 }
@@ -274,7 +294,7 @@ func TestRangesYieldToOtherRequests(t *testing.T) {
 	const buffers = 4
 	for _, status := range []int{http.StatusTooManyRequests, http.StatusServiceUnavailable} {
 		inBubble(t, fmt.Sprint(status), func(t *testing.T) {
-			blob := slowBlob(64 * testRange)
+			blob := newBlob(64 * testRange)
 			var open atomic.Int64
 			u := rangedEndpoint(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				defer open.Add(-1)
@@ -300,22 +320,25 @@ func TestRangesYieldToOtherRequests(t *testing.T) {
 
 // A server may answer with less than the requested range (RFC 9110, section 15.3.7).
 func TestDownloadContinuesAfterShortRanges(t *testing.T) {
-	shortening := func(blob *remotetest.SlowBlob, limit int) http.Handler {
+	const limit = testRange / 4
+	blob := newBlob(20 * testRange)
+	// The probe is answered in full, so that the download comes to depend on ranges.
+	shortening := func() http.Handler {
+		var requests atomic.Int64
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			var start int
-			if _, err := fmt.Sscanf(r.Header.Get("Range"), "bytes=%d", &start); err == nil {
+			if requests.Add(1) > 2 {
+				fmt.Sscanf(r.Header.Get("Range"), "bytes=%d", &start)
 				r.Header.Set("Range", fmt.Sprintf("bytes=%d-%d", start, start+limit-1))
 			}
 			blob.ServeHTTP(w, r)
 		})
 	}
-	const limit = testRange / 4
-	blob := slowBlob(8 * testRange)
 	inBubble(t, "enough progress", func(t *testing.T) {
-		requireDownload(t, rangedEndpoint(t, shortening(blob, limit), maxRanges), blob.Content)
+		requireDownload(t, rangedEndpoint(t, shortening(), maxRanges), blob.Content)
 	})
 	inBubble(t, "too little progress", func(t *testing.T) {
-		u := rangedEndpoint(t, shortening(blob, limit), maxRanges)
+		u := rangedEndpoint(t, shortening(), maxRanges)
 		u.minProgress = 2 * limit
 		r, err := download(t.Context(), u, 0)
 		require.NoError(t, err)
@@ -329,7 +352,7 @@ func TestDownloadContinuesAfterShortRanges(t *testing.T) {
 // stream is open. Waiting for the range would leave the stream idle until the proxy closes it.
 func TestStreamDoesNotWaitForAQueuedRange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		blob := slowBlob(20 * testRange)
+		blob := newBlob(20 * testRange)
 		slot := semaphore.NewWeighted(1)
 		var ranges atomic.Int64
 		u := rangedEndpoint(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -348,7 +371,7 @@ func TestStreamDoesNotWaitForAQueuedRange(t *testing.T) {
 
 func TestBriefRateLimitPausesRanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		blob := slowBlob(20 * testRange)
+		blob := newBlob(20 * testRange)
 		var requests atomic.Int64
 		u := rangedEndpoint(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if requests.Add(1) == 2 {

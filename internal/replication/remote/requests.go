@@ -165,7 +165,7 @@ func (u *Endpoint) Blob(ctx context.Context, repository string, d digest.Digest,
 	if err != nil {
 		return nil, err
 	}
-	return content, nil
+	return u.link.track(content), nil
 }
 
 // openBlob is like Blob, but calls get to send the request.
@@ -234,6 +234,7 @@ func (b *body) Read(p []byte) (int, error) {
 	n, err := b.response.Body.Read(p)
 	b.timer.Stop()
 	b.waited += time.Since(began)
+	b.up.link.received.Add(int64(n))
 	b.received += n
 	if b.received >= b.up.minProgress {
 		b.waited, b.received = 0, 0
@@ -243,6 +244,9 @@ func (b *body) Read(p []byte) (int, error) {
 			err = context.Cause(b.ctx)
 		}
 		err = b.up.Failed(err)
+		if isBreak(err) {
+			b.up.link.changes.Add(1)
+		}
 	}
 	return n, err
 }

@@ -152,12 +152,13 @@ func (r *Repository) download(ctx context.Context, ref, base images.Reference) (
 			return context.Cause(ctx)
 		case errors.Is(err, images.ErrDigestMismatch):
 			err = badBlob(ref.Digest)
-			if ref.Size < resumableSize || added >= ref.Size {
+			wasWhole := ref.Size < resumableSize || added >= ref.Size
+			if !r.copier.blameRanges(ref.Digest) && wasWhole {
 				return err
 			}
-			// This attempt has downloaded only the rest of the blob, so the damage may be in the
-			// part that an earlier attempt stored. Download the whole blob again. A wrong delta
-			// says nothing about the blob, so it does not count.
+			// The damage may be in a range, or in the part that an earlier attempt stored. Download
+			// the whole blob again. A wrong delta says nothing about the blob, so it does not
+			// count.
 			if !mayHaveDeltaOutput {
 				interruptions++
 			}
@@ -169,6 +170,13 @@ func (r *Repository) download(ctx context.Context, ref, base images.Reference) (
 		}
 	}
 	return err
+}
+
+// blameRanges reports a digest mismatch to a source that downloads in parallel ranges. It returns
+// true if those may be the cause.
+func (c *Copier) blameRanges(d digest.Digest) bool {
+	source, ok := c.source.(interface{ BlameRanges(digest.Digest) bool })
+	return ok && source.BlameRanges(d)
 }
 
 // streamFunc passes the content of a blob from an offset on to consume.

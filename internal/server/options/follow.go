@@ -21,7 +21,7 @@ func Follow(c *config.Config, log *slog.Logger) (list []follow.Options, err erro
 	for i := range c.Follow {
 		f := &c.Follow[i]
 		opt := follow.Options{
-			Name: f.Name, Client: remote.ClientOptions{URL: f.URL, Credentials: followLogin(c, i).credentials()},
+			Name: f.Name, Client: remote.ClientOptions{URL: f.URL, Credentials: followLogin(c, i).credentials(), Connections: f.Connections},
 			Repositories: f.Repositories, Tags: f.Tags, Into: f.Into, Interval: f.Check, Rate: int64(f.Rate),
 			Deletions: f.FollowDeletions, Retention: f.FollowDeletions && f.FollowRetention, MaxChanged: f.MaxChanged, Logger: log,
 			Deltas: f.Deltas, DeltaTurns: deltaTurns,

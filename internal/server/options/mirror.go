@@ -26,7 +26,7 @@ func Proxy(c *config.Config, log *slog.Logger) mirror.Options {
 	p := c.Proxy
 	opt := mirror.Options{
 		URL: p.RemoteURL, Aliases: p.Aliases, CheckInterval: p.CheckEvery(), FollowDeletions: p.FollowDeletions,
-		ReadOnly: ReadOnly(c), Logger: log,
+		Connections: p.Connections, ReadOnly: ReadOnly(c), Logger: log,
 	}
 	opt.Credentials, opt.RootCAs = proxyLogin(c).credentials(), proxyLogin(c).rootCAs
 	return opt
@@ -39,7 +39,7 @@ func MirroredRegistries(c *config.Config, space *mirrorcache.Cache, log *slog.Lo
 		r := &c.Mirror.Registries[i]
 		one := mirror.Registry{Options: mirror.Options{
 			Name: r.Name, URL: r.Address(), CheckInterval: r.CheckEvery(), FollowDeletions: r.FollowDeletions, ReadOnly: ReadOnly(c), Space: space,
-			Delay: r.Delay, MinLifetime: r.MinLifetime, Private: policy.Patterns(r.Private).Match, Logger: log.With("registry", r.Name),
+			Connections: r.Connections, Delay: r.Delay, MinLifetime: r.MinLifetime, Private: policy.Patterns(r.Private).Match, Logger: log.With("registry", r.Name),
 		}}
 		if len(r.Repositories) > 0 {
 			one.Has = policy.Patterns(r.Repositories).Match
