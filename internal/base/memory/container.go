@@ -4,7 +4,10 @@
 package memory
 
 import (
+	"fmt"
+	"io/fs"
 	"math"
+	"os"
 	"sync"
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
@@ -32,6 +35,25 @@ const (
 // process's container has at least 1 GiB of memory, Scale returns limit unchanged. Otherwise, it
 // reduces limit in proportion to that memory, but never below a quarter, and rounds the result up.
 func Scale(limit int64) int64 { return scale(limit, initialLimit()) }
+
+// ScaleToMachine is like Scale, but also reduces the limit if the physical memory is small.
+func ScaleToMachine(limit int64) int64 {
+	return scale(limit, min(initialLimit(), physicalMemory(os.DirFS("/"))))
+}
+
+// physicalMemory returns the machine's memory in bytes, or unlimited if it is unknown. It prefers
+// /proc/meminfo, because in LXC, the system call reports the memory of the host.
+func physicalMemory(root fs.FS) int64 {
+	info, _ := fs.ReadFile(root, "proc/meminfo") // Other systems have no such file.
+	var kib int64
+	if _, err := fmt.Sscanf(string(info), "MemTotal: %d kB", &kib); err == nil {
+		return kib << 10
+	}
+	if total, err := memlimit.FromSystem(); err == nil {
+		return int64(min(total, unlimited))
+	}
+	return unlimited
+}
 
 func scale(limit, container int64) int64 {
 	container = min(max(container, minSize), fullSize)

@@ -22,6 +22,12 @@ func TestScale(t *testing.T) {
 	require.EqualValues(t, 1, scale(3, 256<<20), "a number of buffers never becomes 0")
 }
 
+func TestPhysicalMemory(t *testing.T) {
+	small := fstest.MapFS{"proc/meminfo": {Data: []byte("MemTotal:         524288 kB\nMemFree:           1024 kB\n")}}
+	require.EqualValues(t, 8, scale(16, physicalMemory(small)))
+	require.Positive(t, physicalMemory(fstest.MapFS{}), "the file is missing")
+}
+
 func TestSpare(t *testing.T) {
 	require.EqualValues(t, 704<<20, spare(320<<20, 3<<30, unlimited))
 	require.EqualValues(t, 704<<20, spare(320<<20, 64<<30, 3<<30))

@@ -17,7 +17,7 @@ const (
 	maxRanges = 16
 )
 
-var sharedBuffers = sync.OnceValue(func() *rangeBuffers { return newRangeBuffers(memory.Scale(maxRanges), rangeSize) })
+var sharedBuffers = sync.OnceValue(func() *rangeBuffers { return newRangeBuffers(memory.ScaleToMachine(maxRanges), rangeSize) })
 
 // rangeBuffers is a budget of buffers. Unused buffers are left to the garbage collector.
 type rangeBuffers struct {
