@@ -29,24 +29,27 @@ func (s *Store) Mount(ctx context.Context, repository, source string, d digest.D
 // MountAny is like Mount, but searches for a source repository that has the blob. It considers only
 // repositories for which mayBeSource returns true, or all repositories if mayBeSource is nil.
 func (s *Store) MountAny(ctx context.Context, repository string, mayBeSource func(repository string) bool, d digest.Digest, actor string) (*Blob, error) {
+	return s.mount(ctx, repository, "", d, actor, func(ctx context.Context) (string, error) { return s.MountSource(ctx, mayBeSource, d) })
+}
+
+// MountSource returns the repository from which MountAny would try to mount a blob, or "".
+func (s *Store) MountSource(ctx context.Context, mayBeSource func(repository string) bool, d digest.Digest) (string, error) {
 	if mayBeSource == nil {
-		return s.Mount(ctx, repository, "", d, actor)
+		return s.mountable(ctx, "", d)
 	}
-	return s.mount(ctx, repository, "", d, actor, func(ctx context.Context) (string, error) {
-		links, err := s.records.SalvageList(ctx, db.BlobBackrefList(d))
-		if err != nil {
-			return "", err
+	links, err := s.records.SalvageList(ctx, db.BlobBackrefList(d))
+	if err != nil {
+		return "", err
+	}
+	for e := range links.All() {
+		if !mayBeSource(e.Name) {
+			continue
 		}
-		for e := range links.All() {
-			if !mayBeSource(e.Name) {
-				continue
-			}
-			if source, err := s.mountable(ctx, e.Name, d); source != "" || err != nil {
-				return source, err
-			}
+		if source, err := s.mountable(ctx, e.Name, d); source != "" || err != nil {
+			return source, err
 		}
-		return "", nil
-	})
+	}
+	return "", nil
 }
 
 func (s *Store) mount(

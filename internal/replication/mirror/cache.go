@@ -84,15 +84,19 @@ func (s cache) blob(ctx context.Context, repository string, d digest.Digest) (*i
 // A repository counts as cached if its name begins with the upstream registry's name. That includes
 // a repository that was pushed under such a name before the mirror was configured.
 func (s cache) mount(ctx context.Context, repository string, d digest.Digest) (*images.Blob, error) {
-	var from func(string) bool
-	if s.origin != "" {
-		from = func(name string) bool { return strings.HasPrefix(name, s.origin+"/") }
-	}
-	b, err := s.store.MountAny(ctx, s.name(repository), from, d, "")
+	b, err := s.store.MountAny(ctx, s.name(repository), s.mountSources(), d, "")
 	if err == nil {
 		s.space.Keep(ctx, s.part(repository, d, b.Size))
 	}
 	return b, err
+}
+
+// mountSources selects the repositories that mount may use. It is nil if that is all of them.
+func (s cache) mountSources() func(string) bool {
+	if s.origin == "" {
+		return nil
+	}
+	return func(name string) bool { return strings.HasPrefix(name, s.origin+"/") }
 }
 
 func (s cache) uploaded(ctx context.Context, repository, id string) (*images.Blob, error) {

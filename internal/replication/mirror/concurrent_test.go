@@ -63,20 +63,26 @@ func TestConcurrentFirstPullsLogNoWarning(t *testing.T) {
 // has reported the layer's size, or during the download.
 func TestWaitingClientsSendNothingUpstream(t *testing.T) {
 	t.Parallel()
-	for _, held := range []string{http.MethodHead, http.MethodGet} {
+	for _, isHeaderLate := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
 			o, m := virtualProxy(t)
 			layer := imagestest.Random(2<<20, 1)
 			blob := "app/blobs/" + o.blob(t, "app", layer).Digest.String()
-			release := o.holdRequests(held)
+			ready := make(chan struct{})
+			o.setFault(func(w http.ResponseWriter, r *http.Request) bool {
+				if isHeaderLate {
+					<-ready
+				}
+				return sendsLate(w, r, layer, ready)
+			})
 			var clients sync.WaitGroup
 			for range 10 {
 				clients.Go(func() { assert.True(t, bytes.Equal(layer, m.do("GET", blob).body)) })
 				synctest.Wait()
 			}
-			release()
+			close(ready)
 			clients.Wait()
-			require.Equal(t, []string{"HEAD " + blob, "GET " + blob}, o.takeRequests())
+			require.Equal(t, []string{"GET " + blob}, o.takeRequests())
 		})
 	}
 }
@@ -93,6 +99,6 @@ func TestPartialPullSendsNoRangesUpstream(t *testing.T) {
 		for _, start := range []int{9_000_000, 9_100_000, len(layer) - 100} {
 			require.True(t, bytes.Contains(a.body, layer[start:start+100]))
 		}
-		require.Equal(t, []string{"HEAD " + blob, "GET " + blob}, o.takeRequests())
+		require.Equal(t, []string{"GET " + blob}, o.takeRequests())
 	})
 }

@@ -15,6 +15,7 @@
 // not cached. Pulls of that part are refused (vanished.go), and reported (problems.go).
 //
 // A missing blob is downloaded once for all clients, into an upload of this registry (download.go).
+// A download is confirmed once upstream has shown that the repository has the blob.
 // Clients read the upload while it grows (reader.go), so a slow client does not delay other
 // clients, and a broken download can be resumed. The upload is stored in parts, and the last part
 // is withheld until the digest is verified. For an hour after a digest mismatch, the blob is

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
 	"sync"
 	"time"
@@ -52,7 +53,11 @@ type download struct {
 	m          *Mirror
 	repository string
 	digest     digest.Digest
-	size       int64 // in bytes; negative if unknown
+	// size is in bytes, and negative if upstream does not state it. Other goroutines than the
+	// download's own must use confirmedSize.
+	size      int64
+	confirmed chan struct{} // closed once upstream has shown that the repository has the blob
+	done      chan struct{} // closed once the download has ended
 
 	mu      sync.Mutex
 	changed chan struct{} // closed when a field below changes
@@ -64,9 +69,17 @@ type download struct {
 	firstAt time.Time // when the first part was stored
 }
 
+// unconfirmed is the size of a download that starts before upstream has answered for the blob.
+const unconfirmed = math.MinInt64
+
 // download returns the download of a blob, and starts it if necessary.
 func (m *Mirror) download(repository string, d digest.Digest, size int64) *download {
 	n := &download{m: m, repository: repository, digest: d, size: size, changed: make(chan struct{})}
+	n.confirmed = make(chan struct{})
+	n.done = make(chan struct{})
+	if size != unconfirmed {
+		close(n.confirmed)
+	}
 	key := n.key()
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -75,12 +88,14 @@ func (m *Mirror) download(repository string, d digest.Digest, size int64) *downl
 	}
 	if m.closed {
 		n.err, n.ended = context.Canceled, true
+		close(n.done)
 		return n
 	}
 	m.downloads[key] = n
 	m.wg.Go(func() {
+		defer close(n.done)
 		blob, err := n.run(m.ctx)
-		if err != nil {
+		if err != nil && n.size != unconfirmed {
 			m.opt.Logger.Log(m.ctx, levelOf(err), "cannot fetch a blob", "repository", repository, "digest", d, "error", err)
 		}
 		m.mu.Lock()
@@ -96,6 +111,29 @@ func (m *Mirror) download(repository string, d digest.Digest, size int64) *downl
 }
 
 func (d *download) key() string { return d.repository + "@" + string(d.digest) }
+
+// confirm records upstream's first answer.
+func (d *download) confirm(size int64) {
+	if d.size == unconfirmed {
+		d.size = size
+		close(d.confirmed)
+	}
+}
+
+// confirmedSize waits until upstream has shown that the repository has the blob. Until then, the
+// download proves nothing, and a client must not get the blob from another repository.
+func (d *download) confirmedSize(ctx context.Context) (int64, error) {
+	select {
+	case <-d.confirmed:
+	case <-d.done:
+	case <-ctx.Done():
+		return 0, ctx.Err()
+	}
+	if d.size == unconfirmed {
+		return 0, d.err
+	}
+	return d.size, nil
+}
 
 func (d *download) publish(change func()) {
 	d.mu.Lock()
@@ -114,9 +152,25 @@ func (d *download) run(ctx context.Context) (*images.Blob, error) {
 	}
 	defer d.m.downloadSlots.Release(1)
 	if b, err := d.m.cache.blob(ctx, d.repository, d.digest); err == nil {
+		d.confirm(b.Size)
 		return b, nil // Another download has just stored the blob.
 	}
-	u := d.begin(ctx)
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	u := &upload{download: d, started: time.Now()}
+	defer u.closeFirst()
+	if d.size == unconfirmed {
+		late := time.AfterFunc(newTagTimeout, stop)
+		size, err := u.openFirst(ctx)
+		if !late.Stop() {
+			return nil, d.m.up.NoResponse(u.started)
+		}
+		if err != nil {
+			return nil, err
+		}
+		d.confirm(size)
+	}
+	u.begin(ctx)
 	b, err := d.m.cache.withReservation(ctx, d.repository, d.digest, d.size, func() (*images.Blob, error) { return u.requests(ctx) })
 	var failed *remote.Error
 	switch {
@@ -144,21 +198,49 @@ type upload struct {
 	id           string
 	have         int64
 	started      time.Time
-	storePartial bool // store even a small blob in several parts, because a request has failed
+	storePartial bool          // store even a small blob in several parts, because a request has failed
+	opened       io.ReadCloser // the response to openFirst, until request takes it
 }
 
 // begin resumes the upload that an interrupted download left behind, or starts a new upload.
-func (d *download) begin(ctx context.Context) *upload {
-	u := &upload{download: d, started: time.Now()}
-	if id, ok := d.m.resumable.Get(d.key()); ok {
-		if part, err := d.m.cache.uploaded(ctx, d.repository, id); err == nil {
+func (u *upload) begin(ctx context.Context) {
+	if id, ok := u.m.resumable.Get(u.key()); ok {
+		if part, err := u.m.cache.uploaded(ctx, u.repository, id); err == nil {
 			u.id, u.storePartial = id, true
 			u.grown(part)
-			return u
+			return
 		}
 	}
 	u.id = images.NewUploadID()
-	return u
+}
+
+// openFirst sends the first request of an unconfirmed download, and returns the blob's size. It sends
+// a HEAD if the download resumes, the response has no length, or a quick failure deserves a retry.
+func (u *upload) openFirst(ctx context.Context) (size int64, err error) {
+	if _, isResumable := u.m.resumable.Get(u.key()); !isResumable {
+		u.opened, size, err = u.m.up.Download(ctx, u.repository, u.digest, 0)
+		failed, isFailure := errors.AsType[*remote.Error](err)
+		mayRetry := isFailure && failed.IsTransient() && time.Since(u.started) < retryTimeout
+		if size > 0 || (err != nil && !mayRetry) {
+			return size, err
+		}
+	}
+	return u.m.up.Size(ctx, u.repository, u.digest)
+}
+
+func (u *upload) closeFirst() {
+	if u.opened != nil {
+		u.opened.Close()
+	}
+}
+
+// open returns the bytes that are still missing.
+func (u *upload) open(ctx context.Context) (body io.ReadCloser, err error) {
+	body, u.opened = u.opened, nil
+	if body == nil {
+		body, _, err = u.m.up.Download(ctx, u.repository, u.digest, u.have)
+	}
+	return body, err
 }
 
 // grown is called when another part of the blob has been stored. It makes the data stored so far
@@ -209,7 +291,7 @@ func (u *upload) requests(ctx context.Context) (*images.Blob, error) {
 // request downloads the bytes that are still missing, stores them, and completes the blob.
 func (u *upload) request(ctx context.Context) (*images.Blob, error) {
 	if u.size < 0 || u.have < u.size {
-		body, _, err := u.m.up.Download(ctx, u.repository, u.digest, u.have)
+		body, err := u.open(ctx)
 		if err != nil {
 			return nil, err
 		}

@@ -95,7 +95,7 @@ func TestFaults(t *testing.T) {
 		{name: "HEAD 403", fault: simple(on("HEAD", respondsWith(403))), known: moved, tag: 200, blob: 200},
 		{name: "HEAD 404", fault: simple(on("HEAD", respondsWith(404))), known: moved, tag: 200, blob: 200},
 		{name: "HEAD 405", fault: simple(on("HEAD", respondsWith(405))), known: moved, tag: 200, blob: 200},
-		{name: "HEAD 429", fault: simple(on("HEAD", respondsWith(429))), known: same, tag: 200, blob: 429},
+		{name: "HEAD 429", fault: simple(on("HEAD", respondsWith(429))), known: same, tag: 200, blob: 200},
 		{name: "HEAD 500", fault: simple(on("HEAD", respondsWith(500))), known: moved, tag: 200, blob: 200},
 		{name: "HEAD 501", fault: simple(on("HEAD", respondsWith(501))), known: moved, tag: 200, blob: 200},
 		{name: "HEAD 503", fault: simple(on("HEAD", respondsWith(503))), known: moved, tag: 200, blob: 200},

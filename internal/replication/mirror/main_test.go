@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"runtime/debug"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -111,6 +112,18 @@ func (o *origin) setFault(f func(w http.ResponseWriter, r *http.Request) bool) {
 
 // dropsConnection closes every connection without a response.
 func dropsConnection(http.ResponseWriter, *http.Request) bool { panic(http.ErrAbortHandler) }
+
+// sendsLate sends a blob's header at once, and its content once ready is closed.
+func sendsLate(w http.ResponseWriter, r *http.Request, content []byte, ready <-chan struct{}) bool {
+	w.Header().Set("Content-Length", strconv.Itoa(len(content)))
+	w.(http.Flusher).Flush()
+	select {
+	case <-ready:
+		w.Write(content)
+	case <-r.Context().Done():
+	}
+	return true
+}
 
 // takeRequests returns the requests since the last call.
 func (o *origin) takeRequests() []string {

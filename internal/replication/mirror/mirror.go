@@ -396,16 +396,49 @@ func (m *Mirror) blob(ctx context.Context, repository string, d digest.Digest) (
 		m.counters.hits.Add(1)
 		return have, nil
 	}
-	size, err := m.upstreamSize(ctx, repository, d)
+	fetch := m.blobAfterHead
+	if images.WillRead(ctx, d) && m.mustDownload(ctx, repository, d) {
+		fetch = m.blobWithoutHead
+	}
+	found, err := fetch(ctx, repository, d)
 	if err != nil {
 		m.warnOfMissingLayer(ctx, repository, d, err)
 	}
-	switch {
-	case errors.Is(err, remote.ErrNotFound):
+	if errors.Is(err, remote.ErrNotFound) {
 		return nil, fmt.Errorf("%s: %w %s in the upstream registry", d, images.ErrBlobUnknown, repository)
-	case err != nil:
+	}
+	return found, err
+}
+
+// mustDownload reports whether a missing blob will be neither mounted nor proxied.
+func (m *Mirror) mustDownload(ctx context.Context, repository string, d digest.Digest) bool {
+	_, isProxied := m.proxyOnly.Get(repository + "@" + string(d))
+	if isProxied || m.opt.ReadOnly || m.cache.check(ctx) != nil {
+		return false
+	}
+	source, err := m.MountSource(ctx, m.cache.mountSources(), d)
+	return err == nil && source == ""
+}
+
+// blobWithoutHead starts a blob's download, and takes the size from its response. An upstream that
+// is itself a cache may answer a HEAD only after it has downloaded the whole blob.
+func (m *Mirror) blobWithoutHead(ctx context.Context, repository string, d digest.Digest) (*images.Blob, error) {
+	running := m.download(repository, d, unconfirmed)
+	size, err := running.confirmedSize(ctx)
+	if err != nil {
 		return nil, err
-	case m.opt.ReadOnly && size >= 0:
+	}
+	m.counters.misses.Add(1)
+	return growingBlob(ctx, d, size, func() *download { return running })
+}
+
+// blobAfterHead asks upstream for a blob's size, and downloads the blob only when it is read.
+func (m *Mirror) blobAfterHead(ctx context.Context, repository string, d digest.Digest) (*images.Blob, error) {
+	size, err := m.upstreamSize(ctx, repository, d)
+	if err != nil {
+		return nil, err
+	}
+	if m.opt.ReadOnly && size >= 0 {
 		return m.proxiedBlob(repository, d, size), nil
 	}
 	// Reuse the blob if it is cached in another repository. That gives the client no extra access,
@@ -418,14 +451,19 @@ func (m *Mirror) blob(ctx context.Context, repository string, d digest.Digest) (
 	if _, ok := m.proxyOnly.Get(repository + "@" + string(d)); ok && size >= 0 {
 		return m.proxiedBlob(repository, d, size), nil
 	}
+	return growingBlob(ctx, d, size, func() *download { return m.download(repository, d, size) })
+}
+
+// growingBlob returns a blob that is read from the download that start returns.
+func growingBlob(ctx context.Context, d digest.Digest, size int64, start func() *download) (*images.Blob, error) {
 	if size <= 0 { // The size is unknown, or the blob is empty.
-		return m.download(repository, d, size).whole(ctx)
+		return start().whole(ctx)
 	}
 	return images.NewBlob(d, size, func(ctx context.Context, offset, length int64) images.BlobReader {
 		if length < 0 {
 			length = size - offset
 		}
-		return &reader{ctx: ctx, from: m.download(repository, d, size), offset: offset, left: length}
+		return &reader{ctx: ctx, from: start(), size: size, offset: offset, left: length}
 	}), nil
 }
 
@@ -437,7 +475,7 @@ func (m *Mirror) upstreamSize(ctx context.Context, repository string, d digest.D
 	running := m.downloads[key]
 	m.mu.Unlock()
 	if running != nil {
-		return running.size, nil
+		return running.confirmedSize(ctx)
 	}
 	size, err := m.coalesce(ctx, newTagTimeout, "size "+key, func(ctx context.Context) (any, error) { return m.up.Size(ctx, repository, d) })
 	if err != nil {

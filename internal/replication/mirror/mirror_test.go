@@ -42,7 +42,7 @@ func TestPullOnce(t *testing.T) {
 	}
 	pull()
 	blob := "team/app/blobs/" + l.Digest.String()
-	require.Equal(t, []string{"GET team/app/manifests/v1", "HEAD " + blob, "GET " + blob}, o.takeRequests())
+	require.Equal(t, []string{"GET team/app/manifests/v1", "GET " + blob}, o.takeRequests())
 	pull()
 	require.Equal(t, []string{"HEAD team/app/manifests/v1"}, o.takeRequests())
 	o.setFault(dropsConnection)
@@ -251,14 +251,11 @@ func TestNoMoreThanNeeded(t *testing.T) {
 	require.Equal(t, int64(len(layer)), m.do("HEAD", blob).ContentLength)
 	require.Equal(t, []string{"HEAD " + blob}, o.takeRequests())
 	download := make(chan struct{})
-	o.setFault(func(_ http.ResponseWriter, r *http.Request) bool {
+	o.setFault(func(w http.ResponseWriter, r *http.Request) bool {
 		if part := r.Header.Get("Range"); part != "" {
 			asked = append(asked, part)
 		} else if r.Method == http.MethodGet { // hold the download back, so that the ranges stay far ahead of it
-			select {
-			case <-download:
-			case <-r.Context().Done():
-			}
+			return sendsLate(w, r, layer, download)
 		}
 		return false
 	})

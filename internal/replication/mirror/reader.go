@@ -31,6 +31,7 @@ const (
 type reader struct {
 	ctx    context.Context
 	from   *download
+	size   int64 // of the blob
 	offset int64
 	left   int64
 	// now is the underlying reader, which next opens. It reads either the part of the blob that is
@@ -56,7 +57,7 @@ func (r *reader) next() error {
 }
 
 func (r *reader) direct() images.BlobReader {
-	return r.from.m.direct(r.ctx, r.from.repository, r.from.digest, r.from.size, r.offset, r.left)
+	return r.from.m.direct(r.ctx, r.from.repository, r.from.digest, r.size, r.offset, r.left)
 }
 
 func (r *reader) advance(n int64) { r.offset, r.left = r.offset+n, r.left-n }

@@ -213,15 +213,12 @@ func TestParallelRanges(t *testing.T) {
 			ready := make(chan struct{})
 			release := sync.OnceFunc(func() { close(ready) })
 			var ranges sync.Map
-			o.setFault(func(_ http.ResponseWriter, r *http.Request) bool {
+			o.setFault(func(w http.ResponseWriter, r *http.Request) bool {
 				if wanted := r.Header.Get("Range"); wanted != "" {
 					ranges.Store(wanted, true)
 					release()
 				} else if r.Method == http.MethodGet {
-					select {
-					case <-ready:
-					case <-r.Context().Done():
-					}
+					return sendsLate(w, r, content, ready)
 				}
 				return false
 			})

@@ -26,6 +26,8 @@ func (c *call) getBlob() error {
 	ctx := c.r.Context()
 	if c.w.head { // Clients ask before they push a blob.
 		ctx = kv.ReadEagerly(ctx)
+	} else {
+		ctx = images.WithRead(ctx, c.digest)
 	}
 	b, err := c.h.store.Blob(ctx, c.route.name, c.digest)
 	if err != nil {
