@@ -51,13 +51,13 @@ type options struct {
 	counts                                               float64
 	reuse, login, nat, tls                               bool
 	settle, limit, period, sync                          time.Duration
-	size, layer                                          byteSize
+	size, layer, rate                                    byteSize
 	others                                               others
 }
 
 // allFlags sets the defaults, and returns the flags of all commands.
 func (o *options) allFlags() *flag.FlagSet {
-	*o = options{size: byteSize(load.FullScale.Size), layer: smallLayer, sizes: []int{1000, 10000}}
+	*o = options{size: byteSize(load.FullScale.Size), layer: smallLayer, rate: 2 << 20, sizes: []int{1000, 10000}}
 	f := new(flag.FlagSet)
 	program := func(path *string, name, usage string) {
 		f.Func(name, usage, func(text string) (err error) {
@@ -82,6 +82,7 @@ func (o *options) allFlags() *flag.FlagSet {
 	f.BoolVar(&o.tls, "tls", false, "the registries serve HTTP/1.1 over TLS")
 	f.Var(&o.size, "size", "`size` of a large blob, in bytes or with KiB, MiB or GiB")
 	f.Var(&o.layer, "layer", "`size` of the layer of each image")
+	f.Var(&o.rate, "rate", "`size` that the slow link carries in a second")
 	f.Float64Var(&o.counts, "counts", 1, "`factor` for the number of images, tags, requests and so on")
 	f.StringVar(&o.dir, "dir", ".", "`directory` on the disk to measure; a temporary directory is created in it")
 	f.StringVar(&o.json, "json", "", "writes all samples to this `file`")

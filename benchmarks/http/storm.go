@@ -215,7 +215,7 @@ func pushAll(ctx context.Context, c *load.Client, images ...*load.Image) error {
 // serveUpstream starts a slow registry with all images, and makes the measured registries mirror
 // it.
 func (s *storm) serveUpstream(ctx context.Context) (stop func(), err error) {
-	upstream, err := serveOn(s.upstream, &slow{Handler: memory.New()})
+	upstream, err := serveOn(s.upstream, &slow{Handler: memory.New(), shaping: shaping{delay: 20 * time.Millisecond, connectionRate: 50 << 20}})
 	if err != nil {
 		return nil, fmt.Errorf("-cache: %w", err)
 	}
