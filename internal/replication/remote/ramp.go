@@ -6,14 +6,15 @@ const (
 	// fastConnection is the speed, in bytes per second, above which a download keeps one
 	// connection.
 	fastConnection = 50 << 20
-	// baselineTime is the shortest sample before a step, and stepTime the shortest during a step.
-	baselineTime = time.Second
-	stepTime     = 500 * time.Millisecond
-	// stepSamples is how many samples a step gets to prove itself. New connections need some of
-	// them for their handshakes and for TCP's slow start.
+	// sampleTime is the shortest duration of a sample.
+	sampleTime = 500 * time.Millisecond
+	// maxRise is the factor between two samples above which a connection is still speeding up.
+	maxRise = 1.25
+	// stepSamples is how many samples may miss the goal of a step, because new connections need
+	// time for their handshakes and for TCP's slow start.
 	stepSamples = 5
 	// probeLead is how long the stream needs to reach the probe, so that both run side by side.
-	probeLead = (stepSamples + 1) * stepTime
+	probeLead = (stepSamples + 1) * sampleTime
 )
 
 // ramp decides how many connections a download uses. It doubles them in steps, and keeps a step
@@ -30,15 +31,16 @@ type ramp struct {
 	nextStep  time.Time
 	step      *step // nil between steps
 	meter     meter
+	previous  sample // the sample that ended when meter began; zero after a change
 }
 
 // step is a trial of more connections.
 type step struct {
-	from    int64   // the number of connections before the step
-	goal    float64 // the total speed that proves the step
-	samples int
-	start   meter
-	probe   *bufferedRange // the only range of the first step; nil in later steps
+	from   int64   // the number of connections before the step
+	goal   float64 // the total speed that proves the step
+	misses int     // the samples that have missed the goal
+	start  meter
+	probe  *bufferedRange // the only range of the first step; nil in later steps
 }
 
 func (a *ramp) observe(n int, waited time.Duration) {
@@ -47,19 +49,36 @@ func (a *ramp) observe(n int, waited time.Duration) {
 }
 
 // sample ends the current sample if it is long enough.
-func (a *ramp) sample(minTime time.Duration) (_ sample, ok bool) {
-	s := a.meter.read()
-	if s.duration < minTime || s.bytes < a.minSample {
-		return sample{}, false
+func (a *ramp) sample() (previous, current sample, ok bool) {
+	current = a.meter.read()
+	if current.duration < sampleTime || current.bytes < a.minSample {
+		return sample{}, sample{}, false
 	}
+	previous = a.previous
+	a.restartMeter()
+	a.previous = current
+	return previous, current, true
+}
+
+func (a *ramp) restartMeter() {
 	a.meter = a.link.newMeter()
-	return s, true
+	a.previous = sample{}
+}
+
+// baseline returns the faster of two consecutive samples, once the speed has stopped rising.
+// Otherwise, a step would get the credit for TCP's slow start.
+func (a *ramp) baseline() (_ sample, ok bool) {
+	previous, current, ok := a.sample()
+	if previous.total > current.total {
+		return previous, true
+	}
+	return current, ok && current.total <= maxRise*previous.total
 }
 
 // beginStep doubles the connections. The caller must hold the link's turn.
 func (a *ramp) beginStep(before sample, probe *bufferedRange) {
 	added := min(a.connections, a.maxConnections-a.connections)
-	a.meter = a.link.newMeter()
+	a.restartMeter()
 	a.step = &step{from: a.connections, goal: before.total + float64(added)*a.single/2, start: a.meter, probe: probe}
 	a.connections += added
 }
@@ -67,7 +86,7 @@ func (a *ramp) beginStep(before sample, probe *bufferedRange) {
 func (a *ramp) endStep() {
 	a.step = nil
 	a.link.endTurn()
-	a.meter = a.link.newMeter()
+	a.restartMeter()
 }
 
 // interrupt undoes the current step, if any. The next one waits until the download is twice as
@@ -86,13 +105,13 @@ func (r *rangeReader) steer() {
 	switch {
 	case a.began.IsZero():
 		a.began = time.Now()
-		a.meter = a.link.newMeter()
+		a.restartMeter()
 	case a.step != nil:
 		r.judgeStep()
 	case a.meter.isDisturbed():
-		a.meter = a.link.newMeter()
+		a.restartMeter()
 	default:
-		if baseline, ok := a.sample(baselineTime); ok {
+		if baseline, ok := a.baseline(); ok {
 			r.tryStep(baseline)
 		}
 	}
@@ -135,29 +154,33 @@ func (r *rangeReader) tryProbe(baseline sample) {
 
 func (r *rangeReader) judgeStep() {
 	a := &r.ramp
-	probe := a.step.probe
 	if a.meter.isDisturbed() {
 		r.abandonStep()
 		return
 	}
-	s, ok := a.sample(stepTime)
-	if ok {
-		a.step.samples++
+	previous, current, ok := a.sample()
+	hasHelped := current.total >= a.step.goal
+	if ok && !hasHelped {
+		a.step.misses++
 	}
-	isOver := a.step.samples == stepSamples
+	isOver := a.step.misses == stepSamples
+	probe := a.step.probe
 	if probe != nil {
-		isOver = isOver || probe.missing() == 0 || probe.hasFailed.Load() || r.offset == probe.start
-		if !ok && probe.missing() == 0 {
-			s = a.step.start.read()
+		// A single sample may be a burst after a stall, and the stream may speed up by itself.
+		isConfirmed := hasHelped && previous.total >= a.step.goal
+		hasHelped = isConfirmed && float64(probe.filled.Load()) >= current.duration.Seconds()*a.single/2
+		if !hasHelped && probe.missing() == 0 {
+			// No further sample can follow, so the last one or the average decides.
+			current = sample{total: max(a.previous.total, a.step.start.read().total)}
+			hasHelped = current.total >= a.step.goal
 		}
+		isOver = isOver || probe.missing() == 0 || probe.hasFailed.Load() || r.offset == probe.start
 	}
-	// The stream may speed up by itself, so the probe's own bytes must explain the gain.
-	isExplained := probe == nil || float64(probe.filled.Load()) >= s.duration.Seconds()*a.single/2
 	switch {
-	case s.total >= a.step.goal && isExplained:
+	case hasHelped:
 		a.hasHelped = true
 		a.endStep()
-		r.tryStep(s)
+		r.tryStep(current)
 	case isOver:
 		if probe != nil {
 			a.link.pauseProbes()

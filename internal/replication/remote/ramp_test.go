@@ -91,6 +91,35 @@ func TestSharedLinkCostsOneProbe(t *testing.T) {
 	}
 }
 
+// Another program's traffic imitates TCP's slow start.
+func TestProbeGetsNoCreditForASlowStart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		blob := newBlob(8 * testRange)
+		link := linktest.Serve(t, sharedLink, blob)
+		u := endpointBehind(t, link, maxRanges)
+		for range 4 {
+			go func() {
+				if resp, err := link.Client().Get(linktest.URL); err == nil {
+					io.CopyN(io.Discard, resp.Body, testRange/12)
+					resp.Body.Close()
+				}
+			}()
+		}
+		requireDownload(t, u, blob.Content)
+		require.False(t, u.link.allowsProbes())
+	})
+}
+
+// A fast connection fills the probe before its first sample has ended.
+func TestRangesHelpUpToAFastConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const ranges, perSecond = 128, 5 // 1 GiB at 40 MiB/s
+		blob := newBlob(ranges * testRange)
+		link := linktest.Serve(t, linktest.Options{ConnectionRate: perSecond * testRange, RoundTrip: 20 * time.Millisecond}, blob)
+		require.Less(t, timeDownload(t, endpointBehind(t, link, maxRanges), blob.Content), ranges/perSecond/4.0)
+	})
+}
+
 func TestBadVerdictsPauseProbesEverLonger(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		blob := newBlob(8 * testRange)
