@@ -53,6 +53,7 @@ func TestImportFromRunningRegistry(t *testing.T) {
 	for args, want := range map[string]string{
 		"URL" + robot:                              "or name them: import " + source.URL + " team/app",
 		"URL --username robot":                     "must be given together",
+		"URL --connections 0":                      "--connections must be from 1 to 16",
 		"URL --username a --password-file DIR/no":  "--password-file: open",
 		"URL --ca DIR/password":                    "--ca: ",
 		"URL --tags [":                             "check its brackets",
