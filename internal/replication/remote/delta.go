@@ -36,7 +36,7 @@ func (c *Client) Delta(ctx context.Context, repository string, base, layer image
 		return nil, c.up.Failed(errors.New("it has sent something other than a delta"))
 	}
 	computation := time.Duration((base.Size+layer.Size)/minDeltaSpeed) * time.Second
-	return &deltaBody{body: content, deadline: time.Now().Add(c.up.StallTimeout + computation)}, nil
+	return c.up.link.track(&deltaBody{body: content, deadline: time.Now().Add(c.up.StallTimeout + computation)}), nil
 }
 
 // deltaBody is a body that has no minimum speed before the deadline.
