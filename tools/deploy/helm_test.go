@@ -331,6 +331,20 @@ func TestAccountsKeepPasswordsAndRules(t *testing.T) {
 	}
 }
 
+// Settings of teams under config add to the prefix that auth.teams supplies.
+func TestTeamSettingsKeepThePrefix(t *testing.T) {
+	for settings, want := range map[string]string{
+		"retention: true":          "prefix: teams\n    retention: true",
+		"namespaces: [legacy/etl]": "- legacy/etl\n    prefix: teams",
+		"prefix: groups":           "prefix: groups",
+	} {
+		m := render(t, "{url: 'https://a', auth: {teams: true}, config: {policy: {teams: {"+settings+"}}}}")
+		if text := m.configs[0].Data["config.yml"]; !strings.Contains(text, want) {
+			t.Errorf("%s:\n%s", settings, text)
+		}
+	}
+}
+
 // The chart cannot see a password file in the environment, beside which earlier charts added no rules.
 func TestChartDoesNotGuessWhoMayLogIn(t *testing.T) {
 	const (

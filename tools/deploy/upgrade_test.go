@@ -194,6 +194,9 @@ func TestChartRestartsPodsOnlyIfNecessary(t *testing.T) {
 		"auth: {admins: [admin, ann], anonymousPull: true}":                       false,
 		"config: {policy: {access: [{name: a, repositories: [a], pull: [bob]}]}}": false,
 		"config: {log: {level: warn}}":                                            false,
+		"config: {policy: {quotas: [{prefix: 'home/{user}', except: [home/a]}]}}": false,
+		"config: {mirror: {registries: [{name: docker.io, connections: 1}]}}":     true,
+		"config: {http: {deltas: true}}":                                          true,
 		"config: {log: {formatter: text}}":                                        true,
 		"bucket: {url: 's3://images/a'}":                                          true,
 	} {
