@@ -40,3 +40,17 @@ probe: {enabled: true, existingSecret: probe}`})
 		require.Equal(t, c.want, allowed, "%+v", c)
 	}
 }
+
+func TestKeysOfTeamsKeepTheDefaultPrefix(t *testing.T) {
+	r := render(t, []string{`
+url: https://registry.example.com
+auth: {teams: true}
+config:
+  policy:
+    teams: {namespaces: [shop]}
+    quotas: [{name: each team, prefix: "teams/{team}", bytes: 1GiB, except: [teams/models]}]`})
+	rules := r.settings(t).Policy
+	require.Equal(t, []string{"shop", "teams/bank"}, []string{rules.Access.NamespaceOf("shop"), rules.Access.NamespaceOf("bank")})
+	require.Len(t, rules.Scopes("teams/bank/app"), 1)
+	require.Empty(t, rules.Scopes("teams/models/app"))
+}

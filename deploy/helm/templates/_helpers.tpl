@@ -85,7 +85,7 @@ templates therefore read such sections as in ($v.bucket).url, which tolerates a 
 {{- if include "registry.hasRules" . -}}
 {{- $_ := set $config "policy" (set ($config.policy | default dict) "access" (include "registry.rules" . | fromYamlArray)) -}}
 {{- if $v.auth.teams -}}
-{{- $_ := set $config.policy "teams" (merge ($config.policy.teams | default dict) (dict "prefix" "teams")) -}}
+{{- $_ := set $config.policy "teams" (mustMerge ($config.policy.teams | default dict) (dict "prefix" "teams")) -}}
 {{- if $config.auth.htpasswd -}}
 {{- $_ := set $config.auth "accounts" ($config.auth.accounts | default dict) -}}
 {{- end -}}
