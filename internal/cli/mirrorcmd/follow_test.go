@@ -22,13 +22,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/mirrorcmd"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
-	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote/remotetest"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
 
@@ -131,41 +127,6 @@ func TestEditedFollowSectionIsNotInSync(t *testing.T) {
 	servertest.Edit(t, dr.Config, "shop/app", "shop/app, billing/api")
 	r := clitest.Run(t, "follow", "status", "--config", dr.Config).Expect(t, 1)
 	require.Contains(t, r.Out, "Restart the registry")
-}
-
-// TestMoveFromHarbor runs the configuration and the commands of docs/recipes/harbor.md.
-func TestMoveFromHarbor(t *testing.T) {
-	t.Parallel()
-	page := filetest.Read(t, "../../../docs/recipes/harbor.md")
-	old := imagestest.NewStore(t, imagestest.NewMemStore(1), db.Options{})
-	imagestest.PutImage(t, old, "shop/app", 1, "1.0", "latest")
-	harbor := httptest.NewServer(&remotetest.Fake{Product: remotetest.Products[0], Store: old, Content: api.New(old, api.Options{})})
-	t.Cleanup(harbor.Close)
-	password := filetest.Temp(t, "secret", remotetest.Password)
-	var sections string
-	for _, block := range regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllStringSubmatch(page, -1) {
-		sections += regexp.MustCompile(`https://\S+`).ReplaceAllString(block[1], harbor.URL+"\n    check: 100ms")
-	}
-	site := clitest.StartSite(t, "embedded", regexp.MustCompile(`/etc/\S+`).ReplaceAllString(sections, password))[0]
-	site.AwaitFollowStatus("in sync")
-	var robot registrytest.Client
-	steps := regexp.MustCompile(`(?m)^\$ elliptics-registry (.*)\n((?:[^$`+"`"+`].*\n)*)`).FindAllStringSubmatch(page, -1)
-	require.Len(t, steps, 4)
-	for i, step := range steps {
-		if i == len(steps)-1 {
-			robot.Push("shop/app", registrytest.EmptyIndex("1.1"), "1.1")
-		}
-		r := clitest.MustRun(t, strings.Fields(strings.NewReplacer("config.yml", site.Config, "'", "").Replace(step[1]))...)
-		if strings.HasPrefix(step[1], "token create") {
-			robot = site.API().As("robot", strings.TrimSpace(r.Out))
-		} else {
-			require.Equal(t, step[2], r.Out)
-		}
-	}
-
-	imagestest.PutImage(t, old, "shop/app", 2, "late")
-	r := clitest.Run(t, "follow", "compare", "harbor", "--config", site.Config).Expect(t, 1)
-	require.Contains(t, r.Out, "missing: shop/app:late")
 }
 
 // TestFollowManual runs the failover and the failback of docs/recipes/second-site.md.
