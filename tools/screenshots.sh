@@ -33,5 +33,5 @@ shot repository 1080 repository/shop/checkout
 shot space 400 space
 shot image 1000 image/shop/checkout:latest
 shot deleted 520 deleted
-shot team 1000 team/shop
+shot team 760 team/shop
 shot untagged 700 untagged/ci/nightly

@@ -46,7 +46,8 @@ func (c *comparison) removed(kind, rule, format string, args ...any) {
 // succeeds reports whether a proposed rule is a current rule's new version, perhaps with a new
 // name.
 func (c *comparison) succeeds(kind, proposed, current string) bool {
-	return proposed == current || c.edited[ruleID(kind, proposed)] == "added" && c.edited[ruleID(kind, current)] == "removed"
+	isRenamed := c.edited[ruleID(kind, proposed)] == "added" && c.edited[ruleID(kind, current)] == "removed"
+	return proposed == current || isRenamed
 }
 
 func (c *comparison) removedGrants(rule policy.AccessRule) {

@@ -59,7 +59,8 @@ func (h *Handler) people(r *route.Request) (*route.Page, error) {
 	v.Teams = slices.Sorted(maps.Keys(current.Teams()))
 	list := func(profiles *[]policy.Profile, user policy.User) {
 		user.TeamSource = current.Naming(user.Name)
-		if p := h.accessRules().ProfileOf(user); matchesFilter(v.Filter, user.Name, fmt.Sprint(p.Groups, p.Teams)) {
+		p := h.accessRules().ProfileOf(user)
+		if v.Filter == "" || matchesFilter(v.Filter, user.Name, fmt.Sprint(p.Groups, p.Teams)) {
 			*profiles = append(*profiles, p)
 		}
 	}

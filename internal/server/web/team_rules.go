@@ -44,13 +44,15 @@ func rulesWithin(rules *policy.Rules, namespace string) (list []TeamRule) {
 	return list
 }
 
+func quoteAll(patterns []string) string { return "“" + strings.Join(patterns, "”, “") + "”" }
+
 func describeTags(tags, except policy.Patterns) string {
-	text := "the tags " + strings.Join(tags, ", ")
+	text := "the tags " + quoteAll(tags)
 	if len(tags) == 1 && strings.Trim(tags[0], "*") == "" {
 		text = "any tag"
 	}
 	if len(except) > 0 {
-		text += " (except " + strings.Join(except, ", ") + ")"
+		text += " (except " + quoteAll(except) + ")"
 	}
 	return text
 }
@@ -87,7 +89,11 @@ func pullEffect(r *policy.PullRule) string {
 		faults = append(faults, "are not signed by "+english.OxfordWordSeries(r.Signers, "or"))
 	}
 	if r.LimitsSeverity() {
-		faults = append(faults, fmt.Sprintf("have a fixable vulnerability of at least %s severity", r.Severity))
+		fix := "with a fix"
+		if r.Grace > 0 {
+			fix = "whose fix has been known for " + policy.Days(r.Grace)
+		}
+		faults = append(faults, fmt.Sprintf("have a vulnerability of at least %s severity %s", r.Severity, fix))
 	}
 	if r.MaxScanAge > 0 {
 		faults = append(faults, "were not scanned within "+policy.Days(r.MaxScanAge))

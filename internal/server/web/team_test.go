@@ -26,7 +26,8 @@ func (s *site) withTeams(users ...string) *policy.Rules {
 	audit, err := access.OpenAudit(filepath.Join(s.t.TempDir(), "audit.log"), slog.New(slog.DiscardHandler))
 	require.NoError(s.t, err)
 	opt := &s.handler.opt
-	opt.Teams = teams.New(s.images.DB().Records())
+	withTokens(opt)
+	opt.Teams = opt.Tokens.Teams()
 	opt.Users = func() ([]string, error) { return users, nil }
 	opt.Issuers = []string{"company"}
 	opt.AuditLog = audit
@@ -81,9 +82,9 @@ func TestTeamPageIsItsHome(t *testing.T) {
 	require.EqualValues(t, 1<<20, home.Quotas[0].MaxBytes)
 	require.Nil(t, home.Activity)
 	require.Equal(t, []TeamRule{
-		{"immutable", "releases", []string{"shop/prod/**"}, "Nobody can move or delete the tags v*."},
+		{"immutable", "releases", []string{"shop/prod/**"}, "Nobody can move or delete the tags “v*”."},
 		{"retention", "old", []string{"shop/**"}, "Deletes any tag, but keeps the newest 5 tags and tags pushed or pulled within 30 days."},
-		{"pull", "safe", []string{"shop/prod/**"}, "Refuses pulls of images that have a fixable vulnerability of at least high severity."},
+		{"pull", "safe", []string{"shop/prod/**"}, "Refuses pulls of images that have a vulnerability of at least high severity with a fix."},
 	}, home.Rules)
 	var list TeamList
 	s.view("/ui/teams", &list)
@@ -192,6 +193,7 @@ func BenchmarkTeamPages(b *testing.B) {
 			require.NoError(b, err)
 		}
 		for name, path := range map[string]string{"people": "/ui/people", "team": "/ui/team/t0"} {
+			s.get(path) // The first request decodes all teams.
 			b.Run(fmt.Sprint(name, "/", n), func(b *testing.B) {
 				for b.Loop() {
 					s.expect(http.StatusOK, path, "Accept", "application/json")
