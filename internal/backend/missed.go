@@ -11,6 +11,8 @@ import (
 const (
 	// markInterval is how long a missed write can be known only in memory.
 	markInterval = time.Second
+	// lastWriteTimeout is how long a group's unfinished writes can delay the end of the process.
+	lastWriteTimeout = 2 * time.Second
 	// lastMarkTimeout is how long the last marks can delay the end of the process.
 	lastMarkTimeout = 2 * time.Second
 )
@@ -30,7 +32,10 @@ func startMarkingGaps(gs *quorum.Groups) (finish func()) {
 	})
 	return func() {
 		stop()
+		late := time.AfterFunc(lastWriteTimeout, gs.Tasks.Abandon)
 		gs.Tasks.Close() // A write counts as missed only when it has ended.
+		late.Stop()
+		defer gs.Tasks.Abandon() // Reading the marks can start a read repair.
 		ctx, cancel := context.WithTimeout(context.Background(), lastMarkTimeout)
 		defer cancel()
 		if err := gs.SaveGapMarks(ctx); err != nil {

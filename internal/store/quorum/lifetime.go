@@ -12,11 +12,15 @@ type Tasks struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
+
+	abandoned context.Context // ends when Abandon is called
+	abandon   context.CancelFunc
 }
 
 func newTasks() *Tasks {
 	l := &Tasks{}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
+	l.abandoned, l.abandon = context.WithCancel(context.Background())
 	return l
 }
 
@@ -49,3 +53,7 @@ func (l *Tasks) Close() {
 	l.cancel()
 	l.wg.Wait()
 }
+
+// Abandon cancels each present and future write to a group as soon as its caller no longer waits
+// for it, so that an unresponsive group cannot delay Close. Such a write counts as missed.
+func (l *Tasks) Abandon() { l.abandon() }

@@ -219,6 +219,11 @@ func (gs *Groups) writeParts(ctx context.Context, n int, sendBatch func(ctx cont
 		// that are still in progress.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), gs.opt.Timeout)
 		defer cancel()
+		keep := context.AfterFunc(gs.Tasks.abandoned, func() {
+			<-undecided.Done()
+			cancel()
+		})
+		defer keep()
 		var all sync.WaitGroup
 		outcome := make([][]error, len(gs.IDs))
 		one := func(i int) {
