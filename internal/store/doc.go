@@ -23,6 +23,7 @@
 //
 // A finding is a record, list, or other value that is known to be damaged in too many replicas.
 // Every read reports such damage to Records.Suspect, and Records.Findings lists what remains.
+// Damage in fewer replicas is remembered in the same way, and reported by Records.DamagedGroups.
 //
 // A write is durable when it returns, except within ShareSync.
 //

@@ -59,10 +59,14 @@ func parseSubject(list, entry string) subject {
 }
 
 func (u subject) list() string {
-	if u.kind == DamagedRecord {
+	switch u.kind {
+	case DamagedRecord:
 		return damagedRecordsList
+	case damagedReplica:
+		return replicaFindingsList
+	default:
+		return findingsList
 	}
-	return findingsList
 }
 
 func (u subject) entry() string {
@@ -98,10 +102,31 @@ func (s *Records) Damaged(ctx context.Context) ([]Damage, error) {
 }
 
 func (s *Records) findingsIn(ctx context.Context, name string) (found []Damage, _ error) {
+	list, reported, err := s.reportedIn(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	for _, entry := range slices.Sorted(maps.Keys(reported)) {
+		u := parseSubject(name, entry)
+		rec, isDamaged, err := s.recheck(ctx, u)
+		if err != nil {
+			return nil, err
+		}
+		s.updateFinding(ctx, list, u, isDamaged)
+		if isDamaged {
+			found = append(found, Damage{u.kind, u.name, rec, reported[entry]})
+		}
+	}
+	return found, nil
+}
+
+// reportedIn reads a list of findings. It also returns the time of each entry's report, including
+// the entries that this process has not stored yet.
+func (s *Records) reportedIn(ctx context.Context, name string) (*List, map[string]time.Time, error) {
 	suspected := s.suspects.in(name)
 	list, err := s.List(ctx, name)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	reported := make(map[string]time.Time)
 	for u, suspicion := range suspected {
@@ -114,22 +139,17 @@ func (s *Records) findingsIn(ctx context.Context, name string) (found []Damage, 
 	for e := range list.All() {
 		reported[e.Name] = e.Timestamp.Time()
 	}
-	for _, entry := range slices.Sorted(maps.Keys(reported)) {
-		u := parseSubject(name, entry)
-		rec, isDamaged, err := s.recheck(ctx, u)
-		if err != nil {
-			return nil, err
-		}
-		if !isDamaged {
-			_ = s.dropFinding(ctx, list, u) // The next call tries again.
-			continue
-		}
-		if !list.Has(entry) {
-			s.storeFinding(ctx, u)
-		}
-		found = append(found, Damage{u.kind, u.name, rec, reported[entry]})
+	return list, reported, nil
+}
+
+// updateFinding stores the result of a reread. After a failure, the next reread tries again.
+func (s *Records) updateFinding(ctx context.Context, list *List, u subject, isDamaged bool) {
+	switch {
+	case !isDamaged:
+		_ = s.dropFinding(ctx, list, u)
+	case !list.Has(u.entry()):
+		s.storeFinding(ctx, u)
 	}
-	return found, nil
 }
 
 // storeFinding only logs a failure, because the finding stays in memory.

@@ -49,6 +49,7 @@ type State[S any] interface {
 // Journals caches the most recently used logs of one kind, up to a memory limit.
 type Journals[S Summary] struct {
 	store      *Records
+	flags      uint64 // the user flags of this kind of log
 	compact    compactFunc[S]
 	empty      func(key string) S
 	window     int  // how many bytes of a replica Journal.reload holds in memory at a time
@@ -89,11 +90,11 @@ func NewJournals[S State[S]](s *Records, flags uint64, emptyState func(key strin
 	compact := func(ctx context.Context, j *Journal[S], isWorthwhile func(before, after int) bool) (uint64, error) {
 		return kind.compact(ctx, j.key, isWorthwhile)
 	}
-	return newJournals(s, emptyState, compact, s.opt.ListMemory)
+	return newJournals(s, flags, emptyState, compact, s.opt.ListMemory)
 }
 
-func newJournals[S Summary](s *Records, empty func(key string) S, compact compactFunc[S], memory int64) *Journals[S] {
-	js := &Journals[S]{store: s, compact: compact, empty: empty, window: quorum.Unlimited, byKey: make(map[string]*list.Element)}
+func newJournals[S Summary](s *Records, flags uint64, empty func(key string) S, compact compactFunc[S], memory int64) *Journals[S] {
+	js := &Journals[S]{store: s, flags: flags, compact: compact, empty: empty, window: quorum.Unlimited, byKey: make(map[string]*list.Element)}
 	js.short.limit = memory / shortLogsDivisor
 	js.long.limit = memory - js.short.limit
 	return js
@@ -377,7 +378,7 @@ func (j *Journal[S]) reload(ctx context.Context, want int, begun time.Time) (*Jo
 // readTails reads the replicas from the known positions. It fails with errReload if any of them was
 // rewritten.
 func (j *Journal[S]) readTails(ctx context.Context, known []quorum.Mark, want, limit int) ([]quorum.Answer[quorum.Tail], error) {
-	tails, err := j.all.store.groups.ReadTails(ctx, j.key, known, want, limit)
+	tails, err := j.all.store.groups.ReadTails(ctx, j.key, j.all.flags, known, want, limit)
 	for _, t := range tails {
 		if t.Value.Rewritten && known[t.Index].Used > 0 {
 			return nil, errReload
@@ -444,6 +445,9 @@ func (j *Journal[S]) apply(tails []quorum.Answer[quorum.Tail], begun time.Time) 
 			c.Used += uint64(used)
 			c.sum = crc32.Update(c.sum, crc32.IEEETable, part[:used])
 			c.Last = slices.Clone(last)
+		}
+		if c.isDamaged() {
+			j.all.store.suspectReplica(quorum.Replica{Group: j.all.store.groups.IDs[t.Index], Flags: j.all.flags, Key: j.key})
 		}
 	}
 	j.looksDamaged = quorum.MayLackWrites(j.all.store.groups, tails, func(t quorum.Answer[quorum.Tail]) bool { return j.copies[t.Index].isDamaged() })

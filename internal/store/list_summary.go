@@ -32,7 +32,7 @@ const maxCompacted = 63 << 20
 // NewListSummaries returns an empty cache that keeps a summary of each list, such as a total,
 // instead of its entries. Reading other lists never evicts a summary.
 func NewListSummaries[S ListSummary](s *Records, empty func(key string) S) *Journals[S] {
-	js := newJournals(s, empty, compactSummarized[S], summaryMemoryFactor*s.opt.ListMemory)
+	js := newJournals(s, format.FlagsList, empty, compactSummarized[S], summaryMemoryFactor*s.opt.ListMemory)
 	js.window = listWindow
 	js.omitsNames = true
 	js.long.spare = s.spareMemory / 100 * summarySparePercent

@@ -33,6 +33,9 @@ type suspicion struct {
 func (ss *suspects) add(u subject, now time.Time) (added subject, isNew bool) {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
+	if u.kind == damagedReplica && len(ss.all) >= maxReplicaSuspects {
+		return u, false
+	}
 	if _, ok := ss.all[u]; !ok && len(ss.all) >= maxFindings {
 		u = overflow
 	}
@@ -119,6 +122,8 @@ func (s *Records) recheck(ctx context.Context, u subject) (rec *format.Record, i
 		isDamaged, err = s.IsListDamaged(ctx, u.name)
 	case DamagedValue:
 		isDamaged, err = s.isValueDamaged(ctx, u.name)
+	case damagedReplica:
+		isDamaged, err = s.isReplicaDamaged(ctx, u.name)
 	default:
 		isDamaged = true
 	}

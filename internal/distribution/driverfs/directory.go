@@ -205,7 +205,7 @@ func (fs *FS) unlink(ctx context.Context, p string, ts format.Timestamp) error {
 // Unlike List, it bypasses the cache and starts no background repair. The caller can therefore
 // remove the journal afterwards without the risk that a repair recreates it.
 func (fs *FS) ReadJournal(ctx context.Context, dir string) (state format.LogState, err error) {
-	tails, err := fs.groups.ReadTails(ctx, format.DirKey(dir), make([]quorum.Mark, len(fs.groups.IDs)), fs.groups.Need, quorum.Unlimited)
+	tails, err := fs.groups.ReadTails(ctx, format.DirKey(dir), format.FlagsDirLog, make([]quorum.Mark, len(fs.groups.IDs)), fs.groups.Need, quorum.Unlimited)
 	for _, tail := range tails {
 		state.Add(tail.Value.Data)
 	}

@@ -173,7 +173,9 @@ func (b *recordsBatch) read(ctx context.Context, group uint32) (copies, error) {
 		switch {
 		case err == nil:
 			found[n] = c
-		case !kv.IsDamage(err):
+		case kv.IsDamage(err):
+			b.gs.opt.OnDamagedReplica(recordReplica(group, b.names[n]))
+		default:
 			failed = err
 		}
 	}

@@ -117,6 +117,7 @@ func (gs *Groups) ReadBlocks(ctx context.Context, id format.ContentID, n, dataSi
 			if kv.IsLost(a.err) {
 				lost = append(lost, groups[a.Index])
 			}
+			gs.reportDamage(Replica{groups[a.Index], format.FlagsChunk, format.ChunkKey(id, n)}, a.err)
 			errs[a.Index] = a.err
 			gs.Failed(groups[a.Index], fmt.Errorf("chunk %s:%d: %w", id, n, a.err))
 			if asked < len(order) {

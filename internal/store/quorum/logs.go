@@ -90,12 +90,13 @@ const Unlimited = math.MaxInt
 //
 // If the read misses its quorum only because replicas are damaged, ReadTails repeats it with
 // kv.Store.Salvage. This is safe because each entry has its own checksum.
-func (gs *Groups) ReadTails(ctx context.Context, key string, readUpTo []Mark, wantAnswers, limit int) ([]Answer[Tail], error) {
+func (gs *Groups) ReadTails(ctx context.Context, key string, flags uint64, readUpTo []Mark, wantAnswers, limit int) ([]Answer[Tail], error) {
 	ask := func(read readFunc) ([]Answer[Tail], error) {
 		var unreadable unreadableCopy
 		tails, err := AskN(ctx, gs, wantAnswers, func(ctx context.Context, g uint32) (Tail, error) {
 			tail, err := readTail(ctx, read, g, key, readUpTo[slices.Index(gs.IDs, g)], limit)
 			unreadable.note(g, err)
+			gs.reportDamage(Replica{g, flags, key}, err)
 			return tail, err
 		}, sameTails)
 		if err == nil && len(tails) < wantAnswers {

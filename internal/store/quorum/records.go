@@ -132,6 +132,7 @@ func (gs *Groups) readRecordFrom(ctx context.Context, p string, want int, enough
 	}
 	copies, err := ask(ctx, gs, want, first, func(ctx context.Context, g uint32) (Copy, error) {
 		c, err := gs.ReadCopy(ctx, g, p)
+		gs.reportDamage(recordReplica(g, p), err)
 		if errors.Is(err, kv.ErrCorrupt) || want == len(gs.IDs) && kv.IsDamage(err) {
 			damaged.add(g)
 		} else {
