@@ -225,6 +225,7 @@ type RemoteStatus struct {
 	Address     string       // host:port:family or unix:PATH, as dialed
 	Configured  bool         // true if the node is in Config.Remotes, false if it was discovered
 	Connections int          // number of established connections
+	Connects    uint64       // how often the node was connected after having no connection, including the first time
 	Version     wire.Version // the protocol version; zero if never connected
 	IndexShards int          // the number of shards of each secondary index; 0 if the node has no indexes
 	Backends    []wire.BackendIDs
@@ -239,7 +240,7 @@ func (c *Client) Remotes() []RemoteStatus {
 	list := make([]RemoteStatus, 0, len(c.remotes))
 	for _, r := range c.remotes {
 		s := RemoteStatus{
-			Address: r.name.String(), Configured: r.configured, Connections: r.up,
+			Address: r.name.String(), Configured: r.configured, Connections: r.up, Connects: r.connects,
 			Version: r.handshake.Version, IndexShards: int(r.handshake.IndexShards), Err: r.lastErr, Stats: r.stats.snapshot(),
 		}
 		for _, b := range r.backends {

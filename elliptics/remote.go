@@ -34,7 +34,8 @@ type remote struct {
 	forgotten []string
 
 	// Client.mu guards the following fields.
-	up         int // number of open connections
+	up         int    // number of open connections
+	connects   uint64 // how often up has risen from 0
 	lastErr    error
 	handshake  wire.Handshake
 	advertised []wire.Addr
@@ -114,6 +115,9 @@ func (r *remote) connected(slot int, c *conn, h hello) {
 	r.backends = make(map[uint32]wire.BackendIDs)
 	for _, b := range h.routes.Backends {
 		r.backends[b.Backend] = b
+	}
+	if r.up == 0 {
+		r.connects++
 	}
 	r.up++
 	if r.reported || r.up == 1 {

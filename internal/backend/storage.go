@@ -257,6 +257,14 @@ func (s *Storage) Nodes() []elliptics.RemoteStatus {
 	return nodes
 }
 
+// Connects counts the times that any node was connected after having no connection.
+func (s *Storage) Connects() (n uint64) {
+	for _, r := range s.Client.Remotes() {
+		n += r.Connects
+	}
+	return n
+}
+
 // Store returns the store that package images uses. Closing the storage closes it.
 func (s *Storage) Store() *store.Records { return s.store }
 

@@ -12,7 +12,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
@@ -50,6 +52,27 @@ func TestMissedWritesAreANoticeUntilAScrub(t *testing.T) {
 	awaitNotice(t, r.status(), "storage-writes-missed", "Group 3")
 	r.status().Rehearse(t, "storage-writes-missed", func(problem.Problem) {
 		_, err := fsck.Scrub(t.Context(), r.Storage(), fsck.Options{})
+		require.NoError(t, err)
+	})
+}
+
+func TestDamageInOneGroupIsAProblemUntilARepair(t *testing.T) {
+	t.Parallel()
+	groups := ellipticstest.Start(t, 1, 2, 3)
+	r := configFile{elliptics: onCluster(groups, 1, 2, 3)}.start(t)
+	pushImage(t, r.url, "", "app", "1")
+	records := r.Storage().Store()
+	garbage := kv.Write{Data: [][]byte{[]byte("garbage")}, Timestamp: records.Now(), Flags: format.FlagsList, Append: true}
+	require.NoError(t, records.Groups().Store.Write(t.Context(), 2, db.TagsList("app"), garbage))
+	requireSoon(t, func() bool { // A read need not wait for group 2.
+		as(t, "").Expect(200, "GET", r.url+"/v2/app/tags/list", nil)
+		damaged, err := records.DamagedGroups(t.Context())
+		return err == nil && len(damaged) > 0
+	}, "no read has found the damage")
+	r.status().Rehearse(t, "storage-replicas-damaged", func(p problem.Problem) {
+		require.Contains(t, p.Cause, "Group 2")
+		require.Contains(t, p.Remedy, `"repair"`)
+		_, err := fsck.Repair(t.Context(), r.Storage(), fsck.Options{})
 		require.NoError(t, err)
 	})
 }

@@ -22,34 +22,40 @@ const (
 	// scans all groups.
 	maxPause = time.Hour
 
+	taskName      = "catch-up"
 	leaseName     = "elliptics-registry:catch-up"
 	leaseDuration = 3 * interval
 )
 
 // Start catches up in the background, at the given rate. It does nothing if the rate is 0, or if
-// the store has only one group. The returned function stops the work.
-func Start(records *store.Records, bytesPerSecond int64) (stop func()) {
+// the store has only one group. The function reconnects counts the times that a node has returned.
+// A return ends the pause after a failed pass, because a restart often removes the cause. The
+// returned function stops the work.
+func Start(records *store.Records, bytesPerSecond int64, reconnects func() uint64) (stop func()) {
 	if bytesPerSecond == 0 || len(records.Groups().IDs) == 1 {
 		return func() {}
 	}
 	w := &worker{
-		records: records,
-		lease:   lease.New(lease.Options{Duration: leaseDuration}),
-		limiter: throttle.New(bytesPerSecond, bytesPerSecond),
+		records:    records,
+		lease:      lease.New(lease.Options{Duration: leaseDuration}),
+		limiter:    throttle.New(bytesPerSecond, bytesPerSecond),
+		reconnects: reconnects,
 	}
 	return loop.Start(context.Background(), w.run)
 }
 
 type worker struct {
-	records *store.Records
-	lease   *lease.Lease
-	limiter *throttle.Limiter
+	records    *store.Records
+	lease      *lease.Lease
+	limiter    *throttle.Limiter
+	reconnects func() uint64
 }
 
 func (w *worker) run(ctx context.Context) {
-	task := w.records.Tasks().Task("catch-up")
+	task := w.records.Tasks().Task(taskName)
 	pause := interval
 	var nextPass time.Time
+	var reconnectsAtPass uint64
 	for range loop.Every(ctx, interval) {
 		if !w.isDue(ctx) {
 			task.Report(ctx, nil)
@@ -57,9 +63,10 @@ func (w *worker) run(ctx context.Context) {
 			nextPass = time.Time{}
 			continue
 		}
-		if time.Now().Before(nextPass) {
+		if time.Now().Before(nextPass) && w.reconnects() == reconnectsAtPass {
 			continue
 		}
+		reconnectsAtPass = w.reconnects()
 		err := w.pass(ctx)
 		if errors.Is(err, errLeaseHeld) {
 			continue
@@ -70,7 +77,25 @@ func (w *worker) run(ctx context.Context) {
 	}
 }
 
-// isDue ignores errors, because the status reports unhealthy groups anyway.
+// Obstacle returns why missed writes cannot be copied now, with the remedy, or "" if this process
+// knows of no reason.
+func Obstacle(ctx context.Context, records *store.Records) string {
+	err := records.Groups().CheckHealthy(ctx)
+	if err != nil && ctx.Err() != nil {
+		return "a group does not answer; restart its server"
+	}
+	if err != nil {
+		return err.Error()
+	}
+	for _, t := range records.Tasks().Statuses() {
+		if t.Name == taskName {
+			return t.Error
+		}
+	}
+	return ""
+}
+
+// isDue ignores errors, because Obstacle reports them.
 func (w *worker) isDue(ctx context.Context) bool {
 	groups := w.records.Groups()
 	marks, err := groups.GapMarks(ctx)

@@ -1,25 +1,30 @@
 package catchup_test
 
 import (
+	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/catchup"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 // afterOutage is a store whose group 3 has returned without the second of two blobs.
 type afterOutage struct {
 	*kvtest.Mem
-	records *store.Records
-	scans   int
+	records  *store.Records
+	scans    int
+	connects atomic.Uint64
 }
 
 func newOutage(t *testing.T) *afterOutage {
@@ -64,7 +69,7 @@ func TestOneRegistryCopiesAtTheGivenRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newOutage(t)
 		for range 2 {
-			defer catchup.Start(o.records, 4<<10)()
+			defer catchup.Start(o.records, 4<<10, o.connects.Load)()
 			time.Sleep(time.Second)
 		}
 		time.Sleep(3 * time.Minute)
@@ -78,7 +83,7 @@ func TestOneRegistryCopiesAtTheGivenRate(t *testing.T) {
 func TestNothingIsCopiedWhenTurnedOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newOutage(t)
-		defer catchup.Start(o.records, 0)()
+		defer catchup.Start(o.records, 0, o.connects.Load)()
 		time.Sleep(time.Hour)
 		o.requireState(t, 1, 8)
 	})
@@ -88,9 +93,10 @@ func TestNothingIsCopiedWhileAGroupIsWiped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newOutage(t)
 		o.ReplaceDisk(2)
-		defer catchup.Start(o.records, 1<<30)()
+		defer catchup.Start(o.records, 1<<30, o.connects.Load)()
 		time.Sleep(5 * time.Minute)
 		o.requireState(t, 1, 8)
+		require.Contains(t, catchup.Obstacle(t.Context(), o.records), "group 2")
 	})
 }
 
@@ -99,12 +105,43 @@ func TestDamageKeepsTheMarkButStopsNoCopy(t *testing.T) {
 		o := newOutage(t)
 		o.Damage(1, "users:")
 		damaged := o.Snapshot(1, "users:")
-		defer catchup.Start(o.records, 1<<30)()
+		defer catchup.Start(o.records, 1<<30, o.connects.Load)()
 		time.Sleep(time.Hour)
 		o.requireState(t, 1, 0)
 		require.Equal(t, damaged, o.Snapshot(1, "users:"))
 		require.Less(t, o.passes(), 10)
+		require.Regexp(t, `group 1.*run "repair"`, catchup.Obstacle(t.Context(), o.records))
 	})
+}
+
+func TestObstacleNamesItsRemedyAndEndsWithARestart(t *testing.T) {
+	for remedy, fault := range map[string]struct {
+		op  string
+		err error
+	}{
+		"restart that group's server": {"read", wire.ErrInvalid},
+		"free space":                  {"write", kv.ErrNoSpace},
+		"restart its server":          {"write", kv.ErrReadOnly},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			o := newOutage(t)
+			o.SetFaults(func(group uint32, op, key string) (_, _ error) {
+				if group == 3 && op == fault.op && strings.HasPrefix(key, "blob:") {
+					return fault.err, nil
+				}
+				return nil, nil
+			}, nil)
+			defer catchup.Start(o.records, 1<<30, o.connects.Load)()
+			time.Sleep(2 * time.Hour)
+			require.Regexp(t, "group 3.*"+remedy, catchup.Obstacle(t.Context(), o.records))
+
+			o.SetFaults(nil, nil)
+			o.connects.Add(1)
+			time.Sleep(time.Minute)
+			o.requireState(t, 0, 0)
+			require.Empty(t, catchup.Obstacle(t.Context(), o.records))
+		})
+	}
 }
 
 func TestQuarantinesStayAndBallotsAreNotCopied(t *testing.T) {
@@ -119,7 +156,7 @@ func TestQuarantinesStayAndBallotsAreNotCopied(t *testing.T) {
 		require.NoError(t, err)
 		blobs := o.Snapshot(1, "blob:")
 		o.SetDown(3, false)
-		defer catchup.Start(o.records, 1<<30)()
+		defer catchup.Start(o.records, 1<<30, o.connects.Load)()
 		time.Sleep(time.Minute)
 		require.Equal(t, blobs, o.Snapshot(3, "blob:"))
 		require.Empty(t, o.Keys(3, "ballot:"))

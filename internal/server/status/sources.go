@@ -16,6 +16,7 @@ func (m *Monitor) problemSources() []problem.Source {
 		{Name: "the storage", Check: m.storageProblems},
 		{Name: "the list of groups", Check: m.omittedGroupProblems, Interval: time.Minute},
 		{Name: "the replicas of the groups", Check: m.groupNotices, Shared: true, Interval: 5 * time.Second},
+		{Name: "damaged replicas", Check: m.replicaProblems, Shared: true, Interval: 5 * time.Second},
 		{Name: "the configuration", Check: m.reloadProblems},
 		{Name: "the configuration file", Check: m.configFileProblems, Interval: 5 * time.Second},
 		{Name: "the files of keys and CAs", Check: m.startFileProblems, Interval: 5 * time.Second},

@@ -43,9 +43,26 @@ func CatchUp(ctx context.Context, s *store.Records, throttle func(context.Contex
 	defer func() { _ = view.Close() }()
 	c := &catchUp{Checker: NewChecker(view, Options{Repair: true, Throttle: throttle})}
 	if err := c.run(ctx); err != nil {
-		return err
+		return withRemedy(err)
 	}
 	return s.Groups().ClearGapMarks(ctx, marks)
+}
+
+// withRemedy adds to the error of a pass what lets the next pass succeed.
+func withRemedy(err error) error {
+	switch {
+	case errors.Is(err, kv.ErrDegraded):
+		return err // It names its own remedy.
+	case kv.IsRejected(err):
+		return fmt.Errorf("%w; restart that group's server, which a crashed dnet_ioserv needs twice, and check its disk", err)
+	case kv.IsDamage(err):
+		return fmt.Errorf(`%w; run "repair"`, err)
+	case kv.IsNoSpace(err):
+		return fmt.Errorf("%w; free space on that group's disk", err)
+	case kv.RefusesWrites(err):
+		return fmt.Errorf("%w; check that group's disk, and restart its server", err)
+	}
+	return err
 }
 
 // catchUp is one pass of CatchUp.
@@ -89,7 +106,7 @@ func (c *catchUp) copySlice(ctx context.Context, r kv.Range) error {
 		all.Go(func() error {
 			err := c.copyValue(ctx, s)
 			if kv.IsUnreadable(err) {
-				c.firstDamage.Do(func() { c.damage = fmt.Errorf("a %s is unreadable: %w; run \"scrub\"", s.Kind(), err) })
+				c.firstDamage.Do(func() { c.damage = fmt.Errorf("a %s is unreadable: %w", s.Kind(), err) })
 				return nil
 			}
 			return err
@@ -145,6 +162,7 @@ func (c *catchUp) copyChunk(ctx context.Context, s *Copies, n store.Name) error 
 		if chunk, err = c.groups.ReadChunk(ctx, g, n.Extent, n.Number, n.Size); err == nil {
 			break
 		}
+		err = fmt.Errorf("group %d: %w", g, err)
 	}
 	if kv.IsNotFound(err) {
 		return nil // The chunk was removed after the listing.
