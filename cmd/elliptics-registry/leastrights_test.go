@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/accesscmd"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
@@ -40,7 +41,7 @@ func TestTokensOfTheManualHaveTheLeastRights(t *testing.T) {
 			flags := strings.Fields(strings.ReplaceAll(m[1], "'", ""))
 			r := clitest.Run(t, slices.Concat([]string{"token", "create"}, flags, []string{"--config", registry.Config, "--json"})...)
 			require.Zero(t, r.Status, "%s: %s", where, r.ErrOut)
-			token := registrytest.Decode[accesscmd.NewToken](t, r.Out)
+			token := registrytest.Decode[ops.NewToken](t, r.Out)
 			may := func(method, path string) bool {
 				status := registry.API.As("robot", token.Secret).Do(method, path, nil).StatusCode
 				return status != http.StatusUnauthorized && status != http.StatusForbidden
@@ -57,7 +58,7 @@ func TestTokensOfTheManualHaveTheLeastRights(t *testing.T) {
 			assert.False(t, may(http.MethodPost, "/v2/other/app/blobs/uploads/"), where)
 			assert.False(t, may(http.MethodDelete, "/v2/"+own+"/manifests/1"), where)
 			assert.Equal(t, team == "planner", may(http.MethodGet, "/ui/status"), where)
-			assert.Equal(t, team == "scanner", slices.Contains(token.Actions, policy.Scan), where)
+			assert.Equal(t, team == "scanner", slices.Contains(token.Actions, string(policy.Scan)), where)
 		}
 	}
 	documents(t, check)

@@ -22,6 +22,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/importv1"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/mirroradmin"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/probe"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/scanner"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
@@ -137,16 +138,16 @@ var jsonDocuments = map[string]struct {
 	"status":                         {"", problem.Status{}}, // TestStatus runs it
 	"repair":                         {"repair", fsck.Report{}},
 	"scrub":                          {"scrub", fsck.Report{}},
-	"token create":                   {"token create --for robot:ci --actions pull --expires 1d", accesscmd.NewToken{}},
+	"token create":                   {"token create --for robot:ci --actions pull --expires 1d", ops.NewToken{}},
 	"token list":                     {"token list", accesscmd.TokenList{}},
-	"token rotate":                   {"", accesscmd.NewToken{}},   // TestTokenRotate runs it
-	"user invite":                    {"", apiclient.Invitation{}}, // TestAccountCommands runs it
-	"user list":                      {"", accesscmd.UserList{}},   // TestTeamCommands runs it, and the following ones
+	"token rotate":                   {"", ops.NewToken{}},       // TestTokenRotate runs it
+	"user invite":                    {"", ops.Invitation{}},     // TestAccountCommands runs it
+	"user list":                      {"", accesscmd.UserList{}}, // TestTeamCommands runs it, and the following ones
 	"team list":                      {"", apiclient.TeamList{}},
-	"team create":                    {"", apiclient.ChangedTeam{}},
-	"team add":                       {"", apiclient.ChangedTeam{}},
-	"team rm-member":                 {"", apiclient.ChangedTeam{}},
-	"team rm":                        {"", apiclient.ChangedTeam{}},
+	"team create":                    {"", ops.ChangedTeam{}},
+	"team add":                       {"", ops.ChangedTeam{}},
+	"team rm-member":                 {"", ops.ChangedTeam{}},
+	"team rm":                        {"", ops.ChangedTeam{}},
 	"token revoke":                   {"token revoke TOKEN", accesscmd.TokenEntry{}},
 	"undelete":                       {"undelete shop/gone@DELETED", imageadmin.Restoration{}},
 	"elliptics backends":             {"elliptics backends", ellipticscmd.BackendDocument{}},
@@ -195,7 +196,7 @@ func TestDocuments(t *testing.T) {
 		p.Delete("shop/gone", gone, "anna")
 	})
 	filetest.Write(t, filepath.Join(dir, "greeting"), "hello")
-	var token accesscmd.NewToken
+	var token ops.NewToken
 	run := func(args string) []byte {
 		args = strings.NewReplacer("TOKEN", token.Secret, "FILE", filepath.Join(dir, "greeting"), "DIGEST", string(secret.Digest), "DELETED", string(gone.Digest)).Replace(args)
 		r := clitest.RunIn(t, dir, append(strings.Fields(args), "--json")...)

@@ -85,16 +85,6 @@ func (c Commands) SetDismissed(ctx context.Context, id string, dismissed bool) (
 	return result.Changed, err
 }
 
-// CreateToken sends a request to /ui/tokens/create, and decodes the new token into result.
-func (c Commands) CreateToken(ctx context.Context, request, result any) error {
-	return c.post(ctx, "tokens/create", request, result)
-}
-
-// RotateToken creates a replacement for the token with the given ID, and decodes it into result.
-func (c Commands) RotateToken(ctx context.Context, id string, result any) error {
-	return c.post(ctx, "tokens/rotate", map[string]string{"id": id}, result)
-}
-
 func (c Commands) post(ctx context.Context, path string, request, result any) error {
 	body, err := json.Marshal(request)
 	if err != nil {

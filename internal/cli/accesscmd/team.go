@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/apiclient"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/target"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
@@ -29,18 +30,20 @@ Only administrators create and remove teams. Every change needs a password, not 
 	return cmd
 }
 
-// sendTeamChange makes a command complete a change from its arguments TEAM [MEMBER], send it, and
-// print the result of confirm.
-func sendTeamChange(cmd *cobra.Command, change *apiclient.TeamChange, confirm func(apiclient.ChangedTeam) string) *cobra.Command {
+// sendTeamChange makes a command send a request, and print the result of confirm. It stores the
+// command's arguments in the given fields of the request.
+func sendTeamChange[Request any](
+	cmd *cobra.Command, op ops.Op[Request, ops.ChangedTeam], request *Request, fields []*string, confirm func(ops.ChangedTeam) string,
+) *cobra.Command {
 	flags := target.NewCallFlags(target.DailyFamily)
+	cmd.Args = cobra.ExactArgs(len(fields))
 	cmd.RunE = cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
-		change.Team = args[0]
-		if len(args) > 1 {
-			change.Member = args[1]
+		for i, field := range fields {
+			*field = args[i]
 		}
-		return target.CallAndPrint(cmd, &flags, func(client *apiclient.Client) (apiclient.ChangedTeam, error) {
-			return client.Commands().ChangeTeam(cmd.Context(), *change)
-		}, func(w io.Writer, t apiclient.ChangedTeam) error {
+		return target.CallAndPrint(cmd, &flags, func(client *apiclient.Client) (ops.ChangedTeam, error) {
+			return apiclient.Do(cmd.Context(), client, op, *request)
+		}, func(w io.Writer, t ops.ChangedTeam) error {
 			_, err := fmt.Fprintln(w, confirm(t))
 			warnOfEach(cmd, t.Warnings)
 			return err
@@ -51,33 +54,32 @@ func sendTeamChange(cmd *cobra.Command, change *apiclient.TeamChange, confirm fu
 }
 
 func teamCreateCommand() *cobra.Command {
-	change := apiclient.TeamChange{Action: apiclient.CreateTeam}
+	var change ops.CreateTeamRequest
 	cmd := &cobra.Command{
 		Use:     "create URL TEAM",
 		Short:   "Create a team",
 		Example: "  elliptics-registry team create https://registry.example.com payments --lead priya",
-		Args:    cobra.ExactArgs(1),
 	}
 	cmd.Flags().StringVar(&change.Lead, "lead", "", "existing `user` who becomes the first lead")
 	cmd.Flags().BoolVar(&change.Adopt, "adopt", false, "give the team the images that its namespace already has, including deleted ones")
-	return sendTeamChange(cmd, &change, func(t apiclient.ChangedTeam) string {
+	return sendTeamChange(cmd, ops.CreateTeam, &change, []*string{&change.Team}, func(t ops.ChangedTeam) string {
 		return fmt.Sprintf("created the team %q, which owns %s", t.Name, t.Namespace)
 	})
 }
 
 func teamRmCommand() *cobra.Command {
+	var change ops.TeamRequest
 	cmd := &cobra.Command{
 		Use:   "rm URL TEAM",
 		Short: "Remove a team with its members and robots, but keep its images",
-		Args:  cobra.ExactArgs(1),
 	}
-	return sendTeamChange(cmd, &apiclient.TeamChange{Action: apiclient.RemoveTeam}, func(t apiclient.ChangedTeam) string {
+	return sendTeamChange(cmd, ops.RemoveTeam, &change, []*string{&change.Team}, func(t ops.ChangedTeam) string {
 		return fmt.Sprintf("removed the team %q; its images stay in %s", t.Name, t.Namespace)
 	})
 }
 
 func teamAddCommand() *cobra.Command {
-	change := apiclient.TeamChange{Action: apiclient.AddMember}
+	var change ops.AddMemberRequest
 	cmd := &cobra.Command{
 		Use:   "add URL TEAM MEMBER --role ROLE",
 		Short: "Add a member or a robot to a team, or change its role",
@@ -91,23 +93,21 @@ func teamAddCommand() *cobra.Command {
   robot:deploy         a robot that belongs to no team
   users                everybody with a login, only as a reader`,
 		Example: "  elliptics-registry team add https://registry.example.com payments bob --role developer",
-		Args:    cobra.ExactArgs(2),
 	}
 	cmd.Flags().StringVar(&change.Role, "role", "", "`role` of the member: reader, developer, or lead")
 	cli.OfferValues(cmd, "role", policy.Roles...)
-	return sendTeamChange(cmd, &change, func(t apiclient.ChangedTeam) string {
+	return sendTeamChange(cmd, ops.AddMember, &change, []*string{&change.Team, &change.Member}, func(t ops.ChangedTeam) string {
 		return fmt.Sprintf("%q is now a %s of the team %q", change.Member, change.Role, t.Name)
 	})
 }
 
 func teamRmMemberCommand() *cobra.Command {
-	change := apiclient.TeamChange{Action: apiclient.RemoveMember}
+	var change ops.RemoveMemberRequest
 	cmd := &cobra.Command{
 		Use:   "rm-member URL TEAM MEMBER",
 		Short: "Remove a member or a robot from a team",
-		Args:  cobra.ExactArgs(2),
 	}
-	return sendTeamChange(cmd, &change, func(t apiclient.ChangedTeam) string {
+	return sendTeamChange(cmd, ops.RemoveMember, &change, []*string{&change.Team, &change.Member}, func(t ops.ChangedTeam) string {
 		return fmt.Sprintf("removed %q from the team %q", change.Member, t.Name)
 	})
 }

@@ -9,12 +9,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/admin/apiclient"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
-	"github.com/elliptics-registry/elliptics-registry/internal/cli/accesscmd"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/target"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
@@ -43,7 +42,7 @@ func newSiteWithTeams(t *testing.T, fake *s3test.Server) teamSite {
 
 // startWithTeams creates the team shop with one member in each role and a robot, whose token it
 // returns, and the team bank, which the user "other" leads.
-func (s teamSite) startWithTeams() accesscmd.NewToken {
+func (s teamSite) startWithTeams() ops.NewToken {
 	images := s.Serve()
 	s.post(http.StatusOK, "root", "teams/create", `{"team": "shop", "lead": "lea"}`)
 	s.post(http.StatusOK, "root", "teams/create", `{"team": "bank", "lead": "other"}`)
@@ -52,7 +51,7 @@ func (s teamSite) startWithTeams() accesscmd.NewToken {
 	s.setRole("dev", "developer")
 	s.setRole("guest", "reader")
 	s.setRole("robot:ci@shop", "developer")
-	return registrytest.Decode[accesscmd.NewToken](s.T, s.post(http.StatusCreated, "lea", "tokens/create", `{"robot": "ci@shop"}`))
+	return registrytest.Decode[ops.NewToken](s.T, s.post(http.StatusCreated, "lea", "tokens/create", `{"robot": "ci@shop"}`))
 }
 
 func (s teamSite) post(status int, user, action, body string) string {
@@ -102,7 +101,7 @@ func TestTeamsAreIsolated(t *testing.T) {
 		require.Equal(t, c.want == asLead, strings.Contains(c.client.Do("GET", "/ui/repository/teams/shop/app", nil).Text(), "reader of the team shop"))
 	}
 
-	ofLead := registrytest.Decode[accesscmd.NewToken](t, s.post(http.StatusCreated, "lea", "tokens/create", "{}"))
+	ofLead := registrytest.Decode[ops.NewToken](t, s.post(http.StatusCreated, "lea", "tokens/create", "{}"))
 	for _, c := range []registrytest.Client{s.As("dev"), s.As("other"), robot, s.login("token", ofLead.Secret)} {
 		c.PostJSON(http.StatusForbidden, "/ui/teams/add", `{"team": "shop", "member": "other", "role": "lead"}`)
 		c.PostJSON(http.StatusForbidden, "/ui/tokens/create", `{"robot": "ci@shop"}`)
@@ -140,7 +139,7 @@ func TestTeamCommands(t *testing.T) {
 	invited := s.byURL(0, "user invite URL Dev --team shop --role developer")
 	require.Regexp(t, `(?s)dev is a separate user.*allowed: pull, push in teams/shop/\*\*`, invited.ErrOut)
 	reinvite := func(body string) string {
-		s.accept(http.StatusOK, registrytest.Decode[apiclient.Invitation](t, s.manage(http.StatusCreated, "invite", body)).URL)
+		s.accept(http.StatusOK, registrytest.Decode[ops.Invitation](t, s.manage(http.StatusCreated, "invite", body)).URL)
 		return rightsIn("shop", s.login("Dev", firstPassword))
 	}
 	s.manage(http.StatusBadRequest, "invite", `{"name": "Dev", "reset": true, "team": "shop"}`)
@@ -155,8 +154,8 @@ func TestTeamCommands(t *testing.T) {
 	require.Equal(t, asOutsider, reinvite(`{"name": "Dev"}`))
 
 	s.byURL(0, "team add URL shop robot:ci@shop --role reader")
-	require.Empty(t, registrytest.Decode[accesscmd.NewToken](t, s.Run(0, "token create --for robot:ci@shop --actions pull --json")).Warnings)
-	token := registrytest.Decode[accesscmd.NewToken](t, s.post(http.StatusCreated, "lea", "tokens/create", `{"robot": "ci@shop"}`))
+	require.Empty(t, registrytest.Decode[ops.NewToken](t, s.Run(0, "token create --for robot:ci@shop --actions pull --json")).Warnings)
+	token := registrytest.Decode[ops.NewToken](t, s.post(http.StatusCreated, "lea", "tokens/create", `{"robot": "ci@shop"}`))
 	s.Write("users", clitest.UsersWith(t, clitest.WorldPassword, "root"))
 	require.Contains(t, s.Run(0, "user add lea"), "inherits the role lead")
 	require.Contains(t, s.Run(0, "user rm lea"), token.ID)

@@ -13,6 +13,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/apiclient"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
@@ -21,6 +23,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/people"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 )
 
@@ -31,43 +34,15 @@ type TokenList struct {
 
 // TokenEntry describes one token in the JSON output of the "token" commands.
 type TokenEntry struct {
-	ID           string          `json:"id"`
-	Name         string          `json:"name,omitempty"`
-	For          string          `json:"for"`
-	Repositories []string        `json:"repositories,omitempty"` // the repositories that the token is limited to; empty if unrestricted
-	Actions      []policy.Action `json:"actions,omitempty"`      // the actions that the token is limited to; empty if unrestricted
-	Created      time.Time       `json:"created"`
-	By           string          `json:"by,omitempty"`
-	Expires      *time.Time      `json:"expires,omitempty"`
-	Used         string          `json:"used,omitempty"` // the day of the last use, in UTC
-	Ended        bool            `json:"ended,omitempty"`
-	ExpiresSoon  bool            `json:"expires_soon,omitempty"` // whether the token expires within 14 days
-	// Warnings describes mismatches between the token and the access rules, such as an action that
-	// the token allows but its owner may not perform.
-	Warnings []string `json:"warnings,omitempty"`
+	ops.Token
+	Used string `json:"used,omitempty"` // the day of the last use, in UTC, without a time
 }
 
-// NewToken is the JSON output of "token create".
-type NewToken struct {
-	TokenEntry
-	Secret string `json:"secret"`
-}
-
-func entryOf(t *tokens.Token, settings *config.Settings) TokenEntry {
-	e := TokenEntry{ID: t.ID, Name: t.Name, For: t.For.Name, Created: t.Created, By: t.By, Ended: t.Ended, ExpiresSoon: t.ExpiresSoon(time.Now())}
-	if !t.Ended {
-		e.Warnings = t.Warnings(settings.Policy)
+func entryOf(t ops.Token) TokenEntry {
+	if t.Used.IsZero() {
+		return TokenEntry{Token: t}
 	}
-	if t.Limits != nil {
-		e.Repositories, e.Actions = t.Limits.Repositories, t.Limits.Actions
-	}
-	if !t.Expires.IsZero() {
-		e.Expires = &t.Expires
-	}
-	if !t.Used.IsZero() {
-		e.Used = t.Used.Format(time.DateOnly)
-	}
-	return e
+	return TokenEntry{t, t.Used.Format(time.DateOnly)}
 }
 
 // Token returns the command "token".
@@ -81,15 +56,15 @@ func Token() *cobra.Command {
 	return cmd
 }
 
-// withTokens opens the token store and the audit log of a registry, and passes both to tool. The
-// registry may be running.
-func withTokens(cmd *cobra.Command, settings *config.Settings, tool func(*tokens.Store, *access.Audit) error) error {
-	audit, err := local.OpenAudit(settings)
+// withTokens loads the configuration of the local registry, and is then like withOperator. It gives
+// the mistakes about tokens their exit statuses.
+func withTokens(cmd *cobra.Command, registry *target.Registry, tool func(people.Operator, *config.Settings) error) error {
+	settings, err := registry.Settings.LoadWithoutURL()
 	if err != nil {
 		return err
 	}
-	return local.WithStorage(cmd, settings, func(s *backend.Storage) error {
-		err := tool(localTokens(settings, s), audit)
+	return withOperator(cmd, settings, func(o people.Operator) error {
+		err := tool(o, settings)
 		switch {
 		case errors.Is(err, tokens.ErrInvalid):
 			return cli.UsageError{Err: err}
@@ -143,7 +118,7 @@ func checkTokenOwner(name string) error {
 // A token stores this value, so that the token becomes invalid when the password changes. The
 // result is "" for robots, and for users of an OIDC issuer or a token server. ownerCredential fails
 // for an unknown user, whose token would not work.
-func ownerCredential(cmd *cobra.Command, settings *config.Settings, name string) (string, error) {
+func ownerCredential(ctx context.Context, o people.Operator, settings *config.Settings, name string) (string, error) {
 	passwords := settings.Config.Auth.HTPasswd
 	// Robots and OIDC users, whose names contain a colon, have no password in the htpasswd file.
 	// Neither do the users of a token server.
@@ -158,20 +133,25 @@ func ownerCredential(cmd *cobra.Command, settings *config.Settings, name string)
 		return "", cli.UsageError{Err: local.ExplainPermission(err)}
 	}
 	credential, err := users.Credential(name)
-	if errors.Is(err, access.ErrUnknown) {
-		if credential := readAccounts(cmd, settings).Find(name).Credential(); credential != "" {
+	if !errors.Is(err, access.ErrUnknown) {
+		return credential, err
+	}
+	if o.Rules.Access.HasAccounts() {
+		current, err := o.Accounts.Read(ctx)
+		if err != nil {
+			return "", err
+		}
+		if credential := current.Find(name).Credential(); credential != "" {
 			return credential, nil
 		}
-		return "", cli.Usagef("--for: there is no user %q in %s; for a robot, give robot:%s", name, passwords.Path, name)
 	}
-	return credential, err
+	return "", cli.Usagef("--for: there is no user %q in %s; for a robot, give robot:%s", name, passwords.Path, name)
 }
 
 // TokenCreate returns the command "create".
 func TokenCreate() *cobra.Command {
 	var registry target.Registry
-	var owner, name, expires string
-	var repositories, actions []string
+	var request ops.CreateTokenRequest
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "create [URL] --for robot:NAME",
@@ -193,7 +173,7 @@ With a URL, the command works from any machine. The login must be a password, an
 owner must be that user, or a robot that the user manages.` + cli.ExitHelp,
 		Args: cobra.NoArgs,
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
-			if owner == "" {
+			if request.For == "" {
 				return cli.Usagef("--for is missing; name the owner, for example --for robot:shop-ci")
 			}
 			for _, flag := range []string{"repositories", "actions"} {
@@ -203,76 +183,69 @@ owner must be that user, or a robot that the user manages.` + cli.ExitHelp,
 					return cli.Usagef("--%s is empty; omit the flag if the token needs no such restriction", flag)
 				}
 			}
-			if err := checkTokenOwner(owner); err != nil {
+			if err := checkTokenOwner(request.For); err != nil {
 				return err
 			}
-			request := tokens.Request{Name: name, For: owner, By: tokens.ByCommand, Repositories: repositories, Actions: actions}
-			if expires != "" {
-				after, ok := config.ParseDuration(expires)
-				if !ok || after <= 0 {
-					return cli.Usagef("--expires: bad value %q; expected a duration, such as 90d or 12h", expires)
-				}
-				request.Expires = time.Now().Add(after)
+			if after, ok := config.ParseDuration(request.Expires); request.Expires != "" && (!ok || after <= 0) {
+				return cli.Usagef("--expires: bad value %q; expected a duration, such as 90d or 12h", request.Expires)
 			}
-			if registry.URL == "" {
-				settings, err := registry.Settings.LoadWithoutURL()
-				if err != nil {
-					return err
-				}
-				return createLocalToken(cmd, settings, request, asJSON)
-			}
-			return registry.Call(cmd.Context(), func(c *target.Connection) error {
-				var made NewToken
-				if err := c.Commands().CreateToken(cmd.Context(), remoteTokenRequest{owner, name, expires, repositories, actions}, &made); err != nil {
-					return err
-				}
-				return made.print(cmd, asJSON)
-			})
+			return issueToken(cmd, &registry, ops.CreateToken, people.Operator.CreateToken, request, asJSON)
 		}),
 	}
 	registry.Attach(cmd)
-	cmd.Flags().StringVar(&owner, "for", "", "owner of the token: robot:`NAME`, an account, or a user of auth.htpasswd")
-	cmd.Flags().StringVar(&name, "name", "", "`name` that identifies the token, such as laptop")
-	cmd.Flags().StringSliceVar(&repositories, "repositories", nil, "restrict the token to repositories that match these `patterns`, such as 'shop/**'")
-	cmd.Flags().StringSliceVar(&actions, "actions", nil, "restrict the token to these `actions`: pull, push, delete, admin, scan, report")
+	cmd.Flags().StringVar(&request.For, "for", "", "owner of the token: robot:`NAME`, an account, or a user of auth.htpasswd")
+	cmd.Flags().StringVar(&request.Name, "name", "", "`name` that identifies the token, such as laptop")
+	cmd.Flags().StringSliceVar(&request.Repositories, "repositories", nil, "restrict the token to repositories that match these `patterns`, such as 'shop/**'")
+	cmd.Flags().StringSliceVar(&request.Actions, "actions", nil, "restrict the token to these `actions`: pull, push, delete, admin, scan, report")
 	cli.OfferValues(cmd, "actions", tokens.Actions...)
-	cmd.Flags().StringVar(&expires, "expires", "", "`duration` until the token expires, such as 90d (default: the maximum in policy.robots, or never)")
+	cmd.Flags().StringVar(&request.Expires, "expires", "", "`duration` until the token expires, such as 90d (default: the maximum in policy.robots, or never)")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the token in JSON, with its secret")
 	return cmd
 }
 
-func createLocalToken(cmd *cobra.Command, settings *config.Settings, request tokens.Request, asJSON bool) (err error) {
-	if request.OwnerCredential, err = ownerCredential(cmd, settings, request.For); err != nil {
-		return err
+// issueToken performs an operation that creates a token, by URL or with onServer, and prints the
+// token.
+func issueToken[Request any](
+	cmd *cobra.Command, registry *target.Registry, op ops.Op[Request, ops.NewToken],
+	onServer func(people.Operator, context.Context, Request, people.Authorize) (ops.NewToken, error), request Request, asJSON bool,
+) error {
+	ctx := cmd.Context()
+	if registry.URL != "" {
+		return registry.Call(ctx, func(c *target.Connection) error {
+			made, err := apiclient.Do(ctx, c.Client, op, request)
+			if err != nil {
+				return err
+			}
+			return printNewToken(cmd, made, asJSON)
+		})
 	}
-	t, err := request.Token(settings.Policy.Access, time.Now())
-	if err != nil {
-		return cli.UsageError{Err: err}
-	}
-	return withTokens(cmd, settings, func(store *tokens.Store, audit *access.Audit) error {
-		made, secret, err := store.Create(cmd.Context(), t)
+	return withTokens(cmd, registry, func(o people.Operator, settings *config.Settings) error {
+		// Only a command on the server can create a token for any user.
+		made, err := onServer(o, ctx, request, func(t *tokens.Request) (err error) {
+			t.By = tokens.ByCommand
+			t.OwnerCredential, err = ownerCredential(ctx, o, settings, t.For)
+			return err
+		})
 		if err != nil {
 			return err
 		}
-		audit.Write(access.Record{Action: access.ActionTokenCreate, User: local.SystemUser(), Credential: made.Credential(), For: made.For.Name})
-		entry := entryOf(&made, settings)
 		if settings.Policy.Access == nil && settings.Config.Auth.Type() == "" {
 			warning := "tokens have no effect until the configuration has auth or policy.access"
 			if settings.File == "" {
 				warning = "no --config was given, so the token was not checked against any rules; it takes effect if the registry has auth or policy.access"
 			}
-			entry.Warnings = append(entry.Warnings, warning)
+			made.Warnings = append(made.Warnings, warning)
 		}
-		return NewToken{entry, secret}.print(cmd, asJSON)
+		return printNewToken(cmd, made, asJSON)
 	})
 }
 
-func (t NewToken) print(cmd *cobra.Command, asJSON bool) error {
+func printNewToken(cmd *cobra.Command, t ops.NewToken, asJSON bool) error {
 	if asJSON {
 		return (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), t)
 	}
 	end := "it does not expire"
-	if t.Expires != nil {
+	if !t.Expires.IsZero() {
 		end = "it expires at " + t.Expires.Format(time.RFC3339)
 	}
 	messages := cli.PrintableLines(cmd.ErrOrStderr())
@@ -280,7 +253,7 @@ func (t NewToken) print(cmd *cobra.Command, asJSON bool) error {
 	for _, warning := range t.Warnings {
 		fmt.Fprintln(messages, "warning:", warning)
 	}
-	if len(t.Actions)+len(t.Repositories) == 0 && !policy.IsTeamRobot(t.For) {
+	if t.IsUnrestricted() {
 		fmt.Fprintln(messages, "the token is unrestricted, so it has all permissions of its owner")
 	}
 	_, err := fmt.Fprintln(cmd.OutOrStdout(), cli.Printable(t.Secret))
@@ -308,24 +281,16 @@ With a URL, list the tokens that the login manages in that registry.` + cli.Exit
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
 			if registry.URL != "" {
 				return registry.Call(cmd.Context(), func(c *target.Connection) error {
-					list, err := listRemoteTokens(cmd.Context(), c.Client)
+					list, err := c.Tokens(cmd.Context())
 					if err != nil {
 						return err
 					}
-					return list.print(cmd, asJSON)
+					return printTokens(cmd, list, asJSON)
 				})
 			}
-			settings, err := registry.Settings.LoadWithoutURL()
-			if err != nil {
-				return err
-			}
-			return withTokens(cmd, settings, func(store *tokens.Store, _ *access.Audit) error {
-				all, err := store.List(cmd.Context())
-				list := TokenList{Tokens: make([]TokenEntry, 0, len(all))}
-				for i := range all {
-					list.Tokens = append(list.Tokens, entryOf(&all[i], settings))
-				}
-				return errors.Join(err, list.print(cmd, asJSON))
+			return withTokens(cmd, &registry, func(o people.Operator, _ *config.Settings) error {
+				list, err := o.ListTokens(cmd.Context(), func(string) bool { return true })
+				return errors.Join(err, printTokens(cmd, list, asJSON))
 			})
 		}),
 	}
@@ -334,7 +299,11 @@ With a URL, list the tokens that the login manages in that registry.` + cli.Exit
 	return cmd
 }
 
-func (l *TokenList) print(cmd *cobra.Command, asJSON bool) error {
+func printTokens(cmd *cobra.Command, list []ops.Token, asJSON bool) error {
+	l := &TokenList{Tokens: make([]TokenEntry, 0, len(list))}
+	for _, t := range list {
+		l.Tokens = append(l.Tokens, entryOf(t))
+	}
 	if asJSON {
 		return (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), l)
 	}
@@ -368,7 +337,7 @@ func (l *TokenList) rows() [][]string {
 	for _, t := range l.Tokens {
 		end, used := "never", "never"
 		switch {
-		case t.Expires != nil:
+		case !t.Expires.IsZero():
 			end = t.Expires.Format(time.RFC3339)
 		case t.Ended:
 			end = "ended"
@@ -376,11 +345,7 @@ func (l *TokenList) rows() [][]string {
 		if t.Used != "" {
 			used = t.Used
 		}
-		var only []string
-		for _, a := range t.Actions {
-			only = append(only, string(a))
-		}
-		only = append(only, t.Repositories...)
+		only := slices.Concat(t.Actions, t.Repositories)
 		if len(only) == 0 && policy.IsTeamRobot(t.For) {
 			only = []string{"(its role)"}
 		}
@@ -413,18 +378,12 @@ somebody who manages the token, or a token with the permission admin.` + cli.Exi
 			if registry.URL != "" {
 				return registry.Call(cmd.Context(), func(c *target.Connection) error { return revokeRemoteToken(cmd, c.Client, args[0], asJSON) })
 			}
-			settings, err := registry.Settings.LoadWithoutURL()
-			if err != nil {
-				return err
-			}
-			return withTokens(cmd, settings, func(store *tokens.Store, audit *access.Audit) error {
-				gone, err := store.Revoke(cmd.Context(), args[0])
+			return withTokens(cmd, &registry, func(o people.Operator, _ *config.Settings) error {
+				gone, err := o.RevokeToken(cmd.Context(), args[0])
 				if err != nil {
 					return err
 				}
-				gone.Ended = true
-				audit.Write(access.Record{Action: access.ActionTokenRevoke, User: local.SystemUser(), Credential: gone.Credential(), For: gone.For.Name})
-				return printRevoked(cmd, entryOf(&gone, settings), asJSON)
+				return printRevoked(cmd, gone, asJSON)
 			})
 		}),
 	}
@@ -433,9 +392,9 @@ somebody who manages the token, or a token with the permission admin.` + cli.Exi
 	return cmd
 }
 
-func printRevoked(cmd *cobra.Command, t TokenEntry, asJSON bool) error {
+func printRevoked(cmd *cobra.Command, t ops.Token, asJSON bool) error {
 	if asJSON {
-		return (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), t)
+		return (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), entryOf(t))
 	}
 	_, err := fmt.Fprintf(cli.PrintableLines(cmd.OutOrStdout()), "revoked token %s of %s\n", t.ID, t.For)
 	return err

@@ -3,9 +3,10 @@ package accesscmd
 import (
 	"github.com/spf13/cobra"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/target"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/people"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 )
 
@@ -23,11 +24,7 @@ With a URL, the command works from any machine, with the same login as "token cr
 		Args: cobra.ExactArgs(1),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			id := tokens.IDOf(args[0])
-			rotate := rotateLocalToken
-			if registry.URL != "" {
-				rotate = rotateRemoteToken
-			}
-			if err := rotate(cmd, &registry, id, asJSON); err != nil {
+			if err := issueToken(cmd, &registry, ops.RotateToken, people.Operator.RotateToken, ops.TokenRequest{ID: id}, asJSON); err != nil {
 				return err
 			}
 			cmd.PrintErrln("once its clients have the new token, revoke the old one:", registry.Suggest("token revoke", id))
@@ -37,31 +34,4 @@ With a URL, the command works from any machine, with the same login as "token cr
 	registry.Attach(cmd)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the token in JSON, with its secret")
 	return cmd
-}
-
-func rotateRemoteToken(cmd *cobra.Command, registry *target.Registry, id string, asJSON bool) error {
-	return registry.Call(cmd.Context(), func(c *target.Connection) error {
-		var made NewToken
-		if err := c.Commands().RotateToken(cmd.Context(), id, &made); err != nil {
-			return err
-		}
-		return made.print(cmd, asJSON)
-	})
-}
-
-func rotateLocalToken(cmd *cobra.Command, registry *target.Registry, id string, asJSON bool) error {
-	settings, err := registry.Settings.LoadWithoutURL()
-	if err != nil {
-		return err
-	}
-	var request tokens.Request
-	err = withTokens(cmd, settings, func(store *tokens.Store, _ *access.Audit) (err error) {
-		request, err = store.Replacement(cmd.Context(), id)
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	request.By = tokens.ByCommand
-	return createLocalToken(cmd, settings, request, asJSON)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/accesscmd"
@@ -96,14 +97,14 @@ func TestTokenRotate(t *testing.T) {
 	t.Parallel()
 	dir := clitest.Serving(t, func(*clitest.Pusher) {})
 	created := clitest.RunIn(t, dir, "token", "create", "--for", "robot:ci", "--repositories", "team/**", "--actions", "push", "--expires", "90d", "--json")
-	old := registrytest.Decode[accesscmd.NewToken](t, created.Out)
+	old := registrytest.Decode[ops.NewToken](t, created.Out)
 	rotated := clitest.RunIn(t, dir, "token", "rotate", old.ID, "--json")
 	require.Contains(t, rotated.ErrOut, "token revoke "+old.ID)
-	next := registrytest.Decode[accesscmd.NewToken](t, rotated.Out)
+	next := registrytest.Decode[ops.NewToken](t, rotated.Out)
 	require.NotEqual(t, old.Secret, next.Secret)
 	require.Equal(t, old.Repositories, next.Repositories)
 	require.Equal(t, old.Actions, next.Actions)
-	require.WithinDuration(t, *old.Expires, *next.Expires, time.Hour)
+	require.WithinDuration(t, old.Expires, next.Expires, time.Hour)
 
 	mistyped := clitest.RunIn(t, dir, "token", "rotate", old.Secret+"A").Expect(t, cli.StatusProblems)
 	require.NotContains(t, mistyped.ErrOut, "ellreg_")

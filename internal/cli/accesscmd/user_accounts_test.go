@@ -14,14 +14,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/admin/apiclient"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
-	"github.com/elliptics-registry/elliptics-registry/internal/cli/accesscmd"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
@@ -62,7 +61,7 @@ func (s teamSite) manage(status int, action, body string) []byte {
 }
 
 func (s teamSite) invite(name string) (link string) {
-	return registrytest.Decode[apiclient.Invitation](s.T, s.manage(http.StatusCreated, "invite", `{"name": "`+name+`", "groups": "developers"}`)).URL
+	return registrytest.Decode[ops.Invitation](s.T, s.manage(http.StatusCreated, "invite", `{"name": "`+name+`", "groups": "developers"}`)).URL
 }
 
 func (s teamSite) accept(status int, link string) {
@@ -98,12 +97,12 @@ func TestAccountCommands(t *testing.T) {
 	s.accept(http.StatusForbidden, code+"A")
 	s.accept(http.StatusOK, code)
 	s.accept(http.StatusForbidden, code)
-	created := registrytest.Decode[accesscmd.NewToken](t, s.Run(0, "token create --for bob --repositories team/** --actions push --json"))
+	created := registrytest.Decode[ops.NewToken](t, s.Run(0, "token create --for bob --repositories team/** --actions push --json"))
 	require.Empty(t, created.Warnings)
 	require.Equal(t, http.StatusAccepted, s.push("token", created.Secret))
 	s.changePassword(http.StatusForbidden, "bob", created.Secret)
 
-	carol := registrytest.Decode[apiclient.Invitation](t, s.byURL(0, "user invite URL carol --json").Out)
+	carol := registrytest.Decode[ops.Invitation](t, s.byURL(0, "user invite URL carol --json").Out)
 	require.Regexp(t, `rules name carol.*: team the home home/carol/\*\* has`, fmt.Sprint(carol.Warnings))
 	require.Equal(t, "bob\ncarol\nroot\n", s.byURL(0, "user list URL").Out)
 	require.Equal(t, "bob\ncarol\nroot\n", s.Run(0, "user list"))
@@ -113,7 +112,7 @@ func TestAccountCommands(t *testing.T) {
 	s.manage(http.StatusConflict, "invite", `{"name": "root"}`)
 	s.manage(http.StatusBadRequest, "invite", `{"name": "users"}`)
 	s.manage(http.StatusBadRequest, "groups", `{"name": "bob", "groups": "admins"}`)
-	ofRoot := registrytest.Decode[accesscmd.NewToken](t, s.Run(0, "token create --for root --json"))
+	ofRoot := registrytest.Decode[ops.NewToken](t, s.Run(0, "token create --for root --json"))
 	s.byURL(cli.StatusUsage, "user rm URL bob --token-file "+s.Write("token", s.byURL(0, "token rotate URL "+ofRoot.ID).Out))
 
 	s.byURL(0, "user set-groups URL bob")
@@ -171,11 +170,11 @@ func TestNewPasswordEndsATokenThatIsBeingRequested(t *testing.T) {
 	send(http.StatusContinue, "POST /ui/tokens/create HTTP/1.1\r\nHost: localhost\r\nAuthorization: Basic "+login+
 		"\r\nContent-Type: application/json\r\nContent-Length: 2\r\nExpect: 100-continue\r\n\r\n")
 	s.changePassword(http.StatusOK, "bob", firstPassword)
-	late := registrytest.Decode[accesscmd.NewToken](t, send(http.StatusCreated, "{}"))
+	late := registrytest.Decode[ops.NewToken](t, send(http.StatusCreated, "{}"))
 	require.Equal(t, http.StatusUnauthorized, s.push("token", late.Secret))
 
 	fresh := s.login("bob", secondPassword).PostJSON(http.StatusCreated, "/ui/tokens/create", "{}")
-	require.Equal(t, http.StatusAccepted, s.push("token", registrytest.Decode[accesscmd.NewToken](t, fresh.Content).Secret))
+	require.Equal(t, http.StatusAccepted, s.push("token", registrytest.Decode[ops.NewToken](t, fresh.Content).Secret))
 }
 
 func TestProblemsOfAccounts(t *testing.T) {

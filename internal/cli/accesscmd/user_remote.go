@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/apiclient"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/target"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
@@ -21,7 +22,7 @@ The registry needs auth.accounts, and the login must be an administrator's passw
 
 func userInviteCommand() *cobra.Command {
 	flags := target.NewCallFlags(target.DailyFamily)
-	var request apiclient.AccountRequest
+	var request ops.InviteRequest
 	cmd := &cobra.Command{
 		Use:   "invite URL NAME",
 		Short: "Create an account, and print the link with which its user chooses a password",
@@ -34,9 +35,9 @@ works once, for seven days. Send it privately, because anybody can use it.` + ac
 				return cli.Usagef("--role needs --team")
 			}
 			request.Name = args[0]
-			return target.CallAndPrint(cmd, &flags, func(client *apiclient.Client) (apiclient.Invitation, error) {
-				return client.Commands().Invite(cmd.Context(), request)
-			}, func(w io.Writer, invitation apiclient.Invitation) error {
+			return target.CallAndPrint(cmd, &flags, func(client *apiclient.Client) (ops.Invitation, error) {
+				return apiclient.Do(cmd.Context(), client, ops.Invite, request)
+			}, func(w io.Writer, invitation ops.Invitation) error {
 				warnOfEach(cmd, invitation.Warnings)
 				for _, permission := range invitation.Permissions {
 					cmd.PrintErrln("allowed:", cli.Printable(permission.String()))
@@ -66,7 +67,10 @@ list. Without a GROUP, the account loses all of its groups.` + accountLoginHelp,
 		Args: cobra.MinimumNArgs(1),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			name, groups := args[0], args[1:]
-			err := registry.Call(cmd.Context(), func(c *target.Connection) error { return c.Commands().SetGroups(cmd.Context(), name, groups) })
+			err := registry.Call(cmd.Context(), func(c *target.Connection) error {
+				_, err := apiclient.Do(cmd.Context(), c.Client, ops.SetGroups, ops.SetGroupsRequest{Name: name, Groups: groups})
+				return err
+			})
 			if err == nil {
 				cmd.PrintErrf("set the groups of %q to %q\n", name, groups)
 			}
@@ -97,14 +101,14 @@ func acceptURL(cmd *cobra.Command, remote func(cmd *cobra.Command, c *target.Con
 }
 
 func removeRemoteAccount(cmd *cobra.Command, c *target.Connection, args []string) error {
-	warnings, err := c.Commands().RemoveAccount(cmd.Context(), args[0])
+	removed, err := apiclient.Do(cmd.Context(), c.Client, ops.RemoveUser, ops.RemoveUserRequest{Name: args[0]})
 	if err == nil {
 		kind := "account"
 		if strings.Contains(args[0], ":") {
 			kind = "user"
 		}
 		cmd.PrintErrf("removed the %s %q\n", kind, args[0])
-		warnOfEach(cmd, warnings)
+		warnOfEach(cmd, removed.Warnings)
 	}
 	return err
 }

@@ -14,11 +14,11 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
-	"github.com/elliptics-registry/elliptics-registry/internal/cli/accesscmd"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
@@ -69,7 +69,7 @@ func (s *Site) CopyDataTo(other *Site) {
 
 // Token creates a token with the arguments of --for, and returns its secret.
 func (s *Site) Token(args string) string {
-	var token accesscmd.NewToken
+	var token ops.NewToken
 	s.JSON(0, "token create --for "+args, &token)
 	return token.Secret
 }

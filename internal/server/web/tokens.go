@@ -61,7 +61,7 @@ func (h *Handler) rotateToken(r *route.Request, request ops.TokenRequest) (*rout
 		if err := checkOwner(r, list[i].For); err != nil {
 			return ops.NewToken{}, err
 		}
-		return h.peopleOperator(r).RotateToken(r.Context(), request.ID, h.authorizeToken(r))
+		return h.peopleOperator(r).RotateToken(r.Context(), request, h.authorizeToken(r))
 	})
 }
 

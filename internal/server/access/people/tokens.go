@@ -66,8 +66,8 @@ func lifetimeOf(request ops.CreateTokenRequest) (time.Duration, error) {
 }
 
 // RotateToken creates a replacement for a token. It fails like tokens.Store.Replacement.
-func (o Operator) RotateToken(ctx context.Context, id string, authorize Authorize) (ops.NewToken, error) {
-	wanted, err := o.Tokens.Replacement(ctx, id)
+func (o Operator) RotateToken(ctx context.Context, request ops.TokenRequest, authorize Authorize) (ops.NewToken, error) {
+	wanted, err := o.Tokens.Replacement(ctx, request.ID)
 	if err != nil {
 		return ops.NewToken{}, err
 	}
