@@ -7,9 +7,13 @@ import (
 	"net/url"
 	"regexp"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
@@ -20,6 +24,8 @@ import (
 // password, and company:sam leads the team shop, which has a robot.
 type company struct {
 	*running
+	storage    *ellipticstest.Cluster
+	issuer     *oidctest.Issuer
 	audit      string
 	alice, sam browser
 	// samsToken is the password that sam got for docker login.
@@ -31,8 +37,9 @@ var tokenSecret = regexp.MustCompile(`ellreg_[A-Z2-7]{33}`)
 func newCompany(t *testing.T) company {
 	issuer := oidctest.Start(t, "")
 	issuer.Person = func() oidctest.Claims { return oidctest.Claims{"sub": "sam"} }
+	storage := ellipticstest.Start(t, 1)
 	address := porttest.Address(t)
-	settings := configFile{http: "addr: " + address + "\nhost: http://" + address, elliptics: oneGroup(t), audit: true, more: fmt.Sprintf(`
+	settings := configFile{http: "addr: " + address + "\nhost: http://" + address, elliptics: onCluster(storage), audit: true, more: fmt.Sprintf(`
 auth:
   htpasswd: {realm: test, path: %s}
   oidc: [{name: company, issuer: '%s', audience: registry, ca: %s, signin: true}]
@@ -40,7 +47,7 @@ policy:
   teams: {prefix: teams}
   access: [{name: administrators, admin: [alice]}]
 `, passwords(t, "alice"), issuer.URL, filetest.Temp(t, "ca.pem", issuer.PEM))}.load(t)
-	c := company{running: run(t, settings), audit: settings.Config.Log.Audit}
+	c := company{running: run(t, settings), storage: storage, issuer: issuer, audit: settings.Config.Log.Audit}
 
 	c.alice = c.newBrowser(http.Client{})
 	c.alice.signIn("alice", secrettest.Password("alice"))
@@ -83,4 +90,25 @@ func TestAnAdministratorRemovesAUserOfAnIssuer(t *testing.T) {
 	requireSoon(t, func() bool {
 		return regexp.MustCompile(`"user rm","user":"alice".*"for":"company:sam"`).MatchString(filetest.Read(t, c.audit))
 	}, "the removal is audited")
+}
+
+func TestOnAFullDiskPeopleSignInAndLearnTheCause(t *testing.T) {
+	t.Parallel()
+	c := newCompany(t)
+	c.sam.submit(http.StatusOK, "/ui/logout", nil)
+	c.storage.FailIf(0, -1, node.Fault{Status: wire.ErrNoSpace}, func(h wire.Header) bool {
+		return h.Command == wire.CmdWrite && h.Flags&wire.FlagUseReserve == 0
+	})
+	require.Contains(t, c.sam.open("/login/with/company?pages").Text(), "Sign out")
+
+	job := c.issuer.Token(oidctest.Claims{"iss": c.issuer.URL, "aud": "registry", "sub": "job", "exp": time.Now().Add(time.Hour).Unix()})
+	for what, text := range map[string]string{
+		"a personal token": c.sam.open("/login/with/company").Text(),
+		"an exchange":      anonymous(t).Expect(http.StatusServiceUnavailable, "POST", c.url+"/login/exchange", []byte(job)).Text(),
+		"a form":           c.sam.submit(http.StatusServiceUnavailable, "/ui/tokens/create", url.Values{"for": {"robot:ci@shop"}}),
+		"the API":          as(t, "alice").PostJSON(http.StatusServiceUnavailable, c.url+"/ui/teams/create", `{"team": "bank"}`).Text(),
+	} {
+		require.Contains(t, text, "The disk is full", what)
+	}
+	c.alice.submit(http.StatusOK, "/ui/accounts/remove", url.Values{"name": {"company:sam"}})
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
 const (
@@ -63,7 +64,7 @@ func (h *Handler) exchange(w http.ResponseWriter, r *http.Request) {
 	made, secret, err := h.opt.Tokens.Create(r.Context(), tokens.Token{For: id.User, By: id.Name, Expires: time.Now().Add(exchangedLifetime)})
 	if err != nil {
 		h.opt.Logger.Error("cannot exchange a token", "error", err)
-		refuse(w, http.StatusServiceUnavailable, "the storage is unavailable: try again later")
+		refuse(w, http.StatusServiceUnavailable, route.StorageMessage(err))
 		return
 	}
 	h.opt.OnToken(r, made)

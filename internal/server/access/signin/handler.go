@@ -12,6 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidc"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
 // Options configure a Handler. All fields except Session and OnToken are required.
@@ -166,12 +167,12 @@ func (h *Handler) callback(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if err := h.opt.Tokens.SignedIn(r.Context(), id); err != nil {
-		h.fail(w, r, err)
+		h.fail(w, r, storageError{err})
 		return
 	}
 	id.Expires = time.Time{} // The session must not end when the issuer's short-lived ID token expires.
 	if err := h.opt.Session(w, r, id); err != nil {
-		h.fail(w, r, err)
+		h.fail(w, r, storageError{err})
 		return
 	}
 	if flow.Pages {
@@ -180,7 +181,7 @@ func (h *Handler) callback(w http.ResponseWriter, r *http.Request) {
 	}
 	made, secret, err := h.opt.Tokens.Create(r.Context(), tokens.Token{For: id.User, OwnerCredential: id.Credential, SignIn: true, By: id.Name})
 	if err != nil {
-		h.fail(w, r, err)
+		h.fail(w, r, storageError{err})
 		return
 	}
 	h.opt.OnToken(r, made)
@@ -189,6 +190,11 @@ func (h *Handler) callback(w http.ResponseWriter, r *http.Request) {
 		Secret: secret, Days: int(tokens.SignInLifetime / (24 * time.Hour)),
 	})
 }
+
+// storageError is a failure after the issuer has confirmed a sign-in.
+type storageError struct{ error }
+
+func (e storageError) Unwrap() error { return e.error }
 
 // fail shows an error to the user. The details go only to the log.
 func (h *Handler) fail(w http.ResponseWriter, r *http.Request, err error) {
@@ -199,9 +205,12 @@ func (h *Handler) fail(w http.ResponseWriter, r *http.Request, err error) {
 	case errors.Is(err, access.ErrRefused), errors.Is(err, tokens.ErrInvalid):
 		h.opt.Logger.Warn("sign-in refused", "remote", r.RemoteAddr, "error", err)
 		p.Problem = "The issuer did not confirm your sign-in, or it took too long. Please try again."
+	case errors.As(err, new(storageError)):
+		h.opt.Logger.Error("cannot store a sign-in", "error", err)
+		status, p.Problem = http.StatusServiceUnavailable, route.StorageMessage(err)
 	default:
 		h.opt.Logger.Error("sign-in failed", "error", err)
-		status, p.Problem = http.StatusServiceUnavailable, "The issuer or the storage is unavailable. Please try again later."
+		status, p.Problem = http.StatusServiceUnavailable, "The issuer is unavailable, or the registry is busy. Please try again later."
 	}
 	h.send(w, r, status, p)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // SignedIn records that a person has just signed in with an OIDC issuer. This renews each of the
@@ -15,7 +16,8 @@ import (
 // valid for another SignInLifetime. If the user name had a different owner before, the previous
 // owner's tokens are no longer valid.
 func (s *Store) SignedIn(ctx context.Context, person access.Identity) error {
-	ctx, cancel := s.records.Detach(ctx)
+	// An administrator without a password must be able to sign in, and free some space.
+	ctx, cancel := s.records.Detach(kv.UseReserve(ctx))
 	defer cancel()
 	name := signInPrefix + person.Name
 	return s.records.Retry(ctx, "sign in", name, func(format.Timestamp) error {

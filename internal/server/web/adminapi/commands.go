@@ -87,7 +87,7 @@ func command(serve func(context.Context, *route.Request) (any, error)) func(*rou
 		case status != 0:
 			failure.Problem = route.NewProblem(status, err.Error())
 		case kv.IsNoSpace(err):
-			failure.Problem = route.NewProblem(http.StatusInsufficientStorage, `The disk is full. Run "garbage-collect --now" on the server, and try again.`)
+			failure.Problem = route.NewProblem(http.StatusInsufficientStorage, route.StorageMessage(err))
 		case errors.As(err, new(imageadmin.Error)):
 			// Hide the errors of earlier images from explain, which would take them for the cause.
 			failure.Problem = r.Explain(errors.New(err.Error()))

@@ -62,13 +62,25 @@ func (rt *Router) explain(r *http.Request, err error) *Problem {
 		return NewProblem(http.StatusConflict, err.Error())
 	case errors.Is(err, images.ErrTooLate), errors.Is(err, images.ErrNotDeleted), errors.Is(err, images.ErrPrecondition):
 		return NewProblem(http.StatusConflict, err.Error())
-	case kv.IsDamage(err):
-		return NewProblem(http.StatusServiceUnavailable, `Stored data that this request needs is damaged. The command "status" has the remedy.`)
-	case errors.Is(err, kv.ErrOverlayFull):
-		return NewProblem(http.StatusServiceUnavailable, kv.ErrOverlayFull.Error())
+	case kv.IsDamage(err), errors.Is(err, kv.ErrOverlayFull):
+		return NewProblem(http.StatusServiceUnavailable, StorageMessage(err))
 	case r.Context().Err() != nil:
 		return NewProblem(http.StatusServiceUnavailable, "The request was canceled.")
 	}
 	rt.opt.Logger.Error("cannot render a page", "path", r.URL.Path, "error", err)
-	return NewProblem(http.StatusServiceUnavailable, "The storage is unavailable or failed. Try again in a moment; the registry's log has the reason.")
+	return NewProblem(http.StatusServiceUnavailable, StorageMessage(err))
+}
+
+// StorageMessage describes a failure of the storage, with its remedy, for pages and the JSON API.
+// It omits the error's details, which the caller should log.
+func StorageMessage(err error) string {
+	switch {
+	case kv.IsDamage(err):
+		return `Stored data that this request needs is damaged. The command "status" has the remedy.`
+	case errors.Is(err, kv.ErrOverlayFull):
+		return kv.ErrOverlayFull.Error()
+	case kv.IsNoSpace(err):
+		return `The disk is full. Run "garbage-collect --now" on the server, and try again.`
+	}
+	return "The storage is unavailable or failed. Try again in a moment; the registry's log has the reason."
 }
