@@ -112,3 +112,38 @@ func TestOnAFullDiskPeopleSignInAndLearnTheCause(t *testing.T) {
 	}
 	c.alice.submit(http.StatusOK, "/ui/accounts/remove", url.Values{"name": {"company:sam"}})
 }
+
+func TestSingleSignOnHasNoDeadEnd(t *testing.T) {
+	t.Parallel()
+	c := newCompany(t)
+	for _, path := range []string{"/ui/", "/ui/access", "/ui/team/shop"} {
+		require.Contains(t, c.sam.open(path).Text(), `href="/login"`, path)
+		require.NotContains(t, c.alice.open(path).Text(), `href="/login"`, path)
+	}
+	require.Contains(t, c.sam.submit(http.StatusBadRequest, "/ui/tokens/create", nil), c.url+"/login")
+
+	form := url.Values{"for": {"robot:ci@shop"}, "name": {"nightly"}, "repositories": {"teams/shop/app"}, "actions": {"pull"}, "days": {"7"}}
+	for field := range form {
+		require.Contains(t, c.sam.open("/ui/team/shop/robots").Text(), `name="`+field+`"`)
+	}
+	page := c.sam.submit(http.StatusOK, "/ui/tokens/create", form)
+	secret := tokenSecret.FindString(page)
+	require.Contains(t, page, "Team shop")
+	require.Contains(t, page, "echo "+secret+" | docker login -u token --password-stdin 127.0.0.1:")
+	anonymous(t).Expect(http.StatusNotFound, "GET", c.url+"/v2/teams/shop/app/tags/list", nil, loginWith(secret)...)
+	anonymous(t).Expect(http.StatusForbidden, "POST", c.url+"/v2/teams/shop/app/blobs/uploads/", nil, loginWith(secret)...)
+
+	withToken := anonymous(t).As("token", c.samsToken)
+	for _, refused := range []struct{ operation, body, page string }{
+		{"tokens/create", `{"for": "robot:ci@shop"}`, "team/shop/robots"},
+		{"tokens/rotate", `{"id": "any"}`, "access"},
+		{"tokens/revoke", `{"id": "any"}`, "access"},
+		{"teams/add", `{"team": "shop", "member": "alice", "role": "reader"}`, "team/shop"},
+		{"teams/create", `{"team": "bank"}`, "teams"},
+		{"accounts/remove", `{"name": "company:ann"}`, "people"},
+	} {
+		message := withToken.PostJSON(http.StatusForbidden, c.url+"/ui/"+refused.operation, refused.body).Text()
+		require.Contains(t, message, "In a browser, use the page "+c.url+"/ui/"+refused.page+`"`)
+	}
+	require.Contains(t, withToken.Expect(http.StatusOK, "GET", c.url+"/ui/teams", nil).Text(), "a token cannot list them")
+}

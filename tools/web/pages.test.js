@@ -459,7 +459,7 @@ policy:
   await bob.getByText("Rotate", { exact: true }).click();
   await submit(bob, "Yes, rotate");
   await bob.getByText(/It is unrestricted.*revoke it below/).waitFor();
-  const token = await bob.locator(".copy code").innerText();
+  const token = await bob.locator(".copy code").first().innerText();
   push(token);
 
   const second = { "New password": "second s3cr3t", "Repeat it": "second s3cr3t" };
@@ -513,7 +513,7 @@ policy: {teams: {prefix: teams}, access: [{name: operators, admin: [alice]}]}
   await priya.getByRole("link", { name: "Robots" }).click();
   await submit(priya, "Add robot", { "Name of the robot": "ci" });
   await submit(priya, "Create token");
-  const robot = "ci:" + await priya.locator(".copy code").innerText();
+  const robot = "ci:" + await priya.locator(".copy code").first().innerText();
   push(robot, "payments");
   push("bob:alice", "payments");
   assert.throws(() => push(robot, "search"), /denied|403/);

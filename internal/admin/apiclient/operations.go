@@ -24,8 +24,13 @@ type TeamList struct {
 	Teams []ops.Team `json:"teams"`
 }
 
-// Teams returns the login's teams, or all teams for an administrator.
-func (c *Client) Teams(ctx context.Context) (list TeamList, err error) {
-	err = c.call(ctx, "teams", nil, nil, &list)
-	return list, err
+// Teams returns the login's teams, or all teams for an administrator. The notices say what the list
+// omits.
+func (c *Client) Teams(ctx context.Context) (list TeamList, notices []string, err error) {
+	var result struct {
+		TeamList
+		Notices []string
+	}
+	err = c.call(ctx, "teams", nil, nil, &result)
+	return result.TeamList, result.Notices, err
 }

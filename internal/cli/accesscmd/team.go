@@ -121,7 +121,9 @@ func teamListCommand() *cobra.Command {
 		Annotations: cli.ReadOnly(),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
 			return target.CallAndPrint(cmd, &flags, func(client *apiclient.Client) (apiclient.TeamList, error) {
-				return client.Teams(cmd.Context())
+				list, notices, err := client.Teams(cmd.Context())
+				warnOfEach(cmd, notices)
+				return list, err
 			}, printTeams)
 		}),
 	}

@@ -309,3 +309,16 @@ func TestRemovedLeadIsRefusedOnEveryMachine(t *testing.T) {
 	as("lea", members[2]).PostJSON(http.StatusForbidden, "/ui/tokens/create", `{"robot": "ci@shop"}`)
 	awaitEverywhere(http.StatusForbidden)
 }
+
+func TestTeamListSaysWhatATokenCannotSee(t *testing.T) {
+	t.Parallel()
+	s := newSiteWithTeams(t, s3test.NewServer(t))
+	require.NoError(t, s.Start())
+	s.post(http.StatusOK, "root", "teams/create", `{"team": "shop", "lead": "lea"}`)
+	token := s.Write("token", registrytest.Decode[ops.NewToken](t, s.Run(0, "token create --for lea --json")).Secret)
+
+	r := s.byURL(0, "team list URL --json --token-file "+token)
+	require.JSONEq(t, `{"teams": []}`, r.Out)
+	require.Contains(t, r.ErrOut, s.Base+"/ui/teams")
+	require.Empty(t, s.byURL(0, "team list URL").ErrOut)
+}

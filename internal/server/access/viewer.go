@@ -81,18 +81,19 @@ func (v *Viewer) MayManage(owner string) bool {
 
 // MayManageAccounts reports whether the viewer is an administrator in person. A token or a CI job
 // could otherwise give itself lasting access.
-func (v *Viewer) MayManageAccounts() bool { return v.Admin && v.isInPerson() }
+func (v *Viewer) MayManageAccounts() bool { return v.Admin && v.IsInPerson() }
 
-func (v *Viewer) isInPerson() bool { return v.ByPassword || v.BySignIn }
+// IsInPerson reports whether the viewer has a password or a sign-in, unlike a token or a CI job.
+func (v *Viewer) IsInPerson() bool { return v.ByPassword || v.BySignIn }
 
 // MayManageTeam reports whether the viewer is an administrator or the team's lead, in person.
 func (v *Viewer) MayManageTeam(t *policy.Team) bool {
-	return v.isInPerson() && (v.Admin || v.roleIn(t) == policy.Lead)
+	return v.IsInPerson() && (v.Admin || v.roleIn(t) == policy.Lead)
 }
 
 // MaySeeTeam reports whether the viewer is an administrator, or a member in person.
 func (v *Viewer) MaySeeTeam(t *policy.Team) bool {
-	return v.Admin || (v.isInPerson() && v.roleIn(t) != "")
+	return v.Admin || (v.IsInPerson() && v.roleIn(t) != "")
 }
 
 // roleIn returns no role while the teams grant nothing, although they may still be readable.

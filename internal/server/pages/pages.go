@@ -60,6 +60,7 @@ func New(h *registry.Registry, state *ready.Readiness, m *status.Monitor, log *s
 	}
 	if h.Authorizer != nil {
 		opt.Tokens = h.Tokens
+		opt.PublicURL = h.Authorizer.PublicURL
 		opt.Events = auditPage{h.Audit}.events
 	}
 	opt.Teams = h.Tokens.Teams()

@@ -40,12 +40,10 @@ type Access struct {
 	AuditNotices display.Notices `json:"audit_notices,omitempty"`
 	// MayCreate reports whether the viewer may create at least one kind of token: a personal token,
 	// or a token for a robot.
-	MayCreate bool   `json:"may_create"`
-	Secret    string `json:"secret,omitempty"` // a new token's secret, which is shown only once
-	For       string `json:"for,omitempty"`    // the owner of the new token
-	// Created is the new token. Replaced is the ID of its predecessor after a rotation.
-	Created  ops.NewToken `json:"-"`
-	Replaced string       `json:"-"`
+	MayCreate bool       `json:"may_create"`
+	Secret    string     `json:"secret,omitempty"` // a new token's secret, which is shown only once
+	For       string     `json:"for,omitempty"`    // the owner of the new token
+	Created   ShownToken `json:"-"`
 }
 
 // ManagedRobots describes a rule in the setting policy.robots, which lets the viewer manage the

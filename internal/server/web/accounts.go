@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -31,7 +30,6 @@ type AccountOptions struct {
 // AccountLogins is the part of access.Authorizer that the pages for accounts use.
 type AccountLogins interface {
 	SignIn(r *http.Request, user, password string) (id access.Identity, session string, err error)
-	PublicURL(r *http.Request) *url.URL
 }
 
 // Account is a user whose password is stored in the registry.
@@ -95,7 +93,7 @@ func (h *Handler) checkAccountChange(r *route.Request, action, name string, grou
 	case !rules.HasAccounts():
 		return record, errAccountsOff
 	}
-	if err := requireAccountManager(r, action); err != nil {
+	if err := h.requireAccountManager(r, action); err != nil {
 		return record, err
 	}
 	record.For = strings.TrimSpace(name)
@@ -112,13 +110,13 @@ func (h *Handler) checkAccountChange(r *route.Request, action, name string, grou
 }
 
 // requireAccountManager denies an action on a user unless an administrator requests it in person.
-func requireAccountManager(r *route.Request, action string) error {
+func (h *Handler) requireAccountManager(r *route.Request, action string) error {
 	record := access.Record{Action: action}
 	// A registry that is read-only because of its backup still lets administrators lock people out.
 	isUrgent := action == access.ActionUserRemove && !r.Viewer.ReadOnly
 	switch {
 	case !r.Viewer.MayManageAccounts():
-		return r.Deny(record, "Managing accounts requires the admin permission, and a password or a sign-in instead of a token.")
+		return h.denyInPerson(r, record, "Managing accounts requires the admin permission, and a password or a sign-in instead of a token.", "people")
 	case r.Viewer.WhyNoRelease != "" && !isUrgent:
 		return r.Deny(record, r.Viewer.WhyNoRelease)
 	}
@@ -183,7 +181,7 @@ func (h *Handler) invite(r *route.Request, request ops.InviteRequest) (*route.Re
 		warnings = append(warnings, "the teams could not be read, so their permissions are not listed")
 	}
 	// Browsers send a fragment neither in requests nor in the Referer header.
-	link := h.opt.Accounts.Logins.PublicURL(r.Request).JoinPath("ui/invitation")
+	link := h.opt.PublicURL(r.Request).JoinPath("ui/invitation")
 	link.Fragment = code
 	v := ops.Invitation{Name: a.Name, Groups: assignedGroups(a, h.accessRules()), URL: link.String(), Expires: a.InvitedUntil(), Warnings: warnings}
 	v.Permissions = h.opt.Running.Store.Rules().PermissionsOf(user)
@@ -268,7 +266,7 @@ func (h *Handler) checkRemoval(r *route.Request, name string) error {
 	if r.Viewer.IsVisitor() {
 		return route.ErrNoLogin
 	}
-	if err := requireAccountManager(r, access.ActionUserRemove); err != nil {
+	if err := h.requireAccountManager(r, access.ActionUserRemove); err != nil {
 		return err
 	}
 	if err := h.opt.Issuers.CheckUser(name); err != nil {

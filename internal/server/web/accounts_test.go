@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"net/url"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -20,10 +19,6 @@ type anyPassword struct{ store *accounts.Store }
 func (l anyPassword) SignIn(r *http.Request, user, _ string) (access.Identity, string, error) {
 	current, err := l.store.Read(r.Context())
 	return access.Identity{Credential: current.Find(user).Credential()}, "", err
-}
-
-func (anyPassword) PublicURL(*http.Request) *url.URL {
-	return &url.URL{Scheme: "https", Host: "registry.example.com"}
 }
 
 // withAccounts turns accounts and teams on, gives bob a password, creates the team shop, and

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"net/http"
+	"net/url"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -95,6 +96,7 @@ func newSiteOfAge(t testing.TB, age time.Duration, change ...func(*Options)) *si
 	s.images, err = images.New(records, images.Options{Now: now})
 	require.NoError(t, err)
 	opt := Options{Images: s.images, Collector: gc.New(s.images, gc.Options{}), Usage: usage.New(s.images), Sessions: s.people, Host: "registry.example.com", Version: "1.2.3", Logger: slog.New(slog.NewTextHandler(s.log, nil))}
+	opt.PublicURL = func(*http.Request) *url.URL { return &url.URL{Scheme: "https", Host: opt.Host} }
 	opt.Running.Store = s.images
 	opt.Exceptions = s.images
 	opt.PullCounts = pullcounts.New(s.images)

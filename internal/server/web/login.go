@@ -87,3 +87,23 @@ func (h *Handler) logout(r *route.Request) (*route.Page, error) {
 	}
 	return &route.Page{Redirect: "login", View: &Session{}}, nil
 }
+
+// denyInPerson denies an action that needs a password or a sign-in. If the viewer has neither, the
+// error links to the page, relative to /ui/, that offers the action.
+func (h *Handler) denyInPerson(r *route.Request, record access.Record, reason, page string) error {
+	r.AuditDenial(record, reason)
+	return route.NewProblem(http.StatusForbidden, reason+h.pageHint(r, page))
+}
+
+// pageHint returns a space and a sentence that sends a token's holder to a page. It returns "" for
+// a viewer with a password or a sign-in.
+func (h *Handler) pageHint(r *route.Request, page string) string {
+	link := h.opt.PublicURL(r.Request).JoinPath("ui", page).String()
+	switch {
+	case r.Viewer.IsInPerson():
+		return ""
+	case isLocalName(r.Viewer.Name):
+		return " Log in with your password, or use the page " + link
+	}
+	return " In a browser, use the page " + link
+}

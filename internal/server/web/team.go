@@ -26,6 +26,7 @@ type TeamHeader struct {
 type TeamMembers struct {
 	ops.Team
 	Header    TeamHeader `json:"-"`
+	Created   ShownToken `json:"-"`
 	Issuers   []string   `json:"-"`
 	MayManage bool       `json:"may_manage"`
 	// Tokens are those of the team's robots, if the viewer may manage them.

@@ -123,6 +123,9 @@ func (h *Handler) teamList(r *route.Request) (*route.Page, error) {
 			v.Teams = append(v.Teams, team)
 		}
 	}
+	if !r.Viewer.Admin && !r.Viewer.IsInPerson() {
+		v.Notices.Add("Your teams are omitted, because a token cannot list them.%s", h.pageHint(r, "teams"))
+	}
 	if r.Viewer.Admin {
 		hasTeam := func(namespace string) bool { return current.Find(path.Base(namespace)) != nil }
 		v.Offered = slices.DeleteFunc(h.accessRules().OfferedNamespaces(), hasTeam)

@@ -44,9 +44,9 @@ func (h *Handler) checkTeamChange(r *route.Request, action, team string) (*teams
 	t := current.Find(record.Team)
 	switch {
 	case needsAdmin && !r.Viewer.MayManageAccounts():
-		err = r.Deny(record, "Creating or removing a team requires the admin permission, and a password or a sign-in instead of a token.")
+		err = h.denyInPerson(r, record, "Creating or removing a team requires the admin permission, and a password or a sign-in instead of a token.", "teams")
 	case !r.Viewer.MayManageTeam(current.Teams()[record.Team]):
-		err = r.Deny(record, errNotLead.Message)
+		err = h.denyInPerson(r, record, errNotLead.Message, "team/"+record.Team)
 	case r.Viewer.WhyNoRelease != "" && !isUrgent:
 		err = r.Deny(record, r.Viewer.WhyNoRelease)
 	case t == nil && action != access.ActionTeamCreate:

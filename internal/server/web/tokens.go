@@ -13,16 +13,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/people"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/signin"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
-var (
-	errCreatorIsToken = route.NewProblem(http.StatusForbidden, "A token cannot create other tokens. Sign in with your password.")
-	// errTokenUnknown does not repeat the ID, because it may be the secret.
-	errTokenUnknown = route.NotFound("There is no token with this ID, or you do not manage it.")
-)
+// errTokenUnknown does not repeat the ID, because it may be the secret.
+var errTokenUnknown = route.NotFound("There is no token with this ID, or you do not manage it.")
 
 // requireLogin refuses an anonymous viewer. purpose completes the sentence "Sign in to".
 func (h *Handler) requireLogin(r *route.Request, purpose string) error {
@@ -36,12 +34,16 @@ func (h *Handler) createToken(r *route.Request, request ops.CreateTokenRequest) 
 	if err := h.requireLogin(r, "create a token"); err != nil {
 		return nil, err
 	}
-	return h.issueToken(r, "", func() (_ ops.NewToken, err error) {
+	page := "access"
+	if _, team, ok := policy.ParseTeamRobot(request.For); ok && policy.CheckTeamName(team) == nil {
+		page = tabOf(team, request.For)
+	}
+	return h.issueToken(r, page, "", func() (_ ops.NewToken, err error) {
 		if request.Actions != nil && len(request.Actions) == 0 {
 			return ops.NewToken{}, route.ListField.Mismatch("actions")
 		}
 		request.Name = strings.TrimSpace(request.Name)
-		if request.For, err = requestedOwner(r, request); err != nil {
+		if request.For, err = h.requestedOwner(r, request); err != nil {
 			return ops.NewToken{}, err
 		}
 		return h.peopleOperator(r).CreateToken(r.Context(), request, h.authorizeToken(r))
@@ -52,13 +54,13 @@ func (h *Handler) rotateToken(r *route.Request, request ops.TokenRequest) (*rout
 	if err := h.requireLogin(r, "rotate a token"); err != nil {
 		return nil, err
 	}
-	return h.issueToken(r, request.ID, func() (ops.NewToken, error) {
+	return h.issueToken(r, "access", request.ID, func() (ops.NewToken, error) {
 		list, err := h.tokensOf(r.Context(), r.Viewer.MayManage)
 		i := slices.IndexFunc(list, func(t ops.Token) bool { return t.ID == request.ID })
 		if i < 0 {
 			return ops.NewToken{}, cmp.Or(err, error(errTokenUnknown))
 		}
-		if err := checkOwner(r, list[i].For); err != nil {
+		if err := h.checkOwner(r, list[i].For); err != nil {
 			return ops.NewToken{}, err
 		}
 		return h.peopleOperator(r).RotateToken(r.Context(), request, h.authorizeToken(r))
@@ -66,10 +68,11 @@ func (h *Handler) rotateToken(r *route.Request, request ops.TokenRequest) (*rout
 }
 
 // issueToken responds with the result of create, unless the viewer has only a token, and audits
-// each refusal. replaced is the ID of the new token's predecessor, or "".
-func (h *Handler) issueToken(r *route.Request, replaced string, create func() (ops.NewToken, error)) (*route.Reply[ops.NewToken], error) {
+// each refusal. page is where a browser offers the operation. replaced is the ID of the new token's
+// predecessor, or "".
+func (h *Handler) issueToken(r *route.Request, page, replaced string, create func() (ops.NewToken, error)) (*route.Reply[ops.NewToken], error) {
 	if r.Viewer.ByToken {
-		return nil, r.Deny(access.Record{Action: access.ActionTokenCreate}, errCreatorIsToken.Message)
+		return nil, h.denyInPerson(r, access.Record{Action: access.ActionTokenCreate}, "A token cannot create other tokens.", page)
 	}
 	created, err := create()
 	switch {
@@ -81,13 +84,33 @@ func (h *Handler) issueToken(r *route.Request, replaced string, create func() (o
 	}
 	reply := &route.Reply[ops.NewToken]{Result: created, Status: http.StatusCreated}
 	if !r.SentJSON() {
-		reply.Page, err = h.accessPage(r, &Access{Secret: created.Secret, For: created.For, Created: created, Replaced: replaced})
+		reply.Page, err = h.showToken(r, ShownToken{created, replaced})
 	}
 	return reply, err
 }
 
+// ShownToken is the view of the template "new token".
+type ShownToken struct {
+	ops.NewToken
+	Replaced string // the ID of the token's predecessor after a rotation, or ""
+}
+
+// showToken returns the page that shows a new secret: the Robots tab for a team's robot, and
+// otherwise the Tokens page.
+func (h *Handler) showToken(r *route.Request, t ShownToken) (*route.Page, error) {
+	if _, team, ok := policy.ParseTeamRobot(t.For); ok && !r.WantsJSON() {
+		r.SetPathValue("name", team)
+		r.SetPathValue("tab", "robots")
+		if page, err := h.teamMembers(r); err == nil {
+			page.View.(*TeamMembers).Created = t
+			return page, nil
+		}
+	}
+	return h.accessPage(r, &Access{Secret: t.Secret, For: t.For, Created: t})
+}
+
 // requestedOwner returns the owner of a new token: the viewer, or a robot that the viewer manages.
-func requestedOwner(r *route.Request, request ops.CreateTokenRequest) (string, error) {
+func (h *Handler) requestedOwner(r *route.Request, request ops.CreateTokenRequest) (string, error) {
 	owner := cmp.Or(request.For, r.Viewer.Name)
 	robot := strings.TrimSpace(request.Robot)
 	if robot != "" {
@@ -99,7 +122,7 @@ func requestedOwner(r *route.Request, request ops.CreateTokenRequest) (string, e
 	case owner == "robot:":
 		return "", route.BadRequest("The name of the robot is missing after the colon.")
 	}
-	return owner, checkOwner(r, owner)
+	return owner, h.checkOwner(r, owner)
 }
 
 // isLocalName reports whether a user name could come from the htpasswd file, that is, whether it
@@ -108,10 +131,10 @@ func requestedOwner(r *route.Request, request ops.CreateTokenRequest) (string, e
 func isLocalName(name string) bool { return !strings.Contains(name, ":") }
 
 // checkOwner returns an error unless the viewer may create tokens for an owner.
-func checkOwner(r *route.Request, owner string) error {
+func (h *Handler) checkOwner(r *route.Request, owner string) error {
 	switch {
 	case owner == r.Viewer.Name && !isLocalName(owner):
-		return route.BadRequest("You get a token of your own when you sign in with your provider.")
+		return route.BadRequest("You get a token of your own when you sign in at %s", h.opt.PublicURL(r.Request).JoinPath(signin.Path))
 	case owner != r.Viewer.Name && !strings.HasPrefix(owner, "robot:"):
 		return route.NewProblem(http.StatusForbidden, "A token for another user can be created only on the server. For a robot, write robot:NAME.")
 	case policy.IsTeamRobot(owner) && !r.Viewer.MayManage(owner):
@@ -166,7 +189,7 @@ func (h *Handler) revokeToken(r *route.Request, request ops.TokenRequest) (*rout
 	case err != nil:
 		return nil, err
 	case r.Viewer.ByToken && !r.Viewer.MayRevoke:
-		return nil, route.NewProblem(http.StatusForbidden, "A token can revoke tokens only if a rule gives it the admin permission. Sign in with your password.")
+		return nil, route.NewProblem(http.StatusForbidden, "A token can revoke tokens only if a rule gives it the admin permission."+h.pageHint(r, "access"))
 	case !slices.ContainsFunc(list, func(t ops.Token) bool { return t.ID == request.ID }):
 		return nil, errTokenUnknown
 	}

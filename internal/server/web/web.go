@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
+	"net/url"
 	"path"
 	"regexp"
 	"strings"
@@ -36,6 +37,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/people"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/signin"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/plan"
@@ -80,6 +82,9 @@ type Options struct {
 	// PublicPath returns the path before /ui/ in the browser's URL, such as "/registry", without a
 	// trailing slash. If it is nil, there is no such path.
 	PublicPath func(*http.Request) string
+	// PublicURL returns the URL before /ui/, for links that leave the browser. It is required with
+	// Tokens.
+	PublicURL func(*http.Request) *url.URL
 	// Host is the registry's host name in the shell commands that the pages show, such as
 	// "registry.example.com". The default is the Host header of the request.
 	Host    string
@@ -281,19 +286,20 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // header and the footer that all pages share.
 type frame struct {
 	*route.Page
-	View      any
-	Base      string // the path of /ui/ in the browser's URL, such as "/registry/ui/"
-	Host      string
-	Version   string
-	Viewer    *access.Viewer
-	Path      string          // this page's path, to return to after signing in
-	SignIn    bool            // offer to sign in, because the viewer is anonymous and the registry has authentication
-	Condition string          // the storage's condition, such as "degraded"; empty if Status is set
-	Status    *problem.Status // the registry's current problems; nil unless the viewer is an administrator
-	Note      note            // the flash message that confirms the viewer's last action
-	Menu      []menuEntry
-	Mirror    mirror.Cache // nil if the registry is not a mirror
-	Assets    string       // the hash that versions the URLs of static files, such as the style sheet
+	View        any
+	Base        string // the path of /ui/ in the browser's URL, such as "/registry/ui/"
+	Host        string
+	Version     string
+	Viewer      *access.Viewer
+	Path        string          // this page's path, to return to after signing in
+	SignIn      bool            // offer to sign in, because the viewer is anonymous and the registry has authentication
+	DockerLogin string          // the page on which a user of single sign-on gets a personal token; "" for other viewers
+	Condition   string          // the storage's condition, such as "degraded"; empty if Status is set
+	Status      *problem.Status // the registry's current problems; nil unless the viewer is an administrator
+	Note        note            // the flash message that confirms the viewer's last action
+	Menu        []menuEntry
+	Mirror      mirror.Cache // nil if the registry is not a mirror
+	Assets      string       // the hash that versions the URLs of static files, such as the style sheet
 }
 
 // With returns a copy of the frame for a template that shows another view.
@@ -312,6 +318,9 @@ func (h *Handler) frame(r *route.Request, p *route.Page) *frame {
 		Page: p, View: p.View, Base: h.Base(r.Request), Host: h.host(r.Request), Version: h.opt.Version,
 		Viewer: r.Viewer, Path: h.opt.PublicPath(r.Request) + r.URL.RequestURI(), SignIn: h.canSignIn(r), Assets: assetsVersion(),
 		Menu: h.menu(r.Viewer, p.Section), Mirror: h.opt.Mirror.Cache,
+	}
+	if r.Viewer.BySignIn {
+		f.DockerLogin = h.opt.PublicPath(r.Request) + signin.Path
 	}
 	f.Note = h.note(r.Context(), r.URL.Query())
 	switch {
