@@ -89,3 +89,28 @@ func TestPeopleAndTeamsHaveFilters(t *testing.T) {
 	require.Contains(t, s.expect(http.StatusOK, "/ui/teams?filter=company"), "/ui/team/shop")
 	require.NotContains(t, s.expect(http.StatusOK, "/ui/teams?filter=company+bob"), "/ui/team/shop")
 }
+
+func TestMistakesInTeamsGetAWarning(t *testing.T) {
+	c := newAPIClient(t)
+	c.withAccounts()
+	c.people.viewer = viewerWho(func(string) bool { return true })
+	add := func(member, role string) string {
+		return c.call(200, "/ui/teams/add", fmt.Sprintf(`{"team": "shop", "member": %q, "role": %q}`, member, role))
+	}
+	require.NotContains(t, add("robot:deploy", "lead"), "warnings")
+	require.NotContains(t, add("robot:ci@shop", "lead"), "warnings")
+	require.Contains(t, add("robot:ci", "reader"), "own robot is robot:ci@shop")
+
+	const noLead = "the team shop has no lead left"
+	add("carol", "lead")
+	require.NotContains(t, add("company:lead", "reader"), noLead)
+	require.Contains(t, add("carol", "developer"), noLead, "robots manage nothing")
+	for _, removal := range []struct{ lead, path, body string }{
+		{"carol", "/ui/teams/remove-member", `{"team": "shop", "member": "carol"}`},
+		{"carol", "/ui/accounts/remove", `{"name": "carol"}`},
+		{"company:sam", "/ui/accounts/remove", `{"name": "company:sam"}`},
+	} {
+		add(removal.lead, "lead")
+		require.Contains(t, c.call(200, removal.path, removal.body), noLead)
+	}
+}

@@ -196,6 +196,9 @@ func (h *Handler) addMember(r *route.Request, request ops.AddMemberRequest) (*ro
 		return nil, explainTeamError(err)
 	}
 	warnings := accounts.CaseWarnings(name, t.Members)
+	if own := name + "@" + t.Name; tokens.IsRobot(name) && t.Members[own].Role != "" {
+		warnings = append(warnings, fmt.Sprintf("%s is a robot outside the teams, whereas this team's own robot is %s", name, own))
+	}
 	if role != policy.Lead {
 		warnings = append(warnings, h.leftByLead(r.Context(), t, name)...)
 	}
@@ -222,7 +225,8 @@ func (h *Handler) removeMember(r *route.Request, request ops.RemoveMemberRequest
 	return h.teamChanged(r, t, name, "Removed "+name+" from the team", h.leftByLead(r.Context(), t, name)...), nil
 }
 
-// leftByLead describes the tokens of a team's robots that a former lead has created.
+// leftByLead describes the tokens of a team's robots that a former lead has created, and warns if
+// the team has no other lead.
 func (h *Handler) leftByLead(ctx context.Context, t *teams.Team, member string) []string {
 	if t.Members[member].Role != policy.Lead {
 		return nil
@@ -232,5 +236,6 @@ func (h *Handler) leftByLead(ctx context.Context, t *teams.Team, member string) 
 		issuer, _, hasIssuer := strings.Cut(user, ":")
 		return user == member || (hasIssuer && strings.HasPrefix(member, "group:"+issuer+":"))
 	}
-	return h.peopleReader().LeftTokens(ctx, isCreator, func(owner string) bool { return isRobotOf(t.Name, owner) })
+	warnings := h.peopleReader().LeftTokens(ctx, isCreator, func(owner string) bool { return isRobotOf(t.Name, owner) })
+	return append(h.peopleReader().LastLead(ctx, t.Team, member), warnings...)
 }

@@ -60,6 +60,7 @@ func (o Operator) removeIssuerUser(ctx context.Context, name string) (warnings [
 	if !hasSignedIn && !o.mayHaveTokenOrRole(ctx, name) {
 		warnings = append(warnings, "no sign-in, token, or team has this name, so check its spelling")
 	}
+	warnings = append(warnings, o.lastLeadOfAny(ctx, name)...)
 	// The user can sign in again, so a remaining membership is a failure, unlike that of an account.
 	err = errors.Join(o.Tokens.LockOut(ctx, name), o.Tokens.Teams().RemoveUser(ctx, name))
 	o.Audit(access.Record{Action: access.ActionUserRemove, For: name}.WithOutcome(err))
@@ -80,11 +81,12 @@ func (o Operator) mayHaveTokenOrRole(ctx context.Context, name string) bool {
 }
 
 func (o Operator) leaveTeams(ctx context.Context, name string) (warnings []string) {
+	warnings = o.lastLeadOfAny(ctx, name)
 	if err := o.Tokens.Teams().RemoveUser(ctx, name); err != nil {
 		o.Logger.Warn("cannot end the memberships of a removed user", "user", name, "error", err)
 		return []string{fmt.Sprintf(`teams may still list %s; "team rm-member" ends that`, name)}
 	}
-	return nil
+	return warnings
 }
 
 // leftBehind describes the secrets that a removed user may have kept.
