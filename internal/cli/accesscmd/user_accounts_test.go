@@ -283,9 +283,12 @@ func TestLocalRemovalOfAnAccountInADamagedList(t *testing.T) {
 
 func TestLocalRemovalOfAUserOfAnIssuer(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewAuditedSite(t, s3test.NewServer(t), nil, `auth: {oidc: [{name: company, issuer: "https://127.0.0.1:1", audience: registry, claims: {org: shop}}]}
+	s := clitest.NewAuditedSite(t, s3test.NewServer(t), []string{"root"}, `auth:
+  htpasswd: {realm: test, path: USERS}
+  oidc: [{name: company, issuer: "https://127.0.0.1:1", audience: registry, claims: {org: shop}}]
 policy: {access: [{name: all, repositories: ["**"], pull: ["company:*"]}]}
 `)
+	s.Configure("htpasswd: ", "# htpasswd: ")
 	require.NoError(t, s.Start())
 	_, _, err := tokens.New(s.Storage.Store(), tokens.Options{}).Create(t.Context(), tokens.Token{For: policy.User{Name: "company:sam"}})
 	require.NoError(t, err)
