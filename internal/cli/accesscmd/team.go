@@ -122,13 +122,25 @@ func teamListCommand() *cobra.Command {
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
 			return target.CallAndPrint(cmd, &flags, func(client *apiclient.Client) (apiclient.TeamList, error) {
 				list, notices, err := client.Teams(cmd.Context())
-				warnOfEach(cmd, notices)
+				warnOfEach(cmd, slices.Concat(notices, inactiveRoles(list)))
 				return list, err
 			}, printTeams)
 		}),
 	}
 	flags.Add(cmd)
 	return cmd
+}
+
+// inactiveRoles describes the listed roles that grant nothing.
+func inactiveRoles(list apiclient.TeamList) (warnings []string) {
+	for _, t := range list.Teams {
+		for _, m := range t.Members {
+			if m.Inactive != "" {
+				warnings = append(warnings, fmt.Sprintf("the role of %q in the team %q grants nothing, because %s", m.Name, t.Name, m.Inactive))
+			}
+		}
+	}
+	return warnings
 }
 
 func printTeams(w io.Writer, list apiclient.TeamList) error {

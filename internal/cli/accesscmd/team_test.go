@@ -157,6 +157,9 @@ func TestTeamCommands(t *testing.T) {
 	require.Empty(t, registrytest.Decode[ops.NewToken](t, s.Run(0, "token create --for robot:ci@shop --actions pull --json")).Warnings)
 	token := registrytest.Decode[ops.NewToken](t, s.post(http.StatusCreated, "lea", "tokens/create", `{"robot": "ci@shop"}`))
 	s.Write("users", clitest.UsersWith(t, clitest.WorldPassword, "root"))
+	clitest.Await(t, "the new password file", func() bool {
+		return strings.Contains(s.byURL(0, "team list URL").ErrOut, `the role of "lea" in the team "shop" grants nothing`)
+	})
 	require.Contains(t, s.Run(0, "user add lea"), "inherits the role lead")
 	require.Contains(t, s.Run(0, "user rm lea"), token.ID)
 	require.Regexp(t, `^TEAM.*\nshop +robot:ci@shop +reader\n$`, s.byURL(0, "team list URL").Out)
