@@ -322,7 +322,7 @@ func (s *Store) deleteBlob(ctx context.Context, repository string, d digest.Dige
 	if !db.Visible(rec) && !db.Revivable(rec) {
 		return fmt.Errorf("%s: %w %s", d, ErrBlobUnknown, repository)
 	}
-	if err := s.records.CheckNoLoss(ctx); err != nil {
+	if err := s.records.CheckComplete(ctx); err != nil {
 		return err
 	}
 	unused := func() error {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/schema"
 )
 
@@ -21,6 +22,9 @@ type Problem struct {
 
 // DamagedList returns the Problem of a copy of the registry that may lack entries of a list.
 func DamagedList(name string) Problem {
+	if name == store.AnyList {
+		return Problem{Reason: store.ErrLossPending.Error()}
+	}
 	return Problem{Reason: fmt.Sprintf("the list %q is damaged, so entries may be missing; run %q", name, schema.Of(name).Remedy())}
 }
 

@@ -66,7 +66,12 @@ func (e BusyTagError) Error() string {
 // If reading a snapshot fails with BusyTagError, take a new snapshot and pass the error in busy.
 // Snapshot reads the tags in busy immediately, before further changes can push their current state
 // out of their limited history.
+//
+// Snapshot fails if the view may be incomplete, unless the context tolerates gaps (store.Gaps).
 func (s *Store) Snapshot(ctx context.Context, busy ...BusyTagError) (*Snapshot, error) {
+	if err := s.records.CheckComplete(ctx); err != nil {
+		return nil, err
+	}
 	// Read the catalog and the lists of every repository before choosing the time of the snapshot.
 	// Reading advances this process's clock past the timestamps in the lists, so the snapshot
 	// includes the changes of registries whose clocks are ahead.
@@ -124,12 +129,6 @@ func (s *Snapshot) Repositories(ctx context.Context) (names []string, err error)
 		}
 	}
 	return names, nil
-}
-
-// Damaged reports whether the list of repositories is damaged, and may therefore lack entries.
-func (s *Snapshot) Damaged(ctx context.Context) (bool, error) {
-	list, err := s.records.List(ctx, db.CatalogList)
-	return list.Damaged(), err
 }
 
 // TagSnapshot is the state of a tag in a Snapshot.

@@ -122,14 +122,24 @@ func (s *Store) Fingerprints(ctx context.Context, repositories []string) ([]Repo
 }
 
 // Inventory returns the tags and referrers of a repository. It fails with ErrNameUnknown if the
-// repository does not exist. Damage is an error too, because a follower takes absence for deletion.
+// repository does not exist. Any gap is an error too, because a follower takes absence for
+// deletion.
 //
 // It rereads a record only if its list entry has changed, or after maxInventoryAge.
 func (s *Store) Inventory(ctx context.Context, repository string) (Inventory, error) {
+	if err := s.records.CheckComplete(ctx); err != nil {
+		return Inventory{}, err
+	}
+	return s.OwnInventory(ctx, repository)
+}
+
+// OwnInventory is like Inventory, for a follower's own copy. It also works during a pending loss,
+// because the follower deletes nothing for being absent from its copy.
+func (s *Store) OwnInventory(ctx context.Context, repository string) (Inventory, error) {
 	return s.inventory(ctx, s.inventories, repository)
 }
 
-// UncachedInventory is like Inventory, but reads every record.
+// UncachedInventory is like OwnInventory, but reads every record.
 func (s *Store) UncachedInventory(ctx context.Context, repository string) (Inventory, error) {
 	return s.inventory(ctx, newInventoryCache(0), repository)
 }

@@ -16,8 +16,8 @@ import (
 // repairedLossKey names the record with the time of the last loss that was repaired.
 const repairedLossKey = "elliptics-registry:repaired-loss"
 
-// ErrLossPending means that unreferenced data may still be in use. It satisfies kv.IsDamage.
-var ErrLossPending error = damageError(`the storage has lost unknown records, so nothing is erased until "repair" has run`)
+// ErrLossPending means that any list may lack entries. It satisfies kv.IsDamage.
+var ErrLossPending error = damageError(`the storage has lost unknown records; run "repair"`)
 
 // PendingLoss returns when the pending loss was found, or zero. It sends no request if the storage
 // has never lost records.
@@ -41,14 +41,6 @@ func (s *Records) unhandledLoss(ctx context.Context, last func() time.Time, name
 	}
 	handled.Store(loss.UnixNano())
 	return time.Time{}, nil
-}
-
-// CheckNoLoss fails with ErrLossPending while a loss is pending.
-func (s *Records) CheckNoLoss(ctx context.Context) error {
-	if loss, err := s.PendingLoss(ctx); err != nil || loss.IsZero() {
-		return err
-	}
-	return ErrLossPending
 }
 
 // EndLoss records that a complete repair has followed a result of PendingLoss.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"net/http"
 	"net/url"
 	"strconv"
 	"time"
@@ -51,7 +52,12 @@ func (c Commands) History(ctx context.Context, image images.ImageRef) (*imageadm
 func (c Commands) Space(ctx context.Context, q imageadmin.SpaceQuery) (*imageadmin.SpaceReport, error) {
 	query := url.Values{"within": {q.Within}, "unique": {strconv.FormatBool(q.Unique)}, "exact": {strconv.FormatBool(q.Exact)}}
 	report := new(imageadmin.SpaceReport)
-	return report, c.client.call(ctx, "commands/du", query, nil, report)
+	err := c.client.call(ctx, "commands/du", query, nil, report)
+	if q.Partial && Status(err) == http.StatusServiceUnavailable { // Earlier versions lack the parameter.
+		query.Set("partial", "true")
+		err = c.client.call(ctx, "commands/du", query, nil, report)
+	}
+	return report, err
 }
 
 // Remove removes images. It removes none unless the login may remove all.

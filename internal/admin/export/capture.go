@@ -22,6 +22,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/schema"
 )
 
 // capture holds the state of one export, which has two phases. The first phase writes all manifests
@@ -91,7 +92,8 @@ func (ex *Exporter) retry(ctx context.Context, try func() error) error {
 
 func (ex *Exporter) captureOnce(ctx context.Context, dir string, earlier []string, busy []images.BusyTagError) (_ *capture, err error) {
 	c := &capture{Exporter: ex, mirrored: make(map[string]bool), omitted: make(map[digest.Digest]bool)}
-	if c.moment, err = ex.store.Snapshot(ctx, busy...); err != nil {
+	var gaps store.Gaps
+	if c.moment, err = ex.store.Snapshot(gaps.Tolerate(ctx), busy...); err != nil {
 		return nil, err
 	}
 	ex.afterMoment()
@@ -106,16 +108,14 @@ func (ex *Exporter) captureOnce(ctx context.Context, dir string, earlier []strin
 			err = errors.Join(err, c.state.Close())
 		}
 	}()
-	damaged, err := c.moment.Damaged(ctx)
+	all, err := c.moment.Repositories(gaps.Tolerate(ctx))
 	if err != nil {
 		return nil, err
 	}
-	if damaged {
-		ex.problem(Problem{Reason: "the list of repositories is damaged, and some may be missing; run repair"})
-	}
-	all, err := c.moment.Repositories(ctx)
-	if err != nil {
-		return nil, err
+	for _, list := range gaps.Lists() {
+		if schema.Of(list).Scope != schema.Repository { // Each exported repository reports its own.
+			ex.problem(images.DamagedList(list))
+		}
 	}
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(repositoriesAtOnce)

@@ -29,11 +29,11 @@ func TestLossStaysPendingWithoutTheBucket(t *testing.T) {
 
 		_, err = Repair(ctx, s.storage, opt)
 		require.ErrorIs(t, err, ErrNoBucket)
-		require.ErrorIs(t, s.records.CheckNoLoss(ctx), store.ErrLossPending)
+		require.ErrorIs(t, s.records.CheckComplete(ctx), store.ErrLossPending)
 
 		require.ErrorContains(t, err, "fsck --repair")
 		_, err = s.fsck(ctx, opt)
 		require.NoError(t, err)
-		require.NoError(t, s.records.CheckNoLoss(ctx))
+		require.NoError(t, s.records.CheckComplete(ctx))
 	})
 }

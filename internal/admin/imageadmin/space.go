@@ -11,6 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirrorcache"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
 // SpaceReport is the JSON output of "du".
@@ -41,6 +42,8 @@ type SpaceReport struct {
 	Evicted *EvictedSpace `json:"evicted,omitempty"`
 	// Quotas are the quotas that apply to the listed repositories, the fullest first.
 	Quotas []usage.QuotaUsage `json:"quotas,omitempty"`
+	// Incomplete is true if damage may hide images, which only SpaceQuery.Partial permits.
+	Incomplete bool `json:"incomplete,omitempty"`
 }
 
 // EvictedSpace describes the blobs that are only in the bucket.
@@ -60,13 +63,37 @@ type SpaceQuery struct {
 	Within string // a repository or a prefix; "" for the whole registry
 	Unique bool   // also measure what no other repository shares
 	Exact  bool   // read all unreferenced blobs instead of a sample
+	// Partial measures the intact part of a damaged registry instead of failing.
+	Partial bool
+}
+
+// Measure calls f, and lets it tolerate gaps if q.Partial is set.
+func (q SpaceQuery) Measure(ctx context.Context, records *store.Records, f func(context.Context) (*SpaceReport, error)) (*SpaceReport, error) {
+	if !q.Partial {
+		return f(ctx)
+	}
+	gaps := store.Gaps{OnlyIndexes: true}
+	ctx = gaps.Tolerate(ctx)
+	if err := records.CheckComplete(ctx); err != nil {
+		return nil, err
+	}
+	r, err := f(ctx)
+	if err != nil {
+		return nil, err
+	}
+	r.Incomplete = len(gaps.Lists()) > 0
+	return r, nil
 }
 
 // maxUnfinished limits SpaceReport.Unfinished.
 const maxUnfinished = 10_000
 
 // Space measures repositories. It ignores Operator.Visible.
-func (o Operator) Space(ctx context.Context, q SpaceQuery) (r *SpaceReport, err error) {
+func (o Operator) Space(ctx context.Context, q SpaceQuery) (*SpaceReport, error) {
+	return q.Measure(ctx, o.Store.Records(), func(ctx context.Context) (*SpaceReport, error) { return o.space(ctx, q) })
+}
+
+func (o Operator) space(ctx context.Context, q SpaceQuery) (r *SpaceReport, err error) {
 	reporter := usage.New(o.Store).WithUntagged()
 	if !q.Exact {
 		reporter = reporter.Estimating()

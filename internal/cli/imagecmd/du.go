@@ -55,11 +55,15 @@ bucket.` + cli.ExitHelp,
 			return registry.Run(cmd, func(operator target.ImageOperator) error {
 				show := cli.StartProgress(cmd, report.Quiet)
 				show.Update(cli.Stage{Name: "reading manifests"})
-				// An estimate is faster, but JSON is for scripts, which get exact numbers.
-				space, err := operator.Space(cmd.Context(), imageadmin.SpaceQuery{Within: within, Unique: unique, Exact: report.WantsJSON()})
+				// JSON is for scripts, which get exact and complete numbers.
+				isForScript := report.WantsJSON()
+				space, err := operator.Space(cmd.Context(), imageadmin.SpaceQuery{Within: within, Unique: unique, Exact: isForScript, Partial: !isForScript})
 				show.End()
 				if err != nil {
 					return err
+				}
+				if space.Incomplete {
+					cli.PrintWarning(cmd, `the table may be incomplete, because stored data is damaged; run "repair"`)
 				}
 				return errors.Join(printSpace(report.Text(cmd.OutOrStdout()), space, unique, &registry), report.Write(cmd.OutOrStdout(), space))
 			})

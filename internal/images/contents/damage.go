@@ -22,12 +22,13 @@ func (c *Table) newGaps() *store.Gaps { return &store.Gaps{Earlier: c.saved.Entr
 // lost prohibitions first, because a restore takes them only from the newest snapshot.
 func (c *Table) checkLoss(ctx context.Context) error {
 	records := c.store.DB().Records()
-	loss, err := records.PendingLoss(ctx)
-	c.loss = loss
-	if err != nil || loss.IsZero() {
+	var gaps store.Gaps
+	err := records.CheckComplete(gaps.Tolerate(ctx))
+	c.loss = gaps.LostAt()
+	if err != nil || c.loss.IsZero() {
 		return err
 	}
-	c.problems = append(c.problems, images.Problem{Reason: `the storage has lost unknown records; run "repair"`})
+	c.problems = append(c.problems, images.DamagedList(store.AnyList))
 	return c.saved.MergeProhibitions(ctx, records)
 }
 
@@ -41,13 +42,10 @@ func (c *Table) wasRepaired(ctx context.Context, k *kinds.Kind) bool {
 
 // addSavedGrants keeps the accounts of the last snapshot while a list of grants is damaged, unless
 // a revocation may be lost. A restore merges the versions of an account, and skips revoked parts.
-func (c *Table) addSavedGrants(ctx context.Context, damaged []string, isCurrent map[string]bool, add func(kinds.Fact) error) error {
-	i := slices.IndexFunc(damaged, func(name string) bool { return schema.Of(name).RevokedBy != "" })
-	if i < 0 {
+func (c *Table) addSavedGrants(ctx context.Context, gaps *store.Gaps, isCurrent map[string]bool, add func(kinds.Fact) error) error {
+	hasDamagedGrants := slices.ContainsFunc(gaps.Lists(), func(name string) bool { return schema.Of(name).RevokedBy != "" })
+	if !hasDamagedGrants || gaps.LacksGrants() {
 		return nil
-	}
-	if isUnsafe, err := c.store.DB().Records().MayLackRevocations(ctx, damaged[i]); err != nil || isUnsafe {
-		return err
 	}
 	lines, err := c.saved.Grants(ctx)
 	if err != nil {

@@ -110,7 +110,7 @@ func (c *Table) readFacts(ctx context.Context, k *kinds.Kind, gaps *store.Gaps) 
 		err = c.addSavedPurges(ctx, damagedPurges, add)
 	}
 	if err == nil && k == kinds.Tokens {
-		err = c.addSavedGrants(ctx, gaps.Lists(), isCurrent, add)
+		err = c.addSavedGrants(ctx, gaps, isCurrent, add)
 	}
 	return facts, err
 }

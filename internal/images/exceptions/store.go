@@ -52,11 +52,12 @@ func Read(ctx context.Context, s *images.Store) (*Stored, error) {
 	if err != nil {
 		return nil, err
 	}
-	suspension, err := s.DB().Records().Suspension(ctx)
-	if err != nil {
+	err = s.DB().Records().CheckNotSuspended(ctx)
+	isSuspended := errors.Is(err, store.ErrSuspended)
+	if err != nil && !isSuspended {
 		return nil, err
 	}
-	return &Stored{approvals, withdrawals, !suspension.IsZero()}, nil
+	return &Stored{approvals, withdrawals, isSuspended}, nil
 }
 
 // Damaged reports whether a list may lack entries. No exception may then be applied, because its

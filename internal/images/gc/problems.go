@@ -12,17 +12,7 @@ import (
 var (
 	budgetExceeded   = problem.Define("retention-budget-exceeded", problem.Notice)
 	budgetUnmeasured = problem.Define("retention-budget-unmeasured", problem.Warning)
-	awaitsRepair     = problem.Define("gc-awaits-repair", problem.Warning)
 )
-
-// LossProblems reports that garbage collection waits for the repair of a loss.
-func (c *Collector) LossProblems(ctx context.Context) ([]problem.Problem, error) {
-	if loss, err := c.records.PendingLoss(ctx); err != nil || loss.IsZero() {
-		return nil, err
-	}
-	const cause = "Garbage collection and retention delete no images or layers, because lost records may have referred to them."
-	return []problem.Problem{awaitsRepair.New(cause, `Run "repair".`)}, nil
-}
 
 // BudgetProblems reports the budgets that retention cannot enforce.
 func (c *Collector) BudgetProblems(ctx context.Context) (list []problem.Problem, _ error) {

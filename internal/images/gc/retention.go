@@ -123,7 +123,7 @@ func (c *Collector) retain(ctx context.Context, readList func(context.Context, s
 		return nil
 	}
 	rules := c.db.Rules()
-	if err := c.records.CheckNoLoss(ctx); err != nil {
+	if err := c.records.CheckComplete(ctx); err != nil {
 		return err
 	}
 	var skips store.Skips

@@ -135,7 +135,7 @@ func (r *retainer) withoutStopped(ctx context.Context, expired []Expired) ([]Exp
 // isKept is true if the configured rules apply to the tag, and would keep it.
 func (c *Collector) PreviewTeam(ctx context.Context, team *TeamRules, at time.Time, report func(e Expired, isKept bool)) error {
 	_ = c.images.StorePulls(ctx) // As in a dry run, the pulls of the last second are optional.
-	if err := c.records.CheckNoLoss(ctx); err != nil {
+	if err := c.records.CheckComplete(ctx); err != nil {
 		return err
 	}
 	repositories, err := c.records.List(ctx, db.CatalogList)

@@ -68,7 +68,7 @@ func (r *collection) reviewManifest(ctx context.Context, review db.Review) error
 	if err != nil || rec == nil {
 		return err
 	}
-	if err := r.records.CheckNoLoss(ctx); err != nil {
+	if err := r.records.CheckComplete(ctx); err != nil {
 		return err
 	}
 	if r.deletedMeanwhile(rec) {

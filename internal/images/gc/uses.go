@@ -22,7 +22,7 @@ type uses struct {
 
 // findUses reads the users of a link or blob from all groups. Every mode decides by its result.
 func (r *collection) findUses(ctx context.Context, o db.Object) (u uses, err error) {
-	if err := r.records.CheckNoLoss(ctx); err != nil {
+	if err := r.records.CheckComplete(ctx); err != nil {
 		return u, err
 	}
 	users, err := r.db.Users(ctx, db.AllGroups, o)

@@ -40,17 +40,7 @@ func New(s *images.Store) *Store { return &Store{images: s, db: s.DB(), records:
 // Began returns the time of the first scan in this registry, or zero if there has been none. If
 // that time may be lost, it returns the start of 1970, so that no image is exempt as older.
 func (s *Store) Began(ctx context.Context) (time.Time, error) {
-	rec, err := s.records.Read(ctx, db.ScanningKey)
-	if err == nil && rec == nil {
-		err = s.records.CheckNotSuspended(ctx)
-	}
-	if rec.Unknown() || errors.Is(err, store.ErrSuspended) {
-		return time.Unix(0, 0), nil
-	}
-	if err != nil || !db.Visible(rec) {
-		return time.Time{}, err
-	}
-	return rec.Mtime.Time(), nil
+	return db.FirstScan(ctx, s.records)
 }
 
 // Put normalizes a report and stores it as the scan result of a manifest. It returns the findings

@@ -30,7 +30,7 @@ type signature struct {
 // inventory. With any other source, the result includes every signature that is stored as a
 // referrer.
 func (f *Follower) unconfirmedSignatures(ctx context.Context, repository string, theirs images.Inventory) (list []signature, err error) {
-	ours, err := f.store.Inventory(ctx, repository)
+	ours, err := f.store.OwnInventory(ctx, repository)
 	if err != nil && !errors.Is(err, images.ErrNameUnknown) {
 		return nil, err
 	}

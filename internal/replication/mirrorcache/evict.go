@@ -98,8 +98,10 @@ func (c *Cache) evict(ctx context.Context, e eviction) (freed int64, err error) 
 		return 0, err
 	}
 	// The layers would stay, so the eviction would remove every manifest and free nothing.
-	if loss, err := c.records.PendingLoss(ctx); err != nil || !loss.IsZero() {
+	if err := c.records.CheckComplete(ctx); errors.Is(err, store.ErrLossPending) {
 		c.candidates = nil
+		return 0, nil
+	} else if err != nil {
 		return 0, err
 	}
 	e.Cache = c

@@ -34,10 +34,7 @@ func (u *Users) Login(ctx context.Context, user, password string) (Identity, err
 	if !u.mayBeAccount(user) {
 		return u.File.Login(ctx, user, password)
 	}
-	if err := u.Accounts.CheckNotSuspended(ctx); err != nil {
-		return Identity{}, err
-	}
-	current, err := u.Accounts.Read(ctx)
+	current, err := u.Accounts.ReadForLogin(ctx)
 	if err != nil {
 		return Identity{}, err
 	}
@@ -57,10 +54,7 @@ func (u *Users) Check(ctx context.Context, id Identity) error {
 	if !u.mayBeAccount(id.Name) {
 		return ErrRefused
 	}
-	if err := u.Accounts.CheckNotSuspended(ctx); err != nil {
-		return err
-	}
-	recent, err := u.Accounts.Recent(ctx)
+	recent, err := u.Accounts.RecentForLogin(ctx)
 	if err != nil || recent.WithCredential(id.Name, id.Credential) != nil {
 		return err
 	}

@@ -11,7 +11,17 @@ import (
 var (
 	recordsLost     = problem.Define("storage-records-lost", problem.Critical)
 	accessSuspended = problem.Define("storage-access-suspended", problem.Critical)
+	awaitsRepair    = problem.Define("gc-awaits-repair", problem.Warning)
 )
+
+func (m *Monitor) pendingLossProblems(ctx context.Context) ([]problem.Problem, error) {
+	if loss, err := m.registry.Records.PendingLoss(ctx); err != nil || loss.IsZero() {
+		return nil, err
+	}
+	return []problem.Problem{awaitsRepair.New(
+		"Garbage collection and retention delete no images or layers, and followers copy nothing, because lost records may be missing from any list.",
+		`If a follower has signatures that this registry has lost, import them. Then run "repair".`)}, nil
+}
 
 func (m *Monitor) suspensionProblems(ctx context.Context) ([]problem.Problem, error) {
 	if since, err := m.registry.Records.Suspension(ctx); err != nil || since.IsZero() {

@@ -37,7 +37,7 @@ func (m *Monitor) problemSources() []problem.Source {
 		{Name: "the previous data directory", Check: m.changedDirectoryNotices},
 		{Name: "the data files", Check: m.lostRecordProblems, Interval: 5 * time.Second},
 		{Name: "lost revocations", Check: m.suspensionProblems, Interval: 5 * time.Second},
-		{Name: "garbage collection", Check: m.registry.Collector.LossProblems, Interval: 5 * time.Second},
+		{Name: "garbage collection", Check: m.pendingLossProblems, Interval: 5 * time.Second},
 		{Name: "the password file", Check: m.newPasswordCheck(), Interval: 5 * time.Second},
 		{Name: "the accounts", Check: m.registry.Logins.Users.Problems, Interval: 30 * time.Second},
 		{Name: "the teams", Check: m.suspendedTeamNotices, Shared: true, Interval: 5 * time.Second},

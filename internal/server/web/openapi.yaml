@@ -432,6 +432,7 @@ paths:
         - {name: within, in: query, schema: {type: string}, description: "A repository or a prefix."}
         - {name: unique, in: query, schema: {type: string, enum: ["false", "true"]}, description: "Also measures what no other repository shares."}
         - {name: exact, in: query, schema: {type: string, enum: ["false", "true"]}, description: "Reads all unreferenced blobs instead of a sample."}
+        - {name: partial, in: query, schema: {type: string, enum: ["false", "true"]}, description: "Measures the intact part of a damaged registry instead of failing."}
       responses:
         "200":
           description: Success.
@@ -1644,6 +1645,7 @@ components:
         repositories: {type: array, items: {$ref: "#/components/schemas/MeasuredSpace"}}
         total: {$ref: "#/components/schemas/MeasuredSpace"}
         estimated: {type: boolean}
+        incomplete: {type: boolean, description: Damage may hide images. It is set only with the parameter partial.}
         garbage: {$ref: "#/components/schemas/Garbage"}
         free_by: {type: string, format: date-time}
         more_unfinished_uploads: {type: integer, description: The number of uploads that the list omits.}

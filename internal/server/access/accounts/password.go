@@ -49,7 +49,7 @@ func (s *Store) setPassword(ctx context.Context, password string, find func(*Sna
 	if err := checkPassword(password); err != nil {
 		return "", err
 	}
-	if err := s.CheckNotSuspended(ctx); err != nil { // A used invitation may look unused.
+	if err := s.records.CheckNotSuspended(ctx); err != nil { // A used invitation may look unused.
 		return "", err
 	}
 	// Check before hashing, so that strangers cannot occupy the CPU, and again afterwards, because

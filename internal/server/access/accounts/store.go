@@ -86,8 +86,21 @@ func (s *Store) Recent(ctx context.Context) (*Snapshot, error) {
 	return s.Read(ctx)
 }
 
-// CheckNotSuspended fails if no account may log in, because a removal may be lost.
-func (s *Store) CheckNotSuspended(ctx context.Context) error { return s.records.CheckNotSuspended(ctx) }
+// ReadForLogin is like Read, but also fails with store.ErrSuspended while a removal may be lost.
+func (s *Store) ReadForLogin(ctx context.Context) (*Snapshot, error) {
+	if err := s.records.CheckNotSuspended(ctx); err != nil {
+		return nil, err
+	}
+	return s.Read(ctx)
+}
+
+// RecentForLogin is like Recent, but fails as ReadForLogin does.
+func (s *Store) RecentForLogin(ctx context.Context) (*Snapshot, error) {
+	if err := s.records.CheckNotSuspended(ctx); err != nil {
+		return nil, err
+	}
+	return s.Recent(ctx)
+}
 
 // Last returns the result of the last successful Read, however old it is.
 func (s *Store) Last() *Snapshot { return s.cached.Load() }

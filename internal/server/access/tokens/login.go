@@ -212,14 +212,8 @@ func (s *Store) read(ctx context.Context, id string) (*known, error) {
 
 // readUnlessRevoked is like read, but also consults the lists while a tombstone may be lost.
 func (s *Store) readUnlessRevoked(ctx context.Context, id string) (*known, error) {
-	suspension, err := s.records.Suspension(ctx)
-	if err != nil {
+	if isRevoked, err := db.HasLostTombstone(ctx, s.records, id); err != nil || isRevoked {
 		return nil, err
-	}
-	if !suspension.IsZero() {
-		if isRevoked, err := db.IsListedAsRevoked(ctx, s.records, id); err != nil || isRevoked {
-			return nil, err
-		}
 	}
 	return s.read(ctx, id)
 }

@@ -88,12 +88,11 @@ func (s *Store) SignedOut(ctx context.Context, session access.Session) (bool, er
 	if all.Unknown() {
 		return false, fmt.Errorf(`%w: the record of the ended sessions is damaged; run "repair --accept-loss"`, errUnreadable)
 	}
-	suspension, err := s.records.Suspension(ctx)
+	mayHaveEnded, err := db.MayLackSignOut(ctx, s.records, session.Began)
 	if err != nil {
 		return false, err
 	}
-	// The sign-out of a session that predates a loss may be among the lost records.
-	if session.Began.Before(suspension) || (committed(all) && session.Began.Before(all.Mtime.Time())) {
+	if mayHaveEnded || (committed(all) && session.Began.Before(all.Mtime.Time())) {
 		return true, nil
 	}
 	if isLockedOut, err := s.isLockedOut(ctx, session); err != nil || isLockedOut {

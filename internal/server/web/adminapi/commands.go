@@ -165,9 +165,10 @@ func (c *Commands) tagHistory(ctx context.Context, r *route.Request) (any, error
 // from the data of the Space page, whose refreshes are rate-limited.
 func (c *Commands) measureSpace(ctx context.Context, r *route.Request) (any, error) {
 	q := imageadmin.SpaceQuery{
-		Within: r.Query("within"),
-		Unique: r.Choice("unique", "false", "true") == "true",
-		Exact:  r.Choice("exact", "false", "true") == "true",
+		Within:  r.Query("within"),
+		Unique:  r.Choice("unique", "false", "true") == "true",
+		Exact:   r.Choice("exact", "false", "true") == "true",
+		Partial: r.Choice("partial", "false", "true") == "true",
 	}
 	if err := images.CheckRepository(q.Within); q.Within != "" && err != nil {
 		return nil, route.BadRequest("%v", err)
@@ -175,6 +176,12 @@ func (c *Commands) measureSpace(ctx context.Context, r *route.Request) (any, err
 	if r.Viewer.Admin {
 		return c.Operator(r).Space(ctx, q)
 	}
+	return q.Measure(ctx, c.Operator(r).Store.Records(), func(ctx context.Context) (*imageadmin.SpaceReport, error) {
+		return c.measureVisibleSpace(ctx, r, q)
+	})
+}
+
+func (c *Commands) measureVisibleSpace(ctx context.Context, r *route.Request, q imageadmin.SpaceQuery) (*imageadmin.SpaceReport, error) {
 	c.Reports.Space.Refresh()
 	c.Reports.Quotas.Refresh()
 	space := c.Reports.Space.Get(ctx, commandTimeout)

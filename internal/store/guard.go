@@ -6,11 +6,19 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/schema"
 )
+
+// The guard decides whether a view of the store may be incomplete. A damaged list is a gap, which
+// every read of that list meets. So is a pending loss, which a reader meets in CheckComplete. The
+// reader gets an error at a gap, unless it has declared with Gaps that it reports the gap.
+
+// AnyList stands for a pending loss among the names of damaged lists.
+const AnyList = "*"
 
 // ErrListDamaged means that a list may have lost entries. It satisfies kv.IsDamage.
 var ErrListDamaged error = damageError("the list is damaged")
@@ -22,7 +30,22 @@ func (e damageError) Error() string { return string(e) }
 func (damageError) Unwrap() error   { return kv.ErrCorrupt }
 
 func listDamaged(name string) error {
+	if name == AnyList {
+		return ErrLossPending
+	}
 	return pathError("list", name, fmt.Errorf("%w; run %q", ErrListDamaged, schema.Of(name).Remedy()))
+}
+
+// CheckComplete must precede any work that takes the absence of a list entry as proof, such as an
+// export or an erasure. During a pending loss, it fails with ErrLossPending, or adds AnyList to the
+// context's Gaps. It sends no request if the storage has never lost records.
+func (s *Records) CheckComplete(ctx context.Context) error {
+	loss, err := s.PendingLoss(ctx)
+	if err != nil || loss.IsZero() {
+		return err
+	}
+	gapsOf(ctx).update(func(g *Gaps) { g.lostAt = loss })
+	return CheckGaps(ctx, AnyList)
 }
 
 // Gaps lets an entire operation, such as an export, continue with the readable entries of damaged
@@ -35,11 +58,29 @@ type Gaps struct {
 	// merged with the readable entries.
 	Earlier func(ctx context.Context, list string) ([]format.ListEntry, error)
 
-	mu    sync.Mutex
-	lists map[string]bool
+	mu          sync.Mutex
+	lists       map[string]bool
+	lostAt      time.Time
+	lacksGrants bool
 }
 
 type gapsKey struct{}
+
+// gapsOf returns the context's Gaps, or nil.
+func gapsOf(ctx context.Context) *Gaps {
+	g, _ := ctx.Value(gapsKey{}).(*Gaps)
+	return g
+}
+
+// update calls f with the lock held, unless g is nil.
+func (g *Gaps) update(f func(*Gaps)) {
+	if g == nil {
+		return
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	f(g)
+}
 
 // Tolerate returns a context in which reading a damaged list adds it to g instead of failing. A
 // list of grants reads as empty if a revocation may be lost.
@@ -57,10 +98,25 @@ func (g *Gaps) Lists() []string {
 	return slices.Sorted(maps.Keys(g.lists))
 }
 
+// LostAt returns when the loss behind AnyList was found, or zero.
+func (g *Gaps) LostAt() time.Time {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.lostAt
+}
+
+// LacksGrants reports whether a list of grants was read as empty.
+func (g *Gaps) LacksGrants() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.lacksGrants
+}
+
 // addGap adds a damaged list to the context's Gaps, if they tolerate it.
 func addGap(ctx context.Context, name string) (added bool) {
-	g, _ := ctx.Value(gapsKey{}).(*Gaps)
-	if g == nil || (g.OnlyIndexes && !schema.Of(name).IsIndex) {
+	g := gapsOf(ctx)
+	isIndex := name == AnyList || schema.Of(name).IsIndex
+	if g == nil || (g.OnlyIndexes && !isIndex) {
 		return false
 	}
 	g.mu.Lock()
@@ -73,7 +129,7 @@ func addGap(ctx context.Context, name string) (added bool) {
 }
 
 // CheckGaps has the effect of reading the given damaged lists, for a caller that uses a result
-// that was computed from them. It can fail with ErrListDamaged.
+// that was computed from them. It can fail with ErrListDamaged or ErrLossPending.
 func CheckGaps(ctx context.Context, lists ...string) error {
 	for _, name := range lists {
 		added := addGap(ctx, name)
@@ -95,10 +151,11 @@ func (s *Records) tolerate(ctx context.Context, list *List) (*List, error) {
 	}
 	merged := NewList(list.name)
 	merged.damaged = true
+	g := gapsOf(ctx)
 	if isUnsafe {
+		g.update(func(g *Gaps) { g.lacksGrants = true })
 		return merged, nil
 	}
-	g, _ := ctx.Value(gapsKey{}).(*Gaps)
 	if g == nil || g.Earlier == nil {
 		return list, nil
 	}
