@@ -8,8 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/opencontainers/go-digest"
-
 	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
@@ -85,10 +83,10 @@ type Backup struct {
 	lease    *lease.Lease
 	stopping chan struct{} // closed by Finish
 	status   atomic.Pointer[Status]
-	leading  atomic.Pointer[uploader]      // the uploader while this process is the leader, or nil
-	ownSweep atomic.Pointer[condemnation]  // this process's last sweep, until the publisher applies it
-	extended atomic.Pointer[extension]     // the last checkpoint that was not stored, or nil
-	archived atomic.Pointer[digest.Digest] // a blob that a spot check has found archived, or nil
+	leading  atomic.Pointer[uploader]     // the uploader while this process is the leader, or nil
+	ownSweep atomic.Pointer[condemnation] // this process's last sweep, until the publisher applies it
+	extended atomic.Pointer[extension]    // the last checkpoint that was not stored, or nil
+	refused  atomic.Pointer[refusal]      // nil if the bucket has refused no blob
 
 	created      time.Time   // zero if the process makes no check at its start
 	startChecked atomic.Bool // CheckStart has succeeded

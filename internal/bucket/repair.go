@@ -67,6 +67,7 @@ func (b *Backup) heal(ctx context.Context, retries map[digest.Digest]time.Time) 
 		}
 		if err := evict.Heal(ctx, b.store, b.bucket, d, damage.Record); err != nil && ctx.Err() == nil {
 			b.opt.Logger.Warn("cannot repair a damaged blob from the bucket", "digest", d, "reason", err)
+			b.noteRefusal(d, err)
 			// Waiting for as long as the damage has lasted doubles the pause each time.
 			now := b.opt.Now()
 			next[d] = now.Add(min(now.Sub(damage.Reported).Abs(), maxHealPause))

@@ -31,7 +31,7 @@ const (
 // SpotCheck looks for objects that something else has deleted from the bucket, among the blobs
 // whose digests have a random prefix, and some objects of the newest snapshot. It does nothing
 // unless this process runs the backup. Problems reports what it has found, until the refill ends.
-// If nothing is missing, SpotCheck looks for an archived blob.
+// If nothing is missing, SpotCheck looks for a blob that the bucket refuses to return.
 func (b *Backup) SpotCheck(ctx context.Context) []problem.Problem {
 	uploads := b.leading.Load()
 	if uploads == nil {
@@ -46,7 +46,7 @@ func (b *Backup) SpotCheck(ctx context.Context) []problem.Problem {
 	if missing, _ := b.checkObjects(ctx, uploads, prefix); missing != "" {
 		return []problem.Problem{missingObjectsProblem(b.bucket.String(), missing)}
 	}
-	return b.archiveProblems(ctx, uploads, prefix)
+	return b.refusalProblems(ctx, uploads, prefix)
 }
 
 // checkAllBlobs is like SpotCheck for all prefixes. Without it, the next inventory would replace

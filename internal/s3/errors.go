@@ -21,6 +21,7 @@ type requestError struct {
 	text      string
 	notFound  bool
 	throttled bool
+	refused   bool
 	archived  bool
 }
 
@@ -30,7 +31,7 @@ func (e *requestError) Is(target error) bool {
 	if e.notFound {
 		return target == ErrNotFound
 	}
-	return target == ErrUnavailable || (e.archived && target == ErrArchived)
+	return target == ErrUnavailable || (e.refused && target == ErrRefused) || (e.archived && target == ErrArchived)
 }
 
 // explain converts an error from minio-go to a requestError. The argument permission is the IAM
@@ -60,8 +61,15 @@ func (c *client) explain(ctx context.Context, permission, key string, err error)
 	return &requestError{
 		text:      c.explainResponse(permission, &response),
 		throttled: isThrottling(&response),
+		refused:   isRefusal(&response),
 		archived:  response.Code == codeArchived,
 	}
+}
+
+func isRefusal(r *minio.ErrorResponse) bool {
+	isClientError := r.StatusCode >= 400 && r.StatusCode < 500
+	isTimeout := r.StatusCode == http.StatusRequestTimeout || r.Code == "RequestTimeout"
+	return isClientError && !isTimeout && !isThrottling(r) && !strings.Contains(r.Code, "Throttling")
 }
 
 func (c *client) explainNetwork(err error) string {

@@ -66,8 +66,12 @@ var (
 	// ErrUnavailable matches every other failure of a request, such as a timeout, a missing
 	// permission, or a missing bucket. Such a failure says nothing about the object.
 	ErrUnavailable = errors.New("the bucket is unavailable")
+	// ErrRefused means that the server rejects a request for a reason that a retry does not remove,
+	// such as a missing permission or a disabled encryption key. Such an error matches
+	// ErrUnavailable too.
+	ErrRefused = errors.New("the bucket refuses the request")
 	// ErrArchived means that an object is in a storage class that cannot be read at once. Such an
-	// error matches ErrUnavailable too.
+	// error matches ErrRefused too.
 	ErrArchived = errors.New("the object is archived")
 )
 

@@ -77,7 +77,8 @@ func (r *run) eachRecord(ctx context.Context, f func(name string, rec *format.Re
 			if errors.Is(err, format.ErrDamaged) {
 				if first {
 					r.report(check.Finding{
-						Problem: check.UnreadableRecord, Key: copies.ID.String(), Detail: "no group has an intact copy, so a tag, manifest, or layer may be missing",
+						Problem: check.UnreadableRecord, Key: copies.ID.String(), Written: copies.Written(),
+						Detail: "no group has an intact copy, so a tag, manifest, or layer may be missing",
 						Remedy: "run repair, push the images that it names again, and discard the rest with repair --accept-loss",
 					})
 				}

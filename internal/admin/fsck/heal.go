@@ -60,6 +60,7 @@ func (r *run) heal(ctx context.Context, isComplete bool) {
 	if isComplete && len(deferred) > 0 {
 		if err := r.healFromBucket(ctx, bySubject); err != nil {
 			r.records.Options().Logger.Warn("cannot look for intact copies in the bucket", "error", err)
+			r.result.healErr = err
 			for _, unchecked := range bySubject {
 				for _, f := range unchecked {
 					describeUnchecked(f, err)
@@ -85,10 +86,14 @@ func (r *run) healFromBucket(ctx context.Context, bySubject map[string][]*check.
 	if err != nil {
 		return err
 	}
-	if saved, err := backup.Load(ctx, store); err != nil || saved.Value.URL == "" {
+	saved, err := backup.Load(ctx, store)
+	if err != nil || (saved.Value.URL == "" && !saved.IsDamaged()) {
 		return err
 	}
 	bucket, err := r.opt.Bucket(store)
+	if errors.Is(err, ErrNoBucket) && saved.IsDamaged() { // Only the configuration tells.
+		return nil
+	}
 	if err != nil {
 		return err
 	}
@@ -122,6 +127,7 @@ func describeUnchecked(f *check.Finding, failure error) {
 
 func (r *run) describeHealing(f *check.Finding, d digest.Digest, failure error) {
 	if errors.Is(failure, s3.ErrUnavailable) {
+		r.result.healErr = failure
 		describeUnchecked(f, failure)
 		return
 	}

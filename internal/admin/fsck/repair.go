@@ -1,6 +1,7 @@
 package fsck
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -17,7 +18,8 @@ import (
 const (
 	problemIncomplete check.Problem = "incomplete image"
 
-	remedyNoBucket   = `if the bucket is gone, run "scrub --accept-loss" and "fsck --repair" without it`
+	remedyNoBucket   = `if the bucket is gone or stays unreadable, run "scrub --accept-loss" and "fsck --repair" without it`
+	remedyRefused    = `run repair again later or, if the bucket refuses that copy permanently, run "scrub --accept-loss"`
 	remedyDryRun     = "run repair without --dry-run"
 	remedyAcceptLoss = "bring back the images that you need, and then run repair --accept-loss"
 	remedyPushAgain  = "push the images that need it again, or delete them and run garbage-collect --now"
@@ -54,14 +56,21 @@ type repair struct {
 	lastStep *Report // nil in a dry run
 	// bucketErr is why the backup could not be searched.
 	bucketErr error
+	// healErr is why the current round could not fetch a blob that the bucket may have.
+	healErr error
 }
+
+func (r *repair) awaitsBucket() bool { return r.bucketErr != nil || r.healErr != nil }
 
 func (r *repair) run(ctx context.Context) error {
 	if err := r.runRounds(ctx); err != nil {
 		return err
 	}
+	if err := r.findUnlisted(ctx); err != nil {
+		return err
+	}
 	// Nothing is given up while the bucket may have a copy.
-	discards := r.opt.acceptsLoss() && !r.opt.DryRun && r.bucketErr == nil
+	discards := r.opt.acceptsLoss() && !r.opt.DryRun && !r.awaitsBucket()
 	if discards && len(r.left) > 0 {
 		opt := r.stepOptions()
 		opt.Consent = r.opt.Consent
@@ -78,6 +87,9 @@ func (r *repair) run(ctx context.Context) error {
 	}
 	if r.bucketErr != nil {
 		return fmt.Errorf("cannot look for lost images in the bucket, so nothing was discarded: %w; %s", r.bucketErr, remedyNoBucket)
+	}
+	if r.healErr != nil {
+		return fmt.Errorf("cannot fetch a damaged layer from the bucket, so the repair is unfinished: %w; %s", r.healErr, remedyRefused)
 	}
 	return forgetFindings(ctx, r.storage.Store(), r.opt)
 }
@@ -98,6 +110,7 @@ func (r *repair) runRound(ctx context.Context) error {
 	// Scrub lifts the quarantine of content whose checksums are valid, even if its digest is wrong.
 	opt.Digests = isFirst || slices.ContainsFunc(r.left, func(f check.Finding) bool { return f.Problem == check.WrongDigest })
 	r.left = nil
+	r.healErr = nil
 	if err := r.runStep(ctx, Scrub, opt); err != nil {
 		return err
 	}
@@ -144,6 +157,7 @@ func (r *repair) runStep(ctx context.Context, step func(context.Context, *backen
 	r.report.Read += result.Read
 	r.report.Unreachable = result.Unreachable
 	r.report.Evicted = result.Evicted
+	r.healErr = cmp.Or(r.healErr, result.healErr)
 	if err != nil || opt.DryRun {
 		return err
 	}
@@ -176,10 +190,37 @@ func (r *repair) recoverImages(ctx context.Context) (err error) {
 	return ctx.Err()
 }
 
+// findUnlisted looks for the images that were lost together with their list entries.
+func (r *repair) findUnlisted(ctx context.Context) error {
+	if !r.lost.HasGaps {
+		return nil
+	}
+	r.showPhase("lost tags")
+	var unreadable []string
+	for _, f := range r.left {
+		if f.Problem == check.UnreadableRecord || f.Problem == check.UnreadableUnlisted {
+			unreadable = append(unreadable, f.Key)
+		}
+	}
+	unlisted, err := r.lost.checker.FindUnlisted(ctx, r.lost.Survey, unreadable)
+	if err != nil {
+		return err
+	}
+	for _, image := range unlisted.Lost {
+		r.lost.Lost[image] = true
+	}
+	// A dry run has not listed the readable records again.
+	r.report.MayLackImages = !unlisted.IsComplete || r.opt.DryRun || len(r.left) == maxFindings
+	for image, pushed := range unlisted.MayLackTags {
+		r.report.MayLackTags = append(r.report.MayLackTags, PushedImage{image.String(), pushed.UTC()})
+	}
+	slices.SortFunc(r.report.MayLackTags, func(a, b PushedImage) int { return a.Pushed.Compare(b.Pushed) })
+	return nil
+}
+
 // nameImages adds the images that still cannot be pulled to the report. Those whose records were
 // discarded are named too, but are no longer a problem.
 func (r *repair) nameImages(ctx context.Context, hasDiscarded bool) error {
-	r.report.MayLackImages = r.lost.HasGaps
 	if r.report.Repaired+len(r.left) > 0 {
 		r.showPhase("incomplete images")
 		now, err := r.lost.checker.Survey(ctx, time.Time{})
@@ -214,10 +255,16 @@ func (r *repair) showPhase(name string) {
 
 // reportLeft reports each remaining problem once, although Scrub and Fsck may both have found it.
 func (r *repair) reportLeft() {
+	details := make(map[[2]string]string) // Only Fsck says what a damaged list costs.
+	for _, f := range r.left {
+		subject := [2]string{f.Path, f.Key}
+		details[subject] = cmp.Or(details[subject], f.Detail)
+	}
 	seen := make(map[[2]string]bool)
 	for _, f := range r.left {
 		subject := [2]string{f.Path, f.Key}
 		if !seen[subject] || f.Path+f.Key == "" {
+			f.Detail = cmp.Or(f.Detail, details[subject])
 			f.Remedy = r.remedy(f)
 			r.add(f)
 		}
@@ -230,7 +277,7 @@ func (r *repair) remedy(f check.Finding) string {
 	switch {
 	case r.opt.DryRun:
 		return remedyDryRun
-	case r.bucketErr != nil:
+	case r.awaitsBucket():
 		return "run repair again when the bucket is available"
 	case f.Problem == check.DamagedList || f.Problem.IsUnreadableValue():
 		return remedyAcceptLoss

@@ -30,6 +30,17 @@ type Report struct {
 	// means that the names of further images may be lost.
 	Images        []Image `json:"images,omitempty"`
 	MayLackImages bool    `json:"may_lack_images,omitempty"`
+	// MayLackTags are the intact images that may have lost a tag, oldest first.
+	MayLackTags []PushedImage `json:"may_lack_tags,omitempty"`
+
+	// healErr is why a damaged blob was not fetched from the bucket, which may still have it.
+	healErr error
+}
+
+// PushedImage is a manifest, with the time at which it was pushed.
+type PushedImage struct {
+	Name   string    `json:"name"` // REPOSITORY@DIGEST
+	Pushed time.Time `json:"pushed"`
 }
 
 // SaveLastRun stores the summary of a run in the storage.

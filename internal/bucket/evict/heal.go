@@ -1,6 +1,7 @@
 package evict
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,6 +25,7 @@ func Heal(ctx context.Context, store *images.Store, b *layout.Bucket, d digest.D
 		return err
 	}
 	err = errMissingObject
+	var unavailable error // Such an object may be intact, whatever the others are.
 	for _, o := range objects {
 		err = healFrom(ctx, store, b, o.Key, damaged)
 		if errors.Is(err, images.ErrDigestMismatch) {
@@ -33,8 +35,11 @@ func Heal(ctx context.Context, store *images.Store, b *layout.Bucket, d digest.D
 		if err == nil || wasOvertaken {
 			return nil
 		}
+		if errors.Is(err, s3.ErrUnavailable) {
+			unavailable = err
+		}
 	}
-	return err
+	return cmp.Or(unavailable, err)
 }
 
 // retryOrCondemn downloads a mismatching object again, because the network may have damaged it. If

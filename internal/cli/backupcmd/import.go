@@ -73,6 +73,8 @@ const importExamples = `  elliptics-registry import https://harbor.example.com s
 
 // importFlags are the flags of "import".
 type importFlags struct {
+	restored *tokens.Tally // nil without --tokens
+
 	settings local.Flags
 	report   cli.ReportFlags
 	rate     cli.ByteRate
@@ -193,7 +195,8 @@ func (f *importFlags) importInto(cmd *cobra.Command, newImporter func(*images.St
 			gc.New(store, gc.Options{}).InitCursors(cmd.Context())
 		}
 		if f.tokens {
-			f.options.Tokens = tokens.New(s.Store(), tokens.Options{}).Restore
+			f.restored = tokens.NewTally(tokens.New(s.Store(), tokens.Options{}))
+			f.options.Tokens = f.restored.Restore
 		}
 		if settings.Config.Bucket.Local > 0 {
 			f.options.Room = bucket.NewRoom(store, s.Headroom)
@@ -248,6 +251,7 @@ func (f *importFlags) runImport(cmd *cobra.Command, im *importer.Importer, rules
 	}
 	if ended == nil || len(report.Repositories) > 0 || report.ProblemCount > 0 {
 		printImported(f.report.Text(cmd.OutOrStdout()), report, f.report.Quiet)
+		printTally(f.report.Text(cmd.OutOrStdout()), f.restored, f.report.Quiet || report.DryRun)
 	}
 	warnOfUnreadable(cmd, report, rules)
 	if err := f.report.Write(cmd.OutOrStdout(), report); err != nil || ended != nil {
@@ -323,7 +327,11 @@ func printImported(w io.Writer, r *importer.Report, quiet bool) {
 	if !quiet && (listed != 1 || len(r.Repositories) > 1) {
 		line("all", r.Total)
 	}
-	if !quiet && r.Tokens > 0 {
-		fmt.Fprintln(w, "restored", cli.Plural(r.Tokens, "token"))
+}
+
+// printTally also prints zeros, because a snapshot may lack what the operator wants back.
+func printTally(w io.Writer, t *tokens.Tally, quiet bool) {
+	if t != nil && !quiet {
+		fmt.Fprintf(w, "restored %s, %s, and %s\n", cli.Plural(t.Tokens, "token"), cli.Plural(t.Accounts, "account"), cli.Plural(t.Teams, "team"))
 	}
 }

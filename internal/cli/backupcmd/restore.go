@@ -143,8 +143,10 @@ func (f *restoreFlags) restore(t *bucketTool, b *layout.Bucket) error {
 	}
 	tokenStore := tokens.New(t.storage.Store(), tokens.Options{})
 	f.options.KeepTokens = tokenStore.KeepOnly
+	var restored *tokens.Tally
 	if f.tokens {
-		f.options.Tokens = tokenStore.Restore
+		restored = tokens.NewTally(tokenStore)
+		f.options.Tokens = restored.Restore
 	}
 	groups := t.storage.Store().Groups()
 	groups.AwaitEveryGroup()
@@ -155,6 +157,7 @@ func (f *restoreFlags) restore(t *bucketTool, b *layout.Bucket) error {
 	out := f.report.Text(t.cmd.OutOrStdout())
 	fmt.Fprintf(t.text(), "snapshot %s of %s\n", report.Snapshot, report.Time.Local().Format(time.RFC3339))
 	printImported(out, report.Report, f.report.Quiet)
+	printTally(out, restored, f.report.Quiet || report.DryRun)
 	if err == nil && f.options.Claim {
 		if _, err = t.sync(defaultSyncTimeout); err != nil {
 			err = fmt.Errorf("the registry is restored, and will claim the bucket once it can write to it: %w", err)

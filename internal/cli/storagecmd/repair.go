@@ -1,25 +1,17 @@
 package storagecmd
 
 import (
-	"fmt"
-	"io"
-	"maps"
-	"slices"
-	"strings"
-	"time"
-
 	"github.com/spf13/cobra"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
-	"github.com/elliptics-registry/elliptics-registry/internal/cli/target"
 )
 
 // Repair returns the command "repair".
 func Repair() *cobra.Command {
 	var flags local.Flags
-	tool := repairFlags{options: fsck.Options{Parallel: defaultParallelChecks}}
+	tool := repairFlags{options: fsck.Options{Parallel: defaultParallelChecks}, isBrief: true}
 	cmd := &cobra.Command{
 		Use:   "repair",
 		Short: "Repair damaged data, and name the images that are lost",
@@ -45,29 +37,4 @@ The command performs the steps of "scrub" and "fsck --digests --repair".` + cli.
 	cmd.Flags().BoolVarP(&tool.options.DryRun, "dry-run", "d", false, "only report")
 	cmd.Flags().BoolVar(&tool.given.AcceptLoss, "accept-loss", false, "discard the data that is still unreadable after all repairs")
 	return cmd
-}
-
-// printLostImages prints the images that cannot be pulled, grouped by their remedies.
-func printLostImages(cmd *cobra.Command, w io.Writer, report *fsck.Report) {
-	if report.MayLackImages {
-		fmt.Fprintln(w, "Names of images may have been lost too, so compare the repositories with your deployments.")
-	}
-	byRemedy := make(map[string][]string)
-	for _, image := range report.Images {
-		remedy := "Push these images again, or delete them:"
-		if report.DryRun {
-			remedy = "These images cannot be pulled:"
-		}
-		if !image.SavedAt.IsZero() {
-			command := target.SuggestLocal(cmd, "import", image.Bucket, image.Repository, "--at", image.SavedAt.Format(time.RFC3339Nano))
-			remedy = "Unless you had deleted the following images, run: " + command
-			if image.Reverted {
-				remedy = "The following tags point to earlier images. Push them again, or reset all tags of their repository with: " + command + " --overwrite"
-			}
-		}
-		byRemedy[remedy] = append(byRemedy[remedy], cli.Printable(image.Name))
-	}
-	for _, remedy := range slices.Sorted(maps.Keys(byRemedy)) {
-		fmt.Fprintf(w, "%s\n  %s\n", remedy, strings.Join(byRemedy[remedy], "\n  "))
-	}
 }

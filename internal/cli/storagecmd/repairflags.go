@@ -27,6 +27,7 @@ const defaultParallelChecks = 4
 type repairFlags struct {
 	options fsck.Options
 	given   fsck.Flags
+	isBrief bool // see briefFindings
 	rate    cli.ByteRate
 	report  cli.ReportFlags
 }
@@ -90,13 +91,19 @@ func (f *repairFlags) examine(cmd *cobra.Command, s *backend.Storage, tool repai
 		show.Update(cli.Stage{Name: p.Phase, Done: p.Done, Total: p.Total, Unit: p.Unit, Left: p.Left})
 	}
 	found := f.report.Text(show.Stdout())
-	f.options.Found = func(finding check.Finding) { fmt.Fprintln(found, finding) }
+	var brief briefFindings
+	f.options.Found = func(finding check.Finding) {
+		if !f.isBrief || !brief.omits(finding) {
+			fmt.Fprintln(found, finding)
+		}
+	}
 	report, err := tool(cmd.Context(), s, f.options)
 	show.End()
 	if report == nil {
 		return err
 	}
 	err = errors.Join(err, f.report.Write(cmd.OutOrStdout(), report))
+	brief.printOmitted(f.report.Text(cmd.OutOrStdout()))
 	if !f.report.Quiet {
 		summarize(f.report.Text(cmd.OutOrStdout()), report)
 	}

@@ -10,5 +10,5 @@ func (s *Stored) Problems() []problem.Problem {
 		return nil
 	}
 	return []problem.Problem{listDamaged.New("The approved exceptions of pull rules are damaged, so none of them applies.",
-		`Run "repair". If the problem remains, run "repair --accept-loss", which keeps only the readable entries, and check them with "exception list".`)}
+		`Run "repair". If the problem remains, read what its report counts as lost, run "repair --accept-loss", and check them with "exception list".`)}
 }

@@ -2,7 +2,6 @@ package integrity
 
 import (
 	"context"
-	"strings"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -22,6 +21,8 @@ type Survey struct {
 	Incomplete map[images.ImageRef]bool
 	// HasGaps means that the lists may have lost entries, and with them the names of images.
 	HasGaps bool
+
+	hasLoss bool
 }
 
 // Survey reads the records of all listed images and their parts, but not the layers' content.
@@ -34,7 +35,8 @@ func (checker *Checker) Survey(ctx context.Context, lostAt time.Time) (*Survey, 
 	if err != nil {
 		return nil, err
 	}
-	result.HasGaps = catalog.Damaged() || !lostAt.IsZero()
+	result.hasLoss = !lostAt.IsZero()
+	result.HasGaps = catalog.Damaged() || result.hasLoss
 	for e := range catalog.All() {
 		s := &repositorySurvey{
 			Checker: checker, result: result, repository: e.Name, lostAt: lostAt,
@@ -47,20 +49,17 @@ func (checker *Checker) Survey(ctx context.Context, lostAt time.Time) (*Survey, 
 	return result, checker.addUnlistedTags(ctx, result)
 }
 
-// addUnlistedTags adds the unreadable tags that clients have asked for. A tag and its list entry
-// are written together, so one bad sector often destroys both.
+// addUnlistedTags adds the unreadable tags that clients have asked for, even if no list has them.
 func (checker *Checker) addUnlistedTags(ctx context.Context, result *Survey) error {
 	damaged, err := checker.records.Damaged(ctx)
 	if err != nil {
 		return err
 	}
 	for _, d := range damaged {
-		name, isTag := strings.CutPrefix(d.Name, "tag:")
-		if !isTag {
+		image, _ := imageOfKey(d.Name)
+		if image.Tag == "" {
 			continue
 		}
-		repository, tag, _ := strings.Cut(name, ":")
-		image := images.ImageRef{Repository: repository, Tag: tag}
 		comparison, err := checker.Compare(ctx, image, 0, "")
 		if err != nil {
 			return err
@@ -199,7 +198,8 @@ const (
 	Present Comparison = iota
 	// Superseded means that the registry has changed or deleted it since.
 	Superseded
-	// LostCurrent means that its record is lost, and that an intact list confirms the version.
+	// LostCurrent means that its record is lost, and that an intact list or the index confirms the
+	// version.
 	LostCurrent
 	// LostUnconfirmed means that its record is lost, and may have been a tombstone.
 	LostUnconfirmed
@@ -227,6 +227,7 @@ func (checker *Checker) Compare(ctx context.Context, image images.ImageRef, vers
 		return 0, err
 	}
 	e, _ := list.Get(name)
+	isRemoved := (e.Dropped() && e.Timestamp == version) || list.Fence() > version
 	switch {
 	case list.Has(name) && e.Timestamp == version && !list.Damaged():
 		return LostCurrent, nil
@@ -238,8 +239,30 @@ func (checker *Checker) Compare(ctx context.Context, image images.ImageRef, vers
 			return Present, err
 		}
 		return Reverted, nil
+	case rec.Unknown() && !isRemoved:
+		return checker.compareWithIndex(ctx, image, version, target)
 	}
 	return LostUnconfirmed, nil
+}
+
+// compareWithIndex is Compare for an unreadable record, whose timestamp the index still has.
+func (checker *Checker) compareWithIndex(ctx context.Context, image images.ImageRef, version format.Timestamp, target digest.Digest) (Comparison, error) {
+	if version == 0 || !version.IsFromClock() { // A deletion can derive the same timestamp.
+		return LostUnconfirmed, nil
+	}
+	key, _, _ := locate(image)
+	if indexed, err := checker.records.IndexedVersion(ctx, key); err != nil || indexed != version {
+		return LostUnconfirmed, err
+	}
+	if image.Tag == "" {
+		return LostCurrent, nil
+	}
+	// The deletion of a manifest skips a tag that it cannot read.
+	manifest, err := checker.records.Read(ctx, db.ManifestKey(image.Repository, target))
+	if err != nil || manifest == nil || manifest.State != format.StateLive {
+		return LostUnconfirmed, err
+	}
+	return LostCurrent, nil
 }
 
 // locate returns the key of a tag or a manifest, the key of its list, and its name in that list.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
@@ -120,7 +121,14 @@ func (a *analysis) reportSalvage(ctx context.Context, name string) error {
 	f.Detail = "once it is rewritten, " + l.Loss
 	salvage := a.salvage
 	if mayRevive {
+		names, err := readableGrants(ctx, a.records, l)
+		if err != nil {
+			return err
+		}
 		f.Detail = "a revocation may be lost, so all entries count as lost; " + f.Detail
+		if len(names) > 0 {
+			f.Detail += "; this includes " + strings.Join(names, ", ")
+		}
 		salvage = a.discard
 		a.unsafeGrants = append(a.unsafeGrants, l)
 	}

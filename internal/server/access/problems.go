@@ -56,7 +56,7 @@ func (u *Users) Problems(ctx context.Context) ([]problem.Problem, error) {
 	current, err := u.Accounts.Read(ctx)
 	if errors.Is(err, accounts.ErrDamaged) {
 		return []problem.Problem{accountsDamaged.New("The stored accounts are damaged, so none of them can log in.",
-			`Run "repair". If the problem remains, run "repair --accept-loss", which keeps only the readable entries, and check the accounts on the People page.`)}, nil
+			`Run "repair". If the problem remains, read what its report counts as lost, run "repair --accept-loss", and check the accounts on the People page.`)}, nil
 	}
 	if err != nil {
 		return nil, err

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/integrity"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/metrics"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/schema"
@@ -54,10 +55,19 @@ func (m *Monitor) damageProblems(ctx context.Context) (list []problem.Problem, _
 		list = append(list, contentLost.New("Stored content is damaged or missing in every replica. This affects at least "+distinctExamples(images), remedy))
 	}
 	if len(others) > 0 {
-		list = append(list, storageDamaged.New("Stored data is damaged: "+distinctExamples(others),
-			`Check the disk, and run "repair". If damage is left, "repair --accept-loss" gives up what cannot be read.`))
+		list = append(list, storageDamaged.New("Stored data is damaged: "+distinctExamples(others), m.damageRemedy(ctx)))
 	}
 	return list, err
+}
+
+// damageRemedy says what consent to the loss would cost.
+func (m *Monitor) damageRemedy(ctx context.Context) string {
+	const remedy = `Check the disk, and run "repair". If damage is left, "repair --accept-loss" gives up what cannot be read.`
+	grants, _ := integrity.UnsafeGrants(ctx, m.registry.Records) // The repair names them too.
+	if len(grants) == 0 {
+		return remedy
+	}
+	return remedy + " Revocations may be lost, so it also discards " + problem.Examples(grants) + "."
 }
 
 func distinctExamples(items []string) string {

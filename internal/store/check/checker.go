@@ -102,6 +102,9 @@ type Finding struct {
 	Remedy   string   `json:"remedy"`
 	Repaired bool     `json:"repaired"`
 	Error    string   `json:"error,omitempty"` // why a repair did not work
+	// Written is the timestamp of an unreadable value. A deletion keeps the time of the version that
+	// it has deleted.
+	Written time.Time `json:"written,omitzero"`
 }
 
 // String returns the finding as one line.
@@ -114,6 +117,9 @@ func (f Finding) String() string {
 	}
 	if len(f.Groups) > 0 {
 		s += fmt.Sprintf(" in group %v", f.Groups)
+	}
+	if !f.Written.IsZero() {
+		s += " of " + f.Written.Format(time.RFC3339)
 	}
 	if f.Detail != "" {
 		s += " (" + f.Detail + ")"
@@ -197,6 +203,9 @@ func (s *Copies) Size() (n uint64) {
 	}
 	return n
 }
+
+// Written returns the time in the newest replica's timestamp, to the second.
+func (s *Copies) Written() time.Time { return s.newest().Time().Truncate(time.Second) }
 
 // newest returns the newest timestamp of any copy.
 func (s *Copies) newest() (ts format.Timestamp) {

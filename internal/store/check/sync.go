@@ -103,7 +103,8 @@ func (c *Checker) IsUnreadable(ctx context.Context, s *Copies) (bool, error) {
 // unreadable returns the finding for an unreadable record. It discards the record if
 // Options.Consent permits that.
 func (c *Checker) unreadable(ctx context.Context, s *Copies) Finding {
-	f := Finding{Problem: unreadableProblem(s.Kind()), Key: s.ID.String(), Groups: c.holders(s), Detail: "no group has a replica that identifies the record",
+	f := Finding{Problem: unreadableProblem(s.Kind()), Key: s.ID.String(), Groups: c.holders(s), Written: s.Written(),
+		Detail: "no group has a replica that identifies the record",
 		Remedy: "reconnect the disk that had it, or run repair, push the images that it names again, and discard the rest with repair --accept-loss"}
 	if !c.AcceptsLoss() {
 		return f

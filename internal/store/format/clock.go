@@ -59,6 +59,13 @@ func (t Timestamp) Next() Timestamp {
 	return next
 }
 
+// IsFromClock reports whether a Clock can have issued t. Such a timestamp identifies one write,
+// whereas two different writes can derive the same timestamp with Step, After, or Next.
+func (t Timestamp) IsFromClock() bool {
+	tag := t % Tags
+	return tag%(2*Stamps) == 0 && tag/Stamps < 2*Processes
+}
+
 // IsFuture reports whether t is more than MaxAhead ahead of now.
 func (t Timestamp) IsFuture(now time.Time) bool { return t.Time().After(now.Add(MaxAhead)) }
 

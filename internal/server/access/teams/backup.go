@@ -77,6 +77,15 @@ func IsSaved(stored []byte) bool {
 	return json.Unmarshal(stored, &header) == nil && header.Version == savedVersion
 }
 
+// SavedName returns the name of a team that Restore has accepted.
+func SavedName(stored []byte) string {
+	var t saved
+	if json.Unmarshal(stored, &t) != nil || len(t.Entries) == 0 {
+		return ""
+	}
+	return t.name()
+}
+
 func (t saved) name() string { return path.Base(t.Entries[0].Namespace) }
 
 func (t saved) isValid() bool {

@@ -1,0 +1,85 @@
+package integrity
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/schema"
+)
+
+// UnsafeGrants names the readable accounts, teams, and exceptions that consent to a loss would
+// discard, because their revocations may be lost.
+func UnsafeGrants(ctx context.Context, records *store.Records) (names []string, _ error) {
+	for l := range schema.All() {
+		if l.RevokedBy == "" {
+			continue
+		}
+		isDamaged, err := records.IsListDamaged(ctx, l.Prefix)
+		if err != nil {
+			return nil, err
+		}
+		if !isDamaged {
+			continue
+		}
+		isUnsafe, err := records.MayLackRevocations(ctx, l.Prefix)
+		if err != nil {
+			return nil, err
+		}
+		if !isUnsafe {
+			continue
+		}
+		readable, err := readableGrants(ctx, records, l)
+		if err != nil {
+			return nil, err
+		}
+		names = append(names, readable...)
+	}
+	return names, nil
+}
+
+// readableGrants returns the sorted names of a list's grants that have no readable revocation.
+func readableGrants(ctx context.Context, records *store.Records, l *schema.List) (names []string, _ error) {
+	grants, err := records.SalvageList(ctx, l.Prefix)
+	if err != nil {
+		return nil, err
+	}
+	revoked, err := records.SalvageList(ctx, l.RevokedBy)
+	if err != nil {
+		return nil, err
+	}
+	for e := range grants.All() {
+		if id, name := describeGrant(l.Prefix, e); name != "" && !revoked.Has(id) {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names), nil
+}
+
+// describeGrant returns the ID that revokes an entry, and a name for people. The name is "" for a
+// part of a grant, such as a password or a member. Packages accounts, teams, and exceptions define
+// the entries.
+func describeGrant(list string, e format.ListEntry) (id, name string) {
+	var value struct{ Kind, Namespace string }
+	_ = json.Unmarshal(e.Value, &value) // An exception's value is not JSON.
+	first, rest, _ := strings.Cut(e.Name, " ")
+	switch {
+	case list == db.AccountsList && value.Kind == "invitation":
+		return rest, fmt.Sprintf("the account %q", first)
+	case list == db.TeamsList && value.Namespace != "":
+		return e.Name, fmt.Sprintf("the team %q", path.Base(value.Namespace))
+	case list == db.ExceptionsList:
+		repository, _, _ := strings.Cut(rest, " ")
+		return first, fmt.Sprintf("the exception %s for %q", first, repository)
+	case list != db.AccountsList && list != db.TeamsList:
+		return e.Name, fmt.Sprintf("the readable entries of %q", list)
+	}
+	return "", ""
+}
