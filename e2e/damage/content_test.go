@@ -68,6 +68,7 @@ var (
 )
 
 const (
+	stayer  = "stayer" // an account that is not removed
 	blocked = "docker.io/library/hijacked:1"
 	// age exceeds the grace periods of the checks and of garbage collection.
 	age = 30 * time.Hour
@@ -133,7 +134,7 @@ func put(t *testing.T, s *images.Store, i image) {
 }
 
 // grant creates a token, an account, a membership, a team's retention rule, and an exception. Their
-// revocation comes later, so that it lies in other sectors.
+// revocation comes later, so that it lies in other sectors. The account stayer is not revoked.
 func (o *original) grant(s *images.Store) (revoke func()) {
 	t, ctx := o.t, o.t.Context()
 	issuer := tokens.New(s.DB().Records(), tokens.Options{Now: s.Now})
@@ -153,6 +154,11 @@ func (o *original) grant(s *images.Store) (revoke func()) {
 	retention := teamretention.New(s, memberships, nil)
 	_, err = retention.Save(ctx, team, "", []teamretention.Rule{{Name: "all", Tags: []string{"*"}, Pushed: "1h"}}, "leaver")
 	require.NoError(t, err)
+	_, code, err = people.Invite(ctx, stayer, nil, false)
+	require.NoError(t, err)
+	_, err = people.Accept(ctx, code, password+stayer)
+	require.NoError(t, err)
+	require.NoError(t, memberships.SetRole(ctx, team, policy.User{Name: stayer}, policy.Reader))
 	exception := exceptions.Exception{Rule: "production", Repository: "shop/app", Target: "CVE-2026-1000", Reason: "test", By: "ci"}
 	exception, err = exceptions.Approve(ctx, s, exception, exceptions.MaxLifetime)
 	require.NoError(t, err)

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
@@ -17,9 +18,12 @@ import (
 
 const sectorSize = 4096
 
-type byteRange struct{ from, to int64 }
+type byteRange struct {
+	from, to     int64
+	hasRecovered atomic.Bool
+}
 
-// badSectors maps the path of a file to a byteRange that cannot be read. Later appends to that
+// badSectors maps the path of a file to a *byteRange that cannot be read. Later appends to that
 // sector are readable, because a disk replaces a bad sector when it is written.
 var badSectors sync.Map
 
@@ -49,7 +53,7 @@ func (f faultyFS) Rename(from, to string) error {
 type faultyFile struct {
 	vfs.File
 	name     string
-	bad      byteRange
+	bad      *byteRange // nil if the file is intact
 	position int64
 }
 
@@ -58,7 +62,7 @@ func withBadSector(name string, file vfs.File) vfs.File {
 		return nil
 	}
 	stored, _ := badSectors.Load(name)
-	bad, _ := stored.(byteRange)
+	bad, _ := stored.(*byteRange)
 	return &faultyFile{File: file, name: name, bad: bad}
 }
 
@@ -67,7 +71,8 @@ func (*faultyFile) Fd() uintptr { return vfs.InvalidFd }
 
 func (f *faultyFile) ReadAt(b []byte, offset int64) (int, error) {
 	n, err := f.File.ReadAt(b, offset)
-	if n > 0 && offset < f.bad.to && offset+int64(n) > f.bad.from {
+	isBad := f.bad != nil && !f.bad.hasRecovered.Load()
+	if isBad && n > 0 && offset < f.bad.to && offset+int64(n) > f.bad.from {
 		n = int(max(0, f.bad.from-offset))
 		clear(b[n:])
 		err = &fs.PathError{Op: "read", Path: f.name, Err: syscall.EIO}
@@ -113,13 +118,19 @@ func sectorsOf(t *testing.T, dir string) (all []sector) {
 	return all
 }
 
+// recover makes an unreadable sector readable again.
+func (s sector) recover(dir string) {
+	bad, _ := badSectors.Load(filepath.Join(dir, s.file))
+	bad.(*byteRange).hasRecovered.Store(true)
+}
+
 func (s sector) damage(t *testing.T, dir string, how fault) {
 	path := filepath.Join(dir, s.file)
 	content := []byte(filetest.Read(t, path))
 	part := content[s.offset:min(int(s.offset)+sectorSize, len(content))]
 	switch how {
 	case unreadable:
-		badSectors.Store(path, byteRange{s.offset, s.offset + int64(len(part))})
+		badSectors.Store(path, &byteRange{from: s.offset, to: s.offset + int64(len(part))})
 	case zeroed:
 		clear(part)
 	case flipped:

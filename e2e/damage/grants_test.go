@@ -55,7 +55,7 @@ func (r *run) requireNothingGranted() {
 		require.Equal(t, http.StatusServiceUnavailable, r.ci.As("leaver", leaverPassword).Status(http.MethodGet, "/v2/"), "the account is back")
 	}
 	for _, team := range teams.New(records).Lookup(ctx).Teams() {
-		require.Empty(t, team.Members, "the member is back")
+		require.NotContains(t, team.Members, "leaver", "the member is back")
 	}
 	if saved, err := teamretention.New(r.images(), nil, nil).Read(ctx, r.revoked.team); err == nil && records.CheckNotSuspended(ctx) == nil {
 		require.Zero(t, saved, "the team's retention rule is back")
@@ -90,6 +90,15 @@ func (s *site) zeroLast(text string, before int) {
 	content := []byte(filetest.Read(s.t, path))
 	at := bytes.LastIndex(content, []byte(text))
 	clear(content[at-before : at+len(text)])
+	require.NoError(s.t, os.WriteFile(path, content, 0o600))
+}
+
+// zeroLastFrame overwrites the engine's last frame with a key's ID. Another frame must follow it.
+func (s *site) zeroLastFrame(id []byte) {
+	path := filepath.Join(s.dir, sectorsOf(s.t, s.dir)[0].file)
+	content := []byte(filetest.Read(s.t, path))
+	rest := content[bytes.LastIndex(content, id):]
+	clear(rest[:bytes.Index(rest, []byte("ELS\x01"))])
 	require.NoError(s.t, os.WriteFile(path, content, 0o600))
 }
 

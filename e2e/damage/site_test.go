@@ -162,8 +162,11 @@ func (s *site) claim() {
 	require.NoError(s.t, err, "the advised claim has failed")
 }
 
-// repair runs "repair". Like the command, it shares no caches with the registry.
-func (s *site) repair(opt fsck.Options) *fsck.Report {
+// repair runs "repair".
+func (s *site) repair(opt fsck.Options) *fsck.Report { return s.runTool(fsck.Repair, opt) }
+
+// runTool shares no caches with the registry, like a command.
+func (s *site) runTool(run tool, opt fsck.Options) *fsck.Report {
 	storage, closeStorage := servertest.OpenStorage(s.t, s.settings.Storage)
 	defer closeStorage()
 	opt.Images = s.imageOptions()
@@ -171,9 +174,9 @@ func (s *site) repair(opt fsck.Options) *fsck.Report {
 	if s.objects != nil {
 		opt.Bucket = func(i *images.Store) (fsck.Bucket, error) { return evict.Inspect(i, layout.New(s.objects)), nil }
 	}
-	report, err := fsck.Repair(s.t.Context(), storage, opt)
-	require.NoError(s.t, err, "the repair has failed")
-	s.t.Logf("repair (consent %d): %d repaired, %d left, images %v", opt.Consent, report.Repaired, report.Left, report.Images)
+	report, err := run(s.t.Context(), storage, opt)
+	require.NoError(s.t, err, "the command has failed")
+	s.t.Logf("%s (consent %d): %d repaired, %d left, images %v", report.Command, opt.Consent, report.Repaired, report.Left, report.Images)
 	return report
 }
 

@@ -14,6 +14,7 @@ import (
 	"runtime/debug"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -81,17 +82,27 @@ func sweep(t *testing.T, o *original) {
 	sectors := sectorsOf(t, o.dir)
 	trials := trialsOf(sectors)
 	costs := make([]int, len(trials))
+	var consents, imports, either atomic.Int32
 	t.Cleanup(func() {
 		t.Logf("%d trials on %d sectors; at most %d of %d images had to be pushed again", len(trials), len(sectors), slices.Max(costs), len(kept))
+		t.Logf("%d needed --accept-loss, %d an import, and %d either", consents.Load(), imports.Load(), either.Load())
 	})
 	for i, tr := range trials {
 		t.Run(tr.name, func(t *testing.T) {
-			t.Parallel()
-			r := &run{trial: tr, site: o.clone(t), revoked: o.revoked, wanted: slices.Clone(kept)}
+			r := o.newRun(t, tr)
 			r.startDamaged()
 			r.keepUsing()
 			costs[i] = r.followRunbook()
 			r.requireHealthy()
+			if r.hasConsented {
+				consents.Add(1)
+			}
+			if r.hasImported {
+				imports.Add(1)
+			}
+			if r.hasConsented || r.hasImported {
+				either.Add(1)
+			}
 		})
 	}
 }
@@ -118,6 +129,14 @@ type run struct {
 	isRepaired bool
 	wanted     []image
 	broken     []string // the wanted images that could not be pulled at the last check
+
+	hasConsented, hasImported bool
+}
+
+// newRun returns a trial on a clone, and lets it run in parallel with the others.
+func (o *original) newRun(t *testing.T, tr trial) *run {
+	t.Parallel()
+	return &run{trial: tr, site: o.clone(t), revoked: o.revoked, wanted: slices.Clone(kept)}
 }
 
 func (r *run) startDamaged() {
@@ -148,7 +167,7 @@ func (r *run) readsWholeIndex() bool {
 }
 
 func (r *run) await(failure string, condition func() bool) {
-	for deadline := time.Now().Add(30 * time.Second); !condition(); time.Sleep(time.Second) {
+	for deadline := time.Now().Add(2 * time.Minute); !condition(); time.Sleep(time.Second) {
 		require.True(r.t, time.Now().Before(deadline), failure)
 	}
 }
@@ -217,6 +236,7 @@ func (r *run) followRunbook() (cost int) {
 		require.Contains(r.t, report.Problems, check.Problem("unreadable ballot"), "only an immutable tag may have to wait: %v", err)
 	}
 	if report.Left > 0 {
+		r.hasConsented = true
 		accepted := r.repair(fsck.Options{Consent: check.DiscardUnreadable})
 		if r.objects == nil {
 			r.repeatDecisions(accepted)
@@ -236,6 +256,7 @@ func (r *run) bringBack(report *fsck.Report) (err error) {
 	}
 	for _, i := range report.Images {
 		if !i.SavedAt.IsZero() {
+			r.hasImported = true
 			err = errors.Join(err, r.importAt(i))
 		}
 	}

@@ -48,7 +48,7 @@ func TestImportedTagIsNotReverted(t *testing.T) {
 	s.zeroLast(db.TagsList("app"), 0)
 	require.NoError(t, s.start())
 
-	report := s.repair(fsck.Options{})
+	report := s.repair(fsck.Options{DryRun: true})
 	require.Len(t, report.Images, 1)
 	require.NoError(t, s.importAt(report.Images[0]))
 	s.ci.Pull("app", "latest", saved)

@@ -104,11 +104,19 @@ func (l *lostImages) searchSnapshots(ctx context.Context, opt Options, choices .
 		return nil, err
 	}
 	l.url = cmp.Or(l.url, b.Layout().String())
-	for _, choice := range choices {
+	searched := ""
+	for i, choice := range choices {
+		if i > 0 && choice.Snapshot == searched {
+			continue
+		}
 		source, err := restore.Open(ctx, b.Layout(), restore.SourceOptions{Choice: choice})
+		if i > 0 && errors.Is(err, restore.ErrChoice) { // A newer snapshot has replaced it.
+			continue
+		}
 		if err != nil {
 			return restored, err
 		}
+		searched = source.Snapshot.String()
 		err = source.EachSaved(func(saved restore.Saved) error {
 			isCurrent, err := l.compare(ctx, saved, source.At)
 			if err != nil || !isCurrent || opt.DryRun {
@@ -130,12 +138,13 @@ func (l *lostImages) searchSnapshots(ctx context.Context, opt Options, choices .
 	return restored, nil
 }
 
-// snapshotsToSearch selects the newest snapshot, and the last one without problems.
+// snapshotsToSearch selects the newest snapshot, and the last one without problems. They can
+// differ even if the state says otherwise, because the backup keeps running.
 func snapshotsToSearch(s backup.State) (choices []restore.Choice) {
 	if !s.Synced.Snapshot.IsZero() {
 		choices = append(choices, restore.Choice{Snapshot: s.Synced.Snapshot.Branch})
 	}
-	if !s.Complete.IsZero() && s.Complete != s.Synced.Snapshot {
+	if !s.Complete.IsZero() {
 		choices = append(choices, restore.Choice{Snapshot: s.Complete.String()})
 	}
 	return choices

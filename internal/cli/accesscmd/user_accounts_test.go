@@ -251,7 +251,7 @@ func TestBackupsTreatAccountsAsTokens(t *testing.T) {
 	imported := newTeamSite(t, s3test.NewServer(t))
 	imported.Run(0, "import "+live.Dir+"/export")
 	require.Equal(t, "root\n", imported.Run(0, "user list"))
-	imported.Run(0, "import "+live.Dir+"/export --tokens")
+	require.Contains(t, imported.Run(0, "import "+live.Dir+"/export --tokens"), " 5 accounts, and 0 teams")
 	require.Equal(t, "changer\ndisk\nkept\nlater\nroot\nslow\n", imported.Run(0, "user list"))
 
 	require.NoError(t, older.Start())

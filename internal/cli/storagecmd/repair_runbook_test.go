@@ -6,7 +6,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
@@ -114,7 +113,7 @@ func TestRepairRestoresOnlyCurrentRecords(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	s := clitest.NewHealingSite(t, 3)
-	unconfirmed := s.API().Push("other", registrytest.Image("unconfirmed"), "1")
+	confirmedByIndex := s.API().Push("other", registrytest.Image("other"), "1")
 	s.Run(0, "bucket sync")
 	s.Stop()
 	// The bucket misses a deletion, and a move of a tag.
@@ -130,17 +129,14 @@ func TestRepairRestoresOnlyCurrentRecords(t *testing.T) {
 
 	var report fsck.Report
 	s.JSON(cli.StatusProblems, "repair", &report)
-	require.Len(t, report.Images, 2, "%v", report.Images)
-	require.Equal(t, fsck.Image{Name: "app:2", Repository: "app"}, report.Images[0])
-	require.Equal(t, "other:1", report.Images[1].Name)
+	require.Equal(t, []fsck.Image{{Name: "app:2", Repository: "app"}}, report.Images)
 
 	s.Fake.Refuse(http.StatusForbidden, "AccessDenied")
 	require.Contains(t, s.Run(cli.StatusIncomplete, "repair --accept-loss"), "nothing was discarded")
 	s.Fake.Intercept(nil)
-	s.Run(0, "import s3://images/production other --at "+report.Images[1].SavedAt.Format(time.RFC3339Nano))
 	s.Run(0, "repair --accept-loss")
 	s.Serve()
-	s.API().Pull("other", "1", unconfirmed)
+	s.API().Pull("other", "1", confirmedByIndex)
 	require.NoError(t, s.Pull(0))
 	require.Error(t, s.Pull(1))
 	require.Error(t, s.Pull(2))
