@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -54,7 +55,17 @@ Every command takes ~--log-format~. The tables below name the other shared flags
 
 // sharedFlags are described once, with the text that the given command has for them.
 var sharedFlags = map[string]string{
-	"ca": "ls", "config": "ls", "data": "ls", "json": "rm", "log-format": "ls", "no-trunc": "ls", "quiet": "rm", "report": "rm", "token-file": "ls",
+	"ca": "ls", "config": "ls", "data": "ls", "json": "rm", "log-format": "ls", "no-trunc": "ls", "report": "rm", "token-file": "ls",
+	"dry-run": "rm", "quiet": "rm", "rate": "repair",
+}
+
+// variedFlags are the shared flags whose help text differs between commands, with a description
+// that fits all of them.
+var variedFlags = map[string]string{
+	"dry-run": "only report what the command would do",
+	"json":    "print JSON instead of text",
+	"quiet":   "show no progress, and print less or nothing",
+	"rate":    "read at most this size per second, such as 50MiB (default: no limit)",
 }
 
 // sharedFlag returns the flag that stands for all flags of a name, or nil.
@@ -81,7 +92,7 @@ func flagsCell(cmd *cobra.Command) string {
 		common := sharedFlag(cmd.Root(), f.Name)
 		switch {
 		case f.Hidden:
-		case f.Name == "json", common != nil && common.Usage == f.Usage:
+		case variedFlags[f.Name] != "" && common.Shorthand == f.Shorthand, common != nil && common.Usage == f.Usage:
 			shared = append(shared, "`--"+f.Name+"`")
 		default:
 			spelling, description := describeFlag(f)
@@ -134,7 +145,7 @@ func commandReference(root *cobra.Command) string {
 	page := strings.ReplaceAll(referenceIntroduction, "~", "`")
 	for _, name := range slices.Sorted(maps.Keys(sharedFlags)) {
 		spelling, description := describeFlag(sharedFlag(root, name))
-		page += fmt.Sprintf("| %s | %s |\n", spelling, description)
+		page += fmt.Sprintf("| %s | %s |\n", spelling, cmp.Or(variedFlags[name], description))
 	}
 	for _, group := range append(root.Groups(), &cobra.Group{Title: "Other commands"}) {
 		page += "\n## " + strings.TrimSuffix(group.Title, ":") + "\n\n| command | flags |\n| --- | --- |\n"
