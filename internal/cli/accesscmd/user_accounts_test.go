@@ -26,6 +26,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidctest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -296,4 +297,41 @@ policy: {access: [{name: all, repositories: ["**"], pull: ["company:*"]}]}
 	require.Contains(t, s.Run(cli.StatusProblems, "user rm robot:ci"), "token revoke")
 	require.Contains(t, s.Run(0, "user rm company:sam"), "the issuer must refuse the user too")
 	require.NotContains(t, s.Run(0, "token list"), "company:sam")
+}
+
+func TestNoSessionOfALeaverReturnsWithAnOlderDisk(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	fake, issuer := s3test.NewServer(t), oidctest.Start(t, "")
+	sections := fmt.Sprintf(`auth:
+  htpasswd: {realm: test, path: USERS}
+  oidc: [{name: company, issuer: %q, audience: registry, ca: %s, claims: {org: shop}}]
+policy: {access: [{name: operators, repositories: ["**"], push: [root], admin: [root]}]}
+`, issuer.URL, filetest.Temp(t, "ca.pem", issuer.PEM))
+	live := teamSite{clitest.NewAuditedSite(t, fake, []string{"root"}, sections)}
+	older := teamSite{clitest.NewAuditedSite(t, fake, []string{"root"}, sections)}
+	live.Serve().Image("app", "1", "root", "the app", nil)
+	idToken := issuer.Token(oidctest.Claims{"iss": issuer.URL, "aud": "registry", "org": "shop", "sub": "sam", "exp": time.Now().Add(time.Hour).Unix()})
+	signIn := registrytest.New(t, live.Base).PostJSON(http.StatusOK, "/ui/login", fmt.Sprintf(`{"name": "sam", "password": %q}`, idToken))
+	cookie, _, _ := strings.Cut(signIn.Header.Get("Set-Cookie"), ";")
+	isSignedIn := func(s teamSite) bool {
+		return registrytest.New(t, s.Base).Via(s.Client).With("Cookie", cookie).Status("GET", "/ui/access") == http.StatusOK
+	}
+	live.Run(0, "bucket sync")
+	live.ShutDown()
+	live.CopyDataTo(&older.Site)
+
+	require.NoError(t, live.Start())
+	require.True(t, isSignedIn(live))
+	live.byURL(0, "user rm URL company:sam")
+	require.False(t, isSignedIn(live))
+	live.Run(0, "bucket sync")
+	live.ShutDown()
+
+	require.NoError(t, older.Start())
+	clitest.Await(t, "the comparison", func() bool { return !isSignedIn(older) })
+	older.ShutDown()
+	older.Run(0, "bucket claim")
+	require.NoError(t, older.Start())
+	require.False(t, isSignedIn(older))
 }
