@@ -38,14 +38,16 @@ func (h *Handler) createToken(r *route.Request, request ops.CreateTokenRequest) 
 	if _, team, ok := policy.ParseTeamRobot(request.For); ok && policy.CheckTeamName(team) == nil {
 		page = tabOf(team, request.For)
 	}
-	return h.issueToken(r, page, "", func() (_ ops.NewToken, err error) {
+	return h.issueToken(r, page, "", func() (ops.NewToken, error) {
 		if request.Actions != nil && len(request.Actions) == 0 {
 			return ops.NewToken{}, route.ListField.Mismatch("actions")
 		}
-		request.Name = strings.TrimSpace(request.Name)
-		if request.For, err = h.requestedOwner(r, request); err != nil {
+		owner, err := h.requestedOwner(r, request)
+		if err != nil {
 			return ops.NewToken{}, err
 		}
+		request.For = owner
+		request.Name = strings.TrimSpace(request.Name)
 		return h.peopleOperator(r).CreateToken(r.Context(), request, h.authorizeToken(r))
 	})
 }
@@ -163,7 +165,7 @@ func (h *Handler) authorizeToken(r *route.Request) people.Authorize {
 		case !isLocalName(t.For):
 			return route.BadRequest("Names of robots can only have letters, digits, and . _ - /, such as shop-ci.")
 		case r.Viewer.ByPassword:
-			// The password may have changed since the request began, and that must end this token too.
+			// A change of the password since the request began must end this token too.
 			t.OwnerCredential = r.Viewer.Credential
 		}
 		return nil

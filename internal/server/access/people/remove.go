@@ -61,7 +61,7 @@ func (o Operator) removeIssuerUser(ctx context.Context, name string) (warnings [
 		warnings = append(warnings, "no sign-in, token, or team has this name, so check its spelling")
 	}
 	warnings = append(warnings, o.lastLeadOfAny(ctx, name)...)
-	// The user can sign in again, so a remaining membership is a failure, unlike that of an account.
+	// A remaining membership is a failure, because it would apply again at the next sign-in.
 	err = errors.Join(o.Tokens.LockOut(ctx, name), o.Tokens.Teams().RemoveUser(ctx, name))
 	o.Audit(access.Record{Action: access.ActionUserRemove, For: name}.WithOutcome(err))
 	if err != nil {
