@@ -36,8 +36,8 @@ func coldRows(rate, size int64) []coldRow {
 	breaking := shaping{delay: delay, rate: rate, breakEvery: size / 32, downtime: 2 * time.Second}
 	mib := func(size int64) string { return fmt.Sprint(size>>20, " MiB") }
 	return []coldRow{
-		{"large", "limit per connection, " + mib(2*size) + ": MiB/s", limited, 1, false, coldSpeed(2 * size)},
-		{"medium", "limit per connection, " + mib(size/2) + ": MiB/s", limited, 1, false, coldSpeed(size / 2)},
+		{"large", "limit per connection, " + mib(2*size) + ": times the limit", limited, 1, false, coldSpeed(2 * size)},
+		{"medium", "limit per connection, " + mib(size/2) + ": times the limit", limited, 1, false, coldSpeed(size / 2)},
 		{"beside", "shared link, " + mib(size/128) + " beside " + mib(size/2) + ": seconds", shared, 1, false, coldBeside(size/128, size/2)},
 		{"nginx", "behind nginx, two layers of " + mib(size/8) + ": traffic", shared, 1, true, coldTraffic(size/8, 2)},
 		{"chain", "two chained caches, " + mib(size/4) + ": traffic", shared, 2, false, coldTraffic(size/4, 1)},
@@ -79,7 +79,7 @@ func (c *comparison) printCold(ctx context.Context, rows []coldRow, out io.Write
 }
 
 func (c *comparison) measureCold(ctx context.Context, row coldRow, k kind) (cell string, err error) {
-	site := new(coldSite)
+	site := &coldSite{isPlain: k.start == nil}
 	site.link = &slow{Handler: site, shaping: row.link}
 	origin := httptest.NewServer(site.link)
 	defer origin.Close()
@@ -88,7 +88,7 @@ func (c *comparison) measureCold(ctx context.Context, row coldRow, k kind) (cell
 	if row.nginx {
 		chain = append(chain, nginx())
 	}
-	for i := 0; i < row.caches && k.start != nil; i++ {
+	for i := 0; i < row.caches && !site.isPlain; i++ {
 		chain = append(chain, k)
 	}
 	var through func(upstream string, chain []kind) error
@@ -133,9 +133,10 @@ http {
 
 // coldSite is an origin, which generates its layers, and the address from which a client pulls.
 type coldSite struct {
-	link   *slow
-	url    string
-	layers sync.Map // by digest
+	link    *slow
+	url     string
+	isPlain bool     // the client pulls without a cache
+	layers  sync.Map // by digest
 }
 
 func (s *coldSite) newLayer(size int64) *load.Blob {
@@ -215,10 +216,15 @@ func waitUntil(ctx context.Context, condition func() bool) {
 	}
 }
 
+// coldSpeed measures a pull's speed as a multiple of the limit for one connection.
 func coldSpeed(size int64) func(context.Context, *coldSite) (string, error) {
 	return func(ctx context.Context, s *coldSite) (string, error) {
+		size := size
+		if s.isPlain {
+			size /= 16 // Its speed is constant, and the whole layer would take very long.
+		}
 		seconds, err := s.timePull(ctx, s.newLayer(size))
-		return number(float64(size) / (1 << 20) / seconds), err
+		return number(float64(size) / seconds / float64(s.link.connectionRate)), err
 	}
 }
 

@@ -75,3 +75,17 @@ func TestCacheTrustsConfiguredCA(t *testing.T) {
 		require.ErrorContains(t, CheckCAs(c), "mirror.registries[0].ca: ")
 	}
 }
+
+func TestConnectionsReachEachUpstream(t *testing.T) {
+	c := &config.Config{
+		Proxy:  config.Proxy{Connections: 1},
+		Mirror: config.Mirror{Registries: []config.MirroredRegistry{{Connections: 2}}},
+		Follow: []config.FollowedRegistry{{Connections: 3}},
+	}
+	log := slog.New(slog.DiscardHandler)
+	require.Equal(t, 1, Proxy(c, log).Connections)
+	require.Equal(t, 2, MirroredRegistries(c, nil, log)[0].Connections)
+	followers, err := Follow(c, log)
+	require.NoError(t, err)
+	require.Equal(t, 3, followers[0].Client.Connections)
+}
