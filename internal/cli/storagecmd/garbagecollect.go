@@ -126,6 +126,9 @@ example by "rm --untagged" or by a retention rule.` + cli.ExitHelp,
 			if len(flags.UnappliedRetention) > 0 && !report.Quiet {
 				cmd.PrintErrln("the registry applies the retention rules by itself; this command applies them only with --config", local.ConfigFile)
 			}
+			if settings.Policy.TeamRetention && !report.Quiet {
+				cmd.PrintErrln("only serve applies the retention rules of teams, so this command omits them")
+			}
 			if len(flags.UnappliedRetention) > 0 && dry {
 				settings.Policy.Retention = flags.UnappliedRetention
 			}

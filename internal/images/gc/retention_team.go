@@ -143,7 +143,6 @@ func (c *Collector) PreviewTeam(ctx context.Context, team *TeamRules, at time.Ti
 		return err
 	}
 	return c.dryRun(func(scratch *Collector) error {
-		scratch.clock = c.clock
 		measured := make(budgets)
 		for e := range repositories.All() {
 			if !team.Team.Has(e.Name) {

@@ -46,6 +46,9 @@ const (
 	ActionTeamAdd          = "team add"
 	ActionTeamRemoveMember = "team rm-member"
 
+	ActionTeamRetentionSet    = "team retention set"
+	ActionTeamRetentionRemove = "team retention rm"
+
 	ActionExceptionAdd      = "exception add"
 	ActionExceptionWithdraw = "exception withdraw"
 )
@@ -78,7 +81,8 @@ type Record struct {
 	Groups      []string    `json:"groups,omitempty"`      // the groups that an account is given
 	Team        string      `json:"team,omitempty"`        // the team that is changed
 	Role        policy.Role `json:"role,omitempty"`        // the role that a member is given
-	// Changes names the rules that a reload has added, changed, or removed.
+	// Changes names the rules that a reload has added, changed, or removed, or holds the retention
+	// rules that a team has saved.
 	Changes []string `json:"changes,omitempty"`
 	// Exception is the exception to a pull rule that is approved or withdrawn.
 	Exception *exceptions.Exception `json:"exception,omitempty"`

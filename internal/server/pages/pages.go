@@ -64,6 +64,7 @@ func New(h *registry.Registry, state *ready.Readiness, m *status.Monitor, log *s
 		opt.Events = auditPage{h.Audit}.events
 	}
 	opt.Teams = h.Tokens.Teams()
+	opt.TeamRetention = h.TeamRetention
 	opt.Issuers = people.IssuersOf(h.Settings.Config)
 	opt.AuditLog = h.Audit
 	opt.Machine, _ = os.Hostname() // Without a name, the page says "this machine".

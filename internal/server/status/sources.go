@@ -66,7 +66,7 @@ func (m *Monitor) problemSources() []problem.Source {
 		{Name: "the tokens", Check: m.tokenProblems, Shared: true, Interval: checksInterval},
 		{Name: "the scans", Check: m.scanProblems, Shared: true, Interval: usageInterval},
 		{Name: "the budgets of retention rules", Check: m.registry.Collector.BudgetProblems, Shared: true, Interval: usageInterval},
-		{Name: "the retention rules of teams", Check: m.registry.TeamRetention.Problems, Shared: true, Interval: time.Minute},
+		{Name: "the retention rules of teams", Check: m.registry.TeamRetention.Problems, Shared: true, Interval: 30 * time.Second},
 		{Name: "the lengths of lists", Check: m.registry.Images.LengthProblems},
 		{Name: "the running images", Check: m.runningProblems, Shared: true, Interval: time.Minute},
 		{Name: "the delayed tags", Check: m.delayProblems, Shared: true, Interval: time.Minute},

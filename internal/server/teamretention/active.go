@@ -13,8 +13,8 @@ import (
 
 var rulesSkipped = problem.Define("team-retention-skipped", problem.Warning)
 
-// IsOn reports whether the configuration lets teams have rules.
-func (s *Store) IsOn() bool {
+// isOn reports whether the configuration lets teams have rules.
+func (s *Store) isOn() bool {
 	rules := s.images.Rules()
 	return rules != nil && rules.TeamRetention
 }
@@ -22,8 +22,8 @@ func (s *Store) IsOn() bool {
 // WhyStopped returns why a team's rules may currently delete nothing, or "". It does no I/O.
 func (s *Store) WhyStopped(t *policy.Team) string {
 	switch {
-	case !s.IsOn():
-		return "teams cannot have retention rules without policy.teams.retention: true"
+	case !s.isOn():
+		return "policy.teams.retention is off"
 	case !s.images.Rules().Access.IsActive(t):
 		return "the team is suspended"
 	}
@@ -34,7 +34,7 @@ func (s *Store) WhyStopped(t *policy.Team) string {
 // a suspension, which the status reports elsewhere.
 func (s *Store) readAll(ctx context.Context) (*teams.Snapshot, map[string][]value, error) {
 	var current *teams.Snapshot
-	values, err := s.readValues(ctx)
+	values, err := readValues(ctx, s.records)
 	if err == nil {
 		current, err = s.teams.Read(ctx)
 	}
@@ -84,7 +84,7 @@ func (s *Store) isCurrent(ctx context.Context, team, version string) (bool, erro
 
 // Problems reports the active teams whose rules are contested or unreadable.
 func (s *Store) Problems(ctx context.Context) ([]problem.Problem, error) {
-	if !s.IsOn() {
+	if !s.isOn() {
 		return nil, nil
 	}
 	current, values, err := s.readAll(ctx)

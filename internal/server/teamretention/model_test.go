@@ -313,7 +313,7 @@ func (h *history) previewAndWait() {
 	require.NoError(h.T, h.retention.Remove(h.T.Context(), h.team))
 	h.forget()
 	rules := h.randomRules()
-	preview, err := h.retention.Preview(h.T.Context(), gc.New(h.Store, gc.Options{}), h.team, written(rules))
+	preview, err := h.retention.Preview(h.T.Context(), h.team, written(rules))
 	require.NoError(h.T, err)
 	h.save(rules)
 	h.Advance(preview.Starts.Sub(h.Now) + time.Second)

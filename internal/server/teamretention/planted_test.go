@@ -31,7 +31,7 @@ func TestModelFindsPlantedBugs(t *testing.T) {
 			"the configured rules keep tags", gc + "retention_team.go", "case isExpired[e.Tag]:",
 			"case isExpired[e.Tag], BUG && r.mayDelete(e.Tag):", "is not deleted",
 		},
-		{"the preview evaluates today", gc + "retention_team.go", "scratch.clock = c.clock", "OLD; if BUG { at = c.opt.Now() }", "the preview is wrong"},
+		{"the preview evaluates today", gc + "retention_team.go", "measured := make(budgets)", "OLD; if BUG { at = c.opt.Now() }", "the preview is wrong"},
 		{"the preview lists running images", gc + "retention_team.go", "if !runs", "OLD || BUG", "the preview is wrong"},
 	}
 	sources := plantedtest.Sources{}

@@ -8,12 +8,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 )
 
-const (
-	// maxListed limits each list of a Preview.
-	maxListed = 1000
-	// previewTimeout includes the wait for the team's earlier previews.
-	previewTimeout = 2 * time.Minute
-)
+// maxListed limits each list of a Preview.
+const maxListed = 1000
 
 // Preview says which tags a team's rules would delete when they start, if nothing changed until
 // then. The lists are limited, but the counts are not.
@@ -24,22 +20,20 @@ type Preview struct {
 	Count, KeptCount int // Count includes KeptCount
 }
 
-// Preview evaluates rules as if they were saved now, and changes nothing. It fails with an
-// InvalidError.
-func (s *Store) Preview(ctx context.Context, c *gc.Collector, t *teams.Team, rules []Rule) (*Preview, error) {
+// Preview evaluates rules as if they were saved now, and changes nothing. It waits for the team's
+// earlier previews, and fails with a teams.InvalidError.
+func (s *Store) Preview(ctx context.Context, t *teams.Team, rules []Rule) (*Preview, error) {
 	compiled, err := compile(t.Namespace, rules)
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, previewTimeout)
-	defer cancel()
 	unlock, err := s.previewing.Lock(ctx, t.ID())
 	if err != nil {
 		return nil, err
 	}
 	defer unlock()
-	p := &Preview{Starts: s.images.Now().Add(StartDelay)}
-	return p, c.PreviewTeam(ctx, &gc.TeamRules{Team: t.Team, Rules: compiled}, p.Starts, p.add)
+	p := &Preview{Starts: s.images.Now().Add(startDelay)}
+	return p, gc.New(s.images, gc.Options{}).PreviewTeam(ctx, &gc.TeamRules{Team: t.Team, Rules: compiled}, p.Starts, p.add)
 }
 
 func (p *Preview) add(e gc.Expired, isKept bool) {

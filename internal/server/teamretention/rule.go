@@ -10,11 +10,12 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 )
 
 const (
-	// MaxRules limits the rules of a team.
-	MaxRules = 10
+	// maxRules limits the rules of a team.
+	maxRules = 10
 	// maxEncoded limits a team's rules in bytes of JSON, so that they fit into the name of an entry.
 	maxEncoded = 2000
 )
@@ -32,20 +33,17 @@ type Rule struct {
 	Pulled       string   `json:"pulled,omitempty"`
 }
 
-// InvalidError explains why rules are not acceptable.
-type InvalidError string
+func invalidf(format string, args ...any) error {
+	return teams.InvalidError(fmt.Sprintf(format, args...))
+}
 
-func (e InvalidError) Error() string { return string(e) }
-
-func invalidf(format string, args ...any) error { return InvalidError(fmt.Sprintf(format, args...)) }
-
-// Decode parses rules in JSON, or fails with an InvalidError. It refuses unknown fields, because a
-// later version may use them to keep more.
+// Decode parses rules in JSON, or fails with a teams.InvalidError. It refuses unknown fields,
+// because a later version may use them to keep more.
 func Decode(text string) (rules []Rule, err error) {
 	decoder := json.NewDecoder(strings.NewReader(text))
 	decoder.DisallowUnknownFields()
 	if !json.Valid([]byte(text)) || decoder.Decode(&rules) != nil {
-		return nil, InvalidError("the rules must be a JSON array of objects with only name, repositories, tags, except, newest, pushed, and pulled")
+		return nil, invalidf("the rules must be a JSON array of objects with only name, repositories, tags, except, newest, pushed, and pulled")
 	}
 	return rules, nil
 }
@@ -58,12 +56,12 @@ func Encode(rules []Rule) string {
 
 // compile validates a team's rules, and makes their repositories absolute.
 func compile(namespace string, rules []Rule) (compiled []policy.Retention, _ error) {
-	if len(rules) > MaxRules || len(Encode(rules)) > maxEncoded {
-		return nil, invalidf("a team has at most %d rules, with %d bytes of JSON in all", MaxRules, maxEncoded)
+	if len(rules) > maxRules || len(Encode(rules)) > maxEncoded {
+		return nil, invalidf("a team has at most %d rules, with %d bytes of JSON in all", maxRules, maxEncoded)
 	}
 	for _, rule := range rules {
 		if !ruleName.MatchString(rule.Name) {
-			return nil, InvalidError("the name of a rule has 1 to 40 letters, digits, spaces, dots, underscores, and hyphens")
+			return nil, invalidf("the name of a rule has 1 to 40 letters, digits, spaces, dots, underscores, and hyphens")
 		}
 		if slices.ContainsFunc(compiled, func(other policy.Retention) bool { return other.Name == rule.Name }) {
 			return nil, invalidf("two rules have the name %q", rule.Name)
@@ -90,11 +88,11 @@ func (r Rule) compile(namespace string) (compiled policy.Retention, err error) {
 	}
 	switch {
 	case len(r.Tags) == 0:
-		return compiled, InvalidError("names no tags; * matches all")
+		return compiled, invalidf("names no tags; * matches all")
 	case r.Newest < 0:
-		return compiled, InvalidError("has a negative number for newest")
+		return compiled, invalidf("has a negative number for newest")
 	case !compiled.OfTags():
-		return compiled, InvalidError("keeps nothing; give newest, pushed, or pulled")
+		return compiled, invalidf("keeps nothing; give newest, pushed, or pulled")
 	}
 	if err := checkPatterns(slices.Concat(r.Tags, r.Except), policy.CheckTags); err != nil {
 		return compiled, err

@@ -20,8 +20,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// StartDelay is how long saved rules wait before they delete anything.
-const StartDelay = 24 * time.Hour
+// startDelay is how long saved rules wait before they delete anything.
+const startDelay = 24 * time.Hour
 
 // ErrChanged means that a team's rules have changed since the caller read them.
 var ErrChanged = errors.New("the team's rules have changed meanwhile")
@@ -64,13 +64,13 @@ type value struct {
 }
 
 // readValues returns the values by the team's ID. It fails if a list is damaged.
-func (s *Store) readValues(ctx context.Context) (map[string][]value, error) {
+func readValues(ctx context.Context, records *store.Records) (map[string][]value, error) {
 	ctx = kv.AsOf(ctx, time.Now())
-	entries, err := s.records.List(ctx, db.TeamRetentionList)
+	entries, err := records.List(ctx, db.TeamRetentionList)
 	if err != nil || entries.Len() == 0 {
 		return nil, err
 	}
-	revoked, err := s.records.List(ctx, db.RevocationsList)
+	revoked, err := records.List(ctx, db.RevocationsList)
 	if err != nil {
 		return nil, err
 	}
@@ -103,18 +103,18 @@ func decode(t *teams.Team, values []value) Saved {
 	if decodeErr != nil || err != nil {
 		return Saved{Version: version, Skipped: "this version of the registry cannot read them"}
 	}
-	return Saved{Version: version, Rules: rules, By: string(v.Value), Starts: v.Timestamp.Time().Add(StartDelay), compiled: compiled}
+	return Saved{Version: version, Rules: rules, By: string(v.Value), Starts: v.Timestamp.Time().Add(startDelay), compiled: compiled}
 }
 
 // Read returns the rules of a team, whether or not they apply.
 func (s *Store) Read(ctx context.Context, t *teams.Team) (Saved, error) {
-	values, err := s.readValues(ctx)
+	values, err := readValues(ctx, s.records)
 	return decode(t, values[t.ID()]), err
 }
 
 // Save replaces the given version of a team's rules, which stop at once. The new rules may be
 // empty. Saving the current rules again changes nothing, so it does not postpone their start. Save
-// fails with an InvalidError or with ErrChanged.
+// fails with a teams.InvalidError or with ErrChanged.
 func (s *Store) Save(ctx context.Context, t *teams.Team, version string, rules []Rule, by string) (Saved, error) {
 	if _, err := compile(t.Namespace, rules); err != nil {
 		return Saved{}, err
@@ -126,7 +126,7 @@ func (s *Store) Save(ctx context.Context, t *teams.Team, version string, rules [
 		return Saved{}, err
 	}
 	defer unlock()
-	all, err := s.readValues(ctx)
+	all, err := readValues(ctx, s.records)
 	if err != nil {
 		return Saved{}, err
 	}
@@ -160,7 +160,7 @@ func newID() string {
 func (s *Store) Remove(ctx context.Context, t *teams.Team) error {
 	ctx, cancel := s.records.Detach(kv.UseReserve(ctx))
 	defer cancel()
-	values, err := s.readValues(ctx)
+	values, err := readValues(ctx, s.records)
 	if err != nil {
 		return err
 	}
@@ -181,4 +181,25 @@ func (s *Store) end(ctx context.Context, t *teams.Team, values []value) error {
 		}
 	}
 	return nil
+}
+
+// LeftBehind describes the rules that a leaver has saved for some teams. They are not removed,
+// because they belong to the team.
+func LeftBehind(ctx context.Context, records *store.Records, of []*teams.Team, isLeaver func(user string) bool) (warnings []string) {
+	values, err := readValues(ctx, records)
+	if err != nil {
+		return []string{"the retention rules of teams could not be read, so check who has saved them"}
+	}
+	for _, t := range of {
+		saved := decode(t, values[t.ID()])
+		if len(saved.Rules) == 0 || !isLeaver(saved.By) {
+			continue
+		}
+		var names []string
+		for _, r := range saved.Rules {
+			names = append(names, r.Name)
+		}
+		warnings = append(warnings, fmt.Sprintf("the team %s keeps the retention rules that %s has saved: %s", t.Name, saved.By, strings.Join(names, ", ")))
+	}
+	return warnings
 }

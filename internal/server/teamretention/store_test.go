@@ -134,7 +134,7 @@ func TestInvalidRulesAreRefused(t *testing.T) {
 			_, err = f.retention.Save(t.Context(), f.team, saved.Version, rules, lead)
 		}
 		require.ErrorContains(t, err, want, text)
-		require.ErrorAs(t, err, new(teamretention.InvalidError))
+		require.ErrorAs(t, err, new(teams.InvalidError))
 	}
 	require.Equal(t, saved, f.read())
 }

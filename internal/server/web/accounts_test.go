@@ -11,6 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/teamretention"
 )
 
 // anyPassword is a fake AccountLogins that accepts every password.
@@ -26,7 +27,7 @@ func (l anyPassword) SignIn(r *http.Request, user, _ string) (access.Identity, s
 func (s *site) withAccounts() (code string) {
 	store := accounts.New(s.images.DB().Records())
 	s.handler.opt.Accounts = AccountOptions{Store: store, Logins: anyPassword{store}}
-	s.images.SetRules(&policy.Rules{Access: &policy.Access{TeamPrefix: "teams", Accounts: &policy.Accounts{Groups: []string{"developers"}}}})
+	s.images.SetRules(&policy.Rules{TeamRetention: true, Access: &policy.Access{TeamPrefix: "teams", Accounts: &policy.Accounts{Groups: []string{"developers"}}}})
 	_, code, err := store.Invite(s.t.Context(), "bob", nil, false)
 	require.NoError(s.t, err)
 	_, err = store.Accept(s.t.Context(), code, "long s3cr3t")
@@ -35,6 +36,7 @@ func (s *site) withAccounts() (code string) {
 	require.NoError(s.t, err)
 	withTokens(&s.handler.opt)
 	s.handler.opt.Teams = s.handler.opt.Tokens.Teams()
+	s.handler.opt.TeamRetention = teamretention.New(s.images, s.handler.opt.Teams, func(policy.Action) string { return "" })
 	s.handler.opt.Issuers = []string{"company"}
 	shop, err := s.handler.opt.Teams.Create(s.t.Context(), "teams/shop")
 	require.NoError(s.t, err)

@@ -759,6 +759,72 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/ChangedTeam"}}}
         default: {$ref: "#/components/responses/Error"}
 
+  /ui/team/{name}/retention:
+    get:
+      operationId: getTeamRetention
+      summary: Show a team's own retention rules
+      description: >-
+        It requires the admin permission, or a member with a password or a sign-in.
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: edit, in: query, schema: {type: string}, description: The rule that the page's form shows.}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/TeamRetention"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/teams/retention/preview:
+    post:
+      operationId: previewTeamRetention
+      summary: Preview a team's retention rules after adding, replacing, or removing one
+      description: >-
+        It requires a lead of the team or an administrator, with a password or a sign-in instead of a token.
+        It changes nothing.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/PreviewRetentionRequest"}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/RetentionPreview"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/teams/retention/save:
+    post:
+      operationId: saveTeamRetention
+      summary: Replace all retention rules of a team
+      description: >-
+        It requires a lead of the team or an administrator, with a password or a sign-in instead of a token.
+        The previous rules stop at once, and the new ones start a day later, unless they are the same.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/SaveRetentionRequest"}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/TeamRetention"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/teams/retention/remove:
+    post:
+      operationId: removeTeamRetention
+      summary: Remove all retention rules of a team
+      description: >-
+        It requires a lead of the team or an administrator, with a password or a sign-in instead of a token.
+        It succeeds if the team has none.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/RemoveTeamRequest"}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/TeamRetention"}}}
+        default: {$ref: "#/components/responses/Error"}
+
   /ui/invitation/name:
     post:
       operationId: getInvitedName
@@ -1171,6 +1237,28 @@ components:
       properties:
         team: {type: string, minLength: 1}
         member: {type: string, minLength: 1}
+    PreviewRetentionRequest:
+      type: object
+      additionalProperties: false
+      required: [team, name]
+      properties:
+        team: {type: string, minLength: 1}
+        name: {type: string, minLength: 1, description: The name of the rule.}
+        remove: {type: boolean, description: Removes the rule. The remaining fields are then ignored.}
+        repositories: {$ref: "#/components/schemas/Strings", description: "Patterns relative to the team's namespace. The default is all."}
+        tags: {$ref: "#/components/schemas/Strings"}
+        except: {$ref: "#/components/schemas/Strings"}
+        newest: {type: integer}
+        pushed: {type: string, minLength: 1, description: "A period, such as 30d."}
+        pulled: {type: string, minLength: 1}
+    SaveRetentionRequest:
+      type: object
+      additionalProperties: false
+      required: [team, rules]
+      properties:
+        team: {type: string, minLength: 1}
+        rules: {type: string, minLength: 1, description: A JSON array of RetentionRule.}
+        version: {type: string, minLength: 1, description: "The version of the current rules, if there are any. Another version gets 409."}
     InvitedNameRequest:
       type: object
       additionalProperties: false
@@ -2955,6 +3043,49 @@ components:
         name: {type: string}
         namespace: {type: string}
         warnings: {type: array, items: {type: string}}
+    RetentionRule:
+      description: A team's rule, which deletes the matching tags unless newest, pushed, or pulled keeps them.
+      type: object
+      required: [name, tags]
+      properties:
+        name: {type: string}
+        repositories: {type: array, items: {type: string}, description: "Patterns relative to the team's namespace. The default is all."}
+        tags: {type: array, items: {type: string}}
+        except: {type: array, items: {type: string}}
+        newest: {type: integer}
+        pushed: {type: string}
+        pulled: {type: string}
+    TeamRetention:
+      description: A team's own retention rules.
+      type: object
+      required: [team, rules]
+      properties:
+        team: {type: string}
+        rules: {type: array, items: {$ref: "#/components/schemas/RetentionRule"}}
+        version: {type: string}
+        by: {type: string, description: The user who saved the rules.}
+        starts: {type: string, format: date-time}
+        stopped: {type: string, description: Why the team's rules delete nothing.}
+    RetentionPreview:
+      description: What a team's rules would delete when they start, if nothing changed until then.
+      type: object
+      required: [rules, starts, count, kept_count, tags, save]
+      properties:
+        rules: {type: array, items: {$ref: "#/components/schemas/RetentionRule"}}
+        starts: {type: string, format: date-time}
+        count: {type: integer, description: The number of tags that would be deleted.}
+        kept_count: {type: integer, description: "How many of these a rule of the configuration applies to, and would keep."}
+        tags: {type: array, items: {$ref: "#/components/schemas/ExpiringTag"}, description: "Up to 1,000 tags with kept, and then up to 1,000 others."}
+        save: {$ref: "#/components/schemas/SaveRetentionRequest"}
+    ExpiringTag:
+      description: A tag that a team's rules would delete.
+      type: object
+      required: [repository, tag, why]
+      properties:
+        repository: {type: string}
+        tag: {type: string}
+        why: {type: string}
+        kept: {type: boolean, description: A rule of the configuration would keep the tag.}
     ChangedAccount:
       description: The account that a request has changed.
       type: object

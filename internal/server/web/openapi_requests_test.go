@@ -89,6 +89,12 @@ func TestAPIRefusesWhatOpenAPIForbids(t *testing.T) {
 		"/ui/teams/add":           {`{"team": "shop", "member": "bob", "role": "lead"}`},
 		"/ui/teams/remove-member": {`{"team": "shop", "member": "bob"}`},
 
+		"/ui/teams/retention/preview": {
+			`{"team": "shop", "name": "a", "remove": false, "repositories": ["a"], "tags": ["*"], "except": ["v*"], "newest": 1, "pushed": "1d", "pulled": "9d"}`,
+		},
+		"/ui/teams/retention/save":   {`{"team": "shop", "rules": "[]", "version": "0123456789abcdef"}`},
+		"/ui/teams/retention/remove": {`{"team": "shop"}`},
+
 		"/ui/untagged/delete":  {`{"repository": "team/app", "cleanup": "0123456789abcdef"}`},
 		"/ui/untagged/restore": {`{"repository": "team/app", "cleanup": "0123456789abcdef"}`},
 

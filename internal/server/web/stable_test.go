@@ -37,7 +37,7 @@ var documentTypes = map[string]any{
 
 	"/ui/teams": TeamList{}, "/ui/team": TeamPage{}, "POST /ui/teams/add": ops.ChangedTeam{}, "/ui/people": People{}, "/ui/commands/check-access": AccessCheck{},
 
-	"/ui/team/members": TeamMembers{},
+	"/ui/team/members": TeamMembers{}, "/ui/team/retention": ops.TeamRetention{}, "POST /ui/teams/retention/preview": ops.RetentionPreview{},
 
 	"/ui/untagged": UntaggedPage{}, "POST /ui/untagged/delete": CleanupResult{},
 

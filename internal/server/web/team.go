@@ -56,6 +56,7 @@ func (h *Handler) teamTabs(team, current string) []menuEntry {
 		{"", "Overview", home, true},
 		{"members", "Members", home + "/members", true},
 		{"robots", "Robots", home + "/robots", true},
+		{"retention", "Retention", home + "/retention", h.opt.Running.Store.Rules().TeamRetention},
 	}).Tabs
 }
 
@@ -81,10 +82,14 @@ func (h *Handler) visibleTeam(r *route.Request, tab string) (*teams.Team, TeamHe
 	if t == nil || !r.Viewer.MaySeeTeam(t.Team) {
 		return nil, TeamHeader{}, errTeamUnknown
 	}
-	return t, TeamHeader{
+	return t, h.teamHeader(r, t, tab), nil
+}
+
+func (h *Handler) teamHeader(r *route.Request, t *teams.Team, tab string) TeamHeader {
+	return TeamHeader{
 		Name: t.Name, Namespace: t.Namespace, Suspended: !h.accessRules().IsActive(t.Team),
 		MayManage: r.Viewer.MayManageTeam(t.Team), Tabs: h.teamTabs(t.Name, tab),
-	}, nil
+	}
 }
 
 func (h *Handler) teamMembers(r *route.Request) (*route.Page, error) {

@@ -39,6 +39,7 @@ func (h *Handler) addTeamRoutes() {
 	route.Handle(h.router, ops.RemoveTeam, h.removeTeam)
 	route.Handle(h.router, ops.AddMember, h.addMember)
 	route.Handle(h.router, ops.RemoveMember, h.removeMember)
+	h.addTeamRetentionRoutes()
 }
 
 // requireTeams fails unless teams are on, and the viewer has logged in.

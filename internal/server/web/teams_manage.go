@@ -16,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/teamretention"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
@@ -225,8 +226,8 @@ func (h *Handler) removeMember(r *route.Request, request ops.RemoveMemberRequest
 	return h.teamChanged(r, t, name, "Removed "+name+" from the team", h.leftByLead(r.Context(), t, name)...), nil
 }
 
-// leftByLead describes the tokens of a team's robots that a former lead has created, and warns if
-// the team has no other lead.
+// leftByLead describes the retention rules and the robots' tokens that a former lead has created,
+// and warns if the team has no other lead.
 func (h *Handler) leftByLead(ctx context.Context, t *teams.Team, member string) []string {
 	if t.Members[member].Role != policy.Lead {
 		return nil
@@ -236,6 +237,7 @@ func (h *Handler) leftByLead(ctx context.Context, t *teams.Team, member string) 
 		issuer, _, hasIssuer := strings.Cut(user, ":")
 		return user == member || (hasIssuer && strings.HasPrefix(member, "group:"+issuer+":"))
 	}
-	warnings := h.peopleReader().LeftTokens(ctx, isCreator, func(owner string) bool { return isRobotOf(t.Name, owner) })
-	return append(h.peopleReader().LastLead(ctx, t.Team, member), warnings...)
+	rules := teamretention.LeftBehind(ctx, h.opt.Teams.Records(), []*teams.Team{t}, isCreator)
+	secrets := h.peopleReader().LeftTokens(ctx, isCreator, func(owner string) bool { return isRobotOf(t.Name, owner) })
+	return slices.Concat(h.peopleReader().LastLead(ctx, t.Team, member), rules, secrets)
 }

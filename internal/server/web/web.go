@@ -41,6 +41,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/plan"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/teamretention"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/adminapi"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/reports"
@@ -130,8 +131,9 @@ type Options struct {
 	Users func() ([]string, error)
 	// Accounts is required if the rules can turn accounts on.
 	Accounts AccountOptions
-	// Teams is required if the rules can turn teams on.
-	Teams *teams.Store
+	// Teams and TeamRetention are required if the rules can turn teams on.
+	Teams         *teams.Store
+	TeamRetention *teamretention.Store
 	// Issuers are the names of the OIDC issuers, whose users can be members of teams.
 	Issuers people.Issuers
 	// Plan previews a policy. If it is nil, POST /ui/plan is not served.

@@ -10,6 +10,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/teamretention"
 )
 
 // RemoveUser removes an account or a user of an issuer, and ends the user's sessions, tokens, and
@@ -89,9 +90,10 @@ func (o Operator) leaveTeams(ctx context.Context, name string) (warnings []strin
 	return warnings
 }
 
-// leftBehind describes the secrets that a removed user may have kept.
+// leftBehind describes the secrets that a removed user may have kept, and the user's rules.
 func (o Operator) leftBehind(ctx context.Context, user policy.User) []string {
-	warnings := o.LeftTokens(ctx, func(creator string) bool { return creator == user.Name }, tokens.IsAnyRobot)
+	isLeaver := func(creator string) bool { return creator == user.Name }
+	warnings := append(o.LeftTokens(ctx, isLeaver, tokens.IsAnyRobot), o.leftRetention(ctx, isLeaver)...)
 	if _, wasAdmin := o.Rules.Access.Allows(user, "", policy.Admin); !wasAdmin || !o.Rules.Access.HasAccounts() {
 		return warnings
 	}
@@ -100,6 +102,17 @@ func (o Operator) leftBehind(ctx context.Context, user policy.User) []string {
 		return append(warnings, "the accounts could not be read, so check for open invitations")
 	}
 	return append(warnings, current.OpenInvitations()...)
+}
+
+func (o Operator) leftRetention(ctx context.Context, isLeaver func(name string) bool) []string {
+	if !o.Rules.TeamRetention {
+		return nil
+	}
+	current, err := o.Tokens.Teams().Read(ctx)
+	if err != nil {
+		return []string{"the teams could not be read, so check who has saved their retention rules"}
+	}
+	return teamretention.LeftBehind(ctx, o.Tokens.Teams().Records(), current.All(), isLeaver)
 }
 
 // LeftTokens describes the valid tokens of robots whose secrets a leaver has seen. They are not

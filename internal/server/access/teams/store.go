@@ -58,6 +58,9 @@ func New(records *store.Records) *Store {
 	return s
 }
 
+// Records returns the storage, for packages that keep other data of teams.
+func (s *Store) Records() *store.Records { return s.records }
+
 // Withhold makes the Store ignore each entry for which hasEnded reports that a newer copy of the
 // registry has ended it. It must be called before the first read.
 func (s *Store) Withhold(hasEnded func(id string) bool) { s.withheld = hasEnded }

@@ -1,0 +1,166 @@
+package accesscmd
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/apiclient"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/target"
+)
+
+// RetentionChange is the result of "team retention set" and "team retention rm".
+type RetentionChange struct {
+	Preview *ops.RetentionPreview `json:"preview,omitempty"` // nil if all rules are removed
+	Saved   *ops.TeamRetention    `json:"saved,omitempty"`   // nil if nothing was changed
+}
+
+func teamRetentionCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "retention",
+		Short: "Manage a team's own retention rules",
+		Long: `Manage a team's own retention rules, which need policy.teams.retention. A change stops
+the previous rules at once, and the new ones start a day later.` + cli.ExitHelp,
+		Args: cobra.NoArgs,
+	}
+	cmd.AddCommand(retentionShowCommand(), retentionSetCommand(), retentionRmCommand())
+	return cmd
+}
+
+func retentionShowCommand() *cobra.Command {
+	flags := target.NewCallFlags(target.DailyFamily)
+	cmd := &cobra.Command{
+		Use:         "show URL TEAM",
+		Short:       "Show a team's own retention rules",
+		Args:        cobra.ExactArgs(1),
+		Annotations: cli.ReadOnly(),
+		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
+			return target.CallAndPrint(cmd, &flags, func(client *apiclient.Client) (ops.TeamRetention, error) {
+				return client.TeamRetention(cmd.Context(), args[0])
+			}, printRetention)
+		}),
+	}
+	flags.Add(cmd)
+	return cmd
+}
+
+func retentionSetCommand() *cobra.Command {
+	var edit ops.PreviewRetentionRequest
+	var newest int
+	cmd := &cobra.Command{
+		Use:     "set URL TEAM RULE --tags PATTERN",
+		Short:   "Preview a new or changed rule, and save it with --yes",
+		Example: "  elliptics-registry team retention set https://registry.example.com payments reviews --tags 'pr-*' --pulled 14d",
+		Args:    cobra.ExactArgs(2),
+	}
+	cmd.Flags().StringSliceVar(&edit.Repositories, "repositories", nil, "`patterns` relative to the team's namespace (default: all)")
+	cmd.Flags().StringSliceVar(&edit.Tags, "tags", nil, "`patterns` of the tags to delete")
+	cmd.Flags().StringSliceVar(&edit.Except, "except", nil, "`patterns` of the tags to ignore")
+	cmd.Flags().IntVar(&newest, "newest", 0, "keep the `N` newest tags in each repository")
+	cmd.Flags().StringVar(&edit.Pushed, "pushed", "", "keep the tags pushed within this `period`")
+	cmd.Flags().StringVar(&edit.Pulled, "pulled", "", "keep the tags pushed or pulled within this `period`")
+	return sendRetentionChange(cmd, func(ctx context.Context, client *apiclient.Client, args []string, save bool) (RetentionChange, error) {
+		for name, period := range map[string]string{"pushed": edit.Pushed, "pulled": edit.Pulled} {
+			if period == "" && cmd.Flags().Changed(name) { // An unset variable must not delete more.
+				return RetentionChange{}, cli.Usagef("--%s needs a period, such as 30d", name)
+			}
+		}
+		edit.Team = args[0]
+		edit.Name = args[1]
+		edit.Newest = json.Number(strconv.Itoa(newest))
+		return previewAndSave(ctx, client, edit, save)
+	})
+}
+
+func retentionRmCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "rm URL TEAM [RULE]",
+		Short: "Remove all rules, or preview the removal of one, which may delete more",
+		Args:  cobra.RangeArgs(1, 2),
+	}
+	return sendRetentionChange(cmd, func(ctx context.Context, client *apiclient.Client, args []string, save bool) (RetentionChange, error) {
+		if len(args) == 2 {
+			return previewAndSave(ctx, client, ops.PreviewRetentionRequest{Team: args[0], Name: args[1], Remove: true}, save)
+		}
+		saved, err := apiclient.Do(ctx, client, ops.RemoveRetention, ops.TeamRequest{Team: args[0]})
+		return RetentionChange{Saved: &saved}, err
+	})
+}
+
+// sendRetentionChange makes a command call change, and print its result.
+func sendRetentionChange(
+	cmd *cobra.Command, change func(ctx context.Context, client *apiclient.Client, args []string, save bool) (RetentionChange, error),
+) *cobra.Command {
+	flags := target.NewCallFlags(target.DailyFamily)
+	yes := cmd.Flags().Bool("yes", false, "save the previewed rules")
+	cmd.RunE = cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
+		return target.CallAndPrint(cmd, &flags, func(client *apiclient.Client) (RetentionChange, error) {
+			return change(cmd.Context(), client, args, *yes)
+		}, printRetentionChange)
+	})
+	flags.Add(cmd)
+	return cmd
+}
+
+func previewAndSave(ctx context.Context, client *apiclient.Client, edit ops.PreviewRetentionRequest, save bool) (RetentionChange, error) {
+	preview, err := client.Commands().PreviewRetention(ctx, edit)
+	if err != nil || !save {
+		return RetentionChange{Preview: &preview}, err
+	}
+	saved, err := apiclient.Do(ctx, client, ops.SaveRetention, preview.Save)
+	return RetentionChange{Preview: &preview, Saved: &saved}, err
+}
+
+func printRetentionChange(w io.Writer, change RetentionChange) error {
+	if p := change.Preview; p != nil {
+		for _, t := range p.Tags {
+			if t.Kept {
+				t.Why += "; a rule of the configuration would have kept it"
+			}
+			fmt.Fprintf(w, "would delete %s:%s (%s)\n", t.Repository, t.Tag, t.Why)
+		}
+		fmt.Fprintf(w, "tags to delete at %s: %d, of which the configuration's rules would have kept %d\n", p.Starts.Format(time.RFC3339), p.Count, p.KeptCount)
+		fmt.Fprintln(w, "more tags follow as they age, and an image is deleted with its last tag")
+	}
+	if change.Saved != nil {
+		return printRetention(w, *change.Saved)
+	}
+	if err := printRetentionRules(w, change.Preview.Rules); err != nil {
+		return err
+	}
+	_, err := fmt.Fprintln(w, "nothing was changed; to save these rules, add --yes")
+	return err
+}
+
+func printRetention(w io.Writer, r ops.TeamRetention) error {
+	err := printRetentionRules(w, r.Rules)
+	if len(r.Rules) > 0 {
+		fmt.Fprintf(w, "saved by %s; in effect from %s\n", r.By, r.Starts.Format(time.RFC3339))
+	}
+	if r.Stopped != "" {
+		fmt.Fprintln(w, "the team's rules delete nothing, because", r.Stopped)
+	}
+	return err
+}
+
+func printRetentionRules(w io.Writer, rules []ops.RetentionRule) error {
+	if len(rules) == 0 {
+		_, err := fmt.Fprintln(w, "no retention rules")
+		return err
+	}
+	rows := [][]string{{"RULE", "REPOSITORIES", "TAGS", "EXCEPT", "KEEPS"}}
+	for _, r := range rules {
+		repositories := cmp.Or(strings.Join(r.Repositories, ","), "**")
+		rows = append(rows, []string{r.Name, repositories, strings.Join(r.Tags, ","), cmp.Or(strings.Join(r.Except, ","), "-"), r.Keeps()})
+	}
+	return new(cli.DigestTable).Print(w, rows)
+}

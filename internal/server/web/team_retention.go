@@ -1,0 +1,193 @@
+package web
+
+import (
+	"cmp"
+	"errors"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/teamretention"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
+)
+
+// retentionPreviewTimeout includes the wait for the team's earlier previews.
+const retentionPreviewTimeout = 2 * time.Minute
+
+// teamRetentionPage is the tab with a team's own retention rules.
+type teamRetentionPage struct {
+	ops.TeamRetention
+	Header  TeamHeader `json:"-"`
+	MayEdit bool       `json:"-"`
+	// Edited fills the form. It is zero for a new rule.
+	Edited ops.RetentionRule `json:"-"`
+}
+
+// HasStarted reports whether the day after the last save has passed.
+func (p *teamRetentionPage) HasStarted() bool { return time.Now().After(p.Starts) }
+
+// retentionPreviewPage asks for the confirmation of a change.
+type retentionPreviewPage struct {
+	ops.RetentionPreview
+	Header TeamHeader `json:"-"`
+}
+
+func (h *Handler) addTeamRetentionRoutes() {
+	h.router.Page("GET /ui/team/{name}/retention", h.teamRetention)
+	route.Handle(h.router, ops.PreviewRetention, h.previewRetention)
+	route.Handle(h.router, ops.SaveRetention, h.saveRetention)
+	route.Handle(h.router, ops.RemoveRetention, h.removeRetention)
+}
+
+func describeRetentionRules(rules []teamretention.Rule) []ops.RetentionRule {
+	described := make([]ops.RetentionRule, len(rules))
+	for i, rule := range rules {
+		described[i] = ops.RetentionRule(rule)
+	}
+	return described
+}
+
+func (h *Handler) describeRetention(t *teams.Team, saved teamretention.Saved) ops.TeamRetention {
+	return ops.TeamRetention{
+		Team: t.Name, Rules: describeRetentionRules(saved.Rules), Version: saved.Version, By: saved.By,
+		Starts: saved.Starts.UTC().Truncate(time.Second), Stopped: cmp.Or(h.opt.TeamRetention.WhyStopped(t.Team), saved.Skipped),
+	}
+}
+
+func (h *Handler) teamRetention(r *route.Request) (*route.Page, error) {
+	t, header, err := h.visibleTeam(r, "retention")
+	if err != nil {
+		return nil, err
+	}
+	saved, err := h.opt.TeamRetention.Read(r.Context(), t)
+	if err != nil {
+		return nil, err
+	}
+	v := &teamRetentionPage{TeamRetention: h.describeRetention(t, saved), Header: header}
+	v.MayEdit = header.MayManage && h.opt.TeamRetention.WhyStopped(t.Team) == ""
+	edited := r.Query("edit")
+	if i := slices.IndexFunc(v.Rules, func(rule ops.RetentionRule) bool { return rule.Name == edited }); i >= 0 {
+		v.Edited = v.Rules[i]
+	}
+	return &route.Page{Title: "Team " + t.Name + ": retention", Section: "teams", Template: "team_retention.html", View: v}, nil
+}
+
+// checkRetentionChange is like checkTeamChange, but also refuses rules that could delete nothing.
+// They would surprise the team by starting without notice when the obstacle ends.
+func (h *Handler) checkRetentionChange(r *route.Request, team string) (*teams.Team, access.Record, error) {
+	t, record, err := h.checkTeamChange(r, access.ActionTeamRetentionSet, team)
+	if err != nil {
+		return nil, record, err
+	}
+	if why := h.opt.TeamRetention.WhyStopped(t.Team); why != "" {
+		return nil, record, route.NewProblem(http.StatusConflict, "The team cannot have new retention rules, because "+why+".")
+	}
+	return t, record, nil
+}
+
+func explainRetentionError(err error) error {
+	if errors.Is(err, teamretention.ErrChanged) {
+		return route.NewProblem(http.StatusConflict, "Nothing was changed, because the team's rules have changed since the preview. Preview your change again.")
+	}
+	return explainTeamError(err)
+}
+
+// editRules returns the rules that result from a request.
+func editRules(rules []teamretention.Rule, request ops.PreviewRetentionRequest) ([]teamretention.Rule, error) {
+	name := strings.TrimSpace(request.Name)
+	i := slices.IndexFunc(rules, func(rule teamretention.Rule) bool { return rule.Name == name })
+	newest, err := strconv.Atoi(cmp.Or(request.Newest.String(), "0"))
+	switch {
+	case request.Remove && i < 0:
+		return nil, route.NotFound("The team has no retention rule with this name.")
+	case request.Remove:
+		return slices.Delete(rules, i, i+1), nil
+	case err != nil:
+		return nil, route.NumberField.Mismatch("newest")
+	case request.Repositories != nil && len(request.Repositories) == 0:
+		return nil, route.ListField.Mismatch("repositories")
+	}
+	rule := teamretention.Rule{
+		Name: name, Repositories: request.Repositories, Tags: request.Tags, Except: request.Except,
+		Newest: newest, Pushed: strings.TrimSpace(request.Pushed), Pulled: strings.TrimSpace(request.Pulled),
+	}
+	if i < 0 {
+		return append(rules, rule), nil
+	}
+	rules[i] = rule
+	return rules, nil
+}
+
+func (h *Handler) previewRetention(r *route.Request, request ops.PreviewRetentionRequest) (*route.Reply[ops.RetentionPreview], error) {
+	t, _, err := h.checkRetentionChange(r, request.Team)
+	if err != nil {
+		return nil, err
+	}
+	saved, err := h.opt.TeamRetention.Read(r.Context(), t)
+	if err != nil {
+		return nil, err
+	}
+	rules, err := editRules(saved.Rules, request)
+	if err != nil {
+		return nil, err
+	}
+	r.ExtendTimeout(retentionPreviewTimeout)
+	preview, err := h.opt.TeamRetention.Preview(r.Context(), t, rules)
+	if err != nil {
+		return nil, explainRetentionError(err)
+	}
+	result := ops.RetentionPreview{
+		Rules: describeRetentionRules(rules), Starts: preview.Starts.UTC().Truncate(time.Second),
+		Count: preview.Count, KeptCount: preview.KeptCount, Tags: []ops.ExpiringTag{},
+		Save: ops.SaveRetentionRequest{Team: t.Name, Rules: teamretention.Encode(rules), Version: saved.Version},
+	}
+	for i, e := range slices.Concat(preview.Kept, preview.Others) {
+		if e.IsDeferred() {
+			e.Why += "; not before " + e.NotBefore.Format(time.RFC3339)
+		}
+		if r.Viewer.MayPull(e.Repository) {
+			result.Tags = append(result.Tags, ops.ExpiringTag{Repository: e.Repository, Tag: e.Tag, Why: e.Why, Kept: i < len(preview.Kept)})
+		}
+	}
+	v := &retentionPreviewPage{result, h.teamHeader(r, t, "retention")}
+	page := &route.Page{Title: "Team " + t.Name + ": preview", Section: "teams", Template: "team_retention_preview.html", View: v}
+	return &route.Reply[ops.RetentionPreview]{Result: result, Page: page}, nil
+}
+
+func (h *Handler) saveRetention(r *route.Request, request ops.SaveRetentionRequest) (*route.Reply[ops.TeamRetention], error) {
+	t, record, err := h.checkRetentionChange(r, request.Team)
+	if err != nil {
+		return nil, err
+	}
+	rules, err := teamretention.Decode(request.Rules)
+	if err != nil {
+		return nil, explainRetentionError(err)
+	}
+	saved, err := h.opt.TeamRetention.Save(r.Context(), t, request.Version, rules, r.Viewer.Name)
+	if err == nil {
+		record.Changes = []string{t.Name + ": " + teamretention.Encode(rules)}
+	}
+	r.Audit(record.WithOutcome(err))
+	if err != nil {
+		return nil, explainRetentionError(err)
+	}
+	return confirm(h, r, "team/"+t.Name+"/retention", "Saved the retention rules.", h.describeRetention(t, saved)), nil
+}
+
+func (h *Handler) removeRetention(r *route.Request, request ops.TeamRequest) (*route.Reply[ops.TeamRetention], error) {
+	t, record, err := h.checkTeamChange(r, access.ActionTeamRetentionRemove, request.Team)
+	if err != nil {
+		return nil, err
+	}
+	err = h.opt.TeamRetention.Remove(r.Context(), t)
+	r.Audit(record.WithOutcome(err))
+	if err != nil {
+		return nil, err
+	}
+	return confirm(h, r, "team/"+t.Name+"/retention", "Removed all retention rules of the team.", h.describeRetention(t, teamretention.Saved{})), nil
+}
