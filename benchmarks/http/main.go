@@ -44,7 +44,7 @@ func main() {
 type options struct {
 	ours, old, distribution, fixture                     string // absolute paths of programs
 	rows, servers, dir, json, fill, store, cache, bucket string
-	cgroup                                               string
+	cgroup, builds                                       string
 	rounds, groups, cluster                              int
 	pushes, images, nodes, slow, teams                   int
 	sizes                                                []int
@@ -90,6 +90,7 @@ func (o *options) allFlags() *flag.FlagSet {
 	f.StringVar(&o.store, "store", "", "`directory` that keeps the filled store for later runs")
 	f.StringVar(&o.bucket, "bucket", "", "`URL` of a bucket, such as http://127.0.0.1:9000/BUCKET; needs the AWS_* variables")
 	f.StringVar(&o.cgroup, "cgroup", "", "runs the registry in the control group with this `directory`, to limit its memory")
+	f.StringVar(&o.builds, "builds", "", "`directory` of layers that builds.sh has filled")
 	f.IntVar(&o.images, "images", 10000, "`number` of images")
 	f.DurationVar(&o.period, "period", 0, "also measures the backup's lag; each observation of the backup lasts this `time`")
 	f.DurationVar(&o.sync, "sync", 10*time.Millisecond, "`time` that each sync of the slow disk takes")

@@ -72,6 +72,9 @@ type slowWriter struct {
 	sent  int64
 }
 
+// Unwrap lets a proxy flush.
+func (w *slowWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
 func (w *slowWriter) Write(p []byte) (written int, err error) {
 	for part := range slices.Chunk(p, 256<<10) {
 		if !w.link.carry(int64(len(part)), w.began) {
