@@ -21,6 +21,10 @@ import (
 // Timeout is the timeout for handling one request for a page.
 const Timeout = 20 * time.Second
 
+// maxLoginAge is how long a body may take before the login is checked again. Otherwise, a user could
+// hold a request open, and finish it after being removed.
+const maxLoginAge = time.Second
+
 // downloadTimeout bounds the download of a file.
 const downloadTimeout = 10 * time.Minute
 
@@ -81,8 +85,12 @@ func (rt *Router) Upload(pattern string, accepted Parameters, serve func(*Reques
 // whether the client sent a form or a JSON object.
 func (rt *Router) Action(path string, accepted Parameters, serve func(*Request) (*Page, error)) {
 	rt.Upload(http.MethodPost+" "+path, accepted, func(r *Request) (*Page, error) {
+		begun := time.Now()
 		if err := r.ParseBody(accepted); err != nil {
 			return nil, err
+		}
+		if time.Since(begun) > maxLoginAge {
+			r.Viewer = rt.opt.Viewer(r.Request)
 		}
 		return serve(r)
 	})
