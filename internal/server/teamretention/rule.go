@@ -45,6 +45,11 @@ func Decode(text string) (rules []Rule, err error) {
 	if !json.Valid([]byte(text)) || decoder.Decode(&rules) != nil {
 		return nil, invalidf("the rules must be a JSON array of objects with only name, repositories, tags, except, newest, pushed, and pulled")
 	}
+	for _, rule := range rules {
+		if rule.Repositories != nil && len(rule.Repositories) == 0 {
+			return nil, invalidf("the rule %.64q has an empty list of repositories; omit the list to select the whole namespace", rule.Name)
+		}
+	}
 	return rules, nil
 }
 

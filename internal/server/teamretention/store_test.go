@@ -121,6 +121,7 @@ func TestInvalidRulesAreRefused(t *testing.T) {
 		`{"name":"a","tags":["*"],"pulled":"1d"}`:                                   "at least 2 days",
 		`{"name":"a","tags":["*"],"except":["v.*"],"newest":1}`:                     "not a regular expression",
 		`{"name":"a","tags":["{a,b}"],"newest":1}`:                                  "braces",
+		`{"name":"a","repositories":[],"tags":["*"],"newest":1}`:                    "empty list",
 		`{"name":"a","repositories":["../x"],"tags":["*"],"newest":1}`:              "bad pattern",
 		`{"name":"a","repositories":["teams/shop/app"],"tags":["*"],"newest":1}`:    "relative",
 		`{"name":"a","tags":["*"],"newest":1},{"name":"a","tags":["*"],"newest":2}`: "two rules",
