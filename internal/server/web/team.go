@@ -43,6 +43,8 @@ type TeamPage struct {
 	Calculated time.Time       `json:"calculated,omitzero"`
 	Quotas     []reports.Quota `json:"quotas,omitempty"`
 	Rules      []TeamRule      `json:"rules,omitempty"`
+	// OwnRules are the team's retention rules. In JSON, only the tab Retention has them.
+	OwnRules []ops.RetentionRule `json:"-"`
 	// OpenedBy names the rules that give users outside the teams access to their repositories.
 	OpenedBy []string `json:"opened_by,omitempty"`
 	// Activity is nil unless the team is active, and the viewer may manage it.
@@ -77,6 +79,9 @@ func (h *Handler) visibleTeam(r *route.Request, tab string) (*teams.Team, TeamHe
 	current, err := h.readTeams(r.Context())
 	if err != nil {
 		return nil, TeamHeader{}, err
+	}
+	if r.Viewer.ByToken && !r.Viewer.Admin {
+		return nil, TeamHeader{}, route.NotFound("A token cannot see teams." + h.pageHint(r, "teams"))
 	}
 	t := current.Find(r.PathValue("name"))
 	if t == nil || !r.Viewer.MaySeeTeam(t.Team) {
@@ -124,6 +129,11 @@ func (h *Handler) teamHome(r *route.Request) (*route.Page, error) {
 	v := &TeamPage{TeamMembers: h.describeMembers(r, t, header), Repositories: []string{}}
 	v.OpenedBy = h.accessRules().RulesOpening(t.Namespace)
 	v.Rules = rulesWithin(h.opt.Running.Store.Rules(), t.Namespace)
+	if h.opt.Running.Store.Rules().TeamRetention {
+		saved, err := h.opt.TeamRetention.Read(r.Context(), t)
+		h.noteUnread(&v.Notices, "The team's retention rules", err)
+		v.OwnRules = describeRetentionRules(saved.Rules)
+	}
 
 	all, err := h.reports.Catalog.All(r.Context())
 	if err != nil {

@@ -34,7 +34,8 @@ func (p *teamRetentionPage) HasStarted() bool { return time.Now().After(p.Starts
 // retentionPreviewPage asks for the confirmation of a change.
 type retentionPreviewPage struct {
 	ops.RetentionPreview
-	Header TeamHeader `json:"-"`
+	Header   TeamHeader `json:"-"`
+	Replaced string     `json:"-"` // the name of the rule that the change replaces, or ""
 }
 
 func (h *Handler) addTeamRetentionRoutes() {
@@ -154,7 +155,10 @@ func (h *Handler) previewRetention(r *route.Request, request ops.PreviewRetentio
 			result.Tags = append(result.Tags, ops.ExpiringTag{Repository: e.Repository, Tag: e.Tag, Why: e.Why, Kept: i < len(preview.Kept)})
 		}
 	}
-	v := &retentionPreviewPage{result, h.teamHeader(r, t, "retention")}
+	v := &retentionPreviewPage{RetentionPreview: result, Header: h.teamHeader(r, t, "retention")}
+	if len(rules) == len(saved.Rules) {
+		v.Replaced = request.Name
+	}
 	page := &route.Page{Title: "Team " + t.Name + ": preview", Section: "teams", Template: "team_retention_preview.html", View: v}
 	return &route.Reply[ops.RetentionPreview]{Result: result, Page: page}, nil
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/teamretention"
 )
 
 // withTeams turns on teams, with the offered namespace shop, and an audit log. It returns the rules
@@ -101,6 +102,23 @@ func TestTeamPageIsItsHome(t *testing.T) {
 		for _, path := range []string{"bank", "bank/members", "bank/robots", "shop/other"} {
 			s.expect(http.StatusNotFound, "/ui/team/"+path)
 		}
+	}
+}
+
+func TestTeamPageShowsTheTeamsOwnRetention(t *testing.T) {
+	s := newSite(t)
+	s.withTeams("dev").TeamRetention = true
+	s.handler.opt.TeamRetention = teamretention.New(s.images, s.handler.opt.Teams, func(policy.Action) string { return "" })
+	shop := s.createTeam("shop", map[string]policy.Role{"dev": policy.Developer})
+	_, err := s.handler.opt.TeamRetention.Save(t.Context(), shop, "", []teamretention.Rule{{Name: "reviews", Tags: []string{"pr-*"}, Newest: 2}}, "lea")
+	require.NoError(t, err)
+	s.signIn("dev")
+	require.Regexp(t, `(?s)reviews.*pr-\*.*newest 2`, s.expect(http.StatusOK, "/ui/team/shop"))
+
+	s.people.viewer.ByPassword = false
+	s.people.viewer.ByToken = true
+	for _, team := range []string{"shop", "unknown"} {
+		require.Contains(t, s.expect(http.StatusNotFound, "/ui/team/"+team+"/retention"), "A token cannot see teams.")
 	}
 }
 
