@@ -89,7 +89,8 @@ func TestExportOfALostSegment(t *testing.T) {
 	}
 	out := filepath.Join(t.TempDir(), "images")
 	require.Contains(t, clitest.MustFail(t, "export", out, "--config", file), "--accept-loss")
-	clitest.MustRun(t, "export", out, "--config", file, "--accept-loss")
+	require.Contains(t, clitest.MustRun(t, "export", out, "--config", file, "--accept-loss").Out, "lost unknown records")
+	require.Contains(t, clitest.MustFail(t, "export", out+"2", "--config", file), "cannot export 1 item")
 	require.Equal(t, []string{"1.0"}, clitest.TagsIn(t, filepath.Join(out, "shop/app")))
 }
 

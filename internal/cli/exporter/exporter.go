@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"regexp"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -128,7 +129,8 @@ func (f *Flags) runExport(cmd *cobra.Command, ex *export.Exporter, destination s
 	if err := f.Report.Write(cmd.OutOrStdout(), report); err != nil || ended != nil {
 		return errors.Join(target.AsProblem(ended), err)
 	}
-	if n := report.ProblemCount; n > 0 {
+	lacksOnlyAcceptedLoss := f.AcceptLoss && slices.Equal(report.Problems, []export.Problem{images.DamagedList(store.AnyList)})
+	if n := report.ProblemCount; n > 0 && !lacksOnlyAcceptedLoss {
 		return cli.ProblemsError{Err: fmt.Errorf("%w %s for the reasons above", ErrIncomplete, cli.Plural(n, "item"))}
 	}
 	if report.Outdated && f.Options.Snapshots {
