@@ -8,8 +8,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/registry"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/status"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
 )
 
 // If one component fails to reload, the other components are still reloaded.
@@ -17,7 +20,9 @@ func TestReloadOfPartsWhenOneFails(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer ln.Close()
-	s := &Server{registry: new(registry.Registry), monitor: new(status.Monitor), listener: ln, log: slog.New(slog.DiscardHandler)}
+	store := imagestest.NewStore(t, imagestest.NewMemStore(1), db.Options{})
+	parts := &registry.Registry{Images: store, PullRules: pullrules.New(store, pullrules.Options{})}
+	s := &Server{registry: parts, monitor: new(status.Monitor), listener: ln, log: slog.New(slog.DiscardHandler)}
 	var certificates, policies int
 	s.onReload("certificates", func() error { certificates++; return nil })
 	s.onReload("htpasswd", func() error { return errors.New("users: line 3: no password") })

@@ -57,7 +57,7 @@ func TestIgnoredFlagsAreReported(t *testing.T) {
 func TestDependentFlagsHaveACondition(t *testing.T) {
 	t.Parallel()
 	checkedByTheCommand := []string{"cluster status --timeout", "export --keep", "garbage-collect --include-expired", "import --password-file", "merge --node", "rm --yes", "undelete --cleanup"}
-	independent := []string{"elliptics iterate --to", "fsck --dry-run", "health --listen", "merge --dry-run", "node --listen"}
+	independent := []string{"elliptics iterate --to", "fsck --dry-run", "health --listen", "import --connections", "merge --dry-run", "node --listen"}
 	otherFlag := regexp.MustCompile(`--[a-z]`)
 	root := rootcmd.New()
 	clitest.EachCommand(root, func(cmd *cobra.Command, name string) {

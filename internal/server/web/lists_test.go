@@ -20,32 +20,35 @@ import (
 // boundedLists names the lists that a template may show without the function few. Either the
 // handler limits the list and says so, or only the configuration or the program can lengthen it.
 var boundedLists = map[string][]string{
-	"access.html":          {"$.View.Created.Warnings", ".Warnings", ".Actions", ".DayChoices", ".Robots", ".Patterns"},
-	"people.html":          {".", "$groups", "$groups"}, // Only administrators add teams.
-	"team.html":            {".Rules", ".Repositories", ".Tabs", "."},
-	"team_members.html":    {".", ".Issuers", "."},
-	"team_robots.html":     {"."},
-	"invited.html":         {".Warnings"},
-	"audit.html":           {".Audit"},
-	"directory.html":       {".Rules", ".Grants", "."},
-	"assessment.html":      {".", "."}, // rules and signers
-	"compare.html":         {".Platforms", ".Layers", "."},
-	"delete.html":          {".Images", ".Images"},
-	"deleted.html":         {".Images", ".Tags"}, // The tags are hidden fields, which a restore needs.
-	"exceptions.html":      {".View.Remedies", ".Vulnerabilities"},
-	"findings.html":        {".Platforms", ".", ".Exceptions"},
-	"frame.html":           {".Menu", ".Menu", ".Tabs", ".", "$values", "."}, // also the fields of Undo, and the notices
-	"free.html":            {".Repositories"},
-	"login.html":           {".Providers"},
-	"packages.html":        {".Platforms", ".Shown"},
-	"refusals.html":        {".Images", ".Violations"},
-	"repositories.html":    {".", ".Repositories"},
-	"repository.html":      {".Rows", ".Tags", ".Pulls"},
-	"search.html":          {".Repositories", ".Hits"},
-	"space.html":           {".Parts", ".Parts", ".Teams", ".Namespaces", ".Repositories", ".Expiring"},
-	"vulnerabilities.html": {".Levels", ".Vulnerabilities", ".Exceptions"},
-	"untagged.html":        {".Quotas", ".Images"},
-	"waiting.html":         {".Images"},
+	"access.html":                 {".Warnings", ".Actions", ".DayChoices", ".Robots", ".Patterns"},
+	"new_token.html":              {".Warnings", ".Robots"},
+	"people.html":                 {".", "$groups", "$groups"}, // Only administrators add teams.
+	"team.html":                   {".Rules", ".Repositories", ".", ".Tabs", "."},
+	"team_members.html":           {".", ".Issuers", "."},
+	"team_robots.html":            {"."},
+	"invited.html":                {".Warnings"},
+	"audit.html":                  {".Audit"},
+	"directory.html":              {".Rules", ".Grants", "."},
+	"assessment.html":             {".", "."}, // rules and signers
+	"compare.html":                {".Platforms", ".Layers", "."},
+	"delete.html":                 {".Images", ".Images"},
+	"deleted.html":                {".Images", ".Tags"}, // The tags are hidden fields, which a restore needs.
+	"exceptions.html":             {".View.Remedies", ".Vulnerabilities"},
+	"findings.html":               {".Platforms", ".", ".Exceptions"},
+	"frame.html":                  {".Menu", ".Menu", ".Tabs", ".", "$values", "."}, // also the fields of Undo, and the notices
+	"free.html":                   {".Repositories"},
+	"login.html":                  {".Providers"},
+	"packages.html":               {".Platforms", ".Shown"},
+	"refusals.html":               {".Images", ".Violations"},
+	"repositories.html":           {".", ".Repositories"},
+	"repository.html":             {".Rows", ".Tags", ".Pulls"},
+	"search.html":                 {".Repositories", ".Hits"},
+	"space.html":                  {".Parts", ".Parts", ".Teams", ".Namespaces", ".Repositories", ".Expiring"},
+	"vulnerabilities.html":        {".Levels", ".Vulnerabilities", ".Exceptions"},
+	"untagged.html":               {".Quotas", ".Images"},
+	"waiting.html":                {".Images"},
+	"team_retention.html":         {".Rules"},
+	"team_retention_preview.html": {".Rules", "."},
 	"image.html": {
 		".Violations", ".Rules", ".Exceptions", ".Commands", "slice .Commands 1", ".Platforms", ".Signatures", ".PlatformSignatures",
 		".Layers", ".Attached", ".Documents", ".History", ".Config", ".Annotations", ".Manifests",
