@@ -74,13 +74,13 @@ func TestSurvivorsLackALayer(t *testing.T) {
 	require.Contains(t, recovered.Run(cli.StatusProblems, fsck...).Out, "lost content")
 	complete.Run(0, fsck...)
 
-	fsck = clitest.Advised(recovered.Run(0, "cluster", "recover"), t, "fsck")
+	repair := clitest.Advised(recovered.Run(0, "cluster", "recover"), t, "repair")
 	recovered.Start()
 	recovered.Await("/v2/app/manifests/latest")
-	recovered.Run(cli.StatusProblems, fsck...)
+	recovered.Run(cli.StatusProblems, repair...)
 	complete.Run(0, "export", filepath.Join(dir, "complete"))
 	recovered.Run(0, "import", filepath.Join(dir, "complete"))
-	recovered.Run(0, fsck...)
+	recovered.Run(0, repair...)
 	require.Equal(t, http.StatusOK, recovered.Get(layer, "").StatusCode)
 
 	refused := clitest.RunProgram(t, nil, "serve", "--config", lacking.Config)
