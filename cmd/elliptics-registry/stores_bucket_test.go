@@ -29,13 +29,21 @@ type storeBackup struct {
 	EvictedBlobs int           `json:"evicted_blobs"`
 	Earlier      string        // a snapshot from before the last purge
 	Purged       []storeAnswer // responses for a purged image, which only the snapshot Earlier has
+
+	restoreEarlier func() // set by serve
 }
 
 // serve starts an S3 server with the objects in dir/bucket, and enters its address in all
 // configurations below dir.
-func (*storeBackup) serve(t *testing.T, dir string) {
+func (b *storeBackup) serve(t *testing.T, dir string) {
 	server := s3test.NewServer(t)
 	client := server.Client(t)
+	earlier := make(map[string][]byte)
+	b.restoreEarlier = func() {
+		for key, content := range earlier {
+			require.NoError(t, client.Put(t.Context(), key, content))
+		}
+	}
 	require.NoError(t, fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error {
 		key, isObject := strings.CutPrefix(name, "bucket/")
 		if err != nil || entry.IsDir() || !isObject && entry.Name() != "registry.yml" {
@@ -44,6 +52,9 @@ func (*storeBackup) serve(t *testing.T, dir string) {
 		content, err := os.ReadFile(filepath.Join(dir, name))
 		if err != nil {
 			return err
+		}
+		if key == "snapshots/"+b.Earlier || strings.HasPrefix(key, "indexes/") {
+			earlier[key] = content
 		}
 		if isObject {
 			return client.Put(t.Context(), key, content)
@@ -62,6 +73,7 @@ func requireBackupContinues(t *testing.T, dir, address string, want storeContent
 	require.Equal(t, want.Backup.EvictedBlobs, status.EvictedBlobs)
 	clitest.InStore(t, dir, "fsck", "--download")
 
+	want.Backup.restoreEarlier() // On a slow machine, the registry runs long enough to let it expire.
 	r := clitest.RunIn(t, dir, "import", archivedBucket, "library/leak", "--snapshot", want.Backup.Earlier)
 	require.Contains(t, r.Out+r.ErrOut, "purged")
 	requireMissing(t, address, want.Backup.Purged)
