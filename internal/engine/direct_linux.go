@@ -23,7 +23,7 @@ func readDirect(g *segment, b []byte, pos uint64) error {
 	if err != nil {
 		return errors.ErrUnsupported
 	}
-	defer unix.Close(fd)
+	defer unix.Close(fd) //nolint:errcheck // The file was only read.
 
 	skip := int(pos % directAlignment)
 	pages := alignedBuffer(skip + len(b))

@@ -15,7 +15,7 @@ const (
 	// damagedReplica is a finding about one group's replica of a value that is intact in another
 	// group. Its name is "GROUP FLAGS KEY". Nothing is lost, so Findings omits it.
 	damagedReplica DamageKind = "replica"
-	// replicaFindingsList is separate, because older releases would report its entries as lost data.
+	// replicaFindingsList is separate, because older releases would report its entries as losses.
 	replicaFindingsList = findingsList + ":replicas"
 	// maxReplicaSuspects keeps one failing disk from displacing the findings about lost data. A
 	// repair checks every replica, so a sample suffices.

@@ -345,7 +345,8 @@ func TestTeamSettingsKeepThePrefix(t *testing.T) {
 	}
 }
 
-// The chart cannot see a password file in the environment, beside which earlier charts added no rules.
+// The chart cannot see a password file in the environment, beside which earlier charts added
+// no rules.
 func TestChartDoesNotGuessWhoMayLogIn(t *testing.T) {
 	const (
 		envFrom  = "envFrom: [{secretRef: {name: logins}}]"

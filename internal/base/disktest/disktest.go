@@ -18,7 +18,7 @@ type Disk struct {
 	image string
 }
 
-// New mounts a Disk until the test ends. It skips the test unless it runs as root on Linux, as in CI.
+// New mounts a Disk until the test ends. It skips the test unless it runs as root on Linux.
 func New(t *testing.T) *Disk {
 	t.Helper()
 	_, noLoop := os.Stat("/dev/loop-control")

@@ -78,7 +78,7 @@ func (t *mirrorTarget) expandDigest(cmd *cobra.Command, image images.ImageRef) (
 		}
 		return nil
 	})
-	err := t.Registry.Run(cmd, func(operator target.ImageOperator) (err error) {
+	err := t.Run(cmd, func(operator target.ImageOperator) (err error) {
 		image.Digest, err = target.ExpandFromTags(cmd.Context(), operator, image, waiting...)
 		return err
 	})

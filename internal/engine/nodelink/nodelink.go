@@ -35,7 +35,7 @@ type Node interface {
 	Unlinked() []string
 	// DamagedFiles returns the results of engine.DB.DamagedFiles for all open stores.
 	DamagedFiles() []string
-	// CheckDisk is the in-process equivalent of a LOOKUP with wire.FlagCheckDisk or wire.FlagRewrite.
+	// CheckDisk is the in-process form of a LOOKUP with wire.FlagCheckDisk or wire.FlagRewrite.
 	CheckDisk(ctx context.Context, group uint32, id wire.ID, flags wire.Flags) error
 	// OnCorrupt sets the receiver of engine.Options.OnCorrupt for all stores.
 	OnCorrupt(func(wire.ID))

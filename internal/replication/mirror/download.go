@@ -214,8 +214,8 @@ func (u *upload) begin(ctx context.Context) {
 	u.id = images.NewUploadID()
 }
 
-// openFirst sends the first request of an unconfirmed download, and returns the blob's size. It sends
-// a HEAD if the download resumes, the response has no length, or a quick failure deserves a retry.
+// openFirst sends the first request of an unconfirmed download, and returns its size. It sends a
+// HEAD if the download resumes, the response has no length, or a quick failure deserves a retry.
 func (u *upload) openFirst(ctx context.Context) (size int64, err error) {
 	if _, isResumable := u.m.resumable.Get(u.key()); !isResumable {
 		u.opened, size, err = u.m.up.Download(ctx, u.repository, u.digest, 0)

@@ -16,7 +16,7 @@ import (
 const (
 	// maxRules limits the rules of a team.
 	maxRules = 10
-	// maxEncoded limits a team's rules in bytes of JSON, so that they fit into the name of an entry.
+	// maxEncoded limits a team's rules in bytes of JSON, so that they fit into an entry's name.
 	maxEncoded = 2000
 )
 

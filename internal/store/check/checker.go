@@ -102,8 +102,8 @@ type Finding struct {
 	Remedy   string   `json:"remedy"`
 	Repaired bool     `json:"repaired"`
 	Error    string   `json:"error,omitempty"` // why a repair did not work
-	// Written is the timestamp of an unreadable value. A deletion keeps the time of the version that
-	// it has deleted.
+	// Written is the timestamp of an unreadable value. A deletion keeps the time of the version
+	// that it has deleted.
 	Written time.Time `json:"written,omitzero"`
 }
 

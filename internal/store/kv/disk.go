@@ -20,5 +20,5 @@ type DiskChecker interface {
 // ErrOnlyCached means that the only intact copy of a group's value is in the page cache.
 const ErrOnlyCached = wire.ErrOnlyCached
 
-// DiskCheckTimeout limits the calls of a DiskChecker. A hard disk takes long to give up on a sector.
+// DiskCheckTimeout limits the calls of a DiskChecker. A hard disk is slow to report a bad sector.
 const DiskCheckTimeout = time.Minute

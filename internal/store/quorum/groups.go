@@ -34,8 +34,8 @@ type Options struct {
 	// OnDamagedRecord is called for a record that is quarantined or damaged in too many groups, and
 	// OnDamagedValue for the key of such a log or ballot. They must not block.
 	OnDamagedRecord, OnDamagedValue func(name string)
-	// OnDamagedReplica is called when a read finds damage in one of several groups, even if the other
-	// groups let the read succeed. It must not block.
+	// OnDamagedReplica is called when a read finds damage in one of several groups, even if the
+	// other groups let the read succeed. It must not block.
 	OnDamagedReplica func(Replica)
 	// Logger receives messages for operators. By default, nothing is logged.
 	Logger *slog.Logger

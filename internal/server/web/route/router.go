@@ -21,8 +21,8 @@ import (
 // Timeout is the timeout for handling one request for a page.
 const Timeout = 20 * time.Second
 
-// maxLoginAge is how long a body may take before the login is checked again. Otherwise, a user could
-// hold a request open, and finish it after being removed.
+// maxLoginAge is how long a body may take before the login is checked again. Otherwise, a user
+// could hold a request open, and finish it after being removed.
 const maxLoginAge = time.Second
 
 // downloadTimeout bounds the download of a file.
