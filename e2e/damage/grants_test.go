@@ -98,7 +98,9 @@ func (s *site) zeroLastFrame(id []byte) {
 	path := filepath.Join(s.dir, sectorsOf(s.t, s.dir)[0].file)
 	content := []byte(filetest.Read(s.t, path))
 	rest := content[bytes.LastIndex(content, id):]
-	clear(rest[:bytes.Index(rest, []byte("ELS\x01"))])
+	frame, _, isFollowed := bytes.Cut(rest, []byte("ELS\x01"))
+	require.True(s.t, isFollowed)
+	clear(frame)
 	require.NoError(s.t, os.WriteFile(path, content, 0o600))
 }
 

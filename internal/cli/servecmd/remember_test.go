@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -24,7 +25,7 @@ func TestUnmountedDisk(t *testing.T) {
 		t.Run(words[0], func(t *testing.T) {
 			dir := t.TempDir()
 			data, disk, file := filepath.Join(dir, "data"), filepath.Join(dir, "disk"), filepath.Join(dir, "known")
-			args := append(words, "--data", data, "--remember", file)
+			args := slices.Concat(words, []string{"--data", data, "--remember", file})
 			starts := func() {
 				t.Helper()
 				p := clitest.StartProgram(t, nil, args...)
@@ -52,7 +53,7 @@ func TestUnmountedDisk(t *testing.T) {
 			require.NoError(t, os.Remove(file))
 			starts()
 
-			args = append(words, "--data", disk, "--remember", file) // the store is now at a different path
+			args = slices.Concat(words, []string{"--data", disk, "--remember", file}) // the store is now at a different path
 			starts()
 		})
 	}

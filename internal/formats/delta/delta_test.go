@@ -179,7 +179,9 @@ func TestBudgetEndsExpensiveFiles(t *testing.T) {
 
 func TestLongStretchWithoutTokens(t *testing.T) {
 	member := stored(noise(1, 1000))
-	named := slices.Concat([]byte{0x1f, 0x8b, 8, hasName, 0, 0, 0, 0, 0, 0}, bytes.Repeat([]byte("n"), maxSection), member[bytes.Index(member, []byte("comment")):])
+	comment := bytes.Index(member, []byte("comment"))
+	require.Positive(t, comment)
+	named := slices.Concat([]byte{0x1f, 0x8b, 8, hasName, 0, 0, 0, 0, 0, 0}, bytes.Repeat([]byte("n"), maxSection), member[comment:])
 	_, rest := roundTrip(t, member, slices.Concat(member, named))
 	require.Less(t, rest, len(member))
 }
