@@ -207,7 +207,7 @@ func (p imagePusher) pushBlob(ctx context.Context, mediaType string, write func(
 		return d, err
 	}
 	content, w := io.Pipe()
-	defer content.Close()
+	defer func() { _ = content.Close() }()
 	digester := digest.SHA256.Digester()
 	go func() { w.CloseWithError(write(io.MultiWriter(digester.Hash(), w))) }()
 	if header, err = send(ctx, http.MethodPatch, p.location(header), "", content); err != nil {
