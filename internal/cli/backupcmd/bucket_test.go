@@ -117,7 +117,11 @@ func TestRestoreFromBucket(t *testing.T) {
 	var list backupcmd.SnapshotList
 	old.JSON(0, "bucket snapshots", &list)
 	for _, e := range list.Snapshots {
-		require.Equal(t, backupcmd.SnapshotEntry{Name: e.Name, Branch: status.Branch, Time: e.Time, Manifests: 4, Tags: 2}, e)
+		require.Equal(t, status.Branch, e.Branch)
+		require.Equal(t, 4, e.Manifests)
+		require.Equal(t, 2, e.Tags)
+		require.False(t, e.Superseded || e.Inherited)
+		require.Empty(t, e.Error)
 	}
 }
 

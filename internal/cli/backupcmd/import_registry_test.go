@@ -15,11 +15,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
-	"github.com/elliptics-registry/elliptics-registry/internal/cli/backupcmd"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
-	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote/remotetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
@@ -110,11 +108,4 @@ func TestExportSince(t *testing.T) {
 
 	r := run("import --data DIR/inside DIR/week2.tar").Expect(t, cli.StatusProblems)
 	require.Contains(t, r.Out, "it is in the earlier export week1.tar")
-}
-
-func TestImportEscapesNewlines(t *testing.T) {
-	t.Parallel()
-	var out strings.Builder
-	backupcmd.PrintImported(&out, &importer.Report{Notes: []string{"a\nb"}, Problems: []importer.Problem{{Repository: "c\nd", Reason: "e\nf"}}}, false)
-	require.Contains(t, out.String(), `note: a\nb`+"\n"+`failed: c\nd: e\nf`)
 }

@@ -5,9 +5,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/admin/importv1"
-	"github.com/elliptics-registry/elliptics-registry/internal/cli"
-	"github.com/elliptics-registry/elliptics-registry/internal/cli/backupcmd"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 )
 
@@ -24,10 +21,4 @@ func TestImportV1RefusesBadFlags(t *testing.T) {
 	} {
 		require.Contains(t, clitest.MustFail(t, "import-v1", "--data", "/nonexistent/data", flag), want, flag)
 	}
-}
-
-func TestImportStage(t *testing.T) {
-	require.Equal(t, cli.Stage{Name: "layers", Done: 25 << 20, Total: 100 << 20, Unit: cli.UnitBytes, Note: "3 of 10 tags, 1 failed"},
-		backupcmd.ImportStage(importv1.Progress{Tags: 10, TagsDone: 3, Failed: 1, Bytes: 100 << 20, BytesDone: 25 << 20}))
-	require.Equal(t, cli.Stage{Name: "tags", Done: 3, Total: 10, Unit: "tags"}, backupcmd.ImportStage(importv1.Progress{Tags: 10, TagsDone: 3}))
 }

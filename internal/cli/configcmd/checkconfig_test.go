@@ -13,7 +13,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
-	"github.com/elliptics-registry/elliptics-registry/internal/cli/configcmd"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
 )
 
@@ -113,7 +112,7 @@ func TestCheckConfigStrict(t *testing.T) {
 
 	for groups, warns := range map[string]bool{"[1]": true, "[1, 2, 3]": false} {
 		r = check("storage: {elliptics: {nodes: [127.0.0.1:1:2], groups: "+groups+"}}", "--strict").Expect(t, 0)
-		require.Equal(t, warns, strings.Contains(r.Out, configcmd.SingleGroupWarning), groups)
+		require.Equal(t, warns, strings.Contains(r.Out, "there is only one group"), groups)
 	}
 }
 

@@ -12,7 +12,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
-	"github.com/elliptics-registry/elliptics-registry/internal/cli/configcmd"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 )
@@ -49,7 +48,7 @@ func TestInitWithEachSourceOfCertificates(t *testing.T) {
 	settings, _ = clitest.Initialize(t, "[2001:db8::1]:5000", "--tls", "self-signed")
 	c = settings.Config.HTTP
 	require.Equal(t, []string{"https://[2001:db8::1]:5000", ":5000", ""}, []string{c.Host, c.Addr, c.TLS.Redirect})
-	for _, secret := range []string{c.TLS.Key, c.TLS.Certificate + configcmd.CaKeySuffix, settings.Config.Auth.HTPasswd.Path, settings.File} {
+	for _, secret := range []string{c.TLS.Key, c.TLS.Certificate + ".ca-key", settings.Config.Auth.HTPasswd.Path, settings.File} {
 		info, err := os.Stat(secret)
 		require.NoError(t, err)
 		require.EqualValues(t, 0o600, info.Mode().Perm(), secret)

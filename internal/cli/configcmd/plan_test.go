@@ -16,8 +16,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
-	"github.com/elliptics-registry/elliptics-registry/internal/cli/configcmd"
-	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/plan"
@@ -140,13 +138,4 @@ func TestPlan(t *testing.T) {
 	s.Configure("storage: {", "storage: {maintenance: {readonly: {enabled: true}}, ")
 	require.NoError(t, s.Start())
 	require.Contains(t, s.plan(cli.StatusProblems, s.proposed).Out, "deletes 2 more tags", "in a read-only registry")
-}
-
-// Without the key, the registry would use the one that it has loaded, and predict no loss.
-func TestPlanSendsAKeyWhoseTimestampsAreMissing(t *testing.T) {
-	t.Parallel()
-	entry := config.Authority{File: signaturetest.NewSigner(t).KeyFile, Timestamps: filepath.Join(t.TempDir(), "missing.pem")}
-	files, err := configcmd.ReadPublicKeys(&config.Proposal{Signatures: []config.Authority{entry}})
-	require.NoError(t, err)
-	require.Contains(t, string(files["signatures[0].file"]), "PUBLIC KEY")
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
-	"github.com/elliptics-registry/elliptics-registry/internal/cli/configcmd"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/certs"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
@@ -57,7 +56,7 @@ func TestRenewCertificate(t *testing.T) {
 	requireRefusal("also holds the private key", "--new-ca")
 	filetest.Write(t, files.Certificate, cert)
 	requireRefusal("does not belong to the certificate")
-	require.NoError(t, os.Remove(files.Certificate+configcmd.CaKeySuffix))
+	require.NoError(t, os.Remove(files.Certificate+".ca-key"))
 	requireRefusal("add --new-ca")
 	require.Contains(t, renew("--new-ca").Out, "install it on every client")
 	requireRenewal(install())

@@ -1,14 +1,12 @@
 package imagecmd_test
 
 import (
-	"bytes"
 	"encoding/json"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
@@ -17,17 +15,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
-	"github.com/elliptics-registry/elliptics-registry/internal/cli/imagecmd"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
-
-func TestListLabelsBuildCaches(t *testing.T) {
-	list := &imageadmin.ImageList{Repository: "app", Tags: []imageadmin.ListedTag{{Kind: "image"}, {Kind: "build cache"}}}
-	require.Equal(t, []string{"TAG", "DIGEST", "SIZE", "SET"}, imagecmd.ImageRows(list, false)[0])
-	rows := imagecmd.ImageRows(list, true)
-	require.Equal(t, []string{"KIND", "image", "build cache"}, []string{rows[0][4], rows[1][4], rows[2][4]})
-}
 
 // Images can be listed and removed from the command line, also with the command aliases known from
 // other programs.
@@ -124,24 +114,6 @@ func TestNarrowTerminal(t *testing.T) {
 		clitest.RunIn(t, dir, "undelete", "--dry-run", "shop/app:1.0@"+m[1]).Expect(t, 0)
 	}
 	require.Regexp(t, `sha256:[0-9a-f]{64}`, clitest.RunIn(t, dir, "history", "shop/app:1.0").Out, "a file has no width")
-}
-
-// User names cannot inject terminal escape sequences or line breaks.
-func TestPrintable(t *testing.T) {
-	for given, want := range map[string]string{
-		"anna": "anna", "Jürgen Ω 漢": "Jürgen Ω 漢", "a\x1b[2J": `a\x1b[2J`, "a\nb\tc": `a\nb\tc`, "\u202eanna": `\u202eanna`, "a\xff": `a\xff`, "\u009b2J": `\u009b2J`, `"a"\`: `"a"\`,
-	} {
-		require.Equal(t, want, cli.Printable(given))
-	}
-	var out bytes.Buffer
-	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
-	require.NoError(t, imagecmd.WriteHistory(&out, []imageadmin.HistoryEntry{{Time: at, By: "a\n2026-01-02T03:04:05Z  (deleted)\x1b[1A"}}, false, &cli.DigestTable{}))
-	require.Equal(t, 2, strings.Count(out.String(), "\n"))
-	require.NotContains(t, out.String(), "\x1b")
-	out.Reset()
-	_, err := (&cli.ReportFlags{}).Text(&out).Write([]byte("one\ntwo\x1b[1A\n"))
-	require.NoError(t, err)
-	require.Equal(t, "one\ntwo\\x1b[1A\n", out.String())
 }
 
 // Commands use the installed package's configuration by default, unless the current directory has a

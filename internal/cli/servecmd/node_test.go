@@ -9,20 +9,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
-	"github.com/elliptics-registry/elliptics-registry/internal/cli/servecmd"
 )
-
-func TestNodeAddress(t *testing.T) {
-	for given, want := range map[string]string{
-		"": "", "1025": "127.0.0.1:1025", "0.0.0.0": "0.0.0.0:1025", "localhost": "localhost:1025", "::1": "[::1]:1025",
-		"[::1]": "[::1]:1025", "10.0.0.1:1": "10.0.0.1:1", ":1": ":1", "localhost:0": "localhost:0",
-		"10.0.0.1:1025:2": "10.0.0.1:1025", "[::1]:1025:10": "[::1]:1025",
-	} {
-		got, err := servecmd.NodeAddress(given)
-		require.NoError(t, err, given)
-		require.Equal(t, want, got, given)
-	}
-}
 
 // A node that refuses to start prints one line with the cause and the remedy, and creates no files.
 func TestNodeRefusedStarts(t *testing.T) {

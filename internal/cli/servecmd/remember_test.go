@@ -1,9 +1,9 @@
 package servecmd_test
 
 import (
-	"log/slog"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"testing"
 
@@ -12,8 +12,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
-	"github.com/elliptics-registry/elliptics-registry/internal/cli/servecmd"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
 
 // With --remember, registries and nodes do not mistake the mount point of an unmounted disk for a
@@ -61,19 +59,14 @@ func TestUnmountedDisk(t *testing.T) {
 
 // A copy that lies one level too deep leaves the new data directory without a store.
 func TestEmptyStartAtANewPathIsReported(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
-	marker := servecmd.MarkerFile(filepath.Join(dir, "known"))
 	old, larger := filepath.Join(dir, "data"), filepath.Join(dir, "larger")
 	statusAt := func(data string) string {
-		settings := servertest.Default(t, data)
-		settings.Config.Log.AccessLog.Disabled = true
-		var err error
-		settings.PreviousDirectory, err = marker.Check(data)
-		require.NoError(t, err)
-		registry := servertest.Start(t, settings)
-		defer registry.Stop()
-		marker.Write(data, slog.Default())
-		return clitest.Run(t, "status", registry.URL()).Out
+		p := clitest.StartProgram(t, nil, "serve", "--listen", "0", "--data", data, "--remember", filepath.Join(dir, "known"))
+		defer p.Stop()
+		address := regexp.MustCompile(`localhost:\d+`).FindString(p.NextLine("push to"))
+		return clitest.Run(t, "status", "http://"+address).Out
 	}
 	require.NotContains(t, statusAt(old), "started empty")
 	require.NoError(t, os.Mkdir(larger, 0o700))

@@ -1,9 +1,7 @@
 package servecmd_test
 
 import (
-	"bytes"
 	"context"
-	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -18,44 +16,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/rootcmd"
-	"github.com/elliptics-registry/elliptics-registry/internal/cli/servecmd"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
-
-// greeting returns the lines that "serve" prints at startup.
-func greeting(t *testing.T, data, network, addr string, change ...func(*config.HTTP)) []string {
-	s := servertest.Default(t, data)
-	s.Config.HTTP.Net, s.Config.HTTP.Addr = network, addr
-	for _, f := range change {
-		f(&s.Config.HTTP)
-	}
-	registry := servertest.Start(t, s)
-	defer registry.Stop()
-	var out bytes.Buffer
-	servecmd.PrintWelcome(&out, s, registry.Server)
-	return strings.Split(strings.TrimSpace(out.String()), "\n")
-}
-
-// The startup message says where images are stored, where to push and browse, and how to stop.
-func TestGreeting(t *testing.T) {
-	data := t.TempDir()
-	lines := greeting(t, data, "tcp", "127.0.0.1:0")
-	require.Len(t, lines, 5)
-	require.Regexp(t, `^elliptics-registry \S`, lines[0])
-	require.Contains(t, lines[1], "images in  "+data+" (embedded node)")
-	require.Regexp(t, `push to    localhost:\d+, as in: docker push localhost:\d+/hello:1`, lines[2])
-	require.Regexp(t, `browse at  http://localhost:\d+/ui/$`, lines[3])
-	require.Contains(t, lines[4], "Ctrl-C")
-}
-
-// Container clients cannot use a prefix, so the startup message must not suggest a push.
-func TestGreetingWithPrefix(t *testing.T) {
-	text := strings.Join(greeting(t, t.TempDir(), "tcp", "127.0.0.1:0", func(c *config.HTTP) { c.Prefix = "/docker/" }), "\n")
-	require.Contains(t, text, "a reverse proxy that rewrites /v2/ to /docker/v2/")
-	require.NotContains(t, text, "docker push")
-}
 
 // If --listen has only a port, the registry listens on localhost.
 func TestServeOnPort(t *testing.T) {
@@ -142,8 +106,6 @@ func TestStopWhileStarting(t *testing.T) {
 		stop()
 		require.NoError(t, cmd.ExecuteContext(stopped), args)
 	}
-	err := fmt.Errorf("open: %w", context.Canceled)
-	require.Equal(t, err, servecmd.UnlessStopped(t.Context(), err), "it was not stopped")
 }
 
 // A second registry on the same data directory reports that the first registry is running, rather

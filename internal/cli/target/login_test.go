@@ -6,6 +6,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -29,6 +30,10 @@ func TestPrecedenceOfStoredLogins(t *testing.T) {
 	}
 	t.Setenv("XDG_CONFIG_HOME", filepath.Join(dir, "persistent"))
 	t.Setenv("REGISTRY_AUTH_FILE", "")
+	podmanFile := filepath.Join(dir, "containers/auth.json")
+	if runtime.GOOS != "linux" {
+		podmanFile = filepath.Join(dir, ".config/containers/auth.json")
+	}
 	helper := "#!/bin/sh\necho '{\"Username\": \"helped\", \"Secret\": \"s3cr3t\"}'\n"
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "docker-credential-test"), []byte(helper), 0o700))
 	store := func(file, user string) {
@@ -56,7 +61,7 @@ func TestPrecedenceOfStoredLogins(t *testing.T) {
 		{persistent: "outdated", want: ""},
 	} {
 		store(filepath.Join(dir, "config.json"), c.docker)
-		store(target.PodmanAuthFiles()[0], c.podman)
+		store(podmanFile, c.podman)
 		store(filepath.Join(dir, "persistent/containers/auth.json"), c.persistent)
 		connection, err := (&target.APIFlags{PodmanIsOptional: c.podmanIsOptional}).Connect(t.Context(), registry.URL)
 		require.NoError(t, err)

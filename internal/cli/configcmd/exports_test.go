@@ -1,9 +1,0 @@
-package configcmd
-
-// The external tests use these names.
-
-const CaKeySuffix = caKeySuffix
-
-var ReadPublicKeys = readPublicKeys
-
-const SingleGroupWarning = singleGroupWarning

@@ -1,5 +1,0 @@
-package target
-
-// The external tests use these names.
-
-var PodmanAuthFiles = podmanAuthFiles
