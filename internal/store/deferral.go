@@ -46,12 +46,12 @@ func (s *Records) ShareSync(ctx context.Context, operation func(context.Context)
 // this way, View is therefore only good for hints.
 //
 // If their sync has failed, Read calls f again with the durable state.
-func (j *Journal[S]) Read(ctx context.Context, f func(state S)) error {
-	return j.inspect(ctx, func(current *Journal[S]) { current.View(f) })
+func Read[S Summary](ctx context.Context, j *Journal, f func(state S)) error {
+	return j.inspect(ctx, func(current *Journal) { View(current, f) })
 }
 
 // inspect implements Read.
-func (j *Journal[S]) inspect(ctx context.Context, f func(*Journal[S])) error {
+func (j *Journal) inspect(ctx context.Context, f func(*Journal)) error {
 	gs := j.all.store.groups
 	log, canDefer := gs.Store.(kv.Deferrer)
 	err := j.reads.Do(ctx, gs, func(ctx context.Context) error {

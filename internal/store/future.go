@@ -26,7 +26,7 @@ func (s *Records) observeList(l *List) {
 }
 
 // checkSupersedes fails if a cached entry from the future would silently cancel one of entries.
-func (s *Records) checkSupersedes(ctx context.Context, j *Journal[*List], entries []format.ListEntry) error {
+func (s *Records) checkSupersedes(ctx context.Context, j *Journal, entries []format.ListEntry) error {
 	if s.futureRival(j, entries) == 0 {
 		return nil
 	}
@@ -39,15 +39,16 @@ func (s *Records) checkSupersedes(ctx context.Context, j *Journal[*List], entrie
 
 // futureRival returns the timestamp of a cached entry from the future that wins over one of entries
 // and differs from it, or 0.
-func (s *Records) futureRival(j *Journal[*List], entries []format.ListEntry) format.Timestamp {
+func (s *Records) futureRival(j *Journal, entries []format.ListEntry) format.Timestamp {
 	now := s.opt.Now()
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if !j.state.newest.IsFuture(now) {
+	list := j.state.(*List)
+	if !list.newest.IsFuture(now) {
 		return 0
 	}
 	for _, e := range entries {
-		old, _ := j.state.Get(e.Name)
+		old, _ := list.Get(e.Name)
 		differs := old.Type != e.Type || old.Size != e.Size || !bytes.Equal(old.Value, e.Value)
 		if differs && old.Timestamp.IsFuture(now) && !e.Timestamp.IsFuture(now) {
 			return old.Timestamp

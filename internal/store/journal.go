@@ -26,9 +26,9 @@ type Summary interface {
 }
 
 // Successor is a Summary that holds more than its log says.
-type Successor[S any] interface {
+type Successor interface {
 	// Succeed is called when the summary replaces old, because the log was read from the beginning.
-	Succeed(old S)
+	Succeed(old Summary)
 }
 
 // State is a Summary that keeps the newest entry of each name, including removed names, so that it
@@ -47,11 +47,11 @@ type State[S any] interface {
 }
 
 // Journals caches the most recently used logs of one kind, up to a memory limit.
-type Journals[S Summary] struct {
+type Journals struct {
 	store      *Records
 	flags      uint64 // the user flags of this kind of log
-	compact    compactFunc[S]
-	empty      func(key string) S
+	compact    compactFunc
+	empty      func(key string) Summary
 	window     int  // how many bytes of a replica Journal.reload holds in memory at a time
 	omitsNames bool // the summaries take the same memory for a name of any length
 
@@ -65,7 +65,7 @@ type Journals[S Summary] struct {
 
 // lruQueue orders cached logs by their last use.
 type lruQueue struct {
-	logs         list.List // elements are *Journal[S], most recently used first
+	logs         list.List // elements are *Journal, most recently used first
 	bytes, limit int64
 	spare        int64 // the bytes by which logs that are in use may exceed limit
 }
@@ -85,16 +85,17 @@ const (
 
 // NewJournals returns an empty cache for logs of one kind. "flags" are the Elliptics user flags
 // that identify that kind, such as format.FlagsList.
-func NewJournals[S State[S]](s *Records, flags uint64, emptyState func(key string) S) *Journals[S] {
+func NewJournals[S State[S]](s *Records, flags uint64, emptyState func(key string) S) *Journals {
 	kind := logKind[S]{s.groups, flags, emptyState}
-	compact := func(ctx context.Context, j *Journal[S], isWorthwhile func(before, after int) bool) (uint64, error) {
+	compact := func(ctx context.Context, j *Journal, isWorthwhile func(before, after int) bool) (uint64, error) {
 		return kind.compact(ctx, j.key, isWorthwhile)
 	}
-	return newJournals(s, flags, emptyState, compact, s.opt.ListMemory)
+	empty := func(key string) Summary { return emptyState(key) }
+	return newJournals(s, flags, empty, compact, s.opt.ListMemory)
 }
 
-func newJournals[S Summary](s *Records, flags uint64, empty func(key string) S, compact compactFunc[S], memory int64) *Journals[S] {
-	js := &Journals[S]{store: s, flags: flags, compact: compact, empty: empty, window: quorum.Unlimited, byKey: make(map[string]*list.Element)}
+func newJournals(s *Records, flags uint64, empty func(key string) Summary, compact compactFunc, memory int64) *Journals {
+	js := &Journals{store: s, flags: flags, compact: compact, empty: empty, window: quorum.Unlimited, byKey: make(map[string]*list.Element)}
 	js.short.limit = memory / shortLogsDivisor
 	js.long.limit = memory - js.short.limit
 	return js
@@ -102,15 +103,18 @@ func newJournals[S Summary](s *Records, flags uint64, empty func(key string) S, 
 
 // Journal is a cached log. It contains the merged state of the entries that were read so far from
 // each group's replica. The state may be stale until Refresh is called.
-type Journal[S Summary] struct {
+//
+// Journal has no type parameter for its state, because Go would compile all its methods again in
+// every package that uses Records.
+type Journal struct {
 	key   string
-	all   *Journals[S]
+	all   *Journals
 	reads quorum.SharedReads
 	// partial is the progress of a reload whose context has ended. Only fetch uses it.
-	partial *Journal[S]
+	partial *Journal
 
 	mu              sync.Mutex
-	state           S
+	state           Summary
 	copies          []logCopy // the read position in each group's replica, indexed like Groups.IDs
 	read            time.Time // the time at which the most recent read began
 	damaged         bool      // too few replicas are intact, so an acknowledged entry may be missing
@@ -142,11 +146,11 @@ const (
 
 // Get returns the cached log for key. If the log is not cached, Get adds an empty Journal to the
 // cache, without I/O. The log need not exist in the store.
-func (js *Journals[S]) Get(key string) *Journal[S] {
+func (js *Journals) Get(key string) *Journal {
 	js.mu.Lock()
 	defer js.mu.Unlock()
 	if e, ok := js.byKey[key]; ok {
-		j := e.Value.(*Journal[S])
+		j := e.Value.(*Journal)
 		js.queueOf(j).logs.MoveToFront(e)
 		return j
 	}
@@ -156,22 +160,22 @@ func (js *Journals[S]) Get(key string) *Journal[S] {
 }
 
 // uncached returns a new, empty Journal for key, without adding it to the cache.
-func (js *Journals[S]) uncached(key string) *Journal[S] {
-	return &Journal[S]{key: key, all: js, state: js.empty(key), copies: make([]logCopy, len(js.store.groups.IDs))}
+func (js *Journals) uncached(key string) *Journal {
+	return &Journal{key: key, all: js, state: js.empty(key), copies: make([]logCopy, len(js.store.groups.IDs))}
 }
 
 // peek returns the cached log for a key, or nil if the log is not cached.
-func (js *Journals[S]) peek(key string) *Journal[S] {
+func (js *Journals) peek(key string) *Journal {
 	js.mu.Lock()
 	defer js.mu.Unlock()
 	if e, ok := js.byKey[key]; ok {
-		return e.Value.(*Journal[S])
+		return e.Value.(*Journal)
 	}
 	return nil
 }
 
 // account updates the amount of memory that the cache attributes to j, which may evict other logs.
-func (js *Journals[S]) account(j *Journal[S]) {
+func (js *Journals) account(j *Journal) {
 	j.mu.Lock()
 	names, bytes := j.state.Size()
 	read := j.read
@@ -184,14 +188,14 @@ func (js *Journals[S]) account(j *Journal[S]) {
 	js.mu.Lock()
 	defer js.mu.Unlock()
 	j.accountedAt = read
-	if e, ok := js.byKey[j.key]; ok && e.Value.(*Journal[S]) == j && size != j.accounted {
+	if e, ok := js.byKey[j.key]; ok && e.Value.(*Journal) == j && size != j.accounted {
 		js.remove(e)
 		js.insert(j, size)
 	}
 }
 
 // queueOf returns the queue to which a cached log belongs. The caller must hold js.mu.
-func (js *Journals[S]) queueOf(j *Journal[S]) *lruQueue {
+func (js *Journals) queueOf(j *Journal) *lruQueue {
 	if j.accounted <= maxShortLog {
 		return &js.short
 	}
@@ -201,14 +205,14 @@ func (js *Journals[S]) queueOf(j *Journal[S]) *lruQueue {
 // insert adds j to the cache, with the given memory usage in bytes. It then evicts the least
 // recently used logs of j's queue until that queue is within its limit, or only j is left. The
 // caller must hold js.mu.
-func (js *Journals[S]) insert(j *Journal[S], bytes int64) {
+func (js *Journals) insert(j *Journal, bytes int64) {
 	j.accounted = bytes
 	q := js.queueOf(j)
 	js.byKey[j.key] = q.logs.PushFront(j)
 	q.bytes += bytes
 	for q.bytes > q.limit && q.logs.Len() > 1 {
 		oldest := q.logs.Back()
-		idle := j.accountedAt.Sub(oldest.Value.(*Journal[S]).accountedAt)
+		idle := j.accountedAt.Sub(oldest.Value.(*Journal).accountedAt)
 		if q.bytes <= q.limit+q.spare && idle < maxIdle {
 			return
 		}
@@ -217,8 +221,8 @@ func (js *Journals[S]) insert(j *Journal[S], bytes int64) {
 }
 
 // remove evicts a cached log. The caller must hold js.mu.
-func (js *Journals[S]) remove(e *list.Element) {
-	j := e.Value.(*Journal[S])
+func (js *Journals) remove(e *list.Element) {
+	j := e.Value.(*Journal)
 	q := js.queueOf(j)
 	q.logs.Remove(e)
 	q.bytes -= j.accounted
@@ -226,17 +230,18 @@ func (js *Journals[S]) remove(e *list.Element) {
 }
 
 // Key returns the key of the log.
-func (j *Journal[S]) Key() string { return j.key }
+func (j *Journal) Key() string { return j.key }
 
-// View calls f with the state. f must not retain it or change its entries.
-func (j *Journal[S]) View(f func(state S)) {
+// View calls f with the state of j, and panics unless j's cache was created for states of type S.
+// f must not retain the state or change its entries.
+func View[S Summary](j *Journal, f func(state S)) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	f(j.state)
+	f(j.state.(S))
 }
 
 // WasRead reports whether the log has been read at least once.
-func (j *Journal[S]) WasRead() bool {
+func (j *Journal) WasRead() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return !j.read.IsZero()
@@ -244,7 +249,7 @@ func (j *Journal[S]) WasRead() bool {
 
 // isEverywhere reports whether every group answered the most recent read, and holds at least the
 // given number of bytes of the log.
-func (j *Journal[S]) isEverywhere(length uint64) bool {
+func (j *Journal) isEverywhere(length uint64) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return !slices.ContainsFunc(j.copies, func(c logCopy) bool { return !c.fresh || c.Used < length })
@@ -252,7 +257,7 @@ func (j *Journal[S]) isEverywhere(length uint64) bool {
 
 // Refresh reads newly appended entries from a majority of the groups. Concurrent callers share one
 // read, but a caller never joins a read that began before its call.
-func (j *Journal[S]) Refresh(ctx context.Context) error {
+func (j *Journal) Refresh(ctx context.Context) error {
 	return j.reads.Do(ctx, j.all.store.groups, func(ctx context.Context) error {
 		return j.fetch(kv.WithDeferral(ctx, nil), j.all.store.groups.Need)
 	})
@@ -260,7 +265,7 @@ func (j *Journal[S]) Refresh(ctx context.Context) error {
 
 // fetch reads the new entries of the log from the given number of groups, and applies them to the
 // cached state. Only one goroutine at a time calls fetch for a given log.
-func (j *Journal[S]) fetch(ctx context.Context, want int) error {
+func (j *Journal) fetch(ctx context.Context, want int) error {
 	begun := j.all.store.opt.Now().Round(0) // use the wall clock, because the monotonic clock stops during suspend
 	next := j
 	err := j.catchUp(ctx, want, begun)
@@ -285,7 +290,7 @@ const rereadRate = 256 << 10
 
 // confirmDamage returns the best available version of a log that looks damaged. The other replicas
 // may be intact, the earlier read may have overlapped a write, or the disk may have recovered.
-func (j *Journal[S]) confirmDamage(ctx context.Context, want int, begun time.Time) *Journal[S] {
+func (j *Journal) confirmDamage(ctx context.Context, want int, begun time.Time) *Journal {
 	if want < len(j.copies) {
 		_ = j.catchUp(ctx, len(j.copies), begun) // After any error here, the log still looks damaged.
 	}
@@ -308,14 +313,14 @@ func (j *Journal[S]) confirmDamage(ctx context.Context, want int, begun time.Tim
 
 // publish shows the result of a fetch to readers, which must see neither a part of the log nor
 // unconfirmed damage. next may be j itself.
-func (j *Journal[S]) publish(next *Journal[S]) {
+func (j *Journal) publish(next *Journal) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.damaged = next.looksDamaged
 	if next == j {
 		return
 	}
-	if successor, ok := any(next.state).(Successor[S]); ok {
+	if successor, ok := next.state.(Successor); ok {
 		successor.Succeed(j.state)
 	}
 	j.state = next.state
@@ -325,7 +330,7 @@ func (j *Journal[S]) publish(next *Journal[S]) {
 }
 
 // hasDamagedReplica reports whether any replica had invalid bytes when it was last read.
-func (j *Journal[S]) hasDamagedReplica() bool {
+func (j *Journal) hasDamagedReplica() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return slices.ContainsFunc(j.copies, logCopy.isDamaged)
@@ -336,7 +341,7 @@ func (j *Journal[S]) hasDamagedReplica() bool {
 var errReload = errors.New("the log must be read from the beginning")
 
 // catchUp applies the entries that were appended since the last read, or fails with errReload.
-func (j *Journal[S]) catchUp(ctx context.Context, want int, begun time.Time) error {
+func (j *Journal) catchUp(ctx context.Context, want int, begun time.Time) error {
 	known := j.marks(begun)
 	if !slices.ContainsFunc(known, func(m quorum.Mark) bool { return m.Used > 0 }) {
 		return errReload
@@ -350,7 +355,7 @@ func (j *Journal[S]) catchUp(ctx context.Context, want int, begun time.Time) err
 
 // reload reads the log from the beginning into a new Journal. It fails with errReload if the log is
 // rewritten meanwhile. If ctx ends, the next call resumes, so that a log of any length gets loaded.
-func (j *Journal[S]) reload(ctx context.Context, want int, begun time.Time) (*Journal[S], error) {
+func (j *Journal) reload(ctx context.Context, want int, begun time.Time) (*Journal, error) {
 	next := j.partial
 	j.partial = nil
 	if next == nil || begun.Sub(next.read) > maxUnread {
@@ -377,7 +382,7 @@ func (j *Journal[S]) reload(ctx context.Context, want int, begun time.Time) (*Jo
 
 // readTails reads the replicas from the known positions. It fails with errReload if any of them was
 // rewritten.
-func (j *Journal[S]) readTails(ctx context.Context, known []quorum.Mark, want, limit int) ([]quorum.Answer[quorum.Tail], error) {
+func (j *Journal) readTails(ctx context.Context, known []quorum.Mark, want, limit int) ([]quorum.Answer[quorum.Tail], error) {
 	tails, err := j.all.store.groups.ReadTails(ctx, j.key, j.all.flags, known, want, limit)
 	for _, t := range tails {
 		if t.Value.Rewritten && known[t.Index].Used > 0 {
@@ -388,7 +393,7 @@ func (j *Journal[S]) readTails(ctx context.Context, known []quorum.Mark, want, l
 }
 
 // length returns the number of bytes that were read from all replicas.
-func (j *Journal[S]) length() (bytes uint64) {
+func (j *Journal) length() (bytes uint64) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	for _, c := range j.copies {
@@ -413,7 +418,7 @@ func (j *Journal[S]) length() (bytes uint64) {
 const maxUnread = 12 * time.Hour
 
 // marks returns the position in each replica at which to continue reading.
-func (j *Journal[S]) marks(now time.Time) []quorum.Mark {
+func (j *Journal) marks(now time.Time) []quorum.Mark {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	known := make([]quorum.Mark, len(j.copies))
@@ -427,7 +432,7 @@ func (j *Journal[S]) marks(now time.Time) []quorum.Mark {
 }
 
 // apply updates the cached state with the new entries in tails.
-func (j *Journal[S]) apply(tails []quorum.Answer[quorum.Tail], begun time.Time) {
+func (j *Journal) apply(tails []quorum.Answer[quorum.Tail], begun time.Time) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.read = begun

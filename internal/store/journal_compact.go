@@ -21,7 +21,7 @@ const (
 
 // compactLater starts a background job that runs Compact, if the replicas of the log differ or if
 // the log consists mostly of superseded entries.
-func (j *Journal[S]) compactLater() {
+func (j *Journal) compactLater() {
 	s := j.all.store
 	j.mu.Lock()
 	var length, longest uint64
@@ -80,7 +80,7 @@ const (
 )
 
 // awaitIdle waits until no reader has found new entries for compactDelay, or for the given time.
-func (j *Journal[S]) awaitIdle(ctx context.Context, maxWait time.Duration) error {
+func (j *Journal) awaitIdle(ctx context.Context, maxWait time.Duration) error {
 	for range maxWait / compactDelay {
 		before := j.length()
 		if err := sleep.For(ctx, compactDelay); err != nil || j.length() == before {
@@ -105,12 +105,12 @@ func worthCompacting(before, after int) bool {
 // the last entry that it has read is still at the same offset. Compaction only removes entries, so
 // in that case nothing before the offset has changed. Otherwise, the Journal reads the log again
 // from the beginning.
-func (j *Journal[S]) Compact(ctx context.Context, isWorthwhile func(before, after int) bool) (length uint64, err error) {
+func (j *Journal) Compact(ctx context.Context, isWorthwhile func(before, after int) bool) (length uint64, err error) {
 	return j.all.compact(ctx, j, isWorthwhile)
 }
 
 // compactFunc implements Journal.Compact for one kind of log.
-type compactFunc[S Summary] func(ctx context.Context, j *Journal[S], isWorthwhile func(before, after int) bool) (length uint64, err error)
+type compactFunc func(ctx context.Context, j *Journal, isWorthwhile func(before, after int) bool) (length uint64, err error)
 
 // logKind describes how the logs of one kind are stored and decoded.
 type logKind[S State[S]] struct {

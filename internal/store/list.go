@@ -265,11 +265,11 @@ func (s *Records) WriteAll(ctx context.Context, records []*format.Record, append
 }
 
 // appendTo returns the kv.Write that appends the given entries to the list j.
-func appendTo(j *Journal[*List], entries []format.ListEntry) (*kv.Write, error) {
+func appendTo(j *Journal, entries []format.ListEntry) (*kv.Write, error) {
 	ts := entries[0].Timestamp
 	var named bool
 	// Scrub may have discarded a damaged list since it was read.
-	j.View(func(l *List) { named = l.named && !slices.ContainsFunc(j.copies, logCopy.isDamaged) })
+	View(j, func(l *List) { named = l.named && !slices.ContainsFunc(j.copies, logCopy.isDamaged) })
 	var b []byte
 	if !named || len(j.copies) > 1 && !j.isEverywhere(1) {
 		// Every replica of the log must contain the list's own name, and some group may not have a
@@ -289,9 +289,7 @@ func appendTo(j *Journal[*List], entries []format.ListEntry) (*kv.Write, error) 
 // seen that name in a replica that was lost since.
 func (s *Records) markUnnamed(list string) {
 	if j := s.lists.peek(list); j != nil {
-		j.mu.Lock()
-		defer j.mu.Unlock()
-		j.state.named = false
+		View(j, func(l *List) { l.named = false })
 	}
 }
 
@@ -321,7 +319,7 @@ func (s *Records) List(ctx context.Context, name string) (*List, error) {
 // check List.Damaged before it relies on the presence or absence of a name.
 func (s *Records) SalvageList(ctx context.Context, name string) (*List, error) {
 	var list *List
-	err := s.lists.Get(name).inspect(ctx, func(j *Journal[*List]) { list = s.snapshot(j) })
+	err := s.lists.Get(name).inspect(ctx, func(j *Journal) { list = s.snapshot(j) })
 	if err != nil {
 		return nil, pathError("list", name, err)
 	}
@@ -346,9 +344,9 @@ func (s *Records) ListEverywhere(ctx context.Context, name string) (*List, error
 }
 
 // snapshot returns an immutable copy of the current state of j.
-func (s *Records) snapshot(j *Journal[*List]) *List {
+func (s *Records) snapshot(j *Journal) *List {
 	j.mu.Lock()
-	l := *j.state
+	l := *j.state.(*List)
 	l.names = l.names.snapshot()
 	l.damaged = j.damaged
 	j.mu.Unlock()
@@ -369,7 +367,7 @@ func (s *Records) snapshot(j *Journal[*List]) *List {
 // parts of the list's B-tree.
 func (s *Records) Known(list, name string) (e format.ListEntry, known bool) {
 	if j := s.lists.peek(list); j != nil {
-		j.View(func(l *List) { e, known = l.names.Get(name) })
+		View(j, func(l *List) { e, known = l.names.Get(name) })
 	}
 	return e, known
 }

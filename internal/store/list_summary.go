@@ -31,8 +31,9 @@ const maxCompacted = 63 << 20
 
 // NewListSummaries returns an empty cache that keeps a summary of each list, such as a total,
 // instead of its entries. Reading other lists never evicts a summary.
-func NewListSummaries[S ListSummary](s *Records, empty func(key string) S) *Journals[S] {
-	js := newJournals(s, format.FlagsList, empty, compactSummarized[S], summaryMemoryFactor*s.opt.ListMemory)
+func NewListSummaries(s *Records, emptySummary func(key string) ListSummary) *Journals {
+	empty := func(key string) Summary { return emptySummary(key) }
+	js := newJournals(s, format.FlagsList, empty, compactSummarized, summaryMemoryFactor*s.opt.ListMemory)
 	js.window = listWindow
 	js.omitsNames = true
 	js.long.spare = s.spareMemory / 100 * summarySparePercent
@@ -41,7 +42,7 @@ func NewListSummaries[S ListSummary](s *Records, empty func(key string) S) *Jour
 
 // compactSummarized implements Journal.Compact without loading the list, unless it has to compare
 // replicas.
-func compactSummarized[S ListSummary](ctx context.Context, j *Journal[S], isWorthwhile func(before, after int) bool) (length uint64, err error) {
+func compactSummarized(ctx context.Context, j *Journal, isWorthwhile func(before, after int) bool) (length uint64, err error) {
 	s := j.all.store
 	if err := j.Refresh(ctx); err != nil {
 		return 0, err
@@ -68,7 +69,7 @@ func compactSummarized[S ListSummary](ctx context.Context, j *Journal[S], isWort
 		sum.Write(frame)
 		crc.Write(frame)
 		length += uint64(len(frame))
-		j.View(func(summary S) { filter.add(summary, &e, frame) })
+		View(j, func(summary ListSummary) { filter.add(summary, &e, frame) })
 	})
 	// Give up if the log differs from the one that the summary was built from.
 	if err != nil || length != summarized.Used || crc.Sum32() != summarized.sum {

@@ -51,10 +51,10 @@ func TestSummaryIsLoadedInWindows(t *testing.T) {
 				}
 			}
 			write(c.log)
-			var j *Journal[observedSummary]
+			var j *Journal
 			onPart := func(part []byte) {
 				require.True(t, len(part) <= listWindow || c.damaged)
-				j.View(func(s observedSummary) {
+				View(j, func(s observedSummary) {
 					require.Contains(t, []int{0, c.names}, s.Len(), "a reader sees a part of the list")
 				})
 				if c.rewritten != nil {
@@ -62,10 +62,10 @@ func TestSummaryIsLoadedInWindows(t *testing.T) {
 				}
 			}
 			s := newTestStore(t, mem, Options{})
-			j = NewListSummaries(s, func(key string) observedSummary { return observedSummary{NewList(key), onPart} }).Get("l")
+			j = NewListSummaries(s, func(key string) ListSummary { return observedSummary{NewList(key), onPart} }).Get("l")
 			j.compacting = true // Start no background job.
 			require.NoError(t, j.Refresh(t.Context()))
-			require.Equal(t, c.names, j.state.Len())
+			require.Equal(t, c.names, j.state.(observedSummary).Len())
 			require.Equal(t, c.damaged, j.damaged)
 		})
 	}
@@ -88,11 +88,11 @@ func TestOversizedListIsNotRereadForCompaction(t *testing.T) {
 	mem := kvtest.NewMem(1)
 	log := new(format.Add("name", 1)).Append(nil)
 	require.NoError(t, mem.Write(t.Context(), 1, "l", kv.Write{Data: [][]byte{log}}))
-	empty := func(key string) *oversizedSummary { return &oversizedSummary{List: NewList(key)} }
+	empty := func(key string) ListSummary { return &oversizedSummary{List: NewList(key)} }
 	j := NewListSummaries(newTestStore(t, mem, Options{}), empty).Get("l")
 
 	length, err := j.Compact(t.Context(), worthCompacting)
 	require.NoError(t, err)
 	require.EqualValues(t, len(log), length)
-	require.Zero(t, j.state.examined)
+	require.Zero(t, j.state.(*oversizedSummary).examined)
 }

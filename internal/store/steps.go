@@ -56,7 +56,7 @@ func haveDistinctKeys(steps []Step) bool {
 // writeBatch sends the writes of steps to each group as one batch.
 func (s *Records) writeBatch(ctx context.Context, steps ...Step) error {
 	var writes []quorum.BatchWrite
-	var lists []*Journal[*List] // lists[i] is the list that writes[i] appends to, or nil
+	var lists []*Journal // lists[i] is the list that writes[i] appends to, or nil
 	for _, step := range steps {
 		for _, rec := range step.Records {
 			writes, lists = append(writes, quorum.BatchWrite{Record: rec}), append(lists, nil)
@@ -91,9 +91,7 @@ func (s *Records) writeBatch(ctx context.Context, steps ...Step) error {
 		case errs[i] != nil:
 			errs[i] = pathError("append to", writes[i].Key, errs[i])
 		case j != nil && len(s.groups.IDs) == 1:
-			j.mu.Lock()
-			j.state.named = true
-			j.mu.Unlock()
+			View(j, func(l *List) { l.named = true })
 		}
 	}
 	return errors.Join(errs...)

@@ -125,7 +125,7 @@ type Records struct {
 	groups      *quorum.Groups
 	clock       *format.Clock // the same clock that the field groups uses
 	compactions atomic.Int32  // number of running or waiting background jobs that compact logs
-	lists       *Journals[*List]
+	lists       *Journals
 	reads       *budget     // the memory budget of Readers, limited by Options.ReadMemory
 	writes      *budget     // the memory budget of ContentWriters, limited by Options.WriteMemory
 	local       atomic.Bool // true if chunks are written to an embedded node rather than over a network

@@ -16,7 +16,7 @@ import (
 // entries.
 type directory struct {
 	path string
-	*store.Journal[*format.LogState]
+	*store.Journal
 }
 
 func (fs *FS) dir(path string) directory {
@@ -30,7 +30,7 @@ func emptyDir(key string) *format.LogState {
 
 // marks returns the timestamps of the newest FENCE, CLEAR, and UP entries.
 func (d directory) marks() (fence, clear, up format.Timestamp) {
-	d.View(func(s *format.LogState) {
+	store.View(d.Journal, func(s *format.LogState) {
 		fence = s.Fence
 		clear = s.Clear
 		up = s.Up
@@ -48,7 +48,7 @@ func (d directory) isLinked() bool {
 // lookup returns the cached state of a name. "visible" is true if the name appears in listings.
 // "found" is true if the journal has any entry for the name, even an UNLINK.
 func (d directory) lookup(name string) (e format.NameState, visible, found bool) {
-	d.View(func(s *format.LogState) {
+	store.View(d.Journal, func(s *format.LogState) {
 		e, found = s.Names[name]
 		visible = found && s.Visible(e)
 	})
@@ -65,7 +65,7 @@ type Entry struct {
 
 // entries returns the visible names in order, and the newest timestamp of the directory.
 func (d directory) entries() (list []Entry, newest format.Timestamp) {
-	d.View(func(s *format.LogState) {
+	store.View(d.Journal, func(s *format.LogState) {
 		list, newest = make([]Entry, 0, len(s.Names)), s.Newest()
 		for name, e := range s.Names {
 			if s.Visible(e) {

@@ -17,7 +17,7 @@ type FS struct {
 	opt     store.Options
 	groups  *quorum.Groups
 	clock   *format.Clock
-	dirs    *store.Journals[*format.LogState]
+	dirs    *store.Journals
 	buffers *bufferPool
 
 	mu      sync.Mutex

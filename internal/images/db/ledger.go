@@ -205,7 +205,7 @@ func (db *DB) Counts(item QuotaItem, ts format.Timestamp) bool {
 	counts := true
 	for _, scope := range db.Rules().Scopes(item.Repository) {
 		e := item.PermanentEntry(ts)
-		db.ledgers.cache.Get(LedgerList(&scope)).View(func(t *totals) { counts = counts && t.IsCurrent(&e) })
+		store.View(db.ledgers.cache.Get(LedgerList(&scope)), func(t *totals) { counts = counts && t.IsCurrent(&e) })
 	}
 	return counts
 }

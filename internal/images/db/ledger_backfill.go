@@ -144,7 +144,7 @@ func (c *comparison) pass(t *totals) {
 
 // counts locks the totals for only one item, so that pushes continue during the comparison.
 func (c *comparison) counts(item *QuotaItem) (counts bool) {
-	c.ledger.View(func(t *totals) { counts = t.has(item) })
+	store.View(c.ledger, func(t *totals) { counts = t.has(item) })
 	return counts
 }
 

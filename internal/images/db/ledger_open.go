@@ -39,7 +39,7 @@ func (db *DB) OpenLedger(ctx context.Context, scope *policy.Scope) error {
 func (db *DB) openLedger(ctx context.Context, scope *policy.Scope) (*cachedLedger, error) {
 	ledger := db.ledgers.cache.Get(LedgerList(scope))
 	var isFresh, mayProceed bool
-	ledger.View(func(t *totals) {
+	store.View(ledger, func(t *totals) {
 		isFresh = db.isFresh(t)
 		mayProceed = db.isComplete(t) && t.names > smallLedger
 	})
@@ -74,7 +74,7 @@ func (db *DB) startVerification(scope policy.Scope, ledger *cachedLedger, reques
 		job.err = db.verifyLedger(kv.WithDeferral(ctx, request), &scope, ledger)
 		if job.err != nil {
 			// The next push waits for another attempt, and reports its error.
-			ledger.View(func(t *totals) { *t.verified = verification{} })
+			store.View(ledger, func(t *totals) { *t.verified = verification{} })
 		}
 		db.verifying.Delete(ledger.Key())
 		close(job.done)

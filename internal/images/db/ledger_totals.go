@@ -18,13 +18,13 @@ type Tally struct{ Bytes, Tags int64 }
 // were appended since the last one. It is safe for concurrent use.
 type Ledgers struct {
 	records *store.Records
-	cache   *store.Journals[*totals]
+	cache   *store.Journals
 }
 
 // NewLedgers returns an empty cache. If selected is not nil, only the items of the selected
 // repositories count. Its answer for a repository must never change.
 func NewLedgers(records *store.Records, selected func(repository string) bool) *Ledgers {
-	return &Ledgers{records, store.NewListSummaries(records, func(string) *totals { return newTotals(selected) })}
+	return &Ledgers{records, store.NewListSummaries(records, func(string) store.ListSummary { return newTotals(selected) })}
 }
 
 // Used returns the current total of a ledger, without claims.
@@ -41,12 +41,12 @@ func (l *Ledgers) read(ctx context.Context, list string, f func(*totals)) (*cach
 }
 
 // cachedLedger holds the totals of a ledger. It stays usable after the cache has evicted it.
-type cachedLedger = store.Journal[*totals]
+type cachedLedger = store.Journal
 
 // refresh is like read, for totals that the caller already has.
 func (l *Ledgers) refresh(ctx context.Context, ledger *cachedLedger, f func(*totals)) error {
 	var newest format.Timestamp
-	err := ledger.Read(ctx, func(t *totals) {
+	err := store.Read(ctx, ledger, func(t *totals) {
 		newest = t.newest
 		f(t)
 	})
@@ -66,7 +66,7 @@ func (l *Ledgers) eachCurrent(ctx context.Context, list string, f func(format.Li
 	seen := make(map[nameHash]struct{})
 	return l.records.ScanList(ctx, list, func(e format.ListEntry) error {
 		var isCurrent bool
-		ledger.View(func(t *totals) { isCurrent = t.IsCurrent(&e) })
+		store.View(ledger, func(t *totals) { isCurrent = t.IsCurrent(&e) })
 		if _, isDuplicate := seen[hashName(e.Name)]; isDuplicate || !isCurrent {
 			return nil
 		}
@@ -152,7 +152,8 @@ func (t *totals) Add(part []byte) (used int, last []byte, damaged bool) {
 func (t *totals) Size() (names, bytes int) { return t.names, t.nameBytes }
 
 // Succeed implements store.Successor. A verification outlasts a compaction, but not a loss.
-func (t *totals) Succeed(old *totals) {
+func (t *totals) Succeed(previous store.Summary) {
+	old := previous.(*totals)
 	if t.fence < old.fence {
 		return
 	}
