@@ -87,6 +87,8 @@ func (r *runbook) run(host, line string) string {
 			r.startRegistry(h)
 		}
 		return ""
+	case args[0] == "apt": // The test has chosen the new program, and a package restarts its service.
+		return r.run(host, "systemctl restart elliptics-registry")
 	case args[1] == "serve":
 		r.stop(host)
 		h.serve = args[1:]
