@@ -1,0 +1,141 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"go.yaml.in/yaml/v3"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/plan"
+)
+
+const currentPolicy = `
+policy:
+  access:
+    - {name: planner, repositories: ["**"], pull: ["robot:planner"], admin: ["robot:planner"]}
+    - {name: shop, repositories: ["shop/*"], pull: ["robot:shop-ci"], push: ["robot:shop-ci"]}
+`
+
+// proposedPolicy leads to the example in the manual. Only the key file exists on the machine that
+// asks for the plan.
+const proposedPolicy = `version: 0.1
+http: {secret: s3cr3t, tls: {certificate: /missing/cert.pem, key: /missing/key.pem}}
+signatures: [{name: release, file: KEY}]
+policy:
+  access:
+    - {name: planner, repositories: ["**"], pull: ["robot:planner"], admin: ["robot:planner"]}
+    - {name: shop, repositories: ["shop/*"], pull: ["robot:shop-ci"]}
+    - {name: public, repositories: ["ci/*"], pull: [anonymous]}
+  retention: [{name: nightly, repositories: ["ci/*"], tags: ["nightly-*"], newest: 1}]
+  pull: [{name: production, repositories: ["shop/*"], signers: [release], mode: enforce}]
+  quotas: [{name: shop, prefix: shop, tags: 1}]
+`
+
+type planSite struct {
+	clitest.Site
+	manual, proposed string
+}
+
+func newPlanSite(t *testing.T) *planSite {
+	s := &planSite{Site: *clitest.NewSite(t, currentPolicy)}
+	s.manual = filetest.Read(t, "../../docs/recipes/preview-rules.md")
+	s.proposed = strings.Replace(proposedPolicy, "KEY", signaturetest.NewSigner(t).KeyFile, 1)
+	p := s.Serve()
+	for _, image := range []string{"ci/app:nightly-1", "ci/app:nightly-2", "ci/app:nightly-3", "shop/api:2.3.0", "shop/web:1"} {
+		repository, tag, _ := strings.Cut(image, ":")
+		p.Image(repository, tag, "", image, nil)
+	}
+	report := running.Report{Environment: "production", Images: []running.Image{{Repository: "shop/api", Reference: "2.3.0"}}}
+	require.NoError(t, running.Replace(t.Context(), p.Store, report))
+	s.Write("planner", s.Token("robot:planner --actions admin,pull"))
+	s.Write("shop-ci", s.Token("robot:shop-ci --actions push"))
+	return s
+}
+
+// plan previews a configuration, and requires an exit status.
+func (s *planSite) plan(status int, text string, flags ...string) clitest.Result {
+	s.T.Helper()
+	args := []string{"check-config", s.Write("config.yml", text), "--plan", s.Base, "--token-file", filepath.Join(s.Dir, "planner")}
+	r := clitest.Run(s.T, append(args, flags...)...)
+	require.Equal(s.T, status, r.Status, "%s%s", r.Out, r.ErrOut)
+	return r
+}
+
+// workflow runs the script of the manual's GitHub workflow, and returns its exit status.
+func (s *planSite) workflow(text string, accepted bool) int {
+	var workflow struct {
+		Jobs map[string]struct{ Steps []struct{ Run string } }
+	}
+	require.NoError(s.T, yaml.Unmarshal([]byte(regexp.MustCompile("(?s)```yaml\n(.*?)```").FindStringSubmatch(s.manual)[1]), &workflow))
+	self, err := os.Executable()
+	require.NoError(s.T, err)
+	bin := s.T.TempDir()
+	require.NoError(s.T, os.Symlink(self, filepath.Join(bin, "elliptics-registry")))
+	token := filetest.Read(s.T, filepath.Join(s.Dir, "planner"))
+	s.Write("config.yml", text)
+	script := exec.CommandContext(s.T.Context(), "sh", "-ec", workflow.Jobs["plan"].Steps[1].Run)
+	script.Dir = s.Dir
+	script.Env = append(clitest.Environment(bin), "PATH="+bin+":"+os.Getenv("PATH"), "RUNNER_TEMP="+bin, "URL="+s.Base, "TOKEN="+token, fmt.Sprint("ACCEPTED=", accepted))
+	out, err := script.CombinedOutput()
+	s.T.Logf("%s", out)
+	return clitest.ExitStatus(s.T, err)
+}
+
+func TestPlan(t *testing.T) {
+	t.Parallel()
+	s := newPlanSite(t)
+	require.Equal(t, "No changes found.\nNot checked: sections other than policy and signatures.\n", s.plan(0, currentPolicy).Out)
+	file := filepath.Join(s.Dir, "config.yml")
+	refused := clitest.Run(t, "check-config", file, "--plan", s.Base, "--token-file", filepath.Join(s.Dir, "shop-ci"))
+	refused.ExpectError(t, cli.StatusUsage, "requires the admin permission")
+
+	// The registry records the use of the token in the background.
+	var p plan.Plan
+	for deadline := time.Now().Add(clitest.StoreTimeout); len(p.Changes) == 0 || p.Changes[0].TokenUsed.IsZero(); time.Sleep(10 * time.Millisecond) {
+		require.True(t, time.Now().Before(deadline), "%+v", p)
+		clitest.DecodeStrictly(t, s.plan(cli.StatusProblems, s.proposed, "--json").Out, &p)
+	}
+	require.Equal(t, 4, p.Losses)
+	example := regexp.MustCompile("(?s)--plan https://registry.example.com\n(.*?)```").FindStringSubmatch(s.manual)[1]
+	got := strings.Replace(s.plan(cli.StatusProblems, s.proposed).Out, "on "+p.Changes[0].TokenUsed.Format(time.DateOnly), "today", 1) // after midnight
+	require.Equal(t, example, got)
+
+	require.Equal(t, cli.StatusProblems, s.workflow(s.proposed, false))
+	require.Zero(t, s.workflow(s.proposed, true))
+	withoutKey := strings.Replace(s.proposed, "file: ", "file: /missing", 1)
+	require.Equal(t, cli.StatusIncomplete, s.workflow(withoutKey, true))
+
+	questionable := currentPolicy + "  quotas: [{name: a, prefix: a, bytes: 1GiB, tags: 0}]"
+	require.Contains(t, s.plan(0, questionable).Out, "warning: "+file+":6: policy.quotas[0].tags: 0 means no limit")
+	s.plan(cli.StatusUsage, questionable, "--strict")
+	for text, want := range map[string]string{
+		currentPolicy + "  quotas: [{name: a, prefix: a}]":               file + ":6: policy.quotas[0].bytes: missing",
+		currentPolicy + "  retention: [{name: a, newest: many}]":         file + `:6: policy.retention[0].newest: bad value "many"`,
+		"policy: {quotas: [{name: " + strings.Repeat("a", 1<<20) + "}]}": "exceed the limit of 1 MiB",
+	} {
+		require.Contains(t, s.plan(cli.StatusUsage, text).Message(t), want)
+	}
+	s.plan(cli.StatusUsage, currentPolicy, "--connect")
+	require.Equal(t, cli.StatusUsage, clitest.Run(t, "check-config", file, "--plan", "").Status)
+	require.Equal(t, cli.StatusUsage, clitest.Run(t, "check-config", file, "--json").Status)
+
+	s.Base = clitest.OlderRegistry(t)
+	require.Contains(t, s.plan(cli.StatusIncomplete, currentPolicy).Message(t), "upgrade all of its machines")
+
+	s.Stop()
+	s.Configure("storage: {", "storage: {maintenance: {readonly: {enabled: true}}, ")
+	require.NoError(t, s.Start())
+	require.Contains(t, s.plan(cli.StatusProblems, s.proposed).Out, "deletes 2 more tags", "in a read-only registry")
+}

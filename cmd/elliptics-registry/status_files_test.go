@@ -1,0 +1,45 @@
+//go:build unix
+
+package main
+
+import (
+	"io/fs"
+	"net/http"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
+)
+
+// The remedy saves the images, and until then the registry acknowledges no further push.
+func TestDeletedDataFilesAreAProblem(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	m := clitest.StartSite(t, "embedded", "")[0]
+	clitest.PushTestImage(t, []*clitest.Member{m})
+	m.Status().AwaitHealthy(t)
+
+	require.NoError(t, filepath.WalkDir(m.Data, func(path string, entry fs.DirEntry, err error) error {
+		if err != nil || !entry.Type().IsRegular() {
+			return err
+		}
+		return os.RemoveAll(path)
+	}))
+	m.Status().Rehearse(t, "storage-files-missing", func(problem.Problem) {
+		m.API().Expect(http.StatusServiceUnavailable, "PUT", "/v2/app/manifests/later", registrytest.Index().Content, "Content-Type", clitest.OciIndex)
+		saved := filepath.Join(t.TempDir(), "saved")
+		m.Run(0, "export", saved)
+		m.Kill()
+		require.NoError(t, os.Rename(m.Data, m.Data+".old"))
+		m.Start()
+		m.Await("/readyz")
+		m.Run(0, "import", saved)
+	})
+	m.Await("/v2/app/manifests/latest")
+}
