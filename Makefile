@@ -7,7 +7,7 @@ GO ?= go
 # test would use the system's linker.
 export CGO_ENABLED ?= 0
 
-.PHONY: help build generate test test-long test-short test-elliptics test-kubernetes race clocks e2e-clocks lint e2e fuzz chaos whole soak soak-race soak-models soak-faults nightly bench bench-compare cover dist images clean
+.PHONY: help build generate check test test-long test-short test-elliptics test-kubernetes race clocks e2e-clocks lint e2e fuzz chaos whole soak soak-race soak-models soak-faults nightly bench bench-compare cover dist images clean
 
 # These targets include the long tests; see internal/base/longtest.
 generate test-short clocks soak-race soak-models cover: export ELLIPTICS_TEST_LONG = 1
@@ -15,23 +15,28 @@ generate test-short clocks soak-race soak-models cover: export ELLIPTICS_TEST_LO
 help: ## list the targets
 	@sed -nE 's/^([a-z0-9-]+):.* ## (.*)/  make \1	\2/p' Makefile
 
+# The targets use the flags of the README's commands, because Go would compile every package again
+# for other flags. They leave "go vet" to lint.
 build: ## build ./elliptics-registry
-	$(GO) build -trimpath -o elliptics-registry ./cmd/elliptics-registry
+	$(GO) build ./cmd/elliptics-registry
 
 # Each generated file has a test that compares it; see internal/base/goldentest.
 GENERATORS = $(shell git grep --untracked -lE 'goldentest\.|stabletest\.Check' -- '$(IN)*_test.go')
 generate: ## update the generated pages, stable names, and golden files, or only those of IN=cmd
-	@UPDATE_GOLDEN=1 $(GO) test -count 1 $(sort $(dir $(GENERATORS:%=./%))) \
+	@UPDATE_GOLDEN=1 $(GO) test -vet=off -count 1 $(sort $(dir $(GENERATORS:%=./%))) \
 		-run "^($$(sed -nE 's/^func (Test[[:alnum:]_]+).*/\1/p' $(GENERATORS) </dev/null | paste -sd '|' -))$$"
 
-test: ## run the quick tests, which take a few minutes and need only Go
-	$(GO) test ./...
+check: ## test and lint the packages that have changed on this branch, or since BASE=REVISION
+	GO="$(GO)" tools/check.sh $(BASE)
+
+test: ## run the quick tests of all packages, which need only Go
+	$(GO) test ./... -vet=off
 
 test-long: ## run the long tests and the additional seeds, which "make test" omits
 	GO="$(GO)" tools/test-long.sh
 
 test-short: ## run the quick and the long tests with -short, which omits sequential tests and most seeds
-	$(GO) test -short ./...
+	$(GO) test -short ./... -vet=off
 
 test-elliptics: ## test the client and the driver on three local groups, or on ELLIPTICS_TEST_REMOTES
 	GO="$(GO)" tools/test-elliptics.sh
@@ -77,7 +82,7 @@ e2e-clocks: ## push and pull with real clients, with the clock 40 days ahead
 
 # Each checkout gets its own cache. With -trimpath, clones have the same cache keys, and a result
 # from another clone names files whose nolint comments golangci-lint then cannot read.
-lint: export GOLANGCI_LINT_CACHE ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/golangci-lint/$(firstword $(shell pwd | cksum))
+check lint: export GOLANGCI_LINT_CACHE ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/golangci-lint/$(firstword $(shell pwd | cksum))
 lint: ## run the linters: gofmt, golangci-lint with vet, go.mod
 	@unformatted=$$(gofmt -l $$(git ls-files '*.go')); [ -z "$$unformatted" ] || { echo "not formatted: $$unformatted" >&2; exit 1; }
 	@lint=$$(GO="$(GO)" tools/install.sh golangci-lint)/golangci-lint && set -x && \

@@ -24,4 +24,4 @@ fi
 names=$(cut -d ' ' -f 2 <<<"$tests" | paste -sd '|' -)
 packages=$(cut -d ' ' -f 1 <<<"$tests" | sort -u)
 # shellcheck disable=SC2086 # each package is one argument
-ELLIPTICS_TEST_LONG=1 "${GO:-go}" test -timeout 30m -run "^($names)\$" $packages "$@"
+ELLIPTICS_TEST_LONG=1 "${GO:-go}" test -vet=off -timeout 30m -run "^($names)\$" $packages "$@"

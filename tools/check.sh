@@ -1,0 +1,59 @@
+#!/usr/bin/env bash
+# Usage: tools/check.sh [REVISION]
+#
+# Tests and lints the packages that differ from a revision, including uncommitted and new files.
+# The default is the commit at which this branch left origin's, or HEAD if there is no origin.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+go=${GO:-go}
+base=${1:-$(git merge-base HEAD origin/HEAD 2>/dev/null || echo HEAD)}
+
+# nearest PATTERN FILE prints the closest directory above FILE that has a file matching PATTERN.
+nearest() {
+  local dir
+  dir=$(dirname "$2")
+  while [ "$dir" != . ] && ! compgen -G "$dir/$1" >/dev/null; do
+    dir=$(dirname "$dir")
+  done
+  echo "$dir"
+}
+
+# Templates, test data, and the manual belong to the closest package above them.
+files=$(git diff --name-only --no-renames "$base" -- && git ls-files --others --exclude-standard)
+packages=()
+while read -r file; do
+  [ -n "$file" ] || continue
+  module=$(nearest go.mod "$file")
+  if [ "$module" != . ]; then
+    echo "$file belongs to another module; check it with: go -C $module test ./..."
+    continue
+  fi
+  packages+=("./$(nearest '*.go' "${file/\/testdata\/*//testdata}")")
+  if [[ $file == internal/cli/* ]]; then
+    packages+=(./cmd/elliptics-registry) # It has the tests of all commands.
+  fi
+done <<<"$files"
+if [ ${#packages[@]} = 0 ]; then
+  echo "no package differs from $base; to compare with another revision, run: make check BASE=REVISION"
+  exit
+fi
+# shellcheck disable=SC2207 # the paths have no spaces, and macOS has a Bash without mapfile
+packages=($(printf '%s\n' "${packages[@]}" | sort -u))
+
+"$go" test "${packages[@]}" -vet=off
+
+lint=$(tools/install.sh golangci-lint)/golangci-lint
+for config in .golangci.yml .golangci-new.yml; do
+  "$lint" run --allow-parallel-runners --build-tags e2e --config "$config" "${packages[@]}"
+done
+
+# Each test program is listed with all the packages that it links.
+# shellcheck disable=SC2016 # the dollar signs are awk's
+importers=$("$go" list -test -f '{{if eq .Name "main"}}{{.ImportPath}} {{join .Deps " "}}{{end}}' ./... |
+  awk -v list="$("$go" list "${packages[@]}" | xargs)" '
+    BEGIN { for (i = split(list, names); i > 0; i--) changed[names[i]] }
+    sub(/\.test$/, "", $1) && !($1 in changed) {
+      for (i = 2; i <= NF; i++) if ($i in changed) { count++; next }
+    }
+    END { print count + 0 }')
+echo "changed packages that passed: ${#packages[@]}; importers left to \"make test\": $importers"
