@@ -139,7 +139,7 @@ func TestStagingCopyDoesNotTakeOver(t *testing.T) {
 	_, started := staging.StartInBackground()
 	require.Eventually(t, func() bool {
 		h, err := layout.New(fake.Client(t)).History(t.Context())
-		return len(started) > 0 || err == nil && len(h.RollCalls) > 0
+		return len(started) > 0 || (err == nil && len(h.RollCalls) > 0)
 	}, clitest.WaitTimeout, 20*time.Millisecond)
 	production.Run(0, "bucket sync") // This saves the wait for the next round.
 	require.ErrorIs(t, <-started, bucket.ErrOwnerRuns)

@@ -83,11 +83,11 @@ func TestCheckConfigRefusesAsServe(t *testing.T) {
 // Each error gives the line number, whichever package detects the error.
 func TestCheckConfigNamesLines(t *testing.T) {
 	for text, want := range map[string]string{
-		"policy: {quotas: [{name: a, prefix: b, bytes: 500}]}":                                                      ":3: policy.quotas[0].bytes: 500 is 500 bytes",
-		"mirror:\n  registries: [{name: docker.io}]\n  images:\n    - docker.io/a\n    - https://docker.io/b":       ":7: mirror.images[1]: \"https://docker.io/b\": omit https://",
-		"signatures:\n  - name: a\n    file: /missing.pub":                                                          ":5: signatures[0].file: ",
+		"policy: {quotas: [{name: a, prefix: b, bytes: 500}]}":                                                   ":3: policy.quotas[0].bytes: 500 is 500 bytes",
+		"mirror:\n  registries: [{name: docker.io}]\n  images:\n    - docker.io/a\n    - https://docker.io/b":    ":7: mirror.images[1]: \"https://docker.io/b\": omit https://",
+		"signatures:\n  - name: a\n    file: /missing.pub":                                                       ":5: signatures[0].file: ",
 		"signatures: [{name: a, file: ../../internal/formats/signature/testdata/cosign.pub, identities: [ann]}]": ":3: signatures[0].identities: ",
-		"mirror: {registries: [{name: docker.io}], platforms: [linux]}":                                             ":3: mirror.platforms: ",
+		"mirror: {registries: [{name: docker.io}], platforms: [linux]}":                                          ":3: mirror.platforms: ",
 	} {
 		file := clitest.ConfigOf(t, "/data", text)
 		clitest.Run(t, "check-config", file).ExpectError(t, cli.StatusProblems, file+want)

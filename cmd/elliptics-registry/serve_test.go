@@ -16,7 +16,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/rootcmd"
-	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
@@ -116,10 +115,4 @@ func TestServeTwice(t *testing.T) {
 	r := clitest.Run(t, "serve", "--data", data, "--listen", servertest.Start(t, s).Addr().String())
 	require.NotZero(t, r.Status)
 	require.Contains(t, r.Message(t), "data directory "+data+" is in use")
-}
-
-func TestGreetingNamesThePublicAddress(t *testing.T) {
-	lines := greeting(t, t.TempDir(), "tcp", "127.0.0.1:0", func(c *config.HTTP) { c.Host = "https://registry.test" })
-	require.Contains(t, lines[2], "docker push registry.test/hello:1")
-	require.Contains(t, lines[3], "https://registry.test/ui/")
 }

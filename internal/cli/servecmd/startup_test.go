@@ -50,3 +50,9 @@ func TestCanceledStartIsAnErrorWithoutASignal(t *testing.T) {
 	err := fmt.Errorf("open: %w", context.Canceled)
 	require.Equal(t, err, unlessStopped(t.Context(), err))
 }
+
+func TestGreetingNamesThePublicAddress(t *testing.T) {
+	lines := greeting(t, t.TempDir(), "tcp", "127.0.0.1:0", func(c *config.HTTP) { c.Host = "https://registry.test" })
+	require.Contains(t, lines[2], "docker push registry.test/hello:1")
+	require.Contains(t, lines[3], "https://registry.test/ui/")
+}
