@@ -78,7 +78,7 @@ func TestAnAdministratorRemovesAUserOfAnIssuer(t *testing.T) {
 	for _, name := range []string{"robot:ci@shop", "group:company:leads", "company:", "company:a\nb", "alice:s3cr3t"} {
 		require.NotContains(t, remove(c.alice, http.StatusBadRequest, name), "s3cr3t")
 	}
-	require.Contains(t, remove(c.alice, http.StatusOK, "company:Sam"), "check its spelling")
+	require.Contains(t, remove(c.alice, http.StatusOK, "company:samuel"), "check its spelling")
 
 	page := remove(c.alice, http.StatusOK, "company:sam")
 	require.NotContains(t, page, "check its spelling")
@@ -90,6 +90,33 @@ func TestAnAdministratorRemovesAUserOfAnIssuer(t *testing.T) {
 	requireSoon(t, func() bool {
 		return regexp.MustCompile(`"user rm","user":"alice".*"for":"company:sam"`).MatchString(filetest.Read(t, c.audit))
 	}, "the removal is audited")
+}
+
+func TestANameInAnotherCaseGetsAWarning(t *testing.T) {
+	t.Parallel()
+	c := newCompany(t)
+	post := func(path, format, name string) string {
+		return as(t, "alice").PostJSON(http.StatusOK, c.url+path, fmt.Sprintf(format, name)).Text()
+	}
+	add := func(name string) string {
+		return post("/ui/teams/add", `{"team": "bank", "member": %q, "role": "reader"}`, name)
+	}
+	remove := func(name string) string { return post("/ui/accounts/remove", `{"name": %q}`, name) }
+	const noRole, stillIn = "company:sam does not get this role", "company:sam still has access"
+
+	require.Contains(t, post("/ui/teams/create", `{"team": "bank", "lead": %q}`, "company:SAM"), noRole)
+	require.Contains(t, add("company:Sam"), noRole)
+	require.Contains(t, c.alice.submit(http.StatusOK, "/ui/teams/add", url.Values{"team": {"bank"}, "member": {"company:sAm"}, "role": {"reader"}}), noRole)
+	require.NotContains(t, add("company:sam"), "does not get")
+	require.NotContains(t, add("company:smam"), "does not get")
+
+	require.Contains(t, remove("company:smam"), "check its spelling", "a membership proves nothing")
+	require.Regexp(t, stillIn+".*user rm 'company:sam'", remove("company:Sam"))
+	require.Contains(t, c.alice.submit(http.StatusOK, "/ui/accounts/remove", url.Values{"name": {"company:SAM"}}), stillIn)
+	anonymous(t).Expect(http.StatusOK, "GET", c.url+"/v2/", nil, loginWith(c.samsToken)...)
+
+	require.NotContains(t, remove("company:sam"), "still has access")
+	require.NotContains(t, remove("company:Sam"), "still has access")
 }
 
 func TestOnAFullDiskPeopleSignInAndLearnTheCause(t *testing.T) {

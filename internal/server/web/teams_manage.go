@@ -107,7 +107,7 @@ func (h *Handler) createTeam(r *route.Request, request ops.CreateTeamRequest) (*
 	if err != nil {
 		return nil, explainTeamError(err)
 	}
-	return h.teamChanged(r, t, "", "Created the team "+t.Name), nil
+	return h.teamChanged(r, t, "", "Created the team "+t.Name, h.peopleReader().MisspelledMember(r.Context(), lead.Name)...), nil
 }
 
 // requireUnused fails if a namespace has images, including deleted ones that can be restored.
@@ -196,7 +196,7 @@ func (h *Handler) addMember(r *route.Request, request ops.AddMemberRequest) (*ro
 	if err != nil {
 		return nil, explainTeamError(err)
 	}
-	warnings := accounts.CaseWarnings(name, t.Members)
+	warnings := append(h.peopleReader().MisspelledMember(r.Context(), name), accounts.CaseWarnings(name, t.Members)...)
 	if own := name + "@" + t.Name; tokens.IsRobot(name) && t.Members[own].Role != "" {
 		warnings = append(warnings, fmt.Sprintf("%s is a robot outside the teams, whereas this team's own robot is %s", name, own))
 	}

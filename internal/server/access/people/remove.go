@@ -56,11 +56,8 @@ func (o Operator) removeAccount(ctx context.Context, name string) error {
 }
 
 func (o Operator) removeIssuerUser(ctx context.Context, name string) (warnings []string, err error) {
-	user, hasSignedIn := o.Tokens.LastSeen(ctx, name)
-	// A mistyped name must not look like a successful removal.
-	if !hasSignedIn && !o.mayHaveTokenOrRole(ctx, name) {
-		warnings = append(warnings, "no sign-in, token, or team has this name, so check its spelling")
-	}
+	user, _ := o.Tokens.LastSeen(ctx, name)
+	warnings = o.misspelledLeaver(ctx, name)
 	warnings = append(warnings, o.lastLeadOfAny(ctx, name)...)
 	// A remaining membership is a failure, because it would apply again at the next sign-in.
 	err = errors.Join(o.Tokens.LockOut(ctx, name), o.Tokens.Teams().RemoveUser(ctx, name))
@@ -70,15 +67,6 @@ func (o Operator) removeIssuerUser(ctx context.Context, name string) (warnings [
 	}
 	warnings = append(warnings, "the user's groups and the rules of the configuration apply again at the next sign-in, so the issuer must refuse the user too")
 	return append(warnings, o.leftBehind(ctx, user)...), nil
-}
-
-func (o Operator) mayHaveTokenOrRole(ctx context.Context, name string) bool {
-	current, err := o.Tokens.Teams().Read(ctx)
-	if err != nil {
-		return true
-	}
-	known, err := o.IssuerUsers(ctx, current)
-	return err != nil || slices.Contains(known, name)
 }
 
 func (o Operator) leaveTeams(ctx context.Context, name string) (warnings []string) {
