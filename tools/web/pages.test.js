@@ -1,24 +1,19 @@
 // Every page and every action, in a real browser.
 import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
-import { createRequire } from "node:module";
 import { after, before, test } from "node:test";
 import assert from "node:assert/strict";
-import { chromium } from "playwright-core";
+import { accessible, newPage } from "./browser.js";
 import { start } from "./registry.js";
 
-const axe = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8");
 const evil = `"><script>window.hacked = 1</script><img src=x onerror="window.hacked = 2">`;
 
 /** The path of a page that needs a digest. */
 let attached = "";
-/** @type {import("playwright-core").Browser} */
-let browser;
 /** @type {import("./registry.js").Registry} */
 let registry;
 
 before(async () => {
-  browser = await chromium.launch({ executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium", args: ["--no-sandbox", "--disable-gpu", "--disable-quic", "--disable-sync"] });
   registry = await start();
   const image = await registry.push("shop/checkout", { tags: ["1.0", "latest"], labels: { [evil]: evil }, commands: [`RUN echo '${evil}'`] });
   attached = "/ui/image/shop/checkout@" + await registry.push("shop/checkout", { subject: image, artifactType: "application/vnd.dev.sigstore.bundle.v0.3+json" });
@@ -45,10 +40,7 @@ before(async () => {
   }
 });
 
-after(async () => {
-  await browser?.close();
-  await registry?.stop();
-});
+after(() => registry?.stop());
 
 /** Stores the outcome of a scan in the repository shop/checkout.
  * @param {string} digest
@@ -64,30 +56,10 @@ async function storeScan(digest, outcome) {
  * @param {string} path
  * @param {import("playwright-core").BrowserContextOptions} [options] */
 async function open(t, path, options) {
-  const context = await browser.newContext(options);
-  t.after(() => context.close());
-  const page = await context.newPage();
-  /** @type {string[]} */
-  const messages = [];
   // The browser also logs an error for a missing page, a required login, or a refused password.
-  page.on("console", (m) => { if (m.type() === "error" && !/\/ui\/(nothing|access|invitation|accounts\/password|image\/shop\/gone:1)$/.test(m.location().url)) messages.push(m.text()); });
-  page.on("pageerror", (e) => messages.push(String(e)));
-  t.after(() => assert.deepEqual(messages, []));
+  const page = await newPage(t, options, (m) => /\/ui\/(nothing|access|invitation|accounts\/password|image\/shop\/gone:1)$/.test(m.location().url));
   await page.goto(new URL(path, registry.url).href);
   return page;
-}
-
-/** @param {import("playwright-core").Page} page */
-async function accessible(page) {
-  await page.waitForLoadState(); // a click returns before the next page has loaded
-  await page.evaluate(axe); // a script tag would violate the page's Content Security Policy
-  // Describing the elements that pass, and sending them to this process, would be slow.
-  const found = await page.evaluate(async () => (await /** @type {any} */ (window).axe.run({ resultTypes: ["violations"] })).violations);
-  const violations = found.map((/** @type {any} */ v) => `${v.id}: ${v.nodes.map((/** @type {any} */ n) => n.html).join(" ").slice(0, 300)}`);
-  assert.deepEqual(violations, [], page.url());
-  assert.equal(await page.evaluate(() => /** @type {any} */ (window).hacked), undefined, "text became HTML");
-  const wide = await page.evaluate(() => document.documentElement.scrollWidth - document.documentElement.clientWidth);
-  assert.ok(wide <= 0, `${page.url()} is wider than the window`);
 }
 
 const pages = [
