@@ -69,7 +69,7 @@ func TestAnAdministratorRemovesAUserOfAnIssuer(t *testing.T) {
 	anonymous(t).Expect(http.StatusOK, "GET", c.url+"/v2/", nil, loginWith(c.samsToken)...)
 	people := func() string { return as(t, "alice").Expect(http.StatusOK, "GET", c.url+"/ui/people", nil).Text() }
 	require.Regexp(t, `"issuer_users": \[\s*\{\s*"name": "company:sam"`, people())
-	require.Contains(t, c.alice.open("/ui/people").Text(), "Yes, remove company:sam")
+	require.Contains(t, c.alice.open("/ui/people").Text(), "Remove company:sam?")
 
 	remove := func(b browser, status int, name string) string {
 		return b.submit(status, "/ui/accounts/remove", url.Values{"name": {name}})

@@ -108,14 +108,14 @@ mirror: {registries: [{name: docker.io, url: "${upstream.url}", check: 0s, delay
   for (const options of /** @type {const} */ ([{ colorScheme: "light" }, { colorScheme: "dark" }, { viewport: { width: 390, height: 800 } }])) {
     const page = await open(t, mirror.url + "/ui/waiting", options);
     assert.equal(await page.locator("tbody tr").count(), 1);
-    await page.getByText("Decide").click();
+    await page.getByRole("button", { name: "Release" }).click();
     await accessible(page);
     await page.goto(mirror.url + "/ui/repository/docker.io/library/alpine");
     await accessible(page);
   }
   const page = await open(t, mirror.url + "/ui/waiting", {});
-  await page.getByText("Decide").click();
   await page.getByRole("button", { name: "Release" }).click();
+  await page.getByRole("button", { name: "Release image" }).click();
   await page.getByText("now serves").waitFor();
 
   const report = { environment: "production", images: ["docker.io/library/alpine:3"] };
@@ -133,8 +133,8 @@ mirror: {registries: [{name: docker.io, url: "${upstream.url}", check: 0s, delay
     await other.getByText("Remove this environment").click();
     await accessible(other);
   }
-  await page.getByText("Unblock", { exact: true }).click();
-  await page.getByRole("button", { name: "Yes, unblock" }).click();
+  await page.getByRole("button", { name: "Unblock" }).click();
+  await page.getByRole("button", { name: "Unblock image" }).click();
   await page.getByText("No image is blocked.").waitFor();
 });
 
@@ -363,12 +363,14 @@ policy: {access: [{name: all, repositories: ["**"], push: [alice], admin: [alice
   await page.getByLabel("Name").fill("alice");
   await page.getByLabel("Password").fill("alice");
   await page.getByRole("button", { name: "Sign in" }).click();
+  await page.getByRole("button", { name: "New token" }).click();
   await page.getByLabel("Name of the token").fill("laptop");
   await page.getByLabel("Lifetime").selectOption("90");
   await page.getByRole("button", { name: "Create token" }).click();
   await page.getByRole("cell", { name: /^laptop/ }).waitFor();
   await page.getByText("It is a password, and is shown only now.").waitFor();
   await accessible(page);
+  await page.getByRole("button", { name: "New token" }).click();
   await page.getByLabel("Robot").fill("shop/ci");
   await page.getByRole("button", { name: "Create token" }).click();
   await page.getByText("1 token will expire within 14 days.").waitFor();
@@ -385,13 +387,14 @@ policy: {access: [{name: all, repositories: ["**"], push: [alice], admin: [alice
   await accessible(page);
 });
 
-/** Fills in a form, submits it, and checks the next page.
+/** Fills in a form, which is the open dialog if there is one, submits it, and checks the next page.
  * @param {import("playwright-core").Page} page
  * @param {string} button
  * @param {Record<string, string>} [fields] by label */
 async function submit(page, button, fields = {}) {
-  for (const [label, value] of Object.entries(fields)) await page.getByLabel(label, { exact: true }).fill(value);
-  await Promise.all([page.waitForEvent("load"), page.getByRole("button", { name: button }).click()]);
+  const form = page.locator("main, dialog[open]").last();
+  for (const [label, value] of Object.entries(fields)) await form.getByLabel(label, { exact: true }).fill(value);
+  await Promise.all([page.waitForEvent("load"), form.getByRole("button", { name: button }).click()]);
   await accessible(page);
 }
 
@@ -413,7 +416,8 @@ policy:
 
   const alice = await open(t, team.url + "/ui/login?next=/ui/people");
   await submit(alice, "Sign in", { Name: "alice", Password: "alice" });
-  await alice.getByLabel("developers").check();
+  await alice.getByRole("button", { name: "Invite a colleague" }).click();
+  await alice.getByRole("checkbox", { name: "developers" }).check();
   await submit(alice, "Invite", { "User name": "bob" });
   const link = await alice.locator(".copy code").innerText();
 
@@ -426,10 +430,11 @@ policy:
   await bob.getByText("Your name is bob.").waitFor();
   push("first s3cr3t");
 
+  await bob.getByRole("button", { name: "New token" }).click();
   await bob.getByLabel("Permissions").selectOption("Everything");
   await submit(bob, "Create token");
   await bob.getByText("Rotate", { exact: true }).click();
-  await submit(bob, "Yes, rotate");
+  await submit(bob, "Rotate token");
   await bob.getByText(/It is unrestricted.*revoke it below/).waitFor();
   const token = await bob.locator(".copy code").first().innerText();
   push(token);
@@ -444,7 +449,7 @@ policy:
   assert.throws(() => push(token), /invalid username/);
 
   await alice.getByRole("link", { name: "Back to the accounts" }).click();
-  await alice.getByLabel("Manage bob").click();
+  await alice.getByRole("button", { name: "Remove bob" }).click();
   await accessible(alice);
   await submit(alice, "Remove account");
   assert.throws(() => push("second s3cr3t"), /invalid username/);

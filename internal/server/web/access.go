@@ -173,7 +173,7 @@ func (h *Handler) accessPage(r *route.Request, v *Access) (*route.Page, error) {
 			return nil, err
 		}
 	}
-	return &route.Page{Title: "Tokens", Section: "access", Template: "access.html", View: v}, nil
+	return &route.Page{Title: "Tokens", Section: "access", Template: "access.html", View: v, Path: "access"}, nil
 }
 
 // managedTokens returns the tokens that the viewer manages. If only some cannot be read, it adds a
@@ -210,7 +210,11 @@ func (h *Handler) readAudit(v *Access, hideRoutine bool) error {
 		before = before.AddDate(0, 0, 1)
 	}
 	if err != nil || lastErr != nil {
-		return route.BadRequest("Write dates in the form 2026-12-01.")
+		mistake := route.BadRequest("Write dates in the form 2026-12-01.")
+		if err != nil {
+			return route.InField("since", mistake)
+		}
+		return route.InField("until", mistake)
 	}
 	v.Rows = cmp.Or(v.Rows, shownEvents)
 	words, err := searchWords(v.Search)

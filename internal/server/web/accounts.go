@@ -98,12 +98,12 @@ func (h *Handler) checkAccountChange(r *route.Request, action, name string, grou
 	}
 	record.For = strings.TrimSpace(name)
 	if err := htpasswd.CheckName(record.For); err != nil {
-		return record, route.BadRequest("This name cannot be used: %s.", err)
+		return record, route.InField("name", route.BadRequest("This name cannot be used: %s.", err))
 	}
 	record.Groups = slices.Compact(slices.Sorted(slices.Values(groups)))
 	for _, group := range record.Groups {
 		if !rules.IsAssignable(group) {
-			return record, route.BadRequest("The group %.64q cannot be assigned, because auth.accounts.groups allows only %q.", group, rules.Accounts.Groups)
+			return record, route.InField("groups", route.BadRequest("The group %.64q cannot be assigned, because auth.accounts.groups allows only %q.", group, rules.Accounts.Groups))
 		}
 	}
 	return record, nil
@@ -130,11 +130,11 @@ func explainAccountError(err error) error {
 	}
 	switch {
 	case errors.Is(err, accounts.ErrUnknown):
-		return route.NotFound("There is no account with this name. Users of the password file can be changed only on the server.")
+		return route.InField("name", route.NotFound("There is no account with this name. Users of the password file can be changed only on the server."))
 	case errors.Is(err, accounts.ErrExists):
-		return route.NewProblem(http.StatusConflict, "This account already exists. To replace its password or its invitation, reset it on the People page or with --reset.")
+		return route.InField("name", route.NewProblem(http.StatusConflict, "This account already exists. To replace its password or its invitation, reset it on the People page or with --reset."))
 	case errors.Is(err, accounts.ErrInvitation):
-		return route.NewProblem(http.StatusForbidden, "This invitation is wrong, used, or expired. Ask an administrator for a new one.")
+		return route.InField("code", route.NewProblem(http.StatusForbidden, "This invitation is wrong, used, or expired. Ask an administrator for a new one."))
 	case errors.Is(err, accounts.ErrOutdated):
 		return errWrongPassword
 	}
@@ -155,7 +155,7 @@ func (h *Handler) invite(r *route.Request, request ops.InviteRequest) (*route.Re
 		return nil, err
 	}
 	if slices.Contains(inFile, record.For) {
-		return nil, route.NewProblem(http.StatusConflict, `The password file has a user with this name. Choose another name, or run "user passwd" on the server to reset that password.`)
+		return nil, route.InField("name", route.NewProblem(http.StatusConflict, `The password file has a user with this name. Choose another name, or run "user passwd" on the server to reset that password.`))
 	}
 	warnings, err := h.inheritance(r.Context(), record.For)
 	if err != nil {
@@ -203,7 +203,7 @@ func (h *Handler) invitedTo(r *route.Request, name string, request ops.InviteReq
 		return nil, "", route.NewProblem(http.StatusBadRequest, "A reset keeps the user's roles. Omit the team, or name the new role.")
 	}
 	role = cmp.Or(role, policy.Reader)
-	return team, role, explainTeamError(teams.CheckMember(team.Name, name, role))
+	return team, role, route.InField("name", explainTeamError(teams.CheckMember(team.Name, name, role)))
 }
 
 // inheritance describes the rules and the home that belong to any user with a name, and the users
@@ -270,7 +270,7 @@ func (h *Handler) checkRemoval(r *route.Request, name string) error {
 		return err
 	}
 	if err := h.opt.Issuers.CheckUser(name); err != nil {
-		return route.BadRequest("This name cannot be used: %s.", err)
+		return route.InField("name", route.BadRequest("This name cannot be used: %s.", err))
 	}
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -92,13 +93,17 @@ type side struct {
 func (h *Handler) compare(r *route.Request) (*route.Page, error) {
 	var sides [2]side
 	g, ctx := errgroup.WithContext(r.Context())
-	for i, reference := range []string{r.Query("from"), r.Query("to")} {
+	if r.Query("repository") != "" { // Only the form on an image's page sends this parameter.
+		r.Origin = route.Origin{Page: link("image/", r.Query("to")) + "?platform=" + url.QueryEscape(r.Query("platform")), Form: "compare"}
+	}
+	for i, field := range []string{"from", "to"} {
+		reference := r.Query(field)
 		t, err := h.target(r, completed(r, reference), r.Query("platform"))
 		switch {
 		case errors.Is(err, images.ErrTagUnknown), errors.Is(err, images.ErrManifestUnknown):
-			return nil, route.NotFound("There is no image " + reference + " to compare with.")
+			return nil, route.InField(field, route.NotFound("There is no image "+reference+" to compare with."))
 		case err != nil:
-			return nil, err
+			return nil, route.InField(field, err)
 		}
 		g.Go(func() (err error) { sides[i], err = h.side(ctx, t); return err })
 	}

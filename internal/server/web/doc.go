@@ -5,6 +5,10 @@
 // search, copying, and selection. Each page has one view model, which a client that accepts
 // application/json receives as a document.
 //
+// A form with typed fields is written with frame.Form and the templates in form.html. If its
+// handler fails, the router shows the form again, with the error beside the field that
+// route.InField names.
+//
 // The viewer (access.Viewer) is the user who requests a page, and has the same permissions as in
 // the API. A repository that the viewer may not pull is treated as if it did not exist.
 //

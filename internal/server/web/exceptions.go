@@ -79,7 +79,7 @@ func (h *Handler) addException(r *route.Request) (*route.Page, error) {
 	e := exceptions.Exception{Rule: field("rule"), Repository: field("repository"), Target: field("target"), Reason: field("reason"), By: r.Viewer.Name}
 	lifetime, ok := config.ParseDuration(field("expires"))
 	if !ok {
-		return nil, route.BadRequest("The expiry must be a period such as 12h or 7d.")
+		return nil, route.InField("expires", route.BadRequest("The expiry must be a period such as 12h or 7d."))
 	}
 	if err := h.checkApproval(r, &e, lifetime); err != nil {
 		h.denied(r, access.ActionExceptionAdd, err)
@@ -101,7 +101,8 @@ func (h *Handler) addException(r *route.Request) (*route.Page, error) {
 // effect.
 func (h *Handler) checkApproval(r *route.Request, e *exceptions.Exception, lifetime time.Duration) error {
 	if err := e.Check(lifetime); err != nil {
-		return err
+		// The form offers only valid choices for its other fields.
+		return route.InField("reason", explainException(err))
 	}
 	rule := h.opt.PullRules.Rule(e.Rule)
 	switch {
@@ -118,7 +119,7 @@ func (h *Handler) checkApproval(r *route.Request, e *exceptions.Exception, lifet
 		return route.BadRequest("The rule %q does not apply to %s.", rule.Name, e.Repository)
 	}
 	if err := config.CheckExceptionID(rule, e.Target); err != nil {
-		return route.BadRequest("The exception cannot be for %q; %v.", e.Target, err)
+		return route.InField("target", route.BadRequest("The exception cannot be for %q; %v.", e.Target, err))
 	}
 	if e.Repository == exceptions.AllRepositories || !r.Viewer.MayPull(e.Repository) {
 		return nil

@@ -51,7 +51,7 @@ func TestExceptionOnThePageOfARefusedImage(t *testing.T) {
 
 	s.people.viewer = approver
 	_, html = s.get(image)
-	require.Contains(t, html, "<option>"+lodash.ID+"</option>")
+	require.Contains(t, html, "selected>"+lodash.ID+"</option>")
 	requireStatus(http.StatusForbidden, "/ui/exceptions/add", form(), "Sec-Fetch-Site", "cross-site")
 	requireStatus(http.StatusForbidden, "/ui/exceptions/add", form("rule", "closed", "repository", "closed/app"))
 	requireStatus(http.StatusNotFound, "/ui/exceptions/add", form("rule", "staging"))

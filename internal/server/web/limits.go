@@ -1,8 +1,6 @@
 package web
 
 import (
-	"fmt"
-	"net/http"
 	"strings"
 	"time"
 
@@ -38,7 +36,7 @@ func searchWords(query string) ([]string, error) {
 	const maxWords = 20
 	words := strings.Fields(strings.ToLower(query))
 	if len(words) > maxWords {
-		return nil, route.NewProblem(http.StatusBadRequest, fmt.Sprintf("A search can have at most %d words.", maxWords))
+		return nil, route.InField("q", route.BadRequest("A search can have at most %d words.", maxWords))
 	}
 	return words, nil
 }

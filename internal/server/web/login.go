@@ -25,7 +25,6 @@ type Sessions interface {
 // Login is the sign-in form.
 type Login struct {
 	Next      string            `json:"-"` // the page to return to, below /ui/
-	Name      string            `json:"-"`
 	Providers []access.Provider `json:"providers,omitempty"`
 	Error     string            `json:"error,omitempty"`
 }
@@ -69,14 +68,17 @@ func (h *Handler) loginPage(r *route.Request) (*route.Page, error) {
 }
 
 func (h *Handler) login(r *route.Request) (*route.Page, error) {
-	v := &Login{Next: r.PostForm.Get("next"), Name: r.PostForm.Get("name")}
+	v := &Login{Next: r.PostForm.Get("next")}
+	name := r.PostForm.Get("name")
 	v.Providers = h.providers(r, v.Next)
-	if err := h.opt.Sessions.Login(r.Writer, r.Request, v.Name, r.PostForm.Get("password")); err != nil {
+	if err := h.opt.Sessions.Login(r.Writer, r.Request, name, r.PostForm.Get("password")); err != nil {
 		if r.SentJSON() {
 			return nil, route.NewProblem(http.StatusUnauthorized, err.Error())
 		}
 		v.Error = err.Error()
-		return &route.Page{Title: "Sign in", Template: "login.html", View: v}, nil
+		// Scripts expect the status 200 here, so the router cannot treat this as an error.
+		mistake := &route.Mistake{Form: "login", Field: "password", Message: v.Error, Input: url.Values{"name": {name}}}
+		return &route.Page{Title: "Sign in", Template: "login.html", View: v, Path: "login", Mistake: mistake}, nil
 	}
 	return &route.Page{Redirect: h.next(r, v.Next), View: &Session{SignedIn: true}}, nil
 }

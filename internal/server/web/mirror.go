@@ -67,7 +67,7 @@ func (h *Handler) changeMirror(action string, serve func(*route.Request, mirrora
 		}
 		image, err := mirror.ParseImage(strings.TrimSpace(r.PostForm.Get("image")))
 		if err != nil {
-			return nil, route.BadRequest("%.600s", err)
+			return nil, route.InField("image", route.BadRequest("%.600s", err))
 		}
 		if err := r.RequireAdmin(access.ImageRecord(action, image)); err != nil {
 			return nil, err
@@ -77,8 +77,10 @@ func (h *Handler) changeMirror(action string, serve func(*route.Request, mirrora
 		operator.Audit = func(image images.ImageRef, err error) { h.operator(r).Audit(action, image, err) }
 		p, err := serve(r, operator, image)
 		switch {
+		case errors.Is(err, images.ErrReasonInvalid):
+			return nil, route.InField("reason", route.BadRequest("%s", sentence(err)))
 		case errors.As(err, new(mirroradmin.InvalidError)):
-			return nil, route.BadRequest("%v", err)
+			return nil, route.InField("image", route.BadRequest("%v", err))
 		case errors.As(err, new(mirroradmin.ConflictError)):
 			return nil, route.NewProblem(http.StatusConflict, err.Error())
 		}

@@ -93,8 +93,8 @@ func TestMirrorButtons(t *testing.T) {
 
 	waiting := mirroredApp + ":1@" + string(waitingDigest)
 	_, html = s.get("/ui/waiting")
-	require.Contains(t, html, `action="/ui/mirror/release"><input type="hidden" name="image" value="`+waiting+`">`)
-	require.Contains(t, html, ">Block waiting image<")
+	require.Contains(t, html, `<input type="hidden" name="image" value="`+waiting+`">`)
+	require.Contains(t, html, `href="/ui/blocked?image=`)
 	require.Contains(t, s.submit("/ui/mirror/release", url.Values{"image": {waiting}}), "now serves "+string(waitingDigest))
 	require.Equal(t, []access.Record{
 		{Action: "mirror block", User: "alice", Repository: mirroredApp, Digest: d},
@@ -150,7 +150,7 @@ func TestOnlyAdministratorsChangeMirrorAndEnvironments(t *testing.T) {
 	for _, s.people.viewer = range []access.Viewer{user, readOnly} {
 		for _, path := range []string{"/ui/blocked", "/ui/waiting", "/ui/image/" + mirroredApp + ":1", "/ui/running?environment=production"} {
 			_, html := s.get(path)
-			require.NotRegexp(t, `action="/ui/(mirror|running|blocked)`, html, path)
+			require.NotRegexp(t, `action="/ui/(mirror|running|blocked)|blocked\?image`, html, path)
 		}
 	}
 }

@@ -13,9 +13,8 @@ import (
 
 // PasswordForm is the form in which an account chooses a password.
 type PasswordForm struct {
-	IsChange bool   `json:"-"` // the form asks for the current password instead of an invitation
-	Code     string `json:"-"`
-	Error    string `json:"error,omitempty"`
+	IsChange bool   `json:"-"`               // the form asks for the current password instead of an invitation
+	Error    string `json:"error,omitempty"` // always empty, and kept for compatibility
 }
 
 func (f *PasswordForm) page() *route.Page {
@@ -26,20 +25,16 @@ func (f *PasswordForm) page() *route.Page {
 	return page
 }
 
-// again shows the form again after a browser's mistake.
-func (f *PasswordForm) again(r *route.Request, err error) (*route.Reply[ops.ChangedAccount], error) {
-	err = explainAccountError(err)
-	if r.WantsJSON() {
-		return nil, err
+// explainPasswordError is explainAccountError for a form in which only the password can be invalid.
+func explainPasswordError(err error) error {
+	if errors.As(err, new(accounts.InvalidError)) {
+		return route.InField("password", explainAccountError(err))
 	}
-	failed := r.Explain(err)
-	f.Error = failed.Message
-	page := f.page()
-	page.Status = failed.Status
-	return &route.Reply[ops.ChangedAccount]{Page: page}, nil
+	return explainAccountError(err)
 }
 
-var errWrongPassword = route.NewProblem(http.StatusForbidden, "The current password is wrong. If you have forgotten it, ask an administrator for a reset.")
+var errWrongPassword = route.InField("current",
+	route.NewProblem(http.StatusForbidden, "The current password is wrong. If you have forgotten it, ask an administrator for a reset."))
 
 func (h *Handler) invitationPage(*route.Request) (*route.Page, error) {
 	if !h.accessRules().HasAccounts() {
@@ -74,19 +69,18 @@ func (h *Handler) checkNewPassword(r *route.Request, chosen ops.NewPassword) err
 	case r.Viewer.WhyNoRelease != "":
 		return route.NewProblem(http.StatusForbidden, r.Viewer.WhyNoRelease)
 	case chosen.Repeated != nil && *chosen.Repeated != chosen.Password:
-		return route.BadRequest("The two new passwords differ. Type them again.")
+		return route.InField("password", route.BadRequest("The two new passwords differ. Type them again."))
 	}
 	return nil
 }
 
 func (h *Handler) acceptInvitation(r *route.Request, request ops.AcceptInvitationRequest) (*route.Reply[ops.ChangedAccount], error) {
-	form := &PasswordForm{Code: accounts.FindCode(request.Code)}
 	if err := h.checkNewPassword(r, request.NewPassword); err != nil {
-		return form.again(r, err)
+		return nil, err
 	}
-	name, err := h.opt.Accounts.Store.Accept(r.Context(), form.Code, request.Password)
+	name, err := h.opt.Accounts.Store.Accept(r.Context(), accounts.FindCode(request.Code), request.Password)
 	if err != nil {
-		return form.again(r, err)
+		return nil, explainPasswordError(err)
 	}
 	return h.passwordSet(r, name, request.Password, "Your name is "+name+". Use it with your new password here and for docker login."), nil
 }
@@ -100,7 +94,7 @@ func (h *Handler) changePassword(r *route.Request, request ops.ChangePasswordReq
 		err = h.replacePassword(r, request.Current, request.Password)
 	}
 	if err != nil {
-		return (&PasswordForm{IsChange: true}).again(r, err)
+		return nil, explainPasswordError(err)
 	}
 	return h.passwordSet(r, r.Viewer.Name, request.Password, "Your password was changed. Your tokens and your other sessions have ended, so run docker login again."), nil
 }

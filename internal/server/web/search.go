@@ -96,6 +96,5 @@ func (h *Handler) assessHits(ctx context.Context, viewer *access.Viewer, v *Sear
 // refuseSearch converts an error that wraps search.ErrQuery into a 400 response, with the error's
 // text formatted as a sentence.
 func refuseSearch(err error) error {
-	text := err.Error()
-	return route.BadRequest("%s%s.", strings.ToUpper(text[:1]), text[1:])
+	return route.InField("q", route.BadRequest("%s", sentence(err)))
 }

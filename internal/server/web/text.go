@@ -114,6 +114,12 @@ func many(n int, one string) string {
 	return humanize.Comma(int64(n)) + " " + plural
 }
 
+// sentence formats an error whose message begins with an English word.
+func sentence(err error) string {
+	text := strings.TrimSuffix(err.Error(), ".")
+	return strings.ToUpper(text[:1]) + text[1:] + "."
+}
+
 // period formats a configured duration for display, such as "14 days".
 func period(d time.Duration) string {
 	const day = 24 * time.Hour

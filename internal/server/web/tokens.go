@@ -44,7 +44,7 @@ func (h *Handler) createToken(r *route.Request, request ops.CreateTokenRequest) 
 		}
 		owner, err := h.requestedOwner(r, request)
 		if err != nil {
-			return ops.NewToken{}, err
+			return ops.NewToken{}, route.InField("robot", err)
 		}
 		request.For = owner
 		request.Name = strings.TrimSpace(request.Name)
@@ -79,7 +79,7 @@ func (h *Handler) issueToken(r *route.Request, page, replaced string, create fun
 	created, err := create()
 	switch {
 	case errors.Is(err, tokens.ErrInvalid), errors.Is(err, tokens.ErrTokenUnknown), errors.As(err, new(people.LifetimeError)):
-		return nil, route.BadRequest("%v", err)
+		return nil, route.InField(tokenField(err), route.BadRequest("%s", sentence(err)))
 	case err != nil:
 		h.denied(r, access.ActionTokenCreate, err)
 		return nil, err
@@ -89,6 +89,21 @@ func (h *Handler) issueToken(r *route.Request, page, replaced string, create fun
 		reply.Page, err = h.showToken(r, ShownToken{created, replaced})
 	}
 	return reply, err
+}
+
+// tokenField returns the form field that has caused an invalid token, or "".
+func tokenField(err error) string {
+	switch {
+	case errors.Is(err, tokens.ErrInvalidOwner):
+		return "robot"
+	case errors.Is(err, tokens.ErrInvalidName):
+		return "name"
+	case errors.Is(err, tokens.ErrInvalidRepositories):
+		return "repositories"
+	case errors.Is(err, tokens.ErrInvalidLifetime), errors.As(err, new(people.LifetimeError)):
+		return "days"
+	}
+	return ""
 }
 
 // ShownToken is the view of the template "new token".
@@ -105,6 +120,7 @@ func (h *Handler) showToken(r *route.Request, t ShownToken) (*route.Page, error)
 		r.SetPathValue("tab", "robots")
 		if page, err := h.teamMembers(r); err == nil {
 			page.View.(*TeamMembers).Created = t
+			page.Path = tabOf(team, t.For)
 			return page, nil
 		}
 	}
@@ -142,8 +158,7 @@ func (h *Handler) checkOwner(r *route.Request, owner string) error {
 	case policy.IsTeamRobot(owner) && !r.Viewer.MayManage(owner):
 		return errNotLead
 	case !r.Viewer.MayManage(owner):
-		message := fmt.Sprintf("Creating a token for %.120s requires the admin permission, or a rule in policy.robots that makes you its manager.", owner)
-		return route.NewProblem(http.StatusForbidden, message)
+		return route.NewProblem(http.StatusForbidden, "Creating a token for this robot requires the admin permission, or a rule in policy.robots that makes you its manager.")
 	}
 	return nil
 }
@@ -163,7 +178,7 @@ func (h *Handler) authorizeToken(r *route.Request) people.Authorize {
 		case tokens.IsRobot(t.For):
 			return h.authorizeRobotToken(r.Viewer, t)
 		case !isLocalName(t.For):
-			return route.BadRequest("Names of robots can only have letters, digits, and . _ - /, such as shop-ci.")
+			return route.InField("robot", route.BadRequest("Names of robots can only have letters, digits, and . _ - /, such as shop-ci."))
 		case r.Viewer.ByPassword:
 			// A change of the password since the request began must end this token too.
 			t.OwnerCredential = r.Viewer.Credential
@@ -199,7 +214,11 @@ func (h *Handler) revokeToken(r *route.Request, request ops.TokenRequest) (*rout
 		return nil, err
 	}
 	result := ops.RevokedToken(request)
-	page := h.redirect(r.Context(), "access", url.Values{"done": {doneRevoked}}).WithResult(result)
+	next := "access"
+	if strings.HasPrefix(r.Origin.Page, "team/") {
+		next, _, _ = strings.Cut(r.Origin.Page, "?")
+	}
+	page := h.redirect(r.Context(), next, url.Values{"done": {doneRevoked}}).WithResult(result)
 	return &route.Reply[ops.RevokedToken]{Result: result, Page: page}, nil
 }
 

@@ -15,8 +15,6 @@ import (
 type WaitingImages struct {
 	Images  []delay.Image   `json:"images"`
 	Notices display.Notices `json:"notices,omitempty"`
-	// Base is the path of /ui/ for the buttons, or "" if the viewer may not use them.
-	Base string `json:"-"`
 }
 
 func (h *Handler) waiting(r *route.Request) (*route.Page, error) {
@@ -47,9 +45,6 @@ func (h *Handler) waitingIn(r *route.Request, repository string) (v WaitingImage
 	}
 	undelayed, err := h.opt.Mirror.Undelayed(r.Context(), v.Images)
 	v.Notices.Merge(undelayed)
-	if r.Viewer.MayAdminister() {
-		v.Base = h.Base(r.Request)
-	}
 	if !r.WantsJSON() {
 		v.Images = display.FirstRows(v.Images, maxRows, "waiting images", &v.Notices)
 	}

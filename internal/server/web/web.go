@@ -302,6 +302,7 @@ type frame struct {
 	Menu        []menuEntry
 	Mirror      mirror.Cache // nil if the registry is not a mirror
 	Assets      string       // the hash that versions the URLs of static files, such as the style sheet
+	formPage    string
 }
 
 // With returns a copy of the frame for a template that shows another view.
@@ -319,7 +320,7 @@ func (h *Handler) frame(r *route.Request, p *route.Page) *frame {
 	f := &frame{
 		Page: p, View: p.View, Base: h.Base(r.Request), Host: h.host(r.Request), Version: h.opt.Version,
 		Viewer: r.Viewer, Path: h.opt.PublicPath(r.Request) + r.URL.RequestURI(), SignIn: h.canSignIn(r), Assets: assetsVersion(),
-		Menu: h.menu(r.Viewer, p.Section), Mirror: h.opt.Mirror.Cache,
+		Menu: h.menu(r.Viewer, p.Section), Mirror: h.opt.Mirror.Cache, formPage: formPage(r, p),
 	}
 	if r.Viewer.BySignIn {
 		f.DockerLogin = h.opt.PublicPath(r.Request) + signin.Path

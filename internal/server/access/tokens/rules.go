@@ -19,7 +19,7 @@ func (t *Token) LimitLifetime(rules *policy.Access, now time.Time) error {
 		t.Expires = now.Add(rule.Expires)
 	case t.Expires.After(now.Add(rule.Expires)):
 		return fmt.Errorf("%w: the rule %q in policy.robots limits tokens of %s to %s; create the token with a shorter lifetime, or omit it",
-			ErrInvalid, rule.Name, t.For.Name, policy.Days(rule.Expires))
+			ErrInvalidLifetime, rule.Name, t.For.Name, policy.Days(rule.Expires))
 	}
 	return nil
 }

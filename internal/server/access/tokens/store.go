@@ -79,6 +79,11 @@ const SignInLifetime = 30 * 24 * time.Hour
 var (
 	// ErrInvalid is returned if the data for a token or a sign-in is invalid, and cannot be stored.
 	ErrInvalid = errors.New("invalid token")
+	// These errors wrap ErrInvalid, and tell which part of a new token is at fault.
+	ErrInvalidOwner        = fmt.Errorf("%w", ErrInvalid)
+	ErrInvalidName         = fmt.Errorf("%w", ErrInvalid)
+	ErrInvalidRepositories = fmt.Errorf("%w", ErrInvalid)
+	ErrInvalidLifetime     = fmt.Errorf("%w", ErrInvalid)
 	// ErrTokenUnknown is returned if no token has the requested ID or secret.
 	ErrTokenUnknown = errors.New("no such token")
 )
@@ -151,33 +156,33 @@ const maxName = format.MaxEntryValue
 const maxLabel = 100
 
 func (t *Token) check(now time.Time) error {
-	bad := func(format string, args ...any) error {
-		return fmt.Errorf("%w: %s", ErrInvalid, fmt.Sprintf(format, args...))
+	bad := func(part error, format string, args ...any) error {
+		return fmt.Errorf("%w: %s", part, fmt.Sprintf(format, args...))
 	}
 	name := t.For.Name
 	switch {
 	case name == "":
-		return bad("it has no owner")
+		return bad(ErrInvalidOwner, "it has no owner")
 	case len(name) > maxName:
-		return bad("its owner's name has %d bytes; the maximum is %d", len(name), maxName)
+		return bad(ErrInvalidOwner, "its owner's name has %d bytes; the maximum is %d", len(name), maxName)
 	case !utf8.ValidString(name) || strings.ContainsFunc(name, func(r rune) bool { return !unicode.IsPrint(r) }):
-		return bad("its owner's name has unprintable characters")
+		return bad(ErrInvalidOwner, "its owner's name has unprintable characters")
 	case len(t.Name) > maxLabel || !utf8.ValidString(t.Name) || strings.ContainsFunc(t.Name, func(r rune) bool { return !unicode.IsPrint(r) }):
-		return bad("its name is longer than %d bytes, or has unprintable characters", maxLabel)
+		return bad(ErrInvalidName, "its name is longer than %d bytes, or has unprintable characters", maxLabel)
 	case !t.Expires.IsZero() && !t.Expires.After(now):
-		return bad("it would have expired at %s", t.Expires.UTC().Format(time.RFC3339))
+		return bad(ErrInvalidLifetime, "it would have expired at %s", t.Expires.UTC().Format(time.RFC3339))
 	}
 	if t.Limits == nil {
 		return nil
 	}
 	for _, pattern := range t.Limits.Repositories {
 		if err := policy.CheckRepositories(pattern); err != nil {
-			return bad("pattern %q: %s", pattern, err)
+			return bad(ErrInvalidRepositories, "pattern %q: %s", pattern, err)
 		}
 	}
 	for _, a := range t.Limits.Actions {
 		if !slices.Contains(Actions, a) {
-			return bad("unknown action %q; expected some of %v", a, Actions)
+			return bad(ErrInvalid, "unknown action %q; expected some of %v", a, Actions)
 		}
 	}
 	return nil

@@ -37,11 +37,11 @@ func (s *Store) bindToTeam(ctx context.Context, t *Token, now time.Time) error {
 	t.Creator = Manager
 	switch {
 	case t.robot == teams.RobotID{}:
-		return fmt.Errorf(`%w: no active team has %s; create the robot on the team's page, or with "team add"`, ErrInvalid, t.For.Name)
+		return fmt.Errorf(`%w: no active team has %s; create the robot on the team's page, or with "team add"`, ErrInvalidOwner, t.For.Name)
 	case t.Expires.IsZero():
 		t.Expires = now.Add(defaultTeamLifetime)
 	case t.Expires.After(now.Add(maxTeamLifetime)):
-		return fmt.Errorf("%w: the token of a team's robot lasts at most %s", ErrInvalid, policy.Days(maxTeamLifetime))
+		return fmt.Errorf("%w: the token of a team's robot lasts at most %s", ErrInvalidLifetime, policy.Days(maxTeamLifetime))
 	}
 	return nil
 }

@@ -15,7 +15,7 @@ function searchLive(form) {
   async function search() {
     running?.abort();
     running = new AbortController();
-    const url = new URL(location.href);
+    const url = new URL(form.action);
     url.search = new URLSearchParams(/** @type {any} */ (new FormData(form))).toString();
     try {
       const answer = await fetch(url, { signal: running.signal, headers: { Accept: "text/html" } });
@@ -24,6 +24,8 @@ function searchLive(form) {
       const next = page.getElementById("results");
       if (!answer.ok || !now || !next) throw new Error(String(answer.status));
       now.replaceWith(next);
+      form.querySelector(".mistake")?.remove();
+      form.querySelector("[aria-invalid]")?.removeAttribute("aria-invalid");
       const count = document.querySelector("main > .sub");
       const newCount = page.querySelector("main > .sub");
       if (count && newCount) count.textContent = newCount.textContent; // screen readers announce the count
@@ -81,6 +83,28 @@ function prepare(root) {
 for (const form of /** @type {NodeListOf<HTMLFormElement>} */ (document.querySelectorAll("form[data-live]"))) searchLive(form);
 prepare(document);
 
+// Only a script can make a dialog modal when the page loads.
+const opened = /** @type {HTMLDialogElement | null} */ (document.querySelector("dialog[open]"));
+if (opened) {
+  opened.close();
+  /** @type {HTMLElement | null} */ (document.querySelector(`[commandfor="${CSS.escape(opened.id)}"][command=show-modal]`))?.focus(); // gets the focus back
+  opened.showModal();
+}
+// After a mistake, typing continues at the end of the input.
+const invalid = document.querySelector("input[aria-invalid]");
+if (invalid instanceof HTMLInputElement && invalid.selectionStart !== null) invalid.selectionStart = invalid.value.length;
+
+// Browsers from before 2026 may not know the attribute "command".
+if (!("command" in HTMLButtonElement.prototype)) {
+  document.addEventListener("click", (event) => {
+    const button = event.target instanceof Element ? event.target.closest("[commandfor]") : null;
+    const dialog = document.getElementById(button?.getAttribute("commandfor") ?? "");
+    if (!(dialog instanceof HTMLDialogElement)) return;
+    if (dialog.open) dialog.close();
+    else dialog.showModal();
+  });
+}
+
 /** Fills in the user name of an invitation, with which the browser then saves the new password.
  * @param {HTMLInputElement} code */
 async function showInvitedName(code) {
@@ -96,6 +120,9 @@ async function showInvitedName(code) {
 // The link of an invitation has the code in its fragment, which never reaches a server's log.
 const code = /** @type {HTMLInputElement | null} */ (document.querySelector("input[data-fragment]"));
 if (code) {
+  // The server never sends the code back, so the tab keeps it for the page after a mistake.
+  if (invalid && invalid !== code) code.value = sessionStorage.getItem("invitation") ?? "";
+  code.form?.addEventListener("submit", () => sessionStorage.setItem("invitation", code.value));
   const fill = () => {
     code.value = location.hash.slice(1) || code.value;
     void showInvitedName(code);
@@ -123,7 +150,7 @@ if (document.querySelector("[data-reload=wait]")) {
 
 document.addEventListener("keydown", (event) => {
   const search = /** @type {HTMLInputElement | null} */ (document.querySelector("main input[type=search]") ?? document.querySelector("input[type=search]"));
-  const typing = event.target instanceof HTMLElement && event.target.matches("input, select, textarea");
+  const typing = event.target instanceof HTMLElement && event.target.matches("input, select, textarea, dialog *");
   if (event.key === "/" && search && !typing && !event.ctrlKey && !event.metaKey) {
     event.preventDefault();
     search.focus();

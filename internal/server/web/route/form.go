@@ -29,6 +29,8 @@ const (
 	FormType = "application/x-www-form-urlencoded"
 )
 
+const htmlType = "text/html; charset=utf-8"
+
 // FieldType describes the values of a parameter.
 type FieldType struct {
 	description  string // the accepted values in words, for error messages
@@ -116,7 +118,7 @@ func (r *Request) ParseBody(accepted Parameters) error {
 	case r.SentJSON():
 		r.PostForm, err = accepted.decodeJSON(credentials.ToUTF8(body))
 	case r.bodyType() == FormType || len(body) == 0:
-		r.PostForm, err = accepted.decodeForm(string(body))
+		r.PostForm, err = r.decodeForm(accepted, string(body))
 	default:
 		err = NewProblem(http.StatusUnsupportedMediaType, "Send the parameters as a JSON object, with Content-Type: application/json.")
 	}
@@ -131,11 +133,11 @@ func repeated(name string) error { return BadRequest("The parameter %q may be gi
 
 // Mismatch returns the error for a parameter whose value does not have this type.
 func (t FieldType) Mismatch(name string) error {
-	return BadRequest("The parameter %q must be %s.", name, t.description)
+	return InField(name, BadRequest("The parameter %q must be %s.", name, t.description))
 }
 
 // decodeForm parses and checks a URL-encoded form.
-func (p Parameters) decodeForm(body string) (url.Values, error) {
+func (r *Request) decodeForm(p Parameters, body string) (url.Values, error) {
 	if strings.HasPrefix(strings.TrimSpace(body), "{") { // curl -d sends the Content-Type of a form even with a JSON body.
 		return nil, BadRequest("The body looks like JSON. Send it with Content-Type: application/json.")
 	}
@@ -143,6 +145,7 @@ func (p Parameters) decodeForm(body string) (url.Values, error) {
 	if err != nil {
 		return nil, BadRequest("This form cannot be read.")
 	}
+	r.takeOrigin(form)
 	for _, name := range slices.Sorted(maps.Keys(form)) {
 		switch want, known := p[name]; {
 		case !known:

@@ -3,6 +3,7 @@ package route
 import (
 	"context"
 	"net/http"
+	"net/url"
 	"sync"
 	"time"
 
@@ -18,7 +19,11 @@ type Request struct {
 	used   sync.Map // the names of the query parameters that had an effect
 	// Untimed is the request's context without Timeout, for work that has its own timeout.
 	Untimed context.Context
-	router  *Router
+	// Origin is the form that sent the request, or zero. A handler sets it for a form that cannot
+	// send OriginField.
+	Origin Origin
+	input  url.Values // the fields of a posted form, even if they are invalid
+	router *Router
 }
 
 // ExtendTimeout replaces Timeout for the rest of the request, including its response.
@@ -50,6 +55,9 @@ type Page struct {
 	Status     int          // default: 200
 	File       *images.Blob // if not nil, the response is a download of this file
 	Redirect   string       // the path to redirect to, relative to /ui/
+	// Path is the page's own path relative to /ui/, if it is the response to another page's form.
+	Path    string
+	Mistake *Mistake // why one of the page's forms has failed, or nil
 }
 
 // JSONOnly takes the place of a template name for a response that exists only as JSON.

@@ -50,12 +50,13 @@ type Router struct {
 
 	opt     Options
 	mux     *http.ServeMux
+	pages   *http.ServeMux // finds the handlers of GET requests for showFormAgain
 	guarded http.Handler
 }
 
 // New returns a Router without routes.
 func New(opt Options) *Router {
-	rt := &Router{Routes: make(map[string]Parameters), opt: opt, mux: http.NewServeMux()}
+	rt := &Router{Routes: make(map[string]Parameters), opt: opt, mux: http.NewServeMux(), pages: http.NewServeMux()}
 	rt.mux.Handle("/ui/", rt.failure(ErrUnknownRoute))
 	// Protect changes, sign-in, and sign-out from cross-site request forgery.
 	protection := http.NewCrossOriginProtection()
@@ -73,6 +74,9 @@ func (rt *Router) Static(pattern string, serve http.HandlerFunc) { rt.mux.Handle
 func (rt *Router) Page(pattern string, serve func(*Request) (*Page, error)) {
 	rt.Routes[pattern] = nil
 	rt.mux.Handle(pattern, rt.handler(serve))
+	if strings.HasPrefix(pattern, http.MethodGet) {
+		rt.pages.HandleFunc(pattern, func(w http.ResponseWriter, _ *http.Request) { w.(*pageMatch).serve = serve })
+	}
 }
 
 // Upload registers a handler that reads the body itself, so that it can check the login first.
@@ -126,6 +130,9 @@ func (rt *Router) handler(serve func(*Request) (*Page, error)) http.Handler {
 		}
 		if err != nil {
 			failed := rt.markTemporary(r, rt.explain(r, err))
+			if rt.showFormAgain(q, err, failed) {
+				return
+			}
 			p = &Page{Title: http.StatusText(failed.Status), Template: "error.html", View: failed, Status: failed.Status}
 		} else if q.WantsJSON() {
 			q.warnOfIgnoredQuery()
@@ -183,28 +190,30 @@ func (rt *Router) download(w http.ResponseWriter, r *http.Request, file *images.
 // send writes a page as HTML or JSON.
 func (rt *Router) send(r *Request, p *Page) {
 	status := cmp.Or(p.Status, http.StatusOK)
-	header := r.Writer.Header()
-	header.Set("Vary", "Accept, Cookie")
+	mediaType := htmlType
 	var body bytes.Buffer
 	if r.WantsJSON() {
-		header.Set("Content-Type", "application/json")
+		mediaType = JSONType
 		e := json.NewEncoder(&body)
 		e.SetIndent("", "  ")
 		if err := e.Encode(p.View); err != nil {
 			rt.opt.Logger.Error("a page could not be encoded", "path", r.URL.Path, "error", err)
 			status = http.StatusInternalServerError
 		}
-	} else {
-		header.Set("Content-Type", "text/html; charset=utf-8")
-		if err := rt.opt.Render(&body, r, p); err != nil {
-			rt.opt.Logger.Error("a page could not be rendered", "path", r.URL.Path, "error", err)
-			status = http.StatusInternalServerError
-			body.Reset()
-			body.WriteString("This page could not be rendered. The registry's log has the reason.")
-		}
+	} else if err := rt.opt.Render(&body, r, p); err != nil {
+		rt.opt.Logger.Error("a page could not be rendered", "path", r.URL.Path, "error", err)
+		status = http.StatusInternalServerError
+		body.Reset()
+		body.WriteString("This page could not be rendered. The registry's log has the reason.")
 	}
+	r.write(status, mediaType, body.String())
+}
+
+func (r *Request) write(status int, mediaType, body string) {
+	r.Writer.Header().Set("Vary", "Accept, Cookie")
+	r.Writer.Header().Set("Content-Type", mediaType)
 	r.Writer.WriteHeader(status)
-	_, _ = bidiControls.WriteString(r.Writer, body.String())
+	_, _ = bidiControls.WriteString(r.Writer, body)
 }
 
 // bidiControls escapes the characters that reorder the text after them, with which a pushed name
