@@ -11,6 +11,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/delta"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 const (
@@ -41,29 +42,51 @@ func (r *Repository) blob(ctx context.Context, ref, base images.Reference) error
 	if known, err := r.blobs.get(ref.Digest); known {
 		return err
 	}
-	err = RetryStorage(ctx, func() error {
-		there, err := r.mount(ctx, ref.Digest)
-		if err != nil || there && !r.copier.opt.Verify {
-			return err
-		}
-		release, err := r.copier.acquireSlot(ctx)
-		if err != nil {
-			return err
-		}
-		defer release()
-		switch {
-		case there:
-			if err := r.verify(ctx, ref); !errors.Is(err, ErrOmitted) {
-				return err
-			}
-			return nil
-		case r.copier.opt.DryRun:
-			return r.plan(ctx, ref)
-		}
-		return r.download(ctx, ref, base)
-	})
+	// A full disk stays full for a while, and each retry would download the blob again.
+	isPermanent := func(err error) bool { return IsRefusal(err) || kv.IsNoSpace(err) }
+	err = Retry(ctx, FirstPause, isPermanent, func() error { return r.tryBlob(ctx, ref, base) })
 	if ctx.Err() == nil {
 		r.blobs.add(ref.Digest, err)
+	}
+	return err
+}
+
+func (r *Repository) tryBlob(ctx context.Context, ref, base images.Reference) error {
+	opt := &r.copier.opt
+	there, err := r.mount(ctx, ref.Digest)
+	if err != nil || (there && !opt.Verify) {
+		return err
+	}
+	if !there && !opt.DryRun {
+		return r.fetch(ctx, ref, base)
+	}
+	release, err := r.copier.acquireSlot(ctx)
+	if err != nil {
+		return err
+	}
+	defer release()
+	if !there {
+		return r.plan(ctx, ref)
+	}
+	if err := r.verify(ctx, ref); !errors.Is(err, ErrOmitted) {
+		return err
+	}
+	return nil
+}
+
+// fetch waits for a slot, and downloads a blob unless the storage was recently too full for it.
+func (r *Repository) fetch(ctx context.Context, ref, base images.Reference) error {
+	release, err := r.copier.acquireSlot(ctx)
+	if err != nil {
+		return err
+	}
+	defer release()
+	if err := r.copier.full.check(ref.Size); err != nil {
+		return err
+	}
+	err = r.download(ctx, ref, base)
+	if kv.IsNoSpace(err) {
+		r.copier.full.refused(ref.Size, err)
 	}
 	return err
 }
@@ -135,7 +158,7 @@ func (r *Repository) download(ctx context.Context, ref, base images.Reference) (
 	mayHaveDeltaOutput := base.Digest != ""
 	if mayHaveDeltaOutput {
 		err := r.downloadDelta(ctx, base, ref)
-		if err == nil || ctx.Err() != nil {
+		if err == nil || ctx.Err() != nil || kv.IsNoSpace(err) {
 			return err
 		}
 		r.copier.opt.Deltas.Failed(r.to, ref.Digest, err)

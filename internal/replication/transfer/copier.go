@@ -72,6 +72,9 @@ type Options struct {
 	Reuse func(repository string) bool
 	// Room, if not nil, makes each image wait until the disk has room for it.
 	Room *Room
+	// Free, if not nil, returns how many more bytes the storage would accept. An image that needs
+	// more fails before its blobs are downloaded.
+	Free func() int64
 	// Deltas apply to the images for which Repository.Copy gets similar images.
 	Deltas DeltaOptions
 	// Origin, if not nil, tells the Copier which of the source's manifests came from a pull-through
@@ -91,6 +94,7 @@ type Copier struct {
 	slowSlots *semaphore.Weighted // limits the transfers that have exceeded Options.SlowAfter
 	deltaTurn *semaphore.Weighted
 	limit     *throttle.Limiter
+	full      spaceBackoff
 	transfers ctxlock.Keyed[digest.Digest]
 	planned   results // blobs that a dry run has counted
 

@@ -86,26 +86,43 @@ func (r *Room) mayGrow(ctx context.Context) bool {
 	return r.admitted > 0 || time.Since(r.idle) < maxIdleWait
 }
 
-// awaitRoom waits until the target has room for the referenced blobs that it lacks.
+// awaitRoom waits until the target has room for the referenced blobs that it lacks. It fails if
+// they still exceed Options.Free after that.
 func (r *Repository) awaitRoom(ctx context.Context, references []images.Reference) (release func(), err error) {
 	opt := &r.copier.opt
-	var missing int64
+	release = func() {}
+	if opt.DryRun || (opt.Room == nil && opt.Free == nil) {
+		return release, nil
+	}
+	missing, bytes := r.missingBlobs(ctx, references)
+	if opt.Room != nil && bytes > 0 {
+		release, err = opt.Room.admit(ctx, bytes)
+		if err != nil {
+			return nil, err
+		}
+	}
+	if err := r.checkSpace(ctx, missing); err != nil {
+		release()
+		return nil, err
+	}
+	return release, nil
+}
+
+// missingBlobs returns the referenced blobs that the target lacks, and their total size.
+func (r *Repository) missingBlobs(ctx context.Context, references []images.Reference) (missing []images.Reference, bytes int64) {
 	for _, ref := range references {
-		if opt.Room == nil || opt.DryRun || ref.Manifest || images.CheckDigest(ref.Digest) != nil {
+		if ref.Manifest || images.CheckDigest(ref.Digest) != nil {
 			continue
 		}
 		// After an error, assume that the blob is missing. The transfer of the blob repeats the
 		// lookup, and reports the error.
 		if holder, _ := r.copier.target.Holder(ctx, ref.Digest); holder == "" {
-			missing += min(max(ref.Size, 0), maxStatedSize)
+			missing = append(missing, ref)
+			bytes += statedSize(ref)
 		}
 	}
-	if missing == 0 {
-		return func() {}, nil
-	}
-	return opt.Room.admit(ctx, missing)
+	return missing, bytes
 }
 
-// maxStatedSize caps each blob size that a manifest claims, in bytes, so that the sum of these
-// sizes cannot overflow.
-const maxStatedSize = 1 << 40
+// statedSize limits the size that a manifest claims for a blob, so that a sum cannot overflow.
+func statedSize(ref images.Reference) int64 { return min(max(ref.Size, 0), 1<<40) }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"net/http"
 	"sync"
 
@@ -36,6 +37,7 @@ func (h *Registry) newFollowers(sources []follow.Options) error {
 	}
 	for i, opt := range sources {
 		opt.Room = room
+		opt.Free = h.freeBytes
 		if h.Settings.Config.Follow[i].Tokens {
 			opt.Tokens = h.mergeTokens(opt.Name)
 		}
@@ -67,6 +69,19 @@ func (h *Registry) newFollowers(sources []follow.Options) error {
 		h.Followers, h.closers = append(h.Followers, f), append(h.closers, f.Close)
 	}
 	return nil
+}
+
+// freeBytes returns the free space on the disk of the embedded node, or math.MaxInt64 if it is
+// unknown. The node's reserve is preallocated, so it does not count as free.
+func (h *Registry) freeBytes() int64 {
+	if h.Storage.Node != nil {
+		for _, s := range h.Storage.Node.Stores() {
+			if s.Open && s.DiskBytes > 0 {
+				return s.FreeBytes
+			}
+		}
+	}
+	return math.MaxInt64
 }
 
 // mergeTokens returns a function that merges the robot tokens exported by a source registry into
