@@ -199,6 +199,7 @@ func (f *Follower) compare(ctx context.Context, r *repository) error {
 			copying: make(map[digest.Digest]*download), pending: make(map[string]*change),
 		},
 	}
+	c.copies.UseDeltas = f.deltaState() == DeltasOffered
 	c.loadPushTimes = once(func() (err error) {
 		c.pushTimes, err = c.readPushTimes(ctx)
 		return err

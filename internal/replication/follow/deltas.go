@@ -3,6 +3,7 @@ package follow
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/dustin/go-humanize"
 	"github.com/opencontainers/go-digest"
@@ -13,7 +14,7 @@ import (
 )
 
 // maxNewestImages is how many of a repository's newest images can supply the bases of deltas. One
-// is not enough, because some repositories have a tag for each platform.
+// is not enough, because a repository can hold several kinds of image, or a tag for each platform.
 const maxNewestImages = 8
 
 // These are the values of Report.Deltas.
@@ -43,15 +44,33 @@ func (f *Follower) deltaState() string {
 	return DeltasNotOffered
 }
 
-// DeltaText returns a sentence about deltas, or "" if they are turned off.
+// DeltaText returns sentences about deltas, or "" if they are turned off.
 func (s Status) DeltaText() string {
 	switch s.Deltas {
 	case DeltasOffered:
-		return fmt.Sprintf("Deltas have saved %s.", humanize.IBytes(uint64(s.SavedBytes)))
+		return fmt.Sprintf("Deltas have saved %s.", humanize.IBytes(uint64(s.SavedBytes))) + describeWhole(s.WholeLayers)
 	case DeltasNotOffered:
 		return "The source offers no deltas. It must be an elliptics-registry with http.deltas, and this follower must log in if the source has logins."
 	}
 	return ""
+}
+
+// describeWhole returns a sentence with a leading space, or "" if no layer came whole.
+func describeWhole(whole transfer.WholeLayers) string {
+	var reasons []string
+	add := func(layers int, reason string) {
+		if layers > 0 {
+			reasons = append(reasons, fmt.Sprint(layers, " ", reason))
+		}
+	}
+	add(whole.NotGzip, "in zstd or another format than gzip")
+	add(whole.NoBase, "without a similar layer here")
+	add(whole.Dissimilar, "with almost only new content")
+	add(whole.Failed, "whose delta failed or was declined (see the log)")
+	if len(reasons) == 0 {
+		return ""
+	}
+	return " Large layers that came whole: " + strings.Join(reasons, ", ") + "."
 }
 
 // findNewestImages initializes c.newest from the local tags.

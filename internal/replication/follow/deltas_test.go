@@ -25,6 +25,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
 
@@ -66,11 +67,15 @@ type deltaSites struct {
 }
 
 func withDeltaSites(t *testing.T, test func(t *testing.T, s *deltaSites), change ...func(*follow.Options)) {
+	withDeltaLink(t, linktest.Options{}, test, change...)
+}
+
+func withDeltaLink(t *testing.T, link linktest.Options, test func(t *testing.T, s *deltaSites), change ...func(*follow.Options)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := new(clock)
 		s := &deltaSites{source: newOfflineSite(t, c, false), local: newOfflineSite(t, c, false)}
 		s.source.restart(s.source.disk, api.Options{Deltas: true})
-		s.link = linktest.Serve(t, linktest.Options{}, s.source)
+		s.link = linktest.Serve(t, link, s.source)
 		s.source.url, s.source.dial = linktest.URL, s.link.Dial
 		patient := func(o *follow.Options) { o.Interval = time.Hour }
 		s.follower = s.local.follow(s.source, append([]func(*follow.Options){withDeltas, patient}, change...)...)
@@ -234,6 +239,7 @@ func TestFailedDeltaFallsBackToWholeLayer(t *testing.T) {
 				require.Less(t, time.Since(began), 2*time.Minute, "in virtual time")
 				require.EqualValues(t, 1, requests.Load())
 				require.Zero(t, s.follower.SavedBytes())
+				require.Equal(t, transfer.WholeLayers{NoBase: 1, Failed: 1}, s.follower.WholeLayers())
 			})
 		})
 	}
@@ -294,8 +300,11 @@ func TestOutputOfFailedDelta(t *testing.T) {
 					}
 					onDelta(c.fault)(w, r, registry)
 				})
-				s.replicate(second, "latest")
+				sent := s.replicate(second, "latest")
 				require.Equal(t, c.want, downloads)
+				saved := max(0, largeLayer-sent)
+				require.InDelta(t, saved, s.follower.SavedBytes(), 16<<10)
+				require.Equal(t, slices.Contains(c.want, "whole"), saved == 0)
 			})
 		})
 	}

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -33,4 +34,10 @@ func (f *Follower) Overlook(ctx context.Context, kind string) error {
 }
 
 // SavedBytes returns the figure that Run stores in the status.
-func (f *Follower) SavedBytes() int64 { return f.copier.SavedBytes() }
+func (f *Follower) SavedBytes() int64 { return f.copier.DeltaCounts().SavedBytes }
+
+// WholeLayers returns the figures that Run stores in the status.
+func (f *Follower) WholeLayers() transfer.WholeLayers { return f.copier.DeltaCounts().Whole }
+
+// ReceivedBytes returns the figure that Run stores in the status.
+func (f *Follower) ReceivedBytes() int64 { return f.copier.Bytes() }

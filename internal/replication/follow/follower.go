@@ -50,7 +50,7 @@ type Options struct {
 	// Deltas requests rebuilt layers as deltas, if the source offers them. DeltaTurns, if not nil,
 	// limits the concurrent deltas of all Followers that share it.
 	Deltas     bool
-	DeltaTurns *semaphore.Weighted
+	DeltaTurns *transfer.Turns
 
 	// Room, if not nil, delays the copy of each image until the disk has enough free space for it.
 	Room *transfer.Room
@@ -245,7 +245,9 @@ func (f *Follower) renew(ctx context.Context, l *lease.Lease, holder string) err
 	status.Interval = f.opt.Interval.Seconds()
 	status.Renewed = f.now()
 	status.Bytes = f.copier.Bytes()
-	status.SavedBytes = f.copier.SavedBytes()
+	deltas := f.copier.DeltaCounts()
+	status.SavedBytes = deltas.SavedBytes
+	status.WholeLayers = deltas.Whole
 	if holder == "" {
 		status.Renewed = time.Time{}
 	}
@@ -264,5 +266,6 @@ func (f *Follower) renew(ctx context.Context, l *lease.Lease, holder string) err
 	f.status.Renewed = status.Renewed
 	f.status.Bytes = status.Bytes
 	f.status.SavedBytes = status.SavedBytes
+	f.status.WholeLayers = status.WholeLayers
 	return nil
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -50,6 +51,8 @@ type Status struct {
 	Bytes       int64     `json:"received_bytes"`       // bytes downloaded since the process that holds the lease started
 	SavedBytes  int64     `json:"saved_bytes,omitzero"` // bytes that deltas have saved in that time
 	Error       string    `json:"error,omitempty"`      // why the last pass failed as a whole
+	// WholeLayers says why deltas have not helped with some layers, in the same time as Bytes.
+	WholeLayers transfer.WholeLayers `json:"whole_layers,omitzero"`
 	Report
 
 	otherSettings bool // the process that stored the status has different Settings than the process that reads it

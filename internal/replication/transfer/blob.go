@@ -29,8 +29,8 @@ const (
 )
 
 // blob adds a blob to the repository, unless an earlier call for the same blob has already
-// succeeded or failed. If base has a digest, it first tries a delta.
-func (r *Repository) blob(ctx context.Context, ref, base images.Reference) error {
+// succeeded or failed. If search is not nil, it first tries a delta.
+func (r *Repository) blob(ctx context.Context, ref images.Reference, search *baseSearch) error {
 	if ref.Digest.Validate() != nil {
 		return badBlob(ref.Digest)
 	}
@@ -44,21 +44,24 @@ func (r *Repository) blob(ctx context.Context, ref, base images.Reference) error
 	}
 	// A full disk stays full for a while, and each retry would download the blob again.
 	isPermanent := func(err error) bool { return IsRefusal(err) || kv.IsNoSpace(err) }
-	err = Retry(ctx, FirstPause, isPermanent, func() error { return r.tryBlob(ctx, ref, base) })
+	err = Retry(ctx, FirstPause, isPermanent, func() error { return r.tryBlob(ctx, ref, search) })
 	if ctx.Err() == nil {
 		r.blobs.add(ref.Digest, err)
 	}
 	return err
 }
 
-func (r *Repository) tryBlob(ctx context.Context, ref, base images.Reference) error {
+func (r *Repository) tryBlob(ctx context.Context, ref images.Reference, search *baseSearch) error {
 	opt := &r.copier.opt
 	there, err := r.mount(ctx, ref.Digest)
 	if err != nil || (there && !opt.Verify) {
 		return err
 	}
 	if !there && !opt.DryRun {
-		return r.fetch(ctx, ref, base)
+		base, end := r.awaitBase(ctx, search)
+		err := r.fetch(ctx, ref, search, base)
+		end(err == nil)
+		return err
 	}
 	release, err := r.copier.acquireSlot(ctx)
 	if err != nil {
@@ -75,7 +78,7 @@ func (r *Repository) tryBlob(ctx context.Context, ref, base images.Reference) er
 }
 
 // fetch waits for a slot, and downloads a blob unless the storage was recently too full for it.
-func (r *Repository) fetch(ctx context.Context, ref, base images.Reference) error {
+func (r *Repository) fetch(ctx context.Context, ref images.Reference, search *baseSearch, base *layer) error {
 	release, err := r.copier.acquireSlot(ctx)
 	if err != nil {
 		return err
@@ -84,7 +87,11 @@ func (r *Repository) fetch(ctx context.Context, ref, base images.Reference) erro
 	if err := r.copier.full.check(ref.Size); err != nil {
 		return err
 	}
-	err = r.download(ctx, ref, base)
+	if search == nil {
+		_, err = r.download(ctx, ref, false)
+	} else {
+		err = r.downloadLayer(ctx, search.layer, base)
+	}
 	if kv.IsNoSpace(err) {
 		r.copier.full.refused(ref.Size, err)
 	}
@@ -153,16 +160,9 @@ func (r *Repository) plan(ctx context.Context, ref images.Reference) error {
 	return nil
 }
 
-// download transfers a blob from the source to the target. The target verifies the digest.
-func (r *Repository) download(ctx context.Context, ref, base images.Reference) (err error) {
-	mayHaveDeltaOutput := base.Digest != ""
-	if mayHaveDeltaOutput {
-		err := r.downloadDelta(ctx, base, ref)
-		if err == nil || ctx.Err() != nil || kv.IsNoSpace(err) {
-			return err
-		}
-		r.copier.opt.Deltas.Failed(r.to, ref.Digest, err)
-	}
+// download transfers a blob from the source to the target. The target verifies the digest. If the
+// blob's upload may begin with the output of a failed delta, keptOutput says whether it was used.
+func (r *Repository) download(ctx context.Context, ref images.Reference, mayHaveDeltaOutput bool) (keptOutput bool, err error) {
 	stream := func(offset int64, consume func(io.Reader) error) error { return r.stream(ctx, ref, offset, consume) }
 	for interruptions := 0; interruptions < maxInterruptions; {
 		var added int64
@@ -170,14 +170,14 @@ func (r *Repository) download(ctx context.Context, ref, base images.Reference) (
 		var broken interruption
 		switch {
 		case err == nil:
-			return nil
+			return mayHaveDeltaOutput, nil
 		case ctx.Err() != nil:
-			return context.Cause(ctx)
+			return mayHaveDeltaOutput, context.Cause(ctx)
 		case errors.Is(err, images.ErrDigestMismatch):
 			err = badBlob(ref.Digest)
 			wasWhole := ref.Size < resumableSize || added >= ref.Size
 			if !r.copier.blameRanges(ref.Digest) && wasWhole {
-				return err
+				return false, err
 			}
 			// The damage may be in a range, or in the part that an earlier attempt stored. Download
 			// the whole blob again. A wrong delta says nothing about the blob, so it does not
@@ -187,12 +187,12 @@ func (r *Repository) download(ctx context.Context, ref, base images.Reference) (
 			}
 			mayHaveDeltaOutput = false
 		case !errors.As(err, &broken):
-			return err
+			return mayHaveDeltaOutput, err
 		case added < minProgress:
 			interruptions++
 		}
 	}
-	return err
+	return mayHaveDeltaOutput, err
 }
 
 // blameRanges reports a digest mismatch to a source that downloads in parallel ranges. It returns

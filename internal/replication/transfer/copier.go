@@ -75,7 +75,7 @@ type Options struct {
 	// Free, if not nil, returns how many more bytes the storage would accept. An image that needs
 	// more fails before its blobs are downloaded.
 	Free func() int64
-	// Deltas apply to the images for which Repository.Copy gets similar images.
+	// Deltas apply to the repositories that have UseDeltas.
 	Deltas DeltaOptions
 	// Origin, if not nil, tells the Copier which of the source's manifests came from a pull-through
 	// cache. It returns the upstream registry of such a manifest, and "" for a manifest that was
@@ -92,28 +92,30 @@ type Copier struct {
 
 	slots     *semaphore.Weighted // limits concurrent blob transfers
 	slowSlots *semaphore.Weighted // limits the transfers that have exceeded Options.SlowAfter
-	deltaTurn *semaphore.Weighted
 	limit     *throttle.Limiter
 	full      spaceBackoff
+	downloads downloads
 	transfers ctxlock.Keyed[digest.Digest]
 	planned   results // blobs that a dry run has counted
 
 	// These limit how many copies, and how many brief operations, hold a large manifest.
 	largeCopies, largeUses *semaphore.Weighted
 
-	bytes, savedBytes, manifests atomic.Int64
+	bytes, manifests atomic.Int64
+
+	mu          sync.Mutex
+	deltaCounts DeltaCounts
 }
 
 // NewCopier returns a Copier. It does no I/O.
 func NewCopier(source Source, target *images.Store, opt Options) *Copier {
 	opt.Jobs = cmp.Or(opt.Jobs, 4)
-	opt.Deltas.Turns = cmp.Or(opt.Deltas.Turns, semaphore.NewWeighted(1))
+	opt.Deltas.Turns = cmp.Or(opt.Deltas.Turns, new(Turns))
 	return &Copier{
 		source: source, target: target, opt: opt,
 		slots: semaphore.NewWeighted(int64(opt.Jobs)), slowSlots: semaphore.NewWeighted(maxSlowTransfers),
 		largeCopies: semaphore.NewWeighted(store.LargeSlots), largeUses: semaphore.NewWeighted(store.LargeSlots),
-		deltaTurn: semaphore.NewWeighted(1),
-		limit:     throttle.New(opt.Rate, min(opt.Rate, 1<<20)),
+		limit: throttle.New(opt.Rate, min(opt.Rate, 1<<20)),
 	}
 }
 
@@ -139,6 +141,8 @@ type Repository struct {
 	// Salvage, if not nil, is called whenever a child manifest of an index cannot be copied. The
 	// index is then stored without that child. Set this field before the first call of Copy.
 	Salvage func(child digest.Digest, err error)
+	// UseDeltas makes Copy request deltas as Options.Deltas says. Set it before the first call too.
+	UseDeltas bool
 
 	copier   *Copier
 	from, to string

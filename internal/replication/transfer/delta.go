@@ -4,25 +4,51 @@ import (
 	"context"
 	"errors"
 	"io"
-	"sync"
 
 	"github.com/opencontainers/go-digest"
-	"golang.org/x/sync/semaphore"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/bulk"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/delta"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // DeltaOptions let a Copier receive a layer as its differences from a base: a similar layer that
-// the target has. A Copier receives one delta at a time, so that it does not make the source busy.
+// the target has.
 type DeltaOptions struct {
 	// Open requests a delta from the source, and must limit its duration.
 	Open func(ctx context.Context, repository string, base, layer images.Reference) (io.ReadCloser, error)
-	// Turns, if not nil, also limits the concurrent deltas of all Copiers that share it.
-	Turns *semaphore.Weighted
+	// Turns limits the concurrent deltas. By default, the Copier has its own.
+	Turns *Turns
 	// Failed is called before a layer is downloaded whole, because its delta has failed.
 	Failed func(repository string, layer digest.Digest, err error)
+}
+
+// DeltaCounts say what deltas have achieved.
+type DeltaCounts struct {
+	SavedBytes int64 // how many fewer bytes have been read from the source
+	Whole      WholeLayers
+}
+
+// WholeLayers counts the layers that were large enough for a delta but came whole, by the reason.
+type WholeLayers struct {
+	NotGzip    int `json:"not_gzip"`
+	NoBase     int `json:"no_base"`
+	Dissimilar int `json:"dissimilar"` // the delta has saved less than 1%
+	Failed     int `json:"failed"`     // the delta has failed, was declined, or got no turn
+}
+
+// DeltaCounts returns the counts since the Copier was created.
+func (c *Copier) DeltaCounts() DeltaCounts {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.deltaCounts
+}
+
+func (c *Copier) countDelta(change func(*DeltaCounts)) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	change(&c.deltaCounts)
 }
 
 var (
@@ -30,37 +56,74 @@ var (
 	errPartlyStored = errors.New("an earlier attempt has stored a part of the layer")
 )
 
-// SavedBytes returns how many fewer bytes have been read from the source because of deltas.
-func (c *Copier) SavedBytes() int64 { return c.savedBytes.Load() }
+// downloadLayer transfers a layer as a delta if it has a base, and otherwise or after a failure as
+// usual. It counts the outcome.
+func (r *Repository) downloadLayer(ctx context.Context, l layer, base *layer) error {
+	var saved int64
+	var deltaErr, err error
+	if base == nil {
+		_, err = r.download(ctx, l.Reference, false)
+	} else {
+		saved, deltaErr = r.downloadDelta(ctx, base.Digest, l.Reference)
+	}
+	if deltaErr != nil {
+		if ctx.Err() != nil || kv.IsNoSpace(deltaErr) {
+			return deltaErr
+		}
+		r.copier.opt.Deltas.Failed(r.to, l.Digest, deltaErr)
+		var keptOutput bool
+		keptOutput, err = r.download(ctx, l.Reference, true)
+		if !keptOutput {
+			saved = 0
+		}
+	}
+	r.copier.countDelta(func(n *DeltaCounts) {
+		n.SavedBytes += saved
+		switch {
+		case err != nil || saved >= l.Size/100:
+		case !l.isGzip():
+			n.Whole.NotGzip++
+		case base == nil:
+			n.Whole.NoBase++
+		case deltaErr == nil:
+			n.Whole.Dissimilar++
+		default:
+			n.Whole.Failed++
+		}
+	})
+	return err
+}
 
-// downloadDelta tries once to transfer a layer as a delta. After a break, the layer's upload keeps
-// the output, like that of any download.
-func (r *Repository) downloadDelta(ctx context.Context, base, layer images.Reference) error {
-	stored, err := r.copier.target.Blob(ctx, r.to, base.Digest)
+// downloadDelta tries once to transfer a layer as a delta, and returns how many bytes that has
+// saved. After a break, the layer's upload keeps the output, like that of any download.
+func (r *Repository) downloadDelta(ctx context.Context, base digest.Digest, layer images.Reference) (saved int64, err error) {
+	stored, err := r.copier.target.Blob(ctx, r.to, base)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	if !stored.IsLocal() || !delta.Suits(stored.Size, layer.Size) {
-		return errUnusableBase
+		return 0, errUnusableBase
 	}
-	var saved int64
-	_, err = r.receive(ctx, layer, func(offset int64, consume func(io.Reader) error) error {
+	var received int64
+	output, err := r.receive(ctx, layer, func(offset int64, consume func(io.Reader) error) (err error) {
 		if offset > 0 {
 			return errPartlyStored
 		}
-		received, err := r.streamDelta(ctx, stored, layer, consume)
-		saved = max(0, layer.Size-received)
+		received, err = r.streamDelta(ctx, stored, layer, consume)
 		return err
 	})
-	if err == nil {
-		r.copier.savedBytes.Add(saved)
+	switch {
+	case err == nil:
+		output = layer.Size
+	case isWrongContent(err):
+		output = 0
 	}
-	return err
+	return max(output-received, 0), err
 }
 
 // streamDelta passes the rebuilt layer to consume, and returns how many bytes the source has sent.
 func (r *Repository) streamDelta(ctx context.Context, base *images.Blob, layer images.Reference, consume func(io.Reader) error) (received int64, err error) {
-	endTurn, err := r.copier.awaitDeltaTurn(ctx)
+	endTurn, err := r.copier.opt.Deltas.Turns.await(ctx, r.copier, layer.Size)
 	if err != nil {
 		return 0, err
 	}
@@ -80,17 +143,7 @@ func (r *Repository) streamDelta(ctx context.Context, base *images.Blob, layer i
 	return metered.bytes, err
 }
 
-// awaitDeltaTurn returns a function that ends the turn, and may be called repeatedly.
-func (c *Copier) awaitDeltaTurn(ctx context.Context) (end func(), err error) {
-	if err := c.deltaTurn.Acquire(ctx, 1); err != nil {
-		return nil, err
-	}
-	if err := c.opt.Deltas.Turns.Acquire(ctx, 1); err != nil {
-		c.deltaTurn.Release(1)
-		return nil, err
-	}
-	return sync.OnceFunc(func() {
-		c.opt.Deltas.Turns.Release(1)
-		c.deltaTurn.Release(1)
-	}), nil
+// isWrongContent reports whether the bytes that an attempt has stored were discarded.
+func isWrongContent(err error) bool {
+	return errors.Is(err, images.ErrDigestMismatch) || errors.Is(err, delta.ErrInvalid)
 }

@@ -1,130 +1,83 @@
 package transfer
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
-	"io"
 	"slices"
-	"strings"
 
 	"github.com/opencontainers/go-digest"
-	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/delta"
-	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
-	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
-// maxSimilarManifests limits how many manifests are read to find an image for the same platform.
-const maxSimilarManifests = 64
-
-// bases maps the digest of a layer to the base for its delta.
-type bases map[digest.Digest]images.Reference
-
-// findBases chooses the bases for the layers of a new manifest. It ignores errors, because a layer
-// without a base is downloaded whole.
-func (im *image) findBases(ctx context.Context, m *images.Manifest) bases {
-	if im.copier.opt.Deltas.Open == nil || len(im.similar) == 0 {
-		return nil
-	}
-	doc := parseSmall(m)
-	isLargeGzip := func(layer v1.Descriptor) bool { return isGzip(layer) && layer.Size >= delta.MinSize }
-	if doc == nil || doc.Config == nil || !slices.ContainsFunc(doc.Layers, isLargeGzip) {
-		return nil
-	}
-	// The configuration names the platform, so it must arrive before the layers.
-	if im.CopyBlobs(ctx, []images.Reference{referenceTo(*doc.Config)}) != nil {
-		return nil
-	}
-	earlier := im.findSimilar(ctx, im.platform(ctx, doc.Config.Digest))
-	if earlier == nil {
-		return nil
-	}
-	return chooseBases(earlier.Layers, doc.Layers)
+// baseSearch holds what is needed to find the base for one layer of a new image.
+type baseSearch struct {
+	layer    layer
+	earlier  []layer                // the layers of similar images
+	siblings map[digest.Digest]bool // all layers of the new image
 }
 
-// findSimilar returns the first image for a platform among im.similar and their children, or nil.
-func (im *image) findSimilar(ctx context.Context, platform string) *db.Document {
-	queue := im.similar
-	for read := 0; read < maxSimilarManifests && len(queue) > 0; read++ {
-		m, err := im.copier.ReadStored(ctx, im.to, queue[0])
-		queue = queue[1:]
-		if err != nil {
-			continue
+// allows reports whether a layer can be the base. A layer that the new image still contains was not
+// rebuilt, so it has other content.
+func (s *baseSearch) allows(base layer) bool {
+	return !s.siblings[base.Digest] && base.isGzip() && delta.Suits(base.Size, s.layer.Size)
+}
+
+// mostSimilar prefers the same build step, and then the closest size. Sizes within 10% of that one
+// count as equally close, and the image's rank decides among them. candidates must not be empty.
+func (s *baseSearch) mostSimilar(candidates []layer) layer {
+	sameStep := filter(candidates, func(c layer) bool { return c.step == s.layer.step })
+	if len(sameStep) > 0 {
+		candidates = sameStep
+	}
+	byDistance := func(a, b layer) int { return cmp.Compare(a.distance(s.layer), b.distance(s.layer)) }
+	closest := slices.MinFunc(candidates, byDistance)
+	// The place tells the layers of one image apart if they have similar sizes and no steps.
+	hasMoved := func(c layer) int {
+		if c.place == s.layer.place {
+			return 0
 		}
-		doc := parseSmall(m)
-		if doc == nil {
-			continue
+		return 1
+	}
+	return slices.MinFunc(filter(candidates, closest.isNear), func(a, b layer) int {
+		return cmp.Or(a.rank-b.rank, hasMoved(a)-hasMoved(b), byDistance(a, b))
+	})
+}
+
+// storedBase returns the most similar earlier layer that isLocal accepts, or nil.
+func (s *baseSearch) storedBase(isLocal func(digest.Digest) bool) *layer {
+	candidates := filter(s.earlier, s.allows)
+	for len(candidates) > 0 {
+		best := s.mostSimilar(candidates)
+		if isLocal(best.Digest) {
+			return &best
 		}
-		if doc.Config != nil && im.platform(ctx, doc.Config.Digest) == platform {
-			return doc
-		}
-		var children []digest.Digest
-		for _, child := range doc.Manifests {
-			children = append(children, child.Digest)
-		}
-		queue = append(children, queue...)
+		candidates = filter(candidates, func(c layer) bool { return c.Digest != best.Digest })
 	}
 	return nil
 }
 
-// parseSmall returns nil for an invalid manifest, and for one that needs a slot for its memory.
-func parseSmall(m *images.Manifest) *db.Document {
-	if isLarge(m) {
-		return nil
+// awaitBase returns the base for a layer, or nil. It waits for a twin unless the earlier images
+// have an equally good base. The caller must call end when the layer's download has ended.
+func (r *Repository) awaitBase(ctx context.Context, s *baseSearch) (base *layer, end func(isStored bool)) {
+	if s == nil || !s.layer.isGzip() {
+		return nil, func(bool) {}
 	}
-	doc, err := db.ParseDocument(m.Content, m.MediaType)
-	if err != nil {
-		return nil
+	isLocal := func(d digest.Digest) bool {
+		stored, err := r.copier.target.Blob(ctx, r.to, d)
+		return err == nil && stored.IsLocal()
 	}
-	return doc
+	base = s.storedBase(isLocal)
+	if base != nil && base.step == s.layer.step && s.layer.isNear(*base) {
+		return base, r.copier.downloads.begin(r.to, s.layer)
+	}
+	twin, end := r.copier.downloads.beginAfterTwin(ctx, r.to, s)
+	if twin != nil && isLocal(twin.Digest) {
+		return twin, end
+	}
+	return base, end
 }
 
-// platform returns the platform that a stored configuration names, or "" if it is unreadable.
-func (r *Repository) platform(ctx context.Context, config digest.Digest) string {
-	blob, err := r.copier.target.Blob(ctx, r.to, config)
-	if err != nil {
-		return ""
-	}
-	content := blob.Reader(ctx, 0, -1)
-	defer content.Close()
-	var platform v1.Platform
-	if json.NewDecoder(io.LimitReader(content, store.LargeRead)).Decode(&platform) != nil {
-		return ""
-	}
-	return images.PlatformName(&platform)
-}
-
-// chooseBases pairs each layer of a new image with one of the earlier image's layers that the new
-// image has dropped. It prefers the same position, and then the closest size.
-func chooseBases(earlier, layers []v1.Descriptor) bases {
-	isKept := make(map[digest.Digest]bool)
-	for _, layer := range layers {
-		isKept[layer.Digest] = true
-	}
-	chosen := make(bases)
-	for position, layer := range layers {
-		distance := func(size int64) int64 { return max(size-layer.Size, layer.Size-size) }
-		for i, base := range earlier {
-			if isKept[base.Digest] || !isGzip(base) || !isGzip(layer) || !delta.Suits(base.Size, layer.Size) {
-				continue
-			}
-			best, hasBest := chosen[layer.Digest]
-			if i == position || !hasBest || distance(base.Size) < distance(best.Size) {
-				chosen[layer.Digest] = referenceTo(base)
-			}
-			if i == position {
-				break
-			}
-		}
-	}
-	return chosen
-}
-
-// isGzip accepts both OCI's media types, which end in "+gzip", and Docker's, which end in ".gzip".
-func isGzip(layer v1.Descriptor) bool { return strings.HasSuffix(layer.MediaType, "gzip") }
-
-func referenceTo(d v1.Descriptor) images.Reference {
-	return images.Reference{Digest: d.Digest, Size: d.Size, MediaType: d.MediaType}
+func filter(layers []layer, keep func(layer) bool) []layer {
+	return slices.DeleteFunc(slices.Clone(layers), func(l layer) bool { return !keep(l) })
 }

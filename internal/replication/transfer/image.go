@@ -161,11 +161,11 @@ func (im *image) store(ctx context.Context, d digest.Digest, mediaType string, d
 	if !isNew && !opt.Verify {
 		references = slices.DeleteFunc(references, func(ref images.Reference) bool { return ref.Optional && !ref.Manifest })
 	}
-	var layerBases bases
+	var searches map[digest.Digest]*baseSearch
 	if isNew {
-		layerBases = im.findBases(ctx, m)
+		searches = im.prepareSearches(ctx, m)
 	}
-	if err := im.copyBlobs(ctx, d, references, layerBases); err != nil {
+	if err := im.copyBlobs(ctx, d, references, searches); err != nil {
 		return err
 	}
 	absent, err := im.copyChildren(ctx, d, references, depth+1)
@@ -245,7 +245,7 @@ func (r *Repository) CopyBlobs(ctx context.Context, blobs []images.Reference) er
 
 // copyBlobs copies the blobs of the manifest d. After a failure, it starts no more transfers but
 // lets the running transfers finish, because other manifests may need their blobs too.
-func (r *Repository) copyBlobs(ctx context.Context, d digest.Digest, references []images.Reference, layerBases bases) error {
+func (r *Repository) copyBlobs(ctx context.Context, d digest.Digest, references []images.Reference, searches map[digest.Digest]*baseSearch) error {
 	release, err := r.awaitRoom(ctx, references)
 	if err != nil {
 		return err
@@ -259,7 +259,7 @@ func (r *Repository) copyBlobs(ctx context.Context, d digest.Digest, references 
 			continue
 		}
 		g.Go(func() error {
-			err := r.blob(ctx, ref, layerBases[ref.Digest])
+			err := r.blob(ctx, ref, searches[ref.Digest])
 			if errors.Is(err, errBadBlob) && (ref.Optional || mirrored || ref.Child) {
 				return nil
 			}

@@ -4,20 +4,16 @@ import (
 	"log/slog"
 	"strings"
 
-	"golang.org/x/sync/semaphore"
-
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
 )
-
-// maxDeltas is how many deltas are decoded at once, for all sources together.
-const maxDeltas = 2
 
 // Follow converts the configuration's follow section, which lists the registries to copy
 // repositories from, to the options of package follow.
 func Follow(c *config.Config, log *slog.Logger) (list []follow.Options, err error) {
-	deltaTurns := semaphore.NewWeighted(maxDeltas)
+	deltaTurns := new(transfer.Turns)
 	for i := range c.Follow {
 		f := &c.Follow[i]
 		opt := follow.Options{

@@ -2589,6 +2589,7 @@ components:
         synced: {type: string, format: date-time, description: The start of the last pass in which nothing failed and nothing was held.}
         received_bytes: {type: integer, description: Since the following process started.}
         saved_bytes: {type: integer, description: By deltas since the following process started.}
+        whole_layers: {$ref: "#/components/schemas/WholeLayers"}
         deltas: {type: string, description: "Either offered or not offered by the source. It is absent if the follower has not turned deltas on."}
         error: {type: string, description: Why the last pass failed as a whole.}
         repositories: {type: integer}
@@ -2605,6 +2606,15 @@ components:
         unused_tag_patterns: {type: array, items: {type: string}, description: "Patterns that match no tag at the source, while other patterns do."}
         first_copied: {type: string, format: date-time, description: The end of the first pass that copied tags and left no download running.}
         details: {type: array, items: {$ref: "#/components/schemas/FollowingDetail"}, description: "Up to 10 examples for each of problems, copying, held, and paused."}
+    WholeLayers:
+      description: The layers of at least 1 MiB that deltas have not helped with since the following process started, by the reason.
+      type: object
+      required: [not_gzip, no_base, dissimilar, failed]
+      properties:
+        not_gzip: {type: integer, description: "In another format, such as zstd."}
+        no_base: {type: integer, description: The follower had no similar layer.}
+        dissimilar: {type: integer, description: The delta saved less than 1%.}
+        failed: {type: integer, description: The delta failed or was declined.}
     FollowingDetail:
       description: Why a repository or tag is not in step with its source.
       type: object
