@@ -166,21 +166,30 @@ func TestLargeDeltaDelaysNoSmallImage(t *testing.T) {
 	}
 }
 
-// The steps and sizes are equal, so the layers wait for each other and try deltas in vain.
 func TestUnrelatedImagesLoseLittle(t *testing.T) {
 	longtest.SkipConcurrent(t)
 	t.Parallel()
 	const builds = 6
-	ratio := withAndWithoutDeltas(t, slowLink, func(t *testing.T, s *deltaSites) time.Duration {
-		var names []string
-		for i := range builds {
-			s.source.pushManifest("app", buildSteps("1", step{"COPY . .", fmt.Sprint(i), smallLayer}), fmt.Sprint(i))
-			names = append(names, fmt.Sprint("app:", i))
-		}
-		run(t, s.follower)
-		took := s.awaitCopy(names...)
-		require.Less(t, s.follower.ReceivedBytes(), int64(builds*smallLayer*101/100))
-		return took
-	})
-	require.Less(t, ratio, 1.2)
+	for name, c := range map[string]struct {
+		link         linktest.Options
+		repositories int
+	}{
+		// The steps and sizes are equal, so these layers wait for each other and try deltas in vain.
+		"one repository":              {slowLink, 1},
+		"a limit for each connection": {linktest.Options{ConnectionRate: slowLink.Rate}, builds},
+	} {
+		ratio := withAndWithoutDeltas(t, c.link, func(t *testing.T, s *deltaSites) time.Duration {
+			var names []string
+			for i := range builds {
+				repository, tag := fmt.Sprint("app", i%c.repositories), fmt.Sprint(i)
+				s.source.pushManifest(repository, buildSteps("1", step{"COPY . .", tag, smallLayer}), tag)
+				names = append(names, repository+":"+tag)
+			}
+			run(t, s.follower)
+			took := s.awaitCopy(names...)
+			require.Less(t, s.follower.ReceivedBytes(), int64(builds*smallLayer*101/100))
+			return took
+		})
+		require.Less(t, ratio, 1.2, name)
+	}
 }

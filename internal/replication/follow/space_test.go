@@ -56,6 +56,7 @@ func (s *site) countDownloads(of ...registrytest.Manifest) *atomic.Int64 {
 }
 
 func TestImageThatDoesNotFitIsNotDownloaded(t *testing.T) {
+	longtest.SkipConcurrent(t)
 	t.Parallel()
 	inVirtualTime(t, false, func(t *testing.T, source, local *site, _ *follow.Follower) {
 		var free atomic.Int64
