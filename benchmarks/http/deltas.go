@@ -21,14 +21,12 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
-const deltaRepository = "bench/deltas"
-
 // runDeltas pushes each series of builds to a source. It measures how two followers copy each
 // build, one without deltas and then one with them.
 func runDeltas(ctx context.Context, o options, c comparison) error {
-	all := []series{unrelatedSeries(c.scale.Size / 32), largeSeries(c.scale.Size)}
+	all := []series{unrelatedSeries(c.scale.Size/32, int64(o.rate)), largeSeries(c.scale.Size)}
 	if o.builds != "" {
-		fromFiles, err := readSeries(o.builds)
+		fromFiles, err := readSeries(o.builds, int64(o.rate))
 		if err != nil {
 			return err
 		}
@@ -47,7 +45,8 @@ func runDeltas(ctx context.Context, o options, c comparison) error {
 	return nil
 }
 
-// run prints a row for each build but the first. Most cells compare "without → with" deltas.
+// run prints a row for each measured build, and their total. Most cells compare "without → with"
+// deltas.
 func (s series) run(ctx context.Context, program, dir string, out io.Writer) (err error) {
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	source, err := startSite(ctx, program, filepath.Join(dir, "source"), "")
@@ -62,29 +61,48 @@ func (s series) run(ctx context.Context, program, dir string, out io.Writer) (er
 		}
 		defer func() { err = errors.Join(err, followers[i].stop()) }()
 	}
-	pusher := imagePusher{url: source.url, layers: make(map[string]v1.Descriptor)}
+	pushers := make(map[string]imagePusher)
+	var total [2]copyCost
 	for n, b := range s.builds {
-		manifest, err := pusher.pushBlobs(ctx, b)
+		if _, exists := pushers[b.repository]; !exists {
+			pushers[b.repository] = imagePusher{url: source.url, repository: b.repository, layers: make(map[string]v1.Descriptor)}
+		}
+		manifest, err := pushers[b.repository].pushBlobs(ctx, b)
 		if err != nil {
 			return err
 		}
 		var copies [2]copyCost
 		for i, f := range followers {
-			if copies[i], err = f.copy(ctx, manifest); err != nil {
+			if b.title != firstBuild {
+				f.limit(s.rate)
+			}
+			if copies[i], err = f.copy(ctx, b.repository, n, manifest); err != nil {
 				return err
 			}
-			f.limit(s.rate) // The first build is only a preparation, so it had no limit.
 		}
-		if n > 0 {
+		if b.title != firstBuild {
 			printRow(out, compareCopies(b.title, copies[0], copies[1]))
+			total[0].add(copies[0])
+			total[1].add(copies[1])
 		}
 	}
+	printRow(out, compareCopies("total", total[0], total[1]))
 	return nil
 }
 
 type copyCost struct {
-	bytes, seconds   float64
-	source, follower usage
+	bytes, seconds           float64
+	sourceCPU, followerCPU   float64 // in seconds
+	sourcePeak, followerPeak float64 // in MiB
+}
+
+func (c *copyCost) add(other copyCost) {
+	c.bytes += other.bytes
+	c.seconds += other.seconds
+	c.sourceCPU += other.sourceCPU
+	c.followerCPU += other.followerCPU
+	c.sourcePeak = max(c.sourcePeak, other.sourcePeak)
+	c.followerPeak = max(c.followerPeak, other.followerPeak)
 }
 
 func compareCopies(title string, plain, delta copyCost) []string {
@@ -94,10 +112,10 @@ func compareCopies(title string, plain, delta copyCost) []string {
 		number(plain.bytes / (1 << 20)),
 		fmt.Sprintf("%.1f%%", 100*delta.bytes/plain.bytes),
 		both(func(c copyCost) float64 { return c.seconds }),
-		both(func(c copyCost) float64 { return c.source.after.cpu - c.source.before.cpu }),
-		both(func(c copyCost) float64 { return c.follower.after.cpu - c.follower.before.cpu }),
-		both(func(c copyCost) float64 { return float64(c.source.after.peak) / (1 << 20) }),
-		both(func(c copyCost) float64 { return float64(c.follower.after.peak) / (1 << 20) }),
+		both(func(c copyCost) float64 { return c.sourceCPU }),
+		both(func(c copyCost) float64 { return c.followerCPU }),
+		both(func(c copyCost) float64 { return c.sourcePeak }),
+		both(func(c copyCost) float64 { return c.followerPeak }),
 	}
 }
 
@@ -111,10 +129,10 @@ func startSite(ctx context.Context, program, dir, sections string) (*server, err
 	return s, s.serve(ctx, setup{dir: dir}, storage+sections, []string{"REGISTRY_HTTP_DELTAS=true"}, program, "serve", "--config")
 }
 
-// follower copies only its own tag, so that the followers can be measured one after the other.
+// follower copies only its own tags, so that the followers can be measured one after the other.
 type follower struct {
 	site, source *server
-	tag          string
+	tag          string // the prefix of its tags
 	link         atomic.Pointer[slow]
 	proxy        *httptest.Server
 }
@@ -125,7 +143,8 @@ func startFollower(ctx context.Context, program, dir, tag string, source *server
 	proxy.FlushInterval = -1
 	f.link.Store(&slow{Handler: proxy})
 	f.proxy = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { f.link.Load().ServeHTTP(w, r) }))
-	section := fmt.Sprintf("follow: [{name: hq, url: %q, tags: [%s], check: 1s, maxchanged: 100, deltas: %t}]\n", f.proxy.URL, tag, tag == "deltas")
+	// With one connection, no probe of ranges adds to the bytes.
+	section := fmt.Sprintf("follow: [{name: hq, url: %q, tags: ['%s-*'], check: 1s, connections: 1, deltas: %t}]\n", f.proxy.URL, tag, tag == "deltas")
 	if f.site, err = startSite(ctx, program, filepath.Join(dir, tag), section); err != nil {
 		f.proxy.Close()
 		return nil, err
@@ -143,15 +162,15 @@ func (f *follower) stop() error {
 	return f.site.stop()
 }
 
-// copy moves the follower's tag at the source, and waits until the follower has moved it too. By
-// then, the follower has verified the digests of the layers.
-func (f *follower) copy(ctx context.Context, manifest []byte) (copyCost, error) {
+// copy pushes a build's tag to the source, and waits until the follower has it too. By then, the
+// follower has verified the digests of the layers.
+func (f *follower) copy(ctx context.Context, repository string, build int, manifest []byte) (cost copyCost, err error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Hour)
 	defer cancel()
-	path := "/v2/" + deltaRepository + "/manifests/" + f.tag
-	cost := copyCost{source: usage{server: f.source}, follower: usage{server: f.site}}
-	cost.source.Begin()
-	cost.follower.Begin()
+	path := fmt.Sprintf("/v2/%s/manifests/%s-%d", repository, f.tag, build)
+	source, site := usage{server: f.source}, usage{server: f.site}
+	source.Begin()
+	site.Begin()
 	began := time.Now()
 	before := f.link.Load().sent.Load()
 	if _, err := send(ctx, http.MethodPut, f.source.url+path, v1.MediaTypeImageManifest, bytes.NewReader(manifest)); err != nil {
@@ -169,27 +188,26 @@ func (f *follower) copy(ctx context.Context, manifest []byte) (copyCost, error) 
 	}
 	cost.seconds = time.Since(began).Seconds()
 	cost.bytes = float64(f.link.Load().sent.Load() - before)
-	cost.source.End()
-	cost.follower.End()
-	return cost, errors.Join(cost.source.err, cost.follower.err)
+	source.End()
+	site.End()
+	cost.sourceCPU = source.after.cpu - source.before.cpu
+	cost.followerCPU = site.after.cpu - site.before.cpu
+	cost.sourcePeak = float64(source.after.peak) / (1 << 20)
+	cost.followerPeak = float64(site.after.peak) / (1 << 20)
+	return cost, errors.Join(source.err, site.err)
 }
 
 // imagePusher pushes blobs whose digests are not known in advance.
 type imagePusher struct {
-	url    string
-	layers map[string]v1.Descriptor // the pushed layers, by name
+	url, repository string
+	layers          map[string]v1.Descriptor // the pushed layers, by name
 }
 
 // pushBlobs pushes the blobs of a build, and returns its manifest.
 func (p imagePusher) pushBlobs(ctx context.Context, b imageBuild) (manifest []byte, err error) {
 	m := v1.Manifest{MediaType: v1.MediaTypeImageManifest}
 	m.SchemaVersion = 2
-	m.Config, err = p.pushBlob(ctx, v1.MediaTypeImageConfig, func(w io.Writer) error {
-		return json.NewEncoder(w).Encode(v1.Image{Author: b.title, Platform: v1.Platform{OS: "linux", Architecture: "amd64"}})
-	})
-	if err != nil {
-		return nil, err
-	}
+	config := v1.Image{Author: b.title, Platform: v1.Platform{OS: "linux", Architecture: "amd64"}}
 	for _, l := range b.layers {
 		if _, isPushed := p.layers[l.name]; !isPushed {
 			if p.layers[l.name], err = p.pushBlob(ctx, v1.MediaTypeImageLayerGzip, l.write); err != nil {
@@ -197,12 +215,17 @@ func (p imagePusher) pushBlobs(ctx context.Context, b imageBuild) (manifest []by
 			}
 		}
 		m.Layers = append(m.Layers, p.layers[l.name])
+		config.History = append(config.History, v1.History{CreatedBy: l.step})
+	}
+	m.Config, err = p.pushBlob(ctx, v1.MediaTypeImageConfig, func(w io.Writer) error { return json.NewEncoder(w).Encode(config) })
+	if err != nil {
+		return nil, err
 	}
 	return json.Marshal(m)
 }
 
 func (p imagePusher) pushBlob(ctx context.Context, mediaType string, write func(io.Writer) error) (d v1.Descriptor, err error) {
-	header, err := send(ctx, http.MethodPost, p.url+"/v2/"+deltaRepository+"/blobs/uploads/", "", nil)
+	header, err := send(ctx, http.MethodPost, p.url+"/v2/"+p.repository+"/blobs/uploads/", "", nil)
 	if err != nil {
 		return d, err
 	}

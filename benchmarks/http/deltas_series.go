@@ -11,10 +11,10 @@ import (
 	"strings"
 )
 
-// tenMegabits is the rate of a slow link, in bytes per second.
-const tenMegabits = 10_000_000 / 8
+// firstBuild is the title of a build that is only a preparation, and is not measured.
+const firstBuild = "first build"
 
-// series holds the successive builds of one image.
+// series holds successive builds.
 type series struct {
 	key    string // for -rows
 	rate   int64  // of the follower's link, in bytes per second; 0 means no limit
@@ -22,22 +22,25 @@ type series struct {
 }
 
 type imageBuild struct {
-	title  string
-	layers []gzipLayer
+	title, repository string
+	layers            []gzipLayer
 }
 
 type gzipLayer struct {
 	name  string
+	step  string // in the image's history
 	write func(io.Writer) error
 }
 
-// readSeries reads the file builds.txt, which has a line "TITLE: FILE..." for each build.
-func readSeries(dir string) (series, error) {
-	s := series{key: "builds", rate: tenMegabits}
+// readSeries reads the file builds.txt, which has a line "TITLE: REPOSITORY FILE..." for each
+// build. A file is named STEP-VERSION.gz.
+func readSeries(dir string, rate int64) (series, error) {
+	s := series{key: "builds", rate: rate}
 	list, err := os.ReadFile(filepath.Join(dir, "builds.txt"))
 	for line := range strings.Lines(string(list)) {
-		title, names, _ := strings.Cut(line, ":")
-		b := imageBuild{title: title}
+		title, rest, _ := strings.Cut(line, ": ")
+		repository, names, _ := strings.Cut(rest, " ")
+		b := imageBuild{title: title, repository: repository}
 		for name := range strings.FieldsSeq(names) {
 			b.layers = append(b.layers, fileLayer(filepath.Join(dir, name)))
 		}
@@ -47,7 +50,8 @@ func readSeries(dir string) (series, error) {
 }
 
 func fileLayer(path string) gzipLayer {
-	return gzipLayer{path, func(w io.Writer) error {
+	step, _, _ := strings.Cut(filepath.Base(path), "-")
+	return gzipLayer{path, step, func(w io.Writer) error {
 		file, err := os.Open(path)
 		if err != nil {
 			return err
@@ -58,16 +62,16 @@ func fileLayer(path string) gzipLayer {
 	}}
 }
 
-func unrelatedSeries(size int64) series {
-	return series{key: "unrelated", rate: tenMegabits, builds: []imageBuild{
-		generatedBuild("first build", "one", size),
+func unrelatedSeries(size, rate int64) series {
+	return series{key: "unrelated", rate: rate, builds: []imageBuild{
+		generatedBuild(firstBuild, "one", size),
 		generatedBuild("unrelated layer", "other", size),
 	}}
 }
 
 func largeSeries(size int64) series {
 	return series{key: "large", builds: []imageBuild{
-		generatedBuild("first build", "large", size),
+		generatedBuild(firstBuild, "large", size),
 		generatedBuild("large layer, with a change in each MiB", "large", size),
 	}}
 }
@@ -89,5 +93,5 @@ func generatedBuild(title, seed string, size int64) imageBuild {
 		}
 		return w.Close()
 	}
-	return imageBuild{title, []gzipLayer{{title, write}}}
+	return imageBuild{title, "generated", []gzipLayer{{title, "generate", write}}}
 }
