@@ -28,7 +28,7 @@ func (s *site) post(path string, form url.Values) {
 
 // createTeam creates the team "shop" with retention rules in JSON.
 func (s *site) createTeam(rules string) {
-	s.post("teams/create", url.Values{"team": {"shop"}})
+	s.post("teams/create", url.Values{"team": {"shop"}, "adopt": {"true"}})
 	s.post("teams/retention/save", url.Values{"team": {"shop"}, "rules": {rules}})
 }
 

@@ -38,6 +38,18 @@ type Owner struct {
 // refuses pushes and deletions by users.
 func (o *Owner) Followed() bool { return o.Source != "" && !o.Promoted }
 
+// PromotedAt returns the time of the promotion, or zero if the repository is not promoted. A restore
+// writes the record anew, and so moves this time to that of the restore.
+func (o *Owner) PromotedAt() time.Time {
+	if !o.Promoted || o.record == nil {
+		return time.Time{}
+	}
+	return o.record.Mtime.Time()
+}
+
+// IsDamaged reports whether the stored owner is unreadable. The fields are then empty.
+func (o *Owner) IsDamaged() bool { return db.Damaged(o.record) }
+
 // FollowedBy reports whether the repository follows the named source.
 func (o *Owner) FollowedBy(source string) bool { return o.Followed() && o.Source == source }
 

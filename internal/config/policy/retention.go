@@ -37,13 +37,16 @@ type Expired struct {
 	Why    string
 }
 
+// NewestFirst returns a copy of the tags, in the order in which rules rank them.
+func NewestFirst(tags []Tag) []Tag {
+	return slices.SortedFunc(slices.Values(tags), func(a, b Tag) int {
+		return cmp.Or(b.Pushed.Compare(a.Pushed), strings.Compare(b.Name, a.Name))
+	})
+}
+
 // Expire returns the tags of a repository that the rules do not keep at the given time, oldest
 // first. It does not know when the tags were last pulled, so the caller must check Expired.Pulled.
 func Expire(rules []*Retention, tags []Tag, now time.Time) (expired []Expired) {
-	newest := slices.Clone(tags)
-	slices.SortFunc(newest, func(a, b Tag) int {
-		return cmp.Or(b.Pushed.Compare(a.Pushed), strings.Compare(b.Name, a.Name))
-	})
 	seen := make([]int, len(rules)) // for each rule, the number of tags so far to which it applies
 	// imageRanks[i] maps an image to its rank under rule i, where 1 is the newest image. Only
 	// images with a tag that the rule applies to are ranked.
@@ -51,7 +54,7 @@ func Expire(rules []*Retention, tags []Tag, now time.Time) (expired []Expired) {
 	for i := range imageRanks {
 		imageRanks[i] = make(map[string]int)
 	}
-	for _, t := range newest {
+	for _, t := range NewestFirst(tags) {
 		var pulled time.Duration
 		var names, why []string
 		kept := false

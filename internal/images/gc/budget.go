@@ -130,6 +130,10 @@ func (r *retainer) measureBudgets(ctx context.Context) (err error) {
 // exceededBudgets returns the rules into whose budgets an image does not fit. pushed is the time of
 // its last push. A use since the measurement saves the image, as does a downtime.
 func (r *retainer) exceededBudgets(ctx context.Context, d digest.Digest, pushed time.Time) (exceeded []*policy.Retention, _ error) {
+	// The measurement ignores a promotion, or the promoted images would displace all others.
+	if r.unusedFor(r.promoted) < recentUse {
+		return nil, nil
+	}
 	for _, rule := range r.rules {
 		b := r.budgets[rule]
 		if b == nil || !b.excess[db.Object{Repository: r.repository, Digest: d}] {

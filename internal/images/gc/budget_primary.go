@@ -39,7 +39,7 @@ func (r *repositoryScan) protectNewestPrimary(ctx context.Context, candidates []
 	slices.SortStableFunc(candidates, func(a, b *sizedManifest) int { return a.tagged.Compare(b.tagged) })
 	keptTypes := make(map[string]bool)
 	for _, m := range slices.Backward(candidates) {
-		role := m.traits.Role(func() (map[string]string, error) { return r.configLabels(ctx, m.traits.Config) })
+		role := m.traits.Role(func() (map[string]string, error) { return r.configLabels(ctx, r.repository, m.traits.Config) })
 		if role == label.Auxiliary || keptTypes[m.traits.ArtifactType] {
 			continue
 		}
@@ -57,8 +57,8 @@ const maxConfigBytes = 4 << 20
 
 var errConfigTooLarge = errors.New("the image's configuration is too large")
 
-func (r *repositoryScan) configLabels(ctx context.Context, config digest.Digest) (map[string]string, error) {
-	blob, err := r.images.Blob(ctx, r.repository, config)
+func (c *Collector) configLabels(ctx context.Context, repository string, config digest.Digest) (map[string]string, error) {
+	blob, err := c.images.Blob(ctx, repository, config)
 	if err != nil {
 		return nil, err
 	}

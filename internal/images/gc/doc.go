@@ -25,6 +25,7 @@
 //     else refers to.
 //   - A suspect is a blob that may be garbage.
 //   - A budget is the size to which a retention rule limits its images (policy.Retention.Bytes).
+//   - A release is a tag or image whose role is not label.Auxiliary, so it is not a build cache.
 //   - The cursor is the collector's record of its progress.
 //
 // Package db defines links, condemned records, and purges. Package images defines attached tags,

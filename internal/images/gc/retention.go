@@ -177,6 +177,9 @@ type retainer struct {
 	deferred   []Expired // filled only in a dry run
 	now        time.Time
 	downSince  time.Time // the result of recentDowntime
+	starts     time.Time // the rules delete no tag before this time
+	isFollowed bool
+	promoted   time.Time // zero unless the repository is promoted
 	tagList    *store.List
 	pulled     *store.List
 	tags       map[string]*candidate // the candidates, by tag name
@@ -196,6 +199,9 @@ func (r *retainer) evaluate(ctx context.Context) (expired []Expired, err error) 
 	if err := r.measureBudgets(ctx); err != nil {
 		return nil, err
 	}
+	if err := r.readOwner(ctx); err != nil {
+		return nil, err
+	}
 	if r.pulled, err = r.records.List(ctx, db.PulledList(r.repository)); err != nil {
 		return nil, err
 	}
@@ -203,6 +209,18 @@ func (r *retainer) evaluate(ctx context.Context) (expired []Expired, err error) 
 		return nil, err
 	}
 	return r.expiredTags(ctx)
+}
+
+// readOwner sets r.isFollowed and r.promoted. Until a promotion, clients pull from the source, where
+// this registry cannot see them, so every image counts as pulled at that time.
+func (r *retainer) readOwner(ctx context.Context) error {
+	owner, err := r.images.Owner(ctx, r.repository)
+	r.isFollowed = owner.Followed()
+	r.promoted = r.clock.Cached().Corrected(owner.PromotedAt())
+	if owner.IsDamaged() { // The promotion may have just happened.
+		r.promoted = r.now
+	}
+	return err
 }
 
 func (r *retainer) run(ctx context.Context) error {
@@ -323,24 +341,31 @@ func (r *retainer) expiredTags(ctx context.Context) (expired []Expired, err erro
 		arrived := clock.Corrected(latest(c.pushed, c.imported))
 		tags = append(tags, policy.Tag{Name: name, Image: string(c.Digest), Pushed: c.pushed, Imported: arrived, IsMisdated: isMisdated, OverBudget: exceeded})
 	}
-	for _, e := range policy.Expire(r.rules, tags, r.now) {
+	selected, err := r.spareNewestReleases(ctx, tags, policy.Expire(r.rules, tags, r.now))
+	if err != nil {
+		return nil, err
+	}
+	for _, e := range selected {
 		c := r.tags[e.Name]
 		if e.Pulled > 0 {
 			pulled, err := r.lastUse(ctx, c.Digest)
 			if err != nil {
 				return nil, err
 			}
-			if r.unusedFor(latest(pulled, c.pushed, c.imported)) < e.Pulled {
+			if r.unusedFor(latest(pulled, c.pushed, c.imported, r.promoted)) < e.Pulled {
 				continue
 			}
 		}
 		deletion := Expired{Repository: r.repository, Tag: e.Name, Digest: c.Digest, Rule: e.Rule, Why: e.Why}
+		due := r.starts
 		// A tag that was set after its last known push has been undeleted or copied, or has changed
 		// since the tag list was read. Keep it for one grace period from that change.
-		isExempt := c.Set.After(c.pushed) && r.now.Sub(c.Set) < r.opt.Grace
-		if !isExempt {
+		if c.Set.After(c.pushed) {
+			due = latest(due, c.Set.Add(r.opt.Grace))
+		}
+		if !r.now.Before(due) {
 			expired = append(expired, deletion)
-		} else if err := r.deferUntil(ctx, c.Set.Add(r.opt.Grace), deletion); err != nil {
+		} else if err := r.deferUntil(ctx, due, deletion); err != nil {
 			return nil, err
 		}
 	}

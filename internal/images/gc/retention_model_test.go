@@ -34,29 +34,39 @@ const (
 	countsDigestTags  retentionBug = "digest tags count towards newest"
 	destroysExpired   retentionBug = "--now destroys expired images"
 	keepsTooMany      retentionBug = "newest keeps one tag too many"
+	ignoresPromotion  retentionBug = "the time before a promotion counts as time without pulls"
+	countsCaches      retentionBug = "a build cache takes an image's place"
 )
 
 // retentionHistory is a registry with a reference model of the guarantees in
 // docs/reference/retention.md.
 type retentionHistory struct {
 	*imagestest.Registry
-	rand  *rand.Rand
-	bug   retentionBug
-	rules []policy.Retention
+	rand    *rand.Rand
+	bug     retentionBug
+	rules   []policy.Retention
+	isMixed bool // see firstMixedSeed
 
 	tags     map[string]modelTag
 	children map[digest.Digest]digest.Digest // the child of each index
 	pulled   map[digest.Digest]time.Time
+	promoted time.Time
 	running  *runningModel // nil if nothing is reported
 }
 
 type modelTag struct {
 	image            *db.Manifest
 	seed             uint64
+	isCache          bool
 	pushed, restored time.Time
 }
 
-const immutableTag = "a0"
+const (
+	immutableTag = "a0"
+	// Promotions and caches keep so many tags that they would hide other bugs, so only the
+	// histories from this seed on have them.
+	firstMixedSeed = 24
+)
 
 func newRetentionHistory(t *testing.T, seed uint64, bug retentionBug) *retentionHistory {
 	groups := imagestest.NewMemStore(1)
@@ -64,7 +74,7 @@ func newRetentionHistory(t *testing.T, seed uint64, bug retentionBug) *retention
 		groups = imagestest.NewMemStore(1, 2, 3)
 	}
 	h := &retentionHistory{
-		Registry: imagestest.NewRegistry(t, groups), rand: rand.New(rand.NewPCG(seed, 0)), bug: bug,
+		Registry: imagestest.NewRegistry(t, groups), rand: rand.New(rand.NewPCG(seed, 0)), bug: bug, isMixed: seed >= firstMixedSeed,
 		tags: map[string]modelTag{}, children: map[digest.Digest]digest.Digest{}, pulled: map[digest.Digest]time.Time{},
 	}
 	var configured []policy.Retention
@@ -74,6 +84,9 @@ func newRetentionHistory(t *testing.T, seed uint64, bug retentionBug) *retention
 			rule.Newest = h.rand.IntN(2) * (1 + h.rand.IntN(3))
 			rule.Pushed = time.Duration(h.rand.IntN(2)*(1+h.rand.IntN(3))) * imagestest.Day
 			rule.Pulled = time.Duration(h.rand.IntN(2)*(2+h.rand.IntN(3))) * imagestest.Day
+		}
+		if h.isMixed && seed%2 == 1 {
+			rule.Newest, rule.NewestImages = rule.NewestImages, rule.Newest
 		}
 		rule.Untagged = time.Duration(h.rand.IntN(2)) * imagestest.Day
 		h.rules = append(h.rules, rule)
@@ -92,14 +105,17 @@ func newRetentionHistory(t *testing.T, seed uint64, bug retentionBug) *retention
 	return h
 }
 
-// push points a tag at one of a few images. A third of these images are indexes.
+// push points a tag at one of a few images. Some are indexes, and some are build caches.
 func (h *retentionHistory) push(name string, seed uint64) {
 	old, exists := h.tags[name]
 	image := old.image
+	isCache := h.isMixed && seed%3 == 1
 	switch {
 	case exists && name == immutableTag && old.seed != seed:
 		return
 	case exists && old.seed == seed && h.bug == ignoresRepush:
+	case isCache && h.bug != countsCaches:
+		image = imagestest.PutCache(h.T, h.Store, "r", seed, name)
 	case seed%3 == 0:
 		child := imagestest.PutImage(h.T, h.Store, "r", seed)
 		image = imagestest.PutIndex(h.T, h.Store, "r", name, child)
@@ -107,7 +123,7 @@ func (h *retentionHistory) push(name string, seed uint64) {
 	default:
 		image = imagestest.PutImage(h.T, h.Store, "r", seed, name)
 	}
-	h.tags[name] = modelTag{image: image, seed: seed, pushed: h.Now}
+	h.tags[name] = modelTag{image: image, seed: seed, isCache: isCache, pushed: h.Now}
 	h.running.pushed(name, image)
 }
 
@@ -117,6 +133,11 @@ func (h *retentionHistory) step() error {
 	name := fmt.Sprintf("%c%d", 'a'+h.rand.IntN(2), h.rand.IntN(3))
 	tag, exists := h.tags[name]
 	switch op := h.rand.IntN(12); {
+	case h.isMixed && h.rand.IntN(15) == 0: // a failback, and the next failover
+		h.promoted = h.Now
+		if h.bug != ignoresPromotion {
+			imagestest.SetPromoted(h.T, h.Store, "r", true)
+		}
 	case op < 2:
 		h.Advance(time.Duration(h.rand.IntN(60)) * time.Hour)
 	case op < 4:
@@ -162,29 +183,57 @@ func (h *retentionHistory) digestOf(name string) digest.Digest {
 }
 
 // keeps reports whether the rules keep a tag, assuming that a pull protects the tag for some extra
-// time.
+// time. It ignores promotions, and ranks caches like images, as b70114d6 did.
 func (h *retentionHistory) keeps(name string, extra time.Duration) bool {
 	tag := h.tags[name]
 	if name == immutableTag || h.running.keeps(tag.image, extra > 0) || h.Now.Sub(tag.restored) < h.DB().Options().Grace {
 		return true
 	}
 	for _, rule := range h.rules {
-		matches := func(name string) bool {
-			return name != immutableTag && strings.HasPrefix(name, strings.TrimSuffix(rule.Tags[0], "*"))
-		}
-		newer := 0
-		for other, t := range h.tags {
-			if matches(other) && t.pushed.After(tag.pushed) {
-				newer++
-			}
-		}
 		age := h.Now.Sub(tag.pushed)
 		pulled := rule.Pulled > 0 && h.Now.Sub(h.pulled[tag.image.Digest]) < rule.Pulled+extra
-		if matches(name) && (newer < rule.Newest || age < rule.Pushed || age < rule.Pulled || pulled) {
+		if modelMatches(rule, name) && (isNewest(rule, h.tags, name) || age < rule.Pushed || age < rule.Pulled || pulled) {
 			return true
 		}
 	}
 	return false
+}
+
+// spares reports whether a tag stays because of a promotion, or as one of the newest releases.
+func (h *retentionHistory) spares(name string) bool {
+	releases := maps.Clone(h.tags)
+	maps.DeleteFunc(releases, func(_ string, t modelTag) bool { return t.isCache })
+	return slices.ContainsFunc(h.rules, func(rule policy.Retention) bool {
+		isNewestRelease := !h.tags[name].isCache && isNewest(rule, releases, name)
+		return modelMatches(rule, name) && (isNewestRelease || h.Now.Sub(h.promoted) < rule.Pulled)
+	})
+}
+
+func modelMatches(rule policy.Retention, name string) bool {
+	return name != immutableTag && strings.HasPrefix(name, strings.TrimSuffix(rule.Tags[0], "*"))
+}
+
+// isNewest reports whether "newest" or "newestimages" keeps one of the given tags.
+func isNewest(rule policy.Retention, tags map[string]modelTag, name string) bool {
+	newerTags, newerImages := 0, 0
+	imagePushed := make(map[digest.Digest]time.Time)
+	for other, t := range tags {
+		if !modelMatches(rule, other) {
+			continue
+		}
+		if t.pushed.After(tags[name].pushed) {
+			newerTags++
+		}
+		if t.pushed.After(imagePushed[t.image.Digest]) {
+			imagePushed[t.image.Digest] = t.pushed
+		}
+	}
+	for _, pushed := range imagePushed {
+		if pushed.After(imagePushed[tags[name].image.Digest]) {
+			newerImages++
+		}
+	}
+	return newerTags < rule.Newest || newerImages < rule.NewestImages
 }
 
 // collect does the same work as the command "garbage-collect --now", and compares the result with
@@ -202,7 +251,9 @@ func (h *retentionHistory) collect() error {
 		switch {
 		case gone && h.keeps(name, 0):
 			return fmt.Errorf("%s was deleted although a rule keeps it", name)
-		case !gone && !h.keeps(name, db.PulledPrecision):
+		case gone && h.spares(name):
+			return fmt.Errorf("%s was deleted despite a promotion, or in place of a cache", name)
+		case !gone && !h.keeps(name, db.PulledPrecision) && !h.spares(name):
 			return fmt.Errorf("%s stays although no rule keeps it", name)
 		case gone != reported[name]:
 			return fmt.Errorf("%s: deleted is %t, but reported is %t", name, gone, reported[name])
@@ -233,8 +284,8 @@ func (h *retentionHistory) collect() error {
 }
 
 // retentionViolation runs random histories, and returns the first violation.
-func retentionViolation(t *testing.T, bug retentionBug) error {
-	for seed := range uint64(24) {
+func retentionViolation(t *testing.T, bug retentionBug, firstSeed uint64) error {
+	for seed := firstSeed; seed < firstMixedSeed+16; seed++ {
 		h := newRetentionHistory(t, seed, bug)
 		for i := range 60 {
 			if err := h.step(); err != nil {
@@ -249,7 +300,7 @@ func TestRetentionGuarantees(t *testing.T) {
 	longtest.Skip(t)
 	racetest.SkipSequential(t)
 	t.Parallel()
-	require.NoError(t, retentionViolation(t, noBug))
+	require.NoError(t, retentionViolation(t, noBug, 0))
 }
 
 func TestRetentionModelFindsPlantedBugs(t *testing.T) {
@@ -257,6 +308,9 @@ func TestRetentionModelFindsPlantedBugs(t *testing.T) {
 	racetest.SkipSequential(t)
 	t.Parallel()
 	for _, bug := range []retentionBug{ignoresRepush, ignoresChildPulls, ignoresPushes, countsDigestTags, destroysExpired, keepsTooMany} {
-		require.Error(t, retentionViolation(t, bug), bug)
+		require.Error(t, retentionViolation(t, bug, 0), bug)
+	}
+	for _, bug := range []retentionBug{ignoresPromotion, countsCaches} {
+		require.ErrorContains(t, retentionViolation(t, bug, firstMixedSeed), "despite a promotion, or in place of a cache", bug)
 	}
 }

@@ -12,6 +12,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
+// TeamDelay is how long a team's rules wait after they were saved, and in a repository after its
+// promotion.
+const TeamDelay = 24 * time.Hour
+
 // TeamRules are the retention rules that a team has stored. They are evaluated apart from the
 // configured rules, and a tag expires if either set expires it. They never apply outside the team's
 // namespace, or in a followed repository.
@@ -21,6 +25,11 @@ type TeamRules struct {
 	Rules []policy.Retention
 	// IsCurrent reports whether the rules still apply. It is called before each deletion.
 	IsCurrent func(context.Context) (bool, error)
+}
+
+// Retained returns the rules for a repository, even if it is followed.
+func (t *TeamRules) Retained(repository string) []*policy.Retention {
+	return (&policy.Rules{Retention: t.Rules}).Retained(repository)
 }
 
 // teamsByNamespace holds the rules of all teams. Their namespaces do not overlap.
@@ -57,25 +66,15 @@ func (c *Collector) readTeamRules(ctx context.Context) (teamsByNamespace, error)
 	return all, nil
 }
 
-// mayBeFollowed reports whether the repository follows another registry, or its owner is unknown.
-func (r *retainer) mayBeFollowed(ctx context.Context) (bool, error) {
-	rec, err := r.records.Read(ctx, db.OwnerKey(r.repository))
-	if err != nil || rec == nil {
-		return false, err
-	}
-	owner, err := r.images.Owner(ctx, r.repository)
-	return db.Damaged(rec) || owner.Followed(), err
-}
-
 // expiredByTeam is like expiredTags for the team's rules, but includes the deferred deletions of a
 // dry run. It also returns the candidates of that evaluation.
 func (r *retainer) expiredByTeam(ctx context.Context) ([]Expired, map[string]*candidate, error) {
-	if isFollowed, err := r.mayBeFollowed(ctx); err != nil || isFollowed {
-		return nil, nil, err
+	if r.isFollowed {
+		return nil, nil, nil
 	}
 	own := &retainer{
 		Collector: r.Collector, repository: r.repository, now: r.now, downSince: r.downSince, tagList: r.tagList, pulled: r.pulled,
-		rules: (&policy.Rules{Retention: r.team.Rules}).Retained(r.repository),
+		rules: r.team.Retained(r.repository), promoted: r.promoted, starts: r.promoted.Add(TeamDelay),
 	}
 	expired, err := own.expiredTags(ctx)
 	if err != nil {
@@ -133,16 +132,18 @@ func (r *retainer) withoutStopped(ctx context.Context, expired []Expired) ([]Exp
 // PreviewTeam calls report for each tag that a team's rules would delete at a later time, if
 // nothing changed until then. Like a dry run, it ignores pauses and includes deferred deletions.
 // isKept is true if the configured rules apply to the tag, and would keep it.
-func (c *Collector) PreviewTeam(ctx context.Context, team *TeamRules, at time.Time, report func(e Expired, isKept bool)) error {
+//
+// It returns the followed repositories that the rules match, and skip until a promotion.
+func (c *Collector) PreviewTeam(ctx context.Context, team *TeamRules, at time.Time, report func(e Expired, isKept bool)) (followed []string, _ error) {
 	_ = c.images.StorePulls(ctx) // As in a dry run, the pulls of the last second are optional.
 	if err := c.records.CheckComplete(ctx); err != nil {
-		return err
+		return nil, err
 	}
 	repositories, err := c.records.List(ctx, db.CatalogList)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	return c.dryRun(func(scratch *Collector) error {
+	err = c.dryRun(func(scratch *Collector) error {
 		measured := make(budgets)
 		for e := range repositories.All() {
 			if !team.Team.Has(e.Name) {
@@ -152,9 +153,13 @@ func (c *Collector) PreviewTeam(ctx context.Context, team *TeamRules, at time.Ti
 			if err := r.previewTeam(kv.UseReserve(ctx), report); err != nil {
 				return fmt.Errorf("retention in %s: %w", e.Name, err)
 			}
+			if r.isFollowed && len(team.Retained(e.Name)) > 0 {
+				followed = append(followed, e.Name)
+			}
 		}
 		return nil
 	})
+	return followed, err
 }
 
 // previewTeam need not try the deletions, because only a running image, or a push in progress, can

@@ -146,6 +146,7 @@ func (p *untaggedPass) examine(ctx context.Context, d digest.Digest) error {
 		return nil
 	}
 	pulled, err := p.lastPull(ctx, d)
+	pulled = latest(pulled, p.promoted)
 	if err != nil || p.unusedFor(pulled) < period {
 		return err
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -111,6 +112,30 @@ func PutImage(t testing.TB, s *images.Store, repository string, seed uint64, tag
 	t.Helper()
 	config, layer := PutBlob(t, s, repository, Random(100, seed)), PutBlob(t, s, repository, Random(1000, seed+1_000_000))
 	return Put(t, s, repository, Image(t, config, nil, layer), tags...)
+}
+
+// PutCache pushes a build cache: one of BuildKit for an even seed, and otherwise one of buildpacks.
+func PutCache(t testing.TB, s *images.Store, repository string, seed uint64, tags ...string) *db.Manifest {
+	t.Helper()
+	build := registrytest.BuildCache
+	if seed%2 == 1 {
+		build = registrytest.BuildpacksCache
+	}
+	cache := build(registrytest.Layer(Random(100, seed)))
+	for _, blob := range cache.Blobs {
+		PutBlob(t, s, repository, blob.Content)
+	}
+	return Put(t, s, repository, cache.Content, tags...)
+}
+
+// SetPromoted makes a repository follow a source, or promotes it now.
+func SetPromoted(t testing.TB, s *images.Store, repository string, isPromoted bool) {
+	t.Helper()
+	owner, err := s.Owner(t.Context(), repository)
+	require.NoError(t, err)
+	owner.Source = "hq"
+	owner.Promoted = isPromoted
+	require.NoError(t, s.SetOwner(t.Context(), repository, owner))
 }
 
 func EachCluster(t *testing.T, f func(t *testing.T, groups *MemStore)) {

@@ -31,13 +31,14 @@ const (
 	runningTag   = "b0"
 )
 
-var repositories = []string{app, app, app, namespace, followed, "teams/shop2/app"}
+var repositories = []string{app, app, app, namespace, followed, followed, "teams/shop2/app"}
 
 type tagName struct{ repository, tag string }
 
 type modelTag struct {
-	digest digest.Digest
-	pushed time.Time
+	digest  digest.Digest
+	pushed  time.Time
+	isCache bool
 }
 
 // modelRule is a rule for the tags that begin with prefix. Its periods are in days.
@@ -57,6 +58,7 @@ type history struct {
 	// configured applies only in app. saved is empty while the team's rules must be skipped.
 	configured, saved   []modelRule
 	starts, pausedUntil time.Time
+	promoted            time.Time // of the repository "followed", or zero while it follows
 	deletedByTeam       int
 }
 
@@ -81,10 +83,10 @@ func newHistory(t *testing.T, seed uint64) *history {
 	}
 	for i := range uint64(3) {
 		imagestest.PutImage(t, h.Store, followed, i, fmt.Sprint("c", i))
-		h.tags[tagName{followed, fmt.Sprint("c", i)}] = modelTag{imagestest.Resolve(t, h.Store, followed, fmt.Sprint("c", i)), h.Now}
+		h.tags[tagName{followed, fmt.Sprint("c", i)}] = modelTag{digest: imagestest.Resolve(t, h.Store, followed, fmt.Sprint("c", i)), pushed: h.Now}
 		h.Advance(time.Second)
 	}
-	require.NoError(t, h.SetOwner(t.Context(), followed, images.Owner{Source: "hq"}))
+	imagestest.SetPromoted(t, h.Store, followed, false)
 	h.push(tagName{app, runningTag})
 	report := running.Report{Environment: "production", Reporter: "ci", Images: []running.Image{{Repository: app, Reference: runningTag}}}
 	require.NoError(t, running.Replace(t.Context(), h.Store, report))
@@ -133,15 +135,34 @@ func (h *history) save(rules []modelRule) {
 func (h *history) push(name tagName) {
 	_, exists := h.tags[name]
 	isFixed := exists && (name.tag == immutableTag || name.tag == runningTag)
-	if !isFixed && name.repository != followed {
-		h.tags[name] = modelTag{imagestest.PutImage(h.T, h.Store, name.repository, h.rand.Uint64N(12), name.tag).Digest, h.Now}
+	isFollowed := name.repository == followed && h.promoted.IsZero()
+	if !isFixed && !isFollowed {
+		seed := h.rand.Uint64N(15)
+		isCache := seed >= 12
+		put := imagestest.PutImage
+		if isCache {
+			put = imagestest.PutCache
+		}
+		h.tags[name] = modelTag{put(h.T, h.Store, name.repository, seed, name.tag).Digest, h.Now, isCache}
 	}
 	h.Advance(time.Second)
 }
 
+// failOverOrBack promotes the followed repository, or lets it follow again.
+func (h *history) failOverOrBack() {
+	wasFollowed := h.promoted.IsZero()
+	imagestest.SetPromoted(h.T, h.Store, followed, wasFollowed)
+	h.promoted = time.Time{}
+	if wasFollowed {
+		h.promoted = h.Now
+	}
+}
+
 func (h *history) step() {
 	name := tagName{repositories[h.rand.IntN(len(repositories))], fmt.Sprintf("%c%d", 'a'+h.rand.IntN(2), h.rand.IntN(4))}
-	switch op := h.rand.IntN(40); {
+	switch op := h.rand.IntN(42); {
+	case op >= 40:
+		h.failOverOrBack()
 	case op < 20:
 		h.push(name)
 	case op < 22:
@@ -250,12 +271,14 @@ func (h *history) expires(rules []modelRule, name tagName, extra time.Duration) 
 		}
 		newer := 0
 		for other, t := range h.tags {
-			if matches(other) && t.pushed.After(tag.pushed) {
+			displaces := tag.isCache || !t.isCache
+			if displaces && matches(other) && t.pushed.After(tag.pushed) {
 				newer++
 			}
 		}
 		isPulled := r.pulled > 0 && h.Now.Sub(h.pulled[tagName{name.repository, string(tag.digest)}]) < days(r.pulled)+extra
-		if isRunning || isPulled || newer < r.newest || h.Now.Sub(tag.pushed) < days(max(r.pushed, r.pulled)) {
+		isPromoted := name.repository == followed && h.Now.Sub(h.promoted) < days(r.pulled)
+		if isRunning || isPulled || isPromoted || newer < r.newest || h.Now.Sub(tag.pushed) < days(max(r.pushed, r.pulled)) {
 			return false
 		}
 		isMatched = true
@@ -278,7 +301,8 @@ func (h *history) retain(teamMayDelete bool, afterReading func()) map[tagName]bo
 		if h.Now.Before(h.pausedUntil) {
 			break
 		}
-		ofTeam := teamMayDelete && !h.Now.Before(h.starts) && h.expires(h.saved, name, 0) && h.leadCanDelete(name)
+		waits := h.Now.Before(h.starts) || (name.repository == followed && h.Now.Sub(h.promoted) < imagestest.Day)
+		ofTeam := teamMayDelete && !waits && h.expires(h.saved, name, 0) && h.leadCanDelete(name)
 		may[name] = h.expires(h.configured, name, 0) || ofTeam
 		must[name] = h.expires(h.configured, name, db.PulledPrecision) || (ofTeam && h.expires(h.saved, name, db.PulledPrecision))
 	}
@@ -315,6 +339,11 @@ func (h *history) previewAndWait() {
 	rules := h.randomRules()
 	preview, err := h.retention.Preview(h.T.Context(), h.team, written(rules))
 	require.NoError(h.T, err)
+	var skipped []string
+	if h.promoted.IsZero() && slices.ContainsFunc(rules, func(r modelRule) bool { return !r.onlyApp }) {
+		skipped = []string{followed}
+	}
+	require.Equal(h.T, skipped, preview.Followed, "the preview is wrong")
 	h.save(rules)
 	h.Advance(preview.Starts.Sub(h.Now) + time.Second)
 

@@ -8,16 +8,18 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 )
 
-// maxListed limits each list of a Preview.
+// maxListed limits each list of tags in a Preview.
 const maxListed = 1000
 
 // Preview says which tags a team's rules would delete when they start, if nothing changed until
-// then. The lists are limited, but the counts are not.
+// then. The lists of tags are limited, but the counts are not.
 type Preview struct {
 	Starts time.Time
 	// Kept holds the tags that the configured rules apply to and would keep. Others holds the rest.
 	Kept, Others     []gc.Expired
 	Count, KeptCount int // Count includes KeptCount
+	// Followed holds all repositories that the rules match, but skip until a promotion.
+	Followed []string
 }
 
 // Preview evaluates rules as if they were saved now, and changes nothing. It waits for the team's
@@ -32,8 +34,9 @@ func (s *Store) Preview(ctx context.Context, t *teams.Team, rules []Rule) (*Prev
 		return nil, err
 	}
 	defer unlock()
-	p := &Preview{Starts: s.images.Now().Add(startDelay)}
-	return p, gc.New(s.images, gc.Options{}).PreviewTeam(ctx, &gc.TeamRules{Team: t.Team, Rules: compiled}, p.Starts, p.add)
+	p := &Preview{Starts: s.images.Now().Add(gc.TeamDelay)}
+	p.Followed, err = gc.New(s.images, gc.Options{}).PreviewTeam(ctx, &gc.TeamRules{Team: t.Team, Rules: compiled}, p.Starts, p.add)
+	return p, err
 }
 
 func (p *Preview) add(e gc.Expired, isKept bool) {

@@ -13,15 +13,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
-
-// startDelay is how long saved rules wait before they delete anything.
-const startDelay = 24 * time.Hour
 
 // ErrChanged means that a team's rules have changed since the caller read them.
 var ErrChanged = errors.New("the team's rules have changed meanwhile")
@@ -103,7 +101,7 @@ func decode(t *teams.Team, values []value) Saved {
 	if decodeErr != nil || err != nil {
 		return Saved{Version: version, Skipped: "this version of the registry cannot read them"}
 	}
-	return Saved{Version: version, Rules: rules, By: string(v.Value), Starts: v.Timestamp.Time().Add(startDelay), compiled: compiled}
+	return Saved{Version: version, Rules: rules, By: string(v.Value), Starts: v.Timestamp.Time().Add(gc.TeamDelay), compiled: compiled}
 }
 
 // Read returns the rules of a team, whether or not they apply.
