@@ -2,6 +2,7 @@ package main
 
 import (
 	"net/http"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -14,7 +15,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/accesscmd"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
@@ -128,4 +131,47 @@ func TestContestedRetentionRulesAreReported(t *testing.T) {
 		s.byURL(0, "team retention set URL shop b --tags * --newest 5 --yes")
 	})
 	require.Equal(t, []string{"b"}, s.retentionRules())
+}
+
+func TestRetentionSetShowsTheReplacedRule(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	s := newSiteWithTeamRetention(t, s3test.NewServer(t))
+	s.startWithTeams()
+	first := s.byURL(0, "team retention set URL shop builds --repositories web --tags * --except stable --newest 10 --yes")
+	require.NotContains(t, first.Out, "replaces")
+	require.NotContains(t, first.ErrOut, "warning: the new rule")
+
+	second := s.byURL(0, "team retention set URL shop builds --tags * --newest 20 --yes")
+	require.Regexp(t, `(?s)replaces this one:\n.*builds +web +\* +stable +the newest 10\n.*builds +\*\* +\* +- +the newest 20\n`, second.Out)
+	require.Regexp(t, `(?s)warning: .*no longer only web\nwarning: .*exceptions: stable\n`, second.ErrOut)
+}
+
+func TestCommandsWarnOfTeamRules(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	s := newSiteWithTeamRetention(t, s3test.NewServer(t))
+	s.startWithTeams()
+	store, err := images.New(s.Storage.Store(), images.Options{})
+	require.NoError(t, err)
+	for _, repository := range []string{"teams/shop/copy", "teams/bank/copy"} {
+		imagestest.PutImage(t, store, repository, 1, "1")
+		_, err = store.Recheck(t.Context(), repository)
+		require.NoError(t, err)
+		imagestest.SetPromoted(t, store, repository, false)
+	}
+	preview := s.byURL(0, "team retention set URL shop reviews --tags mr-* --pulled 30d --yes").Out
+	require.Contains(t, preview, "skipped teams/shop/copy, which is followed; the rules will apply to it a day after its promotion")
+	require.NotContains(t, s.Run(0, "follow promote hq teams/bank/*"), "retention")
+	require.Contains(t, s.Run(0, "follow promote hq"), `"team retention show URL shop"`)
+
+	// The team's rule matches mr-1, and the file's rule pr-1.
+	for tag, isMatched := range map[string]bool{"mr-1": true, "pr-1": true, "stable": false} {
+		s.As("dev").Push("teams/shop/app", registrytest.Image(tag), tag)
+		image := "teams/shop/app:" + tag
+		s.byURL(0, "rm URL "+image)
+		for _, output := range []string{s.Run(0, "undelete --dry-run "+image), s.byURL(0, "undelete URL "+image).ErrOut} {
+			require.Equal(t, isMatched, strings.Contains(output, "retention may delete these tags again"), output)
+		}
+	}
 }

@@ -37,6 +37,9 @@ type Operator struct {
 	Collector *gc.Collector
 	// Freeing is held while quotas are freed. It may be nil.
 	Freeing *ctxlock.Mutex
+	// OtherRetention returns a repository's retention rules that Store lacks, such as those of its
+	// team, for MayExpire. It may be nil.
+	OtherRetention func(ctx context.Context, repository string) []*policy.Retention
 }
 
 // These are the actions for Operator.Audit.

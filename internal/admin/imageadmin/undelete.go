@@ -2,10 +2,12 @@ package imageadmin
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
@@ -20,6 +22,8 @@ type Restoration struct {
 	// Until is the time at which the first of the restored manifests would have become impossible
 	// to restore, had it stayed deleted.
 	Until *time.Time `json:"until"`
+	// MayExpire lists the restored tags that a retention rule may delete again.
+	MayExpire []string `json:"may_expire,omitempty"`
 }
 
 // Undelete calls Restore, and describes the result. The digest may be abbreviated.
@@ -40,6 +44,7 @@ func (o Operator) undelete(ctx context.Context, image images.ImageRef, dryRun bo
 	report := &Restoration{
 		DryRun: dryRun, Reference: image.String(), Until: deadline(done.Until),
 		Manifests: append([]digest.Digest{}, done.Manifests...), Tags: append([]string{}, done.Tags...),
+		MayExpire: o.MayExpire(ctx, image.Repository, done.Tags),
 	}
 	if err != nil {
 		return report, err
@@ -49,6 +54,21 @@ func (o Operator) undelete(ctx context.Context, image images.ImageRef, dryRun bo
 		report.Previous = before
 	}
 	return report, nil
+}
+
+// MayExpire returns those of the tags that a retention rule matches.
+func (o Operator) MayExpire(ctx context.Context, repository string, tags []string) (matched []string) {
+	rules := o.Store.Rules().Retained(repository)
+	if o.OtherRetention != nil {
+		rules = append(rules, o.OtherRetention(ctx, repository)...)
+	}
+	for _, tag := range tags {
+		isExempt := images.AttachedTo(tag) != "" || o.Store.Rules().ImmutableTag(repository, tag) != nil
+		if !isExempt && slices.ContainsFunc(rules, func(r *policy.Retention) bool { return r.AppliesTo(tag) }) {
+			matched = append(matched, tag)
+		}
+	}
+	return matched
 }
 
 // targetOfTag returns the digest that image.Tag points to, or "" if it cannot be read.

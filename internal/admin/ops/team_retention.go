@@ -74,6 +74,9 @@ type TeamRetention struct {
 	Stopped string `json:"stopped,omitempty"`
 }
 
+// IsStopped reports whether the team has stored rules that currently delete nothing.
+func (r TeamRetention) IsStopped() bool { return r.Version != "" && r.Stopped != "" }
+
 // RetentionPreview says what rules would delete when they start, if nothing changed until then.
 type RetentionPreview struct {
 	Rules  []RetentionRule `json:"rules"`
@@ -84,6 +87,12 @@ type RetentionPreview struct {
 	// Tags lists up to 1,000 of the tags with Kept, and then up to 1,000 of the others.
 	Tags []ExpiringTag        `json:"tags"`
 	Save SaveRetentionRequest `json:"save"` // saves these rules
+	// Followed lists up to 1,000 repositories that the rules match, but skip until a promotion.
+	Followed []string `json:"followed,omitempty"`
+	// Replaced is the saved rule that has the name of the new one, or nil.
+	Replaced *RetentionRule `json:"replaced,omitempty"`
+	// Warnings describe the repositories and exceptions that Replaced has, and the new rule lacks.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // ExpiringTag is a tag that a team's rules would delete.

@@ -57,8 +57,10 @@ func retentionSetCommand() *cobra.Command {
 	var edit ops.PreviewRetentionRequest
 	var newest int
 	cmd := &cobra.Command{
-		Use:     "set URL TEAM RULE --tags PATTERN",
-		Short:   "Preview a new or changed rule, and save it with --yes",
+		Use:   "set URL TEAM RULE --tags PATTERN",
+		Short: "Preview a new or changed rule, and save it with --yes",
+		Long: `Preview a new or changed rule, and save it with --yes. It replaces the whole rule of
+that name, so repeat each flag that should stay.` + cli.ExitHelp,
 		Example: "  elliptics-registry team retention set https://registry.example.com payments reviews --tags 'pr-*' --pulled 14d",
 		Args:    cobra.ExactArgs(2),
 	}
@@ -104,7 +106,13 @@ func sendRetentionChange(
 	yes := cmd.Flags().Bool("yes", false, "save the previewed rules")
 	cmd.RunE = cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 		return target.CallAndPrint(cmd, &flags, func(client *apiclient.Client) (RetentionChange, error) {
-			return change(cmd.Context(), client, args, *yes)
+			result, err := change(cmd.Context(), client, args, *yes)
+			if result.Preview != nil {
+				for _, warning := range result.Preview.Warnings {
+					cli.PrintWarning(cmd, warning)
+				}
+			}
+			return result, err
 		}, printRetentionChange)
 	})
 	flags.Add(cmd)
@@ -130,6 +138,16 @@ func printRetentionChange(w io.Writer, change RetentionChange) error {
 		}
 		fmt.Fprintf(w, "tags to delete at %s: %d, of which the configuration's rules would have kept %d\n", p.Starts.Format(time.RFC3339), p.Count, p.KeptCount)
 		fmt.Fprintln(w, "more tags follow as they age, and an image is deleted with its last tag")
+		for _, name := range p.Followed {
+			fmt.Fprintf(w, "skipped %s, which is followed; the rules will apply to it a day after its promotion\n", name)
+		}
+		if p.Replaced != nil {
+			fmt.Fprintln(w, "the new rule replaces this one:")
+			if err := printRetentionRules(w, []ops.RetentionRule{*p.Replaced}); err != nil {
+				return err
+			}
+			fmt.Fprintln(w, "the team's rules after the change:")
+		}
 	}
 	if change.Saved != nil {
 		return printRetention(w, *change.Saved)

@@ -77,6 +77,10 @@ func undelete(cmd *cobra.Command, operator target.ImageOperator, want images.Ima
 		return err
 	}
 	printUndeleted(unlessQuiet(cmd, flags), report, err)
+	if len(report.MayExpire) > 0 && !flags.Quiet {
+		cli.PrintWarning(cmd, "retention may delete these tags again, because a rule matches them: "+cli.FirstFew(report.MayExpire)+
+			"; to keep an image, change the rule, or add a tag that it does not match")
+	}
 	return errors.Join(err, flags.Write(cmd.OutOrStdout(), report))
 }
 

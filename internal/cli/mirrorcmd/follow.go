@@ -21,6 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/teamretention"
 )
 
 // FollowStatusReport is the JSON output of follow status.
@@ -40,6 +41,8 @@ type FollowChangeReport struct {
 	// LocalOnly is set only by "follow failback", which makes local repositories follow the source
 	// again. It lists the repositories that were skipped because the source does not offer them.
 	LocalOnly []string `json:"local_only,omitempty"`
+	// Warnings is set only by "follow promote". It names the teams with retention rules.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // print writes the report as text, with one line for each entry of Names and of LocalOnly. Except
@@ -98,9 +101,7 @@ referrers of all images.`,
 		Short: "Fail over: stop following, and accept pushes",
 		Long: `Turn followed repositories into ordinary ones, which accept pushes and deletions at once.
 The source need not be reachable, or still be in the configuration.`,
-	}, "promoted", noneFollows, func(ctx context.Context, r followRequest) ([]string, error) {
-		return follow.Promote(ctx, r.store, r.source, r.Selection)
-	})
+	}, "promoted", noneFollows, promoteAndWarn)
 	failback := followChangeCommand(&cobra.Command{
 		Use:   "failback SOURCE [REPOSITORY ...]",
 		Short: "Make repositories with local images follow a source",
@@ -141,6 +142,25 @@ func newFollower(c *config.Config, store *images.Store, source string) (*follow.
 		return nil, cli.Usagef("there is no source %q; give a --config whose follow section has it", source)
 	}
 	return follow.New(store, sources[i])
+}
+
+// promoteAndWarn also names the teams whose retention rules have skipped the repositories so far.
+func promoteAndWarn(ctx context.Context, r followRequest) ([]string, error) {
+	promoted, err := follow.Promote(ctx, r.store, r.source, r.Selection)
+	if len(promoted) == 0 {
+		return nil, err
+	}
+	stored, readErr := teamretention.Stored(ctx, r.store.Records())
+	if readErr != nil { // A failover must not fail for this reason.
+		r.report.Warnings = []string{fmt.Sprintf("cannot check which teams have retention rules: %v", readErr)}
+	}
+	for _, rules := range stored {
+		if slices.ContainsFunc(promoted, rules.Team.Has) {
+			r.report.Warnings = append(r.report.Warnings, fmt.Sprintf(
+				`the team %s has retention rules, which can delete tags from a day after the promotion; check them with "team retention show URL %[1]s"`, rules.Team.Name))
+		}
+	}
+	return promoted, err
 }
 
 func followBack(ctx context.Context, r followRequest) (changed []string, err error) {
@@ -200,6 +220,9 @@ func followChangeCommand(cmd *cobra.Command, done, nothing string, change func(c
 			})
 			if !report.Quiet {
 				result.print(cli.PrintableLines(report.Text(cmd.OutOrStdout())), done)
+				for _, warning := range result.Warnings {
+					cli.PrintWarning(cmd, warning)
+				}
 			}
 			return errors.Join(err, report.Write(cmd.OutOrStdout(), result))
 		})

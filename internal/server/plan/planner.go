@@ -163,9 +163,7 @@ func (c *comparison) run(ctx context.Context) error {
 	c.accessDiffers = !reflect.DeepEqual(c.current.rules.Access, c.proposed.rules.Access)
 	c.edited = c.editedRules()
 	c.shown = make(map[policy.RuleID]bool)
-	if c.current.rules.TeamRetention || c.proposed.rules.TeamRetention {
-		c.notChecked("the retention rules that teams have stored")
-	}
+	c.noteTeamRetention(ctx)
 	// Access comes last, because it can use up the room for items.
 	steps := []func(context.Context) error{
 		c.listRepositories, c.listClients, c.comparePulls, c.compareRetention, c.compareQuotas, c.compareImmutable,

@@ -11,6 +11,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/teamretention"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
@@ -87,5 +88,25 @@ func (c *comparison) addDeletion(effect Effect, e gc.Expired, reason string) {
 	c.add(s, e.Repository, Item{Name: nameOf(e.Repository, e.Tag, e.Digest), Digest: e.Digest, Reason: reason})
 	for rule := range strings.SplitSeq(e.Rule, ", ") {
 		c.shown[ruleID("retention", rule)] = true
+	}
+}
+
+// noteTeamRetention says that a plan omits the rules of teams, and names the teams whose stopped
+// rules the proposal lets resume.
+func (c *comparison) noteTeamRetention(ctx context.Context) {
+	if !c.current.rules.TeamRetention && !c.proposed.rules.TeamRetention {
+		return
+	}
+	c.notChecked("the retention rules that teams have stored")
+	stored, _ := teamretention.Stored(ctx, c.Images.Records()) // Unreadable rules delete nothing.
+	var resuming []string
+	for _, rules := range stored {
+		appliesUnder := func(s side) bool { return s.rules.TeamRetention && s.rules.Access.IsActive(rules.Team) }
+		if appliesUnder(c.proposed) && !appliesUnder(c.current) {
+			resuming = append(resuming, rules.Team.Name)
+		}
+	}
+	if len(resuming) > 0 {
+		c.notChecked("the stopped retention rules of these teams, which this change lets resume at once: " + strings.Join(resuming, ", "))
 	}
 }

@@ -1,6 +1,7 @@
 package teamretention
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"regexp"
@@ -37,6 +38,19 @@ func invalidf(format string, args ...any) error {
 	return teams.InvalidError(fmt.Sprintf(format, args...))
 }
 
+// FieldError is a teams.InvalidError that one field of a Rule has caused.
+type FieldError struct {
+	error
+	Field string // as in JSON
+}
+
+func (e FieldError) Unwrap() error { return e.error }
+
+// invalidf returns a FieldError. The format continues a sentence about the rule.
+func (r Rule) invalidf(field, format string, args ...any) error {
+	return FieldError{invalidf("the rule %q %s", r.Name, fmt.Sprintf(format, args...)), field}
+}
+
 // Decode parses rules in JSON, or fails with a teams.InvalidError. It refuses unknown fields,
 // because a later version may use them to keep more.
 func Decode(text string) (rules []Rule, err error) {
@@ -59,6 +73,18 @@ func Encode(rules []Rule) string {
 	return string(text)
 }
 
+// Widenings describes the limits that a rule loses if next replaces it, one warning for each.
+func (r Rule) Widenings(next Rule) (warnings []string) {
+	if len(r.Repositories) > 0 && len(next.Repositories) == 0 {
+		warnings = append(warnings, fmt.Sprintf("the new rule %q covers all of the team's repositories, and no longer only %s", r.Name, strings.Join(r.Repositories, ", ")))
+	}
+	dropped := slices.DeleteFunc(slices.Clone(r.Except), func(pattern string) bool { return slices.Contains(next.Except, pattern) })
+	if len(dropped) > 0 {
+		warnings = append(warnings, fmt.Sprintf("the new rule %q drops these exceptions: %s", r.Name, strings.Join(dropped, ", ")))
+	}
+	return warnings
+}
+
 // compile validates a team's rules, and makes their repositories absolute.
 func compile(namespace string, rules []Rule) (compiled []policy.Retention, _ error) {
 	if len(rules) > maxRules || len(Encode(rules)) > maxEncoded {
@@ -66,14 +92,14 @@ func compile(namespace string, rules []Rule) (compiled []policy.Retention, _ err
 	}
 	for _, rule := range rules {
 		if !ruleName.MatchString(rule.Name) {
-			return nil, invalidf("the name of a rule has 1 to 40 letters, digits, spaces, dots, underscores, and hyphens")
+			return nil, FieldError{invalidf("the name of a rule has 1 to 40 letters, digits, spaces, dots, underscores, and hyphens"), "name"}
 		}
 		if slices.ContainsFunc(compiled, func(other policy.Retention) bool { return other.Name == rule.Name }) {
 			return nil, invalidf("two rules have the name %q", rule.Name)
 		}
 		r, err := rule.compile(namespace)
 		if err != nil {
-			return nil, invalidf("the rule %q %s", rule.Name, err)
+			return nil, err
 		}
 		compiled = append(compiled, r)
 	}
@@ -82,56 +108,59 @@ func compile(namespace string, rules []Rule) (compiled []policy.Retention, _ err
 
 var ruleName = regexp.MustCompile(`^[\pL\pN][\pL\pN ._-]{0,39}$`)
 
-// compile returns errors that continue a sentence about the rule.
+// compile fails with a FieldError.
 func (r Rule) compile(namespace string) (compiled policy.Retention, err error) {
 	compiled = policy.Retention{Name: r.Name, Tags: r.Tags, Except: r.Except, Newest: r.Newest}
-	if compiled.Pushed, err = parsePeriod("pushed", r.Pushed, time.Hour); err != nil {
+	if compiled.Pushed, err = r.parsePeriod("pushed", r.Pushed, "1h"); err != nil {
 		return compiled, err
 	}
-	if compiled.Pulled, err = parsePeriod("pulled", r.Pulled, 2*24*time.Hour); err != nil {
+	if compiled.Pulled, err = r.parsePeriod("pulled", r.Pulled, "2d"); err != nil {
 		return compiled, err
 	}
 	switch {
 	case len(r.Tags) == 0:
-		return compiled, invalidf("names no tags; * matches all")
+		return compiled, r.invalidf("tags", "names no tags; * matches all")
 	case r.Newest < 0:
-		return compiled, invalidf("has a negative number for newest")
+		return compiled, r.invalidf("newest", "has a negative number for newest")
 	case !compiled.OfTags():
-		return compiled, invalidf("keeps nothing; give newest, pushed, or pulled")
+		return compiled, r.invalidf("newest", "keeps nothing; give newest, pushed, or pulled")
 	}
-	if err := checkPatterns(slices.Concat(r.Tags, r.Except), policy.CheckTags); err != nil {
+	if err := cmp.Or(r.checkPatterns("tags", r.Tags, policy.CheckTags), r.checkPatterns("except", r.Except, policy.CheckTags)); err != nil {
 		return compiled, err
 	}
 	for _, pattern := range r.Repositories {
 		if strings.HasPrefix(pattern, namespace+"/") {
-			return compiled, invalidf("names %q, but its repositories are relative to %s/; omit that part", pattern, namespace)
+			return compiled, r.invalidf("repositories", "names %q, but its repositories are relative to %s/; omit that part", pattern, namespace)
 		}
 		compiled.Repositories = append(compiled.Repositories, namespace+"/"+pattern)
 	}
 	if len(r.Repositories) == 0 {
 		compiled.Repositories = policy.Patterns{namespace + "/**"}
 	}
-	return compiled, checkPatterns(r.Repositories, policy.CheckRepositories)
+	return compiled, r.checkPatterns("repositories", r.Repositories, policy.CheckRepositories)
 }
 
-func parsePeriod(field, text string, minimum time.Duration) (time.Duration, error) {
+func (r Rule) parsePeriod(field, text, minimum string) (time.Duration, error) {
 	if text == "" {
 		return 0, nil
 	}
 	period, ok := config.ParseDuration(text)
-	if !ok || period < minimum {
-		return 0, invalidf("needs a period of at least %s for %s, such as 30d", policy.Days(minimum), field)
+	if !ok {
+		return 0, r.invalidf(field, "has the bad period %.64q for %s; write a number with the unit h, d, or w, such as 30d", text, field)
+	}
+	if shortest, _ := config.ParseDuration(minimum); period < shortest {
+		return 0, r.invalidf(field, "needs a period of at least %s for %s", minimum, field)
 	}
 	return period, nil
 }
 
-func checkPatterns(patterns []string, check func(string) error) error {
+func (r Rule) checkPatterns(field string, patterns []string, check func(string) error) error {
 	for _, pattern := range patterns {
 		if strings.Contains(pattern, "{") { // Matching them can take exponential time.
-			return invalidf("has braces in %.64q; write several patterns instead", pattern)
+			return r.invalidf(field, "has braces in %.64q; write several patterns instead", pattern)
 		}
 		if err := check(pattern); err != nil {
-			return invalidf("has the bad pattern %.64q: %s", pattern, err)
+			return r.invalidf(field, "has the bad pattern %.64q: %s", pattern, err)
 		}
 	}
 	return nil

@@ -117,8 +117,10 @@ func TestInvalidRulesAreRefused(t *testing.T) {
 		`{"name":"a","newest":1}`:                                                   "names no tags",
 		`{"name":"a)\n","tags":["*"],"newest":1}`:                                   "the name of a rule",
 		`{"name":"a","tags":["*"],"newest":-1,"pushed":"1d"}`:                       "negative",
-		`{"name":"a","tags":["*"],"pushed":"30"}`:                                   "at least",
-		`{"name":"a","tags":["*"],"pulled":"1d"}`:                                   "at least 2 days",
+		`{"name":"a","tags":["*"],"pushed":"30"}`:                                   "the unit h, d, or w",
+		`{"name":"a","tags":["*"],"pulled":"1y"}`:                                   `bad period "1y" for pulled`,
+		`{"name":"a","tags":["*"],"pushed":"6m"}`:                                   "at least 1h for pushed",
+		`{"name":"a","tags":["*"],"pulled":"1d"}`:                                   "at least 2d for pulled",
 		`{"name":"a","tags":["*"],"except":["v.*"],"newest":1}`:                     "not a regular expression",
 		`{"name":"a","tags":["{a,b}"],"newest":1}`:                                  "braces",
 		`{"name":"a","repositories":[],"tags":["*"],"newest":1}`:                    "empty list",
@@ -173,4 +175,41 @@ func TestDowntimeAndPushesByDigestKeepImages(t *testing.T) {
 	f.Advance(25 * time.Hour)
 	serve()
 	require.Equal(t, map[tagName]bool{{app, "old"}: true}, f.apply(func() {}))
+}
+
+func TestRulesWaitAfterAPromotion(t *testing.T) {
+	f := newFixture(t, imagestest.NewMemStore(1))
+	for i, tag := range []string{"release", "pr-1", "pr-2"} {
+		imagestest.PutImage(t, f.Store, app, uint64(i), tag)
+		f.Advance(time.Second)
+	}
+	imagestest.SetPromoted(t, f.Store, app, false)
+	f.mustSave(
+		teamretention.Rule{Name: "releases", Tags: []string{"release"}, Pulled: "30d"},
+		teamretention.Rule{Name: "reviews", Tags: []string{"pr-*"}, Newest: 1})
+	after := func(d time.Duration) map[tagName]bool {
+		f.Advance(d)
+		return f.apply(func() {})
+	}
+	require.Empty(t, after(90*imagestest.Day))
+
+	imagestest.SetPromoted(t, f.Store, app, true)
+	var announced []gc.Expired
+	require.NoError(t, f.collector(func() {}).ApplyRetention(t.Context(), true, func(e gc.Expired) { announced = append(announced, e) }))
+	require.Len(t, announced, 1)
+	require.WithinDuration(t, f.Now.Add(imagestest.Day), announced[0].NotBefore, 2*time.Second)
+
+	require.Empty(t, after(imagestest.Day-time.Minute))
+	require.Equal(t, map[tagName]bool{{app, "pr-1"}: true}, after(2*time.Minute))
+	require.Empty(t, after(29*imagestest.Day-2*time.Minute))
+	require.Equal(t, map[tagName]bool{{app, "release"}: true}, after(2*time.Minute))
+}
+
+func TestWidenings(t *testing.T) {
+	old := teamretention.Rule{Name: "a", Repositories: []string{"web", "api"}, Except: []string{"stable", "v*"}}
+	require.Empty(t, old.Widenings(teamretention.Rule{Repositories: []string{"web"}, Except: []string{"v*", "stable", "more"}}))
+	require.Equal(t, []string{
+		`the new rule "a" covers all of the team's repositories, and no longer only web, api`,
+		`the new rule "a" drops these exceptions: stable`,
+	}, old.Widenings(teamretention.Rule{Except: []string{"v*"}}))
 }

@@ -47,8 +47,8 @@ var boundedLists = map[string][]string{
 	"vulnerabilities.html":        {".Levels", ".Vulnerabilities", ".Exceptions"},
 	"untagged.html":               {".Quotas", ".Images"},
 	"waiting.html":                {".Images"},
-	"team_retention.html":         {".Rules"},
-	"team_retention_preview.html": {".Rules", "."},
+	"team_retention.html":         {".Rules", ".Editable"},
+	"team_retention_preview.html": {".Warnings", ".Rules", "."},
 	"image.html": {
 		".Violations", ".Rules", ".Exceptions", ".Commands", "slice .Commands 1", ".Platforms", ".Signatures", ".PlatformSignatures",
 		".Layers", ".Attached", ".Documents", ".History", ".Config", ".Annotations", ".Manifests",

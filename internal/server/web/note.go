@@ -98,6 +98,9 @@ func (h *Handler) note(ctx context.Context, q url.Values) (n note) {
 		if q.Get("kept") != "" {
 			n.Text = "Restored, except for tags that have been set again since."
 		}
+		if q.Get("expires") != "" {
+			n.Text += " A retention rule matches, and may delete the tags again."
+		}
 		if len(q["tag"])+len(q["untag"])+len(q["digest"]) > 0 {
 			n.Undo, n.UndoPath = form("tag", "untag", "digest"), "delete"
 		}
@@ -139,6 +142,13 @@ func (h *Handler) restored(r *route.Request, path, repository string, results []
 	query.Set("repository", repository)
 	if tagsSkipped {
 		query.Set("kept", "1")
+	}
+	var tags []string
+	for _, one := range results {
+		tags = append(tags, one.Tags...)
+	}
+	if len(h.opt.Commands.MayExpire(r.Context(), repository, tags)) > 0 {
+		query.Set("expires", "1")
 	}
 	return h.redirect(r.Context(), path, query)
 }

@@ -1843,6 +1843,7 @@ components:
         digest: {type: string, description: "The image that the tag now points to."}
         previous: {type: string, description: "The image from which the tag has moved back."}
         until: {type: [string, "null"], format: date-time}
+        may_expire: {type: array, items: {type: string}, description: The restored tags that a retention rule matches.}
     FreedQuota:
       type: object
       properties:
@@ -3087,6 +3088,9 @@ components:
         kept_count: {type: integer, description: "How many of these a rule of the configuration applies to, and would keep."}
         tags: {type: array, items: {$ref: "#/components/schemas/ExpiringTag"}, description: "Up to 1,000 tags with kept, and then up to 1,000 others."}
         save: {$ref: "#/components/schemas/SaveRetentionRequest"}
+        followed: {type: array, items: {type: string}, description: "Up to 1,000 repositories that the rules match, but skip until a promotion."}
+        replaced: {$ref: "#/components/schemas/RetentionRule"}
+        warnings: {type: array, items: {type: string}, description: "The limits that the replaced rule has, and the new one lacks."}
     ExpiringTag:
       description: A tag that a team's rules would delete.
       type: object

@@ -43,8 +43,8 @@ type TeamPage struct {
 	Calculated time.Time       `json:"calculated,omitzero"`
 	Quotas     []reports.Quota `json:"quotas,omitempty"`
 	Rules      []TeamRule      `json:"rules,omitempty"`
-	// OwnRules are the team's retention rules. In JSON, only the tab Retention has them.
-	OwnRules []ops.RetentionRule `json:"-"`
+	// OwnRetention has the team's retention rules. In JSON, only the tab Retention has them.
+	OwnRetention ops.TeamRetention `json:"-"`
 	// OpenedBy names the rules that give users outside the teams access to their repositories.
 	OpenedBy []string `json:"opened_by,omitempty"`
 	// Activity is nil unless the team is active, and the viewer may manage it.
@@ -52,13 +52,13 @@ type TeamPage struct {
 }
 
 // teamTabs returns the tabs of a team's pages. current is the last part of one path, or "".
-func (h *Handler) teamTabs(team, current string) []menuEntry {
+func (h *Handler) teamTabs(team, current string, hasRetention bool) []menuEntry {
 	home := "team/" + team
 	return section("Team", current, []menuPage{
 		{"", "Overview", home, true},
 		{"members", "Members", home + "/members", true},
 		{"robots", "Robots", home + "/robots", true},
-		{"retention", "Retention", home + "/retention", h.opt.Running.Store.Rules().TeamRetention},
+		{"retention", "Retention", home + "/retention", hasRetention},
 	}).Tabs
 }
 
@@ -93,7 +93,7 @@ func (h *Handler) visibleTeam(r *route.Request, tab string) (*teams.Team, TeamHe
 func (h *Handler) teamHeader(r *route.Request, t *teams.Team, tab string) TeamHeader {
 	return TeamHeader{
 		Name: t.Name, Namespace: t.Namespace, Suspended: !h.accessRules().IsActive(t.Team),
-		MayManage: r.Viewer.MayManageTeam(t.Team), Tabs: h.teamTabs(t.Name, tab),
+		MayManage: r.Viewer.MayManageTeam(t.Team), Tabs: h.teamTabs(t.Name, tab, h.hasRetentionTab(r.Context(), t)),
 	}
 }
 
@@ -129,11 +129,8 @@ func (h *Handler) teamHome(r *route.Request) (*route.Page, error) {
 	v := &TeamPage{TeamMembers: h.describeMembers(r, t, header), Repositories: []string{}}
 	v.OpenedBy = h.accessRules().RulesOpening(t.Namespace)
 	v.Rules = rulesWithin(h.opt.Running.Store.Rules(), t.Namespace)
-	if h.opt.Running.Store.Rules().TeamRetention {
-		saved, err := h.opt.TeamRetention.Read(r.Context(), t)
-		h.noteUnread(&v.Notices, "The team's retention rules", err)
-		v.OwnRules = describeRetentionRules(saved.Rules)
-	}
+	v.OwnRetention, err = h.readRetention(r.Context(), t)
+	h.noteUnread(&v.Notices, "The team's retention rules", err)
 
 	all, err := h.reports.Catalog.All(r.Context())
 	if err != nil {

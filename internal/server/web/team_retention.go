@@ -2,6 +2,7 @@ package web
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"net/http"
 	"slices"
@@ -16,16 +17,24 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
-// retentionPreviewTimeout includes the wait for the team's earlier previews.
-const retentionPreviewTimeout = 2 * time.Minute
+const (
+	// retentionPreviewTimeout includes the wait for the team's earlier previews.
+	retentionPreviewTimeout = 2 * time.Minute
+	// maxFollowedListed limits ops.RetentionPreview.Followed.
+	maxFollowedListed = 1000
+)
 
 // teamRetentionPage is the tab with a team's own retention rules.
 type teamRetentionPage struct {
 	ops.TeamRetention
 	Header  TeamHeader `json:"-"`
 	MayEdit bool       `json:"-"`
-	// Edited fills the form. It is zero for a new rule.
-	Edited ops.RetentionRule `json:"-"`
+	Edited  string     `json:"-"` // the name of the rule whose dialog the address opens, or ""
+}
+
+// Editable returns the contents of the dialogs: each rule, and a zero value for a new one.
+func (p *teamRetentionPage) Editable() []ops.RetentionRule {
+	return slices.Concat(p.Rules, []ops.RetentionRule{{}})
 }
 
 // HasStarted reports whether the day after the last save has passed.
@@ -34,8 +43,7 @@ func (p *teamRetentionPage) HasStarted() bool { return time.Now().After(p.Starts
 // retentionPreviewPage asks for the confirmation of a change.
 type retentionPreviewPage struct {
 	ops.RetentionPreview
-	Header   TeamHeader `json:"-"`
-	Replaced string     `json:"-"` // the name of the rule that the change replaces, or ""
+	Header TeamHeader `json:"-"`
 }
 
 func (h *Handler) addTeamRetentionRoutes() {
@@ -60,21 +68,32 @@ func (h *Handler) describeRetention(t *teams.Team, saved teamretention.Saved) op
 	}
 }
 
+// readRetention returns a team's own rules, also while they are stopped.
+func (h *Handler) readRetention(ctx context.Context, t *teams.Team) (ops.TeamRetention, error) {
+	saved, err := h.opt.TeamRetention.Read(ctx, t)
+	return h.describeRetention(t, saved), err
+}
+
+// hasRetentionTab keeps stopped rules within reach, because they resume without a delay.
+func (h *Handler) hasRetentionTab(ctx context.Context, t *teams.Team) bool {
+	if h.opt.Running.Store.Rules().TeamRetention {
+		return true
+	}
+	own, _ := h.readRetention(ctx, t) // The overview reports an error.
+	return own.IsStopped()
+}
+
 func (h *Handler) teamRetention(r *route.Request) (*route.Page, error) {
 	t, header, err := h.visibleTeam(r, "retention")
 	if err != nil {
 		return nil, err
 	}
-	saved, err := h.opt.TeamRetention.Read(r.Context(), t)
+	own, err := h.readRetention(r.Context(), t)
 	if err != nil {
 		return nil, err
 	}
-	v := &teamRetentionPage{TeamRetention: h.describeRetention(t, saved), Header: header}
+	v := &teamRetentionPage{TeamRetention: own, Header: header, Edited: r.Query("edit")}
 	v.MayEdit = header.MayManage && h.opt.TeamRetention.WhyStopped(t.Team) == ""
-	edited := r.Query("edit")
-	if i := slices.IndexFunc(v.Rules, func(rule ops.RetentionRule) bool { return rule.Name == edited }); i >= 0 {
-		v.Edited = v.Rules[i]
-	}
 	return &route.Page{Title: "Team " + t.Name + ": retention", Section: "teams", Template: "team_retention.html", View: v}, nil
 }
 
@@ -95,13 +114,20 @@ func explainRetentionError(err error) error {
 	if errors.Is(err, teamretention.ErrChanged) {
 		return route.NewProblem(http.StatusConflict, "Nothing was changed, because the team's rules have changed since the preview. Preview your change again.")
 	}
+	if invalid, ok := errors.AsType[teamretention.FieldError](err); ok {
+		return route.InField(invalid.Field, explainTeamError(err))
+	}
 	return explainTeamError(err)
+}
+
+// indexOfEdited returns the index of the rule that a request names, or -1.
+func indexOfEdited(rules []teamretention.Rule, request ops.PreviewRetentionRequest) int {
+	return slices.IndexFunc(rules, func(rule teamretention.Rule) bool { return rule.Name == strings.TrimSpace(request.Name) })
 }
 
 // editRules returns the rules that result from a request.
 func editRules(rules []teamretention.Rule, request ops.PreviewRetentionRequest) ([]teamretention.Rule, error) {
-	name := strings.TrimSpace(request.Name)
-	i := slices.IndexFunc(rules, func(rule teamretention.Rule) bool { return rule.Name == name })
+	i := indexOfEdited(rules, request)
 	newest, err := strconv.Atoi(cmp.Or(request.Newest.String(), "0"))
 	switch {
 	case request.Remove && i < 0:
@@ -114,7 +140,7 @@ func editRules(rules []teamretention.Rule, request ops.PreviewRetentionRequest) 
 		return nil, route.ListField.Mismatch("repositories")
 	}
 	rule := teamretention.Rule{
-		Name: name, Repositories: request.Repositories, Tags: request.Tags, Except: request.Except,
+		Name: strings.TrimSpace(request.Name), Repositories: request.Repositories, Tags: request.Tags, Except: request.Except,
 		Newest: newest, Pushed: strings.TrimSpace(request.Pushed), Pulled: strings.TrimSpace(request.Pulled),
 	}
 	if i < 0 {
@@ -133,7 +159,7 @@ func (h *Handler) previewRetention(r *route.Request, request ops.PreviewRetentio
 	if err != nil {
 		return nil, err
 	}
-	rules, err := editRules(saved.Rules, request)
+	rules, err := editRules(slices.Clone(saved.Rules), request)
 	if err != nil {
 		return nil, err
 	}
@@ -155,10 +181,16 @@ func (h *Handler) previewRetention(r *route.Request, request ops.PreviewRetentio
 			result.Tags = append(result.Tags, ops.ExpiringTag{Repository: e.Repository, Tag: e.Tag, Why: e.Why, Kept: i < len(preview.Kept)})
 		}
 	}
-	v := &retentionPreviewPage{RetentionPreview: result, Header: h.teamHeader(r, t, "retention")}
-	if len(rules) == len(saved.Rules) {
-		v.Replaced = request.Name
+	for _, name := range preview.Followed {
+		if r.Viewer.MayPull(name) && len(result.Followed) < maxFollowedListed {
+			result.Followed = append(result.Followed, name)
+		}
 	}
+	if i := indexOfEdited(saved.Rules, request); i >= 0 && !request.Remove {
+		result.Replaced = new(ops.RetentionRule(saved.Rules[i]))
+		result.Warnings = saved.Rules[i].Widenings(rules[i])
+	}
+	v := &retentionPreviewPage{RetentionPreview: result, Header: h.teamHeader(r, t, "retention")}
 	page := &route.Page{Title: "Team " + t.Name + ": preview", Section: "teams", Template: "team_retention_preview.html", View: v}
 	return &route.Reply[ops.RetentionPreview]{Result: result, Page: page}, nil
 }

@@ -29,6 +29,7 @@ func (s *site) withTeams(users ...string) *policy.Rules {
 	opt := &s.handler.opt
 	withTokens(opt)
 	opt.Teams = opt.Tokens.Teams()
+	opt.TeamRetention = teamretention.New(s.images, opt.Teams, func(policy.Action) string { return "" })
 	opt.Users = func() ([]string, error) { return users, nil }
 	opt.Issuers = []string{"company"}
 	opt.AuditLog = audit
@@ -108,7 +109,6 @@ func TestTeamPageIsItsHome(t *testing.T) {
 func TestTeamPageShowsTheTeamsOwnRetention(t *testing.T) {
 	s := newSite(t)
 	s.withTeams("dev").TeamRetention = true
-	s.handler.opt.TeamRetention = teamretention.New(s.images, s.handler.opt.Teams, func(policy.Action) string { return "" })
 	shop := s.createTeam("shop", map[string]policy.Role{"dev": policy.Developer})
 	_, err := s.handler.opt.TeamRetention.Save(t.Context(), shop, "", []teamretention.Rule{{Name: "reviews", Tags: []string{"pr-*"}, Newest: 2}}, "lea")
 	require.NoError(t, err)
