@@ -9,7 +9,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 )
 
 // storeAccounts describes the accounts in an archived store.
@@ -48,5 +50,36 @@ func requireAccounts(t *testing.T, dir, address string, want storeContents) {
 		require.Equal(t, http.StatusOK, status)
 	case left < -clitest.StoreTimeout:
 		require.Equal(t, http.StatusForbidden, status)
+	}
+}
+
+// storeIssuerUser is a user of an issuer, who had a token and a session at the time Active.
+type storeIssuerUser struct {
+	Name, Token string
+	Active      time.Time
+	Removed     bool
+}
+
+// A user of an issuer whom an earlier version has removed stays locked out. No registry runs,
+// because it would drop the records of the sessions that have expired since.
+func TestLeaverOfEarlierVersion(t *testing.T) {
+	t.Parallel()
+	dir, want := storeOf(t, "b70114d6")
+	store, closeStore := openArchivedStore(t, dir)
+	defer closeStore()
+	archived := tokens.New(store.DB().Records(), tokens.Options{ReadOnly: true, Now: func() time.Time { return want.Archived }})
+	require.Len(t, want.IssuerUsers, 2)
+	for _, user := range want.IssuerUsers {
+		session := access.Session{User: user.Name, ID: "1", Began: user.Active, Expires: user.Active.Add(access.SessionLifetime)}
+		hasEnded, err := archived.SignedOut(t.Context(), session)
+		require.NoError(t, err)
+		require.Equal(t, user.Removed, hasEnded, user.Name)
+
+		_, err = archived.Login(t.Context(), "", user.Token)
+		if user.Removed {
+			require.ErrorIs(t, err, access.ErrRefused)
+		} else {
+			require.NoError(t, err)
+		}
 	}
 }

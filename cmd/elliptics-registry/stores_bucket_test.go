@@ -114,6 +114,7 @@ func TestBucketOfEarlierVersion(t *testing.T) {
 		{"3e130906", ".", false}, {"3e130906-cluster", "reg1", true},
 		{"a5db688d", ".", true}, {"a5db688d-cluster", "reg1", false},
 		{"ea152088", ".", false}, {"ea152088-cluster", "reg1", true},
+		{"b70114d6", ".", true}, {"b70114d6-cluster", "reg1", false},
 	} {
 		t.Run(c.archive, func(t *testing.T) {
 			t.Parallel()

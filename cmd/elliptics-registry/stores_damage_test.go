@@ -13,7 +13,13 @@ import (
 func TestDamageOfEarlierVersion(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	dir, want := storeOf(t, "ea152088-damaged")
+	for _, commit := range []string{"ea152088", "b70114d6"} {
+		t.Run(commit, func(t *testing.T) { testEarlierDamage(t, commit) })
+	}
+}
+
+func testEarlierDamage(t *testing.T, commit string) {
+	dir, want := storeOf(t, commit+"-damaged")
 	store, closeStore := openArchivedStore(t, dir)
 	findings, err := store.DB().Records().Findings(t.Context())
 	require.NoError(t, err)
@@ -40,7 +46,13 @@ func TestDamageOfEarlierVersion(t *testing.T) {
 func TestRepairedLossOfEarlierVersion(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	dir, want := storeOf(t, "ea152088-repaired")
+	for _, commit := range []string{"ea152088", "b70114d6"} {
+		t.Run(commit, func(t *testing.T) { testEarlierRepairedLoss(t, commit) })
+	}
+}
+
+func testEarlierRepairedLoss(t *testing.T, commit string) {
+	dir, want := storeOf(t, commit+"-repaired")
 	address, stop := serveStore(t, dir)
 	defer stop()
 	requireAnswers(t, address, want.Answers)
@@ -50,6 +62,26 @@ func TestRepairedLossOfEarlierVersion(t *testing.T) {
 	status := clitest.RunIn(t, dir, "status", "--json").Out
 	require.Contains(t, status, `"problems"`)
 	require.NotContains(t, status, "storage-records-lost")
+}
+
+// A damaged replica that an earlier version has found is known before any read, until a repair.
+func TestDamagedReplicaOfEarlierVersion(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	dir, want := storeOf(t, "b70114d6-replicas")
+	damagedGroups := func() []uint32 {
+		store, closeStore := openArchivedStore(t, dir)
+		defer closeStore()
+		groups, err := store.DB().Records().DamagedGroups(t.Context())
+		require.NoError(t, err)
+		return groups
+	}
+	require.Equal(t, []uint32{1}, damagedGroups())
+	clitest.InStore(t, dir, "repair")
+	require.Empty(t, damagedGroups())
+	address, stop := serveStore(t, dir)
+	defer stop()
+	requireAnswers(t, address, want.Answers)
 }
 
 // lossOf reports whether the registry in dir has a pending loss, and whether access is suspended.

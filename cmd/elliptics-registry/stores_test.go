@@ -67,6 +67,8 @@ type storeContents struct {
 	Pulls     map[string]int
 	DownSince time.Time `json:"down_since"`
 	Archived  time.Time
+
+	IssuerUsers []storeIssuerUser `json:"issuer_users"`
 }
 
 // followCounts holds the numbers that "follow status" reports for a source.
@@ -117,7 +119,7 @@ func storeOf(t *testing.T, commit string) (dir string, contents storeContents) {
 		require.NoError(t, err)
 		// Make the paths in the configuration absolute, because commands run in another directory.
 		if filepath.Base(name) == "registry.yml" {
-			content = regexp.MustCompile(`(embedded|path|secret|credentials): `).ReplaceAll(content, []byte("${0}"+filepath.Dir(name)+"/"))
+			content = regexp.MustCompile(`(embedded|path|secret|credentials|jwks): `).ReplaceAll(content, []byte("${0}"+filepath.Dir(name)+"/"))
 			content = bytes.Replace(content, []byte("embedded: "), []byte("reviewwindow: "+distantWindow()+", embedded: "), 1)
 		}
 		require.NoError(t, os.WriteFile(name, content, 0o600))
@@ -217,7 +219,7 @@ func requireUpload(t *testing.T, address string, want storeContents) {
 // testdata/stores/README.md lists.
 func TestStoreOfEarlierVersion(t *testing.T) {
 	t.Parallel()
-	commits := []string{"ee2d9e7", "d687163", "fa26b40", "b4c51f11", "d4bd9191", "eddac052", "4b952b8a", "01183edb", "3e130906", "a5db688d", "ea152088"}
+	commits := []string{"ee2d9e7", "d687163", "fa26b40", "b4c51f11", "d4bd9191", "eddac052", "4b952b8a", "01183edb", "3e130906", "a5db688d", "ea152088", "b70114d6"}
 	for _, commit := range commits {
 		t.Run(commit, func(t *testing.T) {
 			if commit != commits[len(commits)-1] {
@@ -234,7 +236,7 @@ func TestStoreOfEarlierVersion(t *testing.T) {
 func TestVolumeOfEarlierVersion(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	for _, commit := range []string{"01183edb", "3e130906", "a5db688d", "ea152088"} {
+	for _, commit := range []string{"01183edb", "3e130906", "a5db688d", "ea152088", "b70114d6"} {
 		t.Run(commit, func(t *testing.T) { testEarlierVolume(t, commit) })
 	}
 }
@@ -257,7 +259,7 @@ func testEarlierVolume(t *testing.T, commit string) {
 
 // forEachArchivedCluster runs a test on the unpacked directory of each archived cluster.
 func forEachArchivedCluster(t *testing.T, test func(t *testing.T, dir string, want storeContents)) {
-	for _, commit := range []string{"fa26b40", "b4c51f11", "d4bd9191", "eddac052", "4b952b8a", "01183edb", "3e130906", "a5db688d", "ea152088"} {
+	for _, commit := range []string{"fa26b40", "b4c51f11", "d4bd9191", "eddac052", "4b952b8a", "01183edb", "3e130906", "a5db688d", "ea152088", "b70114d6"} {
 		t.Run(commit, func(t *testing.T) {
 			t.Parallel()
 			dir, want := storeOf(t, commit+"-cluster")

@@ -52,6 +52,24 @@ func writeRepaired(program, dir string) Contents {
 	return w.found
 }
 
+// writeReplicas writes a store with three groups, in which a request has found that group 1 has a
+// damaged replica of a list.
+func writeReplicas(program, dir string) Contents {
+	configure(dir, strings.Replace(configFirst, "embedded: data", "embedded: data, groups: [1, 2, 3]", 1))
+	const tag = "in-a-damaged-replica"
+	w := new(writer)
+	stop := w.start(program, dir)
+	w.image("library/list", tag, "intact")
+	w.image("library/hello", "later", "pushed after the damaged replica")
+	stop()
+
+	editLastFrame(dir, "tags:library/list", func(frame []byte) { frame[bytes.Index(frame, []byte(tag))]++ })
+	defer w.start(program, dir)()
+	w.answer("/v2/library/list/tags/list", true)
+	problemID(program, dir, "storage-replicas-damaged")
+	return w.found
+}
+
 // loseRecord pushes two images, and destroys a frame of an index list together with the engine's
 // index.
 func loseRecord(program, dir string) *writer {

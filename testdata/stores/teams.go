@@ -6,8 +6,12 @@ import (
 	"time"
 )
 
-// teamsConfig is part of the section "policy".
-const teamsConfig = "  teams: {prefix: teams}\n"
+const (
+	// offeredTeam owns the namespace of the same name, outside the teams' prefix.
+	offeredTeam = "billing"
+	// teamsConfig is part of the section "policy".
+	teamsConfig = "  teams: {prefix: teams, namespaces: [" + offeredTeam + "], retention: true}\n"
+)
 
 // Teams describes what the teams in a store permit.
 type Teams struct {
@@ -75,6 +79,33 @@ func (w *writer) manageTeams(program, dir string) {
 	client := &writer{base: w.base}
 	client.page("/ui/team/"+kept, "namespace", "members", "robots")
 	w.found.BackedUpPages = append(w.found.BackedUpPages, client.found.Pages...)
+}
+
+// manageTeamRetention creates offeredTeam, and replaces its retention rule after the first one has
+// reached the bucket. Neither rule matches a tag, so the images stay at any age.
+func (w *writer) manageTeamRetention(program, dir string) {
+	admin := &writer{base: w.base, name: administrator}
+	admin.post(http.StatusOK, "/ui/teams/create", fields{"team": offeredTeam, "lead": user})
+	w.image(offeredTeam+"/app", "1.0", "of the team "+offeredTeam)
+	w.setRule(fields{"name": "builds", "tags": []string{"old-*"}, "pushed": "1d"})
+	syncBucket(program, dir)
+	w.setRule(fields{
+		"name": "builds", "repositories": []string{"app"}, "tags": []string{"ci-*"}, "except": []string{"ci-main"},
+		"newest": 3, "pushed": "7d", "pulled": "30d",
+	})
+
+	client := &writer{base: w.base}
+	client.page("/ui/team/"+offeredTeam, "namespace")
+	client.page("/ui/team/"+offeredTeam+"/retention", "rules", "version", "by", "starts")
+	w.found.BackedUpPages = append(w.found.BackedUpPages, client.found.Pages...)
+}
+
+// setRule previews and saves a retention rule of offeredTeam.
+func (w *writer) setRule(rule fields) {
+	rule["team"] = offeredTeam
+	var preview struct{ Save fields }
+	check(json.Unmarshal(w.post(http.StatusOK, "/ui/teams/retention/preview", rule), &preview))
+	w.post(http.StatusOK, "/ui/teams/retention/save", preview.Save)
 }
 
 func (w *writer) setRole(team, member, role string) {

@@ -58,6 +58,8 @@ type Contents struct {
 	Accounts *Accounts `json:"accounts,omitempty"`
 	Teams    *Teams    `json:"teams,omitempty"`
 	Damage   *Damage   `json:"damage,omitempty"`
+	// IssuerUsers are also among the members of Teams.
+	IssuerUsers []IssuerUser `json:"issuer_users,omitempty"`
 	// Pulls holds the pull counts of library/hello, by date.
 	Pulls map[string]int `json:"pulls,omitempty"`
 	// DownSince is the start of downtime that ended just before Archived.
@@ -103,7 +105,7 @@ storage:
 	configFirst = common + `  elliptics: {embedded: data, namespace: FIXTURE}
 ` + authConfig
 	config = common + `  elliptics: {embedded: data, namespace: FIXTURE, hosts: [` + runningHost + `]}
-auth: {htpasswd: {realm: fixture, path: users}, accounts: {groups: [developers]}}
+auth: {htpasswd: {realm: fixture, path: users}, accounts: {groups: [developers]}, ` + issuerConfig + `}
 policy:
   immutable:
     - {name: releases, repositories: ["team/**"], tags: ["v*"]}
@@ -122,8 +124,8 @@ func main() {
 	if len(os.Args) == 4 {
 		mode = os.Args[3]
 	}
-	if len(os.Args) != 3 && !slices.Contains([]string{"first", "cluster", "volume", "group", "aged", "resumed", "damaged", "repaired"}, mode) {
-		log.Fatal("usage: go run ./testdata/stores PROGRAM NAME [first|cluster|volume|group|aged|resumed|damaged|repaired]")
+	if len(os.Args) != 3 && !slices.Contains([]string{"first", "cluster", "volume", "group", "aged", "resumed", "damaged", "repaired", "replicas"}, mode) {
+		log.Fatal("usage: go run ./testdata/stores PROGRAM NAME [first|cluster|volume|group|aged|resumed|damaged|repaired|replicas]")
 	}
 	program, err := filepath.Abs(os.Args[1])
 	check(err)
@@ -149,6 +151,8 @@ func main() {
 		contents = writeDamaged(program, dir)
 	case "repaired":
 		contents = writeRepaired(program, dir)
+	case "replicas":
+		contents = writeReplicas(program, dir)
 	default:
 		contents = writeStandalone(program, dir)
 	}
@@ -204,6 +208,7 @@ func configure(dir, text string) {
 	check(os.WriteFile(filepath.Join(dir, "registry.yml"), []byte(text), 0o600))
 	check(os.WriteFile(filepath.Join(dir, "users"), []byte(users), 0o600))
 	check(os.WriteFile(filepath.Join(dir, "credentials"), []byte(credentials), 0o600))
+	check(os.WriteFile(filepath.Join(dir, issuerKeys), issuerKeySet(), 0o600))
 }
 
 // output runs the program in dir and returns its standard output.
@@ -229,6 +234,8 @@ func (w *writer) fill(program, dir string, upstream *writer, s *source, b *bucke
 	w.delayTag(upstream)
 	w.cleanUp()
 	w.manageTeams(program, dir)
+	w.manageTeamRetention(program, dir)
+	w.manageIssuerUsers(program, dir)
 	w.push()
 	w.recordHistories(program, dir)
 	w.token(program, dir, "robot:ci", "team/**", "/v2/team/app/manifests/v1", "/v2/library/hello/manifests/1.0")
