@@ -16,7 +16,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
 // runTimers runs the commands of the supplied timers.
@@ -28,13 +30,18 @@ func (s *site) runTimers() {
 
 type tool func(context.Context, *backend.Storage, fsck.Options) (*fsck.Report, error)
 
-// holdsGrants reports whether an entry of the accounts, the teams, or their revocations begins in a
-// sector.
+// holdsGrants applies hasGrants to a sector.
 func (o *original) holdsGrants(place sector) bool {
 	content := []byte(filetest.Read(o.t, filepath.Join(o.dir, place.file)))[place.offset:]
+	return o.hasGrants(content[:min(sectorSize, len(content))])
+}
+
+// hasGrants reports whether an entry of the accounts, the teams, or their revocations begins in a
+// part of a data file.
+func (o *original) hasGrants(content []byte) bool {
 	return slices.ContainsFunc([]string{db.AccountsList, db.TeamsList, db.RevocationsList}, func(list string) bool {
 		id := o.registry.Storage().Store().Groups().Store.ID(list)
-		return bytes.Contains(content[:min(sectorSize, len(content))], id[:])
+		return bytes.Contains(content, id[:])
 	})
 }
 
@@ -56,6 +63,24 @@ func TestSweepWithTimers(t *testing.T) {
 			require.GreaterOrEqual(t, trials, 2, "the grants and their revocations lie in different sectors")
 		})
 	}
+}
+
+// The timers' output has no reader, so they must leave the evidence of a loss to "repair".
+func TestTimersLeaveAPendingLoss(t *testing.T) {
+	longtest.Skip(t)
+	s := newSite(t, false)
+	require.NoError(t, s.start())
+	s.ci.Push("app", registrytest.Image("victim"), "victim")
+	s.ci.Push("app", registrytest.Image("bystander"), "bystander")
+	s.damageLastWrites(true, db.TagKey("app", "victim"))
+	records := s.registry.Storage().Store()
+
+	s.runTimers()
+	require.ErrorIs(t, records.CheckComplete(t.Context()), store.ErrLossPending)
+
+	report := s.repair(fsck.Options{Rate: 50 << 20})
+	require.Equal(t, []fsck.Image{{Name: "app:victim", Repository: "app"}}, report.Images)
+	require.NoError(t, records.CheckComplete(t.Context()))
 }
 
 // leaveToTimers lets the damaged registry run unattended.

@@ -19,6 +19,7 @@ import (
 // Fsck finds leftovers of crashes and references to missing content, and makes the repairs that
 // lose no data. After an error, the report contains the findings so far. If a group is
 // unreachable, Fsck checks the other groups without repairing them, and then returns an error.
+// During a pending loss, it only reports, unless it has consent or is a step of Repair.
 //
 // The order of the steps matters:
 //
@@ -33,7 +34,11 @@ func Fsck(ctx context.Context, s *backend.Storage, opt Options) (*Report, error)
 		return nil, err
 	}
 	defer r.close()
-	if len(r.skipped) > 0 {
+	awaitsRepair, err := r.awaitsRepair(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if len(r.skipped) > 0 || awaitsRepair {
 		r.reportOnly()
 	}
 	if err := r.findStranded(ctx); err != nil {
@@ -67,7 +72,22 @@ func Fsck(ctx context.Context, s *backend.Storage, opt Options) (*Report, error)
 		steps = append(steps, step{name: "digests", unit: "bytes", checkRecord: r.checkDigest, readsContent: true, weight: weight, total: bytes},
 			step{name: "digests of files", unit: "bytes", walk: r.checkDistributionDigests})
 	}
-	return r.runSteps(ctx, append(steps, r.evictedStep()))
+	report, err := r.runSteps(ctx, append(steps, r.evictedStep()))
+	if awaitsRepair {
+		r.report(check.Finding{Problem: "lost records", Detail: "nothing was repaired, so that the lost images can still be named", Remedy: "run repair"})
+	}
+	return report, err
+}
+
+// awaitsRepair reports whether the run must leave a pending loss to Repair. Nobody reads the output
+// of a timer, whose repairs would drop the names of the lost images, and let followers and the
+// backup take the loss for deletions.
+func (r *run) awaitsRepair(ctx context.Context) (bool, error) {
+	if r.opt.DryRun || r.opt.isRepairStep || r.opt.Consent != check.NoConsent {
+		return false, nil
+	}
+	loss, err := r.records.PendingLoss(ctx)
+	return !loss.IsZero(), err
 }
 
 // smallKinds lists all kinds of records except content chunks. Do not reorder it, because the Fsck

@@ -32,8 +32,35 @@ func TestLossStaysPendingWithoutTheBucket(t *testing.T) {
 		require.ErrorIs(t, s.records.CheckComplete(ctx), store.ErrLossPending)
 
 		require.ErrorContains(t, err, "fsck --repair")
+		opt.Consent = Flags{Repair: true}.Consent()
 		_, err = s.fsck(ctx, opt)
 		require.NoError(t, err)
 		require.NoError(t, s.records.CheckComplete(ctx))
+	})
+}
+
+func TestTimerOnlyReportsDuringAPendingLoss(t *testing.T) {
+	t.Parallel()
+	ctx := t.Context()
+	data := filepath.Join(t.TempDir(), "data")
+	onDisk(t, data, func(s *served, _ *groups.KV) {
+		imagestest.PutImage(t, s.Store, "app", 1, "1")
+		require.NoError(t, os.WriteFile(filepath.Join(data, "group-1", "losses"), nil, 0o600))
+		const rate = 1 << 30
+		timer := Options{Rate: rate, Consent: Flags{Repair: true, Rate: rate}.Consent()}
+
+		report, err := s.fsck(ctx, timer)
+		require.NoError(t, err)
+		require.True(t, report.DryRun)
+		require.Equal(t, 1, report.Left)
+		require.Equal(t, "run repair", report.Findings[0].Remedy)
+		require.ErrorIs(t, s.records.CheckComplete(ctx), store.ErrLossPending)
+
+		_, err = Repair(ctx, s.storage, Options{Rate: rate})
+		require.NoError(t, err)
+		report, err = s.fsck(ctx, timer)
+		require.NoError(t, err)
+		require.False(t, report.DryRun)
+		require.Zero(t, report.Left)
 	})
 }

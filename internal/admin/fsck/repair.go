@@ -135,6 +135,7 @@ func (r *repair) runRound(ctx context.Context) error {
 func (r *repair) stepOptions() Options {
 	opt := r.opt
 	opt.Consent = check.NoConsent
+	opt.isRepairStep = true
 	opt.chunks = &r.chunks
 	opt.Found = func(f check.Finding) {
 		if f.Repaired {

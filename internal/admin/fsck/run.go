@@ -77,8 +77,9 @@ type Options struct {
 
 	// Repair sets these fields for its steps. usesReserve lets a run write to a full disk, except
 	// for the blobs that it fetches from the bucket.
-	chunks      *chunkFilter
-	usesReserve bool
+	isRepairStep bool
+	chunks       *chunkFilter
+	usesReserve  bool
 
 	// These fields are for tests. slices is the number of equal parts into which a run divides the
 	// key space; 0 selects the number automatically. showAll reports every progress update.

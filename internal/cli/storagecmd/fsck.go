@@ -30,7 +30,8 @@ status 3.
 
 After a loss of unknown records, access is suspended, and you should run "repair".
 Without --rate, --repair ends the suspension, which can revive a removed account or a
-blocked image. With --rate, which the timers use, it only reports the suspension.
+blocked image. With --rate, which the timers use, it only reports the suspension, and
+repairs nothing until "repair" has named the lost images.
 
 Blobs that are only in the bucket are compared with a listing, which finds missing and
 truncated objects. Only --download verifies their content.
