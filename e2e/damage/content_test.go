@@ -78,10 +78,18 @@ const (
 type original struct {
 	*site
 	revoked revoked
+	// hasSmallFiles gives the revocations a data file of their own.
+	hasSmallFiles bool
 }
 
 func newOriginal(t *testing.T, hasBucket bool) *original {
 	o := &original{site: newSite(t, hasBucket)}
+	o.prepare()
+	return o
+}
+
+func (o *original) prepare() {
+	t := o.t
 	o.fill()
 	require.NoError(t, o.start())
 	o.sync()
@@ -91,11 +99,14 @@ func newOriginal(t *testing.T, hasBucket bool) *original {
 	for _, file := range reserves { // Each start creates them faster than they are copied.
 		require.NoError(t, os.Remove(file))
 	}
-	return o
 }
 
 func (o *original) fill() {
 	t := o.t
+	if o.hasSmallFiles {
+		smallDisks.Store(filepath.Join(o.dir, "group-1"), true)
+		defer smallDisks.Delete(filepath.Join(o.dir, "group-1"))
+	}
 	storage, closeStorage := servertest.OpenStorage(t, o.settings.Storage)
 	defer closeStorage()
 	opt := o.imageOptions()
@@ -116,8 +127,17 @@ func (o *original) fill() {
 		put(t, s, i)
 	}
 	require.NoError(t, s.DeleteManifest(t.Context(), deleted.repository, deleted.Digest, "ci"))
+	o.endSmallFile(s, 1)
 	revoke()
+	o.endSmallFile(s, 2)
 	addFacts(t, s)
+}
+
+// endSmallFile stores a blob that fills a small data file, so that later records go to another one.
+func (o *original) endSmallFile(s *images.Store, seed uint64) {
+	if o.hasSmallFiles {
+		imagestest.PutBlob(o.t, s, "padding", imagestest.Random(smallFileSize, seed))
+	}
 }
 
 func put(t *testing.T, s *images.Store, i image) {

@@ -50,6 +50,22 @@ func (f faultyFS) Rename(from, to string) error {
 	return f.FS.Rename(from, to)
 }
 
+// The engine writes data files of smallFileSize bytes on a disk of smallDiskSize bytes.
+const (
+	smallDiskSize = 32 << 20
+	smallFileSize = 256 << 10
+)
+
+// smallDisks is the set of the directories whose disk seems to have smallDiskSize bytes.
+var smallDisks sync.Map
+
+func (f faultyFS) GetDiskUsage(dir string) (vfs.DiskUsage, error) {
+	if _, isSmall := smallDisks.Load(dir); isSmall {
+		return vfs.DiskUsage{TotalBytes: smallDiskSize, AvailBytes: smallDiskSize}, nil
+	}
+	return f.FS.GetDiskUsage(dir)
+}
+
 type faultyFile struct {
 	vfs.File
 	name     string

@@ -26,6 +26,10 @@ func TestPlantedBugsAreFound(t *testing.T) {
 			"a repair ignores the saved manifests", "admin/fsck/lost_images.go", "opt.Bucket == nil", "OLD || BUG",
 			`bucket/^zeroed-2[4-9]$`, "cannot be brought back",
 		},
+		{
+			"a truncation is forgotten", "engine/truncation.go", "g.lostRecords > 0", "OLD && !BUG",
+			`files/^emptied`, "is back",
+		},
 	}
 	sources := plantedtest.Sources{}
 	for _, bug := range bugs {

@@ -141,6 +141,20 @@ func (o *original) newRun(t *testing.T, tr trial) *run {
 
 func (r *run) startDamaged() {
 	r.sector.damage(r.t, r.dir, r.fault)
+	r.startAfterDamage()
+	if r.sector.isInIndex() {
+		r.await("the index is not rebuilt", func() bool { return r.readsWholeIndex() && len(r.pullAll()) == 0 })
+	}
+	r.broken = r.pullAll()
+	r.t.Log("broken images:", r.broken)
+	if len(r.broken) > 0 {
+		r.await("the status hides the damage", func() bool { return len(r.problems()) > 0 || len(r.pullAll()) == 0 })
+	}
+}
+
+// startAfterDamage removes the index if the trial loses it, and then follows any advice to start
+// with --accept-loss.
+func (r *run) startAfterDamage() {
 	if r.losesIndex {
 		require.NoError(r.t, os.RemoveAll(filepath.Join(r.dir, "group-1", "index")))
 	}
@@ -151,14 +165,6 @@ func (r *run) startDamaged() {
 		err = r.start()
 	}
 	require.NoError(r.t, err, "the registry does not start")
-	if r.sector.isInIndex() {
-		r.await("the index is not rebuilt", func() bool { return r.readsWholeIndex() && len(r.pullAll()) == 0 })
-	}
-	r.broken = r.pullAll()
-	r.t.Log("broken images:", r.broken)
-	if len(r.broken) > 0 {
-		r.await("the status hides the damage", func() bool { return len(r.problems()) > 0 || len(r.pullAll()) == 0 })
-	}
 }
 
 func (r *run) readsWholeIndex() bool {

@@ -295,6 +295,8 @@ func (s *DB) publish(batch []*Commit) error {
 func (s *DB) updateCounters(old, now *record) {
 	old.addLiveBytes(s.live, -1)
 	now.addLiveBytes(s.live, 1)
+	s.addLostRecord(old, -1)
+	s.addLostRecord(now, 1)
 	if old == nil && now != nil {
 		s.records++
 	} else if old != nil && now == nil {

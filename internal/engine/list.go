@@ -82,7 +82,7 @@ func (s *DB) writeList() error {
 		if g.unlisted {
 			continue
 		}
-		lines = append(lines, listEntry{id: g.id, salt: g.salt, size: g.synced})
+		lines = append(lines, listEntry{id: g.id, salt: g.salt, size: g.listedSize()})
 	}
 	for id, l := range s.missing {
 		if s.live[id] > 0 { // keep a missing segment in the list while records still refer to it

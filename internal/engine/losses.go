@@ -35,7 +35,16 @@ func (s *DB) recordLosses() error {
 // live frames.
 func (s *DB) indexedSizes() (map[uint64]uint64, error) {
 	sizes := make(map[uint64]uint64)
-	return sizes, guard(func() error {
+	return sizes, s.eachIndexed(func(r *record) {
+		for _, e := range r.extents {
+			sizes[e.segment] = max(sizes[e.segment], e.pos+frameSize(e.dataLen))
+		}
+	})
+}
+
+// eachIndexed calls f for every record of the index, during Open.
+func (s *DB) eachIndexed(f func(*record)) error {
+	return guard(func() error {
 		it, err := s.index.db.newIter(s.opt.Starting, &pebble.IterOptions{LowerBound: []byte{keyRecord}, UpperBound: []byte{keyRecord + 1}})
 		if err != nil {
 			return err
@@ -45,9 +54,7 @@ func (s *DB) indexedSizes() (map[uint64]uint64, error) {
 			if err != nil {
 				return errors.Join(err, it.Close())
 			}
-			for _, e := range r.extents {
-				sizes[e.segment] = max(sizes[e.segment], e.pos+frameSize(e.dataLen))
-			}
+			f(r)
 		}
 		return it.Close()
 	})

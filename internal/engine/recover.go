@@ -49,7 +49,7 @@ func (s *DB) recover() error {
 		// Continue appending to the newest segment, unless that segment was truncated or a later
 		// segment is missing. The index may still refer to the missing part of a truncated segment,
 		// so new frames must not go there.
-		if g := s.segments[ids[n-1]]; !g.truncated && g.id+1 == s.nextID() {
+		if g := s.segments[ids[n-1]]; g.fullSize == 0 && g.id+1 == s.nextID() {
 			s.active = g
 		}
 	}
@@ -65,6 +65,7 @@ func (s *DB) recover() error {
 	if err := s.finishIndex(); err != nil {
 		return err
 	}
+	s.countLostRecords()
 	if err := s.writeList(); err != nil {
 		s.opt.Logger.Warn("cannot write the list of segments: a loss of segments may go unnoticed", "directory", s.dir, "error", err)
 	}
@@ -247,6 +248,11 @@ func (s *DB) startIndex(ids []uint64, indexErr error) (from position, err error)
 		s.lastID = max(s.lastID, id)
 	}
 	clear(s.missing)
+	// An earlier Open may have recorded these losses, but their records become unknown only now.
+	for _, name := range s.incomplete {
+		s.incomplete = append(s.incomplete, name+"@rebuild")
+		s.holes = append(s.holes, name+"@rebuild")
+	}
 	return s.startRebuild()
 }
 
@@ -312,7 +318,7 @@ func (s *DB) findLosses(list map[uint64]listEntry, from position, indexUsable bo
 			want = max(want, uint64(n))
 		}
 		if g.end < want {
-			g.truncated = true
+			g.fullSize = want
 			s.incomplete = append(s.incomplete, filepath.Base(g.path))
 			out = append(out, loss{fmt.Sprintf("%s has %d of %d bytes", filepath.Base(g.path), g.end, want), known(id)})
 		}

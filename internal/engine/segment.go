@@ -32,7 +32,10 @@ type segment struct {
 	retired   bool   // the file is removed when the last reader finishes
 	listed    bool   // the segment is in listFile
 	unlisted  bool   // the segment was removed from listFile, which happens before its file is removed
-	truncated bool   // the file is shorter than it was when written
+	// fullSize is the length before a truncation of the file, or 0. lostRecords is the number of
+	// records that refer to the lost part.
+	fullSize    uint64
+	lostRecords int
 }
 
 // allocateStep is how much space is preallocated at once, so that a full disk is detected before a

@@ -210,6 +210,7 @@ type DB struct {
 	skipUnreadable bool        // Open continues after read errors
 	incomplete     []string    // the segments in which Open has found a loss, with the offset of a gap
 	holes          []string    // describes the holes that Open has found
+	truncated      []*segment  // the segments with a fullSize, once Open has replayed the log
 	lastHole       time.Time
 	lastLoss       time.Time
 	slowFailures   sync.Map // a set of readRange; see slowFailure
