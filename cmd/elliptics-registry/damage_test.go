@@ -62,6 +62,27 @@ func TestStatusReportsARefusedObject(t *testing.T) {
 	})
 }
 
+// The object is only unavailable, so even consent discards nothing.
+func TestUnreadableObjectIsNamed(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	s := clitest.NewHealingSite(t, 1)
+	s.Stop()
+	clitest.DamageLayer(t, filepath.Join(s.Dir, "data"), s.Layers[0])
+	refuseBlobs(s.Fake, http.StatusServiceUnavailable, "SlowDownRead")
+	const message = "the bucket cannot read the object s3://images/production/blobs/"
+	out := s.Run(cli.StatusIncomplete, "repair --accept-loss")
+	require.Contains(t, out, message)
+	require.NotContains(t, out, "is discarded")
+
+	s.Serve()
+	problemtest.Registry{URL: s.Base}.Rehearse(t, "backup-unreadable", func(p problem.Problem) {
+		require.Contains(t, p.Cause, message)
+		require.Contains(t, p.Remedy, "heal")
+		s.Fake.Intercept(nil)
+	})
+}
+
 func TestDuShowsTheIntactPart(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()

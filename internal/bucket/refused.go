@@ -24,7 +24,7 @@ var (
 	backupUnreadable = problem.Define("backup-unreadable", problem.Warning)
 )
 
-// refusal is the bucket's lasting refusal to return a blob.
+// refusal is the bucket's lasting refusal or failure to return a blob.
 type refusal struct {
 	blob digest.Digest
 	err  error
@@ -49,6 +49,10 @@ func (b *Backup) refusalProblems(ctx context.Context, u *uploader, prefix string
 		return []problem.Problem{backupArchived.New(
 			fmt.Sprintf("Layers in %s are archived, such as %s, so their images cannot be restored.", b.bucket, refused.blob),
 			"Remove the lifecycle rule, and move the objects back to a storage class that can be read at once.")}
+	case errors.Is(refused.err, s3.ErrUnreadable):
+		return []problem.Problem{backupUnreadable.New(
+			fmt.Sprintf("Images cannot be restored, because %v.", refused.err),
+			`Let the S3 server heal the object. If it is lost permanently, delete it, run "bucket sync" and "repair", and push any images that they name.`)}
 	default:
 		return []problem.Problem{backupUnreadable.New(
 			fmt.Sprintf("The bucket refuses to return layers, such as %s, so their images cannot be restored: %v.", refused.blob, refused.err),
@@ -73,9 +77,9 @@ func (b *Backup) probeBlob(ctx context.Context, d digest.Digest) {
 	b.noteRefusal(d, err)
 }
 
-// noteRefusal remembers an error from reading a blob, if it is a lasting refusal.
+// noteRefusal remembers an error from reading a blob, if it may last.
 func (b *Backup) noteRefusal(d digest.Digest, err error) {
-	if errors.Is(err, s3.ErrRefused) {
+	if errors.Is(err, s3.ErrRefused) || errors.Is(err, s3.ErrUnreadable) {
 		b.refused.Store(&refusal{d, err})
 	}
 }

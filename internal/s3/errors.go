@@ -13,25 +13,39 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
-const codeArchived = "InvalidObjectState"
+const (
+	codeArchived = "InvalidObjectState"
+	// codeUnreadable is MinIO's answer if too few of its disks have an intact part of an object.
+	codeUnreadable = "SlowDownRead"
+)
 
 // requestError is the error of a failed request. Its text is one line that says what failed and how
 // to fix it.
 type requestError struct {
-	text      string
-	notFound  bool
-	throttled bool
-	refused   bool
-	archived  bool
+	text       string
+	notFound   bool
+	throttled  bool
+	refused    bool
+	archived   bool
+	unreadable bool
 }
 
 func (e *requestError) Error() string { return e.text }
 
 func (e *requestError) Is(target error) bool {
-	if e.notFound {
-		return target == ErrNotFound
+	switch target {
+	case ErrNotFound:
+		return e.notFound
+	case ErrUnavailable:
+		return !e.notFound
+	case ErrRefused:
+		return e.refused
+	case ErrArchived:
+		return e.archived
+	case ErrUnreadable:
+		return e.unreadable
 	}
-	return target == ErrUnavailable || (e.refused && target == ErrRefused) || (e.archived && target == ErrArchived)
+	return false
 }
 
 // explain converts an error from minio-go to a requestError. The argument permission is the IAM
@@ -57,6 +71,11 @@ func (c *client) explain(ctx context.Context, permission, key string, err error)
 	}
 	if response.StatusCode == 0 {
 		return &requestError{text: c.explainNetwork(err)}
+	}
+	if response.Code == codeUnreadable && permission == "s3:GetObject" {
+		// It is retried like throttling, because a brief outage of the disks has the same code.
+		text := fmt.Sprintf("%v %s/%s; check the disks of %s", ErrUnreadable, c, key, c.endpoint)
+		return &requestError{text: text, throttled: true, unreadable: true}
 	}
 	return &requestError{
 		text:      c.explainResponse(permission, &response),

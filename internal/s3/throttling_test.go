@@ -96,3 +96,24 @@ func TestBucketThatThrottlesEverythingFails(t *testing.T) {
 		require.Less(t, time.Since(start), 2*time.Minute)
 	})
 }
+
+// MinIO has one code for a damaged object, and for a brief outage of its disks.
+func TestUnreadableObjectIsNamedAfterTheRetries(t *testing.T) {
+	useStaticKeys(t)
+	synctest.Test(t, func(t *testing.T) {
+		ctx := s3.WithBackoff(t.Context())
+		c := (&strictBucket{status: 503, code: "SlowDownRead"}).client(t)
+		_, err := s3.Read(ctx, c, "blobs/a", 1)
+		require.ErrorContains(t, err, "the bucket cannot read the object s3://images/blobs/a;")
+		require.ErrorIs(t, err, s3.ErrUnreadable)
+		require.ErrorIs(t, err, s3.ErrUnavailable)
+		require.NotErrorIs(t, err, s3.ErrNotFound)
+		require.NotErrorIs(t, c.List(ctx, "", func(s3.Object) error { return nil }), s3.ErrUnreadable)
+
+		c = (&strictBucket{perMinute: 1, status: 503, code: "SlowDownRead"}).client(t)
+		for range 2 {
+			_, err = s3.Read(ctx, c, "blobs/a", 1)
+			require.NoError(t, err)
+		}
+	})
+}
