@@ -88,7 +88,7 @@ func (s *Source) read(ctx context.Context, name layout.Name) error {
 	s.At = slices.MaxFunc([]time.Time{snapshot.Time, snapshot.Opened}, time.Time.Compare)
 	if snapshot.Problems > 0 {
 		s.Skipped = append(s.Skipped, images.Problem{
-			Reason: fmt.Sprintf("the registry had %d damaged items when it wrote this snapshot; import them from an earlier one", snapshot.Problems),
+			Reason: fmt.Sprintf("the registry had %d damaged items when it wrote this snapshot; import any missing images from an earlier one", snapshot.Problems),
 		})
 	}
 	return nil

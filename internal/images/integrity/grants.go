@@ -83,3 +83,11 @@ func describeGrant(list string, e format.ListEntry) (id, name string) {
 	}
 	return "", ""
 }
+
+// WayBack returns a clause that says how to restore the entries that a damaged list loses, or "".
+func WayBack(list string) string {
+	if list != db.AccountsList && list != db.TeamsList {
+		return ""
+	}
+	return `"import EXPORT --tokens" can then restore accounts and teams from an earlier export, but may revive the accounts, members, tokens, and passwords that have ended since`
+}

@@ -132,6 +132,9 @@ func (a *analysis) reportSalvage(ctx context.Context, name string) error {
 		salvage = a.discard
 		a.unsafeGrants = append(a.unsafeGrants, l)
 	}
+	if wayBack := WayBack(name); wayBack != "" {
+		f.Detail += "; " + wayBack
+	}
 	awaitsGrants := slices.ContainsFunc(a.unsafeGrants, func(g *schema.List) bool { return g.RevokedBy == name })
 	if awaitsGrants || !a.Consent.Includes(check.DiscardUnreadable) {
 		f.Remedy = "run repair, and if the list stays unreadable, repair --accept-loss"

@@ -55,19 +55,24 @@ func (m *Monitor) damageProblems(ctx context.Context) (list []problem.Problem, _
 		list = append(list, contentLost.New("Stored content is damaged or missing in every replica. This affects at least "+distinctExamples(images), remedy))
 	}
 	if len(others) > 0 {
-		list = append(list, storageDamaged.New("Stored data is damaged: "+distinctExamples(others), m.damageRemedy(ctx)))
+		list = append(list, storageDamaged.New("Stored data is damaged: "+distinctExamples(others), m.damageRemedy(ctx, findings)))
 	}
 	return list, err
 }
 
-// damageRemedy says what consent to the loss would cost.
-func (m *Monitor) damageRemedy(ctx context.Context) string {
-	const remedy = `Check the disk, and run "repair". If damage is left, "repair --accept-loss" gives up what cannot be read.`
+// damageRemedy says what consent to the loss would cost, and what can undo that.
+func (m *Monitor) damageRemedy(ctx context.Context, findings []store.Damage) string {
+	remedy := `Check the disk, and run "repair". If damage is left, "repair --accept-loss" gives up what cannot be read.`
 	grants, _ := integrity.UnsafeGrants(ctx, m.registry.Records) // The repair names them too.
-	if len(grants) == 0 {
-		return remedy
+	if len(grants) > 0 {
+		remedy += " Revocations may be lost, so it also discards " + problem.Examples(grants) + "."
 	}
-	return remedy + " Revocations may be lost, so it also discards " + problem.Examples(grants) + "."
+	for _, d := range findings {
+		if wayBack := integrity.WayBack(d.Name); wayBack != "" {
+			return remedy + " The command " + wayBack + "."
+		}
+	}
+	return remedy
 }
 
 func distinctExamples(items []string) string {
