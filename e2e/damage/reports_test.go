@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -89,6 +91,22 @@ func TestReportNamesLostTags(t *testing.T) {
 	}
 }
 
+// The timestamp of an upload's record would read as a date in 1970.
+func TestReportDatesNoUpload(t *testing.T) {
+	longtest.Skip(t)
+	s := newSite(t, false)
+	require.NoError(t, s.start())
+	id := images.NewUploadID()
+	_, err := s.images().Append(t.Context(), "app", id, 0, "", strings.NewReader("unfinished"))
+	require.NoError(t, err)
+	s.damageLastWrites(false, db.UploadKey(id))
+
+	findings := s.repair(fsck.Options{}).Findings
+	i := slices.IndexFunc(findings, func(f check.Finding) bool { return f.Problem.IsUnreadableValue() })
+	require.GreaterOrEqual(t, i, 0)
+	require.Zero(t, findings[i].Written)
+}
+
 func onlyIf(condition bool, name string) []string {
 	if condition {
 		return []string{name}
@@ -156,6 +174,7 @@ func TestConsentIsInformed(t *testing.T) {
 		require.Contains(t, text, `the account "stayer"`)
 		require.Contains(t, text, `the team "shop"`)
 		require.NotContains(t, text, "leaver")
+		require.Contains(t, text, "import EXPORT --tokens")
 	}
 }
 

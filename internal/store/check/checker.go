@@ -204,8 +204,15 @@ func (s *Copies) Size() (n uint64) {
 	return n
 }
 
-// Written returns the time in the newest replica's timestamp, to the second.
-func (s *Copies) Written() time.Time { return s.newest().Time().Truncate(time.Second) }
+// Written returns the time in the newest replica's timestamp, to the second. It returns zero for a
+// timestamp that is not a time, such as that of an upload, which counts its progress.
+func (s *Copies) Written() time.Time {
+	written := s.newest().Time().Truncate(time.Second)
+	if written.Year() < 2000 {
+		return time.Time{}
+	}
+	return written
+}
 
 // newest returns the newest timestamp of any copy.
 func (s *Copies) newest() (ts format.Timestamp) {
