@@ -1,12 +1,18 @@
 package apiclient
 
 import (
+	"context"
 	"encoding/json"
+	"net"
 	"net/http"
+	"net/url"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 )
 
 func TestUnavailableRegistryGivesItsReason(t *testing.T) {
@@ -18,4 +24,24 @@ func TestUnavailableRegistryGivesItsReason(t *testing.T) {
 		got := decodeError(http.StatusServiceUnavailable, json.NewDecoder(strings.NewReader(body)))
 		require.Equal(t, want, got.Message)
 	}
+}
+
+func TestTimedOutChangeHasAnUnknownOutcome(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		stalled, connection := net.Pipe()
+		defer stalled.Close()
+		var dialErr error
+		transport := &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) { return connection, dialErr }}
+		anonymous := func(context.Context, bool) (user, password string, _ error) { return "", "", nil }
+		c := New(&url.URL{Scheme: "http", Host: "127.0.0.1"}, anonymous, transport)
+		const warning = "may still make the change"
+
+		_, err := Do(t.Context(), c, ops.CreateToken, ops.CreateTokenRequest{})
+		require.ErrorContains(t, err, warning)
+
+		dialErr = &net.OpError{Op: "dial", Err: context.DeadlineExceeded}
+		_, err = Do(t.Context(), c, ops.CreateToken, ops.CreateTokenRequest{})
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.NotContains(t, err.Error(), warning)
+	})
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
+	"net"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -100,5 +102,16 @@ func (c Commands) post(ctx context.Context, path string, request, result any) er
 	if response, ok := errors.AsType[*Error](err); ok && response.Result != nil {
 		return errors.Join(err, json.Unmarshal(response.Result, result))
 	}
+	if isUnanswered(err) {
+		return fmt.Errorf("the registry did not answer in time, but may still make the change, so check for it before you try again: %w", err)
+	}
 	return err
+}
+
+// isUnanswered reports whether a request has timed out after it may have reached the registry.
+func isUnanswered(err error) bool {
+	if failed, ok := errors.AsType[*net.OpError](err); ok && failed.Op == "dial" {
+		return false
+	}
+	return errors.Is(err, context.DeadlineExceeded)
 }
