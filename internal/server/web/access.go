@@ -173,7 +173,7 @@ func (h *Handler) accessPage(r *route.Request, v *Access) (*route.Page, error) {
 			return nil, err
 		}
 	}
-	return &route.Page{Title: "Tokens", Section: "access", Template: "access.html", View: v, Path: "access"}, nil
+	return &route.Page{Title: "Tokens", Section: "access", Template: "access.html", View: v}, nil
 }
 
 // managedTokens returns the tokens that the viewer manages. If only some cannot be read, it adds a

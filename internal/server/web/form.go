@@ -18,7 +18,7 @@ const maxFormQuery = 500
 // formPage returns the page, relative to /ui/, that shows a response's forms again after a mistake.
 // It omits a flash message, which confirms an earlier action.
 func formPage(r *route.Request, p *route.Page) string {
-	if r.Method == http.MethodPost {
+	if p.Path != "" || r.Method == http.MethodPost {
 		return cmp.Or(p.Path, r.Origin.Page)
 	}
 	path := strings.TrimPrefix(r.URL.EscapedPath(), "/ui/")

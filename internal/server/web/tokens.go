@@ -124,7 +124,12 @@ func (h *Handler) showToken(r *route.Request, t ShownToken) (*route.Page, error)
 			return page, nil
 		}
 	}
-	return h.accessPage(r, &Access{Secret: t.Secret, For: t.For, Created: t})
+	page, err := h.accessPage(r, &Access{Secret: t.Secret, For: t.For, Created: t})
+	if err != nil {
+		return nil, err
+	}
+	page.Path = "access"
+	return page, nil
 }
 
 // requestedOwner returns the owner of a new token: the viewer, or a robot that the viewer manages.

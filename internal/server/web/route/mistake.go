@@ -21,9 +21,6 @@ const OriginField = "_form"
 // SearchForm is the ID of a form that sends its fields to its own page, in the query.
 const SearchForm = "search"
 
-// maxOrigin limits the value of OriginField in bytes, because each form of a response repeats it.
-const maxOrigin = 2000
-
 // Origin says where a submitted form was shown.
 type Origin struct {
 	Page string // the path and the query, relative to /ui/
@@ -57,9 +54,7 @@ func InField(name string, err error) error {
 
 // takeOrigin moves OriginField from a posted form to r.Origin, and remembers the other fields.
 func (r *Request) takeOrigin(form url.Values) {
-	if origin := form.Get(OriginField); len(origin) <= maxOrigin {
-		r.Origin.Page, r.Origin.Form, _ = strings.Cut(origin, "#")
-	}
+	r.Origin.Page, r.Origin.Form, _ = strings.Cut(form.Get(OriginField), "#")
 	form.Del(OriginField)
 	r.input = form
 }

@@ -55,7 +55,8 @@ type Page struct {
 	Status     int          // default: 200
 	File       *images.Blob // if not nil, the response is a download of this file
 	Redirect   string       // the path to redirect to, relative to /ui/
-	// Path is the page's own path relative to /ui/, if it is the response to another page's form.
+	// Path is where the page's forms are shown again, relative to /ui/. It is needed if the page is
+	// the response to another page's form, or if its query is long and essential.
 	Path    string
 	Mistake *Mistake // why one of the page's forms has failed, or nil
 }
