@@ -28,6 +28,15 @@ func formPage(r *route.Request, p *route.Page) string {
 	return path
 }
 
+// invalidField refuses a field's value. A page shows err as a sentence, whereas JSON has it
+// unchanged, so that a command prints the same error locally and by URL.
+func invalidField(r *route.Request, name string, err error) error {
+	if r.WantsJSON() {
+		return route.BadRequest("%v", err)
+	}
+	return route.InField(name, route.BadRequest("%s", sentence(err)))
+}
+
 // form writes the parts of an HTML form that change after a mistake. The templates in form.html
 // write its frame, either as a dialog or as a part of the page.
 type form struct {

@@ -78,7 +78,7 @@ func (h *Handler) changeMirror(action string, serve func(*route.Request, mirrora
 		p, err := serve(r, operator, image)
 		switch {
 		case errors.Is(err, images.ErrReasonInvalid):
-			return nil, route.InField("reason", route.BadRequest("%s", sentence(err)))
+			return nil, invalidField(r, "reason", err)
 		case errors.As(err, new(mirroradmin.InvalidError)):
 			return nil, route.InField("image", route.BadRequest("%v", err))
 		case errors.As(err, new(mirroradmin.ConflictError)):

@@ -79,7 +79,7 @@ func (h *Handler) issueToken(r *route.Request, page, replaced string, create fun
 	created, err := create()
 	switch {
 	case errors.Is(err, tokens.ErrInvalid), errors.Is(err, tokens.ErrTokenUnknown), errors.As(err, new(people.LifetimeError)):
-		return nil, route.InField(tokenField(err), route.BadRequest("%s", sentence(err)))
+		return nil, invalidField(r, tokenField(err), err)
 	case err != nil:
 		h.denied(r, access.ActionTokenCreate, err)
 		return nil, err
