@@ -29,8 +29,7 @@ func TestImportFromRunningRegistry(t *testing.T) {
 	t.Parallel()
 	t.Run("distribution", func(t *testing.T) {
 		t.Parallel()
-		const config = "version: 0.1\nhttp: {addr: '127.0.0.1:%s'}\nstorage: {filesystem: {rootdirectory: %q}}\n"
-		checkImport(t, serveOther(t, program(t, "distribution"), "config.yml", config))
+		checkImport(t, serveOther(t, program(t, "distribution"), "config.yml", distributionConfig))
 	})
 	t.Run("zot", func(t *testing.T) {
 		if *zotProgram == "" {

@@ -129,7 +129,9 @@ func TestTrafficThroughEachUpstream(t *testing.T) {
 		"registry":     {nil, 1.1},
 		"nginx":        {func(_ *testing.T, l *linktest.Link) http.Handler { return remotetest.Nginx(l) }, 2.2},
 		"Distribution": {func(_ *testing.T, l *linktest.Link) http.Handler { return remotetest.DistributionProxy(l) }, 1.1},
-		"our cache":    {func(t *testing.T, l *linktest.Link) http.Handler { return newCache(t, l, 0) }, 1.2},
+		// Harbor itself downloads a layer twice: for its client, and for its storage.
+		"Harbor":    {func(_ *testing.T, l *linktest.Link) http.Handler { return remotetest.HarborProxy(l, true) }, 2.1},
+		"our cache": {func(t *testing.T, l *linktest.Link) http.Handler { return newCache(t, l, 0) }, 1.2},
 	}
 	const roundTrip = 50 * time.Millisecond
 	// far is the link to the origin, and near is the link to the proxy.

@@ -61,20 +61,39 @@ func (m *Mirror) fetchBlob(ctx context.Context, repository string, d digest.Dige
 	if _, passing := m.proxyOnly.Get(repository + "@" + string(d)); passing || m.opt.ReadOnly {
 		return fmt.Errorf("%s: %w", d, ErrNotKept)
 	}
-	return m.download(repository, d, b.Size).watch(ctx, cached)
+	// b.Size may come from a manifest, so it is not the download's size.
+	return m.download(repository, d, unconfirmed).watch(ctx, func(data *images.Blob) { cached(data.Size) })
 }
 
-// watch waits until the whole blob is downloaded, and reports the progress of the download.
-func (d *download) watch(ctx context.Context, cached func(int64)) error {
+// watch waits until the whole blob is downloaded, and calls grown whenever more data has arrived.
+func (d *download) watch(ctx context.Context, grown func(*images.Blob)) error {
 	for offset := int64(0); ; {
-		part, err := d.after(ctx, offset)
+		data, err := d.after(ctx, offset)
 		if err != nil {
 			return err
 		}
-		cached(part.Size)
-		if part.Digest != "" { // Only a complete blob has a digest.
+		grown(data)
+		if isVerified(data) {
 			return nil
 		}
-		offset = part.Size
+		offset = data.Size
 	}
+}
+
+// listedSize returns the size that a cached manifest of the repository states for a blob.
+func (m *Mirror) listedSize(ctx context.Context, repository string, d digest.Digest) (size int64, isListed bool) {
+	parent, err := m.Parent(ctx, m.cache.name(repository), d)
+	if err != nil || parent == "" {
+		return 0, false
+	}
+	image, err := m.cache.manifest(ctx, repository, parent)
+	if err != nil {
+		return 0, false
+	}
+	for _, b := range blobsOf(image) {
+		if b.Digest == d {
+			return b.Size, true
+		}
+	}
+	return 0, false
 }

@@ -1,18 +1,27 @@
 package mirror_test
 
 import (
+	"bytes"
+	"context"
+	"io"
 	"net/http"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/linktest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote/remotetest"
 )
 
 // blobMethods returns the methods of upstream's requests for blobs since the last call.
@@ -70,10 +79,105 @@ func TestUnansweredDownloadConfirmsNothing(t *testing.T) {
 			time.Sleep(time.Second)
 		}
 		isRefused("GET")
-		c.gets("private"+path, content)
+		clients.Go(func() { assert.Equal(t, content, c.do("GET", "private"+path).body) })
+		time.Sleep(time.Second)
 		isRefused("GET")
 		isRefused("HEAD")
 		clients.Wait()
-		require.False(t, slices.Contains(o.blobMethods(), "HEAD"), "the later requests have waited for the download")
+		require.NotContains(t, o.takeRequests(), "HEAD public"+path, "the later requests have waited for the download")
+	})
+}
+
+// A download outlives a client that gives up, so that the retry joins it. Without a retry, it ends.
+func TestDownloadWithoutHeadersNeedsAWaiter(t *testing.T) {
+	for pause, wantGETs := range map[time.Duration]int{50 * time.Second: 1, 70 * time.Second: 2} {
+		synctest.Test(t, func(t *testing.T) {
+			o, c := virtualProxy(t)
+			content := imagestest.Random(1000, 1)
+			d := o.blob(t, "app", content).Digest
+			o.setFault(on("/blobs/", func(_ http.ResponseWriter, r *http.Request) bool {
+				return sleep.For(r.Context(), 5*time.Minute) != nil
+			}))
+			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Second)
+			defer cancel()
+			_, err := c.Blob(images.WithRead(ctx, d), "app", d)
+			require.ErrorIs(t, err, context.DeadlineExceeded)
+			time.Sleep(pause)
+			c.gets("app/blobs/"+d.String(), content)
+			require.Len(t, o.blobMethods(), wantGETs)
+		})
+	}
+}
+
+func TestHeadWaitsForABusyUpstream(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o, c := virtualProxy(t)
+		layer := o.blob(t, "app", []byte("layer"))
+		o.setFault(on("/blobs/", func(_ http.ResponseWriter, r *http.Request) bool {
+			return sleep.For(r.Context(), 5*time.Minute) != nil
+		}))
+		require.Equal(t, layer.Size, c.do("HEAD", "app/blobs/"+layer.Digest.String()).ContentLength)
+	})
+}
+
+// behindHarbor returns a cache with the manifest of app:v1, which misstates the layer's size by
+// sizeError bytes. Harbor needs ten seconds for the layer, and allows one connection.
+func behindHarbor(t *testing.T, layer []byte, sizeError int64) (*origin, *testMirror) {
+	store, _ := newStore(t, images.Options{})
+	o := newHandler(store)
+	manifest := registrytest.ManifestOf(o.blob(t, "app", []byte("{}")), o.blob(t, "app", layer))
+	manifest.Layers[0].Size += sizeError
+	o.setFault(on("/manifests/v1", func(w http.ResponseWriter, _ *http.Request) bool {
+		w.Header().Set("Content-Type", manifest.MediaType)
+		w.Write(registrytest.JSON(manifest.MediaType, manifest).Content)
+		return true
+	}))
+	far := linktest.Serve(t, linktest.Options{ConnectionRate: int64(len(layer) / 10)}, o)
+	harbor := linktest.Serve(t, linktest.Options{}, remotetest.HarborProxy(far, true))
+	c := startCache(t, mirror.Options{Name: "upstream.example", URL: linktest.URL, Dial: harbor.Dial})
+	c.get("upstream.example/app/manifests/v1")
+	t.Cleanup(func() { time.Sleep(time.Minute) }) // Harbor finishes its downloads.
+	return o, c
+}
+
+func TestLayerWithoutALengthIsStreamed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		layer := imagestest.Random(1<<20, 1)
+		o, c := behindHarbor(t, layer, 0)
+		began := time.Now()
+		resp, err := c.client.Get(c.url + "/v2/upstream.example/app/blobs/" + digest.FromBytes(layer).String())
+		require.NoError(t, err)
+		defer resp.Body.Close()
+		require.Less(t, time.Since(began), 2*time.Second)
+		require.EqualValues(t, len(layer), resp.ContentLength)
+		got, err := io.ReadAll(resp.Body)
+		require.NoError(t, err)
+		require.True(t, bytes.Equal(layer, got))
+		require.Len(t, o.blobMethods(), 2, "Harbor downloads twice for each GET")
+	})
+}
+
+func TestWrongSizeInAManifestFailsOnlyTheFirstPull(t *testing.T) {
+	for _, sizeError := range []int64{-1 << 19, -1, 1, 1 << 19} {
+		synctest.Test(t, func(t *testing.T) {
+			layer := imagestest.Random(1<<20, 1)
+			o, c := behindHarbor(t, layer, sizeError)
+			path := "upstream.example/app/blobs/" + digest.FromBytes(layer).String()
+			require.ErrorIs(t, c.do("GET", path).err, io.ErrUnexpectedEOF, sizeError)
+			o.setFault(dropsConnection)
+			c.gets(path, layer)
+		})
+	}
+}
+
+// A manifest's size says nothing about whether upstream serves the layer.
+func TestListedSizeConfirmsNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		layer := imagestest.Random(1000, 1)
+		o, c := behindHarbor(t, layer, 0)
+		o.setFault(on("/blobs/", respondsWith(http.StatusNotFound)))
+		for _, method := range []string{"HEAD", "GET"} {
+			require.Equal(t, http.StatusNotFound, c.do(method, "upstream.example/app/blobs/"+digest.FromBytes(layer).String()).StatusCode)
+		}
 	})
 }

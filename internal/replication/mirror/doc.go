@@ -22,6 +22,10 @@
 // proxied without being stored, because each pull would otherwise leave garbage. Ranges far ahead
 // of the download are proxied too, and all content is proxied while the storage is failing.
 //
+// If several repositories download the same blob, the first download is the leader. Each other one
+// confirms the blob under its own name, and then is a joiner: it relays the leader's data to its
+// clients, and mounts the verified blob (sharing.go).
+//
 // The attachments of a pulled image, that is, its signatures, SBOMs and attestations, are fetched
 // in the background (attachments.go). Images can be fetched in advance (pull.go, prefetch.go) and
 // blocked (blocks.go). If a cache of a single registry is reconfigured to cache several registries,

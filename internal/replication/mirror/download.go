@@ -8,6 +8,7 @@ import (
 	"math"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -44,6 +45,9 @@ const (
 	storageErrorTTL = time.Minute
 	// resumableTTL is how long an interrupted download can be resumed.
 	resumableTTL = 24 * time.Hour
+	// abandonAfter is how long a download waits for upstream's headers while no client is waiting.
+	// It lets a client that has timed out try again.
+	abandonAfter = time.Minute
 )
 
 // download fetches a blob into an upload of this registry, and clients read that upload while it
@@ -55,13 +59,16 @@ type download struct {
 	digest     digest.Digest
 	// size is in bytes, and negative if upstream does not state it. Other goroutines than the
 	// download's own must use confirmedSize.
-	size      int64
-	confirmed chan struct{} // closed once upstream has shown that the repository has the blob
-	done      chan struct{} // closed once the download has ended
+	size       int64
+	confirmed  chan struct{} // closed once upstream has shown that the repository has the blob
+	done       chan struct{} // closed once the download has ended
+	hasHeaders atomic.Bool   // upstream has begun to send the blob
 
 	mu      sync.Mutex
+	waiters int           // the clients and joiners that are waiting
+	idle    *time.Timer   // abandons a download without headers; stopped while there are waiters
 	changed chan struct{} // closed when a field below changes
-	part    *images.Blob  // the data received so far, without the final part; nil if there is none yet
+	part    *images.Blob  // the unverified data received so far; nil if there is none yet
 	blob    *images.Blob  // the complete, verified blob
 	err     error         // why the download failed
 	ended   bool
@@ -86,6 +93,12 @@ func (m *Mirror) download(repository string, d digest.Digest, size int64) *downl
 	if at := m.downloads[key]; at != nil {
 		return at
 	}
+	ctx, stop := context.WithCancelCause(m.ctx)
+	n.idle = time.AfterFunc(abandonAfter, func() {
+		if !n.hasHeaders.Load() {
+			stop(m.up.Failed(errAbandoned))
+		}
+	})
 	if m.closed {
 		n.err, n.ended = context.Canceled, true
 		close(n.done)
@@ -94,12 +107,19 @@ func (m *Mirror) download(repository string, d digest.Digest, size int64) *downl
 	m.downloads[key] = n
 	m.wg.Go(func() {
 		defer close(n.done)
-		blob, err := n.run(m.ctx)
+		defer stop(nil)
+		blob, err := n.run(ctx)
+		if err != nil && ctx.Err() != nil {
+			err = context.Cause(ctx)
+		}
 		if err != nil && n.size != unconfirmed {
 			m.opt.Logger.Log(m.ctx, levelOf(err), "cannot fetch a blob", "repository", repository, "digest", d, "error", err)
 		}
 		m.mu.Lock()
 		delete(m.downloads, key)
+		if m.leaders[d] == n {
+			delete(m.leaders, d)
+		}
 		m.mu.Unlock()
 		n.publish(func() {
 			n.blob = blob
@@ -112,6 +132,24 @@ func (m *Mirror) download(repository string, d digest.Digest, size int64) *downl
 
 func (d *download) key() string { return d.repository + "@" + string(d.digest) }
 
+var errAbandoned = fmt.Errorf("no client has waited for its response for %s: %w", abandonAfter, context.DeadlineExceeded)
+
+// addWaiter keeps the download from being abandoned until remove is called.
+func (d *download) addWaiter() (remove func()) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.waiters++
+	d.idle.Stop()
+	return func() {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		d.waiters--
+		if d.waiters == 0 && !d.ended {
+			d.idle.Reset(abandonAfter)
+		}
+	}
+}
+
 // confirm records upstream's first answer.
 func (d *download) confirm(size int64) {
 	if d.size == unconfirmed {
@@ -123,6 +161,7 @@ func (d *download) confirm(size int64) {
 // confirmedSize waits until upstream has shown that the repository has the blob. Until then, the
 // download proves nothing, and a client must not get the blob from another repository.
 func (d *download) confirmedSize(ctx context.Context) (int64, error) {
+	defer d.addWaiter()()
 	select {
 	case <-d.confirmed:
 	case <-d.done:
@@ -143,6 +182,19 @@ func (d *download) publish(change func()) {
 	d.changed = make(chan struct{})
 }
 
+// publishPart makes unverified data available to the waiting clients.
+func (d *download) publishPart(part *images.Blob) {
+	d.publish(func() {
+		d.part = part
+		if d.firstAt.IsZero() {
+			d.first, d.firstAt = part.Size, time.Now()
+		}
+	})
+}
+
+// isVerified reports whether data from a download is the complete blob, rather than a part.
+func isVerified(data *images.Blob) bool { return data.Digest != "" }
+
 // run fetches the blob with as many requests as necessary.
 func (d *download) run(ctx context.Context) (*images.Blob, error) {
 	waiting, cancel := context.WithTimeout(ctx, newTagTimeout)
@@ -155,23 +207,30 @@ func (d *download) run(ctx context.Context) (*images.Blob, error) {
 		d.confirm(b.Size)
 		return b, nil // Another download has just stored the blob.
 	}
-	ctx, stop := context.WithCancel(ctx)
-	defer stop()
-	u := &upload{download: d, started: time.Now()}
+	if b := d.share(ctx); b != nil {
+		return b, nil
+	}
+	relayed := d.part
+	u := &upload{download: d, id: images.NewUploadID(), started: time.Now()}
 	defer u.closeFirst()
 	if d.size == unconfirmed {
-		late := time.AfterFunc(newTagTimeout, stop)
 		size, err := u.openFirst(ctx)
-		if !late.Stop() {
-			return nil, d.m.up.NoResponse(u.started)
-		}
 		if err != nil {
 			return nil, err
 		}
 		d.confirm(size)
 	}
-	u.begin(ctx)
-	b, err := d.m.cache.withReservation(ctx, d.repository, d.digest, d.size, func() (*images.Blob, error) { return u.requests(ctx) })
+	if relayed == nil {
+		u.resume(ctx)
+	}
+	b, err := d.m.cache.withReservation(ctx, d.repository, d.digest, d.size, func() (*images.Blob, error) {
+		if relayed != nil {
+			if err := u.inherit(ctx, relayed); err != nil {
+				return nil, err
+			}
+		}
+		return u.requests(ctx)
+	})
 	var failed *remote.Error
 	switch {
 	case err == nil, ctx.Err() != nil:
@@ -181,7 +240,7 @@ func (d *download) run(ctx context.Context) (*images.Blob, error) {
 		}
 	default:
 		last := storageErrorTTL
-		if failed != nil {
+		if failed != nil && relayed == nil { // A mismatch may be the fault of the relayed data.
 			last = d.m.mismatchTTL
 		}
 		d.m.proxyOnly.Put(d.key(), struct{}{}, last)
@@ -202,30 +261,32 @@ type upload struct {
 	opened       io.ReadCloser // the response to openFirst, until request takes it
 }
 
-// begin resumes the upload that an interrupted download left behind, or starts a new upload.
-func (u *upload) begin(ctx context.Context) {
+// resume continues the upload that an interrupted download left behind, if there is one.
+func (u *upload) resume(ctx context.Context) {
 	if id, ok := u.m.resumable.Get(u.key()); ok {
 		if part, err := u.m.cache.uploaded(ctx, u.repository, id); err == nil {
 			u.id, u.storePartial = id, true
 			u.grown(part)
-			return
 		}
 	}
-	u.id = images.NewUploadID()
 }
 
-// openFirst sends the first request of an unconfirmed download, and returns its size. It sends a
-// HEAD if the download resumes, the response has no length, or a quick failure deserves a retry.
+// openFirst sends the first request of an unconfirmed download, and returns its size. It only asks
+// for the size if the download resumes, or if a quick failure deserves a retry.
 func (u *upload) openFirst(ctx context.Context) (size int64, err error) {
-	if _, isResumable := u.m.resumable.Get(u.key()); !isResumable {
-		u.opened, size, err = u.m.up.Download(ctx, u.repository, u.digest, 0)
-		failed, isFailure := errors.AsType[*remote.Error](err)
-		mayRetry := isFailure && failed.IsTransient() && time.Since(u.started) < retryTimeout
-		if size > 0 || (err != nil && !mayRetry) {
-			return size, err
-		}
+	if _, isResumable := u.m.resumable.Get(u.key()); isResumable {
+		return u.m.up.Size(ctx, u.repository, u.digest)
 	}
-	return u.m.up.Size(ctx, u.repository, u.digest)
+	u.opened, size, err = u.m.up.Download(ctx, u.repository, u.digest, 0)
+	failed, isFailure := errors.AsType[*remote.Error](err)
+	switch {
+	case isFailure && failed.IsTransient() && time.Since(u.started) < retryTimeout:
+		return u.m.up.Size(ctx, u.repository, u.digest)
+	case err == nil && size <= 0:
+		// Never send a second GET, which Harbor refuses or answers with another whole download.
+		return u.m.promptSize(ctx, u.repository, u.digest), nil
+	}
+	return size, err
 }
 
 func (u *upload) closeFirst() {
@@ -240,6 +301,9 @@ func (u *upload) open(ctx context.Context) (body io.ReadCloser, err error) {
 	if body == nil {
 		body, _, err = u.m.up.Download(ctx, u.repository, u.digest, u.have)
 	}
+	if err == nil {
+		u.hasHeaders.Store(true)
+	}
 	return body, err
 }
 
@@ -249,12 +313,7 @@ func (u *upload) open(ctx context.Context) (body io.ReadCloser, err error) {
 func (u *upload) grown(part *images.Blob) {
 	u.have = part.Size
 	if u.size < 0 || u.have < u.size {
-		u.publish(func() {
-			u.part = part
-			if u.firstAt.IsZero() {
-				u.first, u.firstAt = part.Size, time.Now()
-			}
-		})
+		u.publishPart(part)
 	}
 }
 
@@ -412,6 +471,7 @@ func (d *download) afterIfNear(ctx context.Context, offset int64, whole bool) (*
 // While it waits, it calls isFar with the number of bytes available. If isFar returns true, await
 // gives up with errTooFarAhead.
 func (d *download) await(ctx context.Context, offset int64, isFar func(have int64) bool) (*images.Blob, error) {
+	defer d.addWaiter()()
 	for {
 		d.mu.Lock()
 		part := d.part

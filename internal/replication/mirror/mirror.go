@@ -133,8 +133,9 @@ type Mirror struct {
 	mu        sync.Mutex
 	closed    bool
 	wg        sync.WaitGroup
-	downloads map[string]*download // running blob downloads, by repository and digest
-	updates   map[string]*update   // running updates of moved tags, by repository and tag
+	downloads map[string]*download        // running blob downloads, by repository and digest
+	leaders   map[digest.Digest]*download // the downloads that other repositories can join
+	updates   map[string]*update          // running updates of moved tags, by repository and tag
 }
 
 // New returns a Mirror that caches content in store.
@@ -162,7 +163,7 @@ func New(store *images.Store, opt Options) (*Mirror, error) {
 		up: &upstream{Endpoint: up}, knownTagTimeout: knownTagTimeout, resumeTimeout: resumeTimeout, mismatchTTL: mismatchTTL,
 		partWait: maxPartWait, readSlots: semaphore.NewWeighted(maxConcurrentReads),
 		downloadSlots: semaphore.NewWeighted(maxDownloads), downloads: make(map[string]*download),
-		updates: make(map[string]*update),
+		leaders: make(map[digest.Digest]*download), updates: make(map[string]*update),
 	}
 	if opt.Private != nil && opt.Credentials != nil {
 		endpoint.Credentials = nil
@@ -429,7 +430,7 @@ func (m *Mirror) blobWithoutHead(ctx context.Context, repository string, d diges
 		return nil, err
 	}
 	m.counters.misses.Add(1)
-	return growingBlob(ctx, d, size, func() *download { return running })
+	return m.growingBlob(ctx, repository, d, size, func() *download { return running })
 }
 
 // blobAfterHead asks upstream for a blob's size, and downloads the blob only when it is read.
@@ -451,11 +452,16 @@ func (m *Mirror) blobAfterHead(ctx context.Context, repository string, d digest.
 	if _, ok := m.proxyOnly.Get(repository + "@" + string(d)); ok && size >= 0 {
 		return m.proxiedBlob(repository, d, size), nil
 	}
-	return growingBlob(ctx, d, size, func() *download { return m.download(repository, d, size) })
+	return m.growingBlob(ctx, repository, d, size, func() *download { return m.download(repository, d, size) })
 }
 
-// growingBlob returns a blob that is read from the download that start returns.
-func growingBlob(ctx context.Context, d digest.Digest, size int64, start func() *download) (*images.Blob, error) {
+// growingBlob returns a blob that is read from the download that start returns. Upstream must
+// have confirmed the blob. If it has not stated a size, a cached manifest supplies one.
+func (m *Mirror) growingBlob(ctx context.Context, repository string, d digest.Digest, size int64, start func() *download) (*images.Blob, error) {
+	isSizeAssumed := size < 0
+	if isSizeAssumed {
+		size, _ = m.listedSize(ctx, repository, d)
+	}
 	if size <= 0 { // The size is unknown, or the blob is empty.
 		return start().whole(ctx)
 	}
@@ -463,7 +469,7 @@ func growingBlob(ctx context.Context, d digest.Digest, size int64, start func() 
 		if length < 0 {
 			length = size - offset
 		}
-		return &reader{ctx: ctx, from: start(), size: size, offset: offset, left: length}
+		return &reader{ctx: ctx, from: start(), size: size, isSizeAssumed: isSizeAssumed, offset: offset, left: length}
 	}), nil
 }
 
@@ -477,11 +483,14 @@ func (m *Mirror) upstreamSize(ctx context.Context, repository string, d digest.D
 	if running != nil {
 		return running.confirmedSize(ctx)
 	}
-	size, err := m.coalesce(ctx, newTagTimeout, "size "+key, func(ctx context.Context) (any, error) { return m.up.Size(ctx, repository, d) })
-	if err != nil {
-		return 0, err
+	answer := m.join("size "+key, remote.MaxHeaderWait, func(ctx context.Context) (any, error) { return m.up.Size(ctx, repository, d) })
+	select {
+	case a := <-answer:
+		size, _ := a.Val.(int64)
+		return size, a.Err
+	case <-ctx.Done():
+		return 0, ctx.Err()
 	}
-	return size.(int64), nil
 }
 
 // mounted tries to link a blob from another cached repository of the same upstream registry. It

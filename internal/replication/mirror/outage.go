@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/opencontainers/go-digest"
-	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
@@ -149,12 +148,7 @@ func (m *Mirror) warnOfMissingLayer(ctx context.Context, repository string, d di
 	if !isDenied && !errors.Is(cause, remote.ErrNotFound) {
 		return
 	}
-	parent, err := m.Parent(ctx, m.cache.name(repository), d)
-	if err != nil || parent == "" {
-		return
-	}
-	image, err := m.cache.manifest(ctx, repository, parent)
-	if err == nil && slices.ContainsFunc(blobsOf(image), func(b v1.Descriptor) bool { return b.Digest == d }) {
+	if _, isListed := m.listedSize(ctx, repository, d); isListed {
 		m.opt.Logger.Warn("the upstream registry does not serve a layer of one of its images", "repository", repository, "digest", d, "error", cause)
 	}
 }

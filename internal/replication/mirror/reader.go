@@ -3,6 +3,7 @@ package mirror
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"time"
 
@@ -34,6 +35,9 @@ type reader struct {
 	size   int64 // of the blob
 	offset int64
 	left   int64
+	// isSizeAssumed means that size comes from a manifest, which can be wrong. Only the download
+	// verifies it, so nothing is read from upstream directly.
+	isSizeAssumed bool
 	// now is the underlying reader, which next opens. It reads either the part of the blob that is
 	// already downloaded, or directly from upstream. If it is nil, next must be called before
 	// reading further.
@@ -42,18 +46,41 @@ type reader struct {
 
 // next waits for data at the current offset, and opens a reader for that data.
 func (r *reader) next() error {
-	d := r.from
-	b, err := d.afterIfNear(r.ctx, r.offset, r.left > maxPiece || images.HasParts(r.ctx))
+	b, available, err := r.await()
 	var failed *remote.Error
 	switch {
 	case err == nil:
-		r.now = b.Reader(r.ctx, r.offset, min(r.left, b.Size-r.offset))
-	case r.ctx.Err() != nil, errors.As(err, &failed), d.m.ctx.Err() != nil:
+		r.now = b.Reader(r.ctx, r.offset, min(r.left, available-r.offset))
+	case r.isSizeAssumed, r.ctx.Err() != nil, errors.As(err, &failed), r.from.m.ctx.Err() != nil:
 		return err
 	default: // After errTooFarAhead or a storage error, the client can still be served from upstream.
 		r.now = r.direct()
 	}
 	return nil
+}
+
+// await waits for data at the current offset, and returns how many bytes of that data the client
+// may read. The blob's last byte is available only once its digest and its size are verified.
+func (r *reader) await() (data *images.Blob, available int64, err error) {
+	if r.isSizeAssumed {
+		data, err = r.from.after(r.ctx, r.offset)
+	} else {
+		data, err = r.from.afterIfNear(r.ctx, r.offset, r.left > maxPiece || images.HasParts(r.ctx))
+	}
+	last := r.size - 1
+	if err == nil && r.offset == last {
+		data, err = r.from.whole(r.ctx)
+	}
+	switch {
+	case err != nil:
+		return nil, 0, err
+	case !isVerified(data):
+		return data, min(data.Size, last), nil
+	case data.Size != r.size:
+		cause := fmt.Errorf("%s has %d bytes instead of %d", data.Digest, data.Size, r.size)
+		return nil, 0, &remote.Error{Upstream: r.from.m.up.URL.Host, Sent: "a blob with an unexpected size", Err: cause}
+	}
+	return data, data.Size, nil
 }
 
 func (r *reader) direct() images.BlobReader {

@@ -25,6 +25,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirrorcache"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
 
@@ -207,7 +208,7 @@ func randomHistory(t *testing.T, seed uint64) {
 		case event < 11:
 			t.Log("upstream works; pull for", architecture)
 			m.upstream.setFault(nil)
-			time.Sleep(10 * checkInterval)
+			time.Sleep(remote.MaxHeaderWait + 10*checkInterval) // A request that hangs looks like a busy upstream.
 			m.mustPull(architecture, current)
 			pulled[architecture] = true
 		case event < 12:

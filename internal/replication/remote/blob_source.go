@@ -95,6 +95,7 @@ func (s *blobSource) fetch(ctx context.Context, r *bufferedRange) error {
 // requestRange prefers the target of the last redirect, which spares upstream's rate limit. If the
 // target fails, as it does when its signature has expired, requestRange asks upstream again.
 func (s *blobSource) requestRange(ctx context.Context, header http.Header) (*http.Response, error) {
+	ctx = withoutExtension(ctx) // Upstream has begun to send the blob, so it has no reason to be slow.
 	if target := s.target.Load(); target != nil {
 		resp, err := s.requestTarget(ctx, target, header)
 		if err == nil || isTooManyRequests(err) {

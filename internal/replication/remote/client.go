@@ -252,8 +252,8 @@ func (c *Client) CurrentReferrers(ctx context.Context, repository string, d dige
 // Size returns the size of a blob in bytes. It fails with fs.ErrNotExist if the blob does not
 // exist.
 func (c *Client) Size(ctx context.Context, repository string, blob images.Reference) (size int64, err error) {
-	err = c.call(ctx, requestTimeout, func(ctx context.Context) (err error) {
-		size, err = c.up.Size(ctx, repository, blob.Digest)
+	err = c.call(ctx, requestTimeout, func(context.Context) (err error) {
+		size, err = c.up.Size(ctx, repository, blob.Digest) // It has its own, longer timeout.
 		return err
 	})
 	if size < 0 {
@@ -371,10 +371,11 @@ func (c *Client) GetWithPassword(ctx context.Context, path string, query url.Val
 }
 
 // Stalled returns how long the Client has been waiting without finishing any request, as during a
-// rate limit or for a registry that hangs.
+// rate limit or for a registry that hangs. An answered heartbeat counts as a finished request.
 func (c *Client) Stalled() time.Duration {
 	if since := c.waiting.Load(); since != nil {
-		return time.Since(*since)
+		lastHeartbeat := time.Unix(0, c.up.heartbeat.lastAnswer.Load())
+		return min(time.Since(*since), time.Since(lastHeartbeat))
 	}
 	return 0
 }
@@ -421,7 +422,7 @@ func (c *Client) call(ctx context.Context, timeout time.Duration, request func(c
 		} else {
 			failures++
 			if failures >= c.attempts || requested > requestTimeout {
-				if c.isDown(ctx) {
+				if c.up.isDown(ctx) {
 					return fmt.Errorf("%w: %w", ErrUnavailable, err)
 				}
 				return err
@@ -442,21 +443,4 @@ func (c *Client) withLoginHint(err error) error {
 		return err
 	}
 	return fmt.Errorf("%w; %s", err, c.hint)
-}
-
-// isDown reports whether a request for the root of the registry's API fails. That distinguishes an
-// outage from the failure of a single request.
-func (c *Client) isDown(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, headerTimeout)
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.up.URL.JoinPath("v2/").String(), nil)
-	if err != nil {
-		return true
-	}
-	resp, err := c.up.http.Do(req)
-	if err != nil {
-		return true
-	}
-	resp.Body.Close()
-	return resp.StatusCode >= http.StatusInternalServerError
 }

@@ -6,6 +6,9 @@
 // only to renew a login, or after a burst: a few requests that exceed a limit per second. The
 // pull-through cache uses an Endpoint directly, because its clients retry for themselves.
 //
+// A heartbeat is a request for the base path of the API while the headers of a blob are
+// outstanding. As long as upstream answers heartbeats, it is busy rather than down (headers.go).
+//
 // A Client adds retries and deadlines, and reports content as missing only if the registry's
 // response proves it. Importing and following use a Client.
 //

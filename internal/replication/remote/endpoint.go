@@ -21,6 +21,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"oras.land/oras-go/v2/registry/remote/auth"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/ctxlock"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/expiring"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 )
@@ -30,6 +31,8 @@ const (
 	// response's header.
 	dialTimeout   = 10 * time.Second
 	headerTimeout = 30 * time.Second
+	// cacheOpenTimeout is the Endpoint.openTimeout of a cache, whose clients are waiting.
+	cacheOpenTimeout = time.Minute
 	// stallTimeout is the longest time that a response body may deliver no data.
 	stallTimeout = 30 * time.Second
 	// pingAfter is how long an HTTP/2 connection may be idle before it is pinged, and pingTimeout
@@ -91,6 +94,8 @@ type Endpoint struct {
 	minProgress  int                  // the minimum number of bytes of a blob that must arrive within StallTimeout
 	lastResponse atomic.Int64         // Unix time in ns of the last response
 	retryAfter   expiring.Map[string] // the last Retry-After header for each URL, recorded by retryAfterTransport
+	openTimeout  time.Duration        // limits the time until a blob starts to arrive, apart from the wait for its headers
+	heartbeat    heartbeat
 	limits       limits
 	link         link
 	buffers      *rangeBuffers
@@ -131,6 +136,7 @@ func NewEndpoint(opt EndpointOptions) (*Endpoint, error) {
 		return nil, err
 	}
 	u.limits.burstRetries = maxBurstRetries
+	u.openTimeout = cacheOpenTimeout
 	project, hasProject := strings.CutPrefix(u.URL.Path, "/v2/")
 	namesAPI := strings.HasSuffix(strings.TrimSuffix(opt.URL, "/"), "/v2")
 	if hasProject && !namesAPI {
@@ -159,6 +165,8 @@ func newEndpoint(opt EndpointOptions) (*Endpoint, error) {
 		transport.TLSClientConfig = &tls.Config{RootCAs: opt.RootCAs, Certificates: opt.Certificates}
 	}
 	u := &Endpoint{URL: address, Names: namesOf(address, opt.Aliases), credentials: opt.Credentials, Lookup: net.DefaultResolver.LookupNetIP, StallTimeout: stallTimeout}
+	u.openTimeout = requestTimeout
+	u.heartbeat.lock = ctxlock.New()
 	u.buffers = sharedBuffers()
 	u.connections = int64(cmp.Or(opt.Connections, maxRanges))
 	u.loginHint = "see username in the configuration"
@@ -315,7 +323,7 @@ type retryAfterTransport struct {
 }
 
 func (p *retryAfterTransport) RoundTrip(r *http.Request) (*http.Response, error) {
-	resp, err := p.splitTransport.RoundTrip(r)
+	resp, err := p.up.roundTrip(p.splitTransport, r)
 	switch {
 	case err != nil && p.up.isRedirected(r):
 		return nil, p.up.redirectFailed(r, err)
@@ -351,7 +359,7 @@ func errorMessage(resp *http.Response) (code, message string, known bool) {
 // sent. If upstream has not responded to any other request since then either, the error marks
 // upstream as unreachable.
 func (u *Endpoint) NoResponse(since time.Time) *Error {
-	e := u.Failed(context.DeadlineExceeded)
+	e := u.Failed(errNoResponse)
 	e.unreachable = u.lastResponse.Load() < since.UnixNano()
 	return e
 }

@@ -125,19 +125,34 @@ func schemaVersion(content []byte) int {
 	return m.SchemaVersion
 }
 
-// Size returns the size of a blob in bytes, or -1 if upstream does not state the size.
+// Head returns the size of a blob in bytes, or -1 if the response to a HEAD does not state it.
+func (u *Endpoint) Head(ctx context.Context, repository string, d digest.Digest) (int64, error) {
+	content, err := u.openBlob(ctx, d, 0, 0, func(ctx context.Context, _ http.Header) (*http.Response, error) {
+		return u.do(ctx, http.MethodHead, repository, "blobs/"+d.String(), nil, nil)
+	})
+	if err != nil {
+		return 0, err
+	}
+	defer content.Close()
+	size := content.response.ContentLength
+	if size == 0 && d != d.Algorithm().FromBytes(nil) {
+		return -1, nil
+	}
+	return size, nil
+}
+
+// Size is like Head, but sends a GET if the HEAD is inconclusive.
 func (u *Endpoint) Size(ctx context.Context, repository string, d digest.Digest) (int64, error) {
-	resp, err := u.do(ctx, http.MethodHead, repository, "blobs/"+d.String(), nil, nil)
-	if err == nil {
-		resp.Body.Close()
-		if resp.ContentLength > 0 || resp.ContentLength == 0 && d == d.Algorithm().FromBytes(nil) {
-			return resp.ContentLength, nil
-		}
-	} else if !isInconclusive(err) {
+	size, err := u.Head(ctx, repository, d)
+	if err == nil && size >= 0 {
+		return size, nil
+	}
+	if err != nil && !isInconclusive(err) {
 		return 0, err
 	}
 	// Request only the first byte. If upstream ignores the range, the body is not read.
-	resp, err = u.do(ctx, http.MethodGet, repository, "blobs/"+d.String(), nil, http.Header{"Range": {"bytes=0-0"}})
+	source := blobSource{up: u, repository: repository, digest: d}
+	content, err := source.open(ctx, 0, 1)
 	var refused *Error
 	// If even the first byte is out of range, the blob may be empty. Report its size as unknown.
 	if errors.As(err, &refused) && refused.Status == http.StatusRequestedRangeNotSatisfiable {
@@ -146,11 +161,11 @@ func (u *Endpoint) Size(ctx context.Context, repository string, d digest.Digest)
 	if err != nil {
 		return 0, err
 	}
-	defer resp.Body.Close()
-	if resp.StatusCode == http.StatusOK {
-		return resp.ContentLength, nil
+	defer content.Close()
+	if !content.isPartial() {
+		return content.response.ContentLength, nil
 	}
-	_, total, _ := strings.Cut(resp.Header.Get("Content-Range"), "/")
+	_, total, _ := strings.Cut(content.response.Header.Get("Content-Range"), "/")
 	if size, err := strconv.ParseInt(total, 10, 64); err == nil && size > 0 {
 		return size, nil
 	}
@@ -180,11 +195,13 @@ func (u *Endpoint) openBlob(ctx context.Context, d digest.Digest, offset, length
 	ctx, stop := context.WithCancelCause(ctx)
 	// Limit the time until the blob starts to arrive. The transport's own timeouts do not cover
 	// reading the body of an error response or of a token server's response.
-	opening := time.AfterFunc(requestTimeout, func() { stop(context.DeadlineExceeded) })
-	resp, err := get(ctx, header) //nolint:bodyclose // body.Close closes it.
-	if inTime := opening.Stop(); err != nil {
-		if !inTime {
-			err = u.Failed(context.DeadlineExceeded)
+	opening := time.AfterFunc(u.openTimeout, func() { stop(errNoResponse) })
+	sent := time.Now()
+	resp, err := get(withExtension(ctx, opening), header) //nolint:bodyclose // body.Close closes it.
+	opening.Stop()
+	if err != nil {
+		if errors.Is(context.Cause(ctx), errNoResponse) {
+			err = u.NoResponse(sent)
 		}
 		stop(err)
 		return nil, err

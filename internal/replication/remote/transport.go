@@ -14,20 +14,32 @@ import (
 // this process would buffer that much for each client that reads slowly.
 type splitTransport struct {
 	*http.Transport
-	blobs func() *http.Transport // returns the HTTP/1.1 transport for blobs, created on first use
+	// These functions return the HTTP/1.1 transports for blobs, which are created on first use.
+	// untimed leaves it to the caller to limit the wait for a response's headers.
+	blobs, untimed func() *http.Transport
 }
 
 func newSplitTransport(base *http.Transport) *splitTransport {
-	return &splitTransport{base, sync.OnceValue(func() *http.Transport {
-		t := base.Clone()
-		t.Protocols = new(http.Protocols)
-		t.Protocols.SetHTTP1(true)
-		if t.TLSClientConfig != nil {
-			// Stop offering HTTP/2, which the base transport has enabled.
-			t.TLSClientConfig.NextProtos = nil
-		}
-		return t
-	})}
+	return &splitTransport{
+		Transport: base,
+		blobs:     sync.OnceValue(func() *http.Transport { return cloneForHTTP1(base) }),
+		untimed: sync.OnceValue(func() *http.Transport {
+			t := cloneForHTTP1(base)
+			t.ResponseHeaderTimeout = 0
+			return t
+		}),
+	}
+}
+
+func cloneForHTTP1(base *http.Transport) *http.Transport {
+	t := base.Clone()
+	t.Protocols = new(http.Protocols)
+	t.Protocols.SetHTTP1(true)
+	if t.TLSClientConfig != nil {
+		// Stop offering HTTP/2, which the base transport has enabled.
+		t.TLSClientConfig.NextProtos = nil
+	}
+	return t
 }
 
 func (t *splitTransport) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -40,6 +52,7 @@ func (t *splitTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 func (t *splitTransport) CloseIdleConnections() {
 	t.Transport.CloseIdleConnections()
 	t.blobs().CloseIdleConnections()
+	t.untimed().CloseIdleConnections()
 }
 
 // isBlobDownload reports whether r is a GET of a blob, or follows a redirect from such a GET.
@@ -47,5 +60,7 @@ func isBlobDownload(r *http.Request) bool {
 	for r.Response != nil {
 		r = r.Response.Request
 	}
-	return r.Method == http.MethodGet && path.Base(path.Dir(r.URL.Path)) == "blobs"
+	return r.Method == http.MethodGet && isBlobPath(r.URL.Path)
 }
+
+func isBlobPath(p string) bool { return path.Base(path.Dir(p)) == "blobs" }

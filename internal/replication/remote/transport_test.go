@@ -28,7 +28,6 @@ func TestBlobsAreDownloadedWithHTTP1(t *testing.T) {
 	for _, c := range []struct{ method, repository, path, want string }{
 		{http.MethodGet, "app", "manifests/v1", "HTTP/2.0"},
 		{http.MethodGet, "app", "blobs/sha256:1", "HTTP/1.1"},
-		{http.MethodHead, "app", "blobs/sha256:1", "HTTP/2.0"},
 		{http.MethodGet, "redirected", "blobs/sha256:1", "HTTP/1.1"},
 		{http.MethodGet, "team/blobs", "manifests/v1", "HTTP/2.0"},
 	} {

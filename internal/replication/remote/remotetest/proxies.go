@@ -22,24 +22,56 @@ func Nginx(origin *linktest.Link) http.Handler {
 			p.forward.ServeHTTP(w, r)
 			return
 		}
-		blob, _ := p.fetch(r, (*proxiedBlob).isComplete)
+		p.fetch(r, (*proxiedBlob).isComplete).ServeHTTP(w, r)
+	})
+}
+
+// DistributionProxy imitates Distribution 3.1.5 in proxy mode, in front of the registry behind a
+// link. A GET or a HEAD for an uncached blob waits until the whole blob has arrived, and the GET
+// then ignores its range. See registry/proxy/proxyblobstore.go in distribution/distribution.
+func DistributionProxy(origin *linktest.Link) http.Handler {
+	p := newProxy(origin)
+	return p.handler(func(w http.ResponseWriter, r *http.Request) {
+		blob := p.fetch(r, func(b *proxiedBlob) bool { return !b.hasFailed() })
+		if !blob.isComplete() {
+			r.Header.Del("Range")
+		}
+		<-blob.ended
 		blob.ServeHTTP(w, r)
 	})
 }
 
-// DistributionProxy imitates Distribution in proxy mode, in front of the registry behind a link. It
-// streams an uncached blob to the first GET. Every other request, even a HEAD, waits until the
-// whole blob has arrived.
-func DistributionProxy(origin *linktest.Link) http.Handler {
+// HarborProxy imitates a proxy project of Harbor 2.15.2, in front of the registry behind a link.
+// For an uncached blob, a HEAD gets 404. A GET gets the whole blob without a length, whatever its
+// range, and starts a second download for Harbor's own storage. If isLimited is true, another GET
+// of that blob meanwhile gets 429, as with max_upstream_conn: 1. See src/server/registry/route.go,
+// src/server/middleware/repoproxy, and src/controller/proxy in goharbor/harbor.
+func HarborProxy(origin *linktest.Link, isLimited bool) http.Handler {
 	p := newProxy(origin)
+	var busy sync.Map // the paths of the blobs that clients are reading from the origin
 	return p.handler(func(w http.ResponseWriter, r *http.Request) {
-		blob, isNew := p.fetch(r, func(b *proxiedBlob) bool { return !b.hasFailed() })
-		if isNew && r.Method == http.MethodGet {
-			r.Header.Del("Range")
-		} else {
-			<-blob.ended
+		if cached := p.find(r, (*proxiedBlob).isComplete); cached != nil {
+			cached.ServeHTTP(w, r)
+			return
 		}
-		blob.ServeHTTP(w, r)
+		if r.Method == http.MethodHead {
+			refuse(w, http.StatusNotFound, "NOT_FOUND")
+			return
+		}
+		if _, isBusy := busy.LoadOrStore(r.URL.Path, true); isBusy && isLimited {
+			refuse(w, http.StatusTooManyRequests, "TOO_MANY_REQUEST")
+			return
+		}
+		defer busy.Delete(r.URL.Path)
+		resp, err := p.client.Get(linktest.URL + r.URL.Path)
+		if err != nil {
+			refuse(w, http.StatusInternalServerError, "UNKNOWN")
+			return
+		}
+		defer resp.Body.Close()
+		p.fetch(r, (*proxiedBlob).isComplete)
+		w.WriteHeader(resp.StatusCode)
+		_, _ = io.Copy(w, resp.Body) // Even a truncated response looks complete.
 	})
 }
 
@@ -69,19 +101,33 @@ func (p *proxy) handler(serveBlob http.HandlerFunc) http.Handler {
 	})
 }
 
-// fetch returns an earlier download of the requested blob that isUsable accepts, or starts one.
-func (p *proxy) fetch(r *http.Request, isUsable func(*proxiedBlob) bool) (_ *proxiedBlob, isNew bool) {
+// find returns an earlier download of the requested blob that isUsable accepts, or nil.
+func (p *proxy) find(r *http.Request, isUsable func(*proxiedBlob) bool) *proxiedBlob {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	return p.findLocked(r, isUsable)
+}
+
+func (p *proxy) findLocked(r *http.Request, isUsable func(*proxiedBlob) bool) *proxiedBlob {
 	for _, b := range p.blobs[r.URL.Path] {
 		if isUsable(b) {
-			return b, false
+			return b
 		}
+	}
+	return nil
+}
+
+// fetch is like find, but starts a download if it finds none.
+func (p *proxy) fetch(r *http.Request, isUsable func(*proxiedBlob) bool) *proxiedBlob {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if b := p.findLocked(r, isUsable); b != nil {
+		return b
 	}
 	b := &proxiedBlob{answered: make(chan struct{}), ended: make(chan struct{}), grown: sync.NewCond(new(sync.Mutex))}
 	p.blobs[r.URL.Path] = append(p.blobs[r.URL.Path], b)
 	go b.download(p.client, linktest.URL+r.URL.Path)
-	return b, true
+	return b
 }
 
 // proxiedBlob is a download from the origin, which clients can read while it grows.

@@ -1,0 +1,129 @@
+package remote_test
+
+import (
+	"context"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/linktest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
+)
+
+const never = 24 * time.Hour
+
+var slowLayer = images.Reference{Digest: digest.FromString("layer"), Size: 5}
+
+// busyUpstream delays every response except those to heartbeats.
+type busyUpstream struct {
+	delay           time.Duration
+	heartbeatStatus int
+	upFor           time.Duration // later heartbeats get no response
+	heartbeats      atomic.Int64
+}
+
+func (b *busyUpstream) serve(t *testing.T) *linktest.Link {
+	began := time.Now()
+	return linktest.Serve(t, linktest.Options{}, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case r.URL.Path == "/v2/" && time.Since(began) < b.upFor:
+			b.heartbeats.Add(1)
+			w.WriteHeader(b.heartbeatStatus)
+		case r.URL.Path == "/v2/":
+			<-r.Context().Done()
+		case strings.HasPrefix(r.URL.Path, "/v2/redirected/"):
+			http.Redirect(w, r, "http://127.0.0.2:1/blobs/1", http.StatusTemporaryRedirect)
+		case sleep.For(r.Context(), b.delay) == nil:
+			w.Header().Set("Content-Length", "5")
+			w.Write([]byte("layer"))
+		}
+	}))
+}
+
+func TestHeartbeatsExtendTheWaitForABlob(t *testing.T) {
+	requests := map[string]func(context.Context, *remote.Endpoint, string) error{
+		"HEAD": func(ctx context.Context, u *remote.Endpoint, repository string) error {
+			_, err := u.Size(ctx, repository, slowLayer.Digest)
+			return err
+		},
+		"GET": func(ctx context.Context, u *remote.Endpoint, repository string) error {
+			content, _, err := u.Download(ctx, repository, slowLayer.Digest, 0)
+			if err != nil {
+				return err
+			}
+			return content.Close()
+		},
+	}
+	for _, c := range []struct {
+		name, repository   string
+		status             int
+		delay, upFor, want time.Duration
+	}{
+		{"busy", "app", http.StatusOK, 9 * time.Minute, never, 9 * time.Minute},
+		{"busy, with logins", "app", http.StatusUnauthorized, 9 * time.Minute, never, 9 * time.Minute},
+		{"busy forever", "app", http.StatusOK, never, never, remote.MaxHeaderWait},
+		{"silent", "app", http.StatusOK, never, 0, 30 * time.Second},
+		{"failing", "app", http.StatusBadGateway, never, never, 30 * time.Second},
+		{"silent after a minute", "app", http.StatusOK, never, 61 * time.Second, 90 * time.Second},
+		{"silent target of a redirect", "redirected", http.StatusOK, never, never, 30 * time.Second},
+	} {
+		for method, request := range requests {
+			t.Run(c.name+"/"+method, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					upstream := &busyUpstream{delay: c.delay, heartbeatStatus: c.status, upFor: c.upFor}
+					u, err := remote.NewEndpoint(remote.EndpointOptions{URL: linktest.URL, Dial: upstream.serve(t).Dial})
+					require.NoError(t, err)
+					defer u.Close()
+					began := time.Now()
+					err = request(t.Context(), u, c.repository)
+					require.Equal(t, c.want, time.Since(began))
+					if c.want == c.delay {
+						require.NoError(t, err)
+						return
+					}
+					var failed *remote.Error
+					require.ErrorAs(t, err, &failed)
+					status, _, _ := failed.Failure()
+					require.Equal(t, http.StatusGatewayTimeout, status)
+				})
+			})
+		}
+	}
+}
+
+func TestWaitingRequestsShareHeartbeatsAndAreNotStalled(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		upstream := &busyUpstream{delay: 5 * time.Minute, heartbeatStatus: http.StatusOK, upFor: never}
+		client, err := remote.NewClient(remote.ClientOptions{URL: linktest.URL, Dial: upstream.serve(t).Dial})
+		require.NoError(t, err)
+		defer client.Close()
+		var requests sync.WaitGroup
+		for range 10 {
+			requests.Go(func() {
+				_, err := client.Size(t.Context(), "app", slowLayer)
+				assert.NoError(t, err)
+			})
+			requests.Go(func() {
+				content, err := client.Blob(t.Context(), "app", slowLayer, 0)
+				if assert.NoError(t, err) {
+					content.Close()
+				}
+			})
+			time.Sleep(time.Second)
+		}
+		time.Sleep(4 * time.Minute)
+		require.Less(t, client.Stalled(), 30*time.Second)
+		requests.Wait()
+		require.InDelta(t, 20, upstream.heartbeats.Load(), 1)
+	})
+}
