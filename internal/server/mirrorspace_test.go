@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -13,9 +14,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
@@ -92,4 +95,20 @@ func TestMirrorSpace(t *testing.T) {
 	require.Equal(t, []string{"pushed", "new"}, here())
 	pushImage(t, r.url, "", "library/mine", "1")
 	require.Equal(t, []string{"pushed", "new"}, here(), "pushes have no limit")
+}
+
+func TestLayerThatExceedsTheCacheIsANotice(t *testing.T) {
+	t.Parallel()
+	upstream := configFile{}.start(t)
+	image := clientAs(t, upstream.url, "").Push("team/model", registrytest.Image(strings.Repeat("x", 2<<20)), "1")
+	r := configFile{http: fixedPort(t), more: fmt.Sprintf("mirror: {space: 1MiB, registries: [{name: hub.test, url: %q}]}", upstream.url)}.start(t)
+	pull := func() { clientAs(t, r.url, "").Pull("hub.test/team/model", "1", image) }
+	pull()
+	r.status().Rehearse(t, "mirror-layer-too-large", func(p problem.Problem) {
+		require.Contains(t, p.Cause, "hub.test/team/model")
+		require.Contains(t, p.Cause, "2.0 MiB")
+		r.status().RequireHealthy(t)
+		r.restartWith("space: 1MiB", "space: 8MiB")
+		pull()
+	})
 }

@@ -69,6 +69,7 @@ type Cache struct {
 
 	used, removed atomic.Int64 // the values of Stats.Bytes and Stats.Removed
 	lacking       atomic.Int64 // bytes to free on the disk, as Options.Lacks last reported
+	lastOversized atomic.Pointer[oversized]
 }
 
 // New returns a Cache. It does no I/O.
@@ -113,7 +114,8 @@ func (c *Cache) Reserve(ctx context.Context, p Part) error {
 	if c == nil {
 		return nil
 	}
-	if c.limits.Space > 0 && p.Size > c.limits.Space {
+	c.noteIfOversized(p)
+	if c.isOversized(p) {
 		return fmt.Errorf("%s: %w: it has %d bytes, and mirror.space is %d", p.Digest, ErrNoSpace, p.Size, c.limits.Space)
 	}
 	if c.lacking.Load() > 0 {
@@ -156,6 +158,7 @@ func (c *Cache) add(ctx context.Context, p Part) error {
 // it is removed.
 func (c *Cache) Keep(ctx context.Context, p Part) {
 	if c != nil {
+		c.noteIfOversized(p) // Reserve may not have known the size.
 		c.account(p, c.add(ctx, p))
 	}
 }
