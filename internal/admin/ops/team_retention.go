@@ -87,7 +87,7 @@ type RetentionPreview struct {
 	// Tags lists up to 1,000 of the tags with Kept, and then up to 1,000 of the others.
 	Tags []ExpiringTag        `json:"tags"`
 	Save SaveRetentionRequest `json:"save"` // saves these rules
-	// Followed lists up to 1,000 repositories that the rules match, but skip until a promotion.
+	// Followed lists the repositories that the rules match, but skip until a promotion.
 	Followed []string `json:"followed,omitempty"`
 	// Replaced is the saved rule that has the name of the new one, or nil.
 	Replaced *RetentionRule `json:"replaced,omitempty"`

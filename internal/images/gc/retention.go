@@ -211,8 +211,8 @@ func (r *retainer) evaluate(ctx context.Context) (expired []Expired, err error) 
 	return r.expiredTags(ctx)
 }
 
-// readOwner sets r.isFollowed and r.promoted. Until a promotion, clients pull from the source, where
-// this registry cannot see them, so every image counts as pulled at that time.
+// readOwner sets r.isFollowed and r.promoted. Until a promotion, this registry cannot see the
+// pulls from the source, so every image counts as pulled at that time.
 func (r *retainer) readOwner(ctx context.Context) error {
 	owner, err := r.images.Owner(ctx, r.repository)
 	r.isFollowed = owner.Followed()

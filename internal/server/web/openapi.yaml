@@ -3088,7 +3088,7 @@ components:
         kept_count: {type: integer, description: "How many of these a rule of the configuration applies to, and would keep."}
         tags: {type: array, items: {$ref: "#/components/schemas/ExpiringTag"}, description: "Up to 1,000 tags with kept, and then up to 1,000 others."}
         save: {$ref: "#/components/schemas/SaveRetentionRequest"}
-        followed: {type: array, items: {type: string}, description: "Up to 1,000 repositories that the rules match, but skip until a promotion."}
+        followed: {type: array, items: {type: string}, description: "The repositories that the rules match, but skip until a promotion."}
         replaced: {$ref: "#/components/schemas/RetentionRule"}
         warnings: {type: array, items: {type: string}, description: "The limits that the replaced rule has, and the new one lacks."}
     ExpiringTag:

@@ -17,12 +17,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
-const (
-	// retentionPreviewTimeout includes the wait for the team's earlier previews.
-	retentionPreviewTimeout = 2 * time.Minute
-	// maxFollowedListed limits ops.RetentionPreview.Followed.
-	maxFollowedListed = 1000
-)
+// retentionPreviewTimeout includes the wait for the team's earlier previews.
+const retentionPreviewTimeout = 2 * time.Minute
 
 // teamRetentionPage is the tab with a team's own retention rules.
 type teamRetentionPage struct {
@@ -182,7 +178,7 @@ func (h *Handler) previewRetention(r *route.Request, request ops.PreviewRetentio
 		}
 	}
 	for _, name := range preview.Followed {
-		if r.Viewer.MayPull(name) && len(result.Followed) < maxFollowedListed {
+		if r.Viewer.MayPull(name) {
 			result.Followed = append(result.Followed, name)
 		}
 	}
