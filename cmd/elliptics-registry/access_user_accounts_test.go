@@ -295,6 +295,7 @@ policy: {access: [{name: all, repositories: ["**"], pull: ["company:*"]}]}
 	require.NoError(t, err)
 
 	require.Contains(t, s.Run(cli.StatusProblems, "user rm robot:ci"), "token revoke")
+	require.Regexp(t, `company:sam still has access.* run "elliptics-registry user rm company:sam --config \S+"`, s.Run(0, "user rm company:Sam"))
 	require.Contains(t, s.Run(0, "user rm company:sam"), "the issuer must refuse the user too")
 	require.NotContains(t, s.Run(0, "token list"), "company:sam")
 }

@@ -85,4 +85,6 @@ func TestAdviceNamesTheRegistry(t *testing.T) {
 	require.Equal(t, `Run "elliptics-registry fsck --repair --data store", or run "running rm URL staging".`, registry.CompleteAdvice(advice))
 	registry.URL = "https://registry.test"
 	require.Equal(t, `Run "fsck --repair", or run "elliptics-registry running rm https://registry.test staging".`, registry.CompleteAdvice(advice))
+	require.Equal(t, `run "elliptics-registry user rm https://registry.test sso:Sam"`, registry.CompleteAdvice(`run "user rm 'sso:Sam'"`))
+	require.Equal(t, `run "user rm 'sso:Sam Lee'"`, registry.CompleteAdvice(`run "user rm 'sso:Sam Lee'"`), "a name stays one argument")
 }

@@ -111,6 +111,7 @@ func userPasswdCommand() *cobra.Command {
 
 func userRmCommand() *cobra.Command {
 	var users userFile
+	var registry target.Registry
 	cmd := &cobra.Command{
 		Use:   "rm [URL] NAME",
 		Short: "Remove a user, which also invalidates the user's tokens",
@@ -124,10 +125,10 @@ user's groups and the rules apply again at the next sign-in.
 With a URL, remove an account or a user of an issuer from any machine. The login must be an
 administrator's password.`,
 		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error { return removeLocalUser(cmd, &users, args[0]) },
+		RunE: func(_ *cobra.Command, args []string) error { return removeLocalUser(&registry, &users, args[0]) },
 	}
 	users.addFlags(cmd)
-	acceptURL(cmd, removeRemoteAccount)
+	acceptURL(cmd, &registry, func(c *target.Connection, args []string) error { return removeRemoteUser(&registry, c, args[0]) })
 	return cmd
 }
 
@@ -171,7 +172,7 @@ func userListCommand() *cobra.Command {
 	}
 	users.addFlags(cmd)
 	cmd.Flags().BoolVar(&report.JSON, "json", false, "print JSON, with the groups and teams of each user")
-	acceptURL(cmd, func(cmd *cobra.Command, c *target.Connection, _ []string) error {
+	acceptURL(cmd, new(target.Registry), func(c *target.Connection, _ []string) error {
 		if !report.JSON {
 			return listRemoteUsers(cmd, c)
 		}

@@ -82,11 +82,10 @@ list. Without a GROUP, the account loses all of its groups.` + accountLoginHelp,
 }
 
 // acceptURL makes a command for the password file call remote instead if it is given a URL.
-func acceptURL(cmd *cobra.Command, remote func(cmd *cobra.Command, c *target.Connection, args []string) error) {
-	var registry target.Registry
+func acceptURL(cmd *cobra.Command, registry *target.Registry, remote func(c *target.Connection, args []string) error) {
 	local := cmd.RunE
 	byURL := cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
-		return registry.Call(cmd.Context(), func(c *target.Connection) error { return remote(cmd, c, args) })
+		return registry.Call(cmd.Context(), func(c *target.Connection) error { return remote(c, args) })
 	})
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {
@@ -100,15 +99,16 @@ func acceptURL(cmd *cobra.Command, remote func(cmd *cobra.Command, c *target.Con
 	registry.Attach(cmd)
 }
 
-func removeRemoteAccount(cmd *cobra.Command, c *target.Connection, args []string) error {
-	removed, err := apiclient.Do(cmd.Context(), c.Client, ops.RemoveUser, ops.RemoveUserRequest{Name: args[0]})
+func removeRemoteUser(registry *target.Registry, c *target.Connection, name string) error {
+	cmd := registry.Cmd
+	removed, err := apiclient.Do(cmd.Context(), c.Client, ops.RemoveUser, ops.RemoveUserRequest{Name: name})
 	if err == nil {
 		kind := "account"
-		if strings.Contains(args[0], ":") {
+		if strings.Contains(name, ":") {
 			kind = "user"
 		}
-		cmd.PrintErrf("removed the %s %q\n", kind, args[0])
-		warnOfEach(cmd, removed.Warnings)
+		cmd.PrintErrf("removed the %s %q\n", kind, name)
+		warnWithAdvice(registry, removed.Warnings)
 	}
 	return err
 }
@@ -133,5 +133,12 @@ func listRemoteUsers(cmd *cobra.Command, c *target.Connection) error {
 func warnOfEach(cmd *cobra.Command, warnings []string) {
 	for _, warning := range warnings {
 		cmd.PrintErrln("warning:", cli.Printable(warning))
+	}
+}
+
+// warnWithAdvice is like warnOfEach, but completes the commands that the warnings suggest.
+func warnWithAdvice(registry *target.Registry, warnings []string) {
+	for _, warning := range warnings {
+		registry.Cmd.PrintErrln("warning:", cli.Printable(registry.CompleteAdvice(warning)))
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/htpasswd"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/target"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
@@ -20,7 +21,8 @@ import (
 )
 
 // removeLocalUser runs "user rm" on the server.
-func removeLocalUser(cmd *cobra.Command, users *userFile, name string) error {
+func removeLocalUser(registry *target.Registry, users *userFile, name string) error {
+	cmd := registry.Cmd
 	hasColon := strings.Contains(name, ":")
 	find := users.find
 	if hasColon {
@@ -47,7 +49,7 @@ func removeLocalUser(cmd *cobra.Command, users *userFile, name string) error {
 		return err
 	}
 	cmd.PrintErrf("removed the user %q\n", name)
-	warnOfEach(cmd, append(accounts.CaseWarnings(name, before), warnings...))
+	warnWithAdvice(registry, append(accounts.CaseWarnings(name, before), warnings...))
 	if settings != nil && namesUser(settings.Policy.Access, name) {
 		cmd.PrintErrf("remove %q from the policy in %s too, or a later user with this name gets the same permissions\n", name, settings.File)
 	}
