@@ -24,10 +24,7 @@ func (s *DB) CheckDisk(ctx context.Context, key Key) error {
 	defer snap.Close()
 	var verdict error
 	for _, e := range snap.rec.extents {
-		if !snap.isSyncedAndCached(e) {
-			continue
-		}
-		err := snap.verify(ctx, e, s.opt.readDirect)
+		err := snap.verifyCached(ctx, e)
 		if err == nil || errors.Is(err, errors.ErrUnsupported) {
 			continue
 		}
@@ -43,16 +40,48 @@ func (s *DB) CheckDisk(ctx context.Context, key Key) error {
 	return verdict
 }
 
-func (p *Snapshot) isSyncedAndCached(e extent) bool {
+// verifyCached verifies the disk's copy of an extent's cached blocks. A cold extent often has a few
+// of them, because the kernel reads ahead of the previous one.
+func (p *Snapshot) verifyCached(ctx context.Context, e extent) error {
+	for _, part := range p.cachedParts(e) {
+		if err := p.verify(ctx, part, p.store.opt.readDirect); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// cachedParts returns the runs of blocks in a synced extent that the page cache may hold a part of.
+// The frame's header counts as a part of the first block.
+func (p *Snapshot) cachedParts(e extent) (parts []extent) {
 	g, err := p.segmentOf(e)
 	if err != nil {
-		return false
+		return nil
 	}
-	size := frameSize(e.dataLen)
 	p.store.mu.Lock()
-	isSynced := e.pos+size <= g.synced
+	isSynced := e.pos+frameSize(e.dataLen) <= g.synced
 	p.store.mu.Unlock()
-	return isSynced && mayBeCached(g.file, int64(e.pos), int64(size))
+	if !isSynced {
+		return nil
+	}
+	head := headerSize + tableSize(e.dataLen)
+	isCached := func(offset, n uint64) bool { return mayBeCached(g.file, int64(e.pos+offset), int64(n)) }
+	first := e.skip - e.skip%blockSize
+	for at := first; at < e.skip+e.n; at += blockSize {
+		block := e
+		block.skip = at
+		block.n = min(blockSize, e.dataLen-at)
+		needsCheck := isCached(head+at, block.n) || (at == first && isCached(0, head))
+		last := len(parts) - 1
+		switch {
+		case !needsCheck:
+		case last >= 0 && parts[last].skip+parts[last].n == at:
+			parts[last].n += block.n
+		default:
+			parts = append(parts, block)
+		}
+	}
+	return parts
 }
 
 // verify compares an extent, as the given function reads it, with its checksums.

@@ -43,5 +43,10 @@ func alignedBuffer(n int) []byte {
 	size := (n + directAlignment - 1) / directAlignment * directAlignment
 	b := make([]byte, size+directAlignment)
 	padding := -uintptr(unsafe.Pointer(&b[0])) % directAlignment
-	return b[padding:][:size]
+	b = b[padding:][:size]
+	// If a page of the buffer was never written, btrfs silently reads from the page cache.
+	for i := 0; i < size; i += directAlignment {
+		b[i] = 1
+	}
+	return b
 }
