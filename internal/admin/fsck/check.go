@@ -115,10 +115,11 @@ func (r *run) checkDigest(ctx context.Context, s *check.Copies) ([]check.Finding
 	if err != nil || rec == nil {
 		return nil, err
 	}
+	afterRead := r.throttle
 	if r.opt.chunks == nil { // In a repair, Scrub has just checked the disks.
-		r.report(r.checker.CheckContentOnDisk(ctx, s, rec)...)
+		afterRead = r.checkOnDisk(ctx, s, rec)
 	}
-	f, err := r.integrity.CheckDigest(ctx, name, rec, r.throttle)
+	f, err := r.integrity.CheckDigest(ctx, name, rec, afterRead)
 	if f == nil || err != nil {
 		return nil, err
 	}
@@ -134,4 +135,19 @@ func (r *run) checkDigest(ctx context.Context, s *check.Copies) ([]check.Finding
 		}
 	}
 	return []check.Finding{*f}, nil
+}
+
+// checkOnDisk begins to check the disks' copies of a record and its content. The result replaces
+// run.throttle for the content's reader, and continues the check.
+func (r *run) checkOnDisk(ctx context.Context, s *check.Copies, rec *format.Record) func(context.Context, int) error {
+	r.report(r.checker.CheckRecordOnDisk(ctx, s)...)
+	content := r.checker.NewContentCheck(rec)
+	r.report(content.Advance(ctx, 0)...)
+	return func(ctx context.Context, n int) error {
+		if err := r.throttle(ctx, n); err != nil {
+			return err
+		}
+		r.report(content.Advance(ctx, n)...)
+		return nil
+	}
 }

@@ -26,22 +26,56 @@ func (c *Checker) SyncOnDisk(ctx context.Context, s *Copies) ([]Finding, error) 
 	return append(onDisk, findings...), err
 }
 
-// CheckContentOnDisk checks the disks' copies of a record and its chunks, as far as they are
+// CheckRecordOnDisk checks the disks' copies of a record, without its chunks, as far as they are
 // cached. It leaves unreadable replicas to the read that follows.
-func (c *Checker) CheckContentOnDisk(ctx context.Context, s *Copies, rec *format.Record) []Finding {
+func (c *Checker) CheckRecordOnDisk(ctx context.Context, s *Copies) []Finding {
 	findings, _ := c.checkDisks(ctx, s.ID, c.holders(s))
-	return append(findings, c.checkChunksOnDisk(ctx, rec)...)
+	return findings
 }
 
-// checkChunksOnDisk stops at the first failure, because each one may take kv.DiskCheckTimeout.
-func (c *Checker) checkChunksOnDisk(ctx context.Context, rec *format.Record) (findings []Finding) {
-	for _, extent := range rec.Content.Extents {
-		for n := range extent.Chunks() {
-			found, err := c.checkDisks(ctx, c.groups.Store.ID(format.ChunkKey(extent.ID, n)), c.groups.IDs)
-			findings = append(findings, found...)
-			if err != nil {
-				return findings
-			}
+// contentCheckLead is how many bytes a ContentCheck stays ahead of its reader. It exceeds what the
+// reader and the kernel usually prefetch, which would count as cached, and be read twice.
+const contentCheckLead = 8 << 20
+
+// ContentCheck checks the disks' copies of a record's cached chunks just before the caller reads
+// them, so that the reader's rate limit also applies to the check.
+type ContentCheck struct {
+	checker *Checker
+	pending []pendingChunk
+	lead    int64 // the bytes that are checked, but not yet read
+}
+
+type pendingChunk struct {
+	extent format.ContentID
+	number int
+	size   int64
+}
+
+// NewContentCheck returns a check that has not begun. Call Advance with 0 before the first read.
+func (c *Checker) NewContentCheck(rec *format.Record) *ContentCheck {
+	check := &ContentCheck{checker: c}
+	for _, x := range rec.Content.Extents {
+		for n := range x.Chunks() {
+			size := min(uint64(x.Chunk), x.Size-uint64(n)*uint64(x.Chunk))
+			check.pending = append(check.pending, pendingChunk{x.ID, n, int64(size)})
+		}
+	}
+	return check
+}
+
+// Advance continues the check after the caller has read n more bytes. It leaves unreadable replicas
+// to that caller.
+func (k *ContentCheck) Advance(ctx context.Context, n int) (findings []Finding) {
+	groups := k.checker.groups
+	k.lead -= int64(n)
+	for k.lead < contentCheckLead && len(k.pending) > 0 {
+		chunk := k.pending[0]
+		k.pending = k.pending[1:]
+		k.lead += chunk.size
+		found, err := k.checker.checkDisks(ctx, groups.Store.ID(format.ChunkKey(chunk.extent, chunk.number)), groups.IDs)
+		findings = append(findings, found...)
+		if err != nil {
+			k.pending = nil // Each further failure might take kv.DiskCheckTimeout.
 		}
 	}
 	return findings

@@ -177,7 +177,8 @@ func (v *Verifier) readContent(ctx context.Context, name string) error {
 	if err != nil || rec == nil || rec.State != format.StateLive || rec.Content.Empty() {
 		return err
 	}
-	v.logUnrepaired(v.checker.checkChunksOnDisk(ctx, rec))
+	onDisk := v.checker.NewContentCheck(rec)
+	v.logUnrepaired(onDisk.Advance(ctx, 0))
 	r := v.store.Reader(ctx, rec, 0, -1)
 	defer r.Close()
 	for {
@@ -185,6 +186,7 @@ func (v *Verifier) readContent(ctx context.Context, name string) error {
 		if err := v.limiter.Wait(ctx, int(n)); err != nil {
 			return err
 		}
+		v.logUnrepaired(onDisk.Advance(ctx, int(n)))
 		if errors.Is(err, io.EOF) {
 			return nil
 		}
