@@ -33,7 +33,7 @@ func failReads(groups *kvtest.Mem, prefix string, err error) {
 }
 
 func TestEveryReadRemembersADamagedReplica(t *testing.T) {
-	chunk := format.ContentID{1}
+	chunk := format.ContentID{15: 1} // Its first bytes select group 1.
 	for name, tc := range map[string]struct {
 		prefix string
 		read   func(context.Context, *Records) error

@@ -42,18 +42,19 @@ func TestReadersHealChunks(t *testing.T) {
 						s.Unlock()
 					}
 				}
-				// A reader repairs only the copies that it reads. The chunk's number determines the
-				// order of the groups.
-				healed := func() bool {
-					got1, got2 := s.Snapshot(1, "chunk:"), s.Snapshot(2, "chunk:")
-					for key, v := range want {
-						switch n := key[len(key)-1] - '0'; {
-						case n%3 == 0 && (got1[key] != v || got2[key] != v), n%3 == 1 && got2[key] != v:
-							return false
+				// A reader repairs only the copies that it reads. Of three consecutive chunks, it
+				// begins one with group 1, and one with group 2.
+				intact := func(group uint32) (n int) {
+					for key, v := range s.Snapshot(group, "chunk:") {
+						if v == want[key] {
+							n++
 						}
 					}
-					return true
+					return n
 				}
+				third := len(want) / 3
+				require.Positive(t, third)
+				healed := func() bool { return intact(1) >= third && intact(2) >= 2*third }
 				// Retry for a while, because the repairs run in the background.
 				for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
 					mustGet(t, fs, "/blob", data)

@@ -57,7 +57,7 @@ func (gs *Groups) ReadBlocks(ctx context.Context, id format.ContentID, n, dataSi
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	answers := make(chan Answer[verifiedRange], len(groups))
-	order := gs.health.order(n)
+	order := gs.health.order(id, n)
 	asked := 0
 	running := 0
 	ask := func() {

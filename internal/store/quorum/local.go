@@ -43,7 +43,7 @@ func (gs *Groups) OpenLocalChunk(ctx context.Context, id format.ContentID, n, si
 	var value io.ReaderAt
 	err := kv.ErrNotLocal
 	base := format.ChunkDataAt(size)
-	for _, i := range gs.health.order(n) {
+	for _, i := range gs.health.order(id, n) {
 		value, err = gs.Store.OpenLocal(ctx, gs.IDs[i], format.ChunkKey(id, n), base+size)
 		if !errors.Is(err, kv.ErrNotLocal) {
 			break

@@ -1,17 +1,21 @@
 package quorum
 
 import (
+	"encoding/binary"
 	"math"
 	"math/rand/v2"
 	"slices"
 	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
 // ReadOrder selects the group from which a chunk is read first.
 type ReadOrder uint8
 
 const (
-	// RoundRobin selects the group round-robin by the chunk's number.
+	// RoundRobin selects the group round-robin by the chunk's number, beginning with a group that
+	// the extent's ID selects. Each chunk therefore stays in the page cache of one group.
 	RoundRobin ReadOrder = iota
 	// AtRandom selects a group uniformly at random.
 	AtRandom
@@ -32,17 +36,18 @@ const (
 	minCost, maxCost = 1e-6, 1e6
 )
 
-// order returns the indexes of the groups in the order in which chunk n is read from them. Groups
-// that were slow recently come last, regardless of the ReadOrder.
-func (h *health) order(n int) []int {
+// order returns the indexes of the groups in the order in which chunk n of an extent is read from
+// them. Groups that were slow recently come last, regardless of the ReadOrder.
+func (h *health) order(id format.ContentID, n int) []int {
 	order := make([]int, len(h.groups))
 	for i := range order {
 		order[i] = i
 	}
 	switch h.readOrder {
 	case RoundRobin:
+		first := int(binary.BigEndian.Uint16(id[:])) + n
 		for i := range order {
-			order[i] = (n + i) % len(order)
+			order[i] = (first + i) % len(order)
 		}
 	case AtRandom:
 		rand.Shuffle(len(order), func(i, j int) { order[i], order[j] = order[j], order[i] })
