@@ -120,9 +120,18 @@ func (t *Task) Report(ctx context.Context, err error) {
 	}
 }
 
-// Skip records that this process has no work to do for the task, for example because another
-// process holds the task's lease. It clears the task's failing state, but does not count as a
-// success.
+// Retry records that a long attempt has begun, which may still fail like the previous one. A
+// failing task keeps that state, but its error then says that it belongs to the previous attempt.
+func (t *Task) Retry() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.status.Error != "" {
+		t.status.Error += " (this was the previous attempt, and a new one is running)"
+	}
+}
+
+// Skip records that the task's last failure no longer applies, for example because another process
+// holds the task's lease. It clears the task's failing state, but does not count as a success.
 func (t *Task) Skip() {
 	t.mu.Lock()
 	defer t.mu.Unlock()

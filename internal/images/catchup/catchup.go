@@ -67,6 +67,7 @@ func (w *worker) run(ctx context.Context) {
 			continue
 		}
 		reconnectsAtPass = w.reconnects()
+		task.Skip() // A pass can take hours, and the pauses show an error that recurs.
 		err := w.pass(ctx)
 		if errors.Is(err, errLeaseHeld) {
 			continue

@@ -144,6 +144,28 @@ func TestObstacleNamesItsRemedyAndEndsWithARestart(t *testing.T) {
 	}
 }
 
+func TestARunningPassShowsNoEarlierError(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := newOutage(t)
+		o.SetFaults(func(group uint32, op, key string) (_, _ error) {
+			if group == 3 && op == "write" && format.IsChunk(key) {
+				return kv.ErrNoSpace, nil
+			}
+			return nil, nil
+		}, nil)
+		defer catchup.Start(o.records, 4<<10, o.connects.Load)()
+		for end := time.Now().Add(time.Hour); catchup.Obstacle(t.Context(), o.records) == ""; {
+			require.True(t, time.Now().Before(end), "the first pass must fail")
+			time.Sleep(time.Second)
+		}
+
+		o.SetFaults(nil, nil)
+		time.Sleep(time.Minute)
+		require.NotEqual(t, o.Keys(1, "chunk:"), o.Keys(3, "chunk:"), "the pass is still running")
+		require.Empty(t, catchup.Obstacle(t.Context(), o.records))
+	})
+}
+
 func TestQuarantinesStayAndBallotsAreNotCopied(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newOutage(t)

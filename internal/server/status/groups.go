@@ -54,7 +54,7 @@ func (m *Monitor) adviseOnCatchingUp(ctx context.Context) (wait, remedy string) 
 	defer cancel()
 	if obstacle := catchup.Obstacle(ctx, m.registry.Records); obstacle != "" {
 		return " Catching up is waiting: " + obstacle + ".",
-			"Follow that advice, and take no disk out of service until a registry has copied the writes."
+			"Resolve the cause, and take no disk out of service until a registry has copied the writes."
 	}
 	return "", `Keep all nodes up until a registry has copied the writes, or run "scrub". Take no disk out of service before that.`
 }

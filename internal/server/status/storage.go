@@ -123,13 +123,13 @@ func (m *Monitor) backfillAdvice() string {
 	return "Keep all nodes running until the backfill has finished."
 }
 
-// maintenanceProblems reports damage that the last run of fsck or scrub could not repair. It also
+// maintenanceProblems reports damage that the last run of fsck or scrub has not repaired. It also
 // reports if either command is overdue.
 func (m *Monitor) maintenanceProblems(ctx context.Context) (list []problem.Problem, err error) {
 	runs, err := m.Metrics.readChecks(ctx)
 	for _, run := range runs {
 		if run.Left > 0 {
-			list = append(list, damageLeft.New(fmt.Sprintf("Problems that the last %s could not repair: %d.", run.Command, run.Left),
+			list = append(list, damageLeft.New(fmt.Sprintf("Problems that the last %s has found, but not repaired: %d.", run.Command, run.Left),
 				`Run "repair", follow the advice in its report, and run it again.`))
 		}
 		if time.Since(run.UncheckedSince) > maxCheckAge {

@@ -92,6 +92,9 @@ func (c *Checker) backfillFromAll(ctx context.Context) (backfilled []uint32, err
 		// again, which writes only to the outdated groups.
 		return nil, c.groups.MarkInSync(ctx, all, all.GroupCount())
 	}
+	if c.opt.beforeBackfill != nil {
+		c.opt.beforeBackfill()
+	}
 	if err = c.awaitPendingWrites(ctx, all); err == nil {
 		backfilled, err = c.backfill(ctx, all, targets)
 	}

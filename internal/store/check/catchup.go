@@ -106,7 +106,7 @@ func (c *catchUp) copySlice(ctx context.Context, r kv.Range) error {
 		all.Go(func() error {
 			err := c.copyValue(ctx, s)
 			if kv.IsUnreadable(err) {
-				c.firstDamage.Do(func() { c.damage = fmt.Errorf("a %s is unreadable: %w", s.Kind(), err) })
+				c.firstDamage.Do(func() { c.damage = fmt.Errorf("one %s is unreadable: %w", s.Kind(), err) })
 				return nil
 			}
 			return err

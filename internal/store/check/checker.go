@@ -44,6 +44,8 @@ type Options struct {
 
 	// skipDamaged lets a backfill succeed although it could not copy some unreadable records.
 	skipDamaged bool
+	// beforeBackfill, if not nil, is called when all groups have answered, and a backfill can begin.
+	beforeBackfill func()
 }
 
 // Checker finds and repairs inconsistencies in a store, one record at a time. All methods except
