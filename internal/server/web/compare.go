@@ -199,12 +199,11 @@ func comparableFields(t *inspect.Target, config *v1.Image) map[string][]string {
 // completely. An incomplete SBOM is skipped, because the packages that it lacks would appear as
 // added or removed.
 func (h *Handler) readPackages(ctx context.Context, s *side) error {
-	const maxAttempts = 3
 	sboms, err := h.inspector.SBOMs(ctx, s.Target, &s.Notices)
 	if err != nil {
 		return err
 	}
-	for _, d := range sboms[:min(len(sboms), maxAttempts)] {
+	for _, d := range sboms[:min(len(sboms), maxSBOMAttempts)] {
 		doc, problem, err := h.inspector.ReadSBOM(ctx, s.Repository, d.Digest)
 		if err != nil {
 			return err

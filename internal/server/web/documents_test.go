@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -49,6 +50,7 @@ func TestDocumentsOfBuildKit(t *testing.T) {
 
 func TestPackagesOfReferrers(t *testing.T) {
 	s := newSite(t)
+	s.ago.Store(int64(time.Minute))
 	image := s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("one")}, "1")
 	body := s.expect(http.StatusOK, "/ui/packages/app:1")
 	require.Contains(t, body, "No SBOM is attached")
@@ -64,10 +66,15 @@ func TestPackagesOfReferrers(t *testing.T) {
 	}
 
 	// An unreadable SBOM does not hide the other documents.
+	s.ago.Store(0)
 	broken := s.refer("app", image, "application/spdx+json", "<rdf:RDF/>")
 	var v Packages
 	s.view("/ui/packages/app:1", &v)
 	require.Len(t, v.SBOMs, 2)
+	require.Equal(t, "SPDX", v.SBOMs[0].Format, "the unreadable SBOM is the newest")
+	require.Equal(t, v.SBOMs[1].Digest, v.Selected)
+	require.Len(t, v.Packages, 1)
+	require.Empty(t, v.Problem)
 	_, body = s.get("/ui/packages/app:1")
 	for _, d := range v.SBOMs {
 		require.Contains(t, []string{"SPDX", "CycloneDX"}, d.Format)
@@ -76,6 +83,7 @@ func TestPackagesOfReferrers(t *testing.T) {
 	for _, d := range v.SBOMs {
 		v = Packages{}
 		s.view("/ui/packages/app:1?sbom="+string(d.Digest), &v)
+		require.Equal(t, d.Digest, v.Selected)
 		require.Equal(t, v.Problem == "", len(v.Packages) == 1, v.Problem)
 	}
 	_, body = s.get("/ui/packages/app@" + string(broken.Digest))

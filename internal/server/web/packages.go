@@ -2,6 +2,7 @@ package web
 
 import (
 	"cmp"
+	"context"
 	"slices"
 	"strings"
 
@@ -60,20 +61,16 @@ func (h *Handler) packages(r *route.Request) (*route.Page, error) {
 	if v.SBOMs, err = h.inspector.SBOMs(r.Context(), t, &v.Notices); err != nil {
 		return nil, err
 	}
+	candidates := v.SBOMs[:min(len(v.SBOMs), maxSBOMAttempts)]
 	wanted := digest.Digest(r.Query("sbom"))
-	for _, d := range v.SBOMs {
-		if v.Selected == "" || d.Digest == wanted {
-			v.Selected = d.Digest
-		}
-	}
-	if wanted != "" && wanted != v.Selected {
+	if i := slices.IndexFunc(v.SBOMs, func(d inspect.Document) bool { return d.Digest == wanted }); i >= 0 {
+		candidates = v.SBOMs[i : i+1]
+	} else if wanted != "" {
 		v.Notices.Add("The requested SBOM is not attached to this image.")
 	}
-	var doc *sbom.Document
-	if v.Selected != "" {
-		if doc, v.Problem, err = h.inspector.ReadSBOM(r.Context(), t.Repository, v.Selected); err != nil {
-			return nil, err
-		}
+	doc, err := h.selectSBOM(r.Context(), v, candidates)
+	if err != nil {
+		return nil, err
 	}
 	if v.Selected == "" {
 		if doc, v.Scanner, err = h.inspector.ScannedPackages(r.Context(), t); err != nil {
@@ -90,4 +87,29 @@ func (h *Handler) packages(r *route.Request) (*route.Page, error) {
 		}
 	}
 	return &route.Page{Title: "Packages of " + t.Reference(), Section: "repositories", Template: "packages.html", View: v}, nil
+}
+
+// maxSBOMAttempts limits how many SBOMs of an image a page reads in search of a readable one.
+const maxSBOMAttempts = 3
+
+// selectSBOM selects and returns the first candidate that can be read completely, or else in part.
+// If none is readable, it selects the first one, and returns nil.
+func (h *Handler) selectSBOM(ctx context.Context, v *Packages, candidates []inspect.Document) (selected *sbom.Document, _ error) {
+	for i, d := range candidates {
+		doc, problem, err := h.inspector.ReadSBOM(ctx, v.Repository, d.Digest)
+		if err != nil {
+			return nil, err
+		}
+		isComplete := doc != nil && doc.Incomplete == ""
+		isFirstReadable := doc != nil && selected == nil
+		if i == 0 || isFirstReadable || isComplete {
+			selected = doc
+			v.Selected = d.Digest
+			v.Problem = problem
+		}
+		if isComplete {
+			break
+		}
+	}
+	return selected, nil
 }
