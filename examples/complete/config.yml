@@ -232,6 +232,7 @@ notifications:
   #  url: https://listener.example.com/event
   #  format: distribution     # or cloudevents
   #  repositories: ["shop/**"] # default: all
+  #  tags: ["v*", latest]     # default: all events, with or without a tag
   #  headers: {Authorization: [Bearer secret]}
   #  privateheaders: false    # true: the headers do not follow a redirect to another host
   #  timeout: 10s

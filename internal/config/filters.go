@@ -15,7 +15,7 @@ const patternMarks = `*?[]{}\`
 var actions = []string{"pull", "push", "mount", "delete", "vulnerability"} // the actions of notification events
 
 // checkIgnored checks the event filters of a notification endpoint. It reports actions and media
-// types that no event can have, and an empty list of repositories.
+// types that no event can have, and patterns that select less or more than they appear to.
 func (d *decoder) checkIgnored(key string, e *Endpoint) {
 	for _, a := range e.Ignore.Actions {
 		if !slices.Contains(actions, a) {
@@ -23,6 +23,12 @@ func (d *decoder) checkIgnored(key string, e *Endpoint) {
 		}
 	}
 	d.emptyMeansAll(key+"repositories", e.Repositories)
+	d.emptyMeansAll(key+"tags", e.Tags)
+	for _, pattern := range e.Tags {
+		if attachedPattern.MatchString(pattern) {
+			d.warn(key+"tags", pattern+" does not select signatures or other attached tags")
+		}
+	}
 	d.checkMediaTypes(key+"ignoredmediatypes", e.IgnoredMediaTypes)
 	d.checkMediaTypes(key+"ignore.mediatypes", e.Ignore.MediaTypes)
 }

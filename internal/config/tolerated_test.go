@@ -37,6 +37,8 @@ func TestTolerated(t *testing.T) {
 	}
 	warnings := map[string]string{
 		"policy: {retention: [{name: a, repositories: [a], tags: ['*'], pushed: 2d, pulled: }]}":            "pulled: has no value, so it keeps no tags",
+		"notifications: {endpoints: [{name: a, url: 'http://localhost', tags: []}]}":                        "an empty list selects everything",
+		"notifications: {endpoints: [{name: a, url: 'http://localhost', tags: ['*.sig']}]}":                 "does not select signatures",
 		"notifications: {endpoints: [{name: a, url: 'http://localhost', repositories: []}]}":                "an empty list selects everything",
 		"notifications: {endpoints: [{name: a, url: 'http://localhost', headers: {'Authorization: a b'}}]}": "a header has no value",
 

@@ -208,6 +208,7 @@ type Endpoint struct {
 	URL               string   `is:"url"`
 	Format            string   `is:"distribution|cloudevents"` // the format of the events; default: distribution
 	Repositories      []string `is:"repositories"`             // the repositories whose events are sent; default: all
+	Tags              []string `is:"tags"`                     // the tags whose events are sent; default: all events
 	Headers           http.Header
 	PrivateHeaders    bool // Headers do not follow a redirect to another host
 	Timeout           time.Duration

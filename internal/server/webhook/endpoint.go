@@ -21,6 +21,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
 
 const (
@@ -94,7 +96,18 @@ func (e *endpoint) selects(event *event) bool {
 	target := &event.Target
 	ignored := slices.Contains(e.Ignore.Actions, event.Action) || e.Ignore.Untagged && target.Tag == "" ||
 		slices.Contains(e.Ignore.MediaTypes, target.MediaType) || slices.Contains(e.IgnoredMediaTypes, target.MediaType)
-	return !ignored && (len(e.Repositories) == 0 || policy.Patterns(e.Repositories).Match(target.Repository))
+	hasRepository := len(e.Repositories) == 0 || policy.Patterns(e.Repositories).Match(target.Repository)
+	return !ignored && hasRepository && e.selectsTag(event)
+}
+
+// selectsTag reports whether an event passes the endpoint's tag patterns. Vulnerabilities always
+// do, because they concern an image whatever its tags are.
+func (e *endpoint) selectsTag(event *event) bool {
+	if len(e.Tags) == 0 || event.Action == api.ActionVulnerability {
+		return true
+	}
+	tag := event.Target.Tag
+	return tag != "" && images.AttachedTo(tag) == "" && policy.Patterns(e.Tags).Match(tag)
 }
 
 // queue adds an event to the queue, unless the endpoint is configured to ignore the event. If the

@@ -5,11 +5,14 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"strings"
 	"testing"
 
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
 
@@ -37,4 +40,33 @@ func TestTargetURL(t *testing.T) {
 		require.NoError(t, json.Unmarshal(queue.next(), &got))
 		require.Equal(t, c.want+d.String(), got.Data.URL)
 	}
+}
+
+func TestTagPatterns(t *testing.T) {
+	d := digest.FromString("")
+	pushed := append([]string{"v1", "buildcache"}, images.AttachedTags(d)...)
+	sent := func(patterns ...string) (events []string) {
+		queue := &endpoint{Endpoint: config.Endpoint{Tags: patterns}, format: formatNamed("cloudevents")}
+		n := &Notifier{endpoints: []*endpoint{queue}}
+		for _, e := range []api.Event{
+			{Action: api.ActionPush, Tags: pushed},
+			{Action: api.ActionPush},
+			{Action: api.ActionPush, Blob: true},
+			{Action: api.ActionDelete, Tags: []string{"v0", "old"}},
+			{Action: api.ActionVulnerability},
+		} {
+			e.Repository = "app"
+			e.Digest = d
+			n.Notify(nil, e)
+		}
+		for _, queued := range queue.waiting {
+			var got cloudEvent
+			require.NoError(t, json.Unmarshal(queued.body, &got))
+			events = append(events, strings.TrimPrefix(got.Type, "elliptics-registry.image.")+" "+got.Data.Tag)
+		}
+		return events
+	}
+	require.Equal(t, []string{"push v1", "delete v0", "vulnerability "}, sent("v*"))
+	require.Equal(t, []string{"push v1", "push buildcache", "delete v0", "delete old", "vulnerability "}, sent("*"))
+	require.Len(t, sent(), len(pushed)+5)
 }
