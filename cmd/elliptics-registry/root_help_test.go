@@ -45,7 +45,8 @@ func TestMainHelpNamesRareCommandsOnOneLine(t *testing.T) {
 	help := clitest.MustRun(t, "--help").Out
 	everyday, rest, _ := strings.Cut(help, "More commands:\n")
 	line, _, _ := strings.Cut(rest, "\n")
-	rare := strings.Split(strings.TrimSpace(line), ", ")
+	assert.Contains(t, line, "dismiss*, elliptics, ", "the mark of a command that takes a URL")
+	rare := strings.Split(strings.TrimSpace(strings.ReplaceAll(line, "*", "")), ", ")
 	require.Contains(t, rare, "fsck")
 	assert.NotRegexp(t, `:\n\n`, everyday, "a group is empty")
 	assert.Subset(t, completions(t, ""), rare)

@@ -47,6 +47,21 @@ func TestDefaultURL(t *testing.T) {
 	assert.Contains(t, refused.Message(t), target.URLVariable)
 }
 
+func TestCheckAccessSaysThatItIgnoresTheDefaultURL(t *testing.T) {
+	t.Chdir(t.TempDir())
+	clitest.SetForTest(t, &local.InstalledConfig, "missing.yml")
+	check := func(variable string, flags ...string) string {
+		t.Setenv(target.URLVariable, variable)
+		return clitest.MustRun(t, append([]string{"check-access", "sso:ann", "app"}, flags...)...).ErrOut
+	}
+	const address = "http://127.0.0.1:1"
+	assert.Contains(t, check(address, "--group", "sso:staff"),
+		"ELLIPTICS_REGISTRY_URL was ignored; to ask that registry, run: elliptics-registry check-access "+address+" sso:ann app --group sso:staff\n")
+	assert.Contains(t, check("https://anna:s3cr3t@127.0.0.1:1"), "check-access URL sso:ann app\n")
+	assert.NotContains(t, check(address, "--data", "store"), target.URLVariable)
+	assert.NotContains(t, check(""), target.URLVariable)
+}
+
 func TestEveryErrorSaysThatAFileOverridesTheDefaultURL(t *testing.T) {
 	t.Chdir(t.TempDir())
 	clitest.SetForTest(t, &local.InstalledConfig, "missing.yml")

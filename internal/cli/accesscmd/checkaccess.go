@@ -80,6 +80,7 @@ a pull is refused, or will be within 14 days. That needs access to the storage.`
 					return registry.Call(cmd.Context(), func(c *target.Connection) error { return checkRemoteAccess(cmd, c, user, image.Repository, json) })
 				})(cmd, args)
 			}
+			registry.WarnOfIgnoredURL(args[0], image.Repository)
 			flags.FindInstalled()
 			settings, err := flags.Load()
 			if err != nil {

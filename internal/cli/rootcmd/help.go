@@ -13,6 +13,7 @@ func init() {
 	cobra.EnableCommandSorting = false // The help lists the most common commands first.
 	cobra.AddTemplateFunc("worksByURL", worksByURL)
 	cobra.AddTemplateFunc("isRare", IsRare)
+	cobra.AddTemplateFunc("rareNames", rareNames)
 	cobra.AddTemplateFunc("everydayGroups", everydayGroups)
 }
 
@@ -22,6 +23,22 @@ var rareCommands = []string{"convert-config", "dismiss", "elliptics", "fsck", "h
 // IsRare reports whether the main help only names a command, instead of describing it.
 func IsRare(cmd *cobra.Command) bool {
 	return cmd.Parent() == cmd.Root() && slices.Contains(rareCommands, cmd.Name())
+}
+
+// rareNames lists the rare commands, and marks those that take a URL.
+func rareNames(root *cobra.Command) string {
+	var names []string
+	for _, cmd := range root.Commands() {
+		switch {
+		case !IsRare(cmd):
+		case worksByURL(cmd):
+			names = append(names, cmd.Name()+"*")
+		default:
+			names = append(names, cmd.Name())
+		}
+	}
+	slices.Sort(names)
+	return strings.Join(names, ", ")
 }
 
 // everydayGroups returns the groups of subcommands that do not consist of rare commands.
@@ -37,7 +54,7 @@ func foldRareCommands(root *cobra.Command) {
 	root.SetUsageTemplate(strings.NewReplacer(
 		":= .Groups}}", ":= everydayGroups .}}",
 		"(eq .GroupID $group.ID)", "(eq .GroupID $group.ID) (not (isRare .))",
-		afterGroups, "{{if not .HasParent}}\n\nMore commands:\n  "+strings.Join(rareCommands, ", ")+"{{end}}"+afterGroups,
+		afterGroups, "{{if not .HasParent}}\n\nMore commands:\n  {{rareNames .}}{{end}}"+afterGroups,
 	).Replace(root.UsageTemplate()))
 }
 
@@ -46,7 +63,7 @@ func markURLCommands(root *cobra.Command) {
 	marked := strings.ReplaceAll(root.UsageTemplate(), "{{.Short}}", `{{if worksByURL .}}* {{else}}  {{end}}{{.Short}}`)
 	const legend = `{{if and .HasAvailableSubCommands (worksByURL .)}}
 * These commands also work from another machine. Give the registry's URL as the first
-  argument, or set ` + target.URLVariable + `.
+  argument, or set ` + target.URLVariable + `{{if not .HasParent}}, which check-access ignores{{end}}.
 {{end}}`
 	root.SetUsageTemplate(marked + legend)
 }

@@ -32,6 +32,21 @@ func (t *Registry) useDefaultURL(args []string) error {
 	return nil
 }
 
+// WarnOfIgnoredURL tells the user of a command with ExplicitURL that URLVariable has no effect,
+// and shows the command with the URL and args. A local flag makes that obvious enough.
+func (t *Registry) WarnOfIgnoredURL(args ...string) {
+	address := strings.TrimSpace(os.Getenv(URLVariable))
+	if address == "" || t.hasLocalFlag() {
+		return
+	}
+	if !IsAPIAddress(address) {
+		address = "URL" // The value may contain a password.
+	}
+	flags := GivenFlags(t.Cmd, func(string) bool { return true })
+	line := CommandLine(slices.Concat([]string{t.Cmd.Name(), address}, args, flags))
+	t.Cmd.PrintErrf("warning: %s was ignored; to ask that registry, run: %s\n", URLVariable, cli.Printable(line))
+}
+
 // explainIgnoredURL adds a remedy to the error of a command that has preferred local.ConfigFile to
 // URLVariable. On a workstation, that file is often only a copy, or another program's.
 func (t *Registry) explainIgnoredURL(err error) error {
