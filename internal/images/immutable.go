@@ -36,7 +36,7 @@ func (p *put) checkImmutable(ctx context.Context, tags []*db.Tag) error {
 		if !appendOnly(t.Name, p.Digest, p.doc) {
 			return refusal
 		}
-		if extends, err := p.extends(ctx, t); err != nil {
+		if extends, err := p.store.extends(ctx, p.repository, t.Name, t.Digest, p.doc); err != nil {
 			return err
 		} else if !extends {
 			refusal.Message += `; signatures and attestations can be added, but to replace them the rule needs except: ["sha256-*"]`
@@ -96,22 +96,32 @@ func appendOnly(tag string, d digest.Digest, doc *db.Document) bool {
 	return doc.IsIndex() && !slices.ContainsFunc(doc.Manifests, func(x v1.Descriptor) bool { return x.Platform != nil })
 }
 
-// extends reports whether the push only adds signatures or other attachments to the tag t. That is
-// the case if the pushed manifest keeps every layer and child of the tag's current manifest.
+// ExtendsAttachments reports whether an attached tag, which points to the manifest current, could
+// move to the manifest next even if it were immutable, because it would only gain entries.
+func (s *Store) ExtendsAttachments(ctx context.Context, repository, tag string, current digest.Digest, next *db.Manifest) (bool, error) {
+	doc := next.Document()
+	if !appendOnly(tag, next.Digest, doc) {
+		return false, nil
+	}
+	return s.extends(ctx, repository, tag, current, doc)
+}
+
+// extends reports whether doc only adds signatures or other attachments to a tag. That is the case
+// if it keeps every layer and child of the tag's current manifest.
 //
 // The descriptors must match entirely, not only in their digests. Otherwise, a push could remove a
 // signature by changing the annotation in which cosign stores it, or hide an entry from verifiers
 // by changing its media type or artifact type.
-func (p *put) extends(ctx context.Context, t *db.Tag) (bool, error) {
-	m, err := p.store.Manifest(ctx, p.repository, t.Digest)
+func (s *Store) extends(ctx context.Context, repository, tag string, current digest.Digest, doc *db.Document) (bool, error) {
+	m, err := s.Manifest(ctx, repository, current)
 	if errors.Is(err, ErrManifestUnknown) {
 		return false, nil
 	}
 	if err != nil {
 		return false, err
 	}
-	before, err := p.store.db.ParseManifest(m.Content, m.MediaType)
-	if err != nil || !appendOnly(t.Name, t.Digest, before) {
+	before, err := s.db.ParseManifest(m.Content, m.MediaType)
+	if err != nil || !appendOnly(tag, current, before) {
 		return false, nil //nolint:nilerr // the current manifest is unreadable or not an attachment, so the tag must not move
 	}
 	key := func(x v1.Descriptor) string {
@@ -119,7 +129,7 @@ func (p *put) extends(ctx context.Context, t *db.Tag) (bool, error) {
 		return string(encoded)
 	}
 	present := make(map[string]bool)
-	for _, x := range slices.Concat(p.doc.Layers, p.doc.Manifests) {
+	for _, x := range slices.Concat(doc.Layers, doc.Manifests) {
 		present[key(x)] = true
 	}
 	return !slices.ContainsFunc(slices.Concat(before.Layers, before.Manifests), func(x v1.Descriptor) bool { return !present[key(x)] }), nil
