@@ -105,6 +105,7 @@ var jsonDocuments = map[string]struct {
 	"history":                        {"history shop/app:1.0", imageadmin.HistoryEntry{}},
 	"ls":                             {"ls shop/app", imageadmin.ImageList{}},
 	"rm":                             {"rm shop/other:1.0", imageadmin.ImageRemoval{}},
+	"ls --deleted":                   {"ls --deleted", imageadmin.DeletionList{}},
 	"ls --untagged":                  {"ls shop/app --untagged", imagecmd.UntaggedList{}},
 	"rm --untagged":                  {"rm shop/app --untagged", imagecmd.CleanupReport{}},
 	"rm --free":                      {"", imagecmd.FreeReport{}}, // TestDailyCommandsAreTheSameByURL runs it

@@ -44,6 +44,12 @@ func (c Commands) List(ctx context.Context, within images.ImageRef, after string
 	return page, c.client.call(ctx, "commands/ls", url.Values{"within": {within.String()}, "after": {after}}, nil, page)
 }
 
+// Deleted lists the deletions that the login can undo.
+func (c Commands) Deleted(ctx context.Context, within string) (*imageadmin.DeletionList, error) {
+	list := new(imageadmin.DeletionList)
+	return list, c.client.call(ctx, "commands/deleted", url.Values{"within": {within}}, nil, list)
+}
+
 // History returns the history of a tag.
 func (c Commands) History(ctx context.Context, image images.ImageRef) (*imageadmin.History, error) {
 	history := new(imageadmin.History)

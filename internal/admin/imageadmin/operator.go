@@ -26,7 +26,7 @@ type Operator struct {
 	// FullName returns the stored name of a repository, which differs for the short name of a
 	// mirrored one. By default, nothing is mirrored.
 	FullName func(repository string) (name string, mirrored bool)
-	// Visible selects the repositories for List. By default, all are visible.
+	// Visible selects the repositories for List and Deleted. By default, all are visible.
 	Visible func(repository string) bool
 	// MirrorSpace is the size limit of the pull-through cache in bytes, or 0.
 	MirrorSpace int64

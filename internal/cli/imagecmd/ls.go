@@ -18,7 +18,7 @@ import (
 func Ls() *cobra.Command {
 	var registry target.Registry
 	var table cli.DigestTable
-	var asJSON, onlyUntagged bool
+	var asJSON, onlyUntagged, onlyDeleted bool
 	cmd := &cobra.Command{
 		Use:     "ls [URL] [REPOSITORY[:TAG]]",
 		Aliases: []string{"list", "images", "tags"},
@@ -29,6 +29,9 @@ image, and the time when the tag was set. A prefix lists the repositories below 
 
 --untagged lists the images that have no tag, such as those that a push has overwritten,
 each with its platforms and referrers. "rm --untagged" removes them.
+
+--deleted lists what "undelete" can still restore, newest first, in all repositories or
+within REPOSITORY. With a URL, it covers those in which the login may push and delete.
 
 See also "history" for earlier states of a tag, and "du" for the space that repositories
 use.` + target.URLHelp + cli.ExitHelp,
@@ -44,6 +47,12 @@ use.` + target.URLHelp + cli.ExitHelp,
 				if want.Digest != "" {
 					return cli.Usagef("%q: omit the digest; expected REPOSITORY or REPOSITORY:TAG", args[0])
 				}
+			}
+			if onlyDeleted && (onlyUntagged || want.Tag != "") {
+				return cli.Usagef("--deleted cannot be combined with a tag or with --untagged")
+			}
+			if onlyDeleted {
+				return listDeleted(cmd, &registry, want.Repository, asJSON, &table)
 			}
 			if onlyUntagged && (want.Repository == "" || want.Tag != "") {
 				return cli.Usagef(`--untagged needs a REPOSITORY without a tag; "du" shows which ones have untagged images`)
@@ -69,6 +78,7 @@ use.` + target.URLHelp + cli.ExitHelp,
 	table.AddFlags(cmd.Flags())
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON instead of a table")
 	cmd.Flags().BoolVar(&onlyUntagged, "untagged", false, "list the images without a tag instead")
+	cmd.Flags().BoolVar(&onlyDeleted, "deleted", false, "list the deleted images that can still be restored instead")
 	return cmd
 }
 

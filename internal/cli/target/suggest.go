@@ -2,6 +2,7 @@ package target
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,6 +14,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
 // Suggest returns a line that runs another command on the same registry, with the same login.
@@ -58,6 +60,17 @@ func (t *Registry) completeError(err error) error {
 		return err
 	}
 	return cli.WithStatus(cli.ExitStatus(err), errors.New(t.CompleteAdvice(err.Error())))
+}
+
+// suggestDeleted adds "ls --deleted" to the errors of a user who may be seeking a deleted image.
+// It does so whether or not anything was deleted, so that it reveals nothing. It matches the text,
+// because a registry's response has no code that tells an unknown repository from an unknown tag.
+func (t *Registry) suggestDeleted(err error) error {
+	mentions := func(cause error) bool { return strings.Contains(err.Error(), cause.Error()) }
+	if err == nil || t.Family != DailyFamily || !slices.ContainsFunc([]error{images.ErrNameUnknown, images.ErrNotDeleted}, mentions) {
+		return err
+	}
+	return fmt.Errorf("%w; to list deleted images: %s", err, t.Suggest("ls --deleted"))
 }
 
 // GivenFlags returns the arguments that repeat the selected flags of a command.

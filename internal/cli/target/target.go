@@ -23,6 +23,7 @@ import (
 type ImageOperator interface {
 	Resolve(ctx context.Context, repository string) (imageadmin.ResolvedName, error)
 	List(ctx context.Context, within images.ImageRef, after string) (*imageadmin.ListPage, error)
+	Deleted(ctx context.Context, within string) (*imageadmin.DeletionList, error)
 	History(ctx context.Context, image images.ImageRef) (*imageadmin.History, error)
 	Space(ctx context.Context, q imageadmin.SpaceQuery) (*imageadmin.SpaceReport, error)
 	Remove(ctx context.Context, wanted []images.ImageRef, dryRun bool) (*imageadmin.Removals, error)
@@ -87,7 +88,7 @@ func (t *Registry) Attach(cmd *cobra.Command) {
 			// The path is neither a prefix nor a repository, and scripts rely on this status.
 			return cli.WithStatus(exitStatuses[t.Family].wrongURL, err)
 		}
-		return t.suggestCorrection(t.completeError(t.explainIgnoredURL(err)), args)
+		return t.suggestCorrection(t.suggestDeleted(t.completeError(t.explainIgnoredURL(err))), args)
 	}
 }
 

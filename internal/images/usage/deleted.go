@@ -45,6 +45,12 @@ const maxConcurrentManifests = 4
 // restored together with a deleted image. It reads the record of every manifest that was pushed or
 // deleted recently.
 func (c *Reporter) Deleted(ctx context.Context, limit int) ([]DeletedImage, error) {
+	list, err := c.DeletedIn(ctx, func(string) bool { return true })
+	return list[:min(len(list), limit)], err
+}
+
+// DeletedIn is like Deleted, but has no limit, and reads only the selected repositories.
+func (c *Reporter) DeletedIn(ctx context.Context, isSelected func(repository string) bool) ([]DeletedImage, error) {
 	blocks, err := c.images.Blocks(store.IgnoreGaps(ctx)) // An undelete does the same.
 	if err != nil {
 		return nil, err
@@ -52,6 +58,9 @@ func (c *Reporter) Deleted(ctx context.Context, limit int) ([]DeletedImage, erro
 	f := &deletedFinder{Reporter: c, blocks: blocks, restoredWith: make(map[string][]string), removals: make(map[string]bool)}
 	seen := make(map[string]bool)
 	isNew := func(review db.Review) bool {
+		if !isSelected(review.Repository) {
+			return false
+		}
 		key := db.ManifestKey(review.Repository, review.Digest)
 		known := seen[key]
 		seen[key] = true
@@ -67,7 +76,7 @@ func (c *Reporter) Deleted(ctx context.Context, limit int) ([]DeletedImage, erro
 	slices.SortFunc(list, func(a, b DeletedImage) int {
 		return cmp.Or(b.Deleted.Compare(a.Deleted), strings.Compare(a.Repository, b.Repository), strings.Compare(string(a.Digest), string(b.Digest)))
 	})
-	return list[:min(len(list), limit)], nil
+	return list, nil
 }
 
 // joinCleanups replaces the images of each cleanup with one entry.

@@ -410,6 +410,19 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/ListPage"}}}
         default: {$ref: "#/components/responses/CommandError"}
 
+  /ui/commands/deleted:
+    get:
+      operationId: runLsDeleted
+      summary: List the deletions that can be undone, as ls --deleted does
+      description: It covers the repositories in which the user may pull, push, and delete. Unlike /ui/deleted, it is never cached.
+      parameters:
+        - {name: within, in: query, schema: {type: string}, description: "A repository or a prefix. By default, all repositories are covered."}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/DeletionList"}}}
+        default: {$ref: "#/components/responses/CommandError"}
+
   /ui/commands/history:
     get:
       operationId: runHistory
@@ -1711,6 +1724,12 @@ components:
         size: {type: integer, description: "The bytes of all platforms."}
         set: {type: string, format: date-time}
         by: {type: string}
+    DeletionList:
+      type: object
+      required: [deletions, more]
+      properties:
+        deletions: {type: array, items: {$ref: "#/components/schemas/DeletedImage"}, description: "Up to 10,000, newest first."}
+        more: {type: boolean, description: Older deletions are not listed.}
     History:
       type: object
       required: [changes]

@@ -333,6 +333,7 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 	for _, query := range []string{"name?repository=team/app", "ls", "ls?within=team/app", "history?image=team/app:latest", "du", "check-access?user=bob&repository=app"} {
 		c.call(200, "/ui/commands/"+query, "")
 	}
+	c.call(200, "/ui/commands/deleted", "")
 	c.call(200, "/ui/commands/rm", `{"image": "team/app:1", "dry_run": true}`)
 	c.call(200, "/ui/commands/repository-rm", `{"repository": "team/app", "dry_run": true}`)
 	c.call(200, "/ui/commands/undelete", `{"image": "team/app:latest", "dry_run": true}`)
@@ -345,6 +346,7 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 	require.Contains(t, c.call(404, "/ui/image/team/app:2", ""), `"deleted"`)
 	c.call(404, "/ui/image/team/app:missing", "")
 	require.Contains(t, c.call(200, "/ui/deleted", ""), "team/app")
+	require.Contains(t, c.call(200, "/ui/commands/deleted?within=team", ""), "team/app")
 	c.call(200, "/ui/free", `{"repository": "team/app"}`)
 	c.call(201, "/ui/tokens/create", `{"name": "ci", "robot": "ci", "repositories": ["a", "b"], "actions": "pull", "days": 7}`)
 	token := fmt.Sprintf(`{"id": %q}`, c.token("alice"))

@@ -39,6 +39,8 @@ var documentTypes = map[string]any{
 
 	"/ui/team/members": TeamMembers{}, "/ui/team/retention": ops.TeamRetention{}, "POST /ui/teams/retention/preview": ops.RetentionPreview{},
 
+	"/ui/commands/deleted": imageadmin.DeletionList{},
+
 	"/ui/untagged": UntaggedPage{}, "POST /ui/untagged/delete": CleanupResult{},
 
 	"/ui/running": EnvironmentList{}, "POST /ui/running/report": running.Receipt{}, "POST /ui/running/confirm": running.Release{},

@@ -41,6 +41,7 @@ func (c *Commands) Register(router *route.Router) {
 	measurements := semaphore.NewWeighted(2)
 	router.Page("GET /ui/commands/name", command(c.resolveName))
 	router.Page("GET /ui/commands/ls", route.Limited(listings, command(c.listImages)))
+	router.Page("GET /ui/commands/deleted", route.Limited(measurements, command(c.listDeleted)))
 	router.Page("GET /ui/commands/history", route.Limited(listings, command(c.tagHistory)))
 	router.Page("GET /ui/commands/du", route.Limited(measurements, command(c.measureSpace)))
 	router.Action("/ui/commands/rm", route.Parameters{"image": route.ListField.Required(), "dry_run": route.BoolField},
@@ -148,6 +149,17 @@ func (c *Commands) listImages(ctx context.Context, r *route.Request) (_ any, err
 		return nil, hidden(r, within.Repository)
 	}
 	return list, err
+}
+
+// listDeleted does not use the report of the Deleted page, whose limit applies before any filter.
+func (c *Commands) listDeleted(ctx context.Context, r *route.Request) (any, error) {
+	within := r.Query("within")
+	if err := images.CheckRepository(within); within != "" && err != nil {
+		return nil, route.BadRequest("%v", err)
+	}
+	operator := c.Operator(r)
+	operator.Visible = func(repository string) bool { return r.Viewer.MayPull(repository) && r.Viewer.MayRestore(repository) }
+	return operator.Deleted(ctx, within)
 }
 
 func (c *Commands) tagHistory(ctx context.Context, r *route.Request) (any, error) {
