@@ -135,6 +135,7 @@ soak-models: ## run the models and the simulations with their planted bugs, and 
 	$(GO) test -timeout 4h ./internal/bucket -run TestSimulation -sim.seeds=$(call seeds,1000) -sim.planted
 	$(GO) test -timeout 4h ./internal/server/teamretention -run PlantedBugs -planted
 	$(GO) test -timeout 4h ./internal/replication/mirror -run TestSharingModel -sharing.seeds=$(call seeds,2000) -planted
+	$(GO) test -timeout 4h ./internal/server -run TestCopyModel -copy.planted
 	$(GO) test -timeout 4h ./e2e/calendar -run PlantedBugs -planted
 	$(GO) test -timeout 4h ./e2e/damage -sweep.trials=0 -sweep.planted
 	$(GO) test -timeout 4h ./internal/replication/follow -run TestSimulation -simulation.runs=$(call seeds,2000)

@@ -275,7 +275,8 @@ policy:
 	})
 }
 
-// The manual's commands promote a signed image, with a login that is not exempt.
+// A login that is not exempt promotes a signed image with "copy" or with ORAS, and cosign verifies
+// the copy. An unsigned image cannot leave a repository that refuses it.
 func TestPromoteSignedImage(t *testing.T) {
 	t.Parallel()
 	g := startGuarded(t)
@@ -283,16 +284,29 @@ func TestPromoteSignedImage(t *testing.T) {
 	require.NoError(t, g.cmd.Process.Signal(syscall.SIGHUP))
 	requireLog(t, g.process, "reloaded")
 	as := func(user string) []string { return []string{"DOCKER_CONFIG=" + g.login(t, user)} }
-	for name, bundles := range map[string]bool{"bundle": true, "legacy": false} {
+	copyImage := func(from, to string) (string, error) {
+		return command(t, as("ci"), "elliptics-registry", "copy", g.url(""), from, to)
+	}
+	for name, bundles := range map[string]bool{"bundle": true, "legacy": false, "oras": true} {
 		index := g.multiPlatform(t, "staging/"+name)
 		from, to := g.addr+"/staging/"+name+":1", g.addr+"/prod/"+name+":1"
-		require.NoError(t, g.cosign(t, "signer", bundles, from, "sign"))
-		if bundles {
+		require.NoError(t, g.cosign(t, "signer", bundles, from, "sign", "--recursive"))
+		if name == "oras" {
 			must(t, as("ci"), "oras", "copy", "--recursive", "--from-plain-http", "--to-plain-http", from, to)
 		} else {
-			require.NoError(t, runCosign(t, "copy", "--allow-http-registry", "--registry-username", "ci", "--registry-password", "ci", from, to))
+			out, err := copyImage("staging/"+name+":1", "prod/"+name)
+			require.NoError(t, err)
+			require.Equal(t, "copied prod/"+name+":1 (2 platforms, 3 attachments)", strings.TrimSpace(out))
 		}
-		require.Contains(t, must(t, as("node"), "oras", "manifest", "fetch", "--descriptor", "--plain-http", to), string(index.Digest))
+		g.api(t).As("node", "node").Pull("prod/"+name, "1", index)
 		require.NoError(t, g.cosign(t, "node", bundles, to, "verify"))
+		require.NoError(t, g.cosign(t, "node", bundles, to+"@"+string(index.Children[1].Digest), "verify"))
 	}
+
+	g.multiPlatform(t, "staging/unsigned")
+	_, err := copyImage("staging/unsigned:1", "prod/unsigned")
+	require.NoError(t, err)
+	require.Error(t, g.cosign(t, "node", true, g.addr+"/prod/unsigned:1", "verify"))
+	_, err = copyImage("prod/unsigned:1", "staging/laundered")
+	require.ErrorContains(t, err, refusal)
 }

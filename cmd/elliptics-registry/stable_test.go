@@ -105,6 +105,7 @@ var jsonDocuments = map[string]struct {
 	"history":                        {"history shop/app:1.0", imageadmin.HistoryEntry{}},
 	"ls":                             {"ls shop/app", imageadmin.ImageList{}},
 	"rm":                             {"rm shop/other:1.0", imageadmin.ImageRemoval{}},
+	"copy":                           {"", imagecmd.CopyReport{}}, // TestCopyRepository runs it
 	"ls --deleted":                   {"ls --deleted", imageadmin.DeletionList{}},
 	"ls --untagged":                  {"ls shop/app --untagged", imagecmd.UntaggedList{}},
 	"rm --untagged":                  {"rm shop/app --untagged", imagecmd.CleanupReport{}},

@@ -20,13 +20,9 @@ import (
 func (s *Server) routes() http.Handler {
 	c, h := s.config, s.registry
 	known := newHostGuard(s.settings, s.listener.Addr(), s.log).check
-	checks := append([]ready.Check{known, s.ready.RequireHealthy, ready.RequireClock(time.Now)}, h.Checks()...)
-	whenReady := func(next http.Handler) http.Handler {
-		return ready.WithStaleReads(ready.Gate(next, checks...), &s.settings.Storage)
-	}
 	prefix := strings.TrimRight(c.HTTP.Prefix, "/")
 	root := literal(prefix)
-	images := whenReady(h.API)
+	images := s.whenReady(h.API)
 
 	table := map[string]http.Handler{
 		"/":           images, // /v2/, and 404 for unknown paths
@@ -46,18 +42,18 @@ func (s *Server) routes() http.Handler {
 	alive := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}) // Load balancers request "/" as a health check.
 	table["/{$}"] = ready.Gate(s.toPages(alive), known)
 	if h.Authorizer.IssuesTokens() {
-		table[root+access.TokenPath] = whenReady(withHeader(c.HTTP.Headers, h.Authorizer))
+		table[root+access.TokenPath] = s.whenReady(withHeader(c.HTTP.Headers, h.Authorizer))
 	}
 	if h.Authorizer != nil {
-		table["GET "+root+follow.TokensPath] = whenReady(withHeader(c.HTTP.Headers, http.HandlerFunc(h.ServeTokens)))
+		table["GET "+root+follow.TokensPath] = s.whenReady(withHeader(c.HTTP.Headers, http.HandlerFunc(h.ServeTokens)))
 	}
 	if h.SignIn != nil {
-		table[root+signin.Path] = whenReady(withHeader(c.HTTP.Headers, http.StripPrefix(prefix, h.SignIn)))
+		table[root+signin.Path] = s.whenReady(withHeader(c.HTTP.Headers, http.StripPrefix(prefix, h.SignIn)))
 		table[root+signin.Path+"/"] = table[root+signin.Path]
 	}
 	for _, r := range c.Mirror.Registries {
 		address := "GET " + root + "/" + r.Name + "/v2"
-		table[address] = whenReady(mirroredRegistry(prefix, r.Name, h.API))
+		table[address] = s.whenReady(mirroredRegistry(prefix, r.Name, h.API))
 		table[address+"/"] = table[address]
 	}
 	for _, path := range observe.HealthPaths {
@@ -78,6 +74,13 @@ func (s *Server) routes() http.Handler {
 		}
 		handler.ServeHTTP(w, r)
 	})
+}
+
+// whenReady returns a handler that calls next only while the registry can serve the request.
+func (s *Server) whenReady(next http.Handler) http.Handler {
+	known := newHostGuard(s.settings, s.listener.Addr(), s.log).check
+	checks := append([]ready.Check{known, s.ready.RequireHealthy, ready.RequireClock(time.Now)}, s.registry.Checks()...)
+	return ready.WithStaleReads(ready.Gate(next, checks...), &s.settings.Storage)
 }
 
 // literal escapes a configured path, which may contain any characters, for use in a ServeMux

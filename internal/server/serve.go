@@ -153,7 +153,7 @@ func newServer(ctx context.Context, settings *config.Settings, extension Extensi
 		Registry: s.registry, Ready: s.ready, Traffic: s.traffic, Logs: s.logs, TLS: s.tls, StartFiles: startFiles,
 		Extra: s.extension.problemSources(s.registry.Images),
 	})
-	s.pages = pages.New(s.registry, s.ready, s.monitor, log)
+	s.pages = pages.New(s.registry, s.whenReady(s.registry.API), s.ready, s.monitor, log)
 	s.handler = s.routes()
 	s.registerReloaders()
 	return s, nil

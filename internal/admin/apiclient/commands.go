@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
@@ -48,6 +49,11 @@ func (c Commands) List(ctx context.Context, within images.ImageRef, after string
 func (c Commands) Deleted(ctx context.Context, within string) (*imageadmin.DeletionList, error) {
 	list := new(imageadmin.DeletionList)
 	return list, c.client.call(ctx, "commands/deleted", url.Values{"within": {within}}, nil, list)
+}
+
+// Copy copies one image.
+func (c Commands) Copy(ctx context.Context, request ops.CopyRequest) (ops.Copied, error) {
+	return Do(ctx, c.client, ops.Copy, request)
 }
 
 // History returns the history of a tag.

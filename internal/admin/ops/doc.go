@@ -1,5 +1,5 @@
-// Package ops declares the operations on tokens, accounts, and teams. The server (route.Handle) and
-// the client (apiclient.Do) share each declaration.
+// Package ops declares the operations on tokens, accounts, and teams, and the copying of images.
+// The server (route.Handle) and the client (apiclient.Do) share each declaration.
 //
 // The tags of a request's fields define its parameters:
 //

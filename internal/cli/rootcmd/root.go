@@ -80,7 +80,7 @@ To try it: elliptics-registry serve`,
 		statuscmd.Health(), clustercmd.Cluster(),
 	)
 	addGroup(root, "Manage images",
-		imagecmd.Ls(), imagecmd.Rm(), imagecmd.History(), imagecmd.Undelete(), imagecmd.Repository(),
+		imagecmd.Ls(), imagecmd.Copy(), imagecmd.Rm(), imagecmd.History(), imagecmd.Undelete(), imagecmd.Repository(),
 		backupcmd.Purge(), imagecmd.Running(), mirrorcmd.Mirror(), mirrorcmd.Follow(),
 	)
 	addGroup(root, "Search and scan",

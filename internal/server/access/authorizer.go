@@ -152,6 +152,8 @@ type authentication struct {
 	header bool    // the request's Authorization header held credentials
 	token  bool    // the credentials were a bearer token that Authorizer.ServeHTTP has issued
 	scopes []Scope // the token's scopes
+	// inProcess is true if the identity comes from WithIdentity, which stands in for the header.
+	inProcess bool
 }
 
 // Identify authenticates a request by its password. It refuses the bearer tokens that ServeHTTP
@@ -186,6 +188,9 @@ func (a *Authorizer) authenticate(r *http.Request, grace time.Duration) (authent
 }
 
 func (a *Authorizer) checkHeader(r *http.Request, grace time.Duration) (s authentication, err error) {
+	if id, ok := identityIn(r.Context()); ok {
+		return authentication{Identity: id, header: id.Name != "", inProcess: true}, a.check(r.Context(), id)
+	}
 	scheme, rest, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	bearer, isBearer := strings.TrimSpace(rest), strings.EqualFold(scheme, "Bearer")
 	switch {
@@ -336,7 +341,7 @@ func (a *Authorizer) Authorize(r *http.Request, access []api.Access) (api.Grant,
 		_, grant.Scanner = a.May(s.Identity, repository, policy.Scan)
 		grant.OnlyScans = grant.Scanner && a.rules.Load().OnlyScans(s.User, repository)
 	}
-	if isForRepository(access) && strings.Contains(r.URL.Path, "/manifests/") {
+	if isForRepository(access) && strings.Contains(r.URL.Path, "/manifests/") && !s.inProcess {
 		_, grant.Pusher = a.May(s.Identity, cmp.Or(access[0].FullName, access[0].Name), policy.Push)
 	}
 	return grant, nil
@@ -345,7 +350,7 @@ func (a *Authorizer) Authorize(r *http.Request, access []api.Access) (api.Grant,
 // Challenge returns the header that asks a client to log in for a pull. It returns nil if the
 // request already has credentials or a token.
 func (a *Authorizer) Challenge(r *http.Request, repository string) http.Header {
-	if r.Header.Get("Authorization") != "" {
+	if _, inProcess := identityIn(r.Context()); inProcess || r.Header.Get("Authorization") != "" {
 		return nil
 	}
 	access := []api.Access{{Type: "repository", Name: repository, Action: string(policy.Pull)}}

@@ -21,6 +21,8 @@ const (
 // Viewer is the user who requests a page.
 type Viewer struct {
 	Name string // "" for an anonymous viewer
+	// Identity is the viewer's whole login, with the limits of its token, for WithIdentity.
+	Identity Identity
 	// Credential, Groups, and GroupsProblem are those of the viewer's Identity.
 	Credential    string
 	Groups        []string

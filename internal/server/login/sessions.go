@@ -64,6 +64,7 @@ func (s *Sessions) Viewer(r *http.Request) *access.Viewer {
 		if v.Refused == loginUnchecked {
 			v.RefusedCode = apicode.LoginUnchecked
 		}
+		v.Identity = id
 		v.Name = id.Name
 		v.User = id.User
 		v.Credential = id.Credential
@@ -82,7 +83,7 @@ func (s *Sessions) Viewer(r *http.Request) *access.Viewer {
 		observe.ExchangeOf(r).User = v.Name
 	}
 	isRefused := func(action string) bool {
-		if action == access.Push { // The pages never push. They show quotas to those who normally may.
+		if action == access.Push { // The pages show quotas to those who normally may push.
 			return false
 		}
 		return isStranger && action == access.Scan || s.writes.WhyRefused(policy.Action(action)) != ""

@@ -18,6 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/people"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/copier"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/login"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/plan"
@@ -27,8 +28,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web"
 )
 
-// New returns the handler of the web pages.
-func New(h *registry.Registry, state *ready.Readiness, m *status.Monitor, log *slog.Logger) *web.Handler {
+// New returns the handler of the web pages. gatedAPI serves /v2/ as it does for clients.
+func New(h *registry.Registry, gatedAPI http.Handler, state *ready.Readiness, m *status.Monitor, log *slog.Logger) *web.Handler {
 	logins := login.NewSessions(h.Writes, h.Authorizer, h.Logins.Issuers, h.PublicURL, log)
 	opt := web.Options{
 		Images: h.Images, Collector: h.Collector, Usage: usage.New(h.Images), Sessions: logins,
@@ -45,6 +46,7 @@ func New(h *registry.Registry, state *ready.Readiness, m *status.Monitor, log *s
 			h.Audit.Write(record)
 		},
 	}
+	opt.Copier = &copier.Copier{API: gatedAPI, Prefix: h.Settings.Config.HTTP.Prefix, Images: h.Images, PullRules: h.PullRules}
 	opt.WhyUnavailable = func() string { return h.Collector.Clock().Cached().WhyRefused() }
 	opt.Plan = plan.New(plan.Options{Settings: h.Settings, Images: h.Images, PullRules: h.PullRules, Tokens: h.Tokens, Users: h.Logins.Users}).Plan
 	if notifier := h.Notifier; notifier != nil {

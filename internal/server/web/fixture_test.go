@@ -28,8 +28,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/copier"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
 )
 
@@ -102,6 +105,7 @@ func newSiteOfAge(t testing.TB, age time.Duration, change ...func(*Options)) *si
 	opt.PullCounts = pullcounts.New(s.images)
 	opt.Mirror.Store = s.images
 	opt.Commands.Store = s.images
+	opt.Copier = &copier.Copier{API: api.New(s.images, api.Options{}), Images: s.images, PullRules: pullrules.New(s.images, pullrules.Options{})}
 	opt.SetDismissed = func(context.Context, string, bool) (bool, error) { return true, nil }
 	opt.Scans, opt.Search = scans.New(s.images), search.New(s.images, search.Options{})
 	opt.ReadRunning = func(ctx context.Context) (*running.List, error) { return running.Read(ctx, s.images) }

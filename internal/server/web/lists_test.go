@@ -31,6 +31,9 @@ var boundedLists = map[string][]string{
 	"directory.html":              {".Rules", ".Grants", "."},
 	"assessment.html":             {".", "."}, // rules and signers
 	"compare.html":                {".Platforms", ".Layers", "."},
+	"copy.html":                   {".Images"},
+	"copy_replace.html":           {".Images"},
+	"copy_result.html":            {"slice .Images 0 .Done"},
 	"delete.html":                 {".Images", ".Images"},
 	"deleted.html":                {".Images", ".Tags"}, // The tags are hidden fields, which a restore needs.
 	"exceptions.html":             {".View.Remedies", ".Vulnerabilities"},

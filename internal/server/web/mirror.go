@@ -51,11 +51,7 @@ func (h *Handler) blocked(r *route.Request) (*route.Page, error) {
 
 // MayBlock reports whether the viewer may block the images of a repository.
 func (f *frame) MayBlock(repository string) bool {
-	if f.Mirror == nil || !f.Viewer.MayAdminister() {
-		return false
-	}
-	_, err := f.Mirror.Mirrored(repository)
-	return err == nil
+	return f.Viewer.MayAdminister() && isCached(f.Mirror, repository)
 }
 
 // changeMirror returns the handler of an administrator's action on the image that the request

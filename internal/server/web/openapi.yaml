@@ -585,6 +585,36 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/ReleasedImage"}}}
         default: {$ref: "#/components/responses/Error"}
 
+  /ui/copy:
+    get:
+      operationId: selectCopies
+      summary: Resolve up to 50 tags for copying
+      parameters:
+        - {name: repository, in: query, required: true, schema: {type: string}, description: The source repository.}
+        - {name: tag, in: query, schema: {type: array, items: {type: string}}, description: "TAG, or TAG@DIGEST."}
+        - {name: digest, in: query, schema: {type: array, items: {type: string}}, description: An image without a tag.}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/CopySelection"}}}
+        default: {$ref: "#/components/responses/Error"}
+    post:
+      operationId: copy
+      summary: Copy an image with its platforms and attachments to another repository
+      description: >-
+        It requires the permission pull in the source, and push in the destination. A refusal by a
+        pull rule, a quota, or an immutable tag gets 409. The tag is set last, and an existing tag
+        moves. A request can run for five minutes, and can be repeated.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/CopyRequest"}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Copied"}}}
+        default: {$ref: "#/components/responses/Error"}
+
   /ui/undelete:
     get:
       operationId: previewMove
@@ -2845,6 +2875,33 @@ components:
         code: {$ref: "#/components/schemas/ErrorCode"}
         left: {type: integer, description: The number of selected entries that remain because the deletion stopped.}
         running: {type: array, items: {type: string}, description: The environments that run a deleted tag or image.}
+    CopySelection:
+      type: object
+      required: [sources]
+      properties:
+        sources: {type: array, items: {type: string}, description: "The selected images with their digests, oldest first."}
+    CopyRequest:
+      type: object
+      additionalProperties: false
+      required: [source, destination]
+      properties:
+        source: {type: string, minLength: 1, description: "REPOSITORY[:TAG][@DIGEST], with a tag or a digest. A digest selects the image."}
+        destination: {type: string, minLength: 1, description: "REPOSITORY[:TAG]. The default tag is that of the source, if it has one."}
+        dry_run: {type: boolean, description: "Read everything, but write nothing. Quotas are not checked."}
+    Copied:
+      description: The copy of an image.
+      type: object
+      required: [repository, digest, platforms, attachments]
+      properties:
+        repository: {type: string}
+        tag: {type: string}
+        digest: {type: string}
+        platforms: {type: integer, description: 0 unless the image is an index.}
+        attachments: {type: integer}
+        previous: {type: string, description: The other image that the tag pointed to before.}
+        kept: {type: array, items: {type: string}, description: "The destination's attached tags that were not moved, because they have entries that the source lacks."}
+        refused: {type: string, description: Why a client without exemptions cannot pull the copy. A dry run omits it.}
+        dry_run: {type: boolean}
     Move:
       description: The current image of a tag, and the earlier image that it would point to.
       type: object

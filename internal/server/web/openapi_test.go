@@ -333,6 +333,8 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 	for _, query := range []string{"name?repository=team/app", "ls", "ls?within=team/app", "history?image=team/app:latest", "du", "check-access?user=bob&repository=app"} {
 		c.call(200, "/ui/commands/"+query, "")
 	}
+	c.call(200, "/ui/copy?repository=team/app&tag=1", "")
+	c.call(200, "/ui/copy", `{"source": "team/app:1", "destination": "team/copy"}`)
 	c.call(200, "/ui/commands/deleted", "")
 	c.call(200, "/ui/commands/rm", `{"image": "team/app:1", "dry_run": true}`)
 	c.call(200, "/ui/commands/repository-rm", `{"repository": "team/app", "dry_run": true}`)

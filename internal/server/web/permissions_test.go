@@ -23,6 +23,7 @@ var changeRoutes = map[string]struct{ needs, body string }{
 	"untagged/delete":         {"pull delete", `{"repository": "app"}`},
 	"commands/rm":             {"pull delete", `{"image": "app:1"}`},
 	"commands/repository-rm":  {"pull delete", `{"repository": "app"}`},
+	"copy":                    {"pull push", `{"source": "app:1", "destination": "copy"}`},
 	"undelete":                {"pull push delete", `{"repository": "app"}`},
 	"untagged/restore":        {"pull push delete", `{"repository": "app"}`},
 	"commands/undelete":       {"pull push delete", `{"image": "app"}`},

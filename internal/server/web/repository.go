@@ -90,6 +90,7 @@ type TagLine struct {
 type imageRow struct {
 	TagLine   // the first of Tags
 	Tags      []TagLine
+	Names     []string // of Tags
 	Deletable []string // the tags that are not immutable
 }
 
@@ -102,6 +103,7 @@ func (v *RepositoryPage) Rows() (rows []imageRow) {
 			rows = append(rows, imageRow{TagLine: l})
 		}
 		rows[i].Tags = append(rows[i].Tags, l)
+		rows[i].Names = append(rows[i].Names, l.Tag)
 		if !l.Immutable {
 			rows[i].Deletable = append(rows[i].Deletable, l.Tag)
 		}

@@ -39,7 +39,7 @@ var documentTypes = map[string]any{
 
 	"/ui/team/members": TeamMembers{}, "/ui/team/retention": ops.TeamRetention{}, "POST /ui/teams/retention/preview": ops.RetentionPreview{},
 
-	"/ui/commands/deleted": imageadmin.DeletionList{},
+	"/ui/copy": CopySelection{}, "POST /ui/copy": ops.Copied{}, "/ui/commands/deleted": imageadmin.DeletionList{},
 
 	"/ui/untagged": UntaggedPage{}, "POST /ui/untagged/delete": CleanupResult{},
 

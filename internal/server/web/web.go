@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/opencontainers/go-digest"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/mirroradmin"
@@ -40,6 +41,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/signin"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/copier"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/plan"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/teamretention"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/adminapi"
@@ -111,6 +113,8 @@ type Options struct {
 	// Commands makes all changes to images. Its Store is required, and the Handler sets Visible,
 	// By, Audit, and Freeing.
 	Commands imageadmin.Operator
+	// Copier copies images. It is required.
+	Copier *copier.Copier
 	// SetDismissed dismisses a problem or undoes that. It is required.
 	SetDismissed func(ctx context.Context, id string, dismissed bool) (changed bool, err error)
 	// Trust returns the keys and CAs that currently verify signatures. By default, there are none.
@@ -163,6 +167,7 @@ type Handler struct {
 	inspector *inspect.Inspector
 	reports   *reports.Cache
 	readers   readers
+	copies    *semaphore.Weighted
 	versions  memo.Cache[versionKey, string]
 	// seenScans is set once the registry is known to have stored a vulnerability scan. The menu
 	// uses it to decide whether to link to the vulnerabilities, without reading the storage.
@@ -198,7 +203,7 @@ func New(opt Options) *Handler {
 		opt.PublicPath = func(*http.Request) string { return "" }
 	}
 	opt.Commands.Freeing = new(ctxlock.New())
-	h := &Handler{opt: opt, readers: newReaders()}
+	h := &Handler{opt: opt, readers: newReaders(), copies: semaphore.NewWeighted(maxConcurrentCopies)}
 	h.versions.Capacity = maxVersions
 	h.router = route.New(route.Options{
 		Viewer: opt.Sessions.Viewer, Base: h.Base, Render: h.render, BodyRules: bodyRules, Audit: opt.Audit, Logger: opt.Logger,
@@ -224,6 +229,7 @@ func New(opt Options) *Handler {
 	h.router.Page("GET /ui/findings/{reference...}", route.Limited(h.readers.sbomPages, h.findings))
 	h.addRunningRoutes()
 	h.addUntaggedRoutes()
+	h.addCopyRoutes()
 	h.router.Page("GET /ui/deleted", h.deletedImages)
 	h.router.Page("GET /ui/refusals", h.refusals)
 	h.addExceptionRoutes()

@@ -60,14 +60,16 @@ function prepare(root) {
     });
   }
 
-  const remove = /** @type {HTMLButtonElement | null} */ (root.querySelector("[data-selected]"));
+  const actions = /** @type {NodeListOf<HTMLButtonElement>} */ (root.querySelectorAll("[data-selected]"));
   const all = /** @type {HTMLInputElement | null} */ (root.querySelector("[data-all]"));
-  if (!remove || !all) return;
+  if (!all) return;
   const boxes = /** @type {HTMLInputElement[]} */ ([...root.querySelectorAll("input[type=checkbox][name=tag]")]);
   const count = () => {
     const selected = boxes.filter((box) => box.checked).length;
-    remove.disabled = selected === 0;
-    remove.textContent = selected > 0 ? `Delete ${selected} selected` : "Delete selected";
+    for (const action of actions) {
+      action.disabled = selected === 0;
+      action.textContent = `${action.dataset.selected} ${selected > 0 ? `${selected} selected` : "selected"}`;
+    }
     all.checked = selected === boxes.length;
     all.indeterminate = selected > 0 && !all.checked;
   };

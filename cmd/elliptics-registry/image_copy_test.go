@@ -1,0 +1,112 @@
+package main
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/imagecmd"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
+	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
+)
+
+func TestCopyCommand(t *testing.T) {
+	longtest.Skip(t)
+	s := newDailySite(t, 1)
+	for _, step := range []struct {
+		user, line string
+		status     int
+		want       string
+	}{
+		{"writer", "copy URL shop/app:a shop/release", 0, "copied shop/release:a (no attachments)\n"},
+		{"writer", "copy URL shop/app:v1 shop/release:a --dry-run", 0, "the tag would move from sha256:"},
+		{"writer", "copy URL shop/app@SHORT shop/release", 0, "copied shop/release@sha256:"},
+		{"writer", "copy URL copy/app:1 shop/release", 0, "copied shop/release:1"},
+		{"writer", "copy URL shop/app:a shop/app:v1 --dry-run", 1, "is immutable"},
+		{"writer", "copy URL shop/app:missing shop/release", 1, "unknown"},
+		{"writer", "copy URL shop/app:a copy/app", 1, "follow promote"},
+		{"writer", "copy URL shop/app:a docker.io/library/alpine --dry-run", 1, "mirror"},
+		{"writer", "copy URL docker.io/alpine:3 shop/alpine", 1, "ORAS"},
+		{"writer", "copy URL private/app:1 shop/release", 1, "no repository of this name"},
+		{"writer", "copy URL private/missing:1 shop/release", 1, "no repository of this name"},
+		{"writer", "copy URL shop/app public/app", 2, "lack the permission push"},
+		{"writer", "copy URL shop shop/all", 1, "one repository at a time"},
+		{"writer", "copy URL shop/app shop/release:1", 2, "whole repository"},
+		{"writer", "copy URL shop/app:a shop/release@SHORT", 2, "omit the digest"},
+		{"", "copy URL public/base:1 public/other", 2, "docker login"},
+	} {
+		login := ""
+		if step.user != "" {
+			login = step.user + ":" + clitest.WorldPassword
+		}
+		r := s.Remotely(login, step.line)
+		require.Equal(t, step.status, r.Status, "%s: %s", step.line, r.Text())
+		require.Contains(t, r.Text(), step.want, step.line)
+	}
+}
+
+// A repository is copied oldest first, and a refused tag does not stop the others.
+func TestCopyRepository(t *testing.T) {
+	t.Parallel()
+	s := clitest.NewSite(t, `policy: {immutable: [{name: releases, repositories: [new], tags: [b]}]}`)
+	s.Serve()
+	for _, tag := range []string{"c", "b", "a"} {
+		image := s.API().Push("old", registrytest.Image(tag), tag)
+		s.API().Push("old", registrytest.Image("signature of "+tag), images.DigestTag(image.Digest)+".sig")
+	}
+	s.API().Push("new", registrytest.Image("another release"), "b")
+
+	r := clitest.Run(t, "copy", s.Base, "old", "new").Expect(t, cli.StatusProblems)
+	require.Equal(t, "copied new:c (1 attachment)\ncopied new:a (1 attachment)\n", r.Out)
+	require.Regexp(t, `(?s)cannot copy old:b: .*is immutable.*1 of 3 tags could not be copied: b`, r.ErrOut)
+
+	var report imagecmd.CopyReport
+	clitest.DecodeStrictly(t, clitest.Run(t, "copy", s.Base, "old", "new", "--json").Expect(t, cli.StatusProblems).Out, &report)
+	require.Len(t, report.Copied, 2)
+	require.Equal(t, "old:b", report.Failed[0].Source)
+}
+
+// On every kind of storage, the other machines, a follower, and the backup receive a copy.
+func TestCopyReachesFollowerAndBackup(t *testing.T) {
+	longtest.SkipConcurrent(t)
+	t.Parallel()
+	for _, backend := range []string{"embedded", "cluster", "groups"} {
+		t.Run(backend, func(t *testing.T) {
+			fake := s3test.NewServer(t)
+			members := clitest.StartSite(t, backend, servertest.BucketSection(fake.Options))
+			first, last := members[0], members[len(members)-1]
+			follower := clitest.NewSite(t, fmt.Sprintf(`follow: [{name: hq, url: %q, check: 100ms, repositories: [release]}]`, first.Base))
+			follower.Serve()
+			image := registrytest.Build("build", registrytest.Image("amd64"), registrytest.ImageFor("arm64", registrytest.Layer("arm64")))
+			sbom := registrytest.Referrer(image.Children[0], "application/spdx+json", registrytest.Layer("packages"))
+			signature, signatureTag := registrytest.Image("signature"), images.DigestTag(image.Digest)+".sig"
+			first.API().Push("staging", image, "1")
+			first.API().Push("staging", sbom)
+			first.API().Push("staging", signature, signatureTag)
+			hasCopy := func(c registrytest.Client) bool {
+				return c.TryPull("release", "1", image) == nil && c.TryPull("release", signatureTag, signature) == nil &&
+					c.TryPull("release", string(sbom.Digest), sbom) == nil
+			}
+
+			require.Equal(t, "copied release:1 (2 platforms, 4 attachments)\n", clitest.MustRun(t, "copy", last.Base, "staging:1", "release").Out)
+			require.True(t, hasCopy(first.API()))
+			clitest.Await(t, "the follower has the copy", func() bool { return hasCopy(follower.API()) })
+
+			clitest.MustRun(t, "repository", "rm", first.Base, "staging")
+			first.Run(0, "bucket", "sync")
+			for _, m := range members {
+				m.Stop()
+			}
+			restored := clitest.NewSite(t, strings.Replace(servertest.BucketSection(fake.Options), "{", "{restore: true, ", 1))
+			restored.Serve()
+			require.True(t, hasCopy(restored.API()))
+		})
+	}
+}

@@ -1,0 +1,15 @@
+// Package copier copies an image to another repository of the same registry.
+//
+// A copy is the caller's own pull and push, without the transfer. The package reads every manifest,
+// mounts every blob, and writes every manifest with a request to the registry API within the
+// process. Permissions, pull rules, quotas, the audit log, and webhooks therefore apply as they do
+// to any client. Only tags and lists of referrers are read from the store, and only after the API
+// has admitted the caller to their repository.
+//
+// A copy first reads everything into a plan, so that a refused manifest stops it before its first
+// write. It sets the requested tag last, and never deletes anything, so a failed copy is finished
+// by repeating it.
+//
+// An attachment is a referrer, the manifest of an attached tag (see package images), or a BuildKit
+// attestation.
+package copier

@@ -1,0 +1,136 @@
+package web
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/http"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/copier"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
+)
+
+// maxConcurrentCopies limits the memory for the manifests of running copies.
+const maxConcurrentCopies = 4
+
+func (h *Handler) addCopyRoutes() {
+	h.router.Page("GET /ui/copy", h.copyForm)
+	route.Handle(h.router, ops.Copy, func(r *route.Request, request ops.CopyRequest) (*route.Reply[ops.Copied], error) {
+		r.ExtendTimeout(copier.Timeout + route.Timeout)
+		if request.Batch != nil {
+			page, err := h.continueBatch(r, request)
+			return &route.Reply[ops.Copied]{Page: page}, err
+		}
+		source, destination, err := h.checkCopy(r, request)
+		if err != nil {
+			return nil, err
+		}
+		copied, err := h.copyImage(r, copier.Request{Source: source, Destination: destination, DryRun: request.DryRun})
+		return &route.Reply[ops.Copied]{Result: copied}, err
+	})
+}
+
+// checkCopy parses the names of a request, and checks the viewer's permissions. The API checks them
+// again, but its refusals would reveal a hidden source, and it does not know the pages' limits.
+func (h *Handler) checkCopy(r *route.Request, request ops.CopyRequest) (source, destination images.ImageRef, err error) {
+	if source, err = imageadmin.ParseReference(request.Source); err != nil {
+		return source, destination, route.BadRequest("The source is invalid: %v.", err)
+	}
+	if err := h.checkSource(r, source.Repository); err != nil {
+		return source, destination, err
+	}
+	destination, err = imageadmin.ParseReference(request.Destination)
+	record := access.Record{Action: access.Push, Repository: destination.Repository}
+	switch {
+	case err != nil || destination.Digest != "":
+		err = route.BadRequest("Write the destination as REPOSITORY or REPOSITORY:TAG, with a repository in lower case, and without the registry's address.")
+	case r.Viewer.May(access.Push, destination.Repository):
+	case r.Viewer.IsVisitor():
+		err = route.ErrNoLogin
+	default:
+		err = r.Deny(record, fmt.Sprintf("You may not copy images to %s, because you lack the permission push there.", destination.Repository))
+	}
+	return source, destination, route.InField("destination", err)
+}
+
+// checkSource fails unless the viewer may copy images from a repository.
+func (h *Handler) checkSource(r *route.Request, repository string) error {
+	switch {
+	case images.CheckRepository(repository) != nil:
+		return route.ErrHidden
+	case !r.Viewer.MayPull(repository):
+		if r.Viewer.IsVisitor() {
+			return route.ErrNoLogin
+		}
+		r.AuditDenial(access.Record{Action: access.Pull, Repository: repository}, access.ReasonNoRule)
+		return route.ErrHidden
+	case r.Viewer.Why != "":
+		return route.NewProblem(http.StatusForbidden, r.Viewer.Why)
+	case isCached(h.opt.Mirror.Cache, repository):
+		return route.NewProblem(http.StatusConflict, repository+` is in the cache, which may lack some of its platforms. Copy it with ORAS: "oras copy --recursive".`)
+	}
+	return nil
+}
+
+// isCached reports whether a repository belongs to the pull-through cache, which may be nil.
+func isCached(cache mirror.Cache, repository string) bool {
+	if cache == nil {
+		return false
+	}
+	_, err := cache.Mirrored(repository)
+	return err == nil
+}
+
+var errCopyToSource = route.InField("destination", route.BadRequest("The destination is the source. Name another repository or tag."))
+
+// copyImage copies one image, whose names checkCopy has returned.
+func (h *Handler) copyImage(r *route.Request, request copier.Request) (_ ops.Copied, err error) {
+	from, to := &request.Source, &request.Destination
+	to.Tag = cmp.Or(to.Tag, from.Tag)
+	switch {
+	case from.Tag == "" && from.Digest == "":
+		return ops.Copied{}, route.BadRequest("The source needs a tag or a digest.")
+	case images.AttachedTo(to.Tag) != "":
+		return ops.Copied{}, route.BadRequest("%s is an attached tag. Copy the image that it belongs to.", to.Tag)
+	case from.Repository == to.Repository && from.Tag == to.Tag:
+		return ops.Copied{}, errCopyToSource
+	}
+	from.Digest, err = h.operator(r).ExpandDigest(r.Context(), *from)
+	if imageadmin.KindOf(err) == imageadmin.Invalid {
+		err = route.BadRequest("%v", err)
+	}
+	if err != nil {
+		return ops.Copied{}, err
+	}
+	caller := r.WithContext(access.WithIdentity(r.Context(), r.Viewer.Identity))
+	copied, err := route.WithSemaphore(r.Context(), h.copies, 1, func() (ops.Copied, error) { return h.opt.Copier.Copy(caller, request) })
+	if refusal, ok := errors.AsType[*images.PolicyError](err); ok && !request.DryRun {
+		r.AuditDenial(access.ImageRecord(access.Push, *to), refusal.Message)
+	}
+	if failure, ok := errors.AsType[*copier.Error](err); ok {
+		err = route.NewProblem(statusOfCopy(failure.Status), failure.Message)
+	}
+	return copied, err
+}
+
+// statusOfCopy converts a status of the registry API. The viewer has the permissions, so a refusal
+// is a conflict with a rule or with the destination's state, as for the other changes.
+func statusOfCopy(status int) int {
+	switch {
+	case status == http.StatusUnauthorized, status == http.StatusNotFound:
+		return status
+	case status == http.StatusTooManyRequests, status >= http.StatusInternalServerError:
+		return http.StatusServiceUnavailable
+	}
+	return http.StatusConflict
+}
+
+// MayCopy reports whether the pages offer to copy the images of a repository.
+func (f *frame) MayCopy(repository string) bool {
+	return f.Viewer.Why == "" && route.HasPermission(access.Push)(f.Viewer) && !isCached(f.Mirror, repository)
+}
