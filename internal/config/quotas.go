@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"path"
 	"slices"
-	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 )
@@ -13,8 +12,8 @@ import (
 func (k *rulesChecker) quotas(p *Policy) (quotas []policy.Quota) {
 	for i, t := range p.Quotas {
 		k.rule("quotas", i, t.Name, t.Repositories)
-		if parent, ok := strings.CutSuffix(t.Prefix, "/{team}"); ok {
-			t.Prefix = parent + "/{user}" // Both stand for any one component.
+		if parent, last := path.Split(t.Prefix); last == "{team}" {
+			t.Prefix = parent + "{user}" // Both stand for any one component.
 		}
 		switch {
 		case t.Prefix != "" && len(t.Repositories) > 0:
@@ -80,5 +79,7 @@ func quotaRisks(rules *policy.Rules) (risks []string) {
 }
 
 func hasOwnQuota(rules *policy.Rules, namespace string) bool {
-	return slices.ContainsFunc(rules.Scopes(namespace), func(s policy.Scope) bool { return s.Prefix && s.Name == namespace })
+	limitsWhole := func(s policy.Scope) bool { return s.Prefix && s.Name == namespace }
+	limitsParts := func(q policy.Quota) bool { return q.Prefix == namespace+"/{user}" }
+	return slices.ContainsFunc(rules.Scopes(namespace), limitsWhole) || slices.ContainsFunc(rules.Quotas, limitsParts)
 }

@@ -42,6 +42,7 @@ func TestQuotaExceptions(t *testing.T) {
 		{policy: quotas(each("") + "{name: all, prefix: teams, bytes: 9GiB}")},
 		{policy: quotas(each("") + "{name: smaller, prefix: teams/models, bytes: 9MiB, tags: 5}")},
 		{policy: quotas(each("") + "{name: any, repositories: ['teams/models/*', 'other/*'], bytes: 9GiB}")},
+		{policy: quotas(each("") + "{name: projects, prefix: '{team}', bytes: 1GiB, except: [teams]}")},
 
 		{policy: quotas(each("") + larger), risk: `"larger" can never be reached, because the lower quota "each" also applies; list teams/models under except`},
 		{policy: quotas(each("") + "{name: one, repositories: ['teams/models/*'], bytes: 9GiB}"), risk: "raise that quota"},
