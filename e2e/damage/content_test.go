@@ -187,7 +187,8 @@ func (o *original) grant(s *images.Store) (revoke func()) {
 		_, err := issuer.Revoke(ctx, token.ID)
 		require.NoError(t, err)
 		require.NoError(t, people.Remove(ctx, "leaver"))
-		require.NoError(t, memberships.RemoveUser(ctx, "leaver"))
+		_, err = memberships.RemoveUser(ctx, "leaver")
+		require.NoError(t, err)
 		require.NoError(t, retention.Remove(ctx, team))
 		require.NoError(t, exceptions.Withdraw(ctx, s, exception.ID, exception.Until))
 	}

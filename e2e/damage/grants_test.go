@@ -79,7 +79,7 @@ func (r *run) repeatDecisions(report *fsck.Report) {
 	records := r.registry.Storage().Store()
 	_, _ = tokens.New(records, tokens.Options{}).Revoke(ctx, r.revoked.token)
 	_ = accounts.New(records).Remove(ctx, "leaver")
-	_ = teams.New(records).RemoveUser(ctx, "leaver")
+	_, _ = teams.New(records).RemoveUser(ctx, "leaver")
 	_ = teamretention.New(r.images(), nil, nil).Remove(ctx, r.revoked.team)
 	require.NoError(t, exceptions.Withdraw(ctx, r.images(), r.revoked.exception.ID, r.revoked.exception.Until))
 }

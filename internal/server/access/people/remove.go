@@ -60,7 +60,7 @@ func (o Operator) removeIssuerUser(ctx context.Context, name string) (warnings [
 	warnings = o.misspelledLeaver(ctx, name)
 	warnings = append(warnings, o.lastLeadOfAny(ctx, name)...)
 	// A remaining membership is a failure, because it would apply again at the next sign-in.
-	err = errors.Join(o.Tokens.LockOut(ctx, name), o.Tokens.Teams().RemoveUser(ctx, name))
+	err = errors.Join(o.Tokens.LockOut(ctx, name), o.endMemberships(ctx, name))
 	o.Audit(access.Record{Action: access.ActionUserRemove, For: name}.WithOutcome(err))
 	if err != nil {
 		return nil, err
@@ -71,11 +71,20 @@ func (o Operator) removeIssuerUser(ctx context.Context, name string) (warnings [
 
 func (o Operator) leaveTeams(ctx context.Context, name string) (warnings []string) {
 	warnings = o.lastLeadOfAny(ctx, name)
-	if err := o.Tokens.Teams().RemoveUser(ctx, name); err != nil {
+	if err := o.endMemberships(ctx, name); err != nil {
 		o.Logger.Warn("cannot end the memberships of a removed user", "user", name, "error", err)
 		return []string{fmt.Sprintf(`teams may still list %s; "team rm-member" ends that`, name)}
 	}
 	return warnings
+}
+
+// endMemberships audits each membership with its team, so that the team's activity shows it.
+func (o Operator) endMemberships(ctx context.Context, name string) error {
+	left, err := o.Tokens.Teams().RemoveUser(ctx, name)
+	for _, team := range left {
+		o.Audit(access.Record{Action: access.ActionTeamRemoveMember, Team: team, For: name})
+	}
+	return err
 }
 
 // leftBehind describes the secrets that a removed user may have kept, and the user's rules.

@@ -143,16 +143,20 @@ func (s *Store) RemoveMember(ctx context.Context, t *Team, name string) error {
 	return s.end(ctx, kinds.MemberRemoved, t.Name+" "+name, entries)
 }
 
-// RemoveUser removes a name from all teams. It also works while the lists are damaged.
-func (s *Store) RemoveUser(ctx context.Context, name string) error {
+// RemoveUser removes a name from all teams, and returns the names of the teams that it has left,
+// even after a failure. It also works while the lists are damaged.
+func (s *Store) RemoveUser(ctx context.Context, name string) (left []string, err error) {
 	current, err := s.read(ctx, s.records.SalvageList)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	for _, t := range current.All() {
-		if err := s.RemoveMember(ctx, t, name); err != nil && !errors.Is(err, ErrNotMember) {
-			return err
+		switch err := s.RemoveMember(ctx, t, name); {
+		case err == nil:
+			left = append(left, t.Name)
+		case !errors.Is(err, ErrNotMember):
+			return left, err
 		}
 	}
-	return nil
+	return left, nil
 }

@@ -57,7 +57,8 @@ func TestTokensOfTeamRobots(t *testing.T) {
 		require.ErrorIs(t, suspended.Check(ctx, id), access.ErrRefused)
 	}
 	require.NoError(t, s.Check(ctx, id))
-	require.NoError(t, s.teams.RemoveUser(ctx, robot.Name))
+	_, err = s.teams.RemoveUser(ctx, robot.Name)
+	require.NoError(t, err)
 	require.NoError(t, s.teams.SetRole(ctx, shop, robot, policy.Developer))
 	require.ErrorIs(t, s.Check(ctx, id), access.ErrRefused, "a later robot inherits no token")
 	_, err = s.Replacement(ctx, first.ID)
