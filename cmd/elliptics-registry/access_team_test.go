@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -204,6 +205,21 @@ func TestInitWithTeamsGivesUsersNothing(t *testing.T) {
 	require.True(t, settings.Policy.Access.HasTeams())
 	require.Empty(t, settings.Policy.PermissionsOf(policy.AnyAccount()))
 	require.Contains(t, fmt.Sprint(settings.Policy.PermissionsOf(policy.User{Name: "admin"})), "pull, push, delete in **")
+}
+
+func TestInitOffersRulesWithWhichTeamsPublishAndFreeze(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "config.yml")
+	clitest.Run(t, "init", "localhost", "--tls", "proxy", "--teams", "--config", file).Expect(t, 0)
+	require.Empty(t, servertest.Load(t, file).Policy.Immutable)
+	offered := regexp.MustCompile(`#(immutable:| *- \{name: \w+ by teams)`)
+	filetest.Write(t, file, offered.ReplaceAllString(filetest.Read(t, file), "$1"))
+	rules := servertest.Load(t, file).Policy
+	for _, repository := range []string{"teams/shop/public/app", "teams/shop/release/app", "teams/shop/app"} {
+		_, isPublic := rules.Access.Allows(policy.User{}, repository, policy.Pull)
+		require.Equal(t, strings.Contains(repository, "public"), isPublic, repository)
+		require.Equal(t, strings.Contains(repository, "release"), rules.ImmutableTag(repository, "latest") != nil, repository)
+	}
+	require.Empty(t, rules.Access.RulesExposing("teams/shop"))
 }
 
 func TestUnreadableTeamsAreNotADenial(t *testing.T) {

@@ -202,6 +202,21 @@ func (a *Access) RulesOpening(namespace string) (names []string) {
 	return names
 }
 
+// RulesExposing returns those of RulesOpening that defeat the purpose of teams, because they let
+// everybody push or delete, or pull from the namespace of every team. It omits rules that publish
+// selected repositories, such as teams/*/public/** or shop/**.
+func (a *Access) RulesExposing(namespace string) (names []string) {
+	ofAnyTeam := a.TeamPrefix + "/\x00/\x00" // Only wildcards match these components.
+	for _, r := range a.Rules {
+		mayChange := a.grants(&r, AnyAccount(), Push) || a.grants(&r, AnyAccount(), Delete)
+		mayPullAll := a.grants(&r, AnyAccount(), Pull) && r.Repositories.Match(ofAnyTeam)
+		if (mayChange || mayPullAll) && r.Repositories.Reaches(namespace) {
+			names = append(names, r.Name)
+		}
+	}
+	return names
+}
+
 // TeamRobot returns the user name of a team's robot, such as robot:ci@payments. No other robot has
 // an @ in its name.
 func TeamRobot(robot, team string) string { return robotPrefix + robot + "@" + team }
