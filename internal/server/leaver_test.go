@@ -90,6 +90,7 @@ func TestAnAdministratorRemovesAUserOfAnIssuer(t *testing.T) {
 	requireSoon(t, func() bool {
 		return regexp.MustCompile(`"user rm","user":"alice".*"for":"company:sam"`).MatchString(filetest.Read(t, c.audit))
 	}, "the removal is audited")
+	require.Regexp(t, `alice</span> removed <a [^>]*>company:<wbr>sam</a> from the team`, c.alice.open("/ui/team/shop/activity").Text())
 }
 
 func TestANameInAnotherCaseGetsAWarning(t *testing.T) {

@@ -476,19 +476,25 @@ policy: {teams: {prefix: teams}, access: [{name: operators, admin: [alice]}]}
 
   const alice = await open(t, shared.url + "/ui/login?next=/ui/teams");
   await submit(alice, "Sign in", { Name: "alice", Password: "alice" });
+  await alice.getByRole("button", { name: "New team" }).click();
   await submit(alice, "Create team", { "Name of the team": "search" });
-  await alice.getByRole("link", { name: "Teams" }).click();
+  await alice.getByRole("banner").getByRole("link", { name: "Teams" }).click();
+  await alice.getByRole("button", { name: "New team" }).click();
   await submit(alice, "Create team", { "Name of the team": "payments", "Lead (optional)": "priya" });
 
   const priya = await open(t, shared.url + "/ui/login", { colorScheme: "dark", viewport: { width: 390, height: 800 } });
   await submit(priya, "Sign in", { Name: "priya", Password: "alice" });
   await priya.getByRole("link", { name: "payments" }).click();
   await priya.getByRole("link", { name: "Members" }).click();
+  await priya.getByRole("button", { name: "Add member" }).click();
   await submit(priya, "Add member", { "User name": "bob" });
+  await priya.getByRole("button", { name: "Add member" }).click();
   await priya.getByRole("form", { name: "Add a member" }).getByLabel("Role").selectOption("reader");
   await submit(priya, "Add member", { "User name": "guest" });
   await priya.getByRole("link", { name: "Robots" }).click();
+  await priya.getByRole("button", { name: "Add robot" }).click();
   await submit(priya, "Add robot", { "Name of the robot": "ci" });
+  await priya.getByRole("button", { name: "New token for robot:ci@payments" }).click();
   await submit(priya, "Create token");
   const robot = "ci:" + await priya.locator(".copy code").first().innerText();
   push(robot, "payments");
@@ -496,15 +502,18 @@ policy: {teams: {prefix: teams}, access: [{name: operators, admin: [alice]}]}
   assert.throws(() => push(robot, "search"), /denied|403/);
   assert.throws(() => push("guest:alice", "payments"), /denied|403/);
 
-  await priya.goto(shared.url + "/ui/team/payments");
-  await priya.getByText("guest as reader").waitFor();
+  await priya.getByRole("link", { name: "Activity" }).click();
+  await priya.getByText("priya made guest a reader.").waitFor();
+  await accessible(priya);
+  await priya.getByRole("link", { name: "Overview" }).click();
+  await priya.getByText("led by priya").waitFor();
   await accessible(priya);
   await priya.getByRole("link", { name: "teams/payments/app" }).click();
   await priya.getByText("Who has access").click();
   await priya.getByText("reader of the team payments").waitFor();
   await accessible(priya);
   await priya.getByRole("link", { name: "Manage the team" }).click();
-  await priya.getByLabel("Manage bob").click();
+  await priya.getByRole("button", { name: "Remove bob" }).click();
   await submit(priya, "Remove member");
   assert.throws(() => push("bob:alice", "payments"), /denied|403/);
 });

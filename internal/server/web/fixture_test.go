@@ -2,6 +2,7 @@ package web
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/base64"
 	"encoding/json"
@@ -52,12 +53,15 @@ type site struct {
 }
 
 // fakeSessions is a session store that returns the viewer chosen by the test.
-type fakeSessions struct{ viewer access.Viewer }
+type fakeSessions struct {
+	viewer access.Viewer
+	issuer string // the issuer with sign-in; the default is "Example"
+}
 
 func (p *fakeSessions) Viewer(*http.Request) *access.Viewer { v := p.viewer; return &v }
 
 func (p *fakeSessions) Providers(*http.Request) []access.Provider {
-	return []access.Provider{{Name: "Example", URL: "login/example"}}
+	return []access.Provider{{Name: cmp.Or(p.issuer, "Example"), URL: "login/example"}}
 }
 
 func (p *fakeSessions) Logout(http.ResponseWriter, *http.Request) error {
@@ -87,7 +91,7 @@ func newOldSite(t testing.TB, change ...func(*Options)) *site {
 }
 
 func newSiteOfAge(t testing.TB, age time.Duration, change ...func(*Options)) *site {
-	s := &site{t: t, people: &fakeSessions{everything("alice")}, log: new(bytes.Buffer)}
+	s := &site{t: t, people: &fakeSessions{viewer: everything("alice")}, log: new(bytes.Buffer)}
 	s.storage.Mem = kvtest.NewMem(1)
 	now := func() time.Time { return time.Now().Add(-time.Duration(s.ago.Load())) }
 	records, err := store.New(&s.storage, store.Options{ChunkSize: 4 << 20, Now: now})

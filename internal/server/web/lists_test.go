@@ -21,11 +21,13 @@ import (
 // handler limits the list and says so, or only the configuration or the program can lengthen it.
 var boundedLists = map[string][]string{
 	"access.html":                 {".Warnings", ".Actions", ".DayChoices", ".Robots", ".Patterns"},
-	"new_token.html":              {".Warnings", ".Robots"},
+	"new_token.html":              {".Warnings"},
 	"people.html":                 {".", "$groups", "$groups"}, // Only administrators add teams.
-	"team.html":                   {".Rules", ".Repositories", ".", ".Tabs", "."},
-	"team_members.html":           {".", ".Issuers", "."},
-	"team_robots.html":            {"."},
+	"team.html":                   {".Rules", ".Repositories", ".", ".Tabs"},
+	"team_members.html":           {".Issuers", "."},
+	"team_robots.html":            {".Robots", ".Warnings"},
+	"team_activity.html":          {"."},
+	"teams.html":                  {"."},
 	"invited.html":                {".Warnings"},
 	"audit.html":                  {".Audit"},
 	"directory.html":              {".Rules", ".Grants", "."},

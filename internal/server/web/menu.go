@@ -32,6 +32,7 @@ func (h *Handler) menu(v *access.Viewer, current string) []menuEntry {
 	isVisitor := v.Users && !hasLogin
 	sections := []menuEntry{
 		section("Repositories", current, []menuPage{{"repositories", "Repositories", "", true}}),
+		section("Teams", current, []menuPage{{"teams", "Teams", "teams", hasLogin && h.accessRules().HasTeams()}}),
 		section("Security", current, []menuPage{
 			{"vulnerabilities", "Vulnerabilities", "vulnerabilities", h.seenScans.Load()},
 			{"refusals", "Refused pulls", "refusals", h.hasPullRules()},
@@ -46,7 +47,6 @@ func (h *Handler) menu(v *access.Viewer, current string) []menuEntry {
 		section(administration, current, []menuPage{
 			{"status", "Status", "status", v.Admin && h.opt.Status != nil},
 			{"people", "People", "people", v.Admin && hasLogin},
-			{"teams", "Teams", "teams", hasLogin && h.accessRules().HasTeams()},
 			{"access", "Tokens", "access", hasLogin},
 			{"password", "Password", "access?view=password", v.HasAccount},
 			{"rules", "Rules", "access?view=rules", v.Admin && hasLogin},

@@ -738,6 +738,20 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/TeamMembers"}}}
         default: {$ref: "#/components/responses/Error"}
 
+  /ui/team/{name}/activity:
+    get:
+      operationId: getTeamActivity
+      summary: Show only the activity of a team
+      description: >-
+        It requires an active team, and its lead or an administrator, with a password or a sign-in instead of a token.
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/TeamActivity"}}}
+        default: {$ref: "#/components/responses/Error"}
+
   /ui/teams/create:
     post:
       operationId: createTeam

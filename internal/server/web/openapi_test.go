@@ -366,6 +366,7 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 	for _, path := range []string{"people", "teams", "team/shop", "team/shop/members", "repository/teams/shop/app"} {
 		require.Contains(t, c.call(200, "/ui/"+path, ""), "dave")
 	}
+	c.call(200, "/ui/team/shop/activity", "")
 	c.image("teams/shop/app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("two")}, "2")
 	require.Contains(t, c.call(200, "/ui/teams/retention/preview", `{"team": "shop", "name": "a", "tags": "*", "newest": 1}`), "teams/shop/app")
 	c.call(200, "/ui/teams/retention/save", `{"team": "shop", "rules": "[{\"name\": \"a\", \"tags\": [\"*\"], \"newest\": 1}]"}`)

@@ -41,6 +41,8 @@ var documentTypes = map[string]any{
 
 	"/ui/copy": CopySelection{}, "POST /ui/copy": ops.Copied{}, "/ui/commands/deleted": imageadmin.DeletionList{},
 
+	"/ui/team/activity": TeamActivity{},
+
 	"/ui/untagged": UntaggedPage{}, "POST /ui/untagged/delete": CleanupResult{},
 
 	"/ui/running": EnvironmentList{}, "POST /ui/running/report": running.Receipt{}, "POST /ui/running/confirm": running.Release{},

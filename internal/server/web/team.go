@@ -22,6 +22,8 @@ type TeamHeader struct {
 	Tabs            []menuEntry
 }
 
+func (t TeamHeader) showsActivity() bool { return t.MayManage && !t.Suspended }
+
 // TeamMembers is a team with what the tabs Members and Robots show.
 type TeamMembers struct {
 	ops.Team
@@ -32,6 +34,10 @@ type TeamMembers struct {
 	// Tokens are those of the team's robots, if the viewer may manage them.
 	Tokens  []ops.Token     `json:"tokens,omitempty"`
 	Notices display.Notices `json:"notices,omitempty"`
+	// Suggestions are the names that the form offers as new members.
+	Suggestions []string `json:"-"`
+	// Unseen is true for each user of single sign-on who has no recorded sign-in.
+	Unseen map[string]bool `json:"-"`
 }
 
 // TeamPage is the home of a team, for its members and for administrators.
@@ -47,18 +53,24 @@ type TeamPage struct {
 	OwnRetention ops.TeamRetention `json:"-"`
 	// OpenedBy names the rules that give users outside the teams access to their repositories.
 	OpenedBy []string `json:"opened_by,omitempty"`
-	// Activity is nil unless the team is active, and the viewer may manage it.
-	Activity *TeamActivity `json:"activity,omitempty"`
+	// ExposedBy names those of OpenedBy that the page warns of.
+	ExposedBy []string `json:"-"`
+	Public    int      `json:"-"` // the number of Repositories that need no login
+	// Activity is nil unless the team is active, and the viewer may manage it. It is only in the
+	// JSON, because a browser has a tab for it.
+	Activity  *TeamActivity `json:"activity,omitempty"`
+	Attention teamAttention `json:"-"`
 }
 
 // teamTabs returns the tabs of a team's pages. current is the last part of one path, or "".
-func (h *Handler) teamTabs(team, current string, hasRetention bool) []menuEntry {
-	home := "team/" + team
+func (h *Handler) teamTabs(t TeamHeader, current string, hasRetention bool) []menuEntry {
+	home := "team/" + t.Name
 	return section("Team", current, []menuPage{
 		{"", "Overview", home, true},
 		{"members", "Members", home + "/members", true},
 		{"robots", "Robots", home + "/robots", true},
 		{"retention", "Retention", home + "/retention", hasRetention},
+		{"activity", "Activity", home + "/activity", t.showsActivity()},
 	}).Tabs
 }
 
@@ -91,10 +103,9 @@ func (h *Handler) visibleTeam(r *route.Request, tab string) (*teams.Team, TeamHe
 }
 
 func (h *Handler) teamHeader(r *route.Request, t *teams.Team, tab string) TeamHeader {
-	return TeamHeader{
-		Name: t.Name, Namespace: t.Namespace, Suspended: !h.accessRules().IsActive(t.Team),
-		MayManage: r.Viewer.MayManageTeam(t.Team), Tabs: h.teamTabs(t.Name, tab, h.hasRetentionTab(r.Context(), t)),
-	}
+	header := TeamHeader{Name: t.Name, Namespace: t.Namespace, Suspended: !h.accessRules().IsActive(t.Team), MayManage: r.Viewer.MayManageTeam(t.Team)}
+	header.Tabs = h.teamTabs(header, tab, h.hasRetentionTab(r.Context(), t))
+	return header
 }
 
 func (h *Handler) teamMembers(r *route.Request) (*route.Page, error) {
@@ -107,6 +118,12 @@ func (h *Handler) teamMembers(r *route.Request) (*route.Page, error) {
 		return nil, err
 	}
 	v := h.describeMembers(r, t, header)
+	if tab == "members" && !r.WantsJSON() {
+		v.Unseen = h.withoutSignIn(r, v.Members)
+		if v.MayManage {
+			v.Suggestions = h.suggestMembers(r, v.Members, &v.Notices)
+		}
+	}
 	return &route.Page{Title: "Team " + t.Name + ": " + tab, Section: "teams", Template: "team_" + tab + ".html", View: &v}, nil
 }
 
@@ -128,6 +145,7 @@ func (h *Handler) teamHome(r *route.Request) (*route.Page, error) {
 	}
 	v := &TeamPage{TeamMembers: h.describeMembers(r, t, header), Repositories: []string{}}
 	v.OpenedBy = h.accessRules().RulesOpening(t.Namespace)
+	v.ExposedBy = h.accessRules().RulesExposing(t.Namespace)
 	v.Rules = rulesWithin(h.opt.Running.Store.Rules(), t.Namespace)
 	v.OwnRetention, err = h.readRetention(r.Context(), t)
 	h.noteUnread(&v.Notices, "The team's retention rules", err)
@@ -139,6 +157,11 @@ func (h *Handler) teamHome(r *route.Request) (*route.Page, error) {
 	for _, name := range all {
 		if t.Has(name) && r.Viewer.MayPull(name) {
 			v.Repositories = append(v.Repositories, name)
+		}
+	}
+	for _, name := range v.Repositories {
+		if h.isPublic(r.Viewer, name) {
+			v.Public++
 		}
 	}
 	v.Listing = &Repositories{Rows: teamRows}
@@ -156,8 +179,11 @@ func (h *Handler) teamHome(r *route.Request) (*route.Page, error) {
 	}
 	v.Quotas = reports.VisibleQuotas(quotas, r.Viewer)
 
-	if v.MayManage && !v.Suspended {
-		v.Activity = h.readActivity(t)
+	switch {
+	case !r.WantsJSON():
+		v.Attention = h.findAttention(r, t, v)
+	case header.showsActivity():
+		v.Activity = h.readActivity(t, shownEvents)
 	}
 	return &route.Page{Title: "Team " + t.Name, Section: "teams", Template: "team.html", View: v}, nil
 }

@@ -2,6 +2,7 @@ package web
 
 import (
 	"errors"
+	"net/http"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -10,6 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
 // TeamActivity holds the newest successful actions in a team, from one machine's audit log.
@@ -31,11 +33,31 @@ type TeamEvent struct {
 	Role       policy.Role   `json:"role,omitempty"`
 }
 
-// Newest returns the events that the page shows at once.
-func (a *TeamActivity) Newest() []TeamEvent { return a.Events[:min(len(a.Events), teamRows)] }
+// teamActivityPage is the tab Activity.
+type teamActivityPage struct {
+	*TeamActivity
+	Header TeamHeader    `json:"-"`
+	Rows   []activityRow `json:"-"`
+}
 
-// Earlier returns the events that follow Newest.
-func (a *TeamActivity) Earlier() []TeamEvent { return a.Events[len(a.Newest()):] }
+func (h *Handler) teamActivity(r *route.Request) (*route.Page, error) {
+	t, header, err := h.visibleTeam(r, "activity")
+	if err != nil {
+		return nil, err
+	}
+	if !header.showsActivity() {
+		return nil, route.NewProblem(http.StatusForbidden, "Only leads and administrators see a team's activity, with a password or a sign-in, and not while the team is suspended.")
+	}
+	v := &teamActivityPage{Header: header}
+	if r.WantsJSON() {
+		v.TeamActivity = h.readActivity(t, shownEvents)
+	} else {
+		v.TeamActivity = h.readActivity(t, moreEvents) // Several events can share a row.
+		rows := describeActivity(t.Name, v.Events)
+		v.Rows = rows[:min(len(rows), shownEvents)]
+	}
+	return &route.Page{Title: "Team " + t.Name + ": activity", Section: "teams", Template: "team_activity.html", View: v}, nil
+}
 
 // isActivityOf reports whether a record is about a successful action in a team. It omits scans,
 // which would crowd out everything else.
@@ -51,7 +73,7 @@ func isActivityOf(t *teams.Team, r access.Record) bool {
 	return isRobotOf(t.Name, r.For)
 }
 
-func (h *Handler) readActivity(t *teams.Team) *TeamActivity {
+func (h *Handler) readActivity(t *teams.Team, limit int) *TeamActivity {
 	a := &TeamActivity{Machine: h.opt.Machine, Events: []TeamEvent{}}
 	// Each record of the team has its name, as a team, in a namespace, or in a robot's name.
 	err := h.opt.AuditLog.Mentioning(t.Name, func(r access.Record) bool {
@@ -60,7 +82,7 @@ func (h *Handler) readActivity(t *teams.Team) *TeamActivity {
 				Time: r.Time, Action: r.Action, User: r.User, Repository: r.Repository, Tags: r.Tags, Digest: r.Digest, Member: r.For, Role: r.Role,
 			})
 		}
-		return len(a.Events) < shownEvents
+		return len(a.Events) < limit
 	})
 	switch {
 	case errors.Is(err, access.ErrNoAuditFile):

@@ -32,6 +32,7 @@ func (s *site) withTeams(users ...string) *policy.Rules {
 	opt.TeamRetention = teamretention.New(s.images, opt.Teams, func(policy.Action) string { return "" })
 	opt.Users = func() ([]string, error) { return users, nil }
 	opt.Issuers = []string{"company"}
+	s.people.issuer = "company"
 	opt.AuditLog = audit
 	opt.Machine = "reg1"
 	return rules
@@ -100,7 +101,7 @@ func TestTeamPageIsItsHome(t *testing.T) {
 				require.NotContains(t, s.expect(http.StatusOK, "/ui/"+path, "Accept", format), "bank", path)
 			}
 		}
-		for _, path := range []string{"bank", "bank/members", "bank/robots", "shop/other"} {
+		for _, path := range []string{"bank", "bank/members", "bank/robots", "bank/activity", "shop/other"} {
 			s.expect(http.StatusNotFound, "/ui/team/"+path)
 		}
 	}
@@ -127,7 +128,7 @@ func TestLeadsSeeOnlyTheActivityOfTheirTeam(t *testing.T) {
 	rules := s.withTeams("lea")
 	audit := s.handler.opt.AuditLog
 	audit.Write(access.Record{Action: "push", Repository: "shop/app", User: "hidden", Time: time.Now().Add(-time.Minute)})
-	s.createTeam("shop", map[string]policy.Role{"lea": policy.Lead})
+	s.createTeam("shop", map[string]policy.Role{"lea": policy.Lead, "dev": policy.Developer})
 	for _, r := range []access.Record{
 		{Action: "push", User: "dev", Repository: "shop/app", Tags: []string{"1"}, Client: "hidden", Credential: "hidden", Rule: "hidden", Request: "hidden"},
 		{Action: access.ActionTeamAdd, User: "lea", Team: "shop", For: "robot:ci@shop", Role: policy.Developer},
@@ -149,10 +150,23 @@ func TestLeadsSeeOnlyTheActivityOfTheirTeam(t *testing.T) {
 	require.Len(t, home.Activity.Events, 3)
 	require.Equal(t, access.ActionTokenCreate, home.Activity.Events[0].Action)
 	require.NotContains(t, s.expect(http.StatusOK, "/ui/team/shop", "Accept", "application/json"), "hidden")
-	require.Contains(t, s.expect(http.StatusOK, "/ui/team/shop"), "the machine reg1")
+	var tab TeamActivity
+	s.view("/ui/team/shop/activity", &tab)
+	require.Equal(t, home.Activity, &tab)
+	page := s.expect(http.StatusOK, "/ui/team/shop/activity")
+	require.Contains(t, page, "the machine reg1")
+	require.NotContains(t, page, ">hidden<")
 
-	rules.Access.TeamNamespaces = nil
-	require.NotContains(t, s.expect(http.StatusOK, "/ui/team/shop"), "Recent activity", "the team is suspended")
+	requireNoActivity := func() {
+		require.NotContains(t, s.expect(http.StatusOK, "/ui/team/shop"), "/activity")
+		require.NotContains(t, s.expect(http.StatusOK, "/ui/team/shop", "Accept", "application/json"), "activity")
+		s.expect(http.StatusForbidden, "/ui/team/shop/activity")
+	}
+	s.signIn("dev")
+	requireNoActivity()
+	s.signIn("lea")
+	rules.Access.TeamNamespaces = nil // This suspends the team.
+	requireNoActivity()
 }
 
 func TestRolesThatGrantNothingAreMarked(t *testing.T) {

@@ -24,6 +24,8 @@ type TeamList struct {
 	// Offered lists the namespaces outside the prefix that have no team yet, for an administrator.
 	Offered []string        `json:"offered,omitempty"`
 	Notices display.Notices `json:"notices,omitempty"`
+	// Suggestions are the names that the form offers as a new team's lead.
+	Suggestions []string `json:"-"`
 }
 
 var (
@@ -35,6 +37,7 @@ func (h *Handler) addTeamRoutes() {
 	h.router.Page("GET /ui/teams", h.teamList)
 	h.router.Page("GET /ui/team/{name}", h.teamHome)
 	h.router.Page("GET /ui/team/{name}/{tab}", h.teamMembers)
+	h.router.Page("GET /ui/team/{name}/activity", h.teamActivity)
 	route.Handle(h.router, ops.CreateTeam, h.createTeam)
 	route.Handle(h.router, ops.RemoveTeam, h.removeTeam)
 	route.Handle(h.router, ops.AddMember, h.addMember)
@@ -130,6 +133,9 @@ func (h *Handler) teamList(r *route.Request) (*route.Page, error) {
 	if r.Viewer.Admin {
 		hasTeam := func(namespace string) bool { return current.Find(path.Base(namespace)) != nil }
 		v.Offered = slices.DeleteFunc(h.accessRules().OfferedNamespaces(), hasTeam)
+	}
+	if r.Viewer.MayManageAccounts() && !r.WantsJSON() {
+		v.Suggestions = h.suggestMembers(r, nil, &v.Notices)
 	}
 	return &route.Page{Title: "Teams", Section: "teams", Template: "teams.html", View: v}, nil
 }

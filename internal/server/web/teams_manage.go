@@ -32,7 +32,7 @@ func (h *Handler) checkTeamChange(r *route.Request, action, team string) (*teams
 		return nil, record, err
 	}
 	if err := policy.CheckTeamName(record.Team); err != nil {
-		return nil, record, route.BadRequest("This name cannot be used: %s.", err)
+		return nil, record, route.InField("team", route.BadRequest("This name cannot be used: %s.", err))
 	}
 	isRemoval := action == access.ActionTeamRemove || action == access.ActionTeamRemoveMember
 	needsAdmin := action == access.ActionTeamRemove || action == access.ActionTeamCreate
@@ -85,12 +85,12 @@ func (h *Handler) createTeam(r *route.Request, request ops.CreateTeamRequest) (*
 		return nil, err
 	}
 	if t != nil {
-		return nil, explainTeamError(teams.ErrExists)
+		return nil, route.InField("team", explainTeamError(teams.ErrExists))
 	}
 	var lead policy.User
 	if name := strings.TrimSpace(request.Lead); name != "" {
-		if lead, err = h.findMember(r.Context(), record.Team, name, policy.Lead); err != nil {
-			return nil, err
+		if lead, err = h.findMember(r, record.Team, name, policy.Lead); err != nil {
+			return nil, route.InField("lead", err)
 		}
 	}
 	namespace := h.accessRules().NamespaceOf(record.Team)
@@ -121,7 +121,7 @@ func (h *Handler) requireUnused(ctx context.Context, namespace string) error {
 	hasDeleted := slices.ContainsFunc(deleted, func(d usage.DeletedImage) bool { return future.Has(d.Repository) })
 	if hasDeleted || slices.ContainsFunc(repositories, future.Has) {
 		const text = "%s already has images, possibly deleted ones. To give them to the new team, select “Adopt existing images”, or add --adopt."
-		return route.NewProblem(http.StatusConflict, fmt.Sprintf(text, namespace))
+		return route.InField("adopt", route.NewProblem(http.StatusConflict, fmt.Sprintf(text, namespace)))
 	}
 	return err
 }
@@ -153,7 +153,7 @@ func (h *Handler) revokeEnded(r *route.Request, isRemoved func(owner string) boo
 }
 
 // findMember returns the user that a typed name stands for, if it can have a role in a team.
-func (h *Handler) findMember(ctx context.Context, team, name string, role policy.Role) (policy.User, error) {
+func (h *Handler) findMember(r *route.Request, team, name string, role policy.Role) (policy.User, error) {
 	user := policy.User{Name: name}
 	if err := teams.CheckMember(team, name, role); err != nil {
 		return user, explainTeamError(err)
@@ -165,11 +165,14 @@ func (h *Handler) findMember(ctx context.Context, team, name string, role policy
 	case strings.Contains(name, ":"):
 		return user, route.BadRequest("Write a robot as robot:NAME, and others as ISSUER:NAME or group:ISSUER:NAME. The issuers are %q.", h.opt.Issuers)
 	}
-	local, err := h.localUsers(ctx)
+	local, err := h.localUsers(r.Context())
 	if user, ok := local[name]; ok || err != nil {
 		return user, err
 	}
 	message := withWarnings("There is no user with this name", accounts.CaseWarnings(name, local))
+	if issuers := h.signInIssuers(r); len(issuers) > 0 {
+		message += fmt.Sprintf(" For a user of single sign-on, write %s:%s.", issuers[0], name)
+	}
 	return user, route.NotFound(message + " An administrator can invite new users.")
 }
 
@@ -185,15 +188,17 @@ func (h *Handler) addMember(r *route.Request, request ops.AddMemberRequest) (*ro
 		return nil, err
 	}
 	name := strings.TrimSpace(request.Member)
+	field := "member"
 	if request.Robot != nil {
+		field = "robot"
 		name = policy.TeamRobot(strings.TrimSpace(*request.Robot), t.Name)
 	}
 	role := policy.Role(request.Role)
-	user, err := h.findMember(r.Context(), t.Name, name, role)
-	if err == nil {
-		err = h.setRole(r, t, user, role)
-	}
+	user, err := h.findMember(r, t.Name, name, role)
 	if err != nil {
+		return nil, route.InField(field, err)
+	}
+	if err := h.setRole(r, t, user, role); err != nil {
 		return nil, explainTeamError(err)
 	}
 	warnings := append(h.peopleReader().MisspelledMember(r.Context(), name), accounts.CaseWarnings(name, t.Members)...)

@@ -1,0 +1,119 @@
+package web
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
+)
+
+// pushWindow is the longest time between two records of one push. The audit log has a record for
+// each manifest, and does not say which belong together.
+const pushWindow = 15 * time.Minute
+
+// activityRow is a sentence on the tab Activity: User, Before, a link to Object, and After.
+type activityRow struct {
+	Time                        time.Time
+	User, Before, Object, After string
+	Path                        string // the link's target, relative to /ui/
+}
+
+// activityPhrases holds the predicate for each action, in which _ stands for the object.
+var activityPhrases = map[string]string{
+	access.Push:                      "pushed _",
+	access.Delete:                    "deleted _",
+	access.ActionUndelete:            "restored _",
+	access.ActionPurge:               "freed the space of deleted images in _",
+	access.ActionExceptionAdd:        "approved an exception to a pull rule in _",
+	access.ActionExceptionWithdraw:   "withdrew an exception to a pull rule in _",
+	access.ActionTokenCreate:         "created a token for _",
+	access.ActionTokenRevoke:         "revoked a token of _",
+	access.ActionTeamCreate:          "created _",
+	access.ActionTeamAdd:             "made _ a ",
+	access.ActionTeamRemoveMember:    "removed _ from the team",
+	access.ActionTeamRetentionSet:    "saved the team's _",
+	access.ActionTeamRetentionRemove: "removed the team's _",
+}
+
+// describeActivity returns the rows for a team's events, which are ordered newest first.
+func describeActivity(team string, events []TeamEvent) (rows []activityRow) {
+	for _, e := range joinPushes(events) {
+		row := activityRow{Time: e.Time, User: cmp.Or(e.User, "anonymous")}
+		row.Object, row.Path = e.object(team)
+		row.Before, row.After, _ = strings.Cut(cmp.Or(activityPhrases[e.Action], e.Action+": _"), "_")
+		row.After += string(e.Role)
+		if subject := e.attachedTo(); subject != "" && e.Action == access.Push {
+			row.Before = "pushed an attachment of "
+			row.Object = e.Repository + "@" + display.Short(subject)
+			row.Path = imagePath(e.Repository, "", subject)
+		}
+		rows = append(rows, row)
+	}
+	return rows
+}
+
+// object returns the name and the page of what an event has changed.
+func (e *TeamEvent) object(team string) (name, path string) {
+	const shownTags = 5
+	switch {
+	case len(e.Tags) > 0:
+		name = e.Repository + ":" + strings.Join(e.Tags[:min(len(e.Tags), shownTags)], ", ")
+		if len(e.Tags) > shownTags {
+			name += ", and " + many(len(e.Tags)-shownTags, "more tag")
+		}
+		if e.Action == access.Push && e.Digest != "" { // The tag may have moved since.
+			return name, imagePath(e.Repository, "", e.Digest)
+		}
+		return name, imagePath(e.Repository, e.Tags[0], "")
+	case e.Digest != "":
+		return e.Repository + "@" + display.Short(e.Digest), imagePath(e.Repository, "", e.Digest)
+	case e.Repository != "":
+		return e.Repository, link("repository/", e.Repository)
+	case e.Member != "":
+		return e.Member, tabOf(team, e.Member)
+	case e.Action == access.ActionTeamRetentionSet, e.Action == access.ActionTeamRetentionRemove:
+		return "retention rules", "team/" + team + "/retention"
+	}
+	return "the team", "team/" + team
+}
+
+// joinPushes returns one event for each push. It drops the platforms and attachments that were
+// pushed with a tag, and joins the tags that an image got together.
+func joinPushes(events []TeamEvent) (joined []TeamEvent) {
+	for _, e := range events {
+		isItsImage := func(other TeamEvent) bool { return e.isPushedWith(other) && other.namesImage() }
+		isSameImage := func(other TeamEvent) bool { return isItsImage(other) && other.Digest == e.Digest }
+		if !e.namesImage() && slices.ContainsFunc(events, isItsImage) {
+			continue
+		}
+		i := slices.IndexFunc(joined, isSameImage)
+		if i < 0 {
+			joined = append(joined, e)
+			continue
+		}
+		joined[i].Tags = slices.Compact(slices.Sorted(slices.Values(slices.Concat(joined[i].Tags, e.Tags))))
+	}
+	return joined
+}
+
+func (e *TeamEvent) isPushedWith(other TeamEvent) bool {
+	arePushes := e.Action == access.Push && other.Action == access.Push
+	return arePushes && e.User == other.User && e.Repository == other.Repository && e.Time.Sub(other.Time).Abs() <= pushWindow
+}
+
+// namesImage reports whether the event has an ordinary tag, unlike a platform or an attachment.
+func (e *TeamEvent) namesImage() bool { return len(e.Tags) > 0 && e.attachedTo() == "" }
+
+// attachedTo returns the image that a tag such as sha256-HEX.sig describes, or "".
+func (e *TeamEvent) attachedTo() digest.Digest {
+	if len(e.Tags) != 1 {
+		return ""
+	}
+	return images.AttachedTo(e.Tags[0])
+}
