@@ -46,6 +46,7 @@ var functions = template.FuncMap{
 	"breakable":   breakable,
 	"userName":    userName,
 	"clientKind":  clientKind,
+	"quoteAll":    quoteAll,
 }
 
 // excerpt is the part of a list that a page shows. The template "more" describes the rest.
