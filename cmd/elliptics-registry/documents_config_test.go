@@ -36,6 +36,7 @@ const (
 var examplePlaces = map[string]string{
 	"version storage":                wholeFile,
 	"immutable":                      "policy: {%s}",
+	"namespaces":                     "policy: {teams: {prefix: teams, %s}}",
 	"embedded stalereads":            "storage: {elliptics: {%s}}",
 	"secret":                         "storage: {elliptics: {cluster: [reg1, reg2, reg3], %s}}",
 	"pull":                           "policy: {access: [{name: example, repositories: [a], %s}]}",
