@@ -106,7 +106,9 @@ func (h *Handler) copyForm(r *route.Request) (*route.Page, error) {
 		}
 		return &route.Page{Template: route.JSONOnly, View: v}, nil
 	}
-	return b.page("Copy from "+b.Repository, "copy.html"), nil
+	page := b.page("Copy from "+b.Repository, "copy.html")
+	page.Path = "copy?" + r.URL.RawQuery
+	return page, nil
 }
 
 // check fails if a viewer has edited the batch into an invalid one.
