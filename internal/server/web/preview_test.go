@@ -26,5 +26,5 @@ func TestDeletionPreview(t *testing.T) {
 	_, body := s.get(path + "untag=a&untag=b&untag=c")
 	require.NotContains(t, body, "The image is deleted")
 	require.NotContains(t, body, `name="tag"`, "confirming must not delete the image")
-	require.Contains(t, body, `<button class="bad">Delete</button>`)
+	require.Contains(t, body, `<button class="danger">Delete</button>`)
 }
