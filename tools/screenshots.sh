@@ -19,10 +19,14 @@ until address=$(grep -so '127\.0\.0\.1:[1-9][0-9]*' "$work/log"); do
 	sleep 1
 done
 
+# prepare PATH waits until the server has read the data that a page needs.
+prepare() {
+	curl -sSf -o /dev/null --noproxy '*' -H 'Accept: application/json' "http://$address/ui/$1"
+}
+
 # shot NAME HEIGHT PATH
 shot() {
-	# The first request makes the server read the data that the page needs.
-	curl -sSf -o /dev/null --noproxy '*' -H 'Accept: application/json' "http://$address/ui/$3"
+	prepare "$3"
 	chromium --headless --no-sandbox --no-proxy-server --hide-scrollbars --log-level=3 \
 		--disable-gpu --disable-quic --no-first-run --disable-background-networking --disable-component-update --disable-sync \
 		--host-resolver-rules='MAP * ~NOTFOUND, EXCLUDE 127.0.0.1' --user-data-dir="$work/profile" \
@@ -33,5 +37,6 @@ shot repository 1080 repository/shop/checkout
 shot space 400 space
 shot image 1000 image/shop/checkout:latest
 shot deleted 520 deleted
+prepare refusals # A team's page shows them without waiting.
 shot team 760 team/shop
 shot untagged 700 untagged/ci/nightly
