@@ -390,6 +390,7 @@ func (c *Client) call(ctx context.Context, timeout time.Duration, request func(c
 	var limitedFor time.Duration
 	for failures, pause := 0, firstRetryPause; ; pause = min(2*pause, maxRetryPause) {
 		limited, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("the registry sent no complete response within %s", timeout))
+		sent := time.Now()
 		err := request(limited)
 		cancel()
 		var failed *Error
@@ -421,7 +422,8 @@ func (c *Client) call(ctx context.Context, timeout time.Duration, request func(c
 			}
 		} else {
 			failures++
-			if failures >= c.attempts || requested > requestTimeout {
+			hasWaitedInFull := errors.Is(err, errNoResponse) && time.Since(sent) >= MaxHeaderWait
+			if failures >= c.attempts || requested > requestTimeout || hasWaitedInFull {
 				if c.up.isDown(ctx) {
 					return fmt.Errorf("%w: %w", ErrUnavailable, err)
 				}

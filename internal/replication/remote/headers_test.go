@@ -127,3 +127,16 @@ func TestWaitingRequestsShareHeartbeatsAndAreNotStalled(t *testing.T) {
 		require.InDelta(t, 20, upstream.heartbeats.Load(), 1)
 	})
 }
+
+func TestTheLongestWaitIsNotRepeated(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		upstream := &busyUpstream{delay: never, heartbeatStatus: http.StatusOK, upFor: never}
+		client, err := remote.NewClient(remote.ClientOptions{URL: linktest.URL, Dial: upstream.serve(t).Dial, Attempts: 6})
+		require.NoError(t, err)
+		defer client.Close()
+		began := time.Now()
+		_, err = client.Blob(t.Context(), "app", slowLayer, 0)
+		require.Error(t, err)
+		require.Equal(t, remote.MaxHeaderWait, time.Since(began))
+	})
+}
