@@ -37,7 +37,7 @@ policy: {immutable: [{name: releases, repositories: [release], tags: ["*"]}]}
 	image := alice.Push("staging", registrytest.Image("one"), "1")
 	alice.Push("staging", registrytest.Image("two"), "2")
 
-	alice.PostJSON(http.StatusOK, "/ui/copy", `{"source": "staging:1", "destination": "release"}`)
+	alice.With("X-Forwarded-Host", "public.example").PostJSON(http.StatusOK, "/ui/copy", `{"source": "staging:1", "destination": "release"}`)
 	alice.Pull("release", "1", image)
 	refusal := alice.PostJSON(http.StatusConflict, "/ui/copy", `{"source": "staging:2", "destination": "release:1"}`)
 	require.Contains(t, refusal.Text(), "is immutable")
@@ -46,14 +46,18 @@ policy: {immutable: [{name: releases, repositories: [release], tags: ["*"]}]}
 	pushes := regexp.MustCompile(`"action":"push","user":"alice","client":"127.0.0.1","repository":"release".*`).FindAllString(filetest.Read(t, r.audit), -1)
 	require.Len(t, pushes, 1)
 	require.Contains(t, pushes[0], `"tags":["1"]`)
+	var received string
 	requireSoon(t, func() bool {
 		for len(events) > 0 {
-			if regexp.MustCompile(`(?s)"push".*"repository": ?"release".*"tag": ?"1".*"alice"`).MatchString(<-events) {
+			event := <-events
+			received += event
+			if regexp.MustCompile(`(?s)"push".*"repository": ?"release".*"tag": ?"1".*"alice"`).MatchString(event) {
 				return true
 			}
 		}
 		return false
 	}, "the webhook gets the push")
+	require.Contains(t, received, "http://public.example/registry/v2/staging/manifests/", "the pull has the caller's address of the registry")
 }
 
 func TestCopyOfUnusualImages(t *testing.T) {

@@ -82,6 +82,13 @@ func (c client) send(ctx context.Context, method, repository, path string, heade
 	request.URL.Path = strings.TrimRight(c.prefix, "/") + request.URL.Path
 	request.Header = header
 	request.Header.Set("User-Agent", c.caller.UserAgent())
+	// Webhooks derive the client's address and the registry's URL from these.
+	for name, values := range c.caller.Header {
+		if name == "Forwarded" || strings.HasPrefix(name, "X-Forwarded-") {
+			request.Header[name] = values
+		}
+	}
+	request.TLS = c.caller.TLS
 	request.Host = c.caller.Host
 	request.RemoteAddr = c.caller.RemoteAddr
 	r := &response{header: http.Header{}}
