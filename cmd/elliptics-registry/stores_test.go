@@ -316,7 +316,6 @@ func testEarlierCluster(t *testing.T, dir string, want storeContents) {
 	for _, address := range registries {
 		requireAnswers(t, address, want.Answers)
 	}
-	requireUpload(t, registries[1], want)
 	if want.Decisions != nil {
 		want.Decisions.requireExceptions(t, filepath.Join(dir, "reg3"), registries[2])
 		want.Decisions.requireDismissal(t, filepath.Join(dir, "reg3"))
@@ -324,6 +323,7 @@ func testEarlierCluster(t *testing.T, dir string, want storeContents) {
 	if want.Backup != nil {
 		requireBackupContinues(t, filepath.Join(dir, "reg3"), registries[2], want)
 	}
+	requireUpload(t, registries[1], want) // last, because its blob can cause another eviction
 	clitest.InStore(t, filepath.Join(dir, "reg3"), "fsck", "--digests")
 }
 
@@ -366,8 +366,6 @@ func testEarlierStore(t *testing.T, dir, sourceDir string, want storeContents) {
 		requireAnswers(t, address, c.Deleted)
 	}
 
-	requireUpload(t, address, want)
-
 	if want.Follow != nil {
 		requireFollowing(t, dir, address, source, want)
 	}
@@ -375,6 +373,8 @@ func testEarlierStore(t *testing.T, dir, sourceDir string, want storeContents) {
 	if want.Backup != nil {
 		requireBackupContinues(t, dir, address, want)
 	}
+
+	requireUpload(t, address, want) // last, because its blob can cause another eviction
 
 	run("fsck", "--digests", "--offline")
 	stop()
