@@ -41,8 +41,10 @@ func (s *Store) Overview(ctx context.Context, repository string) (o Overview, er
 	}
 	var newest format.Timestamp
 	for e := range tags.All() {
-		if e.Timestamp > newest && AttachedTo(e.Name) == "" {
-			newest, o.Newest = e.Timestamp, e.Name
+		// The entry of a conditional push has a timestamp far in the past.
+		set := max(e.Timestamp, timestampOf(db.TagSet(e)))
+		if set > newest && AttachedTo(e.Name) == "" {
+			newest, o.Newest = set, e.Name
 		}
 	}
 	for e := range manifests.All() {

@@ -222,6 +222,21 @@ func TestConditionsOfTags(t *testing.T) {
 	}
 }
 
+// The page that copies images sets each tag on the condition that it does not exist.
+func TestConditionalPushIsTheNewest(t *testing.T) {
+	s := imagestest.NewStore(t, imagestest.NewMemStore(1), db.Options{})
+	m := imagestest.PutImage(t, s, "r", 1, "earlier")
+	before, err := s.Overview(t.Context(), "r")
+	require.NoError(t, err)
+	_, err = s.PutManifest(t.Context(), "r", images.PutManifest{Content: m.Content, Tags: []string{"later"}, IfNoneMatch: []digest.Digest{"*"}})
+	require.NoError(t, err)
+
+	after, err := s.Overview(t.Context(), "r")
+	require.NoError(t, err)
+	require.Equal(t, "later", after.Newest)
+	require.True(t, after.Pushed.After(before.Pushed))
+}
+
 // Whenever another registry creates the tag of a conditional push, the push sets its further tags
 // only if it succeeds.
 func TestFurtherTagsDependOnTheCondition(t *testing.T) {
