@@ -21,6 +21,7 @@ linters:
         - (net.Conn).Close
         - (net.Listener).Close
         - (*github.com/cockroachdb/pebble/v2.Iterator).Close
+        - (*github.com/elliptics-registry/elliptics-registry/internal/replication/remote.body).Close
         - (*github.com/elliptics-registry/elliptics-registry/internal/store.Reader).Close
         - (*github.com/elliptics-registry/elliptics-registry/v1.Reader).Close
         - (*os.File).Close

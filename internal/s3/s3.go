@@ -73,8 +73,8 @@ var (
 	// ErrArchived means that an object is in a storage class that cannot be read at once. Such an
 	// error matches ErrRefused too.
 	ErrArchived = errors.New("the object is archived")
-	// ErrUnreadable means that the server has an object, but cannot read it from its disks. They may
-	// only be offline, so such an error matches ErrUnavailable too, and never proves a loss.
+	// ErrUnreadable means that the server has an object, but cannot read it from its disks. They
+	// may only be offline, so such an error matches ErrUnavailable too, and never proves a loss.
 	ErrUnreadable = errors.New("the bucket cannot read the object")
 )
 

@@ -174,7 +174,7 @@ func TestUnrelatedImagesLoseLittle(t *testing.T) {
 		link         linktest.Options
 		repositories int
 	}{
-		// The steps and sizes are equal, so these layers wait for each other and try deltas in vain.
+		// With equal steps and sizes, these layers wait for each other and try deltas in vain.
 		"one repository":              {slowLink, 1},
 		"a limit for each connection": {linktest.Options{ConnectionRate: slowLink.Rate}, builds},
 	} {

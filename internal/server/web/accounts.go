@@ -155,7 +155,8 @@ func (h *Handler) invite(r *route.Request, request ops.InviteRequest) (*route.Re
 		return nil, err
 	}
 	if slices.Contains(inFile, record.For) {
-		return nil, route.InField("name", route.NewProblem(http.StatusConflict, `The password file has a user with this name. Choose another name, or run "user passwd" on the server to reset that password.`))
+		const message = `The password file has a user with this name. Choose another name, or run "user passwd" on the server to reset that password.`
+		return nil, route.InField("name", route.NewProblem(http.StatusConflict, message))
 	}
 	warnings, err := h.inheritance(r.Context(), record.For)
 	if err != nil {

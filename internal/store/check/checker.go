@@ -44,7 +44,7 @@ type Options struct {
 
 	// skipDamaged lets a backfill succeed although it could not copy some unreadable records.
 	skipDamaged bool
-	// beforeBackfill, if not nil, is called when all groups have answered, and a backfill can begin.
+	// beforeBackfill, if not nil, is called when all groups have answered, before a backfill.
 	beforeBackfill func()
 }
 
