@@ -204,13 +204,6 @@ func (s *Records) touchReplica(ctx context.Context, group uint32, name string) e
 	})
 }
 
-// HasDamagedReplica reports whether Renew would replace a replica of a list. It reads the entire
-// list from every group, and writes nothing.
-func (s *Records) HasDamagedReplica(ctx context.Context, name string) (bool, error) {
-	_, damaged, err := s.readReplicas(ctx, name)
-	return len(damaged) > 0, err
-}
-
 // readReplicas returns each group's replica of a list, and the groups whose replica is corrupted.
 func (s *Records) readReplicas(ctx context.Context, name string) (copies [][]byte, damaged []uint32, err error) {
 	for _, g := range s.groups.IDs {

@@ -64,11 +64,6 @@ type Finding struct {
 // Names returns the ID and the aliases.
 func (f *Finding) Names() []string { return append([]string{f.ID}, f.Aliases...) }
 
-// HasName reports whether name is the ID or an alias, ignoring case.
-func (f *Finding) HasName(name string) bool {
-	return strings.EqualFold(f.ID, name) || slices.ContainsFunc(f.Aliases, func(alias string) bool { return strings.EqualFold(alias, name) })
-}
-
 // These are the limits of a report.
 const (
 	// MaxBytes limits the size of a report in JSON.
