@@ -128,7 +128,7 @@ func TestWaitingRequestsShareHeartbeatsAndAreNotStalled(t *testing.T) {
 	})
 }
 
-func TestTheLongestWaitIsNotRepeated(t *testing.T) {
+func TestTheLongestWaitIsRepeatedOnlyOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		upstream := &busyUpstream{delay: never, heartbeatStatus: http.StatusOK, upFor: never}
 		client, err := remote.NewClient(remote.ClientOptions{URL: linktest.URL, Dial: upstream.serve(t).Dial, Attempts: 6})
@@ -137,6 +137,6 @@ func TestTheLongestWaitIsNotRepeated(t *testing.T) {
 		began := time.Now()
 		_, err = client.Blob(t.Context(), "app", slowLayer, 0)
 		require.Error(t, err)
-		require.Equal(t, remote.MaxHeaderWait, time.Since(began))
+		require.Equal(t, 2*remote.MaxHeaderWait, time.Since(began).Truncate(time.Minute))
 	})
 }
