@@ -23,9 +23,8 @@ files=$(git diff --name-only --no-renames "$base" -- && git ls-files --others --
 packages=()
 while read -r file; do
   [ -n "$file" ] || continue
-  module=$(nearest go.mod "$file")
-  if [ "$module" != . ]; then
-    echo "$file belongs to another module; check it with: go -C $module test ./..."
+  if [ "$(nearest go.mod "$file")" != . ]; then
+    echo "$file is outside the main module, and is left to .ci/run"
     continue
   fi
   packages+=("./$(nearest '*.go' "${file/\/testdata\/*//testdata}")")
