@@ -150,7 +150,9 @@ func TestTeamCommands(t *testing.T) {
 		require.Contains(t, local, "developer")
 		require.Equal(t, local, s.byURL(0, command).Out)
 	}
-	require.NotContains(t, clitest.RunProgram(t, []string{target.URLVariable + "=" + s.Base}, "check-access", "Dev", "app").ErrOut, s.Base)
+	withVariable := clitest.RunProgram(t, []string{target.URLVariable + "=" + s.Base}, "check-access", "Dev", "app")
+	require.Equal(t, clitest.RunProgram(t, nil, "check-access", "Dev", "app").Out, withVariable.Out)
+	require.Contains(t, withVariable.ErrOut, target.URLVariable+" was ignored")
 	s.manage(http.StatusOK, "remove", `{"name": "Dev"}`)
 	require.Equal(t, asOutsider, reinvite(`{"name": "Dev"}`))
 
