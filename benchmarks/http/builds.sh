@@ -27,7 +27,7 @@ modules() {
 }
 
 interpreter() {
-  micromamba create --quiet --yes --prefix "$PWD/root/python" --channel conda-forge --no-deps "python=$1"
+  micromamba create --quiet --yes --prefix "$PWD/root/python" --override-channels --channel conda-forge --no-deps "python=$1"
 }
 
 # sources N copies a tree of source files, and changes N of them.
