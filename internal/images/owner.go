@@ -39,7 +39,7 @@ type Owner struct {
 func (o *Owner) Followed() bool { return o.Source != "" && !o.Promoted }
 
 // PromotedAt returns the time of the promotion, or zero if the repository is not promoted. A
-// restore writes the record anew, and so moves this time to that of the restore.
+// restore writes the record again, and so moves this time to that of the restore.
 func (o *Owner) PromotedAt() time.Time {
 	if !o.Promoted || o.record == nil {
 		return time.Time{}
