@@ -2,7 +2,7 @@
 // crane, oras, regctl, helm, notation, and the OCI conformance suite. It also injects faults:
 // killed processes, lost nodes, and full disks. The package contains only tests. They need the
 // build tag e2e, root, and the programs that e2e_programs in .ci/run installs, such as dockerd,
-// podman, cosign, garage, and minio:
+// podman, cosign, garage, helm, and minio:
 //
 //	go test -tags e2e ./e2e
 //

@@ -66,7 +66,6 @@ var tools = map[string]func() error{
 	"regctl":       tool("regctl", "../tools", "github.com/regclient/regclient/cmd/regctl"),
 	"distribution": tool("distribution", "../benchmarks/http", "./distribution", "-tags", "s3"),
 	"conformance":  tool("conformance", "../tools", "github.com/opencontainers/distribution-spec/conformance"),
-	"helm":         tool("helm", "../tools/deploy", "helm.sh/helm/v3/cmd/helm"),
 	"notation":     tool("notation", "../tools/notation", "."),
 	"provider":     tool("provider", "../tools/provider", "."),
 	"browser":      tool("browser", "../tools/browser", "."),

@@ -1,5 +1,4 @@
 // Package deploy contains tests that validate the files below deploy/ with the schemas of the
 // programs that read them, such as the types of Kubernetes and the loader of Compose. Package e2e
-// tests the commands in these files, with the helm of this module: both compile the same versions
-// of Kubernetes.
+// tests the commands in these files.
 package deploy
