@@ -2,11 +2,12 @@
 # Usage: tools/check.sh [REVISION]
 #
 # Tests and lints the packages that differ from a revision, including uncommitted and new files.
-# The default is the commit at which this branch left origin's, or HEAD if there is no origin.
+# The default is the commit at which this branch left origin/main, or HEAD if there is no origin.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 go=${GO:-go}
-base=${1:-$(git merge-base HEAD origin/HEAD 2>/dev/null || echo HEAD)}
+head=$(git rev-parse HEAD)
+base=${1:-$(git merge-base HEAD origin/main 2>/dev/null || echo "$head")}
 
 # nearest PATTERN FILE prints the closest directory above FILE that has a file matching PATTERN.
 nearest() {
@@ -27,9 +28,17 @@ while read -r file; do
     echo "$file is outside the main module, and is left to .ci/run"
     continue
   fi
-  packages+=("./$(nearest '*.go' "${file/\/testdata\/*//testdata}")")
-  if [[ $file == internal/cli/* ]]; then
-    packages+=(./cmd/elliptics-registry) # It has the tests of all commands.
+  path=./$file
+  packages+=("$(nearest '*.go' "${path/\/testdata\/*//testdata}")")
+  case $file in
+    internal/cli/* | docs/* | examples/* | testdata/*)
+      packages+=(./cmd/elliptics-registry) # It has the tests of all commands, which use these files.
+      ;;
+    go.mod) echo 'go.mod can affect every package, so also run "make test"' ;;
+    deploy/*) echo "$file is left to .ci/run" ;;
+  esac
+  if grep -qsx '//go:build e2e' "$file"; then
+    echo "$file is only linted; its tests are left to .ci/run"
   fi
 done <<<"$files"
 if [ ${#packages[@]} = 0 ]; then
@@ -42,9 +51,8 @@ packages=($(printf '%s\n' "${packages[@]}" | sort -u))
 "$go" test "${packages[@]}" -vet=off
 
 lint=$(tools/install.sh golangci-lint)/golangci-lint
-for config in .golangci.yml .golangci-new.yml; do
-  "$lint" run --allow-parallel-runners --build-tags e2e --config "$config" "${packages[@]}"
-done
+"$lint" run --allow-parallel-runners --build-tags e2e "${packages[@]}"
+"$lint" run --allow-parallel-runners --build-tags e2e --config .golangci-new.yml --new-from-rev "$base" "${packages[@]}"
 
 # Each test program is listed with all the packages that it links.
 # shellcheck disable=SC2016 # the dollar signs are awk's
