@@ -82,11 +82,13 @@ func Program(t *testing.T, env []string, args ...string) *exec.Cmd {
 }
 
 // Environment returns the environment for a child process, including the test's clock setting (see
-// tools/clock).
+// tools/clock) and its directory for coverage data.
 func Environment(home string) []string {
 	env := []string{asProgram + "=1", "HOME=" + home, "PATH=" + os.Getenv("PATH"), "TMPDIR=" + os.TempDir(), "TERM=xterm"}
-	if offset, ok := os.LookupEnv("CLOCK_OFFSET"); ok {
-		env = append(env, "CLOCK_OFFSET="+offset)
+	for _, name := range []string{"CLOCK_OFFSET", "GOCOVERDIR"} {
+		if value, ok := os.LookupEnv(name); ok {
+			env = append(env, name+"="+value)
+		}
 	}
 	return env
 }
