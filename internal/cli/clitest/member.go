@@ -99,7 +99,7 @@ func StartMembers(t *testing.T, sections string, storage ...string) (members []*
 		members = append(members, m)
 	}
 	for _, m := range members {
-		m.Await("/readyz")
+		m.Await("/readyz?quorum") // A member of a new cluster serves before it votes.
 	}
 	return members
 }
