@@ -58,7 +58,7 @@ func Main(m *testing.M) {
 	envtest.Clear()
 	_ = os.Unsetenv("SSL_CERT_FILE") // Every new S3 client would parse this file again.
 	debug.SetGCPercent(400)
-	debug.SetMemoryLimit(512 << 20)
+	debug.SetMemoryLimit(2 << 30) // The long tests keep a gigabyte, and would thrash near the limit.
 	kvtest.UseLargeStacks()
 	os.Exit(m.Run())
 }
@@ -117,6 +117,7 @@ func Run(t *testing.T, args ...string) Result {
 	t.Helper()
 	var out, errOut bytes.Buffer
 	root := rootcmd.New()
+	defer release(root)
 	root.SetOut(&out)
 	root.SetErr(&errOut)
 	Logging.Lock()
@@ -126,6 +127,16 @@ func Run(t *testing.T, args ...string) Result {
 	status := rootcmd.Execute(ctx, root, args)
 	logrus.SetOutput(os.Stderr)
 	return Result{status, out.String(), errOut.String()}.WithoutSecrets(t)
+}
+
+// release lets the garbage collector free a tree of commands. Cobra keeps each flag's completion
+// function in a global map, through which the whole tree would stay reachable.
+func release(cmd *cobra.Command) {
+	for _, sub := range cmd.Commands() {
+		release(sub)
+	}
+	cmd.ResetCommands()
+	cmd.ResetFlags()
 }
 
 // MustRun is like Run, and requires that the command succeeds.
