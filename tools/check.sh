@@ -8,6 +8,7 @@ cd "$(dirname "$0")/.."
 go=${GO:-go}
 head=$(git rev-parse HEAD)
 base=${1:-$(git merge-base HEAD origin/main 2>/dev/null || echo "$head")}
+git --no-pager log -1 --format='comparing with %h: %s' "$base" --
 
 # nearest PATTERN FILE prints the closest directory above FILE that has a file matching PATTERN.
 nearest() {
