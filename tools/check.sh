@@ -6,7 +6,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 go=${GO:-go}
-head=$(git rev-parse HEAD)
+head=$(git rev-parse HEAD) # Outside a clone, this ends the script with a short error.
 base=${1:-$(git merge-base HEAD origin/main 2>/dev/null || echo "$head")}
 git --no-pager log -1 --format='comparing with %h: %s' "$base" --
 
