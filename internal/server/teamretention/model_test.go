@@ -343,7 +343,9 @@ func (h *history) previewAndWait() {
 	if h.promoted.IsZero() && slices.ContainsFunc(rules, func(r modelRule) bool { return !r.onlyApp }) {
 		skipped = []string{followed}
 	}
-	require.Equal(h.T, skipped, preview.Followed, "the preview is wrong")
+	if h.hasTags(followed) { // An emptied repository may have left the catalog.
+		require.Equal(h.T, skipped, preview.Followed, "the preview is wrong")
+	}
 	h.save(rules)
 	h.Advance(preview.Starts.Sub(h.Now) + time.Second)
 
@@ -363,6 +365,15 @@ func (h *history) previewAndWait() {
 	require.ElementsMatch(h.T, slices.Collect(maps.Keys(announced)), slices.Collect(maps.Keys(deleted)), "the preview is wrong")
 }
 
+func (h *history) hasTags(repository string) bool {
+	for name := range h.tags {
+		if name.repository == repository {
+			return true
+		}
+	}
+	return false
+}
+
 func (f *fixture) entries() []format.ListEntry {
 	list, err := f.Records().List(f.T.Context(), db.TeamRetentionList)
 	require.NoError(f.T, err)
@@ -373,7 +384,7 @@ func TestModel(t *testing.T) {
 	longtest.Skip(t)
 	racetest.SkipSequential(t)
 	deletedByTeam := 0
-	for seed := range uint64(24) {
+	for seed := range uint64(48) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			h := newHistory(t, seed)
 			for range 120 {
