@@ -103,7 +103,9 @@ func TestHeartbeatsExtendTheWaitForABlob(t *testing.T) {
 
 func TestWaitingRequestsShareHeartbeatsAndAreNotStalled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		upstream := &busyUpstream{delay: 5 * time.Minute, heartbeatStatus: http.StatusOK, upFor: never}
+		// A response that coincided with a heartbeat might cancel it, and another request would repeat it.
+		const delay = 5*time.Minute + time.Second/2
+		upstream := &busyUpstream{delay: delay, heartbeatStatus: http.StatusOK, upFor: never}
 		client, err := remote.NewClient(remote.ClientOptions{URL: linktest.URL, Dial: upstream.serve(t).Dial})
 		require.NoError(t, err)
 		defer client.Close()
@@ -124,7 +126,7 @@ func TestWaitingRequestsShareHeartbeatsAndAreNotStalled(t *testing.T) {
 		time.Sleep(4 * time.Minute)
 		require.Less(t, client.Stalled(), 30*time.Second)
 		requests.Wait()
-		require.InDelta(t, 20, upstream.heartbeats.Load(), 1)
+		require.EqualValues(t, 20, upstream.heartbeats.Load(), "one in 15 seconds")
 	})
 }
 
