@@ -185,10 +185,13 @@ func (c *conn) Read(p []byte) (int, error) {
 	if n == 0 {
 		return 0, err
 	}
-	select {
-	case <-time.After(time.Until(c.link.schedule(c, n))):
-	case <-c.closed:
-		return 0, &net.OpError{Op: "read", Net: "tcp", Err: net.ErrClosed}
+	// Like sleep.For, this starts no timer that is already due.
+	if delay := time.Until(c.link.schedule(c, n)); delay > 0 {
+		select {
+		case <-time.After(delay):
+		case <-c.closed:
+			return 0, &net.OpError{Op: "read", Net: "tcp", Err: net.ErrClosed}
+		}
 	}
 	if c.link.count(n) {
 		c.link.Break()
