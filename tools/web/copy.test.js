@@ -27,7 +27,7 @@ test("selected tags are copied with and without JavaScript", async (t) => {
     await check();
     await page.getByRole("button", { name: "Replace and copy" }).click();
     for (let done = 1; !javaScriptEnabled && done < 3; done++) {
-      await page.getByText(`${done} of 3 are done`).waitFor();
+      await page.getByText(`finished ${done} of 3`).waitFor();
       await page.getByRole("button", { name: "Continue" }).click();
     }
     await page.getByRole("heading", { name: `Copied 3 tags to ${destination}` }).waitFor();

@@ -35,7 +35,10 @@ type Copied struct {
 	Kept []string `json:"kept,omitempty"`
 	// Refused says why a client without exemptions cannot pull the copy. A dry run leaves it empty.
 	Refused string `json:"refused,omitempty"`
-	DryRun  bool   `json:"dry_run,omitempty"`
+	// Published means that the copy can be pulled without a login, unlike its source.
+	Published bool `json:"published,omitempty"`
+	Immutable bool `json:"immutable,omitempty"` // a rule makes the tag immutable
+	DryRun    bool `json:"dry_run,omitempty"`
 }
 
 // Contents returns a text such as "2 platforms, 3 attachments".

@@ -127,6 +127,12 @@ func (c *copyRun) copyImage(ctx context.Context, source images.ImageRef) error {
 	if copied.Previous != "" {
 		fmt.Fprintf(c.out, "the tag %s from %s\n", moved, copied.Previous)
 	}
+	if copied.Published {
+		fmt.Fprintln(c.out, "the repository is public, so anybody can pull from it without a login")
+	}
+	if copied.Immutable {
+		fmt.Fprintln(c.out, "the tag is immutable, so nobody can move or delete it")
+	}
 	for _, warning := range copied.Warnings() {
 		fmt.Fprintf(cli.PrintableLines(c.show.Stderr()), "warning: %s: %s\n", name, warning)
 	}

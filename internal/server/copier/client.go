@@ -100,7 +100,11 @@ func (c client) send(ctx context.Context, method, repository, path string, heade
 	if json.Unmarshal(r.body.Bytes(), &failure) != nil || len(failure.Errors) == 0 {
 		return nil, cmp.Or(ctx.Err(), fmt.Errorf("%s %s: unexpected status %d", method, request.URL.Path, r.status))
 	}
-	return nil, errorf(r.status, "%s: %s", repository, failure.Errors[0].Message)
+	message := failure.Errors[0].Message
+	if !strings.HasPrefix(message, repository) {
+		message = repository + ": " + message
+	}
+	return nil, &Error{Status: r.status, Message: message}
 }
 
 func isNotFound(err error) bool {

@@ -196,7 +196,7 @@ func (p *plan) addRequestedTag(ctx context.Context) error {
 	if previous != "" && previous != p.root.Digest {
 		// The push would be refused too, but only after the other manifests were written.
 		if rule := p.store.Rules().ImmutableTag(to.Repository, to.Tag); rule != nil {
-			return &images.PolicyError{Rule: rule.Name, Message: fmt.Sprintf("rule %q: tag %s is immutable and points to %s", rule.Name, to, previous)}
+			return &images.PolicyError{Rule: rule.Name, Message: fmt.Sprintf("rule %q: tag %s is immutable and has another image; copy to another tag", rule.Name, to)}
 		}
 		if p.Replaces != nil && *p.Replaces != previous {
 			return errorf(http.StatusPreconditionFailed, "%s was set to another image meanwhile; start the copy again", to)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
@@ -44,7 +45,7 @@ func (h *Handler) checkCopy(r *route.Request, request ops.CopyRequest) (source, 
 	if err := h.checkSource(r, source.Repository); err != nil {
 		return source, destination, err
 	}
-	destination, err = imageadmin.ParseReference(request.Destination)
+	destination, err = imageadmin.ParseReference(strings.TrimSpace(request.Destination))
 	record := access.Record{Action: access.Push, Repository: destination.Repository}
 	switch {
 	case err != nil || destination.Digest != "":
@@ -115,7 +116,17 @@ func (h *Handler) copyImage(r *route.Request, request copier.Request) (_ ops.Cop
 	if failure, ok := errors.AsType[*copier.Error](err); ok {
 		err = route.NewProblem(statusOfCopy(failure.Status), failure.Message)
 	}
-	return copied, err
+	if err != nil {
+		return ops.Copied{}, err
+	}
+	copied.Published = h.wouldPublish(r.Viewer, from.Repository, to.Repository)
+	copied.Immutable = to.Tag != "" && h.opt.Images.Immutable(to.Repository, to.Tag)
+	return copied, nil
+}
+
+// wouldPublish reports whether a copy between two repositories makes a private image public.
+func (h *Handler) wouldPublish(viewer *access.Viewer, source, destination string) bool {
+	return h.isPublic(viewer, destination) && !h.isPublic(viewer, source)
 }
 
 // statusOfCopy converts a status of the registry API. The viewer has the permissions, so a refusal

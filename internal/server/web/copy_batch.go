@@ -35,8 +35,16 @@ type copyBatch struct {
 	Repository string          `json:"-"`
 	To         images.ImageRef `json:"-"`
 	Images     []batchImage    // oldest first
-	Checked    bool            // the field Replaces of each image is set
+	Checked    bool            // the viewer has seen the effects, and Replaces is set in each image
 	Done       int             // the number of attempted images
+	Effects    copyEffects     `json:"-"`
+}
+
+// copyEffects are the consequences of a batch that the viewer must confirm.
+type copyEffects struct {
+	Publishes bool
+	Moves     bool     // a tag of the destination gets another image
+	Freezes   []string // the new tags that will be immutable
 }
 
 // batchImage is an image of a copyBatch, with the outcome of its copy.
@@ -128,7 +136,7 @@ func (b *copyBatch) page(title, template string) *route.Page {
 	return &route.Page{Title: title, Section: "repositories", Template: template, View: b}
 }
 
-// continueBatch copies the next image, unless the viewer must first confirm that tags move.
+// continueBatch copies the next image, unless the viewer must first confirm the effects.
 func (h *Handler) continueBatch(r *route.Request, request ops.CopyRequest) (*route.Page, error) {
 	source, destination, err := h.checkCopy(r, request)
 	if err != nil {
@@ -146,11 +154,11 @@ func (h *Handler) continueBatch(r *route.Request, request ops.CopyRequest) (*rou
 		return nil, route.InField("destination", route.BadRequest("Name a repository without a tag, because several images keep their own tags."))
 	}
 	if !b.Checked {
-		if err := h.findReplaced(r, b); err != nil {
+		if err := h.findEffects(r, b); err != nil {
 			return nil, err
 		}
-		if slices.ContainsFunc(b.Images, func(image batchImage) bool { return image.Replaces != "" }) {
-			return b.page("Replace images in "+b.To.Repository, "copy_replace.html"), nil
+		if b.Effects.Publishes || b.Effects.Moves || len(b.Effects.Freezes) > 0 {
+			return b.page("Confirm the copy to "+b.To.Repository, "copy_confirm.html"), nil
 		}
 	}
 	image := &b.Images[b.Done]
@@ -171,21 +179,27 @@ func (h *Handler) continueBatch(r *route.Request, request ops.CopyRequest) (*rou
 	return b.page("Copy to "+b.To.Repository, "copy_result.html"), nil
 }
 
-// findReplaced notes which tags of the destination the batch would move. An immutable tag needs no
-// confirmation, because its copy fails.
-func (h *Handler) findReplaced(r *route.Request, b *copyBatch) error {
+// findEffects sets b.Effects, and notes which tags of the destination the batch would move.
+func (h *Handler) findEffects(r *route.Request, b *copyBatch) error {
 	b.Checked = true
+	b.Effects.Publishes = h.wouldPublish(r.Viewer, b.Repository, b.To.Repository)
 	for i, image := range b.Images {
 		tag := cmp.Or(b.To.Tag, image.Tag)
-		if tag == "" || h.opt.Images.Immutable(b.To.Repository, tag) {
+		if tag == "" {
 			continue
 		}
+		isImmutable := h.opt.Images.Immutable(b.To.Repository, tag)
 		t, err := h.opt.Images.Tag(r.Context(), b.To.Repository, tag)
-		if err != nil && !errors.Is(err, images.ErrTagUnknown) {
+		switch {
+		case errors.Is(err, images.ErrTagUnknown):
+			if isImmutable {
+				b.Effects.Freezes = append(b.Effects.Freezes, tag)
+			}
+		case err != nil:
 			return err
-		}
-		if t.Digest != image.Digest {
+		case t.Digest != image.Digest && !isImmutable: // The copy to an immutable tag fails instead.
 			b.Images[i].Replaces = t.Digest
+			b.Effects.Moves = true
 		}
 	}
 	return nil

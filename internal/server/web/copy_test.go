@@ -53,7 +53,7 @@ func TestPageCopiesTheImageThatItShowed(t *testing.T) {
 		require.Contains(t, again, message)
 		require.Contains(t, again, `value="`+destination+`"`)
 	}
-	require.Contains(t, s.submitCopy(http.StatusOK, form, "release:v1"), "Copied to release")
+	require.Contains(t, s.submitCopy(http.StatusOK, form, " release:v1 "), "Copied to release")
 	s.requireTag("release", "v1", shown)
 }
 
@@ -77,13 +77,37 @@ func TestPageCopiesSelectedTags(t *testing.T) {
 	s.pushVersion("release", "older", "raced")
 	for done := 1; done < 4; done++ {
 		page = s.submitCopy(http.StatusOK, page, "")
-		require.Contains(t, page, fmt.Sprint(done, " of 4 are done"))
+		require.Contains(t, page, fmt.Sprint("finished ", done, " of 4"))
 	}
 	page = s.submitCopy(http.StatusOK, page, "")
 	require.Regexp(t, `(?s)Copied 2 of 4 tags.*>new<.*>moved<.*replacing.*>frozen<.*is immutable.*>raced<.*meanwhile`, page)
 	for tag, want := range map[string]digest.Digest{"new": digests["new"], "moved": digests["moved"], "frozen": older, "raced": older} {
 		s.requireTag("release", tag, want)
 	}
+}
+
+func TestPageAsksBeforeACopyPublishesOrFreezes(t *testing.T) {
+	s := newSite(t)
+	d := s.pushVersion("staging", "one", "1", "latest")
+	s.pushVersion("public/old", "one", "1")
+	s.images.SetRules(&policy.Rules{
+		Immutable: []policy.Immutable{{Name: "releases", Repositories: policy.Patterns{"release"}, Tags: policy.Patterns{"*"}}},
+		Access: &policy.Access{Rules: []policy.AccessRule{
+			{Name: "public", Repositories: policy.Patterns{"public/**"}, Pull: []string{"anonymous"}},
+		}},
+	})
+	s.people.viewer.Users = true
+	form := s.expect(http.StatusOK, "/ui/copy?repository=staging&tag=1&tag=latest")
+	for destination, warning := range map[string]string{"public/app": "without a login", "release": "move or delete them: 1, latest."} {
+		page := s.submitCopy(http.StatusOK, form, destination)
+		require.Contains(t, page, warning)
+		s.requireTag(destination, "1", "")
+		s.submitCopy(http.StatusOK, s.submitCopy(http.StatusOK, page, ""), "")
+		s.requireTag(destination, "latest", d)
+	}
+	require.Contains(t, s.submitCopy(http.StatusOK, form, "release"), "Copying to", "the tags are immutable already")
+	form = s.expect(http.StatusOK, "/ui/copy?repository=public/old&tag=1")
+	require.Contains(t, s.submitCopy(http.StatusOK, form, "public/new"), "Copied to", "the image is public already")
 }
 
 func TestCopyRefusesBadRequests(t *testing.T) {

@@ -34,7 +34,7 @@ var boundedLists = map[string][]string{
 	"assessment.html":             {".", "."}, // rules and signers
 	"compare.html":                {".Platforms", ".Layers", "."},
 	"copy.html":                   {".Images"},
-	"copy_replace.html":           {".Images"},
+	"copy_confirm.html":           {".Images"},
 	"copy_result.html":            {"slice .Images 0 .Done"},
 	"delete.html":                 {".Images", ".Images"},
 	"deleted.html":                {".Images", ".Tags"}, // The tags are hidden fields, which a restore needs.

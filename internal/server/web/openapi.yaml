@@ -2915,6 +2915,8 @@ components:
         previous: {type: string, description: The other image that the tag pointed to before.}
         kept: {type: array, items: {type: string}, description: "The destination's attached tags that were not moved, because they have entries that the source lacks."}
         refused: {type: string, description: Why a client without exemptions cannot pull the copy. A dry run omits it.}
+        published: {type: boolean, description: "The copy can be pulled without a login, unlike its source."}
+        immutable: {type: boolean, description: A rule makes the tag immutable.}
         dry_run: {type: boolean}
     Move:
       description: The current image of a tag, and the earlier image that it would point to.
