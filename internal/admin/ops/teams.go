@@ -28,6 +28,8 @@ type AddMemberRequest struct {
 	Member string  `json:"member,omitempty" param:"required"`
 	Robot  *string `json:"-" form:"robot"` // instead of Member, the short name of the team's own robot
 	Role   string  `json:"role,omitempty" param:"required"`
+	// OnlyNew refuses to change the role of an existing member.
+	OnlyNew bool `json:"-" form:"only_new"`
 }
 
 // RemoveMemberRequest names a member or a robot of a team.
