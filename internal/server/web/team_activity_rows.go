@@ -17,6 +17,9 @@ import (
 // each manifest, and does not say which belong together.
 const pushWindow = 15 * time.Minute
 
+// deletionWindow is the longest time that the deletions in one row can take.
+const deletionWindow = time.Minute
+
 // activityRow is a sentence on the tab Activity: User, Before, a link to Object, and After.
 type activityRow struct {
 	Time                        time.Time
@@ -43,7 +46,7 @@ var activityPhrases = map[string]string{
 
 // describeActivity returns the rows for a team's events, which are ordered newest first.
 func describeActivity(team string, events []TeamEvent) (rows []activityRow) {
-	for _, e := range joinPushes(events) {
+	for _, e := range joinDeletions(joinPushes(events)) {
 		row := activityRow{Time: e.Time, User: cmp.Or(e.User, "anonymous")}
 		row.Object, row.Path = e.object(team)
 		row.Before, row.After, _ = strings.Cut(cmp.Or(activityPhrases[e.Action], e.Action+": _"), "_")
@@ -100,6 +103,26 @@ func joinPushes(events []TeamEvent) (joined []TeamEvent) {
 		joined[i].Tags = slices.Compact(slices.Sorted(slices.Values(slices.Concat(joined[i].Tags, e.Tags))))
 	}
 	return joined
+}
+
+// joinDeletions returns one event for the tags that were deleted together, which would otherwise
+// crowd out everything else.
+func joinDeletions(events []TeamEvent) (joined []TeamEvent) {
+	for _, e := range events {
+		last := len(joined) - 1
+		if last < 0 || !e.isDeletedWith(joined[last]) {
+			joined = append(joined, e)
+			continue
+		}
+		joined[last].Tags = slices.Concat(e.Tags, joined[last].Tags)
+	}
+	return joined
+}
+
+func (e *TeamEvent) isDeletedWith(other TeamEvent) bool {
+	areDeletions := e.Action == access.Delete && other.Action == access.Delete
+	haveTags := len(e.Tags) > 0 && len(other.Tags) > 0
+	return areDeletions && haveTags && e.User == other.User && e.Repository == other.Repository && e.Time.Sub(other.Time).Abs() <= deletionWindow
 }
 
 func (e *TeamEvent) isPushedWith(other TeamEvent) bool {

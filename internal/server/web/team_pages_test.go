@@ -16,9 +16,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/teamretention"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
 // matches returns the first group of each match of a pattern, without markup.
@@ -126,6 +128,9 @@ func TestActivityHasOneSentenceForEachPush(t *testing.T) {
 	push := func(user, repository string, d digest.Digest, tags ...string) access.Record {
 		return access.Record{Action: access.Push, User: user, Repository: repository, Digest: d, Tags: tags}
 	}
+	deletion := func(user, repository, tag string) access.Record {
+		return access.Record{Action: access.Delete, User: user, Repository: repository, Digest: digest.FromString(tag), Tags: []string{tag}}
+	}
 	var want []string
 	at := time.Now()
 	for _, step := range []struct {
@@ -142,6 +147,11 @@ func TestActivityHasOneSentenceForEachPush(t *testing.T) {
 		{time.Second, push("ci", "shop/app", digest.FromString("signature"), signature), ""},
 		{time.Second, push("ci", "shop/app", newer, "latest"), "ci pushed shop/app:latest."},
 		{time.Second, access.Record{Action: access.Delete, User: "ci", Repository: "shop/app", Digest: lone}, "ci deleted shop/app@" + lone.Encoded()[:12] + "."},
+		{0, deletion("ci", "shop/app", "a"), ""},
+		{time.Second, deletion("ci", "shop/app", "b"), "ci deleted shop/app:a, b."},
+		{0, deletion("lea", "shop/app", "c"), "lea deleted shop/app:c."},
+		{0, deletion("lea", "shop/web", "d"), "lea deleted shop/web:d."},
+		{time.Hour, deletion("lea", "shop/web", "e"), "lea deleted shop/web:e."},
 		{time.Hour, push("ci", "shop/app", lone, signature), "ci pushed an attachment of shop/app@" + index.Encoded()[:12] + "."},
 		{0, access.Record{Action: access.ActionUndelete, User: "lea", Repository: "shop/app", Tags: []string{"1.0"}}, "lea restored shop/app:1.0."},
 		{0, access.Record{Action: access.ActionTeamAdd, User: "lea", Team: "shop", For: "<b>", Role: policy.Reader}, "lea made <b> a reader."},
@@ -161,7 +171,21 @@ func TestActivityHasOneSentenceForEachPush(t *testing.T) {
 	require.Contains(t, page, `href="/ui/image/shop/app@`+string(newer)+`"`, "the link stays true when the tag moves")
 	var home TeamPage
 	s.view("/ui/team/shop", &home)
-	require.Len(t, home.Activity.Events, 14, "the JSON has every record")
+	require.Len(t, home.Activity.Events, 19, "the JSON has every record")
+}
+
+func TestAddingAMemberChangesNoRole(t *testing.T) {
+	s := newSite(t)
+	s.withTeams("lea")
+	s.createTeam("shop", map[string]policy.Role{"lea": policy.Lead, "robot:ci@shop": policy.Lead})
+	s.signIn("lea")
+	for tab, name := range map[string]string{"members": "member=lea", "robots": "robot=ci"} {
+		require.Contains(t, s.expect(http.StatusOK, "/ui/team/shop/"+tab), `name="only_new" value="true"`)
+		form := strings.NewReader("team=shop&only_new=true&role=developer&" + name)
+		w := registrytest.Record(s.handler, http.MethodPost, "/ui/teams/add", form, "Content-Type", route.FormType)
+		require.Equal(t, http.StatusConflict, w.Code)
+		require.Contains(t, w.Body.String(), "is already a lead")
+	}
 }
 
 func TestOnlyAdministratorsGetEverybodySuggested(t *testing.T) {
