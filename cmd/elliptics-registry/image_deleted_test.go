@@ -34,7 +34,7 @@ func TestLsDeletedHasThePermissionsOfThePage(t *testing.T) {
 		require.Contains(t, deleted.ErrOut, "ls --deleted "+s.Base, line)
 		require.Equal(t, deleted.ErrOut, strings.ReplaceAll(s.Remotely(robot, strings.Replace(line, "NAME", "private/new", 1)).ErrOut, "/new", "/app"))
 	}
-	for _, line := range []string{"ls shop/web", "ls shop/never", "undelete shop/app", "undelete shop/never"} {
+	for _, line := range []string{"ls shop/web", "ls shop/never", "undelete shop/app", "undelete shop/never", "undelete shop/never:1"} {
 		s.Locally(line).ExpectError(t, cli.StatusProblems, "ls --deleted --config "+s.Config)
 	}
 }

@@ -64,10 +64,11 @@ func (t *Registry) completeError(err error) error {
 
 // suggestDeleted adds "ls --deleted" to the errors of a user who may be seeking a deleted image.
 // It does so whether or not anything was deleted, so that it reveals nothing. It matches the text,
-// because a registry's response has no code that tells an unknown repository from an unknown tag.
+// because a registry's response has no code that tells these errors from others.
 func (t *Registry) suggestDeleted(err error) error {
 	mentions := func(cause error) bool { return strings.Contains(err.Error(), cause.Error()) }
-	if err == nil || t.Family != DailyFamily || !slices.ContainsFunc([]error{images.ErrNameUnknown, images.ErrNotDeleted}, mentions) {
+	causes := []error{images.ErrNameUnknown, images.ErrTagUnknown, images.ErrNotDeleted}
+	if err == nil || t.Family != DailyFamily || !slices.ContainsFunc(causes, mentions) {
 		return err
 	}
 	return fmt.Errorf("%w; to list deleted images: %s", err, t.Suggest("ls --deleted"))
