@@ -56,6 +56,7 @@ admin   no       -
 	require.Regexp(t, `push +yes +people`, check(homes, "company:ann", "people/ann/app"))
 	require.NotContains(t, check(homes, "company:Ann", "people/ann/app"), "yes")
 	require.Contains(t, clitest.Run(t, "check-access", "--config", clitest.ConfigOf(t, "/data", homes), "company:Ann", "people/ann/app").ErrOut, `{user} in the rule "people" never matches company:Ann`)
+	require.Contains(t, clitest.Run(t, "check-access", "--config", clitest.ConfigOf(t, "/data", homes), "company:ann", "shop/app").ErrOut, "add --group company:NAME")
 	const hub = `
 mirror: {registries: [{name: docker.io}]}
 policy: {access: [{name: hub, repositories: ["docker.io/library/*"], pull: [users]}]}

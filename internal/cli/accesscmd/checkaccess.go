@@ -121,6 +121,7 @@ a pull is refused, or will be within 14 days. That needs access to the storage.`
 			if why := whyNoHome(settings.Policy.Access, user.Name); why != "" {
 				fmt.Fprintln(cmd.ErrOrStderr(), "warning:", cli.Printable(why))
 			}
+			warnOfUnknownGroups(cmd, user, list)
 			verdict := ""
 			if pull := &list[0]; isImage && pull.Allowed {
 				image.Repository = repository
@@ -170,10 +171,21 @@ func checkRemoteAccess(cmd *cobra.Command, c *target.Connection, user policy.Use
 		return err
 	}
 	warnOfEach(cmd, result.Warnings)
+	list := asPermissions(result.Decisions)
+	warnOfUnknownGroups(cmd, user, list)
 	if asJSON {
 		return (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), result.Decisions)
 	}
-	return printPermissions(cmd.OutOrStdout(), asPermissions(result.Decisions))
+	return printPermissions(cmd.OutOrStdout(), list)
+}
+
+// warnOfUnknownGroups explains why an issuer's user may have access although list shows none.
+func warnOfUnknownGroups(cmd *cobra.Command, user policy.User, list []Permission) {
+	issuer, _, hasIssuer := strings.Cut(user.Name, ":")
+	hasAccess := slices.ContainsFunc(list, func(p Permission) bool { return p.Allowed })
+	if hasIssuer && issuer != "robot" && len(user.Groups) == 0 && !hasAccess {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: only the issuer knows this user's groups; to include one, add --group %s:NAME\n", cli.Printable(issuer))
+	}
 }
 
 // whyLoginFails returns the reason why a user cannot log in with this configuration, or "" if it
