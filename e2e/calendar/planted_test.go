@@ -21,7 +21,7 @@ func TestCalendarFindsPlantedBugs(t *testing.T) {
 		{"downtime counts for pulled", "images/gc/pause.go", "c.isDry", "OLD || BUG", "Server", "manifests/nightly-job: 404"},
 		{"a corrected clock keeps its time", "store/format/clock.go", "c.last.IsFuture(now)", "OLD && !BUG", "WrongClocks", "clock-"},
 		{"cleanup trusts the clock at once", "images/clockguard/guard.go", "gap <= maxGap", "OLD || BUG", "Mirror", "has expired"},
-		{"repaired tags are the newest", "config/policy/retention.go", "!t.IsMisdated", "OLD || BUG", "WrongClocks", "build-4"},
+		{"repaired tags are the newest", "images/gc/retention.go", "IsMisdated: isMisdated", "OLD && !BUG", "WrongClocks", "build-4"},
 	}
 	sources := plantedtest.Sources{}
 	for _, bug := range bugs {
