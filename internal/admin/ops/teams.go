@@ -28,7 +28,7 @@ type AddMemberRequest struct {
 	Member string  `json:"member,omitempty" param:"required"`
 	Robot  *string `json:"-" form:"robot"` // instead of Member, the short name of the team's own robot
 	Role   string  `json:"role,omitempty" param:"required"`
-	// OnlyNew refuses to change the role of an existing member.
+	// OnlyNew refuses a name that the team already has.
 	OnlyNew bool `json:"-" form:"only_new"`
 }
 

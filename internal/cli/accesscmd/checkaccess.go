@@ -184,7 +184,7 @@ func warnOfUnknownGroups(cmd *cobra.Command, user policy.User, list []Permission
 	issuer, _, hasIssuer := strings.Cut(user.Name, ":")
 	hasAccess := slices.ContainsFunc(list, func(p Permission) bool { return p.Allowed })
 	if hasIssuer && issuer != "robot" && len(user.Groups) == 0 && !hasAccess {
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: only the issuer knows this user's groups; to include one, add --group %s:NAME\n", cli.Printable(issuer))
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: this answer ignores any groups that the user has at the issuer; to include one, add --group %s:NAME\n", cli.Printable(issuer))
 	}
 }
 

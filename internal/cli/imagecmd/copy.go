@@ -128,10 +128,10 @@ func (c *copyRun) copyImage(ctx context.Context, source images.ImageRef) error {
 		fmt.Fprintf(c.out, "the tag %s from %s\n", moved, copied.Previous)
 	}
 	if copied.Published {
-		fmt.Fprintln(c.out, "the repository is public, so anybody can pull from it without a login")
+		fmt.Fprintln(c.out, "the destination is public, so pulls need no login")
 	}
 	if copied.Immutable {
-		fmt.Fprintln(c.out, "the tag is immutable, so nobody can move or delete it")
+		fmt.Fprintln(c.out, "a rule makes the tag immutable, so nobody can move or delete it")
 	}
 	for _, warning := range copied.Warnings() {
 		fmt.Fprintf(cli.PrintableLines(c.show.Stderr()), "warning: %s: %s\n", name, warning)

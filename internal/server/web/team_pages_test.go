@@ -179,9 +179,9 @@ func TestAddingAMemberChangesNoRole(t *testing.T) {
 	s.withTeams("lea")
 	s.createTeam("shop", map[string]policy.Role{"lea": policy.Lead, "robot:ci@shop": policy.Lead})
 	s.signIn("lea")
-	for tab, name := range map[string]string{"members": "member=lea", "robots": "robot=ci"} {
+	for tab, typed := range map[string]string{"members": "member=lea&role=developer", "robots": "robot=ci&role=lead"} {
 		require.Contains(t, s.expect(http.StatusOK, "/ui/team/shop/"+tab), `name="only_new" value="true"`)
-		form := strings.NewReader("team=shop&only_new=true&role=developer&" + name)
+		form := strings.NewReader("team=shop&only_new=true&" + typed)
 		w := registrytest.Record(s.handler, http.MethodPost, "/ui/teams/add", form, "Content-Type", route.FormType)
 		require.Equal(t, http.StatusConflict, w.Code)
 		require.Contains(t, w.Body.String(), "is already a lead")

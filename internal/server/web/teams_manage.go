@@ -198,8 +198,8 @@ func (h *Handler) addMember(r *route.Request, request ops.AddMemberRequest) (*ro
 	if err != nil {
 		return nil, route.InField(field, err)
 	}
-	if current := t.Members[name].Role; request.OnlyNew && current != "" && current != role {
-		message := fmt.Sprintf(`%s is already a %s. Use "Change role" in the list.`, name, current)
+	if current := t.Members[name].Role; request.OnlyNew && current != "" {
+		message := fmt.Sprintf(`%s is already a %s of this team. For another role, use "Change role" in the list.`, name, current)
 		return nil, route.InField(field, route.NewProblem(http.StatusConflict, message))
 	}
 	if err := h.setRole(r, t, user, role); err != nil {
