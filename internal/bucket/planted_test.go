@@ -81,7 +81,7 @@ var plantedBugs = []struct{ name, file, old, new string }{
 	{"an unfinished restore is served", "status.go", "case st.Restore != nil:", "case st.Restore != nil && !BUG:"},
 
 	{"eviction does not wait for a snapshot", "published.go", "scan > 0 && scan <= u.published", "(BUG || OLD)"},
-	{"eviction does not check the object", "evict/evictor.go", `if object == "" {`, `if BUG && object == "" { object = "0" }; OLD`},
+	{"eviction does not check the object", "evict/evictor.go", `if object == "" {`, `if BUG && object == "" { return "0", nil }; OLD`},
 	{"eviction relies on condemned objects", "evict/evictor.go", "var mu sync.Mutex", "OLD; if BUG { condemned = nil }"},
 	{"eviction races with a sweep that does not read the records again", "sweep.go", "} else if kept {", "} else if kept && !BUG {"},
 	{"eviction races with a purge that does not read the records again", "purge.go",
