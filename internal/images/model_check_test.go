@@ -206,6 +206,7 @@ func (m *model) judgeInUse(c *call, d digest.Digest) {
 }
 
 func enterPutManifest(m *model, c *call) {
+	enterRestoredChildren(m, c)
 	if c.err != nil && !c.unknown() {
 		var missing *images.MissingError
 		switch {
@@ -236,6 +237,19 @@ func enterPutManifest(m *model, c *call) {
 	for _, t := range c.tags {
 		m.write(c, tagPath(c.repo, t), value(c.artifact))
 	}
+}
+
+// enterRestoredChildren lets the push of an index restore a child whose deletion it has overlapped.
+func enterRestoredChildren(m *model, c *call) {
+	m.judged = append(m.judged, func() string {
+		for _, child := range c.artifact.children {
+			deletesChild := func(o *call) bool { return o.kind == deleteManifest && o.repo == c.repo && o.artifact == child }
+			if m.during(c, deletesChild) {
+				m.access(c, manifestPath(c.repo, child), kvtest.Access{Write: true, Optional: true, Unknown: c.unknown(), Values: []kvtest.Value{1}})
+			}
+		}
+		return ""
+	})
 }
 
 // judgeMissing checks that the objects reported as missing really were absent.
