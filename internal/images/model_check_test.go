@@ -219,14 +219,16 @@ func enterPutManifest(m *model, c *call) {
 		}
 		m.judged = append(m.judged, func() string {
 			// The push may have succeeded at first, and been retried after another request deleted
-			// the manifest.
+			// the manifest. It then removes the tags that it has set.
 			deleted := m.during(c, func(o *call) bool {
 				return o.kind == deleteManifest && o.repo == c.repo && o.artifact == c.artifact
 			})
 			if deleted {
 				m.access(c, manifestPath(c.repo, c.artifact), kvtest.Access{Write: true, Optional: true, Values: []kvtest.Value{1}})
+				pushed := []kvtest.Value{value(c.artifact)}
 				for _, t := range c.tags {
-					m.access(c, tagPath(c.repo, t), kvtest.Access{Write: true, Optional: true, Values: []kvtest.Value{value(c.artifact)}})
+					m.access(c, tagPath(c.repo, t), kvtest.Access{Write: true, Optional: true, Values: pushed})
+					m.access(c, tagPath(c.repo, t), kvtest.Access{Write: true, Optional: true, Values: []kvtest.Value{0}, Replace: pushed})
 				}
 			}
 			return ""
