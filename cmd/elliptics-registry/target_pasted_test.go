@@ -70,7 +70,7 @@ func TestPastedNames(t *testing.T) {
 		"rm nas:8443 shop/app:1.0 LOCAL":        "rm https://nas:8443 shop/app:1.0",
 		"rm 127.0.0.1 my.app --untagged LOCAL":  "rm https://127.0.0.1 my.app --untagged",
 		"rm 127.0.0.1/shop/app:1.0 LOCAL":       "rm https://127.0.0.1 shop/app:1.0",
-		"rm URL/prefix/shop/app:1.0":            "unknown tag",
+		"rm URL/prefix/shop/app:1.0":            "unknown tag; to list deleted images: elliptics-registry ls --deleted URL",
 		"rm URL/ui/ shop/app:1.0":               "must end before /ui/",
 		"token revoke HOST s3cr3t":              "--help)",
 		"rm https://a:s3cr3t@HOST/shop/app:1.0": "--help)",
