@@ -8,7 +8,8 @@ import (
 
 // For waits until d has passed. If ctx ends first, it returns context.Cause(ctx).
 func For(ctx context.Context, d time.Duration) error {
-	// In virtual time, timers that are already due can crash the race detector (go.dev/issue/78156).
+	// In virtual time, a timer that is already due can crash the race detector.
+	// See go.dev/issue/78156.
 	if d <= 0 {
 		return context.Cause(ctx)
 	}

@@ -103,7 +103,7 @@ func TestHeartbeatsExtendTheWaitForABlob(t *testing.T) {
 
 func TestWaitingRequestsShareHeartbeatsAndAreNotStalled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		// A response that coincided with a heartbeat might cancel it, and another request would repeat it.
+		// A response at the instant of a heartbeat might cancel it, and so cause another one.
 		const delay = 5*time.Minute + time.Second/2
 		upstream := &busyUpstream{delay: delay, heartbeatStatus: http.StatusOK, upFor: never}
 		client, err := remote.NewClient(remote.ClientOptions{URL: linktest.URL, Dial: upstream.serve(t).Dial})
