@@ -220,9 +220,10 @@ func requireUpload(t *testing.T, address string, want storeContents) {
 func TestStoreOfEarlierVersion(t *testing.T) {
 	t.Parallel()
 	commits := []string{"ee2d9e7", "d687163", "fa26b40", "b4c51f11", "d4bd9191", "eddac052", "4b952b8a", "01183edb", "3e130906", "a5db688d", "ea152088", "b70114d6"}
+	newest := commits[len(commits)-2:]
 	for _, commit := range commits {
 		t.Run(commit, func(t *testing.T) {
-			if commit != commits[len(commits)-1] {
+			if !slices.Contains(newest, commit) {
 				longtest.Skip(t)
 			}
 			t.Parallel()
