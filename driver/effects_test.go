@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"fmt"
 	"io"
 	"maps"
 	"net"
@@ -12,7 +13,9 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/distribution/distribution/v3/registry/storage/driver/factory"
@@ -418,49 +421,76 @@ func noRouteList(t *testing.T) {
 	require.Zero(t, c.Requests(0, wire.CmdRouteList))
 }
 
-// shares reads one chunk n times, and returns how many requests each of two groups received. One
-// read takes one or more requests. The second group is slow.
-func shares(t *testing.T, flags string, n int) (fast, slow int) {
-	c := ellipticstest.Start(t, 1, 2)
-	client, p := client(t, c, map[string]any{"nodeflags": flags, "groups": "1 2"}, nil)
-	d, err := driver.New(context.Background(), client, driver.Parameters(p.Driver), driver.Options{})
-	require.NoError(t, err)
-	defer d.Close()
-	require.NoError(t, d.PutContent(context.Background(), "/f", random(1, 70_000)))
-	for i, f := range []*int{&fast, &slow} {
-		// The file's record is read from all groups, but a chunk is read from only one group.
-		// Subtract the n reads of the record.
-		*f = -n - c.Requests(i, wire.CmdRead)
-	}
-	c.Fail(1, wire.CmdRead, -1, node.Fault{Delay: 3 * time.Millisecond})
-	for range n {
-		require.Len(t, get(t, d, "/f"), 70_000)
-	}
-	fast += c.Requests(0, wire.CmdRead)
-	slow += c.Requests(1, wire.CmdRead)
-	require.GreaterOrEqual(t, fast+slow, n)
+// shares reads files of one chunk 60 times in total, and returns how many chunk requests each of
+// two groups received. The second group is slow. It runs in virtual time, because a stall on a busy
+// machine would make a group look slow, and the driver would then avoid that group.
+func shares(t *testing.T, flags string, files int) (fast, slow int) {
+	const reads = 60
+	synctest.Test(t, func(t *testing.T) {
+		var fastReads, slowReads atomic.Int32
+		nodes := map[string]*node.Node{
+			"127.0.0.1:1": delayingNode(t, 1, 0, &fastReads),
+			"127.0.0.1:2": delayingNode(t, 2, 3*time.Millisecond, &slowReads),
+		}
+		client, err := elliptics.New(elliptics.Config{
+			Remotes: []string{"127.0.0.1:1:2", "127.0.0.1:2:2"}, KnownOnly: true,
+			Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
+				return nodes[address].Dial(ctx, network, nodes[address].Addr().String())
+			},
+		})
+		require.NoError(t, err)
+		defer client.Close()
+		synctest.Wait()
+		p, err := config.ParseParameters(map[string]any{"nodes": "unused:1:2", "nodeflags": flags, "groups": "1 2"})
+		require.NoError(t, err)
+		d, err := driver.New(t.Context(), client, driver.Parameters(p.Driver), driver.Options{})
+		require.NoError(t, err)
+		defer d.Close()
+		for i := range files {
+			require.NoError(t, d.PutContent(t.Context(), fmt.Sprint("/", i), random(1, 70_000)))
+		}
+		time.Sleep(time.Second) // Let the driver's background reads finish.
+
+		// Each read also gets the file's record from both groups, which does not count.
+		fastReads.Store(-reads)
+		slowReads.Store(-reads)
+		for i := range reads {
+			require.Len(t, get(t, d, fmt.Sprint("/", i%files)), 70_000)
+		}
+		fast, slow = int(fastReads.Load()), int(slowReads.Load())
+	})
+	require.GreaterOrEqual(t, fast+slow, reads)
 	return fast, slow
 }
 
-// requireShares repeats shares until it returns the expected result. A stall on a busy machine
-// makes a group look slow, and other groups are then preferred for a while.
-func requireShares(t *testing.T, flags string, n int, expected func(fast, slow int) bool) {
-	t.Helper()
-	var fast, slow int
-	for range 5 {
-		if fast, slow = shares(t, flags, n); expected(fast, slow) {
-			return
-		}
-	}
-	t.Errorf("%q: %d requests to the fast group, %d to the slow one", flags, fast, slow)
+// delayingNode returns a node without a listener, which counts and delays its reads.
+func delayingNode(t *testing.T, group uint32, delay time.Duration, reads *atomic.Int32) *node.Node {
+	n, err := node.Open(node.Config{
+		Backends: []node.Backend{{Group: group, Dir: t.TempDir()}}, Sync: node.SyncNone, MinFree: 1,
+		Intercept: func(h wire.Header) node.Fault {
+			if h.Command != wire.CmdRead {
+				return node.Fault{}
+			}
+			reads.Add(1)
+			return node.Fault{Delay: delay}
+		},
+	})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, n.Close()) })
+	return n
 }
 
 func randomizeStates(t *testing.T) {
-	requireShares(t, "randomize_states", 60, func(fast, slow int) bool { return fast > 10 && slow > 10 })
-	// Without the flag, the chunk's number selects the group.
-	requireShares(t, "", 60, func(fast, slow int) bool { return fast > 5*slow })
+	fast, slow := shares(t, "randomize_states", 1)
+	require.Greater(t, fast, 10)
+	require.Greater(t, slow, 10)
+	// Without the flag, the content's random ID selects one group for all reads of a chunk.
+	fast, slow = shares(t, "", 1)
+	require.Zero(t, min(fast, slow), "%d requests to the fast group, %d to the slow one", fast, slow)
 }
 
+// mixStates reads many files, because the default order would spread those over both groups.
 func mixStates(t *testing.T) {
-	requireShares(t, "mix_states", 60, func(fast, slow int) bool { return fast > 2*slow })
+	fast, slow := shares(t, "mix_states", 20)
+	require.Greater(t, fast, 2*slow)
 }
