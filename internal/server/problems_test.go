@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -105,16 +104,14 @@ func TestFailedCheckIsAProblem(t *testing.T) {
 	c := ellipticstest.Start(t, 1)
 	r := configFile{elliptics: onCluster(c)}.start(t)
 	require.NoError(t, r.Storage().SaveLastRun(t.Context(), backend.LastRun{Command: "fsck", Ended: time.Now()}))
-	// Learn which keys the readiness probe reads, and let the reads of all other keys fail.
-	var probed sync.Map
-	learning := c.FailIf(0, -1, node.Fault{}, func(h wire.Header) bool { probed.Store(h.ID, true); return false })
-	require.NoError(t, r.Storage().Store().Probe(t.Context())[0].Err)
-	learning.Stop()
-	failure := c.FailIf(0, -1, node.Fault{Status: wire.ErrAgain}, func(h wire.Header) bool {
-		_, isProbe := probed.Load(h.ID)
-		return h.Command == wire.CmdRead && !isProbe
+	// Only the check's own record fails. The registry rereads the disk marker after each new
+	// connection, and would be unavailable if that read failed too.
+	lastRun := wire.HashID("DOCKER", "lastrun:fsck")
+	failure := c.FailIf(0, -1, node.Fault{Status: wire.ErrAgain}, func(h wire.Header) bool { return h.ID == lastRun })
+	r.status().Rehearse(t, "status-incomplete", func(p problem.Problem) {
+		require.Contains(t, p.Cause, "The check of fsck and scrub failed")
+		failure.Stop()
 	})
-	r.status().Rehearse(t, "status-incomplete", func(problem.Problem) { failure.Stop() })
 }
 
 func TestFailingTaskIsAProblem(t *testing.T) {
