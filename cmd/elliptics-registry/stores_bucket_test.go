@@ -115,6 +115,7 @@ func TestBucketOfEarlierVersion(t *testing.T) {
 		{"a5db688d", ".", true}, {"a5db688d-cluster", "reg1", false},
 		{"ea152088", ".", false}, {"ea152088-cluster", "reg1", true},
 		{"b70114d6", ".", true}, {"b70114d6-cluster", "reg1", false},
+		{"8aadaea9", ".", false}, {"8aadaea9-cluster", "reg1", true},
 	} {
 		t.Run(c.archive, func(t *testing.T) {
 			t.Parallel()

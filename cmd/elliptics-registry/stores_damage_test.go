@@ -1,10 +1,15 @@
 package main
 
 import (
+	"net/http"
+	"os"
+	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 )
@@ -82,6 +87,55 @@ func TestDamagedReplicaOfEarlierVersion(t *testing.T) {
 	address, stop := serveStore(t, dir)
 	defer stop()
 	requireAnswers(t, address, want.Answers)
+}
+
+// A truncation that an earlier version has found is not forgotten, so a later rebuild of the index
+// cannot silently return a tag to its earlier image.
+func TestTruncationOfEarlierVersion(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	dir, want := storeOf(t, "8aadaea9-truncated")
+	address, stop := serveStore(t, dir)
+	requireAnswers(t, address, want.Answers)
+	storeClient(t, address).Expect(http.StatusNotFound, http.MethodGet, want.Truncation.Path, nil, "Accept", clitest.OciImage)
+	stop()
+	_, isSuspended := lossOf(t, dir)
+	require.False(t, isSuspended, "the index knows the lost records")
+
+	require.NoError(t, os.RemoveAll(filepath.Join(dir, "data", "group-1", "index")))
+	refusal := clitest.RunIn(t, dir, "ls")
+	require.Contains(t, refusal.ErrOut, "data is missing")
+	require.Contains(t, refusal.ErrOut, "--accept-loss")
+}
+
+// An earlier version's rebuild after a truncation is one unknown loss. It needs no second consent,
+// keeps its time in a copy of the directory, and suspends access until a repair accepts it.
+func TestRebuildOfEarlierVersion(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	dir, want := storeOf(t, "8aadaea9-rebuilt")
+	losses := filepath.Join(dir, "data", "group-1", "losses")
+	archived, err := os.Stat(losses)
+	require.NoError(t, err)
+	require.Contains(t, filetest.Read(t, losses), "@rebuild")
+	require.NoError(t, os.Chtimes(losses, time.Time{}, want.Archived.Add(time.Hour)))
+
+	address, stop := serveStore(t, dir)
+	defer stop()
+	requireAnswers(t, address, want.Answers)
+	moved := storeClient(t, address).Expect(http.StatusOK, http.MethodGet, want.Truncation.Path, nil, "Accept", clitest.OciImage)
+	require.Equal(t, want.Truncation.Earlier, moved.Header.Get("Docker-Content-Digest"))
+	current, err := os.Stat(losses)
+	require.NoError(t, err)
+	require.WithinDuration(t, archived.ModTime(), current.ModTime(), time.Second)
+	isPending, isSuspended := lossOf(t, dir)
+	require.True(t, isPending)
+	require.True(t, isSuspended)
+
+	clitest.InStore(t, dir, "repair", "--accept-loss")
+	isPending, isSuspended = lossOf(t, dir)
+	require.False(t, isPending)
+	require.False(t, isSuspended)
 }
 
 // lossOf reports whether the registry in dir has a pending loss, and whether access is suspended.

@@ -63,7 +63,10 @@ type Contents struct {
 	// Pulls holds the pull counts of library/hello, by date.
 	Pulls map[string]int `json:"pulls,omitempty"`
 	// DownSince is the start of downtime that ended just before Archived.
-	DownSince time.Time `json:"down_since,omitzero"`
+	DownSince  time.Time   `json:"down_since,omitzero"`
+	Truncation *Truncation `json:"truncation,omitempty"`
+	// Promotion is when the repository hq/shop/app was promoted.
+	Promotion *Period `json:"promotion,omitempty"`
 	// Archived is when the archive was written.
 	Archived time.Time `json:"archived"`
 }
@@ -118,14 +121,33 @@ policy:
 	nobody = "http://127.0.0.1:1" // nothing listens here, which simulates an upstream that is down
 )
 
+// writers holds the function that fills each kind of store.
+var writers = map[string]func(program, dir string) Contents{
+	"":          writeStandalone,
+	"first":     writeFirst,
+	"cluster":   writeCluster,
+	"volume":    writeVolume,
+	"group":     writeGroup,
+	"aged":      writeAged,
+	"resumed":   writeResumed,
+	"damaged":   writeDamaged,
+	"repaired":  writeRepaired,
+	"replicas":  writeReplicas,
+	"copied":    writeCopied,
+	"promoted":  writePromoted,
+	"truncated": writeTruncated,
+	"rebuilt":   writeRebuilt,
+}
+
 func main() {
 	log.SetFlags(0)
-	var mode string
+	var kind string
 	if len(os.Args) == 4 {
-		mode = os.Args[3]
+		kind = os.Args[3]
 	}
-	if len(os.Args) != 3 && !slices.Contains([]string{"first", "cluster", "volume", "group", "aged", "resumed", "damaged", "repaired", "replicas"}, mode) {
-		log.Fatal("usage: go run ./testdata/stores PROGRAM NAME [first|cluster|volume|group|aged|resumed|damaged|repaired|replicas]")
+	write := writers[kind]
+	if len(os.Args) < 3 || len(os.Args) > 4 || write == nil {
+		log.Fatal("usage: go run ./testdata/stores PROGRAM NAME [KIND], with a kind from README.md")
 	}
 	program, err := filepath.Abs(os.Args[1])
 	check(err)
@@ -133,30 +155,7 @@ func main() {
 	check(err)
 	defer os.RemoveAll(dir)
 
-	var contents Contents
-	switch mode {
-	case "first":
-		contents = writeFirst(program, dir)
-	case "cluster":
-		contents = writeCluster(program, dir)
-	case "volume":
-		contents = writeVolume(program, dir)
-	case "group":
-		contents = writeGroup(program, dir)
-	case "aged":
-		contents = writeAged(program, dir)
-	case "resumed":
-		contents = writeResumed(program, dir)
-	case "damaged":
-		contents = writeDamaged(program, dir)
-	case "repaired":
-		contents = writeRepaired(program, dir)
-	case "replicas":
-		contents = writeReplicas(program, dir)
-	default:
-		contents = writeStandalone(program, dir)
-	}
-
+	contents := write(program, dir)
 	contents.Archived = time.Now().UTC()
 	check(pack(dir, os.Args[2]+".tar.gz"))
 	var b bytes.Buffer
@@ -267,8 +266,8 @@ type writer struct {
 }
 
 // start runs the registry until stop is called.
-func (w *writer) start(program, dir string) (stop func()) {
-	cmd := exec.Command(program, "serve", "--config", "registry.yml")
+func (w *writer) start(program, dir string, flags ...string) (stop func()) {
+	cmd := exec.Command(program, append([]string{"serve", "--config", "registry.yml"}, flags...)...)
 	cmd.Dir, cmd.Stderr = dir, os.Stderr
 	out, err := cmd.StdoutPipe()
 	check(err)

@@ -1,0 +1,64 @@
+package main
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+)
+
+// The copies of an earlier version are complete, and retention ranks them as pushes at the time of
+// the copy, although the page's writes have timestamps in 1970.
+func TestCopiesOfEarlierVersion(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	dir, want := storeOf(t, "8aadaea9-copied")
+	release := policy.Patterns{"release"}
+	require.ElementsMatch(t, []string{"release:command"}, expiredAt(t, dir, want.Archived, policy.Retention{Repositories: release, Newest: 2}))
+	require.ElementsMatch(t, []string{"release:command", "release:page"}, expiredAt(t, dir, want.Archived, policy.Retention{Repositories: release, Newest: 1}))
+	require.Empty(t, expiredAt(t, dir, want.Archived, policy.Retention{Repositories: release, Pushed: time.Hour}))
+
+	address, stop := serveStore(t, dir)
+	defer stop()
+	requireAnswers(t, address, want.Answers)
+	require.NotEmpty(t, want.Histories)
+	for tag, history := range want.Histories {
+		require.JSONEq(t, string(history), clitest.InStore(t, dir, "history", "--json", tag), tag)
+	}
+	clitest.InStore(t, dir, "fsck", "--digests")
+}
+
+// In a repository that an earlier version has promoted, "pulled" counts from the promotion.
+func TestPromotionOfEarlierVersion(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	dir, want := storeOf(t, "8aadaea9-promoted")
+	address, stop := serveStore(t, dir) // A start must not change the time.
+	requireAnswers(t, address, want.Answers)
+	stop()
+
+	rule := policy.Retention{Repositories: policy.Patterns{"hq/**"}, Pulled: time.Hour}
+	require.Empty(t, expiredAt(t, dir, want.Promotion.From.Add(rule.Pulled), rule))
+	require.Equal(t, []string{"hq/shop/app:1.0"}, expiredAt(t, dir, want.Promotion.Until.Add(rule.Pulled), rule))
+}
+
+// expiredAt returns the tags that a rule would delete from the store in dir at the given time,
+// including the deferred deletions.
+func expiredAt(t *testing.T, dir string, now time.Time, rule policy.Retention) (tags []string) {
+	t.Helper()
+	store, closeStore := openArchivedStore(t, dir)
+	defer closeStore()
+	store.DB().Options().Now = func() time.Time { return now }
+	rule.Name = "test"
+	rule.Tags = policy.Patterns{"*"}
+	store.SetRules(&policy.Rules{Retention: []policy.Retention{rule}})
+	require.NoError(t, gc.New(store, gc.Options{}).ApplyRetention(t.Context(), true, func(e gc.Expired) {
+		tags = append(tags, e.Repository+":"+e.Tag)
+	}))
+	return tags
+}
