@@ -435,7 +435,7 @@ func (p *put) entry(c tagChange) format.ListEntry {
 	case c.tag.Digest == p.Digest:
 		e.Value = db.TagEntryValue(c.tag.Set)
 	case p.restore != nil && c.tag.Digest == "":
-		e.Value = db.TagEntryValue(c.tag.SetBefore(p.Digest))
+		e.Value = db.TagEntryValue(p.restore.listedTime(c.tag, p.Digest))
 	case !p.Pushed.IsZero():
 		e.Value = db.TagEntryValue(p.Pushed)
 	case p.conditional():

@@ -80,6 +80,16 @@ type restoration struct {
 	requested bool
 }
 
+// listedTime returns the time for the list entry of the deleted tag t, which is restored with the
+// manifest d. A copied or returning tag was set after its last push, and ranks by that push.
+func (r *restoration) listedTime(t *db.Tag, d digest.Digest) time.Time {
+	set := t.SetBefore(d)
+	if pushed := r.tagPushed[t.Name]; !pushed.IsZero() && pushed.Before(set) {
+		return pushed
+	}
+	return set
+}
+
 // tagger returns the user name that the histories of the request's tags record for this change.
 func (p *put) tagger() string {
 	if p.restore != nil {

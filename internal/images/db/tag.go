@@ -91,21 +91,30 @@ func (t *Tag) SetBefore(d digest.Digest) time.Time { return lastSet(t.History, d
 // Pusher returns the user who pointed the tag at its current manifest, or "" if that user is
 // unknown. If the tag was deleted and then undeleted, the result is still the user who originally
 // set it.
-func (t *Tag) Pusher() string {
-	return lastSet(append([]TagChange{t.TagChange}, t.History...), t.Digest).By
-}
+func (t *Tag) Pusher() string { return lastSet(t.states(), t.Digest).By }
+
+// states returns the tag's current state and its history, newest first.
+func (t *Tag) states() []TagChange { return append([]TagChange{t.TagChange}, t.History...) }
 
 // lastSet returns the newest state in which the tag points to d, or the zero TagChange if there is
 // none. states must be ordered newest first. An undelete that merely brought back the deleted tag
 // is skipped.
 func lastSet(states []TagChange, d digest.Digest) TagChange {
+	if states = fromLastSet(states, d); len(states) > 0 {
+		return states[0]
+	}
+	return TagChange{}
+}
+
+// fromLastSet returns the state that lastSet finds, followed by the earlier states, or nil.
+func fromLastSet(states []TagChange, d digest.Digest) []TagChange {
 	for i, c := range states {
 		restored := c.undeleted() && i+1 < len(states) && states[i+1].Digest == ""
 		if c.Digest == d && !restored {
-			return c
+			return states[i:]
 		}
 	}
-	return TagChange{}
+	return nil
 }
 
 // TagEntryValue encodes the time at which a tag was set, for the Value field of the tag's list

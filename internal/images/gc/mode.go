@@ -117,6 +117,5 @@ func (r *collection) deletedMeanwhile(rec *format.Record) bool {
 // A retention rule sometimes deletes a tag but not the manifest, for example if an index lists the
 // manifest. In the mode immediate, such a tag stays restorable for a grace period.
 func (r *collection) sparedTag(t *db.Tag, d digest.Digest) bool {
-	expired := t.Digest == "" && db.IsRuleActor(t.By) && len(t.History) > 0 && t.History[0].Digest == d
-	return r.mode == immediate && expired && t.Set.Add(r.opt.Grace).After(r.now)
+	return r.mode == immediate && t.HasExpiredFrom(d) && t.Set.Add(r.opt.Grace).After(r.now)
 }

@@ -192,6 +192,7 @@ type candidate struct {
 	db.TagChange           // Digest is "" if the tag list has an entry for the tag, but the tag does not exist
 	pushed       time.Time // the time of the last push, even if that push did not change the manifest
 	imported     time.Time // when the tag was imported from Distribution's volume, or zero
+	returned     time.Time // when an import brought the expired tag back, or zero; it only restarts periods
 }
 
 // evaluate reads the repository, and returns the tags that r.rules expire.
@@ -288,7 +289,7 @@ func (r *retainer) readCandidates(ctx context.Context) error {
 				return err
 			}
 			pushed, err := r.db.LastPush(ctx, r.repository, t.Name, t.TagChange)
-			*c = candidate{t.TagChange, latest(db.TagSet(e), pushed), importTime(t)}
+			*c = candidate{t.TagChange, latest(db.TagSet(e), pushed), importTime(t), t.ReturnedAt(t.Digest)}
 			if !c.imported.IsZero() && !pushed.IsZero() {
 				c.pushed = pushed // After an undelete, the tag list has the time of the import.
 			}
@@ -338,7 +339,7 @@ func (r *retainer) expiredTags(ctx context.Context) (expired []Expired, err erro
 			return nil, err
 		}
 		// Like an import, a corrected clock changes the age of a tag, but not its rank.
-		arrived := clock.Corrected(latest(c.pushed, c.imported))
+		arrived := clock.Corrected(latest(c.pushed, c.imported, c.returned))
 		tags = append(tags, policy.Tag{Name: name, Image: string(c.Digest), Pushed: c.pushed, Imported: arrived, IsMisdated: isMisdated, OverBudget: exceeded})
 	}
 	selected, err := r.spareNewestReleases(ctx, tags, policy.Expire(r.rules, tags, r.now))
@@ -352,7 +353,7 @@ func (r *retainer) expiredTags(ctx context.Context) (expired []Expired, err erro
 			if err != nil {
 				return nil, err
 			}
-			if r.unusedFor(latest(pulled, c.pushed, c.imported, r.promoted)) < e.Pulled {
+			if r.unusedFor(latest(pulled, c.pushed, c.imported, c.returned, r.promoted)) < e.Pulled {
 				continue
 			}
 		}

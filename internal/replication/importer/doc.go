@@ -8,6 +8,9 @@
 //   - The state file of an export holds what an OCI layout cannot, such as tag histories, blocked
 //     images, and tokens (see package statefile).
 //   - An incremental export lists all images, but omits the blobs that earlier exports contain.
+//   - A returning tag is one that a retention rule has deleted from the target, and that the import
+//     points to the same image again. It keeps its earlier push time, so that it displaces no newer
+//     tag. Every other tag counts as pushed by the import.
 //
 // Package images defines attached tags.
 package importer

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
@@ -52,7 +53,7 @@ type Options struct {
 }
 
 // Actor is the pseudo user name that an import records in the history of a tag.
-const Actor = "(import)"
+const Actor = db.ByImport
 
 // By default, an import works on up to manifestsAtOnce manifests of one repository at a time, and
 // on up to manifestsAtOnce * repositoriesAtOnce manifests across all repositories. A larger

@@ -44,6 +44,8 @@ type tag struct {
 	name   string
 	digest digest.Digest
 	pushed time.Time // the push time to record; if zero, the time at which the tag is set
+
+	isReturning bool
 }
 
 func (im *Importer) repository(ctx context.Context, from string) error {
@@ -177,11 +179,17 @@ func (r *repositoryImport) copyAttached(ctx context.Context, tags []tag) error {
 // the source is a running registry, attached tags go first, so that an image never appears without
 // its signature.
 func (r *repositoryImport) setTags(ctx context.Context) error {
-	var attached, ordinary []tag
+	if err := r.markReturning(ctx); err != nil {
+		return err
+	}
+	var attached, returning, ordinary []tag
 	for _, t := range r.tags {
-		if !r.fromFiles && images.AttachedTo(t.name) != "" {
+		switch {
+		case !r.fromFiles && images.AttachedTo(t.name) != "":
 			attached = append(attached, t)
-		} else {
+		case t.isReturning:
+			returning = append(returning, t)
+		default:
 			ordinary = append(ordinary, t)
 		}
 	}
@@ -190,7 +198,7 @@ func (r *repositoryImport) setTags(ctx context.Context) error {
 	for i := range ordinary[:early] {
 		ordinary[i].pushed = began.Add(time.Duration(i - early))
 	}
-	for _, unordered := range [][]tag{attached, ordinary[:early]} {
+	for _, unordered := range [][]tag{attached, returning, ordinary[:early]} {
 		g, gctx := errgroup.WithContext(ctx)
 		g.SetLimit(r.atOnce)
 		for _, t := range unordered {
@@ -311,7 +319,9 @@ func (r *repositoryImport) setTag(ctx context.Context, t tag) error {
 	r.count(func(done *RepositoryReport) { done.Tags++ })
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.pulled = append(r.pulled, t.digest)
+	if !t.isReturning { // A pull would move the image to the front of a budget.
+		r.pulled = append(r.pulled, t.digest)
+	}
 	return nil
 }
 

@@ -1,0 +1,94 @@
+package importer
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+)
+
+// markReturning finds the returning tags in r.tags, and gives them their earlier push times. It
+// must run before any tag is set, because that overwrites the time. The source's times play no
+// part, because they are not comparable with those of the target.
+func (r *repositoryImport) markReturning(ctx context.Context) error {
+	var undated []*tag
+	for batch := range slices.Chunk(r.tags, store.BulkReads) {
+		err := transfer.RetryStorage(ctx, func() error { return r.readEarlierPushes(ctx, batch) })
+		if err != nil {
+			return err
+		}
+		for i := range batch {
+			if batch[i].isReturning && batch[i].pushed.IsZero() {
+				undated = append(undated, &batch[i])
+			}
+		}
+	}
+	if len(undated) == 0 {
+		return nil
+	}
+	oldest, err := r.oldestPush(ctx)
+	if err != nil {
+		return err
+	}
+	// Whole milliseconds cannot be mistaken for repaired times (see format.IsRepaired).
+	oldest = oldest.Truncate(time.Millisecond)
+	for i, t := range undated {
+		t.pushed = oldest.Add(time.Duration(i-len(undated)) * time.Millisecond)
+	}
+	return nil
+}
+
+// readEarlierPushes sets isReturning for the given tags, and pushed if that time is still known.
+func (r *repositoryImport) readEarlierPushes(ctx context.Context, tags []tag) error {
+	names := make([]string, len(tags))
+	for i, t := range tags {
+		names[i] = t.name
+	}
+	stored, err := r.target.ReadTags(ctx, r.name, names)
+	if err != nil {
+		return err
+	}
+	for i, old := range stored {
+		t := &tags[i]
+		t.isReturning = old.HasExpiredFrom(t.digest)
+		if !t.isReturning {
+			continue
+		}
+		pushed, err := r.target.DB().LastPush(ctx, r.name, t.name, old.History[0])
+		if err != nil {
+			return err
+		}
+		// A recovery dates the back-reference of a deleted tag by the tag's history, which has the
+		// time of the import if the tag has returned before.
+		if !pushed.Equal(old.ReturnedAt(t.digest)) {
+			t.pushed = pushed
+		}
+	}
+	return nil
+}
+
+// oldestPush returns a time that is no later than the last push of any tag that the repository has
+// or receives.
+func (r *repositoryImport) oldestPush(ctx context.Context) (time.Time, error) {
+	var list *store.List
+	err := transfer.RetryStorage(ctx, func() (err error) {
+		list, err = r.target.Records().SalvageList(ctx, db.TagsList(r.name))
+		return err
+	})
+	if err != nil {
+		return time.Time{}, err
+	}
+	times := []time.Time{r.target.Now()}
+	for e := range list.All() {
+		times = append(times, db.TagSet(e))
+	}
+	for _, t := range r.tags {
+		if !t.pushed.IsZero() {
+			times = append(times, t.pushed)
+		}
+	}
+	return slices.MinFunc(times, time.Time.Compare), nil
+}
