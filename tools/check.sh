@@ -20,7 +20,8 @@ nearest() {
   echo "$dir"
 }
 
-# Templates, test data, and the manual belong to the closest package above them.
+# Templates and test data belong to the closest package above them. Other files, such as the
+# manual, belong to the tests of the whole repository.
 files=$(git diff --name-only --no-renames "$base" -- && git ls-files --others --exclude-standard)
 packages=()
 while read -r file; do
@@ -30,7 +31,9 @@ while read -r file; do
     continue
   fi
   path=./$file
-  packages+=("$(nearest '*.go' "${path/\/testdata\/*//testdata}")")
+  package=$(nearest '*.go' "${path/\/testdata\/*//testdata}")
+  [ "$package" != . ] || package=./internal/repotest
+  packages+=("$package")
   case $file in
     internal/cli/* | docs/* | examples/* | testdata/*)
       packages+=(./cmd/elliptics-registry) # It has the tests of all commands, which use these files.

@@ -82,7 +82,7 @@ func New(records *store.Records, opt Options) (*Store, error) {
 }
 
 // DB returns the underlying database. Only the subpackages of images, and tests, may call it, as
-// architecture_test.go enforces. Any other package must use the methods of Store.
+// internal/repotest enforces. Any other package must use the methods of Store.
 func (s *Store) DB() *db.DB { return s.db }
 
 // Records returns the storage, for packages that keep records of their own beside the images.

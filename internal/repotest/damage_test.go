@@ -1,4 +1,4 @@
-package architecture
+package repotest
 
 import (
 	"go/ast"

@@ -1,4 +1,4 @@
-package architecture
+package repotest
 
 import (
 	"go/ast"
@@ -6,7 +6,6 @@ import (
 	"go/token"
 	"go/types"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -41,11 +40,11 @@ func TestBareConjunctionsAreFound(t *testing.T) {
 
 // The conditions in testdata/mixed-conditions.txt are older than this rule. Never add to that file.
 func TestConditionsDoNotRelyOnPrecedence(t *testing.T) {
-	text, err := os.ReadFile("testdata/mixed-conditions.txt")
+	text, err := fs.ReadFile(repository, "testdata/mixed-conditions.txt")
 	require.NoError(t, err)
 	tolerated := strings.Split(string(text), "\n")
 	set := token.NewFileSet()
-	require.NoError(t, filepath.WalkDir(".", func(path string, d fs.DirEntry, err error) error {
+	require.NoError(t, fs.WalkDir(repository, ".", func(path string, d fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
 			return err
@@ -54,7 +53,7 @@ func TestConditionsDoNotRelyOnPrecedence(t *testing.T) {
 		case d.IsDir() || filepath.Ext(path) != ".go":
 			return nil
 		}
-		file, err := parser.ParseFile(set, path, nil, parser.SkipObjectResolution)
+		file, err := parseFile(set, path)
 		if err != nil {
 			return err
 		}

@@ -1,6 +1,6 @@
-// Package architecture contains only tests. They enforce the direction of imports that
-// docs/design.md describes.
-package architecture
+// Package repotest contains the tests of the repository as a whole: the direction of imports, the
+// public API, the cost of the build, and the links in the manual.
+package repotest
 
 import (
 	"go/ast"
@@ -21,6 +21,11 @@ import (
 )
 
 const module = "github.com/elliptics-registry/elliptics-registry/"
+
+// root is the repository's top directory.
+const root = "../.."
+
+var repository = os.DirFS(root)
 
 // layers lists the folders of this module from the top down. A package may import the packages of
 // its own layer and of lower layers. It belongs to the longest folder that contains it, and a
@@ -103,7 +108,7 @@ var sourceSet = token.NewFileSet()
 
 // parseSources parses the non-test files of this module, once for all tests.
 var parseSources = sync.OnceValues(func() (files []*ast.File, err error) {
-	err = filepath.WalkDir(".", func(path string, d fs.DirEntry, err error) error {
+	err = fs.WalkDir(repository, ".", func(path string, d fs.DirEntry, err error) error {
 		switch name := d.Name(); {
 		case err != nil:
 			return err
@@ -114,16 +119,25 @@ var parseSources = sync.OnceValues(func() (files []*ast.File, err error) {
 		case d.IsDir() || !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go"):
 			return nil
 		}
-		parsed, err := parser.ParseFile(sourceSet, path, nil, parser.SkipObjectResolution)
+		parsed, err := parseFile(sourceSet, path)
 		files = append(files, parsed)
 		return err
 	})
 	return files, err
 })
 
+// parseFile parses a file of the repository.
+func parseFile(set *token.FileSet, path string) (*ast.File, error) {
+	source, err := fs.ReadFile(repository, path)
+	if err != nil {
+		return nil, err
+	}
+	return parser.ParseFile(set, path, source, parser.SkipObjectResolution)
+}
+
 // isModule reports whether a directory is a separate module.
 func isModule(dir string) bool {
-	_, err := os.Stat(filepath.Join(dir, "go.mod"))
+	_, err := os.Stat(filepath.Join(root, dir, "go.mod"))
 	return err == nil
 }
 
@@ -177,7 +191,7 @@ func TestOnlyTheRootImportsCommands(t *testing.T) {
 // The storage driver exists for other registries, so the server links neither the driver nor
 // Distribution's application. It also avoids gRPC, which would dominate the first build.
 func TestServeLinksNoDriver(t *testing.T) {
-	list, err := exec.CommandContext(t.Context(), "go", "list", "-deps", "./internal/server").Output()
+	list, err := exec.CommandContext(t.Context(), "go", "list", "-deps", module+"internal/server").Output()
 	require.NoError(t, err)
 	linked := strings.Fields(string(list))
 	require.Contains(t, linked, module+"internal/images")
@@ -197,7 +211,7 @@ func TestServeLinksNoDriver(t *testing.T) {
 // Users link the storage driver into their own build of Distribution, so it must not bring along
 // the libraries of features that only this registry has.
 func TestDriverLinksOnlyStorage(t *testing.T) {
-	list, err := exec.CommandContext(t.Context(), "go", "list", "-deps", "./driver").Output()
+	list, err := exec.CommandContext(t.Context(), "go", "list", "-deps", module+"driver").Output()
 	require.NoError(t, err)
 	linked := strings.Fields(string(list))
 	require.Contains(t, linked, module+"internal/store")
@@ -212,12 +226,12 @@ func TestDriverLinksOnlyStorage(t *testing.T) {
 
 // The functions that docs/design.md cites exist in the files that it names.
 func TestDesignNamesFunctions(t *testing.T) {
-	design, err := os.ReadFile("docs/design.md")
+	design, err := fs.ReadFile(repository, "docs/design.md")
 	require.NoError(t, err)
 	steps := regexp.MustCompile("`([a-z/_]+\\.go):([A-Za-z]+)`").FindAllStringSubmatch(string(design), -1)
 	require.NotEmpty(t, steps)
 	for _, step := range steps {
-		source, err := os.ReadFile(step[1])
+		source, err := fs.ReadFile(repository, step[1])
 		require.NoError(t, err)
 		require.Regexp(t, `(?m)^func (\([^)]*\) )?`+step[2]+`[(\[]`, string(source), "%s has no such function", step[0])
 	}

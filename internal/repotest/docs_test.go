@@ -1,4 +1,4 @@
-package architecture
+package repotest
 
 import (
 	"fmt"
@@ -67,7 +67,7 @@ func links(text string) (targets []string) {
 // brokenLinks lists the references whose page or anchor does not exist. It checks the links in
 // Markdown files, and the pages that other files name, as messages, alerts, and units do.
 func brokenLinks(t *testing.T, files fs.FS) (broken []string) {
-	ignored := []string{".git", "dist", "registry-data", "elliptics-registry", "docs_test.go"}
+	ignored := []string{".git", "dist", "registry-data", "elliptics-registry", "internal/repotest/docs_test.go"}
 	require.NoError(t, fs.WalkDir(files, ".", func(name string, entry fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -106,7 +106,7 @@ func isPackagedLink(files fs.FS, from, page string) bool {
 }
 
 func TestLinksResolve(t *testing.T) {
-	require.Empty(t, strings.Join(brokenLinks(t, os.DirFS(".")), "\n"))
+	require.Empty(t, strings.Join(brokenLinks(t, repository), "\n"))
 }
 
 func TestBrokenLinksAreFound(t *testing.T) {
@@ -123,9 +123,9 @@ func TestBrokenLinksAreFound(t *testing.T) {
 }
 
 func TestIndexListsEveryPage(t *testing.T) {
-	index, err := os.ReadFile("docs/README.md")
+	index, err := fs.ReadFile(repository, "docs/README.md")
 	require.NoError(t, err)
-	pages, err := fs.Glob(os.DirFS("docs"), "*/*.md")
+	pages, err := fs.Glob(os.DirFS(root+"/docs"), "*/*.md")
 	require.NoError(t, err)
 	require.NotEmpty(t, pages)
 	for _, page := range pages {
@@ -139,18 +139,17 @@ func TestIndexListsEveryPage(t *testing.T) {
 func TestDesignNamesTests(t *testing.T) {
 	defined := map[string]bool{}
 	testFunction := regexp.MustCompile(`(?m)^func (Test\w+)\(`)
-	files := os.DirFS(".")
-	require.NoError(t, fs.WalkDir(files, ".", func(name string, _ fs.DirEntry, err error) error {
+	require.NoError(t, fs.WalkDir(repository, ".", func(name string, _ fs.DirEntry, err error) error {
 		if err != nil || !strings.HasSuffix(name, "_test.go") {
 			return err
 		}
-		source, err := fs.ReadFile(files, name)
+		source, err := fs.ReadFile(repository, name)
 		for _, match := range testFunction.FindAllSubmatch(source, -1) {
 			defined[path.Base(path.Dir(name))+"."+string(match[1])] = true
 		}
 		return err
 	}))
-	design, err := os.ReadFile("docs/design.md")
+	design, err := fs.ReadFile(repository, "docs/design.md")
 	require.NoError(t, err)
 	cited := regexp.MustCompile("`(\\w+\\.Test\\w+)`").FindAllStringSubmatch(string(design), -1)
 	require.NotEmpty(t, cited)

@@ -1,4 +1,4 @@
-package architecture
+package repotest
 
 import (
 	"bytes"
@@ -7,7 +7,6 @@ import (
 	"go/build"
 	"go/doc"
 	"go/format"
-	"go/parser"
 	"go/token"
 	"path/filepath"
 	"slices"
@@ -29,7 +28,7 @@ func TestPublicAPI(t *testing.T) {
 	for _, dir := range public {
 		t.Run(dir, func(t *testing.T) {
 			set, files := parsePublic(t, dir)
-			golden := filepath.Join("testdata", "api", strings.ReplaceAll(dir, "/", "-")+".txt")
+			golden := filepath.Join(root, "testdata", "api", strings.ReplaceAll(dir, "/", "-")+".txt")
 			goldentest.Check(t, golden, string(exported(t, set, dir, files)))
 		})
 	}
@@ -123,12 +122,12 @@ func parsePublic(t *testing.T, dir string) (*token.FileSet, []*ast.File) {
 	t.Helper()
 	ctx := build.Default
 	ctx.GOOS, ctx.GOARCH, ctx.CgoEnabled = "linux", "amd64", false
-	p, err := ctx.ImportDir(dir, 0)
+	p, err := ctx.ImportDir(filepath.Join(root, dir), 0)
 	require.NoError(t, err)
 	set := token.NewFileSet()
 	var files []*ast.File
 	for _, name := range p.GoFiles {
-		f, err := parser.ParseFile(set, filepath.Join(dir, name), nil, parser.SkipObjectResolution)
+		f, err := parseFile(set, dir+"/"+name)
 		require.NoError(t, err)
 		files = append(files, f)
 	}
