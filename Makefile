@@ -9,7 +9,7 @@ export CGO_ENABLED ?= 0
 
 .PHONY: help build generate check test test-long test-short test-elliptics test-kubernetes race clocks e2e-clocks lint e2e fuzz chaos whole soak soak-race soak-models soak-faults nightly bench bench-compare cover dist images clean
 
-# These targets include the long tests; see internal/base/longtest.
+# These targets include the long tests; see internal/testing/longtest.
 generate test-short clocks soak-race soak-models cover: export ELLIPTICS_TEST_LONG = 1
 
 help: ## list the targets
@@ -20,7 +20,7 @@ help: ## list the targets
 build: ## build ./elliptics-registry
 	$(GO) build ./cmd/elliptics-registry
 
-# Each generated file has a test that compares it; see internal/base/goldentest.
+# Each generated file has a test that compares it; see internal/testing/goldentest.
 GENERATORS = $(shell git grep --untracked -lE 'goldentest\.|stabletest\.Check' -- '$(IN)*_test.go')
 generate: ## update the generated pages, stable names, and golden files, or only those of IN=cmd
 	@UPDATE_GOLDEN=1 $(GO) test -vet=off -count 1 $(sort $(dir $(GENERATORS:%=./%))) \

@@ -10,8 +10,8 @@ import (
 	"github.com/distribution/distribution/v3/configuration"
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
 )
 
 // Distribution's binary can set storage.elliptics through environment variables. That is why the

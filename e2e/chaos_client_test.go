@@ -18,7 +18,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
 
 // chaosClient sequentially pushes, pulls, tags, and deletes images in its own repository, and

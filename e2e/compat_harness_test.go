@@ -19,7 +19,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
 
 var listeningLine = regexp.MustCompile(`listening on (127\.0\.0\.1:\d+)`)

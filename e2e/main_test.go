@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/secrettest"
 )
 
 // given is the path of an existing binary to test. If it is empty, the tests build the program.

@@ -20,9 +20,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
-	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/porttest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/secrettest"
 )
 
 // process is a running elliptics-registry.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
-	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
 
 // pushRunnable pushes an image that containerd can unpack, and returns its digest.

@@ -20,8 +20,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/porttest"
 )
 
 // The tests create much garbage and keep little, so the garbage collector can run less often.

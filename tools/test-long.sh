@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
 # Runs the tests that "go test ./..." skips or shortens, which are those that use the package
-# internal/base/longtest. Arguments are passed to "go test". With --list, it only lists the tests.
+# internal/testing/longtest. Arguments are passed to "go test". With --list, it only lists the tests.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 # shellcheck disable=SC2016 # the dollar signs are awk's
-tests=$(grep -rl --include='*.go' '/base/longtest"' . | xargs awk '
+tests=$(grep -rl --include='*.go' '/testing/longtest"' . | xargs awk '
   /^(func|var) / { name = $2; sub(/\(.*/, "", name) }
   /longtest\.[A-Z]/ {
     if (name !~ /^Test/) {

@@ -13,9 +13,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/rootcmd"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
 )
 
 // eachMessage calls f for each string in the program's source code. Concatenated strings count as

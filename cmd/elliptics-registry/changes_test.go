@@ -16,16 +16,16 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/untagged"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
-	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/reports"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
 
 const changesConfig = `log: {level: error, accesslog: {disabled: true}, audit: DIR/audit.log}

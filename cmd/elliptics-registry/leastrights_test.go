@@ -15,7 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/accesscmd"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
-	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
 
 // tokenRecipe matches a command that creates a robot's token, up to the end of its flags.

@@ -6,9 +6,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
 )
 
 func TestOnlyInstalledConfigurationGetsServiceKey(t *testing.T) {

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
-	"github.com/elliptics-registry/elliptics-registry/internal/config/stabletest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/stabletest"
 )
 
 func problemCodes() (codes []string) {

@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/goldentest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/rootcmd"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/goldentest"
 )
 
 const referenceIntroduction = `# Commands

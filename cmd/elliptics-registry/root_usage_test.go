@@ -7,10 +7,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/rootcmd"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
 )
 
 // A usage error is one line that gives the mistake, a suggestion, and where to find help. No work

@@ -26,7 +26,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/probe"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/scanner"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/restore"
@@ -38,7 +37,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/mirrorcmd"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/rootcmd"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/storagecmd"
-	"github.com/elliptics-registry/elliptics-registry/internal/config/stabletest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
@@ -46,6 +44,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/plan"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/ready"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/stabletest"
 )
 
 // For compatibility with scripts, no command, alias, or flag is removed, and flags keep their types

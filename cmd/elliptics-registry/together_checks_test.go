@@ -15,10 +15,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
-	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
 
 // check requires that no site serves a refused image without reporting a problem, that no image is

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/plantedtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/plantedtest"
 )
 
 var runPlanted = flag.Bool("planted", false, "run the scenarios with each planted bug")

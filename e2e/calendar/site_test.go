@@ -16,17 +16,17 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/export"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
-	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/porttest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/secrettest"
 )
 
 func TestMain(m *testing.M) {

@@ -19,7 +19,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
-	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
@@ -27,6 +26,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/teamretention"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
 
 // image is a manifest under a tag, or under its digest.

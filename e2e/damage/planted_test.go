@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/plantedtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/plantedtest"
 )
 
 var runPlanted = flag.Bool("sweep.planted", false, "run the sweep with each planted bug")

@@ -21,7 +21,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/certtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/certtest"
 )
 
 func listen(s *shell) net.Listener {

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/logtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/logtest"
 )
 
 // twoBackends configures backend 1 in group 1 and backend 3 in group 2.

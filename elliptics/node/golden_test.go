@@ -15,8 +15,8 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/internal/vectors"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
 const captures = "../wire/testdata/vectors"

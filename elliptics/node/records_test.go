@@ -15,8 +15,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
 // WriteRecord has the same result as a WRITE with the same attributes, on a real disk and for parts

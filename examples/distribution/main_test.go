@@ -17,8 +17,8 @@ import (
 	"golang.org/x/crypto/bcrypt"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/envtest"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/envtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/porttest"
 )
 
 // asProgram makes the test binary run main, which saves linking a second program.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/goldentest"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/plantedtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/goldentest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/plantedtest"
 )
 
 var simPlanted = flag.Bool("sim.planted", false, "build each planted bug, and require that TestSimulation finds it")

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/logtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/logtest"
 )
 
 func TestStageInWords(t *testing.T) {

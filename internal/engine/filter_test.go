@@ -7,7 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/racetest"
 )
 
 // tableFS counts the reads of the index's tables.

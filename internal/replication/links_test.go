@@ -15,9 +15,6 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/envtest"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/linktest"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
@@ -27,6 +24,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote/remotetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/envtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/linktest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
 func TestMain(m *testing.M) {

@@ -16,7 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/goldentest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/goldentest"
 )
 
 // public lists the packages that other modules may import.

@@ -46,7 +46,7 @@ var layers = [][]string{
 	{"v1"},
 	{"elliptics"},
 	{"internal/engine", "internal/formats", "internal/s3"},
-	{"elliptics/wire", "internal/base", "internal/registrytest"},
+	{"elliptics/wire", "internal/base", "internal/testing"},
 }
 
 // layerOf returns the index in layers of the package in dir, or -1 if it has no layer.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/goldentest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/goldentest"
 )
 
 // goList returns the words that "go list" prints for the platform of the container image.

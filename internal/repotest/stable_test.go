@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/config/stabletest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/stabletest"
 )
 
 // For compatibility with scripts and unit files, no environment variable that the program reads is

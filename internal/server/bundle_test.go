@@ -14,7 +14,7 @@ import (
 	"github.com/go-jose/go-jose/v4/jwt"
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/certtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/certtest"
 )
 
 // newCertificate writes a certificate for a name, and its key.

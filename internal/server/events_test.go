@@ -9,8 +9,8 @@ import (
 	"github.com/distribution/distribution/v3/notifications"
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
 
 // envelope is the body of a request in Distribution's format.

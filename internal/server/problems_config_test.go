@@ -10,8 +10,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
@@ -19,6 +17,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/porttest"
 )
 
 func TestUnappliedConfigurationIsAProblem(t *testing.T) {

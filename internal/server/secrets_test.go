@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/porttest"
 )
 
 // Every key that can hold a secret has one, and every server that the keys name fails. The helpers

@@ -13,9 +13,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/config/stabletest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/ready"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/stabletest"
 )
 
 // For compatibility with probes and scripts, no path and no field of /readyz is removed.

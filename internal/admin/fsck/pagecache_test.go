@@ -9,10 +9,10 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/disktest"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/disktest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
 // Each check notices damage that the page cache hides, and repairs it from there.

@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/local"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
 // Only one machine fills its directory before the cluster forms, even if another machine is

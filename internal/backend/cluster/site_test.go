@@ -29,10 +29,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/local"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/porttest"
 )
 
 func TestMain(m *testing.M) {

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/httperr"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/secrettest"
 )
 
 func TestRedirectsDoNotRevealTheirURL(t *testing.T) {

@@ -12,8 +12,8 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
-	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
 
 var printedPassword = regexp.MustCompile(`(?m)^  password  (\S{26})$`)

@@ -20,10 +20,8 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/htpasswd"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/envtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/memory"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/mirrorcmd"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/rootcmd"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
@@ -31,6 +29,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/envtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/secrettest"
 )
 
 // asProgram is the environment variable that makes the test binary run main.

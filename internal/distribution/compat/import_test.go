@@ -20,7 +20,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distfs"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
@@ -29,6 +28,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
 func TestMain(m *testing.M) {

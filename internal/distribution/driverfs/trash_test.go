@@ -8,9 +8,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/racetest"
 )
 
 // Discarded content stays for the full grace period, at whatever minute of an hour it was

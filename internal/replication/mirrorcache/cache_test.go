@@ -18,8 +18,6 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/racetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
@@ -27,6 +25,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirrorcache"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/racetest"
 )
 
 var cacheRuns = flag.Int("cache.runs", 6, "how many seeds TestCacheModel plays")

@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/config/stabletest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/stabletest"
 )
 
 // For compatibility with clients, no path, method, or error field is removed.

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/crypto/acme/autocert"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/certtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/certtest"
 )
 
 // ordersAtStart reports whether a registry tries to replace its cached certificate. The authority

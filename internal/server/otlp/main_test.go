@@ -3,7 +3,7 @@ package otlp
 import (
 	"testing"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/envtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/envtest"
 )
 
 func TestMain(m *testing.M) {

@@ -8,12 +8,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/plan"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
 // strangers are users of the issuer who have no token of the registry.

@@ -22,11 +22,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
-	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
 
 // run reports the images of an environment.

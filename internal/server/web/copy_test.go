@@ -14,9 +14,9 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
 
 // submitCopy sends the form of a copy page, with a destination unless that is "".

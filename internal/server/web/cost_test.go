@@ -12,9 +12,9 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
 var costImages = flag.Int("images", 600, "`number` of images of TestCostOfPages; at least 600")

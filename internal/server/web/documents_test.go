@@ -10,9 +10,9 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/sbom"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/label"
-	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
 
 const built = `{"buildDefinition":{"externalParameters":{"configSource":{"uri":"https://git.example.com/app.git#v1","digest":{"sha1":"4b220de5"}}}},

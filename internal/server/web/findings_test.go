@@ -12,9 +12,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
-	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/adminapi"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
 
 const (

@@ -27,7 +27,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
-	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/copier"
@@ -35,6 +34,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
 
 // site is a Handler on an in-memory image store.

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/htpasswd"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/envtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/envtest"
 )
 
 func TestMain(m *testing.M) {

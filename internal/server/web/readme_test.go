@@ -13,8 +13,8 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
-	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
 
 // chart pushes a Helm chart with the given files, in the order of their names.

@@ -8,7 +8,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/mirroradmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
-	"github.com/elliptics-registry/elliptics-registry/internal/config/stabletest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/plan"
@@ -16,6 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/stabletest"
 )
 
 // documentTypes are the types of all JSON responses.

@@ -16,11 +16,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
-	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/teamretention"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
 
 // matches returns the first group of each match of a pattern, without markup.

@@ -18,8 +18,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
-	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/signatures"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
 
 const (

@@ -15,7 +15,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
 func snapshotParts(t *rapid.T) consensus.SnapshotPart {

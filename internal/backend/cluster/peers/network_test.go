@@ -20,7 +20,7 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/porttest"
 )
 
 // memory is an in-memory consensus.Records.

@@ -18,9 +18,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/replicated"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/local"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
 func (ms *machines) Digest(ctx context.Context, member uint64, first wire.ID) (*replicated.Digest, error) {

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/porttest"
 )
 
 // Variable is the environment variable that holds the path of dnet_ioserv.

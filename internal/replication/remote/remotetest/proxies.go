@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/linktest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/linktest"
 )
 
 // Nginx imitates nginx with proxy_cache, in front of the registry behind a link. Each GET of an

@@ -29,7 +29,7 @@ import (
 	"github.com/coreos/go-oidc/v3/oidc/oidctest"
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/certtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/certtest"
 )
 
 // Issuer is an OpenID Connect issuer that signs any claims that a test asks for.

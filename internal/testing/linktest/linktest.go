@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/pipetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/pipetest"
 )
 
 // URL is an address for clients of a link that Serve returns, which ignores addresses.

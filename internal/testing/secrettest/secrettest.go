@@ -8,7 +8,7 @@ import (
 	"regexp"
 	"testing"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/logtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/logtest"
 )
 
 // Marker is the text that every secret in a test must contain.

@@ -17,7 +17,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/goldentest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/goldentest"
 )
 
 // Check compares the program's current interface, given as lines, with the list in
