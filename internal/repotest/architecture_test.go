@@ -208,6 +208,16 @@ func TestServeLinksNoDriver(t *testing.T) {
 	}
 }
 
+func TestProgramLinksNoTestHelpers(t *testing.T) {
+	linked := goList(t, "-deps", "./cmd/elliptics-registry")
+	require.Contains(t, linked, module+"internal/server")
+	for _, p := range linked {
+		if strings.HasPrefix(p, module+"internal/testing/") {
+			t.Errorf("the program links %s, which is only for tests", p)
+		}
+	}
+}
+
 // Users link the storage driver into their own build of Distribution, so it must not bring along
 // the libraries of features that only this registry has.
 func TestDriverLinksOnlyStorage(t *testing.T) {
