@@ -1,0 +1,64 @@
+package images
+
+import (
+	"context"
+	"errors"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// restoreIfDeleted makes sure that the manifest still exists after its tags were set. A concurrent
+// deletion may have deleted the manifest without seeing the new tags, which would then point to
+// nothing. In that case, restoreIfDeleted restores the manifest, provided that at least one tag
+// still has the version that this request wrote.
+func (p *put) restoreIfDeleted(ctx context.Context, rec *format.Record, changes []tagChange) (*format.Record, error) {
+	if len(changes) == 0 || p.outlivedTags {
+		return rec, nil
+	}
+	now, err := p.store.records.Read(ctx, p.key)
+	if err != nil || now == nil || now.State == format.StateLive || now.State == format.StateQuarantined {
+		return rec, err // a quarantined manifest is damaged, not deleted
+	}
+	var left []tagChange
+	for _, c := range changes {
+		t, err := p.store.records.Read(ctx, c.rec.Name)
+		if err != nil {
+			return nil, err
+		}
+		if t != nil && t.Timestamp == c.rec.Timestamp {
+			left = append(left, c)
+		}
+	}
+	if len(left) == 0 {
+		return rec, nil
+	}
+	back := p.withoutTags()
+	_, err = back.runLocked(ctx)
+	var missing *MissingError
+	// The manifest cannot be restored if its blobs or children are gone too, or if another push has
+	// taken the quota that the deletion released.
+	if errors.As(err, &missing) || errors.Is(err, db.ErrDenied) {
+		for _, c := range left {
+			t := *c.tag
+			t.Digest, t.Record = p.Digest, c.rec
+			err = errors.Join(err, p.store.Untag(ctx, p.repository, &t, db.TagChange{By: p.By}, c.rec.Timestamp.Step(db.StepUntagged)))
+		}
+		err = errors.Join(err, p.store.db.RemoveIfEmpty(ctx, p.repository))
+	}
+	return rec, err
+}
+
+// withoutTags returns a copy of the request that sets no tags. It is used to restore the manifest
+// after a concurrent deletion.
+func (p *put) withoutTags() *put {
+	request := p.PutManifest
+	request.Tags = nil
+	request.IfMatch = nil
+	request.IfNoneMatch = nil
+	request.IfUnchanged = nil
+	return &put{
+		PutManifest: request, store: p.store, repository: p.repository, doc: p.doc, key: p.key, client: p.client, absent: p.absent,
+		restore: &restoration{by: p.By, pushed: p.store.opt.Now()},
+	}
+}
