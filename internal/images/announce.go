@@ -329,7 +329,8 @@ func (p *put) checkComplete(ctx context.Context, child db.Reference, rec *format
 // size in that object's record, rec. Clients that verify sizes could not pull such an image. A
 // stated size of 0 means that the size is unknown, and is accepted.
 func (p *put) checkSize(r db.Reference, rec *format.Record) error {
-	if r.Size == 0 || r.Size == rec.Size() || p.restore != nil || p.Imported || p.Origin != "" || p.store.opt.Validation.Disabled {
+	isValidated := p.fromClient() && !p.store.opt.Validation.Disabled
+	if !isValidated || r.Size == 0 || r.Size == rec.Size() {
 		return nil
 	}
 	return fmt.Errorf("%w: %s has %d bytes, not %d", db.ErrManifestInvalid, r.Digest, rec.Size(), r.Size)

@@ -215,7 +215,8 @@ func (p *put) attempt(ctx context.Context, ts format.Timestamp) (*format.Record,
 	// target, the tags cannot be written together with the manifest. They are written afterwards,
 	// with separate storage requests.
 	plain, voted := changes, []tagChange(nil)
-	if p.conditional() || slices.ContainsFunc(changes, func(c tagChange) bool { return p.awaitsDecision(c.tag) }) {
+	needsVote := slices.ContainsFunc(changes, func(c tagChange) bool { return p.awaitsDecision(c.tag) })
+	if p.conditional() || needsVote {
 		plain, voted = nil, changes
 	}
 	if err := p.write(ctx, ts, rec, old, tags, changes, plain); err != nil {

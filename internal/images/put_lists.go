@@ -49,8 +49,9 @@ func (p *put) write(ctx context.Context, ts format.Timestamp, rec, old *format.R
 		}
 	}
 	for _, t := range tags {
+		isRewritten := slices.ContainsFunc(changes, func(c tagChange) bool { return c.tag == t })
 		switch {
-		case t.Digest != p.Digest || slices.ContainsFunc(changes, func(c tagChange) bool { return c.tag == t }):
+		case t.Digest != p.Digest || isRewritten:
 		case p.fromClient():
 			// The client has pushed an unchanged tag again, so only the tag's push time changes.
 			// Renew the tag's list entry so that the backup picks up the new time. The backup
@@ -97,8 +98,11 @@ func (p *put) write(ctx context.Context, ts format.Timestamp, rec, old *format.R
 		return nil
 	}
 	s.catalogEntries.set(p.repository, inCatalog.Timestamp)
-	if err := p.addToCatalog(ctx, len(unconditional) > 0); err != nil || !named {
+	if err := p.addToCatalog(ctx, len(unconditional) > 0); err != nil {
 		return err
+	}
+	if !named {
+		return nil
 	}
 	// Cache the fact that the repository is in the catalog, so that a repeated push can skip that
 	// check. The fact holds for as long as this version of the manifest exists, because a

@@ -14,9 +14,13 @@ import (
 func (p *put) nextVersion(ctx context.Context, ts format.Timestamp, old *format.Record) (*format.Record, error) {
 	exists := old != nil && old.State == format.StateLive
 	taken := exists && p.takesOver(old)
-	refresh := exists && (p.store.db.NeedsRefresh(old) || p.byDigest() && old.Mtime < ts)
+	refresh := exists && p.resetsAge(old, ts)
+	unchanged := exists && !taken
+	coversBackrefs := exists && (p.skipsBackrefs || old.Timestamp >= ts)
 	switch {
-	case exists && !taken && (p.restore != nil || !refresh && (p.skipsBackrefs || old.Timestamp >= ts)):
+	case unchanged && p.restore != nil:
+		return old, nil
+	case unchanged && coversBackrefs && !refresh:
 		return old, nil
 	case p.skipsBackrefs:
 		p.skipsBackrefs = false
@@ -51,12 +55,20 @@ func (p *put) nextVersion(ctx context.Context, ts format.Timestamp, old *format.
 	} else if err := p.storeContent(ctx, rec, old); err != nil {
 		return nil, err
 	}
-	if exists && !taken {
+	if unchanged {
 		return rec, nil
 	}
 	attr, err := p.attribute()
 	rec.Attrs = map[string][]byte{db.AttrManifest: attr}
 	return rec, err
+}
+
+// resetsAge reports whether a request with the timestamp ts must renew a live manifest's Mtime.
+func (p *put) resetsAge(old *format.Record, ts format.Timestamp) bool {
+	if p.store.db.NeedsRefresh(old) {
+		return true
+	}
+	return p.byDigest() && old.Mtime < ts
 }
 
 // storeContent stores the manifest's content in rec, and discards the content of the old record.

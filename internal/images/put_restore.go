@@ -17,8 +17,11 @@ func (p *put) restoreIfDeleted(ctx context.Context, rec *format.Record, changes 
 		return rec, nil
 	}
 	now, err := p.store.records.Read(ctx, p.key)
-	if err != nil || now == nil || now.State == format.StateLive || now.State == format.StateQuarantined {
-		return rec, err // a quarantined manifest is damaged, not deleted
+	if err != nil {
+		return rec, err
+	}
+	if now == nil || now.State == format.StateLive || now.State == format.StateQuarantined {
+		return rec, nil // a quarantined manifest is damaged, not deleted
 	}
 	var left []tagChange
 	for _, c := range changes {

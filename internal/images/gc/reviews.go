@@ -65,8 +65,11 @@ func (r *collection) reviewRemoval(ctx context.Context, review db.Review) error 
 // reviewManifest erases its content once the grace period has passed.
 func (r *collection) reviewManifest(ctx context.Context, review db.Review) error {
 	rec, err := r.records.ReadEverywhere(ctx, db.ManifestKey(review.Repository, review.Digest))
-	if err != nil || rec == nil {
+	if err != nil {
 		return err
+	}
+	if rec == nil {
+		return nil
 	}
 	if err := r.records.CheckComplete(ctx); err != nil {
 		return err
@@ -85,13 +88,23 @@ func (r *collection) reviewManifest(ctx context.Context, review db.Review) error
 			return err
 		}
 		if interrupted {
-			return r.countDeletion(review, r.images.DeleteVersion(ctx, review.Repository, review.Digest, rec, by))
+			err := r.images.DeleteVersion(ctx, review.Repository, review.Digest, rec, by)
+			if isRefusal(err) {
+				return nil
+			}
+			if err != nil {
+				return err
+			}
+			r.countDeletion(review)
+			return nil
 		}
 	}
 	needed, later, err := r.manifestNeeded(ctx, review, rec)
 	switch {
-	case err != nil || needed:
+	case err != nil:
 		return err
+	case needed:
+		return nil
 	case later:
 		return r.postpone(ctx, review)
 	}
@@ -101,9 +114,16 @@ func (r *collection) reviewManifest(ctx context.Context, review db.Review) error
 // deleteOrphan deletes an orphan, and then reviews its own children and attachments. They share its
 // restore period, so that nesting does not multiply the wait.
 func (r *collection) deleteOrphan(ctx context.Context, review db.Review, rec *format.Record) error {
-	refusal := r.images.DeleteUntagged(ctx, review.Repository, review.Digest, rec, db.ByReview)
-	if err := r.countDeletion(review, refusal); refusal != nil || r.mode.isImmediate() {
+	err := r.images.DeleteUntagged(ctx, review.Repository, review.Digest, rec, db.ByReview)
+	if isRefusal(err) {
+		return nil
+	}
+	if err != nil {
 		return err
+	}
+	r.countDeletion(review)
+	if r.mode.isImmediate() {
+		return nil
 	}
 	if r.deletedOrphans == nil || len(r.deletedOrphans) >= maxSeen {
 		r.deletedOrphans = make(map[string]format.Timestamp)
@@ -138,20 +158,17 @@ func (r *collection) reviewDependents(ctx context.Context, parent db.Review) err
 	return nil
 }
 
-// countDeletion handles err, the result of an attempt to delete a manifest. If err is nil, it
-// counts the deletion. It ignores errors that mean that the manifest is in use again or is
-// protected by a rule, and returns any other error.
-func (r *collection) countDeletion(review db.Review, err error) error {
+// isRefusal reports whether a deletion failed because the manifest is in use again, or is protected
+// by a rule.
+func isRefusal(err error) bool {
 	var used *images.InUseError
 	var held *db.PolicyError
-	if errors.As(err, &used) || errors.As(err, &held) {
-		return nil
-	}
-	if err == nil {
-		r.Manifests++
-		r.reportManifest(review)
-	}
-	return err
+	return errors.As(err, &used) || errors.As(err, &held)
+}
+
+func (r *collection) countDeletion(review db.Review) {
+	r.Manifests++
+	r.reportManifest(review)
 }
 
 // reportManifest reports a manifest that was deleted or erased. A run that ignores grace periods
@@ -176,22 +193,34 @@ func (r *collection) reportManifest(review db.Review) {
 // environment reports it as running.
 func (r *collection) manifestNeeded(ctx context.Context, review db.Review, rec *format.Record) (needed, later bool, err error) {
 	h, err := r.images.Holds(ctx, images.HoldQuery{Repository: review.Repository, Digest: review.Digest, Record: rec, From: db.AllGroups})
-	if err != nil || !h.Orphaned {
-		return true, false, err
+	if err != nil {
+		return false, false, err
+	}
+	if !h.Orphaned {
+		return true, false, nil
 	}
 	for _, parent := range h.Parents {
 		if r.deletedOrphans[parent.Record.Name] == parent.Record.Timestamp {
 			continue
 		}
-		if stays, err := r.staysRestorable(ctx, review.Repository, parent.Digest, parent.Record); err != nil || stays {
-			return false, true, err
+		stays, err := r.staysRestorable(ctx, review.Repository, parent.Digest, parent.Record)
+		if err != nil {
+			return false, false, err
+		}
+		if stays {
+			return false, true, nil
 		}
 	}
-	if runs, err := r.running.Protects(ctx, r.images, review.Repository, review.Digest); err != nil || runs {
-		return false, true, err
+	runs, err := r.running.Protects(ctx, r.images, review.Repository, review.Digest)
+	if err != nil {
+		return false, false, err
+	}
+	if runs {
+		return false, true, nil
 	}
 	spared := slices.ContainsFunc(h.OtherTags, func(t *db.Tag) bool { return r.sparedTag(t, review.Digest) })
-	return false, spared || r.withinGrace(rec.Mtime) || r.mayArrive(max(h.Announced, h.Repushed)), nil
+	mayBePushed := r.mayArrive(max(h.Announced, h.Repushed))
+	return false, spared || r.withinGrace(rec.Mtime) || mayBePushed, nil
 }
 
 // eraseDeleted removes the content of a manifest that was deleted a grace period ago. However, if a
@@ -266,8 +295,10 @@ func (r *collection) scheduleReferrers(ctx context.Context, repository string, s
 func (r *collection) reviewUpload(ctx context.Context, review db.Review) error {
 	rec, err := r.records.ReadEverywhere(ctx, db.UploadKey(review.Name))
 	switch {
-	case err != nil || rec == nil:
+	case err != nil:
 		return err
+	case rec == nil:
+		return nil
 	case rec.State == format.StateTombstone:
 		if r.withinGrace(rec.Mtime) {
 			return r.reschedule(ctx, review)
