@@ -197,6 +197,7 @@ func TestProblemsOfAccounts(t *testing.T) {
 	require.NoError(t, records.Append(t.Context(), db.RevocationsList, format.Add("another", records.Now())))
 	status.Rehearse(t, "auth-accounts-damaged", func(problem.Problem) {
 		require.Equal(t, http.StatusServiceUnavailable, s.login("bob", firstPassword).Status("GET", "/v2/token"))
+		require.Equal(t, http.StatusServiceUnavailable, s.push("bob", firstPassword))
 		require.Contains(t, s.Run(cli.StatusProblems, "fsck --repair"), "damaged list")
 		require.Equal(t, http.StatusServiceUnavailable, s.login("bob", firstPassword).Status("GET", "/v2/token"))
 		s.Run(0, "repair --accept-loss")

@@ -133,6 +133,11 @@ func TestInstalledConfiguration(t *testing.T) {
 
 	require.NoError(t, os.Remove(local.InstalledConfig))
 	require.Contains(t, clitest.MustFail(t, "ls"), "no registry data: stat ./registry-data")
+	filetest.Write(t, "config.yml", "version: 0.1\nstorage: {elliptics: {embedded: "+data+"}}\n")
+	for _, command := range []string{"ls", "du", "status", "garbage-collect"} {
+		require.Contains(t, clitest.MustFail(t, command), "add --config config.yml")
+	}
+	require.NoError(t, os.Remove("config.yml"))
 	filetest.Write(t, local.InstalledConfig, "version: 0.1\n")
 	require.Contains(t, clitest.MustFail(t, "ls"), local.InstalledConfig)
 	require.NoError(t, os.CopyFS("registry-data", os.DirFS(data)))

@@ -113,7 +113,7 @@ func (d *decoder) checkHTTP(h *HTTP) {
 		d.bad("http.prefix", h.Prefix, "a path, such as /registry/")
 	}
 	if h.Host != "" && !isURL(h.Host) {
-		d.bad("http.host", h.Host, "the registry's address as its users see it, such as https://registry.example.org")
+		d.bad("http.host", h.Host, "the registry's address as its users see it, such as "+exampleHost)
 	}
 	// Remove a trailing /v2, because users often set http.host to the URL of the API rather than to
 	// the URL of the registry.
@@ -217,11 +217,9 @@ func (d *decoder) checkAuth(a *Auth) {
 		a.Token = new(Token)
 	}
 	d.checkAccounts(a)
-	needs := func(kind string, keys ...string) {
-		for _, key := range keys {
-			if !d.given("auth." + kind + "." + key) {
-				d.missing("auth."+kind+"."+key, "")
-			}
+	needs := func(key, example string) {
+		if !d.given(key) {
+			d.missing(key, "; "+d.addition(key, example))
 		}
 	}
 	exists := func(key, path string) {
@@ -233,7 +231,8 @@ func (d *decoder) checkAuth(a *Auth) {
 	case a.HTPasswd != nil && a.Token != nil:
 		d.refuse("auth", "bad value; expected one of htpasswd and token, with its keys below it")
 	case a.HTPasswd != nil:
-		needs("htpasswd", "path", "realm")
+		needs("auth.htpasswd.path", "./htpasswd")
+		needs("auth.htpasswd.realm", "registry")
 		// Refuse a missing file, because Distribution's code would create it with a generated
 		// password, and log that password.
 		if _, err := os.Stat(a.HTPasswd.Path); a.HTPasswd.Path != "" && os.IsNotExist(err) {
@@ -242,7 +241,9 @@ func (d *decoder) checkAuth(a *Auth) {
 			exists("auth.htpasswd.path", a.HTPasswd.Path)
 		}
 	case a.Token != nil:
-		needs("token", "issuer", "realm", "service")
+		needs("auth.token.issuer", "auth.example.org")
+		needs("auth.token.realm", "https://auth.example.org/token")
+		needs("auth.token.service", "registry.example.org")
 		exists("auth.token.rootcertbundle", a.Token.RootCertBundle)
 		exists("auth.token.jwks", a.Token.JWKS)
 		if a.Token.RootCertBundle == "" && a.Token.JWKS == "" {

@@ -220,7 +220,7 @@ func inFile(path string, err error) error {
 func read(root *yaml.Node, environ []string, complete func(*yaml.Node)) (*Settings, mistakes) {
 	switch {
 	case root == nil:
-		return nil, mistakes{{text: "the file is empty; at least version: 0.1 and storage.elliptics are needed"}}
+		return nil, mistakes{{text: "the file is empty; begin it with the lines `version: 0.1` and `storage: {elliptics: {embedded: " + DefaultData + "}}`"}}
 	case root.Kind != yaml.MappingNode:
 		return nil, mistakes{{line: root.Line, text: "this is not a configuration; expected keys with values, such as version: 0.1"}}
 	}
@@ -244,7 +244,7 @@ func (d *decoder) settings(root *yaml.Node) (*Settings, mistakes) {
 	c.Storage.Maintenance.UploadPurging.Enabled = true
 	switch version, _ := yamldoc.Text(yamldoc.Get(root, "version")); version {
 	case "":
-		return nil, mistakes{{text: "version: missing; expected version: " + fileVersion}}
+		d.missing("version", "; "+d.addition("version", fileVersion))
 	case fileVersion:
 	default:
 		return nil, mistakes{{line: yamldoc.Get(root, "version").Line, key: "version", text: fmt.Sprintf("bad value %q; expected %s", version, fileVersion)}}
@@ -252,7 +252,8 @@ func (d *decoder) settings(root *yaml.Node) (*Settings, mistakes) {
 	d.section(root, reflect.ValueOf(c).Elem(), field{typ: reflect.TypeFor[Config]()}, "")
 	d.decoded = len(d.wrong)
 	if !d.has("storage."+Name) && !slices.ContainsFunc(d.wrong, func(m mistake) bool { return isBelow(m.key, "storage") }) {
-		d.missing("storage."+Name, "")
+		const embedded = "storage." + Name + ".embedded"
+		d.missing("storage."+Name, "; "+embedded+" keeps the images on the local disk; "+d.addition(embedded, DefaultData))
 	}
 	applyDefaults(c)
 	d.check(c, root)

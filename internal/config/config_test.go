@@ -27,16 +27,40 @@ func keyPair(t *testing.T) (certificate, key string) {
 }
 
 // Every mistake is rejected before startup, with the key's name and what was expected.
+// One error names all the required keys that are missing, and pasting its lines repairs the file.
+func TestMissingKeysCanBePasted(t *testing.T) {
+	advice := regexp.MustCompile(`(?m)add this line(?: to the section (\w+))?: (.*)$`)
+	for text, missing := range map[string]int{
+		"mirror: {registries: [{name: docker.io}]}\n":                                                           2,
+		"version: 0.1\nstorage:\n  delete: {enabled: true}\n":                                                   1,
+		"http:\n  addr: :5000\nauth: {htpasswd: {realm: r, path: " + file(t, "") + "}}\npolicy: {access: []}\n": 3,
+	} {
+		_, err := config.Load(file(t, text))
+		require.Error(t, err)
+		lines := advice.FindAllStringSubmatch(err.Error(), -1)
+		require.Len(t, lines, missing, err.Error())
+		for _, line := range lines {
+			if section := line[1]; section != "" {
+				text = strings.Replace(text, section+":\n", section+":\n  "+line[2]+"\n", 1)
+			} else {
+				text += line[2] + "\n"
+			}
+		}
+		_, err = config.Load(file(t, text))
+		require.NoError(t, err, text)
+	}
+}
+
 func TestBadConfigurations(t *testing.T) {
 	exists := file(t, "x")
 	certificate, key := keyPair(t)
 	_, other := keyPair(t)
 	for text, want := range map[string]string{
-		"":               "the file is empty; at least version: 0.1 and storage.elliptics are needed",
+		"":               "the file is empty; begin it with the lines `version: 0.1` and",
 		"storage: [":     ":1: the [ is never closed",
 		"just a text":    "expected keys with values",
 		"version: 0.1\n": "storage",
-		"storage: {elliptics: {embedded: /data}}\n":                                                                "version: missing; expected version: 0.1",
+		"storage: {elliptics: {embedded: /data}}\n":                                                                "version: missing; add this line: version: 0.1",
 		"version: 0.2\nstorage: {elliptics: {embedded: /data}}\n":                                                  `version: bad value "0.2"; expected 0.1`,
 		embedded + "version: 0.1\n":                                                                                `:3: key "version" already set in line 1`,
 		"version: 0.1\nstorage: elliptics\n":                                                                       `storage: bad value "elliptics"; expected the keys cache, delete, elliptics,`,

@@ -141,6 +141,18 @@ func (d *decoder) bad(key string, value any, want string) {
 // missing reports that a required key is absent. The suffix why must include its separator.
 func (d *decoder) missing(key, why string) { d.refuse(key, "missing"+why) }
 
+// addition tells the user which line sets a missing key, and where it belongs.
+func (d *decoder) addition(key, value string) string {
+	path := strings.Split(key, ".")
+	for i := len(path) - 1; i > 0; i-- {
+		if section := strings.Join(path[:i], "."); d.has(section) {
+			return fmt.Sprintf("add this line to the section %s: %s: %s", section, path[i], value)
+		}
+		value = fmt.Sprintf("{%s: %s}", path[i], value)
+	}
+	return fmt.Sprintf("add this line: %s: %s", path[0], value)
+}
+
 // has reports whether the configuration contains a key, even if the key has no value.
 func (d *decoder) has(key string) bool { _, ok := d.places[key]; return ok }
 

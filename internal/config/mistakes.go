@@ -18,6 +18,9 @@ type mistakes []mistake
 
 func (m mistakes) Error() string { return m.in("") }
 
+// exampleHost is the value of http.host that messages suggest.
+const exampleHost = "https://registry.example.org"
+
 // maxMistakes limits the number of mistakes that an error lists.
 const maxMistakes = 50
 

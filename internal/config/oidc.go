@@ -107,7 +107,7 @@ func (d *decoder) checkOIDC(c *Config) {
 			}
 		}
 		if o.SignIn && c.HTTP.Host == "" {
-			d.missing("http.host", "; auth.oidc.signin needs the registry's public address, such as https://registry.example.org")
+			d.missing("http.host", "; auth.oidc.signin needs the registry's public address; "+d.addition("http.host", exampleHost))
 		}
 		if strings.HasSuffix(o.Issuer, "/.well-known/openid-configuration") {
 			d.bad(at+"issuer", o.Issuer, "the address before /.well-known")

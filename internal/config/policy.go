@@ -143,7 +143,7 @@ func (k *rulesChecker) access(c *Config) *policy.Access {
 		return nil
 	}
 	if NeedsHost(c) {
-		k.missing("http.host", "; policy.access needs the registry's public address, such as https://registry.example.org")
+		k.missing("http.host", "; policy.access needs the registry's public address; "+k.addition("http.host", exampleHost))
 	}
 	if u, err := url.Parse(c.HTTP.Host); err == nil && u.Scheme == "http" && u.Hostname() != "localhost" && !net.ParseIP(u.Hostname()).IsLoopback() && c.Auth.Token == nil {
 		k.warn("http.host", "without https, clients send their passwords unencrypted")

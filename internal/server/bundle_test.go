@@ -60,7 +60,7 @@ func TestTokenWithoutCertificates(t *testing.T) {
 	require.Equal(t, 404, status("GET", "/v2/hello/tags/list", key, nil))
 	require.Equal(t, 401, status("POST", "/v2/hello/blobs/uploads/", key, nil), "it may only pull")
 	require.Equal(t, 401, status("GET", "/v2/other/tags/list", key, nil))
-	require.Contains(t, refusal, `error="insufficient_scope"`)
+	require.Contains(t, refusal, `error="insufficient_scope",error_description="authentication required: log in`)
 	require.Equal(t, 401, status("GET", "/v2/", other, nil))
 	require.Contains(t, refusal, `error="invalid_token"`)
 	require.Equal(t, 401, status("GET", "/v2/", key, func(c *token.ClaimSet) { c.Issuer = "x" }))

@@ -55,6 +55,19 @@ func (f *Flags) withLocalConfig(defaults *config.Settings) *config.Settings {
 	return found
 }
 
+// SuggestConfigFile returns the advice to use ConfigFile, for a command that has found no registry
+// in the default data directory. It returns "" if p has another directory, or if that file would
+// not help.
+func SuggestConfigFile(p config.Parameters) string {
+	if !isSameDirectory(p.Embedded, config.DefaultData) || !Exists(ConfigFile) {
+		return ""
+	}
+	if found, err := LoadConfig(ConfigFile); err == nil && isSameDirectory(found.Storage.Embedded, p.Embedded) {
+		return ""
+	}
+	return "for the registry of ./" + ConfigFile + ", add --config " + ConfigFile
+}
+
 // announce prints a line to standard error, unless the command runs with --quiet.
 func (f *Flags) announce(line string) {
 	if quiet, _ := f.LookupFor.Flags().GetBool("quiet"); !quiet {

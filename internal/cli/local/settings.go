@@ -1,6 +1,7 @@
 package local
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"os"
@@ -125,7 +126,7 @@ func CheckStore(p config.Parameters) error {
 	if p.Embedded == "" {
 		return nil
 	}
-	const wayOut = "give the --data or --config of an existing registry"
+	wayOut := cmp.Or(SuggestConfigFile(p), "give the --data or --config of an existing registry")
 	if _, err := os.Stat(p.Embedded); errors.Is(err, fs.ErrPermission) {
 		return ExplainPermission(err)
 	} else if err != nil {

@@ -20,6 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/apicode"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/target"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
@@ -167,7 +168,8 @@ func statusKey(settings *config.Settings) (string, error) {
 	case errors.Is(err, fs.ErrPermission):
 		return "", cli.Usagef("%w; run the command as the registry's user, or give the registry's URL", err)
 	case backend.InUse(settings.Storage) == nil: // The directory is not in use by any registry.
-		return "", fmt.Errorf("no registry is running on %s; start it, or give its URL, --config, or --data", dir)
+		remedy := cmp.Or(local.SuggestConfigFile(settings.Storage), "start it, or give its URL, --config, or --data")
+		return "", fmt.Errorf("no registry is running on %s; %s", dir, remedy)
 	}
 	// Ignore other errors from ReadStatusKey. The key is missing if the registry is still starting
 	// or runs an earlier version, and the caller then uses a login instead.

@@ -502,7 +502,18 @@ func (a *Authorizer) refusal(r *http.Request, access []api.Access, err error) er
 	case !errors.Is(err, errScheme):
 		return err
 	}
-	return &api.Refusal{Status: http.StatusUnauthorized, Message: err.Error(), Header: http.Header{"Www-Authenticate": {a.challenge(r, access, reason)}}}
+	header := http.Header{"Www-Authenticate": {a.challenge(r, access, reason)}}
+	DescribeLackOfScope(header, err.Error())
+	return &api.Refusal{Status: http.StatusUnauthorized, Message: err.Error(), Header: header}
+}
+
+// DescribeLackOfScope adds a message to a challenge with the error insufficient_scope, because
+// Podman then ignores the response's body. It leaves other challenges unchanged.
+func DescribeLackOfScope(header http.Header, message string) {
+	challenge := header.Get("Www-Authenticate")
+	if strings.HasSuffix(challenge, `,error="insufficient_scope"`) {
+		header.Set("Www-Authenticate", fmt.Sprintf("%s,error_description=%+q", challenge, message))
+	}
 }
 
 // challenge returns the WWW-Authenticate header.

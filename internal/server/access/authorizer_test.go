@@ -118,6 +118,8 @@ func testAuthorize(t *testing.T) {
 	shop, open := of("shop/app", "pull"), of("public/app", "pull")
 	catalog := []api.Access{{Type: "registry", Name: "catalog", Action: "*"}}
 	const realm = `Bearer realm="https://registry.example.org/v2/token",service="registry.example.org"`
+	const lacksLogin = `,error="insufficient_scope",error_description="authentication is required: log in with an account that has the required permission"`
+	const lacksScope = `,error="insufficient_scope",error_description="the token was requested for a different scope"`
 	for _, c := range []struct {
 		login  string
 		access []api.Access
@@ -145,14 +147,14 @@ func testAuthorize(t *testing.T) {
 		{"forged", open, 401, `,scope="repository:public/app:pull",error="invalid_token"`},
 		{f.token(t, ""), nil, 200, ""},
 		{f.token(t, "", "repository:public/app:pull"), open, 200, ""},
-		{f.token(t, "", "repository:shop/app:pull"), shop, 401, `,scope="repository:shop/app:pull",error="insufficient_scope"`},
+		{f.token(t, "", "repository:shop/app:pull"), shop, 401, `,scope="repository:shop/app:pull"` + lacksLogin},
 		{f.token(t, "bob:bob", "repository:shop/app:pull,push"), shop, 200, ""},
 		{f.token(t, "bob:bob", "repository:shop/app:pull,push"), of("shop/app", "pull", "push"), 403, ""},
-		{f.token(t, "bob:bob", "repository:other:pull"), shop, 401, `,scope="repository:shop/app:pull",error="insufficient_scope"`},
+		{f.token(t, "bob:bob", "repository:other:pull"), shop, 401, `,scope="repository:shop/app:pull"` + lacksScope},
 		{f.token(t, "bob:bob"), nil, 200, ""},
-		{f.token(t, "bob:bob"), shop, 401, `,scope="repository:shop/app:pull",error="insufficient_scope"`},
+		{f.token(t, "bob:bob"), shop, 401, `,scope="repository:shop/app:pull"` + lacksScope},
 		{f.token(t, "bob:bob", "registry:catalog:*"), catalog, 200, ""},
-		{f.token(t, "alice:ecila", "repository:shop/app:pull"), of("shop/app", "delete"), 401, `,scope="repository:shop/app:delete",error="insufficient_scope"`},
+		{f.token(t, "alice:ecila", "repository:shop/app:pull"), of("shop/app", "delete"), 401, `,scope="repository:shop/app:delete"` + lacksScope},
 		{f.token(t, "alice:ecila", "repository:shop/app:*"), of("shop/app", "delete"), 200, ""},
 		{f.token(t, "alice:ecila", "repository:shop/app:pull,push repository:public/app:pull"), append(of("shop/app", "push"), open...), 200, ""},
 	} {

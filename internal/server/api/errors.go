@@ -64,9 +64,11 @@ func newProblem(status int, code, message string, detail any) *Problem {
 }
 
 // Unavailable returns a 503 response with Retry-After, for a registry that temporarily cannot
-// serve. detail may be nil.
+// serve. detail may be nil. A Warning header repeats the message, because container clients discard
+// the body of a 503.
 func Unavailable(message string, detail any) *Problem {
-	return newProblem(http.StatusServiceUnavailable, codeUnavailable, message, detail).with("Retry-After", retryAfter)
+	p := newProblem(http.StatusServiceUnavailable, codeUnavailable, message, detail)
+	return p.with("Retry-After", retryAfter).with("Warning", "299 - "+strconv.QuoteToASCII(sentence(p)))
 }
 
 // Denied returns a 403 response with the code DENIED.

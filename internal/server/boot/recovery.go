@@ -244,10 +244,14 @@ func (l *Loader) reportRecovery(ctx context.Context, r *restore.Restore) (stop f
 	l.starting.blocked.Store(nil)
 	l.starting.say(recoveryStatus(r))
 	return loop.Start(ctx, func(ctx context.Context) {
+		logged := ""
 		for range loop.Every(ctx, recoveryReportInterval) {
 			status := recoveryStatus(r)
 			l.starting.say(status)
-			l.log.Info(status)
+			if status != logged {
+				l.log.Info(status)
+				logged = status
+			}
 		}
 	})
 }

@@ -34,13 +34,13 @@ func newExternalTokens(c *config.Config, unknown access.UnknownKeys, log *slog.L
 		return nil, err
 	}
 	trusted := readTokenKeys(c.Auth.Token)
-	return func(r *http.Request, access []api.Access) (string, error) {
-		user, allowed, known := bundle.authorize(r, access)
+	return func(r *http.Request, needed []api.Access) (string, error) {
+		user, allowed, known := bundle.authorize(r, needed)
 		if allowed {
 			return user, nil
 		}
-		wanted := make([]auth.Access, 0, len(access))
-		for _, a := range access {
+		wanted := make([]auth.Access, 0, len(needed))
+		for _, a := range needed {
 			wanted = append(wanted, auth.Access{Resource: auth.Resource{Type: a.Type, Name: a.Name}, Action: a.Action})
 		}
 		grant, err := controller.Authorized(r, wanted...)
@@ -55,6 +55,7 @@ func newExternalTokens(c *config.Config, unknown access.UnknownKeys, log *slog.L
 			if known {
 				h.Header().Set("WWW-Authenticate", strings.Replace(h.Header().Get("WWW-Authenticate"), "invalid_token", "insufficient_scope", 1))
 			}
+			access.DescribeLackOfScope(h.Header(), ReasonNoExternalToken)
 			refusal := &api.Refusal{Status: http.StatusUnauthorized, Header: http.Header(h), Message: ReasonNoExternalToken}
 			if known || challenge.Error() == token.ErrInsufficientScope.Error() {
 				recordLackOfScope(r)

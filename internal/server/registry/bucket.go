@@ -15,7 +15,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/delay"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/ready"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
@@ -63,8 +65,10 @@ func unavailable(err error) string {
 	if errors.Is(err, store.ErrEvicted) {
 		return "a layer is only in the bucket, but this machine's configuration has no bucket section"
 	}
-	if errors.Is(err, delay.ErrDamaged) {
-		return delay.ErrDamaged.Error()
+	for _, damaged := range []error{delay.ErrDamaged, accounts.ErrDamaged, exceptions.ErrDamaged} {
+		if errors.Is(err, damaged) {
+			return damaged.Error()
+		}
 	}
 	return backend.Reason(err)
 }

@@ -24,11 +24,13 @@ func TestUncertainRefusalIsTemporary(t *testing.T) {
 		require.Equal(t, http.StatusServiceUnavailable, w.Code)
 		require.NotEmpty(t, w.Header().Get("Retry-After"))
 		require.Contains(t, w.Body.String(), text)
+		require.Regexp(t, `^299 - "([ !#-~]|\\")*"$`, w.Header().Get("Warning"))
+		require.Contains(t, w.Header().Get("Warning"), text)
 	}
 	var reads kv.StaleReads
 	ctx, refused := kv.WithStaleReads(t.Context(), &reads), pullrules.Violation{Rule: "production", Status: pullrules.Refused}
 	require.ErrorIs(t, pullRefusal(ctx, refused), images.ErrDenied)
-	requireTemporary(pullRefusal(ctx, pullrules.Violation{Status: pullrules.Undecided, Reason: "it has not been scanned yet"}), "not been scanned")
+	requireTemporary(pullRefusal(ctx, pullrules.Violation{Status: pullrules.Undecided, Reason: "it has not been scanned yet\r\n\x1b \"é"}), "not been scanned")
 	reads.Use(&kv.NoQuorumError{Reachable: 1, Voters: 3})
 	requireTemporary(pullRefusal(ctx, refused), "no quorum")
 }
