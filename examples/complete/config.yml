@@ -10,6 +10,7 @@ log:
   reportcaller: false     # add the source line to each message
   accesslog:
     disabled: false       # true: no access log
+    formatter: full       # or summary: one line for each push and pull, the default in a terminal
     #proxyheaders: false  # ignored; see http.trustedproxies
   #audit: /var/log/elliptics-registry/audit.log   # who changed what, and what was denied; or stdout
   hooks: []               # mail is not supported: see deploy/monitoring for alerts

@@ -97,6 +97,12 @@ func (s *Settings) NeedRestart(newer *Settings) []string {
 	})
 }
 
+// SelectsLogFormat reports whether the configuration sets log.formatter or log.accesslog.
+func (s *Settings) SelectsLogFormat() bool {
+	log := yamldoc.Get(s.root, "log")
+	return yamldoc.Get(log, "formatter") != nil || yamldoc.Get(log, "accesslog") != nil
+}
+
 // changedKeys compares the old and the new value of a configuration section. It returns the full
 // paths, such as http.addr, of the keys whose values differ.
 func changedKeys(old, newer *yaml.Node, section string) (keys []string) {

@@ -167,7 +167,7 @@ func (d *decoder) removeIneffective(root *yaml.Node) {
 	trial.section(root, reflect.ValueOf(&c).Elem(), field{typ: reflect.TypeFor[Config]()}, "")
 	trial.checkHTTP(&c.HTTP)
 	for _, m := range trial.wrong {
-		isIneffective := strings.HasPrefix(m.text, "unknown key") || m.key == "http.host" || timingKey.MatchString(m.key)
+		isIneffective := strings.HasPrefix(m.text, "unknown key") || m.key == "http.host" || m.key == "log.accesslog.formatter" || timingKey.MatchString(m.key)
 		if isIneffective && d.forgive(m) {
 			removeValue(root, trial.places[m.key].value)
 		}

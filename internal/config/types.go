@@ -50,12 +50,16 @@ type Log struct {
 	ReportCaller bool
 	AccessLog    struct {
 		Disabled     bool
+		Formatter    string  `is:"full|summary" json:",omitempty"` // if empty, "serve" chooses
 		ProxyHeaders Ignored `json:"-"`
 	}
 	// Audit is the file of the audit log, or "stdout".
 	Audit string `is:"path"`
 	Hooks Ignored
 }
+
+// AccessLogSummary is the value of log.accesslog.formatter for one line for each push and pull.
+const AccessLogSummary = "summary"
 
 // Storage is the storage section. Its field Elliptics is only a placeholder, because the keys below
 // storage.elliptics are decoded into the type Parameters.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net"
 	"net/http"
@@ -64,8 +63,7 @@ type Server struct {
 	proxies  observe.TrustedProxies
 	requests observe.InFlight
 	logs     *observe.LogOutputs
-	terminal *observe.Terminal // replaces the access log; nil unless ShowPushes was called
-	tracing  *observe.Tracing  // nil without tracing
+	tracing  *observe.Tracing // nil without tracing
 
 	reloading sync.Mutex // serializes Reload
 	reloaders []reloader
@@ -212,18 +210,10 @@ func warn(s *config.Settings, log *slog.Logger) {
 	}
 }
 
-// ShowPushes replaces the access log with a summary for a terminal. It writes one line to out for
-// each push and pull, and also writes the progress of a shutdown to out. It must be called before
-// Run.
-func (s *Server) ShowPushes(out io.Writer) { s.terminal = observe.NewTerminal(out) }
-
 // observers returns the observers that are notified of all requests.
 func (s *Server) observers() []observe.Observer {
 	list := append([]observe.Observer{&s.requests, s.monitor.Metrics}, s.traffic.Observers()...)
-	switch {
-	case s.terminal != nil:
-		list = append(list, s.terminal)
-	case s.logs.AccessLog != nil:
+	if s.logs.AccessLog != nil {
 		list = append(list, s.logs.AccessLog)
 	}
 	if s.tracing != nil {
@@ -258,7 +248,7 @@ func (s *Server) Run(ctx context.Context) error {
 	case <-ctx.Done():
 		s.ready.SetStopping()
 		s.logWarning(systemd.Stopping("waiting for requests"))
-		err = s.requests.Drain(s.http, s.config.HTTP.DrainTimeout, s.terminal, s.log)
+		err = s.requests.Drain(s.http, s.config.HTTP.DrainTimeout, s.logs.Terminal, s.log)
 	}
 	stopExtension()
 	stopWatching()
@@ -298,8 +288,8 @@ func (s *Server) close() error {
 	if s.ready != nil {
 		s.ready.Close()
 	}
-	if s.terminal != nil {
-		s.terminal.Close()
+	if s.logs.Terminal != nil {
+		s.logs.Terminal.Close()
 	}
 	if s.monitor != nil {
 		s.monitor.Close()

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
 
 const emptyManifest = `{"schemaVersion":2,"mediaType":"application/vnd.oci.image.manifest.v1+json",` +
@@ -16,11 +17,9 @@ const emptyManifest = `{"schemaVersion":2,"mediaType":"application/vnd.oci.image
 // The terminal shows one line per push or pull, however many requests the push or pull takes. It
 // also shows what a shutdown is waiting for. Expected 404s are not shown.
 func TestShowPushes(t *testing.T) {
-	_, stdout := capture(t)
-	var shown output
-	s := configFile{elliptics: oneGroup(t), http: "draintimeout: 1m", more: "log: {level: warn}"}.load(t)
+	_, shown := capture(t)
+	s := configFile{elliptics: oneGroup(t), http: "draintimeout: 1m", more: "log: {level: warn, accesslog: {formatter: summary}}"}.load(t)
 	server := servertest.New(t, s, log)
-	server.ShowPushes(&shown)
 	r := runServer(t, server)
 
 	anonymous(t).Do("HEAD", r.url+"/v2/hello/blobs/"+digestOf([]byte("{}")), nil)
@@ -60,5 +59,16 @@ func TestShowPushes(t *testing.T) {
 	<-answered
 	r.stop()
 	require.Equal(t, 1, strings.Count(shown.String(), "pulled"), "a deletion is not shown as a pull")
-	require.Empty(t, stdout.String(), "each request is shown once")
+	require.NotContains(t, shown.String(), "msg=request", "each request is shown once")
+}
+
+func TestSummarySaysWhetherAPullNeededUpstream(t *testing.T) {
+	_, shown := capture(t)
+	upstream := configFile{more: "log: {accesslog: {disabled: true}}"}.start(t)
+	image := clientAs(t, upstream.url, "").Push("team/app", registrytest.Image("layer"), "1")
+	cache := configFile{more: "log: {accesslog: {formatter: summary}}\nmirror: {registries: [{name: hub.test, url: '" + upstream.url + "'}]}"}.start(t)
+	for _, note := range []string{"(fetched upstream)", "(cached)"} {
+		clientAs(t, cache.url, "").Pull("hub.test/team/app", "1", image)
+		requireSoon(t, func() bool { return strings.HasSuffix(shown.String(), note+"\n") }, "the pull lacks the note "+note)
+	}
 }

@@ -15,12 +15,13 @@ import (
 // LogFormat is the value of --log-format. If the value is empty, the configuration decides.
 type LogFormat string
 
-const logFormatFlag = "log-format"
+// LogFormatFlag is the name of the flag that sets a LogFormat.
+const LogFormatFlag = "log-format"
 
 // Add defines --log-format for all commands.
 func (f *LogFormat) Add(root *cobra.Command) {
-	root.PersistentFlags().Var(f, logFormatFlag, "`format` of the log: text or json (default: log.formatter of the configuration, or text)")
-	cli.OfferValues(root, logFormatFlag, "text", "json")
+	root.PersistentFlags().Var(f, LogFormatFlag, "`format` of the log: text or json (default: log.formatter of the configuration, or text)")
+	cli.OfferValues(root, LogFormatFlag, "text", "json")
 }
 
 // Set implements pflag.Value.
@@ -40,7 +41,7 @@ func (*LogFormat) Type() string { return "format" }
 // StartLog sets up logging to the command's standard error, according to the flags and the log
 // section of the configuration.
 func StartLog(cmd *cobra.Command, section observe.LogSection) (*slog.Logger, error) {
-	if f := cmd.Flag(logFormatFlag); f != nil && f.Changed {
+	if f := cmd.Flag(LogFormatFlag); f != nil && f.Changed {
 		section.Formatter = f.Value.String()
 	}
 	log, err := observe.Logging(section)

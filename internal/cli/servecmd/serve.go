@@ -98,6 +98,7 @@ Exit status: 0 stopped by a signal, 1 failed, 2 wrong usage or a bad configurati
 				return err
 			}
 			warnOfEmptyStart(settings.Storage.Embedded, settings.PreviousDirectory, log)
+			chooseAccessLog(cmd, settings)
 			observe.SetLogOutput(cmd.ErrOrStderr())
 			settings.Version, settings.Commit = cli.ProgramVersion(), cli.ProgramCommit()
 			var running atomic.Pointer[server.Server]
@@ -109,9 +110,6 @@ Exit status: 0 stopped by a signal, 1 failed, 2 wrong usage or a bad configurati
 			server, err := server.NewExtended(cmd.Context(), settings, distributionExtension(settings, log), log)
 			if err != nil {
 				return unlessStopped(cmd.Context(), err)
-			}
-			if out := cmd.OutOrStdout(); !flags.Given("config") && cli.IsTerminal(out) {
-				server.ShowPushes(out)
 			}
 			known.Write(settings.Storage.Embedded, log)
 			running.Store(server)

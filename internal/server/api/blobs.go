@@ -33,6 +33,7 @@ func (c *call) getBlob() error {
 	if err != nil {
 		return err
 	}
+	c.recordCached(b.Pushed)
 	h := c.w.Header()
 	h.Set("Docker-Content-Digest", c.digest.String())
 	h.Set("Etag", etag(c.digest))

@@ -227,25 +227,12 @@ func (c *call) refused(err error) error {
 	return p
 }
 
-// ErrorRecorder is an http.ResponseWriter that wants to know why its request has failed. A Handler
-// finds it by following Unwrap methods, as http.ResponseController does.
-type ErrorRecorder interface {
-	RecordError(err error)
-}
-
-func recordError(w http.ResponseWriter, err error) {
-	switch w := w.(type) {
-	case ErrorRecorder:
-		w.RecordError(err)
-	case interface{ Unwrap() http.ResponseWriter }:
-		recordError(w.Unwrap(), err)
-	}
-}
-
 // fail sends an error response. If the response has already begun, it aborts the response instead,
 // because the client could mistake an error message for content.
 func (c *call) fail(err error) {
-	recordError(c.w, err)
+	if r := recorderOf(c.w); r != nil {
+		r.RecordError(err)
+	}
 	reading := c.r.Method == http.MethodGet || c.r.Method == http.MethodHead
 	if c.w.err != nil || c.body.cut() || c.r.Context().Err() != nil && (reading || errors.Is(err, context.Canceled)) {
 		switch { // The client has disconnected or stopped reading, so no error can be sent.

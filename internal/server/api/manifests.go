@@ -54,6 +54,7 @@ func (c *call) getManifest() error {
 		return c.refused(err)
 	}
 	c.digest = m.Digest
+	c.recordCached(m.Pushed)
 	h := c.w.Header()
 	h.Set("Docker-Content-Digest", m.Digest.String())
 	h.Set("Etag", etag(m.Digest))

@@ -103,7 +103,7 @@ func (c *call) upload() error {
 	return c.uploadState(http.StatusNoContent, id, algorithm, u.Size)
 }
 
-// ErrForeignUpload is passed to an ErrorRecorder if this registry has not signed an upload's URL.
+// ErrForeignUpload is passed to a Recorder if this registry has not signed an upload's URL.
 var ErrForeignUpload = errors.New("the upload is from another registry")
 
 // checkUploadID checks that an upload exists, and returns its digest algorithm. An upload exists if

@@ -8,6 +8,8 @@ import (
 	"time"
 )
 
+const reasonCut = "the request ended before its body was complete: the client gave up, or a proxy has a time limit"
+
 // AccessLog writes a line for each request. It omits the query string, because the query string of
 // an upload URL contains a token. The only query parameter that it logs is ns, which names an
 // image's upstream registry.
@@ -37,7 +39,7 @@ func (l AccessLog) Ended(x *Exchange) {
 		// Truncate the reason, because it can quote the claims of a token that the client has sent.
 		attrs = append(attrs, slog.String("reason", fmt.Sprintf("%.500s", x.Refused)))
 	} else if x.Cut {
-		attrs = append(attrs, slog.String("reason", "the request ended before its body was complete: the client gave up, or a proxy has a time limit"))
+		attrs = append(attrs, slog.String("reason", reasonCut))
 	}
 	if x.Aborted {
 		attrs = append(attrs, slog.Bool("aborted", true))

@@ -43,7 +43,18 @@ type Exchange struct {
 	Aborted bool  // the response was incomplete
 	Broken  bool  // the handler has aborted the response, although the client was still reading
 	Err     error // why the registry API has failed the request, or nil
+	Source  Source
 }
+
+// Source says where a pull-through cache has found the content of a response.
+type Source int
+
+// A pull has the greatest Source of its requests.
+const (
+	NoCache Source = iota
+	Local
+	Upstream
+)
 
 // Observer is notified of all requests. It must not block. When a request begins, it may add values
 // to the request's context.
@@ -84,7 +95,7 @@ func Handler(next http.Handler, prefix string, proxies TrustedProxies, observers
 			r.Body = body
 		}
 		x.Request = r
-		out := &countingResponse{ResponseWriter: w}
+		out := &countingResponse{ResponseWriter: w, began: x.Began}
 		out.Header().Set(requestIDHeader, x.ID)
 		for _, o := range observers {
 			o.Begun(x)
@@ -94,6 +105,7 @@ func Handler(next http.Handler, prefix string, proxies TrustedProxies, observers
 			x.Aborted = p != nil || out.failed
 			x.Broken = p != nil && !out.failed
 			x.Err = out.err
+			x.Source = out.source
 			x.Status = out.status
 			x.In = body.n
 			x.Out = out.n
@@ -144,10 +156,20 @@ type countingResponse struct {
 	n      int64
 	failed bool
 	err    error
+	began  time.Time
+	source Source
 }
 
-// RecordError implements api.ErrorRecorder.
+// RecordError implements api.Recorder.
 func (w *countingResponse) RecordError(err error) { w.err = err }
+
+// RecordCached implements api.Recorder.
+func (w *countingResponse) RecordCached(at time.Time) {
+	w.source = Local
+	if at.IsZero() || at.After(w.began) {
+		w.source = Upstream
+	}
+}
 
 func (w *countingResponse) WriteHeader(status int) {
 	if w.status == 0 && status >= 200 {

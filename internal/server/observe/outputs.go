@@ -34,8 +34,10 @@ func SetLogOutput(out io.Writer) {
 type LogOutputs struct {
 	// AccessLog writes the access log. It is nil if that log is disabled.
 	AccessLog Observer
+	// Terminal is the access log if that is the summary, and otherwise nil.
+	Terminal *Terminal
 
-	accessGuard *stall.Writer // queues the access log; nil unless that goes to a pipe or a socket
+	accessGuard *stall.Writer // queues the access log; nil if its output cannot block
 	auditGuard  *stall.Writer // queues the audit log; nil without one
 }
 
@@ -46,7 +48,14 @@ func NewLogOutputs(section config.Log, auditGuard *stall.Writer, failures *failu
 		return l
 	}
 	var out io.Writer = stdout{failures}
-	// Only a pipe or a socket is guarded, because that costs a goroutine switch for each request.
+	if section.AccessLog.Formatter == config.AccessLogSummary {
+		l.accessGuard = stall.NewWriter(out)
+		l.Terminal = NewTerminal(l.accessGuard)
+		l.AccessLog = l.Terminal
+		return l
+	}
+	// The full log is guarded only on a pipe or a socket, because that costs a goroutine switch for
+	// each request.
 	if info, err := os.Stdout.Stat(); err == nil && info.Mode()&(os.ModeNamedPipe|os.ModeSocket) != 0 {
 		l.accessGuard = stall.NewWriter(out)
 		out = l.accessGuard

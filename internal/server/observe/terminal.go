@@ -19,7 +19,8 @@ const (
 	maxVisits = 1000
 )
 
-// Terminal is an observer that prints a line for each push, pull, and deletion.
+// Terminal is an observer that prints the summary: a line for each push, pull, deletion, refusal,
+// and server error.
 type Terminal struct {
 	out io.Writer
 	now func() time.Time
@@ -27,6 +28,9 @@ type Terminal struct {
 	mu     sync.Mutex
 	visits map[visitKey]*visit
 	closed bool
+	// lastFailure was printed at lastFailureAt. A client often fails once for each layer.
+	lastFailure   string
+	lastFailureAt time.Time
 }
 
 type visitKey struct{ client, repository string }
@@ -42,6 +46,7 @@ type visit struct {
 	digest  string
 	pulled  bool   // a manifest was sent
 	pushed  string // digest of a manifest pushed without a tag
+	source  Source
 	idle    *time.Timer
 }
 
@@ -81,6 +86,7 @@ func (t *Terminal) Begun(x *Exchange) {
 }
 
 func (t *Terminal) Ended(x *Exchange) {
+	t.printFailure(x)
 	if !isTracked(x) {
 		return
 	}
@@ -94,6 +100,7 @@ func (t *Terminal) Ended(x *Exchange) {
 	v.in = v.in + x.In
 	v.out = v.out + x.Out
 	v.last = t.now()
+	v.source = max(v.source, x.Source)
 	switch {
 	case x.Request.Method == http.MethodDelete && (x.Route == "manifest" || x.Route == "blob"):
 		if x.Status < 300 {
@@ -133,7 +140,7 @@ func (v *visit) manifest(x *Exchange, t *Terminal) {
 			v.pushed = reference
 			return
 		}
-		t.line("pushed", v, ":"+reference, v.in)
+		t.line("pushed", v, ":"+reference, v.in, "")
 		v.reset(t.now())
 	case http.MethodGet, http.MethodHead:
 		v.pulled = v.pulled || x.Request.Method == http.MethodGet
@@ -171,17 +178,19 @@ func (t *Terminal) leave(v *visit) {
 	delete(t.visits, v.visitKey)
 	switch {
 	case v.pushed != "":
-		t.line("pushed", v, short(v.pushed), v.in)
+		t.line("pushed", v, short(v.pushed), v.in, "")
 	case v.pulled && v.tag != "":
-		t.line("pulled", v, ":"+v.tag, v.out)
+		t.line("pulled", v, ":"+v.tag, v.out, sourceNotes[v.source])
 	case v.pulled:
-		t.line("pulled", v, short(v.digest), v.out)
+		t.line("pulled", v, short(v.digest), v.out, sourceNotes[v.source])
 	}
 }
 
-func (t *Terminal) line(verb string, v *visit, reference string, bytes int64) {
-	fmt.Fprintf(t.out, "%s  %s %s%s  %s in %s from %s\n", t.now().Format(time.TimeOnly), verb, v.repository, printable(reference),
-		humanize.IBytes(uint64(bytes)), v.last.Sub(v.began).Round(10*time.Millisecond), v.client)
+var sourceNotes = map[Source]string{Local: " (cached)", Upstream: " (fetched upstream)"}
+
+func (t *Terminal) line(verb string, v *visit, reference string, bytes int64, note string) {
+	fmt.Fprintf(t.out, "%s  %s %s%s  %s in %s from %s%s\n", t.now().Format(time.TimeOnly), verb, v.repository, printable(reference),
+		humanize.IBytes(uint64(bytes)), v.last.Sub(v.began).Round(10*time.Millisecond), v.client, note)
 }
 
 // printable replaces characters that could control the terminal.
@@ -191,7 +200,7 @@ func printable(s string) string {
 			return '?'
 		}
 		return r
-	}, s[:min(len(s), 200)])
+	}, s[:min(len(s), 500)])
 }
 
 // waiting prints the number of requests that a shutdown is waiting for.
