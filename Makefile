@@ -7,13 +7,17 @@ GO ?= go
 # test would use the system's linker.
 export CGO_ENABLED ?= 0
 
-.PHONY: help build generate check test test-long test-short test-elliptics test-kubernetes race clocks e2e-clocks lint e2e fuzz chaos whole soak soak-race soak-models soak-faults nightly bench bench-compare cover dist images clean
+# No target is a file.
+.PHONY: $(shell sed -nE 's/^([a-z0-9 -]+):.*/\1/p' Makefile)
 
 # These targets include the long tests; see internal/testing/longtest.
-generate test-short clocks soak-race soak-models cover: export ELLIPTICS_TEST_LONG = 1
+generate test-all-short test-clock-ahead soak-race soak-models cover: export ELLIPTICS_TEST_LONG = 1
 
+DAILY = build check test test-long test-race generate lint clean
+describe = awk -F ':.* \#\# ' '/^[a-z0-9-]+:.* \#\# / && $(1)index(" $(DAILY) ", " " $$1 " ") { printf "  make %-21s%s\n", $$1, $$2 }' Makefile
 help: ## list the targets
-	@sed -nE 's/^([a-z0-9-]+):.* ## (.*)/  make \1	\2/p' Makefile
+	@echo 'Daily targets:' && $(call describe,)
+	@echo && echo 'Other targets:' && $(call describe,!)
 
 # The targets use the flags of the README's commands, because Go would compile every package again
 # for other flags. They leave "go vet" to lint.
@@ -35,13 +39,13 @@ test: ## run the quick tests of all packages, which need only Go
 test-long: ## run the long tests and the additional seeds, which "make test" omits
 	GO="$(GO)" tools/test-long.sh
 
-test-short: ## run the quick and the long tests with -short, which omits sequential tests and most seeds
+test-all-short: ## run the quick and the long tests with -short, which omits sequential tests and most seeds
 	$(GO) test -short ./... -vet=off
 
 test-elliptics: ## test the client and the driver on three local groups, or on ELLIPTICS_TEST_REMOTES
 	GO="$(GO)" tools/test-elliptics.sh
 
-test-kubernetes: ## follow docs/guide/10-kubernetes.md under load, on a temporary node or on CLUSTER; see CONTRIBUTING.md
+test-kubernetes: ## follow docs/guide/10-kubernetes.md under load, on a temporary node or on CLUSTER; see docs/testing.md
 	GO="$(GO)" tools/test-kubernetes.sh
 
 # The race detector needs cgo. The build tag keeps Pebble from compiling
@@ -54,8 +58,8 @@ RACE = GORACE=atexit_sleep_ms=50 CGO_ENABLED=1 $(GO) test -race $(ARITHMETIC:%=-
 # The code in these directories is concurrent even in a sequential test.
 CONCURRENT = internal/backend/cluster/consensus internal/backend/cluster/peers internal/backend/local \
 	internal/base/bulk internal/base/ctxlock internal/base/loop internal/base/task internal/store/quorum
-race: export ELLIPTICS_TEST_LONG = concurrent
-race: ## run the concurrent tests with the race detector; soak-race runs all tests
+test-race: export ELLIPTICS_TEST_LONG = concurrent
+test-race: ## run the concurrent tests with the race detector; soak-race runs all tests
 	$(RACE) -short $(CONCURRENT:%=./%/...)
 	tests=$$(tools/concurrent-tests.sh $(CONCURRENT)) && $(RACE) -short $$tests
 
@@ -63,7 +67,7 @@ race: ## run the concurrent tests with the race detector; soak-race runs all tes
 # not affect timeouts or file times. Only a few packages also run twelve years
 # ahead, because an archived store takes minutes to catch up on so many hours.
 DAYS ?= 2 40 400
-clocks: ## run the quick and the long tests with the clock set ahead: DAYS="2 400"
+test-clock-ahead: ## run the quick and the long tests with the clock set ahead: DAYS="2 400"
 	@dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && \
 	export GOFLAGS="$$GOFLAGS -overlay=$$($(GO) -C tools/clock run . "$$dir")" && \
 	for days in $(DAYS); do \
@@ -75,7 +79,7 @@ clocks: ## run the quick and the long tests with the clock set ahead: DAYS="2 40
 
 # Clients that the tests build get the same clock offset; those installed on
 # the system do not.
-e2e-clocks: ## push and pull with real clients, with the clock 40 days ahead
+test-e2e-clock-ahead: ## push and pull with real clients, with the clock 40 days ahead
 	@dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && \
 	export GOFLAGS="$$GOFLAGS -overlay=$$($(GO) -C tools/clock run . "$$dir")" && \
 	CLOCK_OFFSET=960h $(GO) test -tags e2e -count 1 -parallel 4 -run '^Test(Docker|Podman|Buildah|Containerd|Skopeo|Crane|Oras|Regctl|Conformance)$$' ./e2e
@@ -91,7 +95,7 @@ lint: ## run the linters: gofmt, golangci-lint with vet, go.mod
 		for mod in benchmarks/http tools/notation tools/provider tools/browser tools/faultfs tools/clock; do (cd $$mod && "$$lint" run --allow-parallel-runners ./...) || exit 1; done
 	for mod in $$(git ls-files go.mod "*/go.mod"); do $(GO) -C "$$(dirname "$$mod")" mod tidy -diff || exit 1; done
 
-e2e: ## run real clients against the program, and inject faults; needs Debian and root
+test-e2e: ## run real clients against the program, and inject faults; needs Debian and root
 	.ci/run clients faults chaos
 
 # FUZZTIME is a count, because with a duration a slow machine can time out in
@@ -103,11 +107,8 @@ fuzz: ## run each fuzz target for FUZZTIME, with the random seed SEED
 # PROGRAM is the absolute path of a binary to test instead of building one.
 FOR ?= 5m
 SEED ?= 0
-chaos: ## inject faults into each kind of cluster while clients work: FOR=1h SEED=N PROGRAM=FILE
+test-chaos: ## inject faults into each kind of cluster while clients work: FOR=1h SEED=N PROGRAM=FILE
 	$(GO) test -tags e2e -timeout 0 -count 1 -v -run 'TestChaos(Groups|Cluster)$$' ./e2e -for $(FOR) -seed $(SEED) -program "$(PROGRAM)"
-
-# whole is the previous name of chaos.
-whole: chaos
 
 # These variables set the size of the soak tests. So do the E2E variables of soak-faults, which
 # e2e/doc.go describes.
@@ -176,3 +177,11 @@ images: ## build only the container images elliptics-registry:local and :local-c
 
 clean: ## remove the build output
 	rm -rf elliptics-registry cover.out cover.html dist
+
+# Scripts may use these previous names.
+test-short: test-all-short
+race: test-race
+clocks: test-clock-ahead
+e2e-clocks: test-e2e-clock-ahead
+e2e: test-e2e
+chaos whole: test-chaos

@@ -25,5 +25,5 @@
 //   - E2E_RECOVERY=100 makes the tests whose names begin with TestDiskIsLost destroy 100 disks.
 //   - E2E_LIFE=10m runs TestLife for ten minutes, and E2E_LIFE_SEED repeats an earlier run.
 //
-// TestChaosGroups and TestChaosCluster run separately, through "make chaos".
+// TestChaosGroups and TestChaosCluster run separately, through "make test-chaos".
 package e2e

@@ -24,7 +24,7 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - {runner: macos-15, target: test-short}
+          - {runner: macos-15, target: test-all-short}
           - {runner: ubuntu-24.04-arm, target: test}
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 30

@@ -29,7 +29,7 @@ func TestUnappliedConfigurationIsAProblem(t *testing.T) {
 		require.NoError(t, os.Chtimes(r.file, time.Time{}, time.Now().Add(-age)))
 	}
 	servertest.Edit(t, r.file, "", "policy: {immutable: [{name: a, repositories: [a], tags: ['v*']}]}\n")
-	setAge(0) // "make clocks" does not shift the kernel's clock, which dates the file.
+	setAge(0) // CLOCK_OFFSET does not shift the kernel's clock, which dates the file.
 	require.True(t, hasCode(status.Status(t).Notices, "config-reload-needed"))
 	status.RequireHealthy(t)
 	setAge(time.Hour)
