@@ -35,7 +35,7 @@ const (
 
 // TestChaosGroups runs three nodes and three registries with slow and broken links, killed and
 // frozen processes, replaced disks, and wrong clocks, while clients perform every kind of
-// operation. See CONTRIBUTING.md. Incidents that need a special deployment run on testbeds of their
+// operation. See docs/testing.md. Incidents that need a special deployment run on testbeds of their
 // own.
 func TestChaosGroups(t *testing.T) {
 	t.Parallel()

@@ -85,7 +85,7 @@ func TestGrowth(t *testing.T) {
 func TestDocumentedCommandsParse(t *testing.T) {
 	invocation := regexp.MustCompile("benchmarks/http run \\. ([^`\n]+)")
 	documented := map[string]bool{}
-	for _, page := range []string{"docs/reference/performance.md", "CONTRIBUTING.md", "Makefile"} {
+	for _, page := range []string{"docs/reference/performance.md", "docs/testing.md", "Makefile"} {
 		text, err := os.ReadFile("../../" + page)
 		require.NoError(t, err)
 		joined := strings.NewReplacer("\\\n", "", "abspath ", "").Replace(string(text))
