@@ -240,7 +240,7 @@ func whyUnmatched(pattern, part, noun string) string {
 	case part == "," || part == " ":
 		return "it is one pattern; write several as a list, such as [a, b]"
 	case part == "!":
-		return "exclusions are not supported; write patterns for the names to match, and list exempt tags in except"
+		return "exclusions are not supported; write patterns for the names to match, or use the key except if the rule has one"
 	case strings.Contains("^$+()|", part):
 		return notRegular + ", as in v1.*"
 	case noun == "repository" && lower != part && strings.Contains(letters, lower):
