@@ -127,21 +127,22 @@ soak-race: ## run all tests of SOAK_PACKAGES with the race detector, and the Ell
 
 soak-models: ## run the models and the simulations with their planted bugs, and with SOAK_PERCENT of many seeds
 	$(GO) test -timeout 4h ./driver -run Suite -big
-	$(GO) test -timeout 4h ./internal/images -run 'TestModel$$|TestModelUndeletes' -model.runs=$(call seeds,20000) -undelete.runs=$(call seeds,5000)
-	$(GO) test -timeout 4h ./internal/distribution/driverfs -run 'TestModel$$' -model.runs=$(call seeds,20000)
-	$(GO) test -timeout 4h ./internal/images/model -run RandomScenarios -registers.walks=$(call seeds,1000000)
-	$(GO) test -timeout 4h ./internal/backend/cluster -run TestSimulation -sim.seeds=$(call seeds,1000) -sim.planted
-	$(GO) test -timeout 4h ./internal/backend/groups -run TestSimulation -sim.seeds=$(call seeds,1000) -sim.planted
-	$(GO) test -timeout 4h ./internal/images/catchup -run TestSimulation -sim.seeds=$(call seeds,1000) -sim.planted
-	$(GO) test -timeout 4h ./internal/bucket -run TestSimulation -sim.seeds=$(call seeds,1000) -sim.planted
+	$(GO) test -timeout 4h ./internal/images -run 'TestModel$$' -seeds=$(call seeds,20000)
+	$(GO) test -timeout 4h ./internal/images -run TestModelUndeletes -seeds=$(call seeds,5000)
+	$(GO) test -timeout 4h ./internal/distribution/driverfs -run 'TestModel$$' -seeds=$(call seeds,20000)
+	$(GO) test -timeout 4h ./internal/images/model -run RandomScenarios -seeds=$(call seeds,5000)
+	$(GO) test -timeout 4h ./internal/backend/cluster -run TestSimulation -seeds=$(call seeds,1000) -planted
+	$(GO) test -timeout 4h ./internal/backend/groups -run TestSimulation -seeds=$(call seeds,1000) -planted
+	$(GO) test -timeout 4h ./internal/images/catchup -run TestSimulation -seeds=$(call seeds,1000) -planted
+	$(GO) test -timeout 4h ./internal/bucket -run TestSimulation -seeds=$(call seeds,1000) -planted
 	$(GO) test -timeout 4h ./internal/server/teamretention -run PlantedBugs -planted
-	$(GO) test -timeout 4h ./internal/replication/mirror -run TestSharingModel -sharing.seeds=$(call seeds,2000) -planted
-	$(GO) test -timeout 4h ./internal/server -run TestCopyModel -copy.planted
+	$(GO) test -timeout 4h ./internal/replication/mirror -run TestSharingModel -seeds=$(call seeds,2000) -planted
+	$(GO) test -timeout 4h ./internal/server -run TestCopyModel -planted
 	$(GO) test -timeout 4h ./e2e/calendar -run PlantedBugs -planted
-	$(GO) test -timeout 4h ./e2e/damage -sweep.trials=0 -sweep.planted
-	$(GO) test -timeout 4h ./internal/replication/follow -run TestSimulation -simulation.runs=$(call seeds,2000)
-	$(GO) test -timeout 4h ./cmd/elliptics-registry -run TestFeaturesTogether -together.seeds=$(call seeds,100) -together.planted
-	$(GO) test -timeout 4h ./internal/server -run 'TestStatusAgreesWithClients|TestStatusAfterEachAccident' -accidents.seeds=$(call seeds,1000) -accidents.each
+	$(GO) test -timeout 4h ./e2e/damage -sweep.trials=0 -planted
+	$(GO) test -timeout 4h ./internal/replication/follow -run TestSimulation -seeds=$(call seeds,2000)
+	$(GO) test -timeout 4h ./cmd/elliptics-registry -run TestFeaturesTogether -seeds=$(call seeds,100) -planted
+	$(GO) test -timeout 4h ./internal/server -run 'TestStatusAgreesWithClients|TestStatusAfterEachAccident' -seeds=$(call seeds,1000) -accidents.each
 	$(GO) test -timeout 1h ./internal/replication/follow -run TestPollsProgressUnderRateLimits -count $(call seeds,200) -cpu 1,4
 
 soak-faults: export E2E_LIFE ?= $(SOAK)

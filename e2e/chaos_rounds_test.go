@@ -13,12 +13,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
 
-var (
-	testbedTime = flag.Duration("for", 0, "how long TestChaosGroups and TestChaosCluster inject faults")
-	testbedSeed = flag.Uint64("seed", 0, "repeat the faults of an earlier run (default: a random seed)")
-)
+var testbedTime = flag.Duration("for", 0, "how long TestChaosGroups and TestChaosCluster inject faults")
 
 const (
 	// roundTime is how long the clients work in one round. After each round, everything is verified
@@ -70,7 +69,7 @@ func chaosSeed(t *testing.T) uint64 {
 	if *testbedTime == 0 {
 		t.Skip("it takes minutes: -for 5m")
 	}
-	seed := *testbedSeed
+	seed := seedtest.First(0)
 	if seed == 0 {
 		seed = rand.Uint64()
 	}

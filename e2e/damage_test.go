@@ -20,10 +20,12 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
 
 // damageRounds is the default number of files that TestDamagedDataDirectory damages.
-// E2E_DAMAGE=1000 selects a long run, and E2E_DAMAGE_SEED another seed.
+// E2E_DAMAGE=1000 selects a long run, and -seed another seed.
 const damageRounds = 12
 
 // A file or directory in the data directory is damaged while the registry is stopped. On the next
@@ -31,15 +33,14 @@ const damageRounds = 12
 // missing and how to proceed. The registry never hangs, panics, or starts empty.
 func TestDamagedDataDirectory(t *testing.T) {
 	t.Parallel()
-	rounds, seed := uint64(damageRounds), uint64(5)
-	for name, v := range map[string]*uint64{"E2E_DAMAGE": &rounds, "E2E_DAMAGE_SEED": &seed} {
-		if s := os.Getenv(name); s != "" {
-			var err error
-			*v, err = strconv.ParseUint(s, 10, 64)
-			require.NoError(t, err, name)
-		}
+	rounds := uint64(damageRounds)
+	if s := os.Getenv("E2E_DAMAGE"); s != "" {
+		var err error
+		rounds, err = strconv.ParseUint(s, 10, 64)
+		require.NoError(t, err, "E2E_DAMAGE")
 	}
-	t.Logf("E2E_DAMAGE=%d E2E_DAMAGE_SEED=%d", rounds, seed)
+	seed := seedtest.First(5)
+	t.Logf("to repeat this run: E2E_DAMAGE=%d and -seed=%d", rounds, seed)
 	origins := damageOrigins(t, seed)
 	var tally struct{ refused, lost, whole atomic.Int64 }
 	t.Run("rounds", func(t *testing.T) {

@@ -13,10 +13,12 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
 
 // diskRounds is the default number of faults in TestDiskThatFails. E2E_DISK=200 selects a long run,
-// and E2E_DISK_SEED another seed.
+// and -seed another seed.
 const diskRounds = 4
 
 // roundsOfADisk is the number of rounds after which the test starts with an empty directory,
@@ -30,15 +32,14 @@ const roundsOfADisk = 8
 // accept changes.
 func TestDiskThatFails(t *testing.T) {
 	t.Parallel()
-	rounds, seed := uint64(diskRounds), uint64(1)
-	for name, v := range map[string]*uint64{"E2E_DISK": &rounds, "E2E_DISK_SEED": &seed} {
-		if s := os.Getenv(name); s != "" {
-			var err error
-			*v, err = strconv.ParseUint(s, 10, 64)
-			require.NoError(t, err, name)
-		}
+	rounds := uint64(diskRounds)
+	if s := os.Getenv("E2E_DISK"); s != "" {
+		var err error
+		rounds, err = strconv.ParseUint(s, 10, 64)
+		require.NoError(t, err, "E2E_DISK")
 	}
-	t.Logf("E2E_DISK=%d E2E_DISK_SEED=%d", rounds, seed)
+	seed := seedtest.First(1)
+	t.Logf("to repeat this run: E2E_DISK=%d and -seed=%d", rounds, seed)
 	total := make(tally)
 	var clients []*chaosClient
 	var dir string

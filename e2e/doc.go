@@ -23,7 +23,7 @@
 //   - E2E_GROWTH=10240 fills the cluster in TestGrowAndRejoinWithData with 10240 MiB.
 //   - E2E_MEMORY=1024 sets the size of each layer in TestMemory to 1024 MiB.
 //   - E2E_RECOVERY=100 makes the tests whose names begin with TestDiskIsLost destroy 100 disks.
-//   - E2E_LIFE=10m runs TestLife for ten minutes, and E2E_LIFE_SEED repeats an earlier run.
+//   - E2E_LIFE=10m runs TestLife for ten minutes, and -seed repeats an earlier run.
 //
 // TestChaosGroups and TestChaosCluster run separately, through "make test-chaos".
 package e2e

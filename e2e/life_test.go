@@ -10,18 +10,18 @@ import (
 	"math/rand/v2"
 	"os"
 	"slices"
-	"strconv"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
 
 const (
 	// lifeTime is the default duration of the test. E2E_LIFE=10m selects a long run, and
-	// E2E_LIFE_SEED repeats an earlier run.
+	// -seed repeats an earlier run.
 	lifeTime = 20 * time.Second
 	// lifeRate is the clients' total push rate in bytes per second, and lifeBytes limits the total
 	// bytes.
@@ -100,9 +100,8 @@ func (w *testbed) awaitSuccess(operations ...string) {
 	w.t.Errorf("these operations never succeeded: %v", operations)
 }
 
-// sizeOf reads a test's duration from an environment variable. It reads the random seed from a
-// second variable, whose name has the suffix _SEED. If the variables are not set, the run is short
-// and uses a fixed seed.
+// sizeOf reads a test's duration from an environment variable. Without the variable, the run is
+// short, and its default seed is fixed.
 func sizeOf(t *testing.T, variable string, small time.Duration) (duration time.Duration, seed uint64) {
 	duration, seed = small, 1
 	var err error
@@ -111,11 +110,8 @@ func sizeOf(t *testing.T, variable string, small time.Duration) (duration time.D
 		duration, err = time.ParseDuration(s)
 		require.NoError(t, err, variable)
 	}
-	if s := os.Getenv(variable + "_SEED"); s != "" {
-		seed, err = strconv.ParseUint(s, 10, 64)
-		require.NoError(t, err, variable+"_SEED")
-	}
-	t.Logf("%s=%v %[1]s_SEED=%[3]d", variable, duration, seed)
+	seed = seedtest.First(seed)
+	t.Logf("to repeat this run: %s=%v and -seed=%d", variable, duration, seed)
 	return duration, seed
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
 
 // with inserts flags before a machine's existing flags.
@@ -102,8 +103,8 @@ func TestFormLate(t *testing.T) {
 func TestFormWhileLinksBreak(t *testing.T) {
 	t.Parallel()
 	w := newFormed(t, "elliptics-registry", 1)
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := seedtest.First(rand.Uint64())
+	t.Logf("to repeat this run: -seed=%d", seed)
 	random := rand.New(rand.NewPCG(seed, 0))
 	for _, m := range w.registries {
 		w.begin(m)

@@ -28,12 +28,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
 
-var (
-	backupSeed = flag.Uint64("backup.seed", 1, "seed of TestBackupWhileClientsPush")
-	backupFor  = flag.Duration("backup.for", 0, "how long clients push in TestBackupWhileClientsPush; default: some changes each")
-)
+var backupFor = flag.Duration("backup.for", 0, "how long clients push in TestBackupWhileClientsPush; default: some changes each")
 
 // tagWrite records one change of a tag. Each tag has a single writer.
 type tagWrite struct {
@@ -181,9 +179,10 @@ func TestBackupWhileClientsPush(t *testing.T) {
 	clients := make([]*client, 8)
 	var working sync.WaitGroup
 	until := time.Now().Add(*backupFor)
+	seed := seedtest.First(1)
 	for i := range clients {
 		c := &client{
-			random: rand.New(rand.NewPCG(*backupSeed, uint64(i))), api: registrytest.New(t, address), name: fmt.Sprint("client", i),
+			random: rand.New(rand.NewPCG(seed, uint64(i))), api: registrytest.New(t, address), name: fmt.Sprint("client", i),
 			pushed: make(map[string][]string), now: make(map[string]digest.Digest), history: make(map[string][]tagWrite),
 		}
 		clients[i] = c
@@ -231,7 +230,7 @@ func TestBackupWhileClientsPush(t *testing.T) {
 					fmt.Fprintf(&near, "\n  %s to %s: %.15s", w.begun.Format(time.StampMicro), w.end.Format(time.StampMicro), cmp.Or(w.value, "deleted"))
 				}
 			}
-			t.Errorf("seed %d: snapshot %d of %d, %s, never existed: %s%s", *backupSeed, i+1, len(snapshots), s.path, wrong, &near)
+			t.Errorf("-seed=%d: snapshot %d of %d, %s, never existed: %s%s", seed, i+1, len(snapshots), s.path, wrong, &near)
 		}
 	}
 	t.Logf("%d snapshots of %d changes of %d tags", len(snapshots), changes, len(history))

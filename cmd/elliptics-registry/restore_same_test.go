@@ -2,7 +2,6 @@ package main
 
 import (
 	"encoding/json"
-	"flag"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -43,9 +42,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
-
-var sameSeeds = flag.Int("same.seeds", 2, "the number of seeds of TestRestoredRegistryIsTheSame")
 
 // sameRules is a configuration with every kind of rule whose decisions depend on the registry's
 // stored history.
@@ -72,36 +70,34 @@ var (
 func TestRestoredRegistryIsTheSame(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	for seed := range *sameSeeds {
-		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
-			t.Parallel()
-			fake := s3test.NewServer(t)
-			original, restored := newSiteWithRules(t, fake, ""), newSiteWithRules(t, fake, []string{"", "local: 1GiB, "}[seed%2])
-			questions := writeRandomHistory(t, original, seed)
-			require.NoError(t, original.Start())
-			var status bucket.Status
-			original.JSON(0, "bucket sync", &status)
-			parts := partsOf(t, fake, status.Snapshot)
-			for _, kind := range kinds.Names() {
-				require.Contains(t, parts, kind, "the random history must use every kind of facts")
-			}
-			want := answersOf(original, questions)
-			require.Contains(t, want["/ui/waiting"], "docker.io/library/debian")
-			require.Contains(t, want["/ui/exceptions"], "reason ")
-			requireKnownKinds(t, original)
-			original.Stop()
+	seedtest.Run(t, "seed", 0, 2, func(t *testing.T, seed uint64) {
+		t.Parallel()
+		fake := s3test.NewServer(t)
+		original, restored := newSiteWithRules(t, fake, ""), newSiteWithRules(t, fake, []string{"", "local: 1GiB, "}[seed%2])
+		questions := writeRandomHistory(t, original, int(seed))
+		require.NoError(t, original.Start())
+		var status bucket.Status
+		original.JSON(0, "bucket sync", &status)
+		parts := partsOf(t, fake, status.Snapshot)
+		for _, kind := range kinds.Names() {
+			require.Contains(t, parts, kind, "the random history must use every kind of facts")
+		}
+		want := answersOf(original, questions)
+		require.Contains(t, want["/ui/waiting"], "docker.io/library/debian")
+		require.Contains(t, want["/ui/exceptions"], "reason ")
+		requireKnownKinds(t, original)
+		original.Stop()
 
-			restored.Run(0, "restore "+fake.Options.URL+" --claim --tokens")
-			restored.Run(0, "fsck")
-			require.NoError(t, restored.Start())
-			got := answersOf(restored, questions)
-			for _, question := range questions {
-				assert.Equal(t, want[question], got[question], question)
-			}
-			restored.JSON(0, "bucket sync", &status)
-			require.Equal(t, parts, partsOf(t, fake, status.Snapshot), "the restored registry has the same catalog")
-		})
-	}
+		restored.Run(0, "restore "+fake.Options.URL+" --claim --tokens")
+		restored.Run(0, "fsck")
+		require.NoError(t, restored.Start())
+		got := answersOf(restored, questions)
+		for _, question := range questions {
+			assert.Equal(t, want[question], got[question], question)
+		}
+		restored.JSON(0, "bucket sync", &status)
+		require.Equal(t, parts, partsOf(t, fake, status.Snapshot), "the restored registry has the same catalog")
+	})
 }
 
 func newSiteWithRules(t *testing.T, fake *s3test.Server, bucketKeys string) *clitest.Site {

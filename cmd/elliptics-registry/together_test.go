@@ -1,7 +1,6 @@
 package main
 
 import (
-	"flag"
 	"fmt"
 	"net/http"
 	"os"
@@ -26,12 +25,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/plantedtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
-)
-
-var (
-	togetherSeeds   = flag.Int("together.seeds", 1, "the number of histories in TestFeaturesTogether")
-	togetherFirst   = flag.Uint64("together.first", 1, "the seed of the first history in TestFeaturesTogether")
-	togetherPlanted = flag.Bool("together.planted", false, "check that TestFeaturesTogether finds planted bugs")
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
 
 // TestFeaturesTogether runs random histories on a registry with access rules, pull rules and their
@@ -40,32 +34,29 @@ var (
 func TestFeaturesTogether(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	for i := range uint64(*togetherSeeds) {
-		seed := *togetherFirst + i
-		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			w := newWorld(t, seed)
-			w.publish(w.push("v0", true), true)
-			w.publish(w.push("stable", false), false)
+	seedtest.Run(t, "seed ", 1, 1, func(t *testing.T, seed uint64) {
+		w := newWorld(t, seed)
+		w.publish(w.push("v0", true), true)
+		w.publish(w.push("stable", false), false)
+		w.check()
+		var deck []worldStep
+		for _, step := range worldSteps {
+			deck = append(deck, slices.Repeat([]worldStep{step}, step.count)...)
+		}
+		w.random.Shuffle(len(deck), func(i, j int) { deck[i], deck[j] = deck[j], deck[i] })
+		for _, step := range deck {
+			t.Log(step.name)
+			step.run(w)
 			w.check()
-			var deck []worldStep
-			for _, step := range worldSteps {
-				deck = append(deck, slices.Repeat([]worldStep{step}, step.count)...)
-			}
-			w.random.Shuffle(len(deck), func(i, j int) { deck[i], deck[j] = deck[j], deck[i] })
-			for _, step := range deck {
-				t.Log(step.name)
-				step.run(w)
-				w.check()
-			}
-			w.hq.Run(0, "fsck --download")
-			w.follower.Run(0, "fsck")
-		})
-	}
+		}
+		w.hq.Run(0, "fsck --download")
+		w.follower.Run(0, "fsck")
+	})
 }
 
 func TestFeaturesTogetherFindsPlantedBugs(t *testing.T) {
-	if !*togetherPlanted {
-		t.Skip("compiling the bugs takes a minute; add -together.planted")
+	if !seedtest.Planted() {
+		t.Skip("compiling the bugs takes a minute; add -planted")
 	}
 	const dir = "../../internal/"
 	bugs := map[string]plantedtest.Edit{
@@ -80,7 +71,7 @@ func TestFeaturesTogetherFindsPlantedBugs(t *testing.T) {
 	}
 	program := sources.Build(t)
 	for symptom := range bugs {
-		require.Contains(t, program.Run(t, symptom, "-test.run=^TestFeaturesTogether$", "-together.seeds=3"), symptom)
+		require.Contains(t, program.Run(t, symptom, "-test.run=^TestFeaturesTogether$", "-seeds=3"), symptom)
 	}
 }
 

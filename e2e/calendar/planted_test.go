@@ -1,15 +1,13 @@
 package calendar
 
 import (
-	"flag"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/plantedtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
-
-var runPlanted = flag.Bool("planted", false, "run the scenarios with each planted bug")
 
 // Earlier versions had these bugs. Without -planted, the test checks only that the edits apply.
 func TestCalendarFindsPlantedBugs(t *testing.T) {
@@ -27,7 +25,7 @@ func TestCalendarFindsPlantedBugs(t *testing.T) {
 	for _, bug := range bugs {
 		sources.Plant(t, bug.name, plantedtest.Edit{File: "../../internal/" + bug.file, Old: bug.old, New: bug.new})
 	}
-	if !*runPlanted {
+	if !seedtest.Planted() {
 		return
 	}
 	program := sources.Build(t)

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
 
 const sectorSize = 4096
@@ -150,7 +151,7 @@ func (s sector) damage(t *testing.T, dir string, how fault) {
 	case zeroed:
 		clear(part)
 	case flipped:
-		random := rand.New(rand.NewPCG(*seed, uint64(s.offset)))
+		random := rand.New(rand.NewPCG(seedtest.First(1), uint64(s.offset)))
 		part[random.IntN(len(part))] ^= 1 << random.IntN(8)
 	}
 	require.NoError(t, os.WriteFile(path, content, 0o600))

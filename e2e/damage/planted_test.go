@@ -1,17 +1,15 @@
 package damage
 
 import (
-	"flag"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/plantedtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
 
-var runPlanted = flag.Bool("sweep.planted", false, "run the sweep with each planted bug")
-
-// Without -sweep.planted, the test checks only that the edits apply.
+// Without -planted, the test checks only that the edits apply.
 func TestPlantedBugsAreFound(t *testing.T) {
 	bugs := []struct{ name, file, old, new, trials, symptom string }{
 		{
@@ -35,7 +33,7 @@ func TestPlantedBugsAreFound(t *testing.T) {
 	for _, bug := range bugs {
 		sources.Plant(t, bug.name, plantedtest.Edit{File: "../../internal/" + bug.file, Old: bug.old, New: bug.new})
 	}
-	if !*runPlanted {
+	if !seedtest.Planted() {
 		return
 	}
 	program := sources.Build(t)

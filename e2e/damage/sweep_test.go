@@ -30,12 +30,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/envtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
 
-var (
-	sample = flag.Int("sweep.trials", 10, "the number of trials with a bucket, and without one; 0 runs all of them")
-	seed   = flag.Uint64("sweep.seed", 1, "selects the trials, and the flipped bits")
-)
+var sample = flag.Int("sweep.trials", 10, "the number of trials with a bucket, and without one; 0 runs all of them")
 
 func TestMain(m *testing.M) {
 	fsync.SkipInTests()
@@ -68,7 +66,7 @@ func trialsOf(sectors []sector) (trials []trial) {
 	if *sample == 0 {
 		return trials
 	}
-	rand.New(rand.NewPCG(*seed, 0)).Shuffle(len(trials), func(i, j int) { trials[i], trials[j] = trials[j], trials[i] })
+	rand.New(rand.NewPCG(seedtest.First(1), 0)).Shuffle(len(trials), func(i, j int) { trials[i], trials[j] = trials[j], trials[i] })
 	return trials[:min(*sample, len(trials))]
 }
 
@@ -84,7 +82,8 @@ func sweep(t *testing.T, o *original) {
 	costs := make([]int, len(trials))
 	var consents, imports, either atomic.Int32
 	t.Cleanup(func() {
-		t.Logf("%d trials on %d sectors; at most %d of %d images had to be pushed again", len(trials), len(sectors), slices.Max(costs), len(kept))
+		t.Logf("%d trials on %d sectors with -seed=%d", len(trials), len(sectors), seedtest.First(1))
+		t.Logf("at most %d of %d images had to be pushed again", slices.Max(costs), len(kept))
 		t.Logf("%d needed --accept-loss, %d an import, and %d either", consents.Load(), imports.Load(), either.Load())
 	})
 	for i, tr := range trials {

@@ -2,7 +2,6 @@ package node
 
 import (
 	"bytes"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"sync"
@@ -13,16 +12,13 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
-
-var crashRounds = flag.Int("crash-rounds", 12, "number of crashes in TestCrash")
 
 // TestCrash changes records in every way over the wire, and simulates a power loss at a random
 // moment. After a restart, each record has its last acknowledged state or a later complete one.
 func TestCrash(t *testing.T) {
-	for seed := range *crashRounds {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) { crash(t, uint64(seed)) })
-	}
+	seedtest.Run(t, "", 0, 12, crash)
 }
 
 // state is the expected state of a record.

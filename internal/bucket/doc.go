@@ -111,7 +111,7 @@
 // backed up by restoring it. This command makes a long run, and checks that the simulation finds
 // each planted bug:
 //
-//	ELLIPTICS_TEST_LONG=1 go test -timeout 0 ./internal/bucket -run TestSimulation -sim.seeds=1000 -sim.planted
+//	ELLIPTICS_TEST_LONG=1 go test -timeout 0 ./internal/bucket -run TestSimulation -seeds=1000 -planted
 //
 // After adding a bug, also set UPDATE_GOLDEN=1, which records the subtest that finds it.
 package bucket

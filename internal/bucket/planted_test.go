@@ -2,7 +2,6 @@ package bucket_test
 
 import (
 	"encoding/json"
-	"flag"
 	"os"
 	"strings"
 	"testing"
@@ -11,9 +10,8 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/goldentest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/plantedtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
-
-var simPlanted = flag.Bool("sim.planted", false, "build each planted bug, and require that TestSimulation finds it")
 
 // findersFile names the subtest that last found each bug. It is tried first, which saves a search.
 const findersFile = "testdata/finders.json"
@@ -110,13 +108,13 @@ var plantedBugs = []struct{ name, file, old, new string }{
 	{"an empty registry is served in place of its backup", "restoring.go", "len(entries) > 0", "!BUG && OLD"},
 }
 
-// Without -sim.planted, this test only checks that the planted bugs still apply to the source code.
+// Without -planted, this test only checks that the planted bugs still apply to the source code.
 func TestSimulationFindsPlantedBugs(t *testing.T) {
 	sources := plantedtest.Sources{}
 	for _, bug := range plantedBugs {
 		sources.Plant(t, bug.name, plantedtest.Edit{File: bug.file, Old: bug.old, New: bug.new})
 	}
-	if !*simPlanted {
+	if !seedtest.Planted() {
 		return
 	}
 	program := sources.Build(t)
@@ -157,5 +155,5 @@ const violationPrefix = "violation in TestSimulation/"
 
 // simulate runs the matching subtests of TestSimulation with a bug, until one fails.
 func simulate(t *testing.T, program plantedtest.Program, bug, subtests string) (output string) {
-	return program.Run(t, bug, "-test.run=TestSimulation$/"+subtests, "-sim.seeds=100", "-sim.trace=0")
+	return program.Run(t, bug, "-test.run=TestSimulation$/"+subtests, "-seeds=100", "-sim.trace=0")
 }

@@ -26,13 +26,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/envtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
 
-var (
-	simSeeds = flag.Int("sim.seeds", 12, "the number of seeds of TestSimulation")
-	simFirst = flag.Int("sim.seed", 1, "the first seed")
-	simTrace = flag.Int("sim.trace", 40, "how many of the last events a failure shows")
-)
+var simTrace = flag.Int("sim.trace", 40, "how many of the last events a failure shows")
 
 func TestMain(m *testing.M) {
 	envtest.Clear()
@@ -85,7 +82,7 @@ type sim struct {
 	needs    memo[catalogVersion, []string]
 }
 
-func simulateFaults(t *testing.T, seed int) {
+func simulateFaults(t *testing.T, seed uint64) {
 	s := newSim(t, seed)
 	defer reportViolation(t)
 	first := s.newDisk()
@@ -109,16 +106,16 @@ func TestSimulation(t *testing.T) {
 		})
 	}
 	t.Run("the successor's snapshots expire after a listing", func(t *testing.T) { simulateFaults(t, 806) })
-	seeds := longtest.Seeds(*simSeeds)
+	seeds := longtest.Seeds(12)
 	if testing.Short() {
 		seeds = min(seeds, 3)
 	}
-	for seed := *simFirst; seed < *simFirst+seeds; seed++ {
+	for seed := range seedtest.Range(t, 1, seeds) {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) { simulateFaults(t, seed) })
 		t.Run(fmt.Sprint("copies", seed), func(t *testing.T) {
 			defer reportViolation(t)
 			c := newScenario(t)
-			c.rand = rand.New(rand.NewPCG(uint64(seed), 80))
+			c.rand = rand.New(rand.NewPCG(seed, 80))
 			simulateCopies(c)
 		})
 		if seed%3 == 0 {
@@ -130,9 +127,9 @@ func TestSimulation(t *testing.T) {
 	}
 }
 
-func newSim(t *testing.T, seed int) *sim {
+func newSim(t *testing.T, seed uint64) *sim {
 	s := &sim{
-		t: t, rand: rand.New(rand.NewPCG(uint64(seed), 56)), dir: t.TempDir(), now: time.Now().Truncate(24 * time.Hour).Add(24 * time.Hour),
+		t: t, rand: rand.New(rand.NewPCG(seed, 56)), dir: t.TempDir(), now: time.Now().Truncate(24 * time.Hour).Add(24 * time.Hour),
 		bucket:   simBucket{objects: map[string]simObject{}, uploads: map[string]*simUpload{}, ever: map[string][]byte{}},
 		readings: map[int64]int{}, snapshots: map[string]*simSnapshot{}, destroyed: map[digest.Digest]bool{}, dropped: map[string]bool{},
 	}

@@ -3,7 +3,6 @@ package engine
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
@@ -19,11 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
-)
-
-var (
-	faultRounds = flag.Int("fault-rounds", 48, "number of faults in TestFaults")
-	faultSeed   = flag.Uint64("fault-seed", 1, "the first seed of TestFaults")
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
 
 // TestFaults runs rounds with the following steps:
@@ -36,15 +31,14 @@ var (
 // There must be no wrong bytes, hangs, panics, or unreported losses, and the store must work again.
 func TestFaults(t *testing.T) {
 	longtest.SkipConcurrent(t)
-	rounds := *faultRounds
+	rounds := 48
 	if testing.Short() {
-		rounds = min(rounds, 24)
+		rounds = 24
 	}
-	for i := range rounds {
-		seed := *faultSeed + uint64(i)
+	for seed := range seedtest.Range(t, 1, rounds) {
 		// The lengths of liveFaults and restFaults are coprime, so every pair of faults is
 		// eventually tested.
-		live, rest := liveFaults[i%len(liveFaults)], restFaults[i%len(restFaults)]
+		live, rest := liveFaults[(seed-1)%uint64(len(liveFaults))], restFaults[(seed-1)%uint64(len(restFaults))]
 		t.Run(fmt.Sprintf("%d %s, %s", seed, live.name, rest.name), func(t *testing.T) {
 			(&faultRound{t: t, rng: rand.New(rand.NewPCG(seed, 5)), seed: seed, live: live, rest: rest}).run()
 		})

@@ -142,6 +142,6 @@
 // that it must find, and regression_test.go covers the bugs that it has found. These commands make
 // a longer run, and trace one seed:
 //
-//	ELLIPTICS_TEST_LONG=1 go test ./internal/images -run TestModel -model.runs=20000
-//	ELLIPTICS_TEST_LONG=1 go test ./internal/images -run TestModel -model.runs=1 -model.trace -model.seed=42
+//	ELLIPTICS_TEST_LONG=1 go test ./internal/images -run 'TestModel$' -seeds=20000
+//	ELLIPTICS_TEST_LONG=1 go test ./internal/images -run 'TestModel$' -seed=42 -seeds=1 -model.trace -v
 package images

@@ -414,7 +414,7 @@ func simulation(prepare scenario, bug func(*mutant) kv.Store) kvtest.Play {
 	}
 }
 
-var modelSeeds = kvtest.SeedFlags("model", kvtest.Seeds{First: 1, Runs: 100})
+var modelSeeds = kvtest.Seeds{First: 1, Runs: 100}
 
 func TestModel(t *testing.T) {
 	halfEager := func(m *model, seed uint64) { m.eager = seed%2 == 0 }

@@ -162,7 +162,7 @@ func withRules(m *model, seed uint64) {
 	m.judge = m.judgeRules
 }
 
-var rulesSeeds = kvtest.SeedFlags("rules", kvtest.Seeds{First: 1, Runs: 50})
+var rulesSeeds = kvtest.Seeds{First: 1, Runs: 50}
 
 func TestModelRules(t *testing.T) {
 	longtest.Skip(t)

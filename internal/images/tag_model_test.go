@@ -66,7 +66,7 @@ func (m deletesTwice) Write(ctx context.Context, g uint32, key string, w kv.Writ
 	return err
 }
 
-var tagSeeds = kvtest.SeedFlags("tag", kvtest.Seeds{First: 1, Runs: 30})
+var tagSeeds = kvtest.Seeds{First: 1, Runs: 30}
 
 // A deletion fails with ErrTagUnknown only if the tag was absent at some instant, even with
 // concurrent pushes.

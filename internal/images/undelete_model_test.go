@@ -241,7 +241,7 @@ func enterReviewNow(m *model, c *call) {
 	}
 }
 
-var undeleteSeeds = kvtest.SeedFlags("undelete", kvtest.Seeds{First: 101, Runs: 50})
+var undeleteSeeds = kvtest.Seeds{First: 101, Runs: 50}
 
 func TestModelUndeletes(t *testing.T) {
 	longtest.Skip(t)

@@ -20,6 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/racetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/secrettest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
 
 // modelRules are the access rules under test. mayInModel reimplements them in Go.
@@ -74,10 +75,16 @@ func TestAccessModel(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	racetest.SkipSequential(t)
+	for seed := range seedtest.Range(t, 21, 1) {
+		playAccess(t, seed)
+	}
+}
+
+func playAccess(t *testing.T, seed uint64) {
 	more := fmt.Sprintf(modelRules, passwords(t, append(modelUsers[1:], "root")...))
 	registry := configFile{more: more}.start(t)
 	m := &accessModel{
-		t: t, url: registry.url, registry: registry, r: rand.New(rand.NewPCG(21, 10000)),
+		t: t, url: registry.url, registry: registry, r: rand.New(rand.NewPCG(seed, 10000)),
 		names:    []string{"public/app", "shop/app", "shop/app/below", "home/alice/app", "home/bob/app", "home/shop", "local", "other", "publicity", "v2/public"},
 		manifest: make(map[string]string), layers: make(map[string]map[string]bool),
 	}

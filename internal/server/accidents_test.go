@@ -23,13 +23,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
 
-var (
-	accidentSeeds = flag.Int("accidents.seeds", 3, "number of seeds for TestStatusAgreesWithClients")
-	accidentFirst = flag.Int("accidents.first", 0, "first seed for TestStatusAgreesWithClients")
-	eachAccident  = flag.Bool("accidents.each", false, "run TestStatusAfterEachAccident")
-)
+var eachAccident = flag.Bool("accidents.each", false, "run TestStatusAfterEachAccident")
 
 // accident is something that can happen to a site.
 type accident struct {
@@ -226,25 +223,24 @@ func startHealthySite(t *testing.T, storage string) *client {
 func TestStatusAgreesWithClients(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	if *accidentSeeds > 8 {
+	seeds := seedtest.Count(3)
+	if seeds > 8 {
 		debug.SetMemoryLimit(4 << 30) // Many sites at once would keep the garbage collector busy.
 	}
-	for seed := *accidentFirst; seed < *accidentFirst+*accidentSeeds; seed++ {
-		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			t.Parallel()
-			random := rand.New(rand.NewPCG(uint64(seed), 0))
-			storage := []string{onOneServer, onGroups, onMembers}[seed%3]
-			all := accidents(storage)
-			first, second := all[random.IntN(len(all))], all[random.IntN(len(all))]
-			chosen := []accident{first, second}
-			if first.subject == second.subject || random.IntN(2) == 0 {
-				chosen = chosen[:1]
-			} else if second.subject == processes {
-				slices.Reverse(chosen)
-			}
-			startHealthySite(t, storage).stage(chosen...)
-		})
-	}
+	seedtest.Run(t, "seed ", 0, seeds, func(t *testing.T, seed uint64) {
+		t.Parallel()
+		random := rand.New(rand.NewPCG(seed, 0))
+		storage := []string{onOneServer, onGroups, onMembers}[seed%3]
+		all := accidents(storage)
+		first, second := all[random.IntN(len(all))], all[random.IntN(len(all))]
+		chosen := []accident{first, second}
+		if first.subject == second.subject || random.IntN(2) == 0 {
+			chosen = chosen[:1]
+		} else if second.subject == processes {
+			slices.Reverse(chosen)
+		}
+		startHealthySite(t, storage).stage(chosen...)
+	})
 }
 
 // A second accident can mask the first, so this test stages each accident alone.

@@ -3,7 +3,6 @@ package server_test
 import (
 	"crypto/tls"
 	"encoding/json"
-	"flag"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -29,9 +28,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/racetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/secrettest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
-
-var copyPlanted = flag.Bool("copy.planted", false, "run TestCopyModel with each planted bug")
 
 const copyTrials = 600
 
@@ -87,11 +85,20 @@ func TestCopyModel(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	racetest.SkipSequential(t)
-	m := newCopyModel(t)
+	for seed := range seedtest.Range(t, 134, 1) {
+		playCopies(t, seed)
+	}
+}
+
+func playCopies(t *testing.T, seed uint64) {
+	m := newCopyModel(t, seed)
 	for i := range copyTrials {
 		m.trial(i)
 	}
 	t.Log(m.seen)
+	if !seedtest.IsDefault() {
+		return
+	}
 	for _, outcome := range []string{"copied", "not pulled", "not pushed", "kept", "extended", "refused afterwards", "only for pushers"} {
 		require.NotZero(t, m.seen[outcome], outcome)
 	}
@@ -100,9 +107,9 @@ func TestCopyModel(t *testing.T) {
 	}
 }
 
-func newCopyModel(t *testing.T) *copyModel {
+func newCopyModel(t *testing.T, seed uint64) *copyModel {
 	issuer := oidctest.Start(t, "")
-	m := &copyModel{t: t, r: rand.New(rand.NewPCG(134, 1)), signer: signaturetest.NewSigner(t), seen: make(map[string]int)}
+	m := &copyModel{t: t, r: rand.New(rand.NewPCG(seed, 1)), signer: signaturetest.NewSigner(t), seen: make(map[string]int)}
 	users := []string{"root", "alice", "bob", "signer", "scanner", "lea"}
 	address := porttest.Address(t)
 	rules := fmt.Sprintf(copyRules, passwords(t, users...), issuer.URL, filetest.Temp(t, "ca.pem", issuer.PEM), m.signer.KeyFile)
@@ -350,7 +357,7 @@ func (m *copyModel) contents(repository string) map[string]string {
 	return all
 }
 
-// Without -copy.planted, the test checks only that the edits apply.
+// Without -planted, the test checks only that the edits apply.
 func TestCopyModelFindsPlantedBugs(t *testing.T) {
 	const exceeds, lacks, differs = "exceeds the caller's own rights", "lacks the caller's own rights", "differs from the caller's own"
 	const identity, plan = "v.Identity = id", "copier/plan.go"
@@ -378,7 +385,7 @@ func TestCopyModelFindsPlantedBugs(t *testing.T) {
 	for _, bug := range bugs {
 		sources.Plant(t, bug.name, bug.edits...)
 	}
-	if !*copyPlanted {
+	if !seedtest.Planted() {
 		return
 	}
 	t.Setenv("ELLIPTICS_TEST_LONG", "1")

@@ -1,16 +1,14 @@
 package cluster
 
 import (
-	"flag"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/plantedtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
-
-var simPlanted = flag.Bool("sim.planted", false, "build each planted bug, and require that TestSimulation finds it")
 
 // edit has the fields of plantedtest.Edit.
 type edit struct{ file, old, new string }
@@ -79,7 +77,7 @@ var plantedBugs = []struct {
 	}},
 }
 
-// Without -sim.planted, this test only checks that the planted bugs can still be applied to the
+// Without -planted, this test only checks that the planted bugs can still be applied to the
 // source code.
 func TestSimulationFindsPlantedBugs(t *testing.T) {
 	sources := plantedtest.Sources{}
@@ -88,13 +86,13 @@ func TestSimulationFindsPlantedBugs(t *testing.T) {
 			sources.Plant(t, bug.name, plantedtest.Edit{File: e.file, Old: e.old, New: e.new})
 		}
 	}
-	if !*simPlanted {
+	if !seedtest.Planted() {
 		return
 	}
 	program := sources.Build(t)
 	for _, bug := range plantedBugs {
 		t.Run(bug.name, func(t *testing.T) {
-			out := program.Run(t, bug.name, "-test.run=TestSimulation$", "-sim.seeds=30", "-sim.incident", bug.incident)
+			out := program.Run(t, bug.name, "-test.run=TestSimulation$", "-seeds=30", "-sim.incident", bug.incident)
 			require.Contains(t, out, "--- FAIL: TestSimulation/seed", "the simulation does not find the bug")
 			_, failure, _ := strings.Cut(out, "Error:  ")
 			t.Log(strings.Join(strings.Fields(failure[:min(len(failure), 400)]), " "))

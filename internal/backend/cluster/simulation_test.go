@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"flag"
-	"fmt"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -16,13 +15,10 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
 
-var (
-	simSeeds = flag.Int("sim.seeds", 6, "number of seeds of TestSimulation")
-	simFirst = flag.Int("sim.first", 1, "first seed of TestSimulation")
-	simOnly  = flag.String("sim.incident", "", "limit TestSimulation to the incident with this name")
-)
+var simOnly = flag.String("sim.incident", "", "limit TestSimulation to the incident with this name")
 
 // TestSimulation runs real members, with their TLS connections and storage engines, while clients
 // push and an operator adds, removes, moves, and restores machines. After each incident, a script
@@ -41,38 +37,36 @@ var (
 func TestSimulation(t *testing.T) {
 	incidents := slices.DeleteFunc(slices.Clone(incidents), func(i incident) bool { return *simOnly != "" && i.name != *simOnly })
 	require.NotEmpty(t, incidents, "no incident is named %q", *simOnly)
-	require.Positive(t, *simFirst, "-sim.first")
-	seeds := longtest.Seeds(*simSeeds)
+	require.Positive(t, seedtest.First(1), "-seed")
+	seeds := longtest.Seeds(6)
 	if testing.Short() {
 		seeds = min(seeds, 2)
 	}
 	// Implement -failfast here, because the flag alone would not stop seeds that run in parallel.
 	failFast, hasFailed := flag.Lookup("test.failfast").Value.String() == "true", t.Failed
 	t.Parallel()
-	for seed := *simFirst; seed < *simFirst+seeds; seed++ {
-		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
-			rng := rand.New(rand.NewPCG(uint64(seed), 0))
-			simulate(t, []int{2, 3, 3, 3, 3, 4, 5}[rng.IntN(7)], func(t *testing.T, s *site) {
-				if failFast && hasFailed() {
-					t.Skip("another seed has failed")
-				}
-				w := newWorld(s, rng)
-				defer w.end()
-				if seed%4 == 0 {
-					w.growFromStandalone()
-				} else {
-					w.form(w.inventory...)
-				}
-				w.startClients()
-				for _, incident := range deal(incidents, seed) {
-					t.Logf("=== %s: %s", time.Now().Format(time.TimeOnly), incident.name)
-					incident.happen(w)
-					w.followAdvice()
-					w.checkData()
-				}
-			})
+	seedtest.Run(t, "seed", 1, seeds, func(t *testing.T, seed uint64) {
+		rng := rand.New(rand.NewPCG(seed, 0))
+		simulate(t, []int{2, 3, 3, 3, 3, 4, 5}[rng.IntN(7)], func(t *testing.T, s *site) {
+			if failFast && hasFailed() {
+				t.Skip("another seed has failed")
+			}
+			w := newWorld(s, rng)
+			defer w.end()
+			if seed%4 == 0 {
+				w.growFromStandalone()
+			} else {
+				w.form(w.inventory...)
+			}
+			w.startClients()
+			for _, incident := range deal(incidents, int(seed)) {
+				t.Logf("=== %s: %s", time.Now().Format(time.TimeOnly), incident.name)
+				incident.happen(w)
+				w.followAdvice()
+				w.checkData()
+			}
 		})
-	}
+	})
 }
 
 const incidentsPerSeed = 3

@@ -11,6 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
 
 // replaceDisk restarts a node at its old address, with an empty disk and a new id.
@@ -98,42 +99,40 @@ func TestDiskOfLeavingNodeIsReplaced(t *testing.T) {
 // fail, but it never reports an acknowledged key as missing or returns an older version.
 func TestDisksAreSwapped(t *testing.T) {
 	longtest.Skip(t)
-	for seed := *ringsSeed; seed < *ringsSeed+*ringsRuns; seed++ {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			t.Parallel()
-			const servers = 3
-			f := startInSync(t, servers, servers)
-			c := &churn{fixture: f.fixture, random: rand.New(rand.NewPCG(seed, 0)), now: 100, keys: make(map[string]*writes)}
-			var spares []diskNode
-			for i, n := range f.nodes {
-				spares = append(spares, diskNode{dir: filepath.Join(t.TempDir(), "spare"), id: n.id + byte(1+i+servers*c.random.IntN(20))})
+	seedtest.Run(t, "", 1, 4, func(t *testing.T, seed uint64) {
+		t.Parallel()
+		const servers = 3
+		f := startInSync(t, servers, servers)
+		c := &churn{fixture: f.fixture, random: rand.New(rand.NewPCG(seed, 0)), now: 100, keys: make(map[string]*writes)}
+		var spares []diskNode
+		for i, n := range f.nodes {
+			spares = append(spares, diskNode{dir: filepath.Join(t.TempDir(), "spare"), id: n.id + byte(1+i+servers*c.random.IntN(20))})
+		}
+		const tags = 24
+		for i := range tags {
+			key := fmt.Sprint("tag:", i)
+			c.keys[key] = &writes{maybe: make(map[format.Timestamp]bool)}
+			c.swap(key)
+		}
+		for range 8 {
+			// Server 0 keeps its disk, so the topology log survives.
+			i := 1 + c.random.IntN(servers-1)
+			n, spare := f.nodes[i], &spares[i]
+			n.dir, n.id, spare.dir, spare.id = spare.dir, spare.id, n.dir, n.id
+			c.steps = append(c.steps, fmt.Sprintf("server %d mounts disk %d", i, n.id))
+			f.restart(i, false)
+			f.direct(i)
+			if c.random.IntN(3) == 0 {
+				c.steps = append(c.steps, "new registry")
+				f.restartRegistry(servers)
 			}
-			const tags = 24
 			for i := range tags {
 				key := fmt.Sprint("tag:", i)
-				c.keys[key] = &writes{maybe: make(map[format.Timestamp]bool)}
-				c.swap(key)
-			}
-			for range 8 {
-				// Server 0 keeps its disk, so the topology log survives.
-				i := 1 + c.random.IntN(servers-1)
-				n, spare := f.nodes[i], &spares[i]
-				n.dir, n.id, spare.dir, spare.id = spare.dir, spare.id, n.dir, n.id
-				c.steps = append(c.steps, fmt.Sprintf("server %d mounts disk %d", i, n.id))
-				f.restart(i, false)
-				f.direct(i)
-				if c.random.IntN(3) == 0 {
-					c.steps = append(c.steps, "new registry")
-					f.restartRegistry(servers)
+				if c.random.IntN(4) == 0 {
+					c.swap(key)
 				}
-				for i := range tags {
-					key := fmt.Sprint("tag:", i)
-					if c.random.IntN(4) == 0 {
-						c.swap(key)
-					}
-					c.check(key)
-				}
+				c.check(key)
 			}
-		})
-	}
+		}
+	})
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
 
 // runOnly stops all nodes, and starts the given ones.
@@ -99,34 +100,32 @@ func TestOutdatedDiskCancelsNoLoss(t *testing.T) {
 // fail, but it never misses an acknowledged write.
 func TestDisksAnswerInAnyOrder(t *testing.T) {
 	longtest.Skip(t)
-	for seed := *ringsSeed; seed < *ringsSeed+*ringsRuns; seed++ {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			t.Parallel()
-			f := startInSync(t, 3, 1)
-			random := rand.New(rand.NewPCG(seed, 0))
-			var written []string
-			for step := range 6 {
-				disks := random.Perm(3)[:1+random.IntN(2)]
-				t.Log("disks", disks)
-				f.runOnly(disks...)
-				if f.state().InSync {
-					f.requireNoneMissing()
-					for _, key := range written {
-						_, err := f.read(key)
-						require.False(t, kv.IsNotFound(err), key)
-					}
-				}
-				for i := range 8 * random.IntN(2) {
-					key := fmt.Sprint("tag:", step, i)
-					if err := f.write(key, record(key, "text", format.Timestamp(200+step))); err != nil {
-						require.ErrorIs(t, err, elliptics.ErrNoRoute)
-						continue
-					}
-					written = append(written, key)
+	seedtest.Run(t, "", 1, 4, func(t *testing.T, seed uint64) {
+		t.Parallel()
+		f := startInSync(t, 3, 1)
+		random := rand.New(rand.NewPCG(seed, 0))
+		var written []string
+		for step := range 6 {
+			disks := random.Perm(3)[:1+random.IntN(2)]
+			t.Log("disks", disks)
+			f.runOnly(disks...)
+			if f.state().InSync {
+				f.requireNoneMissing()
+				for _, key := range written {
+					_, err := f.read(key)
+					require.False(t, kv.IsNotFound(err), key)
 				}
 			}
-		})
-	}
+			for i := range 8 * random.IntN(2) {
+				key := fmt.Sprint("tag:", step, i)
+				if err := f.write(key, record(key, "text", format.Timestamp(200+step))); err != nil {
+					require.ErrorIs(t, err, elliptics.ErrNoRoute)
+					continue
+				}
+				written = append(written, key)
+			}
+		}
+	})
 }
 
 func TestSingleGroupRunsWithoutItsDisk(t *testing.T) {

@@ -2,7 +2,6 @@ package groups_test
 
 import (
 	"crypto/sha512"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"testing"
@@ -13,11 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
-)
-
-var (
-	ringsSeed = flag.Uint64("rings.seed", 1, "the first seed of TestNodesComeAndGo")
-	ringsRuns = flag.Uint64("rings.runs", 4, "how many seeds TestNodesComeAndGo plays")
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
 
 // writes contains the versions that a read of a key may return: the last acknowledged version, and
@@ -133,47 +128,45 @@ func (c *churn) allRunning() bool {
 // never reports an acknowledged key as missing or returns an older version.
 func TestNodesComeAndGo(t *testing.T) {
 	longtest.SkipConcurrent(t)
-	for seed := *ringsSeed; seed < *ringsSeed+*ringsRuns; seed++ {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			t.Parallel()
-			c := &churn{
-				fixture: start(t, 3, 1), random: rand.New(rand.NewPCG(seed, 0)), now: 100, keys: make(map[string]*writes),
-				running: []bool{true, false, false}, joined: []bool{true, false, false},
+	seedtest.Run(t, "", 1, 4, func(t *testing.T, seed uint64) {
+		t.Parallel()
+		c := &churn{
+			fixture: start(t, 3, 1), random: rand.New(rand.NewPCG(seed, 0)), now: 100, keys: make(map[string]*writes),
+			running: []bool{true, false, false}, joined: []bool{true, false, false},
+		}
+		c.other = *c.fixture
+		c.other.client, c.other.store = c.open()
+		c.await(1)
+		for i := range 12 {
+			key := fmt.Sprint("tag:", i)
+			c.keys[key] = &writes{maybe: make(map[format.Timestamp]bool)}
+			if i%3 > 0 {
+				c.swap(key)
 			}
-			c.other = *c.fixture
-			c.other.client, c.other.store = c.open()
-			c.await(1)
-			for i := range 12 {
-				key := fmt.Sprint("tag:", i)
-				c.keys[key] = &writes{maybe: make(map[format.Timestamp]bool)}
-				if i%3 > 0 {
+		}
+		for range 40 {
+			c.step()
+			for key := range c.keys {
+				c.switchRegistry()
+				if c.random.IntN(4) == 0 {
 					c.swap(key)
 				}
-			}
-			for range 40 {
-				c.step()
-				for key := range c.keys {
-					c.switchRegistry()
-					if c.random.IntN(4) == 0 {
-						c.swap(key)
-					}
-					c.check(key)
-				}
-			}
-			for i, joined := range c.joined {
-				if joined && !c.running[i] {
-					c.cluster.Restart(i)
-				}
-			}
-			c.await(count(c.joined))
-			c.rebalance()
-			for key, w := range c.keys {
 				c.check(key)
-				_, err := c.read(key)
-				require.True(t, err == nil || w.last == 0, "%s: %v", key, err)
 			}
-		})
-	}
+		}
+		for i, joined := range c.joined {
+			if joined && !c.running[i] {
+				c.cluster.Restart(i)
+			}
+		}
+		c.await(count(c.joined))
+		c.rebalance()
+		for key, w := range c.keys {
+			c.check(key)
+			_, err := c.read(key)
+			require.True(t, err == nil || w.last == 0, "%s: %v", key, err)
+		}
+	})
 }
 
 func count(list []bool) (n int) {

@@ -2,7 +2,6 @@ package groups_test
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -21,12 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
-)
-
-var (
-	simSeed    = flag.Int("sim.seed", 1, "the first seed of TestSimulation")
-	simSeeds   = flag.Int("sim.seeds", 10, "how many seeds TestSimulation plays if long tests are enabled")
-	simPlanted = flag.Bool("sim.planted", false, "check that the simulation finds planted bugs")
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
 
 // Three registries with skewed clocks use and rebalance one group, while nodes and registries
@@ -38,10 +32,9 @@ var (
 //
 // A seed does not fix the order of goroutines, so repeat a failed seed with -count.
 func TestSimulation(t *testing.T) {
-	for i := range longtest.Seeds(*simSeeds) {
-		seed := *simSeed + i
-		t.Run(fmt.Sprint(seed), func(t *testing.T) { require.Empty(t, simulate(t, seed, plantedBug{})) })
-	}
+	seedtest.Run(t, "", 1, longtest.Seeds(10), func(t *testing.T, seed uint64) {
+		require.Empty(t, simulate(t, int(seed), plantedBug{}))
+	})
 }
 
 // plantedBug disables one safeguard from outside the code under test.
@@ -53,8 +46,8 @@ type plantedBug struct {
 }
 
 func TestSimulationFindsPlantedBugs(t *testing.T) {
-	if !*simPlanted {
-		t.Skip("this test is slow; add -sim.planted to run it")
+	if !seedtest.Planted() {
+		t.Skip("this test is slow; add -planted to run it")
 	}
 	for name, bug := range map[string]plantedBug{
 		"a scan is not announced":        {lostEntry: "scanning"},

@@ -2,7 +2,6 @@ package bulk
 
 import (
 	"context"
-	"fmt"
 	"math/rand/v2"
 	"runtime"
 	"slices"
@@ -12,6 +11,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -46,11 +47,9 @@ func (w *waiter) hasReturned() bool {
 // one turn. It goes to the oldest waiter of a lane, and no lane waits for more than one rotation.
 func TestModel(t *testing.T) {
 	useProcessors(t, 2)
-	for seed := range uint64(30) {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { checkModel(t, rand.New(rand.NewPCG(seed, 0))) })
-		})
-	}
+	seedtest.Run(t, "", 0, 30, func(t *testing.T, seed uint64) {
+		synctest.Test(t, func(t *testing.T) { checkModel(t, rand.New(rand.NewPCG(seed, 0))) })
+	})
 }
 
 func checkModel(t *testing.T, random *rand.Rand) {

@@ -29,6 +29,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
 
 func TestMain(m *testing.M) {
@@ -107,7 +108,7 @@ func (w *world) requireProblem(kind problem.Kind) problem.Problem {
 // returns only if it is pushed again. A copy of the volume without its times changes nothing.
 func TestModel(t *testing.T) {
 	longtest.Skip(t)
-	for seed := range uint64(20) {
+	for seed := range seedtest.Range(t, 0, 20) {
 		synctest.Test(t, func(t *testing.T) { runModel(newWorld(t), seed) })
 	}
 }

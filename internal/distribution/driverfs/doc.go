@@ -60,8 +60,8 @@
 // to four minutes of clock skew. mutants_test.go plants bugs that it must find, and
 // regression_test.go has the bugs that it has found.
 //
-//	ELLIPTICS_TEST_LONG=1 go test ./internal/distribution/driverfs -run 'TestModel$' -timeout 0 -model.runs=100000
-//	ELLIPTICS_TEST_LONG=1 go test ./internal/distribution/driverfs -run 'TestModel$' -model.runs=1 -model.trace -model.seed=42 -v
+//	ELLIPTICS_TEST_LONG=1 go test ./internal/distribution/driverfs -run 'TestModel$' -timeout 0 -seeds=100000
+//	ELLIPTICS_TEST_LONG=1 go test ./internal/distribution/driverfs -run 'TestModel$' -seed=42 -seeds=1 -model.trace -v
 //
 // The model makes these assumptions:
 //

@@ -391,7 +391,7 @@ func simulation(bug func(*mutant) kv.Store) kvtest.Play {
 	}
 }
 
-var modelSeeds = kvtest.SeedFlags("model", kvtest.Seeds{First: 1, Runs: 200})
+var modelSeeds = kvtest.Seeds{First: 1, Runs: 200}
 
 func TestModel(t *testing.T) {
 	longtest.Skip(t)

@@ -3,7 +3,6 @@ package catchup_test
 import (
 	"bytes"
 	"context"
-	"flag"
 	"fmt"
 	"io"
 	"maps"
@@ -29,12 +28,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
-)
-
-var (
-	firstSeed = flag.Uint64("sim.seed", 1, "the first seed to play")
-	seeds     = flag.Uint64("sim.seeds", 20, "how many seeds to play")
-	planted   = flag.Bool("sim.planted", false, "also search for the planted bugs")
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
 
 func TestMain(m *testing.M) { imagestest.Main(m) }
@@ -45,14 +39,14 @@ func TestMain(m *testing.M) { imagestest.Main(m) }
 func TestSimulation(t *testing.T) {
 	longtest.Skip(t)
 	kvtest.UseOneThread(t)
-	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
-		require.Empty(t, play(t, seed, ""), "-sim.seed=%d", seed)
+	for seed := range seedtest.Range(t, 1, 20) {
+		require.Empty(t, play(t, seed, ""))
 	}
 }
 
 func TestSimulationFindsPlantedBugs(t *testing.T) {
-	if !*planted {
-		t.Skip("needs -sim.planted")
+	if !seedtest.Planted() {
+		t.Skip("needs -planted")
 	}
 	kvtest.UseOneThread(t)
 	for _, b := range []bug{overwritesRecords, overwritesLists, comparesOnce, ignoresPauses, skipsUploads, skipsTombstones, leavesChunks, clearsNewMarks} {

@@ -3,7 +3,6 @@ package gc_test
 import (
 	"bytes"
 	"context"
-	"flag"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -24,27 +23,24 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
-
-var holdsRuns = flag.Int("holds.runs", 40, "how many random histories TestHoldsModel plays")
 
 // TestHoldsModel compares garbage collection, retention, "Free space", and the size measurement
 // with an independent model of what keeps a manifest. It also checks that every dry run changes
 // nothing, and reports exactly what the real run then does.
 func TestHoldsModel(t *testing.T) {
-	runs := longtest.Seeds(*holdsRuns)
+	runs := longtest.Seeds(40)
 	if testing.Short() {
 		runs = max(runs/5, 1)
 	}
-	for seed := range uint64(runs) {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			h := newHoldsHistory(t, seed)
-			for range 70 {
-				h.step()
-			}
-			h.collectEverything()
-		})
-	}
+	seedtest.Run(t, "", 0, runs, func(t *testing.T, seed uint64) {
+		h := newHoldsHistory(t, seed)
+		for range 70 {
+			h.step()
+		}
+		h.collectEverything()
+	})
 }
 
 // holdsPeriod is the period of the rules "pulled" and "untagged". An era of a history is much

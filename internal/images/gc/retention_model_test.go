@@ -20,6 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/racetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
 
 // retentionBug is a planted bug. The test drives the registry so that the registry behaves as if it
@@ -283,9 +284,9 @@ func (h *retentionHistory) collect() error {
 	return nil
 }
 
-// retentionViolation runs random histories, and returns the first violation.
-func retentionViolation(t *testing.T, bug retentionBug, firstSeed uint64) error {
-	for seed := firstSeed; seed < firstMixedSeed+16; seed++ {
+// retentionViolation runs n random histories, and returns the first violation.
+func retentionViolation(t *testing.T, bug retentionBug, firstSeed, n uint64) error {
+	for seed := firstSeed; seed < firstSeed+n; seed++ {
 		h := newRetentionHistory(t, seed, bug)
 		for i := range 60 {
 			if err := h.step(); err != nil {
@@ -300,7 +301,9 @@ func TestRetentionGuarantees(t *testing.T) {
 	longtest.Skip(t)
 	racetest.SkipSequential(t)
 	t.Parallel()
-	require.NoError(t, retentionViolation(t, noBug, 0))
+	for seed := range seedtest.Range(t, 0, firstMixedSeed+16) {
+		require.NoError(t, retentionViolation(t, noBug, seed, 1))
+	}
 }
 
 func TestRetentionModelFindsPlantedBugs(t *testing.T) {
@@ -308,9 +311,9 @@ func TestRetentionModelFindsPlantedBugs(t *testing.T) {
 	racetest.SkipSequential(t)
 	t.Parallel()
 	for _, bug := range []retentionBug{ignoresRepush, ignoresChildPulls, ignoresPushes, countsDigestTags, destroysExpired, keepsTooMany} {
-		require.Error(t, retentionViolation(t, bug, 0), bug)
+		require.Error(t, retentionViolation(t, bug, 0, firstMixedSeed+16), bug)
 	}
 	for _, bug := range []retentionBug{ignoresPromotion, countsCaches} {
-		require.ErrorContains(t, retentionViolation(t, bug, firstMixedSeed), "despite a promotion, or in place of a cache", bug)
+		require.ErrorContains(t, retentionViolation(t, bug, firstMixedSeed, 16), "despite a promotion, or in place of a cache", bug)
 	}
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/racetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
 
 const (
@@ -195,8 +196,8 @@ func (m *runningModel) check() error {
 	return nil
 }
 
-func runningViolation(t *testing.T, bug retentionBug, seeds uint64) error {
-	for seed := range seeds {
+func runningViolation(t *testing.T, bug retentionBug, firstSeed, n uint64) error {
+	for seed := firstSeed; seed < firstSeed+n; seed++ {
 		m := &runningModel{
 			retentionHistory: newRetentionHistory(t, seed, bug),
 			held:             map[string]bool{}, omitted: map[string]time.Time{}, possible: map[string]bool{}, images: map[string]*db.Manifest{},
@@ -215,7 +216,9 @@ func TestRetentionKeepsRunningImages(t *testing.T) {
 	longtest.Skip(t)
 	racetest.SkipSequential(t)
 	t.Parallel()
-	require.NoError(t, runningViolation(t, noBug, 24))
+	for seed := range seedtest.Range(t, 0, 24) {
+		require.NoError(t, runningViolation(t, noBug, seed, 1))
+	}
 }
 
 func TestRunningModelFindsPlantedBugs(t *testing.T) {
@@ -223,7 +226,7 @@ func TestRunningModelFindsPlantedBugs(t *testing.T) {
 	racetest.SkipSequential(t)
 	t.Parallel()
 	for _, bug := range []retentionBug{ignoresDigests, ignoresTags, acceptsEmpty, acceptsPartial, expiresStale, forgetsDeparted, losesConcurrent, neverReleases} {
-		require.Error(t, runningViolation(t, bug, 24), bug)
+		require.Error(t, runningViolation(t, bug, 0, 24), bug)
 	}
 }
 

@@ -2,7 +2,6 @@ package model
 
 import (
 	"cmp"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"testing"
@@ -11,9 +10,8 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/racetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
-
-var walks = flag.Int("registers.walks", 20_000, "walks through made-up scenarios")
 
 // Small scenarios are explored exhaustively.
 func TestAllWorlds(t *testing.T) {
@@ -156,17 +154,17 @@ func TestOldValuesKeepTheirTimestamps(t *testing.T) {
 // Randomly generated scenarios cover the cases that the fixed scenarios miss.
 func TestRandomScenarios(t *testing.T) {
 	longtest.Skip(t)
-	rng := rand.New(rand.NewPCG(1, 2))
 	tagged := []string{"put", "put", "put", "remove", "remove", "removeUnused", "finish", "untag", "undelete", "get", "get", "get", "head"}
 	layered := []string{"put", "put", "put", "put blob", "put blob", "purge", "purge", "get", "get"}
 	const each = 200
-	scenarios := *walks / each
+	scenarios := 100
 	if testing.Short() {
 		scenarios /= 10
 	}
-	for i := range scenarios {
-		s, do := scenario{batches: i%4 == 2}, tagged
-		if i%4 == 0 {
+	for seed := range seedtest.Range(t, 0, scenarios) {
+		rng := rand.New(rand.NewPCG(seed, 2))
+		s, do := scenario{batches: seed%4 == 2}, tagged
+		if seed%4 == 0 {
 			s.blobs, do = true, layered
 		}
 		for range maxOps {
@@ -176,8 +174,8 @@ func TestRandomScenarios(t *testing.T) {
 			}
 			s.ops = append(s.ops, o)
 		}
-		if i%4 == 1 {
-			s.disk, s.older, s.ops[rng.IntN(maxOps)].do = true, i%8 == 1, "fill"
+		if seed%4 == 1 {
+			s.disk, s.older, s.ops[rng.IntN(maxOps)].do = true, seed%8 == 1, "fill"
 		}
 		m := newModel(s)
 		for range each {

@@ -10,6 +10,8 @@ import (
 
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
 
 const (
@@ -196,7 +198,11 @@ func simulateAll(next decision) error {
 	return nil
 }
 
-func TestModel(t *testing.T) { require.NoError(t, simulateAll(Tag.Next)) }
+func TestModel(t *testing.T) {
+	for seed := range seedtest.Range(t, 0, 500) {
+		require.NoError(t, simulate(seed, Tag.Next))
+	}
+}
 
 func withStability(waiting []Candidate, stable bool) []Candidate {
 	waiting = slices.Clone(waiting)

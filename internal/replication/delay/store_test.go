@@ -16,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
 
 // newStores returns the stores of two registries on the same three groups.
@@ -40,7 +41,7 @@ func mustRead(t *testing.T, s *Store, tag string) Stored {
 func TestModelWithStorage(t *testing.T) {
 	longtest.Skip(t)
 	stores, r := newStores(t), rand.New(rand.NewPCG(1, 0))
-	for seed := range uint64(25) { // The names of some tags begin with those of others.
+	for seed := range seedtest.Range(t, 0, 25) { // The names of some tags begin with those of others.
 		require.NoError(t, simulate(seed, func(_ Tag, o Observation, rules Rules) Tag {
 			s := stores[r.IntN(2)]
 			old := mustRead(t, s, fmt.Sprint(seed))

@@ -3,7 +3,6 @@ package follow_test
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -26,11 +25,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/racetest"
-)
-
-var (
-	simulationRuns = flag.Int("simulation.runs", 12, "number of seeds for TestSimulation")
-	simulationSeed = flag.Uint64("simulation.seed", 1, "first seed for TestSimulation")
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
 
 // simulation changes a source at random while a follower replicates it. The simulation cuts
@@ -361,25 +356,22 @@ func (s *simulation) converge(p *process) {
 
 func TestSimulation(t *testing.T) {
 	t.Parallel()
-	runs := longtest.Seeds(*simulationRuns)
+	runs := longtest.Seeds(12)
 	if testing.Short() {
 		runs = min(runs, 3)
 	}
-	for i := range uint64(runs) {
-		seed := *simulationSeed + i
-		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			// Parallel subtests would keep their stores in memory until all seeds have finished.
-			s := newSimulation(t, seed, seed%3 == 0)
-			if seed%6 == 2 {
-				s.useDeltas(seed)
-			}
-			require.Empty(t, s.run())
-			if s.deltas != nil {
-				require.NotZero(t, s.deltas.requests.Load())
-			}
-			require.Empty(t, s.operate(operationBug{}))
-		})
-	}
+	seedtest.Run(t, "seed ", 1, runs, func(t *testing.T, seed uint64) {
+		// Parallel subtests would keep their stores in memory until all seeds have finished.
+		s := newSimulation(t, seed, seed%3 == 0)
+		if seed%6 == 2 {
+			s.useDeltas(seed)
+		}
+		require.Empty(t, s.run())
+		if s.deltas != nil {
+			require.NotZero(t, s.deltas.requests.Load())
+		}
+		require.Empty(t, s.operate(operationBug{}))
+	})
 }
 
 // rewrite returns a middleware that replaces text in the responses for some paths.

@@ -3,7 +3,6 @@ package mirror_test
 import (
 	"bytes"
 	"context"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
@@ -25,11 +24,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/plantedtest"
-)
-
-var (
-	sharingSeeds = flag.Uint64("sharing.seeds", 40, "how many seeds TestSharingModel plays")
-	runPlanted   = flag.Bool("planted", false, "run the model of shared downloads with each planted bug")
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
 
 // conduct is how upstream treats the requests for the layer in one repository.
@@ -191,11 +186,9 @@ func TestSlowHeadMeansASeparateDownload(t *testing.T) {
 // access get the same responses before, during, and after the downloads.
 func TestSharingModel(t *testing.T) {
 	longtest.SkipConcurrent(t)
-	for seed := range *sharingSeeds {
-		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { playSharing(t, rand.New(rand.NewPCG(seed, 1))) })
-		})
-	}
+	seedtest.Run(t, "seed ", 0, 40, func(t *testing.T, seed uint64) {
+		synctest.Test(t, func(t *testing.T) { playSharing(t, rand.New(rand.NewPCG(seed, 1))) })
+	})
 }
 
 func playSharing(t *testing.T, random *rand.Rand) {
@@ -261,14 +254,14 @@ func TestSharingModelFindsPlantedBugs(t *testing.T) {
 	for _, bug := range bugs {
 		sources.Plant(t, bug.name, plantedtest.Edit{File: bug.file, Old: bug.old, New: bug.new})
 	}
-	if !*runPlanted {
+	if !seedtest.Planted() {
 		return
 	}
 	t.Setenv("ELLIPTICS_TEST_LONG", "1")
 	program := sources.Build(t)
 	for _, bug := range bugs {
 		t.Run(bug.name, func(t *testing.T) {
-			require.Contains(t, program.Run(t, bug.name, "-test.run=^TestSharingModel$", "-sharing.seeds=200"), bug.symptom)
+			require.Contains(t, program.Run(t, bug.name, "-test.run=^TestSharingModel$", "-seeds=200"), bug.symptom)
 		})
 	}
 }

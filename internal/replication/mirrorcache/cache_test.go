@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"math"
@@ -27,9 +26,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/racetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
-
-var cacheRuns = flag.Int("cache.runs", 6, "how many seeds TestCacheModel plays")
 
 // cacheModel simulates several registries that share a store with both mirrored and pushed images.
 type cacheModel struct {
@@ -234,70 +232,70 @@ func TestCacheModel(t *testing.T) {
 	longtest.Skip(t)
 	racetest.SkipSequential(t)
 	var evicted atomic.Int64
-	t.Cleanup(func() { require.Positive(t, evicted.Load()) }) // runs after all seeds have finished
-	for seed := range *cacheRuns {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			t.Parallel()
-			groups := imagestest.NewMemStore(1)
-			if seed%3 == 2 {
-				groups = imagestest.NewMemStore(1, 2, 3)
+	if seedtest.IsDefault() {
+		t.Cleanup(func() { require.Positive(t, evicted.Load()) }) // runs after all seeds have finished
+	}
+	seedtest.Run(t, "", 0, 6, func(t *testing.T, seed uint64) {
+		t.Parallel()
+		groups := imagestest.NewMemStore(1)
+		if seed%3 == 2 {
+			groups = imagestest.NewMemStore(1, 2, 3)
+		}
+		r := rand.New(rand.NewPCG(seed, 2))
+		w := &cacheModel{Registry: imagestest.NewRegistry(t, groups), rand: r, space: 60_000 + r.Int64N(200_000), pulled: make(map[string]time.Time), pushed: make(map[string]*db.Manifest)}
+		w.restart(0)
+		w.restart(1)
+		w.push(w.nodes[0], "docker.io/a", 1) // pushed before the name was mirrored
+		for range 40 {
+			w.Advance(time.Duration(2+r.IntN(30)) * time.Minute)
+			node := w.nodes[r.IntN(2)]
+			before := w.here(node)
+			switch n := r.IntN(20); {
+			case n < 15:
+				w.pull(node, []string{"docker.io/a", "docker.io/b"}[r.IntN(2)], r.IntN(25))
+			case n < 18:
+				w.push(node, "team/app", r.IntN(10))
+			case n == 18:
+				w.restart(r.IntN(2))
+			default:
+				w.Pass(1)
 			}
-			r := rand.New(rand.NewPCG(uint64(seed), 2))
-			w := &cacheModel{Registry: imagestest.NewRegistry(t, groups), rand: r, space: 60_000 + r.Int64N(200_000), pulled: make(map[string]time.Time), pushed: make(map[string]*db.Manifest)}
-			w.restart(0)
-			w.restart(1)
-			w.push(w.nodes[0], "docker.io/a", 1) // pushed before the name was mirrored
-			for range 40 {
-				w.Advance(time.Duration(2+r.IntN(30)) * time.Minute)
-				node := w.nodes[r.IntN(2)]
-				before := w.here(node)
-				switch n := r.IntN(20); {
-				case n < 15:
-					w.pull(node, []string{"docker.io/a", "docker.io/b"}[r.IntN(2)], r.IntN(25))
-				case n < 18:
-					w.push(node, "team/app", r.IntN(10))
-				case n == 18:
-					w.restart(r.IntN(2))
-				default:
-					w.Pass(1)
+			after := w.here(w.nodes[r.IntN(2)])
+			for gone, at := range before {
+				if _, ok := after[gone]; ok {
+					continue
 				}
-				after := w.here(w.nodes[r.IntN(2)])
-				for gone, at := range before {
-					if _, ok := after[gone]; ok {
-						continue
+				evicted.Add(1)
+				for stays, later := range before {
+					if _, ok := after[stays]; ok {
+						require.True(t, at.Before(later), "%s went, and %s is here, which was pulled %s earlier", gone, stays, at.Sub(later))
 					}
-					evicted.Add(1)
-					for stays, later := range before {
-						if _, ok := after[stays]; ok {
-							require.True(t, at.Before(later), "%s went, and %s is here, which was pulled %s earlier", gone, stays, at.Sub(later))
-						}
-					}
-				}
-				require.LessOrEqual(t, w.bytes(w.nodes[0], false), w.space)
-				mirrored, err := w.nodes[1].cache.Mirrored(t.Context())
-				require.NoError(t, err)
-				require.LessOrEqual(t, mirrored, w.bytes(w.nodes[1], true), "nothing counts that is gone")
-				for name, m := range w.pushed {
-					repository, _, _ := strings.Cut(name, "@")
-					imagestest.RequireComplete(t, w.nodes[r.IntN(2)].Store, repository, m)
 				}
 			}
-			w.Pass(imagestest.Long)
-			if seed%2 == 0 { // simulate a mirror from before the mirror list existed
-				groups.Lose(t, db.MirroredList)
-				w.restart(1)
-			}
-			require.NoError(t, w.nodes[1].cache.Enforce(t.Context()))
-			mirrored, err := w.nodes[0].cache.Mirrored(t.Context())
+			require.LessOrEqual(t, w.bytes(w.nodes[0], false), w.space)
+			mirrored, err := w.nodes[1].cache.Mirrored(t.Context())
 			require.NoError(t, err)
-			require.Equal(t, w.bytes(w.nodes[0], true), mirrored)
+			require.LessOrEqual(t, mirrored, w.bytes(w.nodes[1], true), "nothing counts that is gone")
 			for name, m := range w.pushed {
 				repository, _, _ := strings.Cut(name, "@")
-				imagestest.RequireComplete(t, w.nodes[0].Store, repository, m)
+				imagestest.RequireComplete(t, w.nodes[r.IntN(2)].Store, repository, m)
 			}
-			require.Empty(t, w.Fsck(false))
-		})
-	}
+		}
+		w.Pass(imagestest.Long)
+		if seed%2 == 0 { // simulate a mirror from before the mirror list existed
+			groups.Lose(t, db.MirroredList)
+			w.restart(1)
+		}
+		require.NoError(t, w.nodes[1].cache.Enforce(t.Context()))
+		mirrored, err := w.nodes[0].cache.Mirrored(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, w.bytes(w.nodes[0], true), mirrored)
+		for name, m := range w.pushed {
+			repository, _, _ := strings.Cut(name, "@")
+			imagestest.RequireComplete(t, w.nodes[0].Store, repository, m)
+		}
+		require.Empty(t, w.Fsck(false))
+	})
 }
 
 // A client can finish reading a layer while its image is evicted.

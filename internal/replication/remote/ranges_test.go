@@ -25,6 +25,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/linktest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
 
 const testRange = 32 << 10
@@ -232,7 +233,7 @@ func withFaults(blob *remotetest.Blob, seed uint64, share float64) http.Handler 
 // Downloads compete for a few buffers, meet faults, and are closed or canceled at any point. Each
 // returns the blob's bytes in order, and reports the end only at the end.
 func TestModelOfRanges(t *testing.T) {
-	for seed := range uint64(60) {
+	for seed := range seedtest.Range(t, 0, 60) {
 		inBubble(t, fmt.Sprint("seed ", seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 0))
 			blob := newBlob(minRanges*testRange + rng.IntN(20*testRange))

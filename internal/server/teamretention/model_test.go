@@ -22,6 +22,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/racetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
 
 const (
@@ -384,14 +385,14 @@ func TestModel(t *testing.T) {
 	longtest.Skip(t)
 	racetest.SkipSequential(t)
 	deletedByTeam := 0
-	for seed := range uint64(48) {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			h := newHistory(t, seed)
-			for range 120 {
-				h.step()
-			}
-			deletedByTeam += h.deletedByTeam
-		})
+	seedtest.Run(t, "", 0, 48, func(t *testing.T, seed uint64) {
+		h := newHistory(t, seed)
+		for range 120 {
+			h.step()
+		}
+		deletedByTeam += h.deletedByTeam
+	})
+	if seedtest.IsDefault() {
+		require.Greater(t, deletedByTeam, 100)
 	}
-	require.Greater(t, deletedByTeam, 100)
 }

@@ -1,15 +1,13 @@
 package teamretention_test
 
 import (
-	"flag"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/plantedtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
-
-var runPlanted = flag.Bool("planted", false, "run the model with each planted bug")
 
 // Without -planted, the test checks only that the edits apply.
 func TestModelFindsPlantedBugs(t *testing.T) {
@@ -42,7 +40,7 @@ func TestModelFindsPlantedBugs(t *testing.T) {
 	for _, bug := range bugs {
 		sources.Plant(t, bug.name, plantedtest.Edit{File: bug.file, Old: bug.old, New: bug.new})
 	}
-	if !*runPlanted {
+	if !seedtest.Planted() {
 		return
 	}
 	t.Setenv("ELLIPTICS_TEST_LONG", "1")

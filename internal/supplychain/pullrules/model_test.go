@@ -14,6 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
 
 // node is what the model knows of a manifest. It knows how the manifest was made, and never looks
@@ -111,7 +112,7 @@ func (m *model) change(r *rand.Rand, f *fixture) {
 // pullable.
 func TestModel(t *testing.T) {
 	outcomes := make(map[string]int)
-	for seed := range uint64(40) {
+	for seed := range seedtest.Range(t, 0, 40) {
 		r, f, m := rand.New(rand.NewPCG(seed, 0)), newFixture(t), &model{signatureTags: make(map[*node]*node)}
 		for step := range 30 {
 			m.change(r, f)
@@ -135,5 +136,7 @@ func TestModel(t *testing.T) {
 			}
 		}
 	}
-	require.Len(t, outcomes, 8, "every combination must occur: %v", outcomes)
+	if seedtest.IsDefault() {
+		require.Len(t, outcomes, 8, "every combination must occur: %v", outcomes)
+	}
 }

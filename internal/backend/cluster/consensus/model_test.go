@@ -2,7 +2,6 @@ package consensus
 
 import (
 	"crypto/sha512"
-	"flag"
 	"fmt"
 	"slices"
 	"testing"
@@ -11,9 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/racetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
-
-var seeds = flag.Uint64("seeds", 40, "number of seeds for each simulation")
 
 // steps is the number of random events in one run of the simulation.
 const steps = 20000
@@ -134,9 +132,9 @@ func run(t *testing.T, seed uint64, plant string) (*world, string) {
 func TestSimulation(t *testing.T) {
 	racetest.SkipSequential(t)
 	total := map[string]int{}
-	for seed := range *seeds {
+	for seed := range seedtest.Range(t, 0, 40) {
 		w, violation := run(t, seed, "")
-		require.Empty(t, violation, "seed %d", seed)
+		require.Empty(t, violation)
 		for name, n := range map[string]int{
 			"answers": w.answers, "session reads": w.sessionReads, "crashes": w.crashes, "voter changes": w.voterChanges,
 			"snapshots": w.snapshots, "incremental parts": w.incremental, "noticed crashes": w.noticedCrashes, "false alarms": w.falseAlarms,
@@ -145,7 +143,9 @@ func TestSimulation(t *testing.T) {
 		}
 	}
 	t.Log(total)
-	for name, n := range total {
-		require.Positive(t, n, name)
+	if seedtest.IsDefault() {
+		for name, n := range total {
+			require.Positive(t, n, name)
+		}
 	}
 }

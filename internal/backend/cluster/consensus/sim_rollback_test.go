@@ -11,6 +11,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/racetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
 
 // Rolling back disks breaks Raft's assumptions, so acknowledged writes can be lost and histories
@@ -101,13 +102,15 @@ func TestSimulationWithRollbacks(t *testing.T) {
 	longtest.Skip(t)
 	racetest.SkipSequential(t)
 	diverged, lost, readers := 0, 0, 0
-	for seed := range *seeds {
+	for seed := range seedtest.Range(t, 0, 40) {
 		w, violation := runWithRollbacks(t, seed, "")
-		require.Empty(t, violation, "seed %d", seed)
+		require.Empty(t, violation)
 		diverged, lost, readers = diverged+w.diverged, lost+w.lostEntries, readers+w.readers
 	}
 	t.Logf("%d members served reads, %d diverged, %d had lost entries", readers, diverged, lost)
-	require.Positive(t, readers)
-	require.Positive(t, diverged)
-	require.Positive(t, lost)
+	if seedtest.IsDefault() {
+		require.Positive(t, readers)
+		require.Positive(t, diverged)
+		require.Positive(t, lost)
+	}
 }
