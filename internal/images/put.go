@@ -87,9 +87,13 @@ type put struct {
 	quota   putQuota
 }
 
-// PutManifest stores a manifest and sets tags. If a reference is missing, it stores nothing and
-// fails with *MissingError. It can also fail with ErrManifestInvalid, ErrTooLarge,
-// ErrDigestMismatch, ErrDigestInvalid, ErrTagInvalid, ErrPrecondition, or ErrDenied.
+// PutManifest stores a manifest and sets tags. If a reference is missing, it fails with
+// *MissingError. It can also fail with ErrManifestInvalid, ErrTooLarge, ErrDigestMismatch,
+// ErrDigestInvalid, ErrTagInvalid, ErrPrecondition, or ErrDenied.
+//
+// A refused push normally stores nothing. However, if a concurrent deletion makes step 4 fail, the
+// push deletes the tags that it has set. It does not restore their previous values, because that
+// could undo another server's push. See "Known races" in docs/reference/reliability.md.
 //
 // The order of the steps makes it safe against concurrent deletions:
 //
