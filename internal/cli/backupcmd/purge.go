@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -48,7 +49,23 @@ type PurgeReport struct {
 
 type sharedBlob struct {
 	Digest digest.Digest `json:"digest"`
-	User   string        `json:"user"`
+	User   string        `json:"user"` // one manifest of the repository, or one other repository
+	// Repositories lists up to gc.MaxSharing other repositories that have the blob.
+	Repositories []string `json:"repositories,omitempty"`
+	More         bool     `json:"more,omitempty"` // further repositories may have the blob
+}
+
+// users lists everything that is known to keep the blob.
+func (b sharedBlob) users() string {
+	names := b.Repositories
+	if !slices.Contains(names, b.User) {
+		names = slices.Concat([]string{b.User}, names)
+	}
+	text := strings.Join(names, ", ")
+	if b.More {
+		text += ", and possibly by more repositories"
+	}
+	return text
 }
 
 const includePurgedUsage = "also import content that was purged from this registry"
@@ -65,10 +82,10 @@ func Purge() *cobra.Command {
 secret that was pushed by mistake.
 
 Purging a manifest also removes its tags and its blobs. Blobs that are still in use are
-kept, and listed with the objects that use them. A blob that is also in another
-repository stays readable there until it is purged there too. To purge a part of an
-existing image or index, remove that image or index first. The platforms of an index and
-the attachments of an image are only listed, so purge each of them too.
+kept, and listed with up to ` + strconv.Itoa(gc.MaxSharing) + ` other repositories that have them. A blob stays readable
+in such a repository until it is purged there too. To purge a part of an existing image
+or index, remove that image or index first. The platforms of an index and the
+attachments of an image are only listed, so purge each of them too.
 
 The registry's bucket keeps the blobs for bucket.history. --backups deletes them there
 too, even if the registry no longer has them, and names the snapshots that lose images.
@@ -232,7 +249,7 @@ func printPurged(w io.Writer, r *PurgeReport) {
 		fmt.Fprintf(w, "kept the attachment %s@%s, which may repeat a secret; purge that manifest too\n", repository, d)
 	}
 	for _, s := range r.Shared {
-		fmt.Fprintf(w, "kept %s: used by %s\n", s.Digest, s.User)
+		fmt.Fprintf(w, "kept %s: used by %s\n", s.Digest, s.users())
 	}
 	if r.Manifest || len(r.Gone) > 0 {
 		fmt.Fprintln(w, "earlier backups and other registries may keep their copies, so revoke any leaked secret")

@@ -50,7 +50,14 @@ type Purged struct {
 type SharedBlob struct {
 	Digest digest.Digest
 	User   string // what still refers to the blob: a manifest's digest, or a repository's name
+	// Repositories lists up to MaxSharing other repositories that have the blob, sorted. Only
+	// Collector.Purge sets it.
+	Repositories []string
+	More         bool // further repositories may have the blob
 }
+
+// MaxSharing limits how many repositories a purge names for each blob that it keeps.
+const MaxSharing = 100
 
 // Purge removes a blob or a manifest from every group. With a manifest, it also removes the blobs
 // that nothing else needs. There is no grace period: nothing can be restored, and running downloads
@@ -83,6 +90,11 @@ func (c *Collector) Purge(ctx context.Context, request Purge) (done Purged, err 
 	}
 	p := &purge{collection: c.newCollection(purging), repository: request.Repository, by: request.By}
 	err = p.manifestOrBlob(ctx, request.Digest)
+	for i := range p.result.Shared {
+		if err := p.listRepositories(ctx, &p.result.Shared[i]); err != nil {
+			p.result.Shared[i].More = true // The removal itself has not failed.
+		}
+	}
 	return p.result, err
 }
 

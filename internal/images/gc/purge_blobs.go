@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/opencontainers/go-digest"
@@ -32,7 +33,7 @@ func (p *purge) blobs(ctx context.Context, references []db.Reference) error {
 		case err != nil:
 			return err
 		case keeper != "":
-			p.result.Shared = append(p.result.Shared, SharedBlob{r.Digest, keeper})
+			p.result.Shared = append(p.result.Shared, SharedBlob{Digest: r.Digest, User: keeper})
 		}
 	}
 	if len(delayed) > 0 {
@@ -87,7 +88,7 @@ func (p *purge) removeContent(ctx context.Context, d digest.Digest) error {
 		return err
 	}
 	if keeper != "" {
-		p.result.Shared = append(p.result.Shared, SharedBlob{d, keeper})
+		p.result.Shared = append(p.result.Shared, SharedBlob{Digest: d, User: keeper})
 		return nil
 	}
 	p.result.Gone = append(p.result.Gone, d)
@@ -95,6 +96,30 @@ func (p *purge) removeContent(ctx context.Context, d digest.Digest) error {
 	if rec.Evicted != nil {
 		p.result.Evicted = append(p.result.Evicted, d)
 	}
+	return nil
+}
+
+// listRepositories finds the other repositories from which a kept blob can still be read. The
+// decision to keep it has needed only one user, but a leaked secret must be purged from all.
+func (p *purge) listRepositories(ctx context.Context, blob *SharedBlob) error {
+	users, err := p.db.Users(ctx, db.Majority, db.Object{Digest: blob.Digest})
+	if err != nil {
+		return err
+	}
+	for user, err := range users.Read(ctx, nil) {
+		if err != nil {
+			return err
+		}
+		if user.Name == p.repository || !user.Keeps() {
+			continue
+		}
+		if len(blob.Repositories) == MaxSharing {
+			blob.More = true
+			break
+		}
+		blob.Repositories = append(blob.Repositories, user.Name)
+	}
+	slices.Sort(blob.Repositories)
 	return nil
 }
 

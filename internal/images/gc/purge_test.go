@@ -1,6 +1,7 @@
 package gc_test
 
 import (
+	"fmt"
 	"math"
 	"testing"
 	"time"
@@ -51,8 +52,8 @@ func TestPurge(t *testing.T) {
 		require.Equal(t, []string{"leak"}, done.Tags)
 		require.Equal(t, []digest.Digest{digest.FromBytes(secret)}, done.Blobs)
 		require.Empty(t, done.Gone)
-		require.Contains(t, done.Shared, gc.SharedBlob{digest.FromBytes(secret), "other"})
-		require.Contains(t, done.Shared, gc.SharedBlob{digest.FromBytes(base), string(clean.Digest)})
+		require.Contains(t, done.Shared, gc.SharedBlob{Digest: digest.FromBytes(secret), User: "other", Repositories: []string{"other"}})
+		require.Contains(t, done.Shared, gc.SharedBlob{Digest: digest.FromBytes(base), User: string(clean.Digest)})
 		_, err = a.Undelete(t.Context(), images.Undelete{Repository: "r", Digest: leak.Digest})
 		require.ErrorIs(t, err, images.ErrTooLate)
 		require.ErrorContains(t, err, "purged")
@@ -304,4 +305,47 @@ func TestPurgeListsAttachments(t *testing.T) {
 		require.NoError(t, err)
 		require.NotEmpty(t, done.Gone)
 	}
+}
+
+// A purge names all repositories that keep a blob, also if its own repository keeps the blob too.
+func TestPurgeNamesEveryRepository(t *testing.T) {
+	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
+	config := imagestest.PutBlob(t, a.Store, "r", []byte("{}"))
+	secret := imagestest.PutBlob(t, a.Store, "r", []byte("secret"))
+	a.Put("r", imagestest.Image(t, config, nil), "clean")
+	leak := a.Put("r", imagestest.Image(t, config, nil, secret), "leak")
+	mount := func(repository string, blob v1.Descriptor) {
+		_, err := a.Mount(t.Context(), repository, "r", blob.Digest, "")
+		require.NoError(t, err)
+	}
+	var names []string
+	for i := range gc.MaxSharing {
+		names = append(names, fmt.Sprintf("copy/%03d", i))
+		mount(names[i], secret)
+	}
+	mount("public", config)
+	mount("purged", config)
+	a.Advance(2 * gc.PendingUseTimeout)
+	collector := gc.New(a.Store, gc.Options{})
+	_, err := collector.Purge(t.Context(), gc.Purge{Repository: "purged", Digest: config.Digest})
+	require.NoError(t, err)
+
+	shared := func() map[digest.Digest]gc.SharedBlob {
+		done, err := collector.Purge(t.Context(), gc.Purge{Repository: "r", Digest: leak.Digest, DryRun: true})
+		require.NoError(t, err)
+		blobs := make(map[digest.Digest]gc.SharedBlob)
+		for _, blob := range done.Shared {
+			blobs[blob.Digest] = blob
+		}
+		return blobs
+	}
+	blobs := shared()
+	require.Equal(t, []string{"public"}, blobs[config.Digest].Repositories)
+	require.Equal(t, names, blobs[secret.Digest].Repositories)
+	require.False(t, blobs[secret.Digest].More)
+
+	mount("one-more", secret)
+	blobs = shared()
+	require.Len(t, blobs[secret.Digest].Repositories, gc.MaxSharing)
+	require.True(t, blobs[secret.Digest].More)
 }
