@@ -66,6 +66,9 @@ func TestTeamRobots(t *testing.T) {
 	r.changeToken(http.StatusForbidden, "bob", "create", `{"robot": "shop/ci"}`)
 	operator := r.changeToken(http.StatusCreated, "root", "create", `{"robot": "shop/operator"}`)
 	require.Contains(t, filetest.Read(t, r.audit), `"action":"token create","denied":true,"user":"lead"`)
+	require.Regexp(t, `"denied":true,"user":"bob",.*"for":"robot:shop/ci"`, filetest.Read(t, r.audit))
+	r.changeToken(http.StatusForbidden, "bob", "create", `{"robot": "`+strings.Repeat("x", 1000)+`"}`)
+	require.NotContains(t, filetest.Read(t, r.audit), strings.Repeat("x", 200))
 
 	// A rotation has the checks of a creation.
 	rotate := func(status int, user string, old ops.NewToken) ops.NewToken {

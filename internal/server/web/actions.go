@@ -118,11 +118,11 @@ func selection(r *route.Request, form url.Values) (repository string, list []rem
 	return repository, list, nil
 }
 
-// denied records a refused action in the audit log.
-func (h *Handler) denied(r *route.Request, action string, err error) {
+// denied writes a record to the audit log if err is a refusal.
+func (h *Handler) denied(r *route.Request, record access.Record, err error) {
 	var why *route.Problem
 	if errors.As(err, &why) && why.Status == http.StatusForbidden {
-		r.AuditDenial(access.Record{Action: action, Repository: r.PostForm.Get("repository")}, why.Message)
+		r.AuditDenial(record, why.Message)
 	}
 }
 

@@ -82,7 +82,7 @@ func (h *Handler) addException(r *route.Request) (*route.Page, error) {
 		return nil, route.InField("expires", route.BadRequest("The expiry must be a period such as 12h or 7d."))
 	}
 	if err := h.checkApproval(r, &e, lifetime); err != nil {
-		h.denied(r, access.ActionExceptionAdd, err)
+		h.denied(r, access.Record{Action: access.ActionExceptionAdd, Repository: e.Repository}, err)
 		return nil, explainException(err)
 	}
 	e, err := exceptions.Approve(r.Context(), h.opt.Exceptions, e, lifetime)

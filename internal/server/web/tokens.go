@@ -38,13 +38,13 @@ func (h *Handler) createToken(r *route.Request, request ops.CreateTokenRequest) 
 	if _, team, ok := policy.ParseTeamRobot(request.For); ok && policy.CheckTeamName(team) == nil {
 		page = tabOf(team, request.For)
 	}
-	return h.issueToken(r, page, "", func() (ops.NewToken, error) {
+	owner, ownerErr := h.requestedOwner(r, request)
+	return h.issueToken(r, tokenIssue{page: page, owner: owner}, func() (ops.NewToken, error) {
 		if request.Actions != nil && len(request.Actions) == 0 {
 			return ops.NewToken{}, route.ListField.Mismatch("actions")
 		}
-		owner, err := h.requestedOwner(r, request)
-		if err != nil {
-			return ops.NewToken{}, route.InField("robot", err)
+		if ownerErr != nil {
+			return ops.NewToken{}, route.InField("robot", ownerErr)
 		}
 		request.For = owner
 		request.Name = strings.TrimSpace(request.Name)
@@ -56,7 +56,7 @@ func (h *Handler) rotateToken(r *route.Request, request ops.TokenRequest) (*rout
 	if err := h.requireLogin(r, "rotate a token"); err != nil {
 		return nil, err
 	}
-	return h.issueToken(r, "access", request.ID, func() (ops.NewToken, error) {
+	return h.issueToken(r, tokenIssue{page: "access", replaced: request.ID}, func() (ops.NewToken, error) {
 		list, err := h.tokensOf(r.Context(), r.Viewer.MayManage)
 		i := slices.IndexFunc(list, func(t ops.Token) bool { return t.ID == request.ID })
 		if i < 0 {
@@ -69,24 +69,32 @@ func (h *Handler) rotateToken(r *route.Request, request ops.TokenRequest) (*rout
 	})
 }
 
+// tokenIssue describes the creation or rotation of a token.
+type tokenIssue struct {
+	page     string // where a browser offers the operation
+	owner    string // as the viewer has requested it; "" for a rotation
+	replaced string // the ID of the new token's predecessor, or ""
+}
+
 // issueToken responds with the result of create, unless the viewer has only a token, and audits
-// each refusal. page is where a browser offers the operation. replaced is the ID of the new token's
-// predecessor, or "".
-func (h *Handler) issueToken(r *route.Request, page, replaced string, create func() (ops.NewToken, error)) (*route.Reply[ops.NewToken], error) {
+// each refusal.
+func (h *Handler) issueToken(r *route.Request, issue tokenIssue, create func() (ops.NewToken, error)) (*route.Reply[ops.NewToken], error) {
+	// A refused request can name anything, so limit its length.
+	refusal := access.Record{Action: access.ActionTokenCreate, For: fmt.Sprintf("%.200s", issue.owner)}
 	if r.Viewer.ByToken {
-		return nil, h.denyInPerson(r, access.Record{Action: access.ActionTokenCreate}, "A token cannot create other tokens.", page)
+		return nil, h.denyInPerson(r, refusal, "A token cannot create other tokens.", issue.page)
 	}
 	created, err := create()
 	switch {
 	case errors.Is(err, tokens.ErrInvalid), errors.Is(err, tokens.ErrTokenUnknown), errors.As(err, new(people.LifetimeError)):
 		return nil, invalidField(r, tokenField(err), err)
 	case err != nil:
-		h.denied(r, access.ActionTokenCreate, err)
+		h.denied(r, refusal, err)
 		return nil, err
 	}
 	reply := &route.Reply[ops.NewToken]{Result: created, Status: http.StatusCreated}
 	if !r.SentJSON() {
-		reply.Page, err = h.showToken(r, ShownToken{created, replaced})
+		reply.Page, err = h.showToken(r, ShownToken{created, issue.replaced})
 	}
 	return reply, err
 }
@@ -133,6 +141,7 @@ func (h *Handler) showToken(r *route.Request, t ShownToken) (*route.Page, error)
 }
 
 // requestedOwner returns the owner of a new token: the viewer, or a robot that the viewer manages.
+// It also returns an owner that it refuses.
 func (h *Handler) requestedOwner(r *route.Request, request ops.CreateTokenRequest) (string, error) {
 	owner := cmp.Or(request.For, r.Viewer.Name)
 	robot := strings.TrimSpace(request.Robot)
