@@ -98,6 +98,16 @@ func (s *Store) ManifestBackrefs(ctx context.Context, repository string, d diges
 	return manifests, err
 }
 
+// Listed returns a function that reports whether the catalog has a repository. A deleted repository
+// is not listed, although it keeps its blobs until they are collected.
+func (s *Store) Listed(ctx context.Context) (func(repository string) bool, error) {
+	catalog, err := s.records.SalvageList(ctx, db.CatalogList)
+	if err != nil {
+		return nil, err
+	}
+	return catalog.Has, nil
+}
+
 // Sharing describes the manifests and repositories that use a blob.
 type Sharing struct {
 	// Manifests counts the repository's manifests that refer to the blob, including deleted

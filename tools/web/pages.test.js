@@ -79,7 +79,7 @@ for (const [name, options] of Object.entries({
   });
 }
 
-test("the page to sign in for docker login is accessible", async (t) => {
+test("the pages to sign in are accessible, and lead with single sign-on", async (t) => {
   const other = await start(`version: 0.1
 http: {host: "http://127.0.0.1:PORT"}
 storage: {elliptics: {embedded: DIR/data}}
@@ -89,6 +89,9 @@ auth: {oidc: [{name: company, issuer: "http://127.0.0.1:9/", audience: registry,
   for (const colorScheme of /** @type {const} */ (["light", "dark"])) {
     const page = await open(t, other.url + "/login", { colorScheme, viewport: { width: 390, height: 800 } });
     await page.getByRole("link", { name: "Sign in with company" }).waitFor();
+    await accessible(page);
+    await page.goto(other.url + "/ui/login");
+    assert.deepEqual(await page.locator(".main").allTextContents(), ["Sign in with company"]);
     await accessible(page);
   }
 });
@@ -315,6 +318,33 @@ test("delete an image with two tags, and undo", async (t) => {
   assert.equal(await page.locator("tbody a").count(), 2);
 });
 
+test("the actions follow the selection after a search, and after Back", async (t) => {
+  await registry.push("shop/back", { tags: ["first"], layers: ["1"] });
+  await registry.push("shop/back", { tags: ["second"], layers: ["2"] });
+  const page = await open(t, "/ui/repository/shop/back");
+  await page.getByRole("checkbox", { name: "Select first" }).check();
+  await page.getByRole("button", { name: "Delete 1 selected" }).click();
+  await page.getByRole("heading", { name: "Delete from shop/back?" }).waitFor();
+  await page.goBack();
+  assert.ok(await page.getByRole("checkbox", { name: "Select first" }).isChecked());
+  await page.getByRole("button", { name: "Delete 1 selected", disabled: false }).waitFor();
+
+  await page.getByRole("searchbox", { name: "Filter tags" }).fill("second");
+  await page.getByRole("button", { name: "Delete selected", disabled: true }).waitFor();
+  await page.getByRole("checkbox", { name: "Select all on this page" }).check();
+  await page.getByRole("button", { name: "Delete 1 selected" }).click();
+  await page.waitForURL(/tag=second$/);
+});
+
+test("on a phone, a repository's first screen shows its actions and a tag", async (t) => {
+  const height = 664; // what Safari's bars leave of a screen of 390 by 844
+  const page = await open(t, "/ui/repository/shop/checkout", { viewport: { width: 390, height } });
+  for (const element of [page.getByRole("button", { name: "Copy selected" }), page.locator(".tagname a").first()]) {
+    const box = await element.boundingBox();
+    assert.ok(box && box.y + box.height <= height, JSON.stringify(box));
+  }
+});
+
 test("restore from the list of deleted images", async (t) => {
   await registry.push("shop/gone", { tags: ["1"] });
   const page = await open(t, "/ui/image/shop/gone:1");
@@ -508,7 +538,9 @@ policy: {teams: {prefix: teams}, access: [{name: operators, admin: [alice]}]}
   await priya.getByRole("link", { name: "Overview" }).click();
   await priya.getByText("led by priya").waitFor();
   await accessible(priya);
-  await priya.getByRole("link", { name: "teams/payments/app" }).click();
+  const row = priya.getByRole("link", { name: "teams/payments/app" });
+  assert.equal(await row.textContent(), "app");
+  await row.click();
   await priya.getByText("Who has access").click();
   await priya.getByText("reader of the team payments").waitFor();
   await accessible(priya);

@@ -86,6 +86,12 @@ func (f *form) Submit(label string) *form {
 	return f
 }
 
+// Secondary labels the submit button of a form that is not the page's main action.
+func (f *form) Secondary(label string) *form {
+	f.Button = label
+	return f
+}
+
 // Danger labels the submit button of an action that takes something away.
 func (f *form) Danger(label string) *form {
 	f.Button = label

@@ -266,13 +266,23 @@ func (h *Handler) contents(ctx context.Context, viewer *access.Viewer, v *Image,
 	if err != nil {
 		v.Notices.Add("The configuration cannot be shown completely, because %s.", inspect.WhyUnreadable(err))
 	}
+	return h.addSharing(ctx, viewer, v)
+}
+
+// addSharing fills in each layer's share of the size, and the other users of the layer.
+func (h *Handler) addSharing(ctx context.Context, viewer *access.Viewer, v *Image) error {
+	isListed, err := h.opt.Images.Listed(ctx)
+	if err != nil {
+		return err
+	}
+	hasPage := func(repository string) bool { return viewer.MayPull(repository) && isListed(repository) }
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(16)
 	for i := range v.Layers {
 		l := &v.Layers[i]
 		l.Share, l.IsFile = 100*l.Bytes/max(v.Bytes, 1), v.Kind != label.Image && l.Bytes <= maxFile
 		g.Go(func() error {
-			s, err := h.opt.Images.Sharing(ctx, v.Repository, l.Digest, 10*maxSharing, maxSharing+1, viewer.MayPull)
+			s, err := h.opt.Images.Sharing(ctx, v.Repository, l.Digest, 10*maxSharing, maxSharing+1, hasPage)
 			if err != nil {
 				return err
 			}

@@ -202,7 +202,7 @@ func TestCutSharingAndHistoryAreReported(t *testing.T) {
 	}
 	s.requireNotice("/ui/image/app:latest", "only its last 50 changes")
 	for i := range maxSharing + 1 {
-		s.blob(fmt.Sprint("other", i), []byte("layer"), v1.MediaTypeImageLayer)
+		s.image(fmt.Sprint("other", i), "ci", amd64, []string{"RUN"}, [][]byte{[]byte("layer")}, "1")
 		if i >= maxSharing-1 {
 			var v Image
 			s.view("/ui/image/app:latest", &v)

@@ -50,7 +50,12 @@ type Repositories struct {
 	Notices    display.Notices `json:"notices,omitempty"`
 	// Teams are the viewer's own teams, for links to their pages.
 	Teams []policy.Membership `json:"-"`
+	// Within is the namespace of the team whose page shows the list, or "".
+	Within string `json:"-"`
 }
+
+// Shorten returns a repository's name without the prefix that all rows of a team share.
+func (v *Repositories) Shorten(name string) string { return strings.TrimPrefix(name, v.Within+"/") }
 
 // HasScans reports whether any repository on the page has a scan status.
 func (v *Repositories) HasScans() bool {

@@ -49,10 +49,22 @@ func TestSharingTellsNothingHidden(t *testing.T) {
 		s.image(name, "ci", amd64, run, layers, "1")
 	}
 	for i := range 10*maxSharing + 1 {
-		s.blob("hidden/"+strconv.Itoa(i), layers[0], "")
+		s.image("hidden/"+strconv.Itoa(i), "ci", amd64, run, layers)
 	}
 	s.people.viewer = access.Viewer{Name: "bob", May: func(_, repository string) bool { return strings.HasPrefix(repository, "shop/") }}
 	var v Image
 	s.view("/ui/image/shop/a:1", &v)
 	require.Equal(t, []string{"shop/b"}, v.Layers[0].Repositories)
+}
+
+func TestSharingOmitsDeletedRepositories(t *testing.T) {
+	s := newSite(t)
+	layers, run := [][]byte{[]byte("shared")}, []string{"RUN"}
+	s.image("app", "ci", amd64, run, layers, "1")
+	s.image("kept", "ci", amd64, run, layers, "1")
+	deleted := s.image("deleted", "ci", amd64, run, layers, "1")
+	require.NoError(t, s.images.DeleteManifest(t.Context(), "deleted", deleted.Digest, "ci"))
+	var v Image
+	s.view("/ui/image/app:1", &v)
+	require.Equal(t, []string{"kept"}, v.Layers[0].Repositories)
 }

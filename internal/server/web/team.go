@@ -164,7 +164,7 @@ func (h *Handler) teamHome(r *route.Request) (*route.Page, error) {
 			v.Public++
 		}
 	}
-	v.Listing = &Repositories{Rows: teamRows}
+	v.Listing = &Repositories{Rows: teamRows, Within: t.Namespace}
 	if err := h.listRepositories(r, v.Listing, slices.Clone(v.Repositories)); err != nil {
 		return nil, err
 	}

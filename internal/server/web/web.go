@@ -63,6 +63,7 @@ type Images interface {
 	PullTimes(ctx context.Context, repository string) (func(...digest.Digest) time.Time, error)
 	EachTag(ctx context.Context, repository string, names []string, f func(*db.Tag)) error
 	History(ctx context.Context, repository, tag string) ([]images.TagVersion, error)
+	Listed(ctx context.Context) (func(repository string) bool, error)
 	Sharing(ctx context.Context, repository string, d digest.Digest, limit, enough int, maySee func(repository string) bool) (images.Sharing, error)
 	Undelete(ctx context.Context, request images.Undelete) (images.Undeleted, error)
 	SharedSecret(ctx context.Context) ([]byte, error)

@@ -12,9 +12,9 @@ var pageText string
 
 var pageTemplate = template.Must(template.New("page").Parse(pageText))
 
-// contentPolicy is the Content-Security-Policy of the page. The page has no scripts, loads only the
-// style sheet of the web pages, and cannot be framed.
-const contentPolicy = "default-src 'none'; style-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
+// contentPolicy is the Content-Security-Policy of the page. The page loads only the style sheet and
+// the script of the web pages, cannot send requests, and cannot be framed.
+const contentPolicy = "default-src 'none'; style-src 'self'; script-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
 // page holds the data for the HTML page of the sign-in. The page shows either a new token or the
 // issuers to choose from.

@@ -1,5 +1,6 @@
 // @ts-check
-// Live search, copy buttons, and tag selection. Every page also works without this script.
+// Live search, copy buttons, and tag selection. Every page also works without this script,
+// except that browsers from before 2026 need it to open a dialog.
 "use strict";
 
 /** Waits for a pause in typing, then replaces the results with the server's.
@@ -59,28 +60,37 @@ function prepare(root) {
       setTimeout(() => { button.textContent = "Copy"; }, 2000);
     });
   }
-
-  const actions = /** @type {NodeListOf<HTMLButtonElement>} */ (root.querySelectorAll("[data-selected]"));
-  const all = /** @type {HTMLInputElement | null} */ (root.querySelector("[data-all]"));
-  if (!all) return;
-  const boxes = /** @type {HTMLInputElement[]} */ ([...root.querySelectorAll("input[type=checkbox][name=tag]")]);
-  const count = () => {
-    const selected = boxes.filter((box) => box.checked).length;
-    for (const action of actions) {
-      action.disabled = selected === 0;
-      action.textContent = `${action.dataset.selected} ${selected > 0 ? `${selected} selected` : "selected"}`;
-    }
-    all.checked = selected === boxes.length;
-    all.indeterminate = selected > 0 && !all.checked;
-  };
-  all.hidden = false;
-  all.addEventListener("change", () => {
-    for (const box of boxes) box.checked = all.checked;
-    count();
-  });
-  for (const box of boxes) box.addEventListener("change", count);
-  count();
+  showSelection();
 }
+
+/** Returns the checkboxes of a repository's tags. */
+function tagBoxes() {
+  return /** @type {HTMLInputElement[]} */ ([...document.querySelectorAll("#selection input[name=tag]")]);
+}
+
+/** Makes the actions and the checkbox "Select all" reflect the selected tags. */
+function showSelection() {
+  const boxes = tagBoxes();
+  const selected = boxes.filter((box) => box.checked).length;
+  for (const action of /** @type {NodeListOf<HTMLButtonElement>} */ (document.querySelectorAll("[data-selected]"))) {
+    action.disabled = selected === 0;
+    action.textContent = `${action.dataset.selected} ${selected > 0 ? `${selected} selected` : "selected"}`;
+  }
+  const all = /** @type {HTMLInputElement | null} */ (document.querySelector("[data-all]"));
+  if (!all) return;
+  all.hidden = false;
+  all.checked = selected > 0 && selected === boxes.length;
+  all.indeterminate = selected > 0 && !all.checked;
+}
+
+document.addEventListener("change", ({ target }) => {
+  if (target instanceof HTMLInputElement && target.matches("[data-all]")) {
+    for (const box of tagBoxes()) box.checked = target.checked;
+  }
+  showSelection();
+});
+// After Back, the browser restores the checkboxes without a change event.
+window.addEventListener("pageshow", showSelection);
 
 for (const form of /** @type {NodeListOf<HTMLFormElement>} */ (document.querySelectorAll("form[data-live]"))) searchLive(form);
 prepare(document);
