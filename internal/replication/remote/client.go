@@ -422,7 +422,7 @@ func (c *Client) call(ctx context.Context, timeout time.Duration, request func(c
 			}
 		} else {
 			failures++
-			// One retry bridges a request that upstream has lost. More would take an hour.
+			// Further retries after the longest wait would take an hour.
 			keepsHanging := failures > 1 && errors.Is(err, errNoResponse) && time.Since(sent) >= MaxHeaderWait
 			if failures >= c.attempts || requested > requestTimeout || keepsHanging {
 				if c.up.isDown(ctx) {

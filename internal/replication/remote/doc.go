@@ -3,11 +3,13 @@
 //
 // An Endpoint sends single requests. It authenticates, respects rate limits, refuses redirects from
 // a public registry to private addresses, and removes credentials from errors. It repeats a request
-// only to renew a login, or after a burst: a few requests that exceed a limit per second. The
-// pull-through cache uses an Endpoint directly, because its clients retry for themselves.
+// only to renew a login, if a blob's headers are overdue, or after a burst: a few requests that
+// exceed a limit per second. The pull-through cache uses an Endpoint directly, because its clients
+// retry for themselves.
 //
 // A heartbeat is a request for the base path of the API while the headers of a blob are
 // outstanding. As long as upstream answers heartbeats, it is busy rather than down (headers.go).
+// It may also have lost the request, which is therefore sent once more (resend.go).
 //
 // A Client adds retries and deadlines, and reports content as missing only if the registry's
 // response proves it. Importing and following use a Client.

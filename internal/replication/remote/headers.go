@@ -21,40 +21,51 @@ const (
 
 var errNoResponse = fmt.Errorf("timeout awaiting its response: %w", context.DeadlineExceeded)
 
-type openingKey struct{}
+// headerWait is the wait for the response to one request for a blob.
+type headerWait struct {
+	timeout     *time.Timer // cancels the request
+	markOverdue func()      // see attempt.overdue
+}
 
-// withExtension lets heartbeats postpone the timer that cancels a request for a blob.
-func withExtension(ctx context.Context, opening *time.Timer) context.Context {
-	return context.WithValue(ctx, openingKey{}, opening)
+type headerWaitKey struct{}
+
+// withExtension lets heartbeats extend a wait.
+func withExtension(ctx context.Context, wait *headerWait) context.Context {
+	return context.WithValue(ctx, headerWaitKey{}, wait)
 }
 
 // withoutExtension undoes withExtension.
 func withoutExtension(ctx context.Context) context.Context {
-	return context.WithValue(ctx, openingKey{}, nil)
+	return context.WithValue(ctx, headerWaitKey{}, nil)
 }
 
 // roundTrip sends a request. It waits for the headers of a blob for as long as upstream answers
 // heartbeats, because Distribution's proxy stores a whole layer before it responds.
 func (u *Endpoint) roundTrip(t *splitTransport, r *http.Request) (*http.Response, error) {
-	opening, isExtensible := r.Context().Value(openingKey{}).(*time.Timer)
+	wait, isExtensible := r.Context().Value(headerWaitKey{}).(*headerWait)
 	if !isExtensible || !isBlobPath(r.URL.Path) || u.isRedirected(r) {
 		return t.RoundTrip(r)
 	}
-	opening.Reset(t.ResponseHeaderTimeout)
-	deadline := time.Now().Add(MaxHeaderWait)
+	wait.timeout.Reset(t.ResponseHeaderTimeout)
+	sent := time.Now()
 	ctx, stop := context.WithCancel(r.Context())
 	var heartbeats sync.WaitGroup
 	heartbeats.Go(func() {
 		for sleep.For(ctx, heartbeatInterval) == nil {
-			if u.answersHeartbeat(ctx) {
-				opening.Reset(min(t.ResponseHeaderTimeout, time.Until(deadline)))
+			if !u.answersHeartbeat(ctx) {
+				continue
+			}
+			waited := time.Since(sent)
+			wait.timeout.Reset(min(t.ResponseHeaderTimeout, MaxHeaderWait-waited))
+			if waited >= headerTimeout {
+				wait.markOverdue()
 			}
 		}
 	})
 	resp, err := t.untimed().RoundTrip(r)
 	stop()
 	heartbeats.Wait()
-	opening.Reset(u.openTimeout)
+	wait.timeout.Reset(u.openTimeout)
 	return resp, err
 }
 

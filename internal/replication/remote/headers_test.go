@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/iotest"
 	"testing/synctest"
 	"time"
 
@@ -98,6 +99,63 @@ func TestHeartbeatsExtendTheWaitForABlob(t *testing.T) {
 				})
 			})
 		}
+	}
+}
+
+func TestOverdueRequestIsSentOnceMore(t *testing.T) {
+	type response struct {
+		delay  time.Duration
+		status int
+	}
+	const second = time.Second
+	lost := response{never, http.StatusOK}
+	for _, c := range []struct {
+		name      string
+		responses []response
+		want      time.Duration
+		succeeds  bool
+	}{
+		{"in time", []response{{29 * second, 200}}, 29 * second, true},
+		{"the first is lost", []response{lost, {second, 200}}, 31 * second, true},
+		{"the second is lost", []response{{100 * second, 200}, lost}, 100 * second, true},
+		{"both succeed at once", []response{{40 * second, 200}, {10 * second, 200}}, 40 * second, true},
+		{"the second is refused", []response{{100 * second, 200}, {0, 403}}, 100 * second, true},
+		{"the second fails", []response{{100 * second, 200}, {0, 500}}, 100 * second, true},
+		{"a proxy gives up on the first", []response{{60 * second, 504}, {50 * second, 200}}, 80 * second, true},
+		{"the first is refused", []response{{40 * second, 403}, lost}, 40 * second, false},
+		{"both are lost", []response{lost, lost}, remote.MaxHeaderWait, false},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var requests, open atomic.Int64
+				link := linktest.Serve(t, linktest.Options{}, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+					if r.URL.Path == "/v2/" {
+						return
+					}
+					open.Add(1)
+					defer open.Add(-1)
+					response := c.responses[requests.Add(1)-1]
+					if sleep.For(r.Context(), response.delay) == nil {
+						w.WriteHeader(response.status)
+						w.Write([]byte("layer"))
+					}
+				}))
+				u, err := remote.NewEndpoint(remote.EndpointOptions{URL: linktest.URL, Dial: link.Dial})
+				require.NoError(t, err)
+				defer u.Close()
+				began := time.Now()
+				content, _, err := u.Download(t.Context(), "app", slowLayer.Digest, 0)
+				require.Equal(t, c.want, time.Since(began))
+				require.Equal(t, c.succeeds, err == nil, err)
+				synctest.Wait()
+				require.EqualValues(t, len(c.responses), requests.Load())
+				require.Zero(t, open.Load(), "the other request is closed")
+				if c.succeeds {
+					defer content.Close()
+					require.NoError(t, iotest.TestReader(content, []byte("layer")))
+				}
+			})
+		})
 	}
 }
 

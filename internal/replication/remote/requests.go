@@ -192,26 +192,13 @@ func (u *Endpoint) openBlob(ctx context.Context, d digest.Digest, offset, length
 	case offset > 0:
 		header.Set("Range", fmt.Sprintf("bytes=%d-", offset))
 	}
-	ctx, stop := context.WithCancelCause(ctx)
-	// Limit the time until the blob starts to arrive. The transport's own timeouts do not cover
-	// reading the body of an error response or of a token server's response.
-	opening := time.AfterFunc(u.openTimeout, func() { stop(errNoResponse) })
-	sent := time.Now()
-	resp, err := get(withExtension(ctx, opening), header) //nolint:bodyclose // body.Close closes it.
-	opening.Stop()
+	b, err := u.requestBlob(ctx, func(ctx context.Context) (*http.Response, error) { return get(ctx, header) })
 	if err != nil {
-		if errors.Is(context.Cause(ctx), errNoResponse) {
-			err = u.NoResponse(sent)
-		}
-		stop(err)
 		return nil, err
 	}
-	b := &body{ctx: ctx, response: resp, stop: stop, up: u}
-	b.timer = time.AfterFunc(u.StallTimeout, func() { stop(fmt.Errorf("the transfer has stalled for %s", u.StallTimeout)) })
-	b.timer.Stop()
 	skip := offset
 	if b.isPartial() {
-		if !strings.HasPrefix(resp.Header.Get("Content-Range"), fmt.Sprintf("bytes %d-", offset)) {
+		if !strings.HasPrefix(b.response.Header.Get("Content-Range"), fmt.Sprintf("bytes %d-", offset)) {
 			_ = b.Close()
 			return nil, &Error{Upstream: u.URL.Host, Sent: "another part of the blob than requested", Err: fmt.Errorf("%s: the response has a different range than requested", d)}
 		}
@@ -241,6 +228,14 @@ type body struct {
 	// Endpoint.StallTimeout first.
 	waited   time.Duration
 	received int
+}
+
+// newBody wraps the response to a request with the context ctx, which stop cancels.
+func (u *Endpoint) newBody(ctx context.Context, stop context.CancelCauseFunc, resp *http.Response) *body {
+	b := &body{ctx: ctx, response: resp, stop: stop, up: u}
+	b.timer = time.AfterFunc(u.StallTimeout, func() { stop(fmt.Errorf("the transfer has stalled for %s", u.StallTimeout)) })
+	b.timer.Stop()
+	return b
 }
 
 func (b *body) isPartial() bool { return b.response.StatusCode == http.StatusPartialContent }
