@@ -276,8 +276,8 @@ func checkDescriptor(d *v1.Descriptor) error {
 	return nil
 }
 
-// nonDistributable reports whether a media type denotes a foreign layer.
-func nonDistributable(mediaType string) bool {
+// IsNonDistributable reports whether a media type denotes a foreign layer.
+func IsNonDistributable(mediaType string) bool {
 	return mediaType == MediaTypeDockerForeign || strings.HasPrefix(mediaType, "application/vnd.oci.image.layer.nondistributable.v1.")
 }
 
@@ -288,7 +288,7 @@ func (v *Validation) optional(d *v1.Descriptor, child bool) bool {
 	case v.Disabled:
 		return true
 	case !child:
-		return len(d.URLs) > 0 && nonDistributable(d.MediaType) && v.allows(d.URLs)
+		return len(d.URLs) > 0 && IsNonDistributable(d.MediaType) && v.allows(d.URLs)
 	case v.Platforms == "none":
 		return true
 	case v.Platforms != "list" || d.Platform == nil:

@@ -58,7 +58,7 @@ func (m *Mirror) fetchBlob(ctx context.Context, repository string, d digest.Dige
 		cached(b.Size)
 		return nil
 	}
-	if _, passing := m.proxyOnly.Get(repository + "@" + string(d)); passing || m.opt.ReadOnly {
+	if _, passing := m.proxyOnly.Get(blobKey(repository, d)); passing || m.opt.ReadOnly {
 		return fmt.Errorf("%s: %w", d, ErrNotKept)
 	}
 	// b.Size may come from a manifest, so it is not the download's size.
@@ -80,14 +80,27 @@ func (d *download) watch(ctx context.Context, grown func(*images.Blob)) error {
 	}
 }
 
-// listedSize returns the size that a cached manifest of the repository states for a blob.
-func (m *Mirror) listedSize(ctx context.Context, repository string, d digest.Digest) (size int64, isListed bool) {
+// parentManifest returns a stored manifest of the repository that refers to a blob. It returns nil
+// if there is none, or if the storage fails.
+func (m *Mirror) parentManifest(ctx context.Context, repository string, d digest.Digest) *images.Manifest {
 	parent, err := m.Parent(ctx, m.cache.name(repository), d)
-	if err != nil || parent == "" {
-		return 0, false
+	if err != nil {
+		return nil
+	}
+	if parent == "" {
+		return nil
 	}
 	image, err := m.cache.manifest(ctx, repository, parent)
 	if err != nil {
+		return nil
+	}
+	return image
+}
+
+// listedSize returns the size that a cached manifest of the repository states for a blob.
+func (m *Mirror) listedSize(ctx context.Context, repository string, d digest.Digest) (size int64, isListed bool) {
+	image := m.parentManifest(ctx, repository, d)
+	if image == nil {
 		return 0, false
 	}
 	for _, b := range blobsOf(image) {

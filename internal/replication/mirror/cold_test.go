@@ -5,13 +5,16 @@ import (
 	"context"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/opencontainers/go-digest"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -19,6 +22,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirrorcache"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote/remotetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/linktest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
@@ -89,8 +93,9 @@ func TestUnansweredDownloadConfirmsNothing(t *testing.T) {
 }
 
 // A download outlives a client that gives up, so that the retry joins it. Without a retry, it ends.
+// Each download sends its request twice.
 func TestDownloadWithoutHeadersNeedsAWaiter(t *testing.T) {
-	for pause, wantGETs := range map[time.Duration]int{50 * time.Second: 1, 70 * time.Second: 2} {
+	for pause, wantGETs := range map[time.Duration]int{50 * time.Second: 2, 70 * time.Second: 4} {
 		synctest.Test(t, func(t *testing.T) {
 			o, c := virtualProxy(t)
 			content := imagestest.Random(1000, 1)
@@ -118,6 +123,78 @@ func TestHeadWaitsForABusyUpstream(t *testing.T) {
 		}))
 		require.Equal(t, layer.Size, c.do("HEAD", "app/blobs/"+layer.Digest.String()).ContentLength)
 	})
+}
+
+func TestSharedHeadNeedsAWaiter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o, c := virtualProxy(t)
+		layer := o.blob(t, "app", []byte("layer"))
+		var open atomic.Int64
+		o.setFault(on("/blobs/", func(_ http.ResponseWriter, r *http.Request) bool {
+			open.Add(1)
+			defer open.Add(-1)
+			<-r.Context().Done()
+			return true
+		}))
+		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Second)
+		defer cancel()
+		_, err := c.Blob(ctx, "app", layer.Digest)
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		time.Sleep(50 * time.Second)
+		require.EqualValues(t, 2, open.Load(), "a retry could still join the request and its repetition")
+		time.Sleep(20 * time.Second)
+		require.Zero(t, open.Load())
+		o.setFault(nil)
+		require.Equal(t, layer.Size, c.do("HEAD", "app/blobs/"+layer.Digest.String()).ContentLength)
+	})
+}
+
+func TestResponseWithoutALengthHasALimit(t *testing.T) {
+	for _, c := range []struct {
+		name                string
+		space, listed, sent int
+		isStored            bool
+	}{
+		{"within the space", 100_000, 1000, 100_000, true},
+		{"within twice the size", 10_000, 50_000, 100_000, true},
+		{"beyond the space", 100_000, 1000, 400_000, false},
+		{"beyond twice the size", 10_000, 50_000, 400_000, false},
+		{"unlimited", 0, 1000, 400_000, true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				content := imagestest.Random(c.sent, 1)
+				layer := v1.Descriptor{MediaType: v1.MediaTypeImageLayer, Digest: digest.FromBytes(content), Size: int64(c.listed)}
+				o, opt := virtualOrigin(t)
+				o.image(t, "app:v1", []byte("layer"), func(m *v1.Manifest) { m.Layers[0] = layer })
+				o.setFault(on("/blobs/", func(w http.ResponseWriter, r *http.Request) bool {
+					for piece := range slices.Chunk(content, 10_000) {
+						w.(http.Flusher).Flush()
+						if r.Method == http.MethodHead || sleep.For(r.Context(), time.Second) != nil {
+							break
+						}
+						w.Write(piece)
+					}
+					return true
+				}))
+				store, _ := newStore(t, images.Options{})
+				opt.Name = "upstream.example"
+				opt.Space = mirrorcache.New(store, mirrorcache.Options{Space: int64(c.space)})
+				cache := startCacheOn(t, store, opt)
+				cache.get("upstream.example/app/manifests/v1")
+				cache.client.CloseIdleConnections() // Go would repeat a request that fails on a reused connection.
+				cache.do("GET", "upstream.example/app/blobs/"+layer.Digest.String())
+				time.Sleep(time.Minute)
+				_, err := store.Blob(t.Context(), "upstream.example/app", layer.Digest)
+				require.Equal(t, c.isStored, err == nil, err)
+				if c.isStored {
+					return
+				}
+				require.Less(t, cache.Stats().Bytes, uint64(120_000))
+				require.False(t, cache.CanResume("app", layer.Digest), "its upload is deleted")
+			})
+		})
+	}
 }
 
 // behindHarbor returns a cache with the manifest of app:v1, which misstates the layer's size by

@@ -15,16 +15,20 @@
 // not cached. Pulls of that part are refused (vanished.go), and reported (problems.go).
 //
 // A missing blob is downloaded once for all clients, into an upload of this registry (download.go).
-// A download is confirmed once upstream has shown that the repository has the blob.
 // Clients read the upload while it grows (reader.go), so a slow client does not delay other
 // clients, and a broken download can be resumed. The upload is stored in parts, and the last part
 // is withheld until the digest is verified. For an hour after a digest mismatch, the blob is
 // proxied without being stored, because each pull would otherwise leave garbage. Ranges far ahead
 // of the download are proxied too, and all content is proxied while the storage is failing.
 //
+// A blob is confirmed once upstream has shown that the repository has it (confirm.go). If the cache
+// has a login, only a plain GET, which is one without a range, confirms a blob that no cached
+// manifest lists.
+//
 // If several repositories download the same blob, the first download is the leader. Each other one
 // confirms the blob under its own name, and then is a joiner: it relays the leader's data to its
-// clients, and mounts the verified blob (sharing.go).
+// clients, and mounts the verified blob (sharing.go). If upstream does not answer the leader, one
+// joiner becomes its substitute.
 //
 // The attachments of a pulled image, that is, its signatures, SBOMs and attestations, are fetched
 // in the background (attachments.go). Images can be fetched in advance (pull.go, prefetch.go) and

@@ -8,7 +8,6 @@ import (
 	"math"
 	"net/http"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -45,9 +44,6 @@ const (
 	storageErrorTTL = time.Minute
 	// resumableTTL is how long an interrupted download can be resumed.
 	resumableTTL = 24 * time.Hour
-	// abandonAfter is how long a download waits for upstream's headers while no client is waiting.
-	// It lets a client that has timed out try again.
-	abandonAfter = time.Minute
 )
 
 // download fetches a blob into an upload of this registry, and clients read that upload while it
@@ -59,14 +55,16 @@ type download struct {
 	digest     digest.Digest
 	// size is in bytes, and negative if upstream does not state it. Other goroutines than the
 	// download's own must use confirmedSize.
-	size       int64
-	confirmed  chan struct{} // closed once upstream has shown that the repository has the blob
-	done       chan struct{} // closed once the download has ended
-	hasHeaders atomic.Bool   // upstream has begun to send the blob
+	size         int64
+	confirmed    chan struct{} // closed once upstream has shown that the repository has the blob
+	done         chan struct{} // closed once the download has ended
+	answered     chan struct{} // closed once upstream has begun to send the blob
+	markAnswered func()        // closes answered
+	waiters      *waiters
+	// isSubstitute is true if the download has replaced a leader. It is guarded by Mirror.mu.
+	isSubstitute bool
 
 	mu      sync.Mutex
-	waiters int           // the clients and joiners that are waiting
-	idle    *time.Timer   // abandons a download without headers; stopped while there are waiters
 	changed chan struct{} // closed when a field below changes
 	part    *images.Blob  // the unverified data received so far; nil if there is none yet
 	blob    *images.Blob  // the complete, verified blob
@@ -84,6 +82,8 @@ func (m *Mirror) download(repository string, d digest.Digest, size int64) *downl
 	n := &download{m: m, repository: repository, digest: d, size: size, changed: make(chan struct{})}
 	n.confirmed = make(chan struct{})
 	n.done = make(chan struct{})
+	n.answered = make(chan struct{})
+	n.markAnswered = sync.OnceFunc(func() { close(n.answered) })
 	if size != unconfirmed {
 		close(n.confirmed)
 	}
@@ -94,8 +94,10 @@ func (m *Mirror) download(repository string, d digest.Digest, size int64) *downl
 		return at
 	}
 	ctx, stop := context.WithCancelCause(m.ctx)
-	n.idle = time.AfterFunc(abandonAfter, func() {
-		if !n.hasHeaders.Load() {
+	n.waiters = newWaiters(func() {
+		select {
+		case <-n.answered:
+		default:
 			stop(m.up.Failed(errAbandoned))
 		}
 	})
@@ -130,25 +132,9 @@ func (m *Mirror) download(repository string, d digest.Digest, size int64) *downl
 	return n
 }
 
-func (d *download) key() string { return d.repository + "@" + string(d.digest) }
+func (d *download) key() string { return blobKey(d.repository, d.digest) }
 
-var errAbandoned = fmt.Errorf("no client has waited for its response for %s: %w", abandonAfter, context.DeadlineExceeded)
-
-// addWaiter keeps the download from being abandoned until remove is called.
-func (d *download) addWaiter() (remove func()) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.waiters++
-	d.idle.Stop()
-	return func() {
-		d.mu.Lock()
-		defer d.mu.Unlock()
-		d.waiters--
-		if d.waiters == 0 && !d.ended {
-			d.idle.Reset(abandonAfter)
-		}
-	}
-}
+func blobKey(repository string, d digest.Digest) string { return repository + "@" + string(d) }
 
 // confirm records upstream's first answer.
 func (d *download) confirm(size int64) {
@@ -161,7 +147,7 @@ func (d *download) confirm(size int64) {
 // confirmedSize waits until upstream has shown that the repository has the blob. Until then, the
 // download proves nothing, and a client must not get the blob from another repository.
 func (d *download) confirmedSize(ctx context.Context) (int64, error) {
-	defer d.addWaiter()()
+	defer d.waiters.add()()
 	select {
 	case <-d.confirmed:
 	case <-d.done:
@@ -234,7 +220,7 @@ func (d *download) run(ctx context.Context) (*images.Blob, error) {
 	var failed *remote.Error
 	switch {
 	case err == nil, ctx.Err() != nil:
-	case errors.Is(err, remote.ErrNotFound), errors.As(err, &failed) && !errors.Is(err, errDigestMismatch):
+	case errors.Is(err, remote.ErrNotFound), errors.As(err, &failed) && !isWrongContent(err):
 		if u.have > 0 {
 			d.m.resumable.Put(d.key(), u.id, resumableTTL)
 		}
@@ -275,18 +261,22 @@ func (u *upload) resume(ctx context.Context) {
 // for the size if the download resumes, or if a quick failure deserves a retry.
 func (u *upload) openFirst(ctx context.Context) (size int64, err error) {
 	if _, isResumable := u.m.resumable.Get(u.key()); isResumable {
-		return u.m.up.Size(ctx, u.repository, u.digest)
+		return u.m.requestSize(ctx, u.repository, u.digest)
 	}
-	u.opened, size, err = u.m.up.Download(ctx, u.repository, u.digest, 0)
+	u.opened, size, err = u.m.plainGet(ctx, u.repository, u.digest)
 	failed, isFailure := errors.AsType[*remote.Error](err)
-	switch {
-	case isFailure && failed.IsTransient() && time.Since(u.started) < retryTimeout:
-		return u.m.up.Size(ctx, u.repository, u.digest)
-	case err == nil && size <= 0:
-		// Never send a second GET, which Harbor refuses or answers with another whole download.
-		return u.m.promptSize(ctx, u.repository, u.digest), nil
+	if isFailure && failed.IsTransient() && time.Since(u.started) < retryTimeout {
+		return u.m.requestSize(ctx, u.repository, u.digest)
 	}
-	return size, err
+	if err != nil {
+		return 0, err
+	}
+	u.markAnswered()
+	if size <= 0 {
+		// Never send a second GET, which Harbor refuses or answers with another whole download.
+		return u.m.headSize(ctx, u.repository, u.digest), nil
+	}
+	return size, nil
 }
 
 func (u *upload) closeFirst() {
@@ -302,7 +292,7 @@ func (u *upload) open(ctx context.Context) (body io.ReadCloser, err error) {
 		body, _, err = u.m.up.Download(ctx, u.repository, u.digest, u.have)
 	}
 	if err == nil {
-		u.hasHeaders.Store(true)
+		u.markAnswered()
 	}
 	return body, err
 }
@@ -325,7 +315,7 @@ func (u *upload) requests(ctx context.Context) (*images.Blob, error) {
 		before := u.have
 		b, err := u.request(ctx)
 		var failed *remote.Error
-		if err == nil || !errors.As(err, &failed) || !failed.IsTransient() || errors.Is(err, errDigestMismatch) || ctx.Err() != nil {
+		if err == nil || !errors.As(err, &failed) || !failed.IsTransient() || isWrongContent(err) || ctx.Err() != nil {
 			return b, err
 		}
 		limit := retryTimeout
@@ -359,7 +349,7 @@ func (u *upload) request(ctx context.Context) (*images.Blob, error) {
 		if !u.storePartial && u.size >= 0 && u.size <= smallBlob {
 			return u.finish(ctx, expected)
 		}
-		if err := u.store(ctx, expected); err != nil {
+		if err := u.store(ctx, u.limitLength(ctx, expected)); err != nil {
 			return nil, err
 		}
 	}
@@ -471,7 +461,7 @@ func (d *download) afterIfNear(ctx context.Context, offset int64, whole bool) (*
 // While it waits, it calls isFar with the number of bytes available. If isFar returns true, await
 // gives up with errTooFarAhead.
 func (d *download) await(ctx context.Context, offset int64, isFar func(have int64) bool) (*images.Blob, error) {
-	defer d.addWaiter()()
+	defer d.waiters.add()()
 	for {
 		d.mu.Lock()
 		part := d.part
@@ -511,6 +501,11 @@ func (d *download) whole(ctx context.Context) (*images.Blob, error) {
 
 // errDigestMismatch means that content does not match its digest. A retry would not help.
 var errDigestMismatch = errors.New("the content does not match its digest")
+
+// isWrongContent reports whether the data of a failed download must be discarded.
+func isWrongContent(err error) bool {
+	return errors.Is(err, errDigestMismatch) || errors.Is(err, errEndless)
+}
 
 // busy returns the error for a download that timed out waiting for a download slot.
 func (u *upstream) busy(ctx context.Context) error {

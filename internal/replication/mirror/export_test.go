@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/opencontainers/go-digest"
 	"golang.org/x/sync/semaphore"
 )
 
@@ -83,6 +84,12 @@ func (r *Registries) Mirrors() []*Mirror {
 		list[i] = m.Mirror
 	}
 	return list
+}
+
+// CanResume reports whether a failed download has kept its upload.
+func (m *Mirror) CanResume(repository string, d digest.Digest) bool {
+	_, ok := m.resumable.Get(blobKey(repository, d))
+	return ok
 }
 
 // Disconnect closes connections that are not in use.

@@ -103,12 +103,13 @@ type Mirror struct {
 
 	readSlots       *semaphore.Weighted
 	downloadSlots   *semaphore.Weighted
-	flights         singleflight.Group // coalesces requests for manifests, lists, and blob sizes
+	flights         singleflight.Group // coalesces requests for manifests and lists
 	lastList        cachedList
 	lastPages       expiring.Map[time.Time]     // when the latest page of each list arrived
 	loggedLists     expiring.Map[struct{}]      // repositories whose incomplete tag list was logged
 	resumable       expiring.Map[string]        // upload IDs of interrupted downloads
 	proxyOnly       expiring.Map[struct{}]      // blobs that recently could not be stored
+	served          expiring.Map[struct{}]      // blobs that a plain GET has recently confirmed
 	blockedTags     expiring.Map[digest.Digest] // tags that point to blocked digests upstream
 	probed          expiring.Map[digest.Digest] // images that CheckUpstream has found
 	loggedDeletions expiring.Map[struct{}]      // tags whose deletion upstream was logged
@@ -130,12 +131,13 @@ type Mirror struct {
 	ctx  context.Context // the context of background work; canceled by Close
 	stop context.CancelFunc
 
-	mu        sync.Mutex
-	closed    bool
-	wg        sync.WaitGroup
-	downloads map[string]*download        // running blob downloads, by repository and digest
-	leaders   map[digest.Digest]*download // the downloads that other repositories can join
-	updates   map[string]*update          // running updates of moved tags, by repository and tag
+	mu           sync.Mutex
+	closed       bool
+	wg           sync.WaitGroup
+	downloads    map[string]*download        // running blob downloads, by repository and digest
+	leaders      map[digest.Digest]*download // the downloads that other repositories can join
+	sizeRequests map[string]*sizeRequest     // running requests for sizes, by repository and digest
+	updates      map[string]*update          // running updates of moved tags, by repository and tag
 }
 
 // New returns a Mirror that caches content in store.
@@ -164,6 +166,7 @@ func New(store *images.Store, opt Options) (*Mirror, error) {
 		partWait: maxPartWait, readSlots: semaphore.NewWeighted(maxConcurrentReads),
 		downloadSlots: semaphore.NewWeighted(maxDownloads), downloads: make(map[string]*download),
 		leaders: make(map[digest.Digest]*download), updates: make(map[string]*update),
+		sizeRequests: make(map[string]*sizeRequest),
 	}
 	if opt.Private != nil && opt.Credentials != nil {
 		endpoint.Credentials = nil
@@ -413,7 +416,7 @@ func (m *Mirror) blob(ctx context.Context, repository string, d digest.Digest) (
 
 // mustDownload reports whether a missing blob will be neither mounted nor proxied.
 func (m *Mirror) mustDownload(ctx context.Context, repository string, d digest.Digest) bool {
-	_, isProxied := m.proxyOnly.Get(repository + "@" + string(d))
+	_, isProxied := m.proxyOnly.Get(blobKey(repository, d))
 	if isProxied || m.opt.ReadOnly || m.cache.check(ctx) != nil {
 		return false
 	}
@@ -449,7 +452,7 @@ func (m *Mirror) blobAfterHead(ctx context.Context, repository string, d digest.
 		return have, nil
 	}
 	m.counters.misses.Add(1)
-	if _, ok := m.proxyOnly.Get(repository + "@" + string(d)); ok && size >= 0 {
+	if _, ok := m.proxyOnly.Get(blobKey(repository, d)); ok && size >= 0 {
 		return m.proxiedBlob(repository, d, size), nil
 	}
 	return m.growingBlob(ctx, repository, d, size, func() *download { return m.download(repository, d, size) })
@@ -471,26 +474,6 @@ func (m *Mirror) growingBlob(ctx context.Context, repository string, d digest.Di
 		}
 		return &reader{ctx: ctx, from: start(), size: size, isSizeAssumed: isSizeAssumed, offset: offset, left: length}
 	}), nil
-}
-
-// upstreamSize returns the size in bytes that upstream reports for a blob of a repository, or a
-// negative number if it reports none. Clients that wait for the same blob share one request.
-func (m *Mirror) upstreamSize(ctx context.Context, repository string, d digest.Digest) (int64, error) {
-	key := repository + "@" + string(d)
-	m.mu.Lock()
-	running := m.downloads[key]
-	m.mu.Unlock()
-	if running != nil {
-		return running.confirmedSize(ctx)
-	}
-	answer := m.join("size "+key, remote.MaxHeaderWait, func(ctx context.Context) (any, error) { return m.up.Size(ctx, repository, d) })
-	select {
-	case a := <-answer:
-		size, _ := a.Val.(int64)
-		return size, a.Err
-	case <-ctx.Done():
-		return 0, ctx.Err()
-	}
 }
 
 // mounted tries to link a blob from another cached repository of the same upstream registry. It

@@ -4,34 +4,29 @@ import (
 	"context"
 	"time"
 
-	"github.com/opencontainers/go-digest"
-
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// headTimeout limits a HEAD that a download can do without. An upstream that is itself a cache may
-// answer only after it has downloaded the whole blob.
-const headTimeout = 5 * time.Second
-
-// promptSize returns the size that upstream promptly states for a blob of a repository, or -1.
-func (m *Mirror) promptSize(ctx context.Context, repository string, d digest.Digest) int64 {
-	ctx, cancel := context.WithTimeout(ctx, headTimeout)
-	defer cancel()
-	size, err := m.up.Head(ctx, repository, d)
-	if err != nil {
-		return -1
-	}
-	return size
-}
+// leaderTimeout is how long a confirmed joiner waits for upstream to answer the leader.
+const leaderTimeout = 5 * time.Second
 
 // share joins the leader of the blob, if there is one, and returns the mounted blob. It returns nil
 // if the download has to fetch the blob itself, so a leader's failure is never a joiner's answer.
 func (d *download) share(ctx context.Context) *images.Blob {
 	// Clients may have read a failed leader's data, so the download must not switch to other data.
 	for d.part == nil && ctx.Err() == nil {
-		leader := d.electLeader()
+		leader, isSubstitute := d.electLeader()
 		if leader == d || !d.confirmForJoining(ctx) {
 			return nil
+		}
+		// A substitute is not replaced in turn. Otherwise, an upstream that is slow for every GET
+		// would send the blob once for each repository.
+		if !isSubstitute && leader.staysUnanswered(ctx) {
+			if b := d.m.mounted(ctx, d.repository, d.digest); b != nil {
+				return b // A substitute has finished meanwhile.
+			}
+			d.replaceLeader(leader)
+			continue
 		}
 		if leader.watch(ctx, d.relay) == nil {
 			return d.m.mounted(ctx, d.repository, d.digest)
@@ -41,13 +36,38 @@ func (d *download) share(ctx context.Context) *images.Blob {
 }
 
 // electLeader returns the leader of the blob, which is d if there was none.
-func (d *download) electLeader() *download {
+func (d *download) electLeader() (leader *download, isSubstitute bool) {
 	d.m.mu.Lock()
 	defer d.m.mu.Unlock()
 	if d.m.leaders[d.digest] == nil {
 		d.m.leaders[d.digest] = d
 	}
-	return d.m.leaders[d.digest]
+	leader = d.m.leaders[d.digest]
+	return leader, leader.isSubstitute
+}
+
+// staysUnanswered reports whether a leader still waits for upstream's headers after leaderTimeout.
+func (d *download) staysUnanswered(ctx context.Context) bool {
+	defer d.waiters.add()()
+	select {
+	case <-time.After(leaderTimeout):
+		return true
+	case <-d.answered:
+	case <-d.done:
+	case <-ctx.Done():
+	}
+	return false
+}
+
+// replaceLeader makes d the leader, unless another joiner has already replaced old. The old leader
+// continues for its own clients.
+func (d *download) replaceLeader(old *download) {
+	d.m.mu.Lock()
+	defer d.m.mu.Unlock()
+	if d.m.leaders[d.digest] == old {
+		d.m.leaders[d.digest] = d
+		d.isSubstitute = true
+	}
 }
 
 // confirmForJoining reports whether upstream has the blob in the download's own repository. Without
@@ -66,7 +86,7 @@ func (d *download) confirmForJoining(ctx context.Context) bool {
 // relay passes a leader's data on to the clients of a joiner. They get the last byte only from the
 // mounted blob.
 func (d *download) relay(data *images.Blob) {
-	d.hasHeaders.Store(true)
+	d.markAnswered()
 	if !isVerified(data) {
 		d.publishPart(data)
 	}

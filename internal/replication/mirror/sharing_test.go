@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/opencontainers/go-digest"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -24,6 +25,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/plantedtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
 
@@ -40,16 +42,23 @@ const (
 	corrupts    conduct = "corrupts"
 	lacks       conduct = "lacks"
 	denies      conduct = "denies"
+	losesGet    conduct = "loses-get" // never answers the first GET
+	losesHead   conduct = "loses-head"
+	// links lacks the layer until a HEAD or a ranged GET with a login links it, as in zot.
+	links conduct = "links"
+	// linksForeign is like links, but its manifest lists the layer as a non-distributable one.
+	linksForeign conduct = "links-foreign"
 )
 
 // sharingWorld is a cache whose upstream has one private layer, which takes ten seconds to arrive.
 // A repository's name has the form OWNER/CONDUCT. Only the owner "public" needs no login upstream,
 // and the cache may not serve the repositories of the owner "secret".
 type sharingWorld struct {
-	upstream *origin
-	cache    *testMirror
-	layer    []byte
-	digest   digest.Digest
+	upstream     *origin
+	cache        *testMirror
+	layer        []byte
+	digest       digest.Digest
+	lost, linked sync.Map // the repositories in which upstream has lost a request, or linked the layer
 }
 
 func newSharingWorld(t *testing.T, size int) *sharingWorld {
@@ -70,12 +79,19 @@ func (w *sharingWorld) ServeHTTP(out http.ResponseWriter, r *http.Request) {
 	name, route, _ := strings.Cut(rest, "/")
 	how := conduct(name)
 	isHead := r.Method == http.MethodHead
+	repository := owner + "/" + name
 	switch {
-	case owner != "public" && r.Header.Get("Authorization") == "":
+	case (owner != "public" || strings.HasPrefix(route, "blobs/")) && r.Header.Get("Authorization") == "":
 		respondsWith(http.StatusUnauthorized, "WWW-Authenticate", "Basic realm=test")(out, r)
 	case route == "tags/list":
 		fmt.Fprint(out, `{"tags":[]}`)
-	case how == lacks, how == refusesHead && isHead:
+	case route == "manifests/v1":
+		w.sendManifest(out, how)
+	case !strings.HasPrefix(route, "blobs/"):
+		respondsWith(http.StatusNotFound)(out, r)
+	case (how == losesGet && !isHead || how == losesHead && isHead) && w.loses(repository):
+		<-r.Context().Done()
+	case how == lacks, how == refusesHead && isHead, (how == links || how == linksForeign) && !w.isLinked(repository, r):
 		_ = sleep.For(r.Context(), time.Second)
 		respondsWith(http.StatusNotFound)(out, r)
 	case how == denies, how == breaks && r.Header.Get("Range") != "":
@@ -87,6 +103,34 @@ func (w *sharingWorld) ServeHTTP(out http.ResponseWriter, r *http.Request) {
 			w.sendLayer(out, r, how)
 		}
 	}
+}
+
+func (w *sharingWorld) loses(repository string) bool {
+	_, hasLost := w.lost.LoadOrStore(repository, true)
+	return !hasLost
+}
+
+func (w *sharingWorld) isLinked(repository string, r *http.Request) bool {
+	if r.Method == http.MethodHead || r.Header.Get("Range") != "" {
+		w.linked.Store(repository, true)
+	}
+	_, isLinked := w.linked.Load(repository)
+	return isLinked
+}
+
+func (w *sharingWorld) sendManifest(out http.ResponseWriter, how conduct) {
+	layer := v1.Descriptor{MediaType: v1.MediaTypeImageLayer, Digest: w.digest, Size: int64(len(w.layer))}
+	if how == linksForeign {
+		layer.MediaType = "application/vnd.oci.image.layer.nondistributable.v1.tar"
+	}
+	manifest := registrytest.ManifestOf(v1.DescriptorEmptyJSON, layer)
+	out.Header().Set("Content-Type", manifest.MediaType)
+	out.Write(registrytest.JSON(manifest.MediaType, manifest).Content)
+}
+
+// cacheManifest makes the cache store a manifest that lists the layer.
+func (w *sharingWorld) cacheManifest(repository string) {
+	w.cache.get("upstream.example/" + repository + "/manifests/v1")
 }
 
 // sendLayer ignores ranges.
@@ -145,20 +189,23 @@ func (w *sharingWorld) snoop(repository string, request int) string {
 }
 
 func TestRepositoriesShareADownload(t *testing.T) {
-	for first, wantGETs := range map[conduct]int{serves: 1, answersLate: 1, omitsLength: 1, lacks: 2, denies: 2} {
+	// A leader without an answer gets one substitute, and repeats its own request.
+	for first, wantGETs := range map[conduct]int{serves: 1, answersLate: 3, losesGet: 3, omitsLength: 1, lacks: 2, denies: 2} {
 		t.Run(string(first), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newSharingWorld(t, 1000)
+				for i := range 3 {
+					w.cacheManifest(fmt.Sprint("team", i, "/", serves))
+				}
 				var clients sync.WaitGroup
-				clients.Go(func() { assert.Equal(t, wantGETs == 1, w.pull(t, "team/"+string(first))) })
+				clients.Go(func() { assert.Equal(t, first != lacks && first != denies, w.pull(t, "team/"+string(first))) })
 				synctest.Wait()
 				for i := range 6 {
 					clients.Go(func() { assert.True(t, w.pull(t, fmt.Sprint("team", i/2, "/", serves))) })
 				}
 				clients.Wait()
-				// The first request has no login.
 				gets := slices.DeleteFunc(w.upstream.blobMethods(), func(method string) bool { return method != "GET" })
-				require.Len(t, gets, 1+wantGETs)
+				require.Len(t, gets, wantGETs)
 				w.upstream.setFault(dropsConnection)
 				for i := range 3 {
 					require.True(t, w.pull(t, fmt.Sprint("team", i, "/", serves)), "each repository has mounted the layer")
@@ -171,6 +218,7 @@ func TestRepositoriesShareADownload(t *testing.T) {
 func TestSlowHeadMeansASeparateDownload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSharingWorld(t, 1000)
+		w.cacheManifest("team/" + string(delaysHead))
 		var clients sync.WaitGroup
 		defer clients.Wait()
 		clients.Go(func() { w.pull(t, "team/"+string(answersLate)) })
@@ -181,9 +229,63 @@ func TestSlowHeadMeansASeparateDownload(t *testing.T) {
 	})
 }
 
+func TestLostGetDelaysNobodyForLong(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const transfer = 10 * time.Second
+		w := newSharingWorld(t, 1000)
+		var clients sync.WaitGroup
+		defer clients.Wait()
+		for repository, wait := range map[string]time.Duration{"team/loses-get": 30 * time.Second, "team1/serves": 5 * time.Second, "team2/serves": 5 * time.Second} {
+			w.cacheManifest(repository)
+			clients.Go(func() {
+				if repository != "team/loses-get" {
+					time.Sleep(time.Second)
+				}
+				began := time.Now()
+				assert.True(t, w.pull(t, repository))
+				assert.InDelta(t, (wait + transfer).Seconds(), time.Since(began).Seconds(), 1, repository)
+			})
+		}
+	})
+}
+
+// If upstream is slow for every GET, replacing each leader in turn would end the sharing.
+func TestSubstituteIsNotReplaced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newSharingWorld(t, 1000)
+		var clients sync.WaitGroup
+		for i := range 10 {
+			repository := fmt.Sprint("team", i, "/", answersLate)
+			w.cacheManifest(repository)
+			clients.Go(func() { assert.True(t, w.pull(t, repository)) })
+		}
+		clients.Wait()
+		gets := slices.DeleteFunc(w.upstream.blobMethods(), func(method string) bool { return method != "GET" })
+		require.Len(t, gets, 4, "the leader and its substitute send each request twice")
+	})
+}
+
+func TestPlainGetConfirmsAnUnlistedBlobForAWhile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newSharingWorld(t, 1000)
+		w.cacheManifest("team/serves")
+		head := func(repository string) []string {
+			require.EqualValues(t, len(w.layer), w.request("HEAD", repository).ContentLength)
+			return w.upstream.blobMethods()
+		}
+		require.Equal(t, []string{"HEAD"}, head("team/serves"))
+		require.Equal(t, []string{"GET"}, head("team1/serves"))
+		require.Equal(t, []string{"HEAD"}, head("team1/serves"))
+		require.Equal(t, []string{"GET"}, head("team2/serves"))
+		time.Sleep(11 * time.Minute)
+		require.Equal(t, []string{"GET"}, head("team1/serves"))
+	})
+}
+
 // Clients pull one cold layer through repositories that upstream treats differently. Nobody gets a
-// wrong layer, and one repository's refusal or break does not fail the others. Clients without
-// access get the same responses before, during, and after the downloads.
+// wrong layer, and one repository's refusal or break does not fail the others. A lost or late
+// answer delays nobody for long. Clients without access get the same responses before, during,
+// and after the downloads.
 func TestSharingModel(t *testing.T) {
 	longtest.SkipConcurrent(t)
 	seedtest.Run(t, "seed ", 0, 40, func(t *testing.T, seed uint64) {
@@ -203,7 +305,8 @@ func playSharing(t *testing.T, random *rand.Rand) {
 	}
 
 	var snoops []func()
-	for _, repository := range []string{"public/lacks", "public/denies", "secret/serves"} {
+	w.cacheManifest("public/links-foreign")
+	for _, repository := range []string{"public/lacks", "public/denies", "public/links", "public/links-foreign", "secret/serves"} {
 		for request := range 3 {
 			before := w.snoop(repository, request)
 			require.Regexp(t, "^40[34] ", before, "the secret has leaked")
@@ -214,12 +317,15 @@ func playSharing(t *testing.T, random *rand.Rand) {
 		after(20, snoop)
 	}
 
-	conducts := []conduct{serves, serves, answersLate, delaysHead, refusesHead, omitsLength, breaks, corrupts}
+	conducts := []conduct{serves, serves, answersLate, delaysHead, refusesHead, omitsLength, breaks, corrupts, losesGet, losesHead}
 	random.Shuffle(len(conducts), func(i, j int) { conducts[i], conducts[j] = conducts[j], conducts[i] })
 	conducts = conducts[:4]
 	var healthy []string
 	for i, how := range conducts {
 		repository := fmt.Sprint("team", i, "/", how)
+		if random.IntN(3) > 0 {
+			w.cacheManifest(repository)
+		}
 		isHealthy := how != breaks && how != corrupts
 		if isHealthy {
 			healthy = append(healthy, repository)
@@ -228,7 +334,9 @@ func playSharing(t *testing.T, random *rand.Rand) {
 		mustSucceed := isHealthy && !slices.Contains(conducts, corrupts)
 		for range 2 {
 			after(12, func() {
+				began := time.Now()
 				assert.True(t, w.pull(t, repository) || !mustSucceed, "%s has failed among %v", repository, conducts)
+				assert.Less(t, time.Since(began), longestPull(how, conducts), "%s has waited too long among %v", repository, conducts)
 			})
 		}
 	}
@@ -242,13 +350,32 @@ func playSharing(t *testing.T, random *rand.Rand) {
 	}
 }
 
+// longestPull limits a pull from a repository with the conduct how, among all conducts. The limits
+// include the transfer, and a leader that breaks halfway.
+func longestPull(how conduct, all []conduct) time.Duration {
+	hasLateGet := slices.Contains(all, answersLate)
+	hasLostGet := slices.Contains(all, losesGet)
+	switch {
+	case how == answersLate, how == delaysHead, hasLateGet && hasLostGet: // A substitute can be late too.
+		return 150 * time.Second
+	case how == losesGet, how == losesHead:
+		return 60 * time.Second
+	}
+	return 30 * time.Second
+}
+
 // Without -planted, the test checks only that the edits apply.
 func TestSharingModelFindsPlantedBugs(t *testing.T) {
 	bugs := []struct{ name, file, old, new, symptom string }{
 		{"a joiner ignores a refusal", "sharing.go", "if size >= 0 {", "if BUG && size < 0 { d.confirm(size); return true }; OLD", "the secret has leaked"},
 		{"a joiner asks under the leader's name", "sharing.go", "size := d.m.promptSize(ctx, d.repository, d.digest)",
-			"OLD; if BUG { size = d.m.promptSize(ctx, d.electLeader().repository, d.digest) }", "the secret has leaked"},
+			"OLD; if BUG { leader, _ := d.electLeader(); size = d.m.promptSize(ctx, leader.repository, d.digest) }", "the secret has leaked"},
 		{"a joiner switches to other data", "download.go", "relayed := d.part", "OLD; if BUG { relayed = nil }", "has got a wrong layer"},
+		{"a joiner keeps an unanswered leader", "sharing.go", "if !isSubstitute &&", "if !BUG && !isSubstitute &&", "has waited too long"},
+		{"a lost request is not repeated", "../remote/headers.go", "waited >= headerTimeout", "OLD && !BUG", "has waited too long"},
+		{"a HEAD confirms an unlisted blob", "confirm.go", "return !m.isListed(ctx, repository, d)", "OLD && !BUG", "the secret has leaked"},
+		{"a joiner's HEAD confirms an unlisted blob", "confirm.go", "if !m.needsPlainGet(ctx, repository, d)", "OLD || BUG", "the secret has leaked"},
+		{"a foreign layer counts as listed", "confirm.go", "!db.IsNonDistributable(layer.MediaType)", "(OLD || BUG)", "the secret has leaked"},
 	}
 	sources := plantedtest.Sources{}
 	for _, bug := range bugs {

@@ -3,12 +3,15 @@ package mirror
 import (
 	"context"
 	"errors"
+	"io"
 	"log/slog"
+	"math"
 
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirrorcache"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
 )
 
 // part returns a blob's repository, digest, and size as a mirrorcache.Part, which is how package
@@ -48,6 +51,40 @@ func (s cache) withReservation(ctx context.Context, repository string, d digest.
 	part.Size = b.Size
 	s.space.Keep(ctx, part)
 	return b, nil
+}
+
+var errEndless = errors.New("the response is longer than mirror.space, and than twice the size in the blob's manifest")
+
+// limitLength keeps a response without a length from filling the disk of a limited cache. The limit
+// is generous, because a manifest can be wrong.
+func (u *upload) limitLength(ctx context.Context, response io.Reader) io.Reader {
+	space := u.m.cache.space.Stats().Space
+	if u.size >= 0 || space == 0 {
+		return response
+	}
+	size, isListed := u.m.listedSize(ctx, u.repository, u.digest)
+	if !isListed {
+		return response
+	}
+	limit := max(space, 2*min(size, math.MaxInt64/2))
+	tooLong := &remote.Error{Upstream: u.m.up.URL.Host, Sent: "a blob that is much longer than its manifest states", Err: errEndless}
+	return &limitedReader{from: response, left: limit - u.have, tooLong: tooLong}
+}
+
+// limitedReader fails with tooLong if its source has more than left bytes.
+type limitedReader struct {
+	from    io.Reader
+	left    int64
+	tooLong error
+}
+
+func (r *limitedReader) Read(p []byte) (int, error) {
+	n, err := r.from.Read(p)
+	r.left -= int64(n)
+	if r.left < 0 {
+		return 0, r.tooLong
+	}
+	return n, err
 }
 
 // levelOf returns the log level for a failure to store content. A full cache is normal, and is
