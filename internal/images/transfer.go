@@ -21,6 +21,11 @@ type Reference struct {
 	Optional  bool // the referring manifest is valid even if this object is missing
 }
 
+// CheckQuota fails with ErrDenied if the blobs would exceed a quota; see db.DB.CheckQuota.
+func (s *Store) CheckQuota(ctx context.Context, repository string, blobs, expected []db.QuotaItem) error {
+	return s.db.CheckQuota(ctx, repository, blobs, expected)
+}
+
 // References returns the media type of a manifest and its references, without duplicate digests.
 // mediaTypeHint is the expected media type, or "" if it is unknown. Validation is as lenient as
 // with PutManifest.Imported, and invalid content fails with ErrManifestInvalid.

@@ -3,6 +3,7 @@ package db
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/dustin/go-humanize"
@@ -20,6 +21,65 @@ type refusal struct {
 }
 
 func (r *refusal) Error() string { return "quota exceeded" }
+
+// CheckQuota predicts whether blobs fit into the quotas of a repository, and fails with
+// *PolicyError if not. It reserves nothing, and ignores claims. expected lists other blobs, of any
+// repository, that count as if they were stored.
+func (db *DB) CheckQuota(ctx context.Context, repository string, blobs, expected []QuotaItem) error {
+	for _, scope := range db.Rules().Scopes(repository) {
+		refused, err := db.predictRefusal(ctx, &scope, blobs, expected)
+		if err != nil {
+			return err
+		}
+		if refused == nil {
+			continue
+		}
+		// The ledger may overcount, so verify the refusal as that of a claim.
+		if err := db.Reconcile(ctx, &scope); err != nil {
+			return err
+		}
+		refused, err = db.predictRefusal(ctx, &scope, blobs, expected)
+		if err != nil {
+			return err
+		}
+		if refused != nil {
+			return db.quotaError(ctx, refused)
+		}
+	}
+	return nil
+}
+
+func (db *DB) predictRefusal(ctx context.Context, scope *policy.Scope, blobs, expected []QuotaItem) (*refusal, error) {
+	ledger, err := db.openLedger(ctx, scope)
+	if err != nil {
+		return nil, err
+	}
+	r := &refusal{scope: scope}
+	err = db.ledgers.refresh(ctx, ledger, func(t *totals) {
+		r.used = t.with(sizesIn(scope, expected))
+		r.wanted = t.with(sizesIn(scope, slices.Concat(expected, blobs)))
+	})
+	if err != nil {
+		return nil, err
+	}
+	r.quota = scope.Exceeded(r.wanted.Bytes, 0)
+	if r.quota == nil || r.wanted.Bytes == r.used.Bytes {
+		return nil, nil
+	}
+	return r, nil
+}
+
+// sizesIn returns the sizes of the items that belong to a scope, by their CountKey.
+func sizesIn(scope *policy.Scope, items []QuotaItem) map[string]int64 {
+	sizes := make(map[string]int64)
+	for _, item := range items {
+		if scope.Has(item.Repository) {
+			key := CountKey(item.Entry())
+			sizes[key] = max(sizes[key], item.Size)
+		}
+	}
+	return sizes
+}
 
 // quotaError returns the error for the client of a refused push or undelete.
 func (db *DB) quotaError(ctx context.Context, r *refusal) *PolicyError {

@@ -57,6 +57,9 @@ type Options struct {
 	// Free returns how many more bytes the storage would accept. An image that needs more is
 	// reported instead of being downloaded, and is checked again in the next pass.
 	Free func() int64
+	// Admissions, if not nil, lets the Followers that share it count each other's running copies
+	// against Free and the quotas.
+	Admissions *transfer.Admissions
 	// Mirrored reports whether a local repository name is reserved for the pull-through cache. Such
 	// a repository cannot follow a source.
 	Mirrored func(repository string) bool
@@ -115,7 +118,7 @@ func New(store *images.Store, opt Options) (*Follower, error) {
 	f := &Follower{opt: opt, store: store, source: source, actor: images.FollowActor(opt.Name), repositories: make(map[string]*repository)}
 	f.copier = transfer.NewCopier(source.Client, store, transfer.Options{
 		By: f.actor, Rate: opt.Rate, SlowAfter: slowAfter, Reuse: f.owns, Purged: transfer.SkipPurgedManifests, Room: opt.Room,
-		Free: opt.Free, Deltas: f.deltaOptions(),
+		Free: opt.Free, Admissions: cmp.Or(opt.Admissions, transfer.NewAdmissions()), Deltas: f.deltaOptions(),
 	})
 	f.selection = transfer.Selection{Repositories: opt.Repositories, Tags: opt.Tags}
 	f.largeComparison = semaphore.NewWeighted(1)

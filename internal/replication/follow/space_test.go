@@ -12,6 +12,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
@@ -106,6 +108,137 @@ func TestStoredPartOfLayerNeedsNoSpace(t *testing.T) {
 		free = largeLayer * 3 / 4
 		pass(t, f)
 		require.Equal(t, source.tags(), local.tags())
+	})
+}
+
+// limitDisk returns an option that leaves a follower room for the given number of further bytes.
+func (s *site) limitDisk(room int64) func(*follow.Options) {
+	var free atomic.Int64
+	free.Store(room)
+	s.restart(limitedDisk{s.disk, &free}, api.Options{})
+	return func(o *follow.Options) { o.Free = free.Load }
+}
+
+// limitedDisk counts and limits only the chunks of layers.
+type limitedDisk struct {
+	kv.Store
+	free *atomic.Int64
+}
+
+func (d limitedDisk) Write(ctx context.Context, group uint32, key string, w kv.Write) error {
+	size := int64(len(slices.Concat(w.Data...)))
+	if size > 16<<10 && d.free.Add(-size) < 0 {
+		d.free.Add(size)
+		return kv.ErrNoSpace
+	}
+	return d.Store.Write(ctx, group, key, w)
+}
+
+func TestBacklogCompletesTheImagesThatFit(t *testing.T) {
+	const size = 400 << 10
+	shapes := map[string]func(name string) registrytest.Manifest{
+		"one layer":  func(name string) registrytest.Manifest { return build("amd64", "1", size, name) },
+		"two layers": func(name string) registrytest.Manifest { return build("amd64", "1", size/2, name, name+"2") },
+		"two platforms": func(name string) registrytest.Manifest {
+			return registrytest.Index(build("amd64", "1", size/2, name), build("arm64", "1", size/2, name))
+		},
+	}
+	limits := map[string]func(local *site, room int64) func(*follow.Options){
+		"disk": (*site).limitDisk,
+		"quota": func(local *site, room int64) func(*follow.Options) {
+			local.SetRules(imagestest.Quota(policy.Quota{Name: "shop", Prefix: "shop", Bytes: room}))
+			return func(*follow.Options) {}
+		},
+	}
+	longtest.Skip(t)
+	for shape, newImage := range shapes {
+		for name, limit := range limits {
+			t.Run(shape+"/"+name, func(t *testing.T) {
+				inVirtualTime(t, false, func(t *testing.T, source, local *site, _ *follow.Follower) {
+					for i := range 5 {
+						source.pushManifest(fmt.Sprint("shop/app", i), newImage(fmt.Sprint(i)), "v1")
+					}
+					source.pushManifest("shop/huge", build("amd64", "1", 3*size, "huge"), "v1")
+					source.push("shop/small", "v1")
+					sent := source.slowLayers()
+					f := local.follow(source, limit(local, 11*size/4))
+					run(t, f)
+					time.Sleep(20 * time.Minute)
+					require.Len(t, local.tags(), 3)
+					require.Contains(t, local.tags(), "shop/small:v1")
+					require.Less(t, sent.Load(), int64(9*size/4), "no other layer was downloaded")
+					require.Regexp(t, "disk is too full|quota exceeded", told(f.Status()))
+				})
+			})
+		}
+	}
+}
+
+func TestSharedLayerIsAdmittedOnce(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, false, func(t *testing.T, source, local *site, _ *follow.Follower) {
+		base := registrytest.RebuiltLayer("base", "1", 100<<10)
+		push := func(name string) {
+			source.pushManifest("shop/"+name, registrytest.ImageFor("amd64", base, registrytest.Layer(name)), "v1")
+		}
+		push("a")
+		push("b")
+		source.slowLayers()
+		withLimit := local.limitDisk(150 << 10)
+		local.SetRules(imagestest.Quota(policy.Quota{Name: "shop", Prefix: "shop", Bytes: 150 << 10}))
+		f := local.follow(source, withLimit, func(o *follow.Options) { o.Interval = time.Hour })
+		pass(t, f)
+		push("c")
+		pass(t, f)
+		require.Equal(t, source.tags(), local.tags())
+	})
+}
+
+// The stored part of a running download counts as used space, and so must not stay reserved.
+func TestReservationShrinks(t *testing.T) {
+	longtest.Skip(t)
+	inVirtualTime(t, false, func(t *testing.T, source, local *site, _ *follow.Follower) {
+		layer := registrytest.Layer(imagestest.Random(24<<20, 1))
+		source.pushManifest("large", registrytest.ImageFor("amd64", layer), "v1")
+		source.intercept(func(w http.ResponseWriter, r *http.Request, registry http.Handler) {
+			if !strings.HasSuffix(r.URL.Path, layer.Digest.String()) {
+				registry.ServeHTTP(w, r)
+				return
+			}
+			w.Write(layer.Content[:23<<20])
+			w.(http.Flusher).Flush()
+			<-r.Context().Done()
+		})
+		run(t, local.follow(source, local.limitDisk(46<<20), func(o *follow.Options) { o.Interval = time.Second }))
+		time.Sleep(5 * time.Second)
+		source.pushManifest("small", registrytest.Image(imagestest.Random(1<<20, 2)), "v1")
+		time.Sleep(5 * time.Second)
+		require.Contains(t, local.tags(), "small:v1")
+	})
+}
+
+// Two images that fail in the same pass would otherwise also be retried together, for ever.
+func TestBrokenImageDoesNotKeepTheQuota(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, false, func(t *testing.T, source, local *site, _ *follow.Follower) {
+		broken, intact := build("amd64", "1", 100<<10, "broken"), build("amd64", "1", 100<<10, "intact")
+		source.pushManifest("shop/broken", broken, "v1")
+		source.pushManifest("shop/intact", intact, "v1")
+		source.intercept(func(w http.ResponseWriter, r *http.Request, registry http.Handler) {
+			if strings.Contains(r.URL.Path, "/intact/manifests/") {
+				time.Sleep(time.Second) // The broken image is always admitted first.
+			}
+			if strings.HasSuffix(r.URL.Path, broken.Blobs[1].Digest.String()) {
+				time.Sleep(10 * time.Second)
+				w.WriteHeader(http.StatusForbidden)
+				return
+			}
+			registry.ServeHTTP(w, r)
+		})
+		local.SetRules(imagestest.Quota(policy.Quota{Name: "shop", Prefix: "shop", Bytes: 150 << 10}))
+		run(t, local.follow(source))
+		time.Sleep(10 * time.Minute)
+		require.Equal(t, intact.Digest, readTag(local.Store, "shop/intact:v1"))
 	})
 }
 

@@ -45,6 +45,9 @@ func (r *Repository) blob(ctx context.Context, ref images.Reference, search *bas
 	// A full disk stays full for a while, and each retry would download the blob again.
 	isPermanent := func(err error) bool { return IsRefusal(err) || kv.IsNoSpace(err) }
 	err = Retry(ctx, FirstPause, isPermanent, func() error { return r.tryBlob(ctx, ref, search) })
+	if err == nil {
+		r.copier.opt.Admissions.unstored(ref.Digest).Store(0)
+	}
 	if ctx.Err() == nil {
 		r.blobs.add(ref.Digest, err)
 	}
@@ -208,6 +211,7 @@ type streamFunc func(offset int64, consume func(io.Reader) error) error
 // receive makes one attempt to store a blob. If the blob is resumable, it returns how many bytes it
 // has added to the upload.
 func (r *Repository) receive(ctx context.Context, ref images.Reference, stream streamFunc) (added int64, err error) {
+	stream = r.withProgress(ref, stream)
 	var b *images.Blob
 	if ref.Size < resumableSize {
 		err = stream(0, func(content io.Reader) (err error) {

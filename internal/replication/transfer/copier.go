@@ -72,8 +72,10 @@ type Options struct {
 	Reuse func(repository string) bool
 	// Room, if not nil, makes each image wait until the disk has room for it.
 	Room *Room
-	// Free, if not nil, returns how many more bytes the storage would accept. An image that needs
-	// more fails before its blobs are downloaded.
+	// Admissions, if not nil, makes an image fail before its blobs are downloaded if they would
+	// exceed a quota or Free.
+	Admissions *Admissions
+	// Free, if not nil, returns how many more bytes the storage would accept.
 	Free func() int64
 	// Deltas apply to the repositories that have UseDeltas.
 	Deltas DeltaOptions

@@ -99,7 +99,8 @@ type image struct {
 	visited map[digest.Digest]error
 	// subjects lists the manifests that the target now has. Copy later copies the referrers of each
 	// of them.
-	subjects []digest.Digest
+	subjects  []digest.Digest
+	readAhead map[digest.Digest]readResult // see readChildren
 }
 
 // manifest copies a manifest and its references, unless it was visited before.
@@ -168,6 +169,13 @@ func (im *image) store(ctx context.Context, d digest.Digest, mediaType string, d
 	if err := im.copyBlobs(ctx, d, references, searches); err != nil {
 		return err
 	}
+	if depth == 0 {
+		release, err := im.admitIndex(ctx, references)
+		if err != nil {
+			return err
+		}
+		defer release()
+	}
 	absent, err := im.copyChildren(ctx, d, references, depth+1)
 	switch {
 	case err != nil || !isNew:
@@ -185,6 +193,9 @@ func (im *image) store(ctx context.Context, d digest.Digest, mediaType string, d
 
 // read reads a manifest from the source, and verifies it.
 func (im *image) read(ctx context.Context, d digest.Digest, mediaType string) (*images.Manifest, error) {
+	if result, wasRead := im.readAhead[d]; wasRead {
+		return result.manifest, result.err
+	}
 	limit := int64(store.LargeRead)
 	if im.hasSlot {
 		limit = db.DefaultMaxManifest

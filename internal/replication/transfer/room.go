@@ -87,25 +87,29 @@ func (r *Room) mayGrow(ctx context.Context) bool {
 }
 
 // awaitRoom waits until the target has room for the referenced blobs that it lacks. It fails if
-// they still exceed Options.Free after that.
+// Options.Admissions refuses them after that.
 func (r *Repository) awaitRoom(ctx context.Context, references []images.Reference) (release func(), err error) {
 	opt := &r.copier.opt
-	release = func() {}
-	if opt.DryRun || (opt.Room == nil && opt.Free == nil) {
-		return release, nil
+	releaseRoom := func() {}
+	if opt.DryRun || (opt.Room == nil && opt.Admissions == nil) {
+		return releaseRoom, nil
 	}
 	missing, bytes := r.missingBlobs(ctx, references)
 	if opt.Room != nil && bytes > 0 {
-		release, err = opt.Room.admit(ctx, bytes)
+		releaseRoom, err = opt.Room.admit(ctx, bytes)
 		if err != nil {
 			return nil, err
 		}
 	}
-	if err := r.checkSpace(ctx, missing); err != nil {
-		release()
+	releaseAdmission, err := r.admit(ctx, references, missing)
+	if err != nil {
+		releaseRoom()
 		return nil, err
 	}
-	return release, nil
+	return func() {
+		releaseAdmission()
+		releaseRoom()
+	}, nil
 }
 
 // missingBlobs returns the referenced blobs that the target lacks, and their total size.

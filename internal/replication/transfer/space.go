@@ -2,33 +2,11 @@ package transfer
 
 import (
 	"context"
-	"fmt"
 	"sync"
 	"time"
 
-	"github.com/dustin/go-humanize"
-
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
-
-// checkSpace fails if the required blobs that the target lacks exceed Options.Free. It reserves
-// nothing, because a reservation for a long download would also count the bytes that are on the
-// disk already, and so refuse images that fit.
-func (r *Repository) checkSpace(ctx context.Context, missing []images.Reference) error {
-	if r.copier.opt.Free == nil {
-		return nil
-	}
-	var needed int64
-	for _, ref := range missing {
-		if !ref.Optional {
-			needed += max(statedSize(ref)-r.resumableBytes(ctx, ref), 0)
-		}
-	}
-	if needed <= r.copier.opt.Free() {
-		return nil
-	}
-	return fmt.Errorf("the disk is too full for %s of layers; free some space, or enlarge the disk", humanize.IBytes(uint64(needed)))
-}
 
 // resumableBytes returns how much of a blob an earlier attempt has stored, or 0 after an error.
 func (r *Repository) resumableBytes(ctx context.Context, ref images.Reference) int64 {

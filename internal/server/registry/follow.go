@@ -35,8 +35,10 @@ func (h *Registry) newFollowers(sources []follow.Options) error {
 	if h.Settings.Config.Bucket.Local > 0 {
 		room = bucket.NewRoom(h.Images, h.Storage.Headroom)
 	}
+	admissions := transfer.NewAdmissions()
 	for i, opt := range sources {
 		opt.Room = room
+		opt.Admissions = admissions
 		opt.Free = h.freeBytes
 		if h.Settings.Config.Follow[i].Tokens {
 			opt.Tokens = h.mergeTokens(opt.Name)
