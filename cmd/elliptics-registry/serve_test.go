@@ -17,6 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/rootcmd"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
 
@@ -115,4 +116,22 @@ func TestServeTwice(t *testing.T) {
 	r := clitest.Run(t, "serve", "--data", data, "--listen", servertest.Start(t, s).Addr().String())
 	require.NotZero(t, r.Status)
 	require.Contains(t, r.Message(t), "data directory "+data+" is in use")
+}
+
+// Other commands do not see the flag of a running cache, so their error says how to reach it.
+func TestCommandsBesideServeMirror(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	p := clitest.StartProgram(t, nil, "serve", "--mirror", "docker.io,ghcr.io", "--listen", "0", "--config", clitest.ConfigOf(t, "data"))
+	defer p.Stop()
+	url := "http://" + regexp.MustCompile(`localhost:\d+`).FindString(p.NextLine("pull from"))
+	block := []string{"mirror", "block", "docker.io/library/app:1", "--data", filepath.Join(p.Dir, "data")}
+	r := clitest.RunProgram(t, nil, block...)
+	require.Equal(t, 2, r.Status)
+	require.Contains(t, r.ErrOut, "REGISTRY_MIRROR_REGISTRIES")
+	require.Contains(t, r.ErrOut, "http://localhost:5000")
+	r = clitest.RunProgram(t, []string{"REGISTRY_MIRROR_REGISTRIES=docker.io,ghcr.io"}, block...)
+	require.Zero(t, r.Status, r.ErrOut)
+	require.Contains(t, clitest.MustRun(t, "mirror", "blocked", url).Out, "docker.io/library/app:1")
+	clitest.MustRun(t, "mirror", "unblock", url, "docker.io/library/app:1")
 }

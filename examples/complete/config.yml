@@ -265,10 +265,11 @@ health:
 #  rangepassthrough: false  # ignored
 #  trustedrealms: []      # ignored
 #mirror:                  # mirror other registries, alongside this registry's own images
+#  only: true               # refuse all pushes and deletions; default: false
 #  images: [docker.io/library/alpine:3]    # fetched in advance
 #  platforms: [linux/amd64, linux/arm64]   # platforms to fetch in advance; default: all
 #  space: 500GiB            # for all mirrored images; default: no limit
-#  registries:
+#  registries:              # or plain names, as in [docker.io, ghcr.io]
 #    - name: docker.io      # images are called docker.io/library/alpine
 #      username: alice
 #      password: secret             # or passwordfile: /run/secrets/docker-hub

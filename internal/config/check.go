@@ -15,7 +15,6 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/yamldoc"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 )
@@ -309,6 +308,9 @@ func (d *decoder) checkMirror(c *Config) {
 	if c.Mirror.Space > 0 && len(c.Mirror.Registries) == 0 {
 		d.refuse("mirror.space", "nothing is mirrored: list registries in mirror.registries")
 	}
+	if c.Mirror.Only && len(c.Mirror.Registries) == 0 {
+		d.refuse("mirror.only", "nothing is mirrored: list registries in mirror.registries")
+	}
 	for _, p := range c.Mirror.Platforms {
 		system, processor, _ := strings.Cut(strings.ToLower(p), "/")
 		processor, _, _ = strings.Cut(processor, "/")
@@ -321,7 +323,7 @@ func (d *decoder) checkMirror(c *Config) {
 		switch {
 		case r.Name == "":
 			d.missing(key+"name", "; it is the first part of names, such as docker.io")
-		case strings.ContainsAny(r.Name, "/:*?[]{}") || policy.CheckRepositories(r.Name) != nil:
+		case !isUpstreamName(r.Name):
 			d.bad(key+"name", r.Name, "the first part of names, such as docker.io or registry.example.com; a port belongs in url")
 		case seen[r.Name]:
 			d.bad(key+"name", r.Name, "a name that no other registry has")

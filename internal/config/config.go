@@ -76,6 +76,8 @@ type Settings struct {
 	places    places     // where each key was set; nil if the file was converted from docker-registry 0.9
 	tolerated mistakes
 	warnings  mistakes
+
+	flagUpstreams []string // the upstreams of LoadCache, which Reread must keep
 }
 
 // InFile prefixes err with the name of the configuration file. If the error text begins with a key,
@@ -127,12 +129,18 @@ func changedKeys(old, newer *yaml.Node, section string) (keys []string) {
 // Default returns the settings of a registry without a configuration file, which uses the embedded
 // node in dataDir. If dataDir is empty, the directory comes from the environment or else is
 // DefaultData.
-func Default(dataDir string) (*Settings, error) {
+func Default(dataDir string) (*Settings, error) { return defaultsWith(dataDir, nil) }
+
+// defaultsWith is Default with a function that completes the document, as for read.
+func defaultsWith(dataDir string, complete func(*yaml.Node)) (*Settings, error) {
 	root, err := yamldoc.Parse([]byte("version: 0.1\nlog: {level: warn}\nhttp: {addr: '" + DefaultListen + "'}\nstorage: {delete: {enabled: true}, " + Name + ": {}}\n"))
 	if err != nil {
 		return nil, err
 	}
 	s, wrong := read(root, os.Environ(), func(root *yaml.Node) {
+		if complete != nil {
+			complete(root)
+		}
 		p := yamldoc.Get(yamldoc.Get(root, "storage"), Name)
 		if p == nil || !yamldoc.IsNull(yamldoc.Get(p, "nodes")) { // The environment has replaced the storage section or named external nodes.
 			return
@@ -157,12 +165,15 @@ func Default(dataDir string) (*Settings, error) {
 // Load reads and validates a configuration file in the format of Distribution or of docker-registry
 // 0.9. The error has one line for each unknown key or invalid value, with its line number in the
 // file.
-func Load(path string) (*Settings, error) {
+func Load(path string) (*Settings, error) { return loadWith(path, nil) }
+
+// loadWith is Load with a function that completes the document, as for read.
+func loadWith(path string, complete func(*yaml.Node)) (*Settings, error) {
 	text, err := yamldoc.ReadFile(path)
 	if err != nil {
 		return nil, fmt.Errorf("configuration: %w", err)
 	}
-	return parse(path, text, os.Environ())
+	return parse(path, text, os.Environ(), complete)
 }
 
 // Reread loads the current content of s.File in the same way as s was loaded.
@@ -170,11 +181,14 @@ func (s *Settings) Reread() (*Settings, error) {
 	if s.DistributionRoot != "" {
 		return LoadDistribution(s.File)
 	}
+	if s.flagUpstreams != nil {
+		return LoadCache(s.File, "", s.flagUpstreams)
+	}
 	return Load(s.File)
 }
 
 // parse reads the text of a configuration file.
-func parse(path string, text []byte, environ []string) (*Settings, error) {
+func parse(path string, text []byte, environ []string, complete func(*yaml.Node)) (*Settings, error) {
 	root, err := yamldoc.Parse(text)
 	if err != nil {
 		return nil, inFile(path, err)
@@ -192,7 +206,7 @@ func parse(path string, text []byte, environ []string) (*Settings, error) {
 		ignored = c.Ignored
 		environ = slices.DeleteFunc(slices.Clone(environ), oldconfig.IsAddressVariable)
 	}
-	s, wrong := read(root, environ, nil)
+	s, wrong := read(root, environ, complete)
 	if old {
 		wrong = wrong.withoutLines() // Line numbers would refer to the converted text.
 	}

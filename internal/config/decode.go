@@ -235,6 +235,7 @@ func (d *decoder) decode(n *yaml.Node, to reflect.Value, f field, key string) {
 			to.Set(reflect.ValueOf(d.list(n, f, key)))
 			return
 		}
+		n = expandUpstreams(to.Type(), n, d.variables)
 		if n.Kind != yaml.SequenceNode {
 			d.bad(key, n, "a list, such as [{...}]")
 			return

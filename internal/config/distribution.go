@@ -37,14 +37,14 @@ func LoadDistribution(path string) (*Settings, error) {
 func parseDistribution(path string, text []byte, environ []string) (*Settings, error) {
 	root, err := parseMapping(text)
 	if err != nil {
-		return parse(path, text, environ)
+		return parse(path, text, environ, nil)
 	}
 	d := &decoder{variables: make(map[*yaml.Node]string), places: make(places)}
 	d.overrideLikeDistribution(root, environ)
 	storage := subsection(root, "storage")
 	i := slices.IndexFunc(distributionDrivers, func(name string) bool { return yamldoc.Get(storage, name) != nil })
 	if i < 0 {
-		return parse(path, text, environ)
+		return parse(path, text, environ, nil)
 	}
 	rootDirectory, err := replaceDriver(storage, distributionDrivers[i])
 	if err != nil {

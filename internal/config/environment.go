@@ -138,7 +138,7 @@ func (o *overrider) set(f field, current *yaml.Node, rest []string, currentKey s
 			// list. The test above detects that section, because only its keys set f.want.
 			break
 		}
-		return o.item(f, current, rest, currentKey)
+		return o.item(f, expandUpstreams(f.typ, current, o.variables), rest, currentKey)
 	case reflect.Map:
 		m, key := o.section(current), strings.ToLower(name)
 		for i := 0; i < len(m.Content); i += 2 {

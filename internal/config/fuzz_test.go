@@ -41,7 +41,7 @@ func FuzzConfiguration(f *testing.F) {
 			require.False(t, again, "%s", c.Text)
 			text = c.Text
 		}
-		_, err := parse("config.yml", text, nil)
+		_, err := parse("config.yml", text, nil, nil)
 		if err != nil {
 			requireLines(t, err)
 			require.False(t, isOld, "the converted file is refused: %v\n%s", err, text)

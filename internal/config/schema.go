@@ -71,6 +71,10 @@ func schemaOf(f field) map[string]any {
 		return map[string]any{"type": []string{"object", "null"}, "properties": properties, "additionalProperties": false}
 	case reflect.Slice:
 		item := schemaOf(field{typ: t.Elem(), is: f.is})
+		if t.Elem() == reflect.TypeFor[MirroredRegistry]() { // See expandUpstreams.
+			item["type"] = []string{"object", "string", "null"}
+			return map[string]any{"type": []string{"array", "string", "null"}, "items": item}
+		}
 		if t.Elem().Kind() == reflect.Struct {
 			return map[string]any{"type": []string{"array", "null"}, "items": item}
 		}

@@ -296,6 +296,9 @@ func (p *Proxy) CheckEvery() time.Duration {
 // Mirror is the mirror section, which lists upstream registries whose images this registry caches
 // alongside its own.
 type Mirror struct {
+	// Only makes the registry refuse all pushes and deletions of clients. It is omitted from JSON
+	// if false, so that the digests of a cluster's settings match those of earlier versions.
+	Only       bool `json:",omitzero"`
 	Space      Size // size limit of all mirrored images; 0 means no limit
 	Registries []MirroredRegistry
 	// Images lists the images to fetch in advance, such as docker.io/library/alpine:3.
@@ -305,7 +308,7 @@ type Mirror struct {
 	Platforms []string `is:"words"`
 }
 
-// MirroredRegistry is an entry of Mirror.Registries.
+// MirroredRegistry is an entry of Mirror.Registries. A plain name sets only Name.
 type MirroredRegistry struct {
 	Name string // such as docker.io; prefixes the local names of the mirrored repositories
 	URL  string `is:"url"` // the upstream registry's address; default: https:// followed by Name

@@ -133,7 +133,7 @@ func warnWithoutAuthentication(s *config.Settings, addr net.Addr, log *slog.Logg
 	}
 	can := "pull and push"
 	switch {
-	case options.ReadOnly(c), c.Proxy.RemoteURL != "":
+	case options.ReadOnly(c), c.Proxy.RemoteURL != "", c.Mirror.Only:
 		can = "pull"
 	case c.Storage.Delete.Enabled:
 		can = "pull, push, and delete"

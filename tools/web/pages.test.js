@@ -113,6 +113,8 @@ mirror: {registries: [{name: docker.io, url: "${upstream.url}", check: 0s, delay
     assert.equal(await page.locator("tbody tr").count(), 1);
     await page.getByRole("button", { name: "Release" }).click();
     await accessible(page);
+    await page.goto(mirror.url + "/ui/cache");
+    await accessible(page);
     await page.goto(mirror.url + "/ui/repository/docker.io/library/alpine");
     await accessible(page);
   }

@@ -22,7 +22,9 @@ type Flags struct {
 	Config string
 	Data   string
 	Given  func(flag string) bool
-	// installed is true if FindInstalled has set the field Config to InstalledConfig.
+	// Mirror holds the upstreams of "serve --mirror". It is nil without that flag.
+	Mirror []string
+	// installed is true if UseInstalled has set the field Config to InstalledConfig.
 	installed bool
 	// LookupFor is the command for which Load looks for ConfigFile, or nil.
 	LookupFor *cobra.Command
@@ -70,8 +72,14 @@ func (f *Flags) FindInstalled() {
 		return
 	}
 	if _, err := os.Stat(InstalledConfig); err == nil {
-		f.Config, f.installed = InstalledConfig, true
+		f.UseInstalled()
 	}
+}
+
+// UseInstalled selects InstalledConfig as the configuration file.
+func (f *Flags) UseInstalled() {
+	f.Config = InstalledConfig
+	f.installed = true
 }
 
 // DirectoryVariable is the environment variable that sets the data directory of a registry that has
@@ -81,12 +89,17 @@ const DirectoryVariable = "REGISTRY_STORAGE_ELLIPTICS_EMBEDDED"
 // Load returns the settings that the flags select. The registry need not exist yet. All errors are
 // usage errors.
 func (f *Flags) Load() (*config.Settings, error) {
-	load, from := config.Default, ""
+	loadDefault, loadFile := config.Default, LoadConfig
+	if f.Mirror != nil {
+		loadDefault = func(dir string) (*config.Settings, error) { return config.LoadCache("", dir, f.Mirror) }
+		loadFile = func(file string) (*config.Settings, error) { return config.LoadCache(file, "", f.Mirror) }
+	}
+	load, from := loadDefault, ""
 	switch {
 	case f.Given("config") && f.Given("data"):
 		return nil, cli.Usagef("--config and --data cannot be combined: the data directory is storage.elliptics.embedded in the configuration")
 	case f.Given("config") || f.installed:
-		load, from = LoadConfig, f.Config
+		load, from = loadFile, f.Config
 	case f.Given("data"):
 		from = f.Data
 	}

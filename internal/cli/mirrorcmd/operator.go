@@ -19,6 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 )
 
 // mirrorOperator is a mirroradmin.Operator on the local storage, or an apiclient.Mirror.
@@ -115,13 +116,17 @@ func (t *mirrorTarget) run(cmd *cobra.Command, tool func(mirrorOperator) error) 
 	if t.onlyStorage {
 		return local.WithImages(cmd, settings, func(_ *backend.Storage, store *images.Store) error { return tool(mirroradmin.Operator{Store: store}) })
 	}
-	return withMirror(cmd, settings, func(store *images.Store, cache mirror.Cache) error {
+	err = withMirror(cmd, settings, func(store *images.Store, cache mirror.Cache) error {
 		operator, err := t.localOperator(settings, store, cache)
 		if err != nil {
 			return err
 		}
 		return explainLocal(tool(operator))
 	})
+	if errors.Is(err, options.ErrNoMirror) {
+		return cli.Usagef("%w, or give its URL as the first argument, such as http://localhost:5000", err)
+	}
+	return err
 }
 
 func (t *mirrorTarget) localOperator(settings *config.Settings, store *images.Store, cache mirror.Cache) (mirroradmin.Operator, error) {

@@ -43,6 +43,9 @@ Exit status: 0 stopped by a signal, 1 failed, 2 wrong usage or a bad configurati
 			if len(args) > 0 && len(cluster) > 0 {
 				return cli.Usagef("unexpected %q; separate the machines of --cluster with commas only, as in reg1,reg2,reg3", args[0])
 			}
+			if len(args) > 0 && flags.Mirror != nil {
+				return cli.Usagef("unexpected %q; separate the registries of --mirror with commas only, as in docker.io,ghcr.io", args[0])
+			}
 			// "serve" takes no arguments, so suggest the flag that the user probably meant. That is
 			// usually --config, because registry:3 takes its configuration file as an argument.
 			if len(args) > 0 {
@@ -51,6 +54,11 @@ Exit status: 0 stopped by a signal, 1 failed, 2 wrong usage or a bad configurati
 					flag = "--listen"
 				}
 				return cli.Usagef("unexpected %q; did you mean %s %s? %s", args[0], flag, args[0], cli.SeeHelp(cmd))
+			}
+			if flags.Mirror != nil && inContainer() {
+				if err := useImageDefaults(&flags, &known); err != nil {
+					return err
+				}
 			}
 			// If the configuration file is in a Kubernetes volume, the server reloads it whenever
 			// the volume's version changes. Record the version before reading the file, so that an
@@ -120,6 +128,7 @@ Exit status: 0 stopped by a signal, 1 failed, 2 wrong usage or a bad configurati
 	}
 	flags.Add(cmd.Flags())
 	cmd.Flags().StringVar(&listen, "listen", "", "`address` to listen on, or a port on localhost (default "+config.DefaultListen+", or http.addr of the configuration)")
+	cmd.Flags().StringSliceVar(&flags.Mirror, "mirror", nil, "run a cache of these `registries`, as in docker.io,ghcr.io, and accept no pushes")
 	cmd.Flags().StringSliceVar(&cluster, "cluster", nil, "`machines` of the cluster, including this one, as in reg1,reg2,reg3")
 	cli.PathVar(cmd.Flags(), &secret, "secret", "", "`file` with the secret of the cluster, see cluster secret")
 	cmd.Flags().StringVar(&bucketURL, "bucket", "", "`URL` of an S3 bucket to back up to continuously, as in s3://images/production")
@@ -156,6 +165,9 @@ func printWelcome(w io.Writer, s *config.Settings, server *server.Server) {
 		}
 		fmt.Fprintf(w, "  backup in  %s\n", backup)
 	}
+	if upstreams := s.Config.Mirror.Names(); len(upstreams) > 0 {
+		fmt.Fprintf(w, "  cache of   %s\n", strings.Join(upstreams, ", "))
+	}
 	if _, ok := server.Addr().(*net.TCPAddr); ok {
 		here := server.PushAddress(&s.Config.HTTP)
 		public, err := url.Parse(s.Config.HTTP.Host)
@@ -168,12 +180,20 @@ func printWelcome(w io.Writer, s *config.Settings, server *server.Server) {
 			fmt.Fprintf(w, "  listens on %s; clients need a reverse proxy that rewrites /v2/ to %s/v2/ (http.prefix)\n", here, prefix)
 		case mirrored != "":
 			fmt.Fprintf(w, "  pull from  %s, a cache of %s\n", here, config.WithoutLogin(mirrored))
+		case s.Config.Mirror.Only: // It accepts no pushes.
 		case public.Host != here: // Scripts read the listener's address from this line.
 			fmt.Fprintf(w, "  push to    %s, from this machine; from others: docker push %s/hello:1\n", here, public.Host)
 		default:
 			fmt.Fprintf(w, "  push to    %s, as in: docker push %s/hello:1\n", here, here)
 		}
-		fmt.Fprintf(w, "  browse at  %s://%s%s/ui/\n", public.Scheme, public.Host, prefix)
+		if upstreams := s.Config.Mirror.Registries; len(upstreams) > 0 && prefix == "" {
+			fmt.Fprintf(w, "  pull from  %s, as in: docker pull %s/%s\n", here, public.Host, upstreams[0].Example())
+		}
+		page := "/ui/"
+		if s.Config.Mirror.Only {
+			page = "/ui/cache"
+		}
+		fmt.Fprintf(w, "  browse at  %s://%s%s%s\n", public.Scheme, public.Host, prefix, page)
 	} else {
 		fmt.Fprintf(w, "  listens on %s, a unix socket\n", server.Addr())
 	}

@@ -28,6 +28,10 @@ type Registry struct {
 // docker.io/library/alpine. Images that were pushed under such a name earlier are never replaced.
 type Registries struct {
 	*images.Store
+	// SuggestPrefix makes the error for an unknown name without an upstream suggest one. It is for
+	// a registry that accepts no pushes, and must be set before the first request.
+	SuggestPrefix bool
+
 	mirrors []*mirrored
 	own     []string // the host names of this registry
 }
@@ -142,13 +146,25 @@ func (r *Registries) source(ctx context.Context, repository string, unknown erro
 }
 
 // explain adds the reason to a "not found" error if the repository belongs to a mirrored registry,
-// but the configuration excludes it from mirroring.
+// but the configuration excludes it from mirroring. See also SuggestPrefix.
 func (r *Registries) explain(ctx context.Context, repository string, err error) error {
-	m, _ := r.find(ctx, repository)
-	if m == nil || !errors.Is(err, images.ErrManifestUnknown) && !errors.Is(err, images.ErrNameUnknown) {
+	if !errors.Is(err, images.ErrManifestUnknown) && !errors.Is(err, images.ErrNameUnknown) {
 		return err
 	}
-	return fmt.Errorf("%w here: it is not among the repositories listed for %s in mirror.registries", err, m.opt.Name)
+	if m, _ := r.find(ctx, repository); m != nil {
+		return fmt.Errorf("%w here: it is not among the repositories listed for %s in mirror.registries", err, m.opt.Name)
+	}
+	if !r.SuggestPrefix {
+		return err
+	}
+	if host, _, nested := strings.Cut(repository, "/"); nested && strings.Contains(host, ".") {
+		return fmt.Errorf("%w here: %s is not among the upstreams of this cache", err, host)
+	}
+	prefix := "UPSTREAM" // The client may have no permission to learn the name of a private upstream.
+	if hub, _ := r.find(ctx, "docker.io/"+repository); hub != nil {
+		prefix = hub.opt.Name
+	}
+	return fmt.Errorf("%w here: this registry is a cache, so put the upstream before the name, as in %s/%s", err, prefix, repository)
 }
 
 // Manifest returns a stored manifest, or fetches it from upstream.
@@ -158,7 +174,11 @@ func (r *Registries) Manifest(ctx context.Context, repository string, d digest.D
 		return nil, err
 	}
 	if m == nil {
-		return r.Store.Manifest(ctx, name, d)
+		found, err := r.Store.Manifest(ctx, name, d)
+		if r.SuggestPrefix {
+			err = r.explain(ctx, repository, err)
+		}
+		return found, err
 	}
 	return m.Manifest(ctx, name, d)
 }

@@ -216,6 +216,12 @@ type Stats struct {
 	Removed int64 // images that this process has removed
 }
 
+// Measure is like Stats, but first measures the size.
+func (c *Cache) Measure(ctx context.Context) (Stats, error) {
+	_, err := c.size(ctx)
+	return c.Stats(), err
+}
+
 // Stats reports how full the cache is.
 func (c *Cache) Stats() Stats {
 	if c == nil {

@@ -86,7 +86,9 @@ func (s *Sessions) Viewer(r *http.Request) *access.Viewer {
 		if action == access.Push { // The pages show quotas to those who normally may push.
 			return false
 		}
-		return isStranger && action == access.Scan || s.writes.WhyRefused(policy.Action(action)) != ""
+		// Except in a cache, any machine may report running images to a registry without logins.
+		isOnlyLocal := action == access.Scan || (action == access.Report && s.config.Mirror.Only)
+		return (isStranger && isOnlyLocal) || s.writes.WhyRefused(policy.Action(action)) != ""
 	}
 	v.May = func(action, repository string) bool {
 		_, ok := s.authorizer.May(id, repository, policy.Action(action))
@@ -167,7 +169,7 @@ func (s *Sessions) Login(w http.ResponseWriter, r *http.Request, name, password 
 	if s.authorizer == nil {
 		return errors.New("This registry has no users: nobody has to sign in.") //nolint:staticcheck // The message is shown on a page.
 	}
-	if !s.isEncrypted(r) && !isLocal(r) && s.host == nil {
+	if !s.IsEncrypted(r) && !isLocal(r) && s.host == nil {
 		return errors.New("The password would be sent unencrypted. Use https. If a proxy terminates TLS, an administrator must set http.host.") //nolint:staticcheck // The message is shown on a page.
 	}
 	_, session, err := s.authorizer.SignIn(r, name, password)
@@ -200,11 +202,11 @@ func (s *Sessions) Logout(w http.ResponseWriter, r *http.Request) error {
 func (s *Sessions) setCookie(w http.ResponseWriter, r *http.Request, value string, age int) {
 	http.SetCookie(w, &http.Cookie{
 		Name: sessionCookie, Value: value, Path: s.PublicPath(r) + "/ui/", MaxAge: age,
-		HttpOnly: true, Secure: s.isEncrypted(r), SameSite: http.SameSiteLaxMode,
+		HttpOnly: true, Secure: s.IsEncrypted(r), SameSite: http.SameSiteLaxMode,
 	})
 }
 
-// isEncrypted reports whether the browser uses TLS, as far as the registry can tell.
-func (s *Sessions) isEncrypted(r *http.Request) bool {
+// IsEncrypted reports whether the browser uses TLS, as far as the registry can tell.
+func (s *Sessions) IsEncrypted(r *http.Request) bool {
 	return r.TLS != nil || s.host != nil && s.host.Scheme == "https" || r.Header.Get("X-Forwarded-Proto") == "https"
 }

@@ -22,8 +22,12 @@ func OpenMirror(s *config.Settings, store *images.Store, log *slog.Logger) (mirr
 		space := mirrorcache.New(store, Cache(c))
 		return mirror.NewRegistries(store, MirroredRegistries(c, space, log))
 	}
-	return nil, errors.New("this registry is not a mirror; give a --config with an upstream in mirror.registries")
+	return nil, ErrNoMirror
 }
+
+// ErrNoMirror is the error of OpenMirror for a configuration without upstreams.
+var ErrNoMirror = errors.New("this registry is not a mirror; give a --config with an upstream in mirror.registries; " +
+	"if it runs with serve --mirror NAMES, set REGISTRY_MIRROR_REGISTRIES=NAMES")
 
 // FullName returns the name under which a repository is stored, and reports whether the repository
 // is mirrored. For example, docker.io/alpine is stored as docker.io/library/alpine.

@@ -19,6 +19,15 @@ type Writes struct {
 
 // WhyRefused returns why an action is refused in every repository, or "" if it is not.
 func (w Writes) WhyRefused(action policy.Action) string {
+	if w.Config.Mirror.Only && (action == policy.Push || action == policy.Delete) {
+		return "this registry is only a cache, and accepts no pushes or deletions"
+	}
+	return w.WhyDisabled(action)
+}
+
+// WhyDisabled is like WhyRefused, but ignores mirror.only, which restricts only clients. It is for
+// the registry's own work, such as retention.
+func (w Writes) WhyDisabled(action policy.Action) string {
 	changesImages := action == policy.Push || action == policy.Delete
 	switch {
 	case action == policy.Pull || action == policy.Admin:

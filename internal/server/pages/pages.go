@@ -57,8 +57,12 @@ func New(h *registry.Registry, gatedAPI http.Handler, state *ready.Readiness, m 
 	if h.Backup != nil {
 		opt.Bucket = h.Backup.Status
 	}
+	opt.CachePage = web.CacheOptions{
+		Upstreams: h.Settings.Config.Mirror.Registries, Only: h.Settings.Config.Mirror.Only, Counters: h.MirrorStats, IsEncrypted: logins.IsEncrypted,
+	}
 	if h.Cache != nil {
 		opt.Cache = h.Cache.Stats
+		opt.CachePage.Measure = h.Cache.Measure
 	}
 	if h.Authorizer != nil {
 		opt.Tokens = h.Tokens

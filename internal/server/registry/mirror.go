@@ -57,6 +57,7 @@ func (h *Registry) openMirror(c *config.Config, parts Parts, opened *backend.Sto
 	if err != nil {
 		return nil, fmt.Errorf("mirror.registries: %w", err)
 	}
+	m.SuggestPrefix = c.Mirror.Only
 	h.Mirrors = m
 	h.MirrorStats, h.closers = m.Stats, append(h.closers, m.Close, h.Cache.Start())
 	if c.Mirror.HasDelay() {

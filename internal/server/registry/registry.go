@@ -112,7 +112,7 @@ func New(ctx context.Context, s *config.Settings, parts Parts, opened *backend.S
 		Settings: s, Records: h.Records, Rules: h.Images.Rules, Secret: h.Images.SharedSecret,
 		PublicURL: parts.publicURL, Proxies: parts.Proxies, Audit: parts.Audit, Log: log,
 	})
-	h.TeamRetention = teamretention.New(h.Images, h.Tokens.Teams(), h.Writes.WhyRefused)
+	h.TeamRetention = teamretention.New(h.Images, h.Tokens.Teams(), h.Writes.WhyDisabled)
 	h.Collector = gc.New(h.Images, h.collectOptions(parts))
 	h.Tokens.PauseCleanupWhile(h.Collector.Clock().IsPaused)
 	served, err := h.openMirror(s.Config, parts, opened, log)

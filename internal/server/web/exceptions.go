@@ -164,6 +164,8 @@ func (h *Handler) withdrawException(r *route.Request) (*route.Page, error) {
 	switch {
 	case !h.mayEnd(r.Viewer, e):
 		denied = "Only the approvers of its rule and administrators can withdraw an exception."
+	case h.opt.CachePage.Only && !r.Viewer.Users && r.Viewer.WhyNoRelease != "":
+		denied = r.Viewer.WhyNoRelease + "."
 	case r.Viewer.ReadOnly:
 		denied = "This registry is read-only. To end its exceptions, remove the approvers from the rule."
 	}

@@ -32,6 +32,7 @@ func (h *Handler) menu(v *access.Viewer, current string) []menuEntry {
 	isVisitor := v.Users && !hasLogin
 	sections := []menuEntry{
 		section("Repositories", current, []menuPage{{"repositories", "Repositories", "", true}}),
+		section("Cache", current, []menuPage{{"cache", "Cache", "cache", h.offersCache(v)}}),
 		section("Teams", current, []menuPage{{"teams", "Teams", "teams", hasLogin && h.accessRules().HasTeams()}}),
 		section("Security", current, []menuPage{
 			{"vulnerabilities", "Vulnerabilities", "vulnerabilities", h.seenScans.Load()},

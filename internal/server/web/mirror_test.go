@@ -57,6 +57,7 @@ func (h hub) configure(o *Options) {
 	o.Mirror.Delayed = h
 	o.Mirror.Await = func(context.Context) error { return nil }
 	o.Waiting = h.Waiting
+	o.CachePage = cacheOf("docker.io")
 }
 
 // submit posts a form, and returns the page to which the browser is sent.

@@ -527,6 +527,17 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/Dismissal"}}}
         default: {$ref: "#/components/responses/Error"}
 
+  /ui/cache:
+    get:
+      operationId: getCache
+      summary: Show the upstreams of the cache, its counters, and the settings for clients
+      description: A client sees only the upstreams from which it may pull. The figures require the permission admin.
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/CachePage"}}}
+        default: {$ref: "#/components/responses/Error"}
+
   /ui/blocked:
     get:
       operationId: listBlockedImages
@@ -1926,6 +1937,44 @@ components:
       required: [image]
       properties:
         image: {type: string, minLength: 1, description: "The image of a block, or REPOSITORY:TAG or REPOSITORY:TAG@DIGEST for a release."}
+    CachePage:
+      type: object
+      required: [upstreams, clients]
+      properties:
+        upstreams:
+          type: array
+          items:
+            type: object
+            required: [name]
+            properties:
+              name: {type: string}
+              pull_limit:
+                description: The limit that the upstream has last reported.
+                type: object
+                required: [total, remaining]
+                properties:
+                  total: {type: integer}
+                  remaining: {type: integer}
+        usage:
+          description: The counters of the machine that answers, since its start.
+          type: object
+          required: [hits, misses, stale, received_bytes]
+          properties:
+            hits: {type: integer, description: Manifests and blobs that were served from the cache.}
+            misses: {type: integer, description: Manifests and blobs that were fetched from upstream.}
+            stale: {type: integer, description: Cached tags that were served because upstream failed.}
+            received_bytes: {type: integer}
+            cached_bytes: {type: integer, description: Absent if the size is unknown.}
+            max_bytes: {type: integer, description: "The limit mirror.space, if there is one."}
+        clients:
+          type: array
+          items:
+            type: object
+            required: [name, file, content]
+            properties:
+              name: {type: string}
+              file: {type: string}
+              content: {type: string}
     BlockedImages:
       type: object
       required: [blocked]

@@ -321,6 +321,7 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 	require.Contains(t, c.call(200, "/ui/image/team/app:1", ""), "an emergency")
 	c.call(200, "/ui/exceptions/withdraw", fmt.Sprintf(`{"id": %q}`, approved.ID))
 	c.call(200, "/ui/waiting", "")
+	require.Contains(t, c.call(200, "/ui/cache", ""), `"remaining": 76`)
 	c.call(200, "/ui/mirror/release", `{"image": "docker.io/library/app:1"}`)
 	c.call(200, "/ui/mirror/block", `{"image": "docker.io/library/app:1", "reason": "CVE-1"}`)
 	require.Contains(t, c.call(200, "/ui/blocked", ""), `"by": "alice"`)

@@ -179,6 +179,9 @@ func (h *Handler) report(r *route.Request) (any, error) {
 	change := access.Record{Action: access.Report, Environment: name}
 	switch {
 	case len(report.Images) == 0 && len(receipt.Denied) > 0:
+		if !r.Viewer.Users && r.Viewer.WhyNoRelease != "" {
+			return nil, r.Deny(change, r.Viewer.WhyNoRelease+".")
+		}
 		r.AuditDenial(change, "no rule permits it")
 		return nil, route.NewProblem(http.StatusForbidden, "A report requires the report permission for its repositories, even from an administrator. "+
 			"Grant it in policy.access. A token must also have been created with the action report, and for these repositories. A read-only registry accepts no reports.")

@@ -51,6 +51,8 @@ var documentTypes = map[string]any{
 	"/ui/commands/du": imageadmin.SpaceReport{}, "POST /ui/commands/rm": imageadmin.Removals{}, "POST /ui/commands/free": imageadmin.FreedQuota{},
 	"POST /ui/commands/repository-rm": imageadmin.RemovedRepository{}, "POST /ui/commands/undelete": imageadmin.Restoration{}, "POST /ui/dismiss": adminapi.Dismissal{},
 
+	"/ui/cache": CachePage{},
+
 	"/ui/blocked": BlockedImages{}, "POST /ui/mirror/block": mirroradmin.BlockResult{}, "POST /ui/mirror/unblock": mirroradmin.BlockEntry{}, "POST /ui/mirror/release": mirroradmin.ReleasedImage{},
 }
 

@@ -104,6 +104,8 @@ type Options struct {
 	// Cache returns the usage of the pull-through cache. The function is nil if no such cache is
 	// configured.
 	Cache func() mirrorcache.Stats
+	// CachePage describes the upstreams of the mirror section. It is zero if there are none.
+	CachePage CacheOptions
 	// Waiting lists a repository's new upstream images that the pull-through cache does not serve
 	// yet, because the configured delay has not passed. If repository is "", it covers all
 	// repositories. Waiting is nil if no delay is configured.
@@ -236,6 +238,7 @@ func New(opt Options) *Handler {
 	h.addExceptionRoutes()
 	h.router.Page("GET /ui/waiting", h.waiting)
 	h.addMirrorRoutes()
+	h.router.Page("GET /ui/cache", h.cache)
 	h.router.Page("GET /ui/space", h.spacePage)
 	h.router.Page("GET /ui/free", h.confirmFree)
 	h.router.Action("/ui/free", route.Parameters{"repository": route.ListField}, h.free)
@@ -308,6 +311,7 @@ type frame struct {
 	Note        note            // the flash message that confirms the viewer's last action
 	Menu        []menuEntry
 	Mirror      mirror.Cache // nil if the registry is not a mirror
+	OnlyCache   bool         // the registry accepts no pushes, because of mirror.only
 	Assets      string       // the hash that versions the URLs of static files, such as the style sheet
 	formPage    string
 }
@@ -327,7 +331,7 @@ func (h *Handler) frame(r *route.Request, p *route.Page) *frame {
 	f := &frame{
 		Page: p, View: p.View, Base: h.Base(r.Request), Host: h.host(r.Request), Version: h.opt.Version,
 		Viewer: r.Viewer, Path: h.opt.PublicPath(r.Request) + r.URL.RequestURI(), SignIn: h.canSignIn(r), Assets: assetsVersion(),
-		Menu: h.menu(r.Viewer, p.Section), Mirror: h.opt.Mirror.Cache, formPage: formPage(r, p),
+		Menu: h.menu(r.Viewer, p.Section), Mirror: h.opt.Mirror.Cache, OnlyCache: h.opt.CachePage.Only, formPage: formPage(r, p),
 	}
 	if r.Viewer.BySignIn {
 		f.DockerLogin = h.opt.PublicPath(r.Request) + signin.Path

@@ -75,8 +75,8 @@ func (s *Scanner) storeScan(r *route.Request) (*route.Page, error) {
 		if r.Viewer.Name != "" { // Anonymous clients must not be able to fill the audit log.
 			r.AuditDenial(access.Record{Action: access.Scan, Repository: repository, Digest: d}, "no rule permits it")
 		}
-		if !r.Viewer.Users && r.Viewer.Why != "" {
-			return nil, route.NewProblem(http.StatusForbidden, r.Viewer.Why+".")
+		if !r.Viewer.Users && r.Viewer.WhyNoRelease != "" {
+			return nil, route.NewProblem(http.StatusForbidden, r.Viewer.WhyNoRelease+".")
 		}
 		return nil, route.NewProblem(http.StatusForbidden, "Storing a scan result requires the scan permission, and a registry that is not read-only.")
 	case !r.SentJSON():

@@ -1,0 +1,125 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"reflect"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/yamldoc"
+)
+
+// isUpstreamName reports whether name is valid as MirroredRegistry.Name.
+func isUpstreamName(name string) bool {
+	return name != "" && !strings.ContainsAny(name, "/:*?[]{}") && policy.CheckRepositories(name) == nil
+}
+
+// expandUpstreams replaces the plain names in a value of mirror.registries with entries that have
+// only a name. It returns a value of any other type t unchanged. The new nodes inherit their
+// environment variable in variables.
+func expandUpstreams(t reflect.Type, n *yaml.Node, variables map[*yaml.Node]string) *yaml.Node {
+	if t != reflect.TypeFor[[]MirroredRegistry]() || yamldoc.IsNull(n) || n.Kind == yaml.MappingNode {
+		return n
+	}
+	items := n.Content
+	if n.Kind == yaml.ScalarNode {
+		items = []*yaml.Node{n}
+	}
+	list := &yaml.Node{Kind: yaml.SequenceNode, Line: n.Line}
+	for _, item := range items {
+		names, _ := yamldoc.List(item, yamldoc.Word)
+		isPlain := item.Kind == yaml.ScalarNode && len(names) > 0 && !strings.HasPrefix(item.Value, "name:")
+		if !isPlain { // The decoder checks it, and reports a missing space after "name:".
+			list.Content = append(list.Content, item)
+			continue
+		}
+		for _, name := range names {
+			entry := &yaml.Node{Kind: yaml.MappingNode, Line: item.Line}
+			value := yamldoc.ToNode(name)
+			yamldoc.Put(entry, "name", value)
+			entry.Content[0].Line = item.Line
+			variables[entry] = variables[item]
+			variables[value] = variables[item]
+			list.Content = append(list.Content, entry)
+		}
+	}
+	return list
+}
+
+// LoadCache returns the settings of "serve --mirror": those of the file at path, or of
+// Default(dataDir) if path is empty, with mirror.only and the given upstreams. It fails if the
+// configuration already takes images from other registries.
+func LoadCache(path, dataDir string, upstreams []string) (*Settings, error) {
+	if len(upstreams) == 0 {
+		return nil, errors.New("--mirror: name the registries to cache, such as docker.io,ghcr.io")
+	}
+	for _, name := range upstreams {
+		if !isUpstreamName(name) {
+			return nil, fmt.Errorf("--mirror: bad value%s; expected names such as docker.io,ghcr.io; a URL or a port needs mirror.registries in a configuration file", shown("", name))
+		}
+	}
+	var conflict string
+	complete := func(root *yaml.Node) {
+		conflict = otherSource(root)
+		section := subsection(root, "mirror")
+		yamldoc.Put(section, "only", yamldoc.ToNode(true))
+		yamldoc.Put(section, "registries", yamldoc.ToNode(upstreams))
+	}
+	var s *Settings
+	var err error
+	if path == "" {
+		s, err = defaultsWith(dataDir, complete)
+	} else {
+		s, err = loadWith(path, complete)
+	}
+	if conflict != "" {
+		return nil, fmt.Errorf("--mirror cannot be combined with %s in the configuration or the environment; remove one of them", conflict)
+	}
+	if err != nil {
+		return nil, err
+	}
+	s.flagUpstreams = upstreams
+	return s, nil
+}
+
+// otherSource returns a key of the document that names another registry, or "".
+func otherSource(root *yaml.Node) string {
+	for _, key := range []string{"mirror.registries", "proxy.remoteurl", "follow"} {
+		n := root
+		for name := range strings.SplitSeq(key, ".") {
+			n = yamldoc.Get(n, name)
+		}
+		if !yamldoc.IsNull(n) && (len(n.Content) > 0 || n.Value != "") {
+			return key
+		}
+	}
+	return ""
+}
+
+// Names returns the names of the upstreams.
+func (m *Mirror) Names() (names []string) {
+	for _, r := range m.Registries {
+		names = append(names, r.Name)
+	}
+	return names
+}
+
+// publicImages has a small image for each well-known upstream.
+var publicImages = map[string]string{
+	"docker.io":       "library/alpine",
+	"ghcr.io":         "containerd/busybox:1.36",
+	"registry.k8s.io": "pause:3.10.2",
+}
+
+// Example returns the full name of an image to try the cache with. It has the placeholder IMAGE
+// unless the upstream is well known, and all its repositories are mirrored.
+func (r *MirroredRegistry) Example() string {
+	image, ok := publicImages[r.Name]
+	if !ok || len(r.Repositories) > 0 {
+		image = "IMAGE"
+	}
+	return r.Name + "/" + image
+}

@@ -1,0 +1,145 @@
+package web
+
+import (
+	"context"
+	"net"
+	"net/http"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirrorcache"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
+)
+
+// CacheOptions configure the page Cache. With Upstreams, only Measure may be nil.
+type CacheOptions struct {
+	Upstreams   []config.MirroredRegistry
+	Only        bool // see config.Mirror.Only
+	Counters    func() mirror.Stats
+	Measure     func(context.Context) (mirrorcache.Stats, error)
+	IsEncrypted func(*http.Request) bool // reports whether clients reach the registry over TLS
+}
+
+// CachePage shows whether the pull-through cache works, and how clients use it.
+type CachePage struct {
+	Upstreams []CacheUpstream  `json:"upstreams"`
+	Usage     *CacheUsage      `json:"usage,omitempty"` // nil unless the viewer is an administrator
+	Clients   []ClientSettings `json:"clients"`
+
+	Example     string `json:"-"` // an image to pull
+	IsPlainHTTP bool   `json:"-"`
+	IsLoopback  bool   `json:"-"` // the address in the settings is useless on other machines
+}
+
+// CacheUpstream is an upstream from which the viewer may pull.
+type CacheUpstream struct {
+	Name  string     `json:"name"`
+	Limit *PullLimit `json:"pull_limit,omitempty"` // nil if unknown, or if CachePage.Usage is nil
+}
+
+// PullLimit is the rate limit that an upstream has last reported.
+type PullLimit struct {
+	Total     int `json:"total"`
+	Remaining int `json:"remaining"`
+}
+
+// CacheUsage holds the counters of mirror.Stats, and the size of the cache.
+type CacheUsage struct {
+	Hits          int    `json:"hits"`
+	Misses        int    `json:"misses"`
+	Stale         int    `json:"stale"`
+	ReceivedBytes int64  `json:"received_bytes"`
+	CachedBytes   *int64 `json:"cached_bytes,omitempty"` // nil if unknown
+	MaxBytes      int64  `json:"max_bytes,omitempty"`
+}
+
+// cache shows the page Cache. Its figures need the same permission as the status.
+func (h *Handler) cache(r *route.Request) (*route.Page, error) {
+	opt := &h.opt.CachePage
+	if len(opt.Upstreams) == 0 {
+		return nil, route.NotFound("This registry has no upstreams in mirror.registries.")
+	}
+	address := url.URL{Scheme: "http", Host: h.host(r.Request)}
+	if opt.IsEncrypted(r.Request) {
+		address.Scheme = "https"
+	}
+	v := &CachePage{Upstreams: []CacheUpstream{}, IsPlainHTTP: address.Scheme == "http"}
+	v.IsLoopback = address.Hostname() == "localhost" || net.ParseIP(address.Hostname()).IsLoopback()
+	var counters mirror.Stats
+	if r.Viewer.Admin {
+		counters = opt.Counters()
+		v.Usage = h.cacheUsage(r.Context(), counters)
+	}
+	var names []string
+	for _, u := range opt.Upstreams {
+		if !h.mayPullFrom(r.Viewer, u.Name) {
+			continue
+		}
+		if len(names) == 0 {
+			v.Example = u.Example()
+		}
+		names = append(names, u.Name)
+		upstream := CacheUpstream{Name: u.Name}
+		for _, limit := range counters.Limits {
+			if limit.Registry == u.Name {
+				upstream.Limit = &PullLimit{Total: int(limit.Total), Remaining: int(limit.Remaining)}
+			}
+		}
+		v.Upstreams = append(v.Upstreams, upstream)
+	}
+	v.Clients = clientSettings(address, names)
+	return &route.Page{Title: "Cache", Section: "cache", Template: "cache.html", View: v}, nil
+}
+
+// cacheUsage omits the size if the storage fails, because the cache still relays pulls then.
+func (h *Handler) cacheUsage(ctx context.Context, counters mirror.Stats) *CacheUsage {
+	usage := &CacheUsage{Hits: int(counters.Hits), Misses: int(counters.Misses), Stale: int(counters.Stale), ReceivedBytes: int64(counters.Bytes)}
+	if h.opt.CachePage.Measure == nil {
+		return usage
+	}
+	space, err := h.opt.CachePage.Measure(ctx)
+	usage.MaxBytes = space.Space
+	if err != nil {
+		h.opt.Logger.Warn("cannot measure the cache", "error", err)
+		return usage
+	}
+	usage.CachedBytes = &space.Bytes
+	return usage
+}
+
+// offersCache reports whether the page Cache has anything to show to the viewer.
+func (h *Handler) offersCache(v *access.Viewer) bool {
+	return slices.ContainsFunc(h.opt.CachePage.Upstreams, func(u config.MirroredRegistry) bool { return v.Admin || h.mayPullFrom(v, u.Name) })
+}
+
+var (
+	wildcard     = regexp.MustCompile(`\*+|\?`)
+	alternatives = regexp.MustCompile(`\{([^,}]*)[^}]*\}`)
+)
+
+// mayPullFrom reports whether the viewer may pull some repository of an upstream. It tries one name
+// for each pattern of the rules and of the viewer's token, so an intricate pattern may hide an
+// upstream, but none can reveal one.
+func (h *Handler) mayPullFrom(v *access.Viewer, upstream string) bool {
+	mayPullSample := func(pattern string) bool {
+		if !strings.HasPrefix(pattern, upstream+"/") {
+			return false
+		}
+		return v.MayPull(wildcard.ReplaceAllString(alternatives.ReplaceAllString(pattern, "$1"), "x"))
+	}
+	patterns := []string{upstream + "/*", upstream + "/library/*"}
+	if limits := v.Identity.Limits; limits != nil {
+		patterns = append(patterns, limits.Repositories...)
+	}
+	if rules := h.accessRules(); rules != nil {
+		for i := range rules.Rules {
+			patterns = append(patterns, rules.Rules[i].Repositories...)
+		}
+	}
+	return slices.ContainsFunc(patterns, mayPullSample)
+}

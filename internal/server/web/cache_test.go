@@ -1,0 +1,115 @@
+package web
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"net/url"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirrorcache"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+)
+
+// cacheOf describes a cache that has been used. The first upstream has a pull limit.
+func cacheOf(upstreams ...string) CacheOptions {
+	opt := CacheOptions{
+		Counters: func() mirror.Stats {
+			return mirror.Stats{Hits: 1234, Misses: 56, Bytes: 7 << 20, Limits: []remote.Limit{{Registry: upstreams[0], Total: 100, Remaining: 76}}}
+		},
+		Measure: func(context.Context) (mirrorcache.Stats, error) {
+			return mirrorcache.Stats{Bytes: 6 << 20, Space: 1 << 30}, nil
+		},
+		IsEncrypted: func(*http.Request) bool { return false },
+	}
+	for _, name := range upstreams {
+		opt.Upstreams = append(opt.Upstreams, config.MirroredRegistry{
+			Name: name, URL: "https://hidden.example.org", Login: config.Login{Username: "hidden", Password: "hidden"},
+		})
+	}
+	return opt
+}
+
+func TestCachePageShowsFiguresOnlyToAdministrators(t *testing.T) {
+	s := newSite(t, func(o *Options) { o.CachePage = cacheOf("docker.io", "ghcr.io") })
+	figures := []string{"1,234", "7.0 MiB", "6.0 MiB", "1.0 GiB", "76 of 100 left"}
+	_, html := s.get("/ui/cache")
+	for _, figure := range figures {
+		require.Contains(t, html, figure)
+	}
+	require.NotContains(t, html, "hidden.example.org")
+
+	s.people.viewer.Admin = false
+	_, html = s.get("/ui/cache")
+	require.Contains(t, html, "ghcr.io")
+	for _, figure := range figures {
+		require.NotContains(t, html, figure)
+	}
+	var v CachePage
+	s.view("/ui/cache", &v)
+	require.Nil(t, v.Usage)
+	require.Equal(t, []CacheUpstream{{Name: "docker.io"}, {Name: "ghcr.io"}}, v.Upstreams)
+}
+
+func TestCachePageSurvivesAFailedMeasurement(t *testing.T) {
+	s := newSite(t, func(o *Options) {
+		o.CachePage = cacheOf("docker.io")
+		o.CachePage.Measure = func(context.Context) (mirrorcache.Stats, error) { return mirrorcache.Stats{}, errors.New("no quorum") }
+	})
+	var v CachePage
+	s.view("/ui/cache", &v)
+	require.Equal(t, &CacheUsage{Hits: 1234, Misses: 56, ReceivedBytes: 7 << 20}, v.Usage)
+}
+
+func TestCachePageHidesOtherUpstreams(t *testing.T) {
+	upstreams := []string{"docker.io", "ghcr.io", "internal.example.org"}
+	s := newSite(t, func(o *Options) { o.CachePage = cacheOf(upstreams...) })
+	for pattern, want := range map[string][]string{
+		"**":                      upstreams,
+		"*/library/*":             upstreams,
+		"{docker.io,ghcr.io}/**":  upstreams[:2],
+		"docker.io/library/nginx": {"docker.io"},
+		"ghcr.io/{fluxcd,a}/*-?":  {"ghcr.io"},
+		"*":                       nil,
+		"docker.iox/**":           nil,
+	} {
+		rules := &policy.Access{Rules: []policy.AccessRule{
+			{Name: "cache", Repositories: policy.Patterns{pattern}, Pull: []string{"anonymous"}},
+			{Name: "staff", Repositories: policy.Patterns{"internal.example.org/**"}, Pull: []string{"alice"}},
+		}}
+		s.images.SetRules(&policy.Rules{Access: rules})
+		s.people.viewer = access.Viewer{Users: true, May: func(action, repository string) bool {
+			_, ok := rules.Allows(policy.User{}, repository, policy.Action(action))
+			return ok
+		}}
+		_, html := s.get("/ui/cache")
+		var shown []string
+		for _, name := range upstreams {
+			if strings.Contains(html, name) {
+				shown = append(shown, name)
+			}
+		}
+		require.Equal(t, want, shown, pattern)
+		_, html = s.get("/ui/")
+		require.Equal(t, want != nil, strings.Contains(html, `href="/ui/cache"`), pattern)
+	}
+}
+
+// e2e.TestServeMirror gives the settings for plain HTTP to real clients.
+func TestSettingsWithTLSAllowNothingInsecure(t *testing.T) {
+	cache := url.URL{Scheme: "https", Host: "cache.example.org"}
+	list := clientSettings(cache, []string{"docker.io"})
+	require.Len(t, list, 5)
+	for _, client := range list {
+		require.Contains(t, client.Content, "cache.example.org", client.Name)
+		require.NotRegexp(t, `insecure|http\b`, client.Content, client.Name)
+	}
+	require.Equal(t, "containerd", clientSettings(cache, []string{"ghcr.io"})[0].Name, "Docker needs no settings")
+}
