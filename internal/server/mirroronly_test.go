@@ -160,7 +160,7 @@ func TestMirrorOnlyOverridesPermissions(t *testing.T) {
 	t.Parallel()
 	r := configFile{more: fmt.Sprintf(`
 auth: {htpasswd: {realm: test, path: %s}}
-policy: {access: [{name: all, repositories: ["**"], push: [alice], delete: [alice], admin: [alice]}]}
+policy: {access: [{name: all, repositories: ["**"], push: [alice], delete: [alice], admin: [alice]}], teams: {prefix: teams, retention: true}}
 mirror: {only: false, registries: [{name: docker.io, url: 'http://127.0.0.1:1'}]}`, passwords(t, "alice"))}.start(t)
 	image := pushImage(t, r.url, "alice", "app", "1")
 	r.restartWith("only: false", "only: true")
@@ -171,6 +171,10 @@ mirror: {only: false, registries: [{name: docker.io, url: 'http://127.0.0.1:1'}]
 	alice.PostJSON(http.StatusForbidden, "/ui/copy", `{"source": "app:1", "destination": "copy"}`)
 	alice.PostJSON(http.StatusCreated, "/ui/tokens/create", `{"name": "laptop"}`)
 	alice.Expect(http.StatusOK, "GET", "/v2/app/manifests/1", nil)
+
+	require.Less(t, alice.Do("POST", "/ui/teams/create", []byte(`{"team": "shop"}`), "Content-Type", "application/json").StatusCode, 300)
+	retention := alice.Expect(http.StatusOK, "GET", "/ui/team/shop/retention", nil, "Accept", "application/json")
+	require.NotContains(t, retention.Text(), "only a cache", "retention keeps running")
 }
 
 // Upstream has the image, but a name without a prefix is never fetched.

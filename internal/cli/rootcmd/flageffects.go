@@ -68,11 +68,11 @@ func (u *unusedFlags) why(cmd *cobra.Command, args []string) string {
 	return ""
 }
 
-// refusesEmptyLists reports whether a command returns an error for a list flag with an empty value.
+// refusesEmptyList reports whether a command returns an error for a list flag with an empty value.
 // Such a command needs no warning about the empty value.
-func refusesEmptyLists(cmd *cobra.Command) bool {
+func refusesEmptyList(cmd *cobra.Command, flag string) bool {
 	name := strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ")
-	return name == "token create" || name == "merge"
+	return name == "token create" || name == "merge" || flag == "mirror"
 }
 
 // ignoredFlags returns warnings about the flags on a parsed command line that have no effect.
@@ -86,7 +86,7 @@ func ignoredFlags(cmd *cobra.Command, args []string) (warnings []string) {
 		}
 	}
 	cmd.Flags().Visit(func(f *pflag.Flag) {
-		if cli.IsEmptyList(f) && !refusesEmptyLists(cmd) {
+		if cli.IsEmptyList(f) && !refusesEmptyList(cmd, f.Name) {
 			warnings = append(warnings, fmt.Sprintf("--%s is empty, and has no effect", f.Name))
 		}
 	})
