@@ -1,0 +1,110 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"syscall"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/certtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
+)
+
+// serveAsPublicRegistries makes a registry of an isolated test answer as Docker Hub and as GHCR. It
+// returns the file with their certificate.
+func serveAsPublicRegistries(t *testing.T, upstream *process) (certificate string) {
+	names := []string{"registry-1.docker.io", "ghcr.io"}
+	for _, name := range names {
+		addDNSRecord(t, name, "192.0.2.1")
+	}
+	pair := certtest.Issue(t, nil, x509.Certificate{DNSNames: names})
+	listener, err := net.Listen("tcp", "192.0.2.1:443")
+	require.NoError(t, err)
+	proxy := httptest.NewUnstartedServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
+		r.SetURL(&url.URL{Scheme: "http", Host: upstream.addr})
+	}})
+	require.NoError(t, proxy.Listener.Close())
+	proxy.Listener = listener
+	proxy.TLS = &tls.Config{Certificates: []tls.Certificate{pair.TLS()}}
+	proxy.StartTLS()
+	t.Cleanup(proxy.Close)
+	return publicFile(t, string(pair.CertPEM))
+}
+
+// Real clients pull through "serve --mirror" with the settings of the page Cache, over plain HTTP.
+// Only the cache trusts the upstreams' certificate, so no client can bypass it.
+func TestServeMirror(t *testing.T) {
+	if !isolated(t) {
+		return
+	}
+	upstream := serve(t, "--data", t.TempDir())
+	for _, name := range []string{"library/app", "team/app"} {
+		image := registrytest.ImageFor(runtime.GOARCH, registrytest.Layer(registrytest.Tar("name", name)))
+		registrytest.New(t, "http://"+upstream.addr).Push(name, image, "1")
+	}
+	trust := []string{"SSL_CERT_FILE=" + serveAsPublicRegistries(t, upstream)}
+	const address = "cache.example.org:5000"
+	addDNSRecord(t, "cache.example.org", "192.0.2.2")
+	startWith(t, trust, registryLine, "serve", "--mirror", "docker.io,ghcr.io", "--listen", ":5000", "--data", t.TempDir())
+
+	var page struct {
+		Clients []struct{ Name, File, Content string }
+		Usage   struct{ Hits, Misses int }
+	}
+	readPage := func() {
+		resp := registrytest.New(t, "http://192.0.2.2:5000").Expect(http.StatusOK, "GET", "/ui/cache", nil, "Accept", "application/json", "Host", address)
+		require.NoError(t, json.Unmarshal(resp.Content, &page))
+	}
+	readPage()
+	for _, dir := range []string{"/etc/docker", "/etc/containerd", "/etc/containers/registries.conf.d"} {
+		require.NoError(t, syscall.Mount("tmpfs", dir, "tmpfs", 0, ""))
+	}
+	hasDockerMirror := dockerTakesPaths(t)
+	for _, client := range page.Clients {
+		if client.Name == "k3s" || client.Name == "BuildKit" {
+			continue
+		}
+		if client.Name == "Docker" && !hasDockerMirror { // as the page advises
+			client.Content = regexp.MustCompile(`.*"registry-mirrors".*\n`).ReplaceAllString(client.Content, "")
+		}
+		require.NoError(t, os.MkdirAll(filepath.Dir(client.File), 0o755))
+		filetest.Write(t, client.File, client.Content)
+	}
+
+	containerd, store, docker := startContainerd(t), containersStore(t), startDocker(t)
+	for _, name := range []string{"docker.io/library/app:1", "ghcr.io/team/app:1"} {
+		must(t, nil, "ctr", append(containerd, "images", "pull", "--hosts-dir", "/etc/containerd/certs.d", "--snapshotter", "native", name)...)
+		must(t, nil, "podman", append(store, "pull", name)...)
+	}
+	if hasDockerMirror {
+		must(t, docker, "docker", "pull", "app:1")
+	}
+	must(t, docker, "docker", "pull", address+"/ghcr.io/team/app:1")
+
+	must(t, docker, "docker", "tag", address+"/ghcr.io/team/app:1", address+"/own")
+	out, err := command(t, docker, "docker", "push", address+"/own")
+	require.Error(t, err)
+	require.Regexp(t, "only a cache|405", out)
+	out, err = command(t, nil, "podman", append(store, "pull", "--tls-verify=false", address+"/app:1")...)
+	require.Error(t, err)
+	require.Contains(t, out, "as in docker.io/app")
+
+	readPage()
+	require.Positive(t, page.Usage.Hits)
+	require.Positive(t, page.Usage.Misses)
+}
