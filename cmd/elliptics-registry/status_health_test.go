@@ -14,6 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/ready"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
 )
@@ -95,4 +96,15 @@ func TestHealthOfDirectory(t *testing.T) {
 	clitest.OnStore(t, dir, func(context.Context, *elliptics.Session) {
 		clitest.MustRun(t, "health", "--data", dir)
 	})
+}
+
+// A cluster member without a quorum still serves pulls, so only --quorum fails.
+func TestHealthWithQuorum(t *testing.T) {
+	server := httptest.NewServer(ready.Handler(func(context.Context) ready.Condition {
+		return ready.Condition{Status: ready.StatusDegraded, NoQuorum: true, Reasons: []string{"no quorum"}}
+	}))
+	defer server.Close()
+	address := server.Listener.Addr().String()
+	clitest.MustRun(t, "health", "--listen", address)
+	clitest.Run(t, "health", "--listen", address, "--quorum").ExpectError(t, cli.StatusProblems, "503 Service Unavailable: no quorum")
 }

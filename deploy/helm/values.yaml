@@ -157,6 +157,9 @@ serviceAccount: # for the registries, nodes, and jobs
   name: "" # default: the name of the Service if the account is created, and otherwise "default"
   annotations: {} # such as {eks.amazonaws.com/role-arn: "arn:aws:iam::111122223333:role/registry"}
 userID: 65532 # the user and group of all pods; "" lets the platform choose, as OpenShift requires
+# The SELinux level of the pods that mount a data or backup volume, so that a job cannot take a volume
+# from the registry. "" omits it. It is also omitted on OpenShift, and if userID is "".
+seLinuxLevel: "s0:c655,c932"
 nodeSelector: {}
 tolerations: []
 affinity: {} # added to the rules that spread nodes and registries over machines

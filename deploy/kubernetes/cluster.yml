@@ -96,6 +96,8 @@ spec:
         runAsUser: 65532
         runAsGroup: 65532
         fsGroup: 65532
+        # With another SELinux level, the backup job would take the volume from the registry.
+        seLinuxOptions: {level: "s0:c655,c932"}
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
       containers:
@@ -186,6 +188,7 @@ spec:
             runAsUser: 65532
             runAsGroup: 65532
             fsGroup: 65532
+            seLinuxOptions: {level: "s0:c655,c932"} # the registry's level
             fsGroupChangePolicy: OnRootMismatch
             seccompProfile: {type: RuntimeDefault}
           containers:

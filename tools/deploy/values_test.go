@@ -100,6 +100,7 @@ var changes = map[string]change{
 	"scanner.image":                {value: "mine", effect: `image: "mine"`},
 	"scanner.resources":            {value: "{limits: {memory: 9Gi}}", effect: `"memory":"9Gi"`},
 	"scanner.with":                 {value: "trivy", effect: "with, trivy"},
+	"seLinuxLevel":                 {value: "'s0:c1,c2'", effect: "-c655"},
 	"service.annotations":          {value: "{service: a}", effect: `"service":"a"`},
 	"service.nodePort":             {value: "30500", effect: "nodePort: 30500"},
 	"service.onlyPod":              {value: "images-elliptics-registry-1", effect: "publishNotReadyAddresses: true\n  selector: {\"app"},
@@ -231,6 +232,9 @@ func TestChartWarns(t *testing.T) {
 		"{url: 'https://a', config: {auth: {accounts: null}}}":                "without a login",
 		"{url: 'https://a', auth: {passwordFile: environment}}":               "auth.passwordFile has no effect",
 		"{auth: {passwordFile: environment}, config: {auth: {accounts: {}}}}": "Every user can delete images",
+
+		"{nodes: 3, config: {http: {tls: {clientcas: [a]}}}}": "cannot pass their probes",
+		"{config: {http: {tls: {clientcas: [a]}}}}":           "",
 
 		"{small: &s {cpu: 123m}, resources: {requests: *s}}": "small has no effect",
 		"config: {auth: {oidc: [{name: company}]}}":          "Every user can delete images",

@@ -206,7 +206,33 @@ topologySpreadConstraints:
 {{- end }}
 {{- end -}}
 
+{{/* Whether the registry refuses a TLS handshake without a client certificate. */}}
+{{- define "registry.requiresClientCertificates" -}}
+{{- $tls := ((.Values.config).http).tls | default dict -}}
+{{- $optional := has $tls.clientauth (list "request-client-cert" "verify-client-cert-if-given") -}}
+{{- if and $tls.clientcas (not $optional) -}}true{{- end -}}
+{{- end -}}
+
+{{/*
+The SELinux level of the pods that mount a data or backup volume, or "". Without one, each pod gets
+a random level, and relabels its volumes, so that a job would lock the registry out. OpenShift
+assigns one level to the whole namespace, and refuses any other.
+*/}}
+{{- define "registry.seLinuxLevel" -}}
+{{- $platformChooses := or (not (include "registry.userID" .)) (.Capabilities.APIVersions.Has "security.openshift.io/v1") -}}
+{{- if not $platformChooses -}}
+{{- hasKey .Values "seLinuxLevel" | ternary .Values.seLinuxLevel "s0:c655,c932" | default "" -}}
+{{- end -}}
+{{- end -}}
+
+{{- define "registry.userID" -}}
+{{- with hasKey .Values "userID" | ternary .Values.userID 65532 }}{{ int64 . }}{{ end -}}
+{{- end -}}
+
+{{/* The settings that all pods have: (list . $mountsDataOrBackup). */}}
 {{- define "registry.pod" -}}
+{{- $mountsDataOrBackup := index . 1 -}}
+{{- with index . 0 -}}
 terminationGracePeriodSeconds: {{ (include "registry.persistence" . | fromJson).enabled | ternary 60 300 }}
 automountServiceAccountToken: false
 enableServiceLinks: false # a Service named "registry" would set REGISTRY_ variables
@@ -215,10 +241,13 @@ serviceAccountName: {{ . }}
 {{- end }}
 securityContext:
   runAsNonRoot: true
-  {{- with hasKey .Values "userID" | ternary .Values.userID 65532 }}
-  runAsUser: {{ int64 . }}
-  runAsGroup: {{ int64 . }}
-  fsGroup: {{ int64 . }}
+  {{- with include "registry.userID" . }}
+  runAsUser: {{ . }}
+  runAsGroup: {{ . }}
+  fsGroup: {{ . }}
+  {{- end }}
+  {{- with and $mountsDataOrBackup (include "registry.seLinuxLevel" .) }}
+  seLinuxOptions: {level: {{ quote . }}}
   {{- end }}
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
@@ -233,6 +262,7 @@ tolerations: {{ toJson . }}
 {{- end }}
 {{- with .Values.priorityClassName }}
 priorityClassName: {{ . }}
+{{- end }}
 {{- end }}
 {{- end -}}
 

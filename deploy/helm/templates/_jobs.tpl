@@ -21,7 +21,7 @@ template:
   metadata:
     labels: {{ include "registry.podLabels" (list $root "maintenance") }}
   spec:
-    {{- include "registry.pod" $root | nindent 4 }}
+    {{- include "registry.pod" (list $root (or .data .backup)) | nindent 4 }}
     restartPolicy: Never
     affinity: {{ merge (.affinity | default dict) (pick ($root.Values.affinity | default dict) "nodeAffinity") | toJson }}
     containers:

@@ -2,7 +2,7 @@
 {{- define "registry.keys" -}}
 ["image", "imagePullSecrets", "fullnameOverride", "secretHooks", "parallelPods", "cluster", "nodes", "replicas", "persistence", "bucket", "url", "auth", "tls", "config",
 "configSecret", "env", "envFrom", "service", "ingress", "httpRoute", "metrics", "maintenance", "backup", "probe", "scanner", "resources",
-"serviceAccount", "userID", "nodeSelector", "tolerations", "affinity", "topologySpreadConstraints", "podLabels", "priorityClassName",
+"serviceAccount", "userID", "seLinuxLevel", "nodeSelector", "tolerations", "affinity", "topologySpreadConstraints", "podLabels", "priorityClassName",
 "podAnnotations", "extraVolumes", "extraVolumeMounts", "global", "enabled"]
 {{- end -}}
 
@@ -184,6 +184,9 @@ WARNING: bucket.url has changed, and the pod has no volume, so it no longer serv
 {{- include "registry.rolloutWarnings" . -}}
 {{- if not (or $persistence.enabled ($v.bucket).url $v.configSecret) }}
 WARNING: All images are lost when the pod is replaced. Set bucket.url and bucket.restore, or persistence.enabled.
+{{- end -}}
+{{- if and $v.nodes (include "registry.requiresClientCertificates" .) }}
+WARNING: With nodes, the registries cannot pass their probes, because the kubelet has no client certificate. Use cluster.replicas, or let a proxy check the certificates.
 {{- end -}}
 {{- if and $v.httpRoute.enabled $v.tls.existingSecret }}
 WARNING: With tls.existingSecret, the gateway needs a BackendTLSPolicy, which this chart does not create.

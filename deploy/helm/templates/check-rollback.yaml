@@ -36,7 +36,7 @@ spec:
       labels: {{ include "registry.podLabels" (list . "maintenance") }}
     spec:
       {{- /* The newer revision may have deleted the service account. */}}
-      {{- omit (include "registry.pod" . | fromYaml) "serviceAccountName" | toYaml | nindent 6 }}
+      {{- omit (include "registry.pod" (list . false) | fromYaml) "serviceAccountName" | toYaml | nindent 6 }}
       restartPolicy: Never
       affinity: {{ pick (.Values.affinity | default dict) "nodeAffinity" | toJson }}
       containers:

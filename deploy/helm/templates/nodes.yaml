@@ -69,7 +69,7 @@ spec:
       annotations: {{ toJson . }}
       {{- end }}
     spec:
-      {{- include "registry.pod" . | nindent 6 }}
+      {{- include "registry.pod" (list . true) | nindent 6 }}
       {{- include "registry.spread" (list . "node") | nindent 6 }}
       {{- $apart := include "registry.machine" (list . "node") | fromYaml }}
       {{- include "registry.affinity" (list . (dict "podAntiAffinity" (dict "requiredDuringSchedulingIgnoredDuringExecution" (list $apart)))) | nindent 6 }}

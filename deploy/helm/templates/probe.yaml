@@ -23,7 +23,7 @@ spec:
           labels: {{ include "registry.podLabels" (list . "probe") }}
         spec:
           {{- /* The probe is an ordinary client, so it does not get the cloud role for the bucket. */}}
-          {{- omit (include "registry.pod" . | fromYaml) "serviceAccountName" | toYaml | nindent 10 }}
+          {{- omit (include "registry.pod" (list . false) | fromYaml) "serviceAccountName" | toYaml | nindent 10 }}
           restartPolicy: Never
           affinity: {{ pick (.Values.affinity | default dict) "nodeAffinity" | toJson }}
           containers:

@@ -86,7 +86,7 @@ spec:
       {{- end }}
       annotations: {{ merge $annotations .Values.podAnnotations | toJson }}
     spec:
-      {{- include "registry.pod" . | nindent 6 }}
+      {{- include "registry.pod" (list . $hasVolume) | nindent 6 }}
       {{- include "registry.spread" (list . "registry") | nindent 6 }}
       {{- $apart := dict }}
       {{- if .Values.nodes }}
@@ -115,6 +115,22 @@ spec:
           lifecycle:
             preStop: {sleep: {seconds: 5}} # wait until the Service stops sending requests to this pod
           {{- end }}
+          {{- if and (include "registry.requiresClientCertificates" .) (not .Values.nodes) }}
+          # The kubelet has no client certificate. "health" finds a local port in the data directory.
+          startupProbe:
+            tcpSocket: {port: registry}
+            periodSeconds: 1
+            failureThreshold: 120
+          livenessProbe:
+            tcpSocket: {port: registry}
+            timeoutSeconds: 10
+            failureThreshold: 6
+          readinessProbe:
+            exec:
+              command: [elliptics-registry, health, --quorum, --config, /etc/elliptics-registry/config.yml]
+            periodSeconds: 5
+            timeoutSeconds: 15
+          {{- else }}
           startupProbe:
             httpGet: {path: /startupz, port: registry, scheme: {{ $scheme }}}
             periodSeconds: 1
@@ -127,6 +143,7 @@ spec:
             httpGet: {path: "/readyz?quorum", port: registry, scheme: {{ $scheme }}}
             periodSeconds: 2
             timeoutSeconds: 10
+          {{- end }}
           volumeMounts:
             {{- include "registry.mounts" . | nindent 12 }}
             {{- if not .Values.nodes }}

@@ -15,7 +15,7 @@ spec:
       labels: {{ include "registry.podLabels" (list . "scanner") }}
     spec:
       {{- /* The scanner parses untrusted images, so it does not get the cloud role for the bucket. */}}
-      {{- omit (include "registry.pod" . | fromYaml) "serviceAccountName" | toYaml | nindent 6 }}
+      {{- omit (include "registry.pod" (list . false) | fromYaml) "serviceAccountName" | toYaml | nindent 6 }}
       affinity: {{ pick (.Values.affinity | default dict) "nodeAffinity" | toJson }}
       containers:
         - name: scanner

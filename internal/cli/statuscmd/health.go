@@ -33,6 +33,7 @@ func Health() *cobra.Command {
 		listen  string
 		timeout time.Duration
 		asJSON  bool
+		quorum  bool
 	)
 	cmd := &cobra.Command{
 		Use:   "health",
@@ -59,7 +60,11 @@ Exit status: 0 healthy, 1 not healthy or not running, 2 wrong usage.`,
 			}
 			ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
 			defer cancel()
-			condition, err := findHealth(ctx, &flags, settings, listen)
+			path := "/readyz" // not affected by http.prefix
+			if quorum {
+				path += "?quorum"
+			}
+			condition, err := findHealth(ctx, &flags, settings, listen, path)
 			switch {
 			case condition == nil:
 			case asJSON:
@@ -74,6 +79,7 @@ Exit status: 0 healthy, 1 not healthy or not running, 2 wrong usage.`,
 	cmd.Flags().StringVar(&listen, "listen", "", "`address` or port of the registry, as in serve --listen")
 	cmd.Flags().DurationVar(&timeout, "timeout", 10*time.Second, "how long to wait for a response")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the response of /readyz")
+	cmd.Flags().BoolVar(&quorum, "quorum", false, "in a cluster, also fail while this machine is not part of a quorum (/readyz?quorum)")
 	return cmd
 }
 
@@ -87,10 +93,10 @@ func printProblems(w io.Writer, c *ready.Condition) {
 	}
 }
 
-// findHealth finds the address of the local registry and queries its health.
-func findHealth(ctx context.Context, flags *local.Flags, settings *config.Settings, listen string) (*ready.Condition, error) {
+// findHealth finds the address of the local registry and queries its health at path.
+func findHealth(ctx context.Context, flags *local.Flags, settings *config.Settings, listen, path string) (*ready.Condition, error) {
 	if listen != "" {
-		return askHealth(ctx, settings)
+		return askHealth(ctx, settings, path)
 	}
 	// If --data names a directory that no process has open, the registry is not running, so do not
 	// send a request. A response from its last known address, or from the configured address, could
@@ -102,7 +108,7 @@ func findHealth(ctx context.Context, flags *local.Flags, settings *config.Settin
 		return nil, fmt.Errorf("health: no registry is running on %s; start it with serve", dir)
 	}
 	if running, ok := withRunningAddress(settings); ok {
-		if condition, err := askHealth(ctx, running); !isRefusedConnection(err) {
+		if condition, err := askHealth(ctx, running, path); !isRefusedConnection(err) {
 			return condition, err
 		}
 		// The connection was refused, so the recorded address is left over from a killed registry.
@@ -112,7 +118,7 @@ func findHealth(ctx context.Context, flags *local.Flags, settings *config.Settin
 			return nil, err
 		}
 	}
-	condition, err := askHealth(ctx, settings)
+	condition, err := askHealth(ctx, settings, path)
 	if isRefusedConnection(err) {
 		err = fmt.Errorf("%w; if \"serve\" runs with --listen, pass the same --listen to this command", err)
 	}
@@ -151,15 +157,15 @@ func isRefusedConnection(err error) bool {
 	return errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ENOENT)
 }
 
-// askHealth requests /readyz, and returns an error unless the registry is ready. It also returns
+// askHealth requests path, and returns an error unless the registry is ready. It also returns
 // the registry's own description of its health, or nil if the response contains none.
-func askHealth(ctx context.Context, s *config.Settings) (*ready.Condition, error) {
+func askHealth(ctx context.Context, s *config.Settings, path string) (*ready.Condition, error) {
 	network, address, base, err := selfAddress(s)
 	if err != nil {
 		return nil, err
 	}
 	client := http.Client{Transport: apiclient.LocalTransport(network, address, target.ClientCertificates(cmp.Or(s.Config.HTTP.Host, base)))}
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, base, nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, base+path, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -190,12 +196,11 @@ func askHealth(ctx context.Context, s *config.Settings) (*ready.Condition, error
 }
 
 // selfAddress returns the network and the address to dial in order to reach the local registry. The
-// third result is the full URL of the registry's /readyz endpoint.
+// third result is the registry's URL, without a path.
 func selfAddress(s *config.Settings) (network, address, base string, err error) {
 	c := s.Config.HTTP
-	const path = "/readyz" // not affected by http.prefix
 	if c.Net == "unix" {
-		return "unix", c.Addr, local.Scheme(&c) + "://localhost" + path, nil
+		return "unix", c.Addr, local.Scheme(&c) + "://localhost", nil
 	}
 	host, port, err := net.SplitHostPort(c.Addr)
 	if err != nil {
@@ -205,5 +210,5 @@ func selfAddress(s *config.Settings) (network, address, base string, err error) 
 		host = "127.0.0.1" // not "localhost", because a container image may lack /etc/hosts
 	}
 	address = net.JoinHostPort(host, port)
-	return "tcp", address, local.Scheme(&c) + "://" + address + path, nil
+	return "tcp", address, local.Scheme(&c) + "://" + address, nil
 }

@@ -39,14 +39,14 @@ func TestHealth(t *testing.T) {
 			ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 			defer cancel()
 			status = http.StatusOK
-			_, err = askHealth(ctx, s)
+			_, err = askHealth(ctx, s, "/readyz")
 			require.NoError(t, err)
 			status = http.StatusServiceUnavailable
-			_, err = askHealth(ctx, s)
+			_, err = askHealth(ctx, s, "/readyz")
 			require.ErrorContains(t, err, "503")
 			require.ErrorContains(t, err, "group 2 is unreachable")
 			server.Close()
-			_, err = askHealth(ctx, s)
+			_, err = askHealth(ctx, s, "/readyz")
 			require.ErrorContains(t, err, "no response from 127.0.0.1:"+port)
 		})
 	}
@@ -54,10 +54,10 @@ func TestHealth(t *testing.T) {
 
 func TestSelfAddress(t *testing.T) {
 	for _, c := range []struct{ addr, net, prefix, wantAddress, wantBase string }{
-		{":5000", "tcp", "", "127.0.0.1:5000", "http://127.0.0.1:5000/readyz"},
-		{"0.0.0.0:80", "tcp", "/registry/", "127.0.0.1:80", "http://127.0.0.1:80/readyz"},
-		{"192.0.2.7:5000", "", "", "192.0.2.7:5000", "http://192.0.2.7:5000/readyz"},
-		{"/run/registry.sock", "unix", "", "/run/registry.sock", "http://localhost/readyz"},
+		{":5000", "tcp", "", "127.0.0.1:5000", "http://127.0.0.1:5000"},
+		{"0.0.0.0:80", "tcp", "/registry/", "127.0.0.1:80", "http://127.0.0.1:80"},
+		{"192.0.2.7:5000", "", "", "192.0.2.7:5000", "http://192.0.2.7:5000"},
+		{"/run/registry.sock", "unix", "", "/run/registry.sock", "http://localhost"},
 	} {
 		s := servertest.Default(t, t.TempDir())
 		s.Config.HTTP.Addr, s.Config.HTTP.Net, s.Config.HTTP.Prefix = c.addr, c.net, c.prefix

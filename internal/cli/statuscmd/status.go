@@ -124,11 +124,11 @@ func requestLocalStatus(ctx context.Context, settings *config.Settings, registry
 	if running, ok := withRunningAddress(settings); ok {
 		settings = running
 	}
-	network, address, ready, err := selfAddress(settings)
+	network, address, self, err := selfAddress(settings)
 	if err != nil {
 		return status, err
 	}
-	base, err := url.Parse(ready)
+	base, err := url.Parse(self)
 	if err != nil {
 		return status, err
 	}
