@@ -146,11 +146,11 @@ cat > /usr/local/bin/systemctl <<'END'
 #!/bin/sh
 [ "$1" != list-units ] || printf 'elliptics-registry-node@%s.service loaded active running A node\n' 1 2
 echo "$*" >> /restarted
-case "$*" in *is-enabled*.socket | *is-enabled*-scrub.timer | *is-enabled*-backup.timer | *is-enabled*-probe.timer) exit 1 ;; esac
+case "$*" in *is-enabled*.socket | *is-enabled*-scan.service | *is-enabled*-scrub.timer | *is-enabled*-backup.timer | *is-enabled*-probe.timer) exit 1 ;; esac
 END
 chmod +x /usr/local/bin/systemctl`)
 	h.run(install...)
-	require.Equal(t, []string{"elliptics-registry.service", "elliptics-registry-node@1.service", "elliptics-registry-node@2.service"},
+	require.Equal(t, []string{"elliptics-registry.service", "elliptics-registry-node@1.service", "elliptics-registry-node@2.service", "elliptics-registry-scan.service"},
 		strings.Fields(h.run("sed", "-n", "s/^try-restart //p", "/restarted")))
 	require.Equal(t, "750\n", h.run("stat", "-c", "%a", "/var/backups/elliptics-registry"))
 
@@ -185,7 +185,7 @@ chmod +x /usr/local/bin/systemctl`)
 	h.run("sh", "-ec", "rm /etc/elliptics-registry/config.yml; elliptics-registry init registry.example.com --tls self-signed")
 	h.run("dpkg", "--remove", "elliptics-registry")
 	h.run("dpkg", "--purge", "elliptics-registry")
-	h.run("sh", "-c", "! test -e /etc/elliptics-registry && test -e /var/lib/elliptics-registry/LOCK")
+	h.run("sh", "-c", "! test -e /etc/elliptics-registry && ! test -e /etc/default/elliptics-registry-scan && test -e /var/lib/elliptics-registry/LOCK")
 
 	// It keeps a key that the administrator has put in their place.
 	h.run(install...)

@@ -58,7 +58,7 @@ func (u *confinedUnits) stop(cmd *exec.Cmd) {
 
 func TestUnitsSurviveTheirSystemCallFilters(t *testing.T) {
 	t.Parallel()
-	var ran []string
+	ran := []string{"../deploy/systemd/elliptics-registry-scan.service"} // TestScannerService runs it.
 	for _, hasNode := range []bool{false, true} {
 		u := &confinedUnits{t: t, root: t.TempDir(), variables: map[string]string{"NODE_OPTIONS": "--listen 127.0.0.1:0", "PROBE_IMAGE": "monitoring/probe:1"}}
 		for _, dir := range []string{"etc/elliptics-registry", "var/lib/elliptics-registry", "var/lib/elliptics-registry-known", "var/backups"} {

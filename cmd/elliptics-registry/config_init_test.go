@@ -31,6 +31,16 @@ func TestInitGrantsAdminOnlyToTheAdministrator(t *testing.T) {
 	}
 }
 
+func TestInitLetsOnlyTheScannerScan(t *testing.T) {
+	for _, teams := range []string{"--teams=false", "--teams=true"} {
+		settings, _ := clitest.Initialize(t, "registry.example.test", teams)
+		for name, want := range map[string]bool{"robot:scanner": true, "scanner": false, "robot:ci": false, "admin": false, "": false} {
+			_, got := settings.Policy.Access.Allows(policy.User{Name: name}, "teams/shop/app", policy.Scan)
+			require.Equal(t, want, got, "%s %s", teams, name)
+		}
+	}
+}
+
 func TestInitWithEachSourceOfCertificates(t *testing.T) {
 	settings, _ := clitest.Initialize(t, "https://Registry.Example.test/", "--bucket", "s3://images/production")
 	c := settings.Config.HTTP

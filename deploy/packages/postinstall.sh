@@ -56,6 +56,7 @@ configure:) activate elliptics-registry.service ;;
 	for node in $(systemctl list-units --plain --no-legend 'elliptics-registry-node@*' | cut -d ' ' -f 1); do
 		restart "$node"
 	done
+	restart elliptics-registry-scan.service
 	# After a removal, dpkg calls this script as it does for an upgrade.
 	if [ -e "$removed" ]; then
 		while read -r unit; do

@@ -8,6 +8,9 @@ if [ "$1" = purge ]; then
 	if grep -qs 'written by "elliptics-registry init"' "$etc/config.yml"; then
 		rm -f "$etc/htpasswd"
 	fi
+	if grep -qs 'written by "elliptics-registry init"' /etc/default/elliptics-registry-scan; then
+		rm -f /etc/default/elliptics-registry-scan
+	fi
 	# "init" writes both keys at once, so a key with another date is the administrator's.
 	if [ -e "$etc/cert.pem.ca-key" ] && [ -e "$etc/key.pem" ]; then
 		apart=$(($(stat -c %Y "$etc/key.pem") - $(stat -c %Y "$etc/cert.pem.ca-key")))
@@ -23,6 +26,7 @@ fi
 case "$1" in
 purge | 0)
 	rm -rf /var/lib/elliptics-registry-known
+	rm -rf /var/cache/elliptics-registry-scan /var/cache/private/elliptics-registry-scan
 	if [ -d /var/lib/elliptics-registry ]; then
 		echo "images stay in /var/lib/elliptics-registry: remove it by hand if they are not needed" >&2
 	fi

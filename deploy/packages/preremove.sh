@@ -9,7 +9,7 @@ esac
 [ -d /run/systemd/system ] || exit 0
 action=$1
 # The socket comes first, because it cannot start while the service runs.
-set -- elliptics-registry.socket elliptics-registry.service \
+set -- elliptics-registry.socket elliptics-registry.service elliptics-registry-scan.service \
 	elliptics-registry-fsck.timer elliptics-registry-scrub.timer \
 	elliptics-registry-backup.timer elliptics-registry-probe.timer
 if [ "$action" = remove ]; then

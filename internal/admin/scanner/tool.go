@@ -32,8 +32,12 @@ type Tool struct {
 }
 
 // FindTool returns the tool with the given program name or path. The file name must begin with
-// "grype" or "trivy". A name without a slash is looked up in the PATH.
+// "grype" or "trivy". A name without a slash is looked up in the PATH. The name "auto" selects
+// Grype if it is in the PATH, and otherwise Trivy.
 func FindTool(name string) (*Tool, error) {
+	if name == "auto" {
+		return findInstalledTool()
+	}
 	t := new(Tool)
 	switch base := filepath.Base(name); {
 	case strings.HasPrefix(base, "grype"):
@@ -46,7 +50,7 @@ func FindTool(name string) (*Tool, error) {
 		t.settings = []string{"trivy.yaml"}
 		t.settingsVariable = "TRIVY_CONFIG"
 	default:
-		return nil, fmt.Errorf("%q is not a supported scanner; expected grype, trivy, or the path of either program", name)
+		return nil, fmt.Errorf("%q is not a supported scanner; expected grype, trivy, the path of either program, or auto", name)
 	}
 	var err error
 	if t.path, err = exec.LookPath(name); err != nil {
@@ -54,6 +58,15 @@ func FindTool(name string) (*Tool, error) {
 	}
 	t.path, err = filepath.Abs(t.path) // The tool runs in another directory.
 	return t, err
+}
+
+func findInstalledTool() (*Tool, error) {
+	for _, name := range []string{"grype", "trivy"} {
+		if tool, err := FindTool(name); err == nil {
+			return tool, nil
+		}
+	}
+	return nil, fmt.Errorf("neither grype nor trivy is in the PATH (%s); install one of them there, or give its path", os.Getenv("PATH"))
 }
 
 // Warning describes a file of settings in this process's working directory that the tool will not

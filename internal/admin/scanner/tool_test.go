@@ -24,3 +24,17 @@ func TestIgnoredSettingsCauseAWarning(t *testing.T) {
 		require.Empty(t, tool.Warning())
 	}
 }
+
+func TestAutoFindsTheInstalledScanner(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv("PATH", dir)
+	_, err := FindTool("auto")
+	require.ErrorContains(t, err, "neither grype nor trivy is in the PATH")
+	for _, name := range []string{"trivy", "grype"} { // With both, Grype is used.
+		path := filepath.Join(dir, name)
+		require.NoError(t, os.WriteFile(path, nil, 0o700))
+		tool, err := FindTool("auto")
+		require.NoError(t, err)
+		require.Equal(t, path, tool.path)
+	}
+}

@@ -29,8 +29,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/certs"
 )
 
-// initTemplates holds the templates "config", for the configuration file, and "steps", for the
-// instructions that "init" prints. Both take a setup value as their data.
+// initTemplates holds the templates "config", for the configuration file, "scanner", for the
+// settings of the scanner's service, and "steps", for the instructions that "init" prints. They
+// take a setup value as their data.
 //
 //go:embed init.tmpl
 var initTemplates string
@@ -42,6 +43,9 @@ const (
 	tlsSelfSigned  = "self-signed"
 	tlsProxy       = "proxy"
 )
+
+// scannerSettings is the EnvironmentFile of elliptics-registry-scan.service.
+const scannerSettings = "/etc/default/elliptics-registry-scan"
 
 // setup holds the options of the command "init" and the values derived from them. All paths are
 // absolute.
@@ -108,6 +112,12 @@ container image. Exit status: 0 success, 1 failed, 2 wrong usage.`,
 				return fmt.Errorf("%w; run this command as root, or choose another place with --config", err)
 			} else if err != nil {
 				return err
+			}
+			if s.Package {
+				// The registry works without the scanner, and its password must still be printed.
+				if err := s.prepareScanner(templates); err != nil {
+					cmd.PrintErrf("warning: %v; for scans, set SCAN_URL=https://%s in that file\n", err, s.Address)
+				}
 			}
 			return templates.ExecuteTemplate(cmd.OutOrStdout(), "steps", &s)
 		},
@@ -274,6 +284,15 @@ func (s *setup) write(configText []byte, password string) error {
 		return createAll(files, func() error { return atomicfile.Replace(s.Config, configText) })
 	}
 	return createAll(append(files, newFile{s.Config, configText, true}), func() error { return nil })
+}
+
+// prepareScanner tells the scanner's service how to reach the registry.
+func (s *setup) prepareScanner(templates *template.Template) error {
+	var text bytes.Buffer
+	if err := templates.ExecuteTemplate(&text, "scanner", s); err != nil {
+		return err
+	}
+	return local.CreateFile(scannerSettings, text.Bytes(), true) // A proxy's password may be added.
 }
 
 // selfSignedFiles returns a key, its certificate from a new private CA, and the CA's key.

@@ -50,8 +50,8 @@ Findings do not affect the exit status, but a failed scan counts as a problem.` 
 		RunE: cli.WithExitStatus(f.run),
 	}
 	f.target.Attach(cmd)
-	cmd.Flags().StringVar(&f.with, "with", "", "the `scanner`: grype, trivy, or the path of either program")
-	cli.OfferValuesOrFiles(cmd, "with", "grype", "trivy")
+	cmd.Flags().StringVar(&f.with, "with", "", "the `scanner`: grype, trivy, the path of either program, or auto for whichever is installed")
+	cli.OfferValuesOrFiles(cmd, "with", "grype", "trivy", "auto")
 	cmd.Flags().StringArrayVar(&f.vex, "vex", nil, "a `file` with VEX statements for the scanner, such as OpenVEX; can be repeated")
 	cmd.Flags().DurationVar(&f.every, "every", 0, "keep running, and check for due images at this `interval`, such as 10s")
 	cmd.Flags().DurationVar(&f.timeout, "timeout", scanner.DefaultTimeout, "`time` limit for downloading and scanning one image")
