@@ -22,14 +22,20 @@ import (
 // startDocker runs an isolated Docker engine, and returns the environment for its client.
 func startDocker(t *testing.T, more ...string) []string {
 	t.Helper()
+	return startDockerWith(t, append(more, "--iptables=false", "--ip6tables=false", "--bridge=none", "--storage-driver=vfs")...)
+}
+
+// startDockerWith is like startDocker, but the engine may change the firewall and the interfaces
+// unless the flags forbid it.
+func startDockerWith(t *testing.T, flags ...string) []string {
+	t.Helper()
 	dir := t.TempDir()
 	in := func(name string) string { return filepath.Join(dir, name) }
 	log, err := os.Create(in("log"))
 	require.NoError(t, err)
 	defer log.Close()
-	cmd := exec.Command(program(t, "dockerd"), append(more,
-		"--data-root", in("data"), "--exec-root", in("exec"), "--pidfile", in("pid"), "-H", "unix://"+in("sock"),
-		"--iptables=false", "--ip6tables=false", "--bridge=none", "--storage-driver=vfs")...)
+	cmd := exec.Command(program(t, "dockerd"), append(flags,
+		"--data-root", in("data"), "--exec-root", in("exec"), "--pidfile", in("pid"), "-H", "unix://"+in("sock"))...)
 	cmd.Stdout, cmd.Stderr = log, log
 	require.NoError(t, cmd.Start())
 	ended := make(chan error, 1)

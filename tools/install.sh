@@ -15,6 +15,7 @@ conda=$(command -v micromamba || command -v conda || true)
 pins='
 coredns                  1.8.4                coredns            -
 cosign                   3.0.4                cosign             github.com/sigstore/cosign/v3/cmd/cosign
+docker-compose           5.5.1                docker-compose     -
 etcd                     3.4.16               etcd               -
 garage                   2.2.0                garage             -
 golangci-lint            2.12.2               golangci-lint      github.com/golangci/golangci-lint/v2/cmd/golangci-lint

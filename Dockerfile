@@ -1,0 +1,46 @@
+# Builds the image of a release from a clone, without Go on this machine:
+#
+#   docker build -t elliptics-registry .
+#   podman build -t elliptics-registry --format docker .    # the OCI format has no health check
+#
+# tools/dist/image.go defines the same image, and TestCompose in e2e compares the two.
+ARG GO_IMAGE=docker.io/library/golang:1.26
+
+FROM $GO_IMAGE AS build
+WORKDIR /src
+COPY . .
+RUN CGO_ENABLED=0 go build -trimpath -ldflags '-s -w' -o /image/usr/bin/ ./cmd/elliptics-registry
+
+# The program contains other modules, so their licenses must accompany it.
+RUN doc=/image/usr/share/doc/elliptics-registry \
+ && mkdir -p $doc \
+ && cat LICENSE >$doc/LICENSE \
+ && CGO_ENABLED=0 go list -deps -f '{{with .Module}}{{if not .Main}}{{.Dir}}{{end}}{{end}}' ./cmd/elliptics-registry \
+  | sort -u \
+  | xargs -I MODULE find MODULE -maxdepth 1 -type f \
+  | grep -iE '/(licen[cs]e|unlicense|copying|notice|patents)[^/]*$' \
+  | xargs tail -n +1 >$doc/THIRD-PARTY-LICENSES
+
+# The user owns the configuration, so that "init" can replace it. Everybody can write the marker
+# file of --remember, because the container may run as any user.
+WORKDIR /image
+RUN mkdir -p etc/elliptics-registry tmp var/lib/elliptics-registry var/lib/elliptics-registry-known \
+ && cat /src/deploy/container/config.yml >etc/elliptics-registry/config.yml \
+ && chown -R 65532:65532 etc/elliptics-registry var/lib/* \
+ && chmod 700 var/lib/elliptics-registry \
+ && chmod 1777 tmp var/lib/elliptics-registry-known \
+ && printf '%s\n' root:x:0:0:root:/:/sbin/nologin elliptics-registry:x:65532:65532::/var/lib/elliptics-registry:/sbin/nologin >etc/passwd \
+ && printf '%s\n' root:x:0: elliptics-registry:x:65532: >etc/group
+
+FROM scratch
+COPY --from=build /image /
+USER 65532:65532
+ENV PATH=/usr/bin
+WORKDIR /var/lib/elliptics-registry
+VOLUME /var/lib/elliptics-registry
+EXPOSE 5000
+STOPSIGNAL SIGTERM
+HEALTHCHECK --interval=30s --timeout=15s --start-period=30s --retries=3 \
+  CMD ["/usr/bin/elliptics-registry", "health", "--config", "/etc/elliptics-registry/config.yml"]
+ENTRYPOINT ["/usr/bin/elliptics-registry"]
+CMD ["serve", "--config", "/etc/elliptics-registry/config.yml", "--remember", "/var/lib/elliptics-registry-known/registry"]

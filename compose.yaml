@@ -1,0 +1,20 @@
+# "docker compose up" builds the image, and runs a registry at localhost:5000.
+# To add HTTPS and logins, see docs/guide/02-go-live.md.
+services:
+  registry:
+    build: .
+    restart: unless-stopped
+    ports:
+      - 127.0.0.1:5000:5000 # only for this machine, because there is no login yet
+    environment:
+      REGISTRY_LOG_ACCESSLOG_FORMATTER: summary # one line for each push and pull
+    volumes:
+      - images:/var/lib/elliptics-registry
+      - config:/etc/elliptics-registry
+    cap_drop: [ALL]
+    security_opt: ["no-new-privileges:true"]
+    stop_grace_period: 60s # time to finish the requests and the backup
+
+volumes:
+  images: {}
+  config: {}
