@@ -296,7 +296,8 @@ func TestPromoteSignedImage(t *testing.T) {
 		} else {
 			out, err := copyImage("staging/"+name+":1", "prod/"+name)
 			require.NoError(t, err)
-			require.Equal(t, "copied prod/"+name+":1 (2 platforms, 3 attachments)", strings.TrimSpace(out))
+			require.Contains(t, out, "copied prod/"+name+":1 (2 platforms, 3 attachments)\n")
+			require.Equal(t, !bundles, strings.Contains(out, "Podman and CRI-O may refuse"), out)
 		}
 		g.api(t).As("node", "node").Pull("prod/"+name, "1", index)
 		require.NoError(t, g.cosign(t, "node", bundles, to, "verify"))

@@ -10,7 +10,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/imagecmd"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
@@ -42,6 +44,12 @@ func TestCopyCommand(t *testing.T) {
 		{"writer", "copy URL shop shop/all", 1, "one repository at a time"},
 		{"writer", "copy URL shop/app shop/release:1", 2, "whole repository"},
 		{"writer", "copy URL shop/app:a shop/release@SHORT", 2, "omit the digest"},
+		{"writer", "copy URL shop/app:a docker://registry.example.com/shop/release", 2, "omit the address of the registry: shop/release"},
+		{"writer", "copy URL shop/app:a shop/release --wait=-1s", 2, "negative"},
+		{"writer", "copy URL shop/app:a 127.0.0.1/shop/release", 2, "write shop/release instead"},
+		{"root", "copy URL shop/app:a 127.0.0.1/shop/release", 0, "write shop/release instead"},
+		{"root", "copy URL shop/app:a 127.0.0.1/shop/release --wait 1m", 2, "write shop/release instead"},
+		{"root", "copy URL shop/app:a other.example/shop --wait 1m", 0, "stays in this registry"},
 		{"", "copy URL public/base:1 public/other", 2, "docker login"},
 	} {
 		login := ""
@@ -54,7 +62,7 @@ func TestCopyCommand(t *testing.T) {
 	}
 }
 
-// A repository is copied oldest first, and a refused tag does not stop the others.
+// A repository is copied in the order of its last pushes, and a refused tag does not stop the others.
 func TestCopyRepository(t *testing.T) {
 	t.Parallel()
 	s := clitest.NewSite(t, `policy: {immutable: [{name: releases, repositories: [new], tags: [b]}]}`)
@@ -63,16 +71,51 @@ func TestCopyRepository(t *testing.T) {
 		image := s.API().Push("old", registrytest.Image(tag), tag)
 		s.API().Push("old", registrytest.Image("signature of "+tag), images.DigestTag(image.Digest)+".sig")
 	}
+	s.API().Push("old", registrytest.Image("c"), "c") // This push only changes the tag's rank.
 	s.API().Push("new", registrytest.Image("another release"), "b")
 
 	r := clitest.Run(t, "copy", s.Base, "old", "new").Expect(t, cli.StatusProblems)
-	require.Equal(t, "copied new:c (1 attachment)\ncopied new:a (1 attachment)\n", r.Out)
+	require.Equal(t, "copied new:a (1 attachment)\ncopied new:c (1 attachment)\n", r.Out)
+	require.Equal(t, 1, strings.Count(r.ErrOut, "Podman"), r.ErrOut)
 	require.Regexp(t, `(?s)cannot copy old:b: .*is immutable.*1 of 3 tags could not be copied: b`, r.ErrOut)
 
 	var report imagecmd.CopyReport
 	clitest.DecodeStrictly(t, clitest.Run(t, "copy", s.Base, "old", "new", "--json").Expect(t, cli.StatusProblems).Out, &report)
 	require.Len(t, report.Copied, 2)
 	require.Equal(t, "old:b", report.Failed[0].Source)
+}
+
+func TestCopyWaitsForTheVerdict(t *testing.T) {
+	t.Parallel()
+	s := clitest.NewSite(t, `policy: {access: [{name: all, repositories: ["**"], push: [anonymous]}], pull: [{name: scanned, repositories: [prod], severity: critical, grace: 0s, requirescan: true, mode: enforce}]}`)
+	pusher := s.Serve()
+	storeScan := func(image registrytest.Manifest, findings ...scan.Finding) {
+		_, err := scans.New(pusher.Store).Put(t.Context(), "prod", image.Digest, &scan.Report{Scanner: "test 1", Findings: findings})
+		require.NoError(t, err)
+	}
+	run := func(status int, args ...string) string {
+		return clitest.Run(t, append([]string{"copy", s.Base}, args...)...).Expect(t, status).Text()
+	}
+	first := s.API().Push("staging", registrytest.Image("first"), "1")
+	require.Contains(t, run(0, "staging:1", "prod", "--dry-run"), `enforces the pull rule "scanned"; use --wait`)
+
+	// The source's tag moves while the command waits.
+	finished := make(chan clitest.Result)
+	go func() { finished <- clitest.Run(t, "copy", s.Base, "staging:1", "prod", "--wait", "1m") }()
+	clitest.Await(t, "the image is copied", func() bool {
+		_, err := pusher.Store.Manifest(t.Context(), "prod", first.Digest)
+		return err == nil
+	})
+	second := s.API().Push("staging", registrytest.Image("second"), "1")
+	storeScan(first)
+	(<-finished).Expect(t, 0)
+	s.API().Pull("prod", "1", first)
+
+	require.Contains(t, run(cli.StatusIncomplete, "staging:1", "prod", "--wait", "150ms"), "prod:1 is unchanged")
+	require.Contains(t, run(cli.StatusIncomplete, "staging", "prod", "--wait", "0"), "1 of 1 tag could not be copied")
+	storeScan(second, scan.Finding{ID: "CVE-2026-1000", Severity: scan.Critical, Package: "lodash", Version: "1", Fix: "2"})
+	require.Contains(t, run(cli.StatusProblems, "staging:1", "prod", "--wait", "1m"), "CVE-2026-1000")
+	s.API().Pull("prod", "1", first)
 }
 
 // On every kind of storage, the other machines, a follower, and the backup receive a copy.

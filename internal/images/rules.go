@@ -21,6 +21,21 @@ type putQuota struct {
 	blobs      []db.QuotaItem // the blobs of the manifest that still need a claim
 }
 
+// TryClaim claims quota for the items as a push would, and withdraws the claim. It fails with
+// *PolicyError if they do not fit. Unlike CheckQuota, it counts tags and running pushes too.
+func (s *Store) TryClaim(ctx context.Context, repository string, items []db.QuotaItem) error {
+	if len(items) == 0 {
+		return nil
+	}
+	ctx, cancel := s.db.Detach(ctx) // A canceled request must still withdraw its claim.
+	defer cancel()
+	claim, err := s.db.Claim(ctx, repository, items...)
+	if err != nil {
+		return err
+	}
+	return claim.Withdraw(ctx)
+}
+
 func (p *put) claim(ctx context.Context, items ...db.QuotaItem) (*db.Claim, error) {
 	if p.restore != nil && p.restore.requested {
 		return p.store.db.ClaimForUndo(ctx, p.repository, items...)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/opencontainers/go-digest"
 
@@ -28,6 +29,16 @@ func (s *Store) Tag(ctx context.Context, repository, tag string) (db.Tag, error)
 		return db.Tag{}, err
 	}
 	return *t, nil
+}
+
+// LastPush returns the time by which retention ranks a tag. Unlike t.Set, it advances when the same
+// image is pushed again, and a follower or an undelete keeps it.
+func (s *Store) LastPush(ctx context.Context, repository string, t *db.Tag) (time.Time, error) {
+	pushed, err := s.db.LastPush(ctx, repository, t.Name, t.TagChange)
+	if pushed.IsZero() {
+		pushed = t.Set
+	}
+	return pushed, err
 }
 
 // DeleteTag deletes a tag, but not its manifest. The actor is "" if the user is unknown. If any

@@ -3,6 +3,7 @@ package server_test
 import (
 	"crypto/tls"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -17,8 +18,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidctest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
@@ -54,7 +57,7 @@ policy:
 `
 
 // copyAreas are the first parts of the repositories' names. Each has other rules.
-var copyAreas = []string{"open", "dev", "dev", "signed", "signed", "signed", "scanned", "frozen", "small", "secret", "teams/shop"}
+var copyAreas = []string{"open", "dev", "dev", "signed", "signed", "signed", "scanned", "scanned", "frozen", "small", "secret", "teams/shop"}
 
 // copyLogin is one caller, as the pages and as the registry API know it.
 type copyLogin struct {
@@ -80,7 +83,8 @@ type copyModel struct {
 
 // TestCopyModel lets a random caller copy a random image between repositories with random rules.
 // The same caller then pulls, mounts, and pushes the image to a twin of the destination. Both ways
-// must succeed or fail together, and must leave the same tags, manifests, and authors.
+// must succeed or fail together, and must leave the same tags, manifests, and authors. Half of
+// the copies have the condition IfAccepted, and may set their tag only if the twin's is served.
 func TestCopyModel(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -99,7 +103,9 @@ func playCopies(t *testing.T, seed uint64) {
 	if !seedtest.IsDefault() {
 		return
 	}
-	for _, outcome := range []string{"copied", "not pulled", "not pushed", "kept", "extended", "refused afterwards", "only for pushers"} {
+	for _, outcome := range []string{
+		"copied", "not pulled", "not pushed", "kept", "extended", "refused afterwards", "only for pushers", "over quota", "accepted", "not accepted", "awaited",
+	} {
 		require.NotZero(t, m.seen[outcome], outcome)
 	}
 	for _, login := range m.logins {
@@ -117,6 +123,7 @@ func newCopyModel(t *testing.T, seed uint64) *copyModel {
 	r := run(t, loadFile(t, file))
 	m.root = clientAs(t, r.url, "root")
 	m.store = servertest.Images(t, r.Storage())
+	m.scan("dev/first", m.root.Push("dev/first", registrytest.Image("later images need a scan")), false)
 	r.changeTeam(http.StatusOK, "root", "create", `{"team": "shop", "lead": "lea"}`)
 	r.changeTeam(http.StatusOK, "lea", "add", `{"team": "shop", "member": "robot:ci@shop", "role": "developer"}`)
 
@@ -195,6 +202,25 @@ func (m *copyModel) push(repository string, manifest registrytest.Manifest, tag 
 	return m.root.TryPush(repository, manifest, strings.Fields(tag)...)
 }
 
+// scan stores a result for each platform of an image.
+func (m *copyModel) scan(repository string, image registrytest.Manifest, isVulnerable bool) {
+	for _, platform := range append([]registrytest.Manifest{image}, image.Children...) {
+		report := &scan.Report{Scanner: "test 1"}
+		if isVulnerable {
+			report.Findings = []scan.Finding{{ID: "CVE-2026-1000", Severity: scan.Critical, Package: "lodash", Version: "1", Fix: "2"}}
+		}
+		_, err := scans.New(m.store).Put(m.t.Context(), repository, platform.Digest, report)
+		if !errors.Is(err, scans.ErrNotScannable) {
+			require.NoError(m.t, err)
+		}
+	}
+}
+
+// status returns the response to a pull of the tag "1" by a client without exemptions.
+func (m *copyModel) status(repository string) int {
+	return m.root.Status("GET", "/v2/"+repository+"/manifests/1")
+}
+
 func (m *copyModel) trial(i int) {
 	t, login := m.t, m.logins[i%len(m.logins)]
 	source := fmt.Sprintf("%s/source%d", one(m.r, copyAreas...), i)
@@ -210,6 +236,9 @@ func (m *copyModel) trial(i int) {
 	m.root.Push(source, image, "1", "other")
 	for _, a := range attached {
 		require.NoError(t, m.push(source, a.Manifest, a.tag))
+	}
+	if strings.HasPrefix(source, "scanned/") && m.r.IntN(3) > 0 {
+		m.scan(source, image, false)
 	}
 
 	// The destination may have the tag already, and signatures of its own.
@@ -237,7 +266,7 @@ func (m *copyModel) trial(i int) {
 		reference, name = string(image.Digest), source+":1@"+string(image.Digest)
 	}
 	before := m.contents(destination)
-	request := ops.CopyRequest{Source: name, Destination: destination, DryRun: true}
+	request := ops.CopyRequest{Source: name, Destination: destination, DryRun: true, IfAccepted: m.r.IntN(2) == 0}
 	preview := postCopy(t, login.pages, request)
 	require.Equal(t, before, m.contents(destination), "a dry run has written")
 	request.DryRun = false
@@ -253,6 +282,17 @@ func (m *copyModel) trial(i int) {
 	}
 	isPushed := isPulled && pushesAll(login.api, twin, source, image, wanted)
 	what := fmt.Sprintf("trial %d: %s copies %s to %s: %d %s", i, login.name, name, destination, response.StatusCode, response.Content)
+	if !isPushed && response.StatusCode == http.StatusAccepted {
+		// While the destination's own image waits, a request checks only the permissions.
+		require.True(t, older == &image && login.api.Status("POST", "/v2/"+twin+"/blobs/uploads/") == http.StatusAccepted, "the copy exceeds the caller's own rights; %s", what)
+		require.Equal(t, before, after, "the copy exceeds the caller's own rights; %s", what)
+		return
+	}
+	if strings.Contains(response.Text(), "quota exceeded") {
+		m.seen["over quota"]++
+		require.Equal(t, before, after, "a copy that cannot fit has used quota; %s", what)
+		require.NotEmpty(t, registrytest.Decode[ops.Copied](t, preview.Content).OverQuota, what)
+	}
 	if !isPushed {
 		require.GreaterOrEqual(t, response.StatusCode, http.StatusBadRequest, "the copy exceeds the caller's own rights; %s", what)
 		require.Equal(t, before["1"], after["1"], "a failed copy has moved the tag; %s", what)
@@ -264,12 +304,37 @@ func (m *copyModel) trial(i int) {
 		}
 		return
 	}
+	if request.IfAccepted && m.status(twin) == http.StatusServiceUnavailable {
+		m.seen["awaited"]++
+		require.Equal(t, before["1"], after["1"], "the tag has moved to an image that is not served; %s", what)
+		require.Equal(t, http.StatusAccepted, response.StatusCode, "the copy ignores the verdict; %s", what)
+		request.Source = source + ":1@" + string(image.Digest)
+		require.Equal(t, http.StatusAccepted, postCopy(t, login.pages, request).StatusCode, what)
+		isVulnerable := m.r.IntN(3) == 0
+		m.scan(twin, image, isVulnerable)
+		m.scan(destination, image, isVulnerable)
+		response = postCopy(t, login.pages, request)
+		after = m.contents(destination)
+	}
+	if request.IfAccepted && m.status(twin) != http.StatusOK {
+		m.seen["not accepted"]++
+		require.Equal(t, before["1"], after["1"], "the tag has moved to an image that is not served; %s", what)
+		require.Equal(t, http.StatusConflict, response.StatusCode, "the copy ignores the verdict; %s", what)
+		untagged := m.contents(twin)
+		delete(untagged, "1")
+		delete(after, "1")
+		require.Equal(t, untagged, after, "the copy differs from the caller's own; %s", what)
+		return
+	}
+	if request.IfAccepted {
+		m.seen["accepted"]++
+	}
 	require.Equal(t, http.StatusOK, response.StatusCode, "the copy lacks the caller's own rights; %s", what)
 	require.Equal(t, http.StatusOK, preview.StatusCode, what)
 	require.Equal(t, m.contents(twin), after, "the copy differs from the caller's own; %s", what)
 	copied := registrytest.Decode[ops.Copied](t, response.Content)
 	require.Equal(t, kept, copied.Kept, what)
-	isServed := m.root.Status("GET", "/v2/"+destination+"/manifests/1") == http.StatusOK
+	isServed := m.status(destination) == http.StatusOK
 	require.Equal(t, isServed, copied.Refused == "", what)
 	predicted := registrytest.Decode[ops.Copied](t, preview.Content)
 	predicted.DryRun, predicted.Refused = false, copied.Refused
@@ -360,6 +425,7 @@ func (m *copyModel) contents(repository string) map[string]string {
 // Without -planted, the test checks only that the edits apply.
 func TestCopyModelFindsPlantedBugs(t *testing.T) {
 	const exceeds, lacks, differs = "exceeds the caller's own rights", "lacks the caller's own rights", "differs from the caller's own"
+	const unserved, verdict = "has moved to an image that is not served", "copier/verdict.go"
 	const identity, plan = "v.Identity = id", "copier/plan.go"
 	type edits = []plantedtest.Edit
 	bugs := []struct {
@@ -374,12 +440,17 @@ func TestCopyModelFindsPlantedBugs(t *testing.T) {
 			File: plan, Old: "m, err := p.read(ctx, tag)", New: "OLD; if BUG { m, err = p.store.Tagged(ctx, p.Source.Repository, tag) }",
 		}}},
 		{"mounts name no source", lacks, edits{{File: "copier/client.go", Old: `"from": {from}}`, New: `OLD; if BUG { query.Del("from") }`}}},
-		{"the tag is set first", "has moved the tag", edits{{
+		{"the tag is set first", "has moved", edits{{
 			File: plan, Old: "p.add(ctx, push{manifest: p.root})", New: "p.add(ctx, push{manifest: p.root, tag: map[bool]string{true: p.Destination.Tag}[BUG]})",
 		}}},
 		{"only the index has attachments", differs, edits{{File: plan, Old: "p.unvisited = append(p.unvisited, m.Digest)", New: "if !BUG || m == p.root { OLD }"}}},
 		{"signatures are replaced", differs, edits{{File: plan, Old: "if !extends", New: "OLD && !BUG"}}},
-		{"a dry run writes", "a dry run has written", edits{{File: "copier/copier.go", Old: "err == nil && !request.DryRun", New: "OLD || (err == nil && BUG)"}}},
+		{"a dry run writes", "a dry run has written", edits{{File: "copier/copier.go", Old: "if p.DryRun", New: "OLD && !BUG"}}},
+		{"an open verdict sets the tag", unserved, edits{{File: "copier/copier.go", Old: `p.result.Waiting != ""`, New: "OLD && !BUG"}}},
+		{"the source's scans and signatures decide", unserved, edits{{
+			File: verdict, Old: "Within: pullrules.Notice}", New: "OLD; if BUG && p.IfAccepted { pull.Repository = p.Source.Repository }",
+		}}},
+		{"the quota is not checked first", "has used quota", edits{{File: "copier/copier.go", Old: "err = p.checkQuota(ctx)", New: "if !BUG { OLD }"}}},
 	}
 	sources := plantedtest.Sources{}
 	for _, bug := range bugs {

@@ -14,7 +14,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
@@ -46,6 +49,7 @@ policy: {immutable: [{name: releases, repositories: [release], tags: ["*"]}]}
 	pushes := regexp.MustCompile(`"action":"push","user":"alice","client":"127.0.0.1","repository":"release".*`).FindAllString(filetest.Read(t, r.audit), -1)
 	require.Len(t, pushes, 1)
 	require.Contains(t, pushes[0], `"tags":["1"]`)
+	require.Contains(t, pushes[0], `"from":"staging"`)
 	var received string
 	requireSoon(t, func() bool {
 		for len(events) > 0 {
@@ -97,6 +101,73 @@ func TestCopyOfUnusualImages(t *testing.T) {
 	var referrers v1.Index
 	c.GetJSON("/v2/loop2/referrers/"+string(index.Digest), &referrers)
 	require.Len(t, referrers.Manifests, 20)
+}
+
+// An imported repository can have indexes whose entries are missing.
+func TestCopyOfIncompleteIndexes(t *testing.T) {
+	t.Parallel()
+	r := configFile{}.start(t)
+	c, store := clientAs(t, r.url, ""), servertest.Images(t, r.Storage())
+	importIndex := func(tag string, children ...registrytest.Manifest) {
+		_, err := store.PutManifest(t.Context(), "old", images.PutManifest{Content: registrytest.Index(children...).Content, Tags: []string{tag}, Imported: true})
+		require.NoError(t, err)
+	}
+	image := c.Push("old", registrytest.Image("one"), "1")
+	kept := c.Push("old", registrytest.Referrer(image, "text/plain", registrytest.Layer("kept")))
+	importIndex(images.DigestTag(image.Digest), kept, registrytest.Referrer(image, "text/plain", registrytest.Layer("deleted")))
+	require.Contains(t, c.PostJSON(http.StatusOK, "/ui/copy", `{"source": "old:1", "destination": "new"}`).Text(), "was skipped")
+	c.Pull("new", string(kept.Digest), kept)
+	require.Equal(t, http.StatusNotFound, c.Status("GET", "/v2/new/manifests/"+images.DigestTag(image.Digest)))
+
+	importIndex("saved", image, registrytest.ImageFor("arm64", registrytest.Layer("absent")))
+	require.Contains(t, c.PostJSON(http.StatusNotFound, "/ui/copy", `{"source": "old:saved", "destination": "new"}`).Text(), "linux/arm64")
+}
+
+// The rule serves the images that predate the first scan, and a promotion must not change that.
+func TestWaitingCopyDisturbsNothing(t *testing.T) {
+	t.Parallel()
+	r := configFile{more: `policy: {access: [{name: all, repositories: ["**"], push: [anonymous]}], pull: [{name: scanned, repositories: [prod], severity: critical, grace: 720h, mode: enforce}]}`}.start(t)
+	c, results := clientAs(t, r.url, ""), scans.New(servertest.Images(t, r.Storage()))
+	storeScan := func(repository string, image registrytest.Manifest, findings ...scan.Finding) {
+		_, err := results.Put(t.Context(), repository, image.Digest, &scan.Report{Scanner: "test 1", Findings: findings})
+		require.NoError(t, err)
+	}
+	shared, changed := registrytest.ImageFor("arm64", registrytest.Layer("shared")), registrytest.Image("new")
+	served := c.Push("prod", registrytest.Index(registrytest.Image("old"), shared), "stable")
+	single := c.Push("staging", registrytest.Image("single"), "single")
+	next := c.Push("staging", registrytest.Index(changed, shared), "stable")
+	storeScan("staging", single)
+
+	require.Contains(t, c.PostJSON(http.StatusOK, "/ui/copy", `{"source": "staging:single", "destination": "prod"}`).Text(), "has not been scanned yet")
+	request := fmt.Sprintf(`{"source": "staging:stable@%s", "destination": "prod", "if_accepted": true}`, next.Digest)
+	c.PostJSON(http.StatusAccepted, "/ui/copy", request)
+	c.Pull("prod", "stable", served)
+
+	// The repetition does not even read the source, which would be an event.
+	require.NoError(t, servertest.Images(t, r.Storage()).DeleteTag(t.Context(), "staging", "stable", ""))
+	c.Push("staging", registrytest.Referrer(next, "text/plain", registrytest.Layer("late")))
+	waiting := registrytest.Decode[ops.Copied](t, c.PostJSON(http.StatusAccepted, "/ui/copy", request).Content)
+	require.Zero(t, waiting.Platforms+waiting.Attachments)
+
+	storeScan("prod", changed, scan.Finding{ID: "CVE-2026-1000", Severity: scan.Critical, Package: "lodash", Version: "1", Fix: "2"})
+	copied := registrytest.Decode[ops.Copied](t, c.PostJSON(http.StatusOK, "/ui/copy", request).Content)
+	require.Contains(t, copied.Upcoming, "CVE-2026-1000")
+	require.Equal(t, 1, copied.Attachments)
+	require.Equal(t, served.Digest, copied.Previous)
+	c.Pull("prod", "stable", next)
+}
+
+func TestCopyThatCannotFitUsesNoQuota(t *testing.T) {
+	t.Parallel()
+	r := configFile{audit: true, more: `policy: {quotas: [{name: small, repositories: [prod], bytes: 12KiB}]}`}.start(t)
+	c := clientAs(t, r.url, "")
+	layer := func(letter string) registrytest.Blob { return registrytest.Layer(strings.Repeat(letter, 5000)) }
+	c.Push("staging", registrytest.ImageFor("amd64", layer("a"), layer("b"), layer("c")), "1")
+	require.Contains(t, c.PostJSON(http.StatusOK, "/ui/copy", `{"source": "staging:1", "destination": "prod", "dry_run": true}`).Text(), "quota exceeded")
+	require.Contains(t, c.PostJSON(http.StatusConflict, "/ui/copy", `{"source": "staging:1", "destination": "prod"}`).Text(), "quota exceeded")
+	c.Push("prod", registrytest.ImageFor("amd64", layer("d"), layer("e")), "2")
+	requireSoon(t, func() bool { return strings.Contains(filetest.Read(t, r.audit), `"tags":["2"]`) }, "the audit log has the push")
+	require.Len(t, regexp.MustCompile(`"action":"push","denied":true.*"repository":"prod".*quota exceeded`).FindAllString(filetest.Read(t, r.audit), -1), 1)
 }
 
 func TestCopyIsBounded(t *testing.T) {

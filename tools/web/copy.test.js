@@ -9,7 +9,7 @@ test("selected tags are copied with and without JavaScript", async (t) => {
   t.after(() => registry.stop());
   await registry.push("staging", { tags: ["1.0"], layers: ["one"] });
   await registry.push("staging", { tags: ["1.1"], layers: ["two"] });
-  const newest = await registry.push("staging", { tags: ["1.2", "latest"], layers: ["three"] });
+  const newest = await registry.push("staging", { tags: ["1.2", "edge", "latest"], layers: ["three"] });
 
   for (const javaScriptEnabled of [true, false]) {
     const destination = `release-${javaScriptEnabled}`;
@@ -20,6 +20,7 @@ test("selected tags are copied with and without JavaScript", async (t) => {
     await page.getByLabel(/Select 1\.0/).check();
     await page.getByLabel(/Select .*latest/).check();
     await page.getByRole("button", { name: javaScriptEnabled ? "Copy 2 selected" : "Copy selected" }).click();
+    await page.getByLabel("edge").uncheck();
     await page.getByLabel("Destination").fill(destination);
     await check();
     await page.keyboard.press("Enter");
@@ -38,4 +39,30 @@ test("selected tags are copied with and without JavaScript", async (t) => {
     const latest = await fetch(`${registry.url}/v2/${destination}/manifests/latest`);
     assert.equal(latest.headers.get("Docker-Content-Digest"), newest);
   }
+});
+
+test("the page waits for a scan before it moves a tag", async (t) => {
+  const registry = await start(`version: 0.1
+storage: {elliptics: {embedded: DIR/data}}
+policy:
+  teams: {prefix: teams}
+  access: [{name: all, repositories: ["**"], push: [anonymous]}]
+  immutable: [{name: releases, repositories: ["teams/*/release/**"], tags: ["v*"]}]
+  pull: [{name: scanned, repositories: ["teams/*/release/**"], severity: critical, grace: 14d, requirescan: true, mode: enforce}]
+`);
+  t.after(() => registry.stop());
+  await registry.push("teams/shop/release/app", { tags: ["stable"] });
+  await registry.push("teams/shop/staging/app", { tags: ["stable"] });
+  const page = await newPage(t, { viewport: { width: 390, height: 800 } }, () => false);
+  await page.goto(registry.url + "/ui/copy?repository=teams/shop/staging/app&tag=stable");
+  await page.getByRole("button", { name: /release/ }).click();
+  await accessible(page);
+  await page.keyboard.press("Enter");
+  await page.getByText('enforces the pull rule "scanned"').waitFor();
+  await page.getByRole("button", { name: "Replace and copy" }).click();
+  await page.getByRole("status").getByText("has not been scanned yet").waitFor();
+  await page.waitForRequest(/\/ui\/copy$/); // the script checks again
+  await page.getByRole("button", { name: "Move the tag anyway" }).click();
+  await page.getByText("not served", { exact: true }).waitFor();
+  await accessible(page);
 });

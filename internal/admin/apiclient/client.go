@@ -172,7 +172,7 @@ func (c *Client) send(ctx context.Context, target *url.URL, body []byte, refused
 		c.certificate.Store(response.TLS.PeerCertificates[0])
 	}
 	decoder := json.NewDecoder(io.LimitReader(response.Body, maxResponse))
-	if response.StatusCode != http.StatusOK && response.StatusCode != http.StatusCreated {
+	if response.StatusCode < http.StatusOK || response.StatusCode > http.StatusAccepted {
 		refusal := decodeError(response.StatusCode, decoder)
 		refusal.sentLogin = password != ""
 		return refusal

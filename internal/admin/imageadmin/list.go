@@ -30,6 +30,8 @@ type ListedTag struct {
 	Size      int64         `json:"size"`           // the size of the image's manifests and their blobs, in bytes
 	Set       time.Time     `json:"set"`
 	By        string        `json:"by,omitempty"`
+	// Pushed is the last push, by which retention ranks the tag. Older registries omit it.
+	Pushed time.Time `json:"pushed,omitzero"`
 }
 
 // ListPage is a part of an ImageList.
@@ -138,7 +140,11 @@ func (o Operator) readTags(ctx context.Context, repository, after string) (tags 
 
 // describeTag returns the entry that "ls" lists for a tag, including the size of the tag's image.
 func describeTag(ctx context.Context, store *images.Store, repository string, t images.Tag) (ListedTag, error) {
-	row := ListedTag{Name: t.Name, Digest: t.Digest, Set: t.Set.UTC(), By: t.By}
+	pushed, err := store.LastPush(ctx, repository, &t)
+	if err != nil {
+		return ListedTag{}, fmt.Errorf("%s:%s: %w", repository, t.Name, err)
+	}
+	row := ListedTag{Name: t.Name, Digest: t.Digest, Set: t.Set.UTC(), By: t.By, Pushed: pushed.UTC()}
 	m, err := store.Manifest(ctx, repository, t.Digest)
 	if errors.Is(err, images.ErrManifestUnknown) {
 		// The tag's manifest is missing. List the tag anyway, and leave the diagnosis to "fsck".

@@ -2,6 +2,7 @@ package ops
 
 import (
 	"fmt"
+	"strconv"
 
 	"github.com/dustin/go-humanize/english"
 	"github.com/opencontainers/go-digest"
@@ -17,8 +18,15 @@ type CopyRequest struct {
 	// Destination is REPOSITORY[:TAG]. The default tag is that of the source, if it has one.
 	Destination string `json:"destination" param:"required"`
 	DryRun      bool   `json:"dry_run,omitempty"`
+	// IfAccepted writes everything but the tag, and sets that only if the destination's enforced
+	// pull rules accept the copy for a client without exemptions. See Copied.Waiting.
+	IfAccepted bool `json:"if_accepted,omitempty"`
 	// Batch holds the images that the page copies, in JSON. Source is then their repository.
 	Batch *string `json:"-" form:"batch"`
+	// Selected names the images of a new Batch that the viewer has left selected.
+	Selected []string `json:"-" form:"selected"`
+	// Choice is "move" or "skip", for a tag of the Batch that the pull rules hold back.
+	Choice *string `json:"-" form:"choice"`
 }
 
 // Copied describes the copy of an image.
@@ -35,6 +43,17 @@ type Copied struct {
 	Kept []string `json:"kept,omitempty"`
 	// Refused says why a client without exemptions cannot pull the copy. A dry run leaves it empty.
 	Refused string `json:"refused,omitempty"`
+	// Waiting says why the rules cannot decide yet under IfAccepted. The tag is then unchanged, and
+	// the caller repeats the request, with Digest in its source.
+	Waiting string `json:"waiting,omitempty"`
+	// Upcoming says when and why a pull rule will begin to refuse the copy.
+	Upcoming string `json:"upcoming,omitempty"`
+	// PullRules names the destination's enforced pull rules.
+	PullRules []string `json:"pull_rules,omitempty"`
+	// OverQuota says why a quota would refuse the copy. Only a dry run sets it.
+	OverQuota string `json:"over_quota,omitempty"`
+	// Notes are further warnings, whose wording is the same for all images of a repository.
+	Notes []string `json:"notes,omitempty"`
 	// Published means that the copy can be pulled without a login, unlike its source.
 	Published bool `json:"published,omitempty"`
 	Immutable bool `json:"immutable,omitempty"` // a rule makes the tag immutable
@@ -53,7 +72,8 @@ func (c Copied) Contents() string {
 	return english.Plural(c.Platforms, "platform", "") + ", " + attachments
 }
 
-// Warnings returns a clause for each way in which the copy may not work as the source does.
+// Warnings returns a clause for each way in which the copy may not work as the source does. It
+// omits Notes.
 func (c Copied) Warnings() (list []string) {
 	if len(c.Kept) > 0 {
 		kept := c.Kept[0]
@@ -62,8 +82,19 @@ func (c Copied) Warnings() (list []string) {
 		}
 		list = append(list, "the destination keeps its own "+kept+", which has signatures or other entries that the source lacks")
 	}
-	if c.Refused != "" {
-		list = append(list, c.Refused)
+	for _, warning := range []string{c.Refused, c.Upcoming, c.OverQuota} {
+		if warning != "" {
+			list = append(list, warning)
+		}
 	}
 	return list
+}
+
+// DescribePullRules returns a text such as `the pull rules "signed" and "scanned"`.
+func DescribePullRules(names []string) string {
+	quoted := make([]string, len(names))
+	for i, name := range names {
+		quoted[i] = strconv.Quote(name)
+	}
+	return "the pull " + english.PluralWord(len(names), "rule", "") + " " + english.OxfordWordSeries(quoted, "and")
 }

@@ -1,6 +1,7 @@
 package imagecmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -15,6 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/apicode"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/target"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -37,6 +40,7 @@ func Copy() *cobra.Command {
 	registry := target.Registry{NeedsURL: true}
 	var flags cli.ReportFlags
 	var dry bool
+	var wait time.Duration
 	cmd := &cobra.Command{
 		Use:     "copy URL SOURCE[:TAG|@DIGEST] DESTINATION[:TAG]",
 		Aliases: []string{"cp"},
@@ -47,7 +51,11 @@ Without a tag or a digest, copy every tag of the repository SOURCE, oldest first
 
 A copy is your own pull and push, so the login needs pull in SOURCE and push in
 DESTINATION. An image that a pull rule refuses is not copied. An existing tag moves, as
-with a push. The tag is set last, so an interrupted copy can be repeated.` + cli.ExitHelp,
+with a push. The tag is set last, so an interrupted copy can be repeated.
+
+With --wait, the tag is set only once the pull rules of DESTINATION accept the copy, for
+example after its scan. The tag stays unchanged if a rule refuses the copy (status 1), or
+cannot decide in time (status 3).` + cli.ExitHelp,
 		Args: cobra.ExactArgs(2),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			source, destination, err := parseCopy(args[0], args[1])
@@ -57,9 +65,13 @@ with a push. The tag is set last, so an interrupted copy can be repeated.` + cli
 			if err := flags.Check(); err != nil {
 				return err
 			}
+			if wait < 0 {
+				return cli.Usagef("--wait must not be negative")
+			}
+			request := ops.CopyRequest{Destination: destination.String(), DryRun: dry, IfAccepted: cmd.Flags().Changed("wait")}
 			return registry.Call(cmd.Context(), func(c *target.Connection) error {
 				run := copyRun{
-					commands: c.Commands(), request: ops.CopyRequest{Destination: destination.String(), DryRun: dry},
+					commands: c.Commands(), request: request, deadline: time.Now().Add(wait), noted: make(map[string]bool),
 					report: CopyReport{Copied: []ops.Copied{}, Failed: []FailedCopy{}}, show: cli.StartProgress(cmd, flags.Quiet), out: io.Discard,
 				}
 				if !flags.Quiet {
@@ -78,6 +90,7 @@ with a push. The tag is set last, so an interrupted copy can be repeated.` + cli
 	registry.Attach(cmd)
 	flags.AddFlags(cmd, "print only warnings and errors")
 	cmd.Flags().BoolVarP(&dry, "dry-run", "d", false, "only list what would be copied, and which tags would move")
+	cmd.Flags().DurationVar(&wait, "wait", 0, "set the tag only once the destination's pull rules accept the copy, and wait up to this `duration` for them")
 	return cmd
 }
 
@@ -100,18 +113,58 @@ func parseCopy(from, to string) (source, destination images.ImageRef, err error)
 type copyRun struct {
 	commands apiclient.Commands
 	request  ops.CopyRequest // without a source
+	deadline time.Time       // of --wait, for all images together
+	noted    map[string]bool // the notes that were printed
 	report   CopyReport
 	show     *cli.Progress
 	out      io.Writer
 }
 
-// copyImage copies one image, and prints the result.
-func (c *copyRun) copyImage(ctx context.Context, source images.ImageRef) error {
+// These bound the pause between two requests of --wait.
+const (
+	firstPause = 100 * time.Millisecond
+	maxPause   = 2 * time.Second
+)
+
+var errNoVerdict = errors.New("check that a scanner covers the destination, and repeat the copy")
+
+// await sends a request, and repeats it while the destination's verdict is open. Once it waits, it
+// also outlasts a restart of the registry.
+func (c *copyRun) await(ctx context.Context, source images.ImageRef) (ops.Copied, error) {
 	request := c.request
 	request.Source = source.String()
 	copied, err := c.commands.Copy(ctx, request)
 	if err != nil {
-		c.report.Failed = append(c.report.Failed, FailedCopy{Source: request.Source, Error: err.Error()})
+		return copied, err
+	}
+	if copied.Waiting == "" {
+		return copied, nil
+	}
+	fmt.Fprintf(cli.PrintableLines(c.out), "waiting, because %s\n", copied.Waiting)
+	source.Digest = copied.Digest // The source's tag may move meanwhile.
+	request.Source = source.String()
+	for pause := firstPause; time.Now().Before(c.deadline); pause = min(2*pause, maxPause) {
+		if err := sleep.For(ctx, min(pause, time.Until(c.deadline))); err != nil {
+			return copied, err
+		}
+		copied, err = c.commands.Copy(ctx, request)
+		status := apiclient.Status(err)
+		isOutage := err != nil && (status == 0 || status >= http.StatusInternalServerError)
+		if copied.Waiting == "" && !isOutage {
+			return copied, err
+		}
+	}
+	if err != nil {
+		return copied, err
+	}
+	return copied, fmt.Errorf("%s is unchanged, because %s; %w", images.Name(copied.Repository, copied.Tag, ""), copied.Waiting, errNoVerdict)
+}
+
+// copyImage copies one image, and prints the result.
+func (c *copyRun) copyImage(ctx context.Context, source images.ImageRef) error {
+	copied, err := c.await(ctx, source)
+	if err != nil {
+		c.report.Failed = append(c.report.Failed, FailedCopy{Source: source.String(), Error: err.Error()})
 		return err
 	}
 	c.report.Copied = append(c.report.Copied, copied)
@@ -133,14 +186,28 @@ func (c *copyRun) copyImage(ctx context.Context, source images.ImageRef) error {
 	if copied.Immutable {
 		fmt.Fprintln(c.out, "a rule makes the tag immutable, so nobody can move or delete it")
 	}
-	for _, warning := range copied.Warnings() {
+	if copied.DryRun && len(copied.PullRules) > 0 {
+		advice := "; use --wait, so that the tag is set only once the copy is accepted"
+		if c.request.IfAccepted {
+			advice = ""
+		}
+		fmt.Fprintf(cli.PrintableLines(c.out), "the destination enforces %s%s\n", ops.DescribePullRules(copied.PullRules), advice)
+	}
+	warnings := copied.Warnings()
+	for _, note := range copied.Notes {
+		if !c.noted[note] {
+			c.noted[note] = true
+			warnings = append(warnings, note)
+		}
+	}
+	for _, warning := range warnings {
 		fmt.Fprintf(cli.PrintableLines(c.show.Stderr()), "warning: %s: %s\n", name, warning)
 	}
 	return nil
 }
 
-// copyRepository copies the ordinary tags, oldest first, so that retention sees them in the same
-// order. It continues after the failure of one image.
+// copyRepository copies the ordinary tags in the order of their last pushes, so that retention
+// ranks them alike. It continues after the failure of one image.
 func (c *copyRun) copyRepository(ctx context.Context, source images.ImageRef) error {
 	list, err := target.ListImages(ctx, c.commands, source)
 	if err != nil {
@@ -150,7 +217,9 @@ func (c *copyRun) copyRepository(ctx context.Context, source images.ImageRef) er
 	if len(tags) == 0 {
 		return cli.ProblemsError{Err: fmt.Errorf("%s is not a repository with tags; copy one repository at a time", source)}
 	}
-	slices.SortStableFunc(tags, func(a, b imageadmin.ListedTag) int { return a.Set.Compare(b.Set) })
+	slices.SortStableFunc(tags, func(a, b imageadmin.ListedTag) int {
+		return cmp.Or(a.Pushed, a.Set).Compare(cmp.Or(b.Pushed, b.Set))
+	})
 	var failed []string
 	status := cli.StatusProblems
 	for i, tag := range tags {
@@ -160,7 +229,7 @@ func (c *copyRun) copyRepository(ctx context.Context, source images.ImageRef) er
 		switch {
 		case err == nil:
 			continue
-		case apiclient.Status(err) == http.StatusServiceUnavailable:
+		case apiclient.Status(err) == http.StatusServiceUnavailable, errors.Is(err, errNoVerdict):
 			status = cli.StatusIncomplete
 		case apiclient.Code(err) != apicode.Conflict && apiclient.Code(err) != apicode.NotFound:
 			return err // The remaining tags would fail in the same way.

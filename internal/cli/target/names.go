@@ -12,8 +12,8 @@ import (
 )
 
 // withAddress matches an image name that begins with a registry's host and port, such as
-// "localhost:5000/team/app". It captures the rest of the name.
-var withAddress = regexp.MustCompile(`^[^/@]+:[0-9]+/(.+)$`)
+// "localhost:5000/team/app", or with skopeo's prefix. It captures the rest of the name.
+var withAddress = regexp.MustCompile(`^(?:docker://[^/]+|[^/@]+:[0-9]+)/(.+)$`)
 
 // refuseAddress returns an error if an image name begins with a registry's address. Users often
 // copy such names from a "docker push" command.

@@ -71,6 +71,7 @@ type Record struct {
 	// token that was created or revoked.
 	For    string `json:"for,omitempty"`
 	Source string `json:"source,omitempty"` // the source registry of a "follow" command, or the branch of "bucket drop"
+	From   string `json:"from,omitempty"`   // the repository from which a push was copied
 	// Rule is the name of the rule in policy.access that permitted the action.
 	Rule    string `json:"rule,omitempty"`
 	Reason  string `json:"reason,omitempty"`  // why the action was denied or failed

@@ -6,12 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
+	"strings"
 
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
 )
 
 // referrersPerRead is small, because a descriptor's annotations can be as large as a manifest.
@@ -21,6 +24,7 @@ const referrersPerRead = 16
 type plan struct {
 	Request
 	store *images.Store
+	rules *pullrules.Checker
 	api   client
 
 	root   *images.Manifest
@@ -43,13 +47,10 @@ type push struct {
 
 // prepare reads the image with everything that belongs to it, and writes nothing.
 func (p *plan) prepare(ctx context.Context) (err error) {
-	if err := p.api.checkPush(ctx, p.Destination.Repository); err != nil {
-		return err
-	}
 	if p.root, err = p.read(ctx, cmp.Or(string(p.Source.Digest), p.Source.Tag)); err != nil {
 		return err
 	}
-	p.result = ops.Copied{Repository: p.Destination.Repository, Tag: p.Destination.Tag, Digest: p.root.Digest, DryRun: p.DryRun}
+	p.result.Digest = p.root.Digest
 	for _, child := range p.root.Document().Manifests {
 		if child.Platform != nil && child.Platform.OS != "unknown" {
 			p.result.Platforms++
@@ -97,7 +98,7 @@ func (p *plan) add(ctx context.Context, next push) error {
 		p.seen[m.Digest] = true
 		p.unvisited = append(p.unvisited, m.Digest)
 		for _, r := range m.Document().References {
-			isBlob, err := p.addChild(ctx, r)
+			isBlob, err := p.addChild(ctx, m, r)
 			if err != nil {
 				return err
 			}
@@ -111,13 +112,17 @@ func (p *plan) add(ctx context.Context, next push) error {
 }
 
 // addChild plans the push of a reference, unless that is a blob. BuildKit lists blobs in indexes.
-func (p *plan) addChild(ctx context.Context, r db.Reference) (isBlob bool, err error) {
+func (p *plan) addChild(ctx context.Context, index *images.Manifest, r db.Reference) (isBlob bool, err error) {
 	if !r.Child || p.seen[r.Digest] {
 		return !r.Child, nil
 	}
 	m, err := p.read(ctx, string(r.Digest))
 	if isNotFound(err) && !db.IsManifestType(r.MediaType) {
 		return true, nil
+	}
+	if isNotFound(err) {
+		const message = "%s lacks %s of the index %s; push the complete image to the source, or copy one platform by its digest"
+		return false, errorf(http.StatusNotFound, message, p.Source.Repository, entryName(index, r.Digest), index.Digest)
 	}
 	if err != nil {
 		return false, err
@@ -126,6 +131,16 @@ func (p *plan) addChild(ctx context.Context, r db.Reference) (isBlob bool, err e
 		p.result.Attachments++
 	}
 	return false, p.add(ctx, push{manifest: m})
+}
+
+// entryName names a child of an index, with its platform if it has one.
+func entryName(index *images.Manifest, child digest.Digest) string {
+	for _, entry := range index.Document().Manifests {
+		if entry.Digest == child && entry.Platform != nil {
+			return fmt.Sprintf("the platform %.100q (%s)", images.PlatformName(entry.Platform), child)
+		}
+	}
+	return "the manifest " + string(child)
 }
 
 func (p *plan) addReferrers(ctx context.Context, subject digest.Digest) error {
@@ -166,6 +181,14 @@ func (p *plan) addAttachedTag(ctx context.Context, tag string) error {
 	if err != nil {
 		return err
 	}
+	isStale, err := p.isStaleReferrersTag(ctx, tag, m)
+	if err != nil {
+		return err
+	}
+	if isStale {
+		p.note("a referrers tag (sha256-…) was skipped, because it lists a manifest that the source lacks; the referrers that exist are copied")
+		return nil
+	}
 	previous, err := p.target(ctx, p.Destination.Repository, tag)
 	if err != nil {
 		return err
@@ -183,32 +206,78 @@ func (p *plan) addAttachedTag(ctx context.Context, tag string) error {
 	if !p.seen[m.Digest] {
 		p.result.Attachments++
 	}
+	if strings.HasSuffix(tag, ".sig") && p.Source.Repository != p.Destination.Repository {
+		p.note("a signature in cosign's tag format names the repository in which it was made, so Podman and CRI-O may refuse the copy; " +
+			"sign the copy too, or set signedIdentity in their policy.json")
+	}
 	return p.add(ctx, push{manifest: m, tag: tag, previous: &previous})
+}
+
+// isStaleReferrersTag reports whether the attached tag, which points to m, lists a referrer that
+// the source lacks. Other registries keep such an entry after the referrer's deletion.
+func (p *plan) isStaleReferrersTag(ctx context.Context, tag string, m *images.Manifest) (bool, error) {
+	if p.seen[m.Digest] || tag != images.DigestTag(images.AttachedTo(tag)) {
+		return false, nil
+	}
+	for _, entry := range m.Document().Manifests {
+		if p.seen[entry.Digest] || !db.IsManifestType(entry.MediaType) {
+			continue
+		}
+		_, err := p.store.Manifest(ctx, p.Source.Repository, entry.Digest)
+		if errors.Is(err, images.ErrManifestUnknown) {
+			return true, nil
+		}
+		if err != nil {
+			return false, err
+		}
+	}
+	return false, nil
+}
+
+func (p *plan) note(text string) {
+	if !slices.Contains(p.result.Notes, text) {
+		p.result.Notes = append(p.result.Notes, text)
+	}
+}
+
+// checkRequestedTag fails if the requested tag must not move. It returns the tag's image, or "".
+func (p *plan) checkRequestedTag(ctx context.Context) (digest.Digest, error) {
+	to := p.Destination
+	if to.Tag == "" {
+		return "", nil
+	}
+	previous, err := p.target(ctx, to.Repository, to.Tag)
+	if err != nil {
+		return "", err
+	}
+	if previous == "" || previous == p.result.Digest {
+		return previous, nil
+	}
+	// The push would be refused too, but only after the other manifests were written.
+	if rule := p.store.Rules().ImmutableTag(to.Repository, to.Tag); rule != nil {
+		return "", &images.PolicyError{Rule: rule.Name, Message: fmt.Sprintf("rule %q: tag %s is immutable and has another image; copy to another tag", rule.Name, to)}
+	}
+	if p.Replaces != nil && *p.Replaces != previous {
+		return "", errorf(http.StatusPreconditionFailed, "%s was set to another image meanwhile; start the copy again", to)
+	}
+	return previous, nil
 }
 
 // addRequestedTag plans the last push.
 func (p *plan) addRequestedTag(ctx context.Context) error {
-	to := p.Destination
-	previous, err := p.target(ctx, to.Repository, to.Tag)
+	previous, err := p.checkRequestedTag(ctx)
 	if err != nil {
 		return err
 	}
-	if previous != "" && previous != p.root.Digest {
-		// The push would be refused too, but only after the other manifests were written.
-		if rule := p.store.Rules().ImmutableTag(to.Repository, to.Tag); rule != nil {
-			return &images.PolicyError{Rule: rule.Name, Message: fmt.Sprintf("rule %q: tag %s is immutable and has another image; copy to another tag", rule.Name, to)}
-		}
-		if p.Replaces != nil && *p.Replaces != previous {
-			return errorf(http.StatusPreconditionFailed, "%s was set to another image meanwhile; start the copy again", to)
-		}
+	if previous != p.root.Digest {
 		p.result.Previous = previous
 	}
-	// Without attachments, a single push stores the image and sets its tag.
-	if last := p.pushes[len(p.pushes)-1]; last.manifest != p.root {
+	// Without attachments or a condition, a single push stores the image and sets its tag.
+	if p.IfAccepted || p.pushes[len(p.pushes)-1].manifest != p.root {
 		p.pushes = append(p.pushes, push{manifest: p.root})
 	}
 	last := &p.pushes[len(p.pushes)-1]
-	last.tag = to.Tag
+	last.tag = p.Destination.Tag
 	if p.Replaces != nil {
 		last.previous = &previous
 	}
@@ -224,10 +293,10 @@ func (p *plan) target(ctx context.Context, repository, tag string) (digest.Diges
 	return t.Digest, err
 }
 
-// execute performs the planned pushes.
-func (p *plan) execute(ctx context.Context) error {
+// execute performs planned pushes.
+func (p *plan) execute(ctx context.Context, pushes []push) error {
 	mounted := make(map[digest.Digest]bool)
-	for _, next := range p.pushes {
+	for _, next := range pushes {
 		for _, blob := range next.blobs {
 			if mounted[blob.Digest] {
 				continue
@@ -241,9 +310,22 @@ func (p *plan) execute(ctx context.Context) error {
 			}
 			mounted[blob.Digest] = exists
 		}
-		if err := p.api.push(ctx, p.Destination.Repository, next); err != nil {
+		if err := p.write(ctx, next); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// write pushes a manifest. Under IfAccepted, it skips one that the destination has and that gets no
+// tag. The push would renew its push time, so a served image that predates the registry's first
+// scan would suddenly need a scan.
+func (p *plan) write(ctx context.Context, next push) error {
+	if p.IfAccepted && next.tag == "" {
+		_, err := p.store.Manifest(ctx, p.Destination.Repository, next.manifest.Digest)
+		if !errors.Is(err, images.ErrManifestUnknown) {
+			return err
+		}
+	}
+	return p.api.push(ctx, p.Destination.Repository, next)
 }

@@ -31,6 +31,8 @@ type Exchange struct {
 	PullRule string
 	// AwaitsVerdict is true if a pull rule has asked the client to retry, as before the first scan.
 	AwaitsVerdict bool
+	// CopySource is the repository from which the request copies an image, or "".
+	CopySource string
 
 	// The following fields are set when the request ends.
 	Status  int    // the HTTP status that was sent to the client

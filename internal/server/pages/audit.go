@@ -39,6 +39,7 @@ func (p auditPage) events(before time.Time, each func(web.Event) bool) error {
 		case r.For != "":
 			e.What = r.For
 		}
+		e.From = r.From
 		return each(e)
 	})
 }

@@ -16,7 +16,9 @@ func audit(to *access.Audit, r *http.Request, e api.Event) {
 		return
 	}
 	x := observe.ExchangeOf(r)
-	to.Write(access.Record{Action: e.Action, User: e.User, Client: x.Client, Repository: e.Repository, Tags: e.Tags, Digest: e.Digest, Rule: e.Rule, Request: x.ID})
+	to.Write(access.Record{
+		Action: e.Action, User: e.User, Client: x.Client, Repository: e.Repository, Tags: e.Tags, Digest: e.Digest, From: x.CopySource, Rule: e.Rule, Request: x.ID,
+	})
 }
 
 // auditRefusal writes an audit record for a request that a policy has forbidden.

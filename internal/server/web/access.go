@@ -108,6 +108,7 @@ type Event struct {
 	Denied bool      `json:"denied,omitempty"`
 	Failed bool      `json:"failed,omitempty"` // the action was not denied, but ended with an error
 	What   string    `json:"what,omitempty"`   // the affected repository or image, or the owner of the affected token
+	From   string    `json:"from,omitempty"`   // the repository from which a push was copied
 	Rule   string    `json:"rule,omitempty"`
 	Reason string    `json:"reason,omitempty"` // why the action was denied
 }
@@ -126,7 +127,7 @@ func (e *Event) isRoutine() bool {
 
 // matches reports whether the event's text contains all of the given search words.
 func (e *Event) matches(words []string) bool {
-	line := strings.ToLower(strings.Join([]string{cmp.Or(e.User, "anonymous"), e.Client, e.Action, e.What, e.Rule}, " "))
+	line := strings.ToLower(strings.Join([]string{cmp.Or(e.User, "anonymous"), e.Client, e.Action, e.What, e.From, e.Rule}, " "))
 	if e.Denied {
 		line += " denied"
 	}

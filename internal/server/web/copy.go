@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
@@ -31,8 +32,12 @@ func (h *Handler) addCopyRoutes() {
 		if err != nil {
 			return nil, err
 		}
-		copied, err := h.copyImage(r, copier.Request{Source: source, Destination: destination, DryRun: request.DryRun})
-		return &route.Reply[ops.Copied]{Result: copied}, err
+		copied, err := h.copyImage(r, copier.Request{Source: source, Destination: destination, DryRun: request.DryRun, IfAccepted: request.IfAccepted})
+		reply := &route.Reply[ops.Copied]{Result: copied}
+		if copied.Waiting != "" {
+			reply.Status = http.StatusAccepted
+		}
+		return reply, err
 	})
 }
 
@@ -42,21 +47,49 @@ func (h *Handler) checkCopy(r *route.Request, request ops.CopyRequest) (source, 
 	if source, err = imageadmin.ParseReference(request.Source); err != nil {
 		return source, destination, route.BadRequest("The source is invalid: %v.", err)
 	}
+	destination, err = imageadmin.ParseReference(strings.TrimSpace(request.Destination))
 	if err := h.checkSource(r, source.Repository); err != nil {
 		return source, destination, err
 	}
-	destination, err = imageadmin.ParseReference(strings.TrimSpace(request.Destination))
-	record := access.Record{Action: access.Push, Repository: destination.Repository}
+	isPage := request.Batch != nil
+	warning, isOwnHost := h.warnOfHost(r, destination.Repository)
 	switch {
 	case err != nil || destination.Digest != "":
 		err = route.BadRequest("Write the destination as REPOSITORY or REPOSITORY:TAG, with a repository in lower case, and without the registry's address.")
+	case isOwnHost && (isPage || request.IfAccepted):
+		err = route.BadRequest("%s", asSentence(warning))
 	case r.Viewer.May(access.Push, destination.Repository):
 	case r.Viewer.IsVisitor():
 		err = route.ErrNoLogin
 	default:
-		err = r.Deny(record, fmt.Sprintf("You may not copy images to %s, because you lack the permission push there.", destination.Repository))
+		reason := fmt.Sprintf("You may not copy images to %s, because you lack the permission push there.", destination.Repository)
+		if warning != "" {
+			reason += " " + asSentence(warning)
+		}
+		err = r.Deny(access.Record{Action: access.Push, Repository: destination.Repository}, reason)
+		if isPage { // After a 403, the form would forget the mistyped name, and the selection.
+			err = route.BadRequest("%s", reason)
+		}
 	}
 	return source, destination, route.InField("destination", err)
+}
+
+// warnOfHost returns a warning if a destination looks as if it began with a registry's host name,
+// as it would for other tools. Such a name is valid, because a repository's name can have dots.
+func (h *Handler) warnOfHost(r *route.Request, repository string) (warning string, isOwnHost bool) {
+	first, rest, _ := strings.Cut(repository, "/")
+	if !strings.Contains(first, ".") {
+		return "", false
+	}
+	isFirst := func(address string) bool {
+		host, _, _ := strings.Cut(address, ":")
+		return strings.EqualFold(host, first)
+	}
+	isOwnHost = isFirst(r.Host) || slices.ContainsFunc(h.opt.Running.Hosts, isFirst)
+	if isOwnHost && rest != "" {
+		return fmt.Sprintf("the destination begins with this registry's address, which becomes a part of the repository's name; write %s instead", rest), true
+	}
+	return fmt.Sprintf("the copy stays in this registry, with %s as a part of the repository's name; ORAS copies between registries", first), false
 }
 
 // checkSource fails unless the viewer may copy images from a repository.
@@ -108,25 +141,37 @@ func (h *Handler) copyImage(r *route.Request, request copier.Request) (_ ops.Cop
 	if err != nil {
 		return ops.Copied{}, err
 	}
-	caller := r.WithContext(access.WithIdentity(r.Context(), r.Viewer.Identity))
-	copied, err := route.WithSemaphore(r.Context(), h.copies, 1, func() (ops.Copied, error) { return h.opt.Copier.Copy(caller, request) })
+	copied, err := route.WithSemaphore(r.Context(), h.copies, 1, func() (ops.Copied, error) { return h.opt.Copier.Copy(asCaller(r), request) })
 	if refusal, ok := errors.AsType[*images.PolicyError](err); ok && !request.DryRun {
 		r.AuditDenial(access.ImageRecord(access.Push, *to), refusal.Message)
 	}
-	if failure, ok := errors.AsType[*copier.Error](err); ok {
-		err = route.NewProblem(statusOfCopy(failure.Status), failure.Message)
-	}
 	if err != nil {
-		return ops.Copied{}, err
+		return ops.Copied{}, explainCopyError(err)
 	}
 	copied.Published = h.wouldPublish(r.Viewer, from.Repository, to.Repository)
 	copied.Immutable = to.Tag != "" && h.opt.Images.Immutable(to.Repository, to.Tag)
+	if warning, _ := h.warnOfHost(r, to.Repository); warning != "" {
+		copied.Notes = append(copied.Notes, warning)
+	}
 	return copied, nil
+}
+
+// asCaller returns the request as package copier needs it.
+func asCaller(r *route.Request) *http.Request {
+	return r.WithContext(access.WithIdentity(r.Context(), r.Viewer.Identity))
 }
 
 // wouldPublish reports whether a copy between two repositories makes a private image public.
 func (h *Handler) wouldPublish(viewer *access.Viewer, source, destination string) bool {
 	return h.isPublic(viewer, destination) && !h.isPublic(viewer, source)
+}
+
+// explainCopyError makes the message of a *copier.Error visible to the viewer.
+func explainCopyError(err error) error {
+	if failure, ok := errors.AsType[*copier.Error](err); ok {
+		return errors.Join(route.NewProblem(statusOfCopy(failure.Status), failure.Message), failure.Unwrap())
+	}
+	return err
 }
 
 // statusOfCopy converts a status of the registry API. The viewer has the permissions, so a refusal

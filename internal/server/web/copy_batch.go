@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 
@@ -23,12 +24,10 @@ const (
 	maxBatch = 50
 	// maxOutcome limits a text about one image, in characters, so that a batch fits into a body.
 	maxOutcome = 400
+	// maxChecks limits how often the script repeats a waiting copy, so that a forgotten page does
+	// not move a tag hours later.
+	maxChecks = 120
 )
-
-// CopySelection is the JSON of the page that asks for a destination.
-type CopySelection struct {
-	Sources []string `json:"sources"` // for ops.CopyRequest, oldest first
-}
 
 // copyBatch holds the images that a viewer has selected for copying.
 type copyBatch struct {
@@ -36,15 +35,13 @@ type copyBatch struct {
 	To         images.ImageRef `json:"-"`
 	Images     []batchImage    // oldest first
 	Checked    bool            // the viewer has seen the effects, and Replaces is set in each image
-	Done       int             // the number of attempted images
-	Effects    copyEffects     `json:"-"`
-}
+	Done       int             // the number of finished images
+	Checks     int             // how often the next image was found waiting
+	Notes      []string        // those of ops.Copied, for all images
 
-// copyEffects are the consequences of a batch that the viewer must confirm.
-type copyEffects struct {
-	Publishes bool
-	Moves     bool     // a tag of the destination gets another image
-	Freezes   []string // the new tags that will be immutable
+	Suggestions []copySuggestion `json:"-"`
+	Effects     copyEffects      `json:"-"`
+	Refusal     string           `json:"-"` // why the batch cannot begin or continue
 }
 
 // batchImage is an image of a copyBatch, with the outcome of its copy.
@@ -52,10 +49,26 @@ type batchImage struct {
 	Tag    string
 	Digest digest.Digest
 	// Replaces is the other image that the destination's tag has. The viewer confirms its move.
-	Replaces digest.Digest
-	Contents string // "" unless the image was copied
-	Problem  string // why the copy has failed, or its warnings
+	Replaces digest.Digest `json:",omitempty"`
+	Status   copyStatus    `json:",omitempty"`
+	Contents string        `json:",omitempty"` // "" unless the image was copied
+	Problem  string        `json:",omitempty"` // why the copy is not finished, or its warnings
 }
+
+// copyStatus is the label of an image in the result. It is "" before the first attempt.
+type copyStatus string
+
+const (
+	copyDone      copyStatus = "copied"
+	copyNotServed copyStatus = "not served" // the tag is set, but a pull rule blocks it
+	copyWaiting   copyStatus = "waiting"    // the pull rules cannot decide yet
+	copyRefused   copyStatus = "refused"    // the pull rules hold the tag back
+	copySkipped   copyStatus = "skipped"
+	copyFailed    copyStatus = "failed"
+)
+
+// Name identifies the image within its batch.
+func (i batchImage) Name() string { return cmp.Or(i.Tag, string(i.Digest)) }
 
 // State returns the value of the hidden field.
 func (b *copyBatch) State() (string, error) {
@@ -73,51 +86,20 @@ func (b *copyBatch) Copied() (n int) {
 	return n
 }
 
-// copyForm pins the selected tags to their images, and asks for the destination.
-func (h *Handler) copyForm(r *route.Request) (*route.Page, error) {
-	b := &copyBatch{Repository: r.Query("repository")}
-	if err := h.checkSource(r, b.Repository); err != nil {
-		return nil, err
+// Held returns the next image if the pull rules hold its tag back, or nil. The later images wait
+// for it, so that the tags keep their order.
+func (b *copyBatch) Held() *batchImage {
+	if b.Done == len(b.Images) {
+		return nil
 	}
-	selected := r.QueryLists("tag", "digest")
-	for _, d := range selected["digest"] {
-		b.Images = append(b.Images, batchImage{Digest: digest.Digest(d)})
+	if next := &b.Images[b.Done]; next.Status == copyWaiting || next.Status == copyRefused {
+		return next
 	}
-	// The checkbox of an image selects all of its tags.
-	names := strings.Fields(strings.ReplaceAll(strings.Join(selected["tag"], " "), ",", " "))
-	if n := len(names) + len(b.Images); n == 0 || n > maxBatch {
-		return nil, route.BadRequest(`Select between 1 and %d tags. The command "elliptics-registry copy" copies a whole repository.`, maxBatch)
-	}
-	var tags []images.Tag
-	for _, name := range names {
-		name, shown, isPinned := strings.Cut(name, "@")
-		t, err := h.opt.Images.Tag(r.Context(), b.Repository, name)
-		if err != nil {
-			return nil, err
-		}
-		if isPinned {
-			t.Digest = digest.Digest(shown)
-		}
-		tags = append(tags, t)
-	}
-	slices.SortStableFunc(tags, func(x, y images.Tag) int { return x.Set.Compare(y.Set) })
-	for _, t := range tags {
-		b.Images = append(b.Images, batchImage{Tag: t.Name, Digest: t.Digest})
-	}
-	if err := b.check(); err != nil {
-		return nil, err
-	}
-	if r.WantsJSON() {
-		var v CopySelection
-		for _, image := range b.Images {
-			v.Sources = append(v.Sources, images.Name(b.Repository, image.Tag, image.Digest))
-		}
-		return &route.Page{Template: route.JSONOnly, View: v}, nil
-	}
-	page := b.page("Copy from "+b.Repository, "copy.html")
-	page.Path = "copy?" + r.URL.RawQuery
-	return page, nil
+	return nil
 }
+
+// ChecksAgain reports whether the script repeats the copy of the held image.
+func (b *copyBatch) ChecksAgain() bool { return b.Held().Status == copyWaiting && b.Checks < maxChecks }
 
 // check fails if a viewer has edited the batch into an invalid one.
 func (b *copyBatch) check() error {
@@ -136,71 +118,95 @@ func (b *copyBatch) page(title, template string) *route.Page {
 	return &route.Page{Title: title, Section: "repositories", Template: template, View: b}
 }
 
+// refuse shows an error for which there is no form, with the results so far and a way back. A
+// viewer who must sign in gets the usual page.
+func (b *copyBatch) refuse(r *route.Request, err error) (*route.Page, error) {
+	problem := r.Explain(err)
+	if r.WantsJSON() || problem.Status == http.StatusUnauthorized {
+		return nil, err
+	}
+	b.Refusal = problem.Message
+	page := b.page("Copy from "+b.Repository, "copy_result.html")
+	page.Status = problem.Status
+	return page, nil
+}
+
+func (b *copyBatch) request(image batchImage) copier.Request {
+	return copier.Request{
+		Source:      images.ImageRef{Repository: b.Repository, Tag: image.Tag, Digest: image.Digest},
+		Destination: images.ImageRef{Repository: b.To.Repository, Tag: cmp.Or(b.To.Tag, image.Tag)},
+		Replaces:    &image.Replaces,
+	}
+}
+
 // continueBatch copies the next image, unless the viewer must first confirm the effects.
 func (h *Handler) continueBatch(r *route.Request, request ops.CopyRequest) (*route.Page, error) {
 	source, destination, err := h.checkCopy(r, request)
-	if err != nil {
+	b := &copyBatch{Repository: source.Repository, To: destination}
+	isValid := json.Unmarshal([]byte(*request.Batch), b) == nil && b.check() == nil && !request.DryRun
+	switch {
+	case err != nil && isValid && b.Checked:
+		return b.refuse(r, err)
+	case err != nil:
 		return nil, err
-	}
-	b := &copyBatch{To: destination}
-	if json.Unmarshal([]byte(*request.Batch), b) != nil || b.check() != nil || request.DryRun {
+	case !isValid:
 		return nil, errInvalidBatch
 	}
-	b.Repository = source.Repository
-	switch {
-	case b.To.Tag == "" && b.To.Repository == b.Repository:
-		return nil, errCopyToSource
-	case b.To.Tag != "" && len(b.Images) > 1:
-		return nil, route.InField("destination", route.BadRequest("Name a repository without a tag, because several images keep their own tags."))
-	}
-	if !b.Checked {
-		if err := h.findEffects(r, b); err != nil {
+	hasForm := !b.Checked
+	if hasForm {
+		if err := h.beginBatch(r, b, request.Selected); err != nil {
 			return nil, err
 		}
-		if b.Effects.Publishes || b.Effects.Moves || len(b.Effects.Freezes) > 0 {
+		if b.Effects.needConfirmation() {
 			return b.page("Confirm the copy to "+b.To.Repository, "copy_confirm.html"), nil
 		}
 	}
-	image := &b.Images[b.Done]
-	copied, err := h.copyImage(r, copier.Request{
-		Source: images.ImageRef{Repository: b.Repository, Tag: image.Tag, Digest: image.Digest}, Destination: b.To, Replaces: &image.Replaces,
-	})
-	switch {
-	case err == nil:
-		image.Contents = copied.Contents()
-		image.Problem = strings.Join(copied.Warnings(), "; ")
-	case len(b.Images) == 1:
+	err = h.copyNext(r, b, *cmp.Or(request.Choice, new("")))
+	if err != nil && hasForm && len(b.Images) == 1 {
 		return nil, err
-	default:
-		image.Problem = r.Explain(err).Message
 	}
-	image.Problem = fmt.Sprintf("%.*s", maxOutcome, image.Problem)
-	b.Done++
 	return b.page("Copy to "+b.To.Repository, "copy_result.html"), nil
 }
 
-// findEffects sets b.Effects, and notes which tags of the destination the batch would move.
-func (h *Handler) findEffects(r *route.Request, b *copyBatch) error {
-	b.Checked = true
-	b.Effects.Publishes = h.wouldPublish(r.Viewer, b.Repository, b.To.Repository)
-	for i, image := range b.Images {
-		tag := cmp.Or(b.To.Tag, image.Tag)
-		if tag == "" {
-			continue
-		}
-		isImmutable := h.opt.Images.Immutable(b.To.Repository, tag)
-		t, err := h.opt.Images.Tag(r.Context(), b.To.Repository, tag)
-		switch {
-		case errors.Is(err, images.ErrTagUnknown):
-			if isImmutable {
-				b.Effects.Freezes = append(b.Effects.Freezes, tag)
-			}
-		case err != nil:
-			return err
-		case t.Digest != image.Digest && !isImmutable: // The copy to an immutable tag fails instead.
-			b.Images[i].Replaces = t.Digest
-			b.Effects.Moves = true
-		}
+// copyNext attempts the next image, and records the outcome in the batch, even if it is an error.
+func (h *Handler) copyNext(r *route.Request, b *copyBatch, choice string) error {
+	image := &b.Images[b.Done]
+	if choice == "skip" {
+		image.Status = copySkipped
+		b.advance()
+		return nil
 	}
-	return nil
+	request := b.request(*image)
+	request.IfAccepted = image.Replaces != "" && choice != "move"
+	copied, err := h.copyImage(r, request)
+	problem := strings.Join(copied.Warnings(), "; ")
+	switch {
+	case errors.Is(err, copier.ErrNotAccepted):
+		image.Status = copyRefused
+		problem = r.Explain(err).Message
+	case err != nil:
+		image.Status = copyFailed
+		problem = r.Explain(err).Message
+	case copied.Waiting != "":
+		image.Status = copyWaiting
+		problem = copied.Waiting
+		b.Checks++
+	case copied.Refused != "":
+		image.Status = copyNotServed
+		image.Contents = copied.Contents()
+	default:
+		image.Status = copyDone
+		image.Contents = copied.Contents()
+	}
+	image.Problem = fmt.Sprintf("%.*s", maxOutcome, problem)
+	b.Notes = slices.Compact(slices.Sorted(slices.Values(slices.Concat(b.Notes, copied.Notes))))
+	if b.Held() == nil {
+		b.advance()
+	}
+	return err
+}
+
+func (b *copyBatch) advance() {
+	b.Done++
+	b.Checks = 0
 }

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/url"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -13,21 +14,27 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
 
-// submitCopy sends the form of a copy page, with a destination unless that is "".
-func (s *site) submitCopy(status int, page, destination string) string {
+// submitCopy sends the form of a copy page, with a destination unless that is "". The changes
+// are the names and values of further fields, which replace those of the form.
+func (s *site) submitCopy(status int, page, destination string, changes ...string) string {
 	s.t.Helper()
 	_, page, found := strings.Cut(page, `action="/ui/copy"`)
 	require.True(s.t, found)
 	page, _, _ = strings.Cut(page, "</form>")
 	form := url.Values{}
-	for _, field := range regexp.MustCompile(`type="hidden" name="(\w+)" value="([^"]*)"`).FindAllStringSubmatch(page, -1) {
-		form.Set(field[1], html.UnescapeString(field[2]))
+	for _, field := range regexp.MustCompile(`type="(?:hidden|checkbox)" name="(\w+)" value="([^"]*)"`).FindAllStringSubmatch(page, -1) {
+		form.Add(field[1], html.UnescapeString(field[2]))
+	}
+	for pair := range slices.Chunk(changes, 2) {
+		form.Set(pair[0], pair[1])
 	}
 	if destination != "" {
 		form.Set("destination", destination)
@@ -48,7 +55,7 @@ func TestPageCopiesTheImageThatItShowed(t *testing.T) {
 	s.pushVersion("staging", "two", "1")
 	form := s.expect(http.StatusOK, html.UnescapeString(link[1]))
 
-	for destination, message := range map[string]string{"Release": "lower case", "staging": "is the source", "r.test:5000/release": "address"} {
+	for destination, message := range map[string]string{"Release": "lower case", "staging": "is the source", "r.test:5000/release": "address", "example.com/release": "write release instead"} {
 		again := s.submitCopy(http.StatusBadRequest, form, destination)
 		require.Contains(t, again, message)
 		require.Contains(t, again, `value="`+destination+`"`)
@@ -72,6 +79,8 @@ func TestPageCopiesSelectedTags(t *testing.T) {
 	require.Contains(t, page, "Replace images in release?")
 	require.Contains(t, page, ">moved<")
 	require.NotContains(t, page, ">frozen<")
+	require.Contains(t, page, "immutable and have other images: frozen.")
+	require.Regexp(t, `(?s)name="destination".*is immutable`, s.submitCopy(http.StatusConflict, form, "release", "selected", "frozen"))
 	s.requireTag("release", "new", "")
 
 	s.pushVersion("release", "older", "raced")
@@ -80,7 +89,7 @@ func TestPageCopiesSelectedTags(t *testing.T) {
 		require.Contains(t, page, fmt.Sprint("finished ", done, " of 4"))
 	}
 	page = s.submitCopy(http.StatusOK, page, "")
-	require.Regexp(t, `(?s)Copied 2 of 4 tags.*>new<.*>moved<.*replacing.*>frozen<.*is immutable.*>raced<.*meanwhile`, page)
+	require.Regexp(t, `(?s)Copied 2 of 4 tags.*>new<.*>moved<.*replaced.*>frozen<.*is immutable.*>raced<.*meanwhile`, page)
 	for tag, want := range map[string]digest.Digest{"new": digests["new"], "moved": digests["moved"], "frozen": older, "raced": older} {
 		s.requireTag("release", tag, want)
 	}
@@ -98,7 +107,7 @@ func TestPageAsksBeforeACopyPublishesOrFreezes(t *testing.T) {
 	})
 	s.people.viewer.Users = true
 	form := s.expect(http.StatusOK, "/ui/copy?repository=staging&tag=1&tag=latest")
-	for destination, warning := range map[string]string{"public/app": "without a login", "release": "move or delete them: 1, latest."} {
+	for destination, warning := range map[string]string{"public/app": "without a login", "release": "move or delete them: 1, latest.", "other.example/app": "stays in this registry"} {
 		page := s.submitCopy(http.StatusOK, form, destination)
 		require.Contains(t, page, warning)
 		s.requireTag(destination, "1", "")
@@ -108,6 +117,137 @@ func TestPageAsksBeforeACopyPublishesOrFreezes(t *testing.T) {
 	require.Contains(t, s.submitCopy(http.StatusOK, form, "release"), "Copying to", "the tags are immutable already")
 	form = s.expect(http.StatusOK, "/ui/copy?repository=public/old&tag=1")
 	require.Contains(t, s.submitCopy(http.StatusOK, form, "public/new"), "Copied to", "the image is public already")
+}
+
+func TestCopyFormLeavesTagsBehind(t *testing.T) {
+	s := newSite(t)
+	d := s.pushVersion("staging", "one", "1", "latest")
+	form := s.expect(http.StatusOK, "/ui/copy?repository=staging&tag=1,latest")
+	require.Regexp(t, `(?s)name="destination".*at least one tag`, s.submitCopy(http.StatusBadRequest, form, "release", "selected", ""))
+
+	s.people.viewer.May = func(_, repository string) bool { return repository != "typo" }
+	again := s.submitCopy(http.StatusBadRequest, form, "typo", "selected", "1")
+	require.Regexp(t, `(?s)value="typo".*lack the permission.*value="1" checked>.*value="latest">`, again)
+
+	require.Contains(t, s.submitCopy(http.StatusOK, form, "release", "selected", "1"), "Copied to release")
+	s.requireTag("release", "1", d)
+	s.requireTag("release", "latest", "")
+}
+
+func TestCopyFormKeepsTheOrderOfRetention(t *testing.T) {
+	s := newSite(t)
+	for _, tag := range []string{"a", "b", "a"} {
+		s.pushVersion("staging", tag, tag)
+	}
+	require.Regexp(t, `(?s)value="b".*value="a"`, s.expect(http.StatusOK, "/ui/copy?repository=staging&tag=a,b"))
+}
+
+func TestCopyFormSuggestsDestinations(t *testing.T) {
+	s := newSite(t)
+	s.people.viewer.Users = true
+	suggested := func(repository string) []string {
+		s.pushVersion(repository, "one", "1")
+		return matches(`data-suggest="([^"]*)"`, s.expect(http.StatusOK, "/ui/copy?tag=1&repository="+repository))
+	}
+	rules := &policy.Rules{
+		Access:    &policy.Access{TeamPrefix: "teams"},
+		Immutable: []policy.Immutable{{Name: "versions", Repositories: policy.Patterns{"**"}, Tags: policy.Patterns{"v*"}}},
+	}
+	s.images.SetRules(rules)
+	require.Empty(t, suggested("teams/shop/staging/app"))
+	rules.Immutable[0].Repositories = policy.Patterns{"teams/*/release/**"}
+	rules.Access.Rules = []policy.AccessRule{{Name: "public", Repositories: policy.Patterns{"teams/*/public/**"}, Pull: []string{"anonymous"}}}
+	require.Equal(t, []string{"teams/shop/release/app", "teams/shop/public/app"}, suggested("teams/shop/staging/app"))
+	require.Equal(t, []string{"teams/shop/public/app"}, suggested("teams/shop/release/app"))
+	require.Empty(t, suggested("other/app"))
+	s.people.viewer.May = func(action, repository string) bool {
+		return action == access.Pull || !strings.Contains(repository, "public")
+	}
+	require.Equal(t, []string{"teams/shop/release/app"}, suggested("teams/shop/app"))
+}
+
+func TestPageMovesATagOnlyOnceItIsAccepted(t *testing.T) {
+	s := newSite(t)
+	rules := &policy.Rules{Pull: []policy.PullRule{{Name: "scanned", Repositories: policy.Patterns{"prod"}, Severity: scan.Critical, RequireScan: true, Enforce: true}}}
+	s.images.SetRules(rules)
+	s.handler.opt.Copier.PullRules = pullrules.New(s.images, pullrules.Options{})
+	s.handler.opt.Copier.PullRules.Configure(rules, nil)
+	older := s.pushVersion("prod", "older", "clean", "forced", "vulnerable")
+	digests := make(map[string]digest.Digest)
+	for _, tag := range []string{"clean", "vulnerable", "forced", "new"} {
+		digests[tag] = s.pushVersion("staging", tag, tag)
+	}
+	page := s.submitCopy(http.StatusOK, s.expect(http.StatusOK, "/ui/copy?repository=staging&tag=clean,vulnerable,forced,new"), "prod")
+	require.Contains(t, page, "enforces the pull rule &#34;scanned&#34;")
+	next := func(want string, changes ...string) {
+		t.Helper()
+		page = s.submitCopy(http.StatusOK, page, "", changes...)
+		require.Regexp(t, "(?s)"+want, page)
+	}
+	next("data-repeat.*>clean<.*>waiting<.*has not been scanned yet.*>vulnerable<.*>queued<")
+	for range maxChecks - 1 {
+		next(">waiting<")
+	}
+	require.NotContains(t, page, "data-repeat")
+	s.requireTag("prod", "clean", older)
+	s.storeFindings("prod", digests["clean"])
+	next("finished 1 of 4")
+	next("data-repeat")
+	s.storeFindings("prod", digests["vulnerable"], lodash)
+	next("Move the tag anyway.*>refused<.*" + lodash.ID)
+	next("finished 2 of 4", "choice", "skip")
+	next("Move the tag anyway.*>waiting<")
+	next("finished 3 of 4", "choice", "move")
+	next("Copied 3 of 4.*>copied<.*>skipped<.*>not served<.*>not served<")
+	digests["vulnerable"] = older
+	for tag, want := range digests {
+		s.requireTag("prod", tag, want)
+	}
+}
+
+func TestPageWarnsIfTheTagsDoNotFitTogether(t *testing.T) {
+	s := newSite(t)
+	s.pushVersion("staging", "one", "1", "latest")
+	s.images.SetRules(&policy.Rules{Quotas: []policy.Quota{{Name: "few", Repositories: policy.Patterns{"prod"}, Tags: 1}}})
+	page := s.submitCopy(http.StatusOK, s.expect(http.StatusOK, "/ui/copy?repository=staging&tag=1,latest"), "prod")
+	require.Regexp(t, "(?s)Nothing has been copied yet.*quota exceeded", page)
+	require.Regexp(t, "(?s)Copied 1 of 2.*>failed<.*quota exceeded", s.submitCopy(http.StatusOK, s.submitCopy(http.StatusOK, page, ""), ""))
+}
+
+func TestNoRefusalOfACopyEndsOnABarePage(t *testing.T) {
+	s := newSite(t)
+	s.pushVersion("staging", "one", "1", "2")
+	s.pushVersion("prod", "older", "1")
+	const back = "Back to the repository"
+	require.Contains(t, s.expect(http.StatusBadRequest, "/ui/copy?repository=staging"), back)
+	require.Contains(t, s.expect(http.StatusNotFound, "/ui/copy?repository=staging&tag=deleted"), back)
+
+	confirmation := s.submitCopy(http.StatusOK, s.expect(http.StatusOK, "/ui/copy?repository=staging&tag=1"), "prod")
+	s.pushVersion("prod", "newer", "1")
+	require.Regexp(t, "(?s)"+back+".*>failed<.*meanwhile", s.submitCopy(http.StatusOK, confirmation, ""))
+
+	halfway := s.submitCopy(http.StatusOK, s.expect(http.StatusOK, "/ui/copy?repository=staging&tag=1,2"), "other")
+	s.people.viewer.Why = "This registry is read-only."
+	require.Regexp(t, "(?s)read-only.*"+back+".*/image/other:1.*>copied<.*>not copied<", s.submitCopy(http.StatusForbidden, halfway, ""))
+}
+
+func TestActivityNamesOnlyVisibleSources(t *testing.T) {
+	s := newSite(t)
+	s.withTeams("lea")
+	s.createTeam("shop", map[string]policy.Role{"lea": policy.Lead})
+	for _, copied := range [][2]string{{"secret/app", "0"}, {"shop/staging", "1"}, {"shop/staging", "2"}} {
+		s.handler.opt.AuditLog.Write(access.Record{Action: access.Push, User: "ci", Repository: "shop/app", Tags: copied[1:], Digest: digest.FromString(copied[1]), From: copied[0]})
+	}
+	s.signIn("lea")
+	s.people.viewer.May = func(_, repository string) bool { return strings.HasPrefix(repository, "shop/") }
+	page := s.expect(http.StatusOK, "/ui/team/shop/activity")
+	require.Regexp(t, `(?s)copied <a.*1, 2</a> from shop/staging\..*pushed <a`, page)
+	require.NotContains(t, page, "secret/app")
+	for _, path := range []string{"/ui/team/shop", "/ui/team/shop/activity"} {
+		document := s.expect(http.StatusOK, path, "Accept", route.JSONType)
+		require.Contains(t, document, `"from": "shop/staging"`)
+		require.NotContains(t, document, "secret/app")
+	}
 }
 
 func TestCopyRefusesBadRequests(t *testing.T) {

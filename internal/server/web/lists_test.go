@@ -33,9 +33,9 @@ var boundedLists = map[string][]string{
 	"directory.html":              {".Rules", ".Grants", "."},
 	"assessment.html":             {".", "."}, // rules and signers
 	"compare.html":                {".Platforms", ".Layers", "."},
-	"copy.html":                   {".Images"},
+	"copy.html":                   {".Suggestions", ".Images"},
 	"copy_confirm.html":           {".Images"},
-	"copy_result.html":            {"slice .Images 0 .Done"},
+	"copy_result.html":            {".Notes", ".Images"},
 	"delete.html":                 {".Images", ".Images"},
 	"deleted.html":                {".Images", ".Tags"}, // The tags are hidden fields, which a restore needs.
 	"exceptions.html":             {".View.Remedies", ".Vulnerabilities"},

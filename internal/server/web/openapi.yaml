@@ -624,6 +624,9 @@ paths:
         "200":
           description: Success.
           content: {application/json: {schema: {$ref: "#/components/schemas/Copied"}}}
+        "202":
+          description: With if_accepted, the pull rules cannot decide yet, and the tag is unchanged. Repeat the request, with the digest in its source.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Copied"}}}
         default: {$ref: "#/components/responses/Error"}
 
   /ui/undelete:
@@ -1778,6 +1781,7 @@ components:
         kind: {type: string, description: "What the manifest declares itself to be, such as image or build cache."}
         size: {type: integer, description: "The bytes of all platforms."}
         set: {type: string, format: date-time}
+        pushed: {type: string, format: date-time, description: "The last push, by which retention ranks the tag."}
         by: {type: string}
     DeletionList:
       type: object
@@ -2950,7 +2954,8 @@ components:
       properties:
         source: {type: string, minLength: 1, description: "REPOSITORY[:TAG][@DIGEST], with a tag or a digest. A digest selects the image."}
         destination: {type: string, minLength: 1, description: "REPOSITORY[:TAG]. The default tag is that of the source, if it has one."}
-        dry_run: {type: boolean, description: "Read everything, but write nothing. Quotas are not checked."}
+        dry_run: {type: boolean, description: "Read everything, but write nothing."}
+        if_accepted: {type: boolean, description: "Write everything but the tag, and set that only if the destination's enforced pull rules accept the copy for a client without exemptions. A refusal gets 409, and an open verdict 202."}
     Copied:
       description: The copy of an image.
       type: object
@@ -2964,6 +2969,11 @@ components:
         previous: {type: string, description: The other image that the tag pointed to before.}
         kept: {type: array, items: {type: string}, description: "The destination's attached tags that were not moved, because they have entries that the source lacks."}
         refused: {type: string, description: Why a client without exemptions cannot pull the copy. A dry run omits it.}
+        waiting: {type: string, description: Why the pull rules cannot decide yet. Only the status 202 has it.}
+        upcoming: {type: string, description: When and why a pull rule will begin to refuse the copy.}
+        pull_rules: {type: array, items: {type: string}, description: The destination's enforced pull rules.}
+        over_quota: {type: string, description: Why a quota would refuse the copy. Only a dry run has it.}
+        notes: {type: array, items: {type: string}, description: Further warnings for people.}
         published: {type: boolean, description: "The copy can be pulled without a login, unlike its source."}
         immutable: {type: boolean, description: A rule makes the tag immutable.}
         dry_run: {type: boolean}
@@ -3164,6 +3174,7 @@ components:
         repository: {type: string}
         tags: {type: array, items: {type: string}}
         digest: {type: string}
+        from: {type: string, description: "The repository from which a push was copied, if the user may pull there."}
         member: {type: string, description: The affected member or robot.}
         role: {type: string}
     TeamPage:
@@ -3344,6 +3355,7 @@ components:
         denied: {type: boolean}
         failed: {type: boolean}
         what: {type: string, description: The image or the owner of the token.}
+        from: {type: string, description: The repository from which a push was copied.}
         reason: {type: string, description: Why the action was denied.}
         rule: {type: string}
     Login:

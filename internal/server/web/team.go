@@ -183,7 +183,7 @@ func (h *Handler) teamHome(r *route.Request) (*route.Page, error) {
 	case !r.WantsJSON():
 		v.Attention = h.findAttention(r, t, v)
 	case header.showsActivity():
-		v.Activity = h.readActivity(t, shownEvents)
+		v.Activity = h.readActivity(r.Viewer, t, shownEvents)
 	}
 	return &route.Page{Title: "Team " + t.Name, Section: "teams", Template: "team.html", View: v}, nil
 }

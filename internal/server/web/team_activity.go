@@ -31,6 +31,8 @@ type TeamEvent struct {
 	Digest     digest.Digest `json:"digest,omitempty"`
 	Member     string        `json:"member,omitempty"`
 	Role       policy.Role   `json:"role,omitempty"`
+	// From is the repository from which a push was copied, if the viewer may pull there.
+	From string `json:"from,omitempty"`
 }
 
 // teamActivityPage is the tab Activity.
@@ -50,9 +52,9 @@ func (h *Handler) teamActivity(r *route.Request) (*route.Page, error) {
 	}
 	v := &teamActivityPage{Header: header}
 	if r.WantsJSON() {
-		v.TeamActivity = h.readActivity(t, shownEvents)
+		v.TeamActivity = h.readActivity(r.Viewer, t, shownEvents)
 	} else {
-		v.TeamActivity = h.readActivity(t, moreEvents) // Several events can share a row.
+		v.TeamActivity = h.readActivity(r.Viewer, t, moreEvents) // Several events can share a row.
 		rows := describeActivity(t.Name, v.Events)
 		v.Rows = rows[:min(len(rows), shownEvents)]
 	}
@@ -73,14 +75,16 @@ func isActivityOf(t *teams.Team, r access.Record) bool {
 	return isRobotOf(t.Name, r.For)
 }
 
-func (h *Handler) readActivity(t *teams.Team, limit int) *TeamActivity {
+func (h *Handler) readActivity(viewer *access.Viewer, t *teams.Team, limit int) *TeamActivity {
 	a := &TeamActivity{Machine: h.opt.Machine, Events: []TeamEvent{}}
 	// Each record of the team has its name, as a team, in a namespace, or in a robot's name.
 	err := h.opt.AuditLog.Mentioning(t.Name, func(r access.Record) bool {
 		if isActivityOf(t, r) {
-			a.Events = append(a.Events, TeamEvent{
-				Time: r.Time, Action: r.Action, User: r.User, Repository: r.Repository, Tags: r.Tags, Digest: r.Digest, Member: r.For, Role: r.Role,
-			})
+			e := TeamEvent{Time: r.Time, Action: r.Action, User: r.User, Repository: r.Repository, Tags: r.Tags, Digest: r.Digest, Member: r.For, Role: r.Role}
+			if r.From != "" && viewer.MayPull(r.From) {
+				e.From = r.From
+			}
+			a.Events = append(a.Events, e)
 		}
 		return len(a.Events) < limit
 	})

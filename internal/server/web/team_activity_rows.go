@@ -17,8 +17,8 @@ import (
 // each manifest, and does not say which belong together.
 const pushWindow = 15 * time.Minute
 
-// deletionWindow is the longest time that the deletions in one row can take.
-const deletionWindow = time.Minute
+// batchWindow is the longest time that the deletions or the copies in one row can take.
+const batchWindow = time.Minute
 
 // activityRow is a sentence on the tab Activity: User, Before, a link to Object, and After.
 type activityRow struct {
@@ -46,13 +46,17 @@ var activityPhrases = map[string]string{
 
 // describeActivity returns the rows for a team's events, which are ordered newest first.
 func describeActivity(team string, events []TeamEvent) (rows []activityRow) {
-	for _, e := range joinDeletions(joinPushes(events)) {
+	for _, e := range joinBatches(joinPushes(events)) {
 		row := activityRow{Time: e.Time, User: cmp.Or(e.User, "anonymous")}
 		row.Object, row.Path = e.object(team)
 		row.Before, row.After, _ = strings.Cut(cmp.Or(activityPhrases[e.Action], e.Action+": _"), "_")
 		row.After += string(e.Role)
+		if e.From != "" {
+			row.Before = "copied "
+			row.After = " from " + e.From
+		}
 		if subject := e.attachedTo(); subject != "" && e.Action == access.Push {
-			row.Before = "pushed an attachment of "
+			row.Before += "an attachment of "
 			row.Object = e.Repository + "@" + display.Short(subject)
 			row.Path = imagePath(e.Repository, "", subject)
 		}
@@ -105,12 +109,12 @@ func joinPushes(events []TeamEvent) (joined []TeamEvent) {
 	return joined
 }
 
-// joinDeletions returns one event for the tags that were deleted together, which would otherwise
-// crowd out everything else.
-func joinDeletions(events []TeamEvent) (joined []TeamEvent) {
+// joinBatches returns one event for the tags that were deleted or copied together, which would
+// otherwise crowd out everything else.
+func joinBatches(events []TeamEvent) (joined []TeamEvent) {
 	for _, e := range events {
 		last := len(joined) - 1
-		if last < 0 || !e.isDeletedWith(joined[last]) {
+		if last < 0 || !e.isInBatchWith(joined[last]) {
 			joined = append(joined, e)
 			continue
 		}
@@ -119,10 +123,12 @@ func joinDeletions(events []TeamEvent) (joined []TeamEvent) {
 	return joined
 }
 
-func (e *TeamEvent) isDeletedWith(other TeamEvent) bool {
+func (e *TeamEvent) isInBatchWith(other TeamEvent) bool {
 	areDeletions := e.Action == access.Delete && other.Action == access.Delete
 	haveTags := len(e.Tags) > 0 && len(other.Tags) > 0
-	return areDeletions && haveTags && e.User == other.User && e.Repository == other.Repository && e.Time.Sub(other.Time).Abs() <= deletionWindow
+	areCopies := e.From != "" && e.From == other.From && e.namesImage() && other.namesImage()
+	areAlike := (areDeletions && haveTags) || areCopies
+	return areAlike && e.User == other.User && e.Repository == other.Repository && e.Time.Sub(other.Time).Abs() <= batchWindow
 }
 
 func (e *TeamEvent) isPushedWith(other TeamEvent) bool {

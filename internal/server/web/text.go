@@ -26,6 +26,7 @@ var functions = template.FuncMap{
 	"day":       func(t time.Time) string { return t.UTC().Format("2 January") },
 	"date":      func(t time.Time) string { return t.UTC().Format("2 Jan 2006") },
 	"period":    period,
+	"sentence":  asSentence,
 	"advisory":  advisoryURL,
 	"imagePath": imagePath,
 	"iso":       func(t time.Time) string { return t.UTC().Format(time.RFC3339) },
@@ -116,9 +117,11 @@ func many(n int, one string) string {
 }
 
 // sentence formats an error whose message begins with an English word.
-func sentence(err error) string {
-	text := strings.TrimSuffix(err.Error(), ".")
-	return strings.ToUpper(text[:1]) + text[1:] + "."
+func sentence(err error) string { return asSentence(err.Error()) }
+
+// asSentence capitalizes a clause, and ends it with a period. The clause must not be empty.
+func asSentence(clause string) string {
+	return strings.ToUpper(clause[:1]) + strings.TrimSuffix(clause[1:], ".") + "."
 }
 
 // period formats a configured duration for display, such as "14 days".

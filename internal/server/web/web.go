@@ -59,6 +59,7 @@ type Images interface {
 	TagList(ctx context.Context, repository string) ([]images.TagEntry, error)
 	TagsOf(ctx context.Context, repository string, limit int, manifests ...digest.Digest) (map[digest.Digest]images.TagNames, error)
 	Immutable(repository, tag string) bool
+	LastPush(ctx context.Context, repository string, t *db.Tag) (time.Time, error)
 	LastPull(ctx context.Context, repository string, d digest.Digest) (time.Time, error)
 	PullTimes(ctx context.Context, repository string) (func(...digest.Digest) time.Time, error)
 	EachTag(ctx context.Context, repository string, names []string, f func(*db.Tag)) error

@@ -151,6 +151,22 @@ if (unfinished) {
   setTimeout(() => unfinished.submit(), 100); // lets the browser draw the bar first
 }
 
+// A copy that waits for the pull rules is repeated, unless the user decides first.
+const waiting = /** @type {HTMLFormElement | null} */ (document.querySelector("form[data-repeat]"));
+if (waiting) {
+  const timer = setTimeout(() => waiting.submit(), 5000);
+  waiting.addEventListener("submit", () => clearTimeout(timer));
+}
+
+for (const button of /** @type {NodeListOf<HTMLButtonElement>} */ (document.querySelectorAll("[data-suggest]"))) {
+  button.disabled = false;
+  button.addEventListener("click", () => {
+    const field = /** @type {HTMLInputElement} */ (button.form?.elements.namedItem("destination"));
+    field.value = button.dataset.suggest ?? "";
+    field.focus();
+  });
+}
+
 if (document.querySelector("[data-reload=wait]")) {
   // Ask the server to wait for the missing part, because a plain reload would start the work again.
   setTimeout(() => {
