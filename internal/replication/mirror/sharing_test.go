@@ -79,6 +79,7 @@ func (w *sharingWorld) ServeHTTP(out http.ResponseWriter, r *http.Request) {
 	name, route, _ := strings.Cut(rest, "/")
 	how := conduct(name)
 	isHead := r.Method == http.MethodHead
+	mayLose := (how == losesGet && !isHead) || (how == losesHead && isHead)
 	repository := owner + "/" + name
 	switch {
 	case (owner != "public" || strings.HasPrefix(route, "blobs/")) && r.Header.Get("Authorization") == "":
@@ -89,7 +90,7 @@ func (w *sharingWorld) ServeHTTP(out http.ResponseWriter, r *http.Request) {
 		w.sendManifest(out, how)
 	case !strings.HasPrefix(route, "blobs/"):
 		respondsWith(http.StatusNotFound)(out, r)
-	case (how == losesGet && !isHead || how == losesHead && isHead) && w.loses(repository):
+	case mayLose && w.loses(repository):
 		<-r.Context().Done()
 	case how == lacks, how == refusesHead && isHead, (how == links || how == linksForeign) && !w.isLinked(repository, r):
 		_ = sleep.For(r.Context(), time.Second)
