@@ -14,12 +14,13 @@ import (
 
 func TestDowntimeExpiresNothingUntilADayAfterTheStart(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
-	a.SetRules(retentionRule(policy.Retention{Pulled: 7 * imagestest.Day}))
+	a.SetRules(retentionRule(policy.Retention{Pulled: 7 * imagestest.Day, Untagged: 7 * imagestest.Day}))
 	_, err := a.PutManifest(t.Context(), "r", images.PutManifest{
 		Content: imagestest.PutImage(t, a.Store, "r", 1, "pushed").Content, Tags: []string{"imported"},
 		By: images.ByDistribution, Pushed: a.Now.AddDate(-1, 0, 0),
 	})
 	require.NoError(t, err)
+	neverPulled := imagestest.PutImage(t, a.Store, "r", 2)
 	collector := gc.New(a.Store, gc.Options{})
 	serve := func() {
 		require.NoError(t, collector.Clock().Update(t.Context()))
@@ -39,5 +40,5 @@ func TestDowntimeExpiresNothingUntilADayAfterTheStart(t *testing.T) {
 	expireNothing("on the first day")
 	a.Advance(2 * time.Hour)
 	serve()
-	require.Equal(t, []string{"imported", "pushed"}, a.Retain())
+	require.Equal(t, []string{"imported", "pushed", string(neverPulled.Digest)}, a.Retain())
 }

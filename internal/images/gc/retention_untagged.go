@@ -146,7 +146,7 @@ func (p *untaggedPass) examine(ctx context.Context, d digest.Digest) error {
 		return nil
 	}
 	pulled, err := p.lastPull(ctx, d)
-	pulled = latest(pulled, p.promoted)
+	pulled = latest(pulled, p.promoted, pushed) // A push also counts as a pull.
 	if err != nil || p.unusedFor(pulled) < period {
 		return err
 	}
@@ -156,7 +156,7 @@ func (p *untaggedPass) examine(ctx context.Context, d digest.Digest) error {
 	}
 
 	e := Expired{Repository: p.repository, Digest: d, Rule: p.rule.Name}
-	if p.now.Sub(lostTag) < period {
+	if p.unusedFor(lostTag) < period {
 		e.Why = "untagged, limit " + policy.Days(period) + overBudget
 		return p.deferUntil(ctx, lostTag.Add(period), e)
 	}
