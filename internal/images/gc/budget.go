@@ -36,6 +36,8 @@ type Budget struct {
 	// excess holds the images that do not fit. None of them had been used after cutoff.
 	excess map[db.Object]bool
 	cutoff time.Time
+	// waiting holds the images that do not fit, but were used recently, with the end of that period.
+	waiting map[db.Object]time.Time
 }
 
 // Budgets measures the budget of each retention rule that has one. It reads all tags and manifests
@@ -53,14 +55,14 @@ func (c *Collector) Budgets(ctx context.Context) (list []Budget, _ error) {
 		if err != nil {
 			return nil, err
 		}
-		b.excess = nil // Callers keep the result for minutes.
+		b.excess, b.waiting = nil, nil // Callers keep the result for minutes.
 		list = append(list, *b)
 	}
 	return list, nil
 }
 
 func (c *Collector) measureBudget(ctx context.Context, rule *policy.Retention) (*Budget, error) {
-	b := &Budget{Rule: rule.Name, Limit: rule.Bytes, excess: make(map[db.Object]bool)}
+	b := &Budget{Rule: rule.Name, Limit: rule.Bytes, excess: make(map[db.Object]bool), waiting: make(map[db.Object]time.Time)}
 	s := &budgetScan{Collector: c, rule: rule, now: c.opt.Now(), contents: make(map[db.ShortHash]*content)}
 	matched, err := s.run(ctx)
 	switch {
@@ -75,7 +77,7 @@ func (c *Collector) measureBudget(ctx context.Context, rule *policy.Retention) (
 }
 
 // fill adds the protected images, and then the others, most recently used first. The first image
-// that does not fit, and all that follow it, are in excess.
+// that does not fit, and all that follow it, are in excess, or waiting if their use is recent.
 func (b *Budget) fill(matched []*sizedManifest, now time.Time) {
 	// Only a day's first pull is recorded, and a restore or import marks all images as pulled, so
 	// the pushes decide the order within a day.
@@ -88,12 +90,22 @@ func (b *Budget) fill(matched []*sizedManifest, now time.Time) {
 			b.Protected += m.count()
 		}
 	}
+	isRecent := func(m *sizedManifest) bool { return now.Sub(m.lastUse) < recentUse }
+	for _, m := range matched {
+		if m.isProtected || !isRecent(m) || m.isMisdated(now) {
+			continue
+		}
+		b.Protected += m.count()
+		if b.Protected > b.Limit {
+			b.waiting[m.Object] = m.lastUse.Add(recentUse)
+		}
+	}
 	b.Bytes = b.Protected
 	for _, m := range matched {
 		if !m.isMisdated(now) {
 			b.Bytes += m.count()
 		}
-		if m.isProtected || b.Bytes <= b.Limit {
+		if m.isProtected || isRecent(m) || b.Bytes <= b.Limit {
 			b.OldestUse = now.Add(-max(now.Sub(m.lastUse), 0)).UTC()
 			continue
 		}
@@ -128,15 +140,23 @@ func (r *retainer) measureBudgets(ctx context.Context) (err error) {
 }
 
 // exceededBudgets returns the rules into whose budgets an image does not fit. pushed is the time of
-// its last push. A use since the measurement saves the image, as does a downtime.
+// its last push. A use since the measurement saves the image, as does a downtime. A dry run also
+// returns the budgets that only wait (see budgetsWaitUntil).
 func (r *retainer) exceededBudgets(ctx context.Context, d digest.Digest, pushed time.Time) (exceeded []*policy.Retention, _ error) {
 	// The measurement ignores a promotion, or the promoted images would displace all others.
-	if r.unusedFor(r.promoted) < recentUse {
+	if r.unusedFor(r.promoted) < recentUse && !r.isDry {
 		return nil, nil
 	}
+	image := db.Object{Repository: r.repository, Digest: d}
 	for _, rule := range r.rules {
 		b := r.budgets[rule]
-		if b == nil || !b.excess[db.Object{Repository: r.repository, Digest: d}] {
+		if b == nil {
+			continue
+		}
+		if _, isWaiting := b.waiting[image]; isWaiting && r.isDry {
+			exceeded = append(exceeded, rule)
+		}
+		if !b.excess[image] {
 			continue
 		}
 		used, err := r.lastUse(ctx, d)
@@ -148,4 +168,15 @@ func (r *retainer) exceededBudgets(ctx context.Context, d digest.Digest, pushed 
 		}
 	}
 	return exceeded, nil
+}
+
+// budgetsWaitUntil returns until when a recent use or promotion keeps an image that exceeds the
+// budgets of the selected rules. It returns zero if none of these rules has a budget.
+func (r *retainer) budgetsWaitUntil(d digest.Digest, selects func(*policy.Retention) bool) (until time.Time) {
+	for _, rule := range r.rules {
+		if b := r.budgets[rule]; b != nil && selects(rule) {
+			until = latest(until, r.promoted.Add(recentUse), b.waiting[db.Object{Repository: r.repository, Digest: d}])
+		}
+	}
+	return until
 }

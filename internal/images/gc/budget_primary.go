@@ -59,6 +59,9 @@ var errConfigTooLarge = errors.New("the image's configuration is too large")
 
 func (c *Collector) configLabels(ctx context.Context, repository string, config digest.Digest) (map[string]string, error) {
 	blob, err := c.images.Blob(ctx, repository, config)
+	if _, isPlanned := c.plannedBlobs[config]; isPlanned && err != nil {
+		return nil, nil
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -39,7 +39,7 @@ type sizedManifest struct {
 	matchingTags          []string
 	tagged                time.Time // the last push of a matching tag
 	traits                label.Traits
-	isProtected           bool
+	isProtected           bool // it stays regardless of its last use
 	isCounted             bool
 }
 
@@ -212,9 +212,11 @@ func (r *repositoryScan) readBlobSizes(ctx context.Context) error {
 		keys[i] = db.BlobKey(d)
 	}
 	return r.records.EachRecord(ctx, keys, func(i int, rec *format.Record) error {
+		blob, _ := r.content(r.newBlobs[i])
 		if rec.Exists() {
-			blob, _ := r.content(r.newBlobs[i])
 			blob.size = rec.Size()
+		} else if size, isPlanned := r.plannedBlobs[r.newBlobs[i]]; isPlanned {
+			blob.size = size
 		}
 		return nil
 	})
@@ -306,7 +308,7 @@ func (r *repositoryScan) readUses(ctx context.Context) error {
 	})
 }
 
-// protect marks the running and the recently used images, and the repository's last push.
+// protect marks the running images, and the repository's last push.
 func (r *repositoryScan) protect(ctx context.Context) error {
 	list, err := running.Read(ctx, r.images)
 	if err != nil {
@@ -321,7 +323,7 @@ func (r *repositoryScan) protect(ctx context.Context) error {
 	// A repaired time is only an upper bound, so either of these images can be the last build.
 	newestUnrepaired := new(sizedManifest)
 	for _, m := range r.matched {
-		m.isProtected = m.isProtected || environments[m.Digest] != nil || r.now.Sub(m.lastUse) < recentUse
+		m.isProtected = m.isProtected || environments[m.Digest] != nil
 		// An untagged image, or one from a wrong clock, must not take the place of the newest tag.
 		isEligible := m.hasMatchingTag() == hasTags && m.pushed.Sub(r.now) < format.MaxAhead
 		if isEligible && !m.pushed.Before(newest.pushed) {

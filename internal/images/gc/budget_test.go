@@ -100,7 +100,7 @@ func TestBudget(t *testing.T) {
 			preview, _ := gc.New(b.Store, gc.Options{}).PreviewRetention(b.rules).Expired(t.Context(), []string{"ci/a"})
 			deleted := b.Retain()
 			require.Equal(t, c.deleted, strings.Join(deleted, " "))
-			require.Len(t, preview, len(deleted))
+			require.Len(t, slices.DeleteFunc(preview, func(e gc.Expired) bool { return e.IsDeferred() }), len(deleted))
 		})
 	}
 }

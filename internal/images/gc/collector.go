@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/opencontainers/go-digest"
+
 	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/clockguard"
@@ -47,6 +49,8 @@ type Collector struct {
 	clock      *clockguard.Guard
 	stats      statsKeeper
 	isDry      bool // its changes are discarded
+	// plannedBlobs is Preview.PlannedBlobs during a preview, and otherwise nil.
+	plannedBlobs map[digest.Digest]int64
 }
 
 // New returns a Collector for a Store. It does no I/O.

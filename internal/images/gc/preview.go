@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/opencontainers/go-digest"
+
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -11,6 +13,10 @@ import (
 
 // A Preview shows what ApplyRetention would delete if the registry had other rules.
 type Preview struct {
+	// PlannedBlobs holds the sizes of blobs that manifests refer to, and that a dry run has not
+	// stored. They count for budgets, and as configurations without labels.
+	PlannedBlobs map[digest.Digest]int64
+
 	collector *Collector
 	rules     *policy.Rules
 	budgets   budgets
@@ -29,6 +35,7 @@ func (p *Preview) Expired(ctx context.Context, repositories []string) (expired [
 	_ = c.images.StorePulls(ctx) // As in a dry run, the pulls of the last second are optional.
 	err = c.dryRun(func(scratch *Collector) error {
 		scratch.images.SetRules(p.rules)
+		scratch.plannedBlobs = p.PlannedBlobs
 		var skips store.Skips
 		for _, name := range repositories {
 			r := &retainer{Collector: scratch, repository: name, rules: p.rules.Retained(name), budgets: p.budgets, now: c.opt.Now()}

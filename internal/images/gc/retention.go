@@ -359,6 +359,7 @@ func (r *retainer) expiredTags(ctx context.Context) (expired []Expired, err erro
 		}
 		deletion := Expired{Repository: r.repository, Tag: e.Name, Digest: c.Digest, Rule: e.Rule, Why: e.Why}
 		due := r.starts
+		due = latest(due, r.budgetsWaitUntil(c.Digest, func(rule *policy.Retention) bool { return rule.AppliesTo(e.Name) }))
 		// A tag that was set after its last known push has been undeleted or copied, or has changed
 		// since the tag list was read. Keep it for one grace period from that change.
 		if c.Set.After(c.pushed) {

@@ -95,6 +95,15 @@ func (r *retainer) addExpiredByTeam(ctx context.Context, expired []Expired) ([]E
 		return expired, nil
 	}
 	ofTeam, candidates, err := r.expiredByTeam(ctx)
+	// The team's rules can delete a tag for which a budget still waits.
+	dueByTeam := make(map[string]time.Time)
+	for _, e := range ofTeam {
+		dueByTeam[e.Tag] = e.NotBefore
+	}
+	r.deferred = slices.DeleteFunc(r.deferred, func(e Expired) bool {
+		due, isExpired := dueByTeam[e.Tag]
+		return isExpired && due.Before(e.NotBefore)
+	})
 	isExpired := tagsOf(expired, r.deferred)
 	for _, e := range ofTeam {
 		switch {

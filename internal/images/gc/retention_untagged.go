@@ -156,9 +156,10 @@ func (p *untaggedPass) examine(ctx context.Context, d digest.Digest) error {
 	}
 
 	e := Expired{Repository: p.repository, Digest: d, Rule: p.rule.Name}
-	if p.unusedFor(lostTag) < period {
+	waitsUntil := p.budgetsWaitUntil(d, func(rule *policy.Retention) bool { return rule.Untagged > 0 })
+	if p.unusedFor(lostTag) < period || p.now.Before(waitsUntil) {
 		e.Why = "untagged, limit " + policy.Days(period) + overBudget
-		return p.deferUntil(ctx, lostTag.Add(period), e)
+		return p.deferUntil(ctx, latest(lostTag.Add(period), waitsUntil), e)
 	}
 	e.Why = fmt.Sprintf("untagged for %s, limit %s", policy.Days(p.now.Sub(latest(pushed, pulled, lostTag))), policy.Days(period)) + overBudget
 	return p.deleteUnlessRunning(ctx, e, rec)
