@@ -34,7 +34,7 @@ func TestExport(t *testing.T) {
 	require.Contains(t, r.Out, "all: imported 2 manifests and 2 tags")
 	require.Contains(t, r.Out, "restored 1 token, 0 accounts, and 0 teams")
 	r = clitest.RunIn(t, restored, "import", snapshot)
-	require.Equal(t, "all: imported 0 manifests and 0 tags, 0 B of blobs; 2 tags unchanged\n", r.Out, "only new images are listed")
+	require.Equal(t, "note: the backup's tokens, accounts, and teams are skipped; --tokens restores them\nall: imported 0 manifests and 0 tags, 0 B of blobs; 2 tags unchanged\n", r.Out, "only new images are listed")
 	require.Contains(t, clitest.InStore(t, restored, "token", "ls"), "robot:ci")
 	require.Contains(t, clitest.InStore(t, restored, "history", "shop/app:1.0"), "anna")
 

@@ -153,3 +153,44 @@ func TestOtherImportedTagsCountAsNew(t *testing.T) {
 		})
 	}
 }
+
+// reportOn returns the report of an import of sourceOf, which its dry run must predict.
+func (r retained) reportOn(tags ...string) *importer.Report {
+	source := sourceOf(r.T, tags...)
+	before := contentsOf(r.T, r.Store)
+	dry := runImport(r.T, source, r.Store, importer.Options{Retention: r.Rules(), DryRun: true})
+	require.Equal(r.T, before, contentsOf(r.T, r.Store))
+	report := runImport(r.T, source, r.Store, importer.Options{Retention: r.Rules()})
+	require.Equal(r.T, [][]string{report.Notes, report.Warnings, report.Expiring}, [][]string{dry.Notes, dry.Warnings, dry.Expiring})
+	return report
+}
+
+func TestImportWarnsOfRetention(t *testing.T) {
+	r := newRetained(t, policy.Retention{Newest: 2})
+	require.Empty(t, r.reportOn("v1").Warnings, "a first import displaces nothing")
+	require.Empty(t, r.reportOn("v1").Warnings, "no tag enters")
+	require.Contains(t, r.reportOn("v1", "v2").Warnings[0], "would delete no tag yet")
+	report := r.reportOn("v3", "v4", "v5")
+	require.Equal(t, []string{"app:v1", "app:v2", "app:v3"}, report.Expiring)
+	require.Contains(t, report.Warnings[0], "would then delete app:v1, app:v2, app:v3;")
+	require.Equal(t, []string{"v1", "v2", "v3"}, r.Retain())
+
+	_, err := r.RemoveRepository(t.Context(), images.RemoveRepository{Repository: "app"})
+	require.NoError(t, err)
+	report = r.reportOn("v3", "v4", "v5")
+	require.Contains(t, report.Notes[0], "a retention rule had deleted v3;")
+	require.Equal(t, []string{"app:v3"}, report.Expiring, "an empty repository receives a returning tag")
+
+	r.Rules().Retention[0].Repositories = policy.Patterns{"other"}
+	require.Empty(t, r.reportOn("v6").Warnings)
+}
+
+func TestImportNamesTheLossesOfASharedBudget(t *testing.T) {
+	r := newRetained(t, policy.Retention{Bytes: 35_000})
+	r.Rules().Retention[0].Repositories = policy.Patterns{"*"}
+	other := pusher{t, r.Store, "other"}
+	other.image(fmt.Sprintf("%10000d", 1), nil, "1")
+	other.image(fmt.Sprintf("%10000d", 2), nil, "2")
+	r.release("v1")
+	require.Equal(t, []string{"other:1"}, r.reportOn("v2").Expiring)
+}

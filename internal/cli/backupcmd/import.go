@@ -26,6 +26,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/teamretention"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
@@ -59,6 +60,10 @@ Tags that were pushed to this registry are kept, unless --overwrite is given. Im
 a backup also restores tag histories and, with --tokens, the tokens. Anything that
 cannot be imported is listed, and makes the exit status 1. So does a REPOSITORY or a
 pattern that selects nothing.
+
+Imported tags count as just pushed, so they can displace others under a retention rule.
+The command then warns, also with --dry-run. A tag that a rule has deleted here returns
+with its earlier rank instead.
 
 Without SOURCE, the command converts the registry's own storage in place from the layout
 of CNCF Distribution, which the storage driver uses. Layers are not copied. The
@@ -198,11 +203,23 @@ func (f *importFlags) importInto(cmd *cobra.Command, newImporter func(*images.St
 			f.restored = tokens.NewTally(tokens.New(s.Store(), tokens.Options{}))
 			f.options.Tokens = f.restored.Restore
 		}
+		f.findRetention(cmd.Context(), store, *settings.Policy)
 		if settings.Config.Bucket.Local > 0 {
 			f.options.Room = bucket.NewRoom(store, s.Headroom)
 		}
 		return f.explainFullDisk(cmd.Context(), f.runImport(cmd, newImporter(store), settings.Policy.Access))
 	})
+}
+
+// findRetention gives the importer the retention rules that the registry will apply.
+func (f *importFlags) findRetention(ctx context.Context, store *images.Store, rules policy.Rules) {
+	if len(f.settings.UnappliedRetention) > 0 {
+		rules.Retention = f.settings.UnappliedRetention
+	}
+	if len(rules.Retention) > 0 {
+		f.options.Retention = &rules
+	}
+	f.options.TeamRetention, _ = teamretention.Stored(ctx, store.Records()) // Unreadable rules delete nothing.
 }
 
 // explainFullDisk adds advice to a "disk full" error from an import. It does so only if
@@ -252,6 +269,9 @@ func (f *importFlags) runImport(cmd *cobra.Command, im *importer.Importer, rules
 	if ended == nil || len(report.Repositories) > 0 || report.ProblemCount > 0 {
 		printImported(f.report.Text(cmd.OutOrStdout()), report, f.report.Quiet)
 		printTally(f.report.Text(cmd.OutOrStdout()), f.restored, f.report.Quiet || report.DryRun)
+	}
+	for _, warning := range report.Warnings {
+		cmd.PrintErrln("warning:", cli.Printable(warning))
 	}
 	warnOfUnreadable(cmd, report, rules)
 	if err := f.report.Write(cmd.OutOrStdout(), report); err != nil || ended != nil {

@@ -11,8 +11,10 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
@@ -50,6 +52,10 @@ type Options struct {
 	// Tokens restores one token from a backup, and reports whether it was new. If it is nil, tokens
 	// are skipped.
 	Tokens func(ctx context.Context, stored []byte) (restored bool, err error)
+	// Retention holds the configured rules, and TeamRetention those of teams. The import only warns
+	// of their effects. Both may be nil.
+	Retention     *policy.Rules
+	TeamRetention []*gc.TeamRules
 }
 
 // Actor is the pseudo user name that an import records in the history of a tag.
@@ -94,6 +100,8 @@ type Importer struct {
 	omitted  map[digest.Digest]statefile.Export
 	chain    chain
 	badState bool // corruption of the state file was already reported
+	// rehearsal is nil unless this is a dry run with retention rules.
+	rehearsal *rehearsal
 
 	progress transfer.Counters
 
@@ -102,6 +110,8 @@ type Importer struct {
 	moved             map[string]images.Tag // the previous states of the tags that were moved, by REPOSITORY:TAG
 	coverage          *transfer.Coverage
 	failedAttachments map[string]bool // attached tags, such as signatures, that failed to import, as REPOSITORY:TAG
+	// atRisk holds the repositories in which imported tags may displace others.
+	atRisk map[string]*arrivals
 }
 
 // New returns an Importer that reads from files. Call its Run method to perform the import.
@@ -136,6 +146,7 @@ func newImporter(source catalog, content transfer.Source, target *images.Store, 
 		purged = transfer.CopyPurged
 	}
 	im.moved, im.failedAttachments = make(map[string]images.Tag), make(map[string]bool)
+	im.atRisk = make(map[string]*arrivals)
 	for _, name := range opt.Repositories {
 		im.selection.Repositories = append(im.selection.Repositories, name+"/**")
 	}
@@ -161,6 +172,19 @@ var ErrNoRepository = errors.New("the source has no repository")
 // unreadable; another run then resumes the import. The report lists the individual repositories,
 // manifests, and tags that could not be imported.
 func (im *Importer) Run(ctx context.Context) (*Report, error) {
+	if !im.opt.DryRun || im.opt.Retention == nil {
+		return im.run(ctx)
+	}
+	err := im.target.WithScratch(func(scratch *images.Store) error {
+		scratch.SetRules(nil) // A dry run checks neither quotas nor immutable tags.
+		im.rehearsal = &rehearsal{scratch: scratch, blobSizes: make(map[digest.Digest]int64)}
+		_, err := im.run(ctx)
+		return err
+	})
+	return &im.report, err
+}
+
+func (im *Importer) run(ctx context.Context) (*Report, error) {
 	names, err := im.source.Repositories(ctx)
 	if err != nil {
 		return &im.report, err
@@ -193,6 +217,7 @@ func (im *Importer) Run(ctx context.Context) (*Report, error) {
 		err = im.restoreState(ctx)
 	}
 	im.noteRollbacks(ctx)
+	im.warnOfRetention(ctx)
 	im.report.Complete = err == nil
 	im.report.Sort()
 	return &im.report, err

@@ -18,6 +18,10 @@ type Report struct {
 	Tokens       int                `json:"tokens,omitempty"` // number of restored tokens
 	// Notes describes limitations of the source that did not make the import fail.
 	Notes []string `json:"notes,omitempty"`
+	// Warnings says where imported tags can displace others under retention rules.
+	Warnings []string `json:"warnings,omitempty"`
+	// Expiring lists the tags, as REPOSITORY:TAG, that the configured rules would then delete.
+	Expiring []string `json:"expiring,omitempty"`
 	// Kept lists the tags that were left unchanged because a client had pushed them to the target.
 	Kept []Problem `json:"kept,omitempty"`
 	// Problems lists the repositories, manifests, and tags that could not be imported, with the

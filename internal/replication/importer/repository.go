@@ -14,8 +14,10 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
 // repositoryImport is the state of importing one repository.
@@ -37,6 +39,10 @@ type repositoryImport struct {
 	deleted map[digest.Digest]bool
 	done    RepositoryReport
 	pulled  []digest.Digest // manifests that this import has tagged, and will record as pulled
+
+	arrivals arrivals
+	// isRehearsed is true if a dry run adds this repository's changes to Importer.rehearsal.
+	isRehearsed bool
 }
 
 // tag is a tag to set in the target.
@@ -68,14 +74,24 @@ func (im *Importer) repository(ctx context.Context, from string) error {
 	if im.salvage {
 		r.copy.Salvage = r.refuse
 	}
+	r.isRehearsed = im.rehearsal != nil && len(im.opt.Retention.Retained(r.name)) > 0
+	if r.isRehearsed {
+		r.copy.Planned = func(m images.PutManifest, references []images.Reference) {
+			im.rehearsal.addManifest(ctx, r.name, m, references)
+		}
+	}
 	err := r.copyImages(ctx, from)
 	if err == nil && !im.opt.NoTags {
 		err = r.setTags(ctx)
 	}
-	if len(r.pulled) > 0 {
+	if r.isRehearsed {
+		im.rehearsal.markPulled(ctx, r.name, r.pulled)
+	}
+	if len(r.pulled) > 0 && !im.opt.DryRun {
 		err = errors.Join(err, transfer.RetryStorage(ctx, func() error { return im.target.MarkPulled(ctx, r.name, r.pulled...) }))
 	}
 	r.reportRefused()
+	r.noteArrivals()
 	if err == nil {
 		err = r.noteUnscanned(ctx)
 	}
@@ -179,7 +195,16 @@ func (r *repositoryImport) copyAttached(ctx context.Context, tags []tag) error {
 // the source is a running registry, attached tags go first, so that an image never appears without
 // its signature.
 func (r *repositoryImport) setTags(ctx context.Context) error {
-	if err := r.markReturning(ctx); err != nil {
+	var existing *store.List
+	err := transfer.RetryStorage(ctx, func() (err error) {
+		existing, err = r.target.Records().SalvageList(ctx, db.TagsList(r.name))
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	r.arrivals.hadTags = existing.Len() > 0
+	if err := r.markReturning(ctx, existing); err != nil {
 		return err
 	}
 	var attached, returning, ordinary []tag
@@ -316,9 +341,13 @@ func (r *repositoryImport) setTag(ctx context.Context, t tag) error {
 	if now.Digest != "" {
 		r.recordMove(r.name, now)
 	}
+	if r.isRehearsed {
+		r.rehearsal.setTag(ctx, r.name, t)
+	}
 	r.count(func(done *RepositoryReport) { done.Tags++ })
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.arrivals.add(t)
 	if !t.isReturning { // A pull would move the image to the front of a budget.
 		r.pulled = append(r.pulled, t.digest)
 	}

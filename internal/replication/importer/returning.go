@@ -13,7 +13,7 @@ import (
 // markReturning finds the returning tags in r.tags, and gives them their earlier push times. It
 // must run before any tag is set, because that overwrites the time. The source's times play no
 // part, because they are not comparable with those of the target.
-func (r *repositoryImport) markReturning(ctx context.Context) error {
+func (r *repositoryImport) markReturning(ctx context.Context, tagList *store.List) error {
 	var undated []*tag
 	for batch := range slices.Chunk(r.tags, store.BulkReads) {
 		err := transfer.RetryStorage(ctx, func() error { return r.readEarlierPushes(ctx, batch) })
@@ -29,12 +29,8 @@ func (r *repositoryImport) markReturning(ctx context.Context) error {
 	if len(undated) == 0 {
 		return nil
 	}
-	oldest, err := r.oldestPush(ctx)
-	if err != nil {
-		return err
-	}
 	// Whole milliseconds cannot be mistaken for repaired times (see format.IsRepaired).
-	oldest = oldest.Truncate(time.Millisecond)
+	oldest := r.oldestPush(tagList).Truncate(time.Millisecond)
 	for i, t := range undated {
 		t.pushed = oldest.Add(time.Duration(i-len(undated)) * time.Millisecond)
 	}
@@ -72,17 +68,9 @@ func (r *repositoryImport) readEarlierPushes(ctx context.Context, tags []tag) er
 
 // oldestPush returns a time that is no later than the last push of any tag that the repository has
 // or receives.
-func (r *repositoryImport) oldestPush(ctx context.Context) (time.Time, error) {
-	var list *store.List
-	err := transfer.RetryStorage(ctx, func() (err error) {
-		list, err = r.target.Records().SalvageList(ctx, db.TagsList(r.name))
-		return err
-	})
-	if err != nil {
-		return time.Time{}, err
-	}
+func (r *repositoryImport) oldestPush(tagList *store.List) time.Time {
 	times := []time.Time{r.target.Now()}
-	for e := range list.All() {
+	for e := range tagList.All() {
 		times = append(times, db.TagSet(e))
 	}
 	for _, t := range r.tags {
@@ -90,5 +78,5 @@ func (r *repositoryImport) oldestPush(ctx context.Context) (time.Time, error) {
 			times = append(times, t.pushed)
 		}
 	}
-	return slices.MinFunc(times, time.Time.Compare), nil
+	return slices.MinFunc(times, time.Time.Compare)
 }

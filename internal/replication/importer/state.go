@@ -27,6 +27,7 @@ func (im *Importer) readState(ctx context.Context, presentRepositories []string)
 	}
 	missing := make(map[string]bool)
 	total := 0
+	hasTokens := false
 	if err := im.chain.read(ctx, im.target); err != nil {
 		return err
 	}
@@ -44,6 +45,7 @@ func (im *Importer) readState(ctx context.Context, presentRepositories []string)
 			// may be in an earlier export. Do not store an index without some of its children.
 			im.salvage = false
 		}
+		hasTokens = hasTokens || l.Token != nil
 		if l.End != nil {
 			total = l.End.Repositories
 		}
@@ -57,6 +59,9 @@ func (im *Importer) readState(ctx context.Context, presentRepositories []string)
 	case err != nil:
 		im.badState = true
 		im.problem(Problem{Reason: err.Error() + "; histories of tags, blocks, and tokens may be missing: import another backup if you need them"})
+	}
+	if hasTokens && im.opt.Tokens == nil {
+		im.note("the backup's tokens, accounts, and teams are skipped; --tokens restores them")
 	}
 	for name := range missing {
 		im.problem(Problem{Repository: name, Reason: "the backup lacks this repository; import another one"})

@@ -145,6 +145,8 @@ type Repository struct {
 	Salvage func(child digest.Digest, err error)
 	// UseDeltas makes Copy request deltas as Options.Deltas says. Set it before the first call too.
 	UseDeltas bool
+	// Planned, if not nil, receives each manifest that a dry run would store, after its children.
+	Planned func(m images.PutManifest, references []images.Reference)
 
 	copier   *Copier
 	from, to string

@@ -186,6 +186,8 @@ func (im *image) store(ctx context.Context, d digest.Digest, mediaType string, d
 		}
 	case !im.planned.add(d, nil):
 		return nil
+	case im.Planned != nil:
+		im.Planned(images.PutManifest{Content: m.Content, MediaType: mediaType, Digest: d}, references)
 	}
 	im.count(func(n *Counts) { n.Manifests++; n.Sparse += absent })
 	return nil

@@ -1,0 +1,70 @@
+package importer
+
+import (
+	"cmp"
+	"context"
+	"sync"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+)
+
+// rehearsal is a copy-on-write view of the target, to which a dry run adds its manifests and tags,
+// but no blobs. Retention rules are previewed on that view. A failure only makes the preview
+// incomplete, and does not end the dry run.
+type rehearsal struct {
+	scratch *images.Store
+
+	mu        sync.Mutex
+	blobSizes map[digest.Digest]int64 // as the added manifests state them
+	err       error                   // the first failure
+}
+
+// addManifest adds a manifest that the target lacks.
+func (h *rehearsal) addManifest(ctx context.Context, repository string, m images.PutManifest, references []images.Reference) {
+	h.fail(h.put(ctx, repository, m))
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, ref := range references {
+		if !ref.Manifest && !ref.Optional {
+			h.blobSizes[ref.Digest] = ref.Size
+		}
+	}
+}
+
+func (h *rehearsal) setTag(ctx context.Context, repository string, t tag) {
+	m, err := h.scratch.Manifest(ctx, repository, t.digest)
+	if err == nil {
+		err = h.put(ctx, repository, images.PutManifest{Content: m.Content, MediaType: m.MediaType, Digest: t.digest, Tags: []string{t.name}, Pushed: t.pushed})
+	}
+	h.fail(err)
+}
+
+func (h *rehearsal) markPulled(ctx context.Context, repository string, manifests []digest.Digest) {
+	h.fail(h.scratch.MarkPulled(ctx, repository, manifests...))
+}
+
+func (h *rehearsal) put(ctx context.Context, repository string, m images.PutManifest) error {
+	m.By = Actor
+	m.Imported = true
+	m.Origin = Actor // Only a mirrored manifest may lack its blobs.
+	_, err := h.scratch.PutManifest(ctx, repository, m)
+	return err
+}
+
+func (h *rehearsal) fail(err error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.err = cmp.Or(h.err, err)
+}
+
+// expired is like gc.Preview.Expired. Call it after the dry run has made all its changes.
+func (h *rehearsal) expired(ctx context.Context, rules *policy.Rules, repositories []string) ([]gc.Expired, error) {
+	preview := gc.New(h.scratch, gc.Options{}).PreviewRetention(rules)
+	preview.PlannedBlobs = h.blobSizes
+	expired, err := preview.Expired(ctx, repositories)
+	return expired, cmp.Or(h.err, err)
+}
