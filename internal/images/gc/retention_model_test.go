@@ -48,6 +48,9 @@ type retentionHistory struct {
 	rules   []policy.Retention
 	isMixed bool // see firstMixedSeed
 
+	backup  map[digest.Digest][]byte // nil in a history without imports
+	expired map[string]modelTag      // the tags whose last change is their deletion by a rule
+
 	tags     map[string]modelTag
 	children map[digest.Digest]digest.Digest // the child of each index
 	pulled   map[digest.Digest]time.Time
@@ -60,6 +63,7 @@ type modelTag struct {
 	seed             uint64
 	isCache          bool
 	pushed, restored time.Time
+	returned         time.Time // when an import brought the expired tag back
 }
 
 const (
@@ -67,6 +71,8 @@ const (
 	// Promotions and caches keep so many tags that they would hide other bugs, so only the
 	// histories from this seed on have them.
 	firstMixedSeed = 24
+	// The histories from this seed on also have imports.
+	firstImportSeed = firstMixedSeed + 16
 )
 
 func newRetentionHistory(t *testing.T, seed uint64, bug retentionBug) *retentionHistory {
@@ -77,6 +83,10 @@ func newRetentionHistory(t *testing.T, seed uint64, bug retentionBug) *retention
 	h := &retentionHistory{
 		Registry: imagestest.NewRegistry(t, groups), rand: rand.New(rand.NewPCG(seed, 0)), bug: bug, isMixed: seed >= firstMixedSeed,
 		tags: map[string]modelTag{}, children: map[digest.Digest]digest.Digest{}, pulled: map[digest.Digest]time.Time{},
+	}
+	h.expired = make(map[string]modelTag)
+	if seed >= firstImportSeed {
+		h.backup = make(map[digest.Digest][]byte)
 	}
 	var configured []policy.Retention
 	for i := range 1 + h.rand.IntN(2) {
@@ -126,6 +136,10 @@ func (h *retentionHistory) push(name string, seed uint64) {
 	}
 	h.tags[name] = modelTag{image: image, seed: seed, isCache: isCache, pushed: h.Now}
 	h.running.pushed(name, image)
+	delete(h.expired, name)
+	if h.backup != nil {
+		h.save(image.Digest)
+	}
 }
 
 // step performs a random operation, and returns an error if a guarantee is violated.
@@ -143,6 +157,8 @@ func (h *retentionHistory) step() error {
 		h.Advance(time.Duration(h.rand.IntN(60)) * time.Hour)
 	case op < 4:
 		return h.collect()
+	case !exists && h.backup != nil && len(h.tags) > 0 && h.rand.IntN(3) > 0:
+		h.importTag(name)
 	case op < 6 || !exists:
 		h.push(name, uint64(h.rand.IntN(9)))
 	case op < 8:
@@ -174,6 +190,7 @@ func (h *retentionHistory) restore(name string, tag modelTag) error {
 	}
 	tag.restored = h.Now
 	h.tags[name] = tag
+	delete(h.expired, name)
 	return nil
 }
 
@@ -191,7 +208,7 @@ func (h *retentionHistory) keeps(name string, extra time.Duration) bool {
 		return true
 	}
 	for _, rule := range h.rules {
-		age := h.Now.Sub(tag.pushed)
+		age := min(h.Now.Sub(tag.pushed), h.Now.Sub(tag.returned))
 		pulled := rule.Pulled > 0 && h.Now.Sub(h.pulled[tag.image.Digest]) < rule.Pulled+extra
 		if modelMatches(rule, name) && (isNewest(rule, h.tags, name) || age < rule.Pushed || age < rule.Pulled || pulled) {
 			return true
@@ -265,6 +282,7 @@ func (h *retentionHistory) collect() error {
 	for _, name := range deleted {
 		tag := h.tags[name]
 		delete(h.tags, name)
+		h.expired[name] = tag
 		if h.rand.IntN(3) == 0 {
 			if err := h.restore(name, tag); err != nil {
 				return err
@@ -274,6 +292,7 @@ func (h *retentionHistory) collect() error {
 	for _, name := range deleted { // restoring an image also restores its other tags
 		if _, known := h.tags[name]; !known && h.digestOf(name) != "" {
 			require.NoError(h.T, h.DeleteTag(h.T.Context(), "r", name, "anna"))
+			delete(h.expired, name)
 		}
 	}
 	for _, tag := range h.tags {
@@ -301,7 +320,7 @@ func TestRetentionGuarantees(t *testing.T) {
 	longtest.Skip(t)
 	racetest.SkipSequential(t)
 	t.Parallel()
-	for seed := range seedtest.Range(t, 0, firstMixedSeed+16) {
+	for seed := range seedtest.Range(t, 0, firstImportSeed+24) {
 		require.NoError(t, retentionViolation(t, noBug, seed, 1))
 	}
 }
@@ -315,5 +334,8 @@ func TestRetentionModelFindsPlantedBugs(t *testing.T) {
 	}
 	for _, bug := range []retentionBug{ignoresPromotion, countsCaches} {
 		require.ErrorContains(t, retentionViolation(t, bug, firstMixedSeed, 16), "despite a promotion, or in place of a cache", bug)
+	}
+	for _, bug := range []retentionBug{ranksReturningAsNew, agesReturning} {
+		require.Error(t, retentionViolation(t, bug, firstImportSeed, 24), bug)
 	}
 }
