@@ -53,14 +53,8 @@ func (r *repositoryImport) readEarlierPushes(ctx context.Context, tags []tag) er
 		if !t.isReturning {
 			continue
 		}
-		pushed, err := r.target.DB().LastPush(ctx, r.name, t.name, old.History[0])
-		if err != nil {
+		if t.pushed, err = r.target.PushBeforeExpiry(ctx, r.name, old); err != nil {
 			return err
-		}
-		// A recovery dates the back-reference of a deleted tag by the tag's history, which has the
-		// time of the import if the tag has returned before.
-		if !pushed.Equal(old.ReturnedAt(t.digest)) {
-			t.pushed = pushed
 		}
 	}
 	return nil
