@@ -16,7 +16,8 @@
 // A write goes to all groups, and is acknowledged when a majority has it. It waits up to
 // StraggleGrace for the slower groups, and then lets them finish in the background. A group that
 // exceeds this time is called lagging, and later operations do not wait for it. All kinds of
-// requests share one estimate of the groups' latency (health.go).
+// requests share one estimate of the groups' latency (health.go). A group that consistently answers
+// later than the others is called distant, and is read last (distance.go).
 //
 // If a read finds outdated or damaged copies of a record, it writes the newest version to a
 // majority before it returns. A later read could otherwise return an older version. If this repair

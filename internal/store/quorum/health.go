@@ -32,13 +32,13 @@ const slowPenalty = 10 * time.Second
 
 // health tracks the latency of the groups, and is the only place that classifies a group as slow.
 // Records and chunks have separate read orders, because a group that is slow to send large chunks
-// may still be fast for small records. A lagging group (see StraggleGrace) also moves to the end of
-// the read order for chunks.
+// may still be fast for small records. A lagging group (see StraggleGrace) and a distant one (see
+// distance.go) also move to the end of the read order for chunks.
 type health struct {
 	readOrder ReadOrder
 	groups    []groupHealth
-	usual     atomic.Int64 // moving average of the duration of chunk reads, in nanoseconds; 0 if unknown
-	hedges    atomic.Int32 // the number of hedged reads in flight
+	usual     atomic.Int64  // moving average of the duration of chunk reads, in nanoseconds; 0 if unknown
+	hedges    chan struct{} // a semaphore with maxHedges slots
 
 	mu sync.Mutex // guards the cost field of each group
 }
@@ -56,6 +56,8 @@ type groupHealth struct {
 	// slowRecords is the time, in Unix nanoseconds, until which the group stays at the end of the
 	// read order for records.
 	slowRecords atomic.Int64
+	trailed     atomic.Int64        // the number of consecutive quorum reads in which the group has trailed
+	trailedAt   atomic.Int64        // when trailed last grew, in Unix nanoseconds
 	writing     *semaphore.Weighted // limits the writes in flight to a lagging group; see maxLaggingWrites
 	// cost is the group's recent read time per byte of a chunk, in microseconds, or 0 if unknown.
 	// It is measured only if the read order is BySpeed.
@@ -63,7 +65,7 @@ type groupHealth struct {
 }
 
 func newHealth(groups int, order ReadOrder) *health {
-	h := &health{readOrder: order, groups: make([]groupHealth, groups)}
+	h := &health{readOrder: order, groups: make([]groupHealth, groups), hedges: make(chan struct{}, maxHedges)}
 	for i := range h.groups {
 		h.groups[i].writing = semaphore.NewWeighted(maxLaggingWrites)
 	}
@@ -89,15 +91,22 @@ func (h *health) late(group int) {
 }
 
 // slowChunkRead moves a group to the end of the read order for chunks, for the duration of
-// slowPenalty. It is called if the group is lagging, or if a hedged read from another group
-// finished first.
+// slowPenalty. It is called if the group is lagging, if a hedged read from another group
+// finished first, or if a local lookup has timed out.
 func (h *health) slowChunkRead(group int) {
 	h.groups[group].slow.Store(time.Now().Add(slowPenalty).UnixNano())
 }
 
+// isSlow reports whether a group is at the end of the read order for chunks.
+func (h *health) isSlow(group int, now time.Time) bool {
+	return h.groups[group].slow.Load() > now.UnixNano()
+}
+
 // slowRecordRead records that a group has taken longer than recordHedgeDelay to return a record.
+// Only a distant group moves to the end of the read order, because reads must keep querying any
+// other group to find out whether it is distant.
 func (h *health) slowRecordRead(group int) {
-	h.groups[group].slowRecords.Store(time.Now().Add(slowPenalty).UnixNano())
+	h.penalize(group, &h.groups[group].slowRecords)
 }
 
 // took adds the duration of a chunk read, from any group, to the moving average.

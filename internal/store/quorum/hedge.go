@@ -22,8 +22,8 @@ const (
 	hedgeMin    = 50 * time.Millisecond
 	hedgeMax    = time.Second
 	hedgeFactor = 4
-	// maxHedges is the maximum number of hedged reads in flight. There is a limit because more
-	// requests do not help when all groups are slow.
+	// maxHedges is the maximum number of reads that are hedged at once; further ones wait for a
+	// slot. There is a limit because more requests do not help when all groups are slow.
 	maxHedges = 16
 )
 
@@ -95,6 +95,16 @@ func (gs *Groups) ReadBlocks(ctx context.Context, id format.ContentID, n, dataSi
 	hedge := time.NewTimer(gs.health.hedgeAfter())
 	defer hedge.Stop()
 	hedged := 0 // the number of groups that had been queried before the latest hedged read was sent
+	sendHedge := func() {
+		if asked == len(order) {
+			return
+		}
+		gs.groupCounts[order[asked-1]].hedged.Add(1)
+		hedged = asked
+		ask()
+		hedge.Reset(gs.health.hedgeAfter())
+	}
+	var slots chan<- struct{} // nil unless the read is waiting for a slot
 	var lost []uint32
 	for running > 0 {
 		select {
@@ -124,15 +134,15 @@ func (gs *Groups) ReadBlocks(ctx context.Context, id format.ContentID, n, dataSi
 				ask()
 			}
 		case <-hedge.C:
-			if asked == len(order) || gs.health.hedges.Load() >= maxHedges {
-				continue
+			if hedged > 0 {
+				sendHedge() // A read keeps its slot, or reads could wait for each other's slots.
+			} else if asked < len(order) {
+				slots = gs.health.hedges
 			}
-			gs.groupCounts[order[asked-1]].hedged.Add(1)
-			hedged = asked
-			gs.health.hedges.Add(1)
-			defer gs.health.hedges.Add(-1)
-			ask()
-			hedge.Reset(gs.health.hedgeAfter())
+		case slots <- struct{}{}:
+			slots = nil
+			defer func() { <-gs.health.hedges }()
+			sendHedge()
 		}
 	}
 	gs.failedQuorum(ctx, &gs.counts.readFailures, errs)

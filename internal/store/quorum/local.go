@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -43,8 +44,13 @@ func (gs *Groups) OpenLocalChunk(ctx context.Context, id format.ContentID, n, si
 	var value io.ReaderAt
 	err := kv.ErrNotLocal
 	base := format.ChunkDataAt(size)
-	for _, i := range gs.health.order(id, n) {
-		value, err = gs.Store.OpenLocal(ctx, gs.IDs[i], format.ChunkKey(id, n), base+size)
+	order := gs.health.order(id, n)
+	now := time.Now()
+	for _, i := range order {
+		if gs.health.isSlow(i, now) && !gs.health.isSlow(order[0], now) {
+			break // A request to a responsive group is the safer choice.
+		}
+		value, err = gs.openLocal(ctx, i, format.ChunkKey(id, n), base+size)
 		if !errors.Is(err, kv.ErrNotLocal) {
 			break
 		}
@@ -58,6 +64,24 @@ func (gs *Groups) OpenLocalChunk(ctx context.Context, id format.ContentID, n, si
 	}
 	table, err := format.ParseChunk(id, n, size, head)
 	return &LocalChunk{value: value, base: len(head), table: table}, err
+}
+
+// openLocal opens a value of group i, which may have to ask a node where the value is. If there are
+// other groups, it gives up after the hedging delay, and marks the group as slow.
+func (gs *Groups) openLocal(ctx context.Context, i int, key string, size int) (io.ReaderAt, error) {
+	if len(gs.IDs) == 1 {
+		return gs.Store.OpenLocal(ctx, gs.IDs[i], key, size)
+	}
+	limited, cancel := context.WithTimeout(ctx, gs.health.hedgeAfter())
+	defer cancel()
+	value, err := gs.Store.OpenLocal(limited, gs.IDs[i], key, size)
+	hasFailed := err != nil && !errors.Is(err, kv.ErrNotLocal)
+	hasTimedOut := limited.Err() != nil && ctx.Err() == nil
+	if hasFailed && hasTimedOut {
+		gs.groupCounts[i].hedged.Add(1)
+		gs.health.slowChunkRead(i)
+	}
+	return value, err
 }
 
 // ReadBlocks fills p with whole blocks of the chunk's data, and verifies the blocks.

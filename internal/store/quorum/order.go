@@ -54,10 +54,10 @@ func (h *health) order(id format.ContentID, n int) []int {
 	case BySpeed:
 		h.drawBySpeed(order)
 	}
-	now := time.Now().UnixNano()
+	now := time.Now()
 	slices.SortStableFunc(order, func(a, b int) int {
 		slow := func(at int) int {
-			if h.groups[at].slow.Load() > now {
+			if h.isSlow(at, now) {
 				return 1
 			}
 			return 0

@@ -77,13 +77,13 @@ func askOnce[T any](
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	ch := make(chan Answer[T], len(gs.IDs))
-	asked := make([]bool, len(gs.IDs))
+	race := newRace(gs.health)
 	begin := func(groups []int) {
 		for _, i := range groups {
-			if asked[i] {
+			if race.hasStarted(i) {
 				continue
 			}
-			asked[i] = true
+			race.start(i)
 			gs.Tasks.Begin()
 			go func() {
 				defer gs.Tasks.End()
@@ -104,6 +104,7 @@ func askOnce[T any](
 	for i := range errs {
 		errs[i] = errPending
 	}
+	defer race.end(errs)
 	good = make([]Answer[T], 0, len(gs.IDs))
 	var grace <-chan time.Time
 	for answers := 0; answers < len(gs.IDs); {
@@ -117,6 +118,7 @@ func askOnce[T any](
 				break
 			}
 			gs.health.answeredInTime(a.Index)
+			race.answered(a.Index)
 			good = append(good, a)
 		case <-slow:
 			slow = nil
