@@ -30,6 +30,7 @@ var commands = []command{
 	{"reports", "du, garbage-collect, and the pages on a -store that growth has filled", "store old rows rounds", runReports},
 	{"links", "real clients over TLS and long links", "cluster rows rounds size" + rivalFlags, withRivals(runLinks)},
 	{"cold", "cold layers through a cache behind a slow link", "old rows size rate", runCold},
+	{"caches", "what the clients of a cache wait for, beside other caches", "old distribution zot servers rounds", withRivals(runCaches)},
 	{"deltas", "a follower on a slow link, with and without deltas", "builds rows size rate", runDeltas},
 	{"storm", "small requests while many nodes pull an image", "nodes layer slow nat login cache bucket cluster old rounds counts" + rivalFlags, runStorm},
 	{"crowd", "peak memory with pushes that stall or outrun the disk", "pushes settle cluster" + rivalFlags, withRivals(runCrowd)},

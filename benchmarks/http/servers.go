@@ -45,6 +45,9 @@ type setup struct {
 	users         string        // the htpasswd file with load.User; "" if clients need no login
 	upstream      string        // URL of the registry to cache; "" for none
 	nodeRoundTrip time.Duration // latency between the registry and its Elliptics nodes
+	// checksEveryTag makes a cache ask upstream about each tag that a client resolves. Repository
+	// names must then begin with upstreamName, and zot needs its sync extension.
+	checksEveryTag bool
 	// rules holds further sections for the configuration of this project's registry, which then
 	// also writes an audit log. Other registries ignore it.
 	rules string
@@ -98,6 +101,10 @@ func ours(name, binary string, groups int) kind {
 				nodes, numbers = append(nodes, addr+":2"), append(numbers, group)
 			}
 			storage = "    nodes: [" + strings.Join(nodes, ", ") + "]\n    groups: [" + strings.Join(numbers, ", ") + "]\n"
+		}
+		if with.checksEveryTag { // The section "proxy" has no key for this.
+			storage += fmt.Sprintf("mirror: {registries: [{name: %s, url: %q, check: 0s}]}\n", upstreamName, with.upstream)
+			with.upstream = ""
 		}
 		var env []string
 		if with.rules != "" {
@@ -154,7 +161,8 @@ func distribution(binary string) kind {
 // configured to fsync its files, as this project's registry does.
 func zot(binary string) kind {
 	return kind{"zot", func(ctx context.Context, with setup) (*server, error) {
-		if with.nodeRoundTrip > 0 || with.upstream != "" {
+		cannotCache := with.upstream != "" && !with.checksEveryTag
+		if with.nodeRoundTrip > 0 || cannotCache {
 			return nil, errors.ErrUnsupported
 		}
 		s := &server{}
@@ -170,12 +178,17 @@ func zot(binary string) kind {
 			if with.users != "" {
 				listener["auth"] = map[string]any{"htpasswd": map[string]any{"path": with.users}}
 			}
-			config, err := json.Marshal(map[string]any{
+			settings := map[string]any{
 				"distSpecVersion": "1.1.1",
 				"storage":         map[string]any{"rootDirectory": filepath.Join(with.dir, "data"), "commit": true},
 				"http":            listener,
 				"log":             map[string]any{"level": "error"},
-			})
+			}
+			if with.upstream != "" {
+				upstream := map[string]any{"urls": []string{with.upstream}, "onDemand": true, "preserveDigest": true, "tlsVerify": false}
+				settings["extensions"] = map[string]any{"sync": map[string]any{"registries": []any{upstream}}}
+			}
+			config, err := json.Marshal(settings)
 			if err != nil {
 				return nil, err
 			}

@@ -7,6 +7,7 @@
 package load
 
 import (
+	"bufio"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -37,6 +38,7 @@ type Client struct {
 	password   string // sent with each request, unless it is empty
 
 	onHandshake func(took time.Duration) // called after each TLS handshake; may be nil
+	onFirstByte func(*Blob)
 }
 
 // NewClient returns a client for the registry at base, such as http://127.0.0.1:5000.
@@ -312,8 +314,21 @@ func (c *Client) PullBlob(ctx context.Context, repo string, b *Blob) error {
 		return err
 	}
 	defer resp.Body.Close()
-	return wrap(resp, b.check(resp.Body, 0, b.Size, true, c.bufferSize))
+	var body io.Reader = resp.Body
+	if c.onFirstByte != nil {
+		buffered := bufio.NewReader(body)
+		if _, err := buffered.Peek(1); err != nil {
+			return wrap(resp, err)
+		}
+		c.onFirstByte(b)
+		body = buffered
+	}
+	return wrap(resp, b.check(body, 0, b.Size, true, c.bufferSize))
 }
+
+// OnFirstByte makes PullBlob report when a blob's first byte has arrived. It must not be called
+// during a request. The calls of report can be concurrent.
+func (c *Client) OnFirstByte(report func(*Blob)) { c.onFirstByte = report }
 
 // PullRange pulls and verifies the given number of bytes, starting at an offset.
 func (c *Client) PullRange(ctx context.Context, repo string, b *Blob, offset, length int64) error {

@@ -1,0 +1,27 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"regexp"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// Without a cache, every row waits for the upstream, so no row may be missing or zero.
+func TestCaches(t *testing.T) {
+	none := kind{"none", func(_ context.Context, with setup) (*server, error) { return &server{url: with.upstream}, nil }}
+	c := caches{
+		comparison: comparison{kinds: []kind{none}, rounds: 2, dir: t.TempDir(), say: t.Logf},
+		link:       shaping{delay: 10 * time.Millisecond}, layerSize: 10_000, stall: 10 * time.Millisecond,
+	}
+	var out bytes.Buffer
+	require.NoError(t, c.run(t.Context(), &out))
+	require.Len(t, regexp.MustCompile(`\| \d+\.\d\d \(`).FindAllString(out.String(), -1), 7)
+	require.NotContains(t, out.String(), "(0.00")
+
+	c.kinds = append(c.kinds, zot("/bin/false"))
+	require.ErrorContains(t, c.run(t.Context(), &out), "zot: /bin/false serve")
+}
