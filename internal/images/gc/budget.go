@@ -36,7 +36,7 @@ type Budget struct {
 	// excess holds the images that do not fit. None of them had been used after cutoff.
 	excess map[db.Object]bool
 	cutoff time.Time
-	// waiting holds the images that do not fit, but were used recently, with the end of that period.
+	// waiting holds the recently used images that do not fit, and until when that use keeps them.
 	waiting map[db.Object]time.Time
 }
 
