@@ -247,6 +247,7 @@ func TestJoin(t *testing.T) {
 
 	// A new process sends requests only to the owner.
 	f.client, f.store = f.open()
+	require.NoError(t, f.client.Settle(t.Context())) // Later routes would make it check the disks again.
 	f.await(3)
 	require.NoError(t, f.store.CheckBalanced(t.Context(), 1))
 	reads := func() (n int) {
@@ -255,12 +256,10 @@ func TestJoin(t *testing.T) {
 		}
 		return n
 	}
-	// The first reads may also check the disks, because the client is still connecting.
-	require.Eventually(t, func() bool {
-		before := reads()
-		_, err := f.read("blob:2")
-		return err == nil && reads() == before+1
-	}, testTimeout, time.Millisecond)
+	before := reads()
+	_, err = f.read("blob:2")
+	require.NoError(t, err)
+	require.Equal(t, before+1, reads())
 }
 
 // never is a client CheckTimeout that is long enough that no ring change finishes propagating

@@ -302,20 +302,17 @@ func TestReplacedDiskIsNamed(t *testing.T) {
 func TestMarkersAddNoRequests(t *testing.T) {
 	t.Parallel()
 	servers := ellipticstest.Start(t, 1)
-	client, err := elliptics.New(elliptics.Config{Remotes: servers.Remotes()})
+	client, err := elliptics.New(elliptics.Config{Remotes: servers.Remotes(), Connections: 1})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, client.Close()) })
 	require.NoError(t, client.Settle(t.Context()))
 	f := &fixture{T: t, store: newStore(client, groups.Options{Groups: []uint32{1, 2, 3}, ContentRequests: 8, OtherRequests: 8})}
 	requests := func() int { return servers.Requests(0, wire.CmdRead) + servers.Requests(0, wire.CmdWrite) }
-	// Measure repeatedly, because the first attempts include the requests that set up the topology
-	// log and the marker.
-	require.EventuallyWithT(t, func(c *assert.CollectT) {
-		before := requests()
-		assert.NoError(c, f.write("a", record("a", "text", 1)))
-		_, readErr := f.read("a")
-		_, stateErr := f.store.SyncState(t.Context(), 1)
-		assert.NoError(c, errors.Join(readErr, stateErr))
-		assert.Equal(c, 2, requests()-before)
-	}, testTimeout, time.Millisecond)
+	require.NoError(t, f.write("a", record("a", "text", 1))) // This sets up the topology log and the marker.
+	before := requests()
+	require.NoError(t, f.write("a", record("a", "text", 2)))
+	_, readErr := f.read("a")
+	_, stateErr := f.store.SyncState(t.Context(), 1)
+	require.NoError(t, errors.Join(readErr, stateErr))
+	require.Equal(t, 2, requests()-before)
 }
