@@ -16,7 +16,11 @@ import (
 func TestRequestsForABlob(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t)
-	registry := start(t, c)
+	r := configFile{elliptics: onCluster(c)}.start(t)
+	registry := r.url
+	// Each new connection, and the first route list, makes the registry check the disks again.
+	requireSoon(t, func() bool { return r.Storage().Nodes()[0].Connections == 2 }, "a connection is missing")
+	require.NoError(t, r.Storage().Client.Settle(t.Context()))
 	// measure pushes a new blob, reads it, and describes each kind of request that was too
 	// expensive.
 	measure := func(size int) (excess []string) {
