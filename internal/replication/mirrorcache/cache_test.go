@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"math/rand/v2"
 	"strings"
 	"sync/atomic"
@@ -504,19 +503,17 @@ func TestMissInFullCacheExaminesFewEntries(t *testing.T) {
 	}
 	w.space = held * int64(100+len(image(0).manifest))
 	w.restart(0)
-	fewest := math.MaxInt // a compaction of the list can make one miss read it again
 	for seed := range uint64(held + 5) {
 		w.Advance(time.Hour)
 		examined = 0
 		w.fetch(w.nodes[0], "docker.io/a", image(seed))
 		if seed >= held {
-			fewest = min(fewest, examined)
+			require.True(t, seed == held || examined < 20, "only the first eviction reads all entries: %d", examined)
 			_, err := w.Manifest(t.Context(), "docker.io/a", digest.FromBytes(image(seed-held).manifest))
 			require.ErrorIs(t, err, images.ErrManifestUnknown)
 		}
 	}
 	require.EqualValues(t, 5, w.nodes[0].cache.Stats().Removed)
-	require.Less(t, fewest, 20)
 }
 
 func TestEvictionSkipsADamagedImage(t *testing.T) {
