@@ -306,7 +306,7 @@ func (m *copyModel) trial(i int) {
 	}
 	if request.IfAccepted && m.status(twin) == http.StatusServiceUnavailable {
 		m.seen["awaited"]++
-		require.Equal(t, before["1"], after["1"], "the tag has moved to an image that is not served; %s", what)
+		require.Equal(t, before["1"], after["1"], "the copy ignores the verdict, and has moved the tag; %s", what)
 		require.Equal(t, http.StatusAccepted, response.StatusCode, "the copy ignores the verdict; %s", what)
 		request.Source = source + ":1@" + string(image.Digest)
 		require.Equal(t, http.StatusAccepted, postCopy(t, login.pages, request).StatusCode, what)
@@ -318,7 +318,7 @@ func (m *copyModel) trial(i int) {
 	}
 	if request.IfAccepted && m.status(twin) != http.StatusOK {
 		m.seen["not accepted"]++
-		require.Equal(t, before["1"], after["1"], "the tag has moved to an image that is not served; %s", what)
+		require.Equal(t, before["1"], after["1"], "the copy ignores the verdict, and has moved the tag; %s", what)
 		require.Equal(t, http.StatusConflict, response.StatusCode, "the copy ignores the verdict; %s", what)
 		untagged := m.contents(twin)
 		delete(untagged, "1")
@@ -425,7 +425,7 @@ func (m *copyModel) contents(repository string) map[string]string {
 // Without -planted, the test checks only that the edits apply.
 func TestCopyModelFindsPlantedBugs(t *testing.T) {
 	const exceeds, lacks, differs = "exceeds the caller's own rights", "lacks the caller's own rights", "differs from the caller's own"
-	const unserved, verdict = "has moved to an image that is not served", "copier/verdict.go"
+	const unserved, verdict = "ignores the verdict", "copier/verdict.go"
 	const identity, plan = "v.Identity = id", "copier/plan.go"
 	type edits = []plantedtest.Edit
 	bugs := []struct {
