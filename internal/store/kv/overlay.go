@@ -68,6 +68,11 @@ func NewOverlay(base Store, maxBytes int) *Overlay {
 	if reporter, ok := base.(IdleReporter); ok {
 		o.duty.Idle = reporter.Idle
 	}
+	// The inner overlay already pauses. Each would count the other's pauses as work, and the two
+	// would pause in turn.
+	if _, isNested := base.(*Overlay); isNested {
+		o.duty.Idle = func(context.Context) bool { return true }
+	}
 	return o
 }
 

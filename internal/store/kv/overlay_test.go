@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"runtime/debug"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -81,4 +83,24 @@ func TestOverlaysShareTheMemoryForLargeValues(t *testing.T) {
 	require.NoError(t, second.Write(t.Context(), 1, "small", kv.Write{Data: [][]byte{{1}}}))
 	first.Close()
 	require.NoError(t, second.Write(t.Context(), 1, "a", large))
+}
+
+func TestNestedOverlaysPauseLikeOne(t *testing.T) {
+	duration := func(depth int) (took time.Duration) {
+		synctest.Test(t, func(t *testing.T) {
+			var s kv.Store = kvtest.NewMem(1)
+			for range depth {
+				s = kv.NewOverlay(s, 1<<20)
+			}
+			began := time.Now()
+			for range 100 {
+				time.Sleep(10 * time.Millisecond) // the work between two reads
+				_, err := s.Read(t.Context(), 1, "a", 0, 0)
+				require.True(t, kv.IsNotFound(err))
+			}
+			took = time.Since(began)
+		})
+		return took
+	}
+	require.Equal(t, duration(1), duration(2))
 }
