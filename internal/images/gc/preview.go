@@ -30,7 +30,35 @@ func (c *Collector) PreviewRetention(rules *policy.Rules) *Preview {
 // Expired returns the deletions in the given repositories, including deferred ones. A budget is
 // measured once for all calls, in all repositories of its rule. If the error wraps
 // store.ErrSkipped, the result omits only the deletions that depend on unreadable records.
-func (p *Preview) Expired(ctx context.Context, repositories []string) (expired []Expired, err error) {
+func (p *Preview) Expired(ctx context.Context, repositories []string) ([]Expired, error) {
+	return p.each(ctx, repositories, (*retainer).run)
+}
+
+// ExpiredTags is like Expired, but omits untagged images. It is much faster for many tags, because
+// it does not try the deletions, and so also lists a tag that a push in progress would save.
+func (p *Preview) ExpiredTags(ctx context.Context, repositories []string) ([]Expired, error) {
+	return p.each(ctx, repositories, (*retainer).reportExpiredTags)
+}
+
+func (r *retainer) reportExpiredTags(ctx context.Context) error {
+	expired, err := r.evaluate(ctx)
+	if err != nil {
+		return err
+	}
+	for _, e := range expired {
+		runs, err := r.running.Protects(ctx, r.images, r.repository, e.Digest)
+		if err != nil {
+			return err
+		}
+		if !runs {
+			r.report(e)
+		}
+	}
+	return nil
+}
+
+// each calls apply for the repositories that have rules, and collects what it reports or defers.
+func (p *Preview) each(ctx context.Context, repositories []string, apply func(*retainer, context.Context) error) (expired []Expired, err error) {
 	c := p.collector
 	_ = c.images.StorePulls(ctx) // As in a dry run, the pulls of the last second are optional.
 	err = c.dryRun(func(scratch *Collector) error {
@@ -43,7 +71,7 @@ func (p *Preview) Expired(ctx context.Context, repositories []string) (expired [
 			if len(r.rules) == 0 {
 				continue
 			}
-			if err := skips.Tolerate(r.run(kv.UseReserve(ctx))); err != nil {
+			if err := skips.Tolerate(apply(r, kv.UseReserve(ctx))); err != nil {
 				return err
 			}
 			expired = append(expired, r.deferred...)

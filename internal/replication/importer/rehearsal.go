@@ -61,10 +61,10 @@ func (h *rehearsal) fail(err error) {
 	h.err = cmp.Or(h.err, err)
 }
 
-// expired is like gc.Preview.Expired. Call it after the dry run has made all its changes.
+// expired is like gc.Preview.ExpiredTags. Call it after the dry run has made all its changes.
 func (h *rehearsal) expired(ctx context.Context, rules *policy.Rules, repositories []string) ([]gc.Expired, error) {
 	preview := gc.New(h.scratch, gc.Options{}).PreviewRetention(rules)
 	preview.PlannedBlobs = h.blobSizes
-	expired, err := preview.Expired(ctx, repositories)
+	expired, err := preview.ExpiredTags(ctx, repositories)
 	return expired, cmp.Or(h.err, err)
 }

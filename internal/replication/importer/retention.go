@@ -116,7 +116,7 @@ func (im *Importer) previewRetention(ctx context.Context, repositories []string)
 	if im.rehearsal != nil {
 		expired, err = im.rehearsal.expired(ctx, im.opt.Retention, repositories)
 	} else {
-		expired, err = gc.New(im.target, gc.Options{}).PreviewRetention(im.opt.Retention).Expired(ctx, repositories)
+		expired, err = gc.New(im.target, gc.Options{}).PreviewRetention(im.opt.Retention).ExpiredTags(ctx, repositories)
 	}
 	isImported := make(map[string]bool)
 	for name, a := range im.atRisk {
@@ -126,11 +126,9 @@ func (im *Importer) previewRetention(ctx context.Context, repositories []string)
 	}
 	var existing, imported []string
 	for _, e := range expired {
-		switch name := e.Repository + ":" + e.Tag; {
-		case e.Tag == "":
-		case isImported[name]:
+		if name := e.Repository + ":" + e.Tag; isImported[name] {
 			imported = append(imported, name)
-		default:
+		} else {
 			existing = append(existing, name)
 		}
 	}
