@@ -66,7 +66,7 @@ func findInstalledTool() (*Tool, error) {
 			return tool, nil
 		}
 	}
-	return nil, fmt.Errorf("neither grype nor trivy is in the PATH (%s); install one of them there, or give its path", os.Getenv("PATH"))
+	return nil, errors.New("neither grype nor trivy is in the PATH; install one of them, for example in /usr/local/bin, or give its path")
 }
 
 // Warning describes a file of settings in this process's working directory that the tool will not
