@@ -77,10 +77,10 @@ func (c *clone) run(script string, args ...string) string {
 	return out
 }
 
-// awaitHealth runs the image's health check until it passes.
+// awaitHealth runs the health check itself, because the engine does so only every 30 seconds.
 func (c *clone) awaitHealth() {
 	c.t.Helper()
-	c.run("docker compose up --wait --no-recreate")
+	c.run("until docker compose exec registry elliptics-registry health; do [ $SECONDS -lt 60 ]; sleep 1; done")
 }
 
 func (c *clone) awaitLog(text string) string {
@@ -147,14 +147,13 @@ func TestCompose(t *testing.T) {
 		return
 	}
 	c := newClone(t)
-	t.Log(c.run("docker compose up -d"))
-	c.awaitHealth()
+	t.Log(c.run("docker compose up --wait"))
 
 	c.keepsPushes()
 	c.goesLive()
-	c.equalsRelease()
 	c.keepsPrivateFiles()
 	c.addsProgramToScanner()
+	c.equalsRelease()
 }
 
 // composeImage is the name that Compose derives from the directory and the service.
@@ -214,6 +213,7 @@ func (c *clone) equalsRelease() {
 		variables = append(variables, "--env", variable)
 	}
 	c.run(`store=$1 golang=$2; shift 2
+unset DOCKER_CONFIG
 buildah() { command buildah --root "$store/root" --runroot "$store/run" --storage-driver overlay "$@"; }
 trap 'umount "$store/root/overlay" || true' EXIT
 base=$(buildah from scratch)
