@@ -62,7 +62,8 @@ func TestCopyCommand(t *testing.T) {
 	}
 }
 
-// A repository is copied in the order of its last pushes, and a refused tag does not stop the others.
+// A repository is copied in the order of its last pushes, and a refused tag does not stop the
+// others.
 func TestCopyRepository(t *testing.T) {
 	t.Parallel()
 	s := clitest.NewSite(t, `policy: {immutable: [{name: releases, repositories: [new], tags: [b]}]}`)

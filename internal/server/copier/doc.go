@@ -3,8 +3,8 @@
 // A copy is the caller's own pull and push, without the transfer. The package reads every manifest,
 // mounts every blob, and writes every manifest with a request to the registry API within the
 // process. Permissions, pull rules, quotas, the audit log, and webhooks therefore apply as they do
-// to any client. The package reads from the store only to plan and to check the copy, and only after
-// the API has admitted the caller to the repository.
+// to any client. The package reads from the store only to plan and to check the copy, and only
+// after the API has admitted the caller to the repository.
 //
 // A copy first reads everything into a plan, so that a refused manifest stops it before its first
 // write. It sets the requested tag last, and never deletes anything, so a failed copy is finished
