@@ -71,4 +71,6 @@ func TestSummarySaysWhetherAPullNeededUpstream(t *testing.T) {
 		clientAs(t, cache.url, "").Pull("hub.test/team/app", "1", image)
 		requireSoon(t, func() bool { return strings.HasSuffix(shown.String(), note+"\n") }, "the pull lacks the note "+note)
 	}
+	anonymous(t).Expect(http.StatusOK, "HEAD", cache.url+"/v2/hub.test/team/app/manifests/1", nil)
+	requireSoon(t, func() bool { return strings.Contains(shown.String(), "checked hub.test/team/app:1") }, "a pull of an image that the client has is not shown")
 }

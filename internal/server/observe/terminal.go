@@ -183,6 +183,10 @@ func (t *Terminal) leave(v *visit) {
 		t.line("pulled", v, ":"+v.tag, v.out, sourceNotes[v.source])
 	case v.pulled:
 		t.line("pulled", v, short(v.digest), v.out, sourceNotes[v.source])
+	case v.tag != "" && v.source != NoCache:
+		// A client that has the image already only resolves the tag. Without a cache, that is
+		// usually part of a push.
+		t.line("checked", v, ":"+v.tag, v.out, sourceNotes[v.source])
 	}
 }
 
