@@ -46,7 +46,7 @@ var examplePlaces = map[string]string{
 	"pushed except":                  "policy: {retention: [{name: example, repositories: [a], tags: ['*'], newest: 1, %s}]}",
 	"prefix":                         "policy: {quotas: [{name: example, bytes: 1GiB, %s}]}",
 	"ca tokens":                      "follow: [{name: hq, url: 'https://hq.example.com', repositories: [a], username: a, passwordfile: hq.token, %s}]",
-	"url":                            "mirror: {registries: [{name: docker.io, %s}]}",
+	"url check":                      "mirror: {registries: [{name: docker.io, %s}]}",
 	"ttl":                            "proxy: {remoteurl: 'https://registry.example.com', %s}",
 	"format":                         "notifications: {endpoints: [{name: example, url: 'https://example.com', %s}]}",
 	"name":                           "auth: {oidc: [{issuer: 'https://example.com', audience: a, %s}]}",
@@ -196,7 +196,8 @@ func TestConfigurationInDocuments(t *testing.T) {
 			r := clitest.Run(t, "check-config", local.ConfigFile)
 			assert.Zero(t, r.Status, "%s: correct this example, or add its first key to examplePlaces:\n%s\n%s", p.name, example, r.ErrOut)
 			checked++
-			if isBlock && i < len(guide) && result["proxy"] == nil {
+			isAlternative := result["proxy"] != nil || placeOf(example) == wholeFile
+			if isBlock && i < len(guide) && !isAlternative {
 				settings = result
 			}
 		}
