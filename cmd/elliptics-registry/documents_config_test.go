@@ -11,7 +11,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"go.yaml.in/yaml/v3"
 
@@ -194,7 +193,8 @@ func TestConfigurationInDocuments(t *testing.T) {
 			require.NoError(t, err)
 			filetest.Write(t, local.ConfigFile, strings.ReplaceAll(string(text), "T00:00:00Z", "")) // Marshal adds a time to dates.
 			r := clitest.Run(t, "check-config", local.ConfigFile)
-			assert.Zero(t, r.Status, "%s: correct this example, or add its first key to examplePlaces:\n%s\n%s", p.name, example, r.ErrOut)
+			// Stop at the first mistake, because it can spoil all later examples.
+			require.Zero(t, r.Status, "%s: correct this example, or add its first key to examplePlaces:\n%s\n%s", p.name, example, r.ErrOut)
 			checked++
 			isAlternative := result["proxy"] != nil || placeOf(example) == wholeFile
 			if isBlock && i < len(guide) && !isAlternative {

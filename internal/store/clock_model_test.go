@@ -3,6 +3,7 @@ package store_test
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"testing"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
 
 // clockModel has processes whose clocks jump ahead and are corrected. They take turns to set and
@@ -40,6 +42,10 @@ const modelList = "list"
 // even for processes that keep running.
 func TestModelOfWrongClocks(t *testing.T) {
 	ctx := t.Context()
+	if !seedtest.IsDefault() {
+		require.NoError(t, flag.Set("rapid.seed", fmt.Sprint(seedtest.First(0))))
+		require.NoError(t, flag.Set("rapid.checks", fmt.Sprint(seedtest.Count(100))))
+	}
 	rapid.Check(t, func(t *rapid.T) {
 		m := &clockModel{groups: kvtest.NewMem(1), now: time.Unix(1_800_000_000, 0), records: map[string]modelWrite{}, entries: map[string]modelWrite{}}
 		m.restart(t, 0)
