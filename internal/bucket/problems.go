@@ -206,7 +206,7 @@ func DroppedProblems(ctx context.Context, store *images.Store) ([]problem.Proble
 	if err != nil || s.URL == "" || s.State != StateStopped {
 		return nil, err
 	}
-	p := backupDropped.New(fmt.Sprintf("The registry was backed up in %s, but now has no bucket, so nothing is backed up.", s.URL),
-		"Restore the configuration's bucket section, and restart the registry.")
+	p := backupDropped.New(fmt.Sprintf("The registry was backed up in %s, but now runs without a bucket, so nothing is backed up.", s.URL),
+		"Restart the registry, because a reload does not apply the configuration's bucket section. If that section is missing, restore it first.")
 	return []problem.Problem{p.Dismissible(s.URL + " " + s.Snapshot)}, nil
 }

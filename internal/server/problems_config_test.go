@@ -80,6 +80,7 @@ func TestDroppedBackupIsAProblem(t *testing.T) {
 	var id string
 	status.Rehearse(t, "backup-dropped", func(p problem.Problem) {
 		id = p.ID
+		require.Contains(t, p.Remedy, "Restart the registry, because a reload")
 		require.Contains(t, p.Remedy, `"dismiss `+id+`"`)
 		_, err := r.Storage().SetDismissed(t.Context(), id, true)
 		require.NoError(t, err)
