@@ -157,6 +157,9 @@ func TestStatusOfOtherServers(t *testing.T) {
 		`critical +registry-unavailable .*is starting\\x1b`: func(w http.ResponseWriter, _ *http.Request) {
 			http.Error(w, `{"status": "unavailable", "reasons": ["the registry is starting\u001b"]}`, http.StatusServiceUnavailable)
 		},
+		`is recovering from its bucket: reading the snapshot\.\s+Wait for the recovery`: func(w http.ResponseWriter, _ *http.Request) {
+			http.Error(w, `{"status": "unavailable", "reasons": ["the registry is recovering from its bucket: reading the snapshot"]}`, http.StatusServiceUnavailable)
+		},
 		"not a status; check the URL": func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "{}") },
 	} {
 		other := httptest.NewServer(handler)

@@ -24,6 +24,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/target"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/boot"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/certs"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
 	serverstatus "github.com/elliptics-registry/elliptics-registry/internal/server/status"
@@ -194,6 +195,9 @@ func completeStatus(ctx context.Context, client *apiclient.Client, status proble
 		return status, errNoAdmin
 	}
 	ready, reasons, readyErr := client.Readiness(ctx)
+	if len(reasons) > 0 && strings.HasPrefix(reasons[0], boot.RecoveringReason) {
+		remedy = "Wait for the recovery to finish. The registry then serves by itself."
+	}
 	var p problem.Problem
 	switch {
 	case readyErr == nil && !ready && len(reasons) > 0:

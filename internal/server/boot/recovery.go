@@ -256,8 +256,12 @@ func (l *Loader) reportRecovery(ctx context.Context, r *restore.Restore) (stop f
 	})
 }
 
+// RecoveringReason begins the reason that /readyz gives during a recovery. The command "status"
+// recognizes it, also in the responses of other versions.
+const RecoveringReason = "the registry is recovering from its bucket"
+
 func recoveryStatus(r *restore.Restore) string {
-	const prefix = "the registry is recovering from its bucket: "
+	const prefix = RecoveringReason + ": "
 	if r.IsAsking() {
 		return fmt.Sprintf(prefix+"asking for up to %v whether the previous registry still runs", bucket.RollCallTimeout)
 	}
