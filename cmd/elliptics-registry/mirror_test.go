@@ -35,7 +35,7 @@ func TestMirror(t *testing.T) {
 	})
 	dir := clitest.Serving(t, func(p *clitest.Pusher) { p.Image("shop/app", "1.0", "anna", "pushed", nil) })
 	s := &clitest.Site{T: t, Dir: dir}
-	clitest.RunIn(t, dir, "mirror", "pull", "docker.io/app").ExpectError(t, cli.StatusUsage, "this registry is not a mirror")
+	clitest.RunIn(t, dir, "mirror", "pull", "docker.io/app").ExpectError(t, cli.StatusUsage, "set REGISTRY_MIRROR_REGISTRIES=")
 	audit := s.EnableAudit()
 	s.Configure("", fmt.Sprintf("mirror: {registries: [{name: docker.io, url: '%s', repositories: ['library/*', 'team/*']}]}\n", address))
 	run := func(args string) string { return clitest.InStore(t, dir, strings.Fields(args)...) }
