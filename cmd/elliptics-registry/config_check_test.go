@@ -2,6 +2,8 @@ package main
 
 import (
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -13,6 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote/remotetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
 )
 
@@ -39,8 +42,41 @@ func TestCheckConfigConnects(t *testing.T) {
 	n, err := node.OpenDir(dir, []uint32{1}, node.Config{})
 	require.NoError(t, err)
 	require.NoError(t, n.Close())
-	require.Contains(t, connect(embedded+", groups: [1]").Expect(t, 0).Out, "the data directory holds groups [1]")
+	require.Contains(t, connect(embedded+", groups: [1]").Expect(t, 0).Out, "the data directory is initialized")
 	require.Contains(t, connect(embedded+", groups: [2]").Failure(t), "holds groups [1], but not group 2")
+}
+
+// A login that fails is only a warning, so that the exit status does not depend on upstream.
+func TestCheckConfigTriesCacheLogins(t *testing.T) {
+	serve := func(h http.Handler) string {
+		server := httptest.NewServer(h)
+		t.Cleanup(server.Close)
+		return server.URL
+	}
+	hub := serve(&remotetest.Fake{Product: remotetest.Named("Docker Hub"), Public: true})
+	basic := serve(&remotetest.Fake{Product: remotetest.Product{BasicAuth: true}})
+	open := serve(&remotetest.Fake{Product: remotetest.Product{NoLogin: true}})
+	silent := serve(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }))
+	unused := serve(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("an upstream was contacted needlessly") }))
+	check := func(section string, flags ...string) string {
+		file := clitest.ConfigWith(t, "embedded: "+t.TempDir(), section)
+		out := clitest.Run(t, append([]string{"check-config", "--strict", file}, flags...)...).Expect(t, 0).Out
+		require.NotContains(t, out, remotetest.Password)
+		return out
+	}
+	mirror := func(url, password string) string {
+		return fmt.Sprintf("mirror: {registries: [{name: a.test, url: %q}, {name: b.test, url: %q, username: admin, password: %s}]}", unused, url, password)
+	}
+	const wrong = remotetest.Password + "x"
+	for _, url := range []string{hub, basic} {
+		require.Regexp(t, `mirror.registries\[1\]: \S+ accepts the login`, check(mirror(url, remotetest.Password), "--connect"))
+		require.Contains(t, check(mirror(url, wrong), "--connect"), "warning: mirror.registries[1]: the login was refused")
+	}
+	require.Regexp(t, "warning: .* does not ask for a login", check(mirror(open, wrong), "--connect"))
+	require.Regexp(t, "warning: .* could not be checked", check(mirror(silent, wrong), "--connect", "--timeout", "50ms"))
+	check(mirror(unused, wrong))
+	proxy := fmt.Sprintf("proxy: {remoteurl: %q, username: admin, password: %s}", hub, wrong)
+	require.Contains(t, check(proxy, "--connect"), "warning: proxy: the login was refused")
 }
 
 // "check-config" rejects every configuration that "serve" rejects before it opens the storage, and

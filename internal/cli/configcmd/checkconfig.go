@@ -38,7 +38,8 @@ user to check theirs.
 --connect also connects to the nodes and checks that each group of
 storage.elliptics.groups is on one of them. For an embedded node, it checks which
 groups the data directory has. With a bucket, it tries each operation that the backup
-needs, on temporary objects. To check a running cluster, use "cluster status".
+needs, on temporary objects. It tries each login of a cache, and only warns if one
+fails, even with --strict. To check a running cluster, use "cluster status".
 
 Exit status: 0 the configuration is good, 1 it has errors, 2 wrong use of this
 command. "serve" exits with 2 for a bad configuration.`
@@ -68,9 +69,9 @@ func CheckConfig() *cobra.Command {
 		Args:  cobra.MaximumNArgs(1),
 		RunE:  f.run,
 	}
-	cmd.Flags().BoolVar(&f.connect, "connect", false, "also check the nodes or the data directory, and the bucket")
+	cmd.Flags().BoolVar(&f.connect, "connect", false, "also check the nodes or the data directory, the bucket, and a cache's logins")
 	cmd.Flags().BoolVar(&f.strict, "strict", false, "also fail for questionable settings")
-	cmd.Flags().DurationVar(&f.timeout, "timeout", 10*time.Second, "how long --connect waits for nodes and the bucket")
+	cmd.Flags().DurationVar(&f.timeout, "timeout", 10*time.Second, "how long --connect waits for the nodes, the bucket, and each upstream")
 	cmd.Flags().StringVar(&f.plan, "plan", "", "show what the file's policy would change in the registry at this `URL`")
 	cmd.Flags().BoolVar(&f.json, "json", false, "print the plan as JSON")
 	f.api.Add(cmd.Flags())
@@ -113,7 +114,7 @@ func (f *checkConfigFlags) run(cmd *cobra.Command, args []string) error {
 }
 
 // check returns an error if the configuration is invalid. With --connect, it also checks the
-// storage and the bucket, and returns lines that describe them.
+// storage, the bucket, and the cache's logins, and returns lines that describe them.
 func (f *checkConfigFlags) check(cmd *cobra.Command, s *config.Settings) (found []string, err error) {
 	mistakes := s.Tolerated
 	if f.strict {
@@ -141,6 +142,9 @@ func (f *checkConfigFlags) check(cmd *cobra.Command, s *config.Settings) (found 
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", s.File, err)
+	}
+	for _, line := range options.TryCacheLogins(cmd.Context(), s.Config, f.timeout) {
+		found = append(found, cli.Printable(line))
 	}
 	return append([]string{text}, found...), nil
 }
@@ -190,6 +194,9 @@ func checkStorage(ctx context.Context, cmd *cobra.Command, s *config.Settings) (
 			if !slices.Contains(groups, g) {
 				return "", fmt.Errorf("%s holds groups %v, but not group %d, which storage.elliptics.groups lists", s.Storage.Embedded, groups, g)
 			}
+		}
+		if len(groups) == 1 {
+			return "the data directory is initialized, and matches the configuration", nil
 		}
 		return fmt.Sprintf("the data directory holds groups %v", groups), nil
 	}

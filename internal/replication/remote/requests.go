@@ -52,6 +52,31 @@ func (u *Endpoint) AcceptsLogin(ctx context.Context, repository string) bool {
 	return err == nil || errors.Is(err, ErrNotFound)
 }
 
+// CheckLogin logs in at the base path of the API, as "docker login" does. Unlike AcceptsLogin, it
+// succeeds only if the registry has asked for the credentials and accepted them.
+func (u *Endpoint) CheckLogin(ctx context.Context) error {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, u.URL.JoinPath("v2/").String(), nil)
+	if err != nil {
+		return err
+	}
+	client, err := u.authorized(ctx, false)
+	if err != nil {
+		return err
+	}
+	if u.isAnonymous() {
+		return u.Failed(errors.New("the credentials are empty"))
+	}
+	resp, err := u.try(client, req)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if resp.Request.Header.Get("Authorization") == "" {
+		return u.Failed(errors.New("it does not ask for a login"))
+	}
+	return nil
+}
+
 // Ping requests the base path of the API without a login. It fails unless a registry answers, and
 // either needs no login or offers one that this Endpoint can try.
 func (u *Endpoint) Ping(ctx context.Context) error {

@@ -3,10 +3,12 @@ package options
 import (
 	"context"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os/exec"
 	"strings"
+	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
@@ -40,12 +42,18 @@ func followLogin(c *config.Config, i int) upstreamLogin {
 	return upstreamLogin{f.Login, fmt.Sprintf("follow[%d]", i), f.URL, f.CA}
 }
 
-// upstreamLogins returns the logins for all upstream registries.
-func upstreamLogins(c *config.Config) []upstreamLogin {
+// cacheLogins returns the logins for the upstream registries of the cache.
+func cacheLogins(c *config.Config) []upstreamLogin {
 	logins := []upstreamLogin{proxyLogin(c)}
 	for i := range c.Mirror.Registries {
 		logins = append(logins, mirrorLogin(c, i))
 	}
+	return logins
+}
+
+// upstreamLogins returns the logins for all upstream registries.
+func upstreamLogins(c *config.Config) []upstreamLogin {
+	logins := cacheLogins(c)
 	for i := range c.Follow {
 		logins = append(logins, followLogin(c, i))
 	}
@@ -129,4 +137,40 @@ func WarnAboutLogins(c *config.Config, log *slog.Logger) {
 	for _, login := range upstreamLogins(c) {
 		login.warn(log)
 	}
+}
+
+// TryCacheLogins logs in to each upstream registry of the cache that has a login, and returns a
+// line with each result. timeout limits each attempt.
+func TryCacheLogins(ctx context.Context, c *config.Config, timeout time.Duration) (lines []string) {
+	for _, l := range cacheLogins(c) {
+		if l.address == "" || l.credentials() == nil {
+			continue
+		}
+		err := l.try(ctx, timeout)
+		failed, isFailure := errors.AsType[*remote.Error](err)
+		switch {
+		case err == nil:
+			lines = append(lines, fmt.Sprintf("%s: %s accepts the login", l.section, remote.Origin(l.address)))
+		case isFailure && failed.IsDenied():
+			lines = append(lines, fmt.Sprintf("warning: %s: the login was refused: %v; check the user name and the password", l.section, err))
+		default:
+			lines = append(lines, fmt.Sprintf("warning: %s: the login could not be checked: %v", l.section, err))
+		}
+	}
+	return lines
+}
+
+func (l upstreamLogin) try(ctx context.Context, timeout time.Duration) error {
+	pool, err := l.rootCAs()
+	if err != nil {
+		return err
+	}
+	up, err := remote.NewEndpoint(remote.EndpointOptions{URL: l.address, Credentials: l.credentials(), RootCAs: pool})
+	if err != nil {
+		return err
+	}
+	defer up.Close()
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return up.CheckLogin(ctx)
 }
