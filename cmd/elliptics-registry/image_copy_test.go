@@ -100,13 +100,18 @@ func TestCopyWaitsForTheVerdict(t *testing.T) {
 	first := s.API().Push("staging", registrytest.Image("first"), "1")
 	require.Contains(t, run(0, "staging:1", "prod", "--dry-run"), `enforces the pull rule "scanned"; use --wait`)
 
+	startWaiting := func(image registrytest.Manifest, destination string) <-chan clitest.Result {
+		result := make(chan clitest.Result, 1)
+		go func() { result <- clitest.Run(t, "copy", s.Base, "staging:1", destination, "--wait", "1m") }()
+		clitest.Await(t, "the image is copied", func() bool {
+			_, err := pusher.Store.Manifest(t.Context(), "prod", image.Digest)
+			return err == nil
+		})
+		return result
+	}
+
 	// The source's tag moves while the command waits.
-	finished := make(chan clitest.Result)
-	go func() { finished <- clitest.Run(t, "copy", s.Base, "staging:1", "prod", "--wait", "1m") }()
-	clitest.Await(t, "the image is copied", func() bool {
-		_, err := pusher.Store.Manifest(t.Context(), "prod", first.Digest)
-		return err == nil
-	})
+	finished := startWaiting(first, "prod")
 	second := s.API().Push("staging", registrytest.Image("second"), "1")
 	storeScan(first)
 	(<-finished).Expect(t, 0)
@@ -117,6 +122,16 @@ func TestCopyWaitsForTheVerdict(t *testing.T) {
 	storeScan(second, scan.Finding{ID: "CVE-2026-1000", Severity: scan.Critical, Package: "lodash", Version: "1", Fix: "2"})
 	require.Contains(t, run(cli.StatusProblems, "staging:1", "prod", "--wait", "1m"), "CVE-2026-1000")
 	s.API().Pull("prod", "1", first)
+
+	// The scanner takes the newest image first, so a later release can overtake a waiting one.
+	for _, tag := range []string{"1", "new"} {
+		older := s.API().Push("staging", registrytest.Image("older "+tag), "1")
+		finished = startWaiting(older, "prod:"+tag)
+		newer := s.API().Push("prod", registrytest.Image("newer "+tag), tag)
+		storeScan(newer)
+		require.Contains(t, (<-finished).Expect(t, cli.StatusProblems).Text(), "another image meanwhile")
+		s.API().Pull("prod", tag, newer)
+	}
 }
 
 // On every kind of storage, the other machines, a follower, and the backup receive a copy.

@@ -21,6 +21,9 @@ type CopyRequest struct {
 	// IfAccepted writes everything but the tag, and sets that only if the destination's enforced
 	// pull rules accept the copy for a client without exemptions. See Copied.Waiting.
 	IfAccepted bool `json:"if_accepted,omitempty"`
+	// Replaces is a digest. If it is set, the copy fails if the tag has an image other than that
+	// one, or the copy itself.
+	Replaces string `json:"replaces,omitempty"`
 	// Batch holds the images that the page copies, in JSON. Source is then their repository.
 	Batch *string `json:"-" form:"batch"`
 	// Selected names the images of a new Batch that the viewer has left selected.
@@ -36,7 +39,7 @@ type Copied struct {
 	Digest      digest.Digest `json:"digest"`
 	Platforms   int           `json:"platforms"` // 0 unless the image is an index
 	Attachments int           `json:"attachments"`
-	// Previous is the other image that the tag pointed to before, or "".
+	// Previous is the other image that the tag pointed to before the request, or "".
 	Previous digest.Digest `json:"previous,omitempty"`
 	// Kept lists the destination's attached tags that were not moved, because they have entries
 	// that the source lacks.
@@ -44,7 +47,7 @@ type Copied struct {
 	// Refused says why a client without exemptions cannot pull the copy. A dry run leaves it empty.
 	Refused string `json:"refused,omitempty"`
 	// Waiting says why the rules cannot decide yet under IfAccepted. The tag is then unchanged, and
-	// the caller repeats the request, with Digest in its source.
+	// the caller repeats the request, with Digest in its source, and Previous or Digest as Replaces.
 	Waiting string `json:"waiting,omitempty"`
 	// Upcoming says when and why a pull rule will begin to refuse the copy.
 	Upcoming string `json:"upcoming,omitempty"`

@@ -55,7 +55,7 @@ with a push. The tag is set last, so an interrupted copy can be repeated.
 
 With --wait, the tag is set only once the pull rules of DESTINATION accept the copy, for
 example after its scan. The tag stays unchanged if a rule refuses the copy (status 1), or
-cannot decide in time (status 3).` + cli.ExitHelp,
+cannot decide in time (status 3). An image that gets the tag meanwhile keeps it (status 1).` + cli.ExitHelp,
 		Args: cobra.ExactArgs(2),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			source, destination, err := parseCopy(args[0], args[1])
@@ -143,6 +143,8 @@ func (c *copyRun) await(ctx context.Context, source images.ImageRef) (ops.Copied
 	fmt.Fprintf(cli.PrintableLines(c.out), "waiting, because %s\n", copied.Waiting)
 	source.Digest = copied.Digest // The source's tag may move meanwhile.
 	request.Source = source.String()
+	// A later release can be accepted first, and must not be rolled back.
+	request.Replaces = string(cmp.Or(copied.Previous, copied.Digest))
 	for pause := firstPause; time.Now().Before(c.deadline); pause = min(2*pause, maxPause) {
 		if err := sleep.For(ctx, min(pause, time.Until(c.deadline))); err != nil {
 			return copied, err

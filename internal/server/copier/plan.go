@@ -240,7 +240,8 @@ func (p *plan) note(text string) {
 	}
 }
 
-// checkRequestedTag fails if the requested tag must not move. It returns the tag's image, or "".
+// checkRequestedTag fails if the requested tag must not move, and otherwise sets result.Previous.
+// It returns the tag's image, or "".
 func (p *plan) checkRequestedTag(ctx context.Context) (digest.Digest, error) {
 	to := p.Destination
 	if to.Tag == "" {
@@ -258,8 +259,9 @@ func (p *plan) checkRequestedTag(ctx context.Context) (digest.Digest, error) {
 		return "", &images.PolicyError{Rule: rule.Name, Message: fmt.Sprintf("rule %q: tag %s is immutable and has another image; copy to another tag", rule.Name, to)}
 	}
 	if p.Replaces != nil && *p.Replaces != previous {
-		return "", errorf(http.StatusPreconditionFailed, "%s was set to another image meanwhile; start the copy again", to)
+		return "", errorf(http.StatusPreconditionFailed, "%s was set to another image meanwhile; to replace that image, start the copy again", to)
 	}
+	p.result.Previous = previous
 	return previous, nil
 }
 
@@ -268,9 +270,6 @@ func (p *plan) addRequestedTag(ctx context.Context) error {
 	previous, err := p.checkRequestedTag(ctx)
 	if err != nil {
 		return err
-	}
-	if previous != p.root.Digest {
-		p.result.Previous = previous
 	}
 	// Without attachments or a condition, a single push stores the image and sets its tag.
 	if p.IfAccepted || p.pushes[len(p.pushes)-1].manifest != p.root {

@@ -93,7 +93,6 @@ func (p *plan) report(v pullrules.Violation) {
 	switch {
 	case v.Blocks() && p.IfAccepted:
 		p.result.Waiting = fmt.Sprintf("the pull rule %q cannot accept the copy yet: %s", v.Rule, v.Reason)
-		p.result.Previous = ""
 	case v.Blocks():
 		p.result.Refused = fmt.Sprintf("the pull rule %q does not serve the copy: %s", v.Rule, v.Reason)
 	case v.Status == pullrules.Upcoming:

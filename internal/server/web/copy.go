@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/opencontainers/go-digest"
+
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -32,7 +34,11 @@ func (h *Handler) addCopyRoutes() {
 		if err != nil {
 			return nil, err
 		}
-		copied, err := h.copyImage(r, copier.Request{Source: source, Destination: destination, DryRun: request.DryRun, IfAccepted: request.IfAccepted})
+		one := copier.Request{Source: source, Destination: destination, DryRun: request.DryRun, IfAccepted: request.IfAccepted}
+		if request.Replaces != "" {
+			one.Replaces = new(digest.Digest(request.Replaces))
+		}
+		copied, err := h.copyImage(r, one)
 		reply := &route.Reply[ops.Copied]{Result: copied}
 		if copied.Waiting != "" {
 			reply.Status = http.StatusAccepted

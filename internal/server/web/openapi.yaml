@@ -625,7 +625,7 @@ paths:
           description: Success.
           content: {application/json: {schema: {$ref: "#/components/schemas/Copied"}}}
         "202":
-          description: With if_accepted, the pull rules cannot decide yet, and the tag is unchanged. Repeat the request, with the digest in its source.
+          description: With if_accepted, the pull rules cannot decide yet, and the tag is unchanged. Repeat the request, with the digest in its source, and with previous, or else the digest, as replaces.
           content: {application/json: {schema: {$ref: "#/components/schemas/Copied"}}}
         default: {$ref: "#/components/responses/Error"}
 
@@ -2956,6 +2956,7 @@ components:
         destination: {type: string, minLength: 1, description: "REPOSITORY[:TAG]. The default tag is that of the source, if it has one."}
         dry_run: {type: boolean, description: "Read everything, but write nothing."}
         if_accepted: {type: boolean, description: "Write everything but the tag, and set that only if the destination's enforced pull rules accept the copy for a client without exemptions. A refusal gets 409, and an open verdict 202."}
+        replaces: {type: string, minLength: 1, description: "A digest. The request gets 409 if the tag has an image other than this one, or the copy itself."}
     Copied:
       description: The copy of an image.
       type: object
@@ -2966,7 +2967,7 @@ components:
         digest: {type: string}
         platforms: {type: integer, description: 0 unless the image is an index.}
         attachments: {type: integer}
-        previous: {type: string, description: The other image that the tag pointed to before.}
+        previous: {type: string, description: The other image that the tag pointed to before the request.}
         kept: {type: array, items: {type: string}, description: "The destination's attached tags that were not moved, because they have entries that the source lacks."}
         refused: {type: string, description: Why a client without exemptions cannot pull the copy. A dry run omits it.}
         waiting: {type: string, description: Why the pull rules cannot decide yet. Only the status 202 has it.}

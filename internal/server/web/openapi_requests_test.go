@@ -95,7 +95,7 @@ func TestAPIRefusesWhatOpenAPIForbids(t *testing.T) {
 		"/ui/teams/retention/save":   {`{"team": "shop", "rules": "[]", "version": "0123456789abcdef"}`},
 		"/ui/teams/retention/remove": {`{"team": "shop"}`},
 
-		"/ui/copy": {`{"source": "team/app:1", "destination": "team/copy", "dry_run": true, "if_accepted": true}`},
+		"/ui/copy": {`{"source": "team/app:1", "destination": "team/copy", "dry_run": true, "if_accepted": true, "replaces": "sha256:0"}`},
 
 		"/ui/untagged/delete":  {`{"repository": "team/app", "cleanup": "0123456789abcdef"}`},
 		"/ui/untagged/restore": {`{"repository": "team/app", "cleanup": "0123456789abcdef"}`},
