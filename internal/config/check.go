@@ -305,9 +305,6 @@ func (d *decoder) checkMirror(c *Config) {
 	if d.given("mirror.space") && c.Mirror.Space == 0 {
 		d.bad("mirror.space", c.Mirror.Space, "bytes, as in 500GiB")
 	}
-	if c.Mirror.Space > 0 && len(c.Mirror.Registries) == 0 {
-		d.refuse("mirror.space", "nothing is mirrored: list registries in mirror.registries")
-	}
 	if c.Mirror.Only && len(c.Mirror.Registries) == 0 {
 		d.refuse("mirror.only", "nothing is mirrored: list registries in mirror.registries")
 	}

@@ -85,6 +85,15 @@ func LoadCache(path, dataDir string, upstreams []string) (*Settings, error) {
 	return s, nil
 }
 
+// CheckUpstreams fails if mirror.space is set without upstreams. Loading does not check this,
+// because other commands share the configuration of "serve --mirror" without its flag.
+func (s *Settings) CheckUpstreams() error {
+	if m := &s.Config.Mirror; m.Space > 0 && len(m.Registries) == 0 {
+		return s.InFile(errors.New("mirror.space: nothing is mirrored: list registries in mirror.registries, or in serve --mirror"))
+	}
+	return nil
+}
+
 // otherSource returns a key of the document that names another registry, or "".
 func otherSource(root *yaml.Node) string {
 	for _, key := range []string{"mirror.registries", "proxy.remoteurl", "follow"} {

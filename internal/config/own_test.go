@@ -70,7 +70,6 @@ func TestMirroredRegistries(t *testing.T) {
 	for text, want := range map[string]string{
 		"mirror: {registries: [{url: 'https://docker.io'}]}":                                         "mirror.registries[0].name",
 		"mirror: {registries: [{name: 'r.example.org:5000'}]}":                                       "a port belongs in url",
-		"mirror: {space: 500GiB}":                                                                    "mirror.space",
 		"mirror: {space: 0, registries: [{name: docker.io}]}":                                        "mirror.space",
 		"mirror: {registries: [{name: docker.io, keep: 5m}]}":                                        "mirror.registries[0].keep",
 		"mirror: {registries: [{name: docker.io, delay: 1d, minlifetime: 2d}]}":                      "not longer than delay",

@@ -25,6 +25,9 @@ import (
 // about the list of cluster machines and the signatures section: New only logs mistakes in them,
 // but Check returns an error.
 func Check(s *config.Settings) error {
+	if err := s.CheckUpstreams(); err != nil {
+		return err
+	}
 	if _, err := registry.NewParts(s, slog.New(slog.DiscardHandler)); err != nil {
 		return err
 	}

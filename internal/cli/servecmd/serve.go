@@ -91,6 +91,9 @@ Exit status: 0 stopped by a signal, 1 failed, 2 wrong usage or a bad configurati
 			if err := settings.Storage.CheckCluster(); err != nil {
 				return cli.UsageError{Err: err}
 			}
+			if err := settings.CheckUpstreams(); err != nil {
+				return cli.UsageError{Err: err}
+			}
 			if err := local.SetListen(settings, listen); err != nil {
 				return err
 			}
