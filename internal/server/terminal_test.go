@@ -71,6 +71,10 @@ func TestSummarySaysWhetherAPullNeededUpstream(t *testing.T) {
 		clientAs(t, cache.url, "").Pull("hub.test/team/app", "1", image)
 		requireSoon(t, func() bool { return strings.HasSuffix(shown.String(), note+"\n") }, "the pull lacks the note "+note)
 	}
+	own := clientAs(t, cache.url, "").Push("own/app", registrytest.Image("own layer"), "1")
+	clientAs(t, cache.url, "").Pull("own/app", "1", own)
+	requireSoon(t, func() bool { return strings.Contains(shown.String(), "pulled own/app:1") }, "the pull is not shown")
+	require.Regexp(t, `pulled own/app:1 .* from [\d.]+\n`, shown.String(), "a pushed image is not cached")
 	anonymous(t).Expect(http.StatusOK, "HEAD", cache.url+"/v2/hub.test/team/app/manifests/1", nil)
 	requireSoon(t, func() bool { return strings.Contains(shown.String(), "checked hub.test/team/app:1") }, "a pull of an image that the client has is not shown")
 }

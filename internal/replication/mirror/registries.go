@@ -106,6 +106,12 @@ func (r *Registries) FullName(ctx context.Context, repository string) string {
 	return repository
 }
 
+// HasUpstream reports whether a requested repository is mirrored.
+func (r *Registries) HasUpstream(ctx context.Context, repository string) bool {
+	m, name := r.find(ctx, repository)
+	return m != nil && m.has(name)
+}
+
 // find returns the mirror of the upstream registry that a repository belongs to, and the
 // repository's name upstream. It does not check whether the configuration excludes the repository
 // from mirroring. The mirror is nil if the repository belongs to no upstream registry.

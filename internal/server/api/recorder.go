@@ -30,6 +30,9 @@ func (c *call) recordCached(at time.Time) {
 	if _, isProxy := c.h.store.(Proxy); !isProxy {
 		return
 	}
+	if s, ok := c.h.store.(Renamer); ok && !s.HasUpstream(c.r.Context(), c.route.name) {
+		return
+	}
 	if r := recorderOf(c.w); r != nil {
 		r.RecordCached(at)
 	}

@@ -55,6 +55,8 @@ type Renamer interface {
 	// FullName returns the stored name of a repository. ctx must be the context that Namespace
 	// returned.
 	FullName(ctx context.Context, repository string) string
+	// HasUpstream reports whether a repository is fetched from another registry. ctx is as above.
+	HasUpstream(ctx context.Context, repository string) bool
 }
 
 // Warning is an error that accompanies a usable result, such as an incomplete list.
