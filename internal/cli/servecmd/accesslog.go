@@ -14,6 +14,7 @@ func chooseAccessLog(cmd *cobra.Command, s *config.Settings) {
 	mayBeParsed := cmd.Flags().Changed(local.LogFormatFlag) || inContainer()
 	if cli.IsTerminal(cmd.OutOrStdout()) && terminalGetsSummary(s, mayBeParsed) {
 		s.Config.Log.AccessLog.Formatter = config.AccessLogSummary
+		s.Config.Log.AccessLog.Disabled = false // Without a file, a terminal always shows pushes.
 	}
 }
 
