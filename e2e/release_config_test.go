@@ -190,6 +190,9 @@ func (b behavior) addObjects(t *testing.T, name, rendered string) (config string
 			return config
 		}
 		require.NoError(t, err, name)
+		if o.Kind == "Job" { // A Job is immutable, so its name ends with a hash of its specification.
+			o.Metadata.Name = regexp.MustCompile(`-[0-9a-f]{8}$`).ReplaceAllString(o.Metadata.Name, "-HASH")
+		}
 		if o.Kind != "" {
 			b[fmt.Sprintf("%s: %s %s", name, o.Kind, o.Metadata.Name)] = "exists"
 		}
