@@ -83,7 +83,8 @@ func serveWithSection(t *testing.T, section string) *process {
 }
 
 // Distribution's proxy sends a layer's headers only after it has stored the layer. Here, that takes
-// longer than the usual wait for headers, and yet nobody needs a second request.
+// longer than the usual wait for headers, so each client asks once more. The layer must still cross
+// the origin's link only once for each repository.
 func TestDistributionAsUpstream(t *testing.T) {
 	t.Parallel()
 	for name, delay := range map[string]time.Duration{"registry": 0, "proxy": 33 * time.Second} {
@@ -120,7 +121,8 @@ func TestDistributionAsUpstream(t *testing.T) {
 
 			importer.api(t).Pull("shop/imported", "1", image)
 			require.Eventually(t, func() bool { return follower.api(nil).TryPull("shop/followed", "1", image) == nil }, time.Minute, 100*time.Millisecond)
-			require.Equal(t, 3, upstream.count(http.MethodGet))
+			require.Equal(t, 3, origin.count(http.MethodGet))
+			require.LessOrEqual(t, upstream.count(http.MethodGet), 6)
 		})
 	}
 }
