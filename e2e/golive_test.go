@@ -104,7 +104,7 @@ func TestGoLiveWithPackage(t *testing.T) {
 	require.NotContains(t, service.output(), "obtained a certificate", "the certificate is cached")
 }
 
-// An ordinary user follows the README, and keeps the images from the first try.
+// An ordinary user follows the README and the guide, and keeps the images from the first try.
 func TestGoLiveWithREADME(t *testing.T) {
 	if !isolated(t) {
 		return
@@ -132,7 +132,7 @@ func TestGoLiveWithREADME(t *testing.T) {
 	readme := filetest.Read(t, "../README.md")
 	install := regexp.MustCompile(`(?m)^\$ sudo (install .*)`).FindStringSubmatch(readme)
 	h.run("sh", "-ec", "cd /home/ann; "+install[1])
-	section := regexp.MustCompile("(?s)## Go live.*?```console\n\\$ sudo (.*?)\n(.*?)\n```").FindStringSubmatch(readme)
+	section := regexp.MustCompile("(?s)### The program alone.*?```console\n\\$ sudo (.*?)\n(.*?)\n```").FindStringSubmatch(filetest.Read(t, "../docs/"+goLivePage))
 	commands, _ := splitTranscript(section[2])
 	lines := strings.Split(commands, "\n")
 	require.Len(t, lines, 3)

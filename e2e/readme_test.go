@@ -47,5 +47,7 @@ rm -rf "$0/registry-data" "$0/elliptics-registry"`, checkout, scratch)
 	must(t, docker, "docker", "rmi", "my-image", "localhost:5000/my-image")
 	must(t, docker, "docker", "pull", "localhost:5000/my-image")
 
-	require.Contains(t, readme.next("console"), "go test ./...", "the next command runs the tests")
+	require.Contains(t, readme.next("console"), "docker compose up") // TestCompose runs it.
+	require.Contains(t, readme.next("console"), "serve --mirror")    // TestServeMirror runs it.
+	require.Contains(t, readme.next("console"), "go test ./...", "the tests follow the three starts")
 }
