@@ -47,7 +47,8 @@ type Copied struct {
 	// Refused says why a client without exemptions cannot pull the copy. A dry run leaves it empty.
 	Refused string `json:"refused,omitempty"`
 	// Waiting says why the rules cannot decide yet under IfAccepted. The tag is then unchanged, and
-	// the caller repeats the request, with Digest in its source, and Previous or Digest as Replaces.
+	// the caller repeats the request, with Digest in its source, and Previous or Digest as
+	// Replaces.
 	Waiting string `json:"waiting,omitempty"`
 	// Upcoming says when and why a pull rule will begin to refuse the copy.
 	Upcoming string `json:"upcoming,omitempty"`
