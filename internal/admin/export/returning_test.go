@@ -39,11 +39,10 @@ func sourceOf(t *testing.T, tags ...string) importer.Source {
 	return openSource(t, dir)
 }
 
-func (r retained) importTags(tags ...string) *importer.Report {
+func (r retained) importTags(tags ...string) {
 	r.Advance(time.Minute)
 	report := runImport(r.T, sourceOf(r.T, tags...), r.Store, importer.Options{})
 	require.Empty(r.T, report.Problems)
-	return report
 }
 
 // release pushes the images of sourceOf, one every three days.
