@@ -47,6 +47,23 @@ func TestPromotionOfEarlierVersion(t *testing.T) {
 	require.Equal(t, []string{"hq/shop/app:1.0"}, expiredAt(t, dir, want.Promotion.Until.Add(rule.Pulled), rule))
 }
 
+// A tag that an earlier version has imported after a rule's deletion keeps the rank of its push,
+// and its periods count from the import.
+func TestReturnedTagOfEarlierVersion(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	dir, want := storeOf(t, "134c493c-returned")
+	rule := policy.Retention{Repositories: policy.Patterns{"app"}, Newest: 1, Pushed: time.Hour}
+	require.Empty(t, expiredAt(t, dir, want.Return.From.Add(rule.Pushed), rule))
+	require.Equal(t, []string{"app:returned"}, expiredAt(t, dir, want.Return.Until.Add(rule.Pushed), rule))
+
+	address, stop := serveStore(t, dir)
+	defer stop()
+	requireAnswers(t, address, want.Answers)
+	require.JSONEq(t, string(want.Histories["app:returned"]), clitest.InStore(t, dir, "history", "--json", "app:returned"))
+	clitest.InStore(t, dir, "fsck", "--digests")
+}
+
 // expiredAt returns the tags that a rule would delete from the store in dir at the given time,
 // including the deferred deletions.
 func expiredAt(t *testing.T, dir string, now time.Time, rule policy.Retention) (tags []string) {

@@ -71,6 +71,7 @@ type storeContents struct {
 	IssuerUsers []storeIssuerUser `json:"issuer_users"`
 	Truncation  struct{ Path, Earlier string }
 	Promotion   struct{ From, Until time.Time }
+	Return      struct{ From, Until time.Time }
 }
 
 // followCounts holds the numbers that "follow status" reports for a source.

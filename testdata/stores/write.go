@@ -67,6 +67,8 @@ type Contents struct {
 	Truncation *Truncation `json:"truncation,omitempty"`
 	// Promotion is when the repository hq/shop/app was promoted.
 	Promotion *Period `json:"promotion,omitempty"`
+	// Return is when an import brought back the tag app:returned.
+	Return *Period `json:"return,omitempty"`
 	// Archived is when the archive was written.
 	Archived time.Time `json:"archived"`
 }
@@ -137,6 +139,7 @@ var writers = map[string]func(program, dir string) Contents{
 	"promoted":  writePromoted,
 	"truncated": writeTruncated,
 	"rebuilt":   writeRebuilt,
+	"returned":  writeReturned,
 }
 
 func main() {
