@@ -2,7 +2,7 @@ image: {repository: docker.io/acme/elliptics-registry, tag: "1.0"} # where you h
 secretHooks: true # rollbacks leave the users unchanged
 url: https://mirror.example.com
 # Warning: anyone who can reach the URL can pull, so limit access with a firewall.
-auth: {anonymousPull: true} # containerd does not log in to mirrors
+auth: {anonymousPull: true} # otherwise containerd sends the cache its passwords for upstream
 persistence: {size: 200Gi}
 ingress:
   enabled: true

@@ -45,3 +45,30 @@ mirror:
 	require.Equal(t, http.StatusCreated, resp.StatusCode, "the rule for docker.io/library permits the source")
 	as(t, "alice").Expect(http.StatusForbidden, "PUT", r.url+"/v2/docker.io/library/app/manifests/1", []byte("{}"))
 }
+
+// containerd answers a challenge with its password for the registry that ns names.
+func TestCacheAsksForNoPasswordThatItCannotUse(t *testing.T) {
+	t.Parallel()
+	const upstream = "http://127.0.0.1:1"
+	byName := []string{"manifests/1", "tags/list", "referrers/" + digestOf(nil)}
+	byDigest := []string{"manifests/" + digestOf(nil), "blobs/" + digestOf(nil)}
+	for _, c := range []struct {
+		section        string
+		statusByDigest int
+	}{
+		{mirrorOf(upstream, ""), http.StatusNotFound},
+		{"proxy: {remoteurl: '" + upstream + "', aliases: [docker.io]}", http.StatusUnauthorized}, // It serves cached digests.
+	} {
+		auth := fmt.Sprintf("auth: {htpasswd: {realm: test, path: %s}}\n", passwords(t, "alice"))
+		r := configFile{elliptics: oneGroup(t), more: auth + c.section}.start(t)
+		for _, path := range byName {
+			resp := anonymous(t).Expect(http.StatusNotFound, "GET", r.url+"/v2/team/app/"+path+"?ns=private.example", nil)
+			require.Empty(t, resp.Header.Get("WWW-Authenticate"))
+			require.NotContains(t, resp.Text(), "127.0.0.1", "the upstream's name is not public")
+			anonymous(t).Expect(http.StatusUnauthorized, "GET", r.url+"/v2/team/app/"+path+"?ns=docker.io", nil)
+		}
+		for _, path := range byDigest {
+			anonymous(t).Expect(c.statusByDigest, "HEAD", r.url+"/v2/team/app/"+path+"?ns=private.example", nil)
+		}
+	}
+}

@@ -3,12 +3,14 @@ package mirror
 import (
 	"context"
 	"io"
-	"slices"
+	"mime"
 	"time"
 
 	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/jsonlimit"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
 
@@ -18,6 +20,10 @@ const (
 	headTimeout = 5 * time.Second
 	// plainGetTTL is how long a successful plain GET allows other requests for an unlisted blob.
 	plainGetTTL = 10 * time.Minute
+	// vouchTTL is how long an image's manifest vouches for its blobs.
+	vouchTTL = 24 * time.Hour
+	// maxVouchingValues limits the JSON values in a manifest that vouches for its blobs.
+	maxVouchingValues = 10_000
 )
 
 // sizeRequest is a request for a blob's size that clients share.
@@ -80,7 +86,7 @@ func (m *Mirror) joinSizeRequest(repository string, d digest.Digest) *sizeReques
 
 // requestSize confirms a blob, and returns the size in bytes that upstream states, or -1.
 func (m *Mirror) requestSize(ctx context.Context, repository string, d digest.Digest) (int64, error) {
-	if m.needsPlainGet(ctx, repository, d) {
+	if m.needsPlainGet(repository, d) {
 		return m.sizeByPlainGet(ctx, repository, d)
 	}
 	return m.up.Size(ctx, repository, d)
@@ -88,7 +94,7 @@ func (m *Mirror) requestSize(ctx context.Context, repository string, d digest.Di
 
 // promptSize is like requestSize, but returns -1 if upstream fails or does not answer promptly.
 func (m *Mirror) promptSize(ctx context.Context, repository string, d digest.Digest) int64 {
-	if !m.needsPlainGet(ctx, repository, d) {
+	if !m.needsPlainGet(repository, d) {
 		return m.headSize(ctx, repository, d)
 	}
 	ctx, cancel := context.WithTimeout(ctx, headTimeout)
@@ -134,28 +140,37 @@ func (m *Mirror) plainGet(ctx context.Context, repository string, d digest.Diges
 
 // needsPlainGet reports whether a HEAD or a ranged GET could publish a private blob. For these
 // requests, zot links any blob that the login may read into the named repository.
-func (m *Mirror) needsPlainGet(ctx context.Context, repository string, d digest.Digest) bool {
-	if m.opt.Credentials == nil {
-		return false
-	}
-	if _, wasServed := m.served.Get(blobKey(repository, d)); wasServed {
-		return false
-	}
-	return !m.isListed(ctx, repository, d)
+func (m *Mirror) needsPlainGet(repository string, d digest.Digest) bool {
+	_, wasServed := m.served.Get(blobKey(repository, d))
+	_, isVouchedFor := m.vouched.Get(blobKey(repository, d))
+	return m.opt.Credentials != nil && !wasServed && !isVouchedFor
 }
 
-// isListed reports whether a cached manifest of the repository lists a blob as its configuration or
-// as a distributable layer. Upstream accepts other references without having the blob.
-func (m *Mirror) isListed(ctx context.Context, repository string, d digest.Digest) bool {
-	image := m.parentManifest(ctx, repository, d)
-	if image == nil || m.cache.isPushed(image) {
-		return false
+// imageConfigTypes maps the media type of an image's manifest to that of its configuration.
+var imageConfigTypes = map[string]string{
+	v1.MediaTypeImageManifest:                              v1.MediaTypeImageConfig,
+	"application/vnd.docker.distribution.manifest.v2+json": "application/vnd.docker.container.image.v1+json",
+}
+
+// vouchForBlobs remembers the configuration and the distributable layers of an image that upstream
+// has just sent. zot accepts all other references without having the blob in the repository.
+//
+// The manifest is read as zot reads it: by its Content-Type, and with case-insensitive field names.
+// A stored manifest cannot vouch, because its own field mediaType has replaced the Content-Type.
+func (m *Mirror) vouchForBlobs(repository string, received *images.Manifest) {
+	servedAs, _, _ := mime.ParseMediaType(received.MediaType)
+	configType, isImageType := imageConfigTypes[servedAs]
+	if m.opt.Credentials == nil || !isImageType {
+		return
 	}
-	doc := image.Document()
-	if doc.Config == nil {
-		return false
+	var image v1.Manifest
+	if jsonlimit.Unmarshal(received.Content, &image, maxVouchingValues) != nil || image.Config.MediaType != configType {
+		return
 	}
-	return doc.Config.Digest == d || slices.ContainsFunc(doc.Layers, func(layer v1.Descriptor) bool {
-		return layer.Digest == d && len(layer.URLs) == 0 && !db.IsNonDistributable(layer.MediaType)
-	})
+	for _, blob := range append(image.Layers, image.Config) {
+		isForeign := len(blob.URLs) > 0 || db.IsNonDistributable(blob.MediaType)
+		if !isForeign && blob.Digest.Validate() == nil {
+			m.vouched.Put(blobKey(repository, blob.Digest), struct{}{}, vouchTTL)
+		}
+	}
 }

@@ -45,8 +45,13 @@ func (m *Mirror) delayedManifest(ctx context.Context, repository, tag string, ca
 	if err := m.checkServed(ctx, repository, tag, now); err != nil {
 		return nil, err
 	}
-	if cached != nil && cached.Digest == served {
-		return m.countCached(cached, false), nil
+	if cached != nil {
+		if cached.Digest == served {
+			return m.countCached(cached, false), nil
+		}
+		if err := m.checkStillPublic(ctx, repository); err != nil {
+			return nil, err
+		}
 	}
 	manifest, err := m.manifest(ctx, repository, served)
 	switch {

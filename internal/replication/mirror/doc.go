@@ -22,8 +22,11 @@
 // of the download are proxied too, and all content is proxied while the storage is failing.
 //
 // A blob is confirmed once upstream has shown that the repository has it (confirm.go). If the cache
-// has a login, only a plain GET, which is one without a range, confirms a blob that no cached
-// manifest lists.
+// has a login, only a plain GET, which is one without a range, confirms a blob for which no
+// image's manifest vouches.
+//
+// With a login, the cache fetches new content only from repositories that Options.Private allows,
+// or that an anonymous request has recently shown to be public (private.go).
 //
 // If several repositories download the same blob, the first download is the leader. Each other one
 // confirms the blob under its own name, and then is a joiner: it relays the leader's data to its

@@ -110,6 +110,7 @@ type Mirror struct {
 	resumable       expiring.Map[string]        // upload IDs of interrupted downloads
 	proxyOnly       expiring.Map[struct{}]      // blobs that recently could not be stored
 	served          expiring.Map[struct{}]      // blobs that a plain GET has recently confirmed
+	vouched         expiring.Map[struct{}]      // blobs that an image's manifest lists; see vouchForBlobs
 	blockedTags     expiring.Map[digest.Digest] // tags that point to blocked digests upstream
 	probed          expiring.Map[digest.Digest] // images that CheckUpstream has found
 	loggedDeletions expiring.Map[struct{}]      // tags whose deletion upstream was logged
@@ -269,6 +270,15 @@ func (m *Mirror) manifest(ctx context.Context, repository string, d digest.Diges
 
 // fetch reads a manifest from upstream, stores it, and creates the given tags.
 func (m *Mirror) fetch(ctx context.Context, repository, reference string, tags ...string) (*images.Manifest, error) {
+	got, err := m.receive(ctx, repository, reference)
+	if err != nil {
+		return nil, err
+	}
+	return m.storeManifest(ctx, repository, got, nil, tags...), nil
+}
+
+// receive reads a manifest from upstream, and fails if the manifest is blocked.
+func (m *Mirror) receive(ctx context.Context, repository, reference string) (*images.Manifest, error) {
 	if err := m.readSlots.Acquire(ctx, 1); err != nil {
 		return nil, m.up.Failed(err)
 	}
@@ -286,7 +296,8 @@ func (m *Mirror) fetch(ctx context.Context, repository, reference string, tags .
 	if err := m.blockedManifest(ctx, repository, "", got); err != nil {
 		return nil, err
 	}
-	return m.storeManifest(ctx, repository, got, nil, tags...), nil
+	m.vouchForBlobs(repository, got)
+	return got, nil
 }
 
 // storeManifest stores a manifest that was received from upstream, and points the given tags to it.

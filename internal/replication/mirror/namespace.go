@@ -8,7 +8,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
 )
 
-// otherRegistry is a context key. It marks a request for a registry that is not mirrored.
+// otherRegistry is a context key. It holds a requested registry that is not mirrored.
 type otherRegistry struct{}
 
 // Namespace handles the ns query parameter, in which a client names the registry that an image
@@ -22,14 +22,23 @@ func (m *Mirror) Namespace(ctx context.Context, ns string) (context.Context, boo
 	if slices.Contains(m.up.Names, remote.HostName(ns, m.up.URL.Scheme)) {
 		return ctx, true
 	}
-	return context.WithValue(ctx, otherRegistry{}, true), false
+	return context.WithValue(ctx, otherRegistry{}, ns), false
+}
+
+// CheckNamespace implements api.Proxy. A request by digest passes, because it may find cached
+// content.
+func (m *Mirror) CheckNamespace(ctx context.Context, repository string, isByDigest bool, unknown error) error {
+	if isByDigest {
+		return nil
+	}
+	return m.checkNamespace(ctx, repository, unknown)
 }
 
 // checkNamespace returns an error that wraps err if the client's ns query parameter named a
 // registry other than this mirror's upstream. Otherwise, it returns nil.
 func (m *Mirror) checkNamespace(ctx context.Context, name string, err error) error {
-	if ctx.Value(otherRegistry{}) == nil {
-		return nil
+	if ns, ok := ctx.Value(otherRegistry{}).(string); ok {
+		return fmt.Errorf("%s: %w here: this registry does not mirror %s (see proxy.aliases)", name, err, ns)
 	}
-	return fmt.Errorf("%s: %w here: this registry mirrors %s only (see proxy.aliases)", name, err, m.up.Names[0])
+	return nil
 }

@@ -4,14 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
 )
 
 // publicTTL is how long a repository counts as public after an anonymous request for it has
 // succeeded.
-const publicTTL = 24 * time.Hour
+const publicTTL = 10 * time.Minute
 
 // checkPublic returns an error if a repository is private and Options.Private does not allow
 // serving it. A repository is private if upstream shows it only with the mirror's credentials. The
@@ -36,4 +38,21 @@ func (m *Mirror) checkPublic(ctx context.Context, repository string, unknown err
 		return fmt.Errorf("%s: %w: it is not public in %s (see \"private\" in mirror.registries)", repository, unknown, m.opt.Name)
 	}
 	return err
+}
+
+// errTurnedPrivate means that upstream now requires a login for the repository of a cached tag.
+var errTurnedPrivate = errors.New(`the repository is no longer public (see "private" in mirror.registries)`)
+
+// checkStillPublic is checkPublic for a cached tag that has moved upstream. Every error is a
+// *remote.Error that concerns only this tag, so the tag keeps its cached image. The anonymous
+// request's refusal or rate limit must not count as one for the mirror's login.
+func (m *Mirror) checkStillPublic(ctx context.Context, repository string) error {
+	err := m.checkPublic(ctx, repository, images.ErrManifestUnknown)
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, images.ErrManifestUnknown):
+		return &remote.Error{Upstream: m.up.URL.Host, Status: http.StatusNotFound, Err: errTurnedPrivate}
+	}
+	return &remote.Error{Upstream: m.up.URL.Host, Err: fmt.Errorf("cannot check that the repository is still public: %w", err)}
 }

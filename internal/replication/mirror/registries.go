@@ -98,6 +98,14 @@ func (r *Registries) Namespace(ctx context.Context, ns string) (context.Context,
 	return context.WithValue(ctx, otherRegistry{}, ns), false
 }
 
+// CheckNamespace implements api.Proxy.
+func (r *Registries) CheckNamespace(ctx context.Context, repository string, _ bool, unknown error) error {
+	if ns, ok := ctx.Value(otherRegistry{}).(string); ok {
+		return fmt.Errorf("%s: %w here: %s is not among mirror.registries", repository, unknown, ns)
+	}
+	return nil
+}
+
 // FullName returns the name under which a requested repository is stored.
 func (r *Registries) FullName(ctx context.Context, repository string) string {
 	if m, name := r.find(ctx, repository); m != nil {
@@ -141,8 +149,8 @@ func (r *Registries) find(ctx context.Context, repository string) (*mirrored, st
 // source fails if the client's ns query parameter named a registry that is not mirrored. The caller
 // passes a suitable "not found" error as unknown, and source wraps that error.
 func (r *Registries) source(ctx context.Context, repository string, unknown error) (m *mirrored, name string, err error) {
-	if ns, ok := ctx.Value(otherRegistry{}).(string); ok {
-		return nil, "", fmt.Errorf("%s: %w here: %s is not among mirror.registries", repository, unknown, ns)
+	if err := r.CheckNamespace(ctx, repository, false, unknown); err != nil {
+		return nil, "", err
 	}
 	m, name = r.find(ctx, repository)
 	if m == nil || !m.has(name) {

@@ -48,6 +48,8 @@ const (
 	links conduct = "links"
 	// linksForeign is like links, but its manifest lists the layer as a non-distributable one.
 	linksForeign conduct = "links-foreign"
+	// linksInArtifact is like links, but an artifact's manifest lists the layer.
+	linksInArtifact conduct = "links-in-artifact"
 )
 
 // sharingWorld is a cache whose upstream has one private layer, which takes ten seconds to arrive.
@@ -80,6 +82,7 @@ func (w *sharingWorld) ServeHTTP(out http.ResponseWriter, r *http.Request) {
 	how := conduct(name)
 	isHead := r.Method == http.MethodHead
 	mayLose := (how == losesGet && !isHead) || (how == losesHead && isHead)
+	mayLink := how == links || how == linksForeign || how == linksInArtifact
 	repository := owner + "/" + name
 	switch {
 	case (owner != "public" || strings.HasPrefix(route, "blobs/")) && r.Header.Get("Authorization") == "":
@@ -92,7 +95,7 @@ func (w *sharingWorld) ServeHTTP(out http.ResponseWriter, r *http.Request) {
 		respondsWith(http.StatusNotFound)(out, r)
 	case mayLose && w.loses(repository):
 		<-r.Context().Done()
-	case how == lacks, how == refusesHead && isHead, (how == links || how == linksForeign) && !w.isLinked(repository, r):
+	case how == lacks, how == refusesHead && isHead, mayLink && !w.isLinked(repository, r):
 		_ = sleep.For(r.Context(), time.Second)
 		respondsWith(http.StatusNotFound)(out, r)
 	case how == denies, how == breaks && r.Header.Get("Range") != "":
@@ -124,7 +127,12 @@ func (w *sharingWorld) sendManifest(out http.ResponseWriter, how conduct) {
 	if how == linksForeign {
 		layer.MediaType = "application/vnd.oci.image.layer.nondistributable.v1.tar"
 	}
-	manifest := registrytest.ManifestOf(v1.DescriptorEmptyJSON, layer)
+	config := v1.DescriptorEmptyJSON
+	config.MediaType = v1.MediaTypeImageConfig
+	if how == linksInArtifact {
+		config.MediaType = "application/vnd.cncf.helm.config.v1+json"
+	}
+	manifest := registrytest.ManifestOf(config, layer)
 	out.Header().Set("Content-Type", manifest.MediaType)
 	out.Write(registrytest.JSON(manifest.MediaType, manifest).Content)
 }
@@ -307,7 +315,8 @@ func playSharing(t *testing.T, random *rand.Rand) {
 
 	var snoops []func()
 	w.cacheManifest("public/links-foreign")
-	for _, repository := range []string{"public/lacks", "public/denies", "public/links", "public/links-foreign", "secret/serves"} {
+	w.cacheManifest("public/links-in-artifact")
+	for _, repository := range []string{"public/lacks", "public/denies", "public/links", "public/links-foreign", "public/links-in-artifact", "secret/serves"} {
 		for request := range 3 {
 			before := w.snoop(repository, request)
 			require.Regexp(t, "^40[34] ", before, "the secret has leaked")
@@ -374,9 +383,10 @@ func TestSharingModelFindsPlantedBugs(t *testing.T) {
 		{"a joiner switches to other data", "download.go", "relayed := d.part", "OLD; if BUG { relayed = nil }", "has got a wrong layer"},
 		{"a joiner keeps an unanswered leader", "sharing.go", "if !isSubstitute &&", "if !BUG && !isSubstitute &&", "has waited too long"},
 		{"a lost request is not repeated", "../remote/headers.go", "waited >= headerTimeout", "OLD && !BUG", "has waited too long"},
-		{"a HEAD confirms an unlisted blob", "confirm.go", "return !m.isListed(ctx, repository, d)", "OLD && !BUG", "the secret has leaked"},
-		{"a joiner's HEAD confirms an unlisted blob", "confirm.go", "if !m.needsPlainGet(ctx, repository, d)", "OLD || BUG", "the secret has leaked"},
-		{"a foreign layer counts as listed", "confirm.go", "!db.IsNonDistributable(layer.MediaType)", "(OLD || BUG)", "the secret has leaked"},
+		{"a HEAD confirms an unlisted blob", "confirm.go", "!isVouchedFor", "OLD && !BUG", "the secret has leaked"},
+		{"a joiner's HEAD confirms an unlisted blob", "confirm.go", "if !m.needsPlainGet(repository, d)", "OLD || BUG", "the secret has leaked"},
+		{"a foreign layer counts as listed", "confirm.go", "db.IsNonDistributable(blob.MediaType)", "OLD && !BUG", "the secret has leaked"},
+		{"an artifact vouches for its layers", "confirm.go", "image.Config.MediaType != configType", "OLD && !BUG", "the secret has leaked"},
 	}
 	sources := plantedtest.Sources{}
 	for _, bug := range bugs {

@@ -245,16 +245,26 @@ func (m *Mirror) revalidate(ctx context.Context, repository, tag string, have *i
 		if err := m.checkBlocked(ctx, repository, tag, d); err != nil {
 			return nil, err
 		}
+		if err := m.checkStillPublic(ctx, repository); err != nil {
+			return nil, err
+		}
 		if known, err := m.cache.manifest(ctx, repository, d); err == nil {
 			m.counters.hits.Add(1)
 			return known, nil
 		}
 	}
-	now, err := m.fetch(ctx, repository, tag)
-	if err == nil {
-		m.attachments.add(repository, now.Digest)
+	now, err := m.receive(ctx, repository, tag)
+	if err != nil {
+		return nil, err
 	}
-	return now, err
+	if now.Digest != have.Digest { // The HEAD may not have revealed that the tag has moved.
+		if err := m.checkStillPublic(ctx, repository); err != nil {
+			return nil, err
+		}
+	}
+	now = m.storeManifest(ctx, repository, now, nil)
+	m.attachments.add(repository, now.Digest)
+	return now, nil
 }
 
 // errDeleted means that upstream has responded with 404 for a tag that is still cached.

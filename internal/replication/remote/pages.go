@@ -24,6 +24,8 @@ const (
 	// maxList limits the size of a list in bytes. maxPages limits the number of pages in a list.
 	maxList  = 8 << 20
 	maxPages = 1000
+	// listStart is how many bytes of a tag list show that a repository is readable.
+	listStart = 64 << 10
 	// largePage is the number of tags that are requested for a page. ECR refuses more.
 	largePage = 1000
 	// maxNames limits the number of names in a list. maxValues limits the number of JSON values in
@@ -240,8 +242,15 @@ func (u *Endpoint) Readable(ctx context.Context, repository string) error {
 		return err
 	}
 	defer resp.Body.Close()
+	// Google's registries ignore n, and describe every manifest, so read only the list's start.
+	start, err := io.ReadAll(io.LimitReader(resp.Body, listStart))
+	if err != nil {
+		return u.Failed(err)
+	}
 	var list struct{ Tags []string }
-	if json.NewDecoder(io.LimitReader(resp.Body, maxList)).Decode(&list) != nil {
+	err = json.NewDecoder(bytes.NewReader(start)).Decode(&list)
+	continues := len(start) == listStart && errors.Is(err, io.ErrUnexpectedEOF)
+	if err != nil && !continues {
 		return ErrProxyNotFound
 	}
 	return nil

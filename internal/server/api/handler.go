@@ -157,7 +157,9 @@ func (c *call) serve() (err error) {
 		}
 	}
 	if c.r.Method == http.MethodGet || c.r.Method == http.MethodHead {
-		c.namespace()
+		if err := c.namespace(); err != nil {
+			return err
+		}
 	}
 	if err := c.authorize(); err != nil {
 		return err
@@ -351,17 +353,29 @@ func (c *call) fullName(repository string) string {
 // namespace passes the ns query parameter, which names an upstream registry, to the store if the
 // store is a Proxy (see "Registry Proxying" in the OCI specification). With other stores, the
 // parameter is ignored.
-func (c *call) namespace() {
+//
+// A request that no login could make succeed fails here, before any challenge, because containerd
+// would answer the challenge with its password for the named registry.
+func (c *call) namespace() error {
 	ns := c.query.Get("ns")
 	proxy, ok := c.h.store.(Proxy)
 	if !ok || ns == "" {
-		return
+		return nil
 	}
 	ctx, has := proxy.Namespace(c.r.Context(), ns)
 	c.r = c.r.WithContext(ctx)
 	if has && isHost(ns) {
 		c.w.Header().Set("OCI-Namespace", ns)
 	}
+	switch c.route.kind {
+	case kindManifest:
+		return proxy.CheckNamespace(ctx, c.route.name, strings.Contains(c.route.ref, ":"), images.ErrManifestUnknown)
+	case kindBlob, kindDelta:
+		return proxy.CheckNamespace(ctx, c.route.name, true, images.ErrBlobUnknown)
+	case kindTags, kindReferrers:
+		return proxy.CheckNamespace(ctx, c.route.name, false, images.ErrNameUnknown)
+	}
+	return nil
 }
 
 func (c *call) notAllowed(message string) error {

@@ -46,6 +46,10 @@ type Proxy interface {
 	// value of ns is unvalidated client input. The second result is true if the store serves that
 	// registry.
 	Namespace(ctx context.Context, ns string) (_ context.Context, has bool)
+	// CheckNamespace returns an error that wraps unknown if the store answers every such request
+	// with "not found". ctx must be the context that Namespace returned. isByDigest is true for a
+	// request for a blob, or for a manifest by its digest. Anonymous clients may see the error.
+	CheckNamespace(ctx context.Context, repository string, isByDigest bool, unknown error) error
 }
 
 // Renamer is a Proxy that stores the images of other registries under longer names than clients
