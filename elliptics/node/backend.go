@@ -71,6 +71,9 @@ func (b *backend) open() error {
 }
 
 func (b *backend) openStore() error {
+	if err := b.node.cfg.checkClaim(); err != nil {
+		return err
+	}
 	if err := engine.MakeDir(b.dir); err != nil {
 		return fmt.Errorf("backend %d (group %d): %w", b.id, b.group, err)
 	}
@@ -95,6 +98,9 @@ func (b *backend) openStore() error {
 	}
 	if b.node.cfg.readOnly {
 		opt.ReadOnly, opt.MinFree = true, 1 // 1 byte disables the disk reserve, whereas 0 selects the default
+	}
+	if c := b.node.cfg.claim; c != nil {
+		opt.Fence = c.Check
 	}
 	if report := b.node.cfg.Progress; report != nil {
 		opt.Progress = func(done, total int64) { report(b.group, done, total) }

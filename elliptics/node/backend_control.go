@@ -125,6 +125,9 @@ func (b *backend) reopenDamaged() {
 		return
 	default:
 	}
+	if b.node.cfg.checkClaim() != nil {
+		return
+	}
 	if !b.reopened.IsZero() && time.Since(b.reopened) < minReopenInterval {
 		return
 	}
@@ -150,7 +153,11 @@ func (b *backend) setIDs(ids []wire.ID) wire.Status {
 	if len(ids) == 0 || len(ids) > maxIDs {
 		return wire.ErrInvalid
 	}
-	if err := storeIDs(b.dir, ids); err != nil {
+	err := b.node.cfg.checkClaim()
+	if err == nil {
+		err = storeIDs(b.dir, ids)
+	}
+	if err != nil {
 		b.node.log.Error("cannot change the ids of a backend", "backend", b.id, "error", err)
 		return wire.ErrIO
 	}

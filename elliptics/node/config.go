@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/elliptics/internal/claim"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
@@ -113,6 +114,8 @@ type Config struct {
 
 	// readOnly is set if OpenDir has opened the data directory read-only.
 	readOnly bool
+	// claim is the claim of the data directory, or nil if OpenDir has not opened it for writing.
+	claim *claim.Claim
 	// used lists the groups that the data directory has held before. If the directory of such a
 	// group is empty, the group's data counts as lost.
 	used []uint32

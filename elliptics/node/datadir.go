@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/elliptics/internal/claim"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/internal/unixsock"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
@@ -22,6 +23,7 @@ import (
 // that node:
 //
 //	LOCK       locked (flock) by the running node, as is the directory itself
+//	owner      the claim of the last node, for file systems that do not share locks
 //	node.sock  the socket of the running node, accessible only to its user
 //	node.json  the address and process ID of the running node
 //	groups     the numbers of the groups in this directory
@@ -40,6 +42,7 @@ type announcement struct {
 	// data directory, which other processes may see under another name.
 	Remote string `json:"remote"`
 	PID    int    `json:"pid"`
+	Claim  string `json:"claim"` // the token of the node's claim; older versions have none
 }
 
 // InUseError is returned by OpenDir when a node runs on the directory already.
@@ -88,6 +91,7 @@ func inUse(dir string, a announcement, readErr error) error {
 type dataDir struct {
 	path      string
 	locks     dirLocks
+	claim     *claim.Claim // nil if the directory was opened read-only
 	announced bool
 	// socketDir is a temporary directory for the socket, used if the data directory cannot hold a
 	// socket.
@@ -107,6 +111,10 @@ const lockTimeout = 300 * time.Millisecond
 //
 // OpenDir returns an *InUseError if another node, in any process, is running on dir. If it cannot
 // listen on cfg.Listen, it creates nothing.
+//
+// FUSE and network mounts may not share locks. If this node or the previous one uses such a path,
+// OpenDir asks through a file in dir whether that node still runs, and waits up to ten seconds for
+// the answer. A node that was replaced in this way while it was paused refuses all changes.
 func OpenDir(dir string, groups []uint32, cfg Config) (*Node, error) {
 	n, err := openDir(dir, groups, cfg)
 	if errors.Is(err, syscall.EROFS) {
@@ -158,10 +166,10 @@ func openDir(dir string, groups []uint32, cfg Config) (*Node, error) {
 	}
 	var d *dataDir
 	if !cfg.ReadOnly {
-		d, err = lockDir(abs)
+		d, err = lockDir(abs, cfg)
 	}
 	if cfg.ReadOnly || cfg.AllowReadOnly && errors.Is(err, syscall.EROFS) {
-		if d, err = openReadOnly(abs); err == nil {
+		if d, err = openReadOnly(cfg.Starting, abs); err == nil {
 			cfg.readOnly = true
 			for i, b := range cfg.Backends {
 				cfg.Backends[i].Dir, cfg.Backends[i].ReadOnly = filepath.Join(d.links, filepath.Base(b.Dir)), true
@@ -171,6 +179,7 @@ func openDir(dir string, groups []uint32, cfg Config) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
+	cfg.claim = d.claim
 	held, err := readGroups(abs)
 	if err == nil {
 		err = held.check(dir, groups, cfg.AcceptLoss && !cfg.ReadOnly, cfg.Logger)
@@ -186,6 +195,9 @@ func openDir(dir string, groups []uint32, cfg Config) (*Node, error) {
 		return nil, errors.Join(err, d.close())
 	}
 	n.dir = d
+	if err := cfg.checkClaim(); err != nil {
+		return nil, errors.Join(err, n.Close())
+	}
 	if cfg.readOnly {
 		if !cfg.ReadOnly {
 			n.log.Warn("the data directory is on a read-only file system: nothing can be changed", "directory", dir)
@@ -208,8 +220,8 @@ func openDir(dir string, groups []uint32, cfg Config) (*Node, error) {
 
 // lockDir locks both the data directory and a file in it. The lock on the directory stays in effect
 // if the file is removed. The lock on the file is needed on file systems that cannot lock
-// directories.
-func lockDir(path string) (*dataDir, error) {
+// directories. It then claims the directory.
+func lockDir(path string, cfg Config) (*dataDir, error) {
 	if err := engine.MakeDir(path); err != nil {
 		return nil, fmt.Errorf("node: data directory: %w", err)
 	}
@@ -224,13 +236,12 @@ func lockDir(path string) (*dataDir, error) {
 			locks.close()
 			return nil, fmt.Errorf("node: cannot lock data directory %s: %w", path, err)
 		case ok:
-			// Remove the node.json that a killed process may have left. This node writes a new one
-			// once it is listening.
-			if err := os.Remove(filepath.Join(path, nodeFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			c, err := claimDir(path, cfg)
+			if err != nil {
 				locks.close()
-				return nil, fmt.Errorf("node: data directory: %w", err)
+				return nil, err
 			}
-			return &dataDir{path: path, locks: locks}, nil
+			return &dataDir{path: path, locks: locks, claim: c}, nil
 		case time.Now().After(end):
 			locks.close()
 			a, err := readAnnouncement(path)
@@ -324,7 +335,7 @@ func checkSocket(path string) error {
 
 // announce publishes the address of the node in node.json.
 func (d *dataDir) announce(socket string) error {
-	a := announcement{PID: os.Getpid()}
+	a := announcement{PID: os.Getpid(), Claim: d.claim.Owner().Token}
 	if socket != "" {
 		if rel, err := filepath.Rel(d.path, socket); err == nil && filepath.IsLocal(rel) {
 			socket = rel
@@ -341,11 +352,12 @@ func (d *dataDir) announce(socket string) error {
 	return writeFile(filepath.Join(d.path, nodeFile), append(b, '\n'))
 }
 
-// close removes node.json and the temporary directories, and unlocks the data directory. It must be
-// called after the node has closed its socket.
+// close removes node.json and the temporary directories, and releases the data directory. It must
+// be called after the node has closed its socket.
 func (d *dataDir) close() error {
 	var err error
-	if d.announced {
+	isOwner := d.claim != nil && d.claim.Check() == nil
+	if isOwner && d.announced {
 		if err = os.Remove(filepath.Join(d.path, nodeFile)); errors.Is(err, fs.ErrNotExist) {
 			err = nil
 		}
@@ -355,7 +367,10 @@ func (d *dataDir) close() error {
 			err = errors.Join(err, os.RemoveAll(temporary))
 		}
 	}
-	if d.links == "" {
+	if d.claim != nil {
+		d.claim.Release()
+	}
+	if isOwner {
 		keepOwner(d.path)
 	}
 	d.locks.close()
@@ -385,7 +400,8 @@ func readAnnouncement(dir string) (announcement, error) {
 // client's Remotes. Tools use it to work alongside that node.
 //
 // If no node is running, or dir does not exist, ok is false and err is nil. If a node is running,
-// but is unreachable or still starting, ok is false and err is an *InUseError.
+// but is unreachable or still starting, ok is false and err is an *InUseError. Running finds
+// only a node whose lock it shares; see OpenDir.
 func Running(dir string) (remote string, ok bool, err error) {
 	locks, err := openLocks(dir, os.O_RDONLY)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -43,8 +43,9 @@ func isGroupFolder(dir string) bool {
 }
 
 // InUse returns the *InUseError that OpenDir would return, or nil if no node is running on dir. It
-// creates nothing and leaves nothing locked. If dir is the directory of one group rather than a
-// whole data directory, InUse returns an error of another type that says so.
+// creates nothing and leaves nothing locked, so like Running, it finds only a node whose lock it
+// shares. If dir is the directory of one group rather than a whole data directory, InUse returns an
+// error of another type that says so.
 func InUse(dir string) error {
 	// Reject the directory of a single group before testing the lock. A running node locks the
 	// directories of its groups too, so such a directory would look like a data directory that is

@@ -68,7 +68,11 @@ func (n *Node) closeListeners() error {
 	if n.listener != nil {
 		errs = append(errs, n.listener.Close())
 	}
-	if n.socket != nil {
+	switch {
+	case n.socket == nil:
+	case n.cfg.checkClaim() != nil: // The socket's file belongs to the new owner.
+		errs = append(errs, n.socket.UnixListener.Close())
+	default:
 		errs = append(errs, n.socket.Close())
 	}
 	return errors.Join(errs...)

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -8,13 +9,14 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/elliptics-registry/elliptics-registry/elliptics/internal/claim"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
 // openReadOnly opens a data directory on a read-only file system, such as a failing disk or a
 // snapshot. It creates a temporary directory with symbolic links to the files. The writes that
 // opening requires, such as updating the engine's index, go to the temporary directory.
-func openReadOnly(path string) (*dataDir, error) {
+func openReadOnly(ctx context.Context, path string) (*dataDir, error) {
 	locks, err := openLocks(path, os.O_RDONLY)
 	if err != nil {
 		return nil, fmt.Errorf("node: data directory: %w", err)
@@ -22,6 +24,10 @@ func openReadOnly(path string) (*dataDir, error) {
 	if free, err := locks.tryLock(false); err != nil || !free {
 		locks.close()
 		return nil, errors.Join(err, &InUseError{Dir: path})
+	}
+	if err := claim.CheckVacant(ctx, claim.Self(path)); err != nil {
+		locks.close()
+		return nil, claimError(path, err)
 	}
 	d := &dataDir{path: path, locks: locks}
 	if d.links, err = os.MkdirTemp("", "elliptics-node-"); err == nil {

@@ -280,7 +280,8 @@ func (s *Storage) ReadOnlyGroups() []uint32 {
 	if s.Node != nil {
 		// Also ask the embedded node, which knows of a disk error before any write fails.
 		for _, st := range s.Node.Stores() {
-			if st.ReadOnly != nil && !slices.Contains(groups, st.Group) {
+			isReadOnly := st.ReadOnly != nil || s.LostClaim() != nil
+			if isReadOnly && !slices.Contains(groups, st.Group) {
 				groups = append(groups, st.Group)
 			}
 		}
@@ -295,6 +296,21 @@ func (s *Storage) UnlinkedFiles() []string {
 		return nil
 	}
 	return nodelink.Of(s.Node).Unlinked()
+}
+
+// OwnsDirectory reports whether this process may change files in the data directory. That is so
+// while its embedded node has the claim, which another process can take during a pause.
+func (s *Storage) OwnsDirectory() bool {
+	return s.Node != nil && nodelink.Of(s.Node).CheckClaim() == nil
+}
+
+// LostClaim returns an error if the embedded node has found that another process has taken over its
+// data directory. It never waits for the disk.
+func (s *Storage) LostClaim() error {
+	if s.Node == nil {
+		return nil
+	}
+	return nodelink.Of(s.Node).LostClaim()
 }
 
 // LastLoss returns when the embedded node last found that its data files had lost acknowledged

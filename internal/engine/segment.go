@@ -184,7 +184,7 @@ func (s *DB) allocate(g *segment, size uint64, files int) error {
 // trim frees the unused preallocated space of a segment once the segment is durable and receives no
 // more frames. This matters on small disks. DB.mu must be held.
 func (s *DB) trim(g *segment) {
-	if g != s.active && g.synced == g.end && g.allocated > g.end {
+	if g != s.active && g.synced == g.end && g.allocated > g.end && s.checkFence() == nil {
 		g.allocated = g.end
 		trim(g.file)
 	}

@@ -130,6 +130,9 @@ type Options struct {
 	// CanSalvage selects the records for which a read without checksums returns zeros in place of a
 	// bad sector, instead of ErrCorrupt. The default selects all records.
 	CanSalvage func(userFlags uint64) bool
+	// Fence, if set, is called before each change of the directory, so it must be fast. Once it has
+	// failed, it must keep failing. The store is then read-only, and even Close changes nothing.
+	Fence func() error
 	// Writes is notified of each change, which may not be durable yet. Stores can share it.
 	Writes *loop.Signal
 	Logger *slog.Logger
@@ -271,6 +274,9 @@ func Open(dir string, opt Options) (*DB, error) {
 		wake:       make(chan struct{}, 1),
 		kept:       make(map[uint64]keptSegment),
 	}
+	if opt.Fence != nil {
+		s.opt.FS = fencedFS{opt.FS, s.checkFence}
+	}
 	if err := s.recover(); err != nil {
 		s.saveRebuild()
 		_ = s.closeFiles()
@@ -325,6 +331,7 @@ func (s *DB) Close() error {
 // of segments, and closes the files. It may block on an unresponsive disk.
 func (s *DB) stop() error {
 	s.wg.Wait()
+	_ = s.checkFence() // The error becomes the store's failure.
 	err := s.failure()
 	if err == nil {
 		ctx, cancel := context.WithTimeout(context.Background(), s.opt.closeFlushTimeout)

@@ -278,7 +278,7 @@ func (s *Server) close() error {
 	if s.local != nil {
 		errs = append(errs, s.local.Close())
 	}
-	if s.announced != "" {
+	if s.announced != "" && s.storage.OwnsDirectory() {
 		_ = os.Remove(s.announced) // If this fails, the next start replaces the file.
 		_ = os.Remove(filepath.Join(filepath.Dir(s.announced), statusKeyFile))
 	}

@@ -33,6 +33,12 @@ type Node interface {
 	SetVolatile(id wire.ID, data []byte)
 	// Unlinked returns the results of engine.DB.Unlinked for all open stores.
 	Unlinked() []string
+	// CheckClaim returns an error if another process has taken over the data directory. Call it
+	// before changing any file there.
+	CheckClaim() error
+	// LostClaim returns the last result of CheckClaim, which the node also calls every few seconds.
+	// It never waits for the disk.
+	LostClaim() error
 	// DamagedFiles returns the results of engine.DB.DamagedFiles for all open stores.
 	DamagedFiles() []string
 	// CheckDisk is the in-process form of a LOOKUP with wire.FlagCheckDisk or wire.FlagRewrite.

@@ -62,9 +62,9 @@ func ApplyProtections(s *config.Settings) error {
 
 // protectionsRecorder returns a function that stores the protections for ApplyProtections. Only the
 // rules can change while the registry runs.
-func protectionsRecorder(storage config.Parameters, log *slog.Logger) func(*policy.Rules) {
+func protectionsRecorder(storage config.Parameters, ownsDirectory func() bool, log *slog.Logger) func(*policy.Rules) {
 	return func(rules *policy.Rules) {
-		if storage.Embedded == "" {
+		if !ownsDirectory() {
 			return
 		}
 		p := protections{KeepDeleted: storage.KeepDeleted}

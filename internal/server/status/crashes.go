@@ -40,7 +40,11 @@ func (m *Monitor) recordStart() (recordStop func()) {
 	}
 	content, _ = json.Marshal(starts)
 	_ = os.WriteFile(file, content, 0o600)
-	return func() { _ = os.Remove(file) }
+	return func() {
+		if m.storage.OwnsDirectory() {
+			_ = os.Remove(file)
+		}
+	}
 }
 
 func (m *Monitor) crashProblems(context.Context) ([]problem.Problem, error) {

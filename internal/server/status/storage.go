@@ -23,6 +23,7 @@ var (
 	storageBackfilling = problem.Define("storage-backfilling", problem.Warning)
 	groupsOmitted      = problem.Define("storage-groups-omitted", problem.Warning)
 	storageReadOnly    = problem.Define("storage-read-only", problem.Critical)
+	storageTakenOver   = problem.Define("storage-taken-over", problem.Critical)
 	storageFull        = problem.Define("storage-full", problem.Critical)
 	storageNearlyFull  = problem.Define("storage-nearly-full", problem.Warning)
 	damageLeft         = problem.Define("maintenance-damage-left", problem.Warning)
@@ -40,6 +41,10 @@ const (
 // but adds remedies and the addresses of unreachable nodes. /readyz omits these, because it is
 // public.
 func (m *Monitor) storageProblems(ctx context.Context) (list []problem.Problem, _ error) {
+	if err := m.storage.LostClaim(); err != nil {
+		return []problem.Problem{storageTakenOver.New(fmt.Sprintf("This registry refuses changes, and may serve outdated images, because %v.", err),
+			`Stop this registry and the other process. Start only one of them, run "repair", and use the directory through one path, on one machine.`)}, nil
+	}
 	freeSpace := `Enlarge the disk, remove unrelated files from it, or delete images and run "garbage-collect --now".`
 	if len(m.loaded.Load().Policy.Retention) > 0 {
 		freeSpace += " Add --include-expired to also erase the images that retention rules have deleted."

@@ -36,8 +36,9 @@ type addresses struct {
 	hasTokenServer            bool
 	unanswered                *failure.Table
 
-	file, former string      // the path of reachedFile, or "", and its content at the start
-	isReached    atomic.Bool // a client has ever arrived at public
+	file, former  string      // the path of reachedFile, or "", and its content at the start
+	ownsDirectory func() bool // reports whether file may be written
+	isReached     atomic.Bool // a client has ever arrived at public
 
 	isTokenUsed   atomic.Bool  // a client has presented a bearer token
 	tokenAccepted atomic.Int64 // when one was last accepted, in Unix seconds
@@ -46,8 +47,8 @@ type addresses struct {
 	hasRealmAnswered bool
 }
 
-func newAddresses(s *config.Settings, public *url.URL) *addresses {
-	a := &addresses{public: public, hasTokenServer: s.Config.Auth.Token != nil, unanswered: failure.NewTable(failure.DefaultLimits)}
+func newAddresses(s *config.Settings, public *url.URL, ownsDirectory func() bool) *addresses {
+	a := &addresses{public: public, ownsDirectory: ownsDirectory, hasTokenServer: s.Config.Auth.Token != nil, unanswered: failure.NewTable(failure.DefaultLimits)}
 	if public == nil {
 		return a
 	}
@@ -90,7 +91,7 @@ func (a *addresses) Begun(x *observe.Exchange) {
 	a.answer(a.public.Host)
 	if !a.isReached.Load() {
 		a.isReached.Store(true)
-		if a.file != "" {
+		if a.file != "" && a.ownsDirectory() {
 			_ = os.WriteFile(a.file, []byte(a.public.Host), 0o644) // Without it, the next start checks again.
 		}
 	}

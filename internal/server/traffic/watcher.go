@@ -34,7 +34,7 @@ func NewWatcher(h *registry.Registry, recent *Failures, known *Habits) *Watcher 
 		lockout:   newLockout(s, known.regressions),
 		former:    former,
 		uploads:   &abandonedUploads{limits: failure.DefaultLimits, hasPeers: h.Storage.Cluster != nil || s.Storage.Embedded == ""},
-		addresses: newAddresses(s, h.PublicURL),
+		addresses: newAddresses(s, h.PublicURL, h.Storage.OwnsDirectory),
 	}
 }
 
@@ -66,7 +66,9 @@ func (w *Watcher) Reloaded(s *config.Settings) {
 func (w *Watcher) SaveHabits(interval time.Duration) {
 	w.former.renew()
 	w.lockout.renew()
-	w.refusals.save(interval)
+	if w.registry.Storage.OwnsDirectory() {
+		w.refusals.save(interval)
+	}
 }
 
 // SetLimitsInTests sets when failures become problems, and when they end.
