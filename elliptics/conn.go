@@ -164,7 +164,8 @@ func (c *conn) sendAll(ctx context.Context, requests []outgoing, timeout time.Du
 		calls = append(calls, c.remote.client.newCall(&r.header, r.attr, r.data, min(r.cost(), limit), timeout))
 	}
 	c.mu.Lock()
-	if c.err != nil || c.pending == nil {
+	isClosed := c.err != nil || c.pending == nil
+	if isClosed {
 		err := c.err
 		c.mu.Unlock()
 		for _, p := range calls {

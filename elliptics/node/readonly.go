@@ -21,9 +21,14 @@ func openReadOnly(ctx context.Context, path string) (*dataDir, error) {
 	if err != nil {
 		return nil, fmt.Errorf("node: data directory: %w", err)
 	}
-	if free, err := locks.tryLock(false); err != nil || !free {
+	free, err := locks.tryLock(false)
+	if err != nil {
 		locks.close()
 		return nil, errors.Join(err, &InUseError{Dir: path})
+	}
+	if !free {
+		locks.close()
+		return nil, &InUseError{Dir: path}
 	}
 	if err := claim.CheckVacant(ctx, claim.Self(path)); err != nil {
 		locks.close()

@@ -254,9 +254,12 @@ func (l *leader) evictLoop(ctx context.Context) {
 		if err != nil || l.opt.Local > 0 || l.Status().Evicts {
 			written = nil // The next pass also depends on the free space and on the bucket.
 		}
-		if err != nil || l.opt.Local > 0 {
+		switch {
+		case err != nil:
 			passes.Report(ctx, err)
-		} else {
+		case l.opt.Local > 0:
+			passes.Report(ctx, nil)
+		default:
 			passes.Skip()
 		}
 	}

@@ -120,8 +120,11 @@ func (b *Backup) isRefilled(ctx context.Context, r *state.Repairs, synced *state
 	}
 	for _, d := range r.Sample {
 		objects, err := b.bucket.ObjectsOf(ctx, d)
-		if err != nil || len(objects) > 0 {
-			return err == nil, err
+		if err != nil {
+			return false, err
+		}
+		if len(objects) > 0 {
+			return true, nil
 		}
 	}
 	return len(r.Sample) == 0, nil

@@ -87,8 +87,11 @@ func holdsBackup(ctx context.Context, b *layout.Bucket) (bool, error) {
 // written records of its own, and their newer timestamps would override the records in the backup.
 func checkChangedURL(ctx context.Context, store *images.Store, b *layout.Bucket, s *state.State) error {
 	names, _, err := store.Repositories(ctx, "", 1)
-	if err != nil || len(names) > 0 {
+	if err != nil {
 		return ignore(err, kv.ErrCorrupt) // A registry with a damaged catalog is not empty.
+	}
+	if len(names) > 0 {
+		return nil
 	}
 	_, _, err = identify(ctx, b, s)
 	switch {

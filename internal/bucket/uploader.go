@@ -293,17 +293,21 @@ func (u *uploader) uploadNext(ctx context.Context, queue int) (found bool, err e
 	switch {
 	case errors.Is(err, contents.ErrLost):
 		u.lost, err = true, nil
-	case err != nil || inv != u.inventory:
-		// Queue the blob again after an error, and also if the inventory was replaced during the
-		// upload, because a new sweep may have marked the uploaded object for deletion.
+	case err != nil:
 		up.tried = true
-		if err != nil && inv == u.inventory {
+		if inv == u.inventory {
 			u.failed = up
 			u.failure = err
 			signal(u.finished)
 		}
 		u.enqueue(up)
 		return true, err
+	case inv != u.inventory:
+		// Queue the blob again, because a new sweep may have marked the uploaded object for
+		// deletion during the upload.
+		up.tried = true
+		u.enqueue(up)
+		return true, nil
 	default:
 		inv.markNeeded(up.digest())
 	}

@@ -194,8 +194,12 @@ func (s *Store) AdoptUpload(ctx context.Context, repository, id string, old *for
 	}
 	ctx, cancel := s.db.Detach(ctx)
 	defer cancel()
-	if rec, err := s.records.Read(ctx, db.UploadKey(id)); err != nil || rec != nil {
+	existing, err := s.records.Read(ctx, db.UploadKey(id))
+	if err != nil {
 		return err
+	}
+	if existing != nil {
+		return nil
 	}
 	ts := s.records.Now()
 	if err := s.db.ScheduleReviews(ctx, ts, db.Review{Kind: db.ReviewUpload, Repository: repository, Name: id}); err != nil {

@@ -103,8 +103,11 @@ func (s *Store) isServed(ctx context.Context, repository string, d digest.Digest
 	if errors.Is(err, store.ErrListDamaged) {
 		return true, nil
 	}
-	if err != nil || u.Current != "" {
-		return err == nil, err
+	if err != nil {
+		return false, err
+	}
+	if u.Current != "" {
+		return true, nil
 	}
 	backrefs, err := s.records.SalvageList(ctx, db.BlobBackrefList(d))
 	upload, ok := backrefs.Get(repository)
@@ -352,8 +355,12 @@ func (s *Store) deleteBlob(ctx context.Context, repository string, d digest.Dige
 	if rec, err = s.db.SetState(ctx, rec, format.StateTombstone, db.StepRemoved); err != nil {
 		return err
 	}
-	if now, err := s.records.Read(ctx, rec.Name); err != nil || db.Visible(now) {
-		return cmp.Or(err, db.ErrConflict)
+	now, err := s.records.Read(ctx, rec.Name)
+	if err != nil {
+		return err
+	}
+	if db.Visible(now) {
+		return db.ErrConflict
 	}
 	return s.db.RemoveFromLedgers(ctx, db.QuotaItem{Kind: db.ItemBlob, Repository: repository, Digest: d}, rec.Timestamp)
 }

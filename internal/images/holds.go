@@ -202,8 +202,10 @@ func (f *holdFinder) addFormerIndex(index db.User) {
 func (f *holdFinder) addImage(ctx context.Context, image digest.Digest) (exists bool, err error) {
 	rec, err := f.store.db.Read(ctx, f.From, db.ManifestKey(f.Repository, image))
 	switch {
-	case err != nil || rec == nil || rec.Attrs[db.AttrRefused] != nil:
+	case err != nil:
 		return false, err
+	case rec == nil || rec.Attrs[db.AttrRefused] != nil:
+		return false, nil
 	case (db.Visible(rec) || db.Revivable(rec) || db.Damaged(rec)) && !f.IgnoredManifests[image]:
 		return true, nil
 	case db.WasMirrored(rec) && !db.WasMirrored(f.Record):

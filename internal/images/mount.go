@@ -78,8 +78,12 @@ func (s *Store) mount(
 
 // mountFrom mounts a blob from a repository that was seen to have it.
 func (s *Store) mountFrom(ctx context.Context, repository, source string, d digest.Digest, actor string) (*Blob, error) {
-	if b, done, err := s.mountInOneBatch(ctx, repository, source, d, actor); done || err != nil {
-		return b, err
+	mounted, done, err := s.mountInOneBatch(ctx, repository, source, d, actor)
+	if err != nil {
+		return mounted, err
+	}
+	if done {
+		return mounted, nil
 	}
 	if err := s.db.Announce(ctx, repository, d); err != nil {
 		return nil, err

@@ -185,8 +185,12 @@ func (r *RepositorySnapshot) Damaged(ctx context.Context) (bool, error) {
 // so it checks both the tags in the tag list and the back-references of the listed manifests.
 func (r *RepositorySnapshot) hasTag(ctx context.Context, manifests, tags *store.List) (bool, error) {
 	for e := range tags.All() {
-		if t, err := r.db.ReadTag(ctx, r.name, e.Name); err != nil || t.Digest != "" {
-			return err == nil, err
+		t, err := r.db.ReadTag(ctx, r.name, e.Name)
+		if err != nil {
+			return false, err
+		}
+		if t.Digest != "" {
+			return true, nil
 		}
 	}
 	for e := range manifests.All() {
@@ -194,8 +198,12 @@ func (r *RepositorySnapshot) hasTag(ctx context.Context, manifests, tags *store.
 		if err != nil {
 			continue // skip an entry that only a newer release can decode
 		}
-		if names, err := r.db.CurrentTags(ctx, r.name, d); err != nil || len(names) > 0 {
-			return err == nil, err
+		names, err := r.db.CurrentTags(ctx, r.name, d)
+		if err != nil {
+			return false, err
+		}
+		if len(names) > 0 {
+			return true, nil
 		}
 	}
 	return false, nil

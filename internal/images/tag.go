@@ -163,8 +163,11 @@ func (s *Store) replaceTag(ctx context.Context, repository string, c tagChange) 
 		return err
 	}
 	now, err := s.records.Read(ctx, c.rec.Name)
-	if err != nil || now == nil || now.State != format.StateTombstone || now.Timestamp >= c.rec.Timestamp {
-		return cmp.Or(err, kv.ErrStale)
+	if err != nil {
+		return err
+	}
+	if now == nil || now.State != format.StateTombstone || now.Timestamp >= c.rec.Timestamp {
+		return kv.ErrStale
 	}
 	// First rewrite the tombstone, which advances its timestamp to that of the list entry. A
 	// concurrent undelete of the tag would use that same timestamp, and the removal below would

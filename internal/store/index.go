@@ -24,11 +24,15 @@ func (s *Records) HasCompleteIndex(ctx context.Context) (bool, error) {
 // IndexedVersion returns the timestamp of a record without reading the record. It returns 0 if the
 // record is missing, or if the index is not complete.
 func (s *Records) IndexedVersion(ctx context.Context, name string) (version format.Timestamp, _ error) {
-	if isComplete, err := s.HasCompleteIndex(ctx); err != nil || !isComplete {
+	isComplete, err := s.HasCompleteIndex(ctx)
+	if err != nil {
 		return 0, err
 	}
+	if !isComplete {
+		return 0, nil
+	}
 	id := s.groups.Store.ID(format.RecordKey(name))
-	err := s.groups.Store.Scan(ctx, s.groups.IDs[0], kv.Range{First: id, Last: id}, kv.SkipMissingNodes, func(info kv.RecordInfo) error {
+	err = s.groups.Store.Scan(ctx, s.groups.IDs[0], kv.Range{First: id, Last: id}, kv.SkipMissingNodes, func(info kv.RecordInfo) error {
 		version = info.Timestamp
 		return nil
 	})

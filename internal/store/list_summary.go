@@ -95,8 +95,10 @@ func (s *Records) writeUncopied(ctx context.Context, key string, w kv.Write) err
 	switch {
 	case errors.Is(err, kv.ErrNotLocal):
 		return s.groups.Store.Write(ctx, s.groups.IDs[0], key, w)
-	case err != nil || wait == nil:
+	case err != nil:
 		return err
+	case wait == nil:
+		return nil
 	}
 	return wait(ctx)
 }

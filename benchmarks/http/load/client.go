@@ -286,8 +286,11 @@ func (c *Client) PutBlob(ctx context.Context, repo string, b *Blob) error {
 	resp, err := c.call(ctx, request{method: http.MethodPost, path: "/v2/" + repo + "/blobs/uploads/?digest=" + b.Digest,
 		body: b.Reader(0, b.Size), length: b.Size, header: map[string]string{"Content-Type": mediaBytes},
 		wants: []int{http.StatusCreated, http.StatusAccepted}})
-	if err != nil || resp.StatusCode == http.StatusCreated {
-		return checkDigest(resp, err, b.Digest)
+	if err != nil {
+		return err
+	}
+	if resp.StatusCode == http.StatusCreated {
+		return checkDigest(resp, nil, b.Digest)
 	}
 	at, err := location(resp, nil)
 	if err != nil {

@@ -1,7 +1,6 @@
 package export
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -106,8 +105,12 @@ func openDestination(dir string, snapshots bool) (_ *destination, err error) {
 			err = errors.Join(err, d.lock.Close())
 		}
 	}()
-	if free, err := lock(d.lock); err != nil || !free {
-		return nil, cmp.Or(err, fmt.Errorf("%w: another export is writing to %s", ErrDestination, dir))
+	free, err := lock(d.lock)
+	if err != nil {
+		return nil, err
+	}
+	if !free {
+		return nil, fmt.Errorf("%w: another export is writing to %s", ErrDestination, dir)
 	}
 	if snapshots {
 		all, err := d.list()

@@ -57,11 +57,15 @@ func Open(ctx context.Context, name string) (importer.Source, error) {
 	if err != nil {
 		return nil, err
 	}
-	if all, err := r.Repositories(ctx); err != nil || len(all) > 0 {
-		if dir := nestedExport(r, all); dir != "" {
-			return nil, errors.Join(fmt.Errorf("%s is not an export, but contains one in %q; import that directory, after unpacking it if necessary", given, dir), r.Close())
-		}
+	all, err := r.Repositories(ctx)
+	if dir := nestedExport(r, all); dir != "" {
+		return nil, errors.Join(fmt.Errorf("%s is not an export, but contains one in %q; import that directory, after unpacking it if necessary", given, dir), r.Close())
+	}
+	if err != nil {
 		return r, err
+	}
+	if len(all) > 0 {
+		return r, nil
 	}
 	state, _, err := r.File(statefile.Name)
 	if err != nil {

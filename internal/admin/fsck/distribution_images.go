@@ -91,13 +91,16 @@ func (r *run) checkDistributionTag(ctx context.Context, repository, tag, dir str
 	if err != nil || there {
 		return err
 	}
-	if again, err := r.files.Get(ctx, distpath.TagLink(repository, tag)); err != nil || string(again) != string(b) {
-		if isMissing(err) {
-			err = nil
-		}
-		// Report no finding, because the second read of the tag has failed or shows that the tag
-		// has changed concurrently.
+	// A tag that has been deleted or changed concurrently is not a finding.
+	again, err := r.files.Get(ctx, distpath.TagLink(repository, tag))
+	if isMissing(err) {
+		return nil
+	}
+	if err != nil {
 		return err
+	}
+	if string(again) != string(b) {
+		return nil
 	}
 	r.report(check.Finding{Problem: check.TagWithoutManifest, Path: name, Detail: "manifest " + dgst.String() + " is not in the repository", Remedy: "push the tag again, or delete it"})
 	return nil

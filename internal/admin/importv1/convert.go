@@ -102,8 +102,11 @@ func (im *Importer) convertStream(ctx context.Context, l *layer, img *v1.Image, 
 	if errors.As(err, &content) {
 		err = l.damage("%w", content.err)
 	}
-	if err != nil || state.Empty {
+	if err != nil {
 		return state, errors.Join(err, blob.cancel())
+	}
+	if state.Empty {
+		return state, blob.cancel()
 	}
 	desc, err := blob.commit()
 	if err != nil {

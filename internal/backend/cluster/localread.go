@@ -101,9 +101,13 @@ func OpenLocalReader(ctx context.Context, dir string, group uint32) (reader *Loc
 	ctx, cancel := context.WithTimeout(ctx, localReadTimeout)
 	defer cancel()
 	var answer quorumAnswer
-	if _, err := exchangeJSON(ctx, client, address, localQuorumPath, nil, &answer); err != nil || answer.Error == "" {
+	if _, err := exchangeJSON(ctx, client, address, localQuorumPath, nil, &answer); err != nil {
 		client.Close()
 		return nil, "", err
+	}
+	if answer.Error == "" {
+		client.Close()
+		return nil, "", nil
 	}
 	return &LocalReader{client: client, address: address, group: group}, answer.Error, nil
 }

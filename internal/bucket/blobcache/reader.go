@@ -63,8 +63,10 @@ func (r *Reader) WriteTo(w io.Writer) (total int64, err error) {
 // from the source.
 func (r *Reader) fill() error {
 	switch {
-	case r.err != nil || len(r.rest) > 0:
+	case r.err != nil:
 		return r.err
+	case len(r.rest) > 0:
+		return nil
 	case r.offset == r.end:
 		r.err = io.EOF
 		return r.err

@@ -274,8 +274,11 @@ func (f *importFlags) runImport(cmd *cobra.Command, im *importer.Importer, rules
 		cmd.PrintErrln("warning:", cli.Printable(warning))
 	}
 	warnOfUnreadable(cmd, report, rules)
-	if err := f.report.Write(cmd.OutOrStdout(), report); err != nil || ended != nil {
+	if err := f.report.Write(cmd.OutOrStdout(), report); err != nil {
 		return errors.Join(ended, err)
+	}
+	if ended != nil {
+		return ended
 	}
 	if n := report.ProblemCount; n > 0 {
 		return cli.ProblemsError{Err: fmt.Errorf("cannot import %s for the reasons above", cli.Plural(n, "item"))}

@@ -73,8 +73,11 @@ func (f *importFlags) convert(cmd *cobra.Command) error {
 		report, ended := c.Run(cmd.Context())
 		show.End()
 		printConverted(out, report, f.report.Quiet)
-		if err := f.report.Write(cmd.OutOrStdout(), report); err != nil || ended != nil {
+		if err := f.report.Write(cmd.OutOrStdout(), report); err != nil {
 			return errors.Join(ended, err)
+		}
+		if ended != nil {
+			return ended
 		}
 		if n := len(report.Problems); n > 0 {
 			return cli.ProblemsError{Err: fmt.Errorf("cannot convert %s for the reasons above", cli.Plural(n, "item"))}

@@ -126,8 +126,11 @@ func (f *Flags) runExport(cmd *cobra.Command, ex *export.Exporter, destination s
 	if ended == nil || report.ProblemCount > 0 {
 		printExported(f.Report.Text(cmd.OutOrStdout()), report, f.Report.Quiet)
 	}
-	if err := f.Report.Write(cmd.OutOrStdout(), report); err != nil || ended != nil {
+	if err := f.Report.Write(cmd.OutOrStdout(), report); err != nil {
 		return errors.Join(target.AsProblem(ended), err)
+	}
+	if ended != nil {
+		return target.AsProblem(ended)
 	}
 	lacksOnlyAcceptedLoss := f.AcceptLoss && slices.Equal(report.Problems, []export.Problem{images.DamagedList(store.AnyList)})
 	if n := report.ProblemCount; n > 0 && !lacksOnlyAcceptedLoss {

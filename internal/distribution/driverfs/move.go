@@ -25,8 +25,12 @@ func (fs *FS) Move(ctx context.Context, from, to string) error {
 			return err
 		}
 		if !src.Exists() {
-			if dir, err := fs.isDir(ctx, from); err != nil || !dir {
+			dir, err := fs.isDir(ctx, from)
+			if err != nil {
 				return errors.Join(err, ErrNotExist)
+			}
+			if !dir {
+				return ErrNotExist
 			}
 			return ErrIsDir
 		}

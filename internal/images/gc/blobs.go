@@ -111,8 +111,12 @@ func (r *collection) condemnLink(ctx context.Context, review db.Review, rec *for
 
 // removeCondemnedLink removes a link, and then its blob if no other repository links to the blob.
 func (r *collection) removeCondemnedLink(ctx context.Context, review db.Review, rec *format.Record) error {
-	if same, err := r.records.Unanimous(ctx, rec); err != nil || !same {
+	same, err := r.records.Unanimous(ctx, rec)
+	if err != nil {
 		return cmp.Or(err, r.postpone(ctx, review))
+	}
+	if !same {
+		return r.postpone(ctx, review)
 	}
 	r.Links++
 	r.reportDecision(Removed, review, 0, time.Time{})
@@ -145,8 +149,12 @@ func (r *collection) reviewBlob(ctx context.Context, review db.Review) error {
 	if rec == nil {
 		return err
 	}
-	if same, err := r.records.Unanimous(ctx, rec); err != nil || !same {
+	same, err := r.records.Unanimous(ctx, rec)
+	if err != nil {
 		return cmp.Or(err, r.postponeUntil(ctx, review, r.now))
+	}
+	if !same {
+		return r.postponeUntil(ctx, review, r.now)
 	}
 	r.Blobs++
 	r.Bytes += rec.Size()

@@ -25,8 +25,10 @@ func (c *Collector) DeleterOf(ctx context.Context, repository, reference string)
 	if d := digest.Digest(reference); d.Validate() == nil {
 		rec, err := c.records.Read(ctx, db.ManifestKey(repository, d))
 		switch {
-		case err != nil || rec == nil:
+		case err != nil:
 			return Nobody, err
+		case rec == nil:
+			return Nobody, nil
 		case db.Expired(rec):
 			return Rule, nil
 		case db.Restorable(rec) || rec.State == format.StateTombstone:
@@ -36,8 +38,10 @@ func (c *Collector) DeleterOf(ctx context.Context, repository, reference string)
 	}
 	t, err := c.db.ReadTag(ctx, repository, reference)
 	switch {
-	case err != nil || t.Record == nil || t.Digest != "":
+	case err != nil:
 		return Nobody, err
+	case t.Record == nil || t.Digest != "":
+		return Nobody, nil
 	case db.IsRuleActor(t.By):
 		return Rule, nil
 	}

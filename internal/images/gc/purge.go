@@ -151,9 +151,13 @@ func (p *purge) manifest(ctx context.Context, d digest.Digest) error {
 		}
 		return p.eraseManifest(ctx, d, rec)
 	})
-	if err != nil || !p.result.Manifest {
+	if err != nil {
 		p.result = Purged{}
 		return err
+	}
+	if !p.result.Manifest {
+		p.result = Purged{}
+		return nil
 	}
 	if _, err := p.scheduleReferrers(ctx, p.repository, d); err != nil {
 		return err

@@ -495,8 +495,12 @@ func (r *retainer) untag(ctx context.Context, e Expired) (deleted bool, err erro
 	if err != nil || t.Digest != e.Digest {
 		return false, err
 	}
-	if renewed, err := r.renewed(ctx, e.Tag); err != nil || renewed {
+	renewed, err := r.renewed(ctx, e.Tag)
+	if err != nil {
 		return false, err
+	}
+	if renewed {
+		return false, nil
 	}
 	if err := r.db.ScheduleReviews(ctx, r.records.Now(), db.Review{Kind: db.ReviewManifest, Repository: r.repository, Digest: e.Digest}); err != nil {
 		return false, err
@@ -504,8 +508,12 @@ func (r *retainer) untag(ctx context.Context, e Expired) (deleted bool, err erro
 	if err := r.images.Untag(ctx, r.repository, t, db.TagChange{By: e.User()}, t.Record.Timestamp.Step(db.StepUntagged)); err != nil {
 		return false, err
 	}
-	if renewed, err := r.renewed(ctx, e.Tag); err != nil || !renewed {
-		return err == nil, err
+	renewed, err = r.renewed(ctx, e.Tag)
+	if err != nil {
+		return false, err
+	}
+	if !renewed {
+		return true, nil
 	}
 	_, err = r.images.Undelete(ctx, images.Undelete{Repository: r.repository, Tag: e.Tag, Digest: e.Digest, IfDeleted: true, By: e.User()})
 	if errors.Is(err, images.ErrNotDeleted) || errors.Is(err, images.ErrPrecondition) { // the push has set the tag
@@ -530,8 +538,12 @@ func (r *retainer) deleteUnlessUsed(
 			// Check whether the tag was pushed again. If this read misses a concurrent push,
 			// nothing is lost, because the push finds the manifest marked for deletion and writes
 			// the manifest again.
-			if renewed, err := r.renewed(ctx, tag); err != nil || !renewed {
-				return cmp.Or(err, r.db.CheckDeletable(r.repository, tag))
+			renewed, err := r.renewed(ctx, tag)
+			if err != nil {
+				return err
+			}
+			if !renewed {
+				return r.db.CheckDeletable(r.repository, tag)
 			}
 		}
 		return &images.InUseError{Digest: d, User: tag}

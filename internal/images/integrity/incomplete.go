@@ -137,8 +137,12 @@ func (s *repositorySurvey) examine(ctx context.Context, image images.ImageRef, e
 		return err
 	}
 	// The image may have been deleted and collected meanwhile.
-	if rec, err := s.records.Read(ctx, key); err != nil || !db.Visible(rec) {
+	current, err := s.records.Read(ctx, key)
+	if err != nil {
 		return err
+	}
+	if !db.Visible(current) {
+		return nil
 	}
 	s.result.Incomplete[image] = true
 	if image.Tag != "" {

@@ -168,8 +168,11 @@ func (a *analysis) reportUnlisted(ctx context.Context, k *listKind, name string,
 // listedAt is the timestamp of the record's list entry.
 func (a *analysis) removed(ctx context.Context, key string, listedAt format.Timestamp) (bool, error) {
 	rec, err := a.records.Read(ctx, key)
-	if err != nil || rec == nil {
-		return err == nil, err
+	if err != nil {
+		return false, err
+	}
+	if rec == nil {
+		return true, nil
 	}
 	// An undelete writes the list entry with the timestamp that directly follows the deletion's.
 	if db.Restorable(rec) && listedAt == rec.Timestamp.Next() {

@@ -116,8 +116,12 @@ func (a *analysis) relist(ctx context.Context, rec *format.Record) error {
 
 // checkRevoked reports a revoked token that works again, because its tombstone is lost.
 func (a *analysis) checkRevoked(ctx context.Context, token *format.Record, id string) (isRevoked bool, err error) {
-	if isRevoked, err := db.IsListedAsRevoked(ctx, a.records, id); err != nil || !isRevoked {
+	isListed, err := db.IsListedAsRevoked(ctx, a.records, id)
+	if err != nil {
 		return false, err
+	}
+	if !isListed {
+		return false, nil
 	}
 	f := check.Finding{Problem: "unfinished revocation", Path: token.Name}
 	a.report(f, func() error { return a.records.Write(ctx, db.Tombstone(token, a.records.Now())) })

@@ -86,8 +86,10 @@ func (l *List) checkImage(ctx context.Context, image Image) (*Missing, digest.Di
 	}
 	rec, err := d.Records().Read(ctx, db.ManifestKey(image.Repository, manifest))
 	switch {
-	case err != nil, db.Visible(rec) && isDigest(image.Reference):
+	case err != nil:
 		return nil, "", err
+	case db.Visible(rec) && isDigest(image.Reference):
+		return nil, "", nil
 	case db.Restorable(rec):
 		m.Deleted, m.Until = rec.Mtime.Time(), d.RestorableUntil(rec)
 	case db.Visible(rec): // Only the tag was deleted.

@@ -231,8 +231,12 @@ func (f *Follower) setTag(ctx context.Context, r *repository, c *change) error {
 // there. If the source has deleted the tag's image too, deleteTag also deletes the local image,
 // unless it is still referenced here.
 func (f *Follower) deleteTag(ctx context.Context, r *repository, c *change) error {
-	if deleted, err := f.source.isDeleted(ctx, r.offered.Name, c.local.Name); err != nil || !deleted {
-		return cmp.Or(err, errors.New("the source does not list it, but still serves it"))
+	deleted, err := f.source.isDeleted(ctx, r.offered.Name, c.local.Name)
+	if err != nil {
+		return err
+	}
+	if !deleted {
+		return errors.New("the source does not list it, but still serves it")
 	}
 	d := c.local.Digest
 	withImage, err := f.source.isDeleted(ctx, r.offered.Name, string(d))

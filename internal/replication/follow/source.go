@@ -1,7 +1,6 @@
 package follow
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -118,8 +117,11 @@ func (s *source) summary(ctx context.Context, follower string) (list []images.Re
 	for last, pages := "", 0; ; pages++ {
 		var page images.Summary
 		err := s.get(ctx, "", "summary", url.Values{"follower": {follower}, "last": {last}}, maxResponse, &page)
-		if err != nil || page.Repositories == nil {
-			return nil, cmp.Or(err, errMalformed)
+		if err != nil {
+			return nil, err
+		}
+		if page.Repositories == nil {
+			return nil, errMalformed
 		}
 		if len(page.Registry) > maxID {
 			return nil, errMalformed

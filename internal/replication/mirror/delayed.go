@@ -200,9 +200,13 @@ func (m *Mirror) readDelayed(ctx context.Context, repository, tag string) (delay
 		return stored, err
 	}
 	adopted := stored.Serve(cached.Digest)
-	if err := m.writeDelayed(ctx, stored, adopted); err != nil || m.opt.ReadOnly {
+	if err := m.writeDelayed(ctx, stored, adopted); err != nil {
 		stored.Tag = adopted
 		return stored, err
+	}
+	if m.opt.ReadOnly {
+		stored.Tag = adopted
+		return stored, nil
 	}
 	return m.delayed.Read(ctx, name, tag)
 }

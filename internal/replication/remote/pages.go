@@ -2,7 +2,6 @@ package remote
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -184,8 +183,12 @@ func withoutManifests(r io.Reader, limit int64) ([]byte, error) {
 // eachMember reads a JSON object from d, and calls read with the name of each member. The function
 // read must consume that member's value from d.
 func eachMember(d *json.Decoder, read func(name string) error) error {
-	if start, err := d.Token(); err != nil || start != json.Delim('{') {
-		return cmp.Or(err, errors.New("not a JSON object"))
+	start, err := d.Token()
+	if err != nil {
+		return err
+	}
+	if start != json.Delim('{') {
+		return errors.New("not a JSON object")
 	}
 	for n := 0; d.More(); n++ {
 		token, err := d.Token()
@@ -199,7 +202,7 @@ func eachMember(d *json.Decoder, read func(name string) error) error {
 			return err
 		}
 	}
-	_, err := d.Token()
+	_, err = d.Token()
 	return err
 }
 

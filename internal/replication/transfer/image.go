@@ -178,8 +178,10 @@ func (im *image) store(ctx context.Context, d digest.Digest, mediaType string, d
 	}
 	absent, err := im.copyChildren(ctx, d, references, depth+1)
 	switch {
-	case err != nil || !isNew:
+	case err != nil:
 		return err
+	case !isNew:
+		return nil
 	case !opt.DryRun:
 		if err := im.put(ctx, images.PutManifest{Content: m.Content, MediaType: mediaType, Digest: d}); err != nil {
 			return err

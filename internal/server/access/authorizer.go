@@ -302,8 +302,12 @@ func (a *Authorizer) Authorize(r *http.Request, access []api.Access) (api.Grant,
 		grace = uploadGrace
 	}
 	s, err := a.authenticate(r, grace)
-	if a.opt.External != nil && (errors.Is(err, errScheme) || err == nil && !s.header && !a.isPublic(access)) {
-		s, err = a.authorizeExternally(r, access)
+	if a.opt.External != nil {
+		hasForeignToken := errors.Is(err, errScheme)
+		needsLogin := err == nil && !s.header && !a.isPublic(access)
+		if hasForeignToken || needsLogin {
+			s, err = a.authorizeExternally(r, access)
+		}
 	}
 	if err != nil {
 		return api.Grant{}, a.refusal(r, access, err)

@@ -60,10 +60,13 @@ func (u *Users) Check(ctx context.Context, id Identity) error {
 	}
 	// The password may have just been set on another machine.
 	current, err := u.Accounts.Read(ctx)
-	if err != nil || current.WithCredential(id.Name, id.Credential) != nil {
+	if err != nil {
 		return err
 	}
-	return ErrRefused
+	if current.WithCredential(id.Name, id.Credential) == nil {
+		return ErrRefused
+	}
+	return nil
 }
 
 // WithGroups gives an account its current stored groups and its origin. It returns other users

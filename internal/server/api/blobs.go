@@ -43,8 +43,12 @@ func (c *call) getBlob() error {
 		// response with status 200.
 		h.Set("Location", c.blobLocation(c.digest))
 	}
-	if done, err := c.conditions(c.digest); done || err != nil {
+	done, err := c.conditions(c.digest)
+	if err != nil {
 		return err
+	}
+	if done {
+		return nil
 	}
 	h.Set("Content-Type", blobType)
 	h.Set("Content-Disposition", "attachment") // browsers must not show it as a page

@@ -67,14 +67,19 @@ func newExternalTokens(c *config.Config, unknown access.UnknownKeys, log *slog.L
 				return "", fmt.Errorf("the token's signature matches no key in auth.token.rootcertbundle or auth.token.jwks: %w", refusal)
 			}
 			return "", refusal
-		case err != nil || grant == nil:
-			// Only log the reason, and do not send it to the client, because it could help an
-			// attacker.
-			log.Error("authentication failed", "path", r.URL.Path, "remote", r.RemoteAddr, "error", err)
-			return "", &api.Refusal{Status: http.StatusForbidden, Message: "authentication failed: see the log of the registry"}
+		case err != nil:
+			return "", refuseFailedLogin(log, r, err)
+		case grant == nil:
+			return "", refuseFailedLogin(log, r, nil)
 		}
 		return grant.User.Name, nil
 	}, nil
+}
+
+// refuseFailedLogin only logs the cause, because it could help an attacker.
+func refuseFailedLogin(log *slog.Logger, r *http.Request, cause error) error {
+	log.Error("authentication failed", "path", r.URL.Path, "remote", r.RemoteAddr, "error", cause)
+	return &api.Refusal{Status: http.StatusForbidden, Message: "authentication failed: see the log of the registry"}
 }
 
 // TokenChecks returns two verifiers for the tokens of an external token server. The first is

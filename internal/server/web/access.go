@@ -210,12 +210,12 @@ func (h *Handler) readAudit(v *Access, hideRoutine bool) error {
 		before, lastErr = time.Parse(time.DateOnly, v.Until)
 		before = before.AddDate(0, 0, 1)
 	}
-	if err != nil || lastErr != nil {
-		mistake := route.BadRequest("Write dates in the form 2026-12-01.")
-		if err != nil {
-			return route.InField("since", mistake)
-		}
-		return route.InField("until", mistake)
+	const wrongDate = "Write dates in the form 2026-12-01."
+	if err != nil {
+		return route.InField("since", route.BadRequest(wrongDate))
+	}
+	if lastErr != nil {
+		return route.InField("until", route.BadRequest(wrongDate))
 	}
 	v.Rows = cmp.Or(v.Rows, shownEvents)
 	words, err := searchWords(v.Search)

@@ -53,14 +53,14 @@ func (h *Handler) checkCopy(r *route.Request, request ops.CopyRequest) (source, 
 	if source, err = imageadmin.ParseReference(request.Source); err != nil {
 		return source, destination, route.BadRequest("The source is invalid: %v.", err)
 	}
-	destination, err = imageadmin.ParseReference(strings.TrimSpace(request.Destination))
+	destination, parseErr := imageadmin.ParseReference(strings.TrimSpace(request.Destination))
 	if err := h.checkSource(r, source.Repository); err != nil {
 		return source, destination, err
 	}
 	isPage := request.Batch != nil
 	warning, isOwnHost := h.warnOfHost(r, destination.Repository)
 	switch {
-	case err != nil || destination.Digest != "":
+	case parseErr != nil || destination.Digest != "":
 		err = route.BadRequest("Write the destination as REPOSITORY or REPOSITORY:TAG, with a repository in lower case, and without the registry's address.")
 	case isOwnHost && (isPage || request.IfAccepted):
 		err = route.BadRequest("%s", asSentence(warning))

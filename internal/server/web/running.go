@@ -145,8 +145,10 @@ func (h *Handler) pullFault(ctx context.Context, reference string) (string, erro
 	switch {
 	case errors.Is(err, images.ErrTagUnknown), errors.Is(err, images.ErrManifestUnknown):
 		return "not in this registry", nil
-	case err != nil, !h.hasPullRules():
+	case err != nil:
 		return "", err
+	case !h.hasPullRules():
+		return "", nil
 	}
 	if list := h.opt.PullRules.Check(ctx, pull); len(list) > 0 && list[0].Blocks() {
 		return fmt.Sprintf("not served under the rule “%s”", list[0].Rule), list[0].Err

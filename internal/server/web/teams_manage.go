@@ -166,8 +166,11 @@ func (h *Handler) findMember(r *route.Request, team, name string, role policy.Ro
 		return user, route.BadRequest("Write a robot as robot:NAME, and others as ISSUER:NAME or group:ISSUER:NAME. The issuers are %q.", h.opt.Issuers)
 	}
 	local, err := h.localUsers(r.Context())
-	if user, ok := local[name]; ok || err != nil {
-		return user, err
+	if err != nil {
+		return local[name], err
+	}
+	if user, ok := local[name]; ok {
+		return user, nil
 	}
 	message := withWarnings("There is no user with this name", accounts.CaseWarnings(name, local))
 	if issuers := h.signInIssuers(r); len(issuers) > 0 {

@@ -331,9 +331,10 @@ func (c *Checker) syncNamed(ctx context.Context, s *Copies, p string) (findings 
 			outdatedIn = append(outdatedIn, g)
 		}
 	}
-	if !c.AcceptsLoss() && len(bad) > 0 && len(groups)-len(bad) < len(groups)-len(groups)/2 {
-		// Most replicas are damaged, so the valid ones may all have missed the last acknowledged
-		// write. Copy the newest valid replica only if the Overlay confirms that it is current.
+	mostAreDamaged := 2*len(bad) > len(groups)
+	if mostAreDamaged && !c.AcceptsLoss() {
+		// The valid replicas may all have missed the last acknowledged write. Copy the newest one
+		// only if the Overlay confirms that it is current.
 		if rejected != nil {
 			return nil, rejected
 		}

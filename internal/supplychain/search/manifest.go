@@ -190,11 +190,14 @@ func (u *update) readSBOM(ctx context.Context, repository string, d digest.Diges
 func (u *update) readScan(ctx context.Context, repository string, m *manifest, attempt format.ListEntry) (scanState, error) {
 	state := scanState{attempted: attempt.Timestamp, failed: len(attempt.Value) > 0}
 	report, scanned, err := u.scans.LastReport(ctx, repository, m.digest)
-	if report == nil || err != nil {
-		if isMissing(err) {
-			err = nil
-		}
+	if isMissing(err) {
+		return state, nil
+	}
+	if err != nil {
 		return state, err
+	}
+	if report == nil {
+		return state, nil
 	}
 	terms := make([]term, 0, len(report.Packages)+len(report.Findings))
 	for _, p := range report.Packages {

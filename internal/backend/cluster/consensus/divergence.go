@@ -110,8 +110,14 @@ func (m *Member) admit(msg *pb.Message) (bool, error) {
 		p.contradicts = false
 		p.objects = false
 		p.disputeTerm = 0
-	} else if agree, err := m.compare(msg, p, &theirs); !agree || err != nil {
-		return false, err
+	} else {
+		agree, err := m.compare(msg, p, &theirs)
+		if err != nil {
+			return false, err
+		}
+		if !agree {
+			return false, nil
+		}
 	}
 	if msg.GetTerm() < m.raft.BasicStatus().GetTerm() {
 		// The message has an old term. Raft rejects it, and tells the sender the current term.

@@ -157,11 +157,15 @@ func (m *Member) Tick() {
 // Receive processes a message from another member.
 func (m *Member) Receive(msg *pb.Message) {
 	m.do(func() error {
-		if ok, err := m.admit(msg); !ok || err != nil {
+		admitted, err := m.admit(msg)
+		if err != nil {
 			return err
 		}
+		if !admitted {
+			return nil
+		}
 		m.peer(msg.GetFrom()).activeUntil = m.ticks + electionTicks + 1
-		err := m.step(msg)
+		err = m.step(msg)
 		if m.raft.BasicStatus().Lead == msg.GetFrom() {
 			m.leaderContact = m.ticks
 		}

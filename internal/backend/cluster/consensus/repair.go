@@ -1,7 +1,5 @@
 package consensus
 
-import "cmp"
-
 // RepairRecord overwrites the damaged record under the key k with r, a peer's copy of that record.
 // peerApplied is the peer's applied index. If the peer lags behind this member, RepairRecord fails
 // with ErrCatchingUp, unless r is a live record with the same index as the damaged one.
@@ -10,8 +8,12 @@ func (m *Member) RepairRecord(k Key, r Record, peerApplied uint64) error {
 		return errReserved
 	}
 	if peerApplied < m.log.applied.index {
-		if old, err := m.log.records.Info(k); err != nil || r.Removed || r.Index == 0 || r.Index != old.Index {
-			return cmp.Or(err, ErrCatchingUp)
+		old, err := m.log.records.Info(k)
+		if err != nil {
+			return err
+		}
+		if r.Removed || r.Index == 0 || r.Index != old.Index {
+			return ErrCatchingUp
 		}
 	}
 	m.markAhead(max(peerApplied, r.Index))

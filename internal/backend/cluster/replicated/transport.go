@@ -137,8 +137,11 @@ func (t Transport) List(ctx context.Context, from uint64, first wire.ID) (ids []
 	}
 	defer resp.Body.Close()
 	b, err := readAll(resp.Body, resp.ContentLength)
-	if err != nil || len(b)%wire.IDSize != 0 {
-		return nil, false, errors.Join(err, errors.New("the peer sent an invalid list of chunks"))
+	if err != nil {
+		return nil, false, fmt.Errorf("the peer sent an invalid list of chunks: %w", err)
+	}
+	if len(b)%wire.IDSize != 0 {
+		return nil, false, errors.New("the peer sent an invalid list of chunks")
 	}
 	ids = make([]wire.ID, len(b)/wire.IDSize)
 	for i := range ids {

@@ -104,9 +104,12 @@ func (in *Inspector) Readme(ctx context.Context, repository string, d digest.Dig
 	ctx, cancel := context.WithTimeout(ctx, readmeTimeout)
 	defer cancel()
 	file, err := in.findReadme(ctx, repository, d)
-	if err != nil || file.kind == noReadme {
+	if err != nil {
 		in.LogStorageFailure(err, repository, d)
 		return Readme{}, err
+	}
+	if file.kind == noReadme {
+		return Readme{}, nil
 	}
 	key := readmeKey{repository, file}
 	if readme, ok := in.readmes.Get(key); ok {

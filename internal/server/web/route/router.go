@@ -125,7 +125,8 @@ func (rt *Router) handler(serve func(*Request) (*Page, error)) http.Handler {
 			p, err = serve(q)
 		}
 		// A refusal or a listing may be wrong if it needed teams that could not be read.
-		if err != nil || r.Method != http.MethodPost {
+		isSuccessfulChange := err == nil && r.Method == http.MethodPost
+		if !isSuccessfulChange {
 			err = cmp.Or(q.Viewer.User.TeamsErr(), err)
 		}
 		if err != nil {
