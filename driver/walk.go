@@ -145,8 +145,12 @@ func (w *walk) dir(p string, entries []driverfs.Entry) (more bool, err error) {
 		if err != nil {
 			return false, distributionError(child, err)
 		}
-		if more, err := w.dir(child, below); !more || err != nil {
+		more, err := w.dir(child, below)
+		if err != nil {
 			return false, err
+		}
+		if !more {
+			return false, nil
 		}
 	}
 	return true, w.ctx.Err()

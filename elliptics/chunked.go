@@ -61,8 +61,11 @@ func (s *Session) WriteChunked(ctx context.Context, key Key, r io.Reader, size u
 				good = append(good, r.Group)
 			}
 		}
-		if err := s.checkResults("write", key, results); err != nil || w.Flags&wire.IOCommit != 0 {
+		if err := s.checkResults("write", key, results); err != nil {
 			return results, err
+		}
+		if w.Flags&wire.IOCommit != 0 {
+			return results, nil
 		}
 		left = s.WithGroups(good...)
 		w.Offset += uint64(len(buf))

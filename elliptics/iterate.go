@@ -315,8 +315,11 @@ func (st *stream) header() (h wire.Header, err error) {
 		case h.Trans != st.trans || h.Status != wire.OK || h.Flags&wire.FlagMore == 0:
 			err = st.skip(h.Size)
 		}
-		if err != nil || h.Flags&wire.FlagReply != 0 && h.Trans == st.trans {
+		if err != nil {
 			return h, err
+		}
+		if h.Flags&wire.FlagReply != 0 && h.Trans == st.trans {
+			return h, nil
 		}
 	}
 }

@@ -26,8 +26,11 @@ func (s *Session) ReadLatest(ctx context.Context, key Key, offset, size uint64) 
 	from := s.WithGroups(groups...)
 	from.writeBack = false
 	r, failed, err := from.readFirst(ctx, key, offset, size)
-	if err != nil || !s.writeBack || offset != 0 {
+	if err != nil {
 		return r, err
+	}
+	if !s.writeBack || offset != 0 {
+		return r, nil
 	}
 	for _, l := range results {
 		if errors.Is(l.Err, wire.ErrNotFound) || l.Err == nil && l.Info.Timestamp.Compare(r.Timestamp) < 0 {

@@ -106,8 +106,11 @@ func (b *buckets) printPulls(ctx context.Context, which string, out io.Writer) e
 			err := inParallel(ctx, len(images), func(ctx context.Context, n int) error {
 				return c.PushImage(ctx, pulledRepository, tagOf(images[n]), images[n])
 			})
-			if err != nil || i > 0 {
+			if err != nil {
 				return err
+			}
+			if i > 0 {
+				return nil
 			}
 			return b.evictAll(ctx, evictedDir, c, images)
 		})

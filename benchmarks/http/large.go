@@ -225,8 +225,11 @@ func (r *large) measureRequests(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := r.measureMemory("peak RSS, MiB"); err != nil || r.period == 0 {
+	if err := r.measureMemory("peak RSS, MiB"); err != nil {
 		return err
+	}
+	if r.period == 0 {
+		return nil
 	}
 	return r.measureDailyPass(ctx)
 }
@@ -280,8 +283,12 @@ func (r *large) awaitBackup(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
 	defer cancel()
 	for began := time.Now(); ; {
-		if synced, err := r.pollBackup(ctx); err != nil || synced.After(began) {
+		synced, err := r.pollBackup(ctx)
+		if err != nil {
 			return err
+		}
+		if synced.After(began) {
+			return nil
 		}
 	}
 }

@@ -225,8 +225,11 @@ func (r *livedIn) fill(ctx context.Context, size int) error {
 	r.stored = size
 	return r.measure(ctx, "push, mean since the previous size", r.built-first, func(i int) error {
 		b := r.build(first + i)
-		if err := r.robot.PushBuild(ctx, b); err != nil || first+i >= load.BuildRepositories {
+		if err := r.robot.PushBuild(ctx, b); err != nil {
 			return err
+		}
+		if first+i >= load.BuildRepositories {
+			return nil
 		}
 		return errors.Join(r.robot.Sign(ctx, b, r.signer), r.robot.PutManifest(ctx, b.Repository, "v1", b.Image))
 	})
@@ -272,8 +275,11 @@ func (s *server) awaitIdle(ctx context.Context) (seconds float64, err error) {
 	defer cancel()
 	for last := -1.0; ; {
 		now, err := s.counters()
-		if err != nil || s.program == "" || now.cpu-last < idleCost {
+		if err != nil {
 			return now.cpu, err
+		}
+		if s.program == "" || now.cpu-last < idleCost {
+			return now.cpu, nil
 		}
 		last = now.cpu
 		select {
@@ -316,8 +322,11 @@ func (r *livedIn) measureReads(ctx context.Context) error {
 			return r.user.HeadManifest(ctx, b.Repository, "v1", b.Image)
 		}),
 	)
-	if err != nil || !r.hasRules() {
+	if err != nil {
 		return err
+	}
+	if !r.hasRules() {
+		return nil
 	}
 	repository := r.build(0).Repository
 	return r.measure(ctx, "login", cheapFactor*r.batch, func(int) error { return r.robot.FetchToken(ctx, repository) })

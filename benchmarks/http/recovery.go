@@ -109,8 +109,12 @@ func (r *recovery) measure(ctx context.Context, largeLayer int64) (c recoveryCos
 	if err != nil {
 		return c, err
 	}
-	if c.small, err = r.recover(ctx, prefix, smallLayer); err != nil || largeLayer <= smallLayer {
+	c.small, err = r.recover(ctx, prefix, smallLayer)
+	if err != nil {
 		return c, err
+	}
+	if largeLayer <= smallLayer {
+		return c, nil
 	}
 	prefix = unique()
 	if _, err := r.backUp(ctx, prefix, largeLayer, func(*load.Client) error { return nil }); err != nil {

@@ -137,8 +137,11 @@ func runCommand(ctx context.Context, program string, args []string) (c cost, err
 func awaitPage(ctx context.Context, url string) error {
 	for {
 		page, err := fetchPage(ctx, url)
-		if err != nil || !bytes.Contains(page, []byte(" data-reload")) {
+		if err != nil {
 			return err
+		}
+		if !bytes.Contains(page, []byte(" data-reload")) {
+			return nil
 		}
 	}
 }

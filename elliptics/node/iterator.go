@@ -123,8 +123,11 @@ func (w *walk) iterateRange(rg wire.IDRange) error {
 		return w.it.wait()
 	}
 	err := eachRecord(w.it.ctx, w.store, rg, next, func(key engine.Key, snap *engine.Snapshot) error {
-		if err := w.record(key, snap); err != nil || !w.it.paused() {
+		if err := w.record(key, snap); err != nil {
 			return err
+		}
+		if !w.it.paused() {
+			return nil
 		}
 		return errBatchFull
 	})
@@ -169,8 +172,11 @@ func eachRecord(ctx context.Context, store *engine.DB, rg wire.IDRange, next fun
 		err := store.Iterate(ctx, engine.Key(rg.First), engine.Key(rg.Last), func(key engine.Key, snap *engine.Snapshot) error {
 			batch++
 			last = wire.ID(key)
-			if err := f(key, snap); err != nil || batch < iteratorBatch {
+			if err := f(key, snap); err != nil {
 				return err
+			}
+			if batch < iteratorBatch {
+				return nil
 			}
 			return errBatchFull
 		})

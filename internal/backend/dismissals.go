@@ -16,8 +16,11 @@ const maxDismissals = 64
 // Dismissals returns the IDs of the problems that an operator has dismissed.
 func (s *Storage) Dismissals(ctx context.Context) ([]string, error) {
 	record, err := s.store.Read(ctx, dismissalsKey)
-	if err != nil || record == nil || !record.Exists() {
+	if err != nil {
 		return nil, err
+	}
+	if record == nil || !record.Exists() {
+		return nil, nil
 	}
 	return strings.Fields(string(record.Inline)), nil
 }
@@ -25,8 +28,11 @@ func (s *Storage) Dismissals(ctx context.Context) ([]string, error) {
 // SetDismissed dismisses a problem, or undoes its dismissal. It reports whether that was a change.
 func (s *Storage) SetDismissed(ctx context.Context, id string, dismissed bool) (changed bool, err error) {
 	ids, err := s.Dismissals(ctx)
-	if err != nil || slices.Contains(ids, id) == dismissed {
+	if err != nil {
 		return false, err
+	}
+	if slices.Contains(ids, id) == dismissed {
+		return false, nil
 	}
 	if dismissed {
 		ids = append(ids, id)

@@ -131,8 +131,11 @@ func Recover(ctx context.Context, p config.Parameters, dryRun bool, logger *slog
 		return step(ctx, n, p.Embedded, p.WithDefaults().Groups[0])
 	}
 	r, err := run(true, cluster.CheckRecover)
-	if err != nil || dryRun {
+	if err != nil {
 		return r, err
+	}
+	if dryRun {
+		return r, nil
 	}
 	return run(false, cluster.Recover)
 }

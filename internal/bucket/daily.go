@@ -146,8 +146,11 @@ func (b *Backup) hasMetadata(ctx context.Context, parts []layout.Part) (bool, er
 		return false, err
 	}
 	id, err := b.bucket.ID(ctx)
-	if err != nil || id != saved.Value.ID {
+	if err != nil {
 		return false, err
+	}
+	if id != saved.Value.ID {
+		return false, nil
 	}
 	sizes := make(map[string]int64)
 	err = b.bucket.PartObjects(ctx, func(o s3.Object) { sizes[o.Key] = o.Size })

@@ -20,8 +20,12 @@ var ErrEvictedMissing = errors.New("does not have this registry's evicted layers
 // and reports whether the bucket's registry.json already contains that ID. It fails if the registry
 // must not use the bucket. It changes nothing.
 func identify(ctx context.Context, b *layout.Bucket, s *state.State) (id string, written bool, err error) {
-	if id, err = b.ID(ctx); err != nil || id != "" && id == s.ID {
+	id, err = b.ID(ctx)
+	if err != nil {
 		return id, true, err
+	}
+	if id != "" && id == s.ID {
+		return id, true, nil
 	}
 	h, err := b.History(ctx)
 	switch {

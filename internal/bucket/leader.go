@@ -91,8 +91,11 @@ func (b *Backup) withTerm(r report) report {
 // releaseLease gives up the lease, so that the next leader need not wait for it to expire.
 func (b *Backup) releaseLease(ctx context.Context) error {
 	last, err := reportRecord.Load(ctx, b.store)
-	if err != nil || last.Value.Holder != b.lease.Holder() {
+	if err != nil {
 		return err
+	}
+	if last.Value.Holder != b.lease.Holder() {
+		return nil
 	}
 	last.Value.Holder = ""
 	return last.Save(ctx)

@@ -61,7 +61,7 @@ var plantedBugs = []struct{ name, file, old, new string }{
 	{"a stop starts no round", "scheduler.go", "requested != s.attempted", "requested.sync != s.attempted.sync || !BUG && OLD"},
 	{"a stop leaves out the pulls", "publisher.go", "p.hourlyDue ||", "!BUG && OLD"},
 	{"a stop accepts an earlier scan", "publisher.go", "p.hourlyDue = true", "OLD; for i := range p.waiting { if BUG { p.waiting[i].Stop = requested.stop } }"},
-	{"a leader ignores the loss of its lease", "leader.go", "if last.Value.Holder != b.lease.Holder() {", "if !BUG && last.Value.Holder != b.lease.Holder() {"},
+	{"a leader ignores the loss of its lease", "leader.go", " {\n\t\t\treturn true, nil\n\t\t}\n\t\tnext = b.withTerm(next)", " && !BUG OLD"},
 	{"a lease is taken before it ends", "../images/lease/lease.go", "age >= l.opt.Duration", "BUG || OLD"},
 	{"a lease from a fast clock lasts too long", "../images/lease/lease.go", "now.Sub(l.since).Abs() >= l.opt.Duration", "!BUG && OLD"},
 	{"a snapshot is written after its reservation has lost the quorum", "publisher.go",
@@ -79,7 +79,7 @@ var plantedBugs = []struct{ name, file, old, new string }{
 	{"an unfinished restore is served", "status.go", "case st.Restore != nil:", "case st.Restore != nil && !BUG:"},
 
 	{"eviction does not wait for a snapshot", "published.go", "scan > 0 && scan <= u.published", "(BUG || OLD)"},
-	{"eviction does not check the object", "evict/evictor.go", `if object == "" {`, `if BUG && object == "" { return "0", nil }; OLD`},
+	{"eviction does not check the object", "evict/evictor.go", "if object == \"\" {\n\t\t// The backup believed", `if BUG && object == "" { return "0", nil }; OLD`},
 	{"eviction relies on condemned objects", "evict/evictor.go", "var mu sync.Mutex", "OLD; if BUG { condemned = nil }"},
 	{"eviction races with a sweep that does not read the records again", "sweep.go", "} else if kept {", "} else if kept && !BUG {"},
 	{"eviction races with a purge that does not read the records again", "purge.go",

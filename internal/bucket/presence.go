@@ -32,8 +32,11 @@ func (b *Backup) AskOwner(ctx context.Context, timeout time.Duration, waiting fu
 	}
 	if saved.Value.AnsweredFrom != b.bucket.String() {
 		answered, err := b.rollCall(ctx, timeout, waiting)
-		if err != nil || !answered {
+		if err != nil {
 			return err
+		}
+		if !answered {
+			return nil
 		}
 		saved.Value.AnsweredFrom = b.bucket.String()
 		if err := saved.Save(ctx); err != nil {
@@ -49,8 +52,11 @@ func (b *Backup) rollCall(ctx context.Context, timeout time.Duration, waiting fu
 		return false, err
 	}
 	mayRun, err := b.ownerMayRun(ctx, h)
-	if err != nil || !mayRun {
+	if err != nil {
 		return false, err
+	}
+	if !mayRun {
+		return false, nil
 	}
 	key, err := b.bucket.StartRollCall(ctx)
 	if err != nil {
@@ -62,8 +68,11 @@ func (b *Backup) rollCall(ctx context.Context, timeout time.Duration, waiting fu
 			return false, err
 		}
 		answered, err = b.bucket.IsAnswered(ctx, key)
-		if answered || err != nil {
+		if err != nil {
 			return answered, err
+		}
+		if answered {
+			return true, nil
 		}
 	}
 	// If the bucket refuses deletions, the owner could not answer either, so do not go on.

@@ -203,8 +203,11 @@ func (b *Backup) RecoveryProblems(ctx context.Context) (problems []problem.Probl
 // a bucket.
 func DroppedProblems(ctx context.Context, store *images.Store) ([]problem.Problem, error) {
 	s, err := ReadStatus(ctx, store)
-	if err != nil || s.URL == "" || s.State != StateStopped {
+	if err != nil {
 		return nil, err
+	}
+	if s.URL == "" || s.State != StateStopped {
+		return nil, nil
 	}
 	p := backupDropped.New(fmt.Sprintf("The registry was backed up in %s, but now runs without a bucket, so nothing is backed up.", s.URL),
 		"Restart the registry, because a reload does not apply the configuration's bucket section. If that section is missing, restore it first.")

@@ -86,8 +86,11 @@ func (b *Backup) Purge(ctx context.Context, request Purge) (done Purged, err err
 	done.Snapshots, err = b.snapshotsWith(ctx, h, func(m *layout.Manifest) bool {
 		return slices.ContainsFunc(m.Blobs, func(d digest.Digest) bool { return slices.Contains(done.Blobs, d) })
 	})
-	if err != nil || request.DryRun {
+	if err != nil {
 		return done, err
+	}
+	if request.DryRun {
+		return done, nil
 	}
 	err = b.destroy(ctx, keys)
 	done.Versioned = s3.KeepsVersions(b.bucket.Client)

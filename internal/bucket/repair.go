@@ -80,12 +80,18 @@ func (b *Backup) heal(ctx context.Context, retries map[digest.Digest]time.Time) 
 func (b *Backup) refill(ctx context.Context) error {
 	repairs, err := state.RepairsRecord.Load(ctx, b.store)
 	r := &repairs.Value
-	if err != nil || r.Missing == "" {
+	if err != nil {
 		return err
 	}
+	if r.Missing == "" {
+		return nil
+	}
 	saved, err := state.Load(ctx, b.store)
-	if err != nil || !saved.Value.MayWrite() {
+	if err != nil {
 		return err
+	}
+	if !saved.Value.MayWrite() {
+		return nil
 	}
 	now := b.opt.Now()
 	if r.StillMissing(&saved.Value) == "" {
@@ -101,8 +107,11 @@ func (b *Backup) refill(ctx context.Context) error {
 		return repairs.Save(ctx)
 	}
 	requested, err := state.LastRequest(ctx, b.store)
-	if err != nil || requested >= r.Request || now.Sub(r.Requested).Abs() < refillSpacing {
+	if err != nil {
 		return err
+	}
+	if requested >= r.Request || now.Sub(r.Requested).Abs() < refillSpacing {
+		return nil
 	}
 	if _, err := state.RequestSync(ctx, b.store); err != nil {
 		return err

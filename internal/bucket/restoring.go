@@ -26,8 +26,11 @@ var ErrNotEmpty = errors.New(`the storage already holds a registry; restore into
 // IsNew reports whether a store has no repositories, and has never been connected to a backup.
 func IsNew(ctx context.Context, store *images.Store) (bool, error) {
 	saved, err := state.Load(ctx, store)
-	if err != nil || saved.Value.ID != "" {
+	if err != nil {
 		return false, err
+	}
+	if saved.Value.ID != "" {
+		return false, nil
 	}
 	return store.IsUnused(ctx)
 }

@@ -67,12 +67,19 @@ func (b *Backup) checkObjects(ctx context.Context, u *uploader, prefix string) (
 		return "", err
 	}
 	repairs, err := state.RepairsRecord.Load(ctx, b.store)
-	if known := repairs.Value.StillMissing(&saved.Value); known != "" || err != nil {
+	known := repairs.Value.StillMissing(&saved.Value)
+	if err != nil {
 		return known, err
 	}
+	if known != "" {
+		return known, nil
+	}
 	missing, blobs, err := b.findMissing(ctx, u, prefix)
-	if missing == "" || err != nil {
+	if err != nil {
 		return "", err
+	}
+	if missing == "" {
+		return "", nil
 	}
 	repairs.Value.Missing = missing
 	repairs.Value.Sample = blobs[:min(len(blobs), recordedBlobs)]
@@ -89,8 +96,11 @@ func (b *Backup) findMissing(ctx context.Context, u *uploader, prefix string) (d
 		return "the newest snapshot needs " + lost, nil, nil
 	}
 	blobs, err = b.missingBlobs(ctx, prefix, u.blobsWithPrefix(prefix))
-	if len(blobs) == 0 || err != nil {
+	if err != nil {
 		return "", nil, err
+	}
+	if len(blobs) == 0 {
+		return "", nil, nil
 	}
 	return fmt.Sprintf("a sample lacks %d of its blobs", len(blobs)), blobs, nil
 }
@@ -151,8 +161,11 @@ func (b *Backup) findLost(ctx context.Context, keys []string) (string, error) {
 	for _, key := range keys[:min(len(keys), sampledKeys)] {
 		exists := false
 		err := b.bucket.List(ctx, key, func(s3.Object) error { exists = true; return nil })
-		if err != nil || !exists {
+		if err != nil {
 			return key, err
+		}
+		if !exists {
+			return key, nil
 		}
 	}
 	return "", nil

@@ -72,11 +72,19 @@ func (e evidence) isEmpty(ctx context.Context, store *images.Store) (bool, error
 	if e.ID != "" || e.hasBackup == nil {
 		return false, nil
 	}
-	if isNew, err := IsNew(ctx, store); err != nil || !isNew {
+	isNew, err := IsNew(ctx, store)
+	if err != nil {
 		return false, err
 	}
-	if hasBackup, err := e.hasBackup(); err != nil || !hasBackup {
+	if !isNew {
+		return false, nil
+	}
+	hasBackup, err := e.hasBackup()
+	if err != nil {
 		return false, err
+	}
+	if !hasBackup {
+		return false, nil
 	}
 	// Check the store again, because the backup may be this registry's own: another member of its
 	// cluster may have written the first snapshot since the check above.
@@ -114,8 +122,11 @@ func (b *Backup) CheckBehind(ctx context.Context, timeout time.Duration) error {
 	listing, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	saved, err := state.Load(listing, b.store)
-	if err != nil || saved.Value.Branch == "" || !saved.Value.MayWrite() {
+	if err != nil {
 		return err
+	}
+	if saved.Value.Branch == "" || !saved.Value.MayWrite() {
+		return nil
 	}
 	saved, h, err := b.listAndLoad(listing)
 	if err != nil {
@@ -175,8 +186,11 @@ type Adopted struct{ Applied, Refused []string }
 // applies those of all other rivals, which may come from a staging copy.
 func (b *Backup) Adopt(ctx context.Context, foreign bool, revoke kinds.Revoke) (done Adopted, err error) {
 	saved, h, err := b.listAndLoad(ctx)
-	if err != nil || saved.Value.Restore != nil {
+	if err != nil {
 		return done, err
+	}
+	if saved.Value.Restore != nil {
+		return done, nil
 	}
 	s := &saved.Value
 	for _, rival := range s.Rivals(h) {

@@ -71,8 +71,11 @@ func (b *Backup) otherStoppers(s *stops) []stopper {
 // stopping.
 func (b *Backup) forgetStopped(ctx context.Context) error {
 	last, err := stopsRecord.Load(ctx, b.store)
-	if err != nil || !slices.ContainsFunc(last.Value.Members, isDone) {
+	if err != nil {
 		return err
+	}
+	if !slices.ContainsFunc(last.Value.Members, isDone) {
+		return nil
 	}
 	last.Value.Members = slices.DeleteFunc(last.Value.Members, isDone)
 	return last.Save(ctx)

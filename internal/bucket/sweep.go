@@ -55,8 +55,11 @@ func (b *Backup) sweep(ctx context.Context) error {
 		return err
 	}
 	h, err := b.bucket.History(ctx)
-	if err != nil || len(h.Open()) != 1 {
+	if err != nil {
 		return err
+	}
+	if len(h.Open()) != 1 {
+		return nil
 	}
 	cutoff := bucketTime(h).Add(-minAge)
 	remaining, err := s.selectObjects(ctx, cutoff, condemned)
@@ -76,8 +79,11 @@ func (b *Backup) sweep(ctx context.Context) error {
 	// snapshot, that snapshot was written after the condemnation, so its writer will see the
 	// condemnation and will not rely on these objects.
 	now, err := b.bucket.History(ctx)
-	if err != nil || len(now.Open()) != 1 {
+	if err != nil {
 		return err
+	}
+	if len(now.Open()) != 1 {
+		return nil
 	}
 	if err := s.keepNeeded(ctx, slices.DeleteFunc(now.Entries, func(e layout.Entry) bool { return h.Has(e.Name) })); err != nil {
 		return err
@@ -197,8 +203,12 @@ func (s *sweep) isMissing(ctx context.Context, d digest.Digest) (bool, error) {
 	if d == "" {
 		return false, nil
 	}
-	if kept, err := s.store.KnowsBlob(ctx, d); err != nil || !kept {
+	kept, err := s.store.KnowsBlob(ctx, d)
+	if err != nil {
 		return false, err
+	}
+	if !kept {
+		return false, nil
 	}
 	objects, err := s.bucket.ObjectsOf(ctx, d)
 	return len(objects) == 0, err

@@ -55,8 +55,11 @@ func (x *index) scan(ctx context.Context, from, to Key, f func(key Key, entry []
 			entry = it.Value()
 			return nil
 		})
-		if err != nil || !found {
+		if err != nil {
 			return err
+		}
+		if !found {
+			return nil
 		}
 		if err := ctx.Err(); err != nil {
 			return err

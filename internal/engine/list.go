@@ -33,8 +33,11 @@ func (l listEntry) name() string { return segmentName(l.id, l.salt) }
 // error if the file is damaged.
 func (s *DB) readList() (map[uint64]listEntry, error) {
 	b, err := s.readSmall(listFile)
-	if err != nil || b == nil {
+	if err != nil {
 		return nil, err
+	}
+	if b == nil {
+		return nil, nil
 	}
 	end := bytes.LastIndex(b, []byte("sum "))
 	var sum uint32

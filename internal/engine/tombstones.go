@@ -153,12 +153,18 @@ func (s *DB) neededTombstones(ctx context.Context, g *segment) (int64, error) {
 	}
 	var n int64
 	err := s.eachHeader(g, func(f *frame) error {
-		if err := ctx.Err(); err != nil || f.kind != kindDelete {
+		if err := ctx.Err(); err != nil {
 			return err
 		}
+		if f.kind != kindDelete {
+			return nil
+		}
 		cur, _, err := s.current(f.key)
-		if err != nil || cur != nil {
+		if err != nil {
 			return err
+		}
+		if cur != nil {
+			return nil
 		}
 		needed, err := s.mayBeOlder(ctx, g.id, &f.key)
 		if needed {

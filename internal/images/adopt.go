@@ -30,8 +30,11 @@ func (s *Store) AdoptBlob(ctx context.Context, repository string, d digest.Diges
 	ctx, cancel := s.db.Detach(ctx)
 	defer cancel()
 	linked, blob, err := s.db.ReadBlob(ctx, repository, d)
-	if err != nil || db.Visible(linked) && db.Visible(blob) {
+	if err != nil {
 		return err
+	}
+	if db.Visible(linked) && db.Visible(blob) {
+		return nil
 	}
 	if err := s.db.Announce(ctx, repository, d); err != nil {
 		return err
@@ -108,8 +111,11 @@ func (s *Store) AdoptManifest(ctx context.Context, repository string, d digest.D
 	}
 	key := db.ManifestKey(repository, d)
 	rec, err := s.records.Read(ctx, key)
-	if err != nil || rec != nil && !db.Visible(rec) && rec.Timestamp > originalPush {
+	if err != nil {
 		return err
+	}
+	if rec != nil && !db.Visible(rec) && rec.Timestamp > originalPush {
+		return nil
 	}
 	content, err := s.db.Content(ctx, old)
 	if err != nil {
@@ -157,8 +163,11 @@ func (s *Store) AdoptTag(ctx context.Context, repository, tag string, states []d
 	d := states[0].Digest
 	return s.db.Retry(ctx, "set tag "+repository+":"+tag, func(ts format.Timestamp) error {
 		t, err := s.db.ReadTag(ctx, repository, tag)
-		if err != nil || !t.Set.Before(states[0].Set) {
+		if err != nil {
 			return err
+		}
+		if !t.Set.Before(states[0].Set) {
+			return nil
 		}
 		if err := s.db.ScheduleReviews(ctx, ts, db.Review{Kind: db.ReviewManifest, Repository: repository, Digest: d}); err != nil {
 			return err

@@ -48,8 +48,11 @@ func (p *put) announceAll(ctx context.Context, ts format.Timestamp) (old *format
 			return nil, nil, err
 		}
 		old, tags, err = p.check(ctx, now, true)
-		if err != nil || len(rest) == 0 {
+		if err != nil {
 			return old, tags, err
+		}
+		if len(rest) == 0 {
+			return old, tags, nil
 		}
 	}
 }
@@ -233,8 +236,11 @@ func (p *put) checkOwner(rec *format.Record) error {
 		return fmt.Errorf(`cannot tell whether %s is followed: %w; run "repair"`, p.repository, kv.ErrCorrupt)
 	}
 	o, err := parseOwner(rec)
-	if err != nil || p.restore != nil {
+	if err != nil {
 		return err
+	}
+	if p.restore != nil {
+		return nil
 	}
 	return o.check(p.repository, p.By)
 }

@@ -98,19 +98,28 @@ func (s *Store) untagAttached(ctx context.Context, repository, tag string, d dig
 	// tag first, and the image's manifest second. A push writes them in the opposite order, so if
 	// the tag is from a new push, the manifest's record has changed too.
 	t, err := s.db.ReadTag(ctx, repository, tag)
-	if err != nil || t.Digest == "" {
+	if err != nil {
 		return err
 	}
+	if t.Digest == "" {
+		return nil
+	}
 	now, err := s.records.Read(ctx, rec.Name)
-	if err != nil || now == nil || now.Timestamp != rec.Timestamp {
+	if err != nil {
 		return err
+	}
+	if now == nil || now.Timestamp != rec.Timestamp {
+		return nil
 	}
 	if db.WasMirrored(rec) {
 		// A mirrored image can be fetched from upstream again, but an attachment that a client has
 		// pushed cannot. Keep the tag of such an attachment.
 		attached, err := s.records.Read(ctx, db.ManifestKey(repository, t.Digest))
-		if err != nil || db.Visible(attached) && !db.WasMirrored(attached) {
+		if err != nil {
 			return err
+		}
+		if db.Visible(attached) && !db.WasMirrored(attached) {
+			return nil
 		}
 	}
 	reviews := []db.Review{{Kind: db.ReviewManifest, Repository: repository, Digest: t.Digest}}

@@ -282,8 +282,11 @@ func (p *blobPut) keep(ctx context.Context, written *format.Record) (*format.Rec
 		return nil, err
 	}
 	blob, err = s.db.KeepBlob(ctx, blob)
-	if err != nil || db.Visible(blob) {
+	if err != nil {
 		return blob, err
+	}
+	if db.Visible(blob) {
+		return blob, nil
 	}
 	link, err := s.records.Read(ctx, db.LinkKey(p.repository, p.digest))
 	switch {
@@ -368,8 +371,12 @@ func (s *Store) deleteBlob(ctx context.Context, repository string, d digest.Dige
 // Holder returns the name of a repository from which the blob can be pulled, or "" if it finds
 // none.
 func (s *Store) Holder(ctx context.Context, d digest.Digest) (repository string, err error) {
-	if repository, err = s.mountable(ctx, "", d); err != nil || repository == "" {
+	repository, err = s.mountable(ctx, "", d)
+	if err != nil {
 		return "", err
+	}
+	if repository == "" {
+		return "", nil
 	}
 	_, err = s.Blob(ctx, repository, d)
 	if errors.Is(err, ErrBlobUnknown) {

@@ -96,11 +96,18 @@ func (s *Store) DeleteUntagged(ctx context.Context, repository string, d digest.
 // has deleted the manifest.
 func (s *Store) DeleteIfUntagged(ctx context.Context, repository string, d digest.Digest, actor string, confirm func() (bool, error)) (bool, error) {
 	rec, err := s.records.Read(ctx, db.ManifestKey(repository, d))
-	if err != nil || !db.Visible(rec) {
+	if err != nil {
 		return false, err
 	}
-	if confirmed, err := confirm(); err != nil || !confirmed {
+	if !db.Visible(rec) {
+		return false, nil
+	}
+	confirmed, err := confirm()
+	if err != nil {
 		return false, err
+	}
+	if !confirmed {
+		return false, nil
 	}
 	ctx, cancel := s.db.DetachFreeing(ctx)
 	defer cancel()
@@ -305,8 +312,11 @@ func (s *Store) FinishDeletion(ctx context.Context, repository string, d digest.
 // repository's list of manifests. Otherwise, it does nothing.
 func (s *Store) unlistIfListed(ctx context.Context, repository string, d digest.Digest, rec *format.Record, actor string) error {
 	manifests, err := s.records.List(ctx, db.ManifestsList(repository))
-	if err != nil || !manifests.Has(db.PackDigest(d)) {
+	if err != nil {
 		return err
+	}
+	if !manifests.Has(db.PackDigest(d)) {
+		return nil
 	}
 	return s.FinishDeletion(ctx, repository, d, rec, actor)
 }
@@ -337,8 +347,11 @@ func (s *Store) cleanUpAfterDeletion(ctx context.Context, repository string, d d
 	if err != nil {
 		return err
 	}
-	if err := s.UntagAttached(ctx, repository, d, rec, tags, actor); err != nil || manifests.Len() > 0 {
+	if err := s.UntagAttached(ctx, repository, d, rec, tags, actor); err != nil {
 		return err
+	}
+	if manifests.Len() > 0 {
+		return nil
 	}
 	return s.db.RemoveIfEmpty(ctx, repository)
 }

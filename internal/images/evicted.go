@@ -164,8 +164,11 @@ func (r *movingReader) WriteTo(w io.Writer) (total int64, err error) {
 // blob's size. It does nothing and returns 0 if the blob is not evicted.
 func (s *Store) Reload(ctx context.Context, d digest.Digest) (size int64, err error) {
 	rec, err := s.records.Read(ctx, db.BlobKey(d))
-	if err != nil || !rec.Exists() || rec.Evicted == nil {
+	if err != nil {
 		return 0, err
+	}
+	if !rec.Exists() || rec.Evicted == nil {
+		return 0, nil
 	}
 	r := s.ReadRecord(ctx, d, rec, 0, -1) // The reader verifies the digest.
 	defer r.Close()

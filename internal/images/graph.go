@@ -47,8 +47,11 @@ type Link struct {
 // marked for deletion.
 func (s *Store) Link(ctx context.Context, repository string, d digest.Digest) (_ Link, found bool, err error) {
 	link, blob, err := s.db.ReadBlob(ctx, repository, d)
-	if err != nil || !db.Visible(link) || !db.Visible(blob) {
+	if err != nil {
 		return Link{}, false, err
+	}
+	if !db.Visible(link) || !db.Visible(blob) {
+		return Link{}, false, nil
 	}
 	return Link{Size: blob.Size(), Written: link.Timestamp}, true, nil
 }

@@ -134,8 +134,11 @@ func (f *holdFinder) find(ctx context.Context, users db.Users) error {
 		default:
 			f.addFormerIndex(user)
 		}
-		if err != nil || f.Holder != "" {
+		if err != nil {
 			return err
+		}
+		if f.Holder != "" {
+			return nil
 		}
 	}
 	m, err := db.DescribeManifest(f.Digest, f.Record)

@@ -178,8 +178,11 @@ func (p *put) decideImmutable(ctx context.Context, changes []tagChange) error {
 func (p *put) applyDecision(ctx context.Context, tag string, d digest.Digest) error {
 	s := p.store
 	t, err := s.db.ReadTag(ctx, p.repository, tag)
-	if err != nil || t.Digest != "" {
+	if err != nil {
 		return err
+	}
+	if t.Digest != "" {
+		return nil
 	}
 	m, err := s.Manifest(ctx, p.repository, d)
 	if errors.Is(err, ErrManifestUnknown) {

@@ -45,8 +45,12 @@ func (s *Store) MountSource(ctx context.Context, mayBeSource func(repository str
 		if !mayBeSource(e.Name) {
 			continue
 		}
-		if source, err := s.mountable(ctx, e.Name, d); source != "" || err != nil {
+		source, err := s.mountable(ctx, e.Name, d)
+		if err != nil {
 			return source, err
+		}
+		if source != "" {
+			return source, nil
 		}
 	}
 	return "", nil

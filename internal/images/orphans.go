@@ -134,8 +134,11 @@ func (s *Store) childrenOfErased(
 // only to deleted images. tags is the repository's tag list.
 func (s *Store) Dependents(ctx context.Context, repository string, d digest.Digest, tags *store.List) (list []digest.Digest, err error) {
 	rec, err := s.records.Read(ctx, db.ManifestKey(repository, d))
-	if err != nil || rec == nil {
+	if err != nil {
 		return nil, err
+	}
+	if rec == nil {
+		return nil, nil
 	}
 	if db.Visible(rec) || db.Restorable(rec) {
 		doc, err := s.db.Document(ctx, d, rec)

@@ -88,8 +88,11 @@ func (s *Store) ListPurge(ctx context.Context, tombstone *format.Record) error {
 // call has succeeded for a store, later calls do nothing.
 func (s *Store) ListEarlierPurges(ctx context.Context) error {
 	list, err := s.records.List(ctx, db.PurgedList)
-	if err != nil || list.Fence() != 0 || s.opt.ReadOnly {
+	if err != nil {
 		return err
+	}
+	if list.Fence() != 0 || s.opt.ReadOnly {
+		return nil
 	}
 	if err := s.records.Each(ctx, func(rec *format.Record) error { return s.ListPurge(ctx, rec) }); err != nil {
 		return err
@@ -138,8 +141,11 @@ func (s *Store) LacksPurge(ctx context.Context, m PurgeMarker) (bool, error) {
 // registry received at the given time, nor a purge or a later deletion of that manifest.
 func (s *Store) LacksManifest(ctx context.Context, repository string, d digest.Digest, pushed time.Time) (bool, error) {
 	rec, err := s.records.Read(ctx, db.ManifestKey(repository, d))
-	if err != nil || db.Visible(rec) {
+	if err != nil {
 		return false, err
+	}
+	if db.Visible(rec) {
+		return false, nil
 	}
 	_, purged := purgeMarkerOf(rec)
 	return !purged && (rec == nil || rec.Mtime.Time().Before(pushed)), nil
@@ -152,8 +158,12 @@ func (l *Loader) AddPurge(ctx context.Context, m PurgeMarker) error {
 	if err := errors.Join(CheckRepository(m.Repository), CheckDigest(m.Digest)); err != nil {
 		return err
 	}
-	if exists, err := l.store.HasContentOf(ctx, m); err != nil || exists {
+	exists, err := l.store.HasContentOf(ctx, m)
+	if err != nil {
 		return err
+	}
+	if exists {
+		return nil
 	}
 	ts := l.Timestamp(timestampOf(m.Erased))
 	return l.add(ctx, func(b *batch) {

@@ -227,8 +227,11 @@ func (r *remover) removeManifests(ctx context.Context, indexes bool) (used error
 				return err
 			})
 		}
-		if err := g.Wait(); err != nil || !more {
+		if err := g.Wait(); err != nil {
 			return used, err
+		}
+		if !more {
+			return used, nil
 		}
 		after = page[len(page)-1].Name
 	}

@@ -167,15 +167,22 @@ func (s *Snapshot) Repository(name string) *RepositorySnapshot {
 // lost, and may therefore lack entries.
 func (r *RepositorySnapshot) Damaged(ctx context.Context) (bool, error) {
 	manifests, tags, err := r.db.Lists(ctx, r.name)
-	if err != nil || manifests.Damaged() || tags.Damaged() || manifests.Empty() == tags.Empty() {
+	if err != nil {
 		return manifests.Damaged() || tags.Damaged(), err
+	}
+	if manifests.Damaged() || tags.Damaged() || manifests.Empty() == tags.Empty() {
+		return manifests.Damaged() || tags.Damaged(), nil
 	}
 	// One of the two lists is empty, and the other is not. That is valid as long as no tag exists.
 	// If a tag does exist, the empty list must have been lost, because a push adds entries to both
 	// lists before it writes the tag's record. Read the lists again before reporting the loss,
 	// because the tag may have been pushed after the first read.
-	if tagged, err := r.hasTag(ctx, manifests, tags); err != nil || !tagged {
+	tagged, err := r.hasTag(ctx, manifests, tags)
+	if err != nil {
 		return false, err
+	}
+	if !tagged {
+		return false, nil
 	}
 	manifests, tags, err = r.db.Lists(ctx, r.name)
 	return err == nil && (manifests.Empty() || tags.Empty()), err
@@ -226,8 +233,11 @@ func (r *RepositorySnapshot) Tags(ctx context.Context, f func(TagSnapshot) error
 		g.Go(func() error {
 			t, err := r.Tag(gctx, e.Name)
 			t.Lost = t.Lost && !e.Dropped()
-			if err != nil || len(t.States) == 0 && t.Decided == "" && !t.Lost {
+			if err != nil {
 				return err
+			}
+			if len(t.States) == 0 && t.Decided == "" && !t.Lost {
+				return nil
 			}
 			one.Lock()
 			defer one.Unlock()
@@ -278,8 +288,11 @@ func (r *RepositorySnapshot) Tag(ctx context.Context, name string) (TagSnapshot,
 	target, err := r.target(ctx, states[0])
 	// Even a deleted manifest leaves a tombstone, so a missing record means that data was lost.
 	t.Lost = target == nil
-	if err != nil || !r.existed(target) {
+	if err != nil {
 		return t, err
+	}
+	if !r.existed(target) {
+		return t, nil
 	}
 	t.States = states
 	t.Pushed, err = r.db.LastPush(ctx, r.name, name, states[0])
@@ -318,8 +331,11 @@ func (r *RepositorySnapshot) manifest(ctx context.Context, d digest.Digest, notB
 // treat the manifest as existing at the time of the snapshot.
 func (r *RepositorySnapshot) readManifest(ctx context.Context, d digest.Digest) (*format.Record, error) {
 	stored, err := r.records.Read(ctx, db.ManifestKey(r.name, d))
-	if err != nil || stored == nil {
+	if err != nil {
 		return nil, err
+	}
+	if stored == nil {
+		return nil, nil
 	}
 	rec := &format.Record{State: stored.State, Timestamp: stored.Timestamp, Mtime: stored.Mtime, Name: stored.Name, Attrs: stored.Attrs}
 	if rec.State != format.StateDeleting || rec.Mtime > r.at {
@@ -340,8 +356,11 @@ func (r *RepositorySnapshot) readManifest(ctx context.Context, d digest.Digest) 
 // then describes a different deletion.
 func (r *RepositorySnapshot) deletedSince(ctx context.Context, tagDeletion db.TagChange) (bool, error) {
 	rec, err := r.manifest(ctx, tagDeletion.With, time.Time{})
-	if err != nil || rec == nil || rec.State != format.StateDeleting && rec.State != format.StateDeleted {
+	if err != nil {
 		return false, err
+	}
+	if rec == nil || rec.State != format.StateDeleting && rec.State != format.StateDeleted {
+		return false, nil
 	}
 	return rec.Mtime > r.at && (tagDeletion.Version == 0 || tagDeletion.Version == db.DeletedVersion(rec).Step(0)), nil
 }
@@ -394,8 +413,11 @@ func (r *RepositorySnapshot) Manifests(ctx context.Context, f func(digest.Digest
 			ctx, release := store.AsWorker(gctx)
 			defer release()
 			rec, err := r.readManifest(ctx, d)
-			if err != nil || !r.existed(rec) || rec.State == format.StateCondemned && rec.Mtime <= r.at {
+			if err != nil {
 				return err
+			}
+			if !r.existed(rec) || rec.State == format.StateCondemned && rec.Mtime <= r.at {
+				return nil
 			}
 			one.Lock()
 			defer one.Unlock()

@@ -68,8 +68,12 @@ type TagState struct {
 // read-only registry whose storage has no ID yet.
 func (s *Store) ID(ctx context.Context) (string, error) {
 	if s.opt.ReadOnly {
-		if rec, err := s.records.Read(ctx, db.SharedSecretKey); err != nil || !db.Visible(rec) {
+		rec, err := s.records.Read(ctx, db.SharedSecretKey)
+		if err != nil {
 			return "", err
+		}
+		if !db.Visible(rec) {
+			return "", nil
 		}
 	}
 	secret, err := s.SharedSecret(ctx)

@@ -74,8 +74,11 @@ func (s *Store) AddHistory(ctx context.Context, repository, tag string, states [
 	defer unlock()
 	return s.db.Retry(ctx, "add the history of "+repository+":"+tag, func(ts format.Timestamp) error {
 		t, err := s.db.ReadTag(ctx, repository, tag)
-		if err != nil || t.Digest == "" || len(t.History) > 0 || len(states) == 0 {
+		if err != nil {
 			return err
+		}
+		if t.Digest == "" || len(t.History) > 0 || len(states) == 0 {
+			return nil
 		}
 		rec, err := (&db.Tag{Name: tag}).RecordWithHistory(repository, append([]db.TagChange{t.TagChange}, states...), ts)
 		if err != nil {

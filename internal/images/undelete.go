@@ -241,8 +241,11 @@ func (u *undeletion) previousBuild(ctx context.Context, t *db.Tag) (int, error) 
 			return i, nil
 		default:
 			previous, err := u.documentOrEmpty(ctx, c.Digest)
-			if err != nil || !IsBuildKitAttestation(previous) {
+			if err != nil {
 				return i, err
+			}
+			if !IsBuildKitAttestation(previous) {
+				return i, nil
 			}
 		}
 	}
@@ -388,8 +391,11 @@ func (u *undeletion) push(ctx context.Context, p *put, set []*db.Tag) error {
 func (u *undeletion) restoreReference(ctx context.Context, name string, r db.Reference, manifestDeletedAt format.Timestamp) error {
 	if r.Child {
 		rec, err := u.records.Read(ctx, db.ManifestKey(u.request.Repository, r.Digest))
-		if err != nil || db.Visible(rec) {
+		if err != nil {
 			return err
+		}
+		if db.Visible(rec) {
+			return nil
 		}
 		if db.Restorable(rec) {
 			return u.restoreManifest(ctx, r.Digest)
@@ -422,10 +428,12 @@ func (u *undeletion) restoreReference(ctx context.Context, name string, r db.Ref
 	if blob, err = u.records.Read(ctx, db.BlobKey(r.Digest)); err == nil {
 		blob, err = u.db.KeepBlob(ctx, blob)
 	}
-	if err != nil || !db.Visible(blob) {
-		// If the blob is gone, err is nil, and no error is reported here. The caller goes on to
-		// push the manifest, and that push reports the missing blob.
+	if err != nil {
 		return err
+	}
+	if !db.Visible(blob) {
+		// The caller goes on to push the manifest, and that push reports the missing blob.
+		return nil
 	}
 	claim, err := u.db.ClaimForUndo(ctx, u.request.Repository, db.QuotaItem{Kind: db.ItemBlob, Repository: u.request.Repository, Digest: r.Digest, Size: blob.Size()})
 	if err != nil {
@@ -514,8 +522,11 @@ func (u *undeletion) tagsDeletedWith(ctx context.Context, d digest.Digest, rec *
 // again since. The result includes the manifest's attached tags.
 func (s *Store) DeletedTags(ctx context.Context, repository string, d digest.Digest) (names []string, err error) {
 	rec, err := s.records.Read(ctx, db.ManifestKey(repository, d))
-	if err != nil || !db.Restorable(rec) {
+	if err != nil {
 		return nil, err
+	}
+	if !db.Restorable(rec) {
+		return nil, nil
 	}
 	u := &undeletion{Store: s, request: Undelete{Repository: repository}}
 	tags, err := u.tagsDeletedWith(ctx, d, rec)

@@ -249,8 +249,11 @@ func (s *Store) Append(ctx context.Context, repository, id string, offset int64,
 		next, err := store.ShareSync(ctx, s.records, func(ctx context.Context) (*format.Record, error) {
 			return s.appendPiece(ctx, repository, id, base, declared, p)
 		})
-		if err != nil || !p.more {
+		if err != nil {
 			return uploadOf(id, cmp.Or(next, base)), err
+		}
+		if !p.more {
+			return uploadOf(id, cmp.Or(next, base)), nil
 		}
 		first, err := io.ReadAll(io.LimitReader(r, 1))
 		if len(first) == 0 {
@@ -431,8 +434,11 @@ func (s *Store) writeRest(
 	ctx context.Context, w *store.ContentWriter, r io.Reader, algorithm digest.Algorithm, upload *format.Record,
 ) (sum hash.Hash, err error) {
 	sum, err = s.hasher(algorithm, upload)
-	if err != nil || r == nil {
+	if err != nil {
 		return sum, err
+	}
+	if r == nil {
+		return sum, nil
 	}
 	w.Sum = sum
 	if _, err = w.ReadFrom(r); err != nil && ctx.Err() != nil {

@@ -225,8 +225,11 @@ func (c *client) Parts(ctx context.Context, u Upload) (map[int]string, error) {
 			for _, p := range page.ObjectParts {
 				etags[p.PartNumber] = strings.Trim(p.ETag, `"`)
 			}
-			if err != nil || !page.IsTruncated || page.NextPartNumberMarker <= marker {
+			if err != nil {
 				return err
+			}
+			if !page.IsTruncated || page.NextPartNumberMarker <= marker {
+				return nil
 			}
 			marker = page.NextPartNumberMarker
 		}

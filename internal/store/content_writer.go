@@ -400,8 +400,11 @@ func (w *ContentWriter) releaseSegments(segs []*segment) {
 // w.mu.
 func (w *ContentWriter) sendShort() error {
 	whole := w.buffered() == w.chunk
-	if err := w.send(); err != nil || whole {
+	if err := w.send(); err != nil {
 		return err
+	}
+	if whole {
+		return nil
 	}
 	w.open = false
 	w.intent = nil

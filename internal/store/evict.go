@@ -32,8 +32,11 @@ func (s *Records) Evict(ctx context.Context, rec *format.Record, object string) 
 	next.Content = format.Content{}
 	next.Inline = nil
 	next.Evicted = &format.Evicted{Size: rec.Size(), Object: object}
-	if err := s.Replace(ctx, &next, rec); err != nil || rec.Content.Empty() {
+	if err := s.Replace(ctx, &next, rec); err != nil {
 		return err
+	}
+	if rec.Content.Empty() {
+		return nil
 	}
 	_, err := s.Destroy(ctx, rec.Content, rec.Name)
 	return err

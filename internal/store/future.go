@@ -84,8 +84,11 @@ func (s *Records) newestTimestamp(ctx context.Context, item quorum.Item) (format
 		return list.newest, nil
 	}
 	rec, err := s.Read(ctx, item.Name)
-	if err != nil || rec == nil {
+	if err != nil {
 		return 0, err
+	}
+	if rec == nil {
+		return 0, nil
 	}
 	return rec.Timestamp, nil
 }

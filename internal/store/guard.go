@@ -41,8 +41,11 @@ func listDamaged(name string) error {
 // context's Gaps. It sends no request if the storage has never lost records.
 func (s *Records) CheckComplete(ctx context.Context) error {
 	loss, err := s.PendingLoss(ctx)
-	if err != nil || loss.IsZero() {
+	if err != nil {
 		return err
+	}
+	if loss.IsZero() {
+		return nil
 	}
 	gapsOf(ctx).update(func(g *Gaps) { g.lostAt = loss })
 	return CheckGaps(ctx, AnyList)
@@ -177,8 +180,12 @@ func (s *Records) MayLackRevocations(ctx context.Context, damaged string) (bool,
 	if revocations == "" {
 		return false, nil
 	}
-	if loss, err := s.PendingLoss(ctx); err != nil || !loss.IsZero() {
+	loss, err := s.PendingLoss(ctx)
+	if err != nil {
 		return true, err
+	}
+	if !loss.IsZero() {
+		return true, nil
 	}
 	return s.IsListDamaged(ctx, revocations)
 }

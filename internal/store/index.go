@@ -14,8 +14,12 @@ func (s *Records) HasCompleteIndex(ctx context.Context) (bool, error) {
 	if s.opt.LastLoss == nil {
 		return false, nil
 	}
-	if loss, err := s.PendingLoss(ctx); err != nil || !loss.IsZero() {
+	loss, err := s.PendingLoss(ctx)
+	if err != nil {
 		return false, err
+	}
+	if !loss.IsZero() {
+		return false, nil
 	}
 	suspension, err := s.Suspension(ctx)
 	return err == nil && suspension.IsZero(), err

@@ -83,8 +83,11 @@ const (
 func (j *Journal) awaitIdle(ctx context.Context, maxWait time.Duration) error {
 	for range maxWait / compactDelay {
 		before := j.length()
-		if err := sleep.For(ctx, compactDelay); err != nil || j.length() == before {
+		if err := sleep.For(ctx, compactDelay); err != nil {
 			return err
+		}
+		if j.length() == before {
+			return nil
 		}
 	}
 	return nil

@@ -309,8 +309,11 @@ func checkListName(name string) error {
 // A damaged list fails with ErrListDamaged, unless package schema or a Gaps tolerates it.
 func (s *Records) List(ctx context.Context, name string) (*List, error) {
 	list, err := s.SalvageList(ctx, name)
-	if err != nil || !list.damaged {
+	if err != nil {
 		return list, err
+	}
+	if !list.damaged {
+		return list, nil
 	}
 	return s.tolerate(ctx, list)
 }

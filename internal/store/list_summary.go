@@ -71,9 +71,12 @@ func compactSummarized(ctx context.Context, j *Journal, isWorthwhile func(before
 		length += uint64(len(frame))
 		View(j, func(summary ListSummary) { filter.add(summary, &e, frame) })
 	})
-	// Give up if the log differs from the one that the summary was built from.
-	if err != nil || length != summarized.Used || crc.Sum32() != summarized.sum {
+	if err != nil {
 		return 0, err
+	}
+	// Give up if the log differs from the one that the summary was built from.
+	if length != summarized.Used || crc.Sum32() != summarized.sum {
+		return 0, nil
 	}
 	if filter.size > maxCompacted || !isWorthwhile(int(length), filter.size) {
 		return length, nil

@@ -36,8 +36,11 @@ func (s *Records) unhandledLoss(ctx context.Context, last func() time.Time, name
 		return time.Time{}, nil
 	}
 	rec, err := s.Read(ctx, name)
-	if err != nil || !rec.Exists() || !bytes.Equal(rec.Inline, encodeLoss(loss)) {
+	if err != nil {
 		return loss, err
+	}
+	if !rec.Exists() || !bytes.Equal(rec.Inline, encodeLoss(loss)) {
+		return loss, nil
 	}
 	handled.Store(loss.UnixNano())
 	return time.Time{}, nil

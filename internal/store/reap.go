@@ -150,8 +150,11 @@ func (s *Records) Needed(ctx context.Context, id format.ContentID, paths []strin
 // bring the file back.
 func (s *Records) removeTombstone(ctx context.Context, p string) (removed bool, err error) {
 	rec, err := s.groups.ReadRecordEverywhere(ctx, p)
-	if err != nil || rec == nil || rec.Exists() {
+	if err != nil {
 		return false, err
+	}
+	if rec == nil || rec.Exists() {
+		return false, nil
 	}
 	if err := s.groups.CheckHealthy(ctx); err != nil {
 		return false, err

@@ -159,8 +159,11 @@ func (s *Records) Save(ctx context.Context, name string, value []byte) error {
 // Load returns the value that Save has stored under a name, or nil if there is none.
 func (s *Records) Load(ctx context.Context, name string) ([]byte, error) {
 	rec, err := s.Read(ctx, name)
-	if err != nil || rec == nil || !rec.Exists() {
+	if err != nil {
 		return nil, err
+	}
+	if rec == nil || !rec.Exists() {
+		return nil, nil
 	}
 	return rec.Inline, nil
 }

@@ -26,8 +26,12 @@ func (s *Records) Suspension(ctx context.Context) (time.Time, error) {
 // CheckNotSuspended fails with ErrSuspended during a suspension. Call it before you permit anything
 // because it is neither blocked nor revoked.
 func (s *Records) CheckNotSuspended(ctx context.Context) error {
-	if since, err := s.Suspension(ctx); err != nil || since.IsZero() {
+	since, err := s.Suspension(ctx)
+	if err != nil {
 		return err
+	}
+	if since.IsZero() {
+		return nil
 	}
 	return ErrSuspended
 }

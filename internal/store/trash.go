@@ -59,8 +59,11 @@ func (s *Records) firstWaitingHour() int64 {
 // is left unchanged.
 func (s *Records) InitTrash(ctx context.Context) error {
 	cursor, lost, err := s.TrashCursor(ctx)
-	if err != nil || cursor != 0 || lost {
+	if err != nil {
 		return err
+	}
+	if cursor != 0 || lost {
+		return nil
 	}
 	return s.writeTrashCursor(ctx, s.firstWaitingHour(), false)
 }
@@ -196,8 +199,11 @@ func (s *Records) emptyHour(ctx context.Context, h int64, skips *Skips) (Reaped,
 			}
 		})
 	}
-	if err != nil || !found {
+	if err != nil {
 		return r, err
+	}
+	if !found {
+		return r, nil
 	}
 	return r, skips.Tolerate(s.groups.RemoveEverywhere(ctx, format.TrashKey(h)))
 }

@@ -87,8 +87,11 @@ func (s *Records) Admit(ctx context.Context, size int64) error {
 func (s *Records) read(ctx context.Context, name string) (*format.Record, error) {
 	if w := workerOf(ctx); w != nil {
 		rec, isSmall, err := s.groups.ReadSmallRecord(ctx, name, LargeRead)
-		if err != nil || isSmall {
+		if err != nil {
 			return rec, err
+		}
+		if isSmall {
+			return rec, nil
 		}
 		if err := w.acquire(ctx, s.slots); err != nil {
 			return nil, err

@@ -537,8 +537,11 @@ func pack(dir, name string) error {
 			return err
 		}
 		info, err := d.Info()
-		if err != nil || !info.IsDir() && !info.Mode().IsRegular() || path == dir {
+		if err != nil {
 			return err
+		}
+		if !info.IsDir() && !info.Mode().IsRegular() || path == dir {
+			return nil
 		}
 		inside, err := filepath.Rel(dir, path)
 		if err != nil {
@@ -549,8 +552,11 @@ func pack(dir, name string) error {
 		if !info.IsDir() {
 			h.Typeflag, h.Size = tar.TypeReg, info.Size()
 		}
-		if err := archive.WriteHeader(h); err != nil || info.IsDir() {
+		if err := archive.WriteHeader(h); err != nil {
 			return err
+		}
+		if info.IsDir() {
+			return nil
 		}
 		content, err := os.Open(path)
 		if err != nil {

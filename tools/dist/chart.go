@@ -28,8 +28,11 @@ func (r *release) chart() error {
 		}
 		w := tar.NewWriter(z)
 		err = filepath.WalkDir(chartDir, func(path string, d fs.DirEntry, err error) error { // WalkDir's lexical order keeps the archive reproducible
-			if err != nil || d.IsDir() {
+			if err != nil {
 				return err
+			}
+			if d.IsDir() {
+				return nil
 			}
 			b, err := os.ReadFile(path)
 			if err != nil {

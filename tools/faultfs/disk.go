@@ -158,8 +158,11 @@ func (d *disk) evict() error {
 
 func (d *disk) eachFile(do func(path string, ino uint64, size int64) error) error {
 	return filepath.WalkDir(d.files, func(path string, e fs.DirEntry, err error) error {
-		if err != nil || !e.Type().IsRegular() {
+		if err != nil {
 			return err
+		}
+		if !e.Type().IsRegular() {
+			return nil
 		}
 		info, err := e.Info()
 		if err != nil {

@@ -183,8 +183,11 @@ func blobPath(repo, digest string) string { return "/v2/" + repo + "/blobs/" + d
 func (c *Client) HasBlob(ctx context.Context, repo string, b *Blob) (bool, error) {
 	resp, err := c.call(ctx, request{method: http.MethodHead, path: blobPath(repo, b.Digest),
 		wants: []int{http.StatusOK, http.StatusNotFound}})
-	if err != nil || resp.StatusCode == http.StatusNotFound {
+	if err != nil {
 		return false, err
+	}
+	if resp.StatusCode == http.StatusNotFound {
+		return false, nil
 	}
 	if resp.ContentLength != b.Size {
 		return false, fmt.Errorf("HEAD of %s reports %d bytes, expected %d", b.Digest, resp.ContentLength, b.Size)

@@ -67,8 +67,11 @@ func (b *Bench) pushLarge(ctx context.Context, n int, chunk int64) error {
 	err := b.measure(ctx, n, n, float64(size)/mib, func(ctx context.Context, i int) error {
 		return b.Client.PushBlob(ctx, repo, blobs[i], chunk)
 	})
-	if err != nil || b.result.Failed > 0 {
+	if err != nil {
 		return err
+	}
+	if b.result.Failed > 0 {
+		return nil
 	}
 	return all(ctx, n, func(ctx context.Context, i int) error { return b.Client.PullBlob(ctx, repo, blobs[i]) })
 }
@@ -180,8 +183,11 @@ func (b *Bench) mountBlobs(ctx context.Context, workers int) error {
 		repo, blob := to(i)
 		return b.Client.Mount(ctx, repo, from, blob)
 	})
-	if err != nil || b.result.Failed > 0 {
+	if err != nil {
 		return err
+	}
+	if b.result.Failed > 0 {
+		return nil
 	}
 	return all(ctx, b.Scale.Mounts, func(ctx context.Context, i int) error {
 		repo, blob := to(i)

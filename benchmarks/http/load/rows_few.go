@@ -44,8 +44,11 @@ func fewRepositories(ctx context.Context, b *Bench) error {
 	err = b.measure(ctx, fewClients, b.Scale.Repositories, 1, func(ctx context.Context, i int) error {
 		return b.mountImage(ctx, repo(i), from, "1", image)
 	})
-	if err != nil || b.result.Failed > 0 {
+	if err != nil {
 		return err
+	}
+	if b.result.Failed > 0 {
+		return nil
 	}
 	return all(ctx, b.Scale.Repositories, func(ctx context.Context, i int) error { return b.Client.PullImage(ctx, repo(i), "1", image) })
 }

@@ -33,8 +33,11 @@ func (b *Bench) pushImages(ctx context.Context, workers int, images []*Image) er
 	err := b.measure(ctx, workers, len(images), 1, func(ctx context.Context, i int) error {
 		return b.Client.PushImage(ctx, b.smallRepo(i), b.tag(i), images[i])
 	})
-	if err != nil || b.result.Failed > 0 {
+	if err != nil {
 		return err
+	}
+	if b.result.Failed > 0 {
+		return nil
 	}
 	return all(ctx, len(images), func(ctx context.Context, i int) error {
 		return b.Client.PullImage(ctx, b.smallRepo(i), b.tag(i), images[i])
@@ -73,8 +76,11 @@ func (b *Bench) addTags(ctx context.Context, workers, tags int) error {
 	err = b.measure(ctx, workers, tags, 1, func(ctx context.Context, n int) error {
 		return b.Client.PutManifest(ctx, repo, b.tag(n), i)
 	})
-	if err != nil || b.result.Failed > 0 {
+	if err != nil {
 		return err
+	}
+	if b.result.Failed > 0 {
+		return nil
 	}
 	return all(ctx, tags, func(ctx context.Context, n int) error { return b.Client.GetManifest(ctx, repo, b.tag(n), i) })
 }
@@ -173,8 +179,11 @@ func newRepositories(ctx context.Context, b *Bench) error {
 	err := b.measure(ctx, clients, len(images), 1, func(ctx context.Context, i int) error {
 		return b.Client.PushImage(ctx, repo(i), "1", images[i])
 	})
-	if err != nil || b.result.Failed > 0 {
+	if err != nil {
 		return err
+	}
+	if b.result.Failed > 0 {
+		return nil
 	}
 	return all(ctx, len(images), func(ctx context.Context, i int) error { return b.Client.PullImage(ctx, repo(i), "1", images[i]) })
 }
@@ -237,8 +246,11 @@ func (b *Bench) deleteTagged(ctx context.Context, workers, manifests int) error 
 	err = b.measure(ctx, workers, len(images), 1, func(ctx context.Context, n int) error {
 		return b.Client.DeleteManifest(ctx, repo, images[n])
 	})
-	if err != nil || b.result.Failed > 0 {
+	if err != nil {
 		return err
+	}
+	if b.result.Failed > 0 {
+		return nil
 	}
 	err = all(ctx, len(images), func(ctx context.Context, n int) error {
 		if err := b.Client.Missing(ctx, repo, images[n].Manifest.Digest); err != nil {
@@ -246,8 +258,11 @@ func (b *Bench) deleteTagged(ctx context.Context, workers, manifests int) error 
 		}
 		return b.Client.Missing(ctx, repo, b.tag(n))
 	})
-	if err != nil || b.Grown != "" {
+	if err != nil {
 		return err
+	}
+	if b.Grown != "" {
+		return nil
 	}
 	left, err := b.Client.Tags(ctx, repo, "", 0, 0)
 	if want := b.Unique + "-" + b.row; err == nil && !slices.Equal(left, []string{want}) {

@@ -301,8 +301,12 @@ func (r *repositoryCapture) write(ctx context.Context, d digest.Digest, content 
 		return err
 	}
 	defer free()
-	if ok, err := r.layouts.Link(r.name, d, int64(len(content))); ok || err != nil {
+	ok, err := r.layouts.Link(r.name, d, int64(len(content)))
+	if err != nil {
 		return err
+	}
+	if ok {
+		return nil
 	}
 	return r.layouts.Add(r.name, d, func(w io.Writer) error {
 		_, err := w.Write(content)
@@ -404,8 +408,12 @@ func (c *capture) copyBlob(ctx context.Context, name string, b *images.Blob) err
 		return err
 	}
 	defer free()
-	if ok, err := c.layouts.Link(name, b.Digest, b.Size); err != nil || ok {
+	ok, err := c.layouts.Link(name, b.Digest, b.Size)
+	if err != nil {
 		return err
+	}
+	if ok {
+		return nil
 	}
 	select {
 	case c.slots <- struct{}{}:

@@ -112,16 +112,22 @@ func (r *run) checkDigest(ctx context.Context, s *check.Copies) ([]check.Finding
 	if errors.Is(err, format.ErrDamaged) {
 		return nil, nil // The record itself is damaged, which Scrub reports.
 	}
-	if err != nil || rec == nil {
+	if err != nil {
 		return nil, err
+	}
+	if rec == nil {
+		return nil, nil
 	}
 	afterRead := r.throttle
 	if r.opt.chunks == nil { // In a repair, Scrub has just checked the disks.
 		afterRead = r.checkOnDisk(ctx, s, rec)
 	}
 	f, err := r.integrity.CheckDigest(ctx, name, rec, afterRead)
-	if f == nil || err != nil {
+	if err != nil {
 		return nil, err
+	}
+	if f == nil {
+		return nil, nil
 	}
 	if !r.opt.DryRun && f.Problem == check.WrongDigest {
 		marked, err := r.checker.Quarantine(ctx, name)

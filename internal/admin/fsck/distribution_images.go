@@ -71,8 +71,12 @@ func (r *run) checkDistributionTag(ctx context.Context, repository, tag, dir str
 	name := repository + ":" + tag
 	b, err := r.files.Get(ctx, distpath.TagLink(repository, tag))
 	if isMissing(err) {
-		if young, err := r.isRecentTag(ctx, dir); err != nil || young {
+		young, err := r.isRecentTag(ctx, dir)
+		if err != nil {
 			return err
+		}
+		if young {
+			return nil
 		}
 		r.report(check.Finding{Problem: check.TagWithoutManifest, Path: name, Detail: "listed, but points to nothing",
 			Remedy: "push the tag again, or delete it"})
@@ -88,8 +92,11 @@ func (r *run) checkDistributionTag(ctx context.Context, repository, tag, dir str
 	}
 	link := distpath.ManifestLink(repository, dgst)
 	_, there, err := r.exists(ctx, link)
-	if err != nil || there {
+	if err != nil {
 		return err
+	}
+	if there {
+		return nil
 	}
 	// A tag that has been deleted or changed concurrently is not a finding.
 	again, err := r.files.Get(ctx, distpath.TagLink(repository, tag))
@@ -120,8 +127,11 @@ func (r *run) isRecentTag(ctx context.Context, dir string) (bool, error) {
 	if isMissing(err) {
 		return true, nil
 	}
-	if err != nil || !empty {
+	if err != nil {
 		return young, err
+	}
+	if !empty {
+		return young, nil
 	}
 	// An empty directory has no timestamp that would show its age. Wait and check again, because a
 	// push never leaves a directory empty for long.
@@ -227,8 +237,12 @@ func (r *run) checkDistributionLayer(ctx context.Context, repository, name strin
 		}, nil
 	}
 	link := distpath.LayerLink(repository, dgst)
-	if _, there, err = r.exists(ctx, link); err != nil || there {
+	_, there, err = r.exists(ctx, link)
+	if err != nil {
 		return nil, err
+	}
+	if there {
+		return nil, nil
 	}
 	f := check.Finding{Problem: "missing layer link", Path: name, Detail: "the layer " + string(d.Digest) + " exists", Remedy: check.RemedyRepair}
 	if !r.opt.DryRun {

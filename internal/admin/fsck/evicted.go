@@ -102,8 +102,11 @@ func (c *evictedCheck) checkRecord(ctx context.Context, s *check.Copies) (findin
 	if errors.Is(err, format.ErrDamaged) {
 		return nil, nil // An earlier step has already reported the damaged record.
 	}
-	if err != nil || !db.Visible(rec) || rec.Evicted == nil {
+	if err != nil {
 		return nil, err
+	}
+	if !db.Visible(rec) || rec.Evicted == nil {
+		return nil, nil
 	}
 	d, counts := digest.Digest(strings.TrimPrefix(name, db.BlobKey(""))), &c.result.Evicted
 	c.mu.Lock()

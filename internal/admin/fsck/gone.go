@@ -37,8 +37,11 @@ func (m *merger) declareLost(ctx context.Context, p kv.Placer) (toMerge []uint32
 	if m.opt.DryRun {
 		m.out.Gone = lost.addresses()
 	}
-	if err != nil || m.opt.DryRun {
+	if err != nil {
 		return nil, err
+	}
+	if m.opt.DryRun {
+		return nil, nil
 	}
 	marked := make(lostNodes)
 	toMerge = slices.Sorted(maps.Keys(lost))

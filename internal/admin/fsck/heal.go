@@ -87,8 +87,11 @@ func (r *run) healFromBucket(ctx context.Context, bySubject map[string][]*check.
 		return err
 	}
 	saved, err := backup.Load(ctx, store)
-	if err != nil || (saved.Value.URL == "" && !saved.IsDamaged()) {
+	if err != nil {
 		return err
+	}
+	if saved.Value.URL == "" && !saved.IsDamaged() {
+		return nil
 	}
 	bucket, err := r.opt.Bucket(store)
 	if errors.Is(err, ErrNoBucket) && saved.IsDamaged() { // Only the configuration tells.
@@ -101,8 +104,11 @@ func (r *run) healFromBucket(ctx context.Context, bySubject map[string][]*check.
 	return bucket.EachBlob(ctx, func(d digest.Digest) error {
 		r.advance(1)
 		rec, err := store.BlobRecord(ctx, d)
-		if err != nil || !images.CanHeal(rec) {
+		if err != nil {
 			return err
+		}
+		if !images.CanHeal(rec) {
+			return nil
 		}
 		var findings []*check.Finding
 		for _, subject := range r.subjectsOfBlob(d, rec) {

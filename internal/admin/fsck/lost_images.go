@@ -80,8 +80,11 @@ func AddSavedImages(ctx context.Context, s *backend.Storage, opt Options, report
 // lost records whose versions are known to be current.
 func (l *lostImages) searchBackup(ctx context.Context, opt Options) (restored []check.Finding, _ error) {
 	state, err := backup.Load(ctx, l.store)
-	if err != nil || opt.Bucket == nil {
+	if err != nil {
 		return nil, err
+	}
+	if opt.Bucket == nil {
+		return nil, nil
 	}
 	if state.IsDamaged() {
 		// Only the configuration tells whether there is a backup. Search its newest snapshot.
@@ -119,8 +122,11 @@ func (l *lostImages) searchSnapshots(ctx context.Context, opt Options, choices .
 		searched = source.Snapshot.String()
 		err = source.EachSaved(func(saved restore.Saved) error {
 			isCurrent, err := l.compare(ctx, saved, source.At)
-			if err != nil || !isCurrent || opt.DryRun {
+			if err != nil {
 				return err
+			}
+			if !isCurrent || opt.DryRun {
+				return nil
 			}
 			if err := saved.Reload(kv.UseReserve(ctx), l.store); errors.Is(err, kv.ErrStale) {
 				return nil
@@ -154,8 +160,11 @@ func snapshotsToSearch(s backup.State) (choices []restore.Choice) {
 // replace the registry's.
 func (l *lostImages) compare(ctx context.Context, saved restore.Saved, at time.Time) (bool, error) {
 	comparison, err := l.checker.Compare(ctx, saved.Image, saved.Version, saved.Target)
-	if err != nil || comparison == integrity.Superseded {
+	if err != nil {
 		return false, err
+	}
+	if comparison == integrity.Superseded {
+		return false, nil
 	}
 	if comparison != integrity.Present {
 		l.Lost[saved.Image] = true

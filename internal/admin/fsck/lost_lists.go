@@ -101,8 +101,11 @@ func (l *listRecovery) rebuild(ctx context.Context) error {
 		repaired, err := l.rebuildOnce(ctx)
 		// Only the next check sees the back-references that a restored link needs.
 		isComplete := repaired[check.MissingLink] == 0 && repaired[check.DamagedList] < integrity.MaxDamaged
-		if err != nil || isComplete {
+		if err != nil {
 			return err
+		}
+		if isComplete {
+			return nil
 		}
 	}
 	return errors.New("too many lists are damaged for one run; check the disks, and run the command again")
@@ -137,8 +140,12 @@ func (l *listRecovery) rebuildOnce(ctx context.Context) (map[check.Problem]int, 
 
 // discard discards a list that is still unreadable, because nothing has revealed its name.
 func (l *listRecovery) discard(ctx context.Context, s *check.Copies) ([]check.Finding, error) {
-	if isUnreadable, err := l.isUnreadableList(ctx, s); err != nil || !isUnreadable {
+	isUnreadable, err := l.isUnreadableList(ctx, s)
+	if err != nil {
 		return nil, err
+	}
+	if !isUnreadable {
+		return nil, nil
 	}
 	return l.checker.Sync(ctx, s)
 }

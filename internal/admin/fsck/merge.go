@@ -288,8 +288,11 @@ func (m *merger) moveMisplaced(ctx context.Context, p kv.Placer, g uint32, last 
 				return errBatchFull
 			}
 			ours, err := m.shouldMove(ctx, s)
-			if err != nil || !ours {
+			if err != nil {
 				return err
+			}
+			if !ours {
+				return nil
 			}
 			found++
 			if !m.opt.DryRun {

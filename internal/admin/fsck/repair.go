@@ -97,8 +97,11 @@ func (r *repair) run(ctx context.Context) error {
 func (r *repair) runRounds(ctx context.Context) error {
 	for range maxRounds {
 		before := r.report.Repaired
-		if err := r.runRound(ctx); err != nil || r.report.Repaired == before {
+		if err := r.runRound(ctx); err != nil {
 			return err
+		}
+		if r.report.Repaired == before {
+			return nil
 		}
 	}
 	return nil
@@ -124,8 +127,12 @@ func (r *repair) runRound(ctx context.Context) error {
 	}
 	if r.bucketErr != nil {
 		// Fsck would end a pending loss, and the next run would not search the bucket.
-		if loss, err := r.storage.Store().PendingLoss(ctx); err != nil || !loss.IsZero() {
+		loss, err := r.storage.Store().PendingLoss(ctx)
+		if err != nil {
 			return err
+		}
+		if !loss.IsZero() {
+			return nil
 		}
 	}
 	opt.usesReserve = true
@@ -159,8 +166,11 @@ func (r *repair) runStep(ctx context.Context, step func(context.Context, *backen
 	r.report.Unreachable = result.Unreachable
 	r.report.Evicted = result.Evicted
 	r.healErr = cmp.Or(r.healErr, result.healErr)
-	if err != nil || opt.DryRun {
+	if err != nil {
 		return err
+	}
+	if opt.DryRun {
+		return nil
 	}
 	r.lastStep = result
 	r.saveLastStep(ctx)

@@ -285,13 +285,19 @@ func (im *Importer) describe(ctx context.Context, l *layer) error {
 	}
 	var state blobState
 	known, err := im.target.load(ctx, layerStateName(l.id), &state)
-	if err != nil || !known || !state.Source.equal(l.source) {
+	if err != nil {
 		return err
+	}
+	if !known || !state.Source.equal(l.source) {
+		return nil
 	}
 	if !state.Empty {
 		there, err := im.target.hasBlob(ctx, state.Digest)
-		if err != nil || !there {
+		if err != nil {
 			return err
+		}
+		if !there {
+			return nil
 		}
 	}
 	l.state = &state

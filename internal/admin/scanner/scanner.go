@@ -132,8 +132,11 @@ func (s *Scanner) scanSome(ctx context.Context, vex VEX, list []search.DueImage,
 			return fmt.Errorf("the registry lists an invalid image: %w", err)
 		}
 		attempted[image] = true
-		if err := s.scanAndStore(ctx, vex, image); err != nil || time.Since(listed) > listAge {
+		if err := s.scanAndStore(ctx, vex, image); err != nil {
 			return err
+		}
+		if time.Since(listed) > listAge {
+			return nil
 		}
 	}
 	return nil
@@ -259,8 +262,11 @@ func (s *Scanner) scan(ctx context.Context, vex VEX, writeImage func(context.Con
 	if err != nil {
 		return nil, err
 	}
-	if err := report.Normalize(); err != nil || len(vex) == 0 {
+	if err := report.Normalize(); err != nil {
 		return report, err
+	}
+	if len(vex) == 0 {
+		return report, nil
 	}
 	report.VEX = vex.fingerprint()
 	report.Suppressed, err = countSuppressed(report, suppressed)

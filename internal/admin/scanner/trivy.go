@@ -89,8 +89,11 @@ func scanWithTrivy(ctx context.Context, r *run) (_ *scan.Report, suppressed []sc
 		known.add(f.Aliases)
 	}
 	resolved, err := r.history.encode(known)
-	if err != nil || slices.Equal(resolved, statements) {
+	if err != nil {
 		return report, suppressed, err
+	}
+	if slices.Equal(resolved, statements) {
+		return report, suppressed, nil
 	}
 	return runTrivy(ctx, r, resolved)
 }

@@ -65,8 +65,11 @@ func (c *Cluster) servePause(w http.ResponseWriter, r *http.Request) {
 
 // pause applies a request to this member, and passes a tool's request on to all other members.
 func (c *Cluster) pause(ctx context.Context, request replicated.Pause) error {
-	if err := c.store.Pause(request); err != nil || !request.IsLocal {
+	if err := c.store.Pause(request); err != nil {
 		return err
+	}
+	if !request.IsLocal {
+		return nil
 	}
 	request.IsLocal = false
 	var calls errgroup.Group

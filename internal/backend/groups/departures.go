@@ -274,8 +274,11 @@ func (s *KV) MarkLost(ctx context.Context, group uint32, expected ...string) ([]
 		return nil, errChangedMeanwhile
 	}
 	v, wiped, err := p.acceptWipes(ctx, v)
-	if err != nil || len(v.missingIDs) == 0 {
+	if err != nil {
 		return wiped, err
+	}
+	if len(v.missingIDs) == 0 {
+		return wiped, nil
 	}
 	if len(v.backends) == 0 {
 		return nil, v.checkBalanced()
@@ -288,8 +291,11 @@ func (s *KV) MarkLost(ctx context.Context, group uint32, expected ...string) ([]
 	for _, remote := range v.missing {
 		entries = append(entries, p.entry(leftPrefix+remote, ""))
 	}
-	if _, err := p.recordShared(ctx, v, append(entries, p.changeEntries(v)...)...); err != nil || !p.replicated {
+	if _, err := p.recordShared(ctx, v, append(entries, p.changeEntries(v)...)...); err != nil {
 		return list, err
+	}
+	if !p.replicated {
+		return list, nil
 	}
 	_, err = p.record(ctx, v, p.entry(entryLost, ""))
 	return list, err

@@ -131,8 +131,11 @@ func (p *placement) acceptWipes(ctx context.Context, v *view) (_ *view, remotes 
 		return v, nil, nil
 	}
 	proof, err := p.findWiped(ctx, v)
-	if err != nil || len(proof) == 0 {
+	if err != nil {
 		return v, nil, err
+	}
+	if len(proof) == 0 {
+		return v, nil, nil
 	}
 	var drops []format.ListEntry
 	for _, e := range proof {

@@ -219,8 +219,11 @@ func copyJournal(ctx context.Context, id wire.ID, rec *elliptics.Record, to *ell
 func copyRecord(ctx context.Context, id wire.ID, rec *elliptics.Record, to *elliptics.Session) error {
 	for written := false; ; written = true {
 		done, over, err := compareWith(ctx, id, rec, to)
-		if err != nil || done {
+		if err != nil {
 			return err
+		}
+		if done {
+			return nil
 		}
 		if written {
 			return fmt.Errorf("%w: the copied record is missing on the new owner", kv.ErrMoving)

@@ -176,8 +176,11 @@ func (p *placement) viewForRead(ctx context.Context, id wire.ID) (*view, error) 
 // registries must be able to see the change before the write.
 func (p *placement) viewForWrite(ctx context.Context) (*view, error) {
 	v, err := p.view(ctx)
-	if err != nil || len(v.pending) == 0 {
+	if err != nil {
 		return v, err
+	}
+	if len(v.pending) == 0 {
+		return v, nil
 	}
 	begun := p.now()
 	if err := p.lock.LockContext(ctx); err != nil {

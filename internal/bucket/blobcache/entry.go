@@ -70,8 +70,11 @@ func (e *entry) await(ctx context.Context, condition func() bool) error {
 		err := e.err
 		progress := e.progress
 		e.mu.Unlock()
-		if ok || err != nil {
+		if err != nil {
 			return err
+		}
+		if ok {
+			return nil
 		}
 		select {
 		case <-progress:

@@ -114,8 +114,11 @@ func (e *Evictor) Pass(ctx context.Context) error {
 	if err == nil && !s.Value.Evicts && e.opt.Local > 0 {
 		return e.opt.MayEvict(false)
 	}
-	if err != nil || !s.Value.Evicts {
+	if err != nil {
 		return err
+	}
+	if !s.Value.Evicts {
+		return nil
 	}
 	has := e.backup.Inventory(s.Value.Branch)
 	if has == nil || s.Value.SupersededBy != "" {
@@ -258,8 +261,11 @@ func (e *Evictor) evict(ctx context.Context, entries []format.ListEntry) error {
 		isResident := rec != nil && rec.State == format.StateLive && rec.Evicted == nil
 		if isResident {
 			object, err := e.findObject(batchCtx, digests[i], rec.Size(), condemned)
-			if err != nil || object == "" {
+			if err != nil {
 				return err
+			}
+			if object == "" {
+				return nil
 			}
 			var done bool
 			err = limit.run(batchCtx, rec.Size(), func() (err error) {

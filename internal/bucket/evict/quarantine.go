@@ -16,8 +16,11 @@ import (
 // must not run during a Pass of the same Evictor.
 func (e *Evictor) LiftQuarantines(ctx context.Context, has func(d digest.Digest, size int64) bool) error {
 	last, err := surveyRecord.Load(ctx, e.store)
-	if err != nil || last.Value.Lost == 0 {
+	if err != nil {
 		return err
+	}
+	if last.Value.Lost == 0 {
+		return nil
 	}
 	var found []digest.Digest
 	err = e.store.EachBlobRecord(ctx, func(d digest.Digest, rec *format.Record) error {

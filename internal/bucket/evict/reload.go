@@ -131,8 +131,11 @@ func totalSize(blobs []sizedBlob) (bytes int64) {
 // endEviction records that the registry no longer needs its bucket, if no blob is evicted.
 func (e *Evictor) endEviction(ctx context.Context) error {
 	last, err := surveyRecord.Load(ctx, e.store)
-	if err != nil || last.Value.Blobs > 0 || last.Value.Lost > 0 {
+	if err != nil {
 		return err
+	}
+	if last.Value.Blobs > 0 || last.Value.Lost > 0 {
+		return nil
 	}
 	_, err = state.Update(ctx, e.store, func(s *state.State) error { s.Evicts = false; return nil })
 	return err

@@ -123,8 +123,11 @@ func (e *Evictor) survey(ctx context.Context, branch string, has func(d digest.D
 func (e *Evictor) ensureObject(ctx context.Context, d digest.Digest) (*format.Record, error) {
 	for range 4 {
 		rec, err := e.store.BlobRecord(ctx, d)
-		if err != nil || !rec.Exists() || rec.Evicted == nil {
+		if err != nil {
 			return rec, err
+		}
+		if !rec.Exists() || rec.Evicted == nil {
+			return rec, nil
 		}
 		condemned, err := e.currentCondemnations(ctx)
 		if err != nil {
@@ -170,8 +173,11 @@ func Count(ctx context.Context, store *images.Store) (Counts, error) {
 // all blobs, unless the registry does not use eviction.
 func Recount(ctx context.Context, store *images.Store) error {
 	saved, err := state.Load(ctx, store)
-	if err != nil || !saved.Value.Evicts {
+	if err != nil {
 		return err
+	}
+	if !saved.Value.Evicts {
+		return nil
 	}
 	var found survey
 	err = store.EachBlobRecord(ctx, func(_ digest.Digest, rec *format.Record) error {

@@ -59,8 +59,11 @@ func (c Choice) branch(ctx context.Context, b *layout.Bucket, h *layout.History)
 	open := h.Open()
 	if !c.At.IsZero() {
 		open, err = openAt(ctx, b, h, c.At)
-		if err != nil || len(open) == 0 {
+		if err != nil {
 			return "", err
+		}
+		if len(open) == 0 {
+			return "", nil
 		}
 	}
 	if len(open) != 1 {

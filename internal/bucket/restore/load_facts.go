@@ -51,8 +51,11 @@ func (s *Source) follows(other layout.Name) bool {
 // the content may have been pushed again on purpose in between.
 func (r *factReader) eachPurge(ctx context.Context, f func(context.Context, images.PurgeMarker) error) error {
 	h, err := r.find(ctx, kinds.Purges)
-	if err != nil || h == nil || r.follows(h.Name) {
+	if err != nil {
 		return err
+	}
+	if h == nil || r.follows(h.Name) {
+		return nil
 	}
 	quiet := *r
 	quiet.report = func(images.Problem) {} // loadFacts reads the same parts, and reports their damage.
@@ -149,8 +152,11 @@ func (l *loader) loadFacts(ctx context.Context) error {
 // in the snapshot newest, usually because they were deleted in between.
 func (l *loader) loadEarlierFindings(ctx context.Context, newest *holder) error {
 	restored, err := l.facts.readSnapshot(ctx, l.source.Snapshot)
-	if err != nil || restored == nil || restored.Kinds == nil || newest.Name == l.source.Snapshot {
+	if err != nil {
 		return err
+	}
+	if restored == nil || restored.Kinds == nil || newest.Name == l.source.Snapshot {
+		return nil
 	}
 	if err := l.records.Flush(ctx); err != nil {
 		return err

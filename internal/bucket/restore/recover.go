@@ -125,8 +125,11 @@ func (r *Restore) checkIntact(ctx context.Context, source *Source) error {
 		return nil
 	}
 	snapshot, err := r.bucket.ReadSnapshot(ctx, source.Snapshot)
-	if err != nil || snapshot.Complete.IsZero() {
+	if err != nil {
 		return err
+	}
+	if snapshot.Complete.IsZero() {
+		return nil
 	}
 	// Some blobs are missing from the bucket. Either their uploads never finished, which is
 	// acceptable, or the bucket has lost them. To tell which, read the last complete snapshot. All

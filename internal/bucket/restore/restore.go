@@ -166,8 +166,11 @@ func (r *Restore) checkNoPurgedContent(ctx context.Context, source *Source) erro
 	facts := factReader{Source: source, newest: source.newest()}
 	return facts.eachPurge(ctx, func(ctx context.Context, m images.PurgeMarker) error {
 		loaded, err := r.store.HasContentOf(ctx, m)
-		if err != nil || !loaded {
+		if err != nil {
 			return err
+		}
+		if !loaded {
+			return nil
 		}
 		return fmt.Errorf("the interrupted restore cannot continue, because it has loaded %s@%s, which was purged; %s", m.Repository, m.Digest, startOver)
 	})

@@ -136,8 +136,11 @@ a pull is refused, or will be within 14 days. That needs access to the storage.`
 			if settings.Policy.Access == nil {
 				fmt.Fprintln(out, withoutRules(settings.Config))
 			}
-			if err := printPermissions(out, list); err != nil || verdict == "" {
+			if err := printPermissions(out, list); err != nil {
 				return err
+			}
+			if verdict == "" {
+				return nil
 			}
 			_, err = fmt.Fprintf(out, "\n%s\n", verdict)
 			return err
@@ -206,8 +209,11 @@ func whyLoginFails(c *config.Config, user string) (string, error) {
 		return fmt.Sprintf("all users come from auth.oidc, and have names such as %s:%s", c.Auth.OIDC[0].Name, user), nil
 	}
 	users, _, err := credentials.ReadPasswords(c.Auth.HTPasswd.Path)
-	if err != nil || users[user] != nil {
+	if err != nil {
 		return "", err
+	}
+	if users[user] != nil {
+		return "", nil
 	}
 	return c.Auth.HTPasswd.Path + " has no valid line for this user", nil
 }

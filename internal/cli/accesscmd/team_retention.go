@@ -121,8 +121,11 @@ func sendRetentionChange(
 
 func previewAndSave(ctx context.Context, client *apiclient.Client, edit ops.PreviewRetentionRequest, save bool) (RetentionChange, error) {
 	preview, err := client.Commands().PreviewRetention(ctx, edit)
-	if err != nil || !save {
+	if err != nil {
 		return RetentionChange{Preview: &preview}, err
+	}
+	if !save {
+		return RetentionChange{Preview: &preview}, nil
 	}
 	saved, err := apiclient.Do(ctx, client, ops.SaveRetention, preview.Save)
 	return RetentionChange{Preview: &preview, Saved: &saved}, err

@@ -221,8 +221,11 @@ func (f *userFile) addFlags(cmd *cobra.Command) {
 // find determines the htpasswd file from --file or from the configuration, and stores its path in
 // f.path. If it loads a configuration, it also sets f.settings.
 func (f *userFile) find() error {
-	if err := f.load(); err != nil || f.path != "" {
+	if err := f.load(); err != nil {
 		return err
+	}
+	if f.path != "" {
+		return nil
 	}
 	return cli.Usagef(`%s has no auth.htpasswd; add that section, or write a new configuration with "init"`, f.config)
 }

@@ -77,8 +77,11 @@ func (f *userFile) removeFromStorage(cmd *cobra.Command, name string) (warnings 
 // removeFromFile removes a user of the file, even if the storage fails.
 func (f *userFile) removeFromFile(cmd *cobra.Command, name string) (warnings []string, err error) {
 	err = f.change(cmd, access.ActionUserRemove, name, func() error { return htpasswd.Remove(cmd.Context(), f.path, name) })
-	if err != nil || f.settings == nil || f.settings.Policy.Access == nil || !hasStorage(f.settings) {
+	if err != nil {
 		return nil, err
+	}
+	if f.settings == nil || f.settings.Policy.Access == nil || !hasStorage(f.settings) {
+		return nil, nil
 	}
 	err = withOperator(cmd, f.settings, func(o people.Operator) error {
 		warnings = o.FinishRemoval(cmd.Context(), name)

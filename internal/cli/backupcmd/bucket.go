@@ -372,8 +372,11 @@ Without --yes, the command only lists the snapshots, and exits with status 2.`,
 		if err != nil {
 			return err
 		}
-		if err := t.report.Write(t.cmd.OutOrStdout(), result); err != nil || yes {
+		if err := t.report.Write(t.cmd.OutOrStdout(), result); err != nil {
 			return err
+		}
+		if yes {
+			return nil
 		}
 		return cli.Usagef("nothing was deleted; to drop the branch, add --yes, which cannot be undone")
 	})

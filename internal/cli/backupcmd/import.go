@@ -243,8 +243,12 @@ func useTempStore(p *config.Parameters) (remove func() error, err error) {
 	if p.Embedded == "" {
 		return remove, nil
 	}
-	if there, err := node.Groups(p.Embedded); err != nil || len(there) > 0 {
+	there, err := node.Groups(p.Embedded)
+	if err != nil {
 		return remove, err
+	}
+	if len(there) > 0 {
+		return remove, nil
 	}
 	dir, err := os.MkdirTemp("", "elliptics-registry-dry-run-")
 	if err != nil {

@@ -162,8 +162,11 @@ func (r *rmRun) remove(wanted []images.ImageRef) error {
 	} else {
 		err = r.removeImages(slices.DeleteFunc(wanted, func(image images.ImageRef) bool { return !target.NamesImage(image) }))
 	}
-	if err != nil || !r.free {
+	if err != nil {
 		return err
+	}
+	if !r.free {
+		return nil
 	}
 	return r.eachRepository(r.freeQuota)
 }

@@ -79,8 +79,11 @@ func setAccess(f *os.File, secret bool) error {
 		return f.Chmod(0o644)
 	}
 	path, err := filepath.Abs(f.Name())
-	if err != nil || os.Geteuid() != 0 || !IsInstalled(path) {
+	if err != nil {
 		return err
+	}
+	if os.Geteuid() != 0 || !IsInstalled(path) {
+		return nil
 	}
 	group, err := user.LookupGroup(serviceName)
 	if err != nil {

@@ -22,8 +22,11 @@ var awsAssignment = regexp.MustCompile(`(?m)^\s*(AWS_\w+)[ \t]*=(.*)`)
 // file gets them, because a copy of the configuration could then take over the backup.
 func loadWithServiceKey(file string) (*config.Settings, error) {
 	settings, err := config.Load(file)
-	if err != nil || file != InstalledConfig {
+	if err != nil {
 		return settings, err
+	}
+	if file != InstalledConfig {
+		return settings, nil
 	}
 	if _, err := options.Bucket(settings); !errors.Is(err, s3.ErrNoCredentials) {
 		return settings, nil

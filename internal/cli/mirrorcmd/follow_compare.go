@@ -46,8 +46,11 @@ only here does not.` + followRepositoryHelp + cli.ExitHelp,
 				if !report.Quiet {
 					printDiff(cli.PrintableLines(report.Text(cmd.OutOrStdout())), args[0], diff)
 				}
-				if err := report.Write(cmd.OutOrStdout(), diff); err != nil || diff.IsComplete() {
+				if err := report.Write(cmd.OutOrStdout(), diff); err != nil {
 					return err
+				}
+				if diff.IsComplete() {
+					return nil
 				}
 				return cli.ProblemsError{Err: fmt.Errorf("this registry differs from the source %q", args[0])}
 			})

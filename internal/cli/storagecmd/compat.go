@@ -86,8 +86,11 @@ type untaggedSweep struct {
 
 func (s untaggedSweep) run(ctx context.Context, store *images.Store, repository string) error {
 	listing, err := untagged.List(ctx, store, repository)
-	if err != nil || listing.Refused != "" {
+	if err != nil {
 		return err
+	}
+	if listing.Refused != "" {
+		return nil
 	}
 	for _, image := range listing.Images {
 		if image.Spared != "" {

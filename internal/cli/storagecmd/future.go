@@ -51,8 +51,11 @@ func requireStoppedRegistries(ctx context.Context, s *backend.Storage) error {
 		return err
 	}
 	at, until, err := gc.New(store, gc.Options{}).LastRun(ctx)
-	if err != nil || time.Now().After(until) {
+	if err != nil {
 		return err
+	}
+	if time.Now().After(until) {
+		return nil
 	}
 	return fmt.Errorf("a registry was running at %s: stop all registries, and try again after %s; if you are sure that none is running, add --offline to skip the wait",
 		at.Format(time.RFC3339), until.Format(time.RFC3339))

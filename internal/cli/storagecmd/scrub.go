@@ -56,8 +56,12 @@ except with --dry-run. Each machine also does both in the background.` + cli.Exi
 func withComparison(tool repairTool) repairTool {
 	return func(ctx context.Context, s *backend.Storage, opt fsck.Options) (*fsck.Report, error) {
 		report, err := tool(ctx, s, opt)
-		if dir := s.Parameters.Embedded; err != nil || dir == "" || s.Stale || !cluster.Belongs(dir) {
+		dir := s.Parameters.Embedded
+		if err != nil {
 			return report, err
+		}
+		if dir == "" || s.Stale || !cluster.Belongs(dir) {
+			return report, nil
 		}
 		return report, compareMembers(ctx, s, opt, report)
 	}

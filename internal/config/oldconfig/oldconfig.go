@@ -154,8 +154,11 @@ func (o *oldFile) choose() (map[string]any, error) {
 	}
 	o.flavor = name
 	flavor, err := o.inherit(name, nil)
-	if err != nil || name == commonFlavor {
+	if err != nil {
 		return flavor, err
+	}
+	if name == commonFlavor {
+		return flavor, nil
 	}
 	// Before docker-registry 0.8, every flavor implicitly included the flavor named "common".
 	if _, ok := o.file[commonFlavor]; ok {

@@ -94,12 +94,18 @@ func (v *Volume) importPending(ctx context.Context, t Target) error {
 
 func (v *Volume) copyPending(ctx context.Context, t Target) (refused map[images.ImageRef]error, err error) {
 	files, err := v.open()
-	if err != nil || files == nil {
+	if err != nil {
 		return nil, err
 	}
+	if files == nil {
+		return nil, nil
+	}
 	changes, err := v.compare(ctx, files)
-	if err != nil || len(changes) == 0 {
+	if err != nil {
 		return nil, err
+	}
+	if len(changes) == 0 {
+		return nil, nil
 	}
 	began := time.Now()
 	t.Progress("the registry is starting: measuring the images of Distribution")

@@ -103,16 +103,23 @@ func (p *pass) copyLink(ctx context.Context, to *transfer.Repository, repository
 	if err := images.CheckRepository(repository); err != nil {
 		return err
 	}
-	if deleted, err := p.wasDeletedLater(ctx, repository, l); err != nil || deleted {
+	deleted, err := p.wasDeletedLater(ctx, repository, l)
+	if err != nil {
 		return err
+	}
+	if deleted {
+		return nil
 	}
 	copyErr := to.Copy(ctx, l.Digest, "")
 	if l.Tag == "" || p.dryRun {
 		return copyErr
 	}
 	current, isLater, err := p.ownTag(ctx, repository, l)
-	if err != nil || isLater {
+	if err != nil {
 		return err
+	}
+	if isLater {
+		return nil
 	}
 	if copyErr != nil { // A damaged image matters only if no later push has replaced it.
 		return copyErr
@@ -131,8 +138,11 @@ func (p *pass) wasDeletedLater(ctx context.Context, repository string, l distfs.
 		return false, err
 	}
 	rec, err := p.target.Records().Read(ctx, db.ManifestKey(repository, l.Digest))
-	if err != nil || rec == nil || db.Visible(rec) || !rec.Mtime.Time().After(l.Pushed) {
+	if err != nil {
 		return false, err
+	}
+	if rec == nil || db.Visible(rec) || !rec.Mtime.Time().After(l.Pushed) {
+		return false, nil
 	}
 	if l.Tag == "" {
 		return true, nil

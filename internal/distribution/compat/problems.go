@@ -28,8 +28,11 @@ func (v *Volume) Problems(ctx context.Context) (problems []problem.Problem, err 
 			`Keep Distribution's files. Stop the container, save the directory with "docker cp", and mount the copy at that path.`).Dismissible(v.Data))
 	}
 	files, err := v.open()
-	if err != nil || files == nil {
+	if err != nil {
 		return problems, err
+	}
+	if files == nil {
+		return problems, nil
 	}
 	changes, err := v.compare(ctx, files)
 	if err != nil {

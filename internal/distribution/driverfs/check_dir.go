@@ -12,8 +12,11 @@ import (
 // entries of the directory.
 func (c *Checker) CheckDir(ctx context.Context, p string) (entries []Entry, findings []check.Finding, err error) {
 	findings, readable, err := check.RepairLog(ctx, c.Checker, logOf(p))
-	if err != nil || readable < len(c.fs.groups.IDs)/2+1 && !c.Repairs() {
+	if err != nil {
 		return nil, findings, err
+	}
+	if readable < len(c.fs.groups.IDs)/2+1 && !c.Repairs() {
+		return nil, findings, nil
 	}
 	d := c.fs.dir(p)
 	if err := d.Refresh(ctx); err != nil {
@@ -66,8 +69,11 @@ func (c *Checker) checkEntry(ctx context.Context, d directory, e Entry) (*check.
 		f = check.Finding{Problem: "dangling entry", Path: p, Detail: "listed, but missing", Remedy: check.RemedyRepair}
 		f = c.Repair(f, func() error {
 			rec, err := c.fs.groups.ReadRecord(ctx, p)
-			if err != nil || rec.Exists() {
+			if err != nil {
 				return err
+			}
+			if rec.Exists() {
+				return nil
 			}
 			// Use the dangling entry's timestamp, so that a newer entry for the name survives.
 			return c.fs.unlink(ctx, p, e.Mtime)

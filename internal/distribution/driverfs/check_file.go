@@ -119,8 +119,11 @@ func (c *Checker) checkListed(ctx context.Context, rec *format.Record) (*check.F
 	f := check.Finding{Problem: "unlisted file", Path: rec.Name, Remedy: check.RemedyRepair}
 	f = c.Repair(f, func() error {
 		now, err := c.fs.groups.ReadRecord(ctx, rec.Name)
-		if err != nil || !now.Exists() {
+		if err != nil {
 			return err
+		}
+		if !now.Exists() {
+			return nil
 		}
 		// This repair cannot undo a concurrent deletion. relist derives the timestamp of its LINK
 		// entry from the file's record and old entry, not from the clock, so the deletion is newer

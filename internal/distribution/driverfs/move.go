@@ -144,8 +144,11 @@ func (fs *FS) deleteTree(ctx context.Context, p string, ts format.Timestamp) err
 		ts = fs.clock.Next()
 		remaining, _, err = fs.deleteDir(ctx, p, ts)
 	}
-	if err != nil || remaining || p == "/" {
+	if err != nil {
 		return err
+	}
+	if remaining || p == "/" {
+		return nil
 	}
 	return fs.unlink(ctx, p, ts)
 }

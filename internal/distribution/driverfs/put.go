@@ -63,8 +63,11 @@ func (fs *FS) writeListed(ctx context.Context, rec *format.Record) error {
 			return err
 		}
 	}
-	if err := fs.groups.WriteRecord(ctx, rec); err != nil || rec.Content.Empty() {
+	if err := fs.groups.WriteRecord(ctx, rec); err != nil {
 		return err
+	}
+	if rec.Content.Empty() {
+		return nil
 	}
 	// A concurrent writer may overwrite the file without having seen our record. It would then not
 	// move rec.Content to the trash, and the content would leak. Every writer adds its directory

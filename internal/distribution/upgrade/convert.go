@@ -157,8 +157,11 @@ func (c *Converter) run(ctx context.Context) error {
 		c.done.Add(1)
 		return err
 	})
-	if err != nil || c.opt.DryRun {
+	if err != nil {
 		return err
+	}
+	if c.opt.DryRun {
+		return nil
 	}
 	c.removing.Store(true)
 	for more := true; more; { // repeat, because an old registry may still be adding images
@@ -197,8 +200,11 @@ func (c *Converter) checkOrigin(ctx context.Context) error {
 	if err == nil && state == nil {
 		err = fmt.Errorf("the storage has images that were pushed: %w", images.ErrOrigin)
 	}
-	if err != nil || c.opt.DryRun {
+	if err != nil {
 		return err
+	}
+	if c.opt.DryRun {
+		return nil
 	}
 	return c.target.CheckOrigin(ctx)
 }
@@ -233,8 +239,11 @@ func (c *Converter) adopt(ctx context.Context, r *repository) error {
 			if err == nil && blob == nil {
 				return errSkipped // Distribution's garbage collection leaves link files whose blob is gone
 			}
-			if err != nil || c.opt.DryRun {
+			if err != nil {
 				return err
+			}
+			if c.opt.DryRun {
+				return nil
 			}
 			return c.target.AdoptBlob(ctx, r.name, l.digest, blob)
 		})
@@ -251,8 +260,11 @@ func (c *Converter) adopt(ctx context.Context, r *repository) error {
 				}
 				return err
 			}
-			if err != nil || c.opt.DryRun {
+			if err != nil {
 				return err
+			}
+			if c.opt.DryRun {
+				return nil
 			}
 			err = c.target.AdoptManifest(ctx, r.name, l.digest, blob, l.set)
 			// Keep the content of an invalid manifest as a blob, so that it can still be downloaded
@@ -301,8 +313,11 @@ func (c *Converter) tags(ctx context.Context, r *repository) error {
 			return c.target.AdoptTag(ctx, r.name, t.name, t.states)
 		})
 	})
-	if err != nil || len(tagged) == 0 || c.opt.DryRun {
+	if err != nil {
 		return err
+	}
+	if len(tagged) == 0 || c.opt.DryRun {
+		return nil
 	}
 	return c.target.MarkPulled(ctx, r.name, tagged...)
 }
@@ -376,8 +391,11 @@ func (c *Converter) removeRepositories(ctx context.Context) (more bool, err erro
 func (c *Converter) removeRepository(ctx context.Context, name string) (some bool, err error) {
 	for {
 		r, err := c.tree.read(ctx, name)
-		if err != nil || r.sum == 0 {
+		if err != nil {
 			return false, err
+		}
+		if r.sum == 0 {
+			return false, nil
 		}
 		c.mu.Lock()
 		as, known := c.converted[name]
@@ -407,8 +425,11 @@ func (c *Converter) discard(ctx context.Context, old *format.Record) error {
 		d = digest.Digest(p.Digest.String())
 	}
 	adopted, err := c.target.HasContent(ctx, d, path.Base(old.Name), old.Content)
-	if err != nil || adopted {
+	if err != nil {
 		return err
+	}
+	if adopted {
+		return nil
 	}
 	return c.tree.store.Discard(ctx, old.Content, old.Name)
 }

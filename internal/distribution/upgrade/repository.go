@@ -103,8 +103,11 @@ func (t *tree) read(ctx context.Context, name string) (*repository, error) {
 	}
 	return r, each(ctx, uploads, func(ctx context.Context, id string) error {
 		rec, err := t.file(ctx, path.Join(top, distpath.Uploads, id))
-		if err != nil || rec == nil {
+		if err != nil {
 			return err
+		}
+		if rec == nil {
+			return nil
 		}
 		r.found(rec, func() { r.uploads = append(r.uploads, rec) })
 		return nil
@@ -140,8 +143,11 @@ func (t *tree) links(ctx context.Context, r *repository, dir string, found func(
 		}
 		err = each(ctx, hashes, func(ctx context.Context, hex string) error {
 			rec, err := t.file(ctx, path.Join(dir, algorithm, hex, distpath.Link))
-			if err != nil || rec == nil {
+			if err != nil {
 				return err
+			}
+			if rec == nil {
+				return nil
 			}
 			l := link{digest.Digest(algorithm + ":" + hex), digestIn(rec), rec.Mtime}
 			if l.target == "" {
@@ -162,8 +168,11 @@ func (t *tree) links(ctx context.Context, r *repository, dir string, found func(
 // tag reads the current target of a tag and its history.
 func (t *tree) tag(ctx context.Context, r *repository, name string) error {
 	rec, err := t.file(ctx, distpath.TagLink(r.name, name))
-	if err != nil || rec == nil {
+	if err != nil {
 		return err
+	}
+	if rec == nil {
+		return nil
 	}
 	now := images.TagChange{Digest: digestIn(rec), Set: rec.Mtime.Time()}
 	of := repository{name: r.name}

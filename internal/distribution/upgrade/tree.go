@@ -81,14 +81,20 @@ func (t *tree) remove(ctx context.Context, dir string, beforeRemove func(context
 		// An UNLINK entry does not record whether the deleted name was a file or a directory, so
 		// remove such a name as both.
 		if e.Kind == format.KindDir || e.Unlinked {
-			if err := t.remove(ctx, p, beforeRemove); err != nil || !e.Unlinked {
+			if err := t.remove(ctx, p, beforeRemove); err != nil {
 				return err
+			}
+			if !e.Unlinked {
+				return nil
 			}
 		}
 		return t.removeFile(ctx, p, beforeRemove)
 	})
-	if err != nil || len(state.Names) == 0 && state.Newest() == 0 {
+	if err != nil {
 		return err
+	}
+	if len(state.Names) == 0 && state.Newest() == 0 {
+		return nil
 	}
 	return t.removeKey(ctx, format.DirKey(dir))
 }

@@ -103,8 +103,12 @@ func isSparse(h *tar.Header) bool {
 // truncated. The marker should be two zero blocks, but checkEnd accepts one, because some programs
 // write only one.
 func checkEnd(f *os.File, entryEnd int64) error {
-	if info, err := f.Stat(); err != nil || entryEnd == 0 || info.Size() >= entryEnd+tarBlock {
+	info, err := f.Stat()
+	if err != nil {
 		return err
+	}
+	if entryEnd == 0 || info.Size() >= entryEnd+tarBlock {
+		return nil
 	}
 	return errors.New("not a complete tar archive: the end marker is missing")
 }

@@ -56,8 +56,11 @@ func (d directory) blobs(ctx context.Context, f func(name string, d digest.Diges
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		if err != nil || e.IsDir() {
+		if err != nil {
 			return err
+		}
+		if e.IsDir() {
+			return nil
 		}
 		name, err := filepath.Rel(top, p)
 		if err != nil {
@@ -70,8 +73,11 @@ func (d directory) blobs(ctx context.Context, f func(name string, d digest.Diges
 		pooled := blobIn(filepath.Join(top, poolDir), x)
 		if p != pooled {
 			same, err := sameFile(p, pooled)
-			if err != nil || same {
+			if err != nil {
 				return err
+			}
+			if same {
+				return nil
 			}
 		}
 		return f(filepath.ToSlash(name), x)

@@ -104,8 +104,11 @@ func (w *Writer) Link(repository string, d digest.Digest, size int64) (bool, err
 			}
 		}
 	}
-	if err != nil || !ok {
+	if err != nil {
 		return false, err
+	}
+	if !ok {
+		return false, nil
 	}
 	return true, w.place(repository, d)
 }

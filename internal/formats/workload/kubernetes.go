@@ -129,8 +129,11 @@ func (p *parser) stepMember(name string) error {
 // ignore reads a string that may name an image, but belongs to no container.
 func (p *parser) ignore() error {
 	text, err := p.text()
-	if err != nil || len(p.ignored) >= maxIgnored {
+	if err != nil {
 		return err
+	}
+	if len(p.ignored) >= maxIgnored {
+		return nil
 	}
 	if r, invalid := ParseReference(text); invalid == nil {
 		p.ignored[r] = true

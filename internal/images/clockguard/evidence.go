@@ -68,8 +68,11 @@ func (g *Guard) LastUse(ctx context.Context) (time.Time, error) {
 func (g *Guard) Downtime(ctx context.Context) (time.Time, error) {
 	e, err := g.readEvidence(ctx)
 	e.timers.noteDowntime(e.lastUse, g.opt.Now())
-	if err != nil || e.timers.pullsIn == 0 {
+	if err != nil {
 		return time.Time{}, err
+	}
+	if e.timers.pullsIn == 0 {
+		return time.Time{}, nil
 	}
 	return e.timers.downSince, nil
 }

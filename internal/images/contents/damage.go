@@ -25,8 +25,11 @@ func (c *Table) checkLoss(ctx context.Context) error {
 	var gaps store.Gaps
 	err := records.CheckComplete(gaps.Tolerate(ctx))
 	c.loss = gaps.LostAt()
-	if err != nil || c.loss.IsZero() {
+	if err != nil {
 		return err
+	}
+	if c.loss.IsZero() {
+		return nil
 	}
 	c.problems = append(c.problems, images.DamagedList(store.AnyList))
 	return c.saved.MergeProhibitions(ctx, records)

@@ -85,8 +85,12 @@ func (s *repositoryScan) keepManifest(ctx context.Context, it *item) error {
 		return nil
 	}
 	for _, d := range append([]digest.Digest{m.Digest}, m.Children...) {
-		if removed, err := s.wasRemoved(ctx, d, m.Version); removed || err != nil {
+		removed, err := s.wasRemoved(ctx, d, m.Version)
+		if err != nil {
 			return err
+		}
+		if removed {
+			return nil
 		}
 	}
 	_, references, _ := s.store.References(m.Content(), m.MediaType) // Need corrects wrong sizes.
@@ -119,8 +123,12 @@ func (s *repositoryScan) keepTag(ctx context.Context, line *statefile.Tag, e *fo
 	if !s.isDamaged(e, tag.Record) || len(saved.States) == 0 {
 		return nil
 	}
-	if removed, err := s.wasRemoved(ctx, saved.States[0].Digest, saved.Version); removed || err != nil {
+	removed, err := s.wasRemoved(ctx, saved.States[0].Digest, saved.Version)
+	if err != nil {
 		return err
+	}
+	if removed {
+		return nil
 	}
 	line.States = saved.States
 	line.Deleted = nil

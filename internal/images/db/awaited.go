@@ -41,8 +41,11 @@ func (db *DB) AwaitedUntil(ctx context.Context, repository string, d digest.Dige
 		return time.Time{}, nil
 	}
 	users, err := db.Users(ctx, from, Object{repository, d})
-	if err != nil || hasEntryAfter(users.Backrefs, pushed.Timestamp) {
+	if err != nil {
 		return time.Time{}, err
+	}
+	if hasEntryAfter(users.Backrefs, pushed.Timestamp) {
+		return time.Time{}, nil
 	}
 	return db.pendingUntil(pushed.Timestamp), nil
 }

@@ -51,8 +51,12 @@ func (db *DB) AddToCatalog(ctx context.Context, repository string) error {
 // RemoveIfEmpty removes a repository that has neither manifests nor tags from the catalog. It is
 // safe against a concurrent push, as the comment of AddToCatalog explains.
 func (db *DB) RemoveIfEmpty(ctx context.Context, repository string) error {
-	if empty, err := db.isEmpty(ctx, repository); err != nil || !empty {
+	empty, err := db.isEmpty(ctx, repository)
+	if err != nil {
 		return err
+	}
+	if !empty {
+		return nil
 	}
 	// The catalog entry is dropped below with the fence's timestamp, so the fence must be newer
 	// than that entry. Reading the catalog ensures this, because the read advances the logical
@@ -64,8 +68,12 @@ func (db *DB) RemoveIfEmpty(ctx context.Context, repository string) error {
 	if err := db.records.Append(ctx, ManifestsList(repository), fence); err != nil {
 		return err
 	}
-	if empty, err := db.isEmpty(ctx, repository); err != nil || !empty {
+	empty, err = db.isEmpty(ctx, repository)
+	if err != nil {
 		return err
+	}
+	if !empty {
+		return nil
 	}
 	return db.records.Append(ctx, CatalogList, format.Drop(repository, fence.Timestamp))
 }

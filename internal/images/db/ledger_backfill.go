@@ -93,8 +93,11 @@ func (db *DB) QuotaUsed(ctx context.Context, scope *policy.Scope) (used Tally, e
 		used = t.used
 		isFresh = db.isFresh(t)
 	})
-	if err != nil || isFresh {
+	if err != nil {
 		return used, err
+	}
+	if isFresh {
+		return used, nil
 	}
 	c, err := db.beginComparison(ctx, scope, ledger)
 	if err != nil {
@@ -217,8 +220,11 @@ func (db *DB) uncountedItems(ctx context.Context, c *comparison, repository stri
 // after its blobs, so that its presence in a ledger implies theirs.
 func (db *DB) eachEntryOf(ctx context.Context, item QuotaItem, f func(format.ListEntry) error) error {
 	rec, err := db.records.Read(ctx, item.Key())
-	if err != nil || !Visible(rec) {
+	if err != nil {
 		return err
+	}
+	if !Visible(rec) {
+		return nil
 	}
 	if item.Kind == ItemTag {
 		return f(item.PermanentEntry(rec.Timestamp))
@@ -246,8 +252,11 @@ func (db *DB) eachEntryOf(ctx context.Context, item QuotaItem, f func(format.Lis
 // BlobEntry returns the ledger entry for a blob, if the repository has that blob.
 func (db *DB) BlobEntry(ctx context.Context, repository string, d digest.Digest) (e format.ListEntry, exists bool, err error) {
 	link, blob, err := db.ReadBlob(ctx, repository, d)
-	if err != nil || !Visible(link) || !Visible(blob) {
+	if err != nil {
 		return e, false, err
+	}
+	if !Visible(link) || !Visible(blob) {
+		return e, false, nil
 	}
 	item := QuotaItem{Kind: ItemBlob, Repository: repository, Digest: d, Size: blob.Size()}
 	return item.PermanentEntry(link.Timestamp), true, nil

@@ -128,8 +128,11 @@ func (db *DB) LedgerCorrection(ctx context.Context, e *format.ListEntry) (change
 		return nil, nil
 	}
 	ts, exists, err := db.ItemExists(ctx, &t)
-	if err != nil || exists && id == "" {
+	if err != nil {
 		return nil, err
+	}
+	if exists && id == "" {
+		return nil, nil
 	}
 	if young && ts < e.Timestamp {
 		return nil, nil // the push may still be in progress
@@ -149,8 +152,11 @@ func (db *DB) LedgerCorrection(ctx context.Context, e *format.ListEntry) (change
 // of the object's record, or 0 if there is no record.
 func (db *DB) ItemExists(ctx context.Context, t *QuotaItem) (format.Timestamp, bool, error) {
 	rec, err := db.records.Read(ctx, t.Key())
-	if err != nil || rec == nil {
+	if err != nil {
 		return 0, false, err
+	}
+	if rec == nil {
+		return 0, false, nil
 	}
 	return rec.Timestamp, Visible(rec) || Revivable(rec), nil
 }

@@ -45,8 +45,11 @@ func ParseRemoval(repository string, rec *format.Record) (*Removal, error) {
 // ReadRemoval returns the most recent removal of a repository, or nil if none is recorded.
 func (db *DB) ReadRemoval(ctx context.Context, repository string) (*Removal, error) {
 	rec, err := db.records.Read(ctx, RemovalKey(repository))
-	if err != nil || !Visible(rec) {
+	if err != nil {
 		return nil, err
+	}
+	if !Visible(rec) {
+		return nil, nil
 	}
 	return ParseRemoval(repository, rec)
 }

@@ -52,8 +52,11 @@ func (db *DB) RemoveScan(ctx context.Context, repository string, d digest.Digest
 	if err := db.DiscardContent(ctx, rec); err != nil {
 		return err
 	}
-	if err := db.records.Write(ctx, Tombstone(rec, db.records.Now())); err != nil || !destroy || rec.Content.Empty() {
+	if err := db.records.Write(ctx, Tombstone(rec, db.records.Now())); err != nil {
 		return err
+	}
+	if !destroy || rec.Content.Empty() {
+		return nil
 	}
 	_, err = db.records.Destroy(ctx, rec.Content, rec.Name)
 	return err

@@ -142,8 +142,11 @@ func (db *DB) KeepBlob(ctx context.Context, lastRead *format.Record) (*format.Re
 // concurrently, the last writer wins, and garbage collection removes the content of the others.
 func (db *DB) StoreBlob(ctx context.Context, d digest.Digest, old *format.Record, content format.Content, inline []byte) (*format.Record, error) {
 	rec, isNew, err := db.blobVersion(ctx, d, old, content, inline)
-	if err != nil || !isNew {
+	if err != nil {
 		return rec, err
+	}
+	if !isNew {
+		return rec, nil
 	}
 	return rec, db.records.Write(ctx, rec)
 }
@@ -176,8 +179,12 @@ func (db *DB) StoreAndLink(
 func (db *DB) blobVersion(
 	ctx context.Context, d digest.Digest, old *format.Record, content format.Content, inline []byte,
 ) (rec *format.Record, isNew bool, err error) {
-	if old, err = db.KeepBlob(ctx, old); err != nil || Visible(old) && old.Evicted == nil {
+	old, err = db.KeepBlob(ctx, old)
+	if err != nil {
 		return old, false, err
+	}
+	if Visible(old) && old.Evicted == nil {
+		return old, false, nil
 	}
 	if err := db.DiscardContent(ctx, old); err != nil {
 		return nil, false, err

@@ -39,8 +39,12 @@ func MayLackSignOut(ctx context.Context, records *store.Records, began time.Time
 
 // HasLostTombstone reports whether a token is revoked, although its record may not say so.
 func HasLostTombstone(ctx context.Context, records *store.Records, tokenID string) (bool, error) {
-	if suspension, err := records.Suspension(ctx); err != nil || suspension.IsZero() {
+	suspension, err := records.Suspension(ctx)
+	if err != nil {
 		return false, err
+	}
+	if suspension.IsZero() {
+		return false, nil
 	}
 	return IsListedAsRevoked(ctx, records, tokenID)
 }

@@ -285,8 +285,11 @@ func (t *Tag) ChangedSince(earlier *Tag) bool {
 // tombstone.
 func (db *DB) RemoveTagName(ctx context.Context, repository string, e format.ListEntry) error {
 	t, err := db.ReadTag(ctx, repository, e.Name)
-	if err != nil || t.Digest != "" || Damaged(t.Record) {
+	if err != nil {
 		return err
+	}
+	if t.Digest != "" || Damaged(t.Record) {
+		return nil
 	}
 	ts := e.Timestamp.Step(StepUntagged)
 	if t.Record == nil || t.Record.Timestamp < ts {

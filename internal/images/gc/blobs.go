@@ -36,9 +36,12 @@ func (r *collection) reviewLink(ctx context.Context, review db.Review) error {
 		return err
 	}
 	u, err := r.findUses(ctx, objectOf(review))
-	if err != nil || u.keeper != "" {
-		// A link that is in use can stay condemned: it is served, and the next push revives it.
+	if err != nil {
 		return err
+	}
+	if u.keeper != "" {
+		// A link that is in use can stay condemned: it is served, and the next push revives it.
+		return nil
 	}
 	due, err := r.nextStepOfLink(ctx, review, rec, u)
 	switch {
@@ -77,8 +80,12 @@ func (r *collection) nextStepOfLink(ctx context.Context, review db.Review, link 
 	due := max(link.Mtime+grace/2, upload.Timestamp+grace/2, announced+grace)
 	for _, d := range u.manifests {
 		// A running container may still be fetching its layers lazily.
-		if runs, err := r.isRunning(ctx, review.Repository, d); err != nil || runs {
+		runs, err := r.isRunning(ctx, review.Repository, d)
+		if err != nil {
 			return max(due, u.deleted+grace).Time(), err
+		}
+		if runs {
+			return max(due, u.deleted+grace).Time(), nil
 		}
 	}
 	return due.Time(), nil
@@ -92,8 +99,12 @@ func (r *collection) isRunning(ctx context.Context, repository string, d digest.
 		return false, err
 	}
 	for _, manifest := range append(indexes, d) {
-		if runs, err := r.running.Protects(ctx, r.images, repository, manifest); err != nil || runs {
+		runs, err := r.running.Protects(ctx, r.images, repository, manifest)
+		if err != nil {
 			return runs, err
+		}
+		if runs {
+			return true, nil
 		}
 	}
 	return false, nil
@@ -166,8 +177,11 @@ func (r *collection) reviewBlob(ctx context.Context, review db.Review) error {
 // may still link the blob.
 func (r *collection) isBlobDue(ctx context.Context, review db.Review, rec *format.Record) (bool, error) {
 	u, err := r.findUses(ctx, objectOf(review))
-	if err != nil || u.keeper != "" {
+	if err != nil {
 		return false, err
+	}
+	if u.keeper != "" {
+		return false, nil
 	}
 	last := max(u.pushed.Announced(), u.deleted)
 	if !db.Revivable(rec) {

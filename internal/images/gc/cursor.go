@@ -117,8 +117,12 @@ func (c *Collector) InitCursors(ctx context.Context) {
 func (c *Collector) initCursors(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, lastRunTimeout)
 	defer cancel()
-	if isNew, err := c.isStorageNew(ctx); err != nil || !isNew {
+	isNew, err := c.isStorageNew(ctx)
+	if err != nil {
 		return err
+	}
+	if !isNew {
+		return nil
 	}
 	now := c.opt.Now()
 	hour := db.HourOf(now)

@@ -47,8 +47,11 @@ func (p *purge) deleteMirrored(ctx context.Context, d digest.Digest) error {
 	defer cancel()
 	return p.db.Retry(ctx, "delete manifest "+p.repository+"@"+string(d), func(format.Timestamp) error {
 		rec, err := p.records.Read(ctx, db.ManifestKey(p.repository, d))
-		if err != nil || !db.Visible(rec) {
+		if err != nil {
 			return err
+		}
+		if !db.Visible(rec) {
+			return nil
 		}
 		if !p.mode.mayErase(rec) {
 			return ErrPushed

@@ -39,9 +39,12 @@ func (r *collection) collectNow(ctx context.Context) error {
 		}
 	}
 	err := r.eachBatch(ctx, db.ReviewLink, func(reviews []db.Review) error { return r.removeLinks(ctx, reviews) })
-	// Uploads, and blobs that are in no repository, count towards no quota.
-	if err != nil || r.mode == freeingQuota {
+	if err != nil {
 		return err
+	}
+	// Uploads, and blobs that are in no repository, count towards no quota.
+	if r.mode == freeingQuota {
+		return nil
 	}
 	err = r.eachReview(ctx, db.ReviewBlob, func(review db.Review) error {
 		p := r.newPurge("")
@@ -52,8 +55,11 @@ func (r *collection) collectNow(ctx context.Context) error {
 	}
 	return r.eachReview(ctx, db.ReviewUpload, func(review db.Review) error {
 		rec, err := r.records.Read(ctx, db.UploadKey(review.Name))
-		if err != nil || rec == nil || rec.State != format.StateOpen || !r.isIdle(rec) {
+		if err != nil {
 			return err
+		}
+		if rec == nil || rec.State != format.StateOpen || !r.isIdle(rec) {
+			return nil
 		}
 		return r.review(ctx, review)
 	})

@@ -23,8 +23,11 @@ func (c *Collector) newLease(holder string) *lease.Lease {
 // mayCollect takes the lease, unless the clock may be wrong. The lease's time is evidence for the
 // next start, so a wrong clock must not replace it.
 func (c *Collector) mayCollect(ctx context.Context, l *lease.Lease) (bool, error) {
-	if err := c.clock.Update(ctx); err != nil || c.clock.IsPaused(ctx) {
+	if err := c.clock.Update(ctx); err != nil {
 		return false, err
+	}
+	if c.clock.IsPaused(ctx) {
+		return false, nil
 	}
 	return c.takeLease(ctx, l)
 }
@@ -64,8 +67,11 @@ func (c *Collector) takeLease(ctx context.Context, l *lease.Lease) (bool, error)
 // still running will show that again. Both times are zero if they are unknown.
 func (c *Collector) LastRun(ctx context.Context) (at, again time.Time, err error) {
 	at, err = c.clock.LastUse(ctx)
-	if err != nil || at.IsZero() {
+	if err != nil {
 		return at, again, err
+	}
+	if at.IsZero() {
+		return at, again, nil
 	}
 	return at, at.Add(leaseDuration), nil
 }

@@ -89,8 +89,12 @@ func (r *collection) spared(ctx context.Context, repository string, d digest.Dig
 	if !r.mode.isImmediate() || !isRestorable {
 		return false, nil
 	}
-	if runs, err := r.running.Protects(ctx, r.images, repository, d); err != nil || runs {
+	runs, err := r.running.Protects(ctx, r.images, repository, d)
+	if err != nil {
 		return runs, err
+	}
+	if runs {
+		return true, nil
 	}
 	if r.mode != immediate {
 		return false, nil

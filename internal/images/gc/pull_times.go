@@ -52,12 +52,18 @@ func (r *collection) isCertainlyErased(ctx context.Context, key string) (bool, e
 	}
 	findings, err := r.records.Findings(ctx)
 	r.knowsDamage = len(findings) > 0
-	if err != nil || r.knowsDamage {
+	if err != nil {
 		return false, err
 	}
+	if r.knowsDamage {
+		return false, nil
+	}
 	rec, err := r.records.ReadEverywhere(ctx, key)
-	if err != nil || rec == nil || rec.State != format.StateTombstone {
+	if err != nil {
 		return false, err
+	}
+	if rec == nil || rec.State != format.StateTombstone {
+		return false, nil
 	}
 	return r.records.Unanimous(ctx, rec)
 }

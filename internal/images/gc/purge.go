@@ -138,8 +138,11 @@ func (p *purge) manifest(ctx context.Context, d digest.Digest) error {
 	key := db.ManifestKey(p.repository, d)
 	err := p.db.Retry(ctx, "purge "+key, func(format.Timestamp) error {
 		rec, err := p.records.ReadEverywhere(ctx, key)
-		if err != nil || !hasContent(rec) {
+		if err != nil {
 			return err
+		}
+		if !hasContent(rec) {
+			return nil
 		}
 		if !p.mode.mayErase(rec) {
 			return ErrPushed

@@ -49,8 +49,11 @@ func (p *purge) blob(ctx context.Context, d digest.Digest) (keeper string, err e
 		return "", err
 	}
 	keeper, err = p.unlink(ctx, link)
-	if err != nil || keeper != "" || p.mode.evicts() {
+	if err != nil {
 		return keeper, err
+	}
+	if keeper != "" || p.mode.evicts() {
+		return keeper, nil
 	}
 	return "", p.markPurged(ctx, recordKey(link))
 }
@@ -60,8 +63,11 @@ func (p *purge) blob(ctx context.Context, d digest.Digest) (keeper string, err e
 // collection finishes an interrupted removal.
 func (p *purge) unlink(ctx context.Context, link db.Review) (keeper string, err error) {
 	keeper, err = p.eraseUnused(ctx, link)
-	if err != nil || keeper != "" {
+	if err != nil {
 		return keeper, err
+	}
+	if keeper != "" {
+		return keeper, nil
 	}
 	p.result.Blobs = append(p.result.Blobs, link.Digest)
 	rec, err := p.records.ReadEverywhere(ctx, recordKey(link))
@@ -80,8 +86,11 @@ func (p *purge) unlink(ctx context.Context, link db.Review) (keeper string, err 
 // removeContent removes a blob if no repository has it.
 func (p *purge) removeContent(ctx context.Context, d digest.Digest) error {
 	rec, err := p.records.ReadEverywhere(ctx, db.BlobKey(d))
-	if err != nil || !rec.Exists() {
+	if err != nil {
 		return err
+	}
+	if !rec.Exists() {
+		return nil
 	}
 	keeper, err := p.eraseUnused(ctx, db.Review{Kind: db.ReviewBlob, Digest: d})
 	if err != nil {
@@ -144,8 +153,12 @@ func (p *purge) eraseUnused(ctx context.Context, target db.Review) (keeper strin
 // ErrPushInProgress if a push may be about to write such a user.
 func (p *purge) findKeeper(ctx context.Context, target db.Review) (string, error) {
 	if p.mode.evicts() && target.Kind == db.ReviewLink {
-		if waits, err := p.waitsForManifest(ctx, target.Digest); err != nil || waits {
+		waits, err := p.waitsForManifest(ctx, target.Digest)
+		if err != nil {
 			return p.repository, err
+		}
+		if waits {
+			return p.repository, nil
 		}
 	}
 	u, err := p.findUses(ctx, objectOf(target))
@@ -159,8 +172,11 @@ func (p *purge) findKeeper(ctx context.Context, target db.Review) (string, error
 // or an import could restore it from another repository or a backup.
 func (p *purge) markPurged(ctx context.Context, key string) error {
 	rec, err := p.records.ReadEverywhere(ctx, key)
-	if err != nil || rec == nil || rec.Exists() {
+	if err != nil {
 		return err
+	}
+	if rec == nil || rec.Exists() {
+		return nil
 	}
 	// Only an operator's mark stops an import, so it replaces any other mark.
 	by, isMarked := rec.Attrs[db.AttrPurged]

@@ -18,11 +18,18 @@ import (
 func (r *collection) condemnUnused(ctx context.Context, key string, isUnused func(*format.Record) (bool, error)) (*format.Record, error) {
 	readIfUnused := func() (*format.Record, error) {
 		rec, err := r.records.ReadEverywhere(ctx, key)
-		if err != nil || !rec.Exists() {
+		if err != nil {
 			return nil, err
 		}
-		if unused, err := isUnused(rec); err != nil || !unused {
+		if !rec.Exists() {
+			return nil, nil
+		}
+		unused, err := isUnused(rec)
+		if err != nil {
 			return nil, err
+		}
+		if !unused {
+			return nil, nil
 		}
 		return rec, nil
 	}

@@ -285,8 +285,11 @@ func (r *retainer) readCandidates(ctx context.Context) error {
 		r.tags[e.Name] = c
 		g.Go(func() error {
 			t, err := r.db.ReadTag(ctx, r.repository, e.Name)
-			if err != nil || t.Digest == "" {
+			if err != nil {
 				return err
+			}
+			if t.Digest == "" {
+				return nil
 			}
 			pushed, err := r.db.LastPush(ctx, r.repository, t.Name, t.TagChange)
 			*c = candidate{t.TagChange, latest(db.TagSet(e), pushed), importTime(t), t.ReturnedAt(t.Digest)}
@@ -379,8 +382,12 @@ func (r *retainer) deferUntil(ctx context.Context, due time.Time, e Expired) err
 	if !r.isDry {
 		return nil
 	}
-	if runs, err := r.running.Protects(ctx, r.images, r.repository, e.Digest); err != nil || runs {
+	runs, err := r.running.Protects(ctx, r.images, r.repository, e.Digest)
+	if err != nil {
 		return err
+	}
+	if runs {
+		return nil
 	}
 	e.NotBefore = due.UTC().Truncate(time.Second)
 	r.deferred = append(r.deferred, e)
@@ -435,8 +442,12 @@ func (r *retainer) expire(ctx context.Context, d digest.Digest, tags []Expired) 
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	if runs, err := r.running.Protects(ctx, r.images, r.repository, d); err != nil || runs {
+	runs, err := r.running.Protects(ctx, r.images, r.repository, d)
+	if err != nil {
 		return err
+	}
+	if runs {
+		return nil
 	}
 	expiring := make(map[string]bool, len(tags))
 	for _, e := range tags {
@@ -492,8 +503,11 @@ func (r *retainer) untag(ctx context.Context, e Expired) (deleted bool, err erro
 	ctx, cancel := r.db.Detach(ctx)
 	defer cancel()
 	t, err := r.db.ReadTag(ctx, r.repository, e.Tag)
-	if err != nil || t.Digest != e.Digest {
+	if err != nil {
 		return false, err
+	}
+	if t.Digest != e.Digest {
+		return false, nil
 	}
 	renewed, err := r.renewed(ctx, e.Tag)
 	if err != nil {

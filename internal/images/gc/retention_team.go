@@ -132,8 +132,12 @@ func (r *retainer) withoutStopped(ctx context.Context, expired []Expired) ([]Exp
 	if !slices.ContainsFunc(expired, isOfTeam) {
 		return expired, nil
 	}
-	if isCurrent, err := r.team.IsCurrent(ctx); err != nil || isCurrent {
+	isCurrent, err := r.team.IsCurrent(ctx)
+	if err != nil {
 		return expired, err
+	}
+	if isCurrent {
+		return expired, nil
 	}
 	return slices.DeleteFunc(expired, isOfTeam), nil
 }

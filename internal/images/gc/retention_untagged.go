@@ -123,17 +123,26 @@ func (p *untaggedPass) canSkip(ctx context.Context, d digest.Digest, pushed form
 func (p *untaggedPass) examine(ctx context.Context, d digest.Digest) error {
 	began := p.records.Now()
 	rec, err := p.records.Read(ctx, db.ManifestKey(p.repository, d))
-	if err != nil || !db.Visible(rec) {
+	if err != nil {
 		return err
+	}
+	if !db.Visible(rec) {
+		return nil
 	}
 	m, err := db.DescribeManifest(d, rec)
-	// Keep a referrer, because a client may still push the image that it is attached to.
-	if err != nil || m.Subject != "" {
+	if err != nil {
 		return err
 	}
+	// Keep a referrer, because a client may still push the image that it is attached to.
+	if m.Subject != "" {
+		return nil
+	}
 	h, err := p.images.Holds(ctx, images.HoldQuery{Repository: p.repository, Digest: d, Record: rec})
-	if err != nil || h.Holder != "" || slices.ContainsFunc(h.Parents, isLeftToCollector) {
+	if err != nil {
 		return err
+	}
+	if h.Holder != "" || slices.ContainsFunc(h.Parents, isLeftToCollector) {
+		return nil
 	}
 	clock := p.clock.Cached()
 	lostTag := clock.Corrected(p.lostLastTag(d, rec, h, began))
@@ -147,12 +156,18 @@ func (p *untaggedPass) examine(ctx context.Context, d digest.Digest) error {
 	}
 	pulled, err := p.lastPull(ctx, d)
 	pulled = latest(pulled, p.promoted, pushed) // A push also counts as a pull.
-	if err != nil || p.unusedFor(pulled) < period {
+	if err != nil {
 		return err
 	}
+	if p.unusedFor(pulled) < period {
+		return nil
+	}
 	isKept, overBudget, err := p.checkBudgets(ctx, d, m.Pushed)
-	if err != nil || isKept {
+	if err != nil {
 		return err
+	}
+	if isKept {
+		return nil
 	}
 
 	e := Expired{Repository: p.repository, Digest: d, Rule: p.rule.Name}
@@ -231,8 +246,12 @@ func leftAt(t *db.Tag, d digest.Digest) time.Time {
 }
 
 func (p *untaggedPass) deleteUnlessRunning(ctx context.Context, e Expired, rec *format.Record) error {
-	if runs, err := p.running.Protects(ctx, p.images, p.repository, e.Digest); err != nil || runs {
+	runs, err := p.running.Protects(ctx, p.images, p.repository, e.Digest)
+	if err != nil {
 		return err
+	}
+	if runs {
+		return nil
 	}
 	deleted, err := p.deleteUnlessUsed(ctx, e.Digest, rec, e.User(), nil)
 	if deleted {

@@ -36,8 +36,12 @@ func (r *collection) findUses(ctx context.Context, o db.Object) (u uses, err err
 		if user.Kind == db.TagUser && r.mode == scheduled {
 			continue // The tag refers to a manifest with the same digest.
 		}
-		if keeps, err := r.keeps(ctx, o, user); err != nil || keeps {
+		keeps, err := r.keeps(ctx, o, user)
+		if err != nil {
 			return uses{keeper: user.Name}, err
+		}
+		if keeps {
+			return uses{keeper: user.Name}, nil
 		}
 		u.add(user)
 	}

@@ -94,12 +94,19 @@ func (a *analysis) reportUnrecordedUse(ctx context.Context, repository string, d
 		key, path = db.TagKey(repository, tag), repository+":"+tag
 	}
 	rec, err := a.records.Read(ctx, key)
-	if err != nil || !db.Visible(rec) {
+	if err != nil {
 		return err
 	}
+	if !db.Visible(rec) {
+		return nil
+	}
 	if tag != "" {
-		if t, err := db.ParseTag(repository, tag, rec); err != nil || t.Digest != d {
-			return err // the tag now points to another manifest
+		t, err := db.ParseTag(repository, tag, rec)
+		if err != nil {
+			return err
+		}
+		if t.Digest != d {
+			return nil // the tag now points to another manifest
 		}
 	}
 	a.report(check.Finding{Problem: "unrecorded use", Path: path, Detail: "it is missing among the users of " + string(d) + ", which garbage collection could remove"}, func() error {
@@ -114,11 +121,18 @@ func (a *analysis) reportUnrecordedUse(ctx context.Context, repository string, d
 // changes.
 func (a *analysis) whileUnchanged(ctx context.Context, key string, inspect func(rec *format.Record) (wrong bool, err error)) (ok bool, err error) {
 	before, err := a.records.Read(ctx, key)
-	if err != nil || !db.Visible(before) {
+	if err != nil {
 		return false, err
 	}
-	if wrong, err := inspect(before); err != nil || !wrong {
+	if !db.Visible(before) {
+		return false, nil
+	}
+	wrong, err := inspect(before)
+	if err != nil {
 		return false, err
+	}
+	if !wrong {
+		return false, nil
 	}
 	after, err := a.records.Read(ctx, key)
 	return err == nil && db.Visible(after) && after.Timestamp == before.Timestamp, err
@@ -131,8 +145,12 @@ func (a *analysis) whileUnchanged(ctx context.Context, key string, inspect func(
 // it. Such a tag is reported only if that is impossible, because a layer or child is gone too.
 func (a *analysis) reportDanglingTag(ctx context.Context, repository, tag string, d digest.Digest) error {
 	wrong, err := a.whileUnchanged(ctx, db.TagKey(repository, tag), func(rec *format.Record) (bool, error) {
-		if t, err := db.ParseTag(repository, tag, rec); err != nil || t.Digest != d {
+		t, err := db.ParseTag(repository, tag, rec)
+		if err != nil {
 			return false, err
+		}
+		if t.Digest != d {
+			return false, nil
 		}
 		manifest, err := a.records.Read(ctx, db.ManifestKey(repository, d))
 		if err == nil && db.Restorable(manifest) && a.stable(rec.Changed()) {
@@ -140,8 +158,11 @@ func (a *analysis) reportDanglingTag(ctx context.Context, repository, tag string
 		}
 		return !db.Visible(manifest) && !db.Restorable(manifest) && !db.Unreadable(manifest), err
 	})
-	if err != nil || !wrong {
+	if err != nil {
 		return err
+	}
+	if !wrong {
+		return nil
 	}
 	a.report(check.Finding{Problem: check.TagWithoutManifest, Path: repository + ":" + tag, Detail: "it points to " + string(d),
 		Remedy: a.remedy(ctx, repository, "push the tag again, or delete it")}, nil)
@@ -190,18 +211,28 @@ func (a *analysis) reportMissingReference(ctx context.Context, repository string
 	var r *db.Reference
 	var link, blob *format.Record
 	wrong, err := a.whileUnchanged(ctx, db.ManifestKey(repository, user), func(rec *format.Record) (_ bool, err error) {
-		if child, err := a.isManifest(ctx, repository, d); err != nil || child {
+		child, err := a.isManifest(ctx, repository, d)
+		if err != nil {
 			return false, err
 		}
+		if child {
+			return false, nil
+		}
 		link, blob, err = a.ReadBlob(ctx, repository, d)
-		if err != nil || db.Visible(link) || db.Revivable(link) { // checkLinks reports a blob that is linked but lost
+		if err != nil {
 			return false, err
+		}
+		if db.Visible(link) || db.Revivable(link) { // checkLinks reports a blob that is linked but lost
+			return false, nil
 		}
 		r, err = a.reference(ctx, user, rec, d)
 		return r != nil, err
 	})
-	if err != nil || !wrong {
+	if err != nil {
 		return err
+	}
+	if !wrong {
+		return nil
 	}
 	f := check.Finding{Problem: check.MissingLayer, Path: repository + "@" + string(user), Detail: "it refers to " + string(d)}
 	if db.Visible(blob) || db.Revivable(blob) {
@@ -305,8 +336,11 @@ func (a *analysis) checkLinks(ctx context.Context, d digest.Digest, blobExists b
 		return nil
 	}
 	blob, err := a.records.Read(ctx, db.BlobKey(d))
-	if err != nil || db.Visible(blob) || db.Revivable(blob) {
+	if err != nil {
 		return err
+	}
+	if db.Visible(blob) || db.Revivable(blob) {
+		return nil
 	}
 	for _, name := range wantRepositories {
 		if err := a.reportLostBlob(ctx, string(name), d, db.Unreadable(blob)); err != nil {
@@ -324,8 +358,11 @@ func (a *analysis) checkLinks(ctx context.Context, d digest.Digest, blobExists b
 // includeRecent is set.
 func (a *analysis) reportLostBlob(ctx context.Context, repository string, d digest.Digest, includeRecent bool) error {
 	link, err := a.records.Read(ctx, db.LinkKey(repository, d))
-	if err != nil || !db.Visible(link) || !includeRecent && !a.stable(link.Timestamp) {
+	if err != nil {
 		return err
+	}
+	if !db.Visible(link) || !includeRecent && !a.stable(link.Timestamp) {
+		return nil
 	}
 	list, err := a.records.SalvageList(ctx, db.BackrefList(repository, d))
 	if err != nil {
@@ -337,8 +374,12 @@ func (a *analysis) reportLostBlob(ctx context.Context, repository string, d dige
 			continue
 		}
 		wrong, err := a.whileUnchanged(ctx, db.ManifestKey(repository, user), func(rec *format.Record) (bool, error) {
-			if r, err := a.reference(ctx, user, rec, d); err != nil || r == nil {
+			r, err := a.reference(ctx, user, rec, d)
+			if err != nil {
 				return false, err
+			}
+			if r == nil {
+				return false, nil
 			}
 			blob, err := a.records.Read(ctx, db.BlobKey(d))
 			return !db.Visible(blob) && !db.Revivable(blob), err

@@ -344,8 +344,12 @@ func (a *analysis) gatherManifest(ctx context.Context, repository string, d dige
 	a.addToLedgers(repository, db.QuotaItem{Kind: db.ItemManifest, Repository: repository, Digest: d})
 	doc, err := a.Document(ctx, d, rec)
 	if quorum.LostEverywhere(err) {
-		if now, err := a.records.Read(ctx, rec.Name); err != nil || a.laterPass || !db.Visible(now) && !db.Unreadable(now) {
+		now, err := a.records.Read(ctx, rec.Name)
+		if err != nil {
 			return err
+		}
+		if a.laterPass || !db.Visible(now) && !db.Unreadable(now) {
+			return nil
 		}
 		a.reportUnreadable(ctx, repository, d)
 		return nil

@@ -54,8 +54,11 @@ func (checker *Checker) CheckDigest(ctx context.Context, name string, rec *forma
 		}
 		if err != nil {
 			now, rerr := checker.records.Read(ctx, name)
-			if rerr != nil || !db.Visible(now) && (now == nil || now.State != format.StateQuarantined) {
-				return nil, rerr // the record was removed concurrently
+			if rerr != nil {
+				return nil, rerr
+			}
+			if !db.Visible(now) && (now == nil || now.State != format.StateQuarantined) {
+				return nil, nil // the record was removed concurrently
 			}
 			return &check.Finding{Problem: check.UnreadableBlob, Path: name, Detail: err.Error(), Remedy: "run repair, then " + remedyRestore}, ctx.Err()
 		}

@@ -133,8 +133,12 @@ func (s *repositorySurvey) examine(ctx context.Context, image images.ImageRef, e
 		}
 		d = tag.Digest
 	}
-	if isUsable, err := s.isUsable(ctx, d); err != nil || isUsable {
+	isUsable, err := s.isUsable(ctx, d)
+	if err != nil {
 		return err
+	}
+	if isUsable {
+		return nil
 	}
 	// The image may have been deleted and collected meanwhile.
 	current, err := s.records.Read(ctx, key)
@@ -239,8 +243,12 @@ func (checker *Checker) Compare(ctx context.Context, image images.ImageRef, vers
 		return Superseded, nil
 	case image.Tag != "" && db.Visible(rec):
 		// An import is a conditional write, whose timestamp can be far below the saved version.
-		if tag, err := db.ParseTag(image.Repository, image.Tag, rec); err != nil || tag.Digest == target {
+		tag, err := db.ParseTag(image.Repository, image.Tag, rec)
+		if err != nil {
 			return Present, err
+		}
+		if tag.Digest == target {
+			return Present, nil
 		}
 		return Reverted, nil
 	case rec.Unknown() && !isRemoved:
@@ -255,16 +263,23 @@ func (checker *Checker) compareWithIndex(ctx context.Context, image images.Image
 		return LostUnconfirmed, nil
 	}
 	key, _, _ := locate(image)
-	if indexed, err := checker.records.IndexedVersion(ctx, key); err != nil || indexed != version {
+	indexed, err := checker.records.IndexedVersion(ctx, key)
+	if err != nil {
 		return LostUnconfirmed, err
+	}
+	if indexed != version {
+		return LostUnconfirmed, nil
 	}
 	if image.Tag == "" {
 		return LostCurrent, nil
 	}
 	// The deletion of a manifest skips a tag that it cannot read.
 	manifest, err := checker.records.Read(ctx, db.ManifestKey(image.Repository, target))
-	if err != nil || manifest == nil || manifest.State != format.StateLive {
+	if err != nil {
 		return LostUnconfirmed, err
+	}
+	if manifest == nil || manifest.State != format.StateLive {
+		return LostUnconfirmed, nil
 	}
 	return LostCurrent, nil
 }

@@ -38,10 +38,13 @@ func (a *analysis) checkLedger(ctx context.Context, listKey []byte, wantEntries 
 		open = open || e.Type == format.ListFence
 		others.add(e)
 	})
+	if err != nil {
+		return err
+	}
 	// A ledger is first filled from the records, and is then marked as complete with a fence entry
 	// (format.ListFence). A ledger without a fence needs no check, because the next push fills it.
-	if err != nil || !open {
-		return err
+	if !open {
+		return nil
 	}
 	for i := range entries {
 		if entries[i].present() {
@@ -58,12 +61,19 @@ func (a *analysis) checkLedger(ctx context.Context, listKey []byte, wantEntries 
 		e := format.Add(name, m.ts)
 		e.Size = m.size
 		changes, err := a.LedgerCorrection(ctx, &e)
-		if err != nil || len(changes) == 0 {
+		if err != nil {
 			return err
 		}
+		if len(changes) == 0 {
+			return nil
+		}
 		t, claim, _ := db.ParseItem(name)
-		if gone, err := a.removed(ctx, t.Key(), 0); err != nil || !gone && claim == "" {
+		gone, err := a.removed(ctx, t.Key(), 0)
+		if err != nil {
 			return err
+		}
+		if !gone && claim == "" {
+			return nil
 		}
 		a.report(check.Finding{Problem: "leftover of a quota", Path: t.String(), Detail: "counted, but missing"}, func() error {
 			return a.records.Append(ctx, list, changes...)
@@ -81,8 +91,11 @@ func (a *analysis) reportUncounted(ctx context.Context, list, name string, dropp
 	}
 	item, err := a.records.Read(ctx, t.Key())
 	exists := db.Visible(item) || db.Revivable(item)
-	if err != nil || !exists || !a.stable(item.Changed()) && !a.isDamaged(list) {
+	if err != nil {
 		return err
+	}
+	if !exists || !a.stable(item.Changed()) && !a.isDamaged(list) {
+		return nil
 	}
 	key := ""
 	switch t.Kind {
@@ -93,8 +106,11 @@ func (a *analysis) reportUncounted(ctx context.Context, list, name string, dropp
 	}
 	if key != "" {
 		rec, err := a.records.Read(ctx, key)
-		if err != nil || !db.Visible(rec) {
+		if err != nil {
 			return err
+		}
+		if !db.Visible(rec) {
+			return nil
 		}
 		t.Size = rec.Size()
 	}

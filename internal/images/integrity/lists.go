@@ -131,8 +131,11 @@ func (a *analysis) checkList(ctx context.Context, listKey []byte, wantEntries []
 // record also removes the entry.
 func (a *analysis) reportUnlisted(ctx context.Context, k *listKind, name string, m listEntry) error {
 	rec, err := a.records.Read(ctx, k.key(name))
-	if err != nil || !db.Visible(rec) || !a.stable(rec.Changed()) && !a.isDamaged(k.list) {
+	if err != nil {
 		return err
+	}
+	if !db.Visible(rec) || !a.stable(rec.Changed()) && !a.isDamaged(k.list) {
+		return nil
 	}
 	a.report(check.Finding{Problem: check.Problem("unlisted " + k.item), Path: k.path(name)}, func() error {
 		// If the list has a removal of the name that would override the new entry, first advance
@@ -183,12 +186,19 @@ func (a *analysis) removed(ctx context.Context, key string, listedAt format.Time
 
 // reportOrphanedName reports a list entry that has no record. The repair drops the entry.
 func (a *analysis) reportOrphanedName(ctx context.Context, k *listKind, name string, m listEntry) error {
-	if gone, err := a.removed(ctx, k.key(name), m.ts); err != nil || !gone {
+	gone, err := a.removed(ctx, k.key(name), m.ts)
+	if err != nil {
 		return err
 	}
+	if !gone {
+		return nil
+	}
 	entries, err := a.readEntries(ctx, k.list, [][]byte{[]byte(name)}, nil)
-	if err != nil || !entries[0].present() || entries[0].ts != m.ts {
+	if err != nil {
 		return err
+	}
+	if !entries[0].present() || entries[0].ts != m.ts {
+		return nil
 	}
 	a.report(check.Finding{Problem: check.Problem("name without " + k.item), Path: k.path(name), Detail: "listed, but missing"}, func() error {
 		return a.records.Append(ctx, k.list, format.Drop(name, m.ts))
@@ -228,8 +238,11 @@ func (a *analysis) checkCatalog(ctx context.Context, listKey []byte, wantReposit
 	}
 	return others.eachStable(func(repository string, _ listEntry) error {
 		empty, left, err := a.isAbandoned(ctx, repository)
-		if err != nil || !empty {
+		if err != nil {
 			return err
+		}
+		if !empty {
+			return nil
 		}
 		a.report(check.Finding{Problem: "empty repository", Path: repository, Detail: "in the catalog"}, func() error {
 			if err := a.records.AppendAll(ctx, left...); err != nil {
@@ -249,8 +262,11 @@ func (a *analysis) isAbandoned(ctx context.Context, repository string) (empty bo
 	if errors.Is(err, store.ErrListDamaged) {
 		return false, nil, nil
 	}
-	if err != nil || !a.stable(manifests.Fence()) {
+	if err != nil {
 		return false, nil, err
+	}
+	if !a.stable(manifests.Fence()) {
+		return false, nil, nil
 	}
 	for i, list := range []*store.List{manifests, tags} {
 		k := listKindAt([]byte(listKeyOf([]byte{keyManifests, keyTags}[i], repository, "")))
@@ -259,8 +275,12 @@ func (a *analysis) isAbandoned(ctx context.Context, repository string) (empty bo
 			if !e.Dropped() && !a.stable(db.Announced(&e)) {
 				return false, nil, nil
 			}
-			if gone, err := a.removed(ctx, k.key(e.Name), e.Timestamp); err != nil || !gone {
+			gone, err := a.removed(ctx, k.key(e.Name), e.Timestamp)
+			if err != nil {
 				return false, nil, err
+			}
+			if !gone {
+				return false, nil, nil
 			}
 			if !e.Dropped() {
 				left = append(left, store.Entries{List: k.list, Entries: []format.ListEntry{format.Drop(e.Name, e.Timestamp)}})

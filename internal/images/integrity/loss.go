@@ -102,13 +102,21 @@ func (a *analysis) relist(ctx context.Context, rec *format.Record) error {
 		return nil
 	}
 	if name == db.TokensList {
-		if isRevoked, err := a.checkRevoked(ctx, rec, entry.Name); err != nil || isRevoked {
+		isRevoked, err := a.checkRevoked(ctx, rec, entry.Name)
+		if err != nil {
 			return err
+		}
+		if isRevoked {
+			return nil
 		}
 	}
 	list, err := a.records.SalvageList(ctx, name)
-	if _, isKnown := list.Get(entry.Name); err != nil || isKnown {
+	_, isKnown := list.Get(entry.Name)
+	if err != nil {
 		return err
+	}
+	if isKnown {
+		return nil
 	}
 	a.report(check.Finding{Problem: "unlisted record", Path: rec.Name}, func() error { return a.records.Append(ctx, name, entry) })
 	return nil

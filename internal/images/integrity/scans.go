@@ -18,13 +18,20 @@ func (a *analysis) checkScan(ctx context.Context, repository string, d digest.Di
 		return nil
 	}
 	manifest, err := a.records.ReadEverywhere(ctx, db.ManifestKey(repository, d))
-	if err != nil || manifest.Exists() {
+	if err != nil {
 		return err
+	}
+	if manifest.Exists() {
+		return nil
 	}
 	// Reread the scan result before reporting it, because a concurrent purge may have removed it
 	// together with the manifest.
-	if now, err := a.records.Read(ctx, rec.Name); err != nil || !now.Exists() {
+	now, err := a.records.Read(ctx, rec.Name)
+	if err != nil {
 		return err
+	}
+	if !now.Exists() {
+		return nil
 	}
 	finding := check.Finding{Problem: "forgotten garbage", Path: repository + "@" + string(d), Detail: "scan result of a removed manifest"}
 	a.report(finding, func() error { return a.RemoveScan(ctx, repository, d, false) })

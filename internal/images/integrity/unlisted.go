@@ -60,8 +60,11 @@ type unlistedSearch struct {
 
 func (u *unlistedSearch) searchRepository(ctx context.Context, repository string) error {
 	tags, err := u.records.SalvageList(ctx, db.TagsList(repository))
-	if err != nil || (!tags.Damaged() && !u.hasLoss) {
+	if err != nil {
 		return err
+	}
+	if !tags.Damaged() && !u.hasLoss {
+		return nil
 	}
 	manifests, err := u.records.SalvageList(ctx, db.ManifestsList(repository))
 	if err != nil {
@@ -82,8 +85,11 @@ func (u *unlistedSearch) searchRepository(ctx context.Context, repository string
 // searchManifest looks for lost tags among the back-references of a manifest.
 func (u *unlistedSearch) searchManifest(ctx context.Context, image images.ImageRef, tags *store.List) error {
 	rec, err := u.records.Read(ctx, db.ManifestKey(image.Repository, image.Digest))
-	if err != nil || !db.Visible(rec) {
+	if err != nil {
 		return err
+	}
+	if !db.Visible(rec) {
+		return nil
 	}
 	manifest, err := db.DescribeManifest(image.Digest, rec)
 	if err != nil {

@@ -147,8 +147,11 @@ func (f findings) String() string {
 
 func (f findings) IsLacking(ctx context.Context, store *images.Store) (bool, error) {
 	manifest, err := store.DB().Records().Read(ctx, db.ManifestKey(f.Scan.Repository, f.Scan.Digest))
-	if err != nil || !db.Visible(manifest) {
+	if err != nil {
 		return false, err
+	}
+	if !db.Visible(manifest) {
+		return false, nil
 	}
 	own, err := scans.New(store).Result(ctx, f.Scan.Repository, f.Scan.Digest)
 	if err != nil {

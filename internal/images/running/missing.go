@@ -73,8 +73,11 @@ func (l *List) checkImage(ctx context.Context, image Image) (*Missing, digest.Di
 	manifest := digest.Digest(image.Reference)
 	if !isDigest(image.Reference) {
 		t, err := d.ReadTag(ctx, image.Repository, image.Reference)
-		if err != nil || t.Digest != "" {
+		if err != nil {
 			return nil, "", err
+		}
+		if t.Digest != "" {
+			return nil, "", nil
 		}
 		manifest = lastDigest(t)
 		if manifest == "" {

@@ -132,11 +132,18 @@ func closure(ctx context.Context, repository string, start digest.Digest, next r
 // if d is deleted and can no longer be restored.
 func (l *List) platforms(ctx context.Context, repository string, d digest.Digest) (platforms []digest.Digest, err error) {
 	rec, err := l.images.DB().Records().Read(ctx, db.ManifestKey(repository, d))
-	if err != nil || !db.Visible(rec) && !db.Restorable(rec) {
+	if err != nil {
 		return nil, err
 	}
-	if m, err := db.DescribeManifest(d, rec); err != nil || !db.IsIndex(m.MediaType) {
+	if !db.Visible(rec) && !db.Restorable(rec) {
+		return nil, nil
+	}
+	m, err := db.DescribeManifest(d, rec)
+	if err != nil {
 		return nil, err
+	}
+	if !db.IsIndex(m.MediaType) {
+		return nil, nil
 	}
 	doc, err := l.images.DB().Document(ctx, d, rec)
 	if images.IsLost(err) {

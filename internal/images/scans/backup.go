@@ -58,8 +58,11 @@ func (s *Store) Save(ctx context.Context, repository string, attempt format.List
 func Load(ctx context.Context, l *images.Loader, saved *Saved) error {
 	s := New(l.Store())
 	manifest, err := s.records.Read(ctx, db.ManifestKey(saved.Repository, saved.Digest))
-	if err != nil || !db.Visible(manifest) {
+	if err != nil {
 		return err
+	}
+	if !db.Visible(manifest) {
+		return nil
 	}
 	if summary := saved.Summary; summary != nil {
 		report := &Report{

@@ -143,8 +143,11 @@ func (s *Store) Report(ctx context.Context, r Result) (*Report, error) {
 func (s *Store) LastReport(ctx context.Context, repository string, d digest.Digest) (*Report, time.Time, error) {
 	rec, err := s.records.Read(ctx, db.ScanKey(repository, d))
 	result := resultOf(rec)
-	if err != nil || result.Summary == nil {
+	if err != nil {
 		return nil, time.Time{}, err
+	}
+	if result.Summary == nil {
+		return nil, time.Time{}, nil
 	}
 	report, err := s.Report(ctx, result)
 	return report, result.Summary.Scanned, err

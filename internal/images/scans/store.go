@@ -119,16 +119,24 @@ func (s *Store) attempt(ctx context.Context, repository string, d digest.Digest,
 	if err := s.records.Append(ctx, db.ScansList(repository), entry); err != nil {
 		return err
 	}
-	if now, err := s.records.Read(ctx, db.ManifestKey(repository, d)); err != nil || db.Visible(now) {
+	now, err := s.records.Read(ctx, db.ManifestKey(repository, d))
+	if err != nil {
 		return err
+	}
+	if db.Visible(now) {
+		return nil
 	}
 	return cmp.Or(s.db.RemoveScan(ctx, repository, d, false), fmt.Errorf("%s: %w in %s", d, images.ErrManifestUnknown, repository))
 }
 
 // begin records that scanning has begun, unless that is already recorded.
 func (s *Store) begin(ctx context.Context) error {
-	if began, err := s.Began(ctx); err != nil || !began.IsZero() {
+	began, err := s.Began(ctx)
+	if err != nil {
 		return err
+	}
+	if !began.IsZero() {
+		return nil
 	}
 	return s.records.Save(ctx, db.ScanningKey, nil)
 }

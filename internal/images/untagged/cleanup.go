@@ -124,11 +124,18 @@ func (c *cleanup) delete(ctx context.Context, d digest.Digest) (deleted bool, er
 	defer cancel()
 	records := c.store.DB().Records()
 	rec, err := records.Read(ctx, db.ManifestKey(c.repository, d))
-	if err != nil || !db.Visible(rec) || rec.Timestamp.Step(0) != c.nodes[d].record.Timestamp.Step(0) {
+	if err != nil {
 		return false, err
 	}
-	if needed, err := c.isNeeded(ctx, d, rec); err != nil || needed {
+	if !db.Visible(rec) || rec.Timestamp.Step(0) != c.nodes[d].record.Timestamp.Step(0) {
+		return false, nil
+	}
+	needed, err := c.isNeeded(ctx, d, rec)
+	if err != nil {
 		return false, err
+	}
+	if needed {
+		return false, nil
 	}
 	marked := *rec
 	marked.Attrs = maps.Clone(rec.Attrs)

@@ -258,8 +258,11 @@ func (g *graph) total() Amount { return g.amount(func(digest.Digest) bool { retu
 
 func (g *graph) holds(ctx context.Context, d digest.Digest) (images.Holds, error) {
 	rec, err := g.store.DB().Records().Read(ctx, db.ManifestKey(g.repository, d))
-	if err != nil || !db.Visible(rec) {
+	if err != nil {
 		return images.Holds{}, err
+	}
+	if !db.Visible(rec) {
+		return images.Holds{}, nil
 	}
 	return g.store.Holds(ctx, images.HoldQuery{Repository: g.repository, Digest: d, Record: rec})
 }

@@ -158,11 +158,18 @@ func (f *deletedFinder) checkManifest(ctx context.Context, repository string, d 
 		return nil
 	}
 	m, err := db.DescribeManifest(d, rec)
-	if err != nil || images.BlockOf(f.blocks, repository, "", d, m.Origin != "") != nil {
+	if err != nil {
 		return err
 	}
-	if gone, err := f.deletedWithRepository(ctx, repository, rec); err != nil || gone {
+	if images.BlockOf(f.blocks, repository, "", d, m.Origin != "") != nil {
+		return nil
+	}
+	gone, err := f.deletedWithRepository(ctx, repository, rec)
+	if err != nil {
 		return err
+	}
+	if gone {
+		return nil
 	}
 	one := DeletedImage{Repository: repository, Digest: d, Manifests: 1, Deleted: rec.Mtime.Time(), Until: f.db.RestorableUntil(rec)}
 	if one.Tags, err = f.images.DeletedTags(ctx, repository, d); err != nil {
@@ -237,8 +244,11 @@ func (f *deletedFinder) findDeletedTags(ctx context.Context, repository string, 
 // that case, the result of Deleted contains the repository instead of the manifest.
 func (f *deletedFinder) deletedWithRepository(ctx context.Context, repository string, rec *format.Record) (bool, error) {
 	removal, err := f.db.ReadRemoval(ctx, repository)
-	if err != nil || !removal.Includes(rec) {
+	if err != nil {
 		return false, err
+	}
+	if !removal.Includes(rec) {
+		return false, nil
 	}
 	f.mu.Lock()
 	known := f.removals[repository]

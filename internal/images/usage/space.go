@@ -300,8 +300,11 @@ func (m *spaceMeter) addRepositories(ctx context.Context, repositories []string,
 		return m.checkFits()
 	})
 	awaitTurn()
-	if err != nil || part > 0 {
+	if err != nil {
 		return err
+	}
+	if part > 0 {
+		return nil
 	}
 	for i, u := range usages {
 		if indexes[i] < 0 {

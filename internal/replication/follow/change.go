@@ -105,15 +105,23 @@ func (c *comparison) suspect(ctx context.Context, local *db.Tag, theirs images.T
 	// In the next case, the follower did not set the tag, so a client must have pushed it here
 	// before following began. If the source lacks that image, this registry may have the only copy.
 	case local.By != c.actor && (moved || theirs.Changed.Before(c.owner.Since)):
-		if missing, err := c.source.isDeleted(ctx, c.r.offered.Name, string(local.Digest)); err != nil || missing {
+		missing, err := c.source.isDeleted(ctx, c.r.offered.Name, string(local.Digest))
+		if err != nil {
 			return unreplicated, err
+		}
+		if missing {
+			return unreplicated, nil
 		}
 	}
 	if moved {
 		return "", nil
 	}
-	if needed, err := c.isNeededByRunningImage(ctx, local); err != nil || needed {
+	needed, err := c.isNeededByRunningImage(ctx, local)
+	if err != nil {
 		return runsHere, err
+	}
+	if needed {
+		return runsHere, nil
 	}
 	return "", nil
 }
@@ -142,8 +150,11 @@ func (c *comparison) isNeededByRunningImage(ctx context.Context, local *db.Tag) 
 	c.runningMu.Lock()
 	runs, err := c.running.Protects(ctx, c.store, c.r.name, cmp.Or(subject, local.Digest))
 	c.runningMu.Unlock()
-	if err != nil || !runs || subject == "" {
+	if err != nil {
 		return runs, err
+	}
+	if !runs || subject == "" {
+		return runs, nil
 	}
 	return c.source.isDeleted(ctx, c.r.offered.Name, string(subject))
 }

@@ -219,8 +219,12 @@ func (f *Follower) compare(ctx context.Context, r *repository) error {
 	if !matched {
 		return err
 	}
-	if owner, err = f.store.Owner(ctx, r.name); err != nil || !owner.FollowedBy(f.opt.Name) {
+	owner, err = f.store.Owner(ctx, r.name)
+	if err != nil {
 		return err
+	}
+	if !owner.FollowedBy(f.opt.Name) {
+		return nil
 	}
 	return f.claim(ctx, r, &owner, r.offered.Via, start)
 }
@@ -495,8 +499,11 @@ func (c *comparison) syncReferrer(ctx context.Context, referrer, subject digest.
 		return err
 	}
 	manifests, err := c.store.ManifestSet(ctx, c.r.name)
-	if err != nil || !manifests.Has(subject) {
+	if err != nil {
 		return err
+	}
+	if !manifests.Has(subject) {
+		return nil
 	}
 	// Read the referrer's record instead of checking the list of manifests, because a crash can
 	// leave a list entry that has no record.

@@ -195,8 +195,11 @@ func (d *differ) lackingFinder(ctx context.Context, name, sourceName string, the
 				list = append(list, ref.Digest)
 			}
 		}
-		if err != nil || d.source.extended {
+		if err != nil {
 			return list, err
+		}
+		if d.source.extended {
+			return list, nil
 		}
 		// Use only the referrers API. A registry without that API lists referrers under a fallback
 		// tag, which is compared like any other tag.
@@ -216,8 +219,12 @@ func (d *differ) lackingFinder(ctx context.Context, name, sourceName string, the
 			visited[next] = true
 			m, err := d.store.Manifest(ctx, name, next)
 			if errors.Is(err, images.ErrManifestUnknown) {
-				if deleted, err := d.source.isDeleted(ctx, sourceName, string(next)); err != nil || !deleted {
+				deleted, err := d.source.isDeleted(ctx, sourceName, string(next))
+				if err != nil {
 					return next, nil, err
+				}
+				if !deleted {
+					return next, nil, nil
 				}
 				continue
 			} else if err != nil {
@@ -239,8 +246,12 @@ func (d *differ) lackingFinder(ctx context.Context, name, sourceName string, the
 func (d *differ) findRevoked(ctx context.Context, sourceName string, parts []digest.Digest, signaturesOf map[digest.Digest][]signature) (string, error) {
 	for _, part := range parts {
 		for _, s := range signaturesOf[part] {
-			if deleted, err := d.source.isDeleted(ctx, sourceName, s.reference); err != nil || deleted {
+			deleted, err := d.source.isDeleted(ctx, sourceName, s.reference)
+			if err != nil {
 				return s.reference, err
+			}
+			if deleted {
+				return s.reference, nil
 			}
 		}
 	}

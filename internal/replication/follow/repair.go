@@ -44,10 +44,13 @@ func (c *comparison) repair(ctx context.Context, local []*db.Tag) error {
 		return err
 	}
 	owner, err := c.store.Owner(ctx, c.r.name)
-	if err != nil || !owner.Since.Equal(c.owner.Since) {
+	if err != nil {
+		return err
+	}
+	if !owner.Since.Equal(c.owner.Since) {
 		// If Since has changed, an operator has run "follow resume" again during this repair. Leave
 		// owner.Repair set, so that the next pass repeats the repair.
-		return err
+		return nil
 	}
 	owner.Repair = false
 	return c.store.SetOwner(ctx, c.r.name, owner)

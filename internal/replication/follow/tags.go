@@ -306,8 +306,11 @@ func (c *comparison) copyWithAttachedTags(ctx context.Context, local *db.Tag, d 
 	}
 	c.noteNewestImage(tag, d)
 	c.record(func() { err = cmp.Or(c.copiedEarlier[d], c.copies).CheckTag(tag, d) })
-	if err != nil || images.AttachedTo(tag) != "" {
+	if err != nil {
 		return err
+	}
+	if images.AttachedTo(tag) != "" {
+		return nil
 	}
 	for _, name := range images.AttachedTags(d) {
 		if syncAttached := c.synced[name]; syncAttached != nil {

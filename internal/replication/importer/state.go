@@ -160,8 +160,11 @@ func (im *Importer) block(ctx context.Context, b *statefile.Block) error {
 		return err
 	}
 	blocks, err := im.target.Blocks(ctx)
-	if err != nil || slices.ContainsFunc(blocks, func(known images.Block) bool { return known.Image == b.Image }) {
+	if err != nil {
 		return err
+	}
+	if slices.ContainsFunc(blocks, func(known images.Block) bool { return known.Image == b.Image }) {
+		return nil
 	}
 	return im.target.Block(ctx, images.Block{Image: b.Image, Digest: b.Digest, Parts: b.Parts, Reason: b.Reason, By: b.By})
 }

@@ -96,16 +96,22 @@ func (s cache) setAbsent(ctx context.Context, repository, name string, isAbsent 
 	records := s.store.Records()
 	key := db.AbsentList(s.name(repository))
 	absences, err := records.List(ctx, key)
-	if err != nil || absences.Has(name) == isAbsent {
+	if err != nil {
 		return err
+	}
+	if absences.Has(name) == isAbsent {
+		return nil
 	}
 	if !isAbsent {
 		old, _ := absences.Get(name)
 		return records.Append(ctx, key, format.Drop(name, old.Timestamp))
 	}
 	manifests, err := records.List(ctx, db.ManifestsList(s.name(repository)))
-	if err != nil || !manifests.Has(db.PackDigest(subjectOf(name))) {
+	if err != nil {
 		return err
+	}
+	if !manifests.Has(db.PackDigest(subjectOf(name))) {
+		return nil
 	}
 	entries := []format.ListEntry{format.Add(name, records.Now())}
 	if absences.Len() >= maxAbsences*manifests.Len() {

@@ -37,8 +37,11 @@ func (m *Mirror) fetchAttestations(ctx context.Context, repository string, d dig
 	ctx, cancel := context.WithTimeout(ctx, attestationInterval)
 	defer cancel()
 	index, err := m.cachedIndexOf(ctx, repository, d)
-	if err != nil || index == nil || m.cache.isPushed(index) {
+	if err != nil {
 		return err
+	}
+	if index == nil || m.cache.isPushed(index) {
+		return nil
 	}
 	var failures []error
 	for _, e := range entriesOf(index) {
@@ -60,12 +63,18 @@ func (m *Mirror) fetchAttestations(ctx context.Context, repository string, d dig
 // cachedIndexOf returns d if it is an index, or else the newest index that lists it, or nil.
 func (m *Mirror) cachedIndexOf(ctx context.Context, repository string, d digest.Digest) (*images.Manifest, error) {
 	manifest, err := m.cache.manifest(ctx, repository, d)
-	if err != nil || db.IsIndex(manifest.MediaType) {
+	if err != nil {
 		return manifest, err
 	}
+	if db.IsIndex(manifest.MediaType) {
+		return manifest, nil
+	}
 	parent, err := m.Parent(ctx, m.cache.name(repository), d)
-	if err != nil || parent == "" {
+	if err != nil {
 		return nil, err
+	}
+	if parent == "" {
+		return nil, nil
 	}
 	return m.cache.manifest(ctx, repository, parent)
 }
@@ -110,8 +119,12 @@ func (m *Mirror) complete(ctx context.Context, repository string, d digest.Diges
 	if err != nil {
 		return err
 	}
-	if isCached, err := m.hasBlobs(ctx, repository, manifest); err != nil || isCached {
+	isCached, err := m.hasBlobs(ctx, repository, manifest)
+	if err != nil {
 		return err
+	}
+	if isCached {
+		return nil
 	}
 	return m.fetchBlobs(ctx, repository, manifest, maxStatement)
 }

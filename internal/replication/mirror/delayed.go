@@ -161,8 +161,11 @@ func isDeletion(err error) bool {
 // image stays out of the cache.
 func (m *Mirror) resolve(ctx context.Context, repository, reference string) (digest.Digest, error) {
 	d, err := m.up.Resolve(ctx, repository, reference)
-	if err != nil || d != "" {
+	if err != nil {
 		return d, err
+	}
+	if d != "" {
+		return d, nil
 	}
 	if err := m.readSlots.Acquire(ctx, 1); err != nil {
 		return "", m.up.Failed(err)
@@ -182,8 +185,11 @@ func (m *Mirror) resolve(ctx context.Context, repository, reference string) (dig
 func (m *Mirror) readDelayed(ctx context.Context, repository, tag string) (delay.Stored, error) {
 	name := m.cache.name(repository)
 	stored, err := m.delayed.Read(ctx, name, tag)
-	if err != nil || stored.Moved.After(m.started) {
+	if err != nil {
 		return stored, err
+	}
+	if stored.Moved.After(m.started) {
+		return stored, nil
 	}
 	cached, err := m.Tag(ctx, name, tag)
 	if errors.Is(err, images.ErrTagUnknown) {
@@ -196,8 +202,12 @@ func (m *Mirror) readDelayed(ctx context.Context, repository, tag string) (delay
 	if stored.Current() != "" && !movedUndelayed {
 		return stored, nil
 	}
-	if manifest, err := m.cache.manifest(ctx, repository, cached.Digest); err != nil || m.cache.isPushed(manifest) {
+	manifest, err := m.cache.manifest(ctx, repository, cached.Digest)
+	if err != nil {
 		return stored, err
+	}
+	if m.cache.isPushed(manifest) {
+		return stored, nil
 	}
 	adopted := stored.Serve(cached.Digest)
 	if err := m.writeDelayed(ctx, stored, adopted); err != nil {

@@ -379,8 +379,11 @@ func (u *upload) store(ctx context.Context, r io.Reader) error {
 			}
 			u.grown(stored)
 		}
-		if err != nil || !p.full {
+		if err != nil {
 			return err
+		}
+		if !p.full {
+			return nil
 		}
 	}
 }

@@ -109,8 +109,11 @@ func (m *Mirror) pollTag(ctx context.Context, repository, tag string) error {
 	comparing, cancel := context.WithTimeout(ctx, newTagTimeout)
 	defer cancel()
 	now, err := m.advance(comparing, repository, tag)
-	if err != nil || isDeletion(now.upstreamErr) {
+	if err != nil {
 		return err
+	}
+	if isDeletion(now.upstreamErr) {
+		return nil
 	}
 	if err := errors.Join(now.upstreamErr, now.checkErr); err != nil {
 		return err
@@ -122,12 +125,18 @@ func (m *Mirror) pollTag(ctx context.Context, repository, tag string) error {
 	if errors.Is(err, images.ErrManifestUnknown) {
 		return nil
 	}
-	if err != nil || cached.Digest == now.Current() || m.cache.isPushed(cached) {
+	if err != nil {
 		return err
 	}
+	if cached.Digest == now.Current() || m.cache.isPushed(cached) {
+		return nil
+	}
 	pulled, err := m.LastPull(comparing, m.cache.name(repository), cached.Digest)
-	if err != nil || pulled.IsZero() {
+	if err != nil {
 		return err
+	}
+	if pulled.IsZero() {
+		return nil
 	}
 	return m.catchUp(ctx, repository, tag)
 }

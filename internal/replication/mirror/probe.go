@@ -69,8 +69,11 @@ func (m *Mirror) CheckUpstream(ctx context.Context, image images.ImageRef) error
 
 func (m *Mirror) upstreamDigest(ctx context.Context, repository, reference string) (digest.Digest, error) {
 	d, err := m.up.Resolve(ctx, repository, reference)
-	if err != nil || d != "" {
+	if err != nil {
 		return d, err
+	}
+	if d != "" {
+		return d, nil
 	}
 	got, err := m.up.Manifest(ctx, repository, reference, m.opt.MaxManifest)
 	if err != nil {

@@ -143,8 +143,11 @@ func allowsAnonymousPulls(rules *policy.Access, registry string) bool {
 // mirrored images of l.
 func RunningProblems(ctx context.Context, cache Prober, l *running.List, list []running.Image) ([]problem.Problem, error) {
 	unavailable, err := unavailableImages(ctx, cache, l, list)
-	if err != nil || len(unavailable) == 0 {
+	if err != nil {
 		return nil, err
+	}
+	if len(unavailable) == 0 {
+		return nil, nil
 	}
 	return []problem.Problem{runningUnavailable.New("The cache cannot serve running images, so their containers cannot start on another host: "+problem.Examples(unavailable),
 		`Deploy another image and report again. Alternatively, run "mirror unblock IMAGE" if a block is a mistake, or make the upstream registry serve the image again.`)}, nil

@@ -101,8 +101,11 @@ func (r *reader) Read(p []byte) (int, error) {
 		if errors.Is(err, io.EOF) {
 			err = r.Close()
 		}
-		if n > 0 || err != nil {
+		if err != nil {
 			return n, err
+		}
+		if n > 0 {
+			return n, nil
 		}
 	}
 	return 0, io.EOF

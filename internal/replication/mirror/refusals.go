@@ -116,8 +116,11 @@ func (m *Mirror) dropImage(ctx context.Context, repository string, image *images
 	if errors.As(err, new(*images.InUseError)) || errors.Is(err, images.ErrManifestUnknown) {
 		return nil
 	}
-	if err != nil || depth == 0 {
+	if err != nil {
 		return err
+	}
+	if depth == 0 {
+		return nil
 	}
 	for _, entry := range entriesOf(image) {
 		child, err := m.cache.manifest(ctx, repository, entry.digest)

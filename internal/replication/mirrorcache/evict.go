@@ -29,13 +29,20 @@ const beingPulled = timescale.Hour / 6
 // fails with ErrNoSpace if it cannot evict enough.
 func (c *Cache) shrink(ctx context.Context) error {
 	used, err := c.size(ctx)
-	if err != nil || used <= c.limits.Space {
+	if err != nil {
 		return err
+	}
+	if used <= c.limits.Space {
+		return nil
 	}
 	return c.withLock(ctx, func() error {
 		for {
-			if used, err = c.size(ctx); err != nil || used <= c.limits.Space {
+			used, err = c.size(ctx)
+			if err != nil {
 				return err
+			}
+			if used <= c.limits.Space {
+				return nil
 			}
 			// One call of evict may not be enough. It counts the layers that it removes from a
 			// repository as freed, but a layer still takes up space if another repository has it
@@ -210,8 +217,11 @@ func (e *eviction) consider(ctx context.Context, entry *format.ListEntry, t *db.
 	}
 	if last == entry.Timestamp {
 		removed, err := e.remove(ctx, t.Repository, parts)
-		if err != nil || removed {
+		if err != nil {
 			return err
+		}
+		if removed {
+			return nil
 		}
 		last = e.records.Now()
 	}
@@ -390,8 +400,11 @@ func (e *eviction) unlist(ctx context.Context, repository string, parts ...part)
 			return nil
 		}
 		ts, stays, err := e.isMirrored(ctx, &t)
-		if err != nil || stays {
+		if err != nil {
 			return err
+		}
+		if stays {
+			return nil
 		}
 		e.gone[entry.Name] = true
 		e.freed += int64(entry.Size)

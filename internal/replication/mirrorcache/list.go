@@ -99,8 +99,11 @@ func (c *Cache) storePulls(ctx context.Context) error {
 // pushed images refer to it.
 func (c *Cache) isMirrored(ctx context.Context, t *db.QuotaItem) (ts format.Timestamp, is bool, err error) {
 	rec, err := c.records.Read(ctx, t.Key())
-	if err != nil || rec == nil {
+	if err != nil {
 		return 0, false, err
+	}
+	if rec == nil {
+		return 0, false, nil
 	}
 	if t.Kind == db.ItemManifest {
 		is, err = isMirrored(t.Digest, rec)
@@ -124,8 +127,11 @@ func (c *Cache) isMirrored(ctx context.Context, t *db.QuotaItem) (ts format.Time
 			return 0, false, err
 		}
 		is, err := isMirrored(d, user)
-		if err != nil || is {
+		if err != nil {
 			return rec.Timestamp, is, err
+		}
+		if is {
+			return rec.Timestamp, true, nil
 		}
 		pushed = pushed || db.Visible(user) || db.Restorable(user)
 	}
@@ -156,8 +162,11 @@ const (
 // of downloads that never finished.
 func (c *Cache) compare(ctx context.Context) error {
 	list, err := c.records.List(ctx, db.MirroredList)
-	if err != nil || list.Fence().Time().Add(listInterval).After(c.store.Now()) {
+	if err != nil {
 		return err
+	}
+	if list.Fence().Time().Add(listInterval).After(c.store.Now()) {
+		return nil
 	}
 	ctx = store.IgnoreGaps(ctx) // The first comparison after the repair adds the rest.
 	repositories, err := c.records.List(ctx, db.CatalogList)
@@ -184,8 +193,11 @@ func (c *Cache) compare(ctx context.Context) error {
 		}
 		g.Go(func() error {
 			ts, is, err := c.isMirrored(gctx, &t)
-			if err != nil || is {
+			if err != nil {
 				return err
+			}
+			if is {
+				return nil
 			}
 			return c.change(gctx, []format.ListEntry{format.Drop(e.Name, max(e.Timestamp, ts))})
 		})
@@ -210,8 +222,12 @@ func (c *Cache) enter(ctx context.Context, list *store.List, repository string) 
 		missing = append(missing, e)
 	}
 	err = c.store.EachManifest(ctx, repository, func(d digest.Digest, rec *format.Record, references []db.Reference) error {
-		if is, err := isMirrored(d, rec); err != nil || !is {
+		is, err := isMirrored(d, rec)
+		if err != nil {
 			return err
+		}
+		if !is {
+			return nil
 		}
 		t := db.QuotaItem{Kind: db.ItemManifest, Repository: repository, Digest: d, Size: rec.Size()}
 		if !list.Has(t.Entry()) {

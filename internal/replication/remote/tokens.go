@@ -41,8 +41,11 @@ type requestTokens struct {
 
 func (t *requestTokens) GetToken(ctx context.Context, registry string, scheme auth.Scheme, key string) (string, error) {
 	token, err := t.Cache.GetToken(ctx, registry, scheme, key)
-	if err != nil || scheme != auth.SchemeBearer {
+	if err != nil {
 		return token, err
+	}
+	if scheme != auth.SchemeBearer {
+		return token, nil
 	}
 	if token == t.refused {
 		return "", errdef.ErrNotFound

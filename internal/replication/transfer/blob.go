@@ -57,8 +57,11 @@ func (r *Repository) blob(ctx context.Context, ref images.Reference, search *bas
 func (r *Repository) tryBlob(ctx context.Context, ref images.Reference, search *baseSearch) error {
 	opt := &r.copier.opt
 	there, err := r.mount(ctx, ref.Digest)
-	if err != nil || (there && !opt.Verify) {
+	if err != nil {
 		return err
+	}
+	if there && !opt.Verify {
+		return nil
 	}
 	if !there && !opt.DryRun {
 		base, end := r.awaitBase(ctx, search)

@@ -55,8 +55,11 @@ func (u *Users) Check(ctx context.Context, id Identity) error {
 		return ErrRefused
 	}
 	recent, err := u.Accounts.RecentForLogin(ctx)
-	if err != nil || recent.WithCredential(id.Name, id.Credential) != nil {
+	if err != nil {
 		return err
+	}
+	if recent.WithCredential(id.Name, id.Credential) != nil {
+		return nil
 	}
 	// The password may have just been set on another machine.
 	current, err := u.Accounts.Read(ctx)

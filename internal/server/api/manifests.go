@@ -119,8 +119,11 @@ func (c *call) countPull(m *images.Manifest) {
 // only image manifests, the client gets the image for linux/amd64.
 func (c *call) selectManifest() (*images.Manifest, error) {
 	m, err := c.lookup()
-	if err != nil || c.tag == "" || m.MediaType != v1.MediaTypeImageIndex && m.MediaType != typeManifestList {
+	if err != nil {
 		return m, err
+	}
+	if c.tag == "" || m.MediaType != v1.MediaTypeImageIndex && m.MediaType != typeManifestList {
+		return m, nil
 	}
 	accept := parseAccept(c.r.Header.Values("Accept"))
 	if accepts(accept, m.MediaType) || accepts(accept, v1.MediaTypeImageIndex) || accepts(accept, typeManifestList) {

@@ -23,8 +23,12 @@ func (c *call) startUpload() error {
 		return newProblem(http.StatusBadRequest, codeDigestInvalid,
 			"digest-algorithm must be sha256, sha384 or sha512: "+clip(algorithm.String()), map[string]string{"digest-algorithm": clip(algorithm.String())})
 	}
-	if done, err := c.mount(); done || err != nil {
+	done, err := c.mount()
+	if err != nil {
 		return err
+	}
+	if done {
+		return nil
 	}
 	if c.query.Has("digest") {
 		if err := c.setDigest(c.query.Get("digest")); err != nil {

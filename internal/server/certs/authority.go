@@ -117,8 +117,11 @@ func retryBackoff(attempt int, _ *http.Request, response *http.Response) time.Du
 // authorize proves control of a name with the challenge tls-alpn-01 (RFC 8737).
 func (a *authority) authorize(ctx context.Context, client *acme.Client, url, name string) error {
 	authorization, err := client.GetAuthorization(ctx, url)
-	if err != nil || authorization.Status == acme.StatusValid {
+	if err != nil {
 		return err
+	}
+	if authorization.Status == acme.StatusValid {
+		return nil
 	}
 	i := slices.IndexFunc(authorization.Challenges, func(c *acme.Challenge) bool { return c.Type == "tls-alpn-01" })
 	if i < 0 {

@@ -35,8 +35,11 @@ func (a *authority) renewalInfo(ctx context.Context, leaf *x509.Certificate) (*r
 		return nil, nil
 	}
 	var directory struct{ RenewalInfo string }
-	if _, err := getJSON(ctx, a.options.directory(), &directory); err != nil || directory.RenewalInfo == "" {
+	if _, err := getJSON(ctx, a.options.directory(), &directory); err != nil {
 		return nil, err
+	}
+	if directory.RenewalInfo == "" {
+		return nil, nil
 	}
 	info := &renewalInfo{queryInterval: defaultQueryInterval}
 	header, err := getJSON(ctx, strings.TrimSuffix(directory.RenewalInfo, "/")+"/"+certificateID(leaf), info)

@@ -174,8 +174,12 @@ func (p *plan) addReferrers(ctx context.Context, subject digest.Digest) error {
 // loses nothing by it.
 func (p *plan) addAttachedTag(ctx context.Context, tag string) error {
 	// The API would answer 404 for a damaged manifest too, and the copy would silently lack it.
-	if d, err := p.target(ctx, p.Source.Repository, tag); err != nil || d == "" {
+	d, err := p.target(ctx, p.Source.Repository, tag)
+	if err != nil {
 		return err
+	}
+	if d == "" {
+		return nil
 	}
 	m, err := p.read(ctx, tag)
 	if err != nil {

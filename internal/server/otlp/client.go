@@ -106,8 +106,11 @@ func (c *client) UploadTraces(ctx context.Context, spans []*tracepb.ResourceSpan
 
 func (c *client) exportHTTP(ctx context.Context, body []byte) error {
 	resp, b, err := c.post(ctx, body)
-	if err != nil || resp.Header.Get("Content-Type") != "application/x-protobuf" {
+	if err != nil {
 		return err
+	}
+	if resp.Header.Get("Content-Type") != "application/x-protobuf" {
+		return nil
 	}
 	return checkResponse(b)
 }

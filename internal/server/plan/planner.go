@@ -185,8 +185,11 @@ func (c *comparison) listRepositories(ctx context.Context) error {
 	for after := ""; ; {
 		page, more, err := c.Images.Repositories(ctx, after, 10_000)
 		c.repositories = append(c.repositories, page...)
-		if err != nil || !more {
+		if err != nil {
 			return err
+		}
+		if !more {
+			return nil
 		}
 		after = page[len(page)-1]
 	}

@@ -162,8 +162,11 @@ func (c *comparison) compareImage(ctx context.Context, pull pullrules.Pull, priv
 		return before.Blocks() && after.Blocks(), err
 	}
 	staysRefused, err := compare("", login{})
-	if err != nil || !staysRefused {
+	if err != nil {
 		return reasons, err
+	}
+	if !staysRefused {
+		return reasons, nil
 	}
 	// Nothing changes for ordinary clients, but a client may lose or gain an exemption.
 	for _, client := range privileged {

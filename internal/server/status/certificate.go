@@ -74,8 +74,11 @@ func (m *Monitor) newClientCACheck() func(context.Context) ([]problem.Problem, e
 // certificateNameProblems reports a certificate file that is not valid for the registry's name.
 func (m *Monitor) certificateNameProblems(context.Context) ([]problem.Problem, error) {
 	public, err := url.Parse(m.config.HTTP.Host)
-	if err != nil || m.tls == nil || m.tls.Files == nil {
+	if err != nil {
 		return nil, err
+	}
+	if m.tls == nil || m.tls.Files == nil {
+		return nil, nil
 	}
 	if public.Scheme != "https" {
 		return m.tls.Files.RenamedProblems(), nil

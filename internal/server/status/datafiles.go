@@ -15,8 +15,12 @@ var (
 )
 
 func (m *Monitor) pendingLossProblems(ctx context.Context) ([]problem.Problem, error) {
-	if loss, err := m.registry.Records.PendingLoss(ctx); err != nil || loss.IsZero() {
+	loss, err := m.registry.Records.PendingLoss(ctx)
+	if err != nil {
 		return nil, err
+	}
+	if loss.IsZero() {
+		return nil, nil
 	}
 	return []problem.Problem{awaitsRepair.New(
 		"Garbage collection and retention delete no images or layers, and followers copy nothing, because lost records may be missing from any list.",
@@ -24,8 +28,12 @@ func (m *Monitor) pendingLossProblems(ctx context.Context) ([]problem.Problem, e
 }
 
 func (m *Monitor) suspensionProblems(ctx context.Context) ([]problem.Problem, error) {
-	if since, err := m.registry.Records.Suspension(ctx); err != nil || since.IsZero() {
+	since, err := m.registry.Records.Suspension(ctx)
+	if err != nil {
 		return nil, err
+	}
+	if since.IsZero() {
+		return nil, nil
 	}
 	return []problem.Problem{accessSuspended.New(
 		"Mirrored pulls, accounts, teams, and approved exceptions are suspended, because the lost records may include blocks and revocations. A revoked token may work again.",

@@ -79,8 +79,11 @@ func (m *Monitor) administratorProblems(ctx context.Context) ([]problem.Problem,
 			"To use the status and the tokens from another machine, grant it in policy.access, and reload the registry.").AsNotice()}, nil
 	}
 	exists, err := m.hasAdministrator(ctx, admins)
-	if exists || err != nil {
+	if err != nil {
 		return nil, err
+	}
+	if exists {
+		return nil, nil
 	}
 	// Do not advise adding the missing users, because they may have been removed on purpose.
 	p := noAdministrator.New("None of the administrators has a password or a valid token: "+problem.Examples(admins),

@@ -95,8 +95,11 @@ func describeDamage(d store.Damage) string {
 // hasLegacyLoss reports whether no complete fsck has followed the time in legacyLossKey.
 func (m *Monitor) hasLegacyLoss(ctx context.Context) (bool, error) {
 	legacy, err := m.registry.Records.Load(ctx, legacyLossKey)
-	if err != nil || legacy == nil {
+	if err != nil {
 		return false, err
+	}
+	if legacy == nil {
+		return false, nil
 	}
 	noticed, _ := time.Parse(time.RFC3339Nano, string(legacy))
 	runs, err := m.Metrics.readChecks(ctx)

@@ -35,8 +35,11 @@ func (m *Monitor) tokenProblems(ctx context.Context) ([]problem.Problem, error) 
 // scan permission. It reports nothing if no image has ever been scanned.
 func (m *Monitor) scanProblems(ctx context.Context) ([]problem.Problem, error) {
 	began, err := scans.New(m.registry.Images).Began(ctx)
-	if err != nil || began.IsZero() {
+	if err != nil {
 		return nil, err
+	}
+	if began.IsZero() {
+		return nil, nil
 	}
 	rules := m.registry.Images.Rules()
 	hasScanner := func(repository string) bool {

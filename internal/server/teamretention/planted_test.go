@@ -26,7 +26,7 @@ func TestModelFindsPlantedBugs(t *testing.T) {
 		{"the team's rules ignore a promotion's pull", gc + "retention_team.go", "expired, err := own.expiredTags(ctx)", "if BUG { own.promoted = time.Time{} }; OLD", "is lost"},
 		{"the preview hides followed repositories", gc + "retention_team.go", "if r.isFollowed &&", "OLD !BUG &&", "the preview is wrong"},
 		{"a cache takes an image's place", gc + "retention_newest.go", "role == label.Auxiliary", "OLD && !BUG", "is lost"},
-		{"a run outlives its rules", gc + "retention_team.go", "err != nil || isCurrent", "OLD || BUG", "is lost"},
+		{"a run outlives its rules", gc + "retention_team.go", "if isCurrent", "OLD || BUG", "is lost"},
 		{"immutable tags count", gc + "retention.go", "r.db.CheckDeletable(r.repository, tag) == nil", "(OLD || BUG)", "a0"},
 		{"the pause needs a configured rule", gc + "pause.go", "c.mayHaveRules()", "OLD && !(BUG && len(c.db.Rules().Retention) == 0)", "is lost"},
 		{

@@ -65,8 +65,11 @@ type value struct {
 func readValues(ctx context.Context, records *store.Records) (map[string][]value, error) {
 	ctx = kv.AsOf(ctx, time.Now())
 	entries, err := records.List(ctx, db.TeamRetentionList)
-	if err != nil || entries.Len() == 0 {
+	if err != nil {
 		return nil, err
+	}
+	if entries.Len() == 0 {
+		return nil, nil
 	}
 	revoked, err := records.List(ctx, db.RevocationsList)
 	if err != nil {
@@ -136,8 +139,11 @@ func (s *Store) Save(ctx context.Context, t *teams.Team, version string, rules [
 	if current.Version != version {
 		return Saved{}, ErrChanged
 	}
-	if err := s.end(ctx, t, previous); err != nil || len(rules) == 0 {
+	if err := s.end(ctx, t, previous); err != nil {
 		return Saved{}, err
+	}
+	if len(rules) == 0 {
+		return Saved{}, nil
 	}
 	entry := format.Add(fmt.Sprintf("%s %s %s", t.ID(), newID(), Encode(rules)), s.records.Now())
 	entry.Value = []byte(by)

@@ -13,8 +13,11 @@ import (
 // rules that are stopped or have not started, and leaves IsCurrent nil.
 func Stored(ctx context.Context, records *store.Records) (stored []*gc.TeamRules, _ error) {
 	values, err := readValues(ctx, records)
-	if err != nil || len(values) == 0 {
+	if err != nil {
 		return nil, err
+	}
+	if len(values) == 0 {
+		return nil, nil
 	}
 	current, err := teams.New(records).Read(ctx)
 	if err != nil {

@@ -74,8 +74,11 @@ func (w *Watcher) emptyStorageProblems(ctx context.Context) ([]problem.Problem, 
 		return nil, nil
 	}
 	repositories, _, err := w.registry.Images.Repositories(ctx, "", 1)
-	if err != nil || len(repositories) > 0 {
+	if err != nil {
 		return nil, err
+	}
+	if len(repositories) > 0 {
+		return nil, nil
 	}
 	p := storageEmpty.New("The registry has no images, but clients keep trying to pull one.",
 		"If it should have images, stop any pushes. Then mount its disk, or correct embedded, nodes, groups, or namespace in storage.elliptics, and restart it. "+

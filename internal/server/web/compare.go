@@ -241,12 +241,18 @@ func (s *side) setPackages(doc *sbom.Document) {
 // is never compared with an SBOM, because their tools name packages differently.
 func (h *Handler) useScannedPackages(ctx context.Context, from, to *side) error {
 	before, oldScanner, err := h.inspector.ScannedPackages(ctx, from.Target)
-	if err != nil || before == nil {
+	if err != nil {
 		return err
 	}
+	if before == nil {
+		return nil
+	}
 	after, newScanner, err := h.inspector.ScannedPackages(ctx, to.Target)
-	if err != nil || after == nil {
+	if err != nil {
 		return err
+	}
+	if after == nil {
+		return nil
 	}
 	from.setPackages(before)
 	to.setPackages(after)

@@ -146,16 +146,26 @@ type FindingChanges struct {
 // compareFindings stores the differences between the findings of two images in v.Findings. It does
 // nothing if the registry has no scans, or if either target is not a container image.
 func (h *Handler) compareFindings(r *route.Request, v *Comparison, from, to *inspect.Target) error {
-	if began, err := h.scanningBegan(r.Context()); err != nil || !began {
+	began, err := h.scanningBegan(r.Context())
+	if err != nil {
 		return err
+	}
+	if !began {
+		return nil
 	}
 	before, old, err := h.inspector.ReadFindings(r.Context(), from)
-	if err != nil || before == nil {
+	if err != nil {
 		return err
 	}
+	if before == nil {
+		return nil
+	}
 	after, current, err := h.inspector.ReadFindings(r.Context(), to)
-	if err != nil || after == nil {
+	if err != nil {
 		return err
+	}
+	if after == nil {
+		return nil
 	}
 	changes := &FindingChanges{Compared: before.Packages > 0 && after.Packages > 0, Added: []Finding{}, Fixed: []Finding{}}
 	v.Findings = changes

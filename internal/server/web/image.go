@@ -203,8 +203,11 @@ func (h *Handler) image(r *route.Request) (*route.Page, error) {
 // vulnerabilities of the image.
 func (h *Handler) addAssessment(ctx context.Context, viewer *access.Viewer, v *Image, t *inspect.Target) error {
 	a, err := h.newAssessor(ctx, viewer)
-	if err != nil || !a.isNeeded() {
+	if err != nil {
 		return err
+	}
+	if !a.isNeeded() {
+		return nil
 	}
 	assessment, err := a.assess(ctx, imageRef{t.Repository, t.Tag, t.Digest}, true)
 	if err != nil {

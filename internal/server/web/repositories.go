@@ -347,8 +347,11 @@ const maxAuxiliaryTags = 20
 // row.Newest is auxiliary, the newest other tag replaces it.
 func (h *Handler) findNewestImage(ctx context.Context, row *Repository) (err error) {
 	row.About, err = h.aboutTag(ctx, row.Name, row.Newest)
-	if err != nil || row.About.Role != label.Auxiliary {
+	if err != nil {
 		return err
+	}
+	if row.About.Role != label.Auxiliary {
+		return nil
 	}
 	tags, err := h.opt.Images.TagList(ctx, row.Name)
 	if err != nil {

@@ -98,8 +98,11 @@ func (h *Handler) readUntagged(r *route.Request, repository string) (*UntaggedPa
 func (h *Handler) deleteUntagged(r *route.Request) (*route.Page, error) {
 	repository := r.PostForm.Get("repository")
 	v, err := h.runCleanupStep(r, access.Delete, h.operator(r).CleanUp)
-	if err != nil || v.Left > 0 || r.WantsJSON() {
+	if err != nil {
 		return &route.Page{Title: "Deleting untagged images", Section: "repositories", Template: "progress.html", View: v}, err
+	}
+	if v.Left > 0 || r.WantsJSON() {
+		return &route.Page{Title: "Deleting untagged images", Section: "repositories", Template: "progress.html", View: v}, nil
 	}
 	next := link("untagged/", repository)
 	if _, err := h.opt.Images.Overview(r.Context(), repository); err != nil {
@@ -115,8 +118,11 @@ func (h *Handler) deleteUntagged(r *route.Request) (*route.Page, error) {
 func (h *Handler) restoreUntagged(r *route.Request) (*route.Page, error) {
 	repository := r.PostForm.Get("repository")
 	v, err := h.runCleanupStep(r, access.ActionUndelete, h.operator(r).UndoCleanup)
-	if err != nil || v.Left > 0 {
+	if err != nil {
 		return &route.Page{Title: "Restoring untagged images", Section: "repositories", Template: "progress.html", View: v}, err
+	}
+	if v.Left > 0 {
+		return &route.Page{Title: "Restoring untagged images", Section: "repositories", Template: "progress.html", View: v}, nil
 	}
 	return h.confirmed(r, link("untagged/", repository), "Restored "+many(v.Done, "untagged image")+".", v), nil
 }

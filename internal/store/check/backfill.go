@@ -39,8 +39,11 @@ var ErrMajorityLost = errors.New("have new or wiped disks, and the remaining gro
 // quorum.
 func (c *Checker) AcceptLoss(ctx context.Context) error {
 	all, err := c.groups.SyncStates(ctx)
-	if err != nil || len(all.OutOfSync()) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(all.OutOfSync()) == 0 {
+		return nil
 	}
 	// Use a separate Checker whose options forbid discarding or quarantining records, as the
 	// background backfill does. A backfill does not report its findings, so the operator would
@@ -168,8 +171,11 @@ func (c *Checker) backfill(ctx context.Context, statesBefore quorum.SyncStates, 
 		}
 		unreadable = cmp.Or(unreadable, skipped)
 		now, err := c.groups.RefreshSyncStates(ctx)
-		if err != nil || now.GroupCount() > 0 && len(now.OutOfSync()) == 0 { // another process has finished the backfill
+		if err != nil {
 			return nil, err
+		}
+		if now.GroupCount() > 0 && len(now.OutOfSync()) == 0 { // another process has finished the backfill
+			return nil, nil
 		}
 		for g := range statesBefore {
 			if now[g].LostAt != statesBefore[g].LostAt {

@@ -29,8 +29,11 @@ const (
 // group has executed. It repairs no damage, and reads no chunk that every group has.
 func CatchUp(ctx context.Context, s *store.Records, throttle func(context.Context, int) error) error {
 	marks, err := s.Groups().GapMarks(ctx)
-	if err != nil || len(marks) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(marks) == 0 {
+		return nil
 	}
 	// Read repair would write without the precautions of catchUp.copyDifferences.
 	opt := s.Options()
@@ -153,8 +156,11 @@ func (c *catchUp) copyValue(ctx context.Context, s *Copies) error {
 func (c *catchUp) copyChunk(ctx context.Context, s *Copies, n store.Name) error {
 	wasReferenced, err := c.isReferenced(ctx, n)
 	mayBeUploading := c.inFlight[n.Extent] && !c.inTrash(n.Extent)
-	if err != nil || (!wasReferenced && !mayBeUploading) {
+	if err != nil {
 		return err
+	}
+	if !wasReferenced && !mayBeUploading {
+		return nil
 	}
 	holders := c.holders(s)
 	var chunk kv.Value

@@ -28,8 +28,11 @@ var errComparisonExpired = errors.New("comparing the replicas of a record took t
 //     well before a tombstone does.
 func (c *catchUp) copyDifferences(ctx context.Context, key string, compare func() (differences, error)) error {
 	first, err := compare()
-	if err != nil || len(first) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(first) == 0 {
+		return nil
 	}
 	opt := c.store.Options()
 	begun := opt.Now().Round(0) // The monotonic clock stops while the machine is suspended.

@@ -70,8 +70,11 @@ func (c *Checker) CheckRecord(ctx context.Context, s *Copies) ([]Finding, error)
 
 func (c *Checker) checkNamed(ctx context.Context, name string) (findings []Finding, err error) {
 	rec, err := c.groups.ReadRecord(ctx, name)
-	if err != nil || rec == nil || rec.Unknown() {
+	if err != nil {
 		return nil, err
+	}
+	if rec == nil || rec.Unknown() {
+		return nil, nil
 	}
 	overlay := c.overlay(name)
 	if !rec.Exists() {
@@ -85,8 +88,12 @@ func (c *Checker) checkNamed(ctx context.Context, name string) (findings []Findi
 	}
 	if overlay != nil {
 		var done bool
-		if findings, done, err = overlay.CheckRecord(ctx, rec); done || err != nil {
+		findings, done, err = overlay.CheckRecord(ctx, rec)
+		if err != nil {
 			return findings, err
+		}
+		if done {
+			return findings, nil
 		}
 	}
 	// Check that all chunks exist. Even a new record can be checked without waiting for
@@ -94,8 +101,11 @@ func (c *Checker) checkNamed(ctx context.Context, name string) (findings []Findi
 	if rec.State == format.StateLive && !c.opt.Incomplete {
 		lost, err := c.syncContent(ctx, rec)
 		findings = append(findings, lost...)
-		if len(lost) > 0 || err != nil {
+		if err != nil {
 			return findings, err
+		}
+		if len(lost) > 0 {
+			return findings, nil
 		}
 	}
 	if rec.Content.Empty() || !c.Old(rec.Changed()) {
@@ -116,8 +126,11 @@ func (c *Checker) checkOwned(ctx context.Context, rec *format.Record) (findings 
 	at := slices.Index(o.Paths, rec.Name)
 	if at < 0 {
 		origin, err := c.origin(ctx, rec)
-		if err != nil || origin == rec.Name {
+		if err != nil {
 			return nil, err
+		}
+		if origin == rec.Name {
+			return nil, nil
 		}
 		f := Finding{Problem: "content without owner", Path: rec.Name, Key: format.OwnerKey(rec.Content.ID), Remedy: RemedyRepair}
 		return append(findings, c.Repair(f, func() error {
@@ -142,8 +155,11 @@ func (c *Checker) checkOwned(ctx context.Context, rec *format.Record) (findings 
 		f := Finding{Problem: "half-done move", Path: q, Detail: "to " + rec.Name, Remedy: RemedyRepair}
 		findings = append(findings, c.Repair(f, func() error {
 			now, err := c.groups.ReadRecord(ctx, rec.Name)
-			if err != nil || !now.Exists() || now.Content.ID != rec.Content.ID {
+			if err != nil {
 				return err
+			}
+			if !now.Exists() || now.Content.ID != rec.Content.ID {
+				return nil
 			}
 			return c.writeTombstone(ctx, src, src.Timestamp.After())
 		}))
@@ -192,8 +208,11 @@ func (c *Checker) checkOwner(ctx context.Context, n store.Name) ([]Finding, erro
 	if kv.IsDamage(err) {
 		return []Finding{{Problem: "damaged owner record", Key: n.Key, Remedy: "run repair to restore it from another group"}}, nil
 	}
-	if err != nil || !c.Old(o.Timestamp) {
+	if err != nil {
 		return nil, err
+	}
+	if !c.Old(o.Timestamp) {
+		return nil, nil
 	}
 	for _, p := range o.Paths {
 		rec, err := c.groups.ReadRecord(ctx, p)

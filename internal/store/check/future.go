@@ -37,8 +37,11 @@ func (c *Checker) CheckFuture(ctx context.Context, s *Copies) ([]Finding, error)
 			groups = append(groups, group)
 		}
 	})
-	if err != nil || newest == 0 {
+	if err != nil {
 		return nil, err
+	}
+	if newest == 0 {
+		return nil, nil
 	}
 	n, err := c.name(ctx, s)
 	switch {
@@ -142,8 +145,11 @@ func (c *Checker) NewRewriter(rename func(list string) string) *Rewriter {
 // answer.
 func (r *Rewriter) Load(ctx context.Context) error {
 	rec, err := r.c.groups.ReadRecordEverywhere(ctx, planKey)
-	if err != nil || !rec.Exists() || rec.Unknown() {
+	if err != nil {
 		return err
+	}
+	if !rec.Exists() || rec.Unknown() {
+		return nil
 	}
 	plan, err := decodePlan(rec.Inline)
 	if err == nil && !r.c.groups.FromTheFuture(plan.base) { // ignore a mapping that was computed while the clock was wrong
@@ -208,8 +214,11 @@ var ErrChangedMeanwhile = errors.New("was changed by a running registry; stop al
 func (r *Rewriter) Rewrite(ctx context.Context, s *Copies) ([]Finding, error) {
 	affected := false
 	err := r.c.eachTimestamp(ctx, s, func(_ uint32, ts format.Timestamp) { affected = affected || r.plan.now(ts) != ts })
-	if err != nil || !affected {
+	if err != nil {
 		return nil, err
+	}
+	if !affected {
+		return nil, nil
 	}
 	n, err := r.c.name(ctx, s)
 	switch {

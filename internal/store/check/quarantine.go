@@ -11,8 +11,11 @@ import (
 // its content was evicted to the S3 bucket.
 func (c *Checker) Quarantine(ctx context.Context, p string) (bool, error) {
 	rec, err := c.groups.ReadRecord(ctx, p)
-	if err != nil || !rec.Exists() || rec.State != format.StateLive || rec.Evicted != nil {
+	if err != nil {
 		return false, err
+	}
+	if !rec.Exists() || rec.State != format.StateLive || rec.Evicted != nil {
+		return false, nil
 	}
 	_, err = c.groups.SetState(ctx, rec, format.StateQuarantined)
 	return err == nil, err

@@ -58,8 +58,11 @@ func rebalance(ctx context.Context, p kv.Placer, group uint32) error {
 		return nil
 	}
 	scan, err := p.BeginScan(ctx, group)
-	if err != nil || !p.ScanIsDue(ctx, group) { // Another process may have done the work.
+	if err != nil {
 		return err
+	}
+	if !p.ScanIsDue(ctx, group) { // Another process may have done the work.
+		return nil
 	}
 	var strays []kv.Stray
 	err = p.Strays(ctx, group, Slices(0, 1), nil, func(stray kv.Stray) error {

@@ -133,12 +133,19 @@ func (c *Checker) discard(ctx context.Context, s *Copies) error {
 			return err
 		}
 		listed, err := c.list(ctx, kv.Range{First: s.ID, Last: s.ID}, kv.SkipMissingNodes, nil)
-		if err != nil || len(listed) == 0 {
+		if err != nil {
 			return err
 		}
+		if len(listed) == 0 {
+			return nil
+		}
 		s = listed[0]
-		if isUnreadable, err := c.IsUnreadable(ctx, s); err != nil || !isUnreadable {
+		isUnreadable, err := c.IsUnreadable(ctx, s)
+		if err != nil {
 			return err
+		}
+		if !isUnreadable {
+			return nil
 		}
 	}
 	return errors.New("the record keeps changing; run the command again when the registry is less busy")
@@ -227,8 +234,12 @@ func (c *Checker) syncChunk(ctx context.Context, s *Copies, n store.Name) ([]Fin
 	}
 	// Do not copy content that is about to be removed, because the new copy could remain after the
 	// removal.
-	if needed, err := c.isNeeded(ctx, n); err != nil || !needed || c.inTrash(n.Extent) {
+	needed, err := c.isNeeded(ctx, n)
+	if err != nil {
 		return nil, err
+	}
+	if !needed || c.inTrash(n.Extent) {
+		return nil, nil
 	}
 	if !have {
 		if len(damaged) == 0 || rejected != nil {
@@ -395,8 +406,11 @@ func (c *Checker) syncContent(ctx context.Context, rec *format.Record) ([]Findin
 				continue
 			}
 			now, err := c.groups.ReadRecord(ctx, rec.Name)
-			if err != nil || !now.Exists() || now.Timestamp != rec.Timestamp {
-				return nil, err // the file was changed in the meantime
+			if err != nil {
+				return nil, err
+			}
+			if !now.Exists() || now.Timestamp != rec.Timestamp {
+				return nil, nil // the file was changed in the meantime
 			}
 			f, err := c.lostContent(ctx, rec, format.ChunkKey(x.ID, n))
 			return []Finding{f}, err

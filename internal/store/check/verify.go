@@ -174,8 +174,11 @@ func (v *Verifier) suspect(ctx context.Context, info kv.RecordInfo) {
 
 func (v *Verifier) readContent(ctx context.Context, name string) error {
 	rec, err := v.store.Read(ctx, name)
-	if err != nil || rec == nil || rec.State != format.StateLive || rec.Content.Empty() {
+	if err != nil {
 		return err
+	}
+	if rec == nil || rec.State != format.StateLive || rec.Content.Empty() {
+		return nil
 	}
 	onDisk := v.checker.NewContentCheck(rec)
 	v.logUnrepaired(onDisk.Advance(ctx, 0))

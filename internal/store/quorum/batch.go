@@ -76,8 +76,11 @@ func (gs *Groups) EachRecord(
 		if rec == oversized {
 			rec, err = readLarge(ctx, names[i])
 		}
-		if err != nil || !f(i, rec) {
+		if err != nil {
 			return err
+		}
+		if !f(i, rec) {
+			return nil
 		}
 	}
 	return nil
@@ -86,8 +89,11 @@ func (gs *Groups) EachRecord(
 // ReadSmallRecord is like ReadRecord, but does not load a record of more than maxSize bytes.
 func (gs *Groups) ReadSmallRecord(ctx context.Context, name string, maxSize uint64) (_ *format.Record, isSmall bool, _ error) {
 	records, err := gs.readRecords(ctx, []string{name}, maxSize)
-	if err != nil || records[0] == oversized {
+	if err != nil {
 		return nil, false, err
+	}
+	if records[0] == oversized {
+		return nil, false, nil
 	}
 	return records[0], true, nil
 }

@@ -17,8 +17,11 @@ import (
 // the buffers in sealedChunk.
 func (gs *Groups) WriteChunk(ctx context.Context, id format.ContentID, n int, sealedChunk [][]byte, recordName string, ts format.Timestamp, done func()) error {
 	wait, err := gs.StartChunk(ctx, id, n, sealedChunk, recordName, ts, done)
-	if err != nil || wait == nil {
+	if err != nil {
 		return err
+	}
+	if wait == nil {
+		return nil
 	}
 	return wait(ctx)
 }

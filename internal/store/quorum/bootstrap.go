@@ -71,8 +71,11 @@ func (gs *Groups) bootstrap(ctx context.Context) error {
 		}
 		return err
 	})
-	if err != nil || gs.groupCount.Load() > 0 {
+	if err != nil {
 		return err
+	}
+	if gs.groupCount.Load() > 0 {
+		return nil
 	}
 	var empty, older bool
 	for i, state := range states {

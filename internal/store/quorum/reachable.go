@@ -32,8 +32,11 @@ func (gs *Groups) checkAllNodes(ctx context.Context, group uint32) error {
 		return nil
 	}
 	outage, err := placer.Outage(ctx, group)
-	if err != nil || outage.Nodes == 0 {
+	if err != nil {
 		return err
+	}
+	if outage.Nodes == 0 {
+		return nil
 	}
 	return placer.CheckBalanced(ctx, group)
 }

@@ -29,8 +29,11 @@ func (gs *Groups) reportDamage(r Replica, readErr error) {
 // match. A missing replica is not an error.
 func (gs *Groups) VerifyReplica(ctx context.Context, r Replica) error {
 	tail, err := readTail(ctx, gs.Store.Read, r.Group, r.Key, Mark{}, Unlimited)
-	if err != nil || len(tail.Data) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(tail.Data) == 0 {
+		return nil
 	}
 	return verify(r.Flags, tail.Data)
 }

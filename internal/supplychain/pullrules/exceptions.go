@@ -68,9 +68,12 @@ func (c *Checker) withApproved(ctx context.Context, rules ...policy.PullRule) ([
 		return rules, nil
 	}
 	stored, err := exceptions.Read(ctx, c.images)
-	// A cluster member without a quorum may have missed a withdrawal.
-	if err != nil || kv.StaleReadsOf(ctx).Used() != nil {
+	if err != nil {
 		return rules, err
+	}
+	// A cluster member without a quorum may have missed a withdrawal.
+	if kv.StaleReadsOf(ctx).Used() != nil {
+		return rules, nil
 	}
 	current := stored.Current(c.opt.Now())
 	for i := range rules {

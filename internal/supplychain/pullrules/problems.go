@@ -44,8 +44,11 @@ func (f Forecast) Problems() (list []problem.Problem) {
 // Such a rule is enforced and limits the severity of vulnerabilities, but accepts unscanned images.
 func (c *Checker) UnscannedProblems(ctx context.Context) ([]problem.Problem, error) {
 	list, err := c.Unscanned(ctx)
-	if err != nil || len(list) == 0 {
+	if err != nil {
 		return nil, err
+	}
+	if len(list) == 0 {
+		return nil, nil
 	}
 	count := fmt.Sprint(len(list))
 	if len(list) == MaxUnscanned {
@@ -98,8 +101,11 @@ func (c *Checker) ExceptionProblems(ctx context.Context) ([]problem.Problem, err
 // RunningProblems reports the running images in list that a pull rule would refuse to serve.
 func (c *Checker) RunningProblems(ctx context.Context, list []running.Image) ([]problem.Problem, error) {
 	refused, err := c.refusedImages(ctx, list)
-	if err != nil || len(refused) == 0 {
+	if err != nil {
 		return nil, err
+	}
+	if len(refused) == 0 {
+		return nil, nil
 	}
 	return []problem.Problem{runningRefused.New("Pull rules refuse running images, so their containers cannot start on another host: "+problem.Examples(refused),
 		findReason+`Then sign or replace the image, or add an exception to the rule. Its approvers can use "exception add".`)}, nil

@@ -147,8 +147,11 @@ func (c *Checker) lists(ctx context.Context, repository string, index, child dig
 	if errors.Is(err, images.ErrManifestUnknown) {
 		return false, nil
 	}
-	if err != nil || !db.IsIndex(m.MediaType) {
+	if err != nil {
 		return false, err
+	}
+	if !db.IsIndex(m.MediaType) {
+		return false, nil
 	}
 	key := indexEntry{index, child}
 	listed, known := c.entries.Get(key)

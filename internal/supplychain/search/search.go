@@ -166,8 +166,12 @@ func (x *Index) verify(ctx context.Context, q *Query, f found) (Hit, error) {
 	ctx, release := store.AsWorker(ctx)
 	defer release()
 	m, repository := f.manifest, f.repository.name
-	if rec, err := x.records.Read(ctx, db.ManifestKey(repository, m.digest)); err != nil || !db.Visible(rec) {
+	rec, err := x.records.Read(ctx, db.ManifestKey(repository, m.digest))
+	if err != nil {
 		return Hit{}, err
+	}
+	if !db.Visible(rec) {
+		return Hit{}, nil
 	}
 	var matching, others []*tag
 	for _, tagged := range append([]*manifest{m}, m.parents...) {

@@ -173,8 +173,11 @@ func (l *log) committed() uint64 {
 // if its slot is empty or holds another index.
 func (l *log) load(index uint64) (e *pb.Entry, previousTerm uint64, err error) {
 	r, err := l.records.Get(reservedKey(index % l.capacity))
-	if err != nil || len(r.Data) < 8 || r.Index != index {
+	if err != nil {
 		return nil, 0, err
+	}
+	if len(r.Data) < 8 || r.Index != index {
+		return nil, 0, nil
 	}
 	e = &pb.Entry{}
 	return e, binary.LittleEndian.Uint64(r.Data), proto.Unmarshal(r.Data[8:], e)
@@ -422,8 +425,11 @@ func LoggedChanges(k Key, data []byte) ([]Change, error) {
 		return nil, nil
 	}
 	var e pb.Entry
-	if err := proto.Unmarshal(data[8:], &e); err != nil || e.GetType() != pb.EntryNormal {
+	if err := proto.Unmarshal(data[8:], &e); err != nil {
 		return nil, err
+	}
+	if e.GetType() != pb.EntryNormal {
+		return nil, nil
 	}
 	_, changes, err := decode(e.GetData())
 	return changes, err

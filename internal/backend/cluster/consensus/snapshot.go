@@ -147,8 +147,11 @@ func (m *Member) storeIfNewer(k Key, r Record) error {
 		return errReserved
 	}
 	old, err := m.log.records.Info(k)
-	if err != nil || old.Index >= r.Index {
+	if err != nil {
 		return err
+	}
+	if old.Index >= r.Index {
+		return nil
 	}
 	return m.log.records.Apply(k, r, false)
 }

@@ -118,8 +118,11 @@ func (s *KV) StoreChunk(ctx context.Context, id wire.ID, c Chunk) error {
 // the sync, to signal that it no longer needs data.
 func (s *KV) putChunk(ctx context.Context, id wire.ID, a Attributes, data [][]byte, cold bool, written func()) error {
 	old, err := s.records.Get(ctx, id, false)
-	if err != nil || !old.Exists && old.Index > 0 { // the chunk was removed in the meantime
+	if err != nil {
 		return err
+	}
+	if !old.Exists && old.Index > 0 { // the chunk was removed in the meantime
+		return nil
 	}
 	wait, err := s.appendChunk(ctx, id, a, data, cold)
 	written()

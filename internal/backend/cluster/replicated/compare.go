@@ -147,8 +147,11 @@ func (s *KV) stopDiverged(example wire.ID) error {
 // includes a difference only if a second comparison with new digests confirms it.
 func (s *KV) compareRange(ctx context.Context, first wire.ID) (v verdict, absent []uint64, err error) {
 	v, absent, err = s.compareOnce(ctx, first)
-	if err != nil || len(v.differing) == 0 {
+	if err != nil {
 		return v, absent, err
+	}
+	if len(v.differing) == 0 {
+		return v, absent, nil
 	}
 	before := v
 	if v, absent, err = s.compareOnce(ctx, first); err != nil {

@@ -59,8 +59,11 @@ func (e *readErrors) replaced(id wire.ID) {
 
 // Failure returns the reason why this member cannot store changes, or nil if it can.
 func (s *KV) Failure() error {
-	if err := s.Member().Err(); err != nil || !s.hangs() {
+	if err := s.Member().Err(); err != nil {
 		return err
+	}
+	if !s.hangs() {
+		return nil
 	}
 	return errStalled
 }

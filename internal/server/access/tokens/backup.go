@@ -65,14 +65,21 @@ func (s *Store) Restore(ctx context.Context, stored []byte) (restored bool, err 
 	defer cancel()
 	rec.Name = tokenPrefix + id
 	old, err := s.records.Read(ctx, rec.Name)
-	if err != nil || old != nil {
+	if err != nil {
 		return false, err
+	}
+	if old != nil {
+		return false, nil
 	}
 	// The token has no record, but it may still have been revoked, because the tombstone that a
 	// revocation leaves expires eventually. So also check revokedList, which remembers a revoked
 	// token until the token would have expired.
-	if revoked, err := s.records.List(ctx, revokedList); err != nil || revoked.Has(id) {
+	revoked, err := s.records.List(ctx, revokedList)
+	if err != nil {
 		return false, err
+	}
+	if revoked.Has(id) {
+		return false, nil
 	}
 	entry := format.Add(id, s.records.Now())
 	entry.Value = []byte(t.For.Name)

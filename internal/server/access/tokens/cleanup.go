@@ -116,8 +116,11 @@ func (s *Store) removeExpired(ctx context.Context) error {
 // unlistMissing drops the list entry of a token whose creation or revocation was interrupted.
 func (s *Store) unlistMissing(ctx context.Context, id string) error {
 	rec, err := s.records.Read(ctx, tokenPrefix+id)
-	if err != nil || mayExist(rec) {
+	if err != nil {
 		return err
+	}
+	if mayExist(rec) {
+		return nil
 	}
 	return s.records.Append(ctx, tokensList, format.Drop(id, s.records.Now()))
 }

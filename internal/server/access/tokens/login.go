@@ -200,20 +200,30 @@ func (s *Store) recordUse(c *cachedToken, now time.Time) {
 // read reads a token from the storage. It returns nil if the token does not exist.
 func (s *Store) read(ctx context.Context, id string) (*known, error) {
 	rec, err := s.records.Read(ctx, tokenPrefix+id)
-	if err != nil || !committed(rec) {
+	if err != nil {
 		return nil, err
 	}
+	if !committed(rec) {
+		return nil, nil
+	}
 	t, err := parseToken(id, rec)
-	if err != nil || !t.SignIn {
+	if err != nil {
 		return t, err
+	}
+	if !t.SignIn {
+		return t, nil
 	}
 	return t, s.addSignIn(ctx, &t.Token)
 }
 
 // readUnlessRevoked is like read, but also consults the lists while a tombstone may be lost.
 func (s *Store) readUnlessRevoked(ctx context.Context, id string) (*known, error) {
-	if isRevoked, err := db.HasLostTombstone(ctx, s.records, id); err != nil || isRevoked {
+	isRevoked, err := db.HasLostTombstone(ctx, s.records, id)
+	if err != nil {
 		return nil, err
+	}
+	if isRevoked {
+		return nil, nil
 	}
 	return s.read(ctx, id)
 }

@@ -54,8 +54,11 @@ func (s *Store) SignedIn(ctx context.Context, person access.Identity) error {
 // lastSignIn returns the most recent sign-in under a user name, or nil if there is none.
 func (s *Store) lastSignIn(ctx context.Context, name string) (*storedSignIn, error) {
 	rec, err := s.records.Read(ctx, signInPrefix+name)
-	if err != nil || !committed(rec) {
+	if err != nil {
 		return nil, err
+	}
+	if !committed(rec) {
+		return nil, nil
 	}
 	last, err := parseSignIn(name, rec)
 	return &last, err

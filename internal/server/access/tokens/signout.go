@@ -95,8 +95,12 @@ func (s *Store) SignedOut(ctx context.Context, session access.Session) (bool, er
 	if mayHaveEnded || (committed(all) && session.Began.Before(all.Mtime.Time())) {
 		return true, nil
 	}
-	if isLockedOut, err := s.isLockedOut(ctx, session); err != nil || isLockedOut {
+	isLockedOut, err := s.isLockedOut(ctx, session)
+	if err != nil {
 		return isLockedOut, err
+	}
+	if isLockedOut {
+		return true, nil
 	}
 	ended, err := parseSignOuts(session.User, own)
 	_, known := ended.Sessions[session.ID]

@@ -299,8 +299,11 @@ func (s *Store) listAll(ctx context.Context, selected func(owner string) bool) (
 				unreadable[i] = err
 				return nil
 			}
-			if err != nil || t == nil {
+			if err != nil {
 				return err
+			}
+			if t == nil {
+				return nil
 			}
 			// If the owner cannot be checked, for example because the htpasswd file is unreadable,
 			// list the token anyway.
@@ -359,8 +362,11 @@ func (s *Store) remove(ctx context.Context, id string) (removed *Token, err erro
 	name := tokenPrefix + id
 	err = s.records.Retry(ctx, "revoke", name, func(format.Timestamp) error {
 		rec, err := s.records.Read(ctx, name)
-		if err != nil || !mayExist(rec) {
+		if err != nil {
 			return err
+		}
+		if !mayExist(rec) {
+			return nil
 		}
 		ts := s.records.Now() // The tombstone wins, because this timestamp is later than that of rec.
 		removed = &Token{ID: id}
@@ -373,8 +379,11 @@ func (s *Store) remove(ctx context.Context, id string) (removed *Token, err erro
 		return s.records.Write(ctx, &format.Record{State: format.StateTombstone, Timestamp: ts, Mtime: ts, Name: name})
 	})
 	s.cache.invalidate(id)
-	if err != nil || removed == nil {
+	if err != nil {
 		return nil, err
+	}
+	if removed == nil {
+		return nil, nil
 	}
 	// The token is now revoked, and the remaining steps are only cleanup. If dropping the list
 	// entry fails, removeExpired drops it later.

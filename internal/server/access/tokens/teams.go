@@ -53,8 +53,11 @@ func (s *Store) whyRobotEnded(ctx context.Context, t *Token) (string, error) {
 	if err == nil && !isValid(snapshot) && s.opt.Now().Sub(t.Created) < time.Hour {
 		snapshot, err = s.teams.Read(ctx) // Another machine may have just created the robot.
 	}
-	if err != nil || isValid(snapshot) {
+	if err != nil {
 		return "", err
+	}
+	if isValid(snapshot) {
+		return "", nil
 	}
 	return "belongs to " + t.For.Name + ", which was removed, or whose team is suspended", nil
 }

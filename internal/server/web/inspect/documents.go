@@ -149,8 +149,11 @@ func (in *Inspector) ScannedPackages(ctx context.Context, t *Target) (doc *sbom.
 		return nil, "", nil
 	}
 	result, err := in.opt.Scans.Result(ctx, t.Repository, t.Shown)
-	if err != nil || result.Summary == nil || result.Summary.Packages == 0 {
+	if err != nil {
 		return nil, "", err
+	}
+	if result.Summary == nil || result.Summary.Packages == 0 {
+		return nil, "", nil
 	}
 	report, err := route.WithSemaphore(ctx, in.documents, 1, func() (*scans.Report, error) { return in.opt.Scans.Report(ctx, result) })
 	if err != nil {
