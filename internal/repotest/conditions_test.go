@@ -44,6 +44,17 @@ func TestConditionsDoNotRelyOnPrecedence(t *testing.T) {
 	require.NoError(t, err)
 	tolerated := strings.Split(string(text), "\n")
 	set := token.NewFileSet()
+	eachGoFile(t, set, func(path string, file *ast.File) {
+		for _, and := range bareConjunctions(file) {
+			source := types.ExprString(and)
+			if !slices.Contains(tolerated, filepath.ToSlash(filepath.Dir(path))+": "+source) {
+				t.Errorf("%s: name this part of the condition, or put it in parentheses: %s", set.Position(and.Pos()), source)
+			}
+		}
+	})
+}
+
+func eachGoFile(t *testing.T, set *token.FileSet, visit func(path string, file *ast.File)) {
 	require.NoError(t, fs.WalkDir(repository, ".", func(path string, d fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
@@ -57,12 +68,7 @@ func TestConditionsDoNotRelyOnPrecedence(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		for _, and := range bareConjunctions(file) {
-			source := types.ExprString(and)
-			if !slices.Contains(tolerated, filepath.ToSlash(filepath.Dir(path))+": "+source) {
-				t.Errorf("%s: name this part of the condition, or put it in parentheses: %s", set.Position(and.Pos()), source)
-			}
-		}
+		visit(path, file)
 		return nil
 	}))
 }
