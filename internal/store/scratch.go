@@ -14,7 +14,13 @@ const maxScratchBytes = 2000 << 20
 // in memory, and never reach the store. The view has its own cache of lists, so a scan through it
 // does not evict the lists that requests need. It logs nothing.
 func (s *Records) WithScratch(f func(scratch *Records) error) error {
-	overlay := kv.NewOverlay(s.groups.Store, maxScratchBytes)
+	return s.WithLimitedScratch(maxScratchBytes, f)
+}
+
+// WithLimitedScratch is like WithScratch, but writes fail with kv.ErrOverlayFull as soon as the
+// changes would exceed maxBytes.
+func (s *Records) WithLimitedScratch(maxBytes int64, f func(scratch *Records) error) error {
+	overlay := kv.NewOverlay(s.groups.Store, int(min(maxBytes, maxScratchBytes)))
 	defer overlay.Close()
 	scratch, err := New(overlay, Options{
 		ChunkSize: s.opt.ChunkSize, TrashGrace: s.opt.TrashGrace, Timeout: s.opt.Timeout, AllGroups: s.opt.AllGroups,

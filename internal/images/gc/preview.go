@@ -3,10 +3,12 @@ package gc
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -16,6 +18,9 @@ type Preview struct {
 	// PlannedBlobs holds the sizes of blobs that manifests refer to, and that a dry run has not
 	// stored. They count for budgets, and as configurations without labels.
 	PlannedBlobs map[digest.Digest]int64
+	// At is the time at which the rules are evaluated, as if nobody pushed or pulled until then.
+	// The default is the present.
+	At time.Time
 
 	collector *Collector
 	rules     *policy.Rules
@@ -25,6 +30,17 @@ type Preview struct {
 // PreviewRetention returns a Preview of the given rules. It does no I/O.
 func (c *Collector) PreviewRetention(rules *policy.Rules) *Preview {
 	return &Preview{collector: c, rules: rules, budgets: make(budgets)}
+}
+
+// Horizon returns a time by which the periods of all rules have passed for the present images, if
+// nobody pushes or pulls.
+func (p *Preview) Horizon() time.Time {
+	opt := p.collector.opt
+	longest := max(recentUse, opt.Grace)
+	for _, rule := range p.rules.Retention {
+		longest = max(longest, rule.Pushed, rule.Pulled, rule.Untagged)
+	}
+	return opt.Now().Add(longest).Add(db.PulledPrecision)
 }
 
 // Expired returns the deletions in the given repositories, including deferred ones. A budget is
@@ -64,9 +80,14 @@ func (p *Preview) each(ctx context.Context, repositories []string, apply func(*r
 	err = c.dryRun(func(scratch *Collector) error {
 		scratch.images.SetRules(p.rules)
 		scratch.plannedBlobs = p.PlannedBlobs
+		if !p.At.IsZero() {
+			later := *scratch.opt
+			later.Now = func() time.Time { return p.At }
+			scratch.opt = &later
+		}
 		var skips store.Skips
 		for _, name := range repositories {
-			r := &retainer{Collector: scratch, repository: name, rules: p.rules.Retained(name), budgets: p.budgets, now: c.opt.Now()}
+			r := &retainer{Collector: scratch, repository: name, rules: p.rules.Retained(name), budgets: p.budgets, now: scratch.opt.Now()}
 			r.report = func(e Expired) { expired = append(expired, e) }
 			if len(r.rules) == 0 {
 				continue
