@@ -30,7 +30,7 @@ generate: ## update the generated pages, stable names, and golden files, or only
 	@UPDATE_GOLDEN=1 $(GO) test -vet=off -count 1 $(sort $(dir $(GENERATORS:%=./%))) \
 		-run "^($$(sed -nE 's/^func (Test[[:alnum:]_]+).*/\1/p' $(GENERATORS) </dev/null | paste -sd '|' -))$$"
 
-check: ## test and lint the packages that have changed on this branch, or since BASE=REVISION
+check: ## test and lint the packages and pages that have changed on this branch, or since BASE=REVISION
 	GO="$(GO)" tools/check.sh $(BASE)
 
 test: ## run the quick tests of all packages, which need only Go

@@ -2,6 +2,7 @@
 # Usage: tools/check.sh [REVISION]
 #
 # Tests and lints the packages that differ from a revision, including uncommitted and new files.
+# For a changed page of the manual, it runs the quick and the long tests that read the page.
 # The default is the commit at which this branch left origin/main, or HEAD if there is no origin.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -23,7 +24,7 @@ nearest() {
 # Templates and test data belong to the closest package above them. Other files, such as the
 # manual, belong to the tests of the whole repository.
 files=$(git diff --name-only --no-renames "$base" -- && git ls-files --others --exclude-standard)
-packages=()
+packages=() pages=()
 while read -r file; do
   [ -n "$file" ] || continue
   if [ "$(nearest go.mod "$file")" != . ]; then
@@ -35,7 +36,8 @@ while read -r file; do
   [ "$package" != . ] || package=./internal/repotest
   packages+=("$package")
   case $file in
-    internal/cli/* | docs/* | examples/* | testdata/*)
+    *.md) pages+=("$file") ;;
+    internal/cli/* | examples/* | testdata/*)
       packages+=(./cmd/elliptics-registry) # It has the tests of all commands, which use these files.
       ;;
     go.mod) echo 'go.mod can affect every package, so also run "make test"' ;;
@@ -53,6 +55,15 @@ fi
 packages=($(printf '%s\n' "${packages[@]}" | sort -u))
 
 "$go" test "${packages[@]}" -vet=off
+
+if [ ${#pages[@]} -gt 0 ]; then
+  tests=$(tools/page-tests.sh "${pages[@]}")
+  for package in $(awk 'NF == 2 { print $1 }' <<<"$tests" | uniq); do
+    names=$(awk -v package="$package" 'NF == 2 && $1 == package { print $2 }' <<<"$tests" | paste -sd '|' -)
+    ELLIPTICS_TEST_LONG=1 "$go" -C "$package" test -vet=off -run "^($names)\$" .
+  done
+  awk 'NF == 3 { print $2 " in " $1 " reads a changed page, and is left to .ci/run" }' <<<"$tests"
+fi
 
 lint=$(tools/install.sh golangci-lint)/golangci-lint
 "$lint" run --allow-parallel-runners --build-tags e2e "${packages[@]}"
