@@ -31,6 +31,9 @@ type Options struct {
 	// Images in a repository that is not mirrored are never evicted, because they could not be
 	// fetched again. The answer for a repository must never change.
 	Has func(repository string) bool
+	// Listed holds the images of mirror.images, under their stored names. They are never evicted.
+	// Each has a digest or, failing that, a tag.
+	Listed []images.ImageRef
 	// Lacks returns how many bytes should be freed on the disk to leave space for pushes. If it is
 	// nil, the cache ignores the free disk space.
 	Lacks func() int64
@@ -39,8 +42,8 @@ type Options struct {
 }
 
 // Cache keeps mirrored images within their space limit by least-recently-used (LRU) eviction. An
-// image is evicted with its signatures and with the layers that no other image needs. Pushed images
-// and running images are never evicted.
+// image is evicted with its signatures and with the layers that no other image needs. Pushed, running,
+// and listed images are never evicted.
 //
 // Any number of registries may run a Cache on the same storage. They share the list of cached
 // content (db.MirroredList). To reserve space, a registry first adds the manifest or blob to the
@@ -101,7 +104,7 @@ func (p *Part) item() db.QuotaItem {
 var ErrNoSpace = errors.New("the mirror has no space for the image")
 
 // errSpaceUsed wraps ErrNoSpace. It is returned when the cache is full of recently pulled images.
-var errSpaceUsed = fmt.Errorf("%w: running images and images pulled in the last few minutes use up mirror.space", ErrNoSpace)
+var errSpaceUsed = fmt.Errorf("%w: running images, mirror.images, and images pulled in the last few minutes use up mirror.space", ErrNoSpace)
 
 // reserveTime limits how long Reserve makes a client wait for an eviction to free space. If the
 // time runs out, the reservation fails, but the space freed so far is available to the next client.

@@ -177,8 +177,8 @@ func (e *eviction) readList(ctx context.Context) (err error) {
 // the list entry of t, and its timestamp is the time of the last pull of t.
 //
 // An image can have several manifests, such as an index, its platforms, and their signatures. The
-// whole image stays if any of them was pulled more recently than t, is running, or was pushed
-// rather than mirrored.
+// whole image stays if any of them was pulled more recently than t, is running or listed, or
+// was pushed rather than mirrored.
 func (e *eviction) consider(ctx context.Context, entry *format.ListEntry, t *db.QuotaItem) error {
 	if err := e.readList(ctx); err != nil { // reread, because clients keep pulling during a long eviction
 		return err
@@ -197,6 +197,10 @@ func (e *eviction) consider(ctx context.Context, entry *format.ListEntry, t *db.
 	if err != nil {
 		return skipDamaged(err)
 	}
+	listed, err := e.listedIn(ctx, t.Repository)
+	if err != nil {
+		return skipDamaged(err)
+	}
 	last := entry.Timestamp
 	for _, p := range parts {
 		item := db.QuotaItem{Kind: db.ItemManifest, Repository: t.Repository, Digest: p.digest}
@@ -211,7 +215,7 @@ func (e *eviction) consider(ctx context.Context, entry *format.ListEntry, t *db.
 			// A client has pushed this manifest since it was mirrored, so it is no longer part of
 			// the cache.
 			return e.unlist(ctx, t.Repository, p)
-		case p.pushed, runs:
+		case p.pushed, runs, slices.Contains(listed, p.digest):
 			last = e.records.Now()
 		}
 	}
@@ -229,6 +233,24 @@ func (e *eviction) consider(ctx context.Context, entry *format.ListEntry, t *db.
 	moved.Timestamp = last
 	e.later = append(e.later, moved)
 	return nil
+}
+
+// listedIn returns the digests that the entries of Options.Listed now have in a repository.
+func (c *Cache) listedIn(ctx context.Context, repository string) (listed []digest.Digest, err error) {
+	for _, image := range c.limits.Listed {
+		switch {
+		case image.Repository != repository:
+		case image.Digest != "":
+			listed = append(listed, image.Digest)
+		default:
+			tag, err := c.store.Tag(ctx, repository, image.Tag)
+			if err != nil && !errors.Is(err, images.ErrTagUnknown) {
+				return nil, err
+			}
+			listed = append(listed, tag.Digest)
+		}
+	}
+	return listed, nil
 }
 
 // skipDamaged lets an eviction continue with the next image. The store has reported the damage.

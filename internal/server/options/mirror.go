@@ -143,7 +143,8 @@ func Cache(c *config.Config) mirrorcache.Options {
 		return nil
 	}
 	return mirrorcache.Options{
-		Space: int64(c.Mirror.Space),
+		Space:  int64(c.Mirror.Space),
+		Listed: listedImages(c),
 		Has: func(repository string) bool {
 			r := of(repository)
 			return r != nil && (len(r.Repositories) == 0 || policy.Patterns(r.Repositories).Match(strings.TrimPrefix(repository, r.Name+"/")))

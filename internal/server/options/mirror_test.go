@@ -89,3 +89,10 @@ func TestConnectionsReachEachUpstream(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, 3, followers[0].Client.Connections)
 }
+
+func TestListedImagesHaveTheirStoredNames(t *testing.T) {
+	c := &config.Config{}
+	c.Mirror.Registries = []config.MirroredRegistry{{Name: "docker.io"}, {Name: "ghcr.io"}}
+	c.Mirror.Images = []string{"docker.io/alpine", "ghcr.io/app:1"}
+	require.Equal(t, "[docker.io/library/alpine:latest ghcr.io/app:1]", fmt.Sprint(Cache(c).Listed))
+}

@@ -1,6 +1,7 @@
 package options
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -50,7 +51,17 @@ func FullName(s *config.Settings, repository string) (name string, mirrored bool
 	return repository, false
 }
 
-// Prefetched parses mirror.images, the list of images to pull in advance.
+// listedImages returns the images that eviction must skip.
+func listedImages(c *config.Config) (listed []images.ImageRef) {
+	pulls, _ := Prefetched(c) // A registry does not start with an invalid list.
+	for _, p := range pulls {
+		p.Tag = cmp.Or(p.Tag, "latest")
+		listed = append(listed, p.ImageRef)
+	}
+	return listed
+}
+
+// Prefetched parses mirror.images, the list of images to pull in advance, with their stored names.
 func Prefetched(c *config.Config) ([]mirror.Pull, error) {
 	platforms, err := mirror.ParsePlatforms(c.Mirror.Platforms)
 	if err != nil {
@@ -71,7 +82,7 @@ func Prefetched(c *config.Config) ([]mirror.Pull, error) {
 	for i, name := range c.Mirror.Images {
 		image, err := mirror.ParseImage(name)
 		if err == nil {
-			_, err = registries.Mirrored(image.Repository)
+			image.Repository, err = registries.Mirrored(image.Repository)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("mirror.images[%d]: %w", i, err)
