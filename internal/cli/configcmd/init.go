@@ -21,6 +21,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/htpasswd"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/atomicfile"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/container"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
@@ -61,11 +62,12 @@ type setup struct {
 	Config, Users, Data string
 	Audit               string // the audit log's file; empty for the standard output
 	// Package is true if the registry runs as the systemd service of the deb or RPM package.
-	// Container is true if it runs in a container.
-	Package, Container bool
-	Program            string // the name by which the user has called this program
-	Executable         string // the path of this program
-	NeedsCapability    bool   // whether listening on the port needs a Linux capability
+	// Container is true if it runs in a container, and Compose if that is the one of compose.yaml.
+	Package, Container, Compose bool
+
+	Program         string // the name by which the user has called this program
+	Executable      string // the path of this program
+	NeedsCapability bool   // whether listening on the port needs a Linux capability
 	// LocalAddr is the value of http.addr that would accept only local clients. It is set only if
 	// Host is a loopback address, and the registry listens on all interfaces of this machine.
 	LocalAddr string
@@ -188,6 +190,17 @@ func (s *setup) setAddress(address string) error {
 	return nil
 }
 
+// Command returns the words with which the user's shell runs this program.
+func (s *setup) Command() string {
+	switch {
+	case s.Compose:
+		return container.ComposeExec
+	case s.Container:
+		return "docker exec CONTAINER elliptics-registry"
+	}
+	return cli.ShellWord(s.Program)
+}
+
 // HostIsIP is for the templates.
 func (s *setup) HostIsIP() bool { return net.ParseIP(s.Host) != nil }
 
@@ -215,7 +228,8 @@ func (s *setup) setPaths() (err error) {
 	}
 	if s.Config == local.InstalledConfig {
 		s.Package = local.Exists(local.InstalledUnit)
-		s.Container = !s.Package && local.InContainer()
+		s.Container = !s.Package && container.Inside()
+		s.Compose = s.Container && container.ComposePort() != ""
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package local
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -39,11 +40,13 @@ const ImageConfigDigest = "a7d5152bf47b4e63bc7dbce13fbdf1a92f970cecbd202a030fb61
 func IsDefaultConfig(path string) bool { return HasDigest(path, defaultConfigs...) }
 
 // HasDigest reports whether a regular file has one of the SHA-256 digests, which are hexadecimal.
+// It ignores CRLF line endings, which images from earlier clones on Windows have left in volumes.
 func HasDigest(path string, digests ...string) bool {
 	if info, err := os.Lstat(path); err != nil || !info.Mode().IsRegular() {
 		return false
 	}
 	text, err := credentials.ReadText(path)
+	text = bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n"))
 	return err == nil && slices.Contains(digests, fmt.Sprintf("%x", sha256.Sum256(text)))
 }
 
@@ -55,9 +58,6 @@ func Exists(path string) bool {
 	_, err := os.Lstat(path)
 	return err == nil
 }
-
-// InContainer reports whether the program runs in Docker or Podman.
-func InContainer() bool { return Exists("/.dockerenv") || Exists("/run/.containerenv") }
 
 // CreateFile creates a file that must not exist yet. If secret is true, only the owner can read the
 // file, with one exception. If root creates the file in /etc/elliptics-registry, the group of the

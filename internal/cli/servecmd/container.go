@@ -3,11 +3,11 @@ package servecmd
 import (
 	"os"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/container"
 )
 
 // inContainer reports whether the server runs in Docker, in Podman, in a Kubernetes pod, or as
 // process 1. The last two cover the runtimes that leave no file in the container.
 func inContainer() bool {
-	return local.InContainer() || os.Getpid() == 1 || os.Getenv("KUBERNETES_SERVICE_HOST") != ""
+	return container.Inside() || os.Getpid() == 1 || os.Getenv("KUBERNETES_SERVICE_HOST") != ""
 }

@@ -3,6 +3,7 @@ package servecmd
 import (
 	"bytes"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/spf13/pflag"
@@ -32,6 +33,7 @@ func TestMirrorInAContainer(t *testing.T) {
 		marker    markerFile
 	}{
 		"image":             {installed: image, addr: ":5000", data: local.InstalledData, marker: imageMarker},
+		"from Windows":      {installed: strings.ReplaceAll(image, "\n", "\r\n"), addr: ":5000", data: local.InstalledData, marker: imageMarker},
 		"own marker":        {installed: image, args: []string{"--remember", "m"}, addr: ":5000", data: local.InstalledData, marker: "m"},
 		"own data":          {installed: image, args: []string{"--data", "d"}, addr: config.DefaultListen, data: "d"},
 		"own configuration": {installed: image + "# edited", args: []string{"--config", other}, addr: config.DefaultListen, data: "other"},
