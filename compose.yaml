@@ -1,13 +1,16 @@
 # "docker compose up" builds the image, and runs a registry at localhost:5000.
+# For another port, write ELLIPTICS_REGISTRY_PORT=5001 to the file .env.
 # To add HTTPS and logins, see docs/guide/02-go-live.md.
 services:
   registry:
     build: .
     restart: unless-stopped
     ports:
-      - 127.0.0.1:5000:5000 # only for this machine, because there is no login yet
+      - 127.0.0.1:${ELLIPTICS_REGISTRY_PORT:-5000}:5000 # only for this machine, because there is no login yet
     environment:
       REGISTRY_LOG_ACCESSLOG_FORMATTER: summary # one line for each push and pull
+      ELLIPTICS_REGISTRY_GUARD_BROWSERS: "true" # refuse requests that other websites send through a browser
+      ELLIPTICS_REGISTRY_COMPOSE_PORT: ${ELLIPTICS_REGISTRY_PORT:-5000} # for the commands that the registry prints
     volumes:
       - images:/var/lib/elliptics-registry
       - config:/etc/elliptics-registry

@@ -46,7 +46,8 @@ var privateFiles = []string{
 func newClone(t *testing.T) *clone {
 	require.NotEmpty(t, os.Getenv(isolatedEnv), "the engine changes the firewall")
 	c := &clone{t: t, dir: filepath.Join(t.TempDir(), "elliptics-registry"), golang: t.TempDir(), docker: startDockerWith(t)}
-	must(t, nil, "sh", "-ec", `git clone -q .. "$0"; git diff HEAD --binary | git -C "$0" apply --allow-empty`, c.dir)
+	// The option is the default of Git for Windows.
+	must(t, nil, "sh", "-ec", `git clone -q -c core.autocrlf=true .. "$0"; git diff HEAD --binary | git -C "$0" apply --allow-empty`, c.dir)
 	for _, name := range privateFiles {
 		file := filepath.Join(c.dir, name)
 		require.NoError(t, os.MkdirAll(filepath.Dir(file), 0o755))
@@ -150,7 +151,10 @@ func TestCompose(t *testing.T) {
 	t.Log(c.run("docker compose up --wait"))
 
 	c.keepsPushes()
+	c.refusesWebsites()
+	c.changesPort()
 	c.goesLive()
+	c.editsConfiguration()
 	c.keepsPrivateFiles()
 	c.addsProgramToScanner()
 	c.equalsRelease()
@@ -179,7 +183,19 @@ func (c *clone) keepsPushes() {
 	pages.Expect(http.StatusOK, http.MethodGet, "/ui/", nil)
 	require.Contains(t, c.run("docker compose exec registry elliptics-registry ls"), "my-image")
 	_, err := command(t, c.docker, "elliptics-registry", "undelete", "http://127.0.0.1:5000", "my-image:latest")
-	assert.ErrorContains(t, err, "only on the registry's own machine")
+	assert.ErrorContains(t, err, "docker compose exec registry elliptics-registry")
+}
+
+func (c *clone) refusesWebsites() {
+	rebound := registrytest.New(c.t, "http://127.0.0.1:5000").With("Host", "site.example")
+	rebound.Expect(http.StatusOK, http.MethodGet, "/v2/_catalog", nil)
+	rebound.Expect(http.StatusForbidden, http.MethodGet, "/v2/_catalog", nil, "User-Agent", "Mozilla/5.0")
+}
+
+func (c *clone) changesPort() {
+	c.run("grep -o 'ELLIPTICS_REGISTRY_PORT=5001' README.md >.env; docker compose up -d")
+	c.awaitLog("docker push localhost:5001/hello:1")
+	c.run("docker pull localhost:5001/my-image")
 }
 
 func (c *clone) goesLive() {
@@ -190,13 +206,21 @@ func (c *clone) goesLive() {
 	c.awaitHealth()
 	require.Equal(t, "443/tcp -> 0.0.0.0:443\n80/tcp -> 0.0.0.0:80\n", c.run(publishedPorts))
 
-	c.run(regexp.MustCompile("docker compose cp [^`]+").FindString(filetest.Read(t, "../docs/"+goLivePage)))
+	for _, step := range []string{"Get the certificate", "Check the registry", "Add a user"} {
+		c.run(regexp.MustCompile(step + ": +(.*)").FindStringSubmatch(steps)[1])
+	}
 	password := printedPassword.FindStringSubmatch(steps)[1]
 	c.run(`mkdir trust; cp cert.pem trust/ca.crt
 ! skopeo inspect --cert-dir trust --no-creds "docker://$1/my-image" || exit 1
 skopeo copy --src-cert-dir trust --dest-cert-dir trust --src-creds "$2" --dest-creds "$2" "docker://$1/my-image" "docker://$1/copy"
 curl -fsSL --cacert cert.pem "http://$1/readyz"`, publicName, "alice:"+password)
 	c.awaitLog("path=/v2/copy/manifests/latest")
+}
+
+func (c *clone) editsConfiguration() {
+	c.run(strings.Replace(markedCommands(c.t, goLivePage, "edit"), "vi ", "sed -i 's/^log:/&\\n  formatter: json/' ", 1))
+	c.awaitHealth()
+	c.awaitLog(`"level":`)
 }
 
 // equalsRelease compares the images of Docker and Buildah with that of tools/dist.

@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
@@ -42,21 +43,33 @@ type hostGuard struct {
 	names []string // the host names to accept in the Host header, in lower case
 	// cors is true if http.headers sets Access-Control-Allow-Origin. The guard then accepts
 	// cross-origin requests.
-	cors   bool
-	logger *slog.Logger
+	cors bool
+	// onlyBrowsers lets all other clients pass, because they may use any name or proxy.
+	onlyBrowsers bool
+	logger       *slog.Logger
 }
+
+// guardVariable turns on the guard for a registry that listens on all addresses of a container,
+// whose port is published only on loopback. It is not a configuration key, because earlier images
+// would refuse to start with an unknown one.
+const guardVariable = "ELLIPTICS_REGISTRY_GUARD_BROWSERS"
 
 // newHostGuard returns a guard against DNS rebinding, or nil if no guard is needed. No guard is
 // needed if the registry authenticates clients, uses TLS, or allows all host names. A registry that
-// listens on an address other than loopback gets no guard either, because an attacker can then
-// connect to it directly and has no need for DNS rebinding.
+// listens on an address other than loopback gets a guard only from guardVariable, because an
+// attacker can usually connect to it directly and has no need for DNS rebinding.
 func newHostGuard(s *config.Settings, addr net.Addr, log *slog.Logger) *hostGuard {
 	c := s.Config
 	tls := c.HTTP.TLS.Certificate != "" || c.HTTP.TLS.LetsEncrypt.CacheFile != ""
-	if !onLoopback(addr) || tls || authenticates(s) || slices.Contains(s.Storage.Hosts, "*") {
+	if tls || authenticates(s) || slices.Contains(s.Storage.Hosts, "*") {
+		return nil
+	}
+	isRequested, _ := strconv.ParseBool(os.Getenv(guardVariable))
+	if !onLoopback(addr) && !isRequested {
 		return nil
 	}
 	g := &hostGuard{names: slices.Clone(localNames), logger: log, cors: len(c.HTTP.Headers.Values("Access-Control-Allow-Origin")) > 0}
+	g.onlyBrowsers = !onLoopback(addr)
 	for _, name := range s.Storage.Hosts {
 		g.names = append(g.names, hostName(name))
 	}
@@ -95,7 +108,7 @@ var sameOrigin = http.NewCrossOriginProtection()
 // check refuses requests that another website may have sent. A nil guard allows every request.
 func (g *hostGuard) check(r *http.Request) *api.Problem {
 	switch {
-	case g == nil:
+	case g == nil, g.onlyBrowsers && !isFromBrowser(r):
 		return nil
 	case !g.knows(r.Host):
 		return g.refuse(r, "unknown host "+truncated(hostName(r.Host))+": use localhost or an IP address, or add the name to storage.elliptics.hosts")
@@ -103,6 +116,12 @@ func (g *hostGuard) check(r *http.Request) *api.Problem {
 		return g.refuse(r, "changes from "+truncated(cmp.Or(r.Header.Get("Origin"), "another origin"))+" are not allowed: see Access-Control-Allow-Origin in http.headers")
 	}
 	return nil
+}
+
+// isFromBrowser also needs the User-Agent, because a browser's same-origin GET over plain HTTP has
+// neither of the other headers.
+func isFromBrowser(r *http.Request) bool {
+	return r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != "" || strings.HasPrefix(r.UserAgent(), "Mozilla/")
 }
 
 func (g *hostGuard) refuse(r *http.Request, message string) *api.Problem {

@@ -1,6 +1,7 @@
 package server_test
 
 import (
+	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
@@ -86,6 +87,42 @@ func TestAnyHostWhereThatIsSafe(t *testing.T) {
 			status, body := ask(t, r, "POST", "/v2/a/blobs/uploads/", "evil.example.org", "Origin", "http://x.example.org")
 			require.NotEqual(t, http.StatusForbidden, status, "%s", body)
 		})
+	}
+}
+
+// The registry of compose.yaml listens on all addresses of its container.
+func TestGuardOfBrowsersBeyondLoopback(t *testing.T) {
+	if !porttest.Isolate(t) {
+		return
+	}
+	t.Setenv("ELLIPTICS_REGISTRY_GUARD_BROWSERS", "true")
+	start := func(elliptics, more string) *running {
+		r := configFile{http: "addr: '0.0.0.0:0'", elliptics: elliptics + "\nembedded: " + t.TempDir(), more: more}.start(t)
+		r.url = fmt.Sprint("http://127.0.0.1:", r.Addr().(*net.TCPAddr).Port)
+		return r
+	}
+	const foreign, upload = "evil.example.org", "/v2/a/blobs/uploads/"
+	guarded := start("hosts: [listed.example.org]", "")
+	for _, c := range []struct {
+		host, header, value string
+		want                int
+	}{
+		{foreign, "User-Agent", "docker/28.2.2", http.StatusAccepted},
+		{foreign, "User-Agent", "Mozilla/5.0", http.StatusForbidden},
+		{foreign, "Origin", "http://" + foreign, http.StatusForbidden},
+		{foreign, "Sec-Fetch-Site", "same-origin", http.StatusForbidden},
+		{"localhost:5001", "Origin", "http://" + foreign, http.StatusForbidden},
+		{"localhost:5001", "Origin", "http://localhost:5001", http.StatusAccepted},
+		{"listed.example.org", "User-Agent", "Mozilla/5.0", http.StatusAccepted},
+	} {
+		status, body := ask(t, guarded, "POST", upload, c.host, c.header, c.value)
+		require.Equal(t, c.want, status, "%v: %s", c, body)
+	}
+
+	withLogins := start("", "\nauth: {htpasswd: {realm: r, path: "+filetest.Temp(t, "users", "")+"}}")
+	for r, want := range map[*running]int{start("hosts: ['*']", ""): http.StatusAccepted, withLogins: http.StatusUnauthorized} {
+		status, body := ask(t, r, "POST", upload, foreign, "User-Agent", "Mozilla/5.0")
+		require.Equal(t, want, status, body)
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/bulk"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/container"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
@@ -69,7 +70,11 @@ func listen(c *config.Config, t *certs.TLS) (net.Listener, error) {
 // configuration key that holds the address, and suggests a remedy.
 func listenError(key, address string, err error, remedy string) error {
 	if failed, ok := errors.AsType[*net.OpError](err); ok && failed.Net == "tcp" && errors.Is(err, fs.ErrPermission) {
-		remedy = `for a port below 1024, run as root or use "setcap cap_net_bind_service=+ep PROGRAM", or ` + remedy
+		allow := `run as root or use "setcap cap_net_bind_service=+ep PROGRAM"`
+		if container.Inside() {
+			allow = "start the container with the sysctl net.ipv4.ip_unprivileged_port_start=0"
+		}
+		remedy = "for a port below 1024, " + allow + ", or " + remedy
 	}
 	return fmt.Errorf("%s: cannot listen on %s: %w; %s", key, address, err, remedy)
 }

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/apicode"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/container"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
@@ -135,6 +136,9 @@ func whyOnlyLocal(r *http.Request) string {
 	why := "Without authentication, changes can be made only on the registry's own machine"
 	if r.Close {
 		why += `, and not with "Connection: close", which a proxy or Python's urllib sends; use a client that keeps its connection, such as curl`
+	}
+	if container.Inside() {
+		why += `. This registry runs in a container, so run the command there, as in "` + container.ComposeExec + ` COMMAND"`
 	}
 	return why
 }

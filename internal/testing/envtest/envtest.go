@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-var settings = regexp.MustCompile(`^(OTEL|AWS|REGISTRY)_|^ELLIPTICS_REGISTRY_URL$|^(?i:(http|https|all|no)_proxy)$`)
+var settings = regexp.MustCompile(`^(OTEL|AWS|REGISTRY)_|^ELLIPTICS_REGISTRY_(URL|GUARD_BROWSERS|COMPOSE_PORT)$|^(?i:(http|https|all|no)_proxy)$`)
 
 // Clear removes the variables that configure the registry, its traces, S3 clients, and proxies.
 // Call it from TestMain, but not in a child process whose variables a test has set.
