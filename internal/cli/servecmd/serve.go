@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/container"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
@@ -36,6 +37,9 @@ func Serve() *cobra.Command {
 SIGTERM or SIGINT stops the registry after the running requests have finished. SIGHUP
 reloads the settings that can change without a restart. So does an update of the
 Kubernetes ConfigMap or Secret that holds the configuration.
+
+Without a configuration file, closing the terminal also stops the registry, unless it
+runs in the background or under nohup, or its output is redirected.
 
 Exit status: 0 stopped by a signal, 1 failed, 2 wrong usage or a bad configuration.`,
 		Args: cobra.ArbitraryArgs,
@@ -112,21 +116,27 @@ Exit status: 0 stopped by a signal, 1 failed, 2 wrong usage or a bad configurati
 			chooseAccessLog(cmd, settings)
 			observe.SetLogOutput(cmd.ErrOrStderr())
 			settings.Version, settings.Commit = cli.ProgramVersion(), cli.ProgramCommit()
+			ctx := cmd.Context()
+			if settings.File == "" {
+				var stop context.CancelFunc
+				ctx, stop = untilTerminalCloses(ctx, cmd.OutOrStdout())
+				defer stop()
+			}
 			var running atomic.Pointer[server.Server]
 			defer onHangup(func() {
 				if server := running.Load(); server != nil {
 					_ = server.Reload() // Reload logs its errors.
 				}
 			})()
-			server, err := server.NewExtended(cmd.Context(), settings, distributionExtension(settings, log), log)
+			server, err := server.NewExtended(ctx, settings, distributionExtension(settings, log), log)
 			if err != nil {
-				return unlessStopped(cmd.Context(), err)
+				return unlessStopped(ctx, err)
 			}
 			known.Write(settings.Storage.Embedded, log)
 			running.Store(server)
 			defer volume.onUpdate(volumePollInterval, func() { _ = server.Reload() })()
 			printWelcome(cmd.OutOrStdout(), settings, server)
-			return server.Run(cmd.Context())
+			return server.Run(ctx)
 		},
 	}
 	flags.Add(cmd.Flags())
@@ -148,6 +158,9 @@ func unlessStopped(ctx context.Context, err error) error {
 	}
 	return err
 }
+
+// imageAddress is the address within the container, which compose.yaml can publish on another port.
+const imageAddress = "localhost:5000"
 
 const acceptLossUsage = "start even if files of the embedded node are missing or truncated, and use the remaining data"
 
@@ -173,6 +186,9 @@ func printWelcome(w io.Writer, s *config.Settings, server *server.Server) {
 	}
 	if _, ok := server.Addr().(*net.TCPAddr); ok {
 		here := server.PushAddress(&s.Config.HTTP)
+		if port := container.ComposePort(); port != "" && here == imageAddress {
+			here = net.JoinHostPort("localhost", port)
+		}
 		public, err := url.Parse(s.Config.HTTP.Host)
 		if err != nil || public.Host == "" {
 			public = &url.URL{Scheme: local.Scheme(&s.Config.HTTP), Host: here}
