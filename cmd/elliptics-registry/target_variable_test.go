@@ -1,6 +1,7 @@
 package main
 
 import (
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -45,6 +46,37 @@ func TestDefaultURL(t *testing.T) {
 	refused := run("running list")
 	assert.Equal(t, cli.StatusUsage, refused.Status)
 	assert.Contains(t, refused.Message(t), target.URLVariable)
+}
+
+// A workstation keeps a copy of the server's configuration for "check-config --plan".
+func TestCopyOfConfigurationYieldsOnlyToReads(t *testing.T) {
+	_, address := clitest.ServingAt(t, func(p *clitest.Pusher) { p.Image("shop/app", "1.0", "anna", "the app", nil) })
+	t.Chdir(t.TempDir())
+	t.Setenv("DOCKER_CONFIG", ".")
+	clitest.SetForTest(t, &local.InstalledConfig, "installed.yml")
+	const copied = "version: 0.1\nstorage: {elliptics: {embedded: images}}\nauth: {htpasswd: {realm: r, path: users}}\n"
+	filetest.Write(t, local.ConfigFile, copied)
+	run := func(line string) clitest.Result { return clitest.Run(t, strings.Fields(line)...) }
+	usesVariable := func(line string) bool { return strings.Contains(run(line).ErrOut, "from "+target.URLVariable) }
+
+	pasted := strings.TrimPrefix(address, "http://") + "/shop/app"
+	assert.Contains(t, run("ls "+pasted).Message(t), "begin the URL with http://", "the host was asked with HTTPS")
+	assert.Contains(t, run("rm "+pasted+":1.0").Message(t), "omit the address of the registry")
+
+	t.Setenv(target.URLVariable, address)
+	assert.Contains(t, run("ls").Expect(t, 0).Out, "shop/app")
+	for line, want := range map[string]bool{
+		"history shop/app:1.0": true, "du": true, "user list": true,
+		"status": false, "health": false, "rm shop/app:1.0": false, "undelete shop/app:1.0": false, "user rm anna": false,
+	} {
+		assert.Equal(t, want, usesVariable(line), line)
+	}
+
+	for file, line := range map[string]string{"images": "ls", "registry-data": "ls", local.InstalledConfig: "ls", "users": "user list"} {
+		filetest.Write(t, file, copied)
+		assert.False(t, usesVariable(line), "%s shows that the registry is local", file)
+		assert.NoError(t, os.Remove(file))
+	}
 }
 
 func TestCheckAccessSaysThatItIgnoresTheDefaultURL(t *testing.T) {

@@ -65,11 +65,29 @@ func (t *Registry) withName(name string, args []string) ([]string, bool) {
 // hasLocalRegistry reports whether this machine has any store or configuration, even a broken one.
 func (t *Registry) hasLocalRegistry() bool {
 	hasPasswordFile := t.Cmd.Flags().Changed("file")
-	if t.hasLocalFlag() || hasPasswordFile || local.FindConfig() != "" || os.Getenv(local.DirectoryVariable) != "" {
+	hasConfig := local.FindConfig() != "" && !t.ignoresConfigFile()
+	if t.hasLocalFlag() || hasPasswordFile || hasConfig || os.Getenv(local.DirectoryVariable) != "" {
 		return true
 	}
 	settings, err := config.Default("")
 	return err != nil || !errors.Is(local.CheckStore(settings.Storage), fs.ErrNotExist)
+}
+
+// ignoresConfigFile reports whether the command takes local.ConfigFile for a workstation's copy,
+// because its data directory is missing. A server with an unmounted disk looks the same, so neither
+// a change nor "status" may turn to another registry.
+func (t *Registry) ignoresConfigFile() bool {
+	if !cli.OnlyReads(t.Cmd) || t.Family == StatusFamily || local.FindConfig() != local.ConfigFile {
+		return false
+	}
+	if t.Cmd.Flags().Lookup("file") != nil { // "user list" needs only the password file.
+		if _, err := config.Load(local.ConfigFile); err == nil {
+			return false
+		}
+	}
+	dir := config.DataDirectoryIn(local.ConfigFile)
+	_, err := os.Stat(dir)
+	return dir != "" && errors.Is(err, fs.ErrNotExist)
 }
 
 // acceptPasted moves a registry from the first argument to t.URL, or a name from t.URL to the
