@@ -19,14 +19,15 @@ func Write(name string, data []byte, perm os.FileMode) error {
 	return write(name, data, perm, func(*os.File) error { return nil })
 }
 
-// Replace is like Write for an existing file, and keeps the file's owner, group, and mode. It also
-// syncs the directory where that is possible.
+// Replace is like Write for an existing file, and keeps the file's owner, group, and mode. A group
+// that the owner cannot assign is lost if it has the same permissions as others, and is an error
+// otherwise. Replace also syncs the directory where that is possible.
 func Replace(name string, data []byte) error {
 	info, err := os.Stat(name)
 	if err != nil {
 		return err
 	}
-	err = write(name, data, 0o600, func(f *os.File) error { return errors.Join(copyOwner(f, info), f.Chmod(info.Mode().Perm())) })
+	err = write(name, data, 0o600, func(f *os.File) error { return errors.Join(copyOwner(f, name, info), f.Chmod(info.Mode().Perm())) })
 	if err != nil {
 		return err
 	}

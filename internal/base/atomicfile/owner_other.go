@@ -7,4 +7,4 @@ import (
 	"os"
 )
 
-func copyOwner(*os.File, fs.FileInfo) error { return nil }
+func copyOwner(*os.File, string, fs.FileInfo) error { return nil }
