@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/minio/minio-go/v7"
@@ -18,6 +19,10 @@ const (
 	// codeUnreadable is MinIO's answer if too few of its disks have an intact part of an object.
 	codeUnreadable = "SlowDownRead"
 )
+
+// regionCodes are the answers to a request for the wrong region. AWS gives the third one for its
+// regions since 2019, and Cloudflare R2 gives the last.
+var regionCodes = []string{"AuthorizationHeaderMalformed", "InvalidRegion", "IllegalLocationConstraintException", "InvalidRegionName"}
 
 // requestError is the error of a failed request. Its text is one line that says what failed and how
 // to fix it.
@@ -133,11 +138,11 @@ func (c *client) explainResponse(permission string, r *minio.ErrorResponse) stri
 		return fmt.Sprintf("%s rejects the secret key; check %s, and that no proxy changes the Host header", c.endpoint, c.credentials)
 	case r.Code == "ExpiredToken", r.Code == "InvalidToken":
 		return fmt.Sprintf("the session token has expired or is invalid; renew %s", c.credentials)
-	case r.Code == "AuthorizationHeaderMalformed", r.Code == "InvalidRegion", r.StatusCode == http.StatusMovedPermanently:
+	case slices.Contains(regionCodes, r.Code), r.StatusCode == http.StatusMovedPermanently:
 		if r.Region != "" {
 			return fmt.Sprintf("%s is in the region %q; set bucket.region or AWS_REGION to that region", c, excerpt(r.Region))
 		}
-		return fmt.Sprintf("%s is in another region (%s); correct bucket.region or AWS_REGION", c, excerpt(r.Message))
+		return fmt.Sprintf("%s is in another region (%s); set bucket.region or AWS_REGION to the bucket's region", c, excerpt(r.Message))
 	case r.Code == codeArchived:
 		return fmt.Sprintf("an object in %s is archived; move it back to a storage class that can be read at once, and remove the lifecycle rule", c)
 	case r.StatusCode == http.StatusForbidden:

@@ -208,6 +208,8 @@ func TestErrorsNameTheRemedy(t *testing.T) {
 		{403, "InvalidObjectState", "is archived"},
 		{403, "RequestTimeTooSkewed", "synchronize both clocks"},
 		{400, "AuthorizationHeaderMalformed", "bucket.region"},
+		{400, "IllegalLocationConstraintException", "is in another region (refused by the test); set bucket.region or AWS_REGION"},
+		{400, "InvalidRegionName", "is in another region (refused by the test); set bucket.region or AWS_REGION"},
 		{400, "Whatever", "(refused by the test); check that the endpoint is the S3 interface"},
 	} {
 		server := s3test.NewServer(t)
