@@ -16,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote/remotetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidctest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
 )
 
@@ -240,4 +241,25 @@ func TestCheckConfigExplainsCommonMistakes(t *testing.T) {
 	}
 	filetest.Write(t, file, zot)
 	require.Contains(t, clitest.MustFail(t, "convert-config", file), "this is a configuration of zot")
+}
+
+// An issuer that fails is only a warning too.
+func TestCheckConfigTriesIssuers(t *testing.T) {
+	issuer := oidctest.Start(t, "")
+	ca := filetest.Temp(t, "ca.pem", string(issuer.PEM))
+	check := func(keys string, flags ...string) string {
+		section := fmt.Sprintf(`auth: {oidc: [{name: ci, issuer: %q, audience: registry, %s}]}
+policy: {access: [{name: ci, repositories: ["**"], pull: ["ci:app"]}]}`, issuer.URL, keys)
+		file := clitest.ConfigWith(t, "embedded: "+t.TempDir(), section)
+		return clitest.Run(t, append([]string{"check-config", "--strict", file}, flags...)...).Expect(t, 0).Out
+	}
+	check("ca: " + ca)
+	require.Zero(t, issuer.Requests())
+	require.Contains(t, check("ca: "+ca, "--connect"), "auth.oidc[0]: the keys of "+issuer.URL+" can be read\n")
+	require.Regexp(t, `warning: auth.oidc\[0\]: .* certificate .* ca, and jwks\n`, check("", "--connect"))
+
+	issuer = oidctest.Start(t, "")
+	issuer.Handler = http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
+	filetest.Write(t, ca, string(issuer.PEM))
+	require.Regexp(t, "warning: .* did not answer in time", check("ca: "+ca, "--connect", "--timeout", "50ms"))
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/login"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 )
 
@@ -38,8 +39,9 @@ user to check theirs.
 --connect also connects to the nodes and checks that each group of
 storage.elliptics.groups is on one of them. For an embedded node, it checks which
 groups the data directory has. With a bucket, it tries each operation that the backup
-needs, on temporary objects. It tries each login of a cache, and only warns if one
-fails, even with --strict. To check a running cluster, use "cluster status".
+needs, on temporary objects. It tries each login of a cache and each issuer of single
+sign-on, and only warns if one fails, even with --strict. To check a running cluster,
+use "cluster status".
 
 Exit status: 0 the configuration is good, 1 it has errors, 2 wrong use of this
 command. "serve" exits with 2 for a bad configuration.`
@@ -69,9 +71,9 @@ func CheckConfig() *cobra.Command {
 		Args:  cobra.MaximumNArgs(1),
 		RunE:  f.run,
 	}
-	cmd.Flags().BoolVar(&f.connect, "connect", false, "also check the nodes or the data directory, the bucket, and a cache's logins")
+	cmd.Flags().BoolVar(&f.connect, "connect", false, "also check the nodes or the data directory, the bucket, a cache's logins, and the issuers")
 	cmd.Flags().BoolVar(&f.strict, "strict", false, "also fail for questionable settings")
-	cmd.Flags().DurationVar(&f.timeout, "timeout", 10*time.Second, "how long --connect waits for the nodes, the bucket, and each upstream")
+	cmd.Flags().DurationVar(&f.timeout, "timeout", 10*time.Second, "how long --connect waits for the nodes, the bucket, and each upstream or issuer")
 	cmd.Flags().StringVar(&f.plan, "plan", "", "show what the file's policy would change in the registry at this `URL`")
 	cmd.Flags().BoolVar(&f.json, "json", false, "print the plan as JSON")
 	f.api.Add(cmd.Flags())
@@ -114,7 +116,7 @@ func (f *checkConfigFlags) run(cmd *cobra.Command, args []string) error {
 }
 
 // check returns an error if the configuration is invalid. With --connect, it also checks the
-// storage, the bucket, and the cache's logins, and returns lines that describe them.
+// storage, the bucket, the cache's logins, and the issuers, and returns lines that describe them.
 func (f *checkConfigFlags) check(cmd *cobra.Command, s *config.Settings) (found []string, err error) {
 	mistakes := s.Tolerated
 	if f.strict {
@@ -143,7 +145,11 @@ func (f *checkConfigFlags) check(cmd *cobra.Command, s *config.Settings) (found 
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", s.File, err)
 	}
-	for _, line := range options.TryCacheLogins(cmd.Context(), s.Config, f.timeout) {
+	issuers, err := login.TryIssuers(cmd.Context(), s.Config.Auth.OIDC, f.timeout)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", s.File, err)
+	}
+	for _, line := range slices.Concat(options.TryCacheLogins(cmd.Context(), s.Config, f.timeout), issuers) {
 		found = append(found, cli.Printable(line))
 	}
 	return append([]string{text}, found...), nil
