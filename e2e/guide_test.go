@@ -5,6 +5,7 @@ package e2e
 import (
 	"os"
 	"os/exec"
+	"regexp"
 	"runtime"
 	"slices"
 	"strings"
@@ -214,6 +215,12 @@ func (r *guideReader) replaceServer(paths string) {
 	r.onServer("tar -xPf /saved.tar")
 }
 
+// savedSettings returns the paths that the guide puts back on a new server.
+func (r *guideReader) savedSettings() string {
+	step := regexp.MustCompile("Put back `(.+?)` and `(.+?)`").FindStringSubmatch(filetest.Read(r.t, "../docs/"+backupPage))
+	return strings.Join(step[1:], " ")
+}
+
 // Pages 2 to 6 of the guide take a reader from an empty server to a restored one.
 func TestGuide(t *testing.T) {
 	if !isolated(t, "ELLIPTICS_DIST="+dist(t)) {
@@ -250,7 +257,7 @@ func TestGuide(t *testing.T) {
 		r.onLaptop("skopeo copy --src-creds " + robot + " docker://registry.example.com/team/app:v1 dir:$(mktemp -d)")
 		require.Equal(t, "pushed", r.push(robot, "team/app:latest"))
 	}
-	r.replaceServer("/etc/elliptics-registry /etc/default/elliptics-registry /var/backups/elliptics-registry")
+	r.replaceServer(r.savedSettings() + " /var/backups/elliptics-registry")
 	r.follow(backupPage, "restore")
 	requireRestored()
 
@@ -266,7 +273,8 @@ func TestGuide(t *testing.T) {
 // backUp sets up the bucket, the exports, and the checks, and tests both backups.
 func (r *guideReader) backUp(s3 *s3Server) {
 	credentials := strings.NewReplacer(
-		"ID=…", "ID="+s3.permanent.id, "KEY=…", "KEY="+s3.permanent.secret, "https://s3.example.com", "http://"+s3.addr,
+		"ID=…", "ID="+s3.permanent.id, "KEY=…", "KEY="+s3.permanent.secret, "REGION=…", "REGION="+s3.region,
+		"https://s3.example.com", "http://"+s3.addr,
 	)
 	r.server.appendTo("/etc/default/elliptics-registry", credentials.Replace(markedBlock(r.t, backupPage, "credentials")))
 	r.server.appendTo(packagedConfig, markedBlock(r.t, backupPage, "bucket"))

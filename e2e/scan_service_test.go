@@ -16,8 +16,9 @@ import (
 )
 
 // After "init", the two commands of the guide start a service that finds a vulnerability with
-// either scanner. The test imitates systemd: it runs the unit's commands as an unknown user, with
-// the unit's environment, credential, and system call filter.
+// either scanner, even after the server was lost and restored. The test imitates systemd: it runs
+// the unit's commands as an unknown user, with the unit's environment, credential, and system call
+// filter.
 func TestScannerService(t *testing.T) {
 	if !isolated(t, "ELLIPTICS_DIST="+dist(t)) {
 		return
@@ -26,10 +27,15 @@ func TestScannerService(t *testing.T) {
 	const unit = "/usr/lib/systemd/system/elliptics-registry-scan.service"
 	const user = "61234"
 	setting := func(key string) string {
-		return regexp.MustCompile(`(?m)^` + key + `=(.*)$`).FindStringSubmatch(r.server.run("cat", unit))[1]
+		return strings.TrimSpace(r.server.run("sed", "-n", "s/^"+key+"=//p", unit))
 	}
 	calls := r.shell(r.server, strings.ReplaceAll(markedBlock(t, "guide/08-scan-and-sign.md", "scanner"), "# ", "")+"\ncat /run/systemctl; rm /run/systemctl")
 	require.Contains(t, calls, "enable --now elliptics-registry-scan\n")
+	r.follow(backupPage, "export")
+	r.replaceServer(r.savedSettings() + " /var/backups/elliptics-registry")
+	r.follow(backupPage, "restore")
+	r.follow(backupPage, "import")
+
 	credential, tokenFile, _ := strings.Cut(setting("LoadCredential"), ":")
 	require.Equal(t, "600 root\n", r.server.run("stat", "-c", "%a %U", tokenFile))
 	r.server.run("install", "-D", "-o", user, "-m", "400", tokenFile, "/run/credentials/"+credential)
@@ -53,7 +59,7 @@ func TestScannerService(t *testing.T) {
 		r.onLaptop("install -D " + name + ".json app/node_modules/lodash/package.json; tar -cf app.tar app; " +
 			"docker import app.tar " + name + "; docker push " + name + " " + publicName + "/team/" + name)
 
-		script := "set -a\n" + r.server.run("cat", setting("EnvironmentFile")) + setting("Environment") + "\n" +
+		script := "ulimit -c " + setting("LimitCORE") + "; set -a\n" + r.server.run("cat", setting("EnvironmentFile")) + setting("Environment") + "\n" +
 			setting("ExecStartPre") + "\nexec /usr/bin/python3 /confine.py " + unit + " " + setting("ExecStart")
 		service := exec.Command(asUser[0], slices.Concat(asUser[1:], []string{"/bin/sh", "-ec", script})...)
 		service.Env = []string{"PATH=/opt/" + name + ":/usr/bin", "CREDENTIALS_DIRECTORY=/run/credentials"}
@@ -70,6 +76,11 @@ func TestScannerService(t *testing.T) {
 		case <-time.After(commandTimeout):
 			t.Fatal("the image was not scanned")
 		}
-		p.stop()
+		if name == "grype" {
+			p.stop()
+			continue
+		}
+		p.stacks() // To the Go runtime, SIGQUIT is a crash.
+		require.Equal(t, -1, service.ProcessState.ExitCode(), "systemd restarts a service that a signal has ended")
 	}
 }
