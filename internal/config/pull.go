@@ -111,7 +111,7 @@ func (k *rulesChecker) checkSeverity(access *policy.Access, t *PullRule) {
 		k.missing(k.at+"severity", "; give low, medium, high, or critical, or remove severity and grace")
 	case t.Severity == "":
 	case !k.given(k.at + "grace"):
-		k.missing(k.at+"grace", "; say how long an image stays pullable after a fix has become known, such as 14d")
+		k.missing(k.at+"grace", "; say how long a vulnerability is tolerated after this registry first sees its fix, such as 14d, or 0")
 	case !access.HasScanners():
 		k.warn(k.at+"severity", "no image can be scanned, because no rule in policy.access gives the scan permission")
 	}
