@@ -39,7 +39,8 @@ func (t TrustedProxies) peer(r *http.Request) (address string, proxy bool) {
 	if err != nil { // a Unix socket has no address
 		return "unix", t.unix
 	}
-	return host, t.includes(host)
+	address, _, _ = strings.Cut(host, "%") // An IPv6 address can end in a zone.
+	return address, t.includes(host)
 }
 
 // client returns the address of the client without a port. If the request comes from a trusted
@@ -91,7 +92,7 @@ func parseHop(hop string) (address netip.Addr, ok bool) {
 		hop = host
 	}
 	a, err := netip.ParseAddr(strings.Trim(hop, "[]"))
-	return a.Unmap(), err == nil
+	return a.Unmap().WithZone(""), err == nil // A zone can hold any text.
 }
 
 // requestID returns the ID that a trusted proxy has given to a request, or "".

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"path"
 	"strings"
 	"sync"
 	"time"
@@ -28,6 +29,8 @@ type Terminal struct {
 	mu     sync.Mutex
 	visits map[visitKey]*visit
 	closed bool
+	// dropped counts the requests for manifests that had no visit, until their number is printed.
+	dropped int
 	// lastFailure was printed at lastFailureAt. A client often fails once for each layer.
 	lastFailure   string
 	lastFailureAt time.Time
@@ -35,19 +38,24 @@ type Terminal struct {
 
 type visitKey struct{ client, repository string }
 
-// visit groups one client's consecutive requests to a repository into a single push or pull.
+// transfer is the size and the duration of a push or pull.
+type transfer struct {
+	began, ended time.Time
+	bytes        int64
+}
+
+// visit groups one client's consecutive requests to a repository into pushes and pulls.
 type visit struct {
 	visitKey
-	began   time.Time
-	last    time.Time // end of the last request
 	running int
-	in, out int64
-	tag     string // the last tag by which the client has requested a manifest
-	digest  string
-	pulled  bool   // a manifest was sent
-	pushed  string // digest of a manifest pushed without a tag
-	source  Source
 	idle    *time.Timer
+
+	push   transfer
+	pushed string // digest of a manifest pushed without a tag
+
+	pulls      []*pull
+	current    *pull  // the pull whose manifest was requested last
+	failedPath string // the last layer or platform that the client did not get, or ""
 }
 
 // NewTerminal returns a terminal that writes to out.
@@ -75,7 +83,7 @@ func (t *Terminal) Begun(x *Exchange) {
 		if t.closed || len(t.visits) >= maxVisits {
 			return
 		}
-		v = &visit{visitKey: key, began: x.Began}
+		v = &visit{visitKey: key, push: transfer{began: x.Began}}
 		t.visits[key] = v
 	}
 	if v.idle != nil {
@@ -92,75 +100,95 @@ func (t *Terminal) Ended(x *Exchange) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	v := t.visits[visitKey{x.Client, x.Repository}]
+	key := visitKey{x.Client, x.Repository}
+	v := t.visits[key]
 	if v == nil {
+		t.recordWithoutVisit(key, x)
 		return
 	}
 	v.running = max(0, v.running-1)
-	v.in = v.in + x.In
-	v.out = v.out + x.Out
-	v.last = t.now()
-	v.source = max(v.source, x.Source)
-	switch {
-	case x.Request.Method == http.MethodDelete && (x.Route == "manifest" || x.Route == "blob"):
-		if x.Status < 300 {
-			reference := baseName(x.Request.URL.Path)
-			if strings.Contains(reference, ":") {
-				reference = short(reference)
-			} else {
-				reference = ":" + reference
-			}
-			fmt.Fprintf(t.out, "%s  deleted %s%s from %s\n", t.now().Format(time.TimeOnly), v.repository, printable(reference), v.client)
-		}
-		// Clients read a manifest before they delete it. Forget the client's earlier requests, so
-		// that this read is not printed as a pull.
-		v.reset(t.now())
-	case x.Route == "manifest" && x.Status < 300:
-		v.manifest(x, t)
-	}
+	t.record(v, x)
 	if v.running == 0 && !t.closed {
 		v.idle = time.AfterFunc(visitTimeout, func() { t.idle(v) })
 	}
 }
 
-// manifest records the successful manifest request x in v. A manifest that is pushed with a tag is
-// the last step of a push. In that case, the push is printed immediately, and v is reset for the
-// client's next requests.
-func (v *visit) manifest(x *Exchange, t *Terminal) {
-	reference := baseName(x.Request.URL.Path)
-	byDigest := strings.Contains(reference, ":")
-	switch x.Request.Method {
-	case http.MethodPut:
-		if tags := x.Request.URL.Query()["tag"]; len(tags) > 0 {
-			reference, byDigest = tags[0], false
+// record adds a request to v, and prints a deletion or a push that it has finished.
+func (t *Terminal) record(v *visit, x *Exchange) {
+	v.push.bytes += x.In
+	v.push.ended = t.now()
+	switch method := x.Request.Method; {
+	case method == http.MethodGet || method == http.MethodHead:
+		t.read(v, x)
+	case x.Status >= http.StatusMultipleChoices:
+	case method == http.MethodDelete && x.Route != "upload":
+		name := ":" + reference(x)
+		if isDigest(reference(x)) {
+			name = short(reference(x))
 		}
+		t.reset(v)
+		fmt.Fprintf(t.out, "%s  deleted %s%s from %s\n", t.now().Format(time.TimeOnly), v.repository, printable(name), v.client)
+	case pushedTag(x) != "":
+		push := v.push
+		t.reset(v)
+		t.line("pushed", v.visitKey, ":"+pushedTag(x), push, "")
+	case x.Route == "manifest":
 		// A manifest that is pushed by digest is usually one platform's image. Print nothing yet,
 		// because the client will probably push the index next.
-		if byDigest {
-			v.pushed = reference
-			return
-		}
-		t.line("pushed", v, ":"+reference, v.in, "")
-		v.reset(t.now())
-	case http.MethodGet, http.MethodHead:
-		v.pulled = v.pulled || x.Request.Method == http.MethodGet
-		switch {
-		case !byDigest:
-			v.tag = reference
-		case v.digest == "":
-			v.digest = reference
-		}
+		v.pushed = reference(x)
 	}
 }
 
-func baseName(path string) string { return path[strings.LastIndexByte(path, '/')+1:] }
+// recordWithoutVisit handles a request that found the table of visits full. A deletion or a tagged
+// push needs only its own request for a line, and the lines of the others are dropped.
+func (t *Terminal) recordWithoutVisit(key visitKey, x *Exchange) {
+	switch {
+	case x.Request.Method == http.MethodDelete || pushedTag(x) != "":
+		t.record(&visit{visitKey: key, push: transfer{began: x.Began}}, x)
+	case x.Route == "manifest" && x.Status < http.StatusMultipleChoices && !t.closed:
+		if t.dropped == 0 {
+			time.AfterFunc(visitTimeout, t.printDropped)
+		}
+		t.dropped++
+	}
+}
+
+func (t *Terminal) printDropped() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.dropped > 0 {
+		fmt.Fprintf(t.out, "%s  too busy to show every pull; dropped lines: up to %d\n", t.now().Format(time.TimeOnly), t.dropped)
+	}
+	t.dropped = 0
+}
+
+// pushedTag returns the tag with which a request pushes a manifest, or "".
+func pushedTag(x *Exchange) string {
+	if x.Route != "manifest" || x.Request.Method != http.MethodPut {
+		return ""
+	}
+	if tag := x.Request.URL.Query().Get("tag"); tag != "" {
+		return tag
+	}
+	if isDigest(reference(x)) {
+		return ""
+	}
+	return reference(x)
+}
+
+// reference returns the tag or digest at the end of a request's path.
+func reference(x *Exchange) string { return path.Base(x.Request.URL.Path) }
+
+func isDigest(reference string) bool { return strings.Contains(reference, ":") }
 
 // short abbreviates a digest and prefixes it with "@", so that it can follow a repository name.
 func short(digest string) string { return "@" + digest[:min(len(digest), 19)] }
 
-// reset clears v, so that the client's next requests count as a new push or pull.
-func (v *visit) reset(now time.Time) {
-	*v = visit{visitKey: v.visitKey, began: now, last: now, running: v.running}
+// reset clears v after a push or a deletion. Clients read manifests before both, so only the pulls
+// that have also read a blob are printed.
+func (t *Terminal) reset(v *visit) {
+	t.printPulls(v, func(p *pull) bool { return p.hasBlobs })
+	*v = visit{visitKey: v.visitKey, running: v.running, push: transfer{began: t.now()}}
 }
 
 // idle prints the push or pull that v represents, once its client has been idle for visitTimeout.
@@ -176,25 +204,17 @@ func (t *Terminal) idle(v *visit) {
 // leave prints the result of the push or pull that v represents. t.mu must be held.
 func (t *Terminal) leave(v *visit) {
 	delete(t.visits, v.visitKey)
-	switch {
-	case v.pushed != "":
-		t.line("pushed", v, short(v.pushed), v.in, "")
-	case v.pulled && v.tag != "":
-		t.line("pulled", v, ":"+v.tag, v.out, sourceNotes[v.source])
-	case v.pulled:
-		t.line("pulled", v, short(v.digest), v.out, sourceNotes[v.source])
-	case v.tag != "" && v.source != NoCache:
-		// A client that has the image already only resolves the tag. Without a cache, that is
-		// usually part of a push.
-		t.line("checked", v, ":"+v.tag, v.out, sourceNotes[v.source])
+	if v.pushed == "" {
+		t.printPulls(v, func(*pull) bool { return true })
+		return
 	}
+	t.line("pushed", v.visitKey, short(v.pushed), v.push, "")
+	t.reset(v)
 }
 
-var sourceNotes = map[Source]string{Local: " (cached)", Upstream: " (fetched upstream)"}
-
-func (t *Terminal) line(verb string, v *visit, reference string, bytes int64, note string) {
-	fmt.Fprintf(t.out, "%s  %s %s%s  %s in %s from %s%s\n", t.now().Format(time.TimeOnly), verb, v.repository, printable(reference),
-		humanize.IBytes(uint64(bytes)), v.last.Sub(v.began).Round(10*time.Millisecond), v.client, note)
+func (t *Terminal) line(verb string, key visitKey, name string, tr transfer, note string) {
+	fmt.Fprintf(t.out, "%s  %s %s%s  %s in %s from %s%s\n", t.now().Format(time.TimeOnly), verb, key.repository, printable(name),
+		humanize.IBytes(uint64(tr.bytes)), tr.ended.Sub(tr.began).Round(10*time.Millisecond), key.client, note)
 }
 
 // printable replaces characters that could control the terminal.
@@ -219,6 +239,7 @@ func (t *Terminal) waiting(all, uploads, downloads int) {
 
 // Close prints the results of the pushes and pulls that are still in progress.
 func (t *Terminal) Close() {
+	t.printDropped()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.closed = true
