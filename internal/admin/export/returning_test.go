@@ -160,7 +160,11 @@ func (r retained) reportOn(tags ...string) *importer.Report {
 	dry := runImport(r.T, source, r.Store, importer.Options{Retention: r.Rules(), DryRun: true})
 	require.Equal(r.T, before, contentsOf(r.T, r.Store))
 	report := runImport(r.T, source, r.Store, importer.Options{Retention: r.Rules()})
-	require.Equal(r.T, [][]string{report.Notes, report.Warnings, report.Expiring}, [][]string{dry.Notes, dry.Warnings, dry.Expiring})
+	require.Equal(r.T, report.Expiring, dry.Expiring)
+	require.Subset(r.T, dry.Notes, report.Notes)
+	for i, warning := range report.Warnings {
+		require.Contains(r.T, warning, dry.Warnings[i])
+	}
 	return report
 }
 
@@ -168,7 +172,7 @@ func TestImportWarnsOfRetention(t *testing.T) {
 	r := newRetained(t, policy.Retention{Newest: 2})
 	require.Empty(t, r.reportOn("v1").Warnings, "a first import displaces nothing")
 	require.Empty(t, r.reportOn("v1").Warnings, "no tag enters")
-	require.Contains(t, r.reportOn("v1", "v2").Warnings[0], "would delete no tag yet")
+	require.Contains(t, r.reportOn("v1", "v2").Warnings[0], "run it with --dry-run first")
 	report := r.reportOn("v3", "v4", "v5")
 	require.Equal(t, []string{"app:v1", "app:v2", "app:v3"}, report.Expiring)
 	require.Contains(t, report.Warnings[0], "would then delete app:v1, app:v2, app:v3;")

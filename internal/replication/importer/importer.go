@@ -110,8 +110,8 @@ type Importer struct {
 	moved             map[string]images.Tag // the previous states of the tags that were moved, by REPOSITORY:TAG
 	coverage          *transfer.Coverage
 	failedAttachments map[string]bool // attached tags, such as signatures, that failed to import, as REPOSITORY:TAG
-	// atRisk holds the repositories in which imported tags may displace others.
-	atRisk map[string]*arrivals
+	// arrived holds the changed repositories in which a retention rule deletes tags.
+	arrived map[string]*arrivals
 }
 
 // New returns an Importer that reads from files. Call its Run method to perform the import.
@@ -146,7 +146,7 @@ func newImporter(source catalog, content transfer.Source, target *images.Store, 
 		purged = transfer.CopyPurged
 	}
 	im.moved, im.failedAttachments = make(map[string]images.Tag), make(map[string]bool)
-	im.atRisk = make(map[string]*arrivals)
+	im.arrived = make(map[string]*arrivals)
 	for _, name := range opt.Repositories {
 		im.selection.Repositories = append(im.selection.Repositories, name+"/**")
 	}
@@ -175,7 +175,7 @@ func (im *Importer) Run(ctx context.Context) (*Report, error) {
 	if !im.opt.DryRun || im.opt.Retention == nil {
 		return im.run(ctx)
 	}
-	err := im.target.WithScratch(func(scratch *images.Store) error {
+	err := im.target.WithLimitedScratch(maxRehearsalBytes(), func(scratch *images.Store) error {
 		scratch.SetRules(nil) // A dry run checks neither quotas nor immutable tags.
 		im.rehearsal = &rehearsal{scratch: scratch, blobSizes: make(map[digest.Digest]int64)}
 		_, err := im.run(ctx)

@@ -3,6 +3,8 @@ package importer
 import (
 	"cmp"
 	"context"
+	"errors"
+	"runtime/debug"
 	"sync"
 
 	"github.com/opencontainers/go-digest"
@@ -10,6 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // rehearsal is a copy-on-write view of the target, to which a dry run adds its manifests and tags,
@@ -23,9 +26,15 @@ type rehearsal struct {
 	err       error                   // the first failure
 }
 
+// maxRehearsalBytes leaves most of the runtime's memory limit to the import and to the previews.
+func maxRehearsalBytes() int64 { return debug.SetMemoryLimit(-1) / 4 }
+
 // addManifest adds a manifest that the target lacks.
 func (h *rehearsal) addManifest(ctx context.Context, repository string, m images.PutManifest, references []images.Reference) {
-	h.fail(h.put(ctx, repository, m))
+	if err := h.put(ctx, repository, m); err != nil {
+		h.fail(err)
+		return
+	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, ref := range references {
@@ -48,6 +57,9 @@ func (h *rehearsal) markPulled(ctx context.Context, repository string, manifests
 }
 
 func (h *rehearsal) put(ctx context.Context, repository string, m images.PutManifest) error {
+	if err := h.failure(); errors.Is(err, kv.ErrOverlayFull) {
+		return err
+	}
 	m.By = Actor
 	m.Imported = true
 	m.Origin = Actor // Only a mirrored manifest may lack its blobs.
@@ -61,10 +73,16 @@ func (h *rehearsal) fail(err error) {
 	h.err = cmp.Or(h.err, err)
 }
 
-// expired is like gc.Preview.ExpiredTags. Call it after the dry run has made all its changes.
-func (h *rehearsal) expired(ctx context.Context, rules *policy.Rules, repositories []string) ([]gc.Expired, error) {
+// failure returns the error that has made the rehearsal incomplete, or nil.
+func (h *rehearsal) failure() error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.err
+}
+
+// preview evaluates rules on the rehearsal. Call it after the dry run has made all its changes.
+func (h *rehearsal) preview(rules *policy.Rules) *gc.Preview {
 	preview := gc.New(h.scratch, gc.Options{}).PreviewRetention(rules)
 	preview.PlannedBlobs = h.blobSizes
-	expired, err := preview.ExpiredTags(ctx, repositories)
-	return expired, cmp.Or(h.err, err)
+	return preview
 }

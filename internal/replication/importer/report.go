@@ -22,6 +22,9 @@ type Report struct {
 	Warnings []string `json:"warnings,omitempty"`
 	// Expiring lists the tags, as REPOSITORY:TAG, that the configured rules would then delete.
 	Expiring []string `json:"expiring,omitempty"`
+	// Displaced lists the existing tags, as REPOSITORY:TAG, that the configured rules would delete
+	// now or later with the import, but not without it. Only a dry run fills it.
+	Displaced []string `json:"displaced,omitempty"`
 	// Kept lists the tags that were left unchanged because a client had pushed them to the target.
 	Kept []Problem `json:"kept,omitempty"`
 	// Problems lists the repositories, manifests, and tags that could not be imported, with the

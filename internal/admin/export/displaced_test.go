@@ -1,0 +1,189 @@
+package export
+
+import (
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"path/filepath"
+	"runtime/debug"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
+)
+
+func pick[T any](random *rand.Rand, values ...T) T { return values[random.IntN(len(values))] }
+
+func randomRules(random *rand.Rand) *policy.Rules {
+	const day = imagestest.Day
+	rules := new(policy.Rules)
+	for i := range 1 + random.IntN(2) {
+		rule := policy.Retention{
+			Name:         fmt.Sprint("rule ", i),
+			Repositories: policy.Patterns{pick(random, "*", "*", "a", "{a,b}")},
+			Tags:         policy.Patterns{pick(random, "*", "*", "v*")},
+		}
+		for !rule.OfTags() {
+			rule.Newest = pick(random, 0, 0, 1, 3)
+			rule.NewestImages = pick(random, 0, 0, 0, 2)
+			rule.Pushed = pick(random, 0, 0, 0, day, 4*day)
+			rule.Pulled = pick(random, 0, 0, 2*day, 5*day)
+			rule.Bytes = pick[int64](random, 0, 0, 10_000, 25_000)
+		}
+		rules.Retention = append(rules.Retention, rule)
+	}
+	return rules
+}
+
+// randomRelease returns a tag and its layer. Some tags share a layer, and some have two.
+func randomRelease(random *rand.Rand) (tag, layer string) {
+	n := random.IntN(8)
+	size := 500 + n*n%7*1000
+	return fmt.Sprint(pick(random, "v", "v", "dev"), n), fmt.Sprintf("%*d", size, n+8*pick(random, 0, 0, 0, 1))
+}
+
+// applyRules runs retention, and returns the deleted tags as REPOSITORY:TAG.
+func applyRules(r *imagestest.Registry) (deleted []string) {
+	err := gc.New(r.Store, gc.Options{}).ApplyRetention(r.T.Context(), false, func(e gc.Expired) {
+		deleted = append(deleted, e.Repository+":"+e.Tag)
+	})
+	require.NoError(r.T, err)
+	return deleted
+}
+
+// randomHistory returns a registry after some pushes, pulls, and passes of retention, and its tags.
+func randomHistory(t *testing.T, seed uint64) (*imagestest.Registry, []string) {
+	random := rand.New(rand.NewPCG(seed, 0))
+	r := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
+	r.Advance(r.Now.Truncate(imagestest.Day).Add(imagestest.Day).Sub(r.Now)) // Budgets rank by the day.
+	r.SetRules(randomRules(random))
+	tags := make(map[string]bool)
+	var pulls []func()
+	for range 14 {
+		p := pusher{t, r.Store, pick(random, "a", "a", "b")}
+		tag, layer := randomRelease(random)
+		pushed := p.put(image(p.blob("{}"), p.blob(layer)), tag)
+		tags[p.repository+":"+tag] = true
+		pulls = append(pulls, func() { r.Pulled(p.repository, pushed.Digest) })
+		if random.IntN(3) == 0 {
+			pick(random, pulls...)()
+			require.NoError(t, r.StorePulls(t.Context()))
+		}
+		r.Advance(pick(random, time.Minute, 7*time.Hour, 31*time.Hour))
+		if random.IntN(3) == 0 {
+			for _, name := range applyRules(r) {
+				delete(tags, name)
+			}
+		}
+	}
+	return r, slices.Sorted(maps.Keys(tags))
+}
+
+func randomSource(t *testing.T, seed uint64) importer.Source {
+	random := rand.New(rand.NewPCG(seed, 1))
+	dir := t.TempDir()
+	for _, repository := range pick(random, []string{"a"}, []string{"c"}, []string{"b", "c"}) {
+		l := newLayout(t, filepath.Join(dir, repository))
+		isUsed := make(map[string]bool)
+		for range 1 + random.IntN(4) {
+			if tag, layer := randomRelease(random); !isUsed[tag] {
+				isUsed[tag] = true
+				l.manifest(image(l.blob("{}"), l.blob(layer)), digest.SHA256, tag)
+			}
+		}
+	}
+	return openSource(t, dir)
+}
+
+// deletedInAWeek applies the rules every six hours, as a registry does, until all periods are over.
+func deletedInAWeek(r *imagestest.Registry) (deleted []string) {
+	for range 7 * 4 {
+		r.Advance(6 * time.Hour)
+		deleted = append(deleted, applyRules(r)...)
+	}
+	return deleted
+}
+
+func TestDryRunNamesWhatAnImportCosts(t *testing.T) {
+	longtest.Skip(t)
+	var costly, pessimistic int
+	for seed := range seedtest.Range(t, 0, 40) {
+		source := randomSource(t, seed)
+		with, existing := randomHistory(t, seed)
+		without, _ := randomHistory(t, seed)
+		opt := importer.Options{Retention: with.Rules(), Overwrite: seed%2 == 0, DryRun: true}
+		dry := runImport(t, source, with.Store, opt)
+		opt.DryRun = false
+		runImport(t, source, with.Store, opt)
+
+		deleted := deletedInAWeek(with)
+		deletedAnyway := deletedInAWeek(without)
+		cost := slices.DeleteFunc(existing, func(name string) bool {
+			return !slices.Contains(deleted, name) || slices.Contains(deletedAnyway, name)
+		})
+		rules := with.Rules().Retention
+		require.Subset(t, dry.Displaced, cost, "rules: %+v", rules)
+		// Under a budget, an early deletion can make room for an image that the preview has named.
+		if !slices.ContainsFunc(rules, func(r policy.Retention) bool { return r.HasBudget() }) {
+			require.ElementsMatch(t, cost, dry.Displaced, "rules: %+v", rules)
+		}
+		if len(cost) < len(dry.Displaced) {
+			pessimistic++
+		}
+		if len(cost) > 0 {
+			costly++
+			require.Contains(t, strings.Join(dry.Warnings, "\n"), strings.Join(dry.Displaced, ", "))
+		}
+	}
+	if seedtest.IsDefault() {
+		require.Greater(t, costly, 10, "too few imports cost a tag")
+		require.Less(t, pessimistic, 3, "too many previews name tags that stay")
+	}
+}
+
+func TestDryRunNamesTagsThatLoseTheirRank(t *testing.T) {
+	r := newRetained(t, policy.Retention{Newest: 2, Pulled: 10 * imagestest.Day})
+	r.release("v0", "v3", "v4")
+	dry := runImport(t, sourceOf(t, "v1"), r.Store, importer.Options{Retention: r.Rules(), DryRun: true})
+	require.Empty(t, dry.Expiring)
+	require.Equal(t, []string{"app:v3"}, dry.Displaced, "v0 expires without the import too")
+}
+
+func TestImportIntoANewRepositoryWarnsOfItsBudget(t *testing.T) {
+	r := newRetained(t, policy.Retention{Bytes: 25_000})
+	r.Rules().Retention[0].Repositories = policy.Patterns{"*"}
+	other := pusher{t, r.Store, "other"}
+	other.image(fmt.Sprintf("%10000d", 1), nil, "1")
+	other.image(fmt.Sprintf("%10000d", 2), nil, "2")
+	r.Advance(3 * imagestest.Day)
+	require.Contains(t, r.reportOn("v1").Warnings[0], "rules of app, other; the configured rules would then delete other:1;")
+}
+
+func TestRehearsalEndsAsIncompleteAtTheMemoryLimit(t *testing.T) {
+	longtest.Skip(t)
+	r := newRetained(t, policy.Retention{Newest: 1})
+	r.release("v0")
+	dir := t.TempDir()
+	l := newLayout(t, filepath.Join(dir, "app"))
+	const count = 100
+	for i := range count {
+		m := image(l.blob("{}"))
+		m.Annotations = map[string]string{"text": fmt.Sprintf("%100000d", i)}
+		l.manifest(m, digest.SHA256, fmt.Sprint("t", i))
+	}
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(32 << 20))
+	dry := runImport(t, openSource(t, dir), r.Store, importer.Options{Retention: r.Rules(), DryRun: true})
+	require.Equal(t, count, dry.Total.Tags)
+	require.Contains(t, strings.Join(dry.Warnings, "\n"), "is incomplete: ")
+	require.Empty(t, dry.Notes, "an incomplete preview promises nothing")
+}
