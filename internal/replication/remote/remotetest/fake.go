@@ -6,7 +6,6 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
-	"maps"
 	"math"
 	"net/http"
 	"net/url"
@@ -15,6 +14,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -46,6 +46,8 @@ type Fake struct {
 	Latency time.Duration // the delay of each response
 	// RedirectLifetime is how long the target of a redirect to a blob is valid; 0 means forever.
 	RedirectLifetime time.Duration
+	// Passwords counts the requests with a password, each of which Harbor hashes.
+	Passwords atomic.Int64
 
 	mu        sync.Mutex
 	used      int // the requests that count towards the limit in the current window
@@ -56,7 +58,7 @@ var route = regexp.MustCompile(`^/v2/(.+)/(tags|manifests|blobs|referrers)/([^/]
 
 func (f *Fake) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	parts := route.FindStringSubmatch(r.URL.Path)
-	if sleep.For(r.Context(), f.Latency) != nil {
+	if sleep.For(r.Context(), f.Latency+f.hashPassword(r)) != nil {
 		return
 	}
 	switch {
@@ -69,20 +71,23 @@ func (f *Fake) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case !f.Limit.PullsOnly && !f.admit(w, r):
 	case r.URL.Path == "/token":
 		f.issueToken(w, r)
+	case r.URL.Path == "/v2/" && f.Harbor && !hasPassword(r) && tokenOf(r).User == "":
+		f.challenge(w, r, "")
 	case r.URL.Path == "/v2/" && f.isAuthorized(r, ""):
 		send(w, struct{}{})
 	case f.Harbor && strings.HasPrefix(r.URL.Path, "/api/v2.0/"):
 		f.harborAPI(w, r)
 	case r.URL.Path == "/v2/_catalog":
 		f.catalog(w, r)
-	case r.URL.Path == "/v2/", f.Harbor && parts == nil && strings.HasPrefix(r.URL.Path, "/v2/"):
+	case r.URL.Path == "/v2/":
 		f.challenge(w, r, "")
-	case f.Harbor && f.NoReferrers && parts != nil && parts[2] == "referrers":
+	case f.Harbor && f.isUnknownToHarbor(r, parts):
+		w.Header().Set("WWW-Authenticate", "")
 		refuse(w, http.StatusUnauthorized, "UNAUTHORIZED")
 	case parts == nil, f.NoReferrers && parts[2] == "referrers":
 		http.NotFound(w, r)
 	case f.Harbor && !strings.Contains(parts[1], "/"):
-		refuse(w, http.StatusBadRequest, "BAD_REQUEST")
+		refuseWith(w, http.StatusBadRequest, "BAD_REQUEST", "bad request: invalid repository name: "+parts[1])
 	case !f.mayPull(r, parts[1]):
 		f.challenge(w, r, pullScope(parts[1]))
 	case f.Limit.PullsOnly && parts[2] == "manifests" && !f.admit(w, r):
@@ -111,6 +116,8 @@ func (f *Fake) serveContent(w http.ResponseWriter, r *http.Request, repository, 
 	switch {
 	case kind == "tags":
 		f.tags(w, r, repository)
+	case kind == "referrers" && f.Harbor:
+		f.harborReferrers(w, r, repository, digest.Digest(reference))
 	case kind == "manifests" && f.MissingTag != "" && f.lacks(r.Context(), repository, reference):
 		refuse(w, http.StatusNotFound, f.MissingTag)
 	default:
@@ -169,7 +176,11 @@ func (f *Fake) below(ctx context.Context, parent string) []string {
 func (f *Fake) catalog(w http.ResponseWriter, r *http.Request) {
 	const scope = "registry:catalog:*"
 	status := f.CatalogStatus
-	if tokenOf(r).User == Admin {
+	user := tokenOf(r).User
+	if f.Harbor { // It accepts no token here.
+		user, _, _ = r.BasicAuth()
+	}
+	if user == Admin {
 		status = 0
 	}
 	switch {
@@ -252,56 +263,17 @@ func (f *Fake) page(w http.ResponseWriter, r *http.Request, names []string) []st
 	return names[:size]
 }
 
-var harborRoute = regexp.MustCompile(`^/api/v2.0/projects/([^/]+)/repositories(?:/([^/]+)/artifacts)?$`)
-
-func (f *Fake) harborAPI(w http.ResponseWriter, r *http.Request) {
-	parts := harborRoute.FindStringSubmatch(r.URL.Path)
-	var items []any
-	switch {
-	case r.URL.Path == "/api/v2.0/ping":
-		_, _ = fmt.Fprint(w, "Pong")
-		return
-	case parts == nil:
-		refuse(w, http.StatusNotFound, "NOT_FOUND")
-		return
-	case !hasPassword(r):
-		refuse(w, http.StatusUnauthorized, "UNAUTHORIZED")
-		return
-	case parts[1] != Project:
-		refuse(w, http.StatusForbidden, "FORBIDDEN")
-		return
-	case parts[2] == "":
-		for _, name := range f.below(r.Context(), Project) {
-			items = append(items, map[string]string{"name": name})
-		}
-	default:
-		inventory, _ := f.Store.Inventory(r.Context(), Project+"/"+strings.ReplaceAll(parts[2], "%2F", "/"))
-		tags := make(map[digest.Digest][]any)
-		for _, t := range inventory.Tags {
-			tags[t.Digest] = append(tags[t.Digest], map[string]any{"name": t.Name, "push_time": t.Changed})
-		}
-		for _, d := range slices.Sorted(maps.Keys(tags)) {
-			items = append(items, map[string]any{"digest": d, "tags": tags[d]})
-		}
-	}
-	page, _ := strconv.Atoi(r.FormValue("page"))
-	size, _ := strconv.Atoi(r.FormValue("page_size"))
-	size = cmp.Or(size, 10)
-	if size > 100 {
-		refuse(w, http.StatusUnprocessableEntity, "UNPROCESSABLE_ENTITY")
-		return
-	}
-	items = items[min(len(items), max(0, page-1)*size):]
-	send(w, append([]any{}, items[:min(len(items), size)]...))
-}
-
 func send(w http.ResponseWriter, v any) {
 	w.Header().Set("Content-Type", "application/json")
 	_ = json.NewEncoder(w).Encode(v) // The client notices an incomplete response.
 }
 
 func refuse(w http.ResponseWriter, status int, code string) {
+	refuseWith(w, status, code, http.StatusText(status))
+}
+
+func refuseWith(w http.ResponseWriter, status int, code, message string) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
-	fmt.Fprintf(w, `{"errors":[{"code":%q,"message":%q}]}`, code, http.StatusText(status))
+	fmt.Fprintf(w, `{"errors":[{"code":%q,"message":%q}]}`, code, message)
 }

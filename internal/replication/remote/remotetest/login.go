@@ -49,12 +49,19 @@ func hasPassword(r *http.Request) bool {
 
 func (f *Fake) issueToken(w http.ResponseWriter, r *http.Request) {
 	user, _, hasLogin := r.BasicAuth()
-	if (hasLogin || !f.Public) && !hasPassword(r) {
+	scopes := r.URL.Query()["scope"]
+	switch {
+	case hasPassword(r), f.Public && !hasLogin:
+	case !f.Harbor:
 		refuse(w, http.StatusUnauthorized, "UNAUTHORIZED")
 		return
+	case f.Public: // Harbor answers a wrong password with an anonymous token.
+		user = ""
+	default:
+		user, scopes = "", nil
 	}
 	expires := time.Now().Add(cmp.Or(f.TokenLifetime, time.Minute))
-	content, _ := json.Marshal(token{user, r.URL.Query()["scope"], expires}) // This type is always valid.
+	content, _ := json.Marshal(token{user, scopes, expires}) // This type is always valid.
 	send(w, map[string]string{"token": base64.RawURLEncoding.EncodeToString(content)})
 }
 

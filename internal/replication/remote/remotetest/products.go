@@ -11,7 +11,7 @@ import (
 // Product describes how a registry product, such as Harbor or Quay, deviates from the distribution
 // specification, and which choices it makes where the specification leaves them open. The zero
 // value follows the specification, and uses bearer tokens. The descriptions are based on the
-// documents in Sources, and were not checked against the real products.
+// documents in Sources. Only Harbor's was checked against the real product, in version 2.15.2.
 type Product struct {
 	Name    string
 	Sources []string
@@ -46,9 +46,8 @@ type Product struct {
 	// describes every manifest. Tags can then also be listed for a path that is only the parent of
 	// other repositories.
 	Nested bool
-	// Harbor means that the product behaves like Harbor: it serves /api/v2.0, uses the code
-	// NOT_FOUND for everything that is missing, responds to unknown paths below /v2/ with 401, and
-	// refuses names without a project.
+	// Harbor means that the product behaves like Harbor: it uses the code NOT_FOUND for everything
+	// that is missing, refuses names without a project, and does what harbor.go describes.
 	Harbor bool
 	Limit  Limit
 }

@@ -49,7 +49,7 @@ func DistributionProxy(origin *linktest.Link) http.Handler {
 func HarborProxy(origin *linktest.Link, isLimited bool) http.Handler {
 	p := newProxy(origin)
 	var busy sync.Map // the paths of the blobs that clients are reading from the origin
-	return p.handler(func(w http.ResponseWriter, r *http.Request) {
+	proxied := p.handler(func(w http.ResponseWriter, r *http.Request) {
 		if cached := p.find(r, (*proxiedBlob).isComplete); cached != nil {
 			cached.ServeHTTP(w, r)
 			return
@@ -72,6 +72,13 @@ func HarborProxy(origin *linktest.Link, isLimited bool) http.Handler {
 		p.fetch(r, (*proxiedBlob).isComplete)
 		w.WriteHeader(resp.StatusCode)
 		_, _ = io.Copy(w, resp.Body) // Even a truncated response looks complete.
+	})
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.Contains(r.URL.Path, "/referrers/") { // It never asks the origin for referrers.
+			sendReferrers(w, nil)
+			return
+		}
+		proxied.ServeHTTP(w, r)
 	})
 }
 
