@@ -134,7 +134,7 @@ func (m *Mirror) testUpstream(ctx context.Context, witnesses []images.ImageRef, 
 func (m *Mirror) testUnknownTag(ctx context.Context, tag images.ImageRef) error {
 	_, err := m.upstreamDigest(ctx, tag.Repository, tag.Tag)
 	failed, isFailure := errors.AsType[*remote.Error](err)
-	if !isFailure || (failed.IsDenied() && !failed.IsLoginRefused()) {
+	if !isFailure || failed.IsInvalidName() || (failed.IsDenied() && !failed.IsLoginRefused()) {
 		return nil
 	}
 	return failed

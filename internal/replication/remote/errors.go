@@ -62,9 +62,10 @@ type Error struct {
 	// Refusal is the explanation that the registry gave when it denied a request with status 403,
 	// or with status 412, which Harbor sends for policy violations. It is empty for other failures.
 	Refusal      string
-	unreachable  bool // upstream does not respond to any request
-	unchallenged bool // the status is 401, but the response does not say how to log in
-	badLogin     bool // see IsLoginRefused
+	invalidName  string // the registry's explanation, if it refuses the repository's name with status 400
+	unreachable  bool   // upstream does not respond to any request
+	unchallenged bool   // the status is 401, but the response does not say how to log in
+	badLogin     bool   // see IsLoginRefused
 }
 
 func (e *Error) Error() string { return e.Upstream + ": " + e.Err.Error() }
@@ -84,6 +85,8 @@ func (e *Error) Failure() (status int, message, retryAfter string) {
 	switch {
 	case e.Refusal != "":
 		return http.StatusForbidden, mirrored + " denies the request: " + e.Refusal, ""
+	case e.IsInvalidName():
+		return http.StatusNotFound, mirrored + " refuses the name: " + e.invalidName, ""
 	case e.IsDenied():
 		return http.StatusForbidden, mirrored + " denies access to this cache, or does not have it", ""
 	case e.Status == http.StatusTooManyRequests:
@@ -157,6 +160,10 @@ func (e *Error) IsDenied() bool {
 	return e.Status == http.StatusUnauthorized || e.Status == http.StatusForbidden
 }
 
+// IsInvalidName reports whether the registry can have no repository with the requested name, as
+// with a name without a project in Harbor. That never proves a deletion.
+func (e *Error) IsInvalidName() bool { return e.invalidName != "" }
+
 // IsLoginRefused reports whether the registry has rejected the configured credentials themselves.
 // In contrast, IsDenied is also true for a repository that is private or does not exist.
 func (e *Error) IsLoginRefused() bool { return e.badLogin }
@@ -189,6 +196,8 @@ func (u *Endpoint) Failed(err error) *Error {
 			e.Err = fmt.Errorf("%w: %w", e.Err, details)
 		}
 		e.badLogin = u.credentials != nil && e.Status == http.StatusUnauthorized
+	case errors.Is(err, errTokenRefused):
+		e.Status, e.Err = http.StatusUnauthorized, errTokenRefused
 	case errors.Is(err, auth.ErrBasicCredentialNotFound):
 		e.badLogin = u.credentials != nil
 		e.Status, e.Err = http.StatusUnauthorized, errors.New("it requires a password: "+u.loginHint)
@@ -238,8 +247,9 @@ func (u *Endpoint) refused(resp *http.Response) error {
 		e.Err = u.redirectFailed(resp.Request, e.Err)
 	case e.Status == http.StatusUnauthorized:
 		e.unchallenged = resp.Header.Get("Www-Authenticate") == ""
-		_, _, sentPassword := resp.Request.BasicAuth()
-		e.badLogin = u.credentials != nil && (sentPassword || e.unchallenged)
+		e.badLogin = u.isLoginRefused(resp)
+	case e.Status == http.StatusBadRequest && (code == "NAME_INVALID" || strings.Contains(detail, "invalid repository name")):
+		e.invalidName = cmp.Or(strings.ToValidUTF8(detail, "?"), text)
 	case known && (e.Status == http.StatusForbidden || e.Status == http.StatusPreconditionFailed):
 		e.Refusal = cmp.Or(strings.ToValidUTF8(detail, "?"), text)
 	}

@@ -58,6 +58,38 @@ func (u *Endpoint) isAnonymous() bool {
 	return u.login == auth.EmptyCredential
 }
 
+// isLoginRefused reports whether a response with status 401 shows that the credentials are wrong.
+//
+// Harbor answers a wrong password with an anonymous token, and then refuses that token as it
+// refuses a valid one for a forbidden or unknown project. The API's base path tells them apart.
+func (u *Endpoint) isLoginRefused(resp *http.Response) bool {
+	sent := resp.Request.Header.Get("Authorization")
+	offered, _, _ := strings.Cut(resp.Header.Get("Www-Authenticate"), " ")
+	switch {
+	case u.credentials == nil:
+		return false
+	case strings.HasPrefix(sent, "Basic "):
+		return true
+	case sent == "":
+		return offered == ""
+	case strings.EqualFold(offered, "Bearer"):
+		return false
+	}
+	base := u.URL.JoinPath("v2/")
+	base.Scheme, base.Host = resp.Request.URL.Scheme, resp.Request.URL.Host // It may have switched to HTTPS.
+	req, err := http.NewRequestWithContext(resp.Request.Context(), http.MethodGet, base.String(), nil)
+	if err != nil {
+		return false
+	}
+	req.Header = http.Header{"Authorization": {sent}, "User-Agent": {resp.Request.UserAgent()}}
+	answer, err := u.http.Do(req)
+	if err != nil {
+		return false
+	}
+	defer answer.Body.Close()
+	return answer.StatusCode == http.StatusUnauthorized
+}
+
 // refusedNetworks returns the networks in which the mirror refuses to contact a token server.
 // Without this restriction, upstream could make the mirror send requests to local services.
 // Loopback is allowed if upstream itself is on loopback.

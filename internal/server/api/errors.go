@@ -181,6 +181,8 @@ func (c *call) failure(f Failure) *Problem {
 	status, message, retryAfter := f.Failure()
 	code := codeUnavailable
 	switch status {
+	case http.StatusNotFound: // It is the client's mistake, which needs no warning.
+		return newProblem(status, codeNameUnknown, message, c.detail())
 	case http.StatusForbidden:
 		code = codeDenied
 	case http.StatusTooManyRequests:
