@@ -22,8 +22,8 @@ func followCompareCommand() *cobra.Command {
 		Long: `Read the digest of every selected tag from both registries, and list the tags that differ.
 The command copies nothing, ignores acknowledgments, and also works after "follow promote".
 A tag counts as a problem if it is missing here, has another digest, lacks a referrer or
-platform that the source serves, or has a signature that the source lacks. A tag that exists
-only here does not.` + followRepositoryHelp + cli.ExitHelp,
+platform that the source serves, or has a signature that the source lacks. A tag or another
+referrer that exists only here is listed, but is not a problem.` + followRepositoryHelp + cli.ExitHelp,
 		Args: cobra.MinimumNArgs(1),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			if err := checkPatterns(args[1:]); err != nil {
@@ -71,10 +71,13 @@ func printDiff(w io.Writer, source string, diff *follow.Diff) {
 		case t.Lacks != "":
 			fmt.Fprintf(w, "different: %s lacks the referrer or platform %s; \"follow resume %s\" fetches it\n", t.Name, t.Lacks, source)
 		case t.Revoked != "":
-			fmt.Fprintf(w, "different: %s has the signature %s only here\n", t.Name, t.Revoked)
+			fmt.Fprintf(w, "different: %s has the signature %s only here; if the source has just revoked it, run \"follow resume %s\"\n", t.Name, t.Revoked, source)
 		default:
 			fmt.Fprintf(w, "different: %s is %s here, and %s at the source\n", t.Name, t.Local, t.Source)
 		}
+	}
+	for _, r := range diff.LocalReferrers {
+		fmt.Fprintf(w, "only here: %s has the referrer %s\n", r.Name, r.Digest)
 	}
 	for _, p := range diff.Problems {
 		fmt.Fprintf(w, "not compared: %s: %s\n", p.Name, p.Message)

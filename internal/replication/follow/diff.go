@@ -24,6 +24,9 @@ type Diff struct {
 	LocalOnly int `json:"local_only"` // tags that only this registry has
 	// Tags lists the tags that differ between the two registries. It has at most 100,000 entries.
 	Tags []TagDiff `json:"tags"`
+	// LocalReferrers lists up to 100,000 referrers that only this registry has, for the tags that
+	// have the same digest on both sides. They affect no count.
+	LocalReferrers []LocalReferrer `json:"local_referrers,omitempty"`
 	// Problems lists the repositories, tags, and patterns that could not be compared, up to
 	// 100,000.
 	Problems []Detail `json:"problems"`
@@ -40,6 +43,12 @@ type TagDiff struct {
 	// Revoked is the digest or tag of a signature that this registry still has, but the source has
 	// deleted. It is set only if the image is otherwise identical in both registries.
 	Revoked string `json:"revoked,omitempty"`
+}
+
+// LocalReferrer is a referrer that the source lacks.
+type LocalReferrer struct {
+	Name   string        `json:"name"` // REPOSITORY:TAG of its image, with the local name
+	Digest digest.Digest `json:"digest"`
 }
 
 const maxDiffLength = 100_000
@@ -69,7 +78,8 @@ func (f *Follower) Diff(ctx context.Context, selected Selection) (*Diff, error) 
 	if err != nil {
 		return nil, err
 	}
-	d := &differ{Follower: f, diff: Diff{Tags: []TagDiff{}, Problems: []Detail{}}, coverage: f.selection.Coverage()}
+	unoffered = slices.DeleteFunc(unoffered, func(name string) bool { return f.source.listingError(f.sourceName(name)) != nil })
+	d := &differ{Follower: f, diff: Diff{Tags: []TagDiff{}, Problems: []Detail{}}, coverage: f.newCoverage()}
 	g, running := errgroup.WithContext(ctx)
 	g.SetLimit(maxConcurrentRepositories)
 	for _, name := range slices.AppendSeq(unoffered, maps.Keys(offered)) {
@@ -80,6 +90,9 @@ func (f *Follower) Diff(ctx context.Context, selected Selection) (*Diff, error) 
 	if err := g.Wait(); err != nil {
 		return nil, err
 	}
+	for _, p := range f.unlistablePatterns() { // It may hide a selected repository.
+		d.diff.Problems = append(d.diff.Problems, Detail{p.name, clip(p.message)})
+	}
 	if len(selected.Repositories) == 0 {
 		for _, p := range append(problems, unmatched(d.coverage)...) {
 			d.diff.Problems = append(d.diff.Problems, Detail{strings.TrimSuffix(p.name+":"+p.item, ":"), p.message})
@@ -88,6 +101,9 @@ func (f *Follower) Diff(ctx context.Context, selected Selection) (*Diff, error) 
 		d.diff.Problems = append(d.diff.Problems, Detail{strings.Join(selected.Repositories, ", "), "neither registry has selected tags here"})
 	}
 	slices.SortFunc(d.diff.Tags, func(a, b TagDiff) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortFunc(d.diff.LocalReferrers, func(a, b LocalReferrer) int {
+		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Digest, b.Digest))
+	})
 	slices.SortFunc(d.diff.Problems, func(a, b Detail) int { return cmp.Compare(a.Name, b.Name) })
 	return &d.diff, nil
 }
@@ -144,6 +160,7 @@ func (d *differ) repository(ctx context.Context, name, sourceName string) error 
 	for _, s := range unconfirmed {
 		signaturesOf[s.subject] = append(signaturesOf[s.subject], s)
 	}
+	referrersOf := referrersBySubject(ours)
 	var steps []func() error
 	for _, t := range theirs.Tags {
 		have := local[t.Name]
@@ -163,6 +180,9 @@ func (d *differ) repository(ctx context.Context, name, sourceName string) error 
 				if err == nil {
 					result.Revoked, err = d.findRevoked(ctx, sourceName, parts, signaturesOf)
 				}
+				if err == nil {
+					err = d.addLocalReferrers(ctx, sourceName, result, parts, referrersOf)
+				}
 			}
 			if err == nil {
 				d.add(result)
@@ -178,15 +198,20 @@ func (d *differ) repository(ctx context.Context, name, sourceName string) error 
 	return runAll(steps, maxConcurrentTags)
 }
 
+func referrersBySubject(inventory images.Inventory) map[digest.Digest][]digest.Digest {
+	referrers := make(map[digest.Digest][]digest.Digest)
+	for referrer, subject := range inventory.Subjects {
+		referrers[subject] = append(referrers[subject], referrer)
+	}
+	return referrers
+}
+
 // lackingFinder returns a function that checks whether the local copy of an image has all the child
 // manifests and referrers that the source serves. If one is missing, the function's first result is
 // its digest. Otherwise, the first result is "", and the second lists all manifests of the image,
 // including its referrers.
 func (d *differ) lackingFinder(ctx context.Context, name, sourceName string, theirs images.Inventory) func(digest.Digest) (digest.Digest, []digest.Digest, error) {
-	inventoried := make(map[digest.Digest][]digest.Digest)
-	for referrer, subject := range theirs.Subjects {
-		inventoried[subject] = append(inventoried[subject], referrer)
-	}
+	inventoried := referrersBySubject(theirs)
 	related := func(m *images.Manifest) ([]digest.Digest, error) {
 		_, references, err := d.store.References(m.Content, m.MediaType)
 		list := slices.Clone(inventoried[m.Digest])
@@ -256,6 +281,37 @@ func (d *differ) findRevoked(ctx context.Context, sourceName string, parts []dig
 		}
 	}
 	return "", nil
+}
+
+// addLocalReferrers reports the referrers of a tag's image that the source lacks. parts lists the
+// manifests that the source names for the image, sorted. referrersOf holds the local referrers.
+func (d *differ) addLocalReferrers(ctx context.Context, sourceName string, tag TagDiff, parts []digest.Digest, referrersOf map[digest.Digest][]digest.Digest) error {
+	for queue := slices.Clone(parts); len(queue) > 0; queue = queue[1:] {
+		for _, referrer := range referrersOf[queue[0]] {
+			if _, isShared := slices.BinarySearch(parts, referrer); isShared {
+				continue
+			}
+			queue = append(queue, referrer)
+			// A source without the referrers API may have the referrer without naming it. A failed
+			// lookup counts as absence, because copying a referrer twice does no harm.
+			_, err := d.source.Resolve(ctx, sourceName, string(referrer))
+			if isInterruption(ctx, err) {
+				return err
+			}
+			if err != nil && string(referrer) != tag.Revoked {
+				d.addReferrer(LocalReferrer{Name: tag.Name, Digest: referrer})
+			}
+		}
+	}
+	return nil
+}
+
+func (d *differ) addReferrer(r LocalReferrer) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if len(d.diff.LocalReferrers) < maxDiffLength {
+		d.diff.LocalReferrers = append(d.diff.LocalReferrers, r)
+	}
 }
 
 func (d *differ) cover(repository string, tags []string) {

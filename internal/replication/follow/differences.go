@@ -31,6 +31,7 @@ type kind string
 
 const (
 	kindUnmatched  kind = "unmatched"    // a configured repository or tag pattern matches nothing
+	kindUnlistable kind = "not listed"   // the source does not list the repositories of a configured pattern
 	kindUnfollowed kind = "not followed" // a repository cannot be compared
 	kindVanished   kind = "vanished"     // the source no longer offers a repository
 	kindFailed     kind = "failed"       // a tag or referrer cannot be copied
@@ -72,6 +73,7 @@ func (f *Follower) differences(r *repository) (list []difference) {
 		list = append(list, difference{k, r.name, item, message, tags})
 	}
 	switch {
+	case errors.Is(r.err, errUnlistable):
 	case errors.Is(r.err, errVanished):
 		add(kindVanished, "", r.err.Error(), 0)
 	case r.err != nil:
@@ -101,6 +103,22 @@ func (f *Follower) differences(r *repository) (list []difference) {
 	return list
 }
 
+// unlistablePatterns returns a difference for each pattern that the last listing has left out.
+func (f *Follower) unlistablePatterns() (list []difference) {
+	for _, pattern := range slices.Sorted(maps.Keys(f.source.unlistable)) {
+		message := f.source.unlistable[pattern].Error() + "; otherwise, remove the pattern, or name its repositories"
+		list = append(list, difference{kind: kindUnlistable, name: pattern, message: message})
+	}
+	return list
+}
+
+// newCoverage returns a Coverage of the patterns that the last listing has included.
+func (f *Follower) newCoverage() *transfer.Coverage {
+	listed := f.selection
+	listed.Repositories = slices.DeleteFunc(slices.Clone(listed.Repositories), func(p string) bool { return f.source.unlistable[p] != nil })
+	return listed.Coverage()
+}
+
 // unmatched returns a difference for each configured pattern that has matched nothing at the
 // source.
 func unmatched(coverage *transfer.Coverage) (list []difference) {
@@ -119,7 +137,7 @@ func unmatched(coverage *transfer.Coverage) (list []difference) {
 // that were found. It starts from the differences that the caller passes, such as invalid
 // repository names, and adds those of each repository.
 func (f *Follower) report(ctx context.Context, all []*repository, differences []difference) (report Report, err error) {
-	coverage := f.selection.Coverage()
+	coverage := f.newCoverage()
 	for _, r := range all {
 		// A pattern for branches is still correct while all branches have expired.
 		mayBeEmpty := f.opt.Retention && r.followed.Load() && !r.vanished
@@ -134,7 +152,7 @@ func (f *Follower) report(ctx context.Context, all []*repository, differences []
 		f.describe(r, &report)
 	}
 	if !f.failedOver {
-		differences = append(differences, unmatched(coverage)...)
+		differences = slices.Concat(differences, f.unlistablePatterns(), unmatched(coverage))
 		report.UnusedTagPatterns = coverage.UnusedTags()
 	}
 	isAcknowledged, err := f.storeDifferences(ctx, differences)

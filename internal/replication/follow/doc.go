@@ -34,6 +34,8 @@
 //   - A routine change is a deletion by the source's retention, or a move of a tag such as latest.
 //   - A repository is unlisted if the source no longer offers it. It is emptied if the source has
 //     deleted all its images, and has vanished if the reason is unknown (unlisted.go).
+//   - A pattern is unlistable if the source does not list its repositories, although it lists those
+//     of another pattern. The follower leaves these repositories alone.
 //   - A delta describes a layer by its differences from a base, which is a similar layer that this
 //     registry has. If a delta fails in any way, the layer is downloaded as usual (deltas.go).
 //   - The owner record of a repository (images.Owner) says which source the repository follows.

@@ -63,7 +63,8 @@ func (f *Follower) Failback(ctx context.Context, selected Selection) (changed, l
 	return changed, localOnly, err
 }
 
-// localOnly is like unoffered, but returns only the repositories that do not follow any source.
+// localOnly is like unoffered, but returns only the repositories that do not follow any source. It
+// fails if the source may have such a repository below an unlistable pattern.
 func (f *Follower) localOnly(ctx context.Context, selected Selection, offered map[string]images.RepositorySummary) (names []string, err error) {
 	unoffered, err := f.unoffered(ctx, selected, offered)
 	if err != nil {
@@ -74,9 +75,13 @@ func (f *Follower) localOnly(ctx context.Context, selected Selection, offered ma
 		if err != nil {
 			return nil, err
 		}
-		if !owner.Followed() {
-			names = append(names, name)
+		if owner.Followed() {
+			continue
 		}
+		if err := f.source.listingError(f.sourceName(name)); err != nil {
+			return nil, fmt.Errorf("%s: %w", name, err)
+		}
+		names = append(names, name)
 	}
 	return names, nil
 }

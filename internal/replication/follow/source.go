@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/delta"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/jsonlimit"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -43,6 +44,8 @@ type source struct {
 	probe string
 	// offersDeltas says whether the last listing announced deltas in a known format.
 	offersDeltas bool
+	// unlistable holds the configured patterns that the last listing has left out, with the causes.
+	unlistable map[string]error
 }
 
 func newSource(opt remote.ClientOptions) (*source, error) {
@@ -58,6 +61,7 @@ func newSource(opt remote.ClientOptions) (*source, error) {
 // validate. If no pattern has a wildcard, the patterns themselves are the names. If there is a
 // wildcard, or there are no patterns, list reads the source's catalog.
 func (s *source) list(ctx context.Context, follower string, patterns []string) ([]images.RepositorySummary, error) {
+	s.unlistable = nil
 	list, err := s.summary(ctx, follower)
 	if status := statusOf(err); status/100 != 4 && !errors.Is(err, errMalformed) || status == http.StatusTooManyRequests {
 		s.extended = s.extended || err == nil
@@ -65,15 +69,8 @@ func (s *source) list(ctx context.Context, follower string, patterns []string) (
 	}
 	names, parents := splitPatterns(patterns)
 	if len(patterns) == 0 || len(names) < len(patterns) {
-		var refusal *remote.Error
-		found, err := s.Repositories(ctx, parents...)
-		switch {
-		case errors.As(err, &refusal) && refusal.Status == http.StatusUnauthorized:
-			return nil, fmt.Errorf("the source refuses the login: %w; check the username and the password, "+
-				"and if they are right, list repositories without wildcards", refusal)
-		case errors.Is(err, remote.ErrNoCatalog):
-			return nil, fmt.Errorf("%w; check the login, or list repositories without wildcards", err)
-		case err != nil:
+		found, err := s.catalog(ctx, patterns, parents)
+		if err != nil {
 			return nil, err
 		}
 		names = append(names, found...)
@@ -88,23 +85,76 @@ func (s *source) list(ctx context.Context, follower string, patterns []string) (
 	return list, nil
 }
 
-// splitPatterns separates plain names from patterns with wildcards. For each pattern with a
-// wildcard, it returns the fixed parent path, such as "shop" for "shop/*". It returns no parents at
-// all if any pattern has a wildcard in its first component, because that pattern can match
-// anywhere.
-func splitPatterns(patterns []string) (names, parents []string) {
-	anywhere := false
-	for _, pattern := range patterns {
-		i := strings.IndexAny(pattern, `*?[{\`)
-		if i < 0 {
-			names = append(names, pattern)
-			continue
-		}
-		parent := path.Dir(pattern[:i])
-		parents, anywhere = append(parents, parent), anywhere || images.CheckRepository(parent) != nil
+// catalog lists the source's repositories, or at least those below the parents of the patterns. If
+// only some of the patterns cannot be listed, it records them in s.unlistable.
+func (s *source) catalog(ctx context.Context, patterns, parents []string) ([]string, error) {
+	names, err := s.Repositories(ctx, parents...)
+	incomplete, isIncomplete := errors.AsType[*remote.ParentsError](err)
+	if !isIncomplete {
+		return names, explainListing(err)
 	}
-	if anywhere {
-		parents = nil
+	unlistable := make(map[string]error)
+	for _, pattern := range patterns {
+		parent, _ := parentOf(pattern)
+		cause := incomplete.Causes[parent]
+		if refusal, ok := errors.AsType[*remote.Error](cause); ok && refusal.IsLoginRefused() {
+			return nil, explainListing(cause)
+		}
+		if cause != nil {
+			unlistable[pattern] = cause
+		}
+	}
+	if !slices.ContainsFunc(patterns, func(pattern string) bool { return unlistable[pattern] == nil }) {
+		return nil, explainListing(err)
+	}
+	s.unlistable = unlistable
+	return names, nil
+}
+
+// explainListing adds the remedy to an error of remote.Client.Repositories, which may be nil.
+func explainListing(err error) error {
+	switch refusal, ok := errors.AsType[*remote.Error](err); {
+	case ok && refusal.Status == http.StatusUnauthorized:
+		return fmt.Errorf("the source refuses the login: %w; check the username and the password, "+
+			"and if they are right, list repositories without wildcards", refusal)
+	case errors.Is(err, remote.ErrNoCatalog):
+		return fmt.Errorf("%w; check the login, or list repositories without wildcards", err)
+	}
+	return err
+}
+
+// listingError returns why the last listing may have left out a repository, or nil.
+func (s *source) listingError(repository string) error {
+	for pattern, cause := range s.unlistable {
+		if (policy.Patterns{pattern}).Match(repository) {
+			return cause
+		}
+	}
+	return nil
+}
+
+// parentOf returns the fixed parent path of a pattern with a wildcard, such as "shop" for "shop/*".
+func parentOf(pattern string) (parent string, hasWildcard bool) {
+	i := strings.IndexAny(pattern, `*?[{\`)
+	if i < 0 {
+		return "", false
+	}
+	return path.Dir(pattern[:i]), true
+}
+
+// splitPatterns separates plain names from patterns with wildcards, whose parents it returns. It
+// returns no parents at all if any pattern has a wildcard in its first component, because that
+// pattern can match anywhere.
+func splitPatterns(patterns []string) (names, parents []string) {
+	for _, pattern := range patterns {
+		if parent, hasWildcard := parentOf(pattern); hasWildcard {
+			parents = append(parents, parent)
+		} else {
+			names = append(names, pattern)
+		}
+	}
+	if slices.ContainsFunc(parents, func(parent string) bool { return images.CheckRepository(parent) != nil }) {
+		return names, nil
 	}
 	return names, parents
 }

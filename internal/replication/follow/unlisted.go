@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"strings"
 	"time"
@@ -14,9 +15,10 @@ import (
 // unlistedFingerprint replaces the fingerprint of an unlisted repository that is still compared.
 const unlistedFingerprint = "unlisted"
 
-var errVanished = errors.New(`the source no longer offers it, or it is no longer selected; nothing was deleted; ` +
-	`check that the login may still pull it there; if it has expired there, set followretention; ` +
-	`otherwise, "follow promote" makes it an ordinary repository`)
+var errVanished = errors.New("the source no longer offers it, or it is no longer selected; nothing was deleted")
+
+// errUnlistable marks a repository whose pattern cannot be listed. Only the pattern is reported.
+var errUnlistable = errors.New("its pattern cannot be listed")
 
 // followsEmptied reports whether the follower deletes the tags of emptied repositories. Only an
 // elliptics-registry records each deletion, which distinguishes it from a loss.
@@ -33,8 +35,14 @@ func (f *Follower) sourceName(local string) string {
 }
 
 // planUnlisted adds a followed repository to offered if it may have been emptied, so that its tags
-// are compared as usual. Otherwise, the repository has vanished.
+// are compared as usual. Otherwise, the repository has vanished, unless its pattern is unlistable.
 func (f *Follower) planUnlisted(ctx context.Context, r *repository, offered map[string]images.RepositorySummary) {
+	if f.source.listingError(f.sourceName(r.name)) != nil {
+		r.err = errUnlistable
+		r.changes = nil
+		r.compared = time.Time{}
+		return
+	}
 	err := f.noteSourceID(ctx, r)
 	if name := f.sourceName(r.name); err == nil && name != "" && f.followsEmptied() {
 		offered[r.name] = images.RepositorySummary{Name: name, Fingerprint: unlistedFingerprint, Age: math.MaxInt64}
@@ -64,7 +72,11 @@ func (f *Follower) noteVanished(ctx context.Context, r *repository) error {
 	case err != nil && !errors.Is(err, images.ErrNameUnknown):
 		return err
 	case len(tags) > 0:
-		return errVanished
+		remedy := "check that the login may still pull it there"
+		if f.source.extended {
+			remedy += "; if it has expired there, set followretention"
+		}
+		return fmt.Errorf(`%w; %s; otherwise, "follow promote %s %s" makes it an ordinary repository`, errVanished, remedy, f.opt.Name, r.name)
 	}
 	r.tags = 0
 	return nil

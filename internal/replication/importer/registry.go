@@ -126,7 +126,8 @@ func (c *registryCatalog) sort(ctx context.Context, repository string, tags []re
 			tags[i].Pushed = pushed
 		}
 	}
-	if slices.ContainsFunc(tags, func(t remote.Tag) bool { return t.Pushed.IsZero() }) {
+	// Retention does not rank attached tags, and Harbor reveals no time for those of signatures.
+	if slices.ContainsFunc(tags, func(t remote.Tag) bool { return t.Pushed.IsZero() && images.AttachedTo(t.Name) == "" }) {
 		c.importer.note("the source does not reveal when some tags were pushed, so the retention rule newest sees them in the order of their version numbers")
 	}
 	remote.SortByPush(tags)

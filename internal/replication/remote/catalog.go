@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -23,39 +24,59 @@ const (
 	maxNested = 200_000
 )
 
+// ParentsError wraps ErrNoCatalog or ErrPartialCatalog, and says which parents cannot be listed.
+type ParentsError struct {
+	error
+	Causes map[string]error // by parent
+}
+
+func (e *ParentsError) Unwrap() error { return e.error }
+
 // Repositories returns the registry's catalog, sorted but not validated.
 //
 // Many registries show their catalog only to administrators. If the catalog is unavailable or
 // empty, Repositories lists the repositories below the given parents instead. A parent is a valid
 // repository name, such as the name of a project. This fallback works with Harbor and with Google's
-// registries.
+// registries. Without parents, Harbor lists all repositories that the login can see.
 //
-// If the catalog is unavailable and no parents are given, or if a parent cannot be listed, the
-// error is ErrNoCatalog. If a parent can be listed only in part, the error is ErrPartialCatalog.
-// With either error, Repositories still returns the names that it has found.
+// If the catalog is unavailable and no fallback applies, the error is ErrNoCatalog. If some parent
+// cannot be listed completely, the error is a *ParentsError, and Repositories still returns the
+// names that it has found.
 func (c *Client) Repositories(ctx context.Context, parents ...string) ([]string, error) {
 	names, noCatalog := c.catalog(ctx)
-	if len(names) > 0 || len(parents) == 0 || noCatalog != nil && !errors.Is(noCatalog, ErrNoCatalog) {
+	isUnavailable := errors.Is(noCatalog, ErrNoCatalog)
+	mayHideParents := noCatalog == nil && len(names) == 0 && len(parents) > 0
+	if !isUnavailable && !mayHideParents {
 		return names, noCatalog
 	}
 	harbor, err := c.isHarbor(ctx)
-	if err != nil {
+	switch {
+	case err != nil:
 		return nil, err
+	case harbor && len(parents) == 0:
+		return c.harborCatalog(ctx)
+	case len(parents) == 0:
+		return nil, noCatalog
 	}
 	list := c.descendants
-	if harbor {
-		list, parents = c.harborRepositories, slices.Clone(parents)
-		for i, name := range parents {
-			parents[i], _, _ = strings.Cut(name, "/")
+	parentsOf := make(map[string][]string) // by the name under which they are listed
+	for _, parent := range parents {
+		root := parent
+		if harbor {
+			list = c.harborRepositories
+			root, _, _ = strings.Cut(parent, "/")
 		}
+		parentsOf[root] = append(parentsOf[root], parent)
 	}
 	var incomplete, partial error
-	for _, parent := range slices.Compact(slices.Sorted(slices.Values(parents))) {
-		found, err := list(ctx, parent)
+	causes := make(map[string]error)
+	for _, root := range slices.Sorted(maps.Keys(parentsOf)) {
+		found, err := list(ctx, root)
 		switch {
 		case errors.Is(err, ErrUnavailable) || ctx.Err() != nil:
 			return nil, cmp.Or(err, ctx.Err())
 		case errors.Is(err, errNoChildren):
+			err = noCatalog
 			incomplete = cmp.Or(incomplete, noCatalog)
 		case err != nil && len(found) > 0:
 			partial = fmt.Errorf("%w: %w", ErrPartialCatalog, err)
@@ -63,9 +84,17 @@ func (c *Client) Repositories(ctx context.Context, parents ...string) ([]string,
 			incomplete = fmt.Errorf("%w: %w", ErrNoCatalog, err)
 		}
 		names = append(names, found...)
+		if err != nil {
+			for _, parent := range parentsOf[root] {
+				causes[parent] = err
+			}
+		}
 	}
 	slices.Sort(names)
-	return slices.Compact(names), cmp.Or(partial, incomplete)
+	if len(causes) > 0 {
+		return slices.Compact(names), &ParentsError{cmp.Or(partial, incomplete), causes}
+	}
+	return slices.Compact(names), nil
 }
 
 // catalog reads the catalog. It reports most failures as ErrNoCatalog, because the catalog of a

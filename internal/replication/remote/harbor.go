@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -61,16 +62,39 @@ func harborList[T any](ctx context.Context, c *Client, path string, add func(T))
 	return &Error{Upstream: c.up.URL.Host, Sent: "too long a list", Err: fmt.Errorf("%s has more than %d pages", path, maxPages)}
 }
 
-// harborRepositories lists the repositories of a project. Unlike the catalog, this list is
-// available to the project's robots.
-func (c *Client) harborRepositories(ctx context.Context, project string) (names []string, err error) {
-	err = harborList(ctx, c, "projects/"+project+"/repositories", func(r struct{ Name string }) {
+// harborNames reads a list of repositories in Harbor's API.
+func (c *Client) harborNames(ctx context.Context, path string) (names []string, err error) {
+	err = harborList(ctx, c, path, func(r struct{ Name string }) {
 		names = append(names, r.Name[:min(len(r.Name), maxNameLength)])
 	})
+	return names, err
+}
+
+// harborRepositories lists the repositories of a project. Unlike the catalog, this list is
+// available to the project's robots.
+func (c *Client) harborRepositories(ctx context.Context, project string) ([]string, error) {
+	names, err := c.harborNames(ctx, "projects/"+project+"/repositories")
 	if IsFinal(err) {
-		err = fmt.Errorf("cannot list Harbor's project %s: %w; the login needs the permission List Repository", project, err)
+		err = fmt.Errorf("cannot list Harbor's project %s: %w; check that it exists, and that the login has the permission List Repository", project, err)
 	}
 	return names, err
+}
+
+// harborCatalog lists the repositories of all projects that the login can see, sorted.
+func (c *Client) harborCatalog(ctx context.Context) (names []string, err error) {
+	// Harbor would ignore a wrong password, and list only the public projects.
+	_, err = c.GetWithPassword(ctx, "v2/", nil, maxList)
+	if err == nil {
+		names, err = c.harborNames(ctx, "repositories")
+	}
+	if IsFinal(err) {
+		err = fmt.Errorf("%w: %w", ErrNoCatalog, err)
+	}
+	if err != nil {
+		return nil, err
+	}
+	slices.Sort(names)
+	return slices.Compact(names), nil
 }
 
 // harborPushTimes returns when the tags of the repository project/name were pushed.
