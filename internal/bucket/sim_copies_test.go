@@ -647,6 +647,14 @@ func (c scenario) findingsMoveForward() {
 	server.backUp()
 	report(kept, critical)
 	server.rounds(ctx)
+	clean := c.images[1]
+	c.push(c.r, "app", clean, "next")
+	server.rounds(ctx)
+	report(clean)
+	server.rounds(ctx)
+	first, err := scans.New(c.drill("")).Result(ctx, "app", clean.Digest)
+	require.NoError(c.t, err)
+	c.check(first.Summary != nil, "a clean first scan waits for the hourly backup")
 
 	isCritical := func(s *scans.Store, im *simImage) bool {
 		result, err := s.Result(ctx, "app", im.Digest)

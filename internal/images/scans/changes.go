@@ -19,8 +19,8 @@ func (s *Summary) Differs(earlier *Summary) bool {
 	return s.Findings != earlier.Findings || s.Fixable != earlier.Fixable
 }
 
-// LastChange returns a value that changes with each stored scan that differs from the previous scan
-// of its manifest (see Summary.Differs). It costs one read.
+// LastChange returns a value that changes with the first scan of each manifest, and with each scan
+// that differs from the previous one (see Summary.Differs). It costs one read.
 func (s *Store) LastChange(ctx context.Context) (format.Timestamp, error) {
 	last, err := s.images.ReadToolState(ctx, changesName)
 	return last.Timestamp(), err

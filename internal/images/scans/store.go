@@ -68,7 +68,9 @@ func (s *Store) Put(ctx context.Context, repository string, d digest.Digest, rep
 		}
 		stored := &Report{Report: *report, FixSeen: fixSeen}
 		summary := stored.summarize(time.Time{})
-		differs = summary.Differs(resultOf(old).Summary)
+		earlier := resultOf(old).Summary
+		// Even a clean first scan changes the verdict of a pull rule that waits for it.
+		differs = earlier == nil || summary.Differs(earlier)
 		return s.write(ctx, db.ScanKey(repository, d), stored, old)
 	})
 	if err != nil {

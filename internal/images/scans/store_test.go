@@ -286,3 +286,18 @@ func TestLostOrNewerResultCanBeReplaced(t *testing.T) {
 	require.Zero(t, result)
 	require.Len(t, f.put(f.image, reportWith(log4shell)), 1)
 }
+
+func TestOnlyRepeatedScansAreNoChange(t *testing.T) {
+	f := newFixture(t)
+	var before format.Timestamp
+	for _, step := range []struct {
+		report   *scan.Report
+		isChange bool
+	}{{reportWith(), true}, {reportWith(), false}, {reportWith(log4shell), true}, {reportWith(log4shell), false}} {
+		f.put(f.image, step.report)
+		after, err := f.scans.LastChange(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, step.isChange, after != before)
+		before = after
+	}
+}
