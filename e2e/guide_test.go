@@ -313,7 +313,7 @@ func TestRecipes(t *testing.T) {
 	r.follow(recipesPage, "promote")
 	require.Contains(t, r.onLaptop("oras discover registry.example.com/team/prod/shop:1.4"), signature)
 
-	require.Contains(t, r.follow(recipesPage, "history"), "robot:team-ci")
+	require.Contains(t, r.onLaptop("elliptics-registry history https://registry.example.com team/app:latest"), "robot:team-ci")
 	require.Equal(t, 4, strings.Count(r.follow(recipesPage, "audit"), "\n"))
 
 	const listUntagged = "elliptics-registry ls https://registry.example.com team/app --untagged"

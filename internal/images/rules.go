@@ -22,7 +22,7 @@ type putQuota struct {
 }
 
 // TryClaim claims quota for the items as a push would, and withdraws the claim. It fails with
-// *PolicyError if they do not fit. Unlike CheckQuota, it counts tags and running pushes too.
+// *PolicyError if they do not fit. Unlike CheckQuota, it counts running pushes too.
 func (s *Store) TryClaim(ctx context.Context, repository string, items []db.QuotaItem) error {
 	if len(items) == 0 {
 		return nil

@@ -21,9 +21,9 @@ type Reference struct {
 	Optional  bool // the referring manifest is valid even if this object is missing
 }
 
-// CheckQuota fails with ErrDenied if the blobs would exceed a quota; see db.DB.CheckQuota.
-func (s *Store) CheckQuota(ctx context.Context, repository string, blobs, expected []db.QuotaItem) error {
-	return s.db.CheckQuota(ctx, repository, blobs, expected)
+// CheckQuota fails with ErrDenied if the items would exceed a quota; see db.DB.CheckQuota.
+func (s *Store) CheckQuota(ctx context.Context, repository string, items, expected []db.QuotaItem) error {
+	return s.db.CheckQuota(ctx, repository, items, expected)
 }
 
 // References returns the media type of a manifest and its references, without duplicate digests.

@@ -170,6 +170,25 @@ func TestCopyThatCannotFitUsesNoQuota(t *testing.T) {
 	require.Len(t, regexp.MustCompile(`"action":"push","denied":true.*"repository":"prod".*quota exceeded`).FindAllString(filetest.Read(t, r.audit), -1), 1)
 }
 
+func TestWaitWarnsIfNothingWasEverScanned(t *testing.T) {
+	t.Parallel()
+	r := configFile{more: `policy: {access: [{name: all, repositories: ["**"], push: [anonymous]}], pull: [
+		{name: gate, repositories: [prod], severity: critical, grace: 0d, mode: enforce},
+		{name: trial, repositories: [prod, test], severity: high, grace: 0d, mode: report}]}`}.start(t)
+	c := clientAs(t, r.url, "")
+	image := c.Push("staging", registrytest.Image("new"), "1")
+	notesOf := func(destination string) string {
+		request := fmt.Sprintf(`{"source": "staging:1", "destination": %q, "if_accepted": true}`, destination)
+		return strings.Join(registrytest.Decode[ops.Copied](t, c.PostJSON(http.StatusOK, "/ui/copy", request).Content).Notes, "\n")
+	}
+	require.Regexp(t, `^the pull rule "gate" has checked no severity.*$`, notesOf("prod"))
+	c.Pull("prod", "1", image)
+	require.Empty(t, notesOf("test"))
+	_, err := scans.New(servertest.Images(t, r.Storage())).Put(t.Context(), "prod", image.Digest, &scan.Report{Scanner: "test 1"})
+	require.NoError(t, err)
+	require.Empty(t, notesOf("prod:2"))
+}
+
 func TestCopyIsBounded(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()

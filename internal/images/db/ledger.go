@@ -287,16 +287,11 @@ func (c *Claim) refusalBy(scope *policy.Scope, ledger *totals) *refusal {
 	if ignoresBytes {
 		all.Bytes = before.Bytes // so that a refusal names the limit on tags
 	}
-	// exceeded returns the quota that the given usage exceeds, or nil. It ignores the limit on
-	// bytes if this claim adds no bytes, and the limit on tags if this claim adds no tags.
 	exceeded := func(now Tally) *policy.Quota {
-		if ignoresBytes || now.Bytes <= before.Bytes {
+		if ignoresBytes {
 			now.Bytes = 0
 		}
-		if now.Tags <= before.Tags {
-			now.Tags = 0
-		}
-		return scope.Exceeded(now.Bytes, now.Tags)
+		return exceededByGrowth(scope, before, now)
 	}
 	quota := exceeded(all)
 	if quota == nil {

@@ -22,12 +22,12 @@ type refusal struct {
 
 func (r *refusal) Error() string { return "quota exceeded" }
 
-// CheckQuota predicts whether blobs fit into the quotas of a repository, and fails with
-// *PolicyError if not. It reserves nothing, and ignores claims. expected lists other blobs, of any
+// CheckQuota predicts whether items fit into the quotas of a repository, and fails with
+// *PolicyError if not. It reserves nothing, and ignores claims. expected lists other items, of any
 // repository, that count as if they were stored.
-func (db *DB) CheckQuota(ctx context.Context, repository string, blobs, expected []QuotaItem) error {
+func (db *DB) CheckQuota(ctx context.Context, repository string, items, expected []QuotaItem) error {
 	for _, scope := range db.Rules().Scopes(repository) {
-		refused, err := db.predictRefusal(ctx, &scope, blobs, expected)
+		refused, err := db.predictRefusal(ctx, &scope, items, expected)
 		if err != nil {
 			return err
 		}
@@ -38,7 +38,7 @@ func (db *DB) CheckQuota(ctx context.Context, repository string, blobs, expected
 		if err := db.Reconcile(ctx, &scope); err != nil {
 			return err
 		}
-		refused, err = db.predictRefusal(ctx, &scope, blobs, expected)
+		refused, err = db.predictRefusal(ctx, &scope, items, expected)
 		if err != nil {
 			return err
 		}
@@ -49,7 +49,7 @@ func (db *DB) CheckQuota(ctx context.Context, repository string, blobs, expected
 	return nil
 }
 
-func (db *DB) predictRefusal(ctx context.Context, scope *policy.Scope, blobs, expected []QuotaItem) (*refusal, error) {
+func (db *DB) predictRefusal(ctx context.Context, scope *policy.Scope, items, expected []QuotaItem) (*refusal, error) {
 	ledger, err := db.openLedger(ctx, scope)
 	if err != nil {
 		return nil, err
@@ -57,16 +57,28 @@ func (db *DB) predictRefusal(ctx context.Context, scope *policy.Scope, blobs, ex
 	r := &refusal{scope: scope}
 	err = db.ledgers.refresh(ctx, ledger, func(t *totals) {
 		r.used = t.with(sizesIn(scope, expected))
-		r.wanted = t.with(sizesIn(scope, slices.Concat(expected, blobs)))
+		r.wanted = t.with(sizesIn(scope, slices.Concat(expected, items)))
 	})
 	if err != nil {
 		return nil, err
 	}
-	r.quota = scope.Exceeded(r.wanted.Bytes, 0)
-	if r.quota == nil || r.wanted.Bytes == r.used.Bytes {
+	r.quota = exceededByGrowth(scope, r.used, r.wanted)
+	if r.quota == nil {
 		return nil, nil
 	}
 	return r, nil
+}
+
+// exceededByGrowth returns the quota that the usage after exceeds, or nil. It ignores the limit on
+// bytes if they have not grown since before, and likewise the limit on tags.
+func exceededByGrowth(scope *policy.Scope, before, after Tally) *policy.Quota {
+	if after.Bytes <= before.Bytes {
+		after.Bytes = 0
+	}
+	if after.Tags <= before.Tags {
+		after.Tags = 0
+	}
+	return scope.Exceeded(after.Bytes, after.Tags)
 }
 
 // sizesIn returns the sizes of the items that belong to a scope, by their CountKey.

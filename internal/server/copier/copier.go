@@ -145,5 +145,8 @@ func (p *plan) promote(ctx context.Context) error {
 	if p.result.Waiting != "" {
 		return nil
 	}
+	if err := p.warnOfUncheckedSeverity(ctx); err != nil {
+		return err
+	}
 	return p.execute(ctx, p.pushes[tagAt:])
 }

@@ -53,11 +53,16 @@ func (p *plan) checkQuota(ctx context.Context) error {
 	if err := p.addTo(ctx, items); err != nil {
 		return err
 	}
-	return p.store.TryClaim(ctx, p.Destination.Repository, slices.Collect(maps.Keys(items)))
+	list := slices.Collect(maps.Keys(items))
+	if p.DryRun { // A crash would leave a claim behind.
+		return p.store.CheckQuota(ctx, p.Destination.Repository, list, nil)
+	}
+	return p.store.TryClaim(ctx, p.Destination.Repository, list)
 }
 
 // CheckQuota fails with an *images.PolicyError if several copies to one repository do not fit
-// together. It previews each copy, and leaves out those that would fail for another reason.
+// together. It previews each copy, leaves out those that would fail for another reason, and claims
+// nothing.
 func (c *Copier) CheckQuota(caller *http.Request, repository string, requests []Request) error {
 	if len(c.Images.Rules().Scopes(repository)) == 0 {
 		return nil
@@ -79,5 +84,5 @@ func (c *Copier) CheckQuota(caller *http.Request, repository string, requests []
 			return err
 		}
 	}
-	return c.Images.TryClaim(ctx, repository, slices.Collect(maps.Keys(items)))
+	return c.Images.CheckQuota(ctx, repository, slices.Collect(maps.Keys(items)), nil)
 }

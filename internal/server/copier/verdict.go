@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
 )
 
@@ -87,6 +89,28 @@ func (p *plan) judge(ctx context.Context) error {
 	}
 	p.report(v)
 	return nil
+}
+
+// warnOfUncheckedSeverity adds a note for each enforced rule that accepts the copy only because the
+// registry has never been scanned.
+func (p *plan) warnOfUncheckedSeverity(ctx context.Context) error {
+	if len(p.result.PullRules) == 0 {
+		return nil
+	}
+	began, err := scans.New(p.store).Began(ctx)
+	if err != nil {
+		return err
+	}
+	if !began.IsZero() {
+		return nil
+	}
+	rules, err := p.rules.AcceptedUnscanned(ctx, pullrules.Pull{Repository: p.Destination.Repository, Tag: p.Destination.Tag, Manifest: p.root})
+	for _, rule := range rules {
+		if slices.Contains(p.result.PullRules, rule) {
+			p.note(fmt.Sprintf(`the pull rule %q has checked no severity, because this registry has never been scanned; run "scan", or set requirescan in the rule`, rule))
+		}
+	}
+	return err
 }
 
 func (p *plan) report(v pullrules.Violation) {

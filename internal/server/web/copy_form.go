@@ -3,6 +3,7 @@ package web
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"net/http"
 	"path"
 	"slices"
@@ -10,12 +11,14 @@ import (
 	"time"
 
 	"github.com/opencontainers/go-digest"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/copier"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
@@ -30,12 +33,26 @@ type copySuggestion struct{ Repository, Purpose string }
 // copyEffects are the consequences of a batch that the viewer must confirm.
 type copyEffects struct {
 	Publishes bool
-	Moves     bool     // a tag of the destination gets another image
+	Moves     []copyMove
 	Freezes   []string // the new tags that will be immutable
 	Blocked   []string // the immutable tags that have other images
 	OverQuota string   // why a quota would refuse the batch
 	Host      string   // the result of warnOfHost
 	PullRules string   // names the enforced rules, which alone need no confirmation
+}
+
+// copyMove is a tag of the destination that gets another image.
+type copyMove struct {
+	Tag             string
+	Now, Afterwards imageCaption
+}
+
+// imageCaption lets a person recognize an image. Only Repository and Digest are always set.
+type imageCaption struct {
+	Repository    string
+	Digest        digest.Digest
+	Version       string
+	Built, Pushed time.Time
 }
 
 // copyForm pins the selected tags to their images, and asks for the destination.
@@ -168,11 +185,44 @@ func (h *Handler) findTagEffects(r *route.Request, b *copyBatch) error {
 			b.Effects.Blocked = append(b.Effects.Blocked, tag)
 		default:
 			b.Images[i].Replaces = t.Digest
-			b.Effects.Moves = true
+			b.Effects.Moves = append(b.Effects.Moves, copyMove{
+				Tag: tag,
+				// An earlier promotion has usually left the version's tag in the source.
+				Now:        h.caption(r, t.Digest, b.To.Repository, b.Repository),
+				Afterwards: h.caption(r, image.Digest, b.Repository, b.To.Repository),
+			})
 		}
 	}
 	return nil
 }
+
+// caption describes an image of a repository. Its version is its highest version tag there or in
+// the repository other, or else its annotation. Details that cannot be read are left out, because
+// a damaged image must remain replaceable.
+func (h *Handler) caption(r *route.Request, d digest.Digest, repository, other string) imageCaption {
+	c := imageCaption{Repository: repository, Digest: d}
+	t, err := h.target(r, images.Name(repository, "", d), "")
+	if err != nil {
+		return c
+	}
+	c.Pushed = t.Manifest.Pushed
+	config, _ := h.inspector.ReadConfig(r.Context(), repository, t.Image)
+	c.Built = inspect.BuildTime(config)
+	c.Version = fmt.Sprintf("%.*s", maxCaptionVersion, t.Annotation(config, v1.AnnotationVersion))
+	for _, name := range []string{repository, other} {
+		if !r.Viewer.MayPull(name) {
+			continue
+		}
+		if version, _ := h.highestVersion(r.Context(), name, d); version != "" {
+			c.Version = version
+			break
+		}
+	}
+	return c
+}
+
+// maxCaptionVersion limits the annotation of a version, in characters.
+const maxCaptionVersion = 128
 
 // checkBatchQuota sets b.Effects.OverQuota if the images do not fit together.
 func (h *Handler) checkBatchQuota(r *route.Request, b *copyBatch) error {
@@ -199,5 +249,5 @@ func (e *copyEffects) refusal() string {
 }
 
 func (e *copyEffects) needConfirmation() bool {
-	return e.Publishes || e.Moves || len(e.Freezes) > 0 || e.Host != "" || e.refusal() != ""
+	return e.Publishes || len(e.Moves) > 0 || len(e.Freezes) > 0 || e.Host != "" || e.refusal() != ""
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
@@ -16,6 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
@@ -212,6 +214,45 @@ func TestPageWarnsIfTheTagsDoNotFitTogether(t *testing.T) {
 	page := s.submitCopy(http.StatusOK, s.expect(http.StatusOK, "/ui/copy?repository=staging&tag=1,latest"), "prod")
 	require.Regexp(t, "(?s)Nothing has been copied yet.*quota exceeded", page)
 	require.Regexp(t, "(?s)Copied 1 of 2.*>failed<.*quota exceeded", s.submitCopy(http.StatusOK, s.submitCopy(http.StatusOK, page, ""), ""))
+}
+
+func TestPreviewsOfACopyClaimNoQuota(t *testing.T) {
+	s := newSite(t)
+	s.pushVersion("staging", "one", "1")
+	s.pushVersion("prod", "old", "1")
+	rules := &policy.Rules{Quotas: []policy.Quota{{Name: "few", Repositories: policy.Patterns{"prod"}, Tags: 1}}}
+	s.images.SetRules(rules)
+	dryRun := func(destination string) string {
+		body := fmt.Sprintf(`{"source": "staging:1", "destination": %q, "dry_run": true}`, destination)
+		w := registrytest.Record(s.handler, http.MethodPost, "/ui/copy", strings.NewReader(body), "Content-Type", "application/json", "Accept", "application/json")
+		require.Equal(t, http.StatusOK, w.Code, w.Body.String())
+		return w.Body.String()
+	}
+	lastWrite := func() time.Time {
+		ledger, err := s.images.Records().List(t.Context(), db.LedgerList(&rules.Scopes("prod")[0]))
+		require.NoError(t, err)
+		return ledger.Newest().Time()
+	}
+	require.Contains(t, dryRun("prod:2"), "1 of 1 tags are used") // It also builds the ledger.
+	before := lastWrite()
+	require.NotContains(t, dryRun("prod:1"), "quota")
+	page := s.submitCopy(http.StatusOK, s.expect(http.StatusOK, "/ui/copy?repository=staging&tag=1"), "prod")
+	require.Contains(t, page, "Replace images in prod?")
+	require.Equal(t, before, lastWrite())
+	s.submitCopy(http.StatusOK, page, "")
+	require.NotEqual(t, before, lastWrite())
+}
+
+func TestConfirmationDescribesBothImages(t *testing.T) {
+	s := newSite(t)
+	s.pushVersion("staging", "old", "v1.9.0")
+	s.pushVersion("staging", "new", "v1.10.0", "main")
+	promote := func(tag string) string {
+		return s.submitCopy(http.StatusOK, s.expect(http.StatusOK, "/ui/copy?repository=staging&tag="+tag), "prod:stable")
+	}
+	promote("v1.9.0")
+	const dates = `.*built <time.*pushed <time`
+	require.Regexp(t, `>stable<.*\n.*>v1\.9\.0<`+dates+`.*\n.*>v1\.10\.0<`+dates, promote("main"))
 }
 
 func TestNoRefusalOfACopyEndsOnABarePage(t *testing.T) {

@@ -40,20 +40,29 @@ type versionKey struct {
 // maxVersions is the capacity of the cache of versions.
 const maxVersions = 10_000
 
-// versionOf returns the highest version among the tags of an image, or "" if there is none.
+// versionOf is like highestVersion, but caches the result.
 func (h *Handler) versionOf(ctx context.Context, row *Repository, d digest.Digest) (string, error) {
 	key := versionKey{repository: row.Name, digest: d, tags: row.Tags, pushed: row.Pushed.UnixNano()}
 	version, known := h.versions.Get(key)
 	if known {
 		return version, nil
 	}
-	tags, err := h.opt.Images.TagsOf(ctx, row.Name, maxOtherTags, d)
+	version, err := h.highestVersion(ctx, row.Name, d)
+	if err != nil {
+		return "", err
+	}
+	h.versions.Put(key, version, 1)
+	return version, nil
+}
+
+// highestVersion returns the highest version among the tags of an image, or "" if there is none.
+func (h *Handler) highestVersion(ctx context.Context, repository string, d digest.Digest) (string, error) {
+	tags, err := h.opt.Images.TagsOf(ctx, repository, maxOtherTags, d)
 	if err != nil {
 		return "", err
 	}
 	if names := tags[d].Names; len(names) > 0 && images.IsVersion(names[0]) {
-		version = names[0]
+		return names[0], nil
 	}
-	h.versions.Put(key, version, 1)
-	return version, nil
+	return "", nil
 }

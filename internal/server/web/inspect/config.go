@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
@@ -132,11 +133,19 @@ func ConfigFields(config *v1.Image) (list []Field) {
 		name, value, _ := strings.Cut(e, "=")
 		list = append(list, Field{Name: "$" + name, Value: value})
 	}
-	// Ignore dates before Docker existed, which are placeholders from reproducible builds.
-	if config.Created != nil && config.Created.Year() >= 2013 {
-		add("Built", config.Created.UTC().Format("2 January 2006, 15:04 UTC"))
+	if built := BuildTime(config); !built.IsZero() {
+		add("Built", built.UTC().Format("2 January 2006, 15:04 UTC"))
 	}
 	return list
+}
+
+// BuildTime returns when an image was built, or zero. It ignores dates before Docker existed, which
+// are placeholders from reproducible builds.
+func BuildTime(config *v1.Image) time.Time {
+	if config.Created == nil || config.Created.Year() < 2013 {
+		return time.Time{}
+	}
+	return *config.Created
 }
 
 // quoted quotes the arguments that are empty or contain white space.
