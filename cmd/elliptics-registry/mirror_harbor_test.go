@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
@@ -71,19 +72,28 @@ type harborMove struct {
 	t          *testing.T
 	page       string
 	harbor     *images.Store
-	site, last *clitest.Member // the first and the last machine
-	users      string          // the password file
-	login      string          // the administrator's DOCKER_CONFIG
+	release    registrytest.Manifest // the descriptor of shop/app:1.0
+	site, last *clitest.Member       // the first and the last machine
+	users      string                // the password file
+	login      string                // the administrator's DOCKER_CONFIG
 }
 
 func newHarborMove(t *testing.T, backend string) *harborMove {
 	m := &harborMove{t: t, page: filetest.Read(t, "../../docs/recipes/harbor.md")}
 	m.harbor = imagestest.NewStore(t, imagestest.NewMemStore(1), db.Options{})
-	imagestest.PutImage(t, m.harbor, "shop/app", 1, "1.0", "latest")
+	release := imagestest.PutImage(t, m.harbor, "shop/app", 1, "1.0")
+	m.release.Descriptor = v1.Descriptor{MediaType: release.MediaType, Digest: release.Digest, Size: release.Size}
+	imagestest.PutImage(t, m.harbor, "shop/app", 3, "latest")
 	harbor := httptest.NewServer(&remotetest.Fake{Product: remotetest.Products[0], Store: m.harbor, Content: api.New(m.harbor, api.Options{})})
 	t.Cleanup(harbor.Close)
 
-	sections := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindStringSubmatch(m.page)[1]
+	blocks := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllStringSubmatch(m.page, -1)
+	const rulesOfInit = `  groups: {admins: [alice]}
+  access:
+    - {name: all repositories, repositories: ["**"], push: ["group:admins"], delete: ["group:admins"]}
+    - {name: administrators, admin: ["group:admins"]}
+`
+	sections := blocks[0][1] + blocks[1][1] + rulesOfInit
 	sections = regexp.MustCompile(`https://\S+`).ReplaceAllString(sections, harbor.URL+"\n    check: 100ms")
 	sections = regexp.MustCompile(`/etc/\S+`).ReplaceAllString(sections, filetest.Temp(t, "secret", remotetest.Password))
 	sections = strings.ReplaceAll(sections, "bytes: 200GiB", "tags: 3") // The test fills the quota.
@@ -104,16 +114,15 @@ func (m *harborMove) run(line string) clitest.Result {
 func (m *harborMove) followRecipe(lead string) {
 	t := m.t
 	steps := regexp.MustCompile(`(?m)^[$#] (?:elliptics-registry|htpasswd) (.*)\n((?:[^$#`+"`"+`].*\n)*)`).FindAllStringSubmatch(m.page, -1)
-	require.Len(t, steps, 9)
-	next := func(want string) string {
+	require.Len(t, steps, 7)
+	next := func(want string) {
 		line, output := strings.Replace(steps[0][1], "priya", lead, 1), steps[0][2]
 		steps = steps[1:]
 		require.Contains(t, line, want)
 		r := m.run(line).Expect(t, 0)
 		if output != "" {
-			require.Equal(t, output, r.Out)
+			require.Equal(t, output, regexp.MustCompile(`sha256:\w+`).ReplaceAllString(r.Out, "sha256:…"))
 		}
-		return strings.TrimSpace(r.Out)
 	}
 	push := func(c registrytest.Client, tag string) int {
 		index := registrytest.EmptyIndex(tag)
@@ -134,17 +143,20 @@ func (m *harborMove) followRecipe(lead string) {
 	clitest.Await(t, "the pipeline's role", func() bool { return pipeline.Status("GET", tags) == http.StatusOK })
 	require.Equal(t, http.StatusForbidden, push(pipeline, "1.1"), "the registry still follows Harbor")
 
+	next("follow resume")
 	next("follow compare")
 	next("follow promote")
 	clitest.Await(t, "the switch", func() bool { return push(pipeline, "1.1") == http.StatusCreated })
 	require.Equal(t, http.StatusForbidden, push(pipeline, "1.2"), "the project's quota is full")
 
-	next("team add")
-	robot := m.last.API().As("robot", next("token create"))
-	next("user rm")
+	m.run("team add https://harbor.example.com shop robot:ci@shop --role developer").Expect(t, 0)
+	token := m.run("token create https://harbor.example.com --for robot:ci@shop").Expect(t, 0).Out
+	robot := m.last.API().As("robot", strings.TrimSpace(token))
+	m.run("user rm "+name+" --config config.yml").Expect(t, 0)
 	clitest.Await(t, "the robot's role", func() bool { return push(robot, "1.1") == http.StatusCreated })
 	clitest.Await(t, "the end of the old login", func() bool { return pipeline.Status("GET", tags) == http.StatusUnauthorized })
 
+	robot.Push("shop/app", registrytest.Referrer(m.release, "application/spdx+json", registrytest.Layer("sbom")))
 	next("follow compare")
 	imagestest.PutImage(t, m.harbor, "shop/app", 2, "late")
 	require.Contains(t, m.run("follow compare harbor --config config.yml").Expect(t, 1).Out, "missing: shop/app:late")
