@@ -61,7 +61,7 @@ func (m *Mirror) delayedManifest(ctx context.Context, repository, tag string, ca
 	case cached != nil:
 		err = &remote.Error{Upstream: m.up.URL.Host, Status: http.StatusNotFound, Err: fmt.Errorf("it no longer has %s", served)}
 	default:
-		err = m.refuseVanished(m.cache.name(repository), tag, served, served)
+		err = m.refuseIncomplete(m.cache.name(repository), tag, served, served)
 	}
 	return manifest, err
 }

@@ -11,8 +11,12 @@
 // With Options.Delay, a tag that has moved upstream keeps its old digest until the new image has
 // waited for that delay (delayed.go and package delay). The tags of waiting images are polled
 // (poll.go), and an operator can list the waiting images or release them early (waiting.go). An
-// image has vanished if such a tag still serves it, but upstream has deleted a part of it that is
-// not cached. Pulls of that part are refused (vanished.go), and reported (problems.go).
+// image is incomplete if such a tag still serves it, but upstream has deleted a part of it that is
+// not cached. Pulls of that part are refused (incomplete.go), and reported (problems.go).
+//
+// A cached tag has vanished if upstream answers 404, or 401 although it accepts the mirror's login.
+// A loss is a vanished tag, or an image that a refusal has removed. Losses are reported while the
+// operator can still save their images (losses.go).
 //
 // A missing blob is downloaded once for all clients, into an upload of this registry (download.go).
 // Clients read the upload while it grows (reader.go), so a slow client does not delay other

@@ -101,26 +101,27 @@ type Mirror struct {
 	delayed   *delay.Store // the stored state of delayed tags; nil without Options.Delay
 	started   time.Time    // when the Mirror was created; zero without Options.Delay
 
-	readSlots       *semaphore.Weighted
-	downloadSlots   *semaphore.Weighted
-	flights         singleflight.Group // coalesces requests for manifests and lists
-	lastList        cachedList
-	lastPages       expiring.Map[time.Time]     // when the latest page of each list arrived
-	loggedLists     expiring.Map[struct{}]      // repositories whose incomplete tag list was logged
-	resumable       expiring.Map[string]        // upload IDs of interrupted downloads
-	proxyOnly       expiring.Map[struct{}]      // blobs that recently could not be stored
-	served          expiring.Map[struct{}]      // blobs that a plain GET has recently confirmed
-	vouched         expiring.Map[struct{}]      // blobs that an image's manifest lists; see vouchForBlobs
-	blockedTags     expiring.Map[digest.Digest] // tags that point to blocked digests upstream
-	probed          expiring.Map[digest.Digest] // images that CheckUpstream has found
-	loggedDeletions expiring.Map[struct{}]      // tags whose deletion upstream was logged
-	public          expiring.Map[struct{}]      // repositories that upstream serves anonymously
-	guarded         expiring.Map[struct{}]      // repositories in which upstream has refused a manifest; see noteRefusal
-	vanished        expiring.Map[digest.Digest] // missing parts of the images that delayed tags serve; see refuseVanished
-	refuted         expiring.Map[struct{}]      // absences that are outdated, but may still be stored
-	attachments     attachments
-	blocks          *blocks
-	doubt           doubt
+	readSlots     *semaphore.Weighted
+	downloadSlots *semaphore.Weighted
+	flights       singleflight.Group // coalesces requests for manifests and lists
+	lastList      cachedList
+	lastPages     expiring.Map[time.Time]     // when the latest page of each list arrived
+	loggedLists   expiring.Map[struct{}]      // repositories whose incomplete tag list was logged
+	resumable     expiring.Map[string]        // upload IDs of interrupted downloads
+	proxyOnly     expiring.Map[struct{}]      // blobs that recently could not be stored
+	served        expiring.Map[struct{}]      // blobs that a plain GET has recently confirmed
+	vouched       expiring.Map[struct{}]      // blobs that an image's manifest lists; see vouchForBlobs
+	blockedTags   expiring.Map[digest.Digest] // tags that point to blocked digests upstream
+	probed        expiring.Map[digest.Digest] // images that CheckUpstream has found
+	loggedTags    expiring.Map[struct{}]      // see warnDaily
+	public        expiring.Map[struct{}]      // repositories that upstream serves anonymously
+	guarded       expiring.Map[struct{}]      // repositories in which upstream has refused a manifest; see noteRefusal
+	incomplete    expiring.Map[digest.Digest] // missing parts of the images that delayed tags serve; see refuseIncomplete
+	refuted       expiring.Map[struct{}]      // absences that are outdated, but may still be stored
+	attachments   attachments
+	blocks        *blocks
+	doubt         doubt
+	losses        losses
 
 	attestations       fetchQueue
 	attestationsQueued memo.Cache[string, time.Time]

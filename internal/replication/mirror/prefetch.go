@@ -1,7 +1,9 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -53,6 +55,9 @@ func (m *Mirror) prefetch(ctx context.Context, list []Pull) {
 			switch {
 			case ctx.Err() != nil:
 				return
+			case errors.Is(err, errVanished): // It is reported as a loss.
+				m.keepVanished(ctx, p)
+				continue
 			case err != nil:
 				failure = fmt.Errorf("%s: %w", name, err)
 				if reasons[name] != err.Error() {
@@ -66,8 +71,8 @@ func (m *Mirror) prefetch(ctx context.Context, list []Pull) {
 			delete(reasons, name)
 			p.last = done.Digest
 			for _, d := range slices.Concat([]digest.Digest{done.Digest}, done.Manifests) {
-				// Record a pull, so that the prefetched image is not evicted as unused, only to be
-				// downloaded again by the next prefetch.
+				// Record a pull, so that no retention rule deletes the image as unused, only for it
+				// to be downloaded again by the next prefetch.
 				m.cache.pulled(p.Repository, d)
 			}
 		}
@@ -80,5 +85,12 @@ func (m *Mirror) prefetch(ctx context.Context, list []Pull) {
 		if sleep.For(ctx, pause) != nil {
 			return
 		}
+	}
+}
+
+// keepVanished records a pull of a listed tag that has vanished, for retention rules.
+func (m *Mirror) keepVanished(ctx context.Context, p *Pull) {
+	if cached, err := m.cache.tagged(ctx, p.Repository, cmp.Or(p.Tag, "latest")); err == nil {
+		m.cache.pulled(p.Repository, cached.Digest)
 	}
 }

@@ -19,8 +19,10 @@ import (
 
 var (
 	delayDamaged       = problem.Define("mirror-delay-damaged", problem.Critical)
-	delayVanished      = problem.Define("mirror-delay-image-missing", problem.Warning)
+	delayIncomplete    = problem.Define("mirror-delay-image-missing", problem.Warning)
 	delayBypassed      = problem.Define("mirror-delay-bypassed", problem.Notice)
+	imageVanished      = problem.Define("mirror-image-vanished", problem.Notice)
+	imageRefused       = problem.Define("mirror-image-refused", problem.Notice)
 	upstreamFailing    = problem.Define("mirror-upstream-failing", problem.Warning)
 	runningUnavailable = problem.Define("running-image-unavailable", problem.Critical)
 )
@@ -59,6 +61,40 @@ func (r *Registries) UpstreamProblems(ctx context.Context, grace time.Duration) 
 	return slices.Concat(lists...)
 }
 
+// LossNotices reports the losses of a cache of a single registry.
+func (m *Mirror) LossNotices(ctx context.Context) ([]problem.Problem, error) {
+	list, _, err := m.Losses(ctx, func(string) bool { return true })
+	return lossNotices(list, `save it with "export DIRECTORY REPOSITORY", and "import" it into a registry that accepts pushes.`), err
+}
+
+// LossNotices reports the losses of all upstream registries.
+func (r *Registries) LossNotices(ctx context.Context) ([]problem.Problem, error) {
+	list, _, err := r.Losses(ctx, func(string) bool { return true })
+	return lossNotices(list, `list it in mirror.images. To make it a local image with the same digest, `+
+		`run "export DIRECTORY REPOSITORY", and then "import DIRECTORY/REPOSITORY NEW-NAME".`), err
+}
+
+// lossNotices describes losses. howToKeep completes a sentence about a vanished image.
+func lossNotices(list []Loss, howToKeep string) (notices []problem.Problem) {
+	var vanished, removed []string
+	for _, loss := range list {
+		if loss.IsRemoved {
+			removed = append(removed, images.Name(loss.Image.Repository, "", loss.Image.Digest))
+		} else {
+			vanished = append(vanished, images.Name(loss.Image.Repository, loss.Image.Tag, ""))
+		}
+	}
+	if len(vanished) > 0 {
+		notices = append(notices, imageVanished.New("Tags have vanished upstream, so the cache may hold their last copy: "+problem.Examples(vanished),
+			"A withdrawn image can be malicious. If you need one, "+howToKeep))
+	}
+	if len(removed) > 0 {
+		notices = append(notices, imageRefused.New("The cache has removed images that upstream now refuses: "+problem.Examples(removed),
+			`The log has upstream's reason. If you need an image, run "undelete IMAGE" and "export DIRECTORY REPOSITORY" before its next pull removes it again.`))
+	}
+	return notices
+}
+
 // StorageProblems reports a damaged list of delayed tags, which concerns all registries that share
 // the storage.
 func (r *Registries) StorageProblems(ctx context.Context) ([]problem.Problem, error) {
@@ -83,7 +119,7 @@ func (r *Registries) StorageProblems(ctx context.Context) ([]problem.Problem, er
 func (r *Registries) PullProblems(ctx context.Context) ([]problem.Problem, error) {
 	var names []string
 	for _, m := range r.mirrors {
-		if m.opt.Delay == 0 || m.vanished.IsEmpty() {
+		if m.opt.Delay == 0 || m.incomplete.IsEmpty() {
 			continue
 		}
 		tags, err := m.delayed.Waiting(ctx, m.opt.Name+"/")
@@ -91,7 +127,7 @@ func (r *Registries) PullProblems(ctx context.Context) ([]problem.Problem, error
 			return nil, err
 		}
 		for _, t := range tags {
-			if m.hasVanished(ctx, t) {
+			if m.isIncomplete(ctx, t) {
 				names = append(names, t.Repository+":"+t.Name)
 			}
 		}
@@ -105,7 +141,7 @@ func (r *Registries) PullProblems(ctx context.Context) ([]problem.Problem, error
 		cause += fmt.Sprintf(" In all, %d tags are affected.", len(names))
 	}
 	remedy := fmt.Sprintf(`Check the tag's new image, and run "mirror release %s". Otherwise, pulls work again once a newer image is served.`, names[0])
-	return []problem.Problem{delayVanished.New(cause, remedy)}, nil
+	return []problem.Problem{delayIncomplete.New(cause, remedy)}, nil
 }
 
 // BypassNotices reports access rules that make nodes bypass the delay of a mirrored registry. It is

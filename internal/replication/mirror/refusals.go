@@ -35,6 +35,7 @@ func (m *Mirror) dropRefused(ctx context.Context, repository, tag string, cached
 		var err error
 		if _, upstreamErr := m.up.Manifest(ctx, repository, string(cached.Digest), m.opt.MaxManifest); errors.As(upstreamErr, new(*remote.Error)) {
 			err = m.dropImage(ctx, repository, cached, maxNesting)
+			m.noteRemoved(repository, tag, cached.Digest)
 		}
 		if tagErr := m.cache.deleteTag(ctx, repository, tag); !errors.Is(tagErr, images.ErrTagUnknown) {
 			err = errors.Join(err, tagErr)
@@ -91,6 +92,7 @@ func (m *Mirror) checkDigest(ctx context.Context, repository string, cached *ima
 			if err := m.dropImage(ctx, repository, cached, maxNesting); err != nil {
 				m.opt.Logger.Warn("cannot remove a refused image from the cache", "repository", repository, "digest", cached.Digest, "error", err)
 			}
+			m.noteRemoved(repository, "", cached.Digest)
 		}
 		return nil, passOn(refusal)
 	})

@@ -161,13 +161,23 @@ func (m *Mirror) compare(ctx context.Context, repository, tag string) (resolved,
 		return now, err
 	}
 	m.up.backOff(key, m.opt.CheckInterval, failed)
-	if !errors.Is(failed, errDeleted) {
+	switch {
+	case errors.Is(failed, errVanished): // noteVanished has logged it.
+	case errors.Is(failed, errTurnedPrivate):
+		m.warnDaily(`a repository is no longer public; keeping the cached image of a tag (see "private" in mirror.registries)`, repository, tag)
+	default:
 		m.opt.Logger.Warn("cannot compare a tag with the upstream registry; serving the cached image", "repository", repository, "tag", tag, "error", failed)
-	} else if _, logged := m.loggedDeletions.Get(key); !logged {
-		m.loggedDeletions.Put(key, struct{}{}, 24*time.Hour)
-		m.opt.Logger.Warn("the upstream registry no longer has a tag; keeping it as long as it is pulled", "repository", repository, "tag", tag)
 	}
 	return resolved{manifest: m.countCached(have, true)}, nil
+}
+
+// warnDaily logs a lasting condition of a tag, at most once a day.
+func (m *Mirror) warnDaily(message, repository, tag string) {
+	key := repository + ":" + tag
+	if _, logged := m.loggedTags.Get(key); !logged {
+		m.loggedTags.Put(key, struct{}{}, 24*time.Hour)
+		m.opt.Logger.Warn(message, "repository", repository, "tag", tag)
+	}
 }
 
 // latest looks up which manifest a tag points to upstream, makes the stored tag follow, and
@@ -183,9 +193,13 @@ func (m *Mirror) latest(ctx context.Context, repository, tag string, cached *ima
 		if err != nil {
 			return resolved{}, err
 		}
+		m.noteOffered(repository, tag)
 		return m.confirm(key, now), nil
 	}
 	now, err := m.revalidate(ctx, repository, tag, cached)
+	if err == nil {
+		m.noteOffered(repository, tag)
+	}
 	if refusal := m.refusalIn(ctx, repository, err); refusal != nil {
 		return resolved{}, m.dropRefused(ctx, repository, tag, cached, refusal)
 	}
@@ -196,10 +210,14 @@ func (m *Mirror) latest(ctx context.Context, repository, tag string, cached *ima
 		return m.moveTag(ctx, repository, tag, cached, now), nil
 	case errors.Is(err, remote.ErrProxyNotFound):
 		return resolved{}, &remote.Error{Upstream: m.up.URL.Host, Status: http.StatusNotFound, Err: err}
+	case m.isWithdrawn(ctx, repository, err):
+		m.noteVanished(repository, tag, cached.Digest)
+		return resolved{}, &remote.Error{Upstream: m.up.URL.Host, Status: http.StatusUnauthorized, Err: fmt.Errorf("%w, or now denies access to it", errVanished)}
 	case !errors.Is(err, remote.ErrNotFound):
 		return resolved{}, err
 	case !m.opt.FollowDeletions:
-		return resolved{}, &remote.Error{Upstream: m.up.URL.Host, Status: http.StatusNotFound, Err: errDeleted}
+		m.noteVanished(repository, tag, cached.Digest)
+		return resolved{}, &remote.Error{Upstream: m.up.URL.Host, Status: http.StatusNotFound, Err: errVanished}
 	case !m.opt.ReadOnly && m.cache.check(ctx) == nil:
 		// The stored tag must be deleted too, or it would reappear during an outage.
 		m.cancelUpdate(key)
@@ -266,6 +284,3 @@ func (m *Mirror) revalidate(ctx context.Context, repository, tag string, have *i
 	m.attachments.add(repository, now.Digest)
 	return now, nil
 }
-
-// errDeleted means that upstream has responded with 404 for a tag that is still cached.
-var errDeleted = errors.New("the upstream registry no longer has the tag")

@@ -60,6 +60,9 @@ func New(h *registry.Registry, gatedAPI http.Handler, state *ready.Readiness, m 
 	opt.CachePage = web.CacheOptions{
 		Upstreams: h.Settings.Config.Mirror.Registries, Only: h.Settings.Config.Mirror.Only, Counters: h.MirrorStats, IsEncrypted: logins.IsEncrypted,
 	}
+	if h.Mirrors != nil {
+		opt.CachePage.Losses = h.Mirrors.Losses
+	}
 	if h.Cache != nil {
 		opt.Cache = h.Cache.Stats
 		opt.CachePage.Measure = h.Cache.Measure

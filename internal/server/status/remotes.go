@@ -18,6 +18,16 @@ func (m *Monitor) upstreamProblems(ctx context.Context) ([]problem.Problem, erro
 	return nil, nil
 }
 
+func (m *Monitor) lossNotices(ctx context.Context) ([]problem.Problem, error) {
+	switch h := m.registry; {
+	case h.Proxy != nil:
+		return h.Proxy.LossNotices(ctx)
+	case h.Mirrors != nil:
+		return h.Mirrors.LossNotices(ctx)
+	}
+	return nil, nil
+}
+
 func (m *Monitor) stalledSourceProblems(context.Context) (list []problem.Problem, _ error) {
 	for _, f := range m.registry.Followers {
 		list = append(list, f.StallProblems(m.Grace.Source)...)

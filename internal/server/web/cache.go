@@ -8,6 +8,9 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
+
+	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
@@ -21,6 +24,7 @@ type CacheOptions struct {
 	Upstreams   []config.MirroredRegistry
 	Only        bool // see config.Mirror.Only
 	Counters    func() mirror.Stats
+	Losses      func(ctx context.Context, isVisible func(repository string) bool) (_ []mirror.Loss, isFull bool, _ error)
 	Measure     func(context.Context) (mirrorcache.Stats, error)
 	IsEncrypted func(*http.Request) bool // reports whether clients reach the registry over TLS
 }
@@ -30,6 +34,9 @@ type CachePage struct {
 	Upstreams []CacheUpstream  `json:"upstreams"`
 	Usage     *CacheUsage      `json:"usage,omitempty"` // nil unless the viewer is an administrator
 	Clients   []ClientSettings `json:"clients"`
+	Withdrawn []WithdrawnImage `json:"withdrawn"`
+	// MoreWithdrawn is true if Withdrawn may lack images that were noticed earlier.
+	MoreWithdrawn bool `json:"more_withdrawn"`
 
 	Example     string `json:"-"` // an image to pull
 	IsPlainHTTP bool   `json:"-"`
@@ -40,6 +47,15 @@ type CachePage struct {
 type CacheUpstream struct {
 	Name  string     `json:"name"`
 	Limit *PullLimit `json:"pull_limit,omitempty"` // nil if unknown, or if CachePage.Usage is nil
+}
+
+// WithdrawnImage is a cached tag that has vanished upstream, or an image that the cache has removed
+// because upstream refuses it.
+type WithdrawnImage struct {
+	Repository      string        `json:"repository"`
+	Tag             string        `json:"tag,omitempty"`
+	Digest          digest.Digest `json:"digest"`
+	RestorableUntil time.Time     `json:"restorable_until,omitzero"` // zero unless the image is removed
 }
 
 // PullLimit is the rate limit that an upstream has last reported.
@@ -93,6 +109,7 @@ func (h *Handler) cache(r *route.Request) (*route.Page, error) {
 		v.Upstreams = append(v.Upstreams, upstream)
 	}
 	v.Clients = clientSettings(address, names)
+	v.Withdrawn, v.MoreWithdrawn = h.withdrawnImages(r.Context(), r.Viewer)
 	return &route.Page{Title: "Cache", Section: "cache", Template: "cache.html", View: v}, nil
 }
 
@@ -110,6 +127,19 @@ func (h *Handler) cacheUsage(ctx context.Context, counters mirror.Stats) *CacheU
 	}
 	usage.CachedBytes = &space.Bytes
 	return usage
+}
+
+// withdrawnImages is empty if the storage fails, like the size in cacheUsage.
+func (h *Handler) withdrawnImages(ctx context.Context, v *access.Viewer) (list []WithdrawnImage, isCut bool) {
+	losses, isFull, err := h.opt.CachePage.Losses(ctx, v.MayPull)
+	if err != nil {
+		h.opt.Logger.Warn("cannot list the images that upstream has withdrawn", "error", err)
+	}
+	list = make([]WithdrawnImage, 0, len(losses))
+	for _, l := range losses {
+		list = append(list, WithdrawnImage{Repository: l.Image.Repository, Tag: l.Image.Tag, Digest: l.Image.Digest, RestorableUntil: l.RestorableUntil})
+	}
+	return list, isFull && len(list) > 0
 }
 
 // offersCache reports whether the page Cache has anything to show to the viewer.

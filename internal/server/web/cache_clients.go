@@ -12,6 +12,7 @@ type ClientSettings struct {
 	Name    string `json:"name"`
 	File    string `json:"file"`
 	Content string `json:"content"`
+	Caution string `json:"-"` // what to know before changing the file
 	Advice  string `json:"-"` // what else the client needs
 }
 
@@ -22,19 +23,29 @@ func clientSettings(cache url.URL, upstreams []string) []ClientSettings {
 		return list
 	}
 	if content := dockerSettings(cache, upstreams); content != "" {
-		list = append(list, ClientSettings{"Docker", "/etc/docker/daemon.json", content,
-			"Then restart Docker. It uses mirrors only for Docker Hub, so pull other images by their full names. Before version 24.0.8, omit registry-mirrors."})
+		docker := ClientSettings{
+			Name: "Docker", File: "/etc/docker/daemon.json", Content: content,
+			Advice: "Then restart Docker. It uses mirrors only for Docker Hub, so pull other images by their full names.",
+		}
+		if slices.Contains(upstreams, "docker.io") {
+			docker.Caution = "Docker before 24.0.8 does not start with this value of registry-mirrors. " +
+				"For those versions, omit that key and pull by full names, or run the cache in proxy mode."
+		}
+		list = append(list, docker)
 	}
-	return append(list,
-		ClientSettings{"containerd", "/etc/containerd/certs.d/_default/hosts.toml", containerdSettings(cache),
-			`In /etc/containerd/config.toml, config_path must be "/etc/containerd/certs.d". The command "elliptics-registry mirror check IMAGE" tests a host.`},
-		ClientSettings{"k3s", "/etc/rancher/k3s/registries.yaml", k3sSettings(cache, upstreams),
-			"Then restart k3s. RKE2 reads /etc/rancher/rke2/registries.yaml."},
-		ClientSettings{"Podman", "/etc/containers/registries.conf.d/cache.conf", podmanSettings(cache, upstreams),
-			"Buildah, skopeo, and CRI-O read the same file."},
-		ClientSettings{"BuildKit", "/etc/buildkit/buildkitd.toml", buildKitSettings(cache, upstreams),
-			`Then restart buildkitd, or pass the file to "docker buildx create --config".`},
-	)
+	return append(list, []ClientSettings{{
+		Name: "containerd", File: "/etc/containerd/certs.d/_default/hosts.toml", Content: containerdSettings(cache),
+		Advice: `In /etc/containerd/config.toml, config_path must be "/etc/containerd/certs.d". The command "elliptics-registry mirror check IMAGE" tests a host.`,
+	}, {
+		Name: "k3s", File: "/etc/rancher/k3s/registries.yaml", Content: k3sSettings(cache, upstreams),
+		Advice: "Then restart k3s. RKE2 reads /etc/rancher/rke2/registries.yaml.",
+	}, {
+		Name: "Podman", File: "/etc/containers/registries.conf.d/cache.conf", Content: podmanSettings(cache, upstreams),
+		Advice: "Buildah, skopeo, and CRI-O read the same file.",
+	}, {
+		Name: "BuildKit", File: "/etc/buildkit/buildkitd.toml", Content: buildKitSettings(cache, upstreams),
+		Advice: `Then restart buildkitd, or pass the file to "docker buildx create --config".`,
+	}}...)
 }
 
 // dockerSettings returns "" if Docker needs none.

@@ -5,13 +5,17 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirrorcache"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
@@ -26,6 +30,14 @@ func cacheOf(upstreams ...string) CacheOptions {
 		},
 		Measure: func(context.Context) (mirrorcache.Stats, error) {
 			return mirrorcache.Stats{Bytes: 6 << 20, Space: 1 << 30}, nil
+		},
+		Losses: func(_ context.Context, isVisible func(string) bool) ([]mirror.Loss, bool, error) {
+			d := digest.FromString("withdrawn")
+			all := []mirror.Loss{
+				{Image: images.ImageRef{Repository: upstreams[0] + "/team/vanished", Tag: "1", Digest: d}},
+				{Image: images.ImageRef{Repository: upstreams[0] + "/team/refused", Digest: d}, IsRemoved: true, RestorableUntil: time.Now().Add(time.Hour)},
+			}
+			return slices.DeleteFunc(all, func(l mirror.Loss) bool { return !isVisible(l.Image.Repository) }), false, nil
 		},
 		IsEncrypted: func(*http.Request) bool { return false },
 	}
@@ -100,6 +112,32 @@ func TestCachePageHidesOtherUpstreams(t *testing.T) {
 		_, html = s.get("/ui/")
 		require.Equal(t, want != nil, strings.Contains(html, `href="/ui/cache"`), pattern)
 	}
+}
+
+func TestCachePageListsTheWithdrawnImagesThatTheViewerMayPull(t *testing.T) {
+	s := newSite(t, func(o *Options) { o.CachePage = cacheOf("docker.io") })
+	_, html := s.get("/ui/cache")
+	require.Contains(t, html, "vanished:1</a>")
+	require.Contains(t, html, "<code>undelete</code> works until")
+
+	s.people.viewer = access.Viewer{Users: true, May: func(_, repository string) bool { return !strings.HasSuffix(repository, "/refused") }}
+	var v CachePage
+	s.view("/ui/cache", &v)
+	require.Equal(t, []WithdrawnImage{{Repository: "docker.io/team/vanished", Tag: "1", Digest: digest.FromString("withdrawn")}}, v.Withdrawn)
+}
+
+func TestCachePageWording(t *testing.T) {
+	s := newSite(t, func(o *Options) {
+		o.CachePage = cacheOf("docker.io")
+		o.CachePage.Counters = func() mirror.Stats { return mirror.Stats{Hits: 1, Misses: 2, Stale: 1} }
+	})
+	_, html := s.get("/ui/cache")
+	for _, text := range []string{">hit<", ">misses<", ">tag served", `?in=docker.io/">Cached images`} {
+		require.Contains(t, html, text)
+	}
+	beforeSettings, _, _ := strings.Cut(html, "daemon.json")
+	require.Contains(t, beforeSettings, "Docker before 24.0.8")
+	require.Empty(t, clientSettings(url.URL{Scheme: "http"}, []string{"ghcr.io"})[0].Caution, "these settings have no mirror")
 }
 
 // e2e.TestServeMirror gives the settings for plain HTTP to real clients.

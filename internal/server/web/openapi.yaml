@@ -1943,7 +1943,7 @@ components:
         image: {type: string, minLength: 1, description: "The image of a block, or REPOSITORY:TAG or REPOSITORY:TAG@DIGEST for a release."}
     CachePage:
       type: object
-      required: [upstreams, clients]
+      required: [upstreams, clients, withdrawn, more_withdrawn]
       properties:
         upstreams:
           type: array
@@ -1979,6 +1979,18 @@ components:
               name: {type: string}
               file: {type: string}
               content: {type: string}
+        withdrawn:
+          description: The vanished tags and the refused images that the machine that answers has noticed.
+          type: array
+          items:
+            type: object
+            required: [repository, digest]
+            properties:
+              repository: {type: string}
+              tag: {type: string}
+              digest: {type: string}
+              restorable_until: {type: string, format: date-time, description: Present if a refusal has removed the image.}
+        more_withdrawn: {type: boolean, description: Whether the list may lack images that were noticed earlier.}
     BlockedImages:
       type: object
       required: [blocked]

@@ -13,14 +13,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/delay"
 )
 
-// vanishedTTL is how long after a refused pull a vanished image counts as a problem.
-const vanishedTTL = 24 * time.Hour
+// incompleteTTL is how long after a refused pull an incomplete image counts as a problem.
+const incompleteTTL = 24 * time.Hour
 
-// refuseVanished returns the error for a pull of a delayed tag whose served image needs a manifest
+// refuseIncomplete returns the error for a pull of a delayed tag whose served image needs a manifest
 // or blob that is missing. name is the repository's name in the storage. The pull is refused rather
 // than given the tag's new image, or an attacker could end the delay by deleting the previous one.
-func (m *Mirror) refuseVanished(name, tag string, served, missing digest.Digest) error {
-	m.vanished.Put(images.Name(name, tag, served), missing, vanishedTTL)
+func (m *Mirror) refuseIncomplete(name, tag string, served, missing digest.Digest) error {
+	m.incomplete.Put(images.Name(name, tag, served), missing, incompleteTTL)
 	what := "its previous image"
 	if missing != served {
 		what = "a part of its previous image that is not cached"
@@ -54,7 +54,7 @@ func (m *Mirror) explainMissing(ctx context.Context, repository string, d digest
 			roots = append(roots, cached.Digest)
 		}
 		if m.refersTo(ctx, repository, roots, d) {
-			return m.refuseVanished(name, t.Name, t.Current(), d)
+			return m.refuseIncomplete(name, t.Name, t.Current(), d)
 		}
 	}
 	return unknown
@@ -86,10 +86,10 @@ func (m *Mirror) refersTo(ctx context.Context, repository string, level []digest
 	return false
 }
 
-// hasVanished reports whether a pull of the image that a tag serves was recently refused, and the
+// isIncomplete reports whether a pull of the image that a tag serves was recently refused, and the
 // missing part has not been cached since.
-func (m *Mirror) hasVanished(ctx context.Context, t delay.Stored) bool {
-	missing, ok := m.vanished.Get(images.Name(t.Repository, t.Name, t.Current()))
+func (m *Mirror) isIncomplete(ctx context.Context, t delay.Stored) bool {
+	missing, ok := m.incomplete.Get(images.Name(t.Repository, t.Name, t.Current()))
 	if !ok {
 		return false
 	}
