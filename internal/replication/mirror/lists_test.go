@@ -97,3 +97,24 @@ func TestPagesOfLargeReferrersSkipNothing(t *testing.T) {
 		require.ElementsMatch(t, want, listed)
 	})
 }
+
+// A client such as Renovate uses its token for the requested name on every page.
+func TestNextPageKeepsTheRequestedName(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o, s := virtualMirror(t, "docker.io")
+		image, _ := o.image(t, "library/node:1", []byte("1"))
+		o.image(t, "library/node:2", []byte("2"))
+		for _, content := range []string{"signature", "SBOM"} {
+			o.image(t, "library/node", []byte(content), func(m *v1.Manifest) {
+				m.Subject = &v1.Descriptor{MediaType: v1.MediaTypeImageManifest, Digest: image, Size: 1}
+			})
+		}
+		for name, query := range map[string]string{"docker.io/node": "", "node": "&ns=docker.io"} {
+			for _, list := range []string{"/tags/list", "/referrers/" + image.String()} {
+				next, _, _ := strings.Cut(strings.TrimPrefix(s.get(name+list+"?n=1"+query).Header.Get("Link"), "</v2/"), ">")
+				require.True(t, strings.HasPrefix(next, name+list+"?"), next)
+				require.Empty(t, s.get(next).Header.Get("Link"))
+			}
+		}
+	})
+}

@@ -67,15 +67,17 @@ func New(store ImageStore, opt Options) *Handler {
 
 // call holds the state of one request and its response.
 type call struct {
-	h      *Handler
-	w      *response
-	r      *http.Request
-	body   *body // the wrapped request body; nil until call.read has been called
-	query  url.Values
-	route  route
-	digest digest.Digest // the digest in the URL path, or of the manifest that was read or stored
-	tag    string        // the tag in the URL path, or ""
-	grant  Grant
+	h     *Handler
+	w     *response
+	r     *http.Request
+	body  *body // the wrapped request body; nil until call.read has been called
+	query url.Values
+	route route
+	// requestedName is the repository as the client wrote it, whereas route.name is the stored name.
+	requestedName string
+	digest        digest.Digest // the digest in the URL path, or of the manifest that was read or stored
+	tag           string        // the tag in the URL path, or ""
+	grant         Grant
 }
 
 func (c *call) log() *slog.Logger {
@@ -164,6 +166,7 @@ func (c *call) serve() (err error) {
 	if err := c.authorize(); err != nil {
 		return err
 	}
+	c.requestedName = c.route.name
 	c.route.name = c.fullName(c.route.name)
 	if err := c.reference(); err != nil {
 		return err

@@ -57,7 +57,7 @@ func (c *call) tags() error {
 		return err
 	}
 	if more && n > 0 && len(page) > 0 {
-		c.link("/v2/"+c.route.name+"/tags/list", page[len(page)-1], n)
+		c.link("/v2/"+c.requestedName+"/tags/list", page[len(page)-1], n)
 	}
 	return c.document("application/json", appendList(appendText([]byte(`{"name":`), c.route.name), `,"tags":[`, page))
 }

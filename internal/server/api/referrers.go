@@ -89,7 +89,7 @@ func (c *call) referrers() error {
 		c.w.Header().Set("OCI-Filters-Applied", "artifactType")
 	}
 	if more && n > 0 && after != "" {
-		c.link("/v2/"+c.route.name+"/referrers/"+c.digest.String(), after.String(), n)
+		c.link("/v2/"+c.requestedName+"/referrers/"+c.digest.String(), after.String(), n)
 	}
 	return c.json(v1.MediaTypeImageIndex, index)
 }
