@@ -42,8 +42,11 @@ func (m *Mirror) UpstreamProblems(ctx context.Context, grace time.Duration) []pr
 		status.Refusal = ""
 		_, cause, _ = status.Failure()
 	}
-	p := upstreamFailing.New("The cache gets no new images and serves outdated tags, because "+cause,
-		"Check that registry, the network, and the mirror's url and login. The log has the error.")
+	remedy := "Check that registry, the network, and the mirror's url and login."
+	if isFailure && failed.IsProxyFailure() {
+		remedy = "Check the proxy, and the variables HTTPS_PROXY, HTTP_PROXY, and NO_PROXY."
+	}
+	p := upstreamFailing.New("The cache gets no new images and serves outdated tags, because "+cause, remedy+" The log has the error.")
 	if isFailure && failed.IsFinal() {
 		p = p.Dismissible(m.up.URL.Host) // The failure may concern only the tested images.
 	}

@@ -157,6 +157,7 @@ func newEndpoint(opt EndpointOptions) (*Endpoint, error) {
 	}
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	transport.ResponseHeaderTimeout = headerTimeout
+	transport.OnProxyConnectResponse = checkTunnel
 	transport.MaxIdleConnsPerHost = maxRanges
 	transport.MaxConnsPerHost = maxConnections
 	transport.DisableCompression = true // Content-Length must be the size of the content.

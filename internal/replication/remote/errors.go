@@ -83,6 +83,8 @@ func (e *Error) RedirectHost() string {
 func (e *Error) Failure() (status int, message, retryAfter string) {
 	mirrored := "the upstream registry " + e.Upstream
 	switch {
+	case e.IsProxyFailure():
+		return e.gatewayStatus(), "the cache's HTTP proxy " + e.proxyFault() + ", so " + mirrored + " cannot be reached", ""
 	case e.Refusal != "":
 		return http.StatusForbidden, mirrored + " denies the request: " + e.Refusal, ""
 	case e.IsInvalidName():
