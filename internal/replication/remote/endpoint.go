@@ -224,10 +224,12 @@ func (u *Endpoint) send(ctx context.Context, method, name string, target *url.UR
 		return nil, u.limited(wait)
 	}
 	resp, err := u.sendNow(ctx, method, name, target, header)
-	if kind == blobRequest && isTooManyRequests(err) {
+	// Upstream may refuse a repetition only because the first request is still open.
+	affectsOthers := !isRepeat(ctx)
+	if affectsOthers && kind == blobRequest && isTooManyRequests(err) {
 		u.limits.pauseRanges()
 	}
-	hasYielded := u.limits.yieldRanges(err)
+	hasYielded := affectsOthers && u.limits.yieldRanges(err)
 	if hasYielded && sleep.For(ctx, burstPause) == nil {
 		resp, err = u.sendNow(ctx, method, name, target, header)
 	}
@@ -238,7 +240,7 @@ func (u *Endpoint) send(ctx context.Context, method, name string, target *url.UR
 		resp, err = u.sendNow(ctx, method, name, target, header)
 	}
 	var refused *Error
-	if errors.As(err, &refused) && refused.IsLimit() {
+	if affectsOthers && errors.As(err, &refused) && refused.IsLimit() {
 		u.limits.refused(kind, refused.RetryAfter)
 	}
 	return resp, err

@@ -25,6 +25,7 @@ var errNoResponse = fmt.Errorf("timeout awaiting its response: %w", context.Dead
 type headerWait struct {
 	timeout     *time.Timer // cancels the request
 	markOverdue func()      // see attempt.overdue
+	isRepeat    bool        // the request repeats an overdue one, which is still open
 }
 
 type headerWaitKey struct{}
@@ -37,6 +38,12 @@ func withExtension(ctx context.Context, wait *headerWait) context.Context {
 // withoutExtension undoes withExtension.
 func withoutExtension(ctx context.Context) context.Context {
 	return context.WithValue(ctx, headerWaitKey{}, nil)
+}
+
+// isRepeat reports whether ctx belongs to the repetition of an overdue request.
+func isRepeat(ctx context.Context) bool {
+	wait, isExtensible := ctx.Value(headerWaitKey{}).(*headerWait)
+	return isExtensible && wait.isRepeat
 }
 
 // roundTrip sends a request. It waits for the headers of a blob for as long as upstream answers

@@ -159,6 +159,34 @@ func TestOverdueRequestIsSentOnceMore(t *testing.T) {
 	}
 }
 
+func TestRateLimitOfARepeatedRequestPausesNoOtherDownload(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var requests atomic.Int64
+		link := linktest.Serve(t, linktest.Options{}, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/v2/" {
+				return
+			}
+			switch requests.Add(1) {
+			case 1:
+				time.Sleep(40 * time.Second)
+			case 2:
+				w.Header().Set("Retry-After", "600")
+				w.WriteHeader(http.StatusTooManyRequests)
+			}
+			w.Write([]byte("layer"))
+		}))
+		u, err := remote.NewEndpoint(remote.EndpointOptions{URL: linktest.URL, Dial: link.Dial})
+		require.NoError(t, err)
+		defer u.Close()
+		for _, repository := range []string{"slow", "other"} {
+			content, _, err := u.Download(t.Context(), repository, slowLayer.Digest, 0)
+			require.NoError(t, err, repository)
+			require.NoError(t, content.Close())
+		}
+		require.EqualValues(t, 3, requests.Load())
+	})
+}
+
 func TestWaitingRequestsShareHeartbeatsAndAreNotStalled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		// A response at the instant of a heartbeat might cancel it, and so cause another one.

@@ -14,13 +14,13 @@ type requestFunc func(context.Context) (*http.Response, error)
 // requestBlob sends a request, and sends it once more if its headers are overdue. A lost request
 // looks like a slow one, so the first request stays open until either has succeeded.
 func (u *Endpoint) requestBlob(ctx context.Context, send requestFunc) (*body, error) {
-	first := u.startAttempt(ctx, send)
+	first := u.startAttempt(ctx, send, false)
 	select {
 	case <-first.done:
 		return first.body, first.err
 	case <-first.overdue:
 	}
-	second := u.startAttempt(ctx, send)
+	second := u.startAttempt(ctx, send, true)
 	select {
 	case <-second.done:
 	case <-first.done:
@@ -48,7 +48,7 @@ type attempt struct {
 	err     error
 }
 
-func (u *Endpoint) startAttempt(ctx context.Context, send requestFunc) *attempt {
+func (u *Endpoint) startAttempt(ctx context.Context, send requestFunc, isRepeat bool) *attempt {
 	ctx, stop := context.WithCancelCause(ctx)
 	a := &attempt{stop: stop, overdue: make(chan struct{}), done: make(chan struct{})}
 	wait := &headerWait{
@@ -56,6 +56,7 @@ func (u *Endpoint) startAttempt(ctx context.Context, send requestFunc) *attempt 
 		// reading the body of an error response or of a token server's response.
 		timeout:     time.AfterFunc(u.openTimeout, func() { stop(errNoResponse) }),
 		markOverdue: sync.OnceFunc(func() { close(a.overdue) }),
+		isRepeat:    isRepeat,
 	}
 	go func() {
 		defer close(a.done)
