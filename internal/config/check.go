@@ -277,6 +277,9 @@ func (d *decoder) checkEndpoints(c *Config) {
 		d.missing("proxy.exec.command", "; give a credential helper, such as docker-credential-ecr-login")
 	}
 	d.checkLogin("proxy.", &c.Proxy.Login)
+	if c.Proxy.RemoteURL != "" {
+		d.warnOfPartialLogin("proxy.", &c.Proxy.Login)
+	}
 	d.checkConnections("proxy.", c.Proxy.Connections)
 	d.checkMirror(c)
 	d.checkFollow(c)
@@ -328,6 +331,7 @@ func (d *decoder) checkMirror(c *Config) {
 			d.bad(key+"url", r.Address(), "the address of another registry; this is the address of this one")
 		}
 		seen[r.Name] = true
+		d.warnOfHubAlias(key, r.Name, &c.Mirror)
 		if d.given(key+"keep") && r.Keep < time.Hour {
 			d.bad(key+"keep", d.places[key+"keep"].value, "a time of at least 1h, as in 90d or 720h")
 		}
@@ -338,6 +342,7 @@ func (d *decoder) checkMirror(c *Config) {
 			d.missing(key+"exec.command", "; give a credential helper, such as docker-credential-ecr-login")
 		}
 		d.checkLogin(key, &r.Login)
+		d.warnOfPartialLogin(key, &r.Login)
 		d.checkConnections(key, r.Connections)
 		d.checkUpstreamNames(key+"repositories", r.Name, r.Repositories)
 		d.checkUpstreamNames(key+"private", r.Name, r.Private)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
@@ -15,6 +16,30 @@ import (
 // isUpstreamName reports whether name is valid as MirroredRegistry.Name.
 func isUpstreamName(name string) bool {
 	return name != "" && !strings.ContainsAny(name, "/:*?[]{}") && policy.CheckRepositories(name) == nil
+}
+
+// hubAliases are the other names of docker.io.
+var hubAliases = []string{"registry-1.docker.io", "index.docker.io", "registry.hub.docker.com", "hub.docker.com"}
+
+// warnOfHubAlias warns if Docker Hub is mirrored only under a name that clients do not request.
+func (d *decoder) warnOfHubAlias(section, name string, m *Mirror) {
+	if slices.Contains(hubAliases, name) && !slices.Contains(m.Names(), "docker.io") {
+		d.warn(section+"name", fmt.Sprintf("Docker and Podman bypass a cache of %s; name it docker.io", name))
+	}
+}
+
+// warnOfPartialLogin warns of an upstream's username without a password, or the reverse.
+func (d *decoder) warnOfPartialLogin(section string, l *Login) {
+	hasPassword := l.Password != "" || l.PasswordFile != ""
+	switch {
+	case l.Exec != nil: // The credential helper supplies both.
+	case l.Username != "" && !hasPassword:
+		d.warn(section+"username", "the login has no password; add password, passwordfile, or exec, and quote a password that begins with #")
+	case l.Username == "" && l.Password != "":
+		d.warn(section+"password", "the login has no user; add username")
+	case l.Username == "" && hasPassword:
+		d.warn(section+"passwordfile", "the login has no user; add username")
+	}
 }
 
 // expandUpstreams replaces the plain names in a value of mirror.registries with entries that have
@@ -50,16 +75,12 @@ func expandUpstreams(t reflect.Type, n *yaml.Node, variables map[*yaml.Node]stri
 }
 
 // LoadCache returns the settings of "serve --mirror": those of the file at path, or of
-// Default(dataDir) if path is empty, with mirror.only and the given upstreams. It fails if the
+// Default(dataDir) if path is empty, with mirror.only and the upstreams in lists. It fails if the
 // configuration already takes images from other registries.
-func LoadCache(path, dataDir string, upstreams []string) (*Settings, error) {
-	if len(upstreams) == 0 {
-		return nil, errors.New("--mirror: name the registries to cache, such as docker.io,ghcr.io")
-	}
-	for _, name := range upstreams {
-		if !isUpstreamName(name) {
-			return nil, fmt.Errorf("--mirror: bad value%s; expected names such as docker.io,ghcr.io; a URL or a port needs mirror.registries in a configuration file", shown("", name))
-		}
+func LoadCache(path, dataDir string, lists []string) (*Settings, error) {
+	upstreams, err := splitUpstreams(lists)
+	if err != nil {
+		return nil, err
 	}
 	var conflict string
 	complete := func(root *yaml.Node) {
@@ -69,7 +90,6 @@ func LoadCache(path, dataDir string, upstreams []string) (*Settings, error) {
 		yamldoc.Put(section, "registries", yamldoc.ToNode(upstreams))
 	}
 	var s *Settings
-	var err error
 	if path == "" {
 		s, err = defaultsWith(dataDir, complete)
 	} else {
@@ -83,6 +103,21 @@ func LoadCache(path, dataDir string, upstreams []string) (*Settings, error) {
 	}
 	s.flagUpstreams = upstreams
 	return s, nil
+}
+
+// splitUpstreams splits the values of --mirror as a file's mirror.registries is split.
+func splitUpstreams(lists []string) (upstreams []string, _ error) {
+	for _, list := range lists {
+		names, _ := yamldoc.Words(yamldoc.ToNode(list))
+		if slices.ContainsFunc(names, func(name string) bool { return !isUpstreamName(name) }) {
+			return nil, fmt.Errorf("--mirror: bad value%s; expected names such as docker.io,ghcr.io; a URL or a port needs mirror.registries in a configuration file", shown("", list))
+		}
+		upstreams = append(upstreams, names...)
+	}
+	if len(upstreams) == 0 {
+		return nil, errors.New("--mirror: name the registries to cache, such as docker.io,ghcr.io")
+	}
+	return upstreams, nil
 }
 
 // CheckUpstreams fails if mirror.space is set without upstreams. Loading does not check this,

@@ -72,3 +72,34 @@ func TestLoadCache(t *testing.T) {
 	_, err = config.LoadCache("", "", upstreams)
 	require.ErrorContains(t, err, "--mirror cannot be combined with mirror.registries")
 }
+
+func TestFlagAcceptsTheSeparatorsOfTheFile(t *testing.T) {
+	for _, lists := range [][]string{{"docker.io", " ghcr.io"}, {"docker.io;ghcr.io"}, {"docker.io ghcr.io"}, {"docker.io,ghcr.io"}, {"'docker.io", "ghcr.io'", ""}} {
+		s, err := config.LoadCache("", t.TempDir(), lists)
+		require.NoError(t, err, lists)
+		require.Equal(t, []string{"docker.io", "ghcr.io"}, s.Config.Mirror.Names())
+	}
+}
+
+func TestWarningsAboutUpstreams(t *testing.T) {
+	file := filetest.Temp(t, "password", "secret")
+	for section, want := range map[string]string{
+		"mirror: {registries: [registry-1.docker.io]}":                                             "name it docker.io",
+		"mirror: {registries: [index.docker.io, docker.io]}":                                       "",
+		"mirror: {registries: [{name: a.example, username: alice}]}":                               "username: the login has no password",
+		"mirror: {registries: [{name: a.example, password: secret}]}":                              "password: the login has no user",
+		"mirror: {registries: [{name: a.example, passwordfile: '" + file + "'}]}":                  "passwordfile: the login has no user",
+		"mirror: {registries: [{name: a.example, username: alice, passwordfile: '" + file + "'}]}": "",
+		"mirror: {registries: [{name: a.example, exec: {command: helper}}]}":                       "",
+		"proxy:\n  remoteurl: https://a.example\n  username: alice\n  password: #abc":              "proxy.username: the login has no password",
+	} {
+		s, err := config.Load(filetest.Temp(t, "config.yml", withoutMirror+section))
+		require.NoError(t, err, section)
+		if want == "" {
+			require.Empty(t, s.Warnings, section)
+			continue
+		}
+		require.Len(t, s.Warnings, 1, section)
+		require.Contains(t, s.Warnings[0], want)
+	}
+}
