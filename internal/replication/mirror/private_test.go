@@ -3,6 +3,7 @@ package mirror_test
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"net/http"
 	"strings"
 	"sync/atomic"
@@ -16,6 +17,8 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
 
 // loginWorld is a cache with a login, whose upstream answers anonymous clients as a test chooses.
@@ -81,6 +84,58 @@ func TestTagKeepsItsImageUnlessItsRepositoryIsStillPublic(t *testing.T) {
 					require.Equal(t, private, w.cache.pullImage(loginRepository, "1"))
 				})
 			})
+		}
+	}
+}
+
+// A repository turns private and public again, while its tags move. No client gets an image that
+// was pushed more than ten minutes after it was last public, and a cached tag is always served.
+func TestPrivacyModel(t *testing.T) {
+	longtest.SkipConcurrent(t)
+	seedtest.Run(t, "seed ", 0, 20, func(t *testing.T, seed uint64) {
+		synctest.Test(t, func(t *testing.T) { playPrivacy(t, rand.New(rand.NewPCG(seed, 1))) })
+	})
+}
+
+func playPrivacy(t *testing.T, random *rand.Rand) {
+	w := newLoginWorld(t, []time.Duration{0, 0, time.Minute}[random.IntN(3)])
+	w.hidesDigests.Store(random.IntN(3) == 0)
+	var digests []digest.Digest
+	pushedAt := make(map[digest.Digest]time.Time)
+	push := func(tag string) {
+		d, _ := w.upstream.image(t, "app:"+tag, fmt.Append(nil, len(digests)))
+		digests = append(digests, d)
+		pushedAt[d] = time.Now()
+	}
+	var lastPublic time.Time
+	pull := func(reference string) (isServed bool) {
+		a := w.cache.do("GET", loginRepository+"/manifests/"+reference)
+		require.NoError(t, a.err)
+		isExposed := w.anonymous.Load() == 0 || pushedAt[digest.FromBytes(a.body)].Sub(lastPublic) <= 10*time.Minute
+		require.True(t, a.StatusCode != http.StatusOK || isExposed, "a private image was served")
+		return a.StatusCode == http.StatusOK
+	}
+	push("cached")
+	w.cache.pullImage(loginRepository, "cached")
+
+	for range 60 {
+		if w.anonymous.Load() == 0 {
+			lastPublic = time.Now()
+		}
+		switch random.IntN(10) {
+		case 0:
+			w.anonymous.Store([]int32{0, 401, 401, 403, 404, 429, 500, 504}[random.IntN(8)])
+		case 1, 2:
+			time.Sleep(time.Duration(random.IntN(900)) * time.Second)
+		case 3, 4:
+			push("cached")
+		case 5:
+			push(fmt.Sprint("v", len(digests)))
+			pull(fmt.Sprint("v", len(digests)-1))
+		case 6:
+			pull(digests[random.IntN(len(digests))].String())
+		default:
+			require.True(t, pull("cached"), "a cached tag was lost")
 		}
 	}
 }

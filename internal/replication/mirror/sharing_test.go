@@ -375,7 +375,7 @@ func longestPull(how conduct, all []conduct) time.Duration {
 }
 
 // Without -planted, the test checks only that the edits apply.
-func TestSharingModelFindsPlantedBugs(t *testing.T) {
+func TestModelsFindPlantedBugs(t *testing.T) {
 	bugs := []struct{ name, file, old, new, symptom string }{
 		{"a joiner ignores a refusal", "sharing.go", "if size >= 0 {", "if BUG && size < 0 { d.confirm(size); return true }; OLD", "the secret has leaked"},
 		{"a joiner asks under the leader's name", "sharing.go", "size := d.m.promptSize(ctx, d.repository, d.digest)",
@@ -387,6 +387,10 @@ func TestSharingModelFindsPlantedBugs(t *testing.T) {
 		{"a joiner's HEAD confirms an unlisted blob", "confirm.go", "if !m.needsPlainGet(repository, d)", "OLD || BUG", "the secret has leaked"},
 		{"a foreign layer counts as listed", "confirm.go", "db.IsNonDistributable(blob.MediaType)", "OLD && !BUG", "the secret has leaked"},
 		{"an artifact vouches for its layers", "confirm.go", "image.Config.MediaType != configType", "OLD && !BUG", "the secret has leaked"},
+		{"a repository stays public for an hour", "private.go", "struct{}{}, publicTTL)", "struct{}{}, map[bool]time.Duration{false: publicTTL, true: time.Hour}[BUG])", "a private image was served"},
+		{"a moved tag skips the check", "private.go", "err := m.checkPublic(ctx, repository, images.ErrManifestUnknown)", "OLD; if BUG { err = nil }", "a private image was served"},
+		{"only a HEAD reveals a move", "tags.go", "if now.Digest != have.Digest", "OLD && !BUG", "a private image was served"},
+		{"a private repository counts as deleted", "private.go", "Err: errTurnedPrivate}", "Err: map[bool]error{false: errTurnedPrivate, true: remote.ErrNotFound}[BUG]}", "a cached tag was lost"},
 	}
 	sources := plantedtest.Sources{}
 	for _, bug := range bugs {
@@ -399,7 +403,7 @@ func TestSharingModelFindsPlantedBugs(t *testing.T) {
 	program := sources.Build(t)
 	for _, bug := range bugs {
 		t.Run(bug.name, func(t *testing.T) {
-			require.Contains(t, program.Run(t, bug.name, "-test.run=^TestSharingModel$", "-seeds=200"), bug.symptom)
+			require.Contains(t, program.Run(t, bug.name, "-test.run=^Test(Sharing|Privacy)Model$", "-seeds=200"), bug.symptom)
 		})
 	}
 }
