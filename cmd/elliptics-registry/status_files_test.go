@@ -43,3 +43,32 @@ func TestDeletedDataFilesAreAProblem(t *testing.T) {
 	})
 	m.Await("/v2/app/manifests/latest")
 }
+
+// An older version on another path cannot be refused, and announces itself in node.json.
+func TestTakenOverDirectoryIsAProblem(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	m := clitest.StartSite(t, "embedded", "")[0]
+	clitest.PushTestImage(t, []*clitest.Member{m})
+	m.Status().AwaitHealthy(t)
+	files := func() (paths []string) {
+		require.NoError(t, filepath.WalkDir(m.Data, func(path string, _ fs.DirEntry, err error) error {
+			paths = append(paths, path)
+			return err
+		}))
+		return paths
+	}
+
+	require.NoError(t, os.WriteFile(filepath.Join(m.Data, "node.json"), []byte(`{"remote":"unix:node.sock","pid":1}`), 0o600))
+	m.Status().Rehearse(t, "storage-taken-over", func(problem.Problem) {
+		before := files()
+		m.API().Expect(http.StatusServiceUnavailable, "PUT", "/v2/app/manifests/later", registrytest.Index().Content, "Content-Type", clitest.OciIndex)
+		require.NoError(t, m.Process.Process.Signal(os.Interrupt))
+		require.Error(t, m.Process.Wait())
+		require.Equal(t, before, files(), "the stop removes nothing")
+		m.Start()
+		m.Await("/readyz")
+		m.Run(0, "repair")
+	})
+	m.Await("/v2/app/manifests/latest")
+}

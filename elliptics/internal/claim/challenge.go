@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
@@ -19,8 +20,8 @@ type HeldError struct{ By Owner }
 
 func (e *HeldError) Error() string { return fmt.Sprintf("%v owns the directory", e.By) }
 
-// CheckVacant returns a *HeldError if the owner of own.Dir still runs. It is for readers, and leaves
-// the claim as it is. On a read-only file system, it cannot find out, and returns nil.
+// CheckVacant returns a *HeldError if the owner of own.Dir still runs. It is for readers, and
+// leaves the claim as it is. On a read-only file system, it cannot find out, and returns nil.
 func CheckVacant(ctx context.Context, own Owner) error {
 	if _, contested := contender(own, ownerFile); !contested {
 		return nil
@@ -78,11 +79,9 @@ func (ch *challenge) await(ctx context.Context) error {
 	}
 	// A suspended owner cannot answer. It keeps the directory if the challenge appears at its own
 	// path, which tells this directory from a copy.
-	for _, path := range ch.previous.visiblePaths(ch.own.Process, challengeFile) {
-		if ch.isAt(path) {
-			ch.withdraw()
-			return &HeldError{By: ch.previous}
-		}
+	if ch.isAtAny(ch.previous.visiblePaths(ch.own.Process, challengeFile)) {
+		ch.withdraw()
+		return &HeldError{By: ch.previous}
 	}
 	for range answerTimeout / pollInterval {
 		if err := sleep.For(ctx, pollInterval); err != nil {
@@ -100,6 +99,8 @@ func (ch *challenge) isAt(path string) bool {
 	found, err := openOwner(path)
 	return err == nil && found.Token == ch.token
 }
+
+func (ch *challenge) isAtAny(paths []string) bool { return slices.ContainsFunc(paths, ch.isAt) }
 
 func (ch *challenge) refusal() error { return &HeldError{By: readOwner(ch.own.path(ownerFile))} }
 

@@ -35,7 +35,8 @@ const (
 
 // Options configure Acquire.
 type Options struct {
-	// Rival, if set, returns a process that uses the directory without a claim, or nil.
+	// Rival, if set, returns a process that may use the directory without a claim, or nil. Acquire
+	// refuses if it sees that process run, and Check fails for any that appears later.
 	Rival func(own Owner) *Owner
 	// OnLoss, if set, is called once with the error of Check.
 	OnLoss func(error)
@@ -66,6 +67,12 @@ func (e *LostError) Error() string { return fmt.Sprintf("%v has taken over the d
 // which can take ten seconds to find out. The caller must then call Watch, and finally Release.
 func Acquire(ctx context.Context, own Owner, opt Options) (*Claim, error) {
 	ch := newChallenge(own)
+	if opt.Rival != nil {
+		if rival := opt.Rival(own); rival != nil && ch.isAtAny(rival.lockedPaths(challengeFile)) {
+			ch.withdraw()
+			return nil, &HeldError{By: *rival}
+		}
+	}
 	if err := ch.await(ctx); err != nil {
 		return nil, err
 	}

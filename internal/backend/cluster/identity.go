@@ -16,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/atomicfile"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine/nodelink"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -136,6 +137,9 @@ func (c *Cluster) identity() *identity { return c.own.Load() }
 func (c *Cluster) updateIdentity(change func(*identity)) error {
 	c.saving.Lock()
 	defer c.saving.Unlock()
+	if err := nodelink.Of(c.node).CheckClaim(); err != nil {
+		return err
+	}
 	id := *c.identity()
 	change(&id)
 	if err := id.save(c.cfg.Dir); err != nil {
