@@ -20,3 +20,5 @@ func bytesOnDisk(info os.FileInfo, expectedSize int64) int64 {
 	}
 	return 0
 }
+
+func isWindowsDiskFull(error) bool { return false }

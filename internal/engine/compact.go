@@ -44,7 +44,7 @@ func (s *DB) compactor() {
 	}()
 	loggedFull := false // true once the full disk has been reported in the log
 	for {
-		s.diskReserve.refill()
+		s.diskReserve.refill(ctx)
 		if s.awaitGarbage(ctx) != nil {
 			return
 		}
@@ -91,7 +91,7 @@ func (s *DB) almostFull() bool {
 // Compact immediately compacts the segments that contain garbage, without a rate limit.
 func (s *DB) Compact(ctx context.Context) error {
 	err := s.compactSegments(ctx, 100, 0)
-	s.diskReserve.refill()
+	s.diskReserve.refill(ctx)
 	return err
 }
 

@@ -32,7 +32,7 @@ func (s *DB) CompactContent(ctx context.Context, c Classifier) error {
 		return err
 	}
 	err := s.compactUnless(ctx, 100, 0, func(g *segment) bool { return s.isClean(ctx, g, c) })
-	s.diskReserve.refill()
+	s.diskReserve.refill(ctx)
 	return err
 }
 

@@ -110,7 +110,7 @@ func (r *faultRound) run() {
 	}
 	s, err := Open("store", r.opt)
 	require.NoError(t, err)
-	s.diskReserve.refill()
+	s.diskReserve.refill(t.Context())
 	r.work(s, 12, false)
 	if r.rng.IntN(2) == 0 {
 		require.NoError(t, s.index.flush(t.Context()))

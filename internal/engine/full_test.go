@@ -23,7 +23,7 @@ func fullStore(t *testing.T) (*DB, *faultFS, Options) {
 	fs := newFaultFS(newMemFS(), 1)
 	opt := Options{FS: fs, SegmentSize: 64 << 10, MinFree: 512 << 10, Logger: quiet, closeFlushTimeout: blockedFlush}
 	s := newStore(t, opt)
-	s.diskReserve.refill()
+	s.diskReserve.refill(t.Context())
 	setPatterns(t, s, 100, 3000)
 	require.Zero(t, s.diskReserve.missing())
 	fs.free(0)
@@ -51,7 +51,7 @@ func TestFullToTheLastByte(t *testing.T) {
 	within(t, 10*time.Second, "compaction", func() {
 		require.NoError(t, s.compactSegments(context.Background(), compactBelow, 0))
 	})
-	s.diskReserve.refill()
+	s.diskReserve.refill(t.Context())
 	require.Zero(t, s.diskReserve.missing(), "set aside again")
 	require.NoError(t, set(s, key(1), pattern(1, 3000)))
 	require.NoError(t, s.Stats().ReadOnly)
@@ -335,7 +335,7 @@ func TestFullDiskIsEmptiedAndFilledAgain(t *testing.T) {
 	fs.free(8 << 20)
 	opt := Options{FS: fs, SegmentSize: 512 << 10, MinFree: 512 << 10, Logger: quiet}
 	s := newStore(t, opt)
-	s.diskReserve.refill()
+	s.diskReserve.refill(t.Context())
 	first := 0
 	for round := range 6 {
 		n := 0

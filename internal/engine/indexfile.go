@@ -102,9 +102,14 @@ func (f *indexFile) Read(p []byte) (int, error) {
 	return n, err
 }
 
+// Close closes the file even if the index is detached, because Windows cannot move the directory of
+// an open file, as a rebuild does.
 func (f *indexFile) Close() error {
-	if f.file != nil {
-		f.fsys.once(f.file.Close)
+	if f.file == nil {
+		return nil
+	}
+	if err := f.file.Close(); err != nil {
+		f.fsys.detach(err)
 	}
 	return nil
 }

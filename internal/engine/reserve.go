@@ -5,13 +5,13 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"math/rand/v2"
 	"path/filepath"
 	"slices"
 	"sync"
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"golang.org/x/sync/semaphore"
 )
 
 // diskReserve is disk space (and inodes) set aside in preallocated files. It keeps three things
@@ -25,8 +25,13 @@ type diskReserve struct {
 	fileSize int64 // the intended size of each reserve file, in bytes; 0 if there is no reserve
 	existed  bool  // an earlier run had created reserve files
 
+	refilling *semaphore.Weighted // allows only one refill at a time
+
 	mu        sync.Mutex
 	allocated [reserveFiles]int64 // the space that each reserve file currently occupies, in bytes
+	// unfinished is the size of the file that refill is writing, in bytes. That file cannot be
+	// released, so it is not in allocated yet.
+	unfinished int64
 }
 
 const (
@@ -139,7 +144,7 @@ func newDiskReserve(fs vfs.FS, dir string, want int64, log *slog.Logger) *diskRe
 	if total := diskSize(fs, dir); total > 0 {
 		want = min(want, total/maxReserveShare)
 	}
-	a := &diskReserve{fs: fs, dir: dir, log: log, fileSize: want / reserveFiles &^ 4095}
+	a := &diskReserve{fs: fs, dir: dir, log: log, fileSize: want / reserveFiles &^ 4095, refilling: semaphore.NewWeighted(1)}
 	names, err := fs.List(dir)
 	if err != nil {
 		return a
@@ -196,7 +201,7 @@ func (r *diskReserve) available(files int) (n int64, ok bool) {
 	if err != nil {
 		return 0, false
 	}
-	n = int64(min(du.AvailBytes, 1<<62)) - int64(reserveFiles-files)*r.fileSize
+	n = int64(min(du.AvailBytes, 1<<62)) + r.unfinished - int64(reserveFiles-files)*r.fileSize
 	for _, held := range r.allocated {
 		n += held
 	}
@@ -245,77 +250,8 @@ func (r *diskReserve) useUpTo(files int, do func() error) error {
 	}
 }
 
-// refill recreates the missing reserve files, as far as the disk has room for them.
-func (r *diskReserve) refill() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for i := range r.allocated {
-		if r.allocated[i] >= r.fileSize {
-			continue
-		}
-		if du, err := r.fs.GetDiskUsage(r.dir); err != nil || du.AvailBytes < uint64(2*r.fileSize) {
-			return
-		}
-		if err := r.allocate(r.path(i)); err != nil {
-			r.allocated[i] = 0
-			_ = r.fs.Remove(r.path(i))
-			if !isNoSpace(err) {
-				r.log.Warn("cannot reserve space for a full disk", "directory", r.dir, "error", err)
-				r.fileSize = 0
-			}
-			return
-		}
-		r.allocated[i] = r.fileSize
-	}
-}
-
-// allocate creates a file that really occupies disk space. It does not rely on preallocation alone,
-// because some file systems, such as ZFS, report success without allocating anything.
-func (r *diskReserve) allocate(path string) error {
-	f, err := r.fs.Create(path, diskCategory)
-	if err != nil {
-		return err
-	}
-	err = f.Preallocate(0, r.fileSize)
-	if err == nil {
-		err = f.Sync()
-	}
-	empty := errors.Is(err, syscall.EOPNOTSUPP) || errors.Is(err, syscall.ENOSYS)
-	if err == nil {
-		var info vfs.FileInfo
-		if info, err = f.Stat(); err == nil {
-			empty = bytesOnDisk(info, r.fileSize) == 0
-		}
-	}
-	if empty {
-		if err = r.write(f); err == nil {
-			err = f.Sync()
-		}
-	}
-	return errors.Join(err, f.Close())
-}
-
-// write fills a reserve file with data, for file systems that do not support preallocation. The
-// data is pseudorandom, so that the file system cannot compress it.
-func (r *diskReserve) write(f vfs.File) error {
-	b := make([]byte, min(writePiece, r.fileSize))
-	x := rand.Uint64() | 1 // use a different seed for each file, so that the file system cannot deduplicate the files
-	for n := int64(0); n < r.fileSize; n += int64(len(b)) {
-		for i := range b {
-			x ^= x << 13
-			x ^= x >> 7
-			x ^= x << 17
-			b[i] = byte(x)
-		}
-		if _, err := f.Write(b); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 func isNoSpace(err error) bool {
-	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, ErrNoSpace)
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, ErrNoSpace) || isWindowsDiskFull(err)
 }
 
 func isNotExist(err error) bool { return errors.Is(err, fs.ErrNotExist) }

@@ -42,7 +42,7 @@ func TestReserveTakesUpSpace(t *testing.T) {
 			dir := t.TempDir()
 			a := newDiskReserve(fs, dir, reserveFiles*step, quiet)
 			require.False(t, a.exists())
-			a.refill()
+			a.refill(t.Context())
 			require.Zero(t, a.missing())
 			requireReserve(t, dir, step)
 
@@ -53,12 +53,12 @@ func TestReserveTakesUpSpace(t *testing.T) {
 			a = newDiskReserve(fs, dir, reserveFiles*step, quiet)
 			require.True(t, a.exists())
 			require.EqualValues(t, 2*step, a.missing())
-			a.refill()
+			a.refill(t.Context())
 			requireReserve(t, dir, step)
 
 			a = newDiskReserve(fs, dir, 2*reserveFiles*step, quiet)
 			require.EqualValues(t, reserveFiles*step, a.missing(), "an earlier version has set less aside")
-			a.refill()
+			a.refill(t.Context())
 			requireReserve(t, dir, 2*step)
 			require.Len(t, mustGlob(t, filepath.Join(dir, "*")), reserveFiles)
 		})
