@@ -176,7 +176,7 @@ func (d *destination) list() (names []string, err error) {
 // finish keeps only that many of the newest dated exports, and removes the older ones. It returns
 // the path of the new export and the names of the removed exports.
 func (d *destination) finish(moment time.Time, maxSnapshots int) (at string, removed []string, err error) {
-	if err := d.sync(); err != nil {
+	if err := d.sync(syncTree, d.work()); err != nil {
 		return "", nil, err
 	}
 	at = d.dir
@@ -203,7 +203,7 @@ func (d *destination) finish(moment time.Time, maxSnapshots int) (at string, rem
 	}
 	// Sync again, because the new export must be durable under its final name before d.clear
 	// deletes the old exports.
-	if err := d.sync(); err != nil {
+	if err := d.sync(syncEntries, d.dir); err != nil {
 		return at, removed, err
 	}
 	return at, removed, errors.Join(d.clear(), d.close())
@@ -226,12 +226,12 @@ func (d *destination) clear() error {
 	return err
 }
 
-// sync makes all writes so far durable.
-func (d *destination) sync() error {
+// sync calls syncTree or syncEntries, unless syncs are turned off.
+func (d *destination) sync(syncDir func(string) error, dir string) error {
 	if d.noSync {
 		return nil
 	}
-	return syncAll(d.dir)
+	return syncDir(dir)
 }
 
 // close releases the lock on the destination. It leaves an unfinished export on the disk, so that

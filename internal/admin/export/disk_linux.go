@@ -7,8 +7,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// syncAll syncs the entire file system that contains dir.
-func syncAll(dir string) error {
+// syncEntries makes the names in a directory durable.
+func syncEntries(dir string) error { return syncTree(dir) }
+
+// syncTree makes everything below dir durable, by syncing its entire file system.
+func syncTree(dir string) error {
 	f, err := os.Open(dir)
 	if err != nil {
 		return err

@@ -185,7 +185,8 @@ func (ex *Exporter) toTar(ctx context.Context, name string) (err error) {
 	if err != nil {
 		return errors.Join(err, c.end(ctx))
 	}
-	defer func() { err = errors.Join(err, file.Close()) }()
+	closeFile := sync.OnceValue(file.Close)
+	defer func() { _ = closeFile() }() // This closes the file only after another error.
 	out := ocilayout.NewTarWriter(file, c.moment.Time())
 	err = out.Layouts(c.layouts)
 	if err == nil {
@@ -208,6 +209,7 @@ func (ex *Exporter) toTar(ctx context.Context, name string) (err error) {
 	if err == nil && !ex.opt.NoSync {
 		err = fsync.File(file)
 	}
+	err = errors.Join(err, closeFile()) // Windows cannot rename an open file.
 	if err == nil && ex.opt.Verify {
 		err = ex.verify(ctx, file.Name())
 	}

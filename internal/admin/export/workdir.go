@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"time"
 )
@@ -22,6 +23,10 @@ const (
 // newWorkDir creates a locked work directory in parent. It returns the path for the export's files,
 // and a function that removes everything. It also removes the work directories of killed exports.
 func newWorkDir(parent string) (files string, remove func() error, err error) {
+	if runtime.GOOS == "windows" { // It cannot rename the directory of an open lock file.
+		dir, err := os.MkdirTemp(parent, workPrefix)
+		return filepath.Join(dir, workFiles), func() error { return removeWorkDir(dir) }, err
+	}
 	removeAbandoned(parent)
 	unlocked, err := os.MkdirTemp(parent, unlockedPrefix)
 	if err != nil {
