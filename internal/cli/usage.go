@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/suggest"
 )
 
@@ -206,7 +207,7 @@ var otherCommands = map[string]string{
 	"push":      `use a client such as "docker push"`,
 	"password":  `use "user passwd", or the Password page for an account`,
 	"prune":     `use "garbage-collect"`,
-	"reload":    `send SIGHUP to the registry, as "systemctl reload elliptics-registry" does`,
+	"reload":    problem.IfReloadable(`send SIGHUP to the registry, as "systemctl reload elliptics-registry" does`, "restart the registry"),
 	"retention": `set policy.retention in the configuration, and preview it with "garbage-collect --dry-run"`,
 	"robot":     `use "token create --for robot:NAME"`,
 }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 )
 
 // Action is the kind of a Step. Scripts can rely on the values.
@@ -170,7 +172,8 @@ func (s *Status) faults() []fault {
 			"If that does not happen within a minute, stop the registry there, move its data directory aside, and start it again."},
 		{func(m *State) bool { return !m.Complete }, ActionWait, "Wait for NAMES to catch up."},
 		{(*State).hasLoadedOtherSettings, ActionCopyConfig, "Give all machines the same configuration and key files. " +
-			"Then reload the registry on NAMES with SIGHUP, or restart it if more than the policy and the keys has changed."},
+			problem.IfReloadable("Then reload the registry on NAMES with SIGHUP, or restart it if more than the policy and the keys has changed.",
+				"Then restart the registry on NAMES.")},
 		{func(m *State) bool { return len(m.Differs) > 0 }, ActionCopyConfig, s.copyAdvice()},
 	}
 }

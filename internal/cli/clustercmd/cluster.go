@@ -8,6 +8,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
 )
 
@@ -30,8 +31,9 @@ func clusterSecretCommand() *cobra.Command {
 		Use:   "secret",
 		Short: "Print a new secret for a cluster",
 		Long: `Print a new secret, which all machines of a cluster need in a file. To replace it while they run,
-add the new one to the file as a second line on each machine and reload the registries with
-SIGHUP; then remove the first line everywhere, and reload again.`,
+add the new one to the file as a second line on each machine and ` + problem.IfReloadable(`reload the registries with
+SIGHUP; then remove the first line everywhere, and reload again.`, `restart the registries one
+at a time; then remove the first line everywhere, and restart them again.`),
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			// If the secret is redirected to a file, the shell has probably created that file

@@ -81,7 +81,7 @@ func (a *Audit) Problems() []problem.Problem {
 		return nil
 	}
 	return []problem.Problem{auditFailing.New("Records of the audit log are being lost: "+err.Error(),
-		"Make the file of log.audit writable. This ends with the next record, which a reload with SIGHUP writes.")}
+		"Make the file of log.audit writable. "+problem.IfReloadable("This ends with the next record, which a reload with SIGHUP writes.", "This ends with the next record."))}
 }
 
 // isDiscarded reports whether the log goes to standard output, and that is the null device.

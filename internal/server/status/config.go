@@ -98,7 +98,8 @@ func (m *Monitor) compareConfigFile(loaded *config.Settings) (list []problem.Pro
 		return list
 	}
 	return append(list, reloadNeeded.New("These changes are not in effect: "+problem.Examples(keys),
-		"If they are intended, reload the registry with SIGHUP. Otherwise, undo them: an old copy of a file can bring back revoked rights and keys."))
+		"If they are intended, "+problem.IfReloadable("reload the registry with SIGHUP", "restart the registry")+
+			". Otherwise, undo them: an old copy of a file can bring back revoked rights and keys."))
 }
 
 func unusableConfig(err error) problem.Problem {
@@ -211,7 +212,7 @@ func (m *Monitor) SetReloadErrors(errs map[string]error) {
 	var list []problem.Problem
 	for name, err := range errs {
 		list = append(list, reloadFailed.New(fmt.Sprintf("The reload of %s failed, so the previous settings still apply: %v", name, err),
-			"Correct the error, and reload the registry again with SIGHUP."))
+			"Correct the error, and "+problem.IfReloadable("reload the registry again with SIGHUP.", "restart the registry.")))
 	}
 	m.failedReloads.Store(&list)
 }
