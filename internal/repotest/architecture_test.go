@@ -283,6 +283,24 @@ func TestOnlyImagesUseTheDatabase(t *testing.T) {
 	require.NotZero(t, allowed, "this test no longer recognizes the calls")
 }
 
+// Windows has no SIGHUP, so each text that names it needs an alternative.
+func TestAdviceSuitsWindows(t *testing.T) {
+	sources(t, func(_, _ string, set *token.FileSet, parsed *ast.File) {
+		ast.Inspect(parsed, func(n ast.Node) bool {
+			switch n := n.(type) {
+			case *ast.CallExpr:
+				function, ok := n.Fun.(*ast.SelectorExpr)
+				return !ok || function.Sel.Name != "IfReloadable"
+			case *ast.BasicLit:
+				if strings.Contains(n.Value, "SIGHUP") {
+					t.Errorf("%s: pass this text to problem.IfReloadable", set.Position(n.Pos()))
+				}
+			}
+			return true
+		})
+	})
+}
+
 // Libraries receive a logger as a parameter. Only commands use the global logger.
 func TestLoggersAreGiven(t *testing.T) {
 	global := []string{"Default", "SetDefault", "Debug", "Info", "Warn", "Error", "Log", "DebugContext", "InfoContext", "WarnContext", "ErrorContext"}

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/container"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
@@ -34,12 +35,12 @@ func Serve() *cobra.Command {
 		Short: "Run the registry",
 		Long: `Run the registry. Without --config, images are stored in the directory --data.
 
-SIGTERM or SIGINT stops the registry after the running requests have finished. SIGHUP
+SIGTERM or SIGINT stops the registry after the running requests have finished.` + problem.IfReloadable(` SIGHUP
 reloads the settings that can change without a restart. So does an update of the
 Kubernetes ConfigMap or Secret that holds the configuration.
 
 Without a configuration file, closing the terminal also stops the registry, unless it
-runs in the background or under nohup, or its output is redirected.
+runs in the background or under nohup, or its output is redirected.`, "") + `
 
 Exit status: 0 stopped by a signal, 1 failed, 2 wrong usage or a bad configuration.`,
 		Args: cobra.ArbitraryArgs,
