@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/internal/claim"
 )
@@ -30,9 +31,16 @@ func claimError(dir string, err error) error {
 	return err
 }
 
+// quietClaimTime is how long claimDir waits without a message. A running owner answers sooner.
+const quietClaimTime = 3 * time.Second
+
 // claimDir claims a data directory that this process has locked.
 func claimDir(path string, cfg Config) (*claim.Claim, error) {
 	own := claim.Self(path)
+	explain := time.AfterFunc(quietClaimTime, func() {
+		cfg.Logger.Info("waiting up to ten seconds to find out whether the previous owner of the data directory still runs", "directory", path)
+	})
+	defer explain.Stop()
 	c, err := claim.Acquire(cfg.Starting, own, claim.Options{
 		Rival: announcedRival,
 		OnLoss: func(err error) {

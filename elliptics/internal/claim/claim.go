@@ -67,14 +67,14 @@ func (e *LostError) Error() string { return fmt.Sprintf("%v has taken over the d
 // which can take ten seconds to find out. The caller must then call Watch, and finally Release.
 func Acquire(ctx context.Context, own Owner, opt Options) (*Claim, error) {
 	ch := newChallenge(own)
+	if err := ch.await(ctx); err != nil {
+		return nil, err
+	}
 	if opt.Rival != nil {
 		if rival := opt.Rival(own); rival != nil && ch.isAtAny(rival.lockedPaths(challengeFile)) {
 			ch.withdraw()
 			return nil, &HeldError{By: *rival}
 		}
-	}
-	if err := ch.await(ctx); err != nil {
-		return nil, err
 	}
 	if err := ch.takeOver(); err != nil {
 		return nil, err

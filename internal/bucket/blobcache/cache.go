@@ -49,6 +49,10 @@ const (
 
 // Cache keeps recently read blobs in files, up to a total size. It is safe for concurrent use.
 type Cache struct {
+	// OwnsDirectory, if set, is called before each creation and removal of a file, which happens
+	// only if it returns true. It must be set before the first read.
+	OwnsDirectory func() bool
+
 	dir      string
 	limit    int64
 	requests *semaphore.Weighted
@@ -112,7 +116,7 @@ func (c *Cache) acquire(ctx context.Context, d digest.Digest, size int64, source
 		return nil
 	}
 	if e == nil {
-		if length < size || !c.fits(c.promised+size) {
+		if length < size || !c.fits(c.promised+size) || !c.mayChangeFiles() {
 			return nil
 		}
 		file, err := os.CreateTemp(c.dir, d.Encoded()[:12]+"-*")
@@ -213,9 +217,13 @@ func (c *Cache) unlock() {
 	c.mu.Unlock()
 	for _, f := range files {
 		_ = f.Close()
-		_ = os.Remove(f.Name()) // The next start removes any file that is left.
+		if c.mayChangeFiles() {
+			_ = os.Remove(f.Name()) // The next start removes any file that is left.
+		}
 	}
 }
+
+func (c *Cache) mayChangeFiles() bool { return c.OwnsDirectory == nil || c.OwnsDirectory() }
 
 // Has reports whether the whole blob is in the cache.
 func (c *Cache) Has(d digest.Digest) bool {

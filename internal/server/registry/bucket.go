@@ -44,6 +44,7 @@ func (h *Registry) attachBucket(s *config.Settings, b *layout.Bucket, storage *b
 	if err != nil {
 		return fmt.Errorf("bucket.local: %w", err)
 	}
+	cache.OwnsDirectory = storage.OwnsDirectory
 	ctx, cancel := context.WithCancel(context.Background())
 	objects := evict.Attach(h.Images, b, cache)
 	var upkeep sync.WaitGroup
