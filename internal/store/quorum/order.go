@@ -37,7 +37,8 @@ const (
 )
 
 // order returns the indexes of the groups in the order in which chunk n of an extent is read from
-// them. Groups that were slow recently come last, regardless of the ReadOrder.
+// them. Groups that were slow recently come last, regardless of the ReadOrder. Among these, the
+// distant ones come last, because a near group has probably recovered from its pause.
 func (h *health) order(id format.ContentID, n int) []int {
 	order := make([]int, len(h.groups))
 	for i := range order {
@@ -55,15 +56,16 @@ func (h *health) order(id format.ContentID, n int) []int {
 		h.drawBySpeed(order)
 	}
 	now := time.Now()
-	slices.SortStableFunc(order, func(a, b int) int {
-		slow := func(at int) int {
-			if h.isSlow(at, now) {
-				return 1
-			}
+	rank := func(group int) int {
+		switch {
+		case !h.isSlow(group, now):
 			return 0
+		case h.groups[group].trailed.Load() < distantAfter:
+			return 1
 		}
-		return slow(a) - slow(b)
-	})
+		return 2
+	}
+	slices.SortStableFunc(order, func(a, b int) int { return rank(a) - rank(b) })
 	return order
 }
 

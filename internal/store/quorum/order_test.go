@@ -68,5 +68,12 @@ func TestSlowGroupsComeLast(t *testing.T) {
 		for n := range 30 {
 			require.Equal(t, 2, h.order(format.NewContentID(), n)[0])
 		}
+		for range distantAfter {
+			h.trailed(2, time.Now())
+		}
+		h.slowChunkRead(2)
+		for n := range 30 {
+			require.Equal(t, 2, h.order(format.NewContentID(), n)[2], "a distant group comes after those that have paused")
+		}
 	}
 }
