@@ -57,7 +57,7 @@ func withRemedy(err error) error {
 	case errors.Is(err, kv.ErrDegraded):
 		return err // It names its own remedy.
 	case kv.IsRejected(err):
-		return fmt.Errorf("%w; restart that group's server, which a crashed dnet_ioserv needs twice, and check its disk", err)
+		return fmt.Errorf(`%w; restart that group's server, check its disk, and run "scrub"`, err)
 	case kv.IsDamage(err):
 		return fmt.Errorf(`%w; run "repair"`, err)
 	case kv.IsNoSpace(err):

@@ -56,7 +56,7 @@ func (c *Checker) syncOwners(ctx context.Context, id format.ContentID) ([]Findin
 				w.IfSum = &sum
 			}
 		}
-		return c.groups.Store.Write(ctx, g, format.OwnerKey(id), w)
+		return c.writeReplica(ctx, g, format.OwnerKey(id), w)
 	}
 	return append(c.Restore("incomplete owner record", "", format.OwnerKey(id), lacking, write),
 		c.Restore("damaged owner record", "", format.OwnerKey(id), damaged, write)...), nil

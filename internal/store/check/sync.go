@@ -81,7 +81,7 @@ func (c *Checker) salvageChunk(ctx context.Context, s *Copies) ([]Finding, error
 			continue
 		}
 		return c.Restore("damaged chunk", "", key, holders, func(g uint32) error {
-			return c.groups.Store.Write(ctx, g, key, kv.Write{Data: [][]byte{chunk}, Timestamp: s.newest(), Flags: format.FlagsChunk})
+			return c.writeReplica(ctx, g, key, kv.Write{Data: [][]byte{chunk}, Timestamp: s.newest(), Flags: format.FlagsChunk})
 		}), nil
 	}
 	return []Finding{c.unreadable(ctx, s)}, nil
@@ -251,7 +251,7 @@ func (c *Checker) syncChunk(ctx context.Context, s *Copies, n store.Name) ([]Fin
 		return c.lostChunk(ctx, n)
 	}
 	write := func(g uint32) error {
-		return c.groups.Store.Write(ctx, g, n.Key, kv.Write{Data: [][]byte{good.Data}, Timestamp: s.newest(), Flags: format.FlagsChunk})
+		return c.writeReplica(ctx, g, n.Key, kv.Write{Data: [][]byte{good.Data}, Timestamp: s.newest(), Flags: format.FlagsChunk})
 	}
 	return append(c.Restore("missing chunk", "", n.Key, missing, write), c.Restore("damaged chunk", "", n.Key, damaged, write)...), nil
 }
@@ -368,21 +368,23 @@ func (c *Checker) syncNamed(ctx context.Context, s *Copies, p string) (findings 
 	}
 	write := func(g uint32) error {
 		w := kv.Write{Data: [][]byte{newest.Raw}, Timestamp: newest.Record.Timestamp, Flags: format.RecordFlags(p), IfNotNewer: true}
-		err := c.groups.Store.Write(ctx, g, format.RecordKey(p), w)
+		err := c.writeReplica(ctx, g, format.RecordKey(p), w)
 		if kv.IsConflict(err) {
 			// The group has refused the write because its replica has a newer timestamp. If that
 			// replica is damaged, overwrite it anyway. No valid replica has the newer version, so
 			// that version is treated as a write that was never acknowledged.
 			if _, again := c.groups.ReadCopy(ctx, g, p); kv.IsDamage(again) {
 				w.IfNotNewer = false
-				err = c.groups.Store.Write(ctx, g, format.RecordKey(p), w)
+				err = c.writeReplica(ctx, g, format.RecordKey(p), w)
 			}
 		}
 		return err
 	}
-	for what, list := range map[Problem][]uint32{"missing record": missing, "outdated record": outdatedIn, "damaged record": bad} {
-		findings = append(findings, c.Restore(what, p, "", list, write)...)
-	}
+	findings = slices.Concat(
+		c.Restore("missing record", p, "", missing, write),
+		c.Restore("outdated record", p, "", outdatedIn, write),
+		c.Restore("damaged record", p, "", bad, write),
+	)
 	if !newest.Record.Exists() || newest.Record.Content.Empty() {
 		return findings, nil
 	}
@@ -508,7 +510,7 @@ func (c *Checker) syncTrash(ctx context.Context, key string) ([]Finding, error) 
 		if len(missing[g]) == 0 {
 			return c.groups.Store.Remove(ctx, g, key)
 		}
-		return c.groups.Store.Write(ctx, g, key, kv.Write{
+		return c.writeReplica(ctx, g, key, kv.Write{
 			Data: [][]byte{missing[g]}, Timestamp: c.groups.Clock.Next(), Flags: format.FlagsTrash, Append: !slices.Contains(damaged, g),
 		})
 	}
@@ -552,7 +554,7 @@ func (c *Checker) syncSmallRecord(ctx context.Context, key string, s *Copies) ([
 		}
 	}
 	return c.Restore(Problem("incomplete "+s.Kind().String()), "", key, lacking, func(g uint32) error {
-		return c.groups.Store.Write(ctx, g, key, kv.Write{Data: [][]byte{newest}, Timestamp: ts, Flags: s.flags(), IfNotNewer: true})
+		return c.writeReplica(ctx, g, key, kv.Write{Data: [][]byte{newest}, Timestamp: ts, Flags: s.flags(), IfNotNewer: true})
 	}), nil
 }
 

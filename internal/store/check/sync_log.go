@@ -122,7 +122,7 @@ func (l *Log[S]) repair(ctx context.Context, c *Checker, copies []logCopy[S]) (f
 				sum := sha512.Sum512(one.raw)
 				w.IfSum = &sum
 			}
-			return c.groups.Store.Write(ctx, one.group, l.Key, w)
+			return c.writeReplica(ctx, one.group, l.Key, w)
 		}))
 	}
 	return findings
@@ -153,10 +153,11 @@ func SyncLog[S store.State[S]](ctx context.Context, c *Checker, l Log[S]) ([]Fin
 			}
 			continue
 		}
-		return slices.Concat(l.repair(ctx, c, copies), c.Restore(Problem("incomplete "+l.What), l.Name, "", lacking, func(g uint32) error {
+		restored := c.Restore(Problem("incomplete "+l.What), l.Name, "", lacking, func(g uint32) error {
 			return c.groups.Store.Write(ctx, g, l.Key, kv.Write{
 				Data: [][]byte{missing[g]}, Timestamp: c.groups.Clock.Next(), Flags: l.Flags, Append: true,
 			})
-		})), nil
+		})
+		return slices.Concat(l.repair(ctx, c, copies), restored), nil
 	}
 }
