@@ -18,7 +18,8 @@ const (
 )
 
 // startMarkingGaps stores in the background which groups have missed writes, so that no request
-// waits for that. The returned function ends the work of gs, and stores the last misses.
+// waits for that, and renews any writer entry. The returned function ends the work of gs, stores
+// the last misses, and then removes the entry.
 func startMarkingGaps(gs *quorum.Groups) (finish func()) {
 	warn := func(err error) {
 		gs.Warn("gap marks", `cannot record that a group has missed writes; run "scrub" when all nodes are up`, "error", err)
@@ -28,18 +29,21 @@ func startMarkingGaps(gs *quorum.Groups) (finish func()) {
 			if err := gs.SaveGapMarks(ctx); err != nil && ctx.Err() == nil {
 				warn(err)
 			}
+			_ = gs.RenewWriterEntry(ctx) // The groups' errors are logged, and the next round retries.
 		}
 	})
 	return func() {
 		stop()
 		late := time.AfterFunc(lastWriteTimeout, gs.Tasks.Abandon)
-		gs.Tasks.Close() // A write counts as missed only when it has ended.
-		late.Stop()
-		defer gs.Tasks.Abandon() // Reading the marks can start a read repair.
+		defer late.Stop()
+		gs.Tasks.Close()       // A write counts as missed only when it has ended.
+		defer gs.Tasks.Close() // A distant group must also get the writes below.
 		ctx, cancel := context.WithTimeout(context.Background(), lastMarkTimeout)
 		defer cancel()
 		if err := gs.SaveGapMarks(ctx); err != nil {
 			warn(err)
+			return
 		}
+		_ = gs.RemoveWriterEntry(ctx) // An entry that stays costs one needless catch-up.
 	}
 }

@@ -2,6 +2,8 @@ package backend
 
 import (
 	"context"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -11,6 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 // slowGroup delays the writes to group 3.
@@ -36,6 +39,7 @@ func TestStopRecordsUnfinishedWritesAsMissed(t *testing.T) {
 			groups := kvtest.NewMem(1, 2, 3)
 			records, err := store.New(slowGroup{groups, delay}, store.Options{Timeout: time.Minute})
 			require.NoError(t, err)
+			records.Groups().KeepWriterEntry()
 			finish := startMarkingGaps(records.Groups())
 			require.NoError(t, records.Save(t.Context(), "tag:a:1", []byte("x")))
 
@@ -45,6 +49,79 @@ func TestStopRecordsUnfinishedWritesAsMissed(t *testing.T) {
 			require.LessOrEqual(t, time.Since(begun), lastWriteTimeout+lastMarkTimeout)
 			require.Len(t, groups.Keys(1, "elliptics-registry:missed:3"), wantMarks)
 			require.Len(t, groups.Keys(3, "tag:"), 1-wantMarks)
+			require.Zero(t, countWriters(t, groups, 1))
+			require.Zero(t, countWriters(t, groups, 3))
 		})
 	}
+}
+
+// countWriters returns the number of writer entries in one group.
+func countWriters(t *testing.T, groups *kvtest.Mem, group uint32) int {
+	t.Helper()
+	list := store.NewList(quorum.WritersList)
+	list.Add([]byte(groups.Snapshot(group, quorum.WritersList)[quorum.WritersList]))
+	return list.Len()
+}
+
+// startWriter starts a process whose writes fail if their keys begin with the prefix in refused.
+func startWriter(t *testing.T, groups *kvtest.Mem, refused *atomic.Value) (_ *store.Records, finish func()) {
+	groups.SetFaults(func(_ uint32, op, key string) (_, _ error) {
+		if prefix, _ := refused.Load().(string); prefix != "" && op == "write" && strings.HasPrefix(key, prefix) {
+			return kvtest.ErrDown, nil
+		}
+		return nil, nil
+	}, nil)
+	records, err := store.New(groups, store.Options{})
+	require.NoError(t, err)
+	records.Groups().KeepWriterEntry()
+	return records, startMarkingGaps(records.Groups())
+}
+
+func TestEntryStaysUnlessTheLastMarksAreStored(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		groups := kvtest.NewMem(1, 2, 3)
+		var refused atomic.Value
+		refused.Store("elliptics-registry:missed:")
+		records, finish := startWriter(t, groups, &refused)
+		groups.SetDown(3, true)
+		require.NoError(t, records.Save(t.Context(), "tag:a:1", []byte("x")))
+		finish()
+		require.Equal(t, 1, countWriters(t, groups, 1))
+	})
+}
+
+func TestRefusedEntryFailsNoWriteAndIsStoredLater(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		groups := kvtest.NewMem(1, 2, 3)
+		var refused atomic.Value
+		refused.Store(quorum.WritersList)
+		records, finish := startWriter(t, groups, &refused)
+		defer finish()
+		require.NoError(t, records.Save(t.Context(), "tag:a:1", []byte("x")))
+		require.Zero(t, countWriters(t, groups, 1))
+
+		refused.Store("")
+		groups.SetDown(3, true)
+		time.Sleep(2 * markInterval)
+		require.Equal(t, 1, countWriters(t, groups, 1))
+		require.Empty(t, groups.Keys(1, "elliptics-registry:missed:"), "a missed renewal needs no catch-up")
+	})
+}
+
+func TestReadRepairStoresNoEntry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		groups := kvtest.NewMem(1, 2, 3)
+		other, err := store.New(groups, store.Options{})
+		require.NoError(t, err)
+		require.NoError(t, other.Save(t.Context(), "tag:a:1", []byte("x")))
+		groups.RemovePrefix(3, "tag:")
+
+		records, finish := startWriter(t, groups, new(atomic.Value))
+		_, err = records.ReadEverywhere(t.Context(), "tag:a:1")
+		require.NoError(t, err)
+		time.Sleep(2 * quorum.WriterRenewal)
+		finish()
+		require.Len(t, groups.Keys(3, "tag:"), 1)
+		require.Empty(t, groups.Keys(1, quorum.WritersList))
+	})
 }

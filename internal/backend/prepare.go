@@ -37,11 +37,23 @@ func (s *Storage) beforeForming(prepare Prepare) func(context.Context) error {
 }
 
 // NewStore returns a second store on the same data. It shares no caches or background work with the
-// store that Storage.Store returns. The caller must close it.
-func (s *Storage) NewStore() (*store.Records, error) {
+// store that Storage.Store returns. The caller must call closeStore.
+func (s *Storage) NewStore() (_ *store.Records, closeStore func() error, _ error) {
 	opt := s.options()
 	opt.Tasks = nil
-	return store.New(s.groups, opt)
+	records, err := store.New(s.groups, opt)
+	if err != nil {
+		return nil, nil, err
+	}
+	if len(records.Groups().IDs) == 1 {
+		return records, records.Close, nil
+	}
+	records.Groups().KeepWriterEntry()
+	finishMarking := startMarkingGaps(records.Groups())
+	return records, func() error {
+		finishMarking()
+		return records.Close()
+	}, nil
 }
 
 // eraseJobs is the number of records that Erase removes concurrently. It is high because concurrent

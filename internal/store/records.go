@@ -196,7 +196,7 @@ func (s *Records) Revive(ctx context.Context, rec, base *format.Record) error {
 // timestamp is so far in the future that normal writes would never replace it.
 func (s *Records) Reset(ctx context.Context, rec *format.Record) error {
 	raw := rec.Encode()
-	return s.written(rec, s.groups.Write(ctx, func(ctx context.Context, g uint32) error {
+	return s.written(rec, s.groups.Write(ctx, len(raw), func(ctx context.Context, g uint32) error {
 		return s.groups.Store.Write(ctx, g, format.RecordKey(rec.Name), kv.Write{
 			Data: [][]byte{raw}, Timestamp: rec.Timestamp, Flags: format.RecordFlags(rec.Name),
 		})

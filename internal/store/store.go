@@ -155,6 +155,9 @@ func New(groups kv.Store, opt Options) (*Records, error) {
 	gs, err := quorum.New(groups, quorum.Options{
 		Timeout: opt.Timeout, AllGroups: opt.AllGroups, IgnoreSyncStates: opt.IgnoreSyncStates, ReadOrder: opt.ReadOrder,
 		NoRepair: opt.NoRepair, Logger: opt.Logger, Now: opt.Now, Clock: opt.Clock,
+		// The chunks in a backlog hold upload buffers, and must leave some for other uploads.
+		Backlog: int(min(quorum.MaxBacklog, opt.WriteMemory/2)),
+
 		OnDamagedRecord:  func(name string) { s.Suspect(DamagedRecord, name) },
 		OnDamagedValue:   func(key string) { s.SuspectID(groups.ID(key)) },
 		OnDamagedReplica: func(r quorum.Replica) { s.suspectReplica(r) },

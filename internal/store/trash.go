@@ -250,7 +250,7 @@ func (s *Records) TrashCursor(ctx context.Context) (cursor int64, lost bool, err
 func (s *Records) writeTrashCursor(ctx context.Context, h int64, anyway bool) error {
 	raw := format.EncodeCursor(h)
 	ts := s.clock.Next()
-	err := s.groups.Write(ctx, func(ctx context.Context, g uint32) error {
+	err := s.groups.Write(ctx, len(raw), func(ctx context.Context, g uint32) error {
 		return s.groups.Store.Write(ctx, g, format.CursorKey, kv.Write{
 			Data: [][]byte{raw}, Timestamp: ts, Flags: format.FlagsCursor, IfNotNewer: !anyway,
 		})

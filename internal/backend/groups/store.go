@@ -22,9 +22,10 @@ type KV struct {
 	limiters   map[uint32]*limiter
 	placements map[uint32]*placement
 
-	embedded   bool // see Options.Embedded
-	localNodes localNodes
-	tracer     kv.Tracer // traces the requests; nil without tracing
+	maxRequests int  // see Options.OtherRequests
+	embedded    bool // see Options.Embedded
+	localNodes  localNodes
+	tracer      kv.Tracer // traces the requests; nil without tracing
 }
 
 var (
@@ -67,7 +68,7 @@ func New(client *elliptics.Client, opt Options) *KV {
 		flags = wire.IONoChecksum
 	}
 	s := &KV{
-		client: client, groups: opt.Groups, embedded: opt.Embedded,
+		client: client, groups: opt.Groups, maxRequests: opt.OtherRequests, embedded: opt.Embedded,
 		sessions: make(map[uint32]*elliptics.Session), raw: make(map[uint32]*elliptics.Session),
 		limiters: make(map[uint32]*limiter), placements: make(map[uint32]*placement),
 	}
@@ -89,7 +90,9 @@ func New(client *elliptics.Client, opt Options) *KV {
 func (s *KV) Groups() []uint32 { return s.groups }
 
 // Properties implements kv.Store.
-func (*KV) Properties() kv.Properties { return kv.Properties{Partitioned: true} }
+func (s *KV) Properties() kv.Properties {
+	return kv.Properties{Partitioned: true, MaxRequests: s.maxRequests}
+}
 
 func (s *KV) Read(ctx context.Context, group uint32, key string, offset, size uint64) (kv.Value, error) {
 	if size > 0 && format.IsChunk(key) {

@@ -54,6 +54,9 @@ func OpenTool(cmd *cobra.Command, settings *config.Settings) (*backend.Storage, 
 		open = backend.OpenForReading
 	}
 	s, err := open(cmd.Context(), settings.Storage, storageLog)
+	if err == nil && !cli.OnlyReads(cmd) {
+		s.Store().Groups().KeepWriterEntry()
+	}
 	return s, log, ExplainPermission(err)
 }
 

@@ -1,5 +1,5 @@
 // Package catchup lets one of the registries on a set of Elliptics groups run check.CatchUp after a
-// group has missed writes.
+// group has missed writes, or after a process was killed.
 package catchup
 
 import (
@@ -27,13 +27,17 @@ const (
 	leaseDuration = 3 * interval
 )
 
-// Start catches up in the background, at the given rate. It does nothing if the rate is 0, or if
-// the store has only one group. The function reconnects counts the times that a node has returned.
-// A return ends the pause after a failed pass, because a restart often removes the cause. The
-// returned function stops the work.
+// Start marks gaps for killed processes, and catches up at the given rate, unless that is 0. It
+// does nothing if the store has only one group. The function reconnects counts the times that a
+// node has returned. A return ends the pause after a failed pass, because a restart often removes
+// the cause. The returned function stops the background work.
 func Start(records *store.Records, bytesPerSecond int64, reconnects func() uint64) (stop func()) {
-	if bytesPerSecond == 0 || len(records.Groups().IDs) == 1 {
+	if len(records.Groups().IDs) == 1 {
 		return func() {}
+	}
+	stopObserving := loop.Start(context.Background(), (&observer{records: records}).run)
+	if bytesPerSecond == 0 {
+		return stopObserving
 	}
 	w := &worker{
 		records:    records,
@@ -41,7 +45,11 @@ func Start(records *store.Records, bytesPerSecond int64, reconnects func() uint6
 		limiter:    throttle.New(bytesPerSecond, bytesPerSecond),
 		reconnects: reconnects,
 	}
-	return loop.Start(context.Background(), w.run)
+	stopCopying := loop.Start(context.Background(), w.run)
+	return func() {
+		stopObserving()
+		stopCopying()
+	}
 }
 
 type worker struct {

@@ -14,7 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
-// bug is a mistake that is planted in the copier.
+// bug is a mistake that is planted in the copier, or in the handling of writer entries.
 type bug string
 
 const (

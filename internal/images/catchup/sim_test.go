@@ -34,8 +34,8 @@ import (
 func TestMain(m *testing.M) { imagestest.Main(m) }
 
 // Groups reboot in turn, while registries push, delete, purge, and collect garbage, and while slow
-// or paused copiers catch up. Every majority must show exactly what was acknowledged, and so must
-// each single group whenever no gap is marked.
+// or paused copiers catch up. Some registries are killed with writes in flight. Every majority must
+// show exactly what was acknowledged, and so must each single group whenever no gap is marked.
 func TestSimulation(t *testing.T) {
 	longtest.Skip(t)
 	kvtest.UseOneThread(t)
@@ -49,7 +49,10 @@ func TestSimulationFindsPlantedBugs(t *testing.T) {
 		t.Skip("needs -planted")
 	}
 	kvtest.UseOneThread(t)
-	for _, b := range []bug{overwritesRecords, overwritesLists, comparesOnce, ignoresPauses, skipsUploads, skipsTombstones, leavesChunks, clearsNewMarks} {
+	for _, b := range []bug{
+		overwritesRecords, overwritesLists, comparesOnce, ignoresPauses, skipsUploads, skipsTombstones, leavesChunks, clearsNewMarks,
+		storesNoEntry, removesEntryEarly, marksNoGroup,
+	} {
 		t.Run(string(b), func(t *testing.T) {
 			for seed := range uint64(500) {
 				if violation := play(t, seed, b); violation != "" {
@@ -134,6 +137,9 @@ func (w *world) run() {
 		if w.rand.IntN(2) == 0 {
 			w.collect(w.other)
 		}
+		if w.rand.IntN(3) == 0 {
+			w.crash()
+		}
 		w.verify()
 	}
 	w.finishUploads(w.current)
@@ -141,11 +147,17 @@ func (w *world) run() {
 	w.verify()
 
 	w.otherIsOld = false
+	w.catchUp()
+	w.crash()
+	w.catchUp()
+	w.verifyNoChunkRemains()
+}
+
+func (w *world) catchUp() {
 	w.saveMarks()
-	require.NoError(w, check.CatchUp(w.Context(), records, nil))
+	require.NoError(w, check.CatchUp(w.Context(), w.current.DB().Records(), nil))
 	require.False(w, w.isMarked())
 	w.verify()
-	w.verifyNoChunkRemains()
 }
 
 func (w *world) act(steps int, actions []func(*images.Store)) {

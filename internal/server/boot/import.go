@@ -22,11 +22,11 @@ func (l *Loader) Import(ctx context.Context, storage *backend.Storage, f ImportF
 	if err != nil {
 		return err
 	}
-	records, err := storage.NewStore()
+	records, closeStore, err := storage.NewStore()
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, records.Close()) }()
+	defer func() { err = errors.Join(err, closeStore()) }()
 	store, err := images.New(records, opt)
 	if err != nil {
 		return err

@@ -8,6 +8,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/ready"
 )
 
@@ -42,6 +43,9 @@ func (l *Loader) Open(ctx context.Context) (*backend.Storage, error) {
 // Load blocks until it is safe to serve from the storage. It converts the images of an earlier
 // version, and compares an empty storage with its bucket.
 func (l *Loader) Load(ctx context.Context, storage *backend.Storage) error {
+	if !options.ReadOnly(l.settings.Config) {
+		storage.Store().Groups().KeepWriterEntry()
+	}
 	storage.Wait(ctx)
 	if err := l.convert(ready.TolerateStale(ctx, &l.settings.Storage), storage); err != nil {
 		return err

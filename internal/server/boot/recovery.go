@@ -190,11 +190,11 @@ func (l *Loader) withOwnStore(storage *backend.Storage, f func(*store.Records, *
 	}
 	opt.Rules = nil
 	opt.ReadOnly = false
-	records, err := storage.NewStore()
+	records, closeStore, err := storage.NewStore()
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, records.Close()) }()
+	defer func() { err = errors.Join(err, closeStore()) }()
 	store, err := images.New(records, opt)
 	if err != nil {
 		return err

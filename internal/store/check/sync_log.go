@@ -147,7 +147,8 @@ func SyncLog[S store.State[S]](ctx context.Context, c *Checker, l Log[S]) ([]Fin
 			}
 		}
 		// The difference may come from a write in progress, so compare once more.
-		if len(lacking) > 0 && attempt == 0 && !c.Old(merged.Newest()) {
+		mayBeChanging := !c.Old(merged.Newest()) || l.Key == quorum.WritersList // Its timestamps are counters.
+		if len(lacking) > 0 && attempt == 0 && mayBeChanging {
 			if err := sleep.For(ctx, 2*quorum.StraggleGrace); err != nil {
 				return nil, err
 			}

@@ -18,6 +18,9 @@ type Properties struct {
 	OrderedBatches bool
 	// Subset means that the store omits some groups of the registry (see the type Subset).
 	Subset bool
+	// MaxRequests is how many requests for small records a group takes at once, before further
+	// requests must wait. It is 0 if there is no limit.
+	MaxRequests int
 	// Repairs returns how many records and chunks the store has repaired by itself. It is nil if
 	// the store leaves repairs to package quorum.
 	Repairs func() (records, chunks uint64)

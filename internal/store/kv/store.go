@@ -94,6 +94,14 @@ type Write struct {
 	IfSum *[64]byte
 }
 
+// Size returns the number of bytes in w.Data.
+func (w Write) Size() (n int) {
+	for _, part := range w.Data {
+		n += len(part)
+	}
+	return n
+}
+
 // Tracer is called at the start of each request to a group. It returns the context for the request,
 // and a function to call with the request's result. keyKind is the part of the key before the first
 // colon, such as "chunk", "tag", or "dir".

@@ -260,7 +260,11 @@ func (gs *Groups) readBallot(ctx context.Context, g uint32, key string) (b forma
 // swapBallots replaces each group's current ballot with its proposed ballot, using
 // compare-and-swap. It fails unless the swap succeeds in a majority of the groups.
 func (gs *Groups) swapBallots(ctx context.Context, key string, current, proposed ballots) error {
-	return gs.Write(ctx, func(ctx context.Context, g uint32) error {
+	size := 0
+	for _, v := range proposed {
+		size = max(size, len(v.Value))
+	}
+	return gs.write(ctx, bookkeeping, size, func(ctx context.Context, g uint32) error {
 		next, ok := proposed[g]
 		if !ok {
 			return errNoVote

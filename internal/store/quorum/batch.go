@@ -243,6 +243,7 @@ type BatchWrite struct {
 // Groups.Write.
 func (gs *Groups) WriteAll(ctx context.Context, writes ...BatchWrite) []error {
 	batch := make([]kv.Part, len(writes))
+	size := 0
 	for i, w := range writes {
 		batch[i] = kv.Part{Key: w.Key, Write: w.Write}
 		if w.Record != nil {
@@ -252,9 +253,10 @@ func (gs *Groups) WriteAll(ctx context.Context, writes ...BatchWrite) []error {
 			}
 			batch[i] = kv.Part{Key: format.RecordKey(w.Record.Name), Write: new(versionWrite(w.Record, raw))}
 		}
+		size += batch[i].Write.Size()
 	}
 	taken := make([]atomic.Int32, len(writes)) // the number of groups that have accepted each write
-	errs := gs.writeParts(ctx, len(writes), func(ctx context.Context, group uint32, errs []error) {
+	errs := gs.writeParts(ctx, ordinaryWrite, len(writes), size, func(ctx context.Context, group uint32, errs []error) {
 		parts := slices.Clone(batch)
 		gs.Send(ctx, group, parts)
 		for i := range parts {

@@ -41,7 +41,7 @@ func (gs *Groups) StartChunk(ctx context.Context, id format.ContentID, n int, se
 	if wait, err = gs.writeLocal(ctx, key, w, done); !errors.Is(err, kv.ErrNotLocal) {
 		return wait, err
 	}
-	return nil, gs.Write(ctx, func(ctx context.Context, g uint32) error { return gs.Store.Write(ctx, g, key, w) }, done)
+	return nil, gs.Write(ctx, w.Size(), func(ctx context.Context, g uint32) error { return gs.Store.Write(ctx, g, key, w) }, done)
 }
 
 func (gs *Groups) readBlocksFrom(ctx context.Context, group uint32, id format.ContentID, n, size, from, to int, table *format.ChunkTable) (v kv.Value, data []byte, t format.ChunkTable, err error) {

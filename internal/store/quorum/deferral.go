@@ -17,6 +17,6 @@ func (gs *Groups) Syncer() func(context.Context) error {
 		return nil
 	}
 	return func(ctx context.Context) error {
-		return gs.Write(ctx, func(ctx context.Context, _ uint32) error { return sync(ctx) }, nil)
+		return gs.Write(ctx, 0, func(ctx context.Context, _ uint32) error { return sync(ctx) }, nil)
 	}
 }

@@ -39,10 +39,9 @@ func (gs *Groups) awaitsPending(errs []error) bool {
 }
 
 // writeFailed logs and records that group i has failed a write.
-func (gs *Groups) writeFailed(i int, err error) {
+func (gs *Groups) writeFailed(kind writeKind, i int, err error) {
 	gs.Failed(gs.IDs[i], err)
-	// A group that has a newer version, or that has not voted on a ballot, lacks no data.
-	missed := !kv.IsConflict(err) && !errors.Is(err, errNoVote)
+	missed := kind != bookkeeping && !kv.IsConflict(err)
 	if missed && gs.awaitsAll.Load() {
 		gs.health.groups[i].firstFailure.CompareAndSwap(nil, &err)
 	}

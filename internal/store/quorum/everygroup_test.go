@@ -26,6 +26,7 @@ func TestSlowVoterIsComplete(t *testing.T) {
 		_, err = gs.Decide(t.Context(), "ballot:x", []byte("value"))
 		require.NoError(t, err)
 		require.NoError(t, gs.CheckComplete())
+		require.Zero(t, gs.Stats().Groups[2].Missed)
 	})
 }
 
@@ -73,7 +74,7 @@ func TestAwaitEveryGroup(t *testing.T) {
 				for range jobs {
 					all.Go(func() {
 						for range writesPerJob {
-							assert.NoError(t, gs.Write(t.Context(), write, nil))
+							assert.NoError(t, gs.Write(t.Context(), 0, write, nil))
 						}
 					})
 				}

@@ -20,6 +20,9 @@ type Options struct {
 	// Timeout bounds background work, including writes that no caller waits for any more. The
 	// default is 1 minute.
 	Timeout time.Duration
+	// Backlog limits the memory of the unfinished writes to a lagging group, in bytes. The default
+	// is MaxBacklog. The group misses the writes that exceed it.
+	Backlog int
 	// AllGroups makes every operation need all groups instead of a majority. It is meant for tools
 	// that must not miss data that only a minority has.
 	AllGroups bool
@@ -49,6 +52,9 @@ type Options struct {
 func (o *Options) fill() {
 	if o.Timeout == 0 {
 		o.Timeout = time.Minute
+	}
+	if o.Backlog == 0 {
+		o.Backlog = MaxBacklog
 	}
 	if o.OnDamagedRecord == nil {
 		o.OnDamagedRecord = func(string) {}
@@ -88,6 +94,8 @@ type Groups struct {
 	bootstrapCount atomic.Int32
 	bootstrapped   atomic.Bool         // whether the method bootstrap has succeeded in this process
 	bootstrapping  *semaphore.Weighted // a lock that is held while the method bootstrap runs
+
+	entry atomic.Pointer[writerEntry] // nil without KeepWriterEntry
 
 	awaitsAll    atomic.Bool // see AwaitEveryGroup
 	all          []int       // all indexes into IDs, from 0 to len(IDs)-1
@@ -144,9 +152,9 @@ func (gs *Groups) RemoveEverywhere(ctx context.Context, key string) error {
 }
 
 // Failed logs that a request to a group has failed, at most once a minute for each group. It does
-// not log canceled requests, or conditional writes whose condition did not hold.
+// not log canceled requests, missed votes, or conditional writes whose condition did not hold.
 func (gs *Groups) Failed(group uint32, err error) {
-	if kv.IsConflict(err) || errors.Is(err, context.Canceled) {
+	if kv.IsConflict(err) || errors.Is(err, context.Canceled) || errors.Is(err, errNoVote) {
 		return
 	}
 	message := "a group does not answer or refuses"

@@ -4,8 +4,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"golang.org/x/sync/semaphore"
 )
 
 // StraggleGrace is how long an operation waits for the remaining groups once a majority has
@@ -13,14 +11,6 @@ import (
 // if the answers so far differ. A group that takes longer is marked as lagging, and operations stop
 // waiting for that group until it answers in time again.
 const StraggleGrace = 100 * time.Millisecond
-
-// maxLaggingWrites is the maximum number of writes in flight to a lagging group. Without a limit,
-// the writes to an unresponsive group would keep the data of all uploads in memory.
-//
-// At the limit, a new write waits for a free slot. If it succeeds or fails in the other groups
-// first, it is never sent to the lagging group. Catching up (check.CatchUp) later restores the
-// writes that the group has missed.
-const maxLaggingWrites = 16
 
 // recordHedgeDelay is how long the read of a record waits for the majority that it queried first,
 // before it also queries the remaining groups. A node may have to sync a record to disk before
@@ -38,6 +28,7 @@ type health struct {
 	readOrder ReadOrder
 	groups    []groupHealth
 	usual     atomic.Int64  // moving average of the duration of chunk reads, in nanoseconds; 0 if unknown
+	running   atomic.Int64  // the number of quorum reads and writes whose callers are waiting
 	hedges    chan struct{} // a semaphore with maxHedges slots
 
 	mu sync.Mutex // guards the cost field of each group
@@ -56,9 +47,10 @@ type groupHealth struct {
 	// slowRecords is the time, in Unix nanoseconds, until which the group stays at the end of the
 	// read order for records.
 	slowRecords atomic.Int64
-	trailed     atomic.Int64        // the number of consecutive quorum reads in which the group has trailed
-	trailedAt   atomic.Int64        // when trailed last grew, in Unix nanoseconds
-	writing     *semaphore.Weighted // limits the writes in flight to a lagging group; see maxLaggingWrites
+	trailed     atomic.Int64 // the number of consecutive quorum reads in which the group has trailed
+	trailedAt   atomic.Int64 // when trailed last grew, in Unix nanoseconds
+	answeredAt  atomic.Int64 // when the group last answered in time, in Unix nanoseconds
+	backlog     *backlog
 	// cost is the group's recent read time per byte of a chunk, in microseconds, or 0 if unknown.
 	// It is measured only if the read order is BySpeed.
 	cost float64
@@ -67,7 +59,7 @@ type groupHealth struct {
 func newHealth(groups int, order ReadOrder) *health {
 	h := &health{readOrder: order, groups: make([]groupHealth, groups), hedges: make(chan struct{}, maxHedges)}
 	for i := range h.groups {
-		h.groups[i].writing = semaphore.NewWeighted(maxLaggingWrites)
+		h.groups[i].backlog = newBacklog()
 	}
 	return h
 }
@@ -75,11 +67,8 @@ func newHealth(groups int, order ReadOrder) *health {
 // answeredInTime records that a group has answered before the operation stopped waiting for the
 // group.
 func (h *health) answeredInTime(group int) {
-	// Check the flag before clearing it, because an unconditional store would invalidate the cache
-	// line on every other CPU core.
-	if h.groups[group].lagging.Load() {
-		h.groups[group].lagging.Store(false)
-	}
+	h.groups[group].answeredAt.Store(time.Now().UnixNano())
+	h.groups[group].lagging.Store(false)
 }
 
 // late records that a group has not answered within StraggleGrace.

@@ -171,7 +171,7 @@ func readTail(ctx context.Context, read readFunc, group uint32, key string, know
 // AppendLog appends one or more complete entries to a log in a majority of the groups. A group may
 // execute the append later than the others, or twice.
 func (gs *Groups) AppendLog(ctx context.Context, key string, flags uint64, ts format.Timestamp, data []byte) error {
-	return gs.Write(ctx, func(ctx context.Context, g uint32) error {
+	return gs.Write(ctx, len(data), func(ctx context.Context, g uint32) error {
 		return gs.Store.Write(ctx, g, key, kv.Write{
 			Data: [][]byte{data}, Timestamp: ts, Flags: flags, Append: true,
 		})

@@ -45,20 +45,24 @@ func (gs *Groups) SaveGapMarks(ctx context.Context) error {
 		if missed == counts.marked.Load() {
 			continue
 		}
-		old, err := gs.ReadRecord(ctx, gapMarkName(g))
-		if err != nil {
-			return err
-		}
-		version := gs.Clock.Next()
-		if old != nil {
-			version = max(version, old.Timestamp.Next())
-		}
-		if err := gs.writeGapMark(ctx, g, format.StateLive, version); err != nil {
+		if err := gs.saveGapMark(ctx, g); err != nil {
 			return err
 		}
 		counts.marked.Store(missed)
 	}
 	return nil
+}
+
+func (gs *Groups) saveGapMark(ctx context.Context, group uint32) error {
+	old, err := gs.ReadRecord(ctx, gapMarkName(group))
+	if err != nil {
+		return err
+	}
+	version := gs.Clock.Next()
+	if old != nil {
+		version = max(version, old.Timestamp.Next())
+	}
+	return gs.writeGapMark(ctx, group, format.StateLive, version)
 }
 
 // ClearGapMarks deletes the given marks, except those that have been renewed.

@@ -15,8 +15,6 @@ import (
 // decided. The request to that group is still running.
 var errPending = errors.New("still waiting for an answer")
 
-var errLagging = errors.New("the write was skipped because too many writes to this group are in flight; the replica is repaired later")
-
 // Answer is the result of a read from one group. The callback that performs the read must report a
 // missing key in Value and not as an error, because "not found" is an answer that counts toward the
 // quorum.
@@ -76,6 +74,8 @@ func askOnce[T any](
 ) (good []Answer[T], failed []error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	gs.health.running.Add(1)
+	defer gs.health.running.Add(-1)
 	ch := make(chan Answer[T], len(gs.IDs))
 	race := newRace(gs.health)
 	begin := func(groups []int) {
@@ -171,10 +171,23 @@ func askOnce[T any](
 // Write performs a quorum write by calling write for every group. Once Groups.Need groups have
 // succeeded, it waits up to StraggleGrace for the remaining groups, and then returns nil. It
 // returns a *Error as soon as a quorum is impossible. Canceling ctx ends the wait, but not the
-// writes. If done is not nil, it is called when the last request has ended, which may be after
-// Write has returned.
-func (gs *Groups) Write(ctx context.Context, write func(ctx context.Context, group uint32) error, done func()) error {
-	return gs.writeParts(ctx, 1, func(ctx context.Context, group uint32, errs []error) { errs[0] = write(ctx, group) }, done)[0]
+// writes. The argument size is the number of bytes that the write keeps in memory. If done is not
+// nil, it is called when the last request has ended, which may be after Write has returned.
+func (gs *Groups) Write(ctx context.Context, size int, write func(ctx context.Context, group uint32) error, done func()) error {
+	return gs.write(ctx, ordinaryWrite, size, write, done)
+}
+
+// writeKind determines what happens if a group does not get a write.
+type writeKind int
+
+const (
+	ordinaryWrite writeKind = iota // The miss is counted, and the writer entry covers it after a crash.
+	readRepair                     // The miss is counted, but a process that only reads has no entry.
+	bookkeeping                    // Nothing happens, because a vote or a writer entry needs no copy.
+)
+
+func (gs *Groups) write(ctx context.Context, kind writeKind, size int, write func(ctx context.Context, group uint32) error, done func()) error {
+	return gs.writeParts(ctx, kind, 1, size, func(ctx context.Context, group uint32, errs []error) { errs[0] = write(ctx, group) }, done)[0]
 }
 
 // partWrite is the outcome of one of the writes in a batch; see writeParts.
@@ -187,7 +200,10 @@ type partWrite struct {
 // send the entire batch to one group, and store the error of each part in errs. Each part needs its
 // own quorum, and different parts may reach a quorum with different groups. writeParts blocks until
 // the outcome of every part is known.
-func (gs *Groups) writeParts(ctx context.Context, n int, sendBatch func(ctx context.Context, group uint32, errs []error), done func()) []error {
+func (gs *Groups) writeParts(
+	ctx context.Context, kind writeKind, n, size int,
+	sendBatch func(ctx context.Context, group uint32, errs []error), done func(),
+) []error {
 	if len(gs.IDs) == 1 {
 		errs := make([]error, n)
 		sendBatch(ctx, gs.IDs[0], errs)
@@ -207,6 +223,11 @@ func (gs *Groups) writeParts(ctx context.Context, n int, sendBatch func(ctx cont
 		}
 		return slices.Repeat([]error{err}, n)
 	}
+	if kind == ordinaryWrite {
+		gs.beginWriting(ctx)
+	}
+	gs.health.running.Add(1)
+	defer gs.health.running.Add(-1)
 	type result struct {
 		group int
 		errs  []error // the group's error for each write of the batch
@@ -231,7 +252,7 @@ func (gs *Groups) writeParts(ctx context.Context, n int, sendBatch func(ctx cont
 		one := func(i int) {
 			kv.GrowStack()
 			errs := make([]error, n)
-			leave, err := gs.queue(undecided, i)
+			leave, err := gs.queue(ctx, undecided, i, size)
 			if err == nil {
 				sendBatch(ctx, gs.IDs[i], errs)
 				leave()
@@ -241,7 +262,7 @@ func (gs *Groups) writeParts(ctx context.Context, n int, sendBatch func(ctx cont
 					errs[part] = err
 				}
 				if errs[part] != nil {
-					gs.writeFailed(i, errs[part])
+					gs.writeFailed(kind, i, errs[part])
 				}
 			}
 			outcome[i] = errs
@@ -252,7 +273,9 @@ func (gs *Groups) writeParts(ctx context.Context, n int, sendBatch func(ctx cont
 		}
 		one(0)
 		all.Wait()
-		gs.missed(outcome)
+		if kind != bookkeeping {
+			gs.missed(outcome)
+		}
 		if done != nil {
 			done()
 		}
@@ -314,22 +337,6 @@ func (gs *Groups) writeParts(ctx context.Context, n int, sendBatch func(ctx cont
 }
 
 func isError(err error) bool { return err != nil }
-
-// queue admits a write to a group. If the group is lagging and already has maxLaggingWrites writes
-// in flight, queue waits until one of them has finished. The context "undecided" ends when the new
-// write no longer needs this group's answer, and queue then stops waiting and returns errLagging.
-// On success, the caller must call leave when its write has finished.
-func (gs *Groups) queue(undecided context.Context, group int) (leave func(), err error) {
-	h := &gs.health.groups[group]
-	switch {
-	case h.writing.TryAcquire(1):
-	case !h.lagging.Load(), gs.isAwaited(group):
-		return func() {}, nil
-	case h.writing.Acquire(undecided, 1) != nil:
-		return nil, errLagging
-	}
-	return func() { h.writing.Release(1) }, nil
-}
 
 // markLate marks as lagging each group that has not answered yet. It is called when StraggleGrace
 // has expired.

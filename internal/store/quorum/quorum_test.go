@@ -31,7 +31,7 @@ func TestManyWritesOnSlowGroups(t *testing.T) {
 		var all errgroup.Group
 		for range 4 * maxLaggingWrites {
 			all.Go(func() error {
-				return gs.Write(context.Background(), func(context.Context, uint32) error {
+				return gs.Write(context.Background(), 0, func(context.Context, uint32) error {
 					time.Sleep(time.Second)
 					return nil
 				}, nil)

@@ -177,7 +177,7 @@ func (gs *Groups) readRecordFrom(ctx context.Context, p string, want int, enough
 	// Send the read repair also to the groups that did not answer, because they may be stale and
 	// may be needed for the majority. A group that has received a newer version in the meantime is
 	// treated as repaired.
-	err = gs.Write(ctx, func(ctx context.Context, g uint32) error {
+	err = gs.write(ctx, readRepair, len(newest.Raw), func(ctx context.Context, g uint32) error {
 		if have[g] {
 			return nil
 		}

@@ -124,6 +124,11 @@ var table = []*List{
 		Loss:   "a token whose entry is lost looks unused until its next use",
 	},
 	{
+		Prefix: "elliptics-registry:writers", Tolerated: true,
+		Effect: "the crash of a registry may go unnoticed",
+		Loss:   "a group may lack the last writes of a crashed registry until scrub copies them",
+	},
+	{
 		Prefix: "elliptics-registry:damaged", Tolerated: true,
 		Effect: "other damage may be unreported",
 		Loss:   "damage whose entry is lost is reported when it is found again",
