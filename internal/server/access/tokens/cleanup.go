@@ -26,6 +26,12 @@ func (t *Token) pastRetention(now time.Time) bool {
 	return !t.Expires.IsZero() && now.Sub(t.Expires) >= expiredRetention
 }
 
+// awaitsSignIn reports whether a token is kept for its owner's next sign-in. e is its entry in
+// tokensList. A backup has no sign-ins, so a restored token seems to have expired at its creation.
+func (s *Store) awaitsSignIn(t *Token, e format.ListEntry) bool {
+	return t.SignIn && !s.hasExpired(e.Size) && s.opt.Now().Sub(e.Timestamp.Time()) < SignInLifetime
+}
+
 // cleanup limits how often expired tokens are removed.
 type cleanup struct {
 	mu       sync.Mutex
@@ -88,7 +94,7 @@ func (s *Store) removeExpired(ctx context.Context) error {
 		case t == nil:
 			err = s.unlistMissing(ctx, e.Name)
 		case slices.ContainsFunc(reported, func(r Token) bool { return r.ID == e.Name }):
-		case t.pastRetention(now):
+		case t.pastRetention(now) && !s.awaitsSignIn(&t.Token, e):
 			_, err = s.remove(ctx, e.Name)
 		}
 		if err != nil {

@@ -56,7 +56,8 @@ type Token struct {
 	// Only List sets it.
 	Ended bool
 
-	robot teams.RobotID // zero unless the owner is a team's robot
+	robot        teams.RobotID // zero unless the owner is a team's robot
+	awaitsSignIn bool          // the token has ended, but a sign-in would renew it; only List sets it
 }
 
 // ByCommand is the value of Token.By for a token that the command "token create" has created.
@@ -258,8 +259,8 @@ func (s *Store) addGroups(ctx context.Context, t *Token) {
 const maxConcurrentReads = 16
 
 // List returns all tokens, sorted by owner and age. It omits tokens that expired more than a week
-// ago, unless ExpiredInUse returns them. If some tokens cannot be read, it returns the remaining
-// tokens and an error.
+// ago, unless ExpiredInUse returns them, or they await a sign-in after a restore. If some tokens
+// cannot be read, it returns the remaining tokens and an error.
 func (s *Store) List(ctx context.Context) ([]Token, error) {
 	return s.ListOf(ctx, anyOwner)
 }
@@ -269,7 +270,7 @@ func anyOwner(string) bool { return true }
 // ListOf is like List, but reads only the tokens of the selected owners.
 func (s *Store) ListOf(ctx context.Context, selected func(owner string) bool) ([]Token, error) {
 	all, err := s.listAll(ctx, selected)
-	isForgotten := func(t Token) bool { return t.pastRetention(s.opt.Now()) && !s.isNeeded(t, all) }
+	isForgotten := func(t Token) bool { return t.pastRetention(s.opt.Now()) && !t.awaitsSignIn && !s.isNeeded(t, all) }
 	return slices.DeleteFunc(slices.Clone(all), isForgotten), err
 }
 
@@ -310,6 +311,8 @@ func (s *Store) listAll(ctx context.Context, selected func(owner string) bool) (
 			if why, err := s.whyInvalid(gctx, &t.Token); err == nil {
 				t.Ended = why != ""
 			}
+			entry, _ := list.Get(id)
+			t.awaitsSignIn = t.Ended && s.awaitsSignIn(&t.Token, entry)
 			s.addGroups(gctx, &t.Token)
 			found[i] = t
 			return nil
