@@ -41,6 +41,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/logins"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/plan"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/ready"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
@@ -112,6 +113,7 @@ var jsonDocuments = map[string]struct {
 	"rm --free":                      {"", imagecmd.FreeReport{}}, // TestDailyCommandsAreTheSameByURL runs it
 	"export":                         {"export FILE-images", export.ExportReport{}},
 	"import":                         {"", importer.Report{}}, // TestImport runs it
+	"import --logins-only":           {"", logins.Report{}},   // TestImportOfLogins runs it
 	"import-v1":                      {"", importv1.Report{}}, // TestImportV1 runs it
 	"merge":                          {"merge --dry-run", fsck.MergeReport{}},
 	"mirror block":                   {"", mirroradmin.BlockResult{}}, // TestMirror runs this command and the next two

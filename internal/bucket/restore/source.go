@@ -89,9 +89,8 @@ func (opt *SourceOptions) selects(repository string) bool {
 // ErrNoBackup means that the bucket has no snapshots under the given prefix.
 var ErrNoBackup = errors.New("holds no backup of a registry")
 
-// Open reads the catalog of a snapshot, and lists the blobs. The caller must close the Source.
-func Open(ctx context.Context, b *layout.Bucket, opt SourceOptions) (_ *Source, err error) {
-	ctx = s3.WithBackoff(ctx)
+// readHistory lists the snapshots, and fails with ErrNoBackup if there are none.
+func readHistory(ctx context.Context, b *layout.Bucket) (*layout.History, error) {
 	if _, err := b.ID(ctx); err != nil && !errors.Is(err, layout.ErrDamaged) {
 		return nil, err // The bucket is unreachable, or has a newer format.
 	}
@@ -101,6 +100,16 @@ func Open(ctx context.Context, b *layout.Bucket, opt SourceOptions) (_ *Source, 
 	}
 	if len(h.Entries) == 0 {
 		return nil, fmt.Errorf("%s %w; check the prefix", b, ErrNoBackup)
+	}
+	return h, nil
+}
+
+// Open reads the catalog of a snapshot, and lists the blobs. The caller must close the Source.
+func Open(ctx context.Context, b *layout.Bucket, opt SourceOptions) (_ *Source, err error) {
+	ctx = s3.WithBackoff(ctx)
+	h, err := readHistory(ctx, b)
+	if err != nil {
+		return nil, err
 	}
 	candidates, err := opt.candidates(ctx, b, h)
 	if err != nil {

@@ -65,6 +65,12 @@ Imported tags count as just pushed, so they can displace others under a retentio
 The command then warns, also with --dry-run. A tag that a rule has deleted here returns
 with its earlier rank instead.
 
+With --logins-only, the command restores no images, but the accounts, teams, and tokens
+from an export or from a bucket's newest snapshot, as a failover needs. From a bucket, it
+also applies the revocations, and restores the approved exceptions. It names each login
+that it skips, such as one that this registry has removed, and then exits with status 1.
+It also lists the logins that exist only here, or that differ from the source.
+
 Without SOURCE, the command converts the registry's own storage in place from the layout
 of CNCF Distribution, which the storage driver uses. Layers are not copied. The
 conversion cannot be undone, so copy the data first.` + cli.ExitHelp
@@ -73,6 +79,7 @@ const importExamples = `  elliptics-registry import https://harbor.example.com s
   elliptics-registry import /var/lib/registry --dry-run
   elliptics-registry import backup/2026-12-20T03-00-00Z team/app
   elliptics-registry import s3://images/production team/app --at 2026-12-20T09:00
+  elliptics-registry import s3://images-hq/production --logins-only
   elliptics-registry import image.tar team/app
   elliptics-registry import --config config.yml`
 
@@ -87,6 +94,8 @@ type importFlags struct {
 	registry registryFlags
 	choice   restore.Choice
 	tokens   bool
+
+	loginsOnly bool
 }
 
 // Import returns the command "import".
@@ -98,6 +107,9 @@ func Import() *cobra.Command {
 		Long:    importHelp,
 		Example: importExamples,
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
+			if f.loginsOnly {
+				return f.importLogins(cmd, args)
+			}
 			isBucket := len(args) > 0 && s3.IsURL(args[0])
 			if !isBucket && f.choice != (restore.Choice{}) {
 				return cli.Usagef("--at and --snapshot need a bucket as the SOURCE, as in s3://images/production; to select a dated export, name its directory")
@@ -124,6 +136,7 @@ func Import() *cobra.Command {
 	fs.BoolVarP(&f.options.DryRun, "dry-run", "d", false, "only list what would be imported")
 	fs.BoolVar(&f.options.Verify, "verify", false, "read and verify the whole source, including what this registry already has")
 	fs.BoolVar(&f.tokens, "tokens", false, "also restore tokens, accounts, and teams that were not revoked; only use this if nobody could have modified the backup")
+	fs.BoolVar(&f.loginsOnly, "logins-only", false, "restore only tokens, accounts, teams, and approved exceptions, as for a failover; only use this if nobody could have modified the backup")
 	choiceVars(fs, &f.choice)
 	cli.JobsVar(fs, &f.options.Jobs)
 	return cmd

@@ -30,6 +30,14 @@ func parseAccountChange(value []byte) (c AccountChange, user string, ok bool) {
 	return AccountChange(change), user, ok
 }
 
+// RemovedUser returns the user whose removal a value in db.RevocationsList records, or "".
+func RemovedUser(value []byte) string {
+	if change, user, _ := parseAccountChange(value); change == AccountRemoved {
+		return user
+	}
+	return ""
+}
+
 // describe names the change in a sentence.
 func (c AccountChange) describe(subject string) string {
 	team, member, _ := strings.Cut(subject, " ")
@@ -47,8 +55,8 @@ func (c AccountChange) describe(subject string) string {
 	}
 }
 
-// command returns the command that repeats the change in another copy of the registry.
-func (c AccountChange) command(subject string) string {
+// Command returns the command that repeats the change in another copy of the registry.
+func (c AccountChange) Command(subject string) string {
 	team, member, _ := strings.Cut(subject, " ")
 	switch c {
 	case TeamRemoved:

@@ -31,7 +31,7 @@ type Revoke func(ctx context.Context, id string) error
 
 // HoldsDecisions reports whether the facts of the named kind are decisions.
 func HoldsDecisions(name string) bool {
-	return name == Purges.Name || name == Blocks.Name || name == revocations.Name || name == withdrawals.Name || name == Findings.Name
+	return name == Purges.Name || name == Blocks.Name || name == Revocations.Name || name == withdrawals.Name || name == Findings.Name
 }
 
 // DecisionOf returns the decision in a line of a backup, or nil if the line holds no valid one.
@@ -82,7 +82,7 @@ func (r revocation) Apply(ctx context.Context, store *images.Store, revoke Revok
 	if err := revoke(ctx, string(r.Entry.Name)); err != nil {
 		return err
 	}
-	return loadOne(ctx, store, revocations, r.Line)
+	return loadOne(ctx, store, Revocations, r.Line)
 }
 
 type withdrawal struct {

@@ -17,13 +17,12 @@ var (
 		Keys: []string{"token:", db.TokensList, db.AccountsList, db.TeamsList}, Treatment: AsFacts, Name: "tokens", Codec: tokenCodec, FromNewest: true,
 		InMixedParts: func(l *statefile.Line) bool { return l.Token != nil },
 	}
-	Exceptions = &Kind{Keys: []string{db.ExceptionsList}, Treatment: AsFacts, Name: "exceptions", Codec: copyLists(once), FromNewest: true, OnlyNewest: true}
-	Findings   = &Kind{Keys: []string{"scan:", "scans:"}, Treatment: AsFacts, Name: "findings", Codec: findingCodec, Hourly: true, OfScans: true, FromNewest: true}
+	Revocations = &Kind{Keys: []string{db.RevocationsList}, Treatment: AsFacts, Name: "token-revocations", Codec: copyLists(once), FromNewest: true}
+	Exceptions  = &Kind{Keys: []string{db.ExceptionsList}, Treatment: AsFacts, Name: "exceptions", Codec: copyLists(once), FromNewest: true, OnlyNewest: true}
+	Findings    = &Kind{Keys: []string{"scan:", "scans:"}, Treatment: AsFacts, Name: "findings", Codec: findingCodec, Hourly: true, OfScans: true, FromNewest: true}
 )
 
 var listings = &Kind{Keys: []string{db.CatalogList, "manifests:", "tags:"}, Treatment: Derived}
-
-var revocations = &Kind{Keys: []string{db.RevocationsList}, Treatment: AsFacts, Name: "token-revocations", Codec: copyLists(once), FromNewest: true}
 
 var withdrawals = &Kind{Keys: []string{db.WithdrawalsList}, Treatment: AsFacts, Name: "exception-withdrawals", Codec: copyLists(once), FromNewest: true}
 
@@ -34,7 +33,7 @@ var table = []*Kind{
 	Purges,
 	Blocks,
 	{Keys: []string{db.DelayedList}, Treatment: AsFacts, Name: "delayed-tags", Codec: copyLists(once), FromNewest: true},
-	revocations,
+	Revocations,
 	Tokens,
 	{Keys: []string{"token-uses:"}, Treatment: AsFacts, Name: "token-uses", Codec: copyLists(once), Hourly: true},
 	{

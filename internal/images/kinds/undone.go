@@ -78,7 +78,7 @@ func accountChangesSince(ctx context.Context, store *images.Store, since time.Ti
 	commands := make(map[string]string)
 	for e := range list.All() {
 		if change, user, ok := parseAccountChange(e.Value); ok && !e.Timestamp.Time().Before(since) {
-			commands[e.Name] = change.command(user)
+			commands[e.Name] = change.Command(user)
 		}
 	}
 	return commands, err

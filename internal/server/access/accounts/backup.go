@@ -44,22 +44,48 @@ func IsSaved(stored []byte) bool {
 	return json.Unmarshal(stored, &a) == nil && a.Version == savedVersion && a.Account != ""
 }
 
+const errDamagedBackup InvalidError = "an account in the backup is damaged"
+
+func decodeSaved(stored []byte) (a saved, err error) {
+	hasBadID := func(e entry) bool { return len(e.ID) != idLength }
+	if json.Unmarshal(stored, &a) != nil || htpasswd.CheckName(a.Account) != nil || slices.ContainsFunc(a.Entries, hasBadID) {
+		return saved{}, errDamagedBackup
+	}
+	return a, nil
+}
+
+// Decode returns an account that Save has encoded, or fails with an InvalidError.
+func Decode(stored []byte) (*Account, error) {
+	decoded, err := decodeSaved(stored)
+	if err != nil {
+		return nil, err
+	}
+	a := accountOf(decoded.Account, decoded.Entries, func(string) bool { return false })
+	if a == nil {
+		return nil, errDamagedBackup
+	}
+	return a, nil
+}
+
 // Restore stores the entries of a saved account that the registry neither has nor has ended, and
 // reports whether there were any. It fails with an InvalidError if the data is invalid.
 func (s *Store) Restore(ctx context.Context, stored []byte) (restored bool, err error) {
-	var a saved
-	hasBadID := func(e entry) bool { return len(e.ID) != idLength }
-	if json.Unmarshal(stored, &a) != nil || htpasswd.CheckName(a.Account) != nil || slices.ContainsFunc(a.Entries, hasBadID) {
-		return false, InvalidError("an account in the backup is damaged")
+	a, err := decodeSaved(stored)
+	if err != nil {
+		return false, err
 	}
+	return s.restore(ctx, a.Account, a.Entries)
+}
+
+func (s *Store) restore(ctx context.Context, user string, entries []entry) (restored bool, err error) {
 	lists, err := s.records.ListAll(ctx, db.AccountsList, db.RevocationsList)
 	if err != nil {
 		return false, err
 	}
 	existing, revoked := lists[0], lists[1]
-	missing := slices.DeleteFunc(a.Entries, func(e entry) bool {
-		return existing.Has(e.key(a.Account)) || revoked.Has(e.ID) || revoked.Has(e.Account)
+	missing := slices.DeleteFunc(entries, func(e entry) bool {
+		return existing.Has(e.key(user)) || revoked.Has(e.ID) || revoked.Has(e.Account)
 	})
-	err = s.add(ctx, a.Account, missing...)
+	err = s.add(ctx, user, missing...)
 	return err == nil && len(missing) > 0, err
 }

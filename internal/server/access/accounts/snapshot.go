@@ -34,11 +34,13 @@ func (s *Snapshot) entriesOf(user string) (entries []entry) {
 }
 
 // Find returns the account with a name, or nil. Of concurrent invitations, the newest counts.
-func (s *Snapshot) Find(name string) *Account {
-	entries := s.entriesOf(name)
+func (s *Snapshot) Find(name string) *Account { return accountOf(name, s.entriesOf(name), s.hasEnded) }
+
+// accountOf returns the account that the entries of a user form, or nil.
+func accountOf(name string, entries []entry, hasEnded func(id string) bool) *Account {
 	a := &Account{Name: name}
 	for _, e := range entries {
-		if e.Kind == invitationEntry && !s.hasEnded(e.ID) && e.Created.After(a.invitation.Created) {
+		if e.Kind == invitationEntry && !hasEnded(e.ID) && e.Created.After(a.invitation.Created) {
 			a.invitation = e
 		}
 	}
@@ -51,12 +53,12 @@ func (s *Snapshot) Find(name string) *Account {
 		case e.Account != id:
 		case e.Kind == passwordEntry && e.Number > a.password.Number:
 			a.password = e
-		case e.Kind == membershipEntry && !s.hasEnded(e.ID):
+		case e.Kind == membershipEntry && !hasEnded(e.ID):
 			a.memberships = append(a.memberships, e)
 		}
 	}
 	// An older copy of the registry can know that a password has ended, but lack its successor.
-	isReplaced := s.hasEnded(passwordID(id, a.password.Number))
+	isReplaced := hasEnded(passwordID(id, a.password.Number))
 	if isReplaced {
 		a.password.Hash = ""
 	}

@@ -97,14 +97,25 @@ func (t saved) isValid() bool {
 	return !slices.ContainsFunc(t.Entries, hasBadID) && !slices.ContainsFunc(t.Entries[1:], isBadMember)
 }
 
+func decodeSaved(stored []byte) (t saved, err error) {
+	if json.Unmarshal(stored, &t) != nil || !t.isValid() {
+		return saved{}, InvalidError("a team in the backup is damaged")
+	}
+	return t, nil
+}
+
 // Restore stores the entries of a saved team that the registry neither has nor has ended, and
 // reports whether there were any. It fails with an InvalidError if the data is invalid, and with
 // statefile.ErrNameTaken if another team has the name.
 func (s *Store) Restore(ctx context.Context, stored []byte) (restored bool, err error) {
-	var t saved
-	if json.Unmarshal(stored, &t) != nil || !t.isValid() {
-		return false, InvalidError("a team in the backup is damaged")
+	t, err := decodeSaved(stored)
+	if err != nil {
+		return false, err
 	}
+	return s.restore(ctx, t)
+}
+
+func (s *Store) restore(ctx context.Context, t saved) (restored bool, err error) {
 	lists, err := s.records.ListAll(ctx, db.TeamsList, db.RevocationsList)
 	if err != nil {
 		return false, err

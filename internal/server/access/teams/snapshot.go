@@ -54,21 +54,32 @@ type Snapshot struct {
 
 // newSnapshot decodes the entries with the given IDs, unless they are in an earlier snapshot.
 func newSnapshot(ids []string, list *store.List, earlier *Snapshot) *Snapshot {
-	s := &Snapshot{ids: ids, byName: make(map[string]*Team), policies: make(map[string]*policy.Team)}
-	s.saved = sync.OnceValues(s.encode)
-	s.byMember = sync.OnceValue(s.indexMembers)
 	known := earlier.entriesByID()
-	children := make(map[string][]entry)
+	entries := make([]entry, 0, len(ids))
 	for _, id := range ids {
 		if e := known[id]; e != nil {
-			children[e.Parent] = append(children[e.Parent], *e)
+			entries = append(entries, *e)
 			continue
 		}
 		listed, _ := list.Get(id)
 		var e entry
 		if json.Unmarshal(listed.Value, &e) == nil && e.ID == id {
-			children[e.Parent] = append(children[e.Parent], e)
+			entries = append(entries, e)
 		}
+	}
+	s := snapshotOf(entries)
+	s.ids = ids
+	return s
+}
+
+// snapshotOf returns the teams that the entries form.
+func snapshotOf(entries []entry) *Snapshot {
+	s := &Snapshot{byName: make(map[string]*Team), policies: make(map[string]*policy.Team)}
+	s.saved = sync.OnceValues(s.encode)
+	s.byMember = sync.OnceValue(s.indexMembers)
+	children := make(map[string][]entry)
+	for _, e := range entries {
+		children[e.Parent] = append(children[e.Parent], e)
 	}
 	for _, siblings := range children {
 		slices.SortStableFunc(siblings, func(a, b entry) int { return a.Created.Compare(b.Created) })

@@ -43,6 +43,20 @@ func (s *Store) Save(ctx context.Context, f func(stored []byte) error) error {
 	return accounts.New(s.records).Save(ctx, f)
 }
 
+// Decode returns a token that Save has encoded, or fails with ErrInvalid.
+func Decode(stored []byte) (*Token, error) {
+	t, err := parseToken("of a backup", &format.Record{Inline: stored})
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrInvalid, err)
+	}
+	isHash := len(t.hash) == 64 && strings.Trim(t.hash, "0123456789abcdef") == ""
+	if !isHash || t.For.Name == "" || len(t.For.Name) > maxName || len(stored) > format.InlineLimit {
+		return nil, fmt.Errorf("%w: a token in the backup is damaged", ErrInvalid)
+	}
+	t.ID = t.hash[:idLength]
+	return &t.Token, nil
+}
+
 // Restore stores a token, an account, or a team from the output of Save, unless it exists or is
 // known to have been revoked. It fails with ErrInvalid if the data is invalid.
 func (s *Store) Restore(ctx context.Context, stored []byte) (restored bool, err error) {
@@ -52,18 +66,14 @@ func (s *Store) Restore(ctx context.Context, stored []byte) (restored bool, err 
 	if accounts.IsSaved(stored) {
 		return accounts.New(s.records).Restore(ctx, stored)
 	}
-	rec := &format.Record{State: format.StateLive, Inline: stored}
-	t, err := parseToken("of a backup", rec)
+	t, err := Decode(stored)
 	if err != nil {
-		return false, fmt.Errorf("%w: %w", ErrInvalid, err)
+		return false, err
 	}
-	id := t.hash[:min(len(t.hash), idLength)]
-	if !isID(id) || len(t.hash) != 64 || strings.Trim(t.hash, "0123456789abcdef") != "" || t.For.Name == "" || len(t.For.Name) > maxName || len(stored) > format.InlineLimit {
-		return false, fmt.Errorf("%w: a token in the backup is damaged", ErrInvalid)
-	}
+	id := t.ID
 	ctx, cancel := s.records.Detach(ctx)
 	defer cancel()
-	rec.Name = tokenPrefix + id
+	rec := &format.Record{State: format.StateLive, Name: tokenPrefix + id, Inline: stored}
 	old, err := s.records.Read(ctx, rec.Name)
 	if err != nil {
 		return false, err

@@ -24,7 +24,7 @@ func (s *Store) LockOut(ctx context.Context, user string) error {
 	removal := kinds.AccountRemoved.Of(user)
 	removal = removal[:min(len(removal), format.MaxEntryValue)] // The value only serves messages.
 	// Only the revocation is backed up, whereas earlier versions read only the sign-outs.
-	if err := s.appendRevocation(ctx, lockOutID(user), uint64(cutoff.Unix()), removal); err != nil {
+	if err := s.appendRevocation(ctx, LockOutID(user), uint64(cutoff.Unix()), removal); err != nil {
 		return err
 	}
 	err := s.changeSignOuts(ctx, user, func(ended *storedSignOuts) { ended.endUntil(cutoff) })
@@ -49,9 +49,9 @@ func (s *Store) LockOut(ctx context.Context, user string) error {
 	return nil
 }
 
-// lockOutID names the entry in revokedList that ends a user's sessions. The entry's size is the
-// latest expiry of these sessions.
-func lockOutID(user string) string {
+// LockOutID names the entry in db.RevocationsList that ends a user's sessions. The entry's size is
+// the latest expiry of these sessions.
+func LockOutID(user string) string {
 	id, _ := hashOf("sessions of " + user)
 	return id
 }
@@ -59,7 +59,7 @@ func lockOutID(user string) string {
 // isLockedOut reports whether LockOut has ended a session, possibly in a newer copy of the
 // registry.
 func (s *Store) isLockedOut(ctx context.Context, session access.Session) (bool, error) {
-	id := lockOutID(session.User)
+	id := LockOutID(session.User)
 	if s.withheld != nil && s.withheld(id) {
 		return true, nil
 	}

@@ -66,7 +66,7 @@ func TestLockOutSurvivesARollback(t *testing.T) {
 	list, _ := registries(t, kvtest.NewMem(1), 1, Options{})
 	s, session := list[0], sessionAt("company:sam", began)
 	isWithheld := true
-	s.Withhold(func(id string) bool { return isWithheld && id == lockOutID(session.User) })
+	s.Withhold(func(id string) bool { return isWithheld && id == LockOutID(session.User) })
 	require.True(t, isSignedOut(t, s, session))
 	isWithheld = false
 	require.False(t, isSignedOut(t, s, session))

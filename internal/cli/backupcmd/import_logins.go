@@ -1,0 +1,156 @@
+package backupcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/export"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/restore"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
+	"github.com/elliptics-registry/elliptics-registry/internal/s3"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/logins"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
+)
+
+// checkLoginsUsage rejects the arguments and flags that have no effect with --logins-only.
+func (f *importFlags) checkLoginsUsage(cmd *cobra.Command, args []string) error {
+	if len(args) != 1 {
+		return cli.Usagef("--logins-only needs a bucket or an export as the SOURCE, and takes no REPOSITORY")
+	}
+	isBucket := s3.IsURL(args[0])
+	if !isBucket && cli.HasScheme(args[0]) {
+		return cli.Usagef("a running registry does not reveal its logins; give its bucket, as in s3://images/production, or an export")
+	}
+	if !isBucket && f.choice.Snapshot != "" {
+		return cli.Usagef("--snapshot needs a bucket as the SOURCE")
+	}
+	for _, name := range []string{"at", "include-purged", "jobs", "no-tags", "overwrite", "rate", "tokens", "verify"} {
+		if cli.IsGiven(cmd.Flags(), name) {
+			return cli.Usagef("--%s cannot be combined with --logins-only", name)
+		}
+	}
+	return f.registry.checkUnused()
+}
+
+// importLogins runs "import --logins-only".
+func (f *importFlags) importLogins(cmd *cobra.Command, args []string) error {
+	if err := f.checkLoginsUsage(cmd, args); err != nil {
+		return err
+	}
+	settings, err := f.settings.LoadFor(&f.report)
+	if err != nil {
+		return err
+	}
+	ctx, source := cmd.Context(), args[0]
+	var backup *kinds.Logins
+	if s3.IsURL(source) {
+		backup, err = readLoginsOfBucket(ctx, settings.Config, source, f.choice.Snapshot)
+	} else {
+		backup, err = readLoginsOfExport(ctx, source)
+	}
+	if err != nil {
+		return err
+	}
+	run := logins.Import
+	if f.options.DryRun {
+		run = logins.Preview
+	}
+	var report *logins.Report
+	err = local.WithImages(cmd, settings, func(_ *backend.Storage, store *images.Store) error {
+		return local.WithAudit(settings, f.options.DryRun, &access.Record{Action: "import --logins-only", Source: source}, func() (err error) {
+			report, err = run(ctx, store, backup)
+			return err
+		})
+	})
+	if err != nil {
+		return err
+	}
+	printLogins(f.report.Text(cmd.OutOrStdout()), report, f.report.Quiet)
+	if err := f.report.Write(cmd.OutOrStdout(), report); err != nil {
+		return err
+	}
+	if n := len(report.Skipped); n > 0 {
+		return cli.ProblemsError{Err: fmt.Errorf("cannot import %s for the reasons above; create those again that you need here", cli.Plural(n, "login"))}
+	}
+	return nil
+}
+
+func readLoginsOfBucket(ctx context.Context, c *config.Config, url, branch string) (*kinds.Logins, error) {
+	b, err := options.BucketAt(c, url)
+	if err != nil {
+		return nil, cli.UsageError{Err: err}
+	}
+	backup, err := restore.ReadLogins(ctx, b, branch)
+	if errors.Is(err, layout.ErrDamaged) {
+		return nil, fmt.Errorf("%w; nothing was imported, because an older snapshot could revive removed logins; import an export instead, if you have one", err)
+	}
+	return backup, asChoiceError(err)
+}
+
+func readLoginsOfExport(ctx context.Context, name string) (_ *kinds.Logins, err error) {
+	source, err := export.Open(ctx, export.Newest(name))
+	if err != nil {
+		return nil, cli.UsageError{Err: local.ExplainPermission(err)}
+	}
+	defer func() { err = errors.Join(err, source.Close()) }()
+	backup := new(kinds.Logins)
+	err = statefile.Read(ctx, source, func(l statefile.Line) error {
+		if l.Moment != nil {
+			backup.Time = *l.Moment
+		}
+		backup.Add(&l)
+		return nil
+	})
+	if errors.Is(err, statefile.ErrMissing) {
+		return nil, cli.Usagef(`%s has no logins, because the command "export" has not written it`, name)
+	}
+	return backup, local.ExplainPermission(err)
+}
+
+// printLogins prints the result of an import of logins. If quiet is set, it prints only the skips.
+func printLogins(w io.Writer, r *logins.Report, quiet bool) {
+	if !quiet {
+		printLoginsSummary(w, r)
+		for _, d := range r.Differences {
+			label := "differs from the source"
+			if d.OnlyHere {
+				label = "only here"
+			}
+			fmt.Fprintf(w, "%s: %s; to remove it: %s\n", label, d.Login, d.Command)
+		}
+	}
+	for _, s := range r.Skipped {
+		fmt.Fprintf(w, "skipped: %s, because %s\n", s.Login, s.Reason)
+	}
+}
+
+func printLoginsSummary(w io.Writer, r *logins.Report) {
+	backup := "export"
+	if r.Snapshot != "" {
+		backup = "snapshot " + r.Snapshot
+	}
+	fmt.Fprintf(w, "%s of %s\n", backup, r.Time.Local().Format(time.RFC3339))
+	for _, note := range r.Notes {
+		fmt.Fprintln(w, "note:", note)
+	}
+	applied, restored := "applied", "restored"
+	if r.DryRun {
+		applied, restored = "would apply", "would restore"
+	}
+	fmt.Fprintf(w, "%s %s and %s\n", applied, cli.Plural(r.Revocations, "revocation"), cli.Plural(r.Withdrawals, "withdrawal"))
+	fmt.Fprintf(w, "%s %s, %s, %s, and %s\n", restored,
+		cli.Plural(r.Accounts, "account"), cli.Plural(r.Teams, "team"), cli.Plural(r.Tokens, "token"), cli.Plural(r.Exceptions, "exception"))
+}

@@ -1,0 +1,45 @@
+package kinds
+
+import (
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
+)
+
+// Logins holds the facts of a backup that give clients access, or that end it.
+type Logins struct {
+	Snapshot string // "" for an export
+	Time     time.Time
+	// HasRevocations is false if the backup does not cover revocations, as an export does not.
+	HasRevocations bool
+	// Problems counts the items of any kind that the backup's writer could not read.
+	Problems int
+
+	Tokens                               [][]byte // including accounts and teams
+	Revocations, Exceptions, Withdrawals []*statefile.Line
+}
+
+// HoldsLogins reports whether the facts of the named kind belong in Logins.
+func HoldsLogins(name string) bool {
+	return name == Tokens.Name || name == Revocations.Name || name == Exceptions.Name || name == withdrawals.Name
+}
+
+// Add adds a line of the backup, and reports whether that line belongs in Logins.
+func (l *Logins) Add(line *statefile.Line) bool {
+	switch {
+	case line.Token != nil:
+		l.Tokens = append(l.Tokens, line.Token)
+	case line.Entry == nil:
+		return false
+	case line.Entry.List == db.RevocationsList:
+		l.Revocations = append(l.Revocations, line)
+	case line.Entry.List == db.ExceptionsList:
+		l.Exceptions = append(l.Exceptions, line)
+	case line.Entry.List == db.WithdrawalsList:
+		l.Withdrawals = append(l.Withdrawals, line)
+	default:
+		return false
+	}
+	return true
+}

@@ -1,0 +1,52 @@
+package teams
+
+import (
+	"context"
+	"slices"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// Decode returns the teams in all lines that Save has encoded, or fails with an InvalidError.
+func Decode(lines [][]byte) (*Snapshot, error) {
+	var entries []entry
+	seen := make(map[string]bool) // The parts of a large team repeat their ancestors.
+	for _, line := range lines {
+		t, err := decodeSaved(line)
+		if err != nil {
+			return nil, err
+		}
+		for _, e := range t.Entries {
+			if !seen[e.ID] {
+				seen[e.ID] = true
+				entries = append(entries, e)
+			}
+		}
+	}
+	return snapshotOf(entries), nil
+}
+
+// Merge is like Restore, for a team from Decode. It leaves out the named members.
+func (s *Store) Merge(ctx context.Context, t *Team, without []string) (restored bool, err error) {
+	entries := slices.DeleteFunc(slices.Clone(t.entries), func(e entry) bool { return slices.Contains(without, e.Member) })
+	return s.restore(ctx, saved{Entries: entries})
+}
+
+// DropEnded drops the entries that another registry's revocations have ended, so that they stay
+// ended if damage destroys a revocation.
+func (s *Store) DropEnded(ctx context.Context) error {
+	lists, err := s.records.ListAll(ctx, db.TeamsList, db.RevocationsList)
+	if err != nil {
+		return err
+	}
+	existing, revoked := lists[0], lists[1]
+	ts := s.records.Now()
+	var drops []format.ListEntry
+	for e := range existing.All() {
+		if revoked.Has(e.Name) {
+			drops = append(drops, format.Drop(e.Name, ts))
+		}
+	}
+	return s.write(ctx, db.TeamsList, drops)
+}
