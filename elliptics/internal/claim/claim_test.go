@@ -204,3 +204,16 @@ func TestVisibleRival(t *testing.T) {
 	_, err = Acquire(t.Context(), Self(t.TempDir()), opt)
 	require.NoError(t, err, "the rival uses another directory")
 }
+
+func TestLinksAreNotFollowed(t *testing.T) {
+	for _, name := range []string{ownerFile, challengeFile} {
+		own := Self(t.TempDir())
+		require.NoError(t, os.WriteFile(own.path("other"), []byte("content"), 0o600))
+		require.NoError(t, os.Symlink("other", own.path(name)))
+		acquire(t, own)
+		require.Equal(t, own, readOwner(own.path(ownerFile)))
+		content, err := os.ReadFile(own.path("other"))
+		require.NoError(t, err)
+		require.Equal(t, "content", string(content))
+	}
+}

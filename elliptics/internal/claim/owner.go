@@ -67,8 +67,8 @@ func (o Owner) write(name string, flags int) error {
 		return err
 	}
 	text = append(text, bytes.Repeat([]byte{' '}, recordSize-len(text)%recordSize)...)
-	if err := engine.CheckPlain(o.path(name)); err != nil {
-		return err
+	if info, err := os.Lstat(o.path(name)); err == nil && !info.Mode().IsRegular() {
+		return fmt.Errorf("%s is not a regular file", o.path(name))
 	}
 	f, err := os.OpenFile(o.path(name), os.O_WRONLY|os.O_CREATE|flags, 0o600)
 	if err != nil {
