@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/opencontainers/go-digest"
 
@@ -415,4 +416,17 @@ func (s *Store) referenceReviews(ctx context.Context, repository string, rec *fo
 		lists = append(lists, s.db.ReviewEntries(s.records.Now(), children...))
 	}
 	return lists, nil
+}
+
+// RestorableUntil returns the time until which a deleted manifest is guaranteed to be restorable.
+// It returns the zero time if the manifest is not deleted, or is already erased.
+func (s *Store) RestorableUntil(ctx context.Context, repository string, d digest.Digest) (time.Time, error) {
+	rec, err := s.Records().Read(ctx, db.ManifestKey(repository, d))
+	if err != nil {
+		return time.Time{}, err
+	}
+	if !db.Restorable(rec) {
+		return time.Time{}, nil
+	}
+	return s.db.RestorableUntil(rec), nil
 }

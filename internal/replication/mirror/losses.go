@@ -12,7 +12,6 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
 )
 
@@ -95,7 +94,7 @@ func (m *Mirror) Losses(ctx context.Context, isVisible func(repository string) b
 		loss := noted
 		var canBeSaved bool
 		if loss.IsRemoved {
-			loss.RestorableUntil, err = m.restorableUntil(ctx, loss.Image)
+			loss.RestorableUntil, err = m.RestorableUntil(ctx, loss.Image.Repository, loss.Image.Digest)
 			canBeSaved = loss.RestorableUntil.After(m.Now())
 		} else {
 			canBeSaved, err = m.isCachedAs(ctx, loss.Image)
@@ -124,18 +123,6 @@ func (r *Registries) Losses(ctx context.Context, isVisible func(repository strin
 		isAnyFull = isAnyFull || isFull
 	}
 	return all, isAnyFull, nil
-}
-
-// restorableUntil returns the zero time unless an image is in the trash.
-func (m *Mirror) restorableUntil(ctx context.Context, image images.ImageRef) (time.Time, error) {
-	rec, err := m.Records().Read(ctx, db.ManifestKey(image.Repository, image.Digest))
-	if err != nil {
-		return time.Time{}, err
-	}
-	if !db.Restorable(rec) {
-		return time.Time{}, nil
-	}
-	return m.DB().RestorableUntil(rec), nil
 }
 
 // isCachedAs reports whether an image's tag still points to it, and it has not become a local one.
