@@ -62,8 +62,8 @@ cannot be imported is listed, and makes the exit status 1. So does a REPOSITORY 
 pattern that selects nothing.
 
 Imported tags count as just pushed, so they can displace others under a retention rule.
-The command then warns, also with --dry-run. A tag that a rule has deleted here returns
-with its earlier rank instead.
+The command then warns, and --dry-run names the tags that the import would cost. A tag
+that a rule has deleted here returns with its earlier rank instead.
 
 With --logins-only, the command restores no images, but the accounts, teams, and tokens
 from an export or from a bucket's newest snapshot, as a failover needs. From a bucket, it
