@@ -41,6 +41,7 @@ delete  no       -
 admin   no       -
 `, check(rules, "robot:shop-ci", "shop/app"))
 	require.Equal(t, check(rules, "robot:shop-ci", "shop/app"), check(rules, "keycloak:ann", "shop/app", "--group", "keycloak:shop"))
+	require.Equal(t, check(rules, "robot:shop-ci", "shop/app"), check(rules, "keycloak:ann", "shop/app", "--group", "group:keycloak:shop"))
 	require.Regexp(t, `(?s)pull +yes +shop\npush +no.*delete +no.*admin +no`, check(rules, "anonymous", "shop/app"))
 	require.Regexp(t, `(?s)pull +yes.*push +no.*delete +yes +team\n`, check(rules, "bob", "shop/app"))
 	require.Regexp(t, `(?s)pull +no.*admin +yes +operators`, check(rules, "root", "other"))

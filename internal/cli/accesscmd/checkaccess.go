@@ -67,8 +67,9 @@ a pull is refused, or will be within 14 days. That needs access to the storage.`
 			if user.Name == "anonymous" {
 				user.Name = ""
 			}
-			for _, g := range groups {
-				if !strings.Contains(g, ":") {
+			for i, g := range groups {
+				user.Groups[i] = strings.TrimPrefix(g, "group:") // Rules, teams, and pages have this prefix.
+				if !strings.Contains(user.Groups[i], ":") {
 					return cli.Usagef("--group: bad value %q; expected a group of an issuer, such as keycloak:staff: local groups are in the configuration", g)
 				}
 			}

@@ -110,7 +110,7 @@ func TestSignIn(t *testing.T) {
 	require.Equal(t, "no-store", resp.Header.Get("Cache-Control"))
 	require.Contains(t, body, "company:ann&lt;b&gt;")
 	require.NotContains(t, body, "<b>")
-	require.Contains(t, body, "these groups: <code>company:staff</code>.")
+	require.Contains(t, body, "these groups: <code>group:company:staff</code>.")
 	password := secret.FindString(body)
 	id, err := s.tokens.Login(t.Context(), "ann", password)
 	require.NoError(t, err)

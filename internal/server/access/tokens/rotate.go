@@ -11,7 +11,8 @@ import (
 //
 // It fails with ErrTokenUnknown, or with ErrInvalid if the new token would have other rights.
 func (s *Store) Replacement(ctx context.Context, id string) (Request, error) {
-	unknown := fmt.Errorf(`%w; "token list" shows the IDs`, ErrTokenUnknown) // The ID may be a mistyped secret.
+	// The error omits the ID, which may be a mistyped secret.
+	unknown := fmt.Errorf(`%w; "token list" shows the IDs, and "token create" replaces a revoked token`, ErrTokenUnknown)
 	if !isID(id) {
 		return Request{}, unknown
 	}

@@ -40,4 +40,5 @@ func TestReplacementHasTheSameRights(t *testing.T) {
 	require.ErrorIs(t, err, ErrInvalid)
 	_, err = list[0].Replacement(t.Context(), "0123456789abcdef")
 	require.ErrorIs(t, err, ErrTokenUnknown)
+	require.ErrorContains(t, err, `"token create"`)
 }
