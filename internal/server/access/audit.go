@@ -66,7 +66,11 @@ type Record struct {
 	Repository string        `json:"repository,omitempty"`
 	Tags       []string      `json:"tags,omitempty"`
 	Digest     digest.Digest `json:"digest,omitempty"`
-	Credential string        `json:"credential,omitempty"` // ID of the password or token
+	// Credential identifies the password or token of a login or a denial, or the token that was
+	// created or revoked.
+	Credential string `json:"credential,omitempty"`
+	// Token is the ID of the token with which the client has logged in, or has tried to.
+	Token string `json:"token,omitempty"`
 	// For is the user that the action affects: the owner of the account that was changed, or of the
 	// token that was created or revoked.
 	For    string `json:"for,omitempty"`

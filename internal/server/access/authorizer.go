@@ -54,9 +54,9 @@ type Options struct {
 	// Forwarded returns the unverified client address from a forwarding header, or "". It may be
 	// nil.
 	Forwarded func(r *http.Request) string
-	// Authenticated is called with the user of a request as soon as the credentials are accepted,
-	// even if the request is then denied. It may be nil.
-	Authenticated func(r *http.Request, user string)
+	// Authenticated is called with the identity of a request as soon as the credentials are
+	// accepted, even if the request is then denied. It may be nil.
+	Authenticated func(r *http.Request, id Identity)
 	// Refused is called with the reason why a request's credentials or permissions were not
 	// sufficient. The reason contains no secret, but may say more than the response. Refused may be
 	// nil.
@@ -92,7 +92,7 @@ const loginAuditInterval = time.Hour
 // New returns an Authorizer.
 func New(opt Options) *Authorizer {
 	if opt.Authenticated == nil {
-		opt.Authenticated = func(*http.Request, string) {}
+		opt.Authenticated = func(*http.Request, Identity) {}
 	}
 	if opt.Refused == nil {
 		opt.Refused = func(*http.Request, string) {}
@@ -215,7 +215,7 @@ func (a *Authorizer) checkHeader(r *http.Request, grace time.Duration) (s authen
 			err = a.check(r.Context(), s.Identity)
 		}
 		if err == nil {
-			a.opt.Authenticated(r, s.Name)
+			a.opt.Authenticated(r, s.Identity)
 		}
 		return s, err
 	}
@@ -232,7 +232,7 @@ func (a *Authorizer) login(r *http.Request, user, password string) (Identity, er
 	at := a.logins.sum(from.address, user, password)
 	found, known := a.logins.get(at)
 	if known && time.Since(found.at) < loginAuditInterval && a.check(ctx, found.id) == nil {
-		a.opt.Authenticated(r, found.id.Name)
+		a.opt.Authenticated(r, found.id)
 		return found.id, nil
 	}
 	id, err := a.askSources(ctx, user, password)
@@ -243,16 +243,20 @@ func (a *Authorizer) login(r *http.Request, user, password string) (Identity, er
 	}
 	switch {
 	case err == nil:
-		a.opt.Authenticated(r, id.Name)
+		a.opt.Authenticated(r, id)
 		a.logins.put(at, login{id, time.Now()})
-		a.audit(r, Record{Action: ActionLogin, User: id.Name, Credential: id.Credential})
+		a.audit(r, Record{Action: ActionLogin, User: id.Name, Credential: id.Credential, Token: TokenID(id.Credential)})
 	case errors.Is(err, ErrRefused):
 		// Rate-limit the audit records for unknown users, so that anonymous clients cannot fill the
 		// disk.
 		seen := from.buckets("refused", perClient)
 		if id.Name != "" || a.refused.wait(seen) == 0 {
 			a.refused.add(seen)
-			a.audit(r, Record{Action: ActionLogin, User: id.Name, Denied: true, Reason: err.Error()})
+			record := Record{Action: ActionLogin, User: id.Name, Denied: true, Reason: err.Error()}
+			if explained, ok := errors.AsType[*ExplainedRefusal](err); ok {
+				record.Token = explained.Token
+			}
+			a.audit(r, record)
 		}
 		if id.Name != "" { // An unknown name is not logged, because it may be a password.
 			err = fmt.Errorf("%s: %w", id.Name, err)
@@ -387,7 +391,7 @@ func (a *Authorizer) authorizeExternally(r *http.Request, access []api.Access) (
 		err = &api.Refusal{Status: http.StatusForbidden, Message: "the token is for a user with a colon in its name, which is reserved for robots and issuers"}
 	}
 	if err == nil {
-		a.opt.Authenticated(r, s.Name)
+		a.opt.Authenticated(r, s.Identity)
 	}
 	return s, err
 }
@@ -446,7 +450,7 @@ func (a *Authorizer) deny(r *http.Request, s authentication, access []api.Access
 		reason, with = reason+"; "+s.GroupsProblem, "; "+s.GroupsProblem
 	}
 	if s.header && want.Type == "repository" {
-		a.audit(r, Record{Action: want.Action, Denied: true, User: s.Name, Repository: want.Name, Credential: s.Credential, Reason: reason})
+		a.audit(r, Record{Action: want.Action, Denied: true, User: s.Name, Repository: want.Name, Credential: s.Credential, Token: TokenID(s.Credential), Reason: reason})
 	}
 	if s.Name == "" && (a.opt.External == nil || !s.header) {
 		err := errScheme

@@ -36,6 +36,18 @@ func (id Identity) ByPassword() bool {
 	return strings.HasPrefix(id.Credential, passwordPrefix) || accounts.IsCredential(id.Credential)
 }
 
+// TokenPrefix precedes the token's ID in the Identity.Credential of a client that has logged in
+// with a robot token or a personal token.
+const TokenPrefix = "token:"
+
+// TokenID returns the ID of the token that an Identity.Credential names, or "" for other logins.
+func TokenID(credential string) string {
+	if id, ok := strings.CutPrefix(credential, TokenPrefix); ok {
+		return id
+	}
+	return ""
+}
+
 // PersonPrefix is the prefix of the Identity.Credential of a user who has signed in with an OIDC
 // issuer.
 const PersonPrefix = "person:"
@@ -78,6 +90,7 @@ var (
 type ExplainedRefusal struct {
 	Message string // for the client
 	Detail  string // only for the logs; may be ""
+	Token   string // the ID of the refused token, for the audit log; may be ""
 }
 
 func (e *ExplainedRefusal) Error() string {

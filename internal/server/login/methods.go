@@ -140,7 +140,7 @@ func newAuthorizer(methods *Methods, stored *tokens.Store, parts Options) *acces
 		ID:            func(r *http.Request) string { return observe.ExchangeOf(r).ID },
 		Forwarded:     parts.Proxies.Unconfirmed,
 		Refused:       func(r *http.Request, reason string) { observe.ExchangeOf(r).Refused = reason },
-		Authenticated: func(r *http.Request, user string) { observe.ExchangeOf(r).User = user },
+		Authenticated: func(r *http.Request, id access.Identity) { observe.ExchangeOf(r).SetIdentity(id) },
 		Lapsed:        func(r *http.Request, user string) { observe.ExchangeOf(r).FormerUser = user },
 	}
 	opt.Realm = "elliptics-registry"

@@ -74,14 +74,14 @@ func (s *Sessions) Viewer(r *http.Request) *access.Viewer {
 		v.BySignIn = strings.HasPrefix(id.Credential, access.PersonPrefix)
 		v.ByPassword = id.ByPassword()
 		v.HasAccount = accounts.IsCredential(id.Credential)
-		v.ByToken = id.Limits != nil || strings.HasPrefix(id.Credential, tokens.CredentialPrefix)
+		v.ByToken = id.Limits != nil || access.TokenID(id.Credential) != ""
 		v.Manages = s.authorizer.Manages(id)
 	case isStranger:
 		v.Why = cmp.Or(v.Why, whyOnlyLocal(r))
 		v.WhyNoRelease = cmp.Or(v.WhyNoRelease, whyOnlyLocal(r))
 	}
 	if v.Name != "" {
-		observe.ExchangeOf(r).User = v.Name
+		observe.ExchangeOf(r).SetIdentity(id)
 	}
 	isRefused := func(action string) bool {
 		if action == access.Push { // The pages show quotas to those who normally may push.

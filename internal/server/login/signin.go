@@ -78,7 +78,7 @@ func newSignIn(issuers *oidc.Source, a *access.Authorizer, stored *tokens.Store,
 		OnToken: func(r *http.Request, t tokens.Token) {
 			x := observe.ExchangeOf(r)
 			x.User = t.By
-			opt.Audit.Write(access.Record{Action: access.ActionTokenCreate, User: t.By, Client: x.Client, Request: x.ID, Credential: t.Credential(), For: t.For.Name})
+			opt.Audit.Write(x.Attribute(access.Record{Action: access.ActionTokenCreate, User: t.By, Credential: t.Credential(), For: t.For.Name}))
 		},
 	})
 }

@@ -27,6 +27,9 @@ func (l AccessLog) Ended(x *Exchange) {
 		slog.Int("status", x.Status), slog.Int64("in", x.In), slog.Int64("out", x.Out),
 		slog.Float64("seconds", float64(x.Took.Round(10*time.Microsecond).Microseconds())/1e6), slog.String("agent", x.Request.UserAgent()),
 	}
+	if x.Token != "" {
+		attrs = append(attrs, slog.String("token", x.Token))
+	}
 	if strings.Contains(x.Request.URL.RawQuery, "ns=") {
 		if ns := x.Request.URL.Query().Get("ns"); ns != "" {
 			attrs = append(attrs, slog.String("ns", ns))

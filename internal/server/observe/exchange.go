@@ -9,6 +9,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -21,6 +22,7 @@ type Exchange struct {
 	Route      string // the kind of path, such as "manifest" or "blob"
 	Repository string // "" if there is none
 	User       string // "" without authentication
+	Token      string // the ID of the token with which User has logged in, or ""
 	Refused    string // why the credentials or permissions were not sufficient, or ""
 	Began      time.Time
 	// FormerUser is the owner of credentials that were refused although they are genuine, or "".
@@ -46,6 +48,20 @@ type Exchange struct {
 	Broken  bool  // the handler has aborted the response, although the client was still reading
 	Err     error // why the registry API has failed the request, or nil
 	Source  Source
+}
+
+// SetIdentity records who has sent the request.
+func (x *Exchange) SetIdentity(id access.Identity) {
+	x.User = id.Name
+	x.Token = access.TokenID(id.Credential)
+}
+
+// Attribute returns an audit record with the address, the ID, and the token of the request.
+func (x *Exchange) Attribute(record access.Record) access.Record {
+	record.Client = x.Client
+	record.Request = x.ID
+	record.Token = x.Token
+	return record
 }
 
 // Source says where a pull-through cache has found the content of a response.

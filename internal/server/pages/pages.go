@@ -18,6 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/people"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/auditsearch"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/copier"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/login"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
@@ -41,9 +42,7 @@ func New(h *registry.Registry, gatedAPI http.Handler, state *ready.Readiness, m 
 		Status: m.Check, RecentStatus: m.Recent, Running: runningOptions(h), Waiting: h.Waiting,
 		Mirror: h.MirrorOperator(), Commands: commandOperator(h), SetDismissed: h.Storage.SetDismissed,
 		Audit: func(r *http.Request, record access.Record) {
-			x := observe.ExchangeOf(r)
-			record.Client, record.Request = x.Client, x.ID
-			h.Audit.Write(record)
+			h.Audit.Write(observe.ExchangeOf(r).Attribute(record))
 		},
 	}
 	opt.Copier = &copier.Copier{API: gatedAPI, Prefix: h.Settings.Config.HTTP.Prefix, Images: h.Images, PullRules: h.PullRules}
@@ -70,12 +69,12 @@ func New(h *registry.Registry, gatedAPI http.Handler, state *ready.Readiness, m 
 	if h.Authorizer != nil {
 		opt.Tokens = h.Tokens
 		opt.PublicURL = h.Authorizer.PublicURL
-		opt.Events = auditPage{h.Audit}.events
 	}
 	opt.Teams = h.Tokens.Teams()
 	opt.TeamRetention = h.TeamRetention
 	opt.Issuers = people.IssuersOf(h.Settings.Config)
 	opt.AuditLog = h.Audit
+	opt.AuditSearch = newAuditSearch(h, log)
 	opt.Machine, _ = os.Hostname() // Without a name, the page says "this machine".
 	if users := h.Logins.Users; users != nil {
 		opt.Users = users.File.Names
@@ -85,6 +84,19 @@ func New(h *registry.Registry, gatedAPI http.Handler, state *ready.Readiness, m 
 		opt.Host = h.PublicURL.Host
 	}
 	return web.New(opt)
+}
+
+// newAuditSearch returns the search of the audit log. In a cluster, it also answers the searches of
+// the other members from now on.
+func newAuditSearch(h *registry.Registry, log *slog.Logger) *auditsearch.Searcher {
+	s := &auditsearch.Searcher{Log: h.Audit, Logger: log}
+	if c := h.Storage.Cluster; c != nil {
+		s.Members = c
+		c.ServeAudit(s.Answer)
+	} else {
+		s.HasUnknownPeers = h.Storage.Node == nil
+	}
+	return s
 }
 
 // describeStorage returns the state of the storage for the web pages.

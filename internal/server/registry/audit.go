@@ -16,15 +16,13 @@ func audit(to *access.Audit, r *http.Request, e api.Event) {
 		return
 	}
 	x := observe.ExchangeOf(r)
-	to.Write(access.Record{
-		Action: e.Action, User: e.User, Client: x.Client, Repository: e.Repository, Tags: e.Tags, Digest: e.Digest, From: x.CopySource, Rule: e.Rule, Request: x.ID,
-	})
+	to.Write(x.Attribute(access.Record{Action: e.Action, User: e.User, Repository: e.Repository, Tags: e.Tags, Digest: e.Digest, From: x.CopySource, Rule: e.Rule}))
 }
 
 // auditRefusal writes an audit record for a request that a policy has forbidden.
 func auditRefusal(to *access.Audit, r *http.Request, e api.Event, reason string) {
 	x := observe.ExchangeOf(r)
-	to.Write(access.Record{Action: e.Action, Denied: true, User: e.User, Client: x.Client, Repository: e.Repository, Tags: e.Tags, Digest: e.Digest, Reason: reason, Request: x.ID})
+	to.Write(x.Attribute(access.Record{Action: e.Action, Denied: true, User: e.User, Repository: e.Repository, Tags: e.Tags, Digest: e.Digest, Reason: reason}))
 }
 
 // ExpiredRecord returns the audit record for a tag or manifest that a retention rule has deleted.

@@ -3,14 +3,13 @@ package web
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/auditsearch"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
@@ -27,8 +26,8 @@ type Access struct {
 	Robots    []ManagedRobots `json:"robots,omitempty"`
 	Directory *Directory      `json:"directory,omitempty"`
 	// Notices holds a message for the viewer if some tokens could not be read.
-	Notices display.Notices `json:"notices,omitempty"`
-	Audit   []Event         `json:"audit,omitempty"` // the audit log's events, newest first
+	Notices display.Notices     `json:"notices,omitempty"`
+	Audit   []auditsearch.Event `json:"audit,omitempty"` // the audit log's events, newest first
 	// Search selects the audit events that contain all of its words.
 	Search string `json:"search,omitempty"`
 	// Since and Until limit the audit events by date, such as 2026-12-01. Rows is the maximum
@@ -99,43 +98,12 @@ func (f *frame) OffersRotation(t ops.Token) bool {
 	return !f.Viewer.ByToken && (isOwn || strings.HasPrefix(t.For, "robot:"))
 }
 
-// Event is an entry of the audit log.
-type Event struct {
-	Time   time.Time `json:"time"`
-	User   string    `json:"user,omitempty"`
-	Client string    `json:"client,omitempty"`
-	Action string    `json:"action"`
-	Denied bool      `json:"denied,omitempty"`
-	Failed bool      `json:"failed,omitempty"` // the action was not denied, but ended with an error
-	What   string    `json:"what,omitempty"`   // the affected repository or image, or the owner of the affected token
-	From   string    `json:"from,omitempty"`   // the repository from which a push was copied
-	Rule   string    `json:"rule,omitempty"`
-	Reason string    `json:"reason,omitempty"` // why the action was denied
-}
-
 // shownEvents is the default number of audit events on the page, and moreEvents is the larger
 // number that the viewer can choose.
 const (
 	shownEvents = 100
 	moreEvents  = 1000
 )
-
-// isRoutine reports whether the event is one of the many that periodic jobs cause.
-func (e *Event) isRoutine() bool {
-	return (e.Action == access.Scan || e.Action == access.Report) && !e.Denied && !e.Failed
-}
-
-// matches reports whether the event's text contains all of the given search words.
-func (e *Event) matches(words []string) bool {
-	line := strings.ToLower(strings.Join([]string{cmp.Or(e.User, "anonymous"), e.Client, e.Action, e.What, e.From, e.Rule}, " "))
-	if e.Denied {
-		line += " denied"
-	}
-	if e.Failed {
-		line += " failed"
-	}
-	return !slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(line, w) })
-}
 
 func (h *Handler) access(r *route.Request) (*route.Page, error) {
 	v := &Access{Search: strings.TrimSpace(r.Query("q")), Since: r.Query("since"), Until: r.Query("until")}
@@ -146,7 +114,7 @@ func (h *Handler) access(r *route.Request) (*route.Page, error) {
 	switch {
 	case r.WantsJSON() || h.opt.Tokens == nil:
 	case wantsAudit && r.Viewer.Admin:
-		return &route.Page{Title: "Audit log", Section: "audit", Template: "audit.html", View: v}, h.readAudit(v, v.Search == "")
+		return &route.Page{Title: "Audit log", Section: "audit", Template: "audit.html", View: v}, h.readAudit(r.Context(), v, v.Search == "")
 	case view == "rules" && r.Viewer.Admin:
 		v.Directory = h.readDirectory(&v.Notices)
 		h.addAccounts(r, v.Directory, &v.Notices)
@@ -170,7 +138,7 @@ func (h *Handler) accessPage(r *route.Request, v *Access) (*route.Page, error) {
 	if r.Viewer.Admin && r.WantsJSON() {
 		v.Directory = h.readDirectory(&v.Notices)
 		h.addAccounts(r, v.Directory, &v.Notices)
-		if err := h.readAudit(v, false); err != nil {
+		if err := h.readAudit(r.Context(), v, false); err != nil {
 			return nil, err
 		}
 	}
@@ -200,7 +168,7 @@ func (h *Handler) tokensOf(ctx context.Context, selected func(owner string) bool
 }
 
 // readAudit finds the audit events that match the search in v.
-func (h *Handler) readAudit(v *Access, hideRoutine bool) error {
+func (h *Handler) readAudit(ctx context.Context, v *Access, hideRoutine bool) error {
 	var from, before time.Time
 	var err, lastErr error
 	if v.Since != "" {
@@ -222,31 +190,7 @@ func (h *Handler) readAudit(v *Access, hideRoutine bool) error {
 	if err != nil {
 		return err
 	}
-	err = h.opt.Events(before, func(e Event) bool {
-		switch {
-		case e.Time.Before(from):
-			return false
-		case !e.matches(words), hideRoutine && e.isRoutine():
-		case len(v.Audit) == v.Rows:
-			v.AuditNotices.Add("Only the newest %d matching events are shown.", v.Rows)
-			return false
-		default:
-			v.Audit = append(v.Audit, e)
-		}
-		return true
-	})
-	switch {
-	case errors.Is(err, access.ErrNoAuditFile):
-		v.AuditNotices.Add("There is no audit log to show. Set log.audit to the name of a file.")
-		return nil
-	case errors.Is(err, access.ErrAuditLimit):
-		v.AuditNotices.Add("Only 8 MiB of the log were searched. Choose an earlier end date to search older events.")
-	case err != nil:
-		h.opt.Logger.Warn("cannot read the audit log", "error", err)
-		v.AuditNotices.Add("The audit log could not be read. The registry's log has the reason.")
-	}
-	if h.opt.SharedStorage {
-		v.AuditNotices.Add("This log has only the requests that this machine served. Every machine keeps its own audit log.")
-	}
-	return nil
+	query := auditsearch.Query{Words: words, Since: from, Before: before, HideRoutine: hideRoutine, Limit: v.Rows}
+	v.Audit, v.AuditNotices, err = h.opt.AuditSearch.Search(ctx, query)
+	return err
 }

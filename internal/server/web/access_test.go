@@ -9,7 +9,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/auditsearch"
 )
 
 // withTokens gives a site a store for tokens, and an audit log.
@@ -17,7 +19,7 @@ func withTokens(o *Options) {
 	o.Tokens = tokens.New(o.Exceptions.Records(), tokens.Options{Rules: func() *policy.Access {
 		return cmp.Or(o.Exceptions.Rules(), new(policy.Rules)).Access
 	}})
-	o.Events = fakeEvents
+	o.AuditSearch = &auditsearch.Searcher{Log: fakeLog{}, Logger: o.Logger}
 }
 
 // token creates a token, and returns its ID.
@@ -35,12 +37,22 @@ func (s *site) tokens() []tokens.Token {
 
 var lastEvent = time.Date(2026, 12, 10, 12, 0, 0, 0, time.UTC)
 
-func fakeEvents(before time.Time, each func(Event) bool) error {
-	log := []Event{{User: "alice", Action: "push", What: "shop/app:1"}, {Action: "pull", What: "shop/app:1", Denied: true}, {User: "bob", Action: "delete", What: "shop/app:1"}}
-	for range 200 {
-		log = append(log, Event{User: "ci", Action: "pull", What: "shop/web:1"})
+// fakeLog is an audit log with sample records, unless it has an error to return.
+type fakeLog struct{ err error }
+
+func (l fakeLog) Backward(before time.Time, each func(access.Record) bool) error {
+	if l.err != nil {
+		return l.err
 	}
-	log = append(log, Event{User: "alice", Action: "undelete", What: "shop/old:1", Failed: true})
+	log := []access.Record{
+		{User: "alice", Action: "push", Repository: "shop/app", Token: "0123456789abcdef"},
+		{Action: "pull", Repository: "shop/app", Denied: true},
+		{User: "bob", Action: "token revoke", For: "robot:web", Credential: "token:0123456789abcdef"},
+	}
+	for range 200 {
+		log = append(log, access.Record{User: "ci", Action: "pull", Repository: "shop/web"})
+	}
+	log = append(log, access.Record{User: "alice", Action: "undelete", Repository: "shop/old", Reason: "failed"})
 	for i, e := range log {
 		e.Time = lastEvent.Add(-time.Duration(i) * time.Hour)
 		if (before.IsZero() || e.Time.Before(before)) && !each(e) {
@@ -55,6 +67,7 @@ func TestSearchAuditLog(t *testing.T) {
 	for search, want := range map[string]int{
 		"": 100, "q=alice": 2, "q=ALICE+push": 1, "q=denied": 1, "q=anonymous": 1, "q=failed+alice": 1, "q=ci": 100, "q=carol": 0, "n=1000": 204, "n=1000&q=ci": 200,
 		"since=2026-12-10": 13, "since=2026-12-09&until=2026-12-09": 24, "until=2026-12-09&q=alice": 1, "since=2027-01-01": 0,
+		"q=0123456789abcdef": 2, "q=token:0123456789ABCDEF": 2, "q=0123456789abcdef+push": 1, "q=abc": 0, "q=token": 1,
 	} {
 		var v Access
 		s.view("/ui/access?"+search, &v)
@@ -63,6 +76,14 @@ func TestSearchAuditLog(t *testing.T) {
 	_, body := s.get("/ui/access?q=carol")
 	require.Contains(t, body, "Nothing matches")
 	s.expect(http.StatusBadRequest, "/ui/access?since=yesterday")
+}
+
+func TestTokenLinksToItsEvents(t *testing.T) {
+	s := newSite(t, withTokens)
+	link := `href="/ui/access?q=` + s.token("alice") + `"`
+	require.Contains(t, s.expect(http.StatusOK, "/ui/access"), link)
+	s.people.viewer.Admin = false
+	require.NotContains(t, s.expect(http.StatusOK, "/ui/access"), link, "only administrators may read the audit log")
 }
 
 // Revoking a token asks for confirmation, which works without JavaScript.
@@ -83,5 +104,5 @@ func TestAccessPageShowsTheGroupsOfASignIn(t *testing.T) {
 	s.people.viewer.BySignIn = true
 	require.Contains(t, s.expect(http.StatusOK, "/ui/access"), "Your sign-in brought no groups.")
 	s.people.viewer.Groups = []string{"company:staff"}
-	require.Contains(t, s.expect(http.StatusOK, "/ui/access"), "these groups: company:staff.")
+	require.Contains(t, s.expect(http.StatusOK, "/ui/access"), "these groups: <code>group:company:staff</code>.")
 }

@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
@@ -183,10 +182,10 @@ func TestCompareDoesNotCallUnreadImagesTheSame(t *testing.T) {
 
 func TestAuditLogSaysWhatItLacks(t *testing.T) {
 	for text, err := range map[string]error{"no audit log to show": access.ErrNoAuditFile, "Only 8 MiB": access.ErrAuditLimit, "could not be read": errors.New("I/O error")} {
-		failing := func(o *Options) { o.Events = func(time.Time, func(Event) bool) error { return err } }
+		failing := func(o *Options) { o.AuditSearch.Log = fakeLog{err} }
 		newSite(t, withTokens, failing).requireNotice("/ui/access?view=audit", text)
 	}
-	s := newSite(t, withTokens, func(o *Options) { o.SharedStorage = true })
+	s := newSite(t, withTokens, func(o *Options) { o.AuditSearch.HasUnknownPeers = true })
 	s.requireNotice("/ui/access?view=audit", "only the requests that this machine served")
 	s.requireNotice("/ui/access?view=audit", "Only the newest 100")
 	var v Access

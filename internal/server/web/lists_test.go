@@ -20,7 +20,7 @@ import (
 // boundedLists names the lists that a template may show without the function few. Either the
 // handler limits the list and says so, or only the configuration or the program can lengthen it.
 var boundedLists = map[string][]string{
-	"access.html":                 {".Warnings", ".Actions", ".DayChoices", ".Robots", ".Patterns"},
+	"access.html":                 {".Warnings", ".Actions", ".DayChoices", ".Robots", ".Patterns", "$.Viewer.Groups"},
 	"cache.html":                  {".Upstreams", ".Withdrawn", ".Clients"},
 	"new_token.html":              {".Warnings"},
 	"people.html":                 {".", "$groups", "$groups"}, // Only administrators add teams.

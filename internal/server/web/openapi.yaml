@@ -664,7 +664,7 @@ paths:
       operationId: getAccess
       summary: List tokens, users, and rules, and search the audit log
       parameters:
-        - {name: q, in: query, schema: {type: string}, description: Words that an audit event must contain.}
+        - {name: q, in: query, schema: {type: string}, description: "Words that an audit event must contain, or the entire ID of a token. A cluster searches the logs of all its machines."}
         - {name: view, in: query, schema: {enum: [audit, rules, password]}, description: Makes the HTML page show another part instead of the tokens.}
         - {name: filter, in: query, schema: {type: string}, description: "Words that a token's ID, name, owner, or creator must contain."}
         - {name: since, in: query, schema: {type: string, format: date}, description: The first day of the audit events.}
@@ -3370,6 +3370,9 @@ components:
         what: {type: string, description: The image or the owner of the token.}
         from: {type: string, description: The repository from which a push was copied.}
         reason: {type: string, description: Why the action was denied.}
+        token: {type: string, description: The ID of the token that the client has used.}
+        credential: {type: string, description: "The password or token of a login or a denial, or the token that was created or revoked, as in token:ID."}
+        machine: {type: string, description: The machine of a cluster that has logged the event.}
         rule: {type: string}
     Login:
       description: The ways to sign in.

@@ -22,6 +22,8 @@ import (
 // errTokenUnknown does not repeat the ID, because it may be the secret.
 var errTokenUnknown = route.NotFound("There is no token with this ID, or you do not manage it.")
 
+var errNothingToRotate = route.NotFound(errTokenUnknown.Message + ` To replace a revoked token, use "New token" on the page, or "token create".`)
+
 // requireLogin refuses an anonymous viewer. purpose completes the sentence "Sign in to".
 func (h *Handler) requireLogin(r *route.Request, purpose string) error {
 	if h.opt.Tokens == nil || r.Viewer.Name == "" {
@@ -60,7 +62,7 @@ func (h *Handler) rotateToken(r *route.Request, request ops.TokenRequest) (*rout
 		list, err := h.tokensOf(r.Context(), r.Viewer.MayManage)
 		i := slices.IndexFunc(list, func(t ops.Token) bool { return t.ID == request.ID })
 		if i < 0 {
-			return ops.NewToken{}, cmp.Or(err, error(errTokenUnknown))
+			return ops.NewToken{}, cmp.Or(err, error(errNothingToRotate))
 		}
 		if err := h.checkOwner(r, list[i].For); err != nil {
 			return ops.NewToken{}, err

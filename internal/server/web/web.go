@@ -41,6 +41,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/signin"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/auditsearch"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/copier"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/plan"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/teamretention"
@@ -132,9 +133,8 @@ type Options struct {
 	ReadRunning func(context.Context) (*running.List, error)
 	// Tokens is nil if the registry has no authentication.
 	Tokens *tokens.Store
-	// Events passes the audit events that precede the given time to the callback, newest first,
-	// until it returns false. It fails like access.Audit.Backward, and is required with Tokens.
-	Events func(before time.Time, each func(Event) bool) error
+	// AuditSearch is required with Tokens.
+	AuditSearch *auditsearch.Searcher
 	// Users returns the names of the local users. By default, there are none.
 	Users func() ([]string, error)
 	// Accounts is required if the rules can turn accounts on.
@@ -147,7 +147,7 @@ type Options struct {
 	// Plan previews a policy. If it is nil, POST /ui/plan is not served.
 	Plan func(context.Context, plan.Request) (*plan.Plan, error)
 	// SharedStorage is true if other machines may serve the same registry. Each machine has its own
-	// audit log, so the pages then point out that the log they show is incomplete.
+	// audit log, so a team's activity then points out that it is incomplete.
 	SharedStorage bool
 	// Audit writes a record to the audit log. It may be nil.
 	Audit func(*http.Request, access.Record)

@@ -39,12 +39,8 @@ func IsRobot(name string) bool { return robotName.MatchString(name) }
 // IsAnyRobot is like IsRobot, but includes the robots of teams.
 func IsAnyRobot(name string) bool { return IsRobot(name) || policy.IsTeamRobot(name) }
 
-// CredentialPrefix precedes the token's ID in the access.Identity.Credential of a client that has
-// logged in with a token.
-const CredentialPrefix = "token:"
-
 // Credential returns the string that identifies the token in access.Identity and in the audit log.
-func (t *Token) Credential() string { return CredentialPrefix + t.ID }
+func (t *Token) Credential() string { return access.TokenPrefix + t.ID }
 
 // Login implements access.Source. The secret itself identifies the user, so the user name is
 // ignored.
@@ -64,7 +60,7 @@ func (s *Store) Check(ctx context.Context, id access.Identity) error {
 	if strings.HasPrefix(id.Credential, access.PersonPrefix) {
 		return s.checkPerson(kv.ForCredentials(ctx), id)
 	}
-	token, ok := strings.CutPrefix(id.Credential, CredentialPrefix)
+	token, ok := strings.CutPrefix(id.Credential, access.TokenPrefix)
 	if !ok {
 		return access.ErrUnknown
 	}
@@ -87,7 +83,7 @@ func (s *Store) Withhold(isRevoked func(id string) bool) {
 // earlier.
 func (s *Store) identity(ctx context.Context, id, hash string) (access.Identity, error) {
 	refused := func(why string) (access.Identity, error) {
-		return access.Identity{}, &access.ExplainedRefusal{Message: "token " + id + " " + why}
+		return access.Identity{}, &access.ExplainedRefusal{Message: "token " + id + " " + why, Token: id}
 	}
 	c, err := s.readCached(kv.ForCredentials(ctx), id)
 	if err != nil {
