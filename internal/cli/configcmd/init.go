@@ -22,6 +22,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/htpasswd"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/atomicfile"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/container"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/shell"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
@@ -105,7 +106,7 @@ container image. Exit status: 0 success, 1 failed, 2 wrong usage.`,
 			if !source.FromStdin {
 				s.Password = password
 			}
-			templates := template.Must(template.New("").Funcs(template.FuncMap{"quote": strconv.Quote, "shell": cli.ShellWord}).Parse(initTemplates))
+			templates := template.Must(template.New("").Funcs(template.FuncMap{"quote": strconv.Quote, "shell": shell.Word}).Parse(initTemplates))
 			var text bytes.Buffer
 			if err := templates.ExecuteTemplate(&text, "config", s); err != nil {
 				return err
@@ -198,7 +199,7 @@ func (s *setup) Command() string {
 	case s.Container:
 		return "docker exec CONTAINER elliptics-registry"
 	}
-	return cli.ShellWord(s.Program)
+	return shell.Word(s.Program)
 }
 
 // HostIsIP is for the templates.

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/shell"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
@@ -101,7 +102,7 @@ func CommandLine(args []string) string {
 	}
 	words := slices.Concat([]string{program}, args)
 	for i, word := range words {
-		words[i] = cli.ShellWord(word)
+		words[i] = shell.Word(word)
 	}
 	return strings.Join(words, " ")
 }

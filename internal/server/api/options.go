@@ -140,7 +140,7 @@ func (o *Options) fill() {
 		o.UploadExpiry = 7 * 24 * time.Hour
 	}
 	if o.StallTimeout <= 0 {
-		o.StallTimeout = time.Minute
+		o.StallTimeout = defaultStallTimeout
 	}
 	if o.Authorize == nil {
 		o.Authorize = func(*http.Request, []Access) (Grant, error) { return Grant{}, nil }

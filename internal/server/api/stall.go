@@ -10,6 +10,8 @@ import (
 	"time"
 )
 
+const defaultStallTimeout = time.Minute
+
 // These constants limit how many bytes of a response are passed to one Write. The write deadline is
 // extended between writes, so small writes keep a slow client from timing out.
 //
@@ -37,6 +39,17 @@ type response struct {
 
 func newResponse(w http.ResponseWriter, r *http.Request, stall time.Duration) *response {
 	return &response{ResponseWriter: w, control: http.NewResponseController(w), stall: stall, head: r.Method == http.MethodHead}
+}
+
+// Stream calls write with a writer for the body of a response. As in the registry API, that writer
+// fails once the client has stopped reading for stallTimeout, whose default is that of Options.
+func Stream(w http.ResponseWriter, r *http.Request, stallTimeout time.Duration, write func(io.Writer) error) error {
+	out := newResponse(w, r, cmp.Or(stallTimeout, defaultStallTimeout))
+	if err := write(out); err != nil {
+		return err
+	}
+	out.end()
+	return out.err
 }
 
 // touch extends the write deadline and returns the current time. It ignores errors, because some

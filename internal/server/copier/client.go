@@ -4,9 +4,9 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -16,6 +16,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
 
 // client sends a caller's requests to the registry API within the process.
@@ -75,32 +76,20 @@ func (c client) push(ctx context.Context, repository string, p push) error {
 
 // send performs a request. An error response becomes an *Error that names the repository.
 func (c client) send(ctx context.Context, method, repository, path string, header http.Header, body []byte) (*response, error) {
-	request, err := http.NewRequestWithContext(ctx, method, "/v2/"+repository+path, bytes.NewReader(body))
+	request, err := api.NewRequestFor(ctx, c.caller, method, c.prefix, repository+path, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
-	request.URL.Path = strings.TrimRight(c.prefix, "/") + request.URL.Path
-	request.Header = header
-	request.Header.Set("User-Agent", c.caller.UserAgent())
-	// Webhooks derive the client's address and the registry's URL from these.
-	for name, values := range c.caller.Header {
-		if name == "Forwarded" || strings.HasPrefix(name, "X-Forwarded-") {
-			request.Header[name] = values
-		}
-	}
-	request.TLS = c.caller.TLS
-	request.Host = c.caller.Host
-	request.RemoteAddr = c.caller.RemoteAddr
+	maps.Copy(request.Header, header)
 	r := &response{header: http.Header{}}
 	c.handler.ServeHTTP(r, request)
 	if r.status < http.StatusMultipleChoices {
 		return r, nil
 	}
-	var failure struct{ Errors []struct{ Message string } }
-	if json.Unmarshal(r.body.Bytes(), &failure) != nil || len(failure.Errors) == 0 {
+	message := api.ErrorMessage(r.body.Bytes())
+	if message == "" {
 		return nil, cmp.Or(ctx.Err(), fmt.Errorf("%s %s: unexpected status %d", method, request.URL.Path, r.status))
 	}
-	message := failure.Errors[0].Message
 	if !strings.HasPrefix(message, repository) {
 		message = repository + ": " + message
 	}

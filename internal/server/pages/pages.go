@@ -27,6 +27,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/registry"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/status"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/download"
 )
 
 // New returns the handler of the web pages. gatedAPI serves /v2/ as it does for clients.
@@ -46,6 +47,8 @@ func New(h *registry.Registry, gatedAPI http.Handler, state *ready.Readiness, m 
 		},
 	}
 	opt.Copier = &copier.Copier{API: gatedAPI, Prefix: h.Settings.Config.HTTP.Prefix, Images: h.Images, PullRules: h.PullRules}
+	opt.Downloader = &download.Downloader{API: gatedAPI, Prefix: h.Settings.Config.HTTP.Prefix, StallTimeout: h.Settings.Storage.StallTimeout, Logger: log}
+	opt.IsEncrypted = logins.IsEncrypted
 	opt.WhyUnavailable = func() string { return h.Collector.Clock().Cached().WhyRefused() }
 	opt.Plan = plan.New(plan.Options{Settings: h.Settings, Images: h.Images, PullRules: h.PullRules, Tokens: h.Tokens, Users: h.Logins.Users}).Plan
 	if notifier := h.Notifier; notifier != nil {

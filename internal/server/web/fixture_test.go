@@ -30,6 +30,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/copier"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/download"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
@@ -110,6 +111,7 @@ func newSiteOfAge(t testing.TB, age time.Duration, change ...func(*Options)) *si
 	opt.Mirror.Store = s.images
 	opt.Commands.Store = s.images
 	opt.Copier = &copier.Copier{API: api.New(s.images, api.Options{}), Images: s.images, PullRules: pullrules.New(s.images, pullrules.Options{})}
+	opt.Downloader = &download.Downloader{API: opt.Copier.API, Logger: opt.Logger}
 	opt.SetDismissed = func(context.Context, string, bool) (bool, error) { return true, nil }
 	opt.Scans, opt.Search = scans.New(s.images), search.New(s.images, search.Options{})
 	opt.ReadRunning = func(ctx context.Context) (*running.List, error) { return running.Read(ctx, s.images) }

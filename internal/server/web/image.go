@@ -74,6 +74,8 @@ type Image struct {
 	Violations []pullrules.Violation `json:"violations,omitempty"`
 	// Manifests holds the page's manifest and, for an index, that of the selected platform.
 	Manifests []rawManifest `json:"-"`
+	// Download is nil if the image cannot be downloaded as a file.
+	Download *downloadOffer `json:"-"`
 	// SignsSubject is true if the page's manifest is itself a signature or an attestation. The
 	// field Signatures then says whether the manifest validly signs its subject (the field
 	// Subject).
@@ -168,6 +170,7 @@ func (h *Handler) image(r *route.Request) (*route.Page, error) {
 	v.Notices.Merge(a.Notices)
 	v.Commands = inspect.PullCommands(v.Kind, t.Parsed, h.host(r.Request)+"/"+repository, t.Tag, v.Digest)
 	v.Command = v.Commands[0].Command
+	v.Download = h.offerDownload(r, t)
 	var attachmentNotices display.Notices
 	g, ctx := errgroup.WithContext(r.Context())
 	g.Go(func() error { return h.contents(ctx, r.Viewer, v, t) })

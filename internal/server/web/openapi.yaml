@@ -10,6 +10,9 @@ info:
     parameter may be sent as they are. A GET response has a Warning header for each query
     parameter that was ignored. Later versions may add fields to responses, but do not rename
     or remove any.
+
+    The routes below /ui/commands/ return the JSON output of the commands with the same names.
+    Such a request can run for 30 minutes, and /ui/commands/rm takes up to 20,000 images.
 servers:
   - url: ..
 security:
@@ -229,6 +232,24 @@ paths:
         "200":
           description: The file, up to 64 MiB.
           content: {application/octet-stream: {}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/download/{reference}:
+    get:
+      operationId: downloadImage
+      summary: Download one platform of an image for docker load or podman load
+      description: >-
+        The download counts as a pull. A refused login gets 401, and a pull rule causes 403, or 503
+        while it cannot decide. Artifacts, cached repositories, and images with foreign layers or
+        with digests other than SHA-256 get 409. Ranges are ignored, and a failure during the
+        transfer breaks the connection.
+      parameters:
+        - {name: reference, in: path, required: true, schema: {type: string}, description: "NAME:TAG, or NAME@DIGEST for an image without a name."}
+        - {name: platform, in: query, schema: {type: string}, description: "A platform of an index, such as linux/arm64, or its digest. The default is linux/amd64, or else the first."}
+      responses:
+        "200":
+          description: An OCI layout with Docker's manifest.json.
+          content: {application/x-tar: {}}
         default: {$ref: "#/components/responses/Error"}
 
   /ui/space:
@@ -1386,7 +1407,18 @@ components:
       type: object
       additionalProperties: false
     ErrorCode:
-      description: The cause of an error. Existing codes never change, but later versions may add more.
+      description: |
+        The cause of an error. Existing codes never change, but later versions may add more.
+
+        | status | code | more specific codes |
+        | --- | --- | --- |
+        | 400, and any 4xx not listed | `invalid` | `unknown_parameter`: this version lacks the parameter |
+        | 401 | `unauthorized` | `login_unchecked`: the login cannot be checked now |
+        | 403 | `forbidden` | `no_login`: `/ui/status` was requested anonymously |
+        | 404 | `not_found` | `unknown_route`: this version lacks the route; `no_delay`: the cache delays no tags |
+        | 409 | `conflict` | |
+        | 429, 503 | `unavailable` | |
+        | any other 5xx | `internal` | |
       type: string
       examples: [invalid, unknown_parameter, unauthorized, login_unchecked, forbidden, no_login, not_found, unknown_route, no_delay, conflict, unavailable, internal]
     Problem:

@@ -384,6 +384,7 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 	c.call(200, "/ui/login", `{"name": "alice", "password": "secret"}`)
 
 	c.succeeded["GET /ui/file/{reference}"] = "(not JSON)"
+	c.succeeded["GET /ui/download/{reference}"] = "(not JSON)"
 	for pattern := range c.handler.router.Routes {
 		assert.NotEmpty(t, c.succeeded[operationName(pattern)], "no response of %s was validated", pattern)
 	}

@@ -46,6 +46,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/plan"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/teamretention"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/adminapi"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/download"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/reports"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
@@ -91,6 +92,8 @@ type Options struct {
 	// PublicURL returns the URL before /ui/, for links that leave the browser. It is required with
 	// Tokens.
 	PublicURL func(*http.Request) *url.URL
+	// IsEncrypted reports whether the browser uses TLS. By default, it returns true.
+	IsEncrypted func(*http.Request) bool
 	// Host is the registry's host name in the shell commands that the pages show, such as
 	// "registry.example.com". The default is the Host header of the request.
 	Host    string
@@ -120,6 +123,8 @@ type Options struct {
 	Commands imageadmin.Operator
 	// Copier copies images. It is required.
 	Copier *copier.Copier
+	// Downloader sends images as files. It is required.
+	Downloader *download.Downloader
 	// SetDismissed dismisses a problem or undoes that. It is required.
 	SetDismissed func(ctx context.Context, id string, dismissed bool) (changed bool, err error)
 	// Trust returns the keys and CAs that currently verify signatures. By default, there are none.
@@ -203,6 +208,9 @@ func New(opt Options) *Handler {
 	if opt.WhyUnavailable == nil {
 		opt.WhyUnavailable = func() string { return "" }
 	}
+	if opt.IsEncrypted == nil {
+		opt.IsEncrypted = func(*http.Request) bool { return true }
+	}
 	if opt.PublicPath == nil {
 		opt.PublicPath = func(*http.Request) string { return "" }
 	}
@@ -228,6 +236,7 @@ func New(opt Options) *Handler {
 	h.router.Page("GET /ui/packages/{reference...}", route.Limited(h.readers.sbomPages, h.packages))
 	h.router.Page("GET /ui/compare", route.Limited(h.readers.sbomPages, h.compare))
 	h.router.Page("GET /ui/file/{reference...}", h.file)
+	h.router.Page("GET /ui/download/{reference...}", route.Limited(h.readers.imagePages, h.downloadImage))
 	h.router.Page("GET /ui/search", route.Limited(h.readers.searches, h.search))
 	h.router.Page("GET /ui/vulnerabilities", route.Limited(h.readers.searches, h.vulnerabilities))
 	h.router.Page("GET /ui/findings/{reference...}", route.Limited(h.readers.sbomPages, h.findings))

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/opencontainers/go-digest"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
@@ -84,26 +85,15 @@ func (t *Target) ImageWasRead() bool {
 const MaxPlatforms = 100
 
 // selectImage lists the platforms of the index t, and reads the image of one of them into t.image.
-// It selects the wanted platform, which is given by name or by digest. If the index lacks that
-// platform, it falls back to linux/amd64, and then to the first platform.
 func (in *Inspector) selectImage(ctx context.Context, t *Target, wanted string) error {
 	t.Image, t.Shown = new(Manifest), ""
-	var list []Platform
-	isPlatform := PlatformTest(t.Parsed.Manifests)
-	for i := range t.Parsed.Manifests {
-		if e := &t.Parsed.Manifests[i]; isPlatform(e) {
-			list = append(list, Platform{Name: cmp.Or(PlatformName(e.Platform), display.Short(e.Digest)), Digest: e.Digest})
-		}
-	}
+	list := PlatformsOf(t.Parsed.Manifests)
 	if len(list) == 0 {
 		return nil
 	}
-	at := slices.IndexFunc(list, func(p Platform) bool { return p.Name == wanted || string(p.Digest) == wanted })
-	if at < 0 {
-		at = max(slices.IndexFunc(list, func(p Platform) bool { return p.Name == "linux/amd64" }), 0)
-		if wanted != "" {
-			t.Notices.Add("%s has no image for the requested platform, so %s is shown.", t.Reference(), list[at].Name)
-		}
+	at, isWanted := SelectPlatform(list, wanted)
+	if !isWanted {
+		t.Notices.Add("%s has no image for the requested platform, so %s is shown.", t.Reference(), list[at].Name)
 	}
 	if last := MaxPlatforms - 1; at > last {
 		// The list is about to be truncated, so move the selected image to the last position that
@@ -129,6 +119,26 @@ func (in *Inspector) selectImage(ctx context.Context, t *Target, wanted string) 
 	t.Image, t.Shown = image, selected.Digest
 	t.Child = child
 	return nil
+}
+
+// PlatformsOf returns the platforms among the entries of an index.
+func PlatformsOf(entries []v1.Descriptor) (list []Platform) {
+	isPlatform := PlatformTest(entries)
+	for i := range entries {
+		if e := &entries[i]; isPlatform(e) {
+			list = append(list, Platform{Name: cmp.Or(PlatformName(e.Platform), display.Short(e.Digest)), Digest: e.Digest})
+		}
+	}
+	return list
+}
+
+// SelectPlatform returns the position of the platform with the wanted name or digest. It falls back
+// to linux/amd64, and then to the first platform. isWanted is then false, unless wanted is "".
+func SelectPlatform(list []Platform, wanted string) (at int, isWanted bool) {
+	if at := slices.IndexFunc(list, func(p Platform) bool { return p.Name == wanted || string(p.Digest) == wanted }); at >= 0 {
+		return at, true
+	}
+	return max(slices.IndexFunc(list, func(p Platform) bool { return p.Name == "linux/amd64" }), 0), wanted == ""
 }
 
 // SelectedName returns the name of the selected platform, or "" if none is selected.

@@ -54,6 +54,7 @@ type Page struct {
 	View       any          // the page's view model; for a redirect, the action's result for JSON clients
 	Status     int          // default: 200
 	File       *images.Blob // if not nil, the response is a download of this file
+	Stream     http.Handler // if not nil, it sends the response, without Timeout
 	Redirect   string       // the path to redirect to, relative to /ui/
 	// Path is where the page's forms are shown again, relative to /ui/. It is needed if the page is
 	// the response to another page's form, or if its query is long and essential.

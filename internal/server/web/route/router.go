@@ -138,6 +138,10 @@ func (rt *Router) handler(serve func(*Request) (*Page, error)) http.Handler {
 		} else if q.WantsJSON() {
 			q.warnOfIgnoredQuery()
 		}
+		if p.Stream != nil {
+			p.Stream.ServeHTTP(w, r)
+			return
+		}
 		if p.File != nil {
 			rt.download(w, r, p.File)
 			return
