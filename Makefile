@@ -45,7 +45,7 @@ test-all-short: ## run the quick and the long tests with -short, which omits seq
 test-elliptics: ## test the client and the driver on three local groups, or on ELLIPTICS_TEST_REMOTES
 	GO="$(GO)" tools/test-elliptics.sh
 
-test-kubernetes: ## follow docs/guide/10-kubernetes.md under load, on a temporary node or on CLUSTER; see docs/testing.md
+test-kubernetes: ## follow docs/guide/10-kubernetes.md under load, on a temporary node or on CLUSTER; see the script
 	GO="$(GO)" tools/test-kubernetes.sh
 
 # The race detector needs cgo. The build tag keeps Pebble from compiling

@@ -3,6 +3,10 @@
 #
 # Runs the tests in e2e/kubernetes on a temporary node, or on the cluster whose kubeconfig is
 # CLUSTER. Such a cluster also needs NODE_ADDRESS and IMAGE, and OLD_IMAGE to test the upgrade.
+# Run the script on one of its nodes. The cluster needs a default storage class that allows
+# expansion, and must pull from NODE_ADDRESS:30500 without TLS. The test creates and deletes the
+# namespace "registry".
+#
 # For the temporary node, PROGRAM and OLD_PROGRAM name binaries to use instead of building them.
 set -euo pipefail
 cd "$(dirname "$0")/.."

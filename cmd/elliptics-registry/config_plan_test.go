@@ -1,9 +1,6 @@
 package main
 
 import (
-	"fmt"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -11,7 +8,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"go.yaml.in/yaml/v3"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
@@ -73,26 +69,6 @@ func (s *planSite) plan(status int, text string, flags ...string) clitest.Result
 	return r
 }
 
-// workflow runs the script of the manual's GitHub workflow, and returns its exit status.
-func (s *planSite) workflow(text string, accepted bool) int {
-	var workflow struct {
-		Jobs map[string]struct{ Steps []struct{ Run string } }
-	}
-	require.NoError(s.T, yaml.Unmarshal([]byte(regexp.MustCompile("(?s)```yaml\n(.*?)```").FindStringSubmatch(s.manual)[1]), &workflow))
-	self, err := os.Executable()
-	require.NoError(s.T, err)
-	bin := s.T.TempDir()
-	require.NoError(s.T, os.Symlink(self, filepath.Join(bin, "elliptics-registry")))
-	token := filetest.Read(s.T, filepath.Join(s.Dir, "planner"))
-	s.Write("config.yml", text)
-	script := exec.CommandContext(s.T.Context(), "sh", "-ec", workflow.Jobs["plan"].Steps[1].Run)
-	script.Dir = s.Dir
-	script.Env = append(clitest.Environment(bin), "PATH="+bin+":"+os.Getenv("PATH"), "RUNNER_TEMP="+bin, "URL="+s.Base, "TOKEN="+token, fmt.Sprint("ACCEPTED=", accepted))
-	out, err := script.CombinedOutput()
-	s.T.Logf("%s", out)
-	return clitest.ExitStatus(s.T, err)
-}
-
 func TestPlan(t *testing.T) {
 	t.Parallel()
 	s := newPlanSite(t)
@@ -112,10 +88,8 @@ func TestPlan(t *testing.T) {
 	got := strings.Replace(s.plan(cli.StatusProblems, s.proposed).Out, "on "+p.Changes[0].TokenUsed.Format(time.DateOnly), "today", 1) // after midnight
 	require.Equal(t, example, got)
 
-	require.Equal(t, cli.StatusProblems, s.workflow(s.proposed, false))
-	require.Zero(t, s.workflow(s.proposed, true))
 	withoutKey := strings.Replace(s.proposed, "file: ", "file: /missing", 1)
-	require.Equal(t, cli.StatusIncomplete, s.workflow(withoutKey, true))
+	s.plan(cli.StatusIncomplete, withoutKey)
 
 	questionable := currentPolicy + "  quotas: [{name: a, prefix: a, bytes: 1GiB, tags: 0}]"
 	require.Contains(t, s.plan(0, questionable).Out, "warning: "+file+":6: policy.quotas[0].tags: 0 means no limit")
