@@ -331,6 +331,18 @@ func (s *Storage) FoundIndexDamage() bool {
 // RetryRefused tests whether the groups that are full or read-only accept writes again.
 func (s *Storage) RetryRefused(ctx context.Context) { s.groups.RetryRefused(ctx) }
 
+// Machine returns a name that no other registry on this storage has, and that is tied to the data
+// directory, so that it survives a recreated container. It returns "" without an embedded node.
+func (s *Storage) Machine() string {
+	switch {
+	case s.Cluster != nil:
+		return s.Cluster.Self().ID.String()
+	case s.Node != nil:
+		return "single"
+	}
+	return ""
+}
+
 // LastRefusal returns the last time at which a group had no space for a write, or the zero time if
 // that never happened.
 func (s *Storage) LastRefusal() time.Time { return s.groups.LastRefusal() }

@@ -24,6 +24,10 @@ type Blob struct {
 	// Pushed is when the blob was pushed or mounted to the repository. If that happened several
 	// times, the time is approximate.
 	Pushed time.Time
+	// Await is nil unless a cache downloads the blob while it is read. It waits until that download
+	// has passed an offset or has failed, or until ctx ends. Without this wait, a reader may get an
+	// offset that is far ahead of the download from upstream, which then sends those bytes twice.
+	Await func(ctx context.Context, offset int64)
 
 	store  *Store
 	record *format.Record

@@ -23,7 +23,8 @@
 // clients, and a broken download can be resumed. The upload is stored in parts, and the last part
 // is withheld until the digest is verified. For an hour after a digest mismatch, the blob is
 // proxied without being stored, because each pull would otherwise leave garbage. Ranges far ahead
-// of the download are proxied too, and all content is proxied while the storage is failing.
+// of the download are proxied too, unless their client waits with images.Blob.Await. All content is
+// proxied while the storage is failing. A large download survives a restart (resume.go).
 //
 // A blob is confirmed once upstream has shown that the repository has it (confirm.go). If the cache
 // has a login, only a plain GET, which is one without a range, confirms a blob for which no

@@ -14,6 +14,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirrorcache"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
 )
 
@@ -42,8 +43,6 @@ const (
 	// pull would leave another partial copy as garbage.
 	mismatchTTL     = time.Hour
 	storageErrorTTL = time.Minute
-	// resumableTTL is how long an interrupted download can be resumed.
-	resumableTTL = 24 * time.Hour
 )
 
 // download fetches a blob into an upload of this registry, and clients read that upload while it
@@ -230,6 +229,9 @@ func (d *download) run(ctx context.Context) (*images.Blob, error) {
 			last = d.m.mismatchTTL
 		}
 		d.m.proxyOnly.Put(d.key(), struct{}{}, last)
+		if u.have == 0 && errors.Is(err, mirrorcache.ErrNoSpace) {
+			break // The upload has not begun, so its ID can be used later.
+		}
 		if cancelled := d.m.cache.cancel(ctx, d.repository, u.id); cancelled != nil {
 			d.m.opt.Logger.Debug("an incomplete blob stays until its upload expires", "digest", d.digest, "error", cancelled)
 		}
@@ -245,16 +247,6 @@ type upload struct {
 	started      time.Time
 	storePartial bool          // store even a small blob in several parts, because a request has failed
 	opened       io.ReadCloser // the response to openFirst, until request takes it
-}
-
-// resume continues the upload that an interrupted download left behind, if there is one.
-func (u *upload) resume(ctx context.Context) {
-	if id, ok := u.m.resumable.Get(u.key()); ok {
-		if part, err := u.m.cache.uploaded(ctx, u.repository, id); err == nil {
-			u.id, u.storePartial = id, true
-			u.grown(part)
-		}
-	}
 }
 
 // openFirst sends the first request of an unconfirmed download, and returns its size. It only asks
@@ -282,6 +274,7 @@ func (u *upload) openFirst(ctx context.Context) (size int64, err error) {
 func (u *upload) closeFirst() {
 	if u.opened != nil {
 		u.opened.Close()
+		u.opened = nil
 	}
 }
 

@@ -67,6 +67,9 @@ type Options struct {
 	Connections int
 	// MaxManifest is the maximum size of a manifest in bytes. The default is 4 MiB.
 	MaxManifest int64
+	// Machine distinguishes this process from all others that use the storage at the same time, and
+	// must stay the same after a restart. If it is empty, no download survives a restart.
+	Machine string
 	// ReadOnly disables storing, so that missing content is only proxied.
 	ReadOnly bool
 	// Space limits the size of the cache. If it is nil, there is no limit.
@@ -480,12 +483,17 @@ func (m *Mirror) growingBlob(ctx context.Context, repository string, d digest.Di
 	if size <= 0 { // The size is unknown, or the blob is empty.
 		return start().whole(ctx)
 	}
-	return images.NewBlob(d, size, func(ctx context.Context, offset, length int64) images.BlobReader {
+	start = sync.OnceValue(start) // A reader must use the download that Await has waited for.
+	b := images.NewBlob(d, size, func(ctx context.Context, offset, length int64) images.BlobReader {
 		if length < 0 {
 			length = size - offset
 		}
 		return &reader{ctx: ctx, from: start(), size: size, isSizeAssumed: isSizeAssumed, offset: offset, left: length}
-	}), nil
+	})
+	b.Await = func(ctx context.Context, offset int64) {
+		_, _ = start().after(ctx, offset) // The reader handles a failure.
+	}
+	return b, nil
 }
 
 // mounted tries to link a blob from another cached repository of the same upstream registry. It

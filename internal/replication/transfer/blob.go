@@ -23,9 +23,6 @@ const (
 	// this limit.
 	maxInterruptions = 3
 	minProgress      = 1 << 20
-	// uploadIDs is how many deterministic upload IDs are tried for a blob before a random ID is
-	// used. A deterministic ID lets another process find the upload and resume it.
-	uploadIDs = 8
 )
 
 // blob adds a blob to the repository, unless an earlier call for the same blob has already
@@ -256,19 +253,9 @@ func (r *Repository) resume(ctx context.Context, ref images.Reference, stream st
 	return b, added, err
 }
 
-// upload returns the unfinished upload of a blob, or a new upload if there is none. The upload's ID
-// is a hash of the repository, the digest, and a counter, so that another process can find the
-// upload and resume it. The counter skips the IDs of uploads that have ended, because an ID cannot
-// be used twice.
+// upload returns the unfinished upload of a blob, or a new upload if there is none.
 func (r *Repository) upload(ctx context.Context, d digest.Digest) (images.Upload, error) {
-	for i := range uploadIDs {
-		id := digest.FromString(fmt.Sprint("transfer ", r.to, "@", d, " ", i)).Encoded()[:32]
-		upload, err := r.copier.target.Upload(ctx, r.to, id)
-		if !errors.Is(err, images.ErrUploadUnknown) && upload.Digest == "" {
-			return upload, err
-		}
-	}
-	return images.Upload{ID: images.NewUploadID()}, nil
+	return r.copier.target.NamedUpload(ctx, r.to, fmt.Sprint("transfer ", r.to, "@", d))
 }
 
 // interruption is an error that the source returned after it had begun to send a blob.

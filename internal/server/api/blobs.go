@@ -20,6 +20,10 @@ const blobType = "application/octet-stream"
 // configuration, counts as a small request. Larger transfers take turns (see package bulk).
 const smallTransfer = 64 << 10
 
+// partsKey is a query parameter that marks a range as a part of a download of the whole blob. A
+// cache answers such a range only from its own download, however long that takes.
+const partsKey = "parts"
+
 // getBlob sends a blob or ranges of it (OCI distribution specification, "Pulling blobs"; RFC 9110,
 // 14).
 func (c *call) getBlob() error {
@@ -41,7 +45,7 @@ func (c *call) getBlob() error {
 	if strings.HasPrefix(c.r.UserAgent(), "ollama/") {
 		// Set Location for Ollama, which expects a redirect and reads the header even from a
 		// response with status 200.
-		h.Set("Location", c.blobLocation(c.digest))
+		h.Set("Location", c.blobLocation(c.digest)+"?"+partsKey+"=all")
 	}
 	done, err := c.conditions(c.digest)
 	if err != nil {
@@ -61,6 +65,9 @@ func (c *call) getBlob() error {
 				fmt.Sprintf("range %s does not fit a blob of %d bytes", clip(v), b.Size), c.detail()).
 				with("Content-Range", fmt.Sprintf("bytes */%d", b.Size))
 		}
+	}
+	if len(spans) > 0 && b.Await != nil && c.query.Has(partsKey) {
+		b.Await(ctx, spans[0].start) // A waiting range does not count as a transfer.
 	}
 	if !c.w.head && responseSize(spans, b.Size) > smallTransfer {
 		ctx, end := bulk.Begin(c.r.Context(), bulk.Download)

@@ -229,7 +229,8 @@ func TestBlobLocationForOllama(t *testing.T) {
 	g := newRegistry(t)
 	path := "/v2/ai/tiny/blobs/" + g.blob("ai/tiny", "weights").String()
 	a := g.Expect(http.StatusOK, "GET", path, nil, "User-Agent", "ollama/0.24.0 (amd64 linux) Go/go1.26.3")
-	require.Equal(t, g.url+path, g.resolve(a))
+	require.Equal(t, g.url+path+"?parts=all", g.resolve(a))
+	g.Expect(http.StatusPartialContent, "GET", path+"?parts=all", nil, "Range", "bytes=1-2")
 	require.Empty(t, g.do("GET", path, nil).Header.Get("Location"))
 }
 

@@ -32,7 +32,9 @@ func (h *Registry) MirrorOperator() mirroradmin.Operator {
 // on top of it.
 func (h *Registry) openMirror(c *config.Config, parts Parts, opened *backend.Storage, log *slog.Logger) (api.ImageStore, error) {
 	if c.Proxy.RemoteURL != "" {
-		m, err := mirror.New(h.Images, options.Proxy(c, log))
+		opt := options.Proxy(c, log)
+		opt.Machine = opened.Machine()
+		m, err := mirror.New(h.Images, opt)
 		if err != nil {
 			return nil, err
 		}
@@ -53,7 +55,11 @@ func (h *Registry) openMirror(c *config.Config, parts Parts, opened *backend.Sto
 	if parts.publicURL != nil {
 		own = append(own, parts.publicURL.Host)
 	}
-	m, err := mirror.NewRegistries(h.Images, options.MirroredRegistries(c, h.Cache, log), own...)
+	upstreams := options.MirroredRegistries(c, h.Cache, log)
+	for i := range upstreams {
+		upstreams[i].Machine = opened.Machine()
+	}
+	m, err := mirror.NewRegistries(h.Images, upstreams, own...)
 	if err != nil {
 		return nil, fmt.Errorf("mirror.registries: %w", err)
 	}
