@@ -104,7 +104,9 @@ groups:
           summary: "Group {{ $labels.group }} has no space left."
           description: "Free space as docs/runbooks/failures.md says, then run elliptics-registry scrub."
       - alert: RegistryDiskNearlyFull
-        expr: elliptics_registry_disk_free_bytes / elliptics_registry_disk_size_bytes < 0.1
+        expr: >-
+          elliptics_registry_disk_free_bytes / elliptics_registry_disk_size_bytes < 0.1
+          unless ignoring (group) elliptics_registry_mirror_manages_disk == 1
         for: 10m
         labels: {severity: warning}
         annotations:

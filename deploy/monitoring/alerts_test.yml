@@ -160,6 +160,21 @@ tests:
         exp_alerts:
           - exp_labels: {"group": "1", "severity": "warning"}
             exp_annotations: {"summary": "Less than 10% of the disk of group 1 is free.", "description": "Free space as docs/runbooks/failures.md says."}
+  - name: RegistryDiskNearlyFull ignores a cache that manages its disk
+    interval: 1m
+    input_series:
+      - {series: 'elliptics_registry_disk_free_bytes{group="1",instance="healthy"}', values: '5x60'}
+      - {series: 'elliptics_registry_disk_size_bytes{group="1",instance="healthy"}', values: '100x60'}
+      - {series: 'elliptics_registry_mirror_manages_disk{instance="healthy"}', values: '1x60'}
+      - {series: 'elliptics_registry_disk_free_bytes{group="1",instance="stuck"}', values: '1x60'}
+      - {series: 'elliptics_registry_disk_size_bytes{group="1",instance="stuck"}', values: '100x60'}
+      - {series: 'elliptics_registry_mirror_manages_disk{instance="stuck"}', values: '0x60'}
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: RegistryDiskNearlyFull
+        exp_alerts:
+          - exp_labels: {"group": "1", "instance": "stuck", "severity": "warning"}
+            exp_annotations: {"summary": "Less than 10% of the disk of group 1 is free.", "description": "Free space as docs/runbooks/failures.md says."}
   - name: RegistryStoreReadOnly
     interval: 1m
     input_series:

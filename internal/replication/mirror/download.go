@@ -177,6 +177,16 @@ func (d *download) publishPart(part *images.Blob) {
 	})
 }
 
+// received returns the number of bytes that clients can read.
+func (d *download) received() int64 {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.part == nil {
+		return 0
+	}
+	return d.part.Size
+}
+
 // isVerified reports whether data from a download is the complete blob, rather than a part.
 func isVerified(data *images.Blob) bool { return data.Digest != "" }
 
@@ -208,7 +218,7 @@ func (d *download) run(ctx context.Context) (*images.Blob, error) {
 	if relayed == nil {
 		u.resume(ctx)
 	}
-	b, err := d.m.cache.withReservation(ctx, d.repository, d.digest, d.size, func() (*images.Blob, error) {
+	b, err := d.withReservation(ctx, func() (*images.Blob, error) {
 		if relayed != nil {
 			if err := u.inherit(ctx, relayed); err != nil {
 				return nil, err

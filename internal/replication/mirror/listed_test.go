@@ -17,7 +17,7 @@ func TestEvictionSkipsListedImages(t *testing.T) {
 	for name, limits := range map[string]mirrorcache.Options{
 		"keep":  {Keep: func(string) time.Duration { return time.Hour }},
 		"space": {Space: 1},
-		"disk":  {Lacks: func() int64 { return 1 << 30 }},
+		"disk":  {Disk: func() mirrorcache.Disk { return mirrorcache.Disk{Lacks: 1 << 30} }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

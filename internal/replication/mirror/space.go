@@ -38,9 +38,11 @@ func (s cache) putManifest(ctx context.Context, repository string, put images.Pu
 // withReservation reserves cache space for a blob, and then calls fetch, which must download and
 // store the blob. If there is no space, it returns an error, so that the blob is proxied instead. A
 // blob of unknown size cannot be proxied, and is therefore fetched even without space.
-func (s cache) withReservation(ctx context.Context, repository string, d digest.Digest, size int64, fetch func() (*images.Blob, error)) (*images.Blob, error) {
-	part := s.part(repository, d, size)
-	if err := s.space.Reserve(ctx, part); err != nil && size > 0 {
+func (d *download) withReservation(ctx context.Context, fetch func() (*images.Blob, error)) (*images.Blob, error) {
+	s := d.m.cache
+	part := s.part(d.repository, d.digest, d.size)
+	part.Received = d.received
+	if err := s.space.Reserve(ctx, part); err != nil && d.size > 0 {
 		return nil, err
 	}
 	b, err := fetch()

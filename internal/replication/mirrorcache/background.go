@@ -54,13 +54,18 @@ func (c *Cache) run(ctx context.Context) {
 				return
 			}
 			c.records.Tasks().TaskFor("pull-times", "mirror").Report(ctx, c.storePulls(ctx))
+		case <-c.disk.wake:
+			if demand := c.newDemand(); demand > 0 {
+				eviction("disk").Report(ctx, c.free(ctx, demand))
+				freed = time.Now()
+			}
 		case <-disk.C:
 			// Wait for gc.ReclaimDelay between evictions, because the space of evicted images does
 			// not become free immediately.
-			if lacks := c.lacks(); lacks > 0 && time.Since(freed) > gc.ReclaimDelay {
-				eviction("disk").Report(ctx, c.free(ctx, lacks))
+			if demand := c.demand(); demand > 0 && time.Since(freed) > gc.ReclaimDelay {
+				eviction("disk").Report(ctx, c.free(ctx, demand))
 				freed = time.Now()
-			} else if lacks == 0 {
+			} else if demand == 0 {
 				eviction("disk").Skip()
 			}
 		case <-limits.C:
@@ -68,23 +73,6 @@ func (c *Cache) run(ctx context.Context) {
 			limits.Reset(enforceInterval)
 		}
 	}
-}
-
-// lacks returns how many bytes should be freed on the disk.
-func (c *Cache) lacks() (bytes int64) {
-	if c.limits.Lacks != nil {
-		bytes = max(c.limits.Lacks(), 0)
-	}
-	c.lacking.Store(bytes)
-	return bytes
-}
-
-// free evicts images until it has freed the given number of bytes on the disk.
-func (c *Cache) free(ctx context.Context, bytes int64) error {
-	return c.withLock(ctx, func() error {
-		_, err := c.evict(ctx, eviction{bytes: bytes, cut: true, by: "(disk full)"})
-		return err
-	})
 }
 
 // enforce evicts images that have not been pulled for too long, and then evicts as many further

@@ -34,9 +34,10 @@ type Options struct {
 	// Listed holds the images of mirror.images, under their stored names. They are never evicted.
 	// Each has a digest or, failing that, a tag.
 	Listed []images.ImageRef
-	// Lacks returns how many bytes should be freed on the disk to leave space for pushes. If it is
-	// nil, the cache ignores the free disk space.
-	Lacks func() int64
+	// Disk measures the disk. If it is nil, the cache ignores the free disk space.
+	Disk func() Disk
+	// IsOnlyWriter means that nothing but the cache adds images to the storage.
+	IsOnlyWriter bool
 	// IsPaused reports whether Keep is suspended, because the clock may be wrong. It may be nil.
 	IsPaused func(context.Context) bool
 }
@@ -71,8 +72,8 @@ type Cache struct {
 	pulled chan struct{} // wakes the goroutine that stores the pulls
 
 	used, removed atomic.Int64 // the values of Stats.Bytes and Stats.Removed
-	lacking       atomic.Int64 // bytes to free on the disk, as Options.Lacks last reported
 	lastOversized atomic.Pointer[oversized]
+	disk          diskState
 }
 
 // New returns a Cache. It does no I/O.
@@ -80,6 +81,7 @@ func New(s *images.Store, opt Options) *Cache {
 	return &Cache{
 		collector: gc.New(s, gc.Options{}), store: s, records: s.Records(), limits: opt, totals: db.NewLedgers(s.Records(), opt.Has),
 		evicting: ctxlock.New(), storing: ctxlock.New(), pulls: make(map[string]format.Timestamp), pulled: make(chan struct{}, 1),
+		disk: diskState{wake: make(chan struct{}, 1), admitted: make(map[string]Part)},
 	}
 }
 
@@ -89,6 +91,16 @@ type Part struct {
 	Digest     digest.Digest
 	Size       int64 // in bytes; negative if unknown
 	Manifest   bool
+	// Received returns how many bytes of a blob are stored so far. It may be nil.
+	Received func() int64
+}
+
+// missing returns how many bytes are not stored yet, or 0 if the size is unknown.
+func (p *Part) missing() int64 {
+	if p.Received == nil {
+		return max(p.Size, 0)
+	}
+	return max(p.Size-p.Received(), 0)
 }
 
 func (p *Part) item() db.QuotaItem {
@@ -121,8 +133,8 @@ func (c *Cache) Reserve(ctx context.Context, p Part) error {
 	if c.isOversized(p) {
 		return fmt.Errorf("%s: %w: it has %d bytes, and mirror.space is %d", p.Digest, ErrNoSpace, p.Size, c.limits.Space)
 	}
-	if c.lacking.Load() > 0 {
-		return fmt.Errorf("%s: %w: the disk is nearly full", p.Digest, ErrNoSpace)
+	if err := c.checkDisk(ctx, p); err != nil {
+		return fmt.Errorf("%s: %w", p.Digest, err)
 	}
 	if c.limits.Space > 0 && !p.Manifest {
 		// Cache a layer only if a stored manifest refers to it. If none does, the manifest
@@ -147,6 +159,9 @@ func (c *Cache) Reserve(ctx context.Context, p Part) error {
 		c.Release(ctx, p)
 		return fmt.Errorf("%s: %w", p.Digest, err)
 	}
+	if !p.Manifest {
+		c.admit(p)
+	}
 	return nil
 }
 
@@ -161,6 +176,8 @@ func (c *Cache) add(ctx context.Context, p Part) error {
 // it is removed.
 func (c *Cache) Keep(ctx context.Context, p Part) {
 	if c != nil {
+		c.dismiss(p)
+		c.forgetOversized(p)
 		c.noteIfOversized(p) // Reserve may not have known the size.
 		c.account(p, c.add(ctx, p))
 	}
@@ -172,6 +189,7 @@ func (c *Cache) Release(ctx context.Context, p Part) {
 	if c == nil {
 		return
 	}
+	c.dismiss(p)
 	ctx, cancel := c.store.Detach(ctx)
 	defer cancel()
 	item, ts := p.item(), c.records.Now()
@@ -217,6 +235,9 @@ type Stats struct {
 	Bytes   int64 // the size of the cache, as last measured by this process
 	Space   int64 // the limit on Bytes (Options.Space); 0 means no limit
 	Removed int64 // images that this process has removed
+	// ManagesDisk means that a nearly full disk is normal: the cache is the only writer, and its
+	// eviction has not failed for five minutes to restore the free space.
+	ManagesDisk bool
 }
 
 // Measure is like Stats, but first measures the size.
@@ -230,5 +251,5 @@ func (c *Cache) Stats() Stats {
 	if c == nil {
 		return Stats{}
 	}
-	return Stats{Bytes: c.used.Load(), Space: c.limits.Space, Removed: c.removed.Load()}
+	return Stats{Bytes: c.used.Load(), Space: c.limits.Space, Removed: c.removed.Load(), ManagesDisk: c.managesDisk()}
 }

@@ -100,6 +100,7 @@ var (
 	mirrorBytes   = desc("mirror_received_bytes_total", "Bytes that a pull-through cache has received from upstream.")
 	mirrorUsed    = desc("mirror_used_bytes", "Bytes of all mirrored images, shared layers once, when this registry has last looked.")
 	mirrorSpace   = desc("mirror_space_bytes", "The limit for mirrored images, mirror.space; absent without one.")
+	mirrorDisk    = desc("mirror_manages_disk", "Whether the registry is only a cache, and its eviction keeps enough of the disk free: 1 or 0.")
 	mirrorRemoved = desc("mirror_removed_total", "Mirrored images that this registry has removed for mirror.space, for keep, or because the disk was nearly full.")
 )
 
@@ -179,6 +180,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 			ch <- gauge(mirrorSpace, float64(s.Space))
 		}
 		ch <- count(mirrorRemoved, uint64(s.Removed))
+		ch <- gauge(mirrorDisk, truth(s.ManagesDisk))
 	}
 	if c.s.Checks != nil {
 		for _, r := range c.s.Checks() {

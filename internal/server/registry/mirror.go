@@ -47,7 +47,8 @@ func (h *Registry) openMirror(c *config.Config, parts Parts, opened *backend.Sto
 	}
 	if !options.ReadOnly(c) {
 		limits := options.Cache(c)
-		limits.Lacks = func() int64 { return spaceForPushes(opened) }
+		limits.Disk = func() mirrorcache.Disk { return spaceForPushes(opened) }
+		limits.IsOnlyWriter = c.Mirror.Only
 		limits.IsPaused = h.Collector.Clock().IsPaused
 		h.Cache = mirrorcache.New(h.Images, limits)
 	}

@@ -1,9 +1,12 @@
 package registry
 
 import (
+	"math"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirrorcache"
 )
 
 const (
@@ -12,25 +15,33 @@ const (
 	pushShare    = 50
 	maxPushShare = 8 << 30
 	// If the storage has refused a write for lack of space within the last refusedTime, the cache
-	// tries to free at least refusedBytes. This matters when the disks are on other machines,
-	// because a refused write is then the only sign that they are full.
+	// tries to free that share of the disk, but at most refusedBytes. This matters when the disks
+	// are on other machines, because a refused write is then the only sign that they are full.
 	refusedTime  = time.Minute
 	refusedBytes = 1 << 30
 )
 
-// spaceForPushes returns how many bytes the mirror cache should free so that pushes have enough
-// disk space.
-func spaceForPushes(opened *backend.Storage) (lacking int64) {
-	if time.Since(opened.LastRefusal()) < refusedTime {
-		lacking = refusedBytes
+// spaceForPushes measures how much disk space the mirror cache may use, and how much it should free
+// so that pushes have enough.
+func spaceForPushes(opened *backend.Storage) mirrorcache.Disk {
+	disk := mirrorcache.Disk{Spare: math.MaxInt64, Free: opened.Free()}
+	afterRefusal := int64(refusedBytes)
+	var stores []node.StoreStatus
+	if opened.Node != nil {
+		stores = opened.Node.Stores()
 	}
-	if opened.Node == nil {
-		return lacking
-	}
-	for _, s := range opened.Node.Stores() {
-		if s.Open && s.DiskBytes > 0 {
-			lacking = max(lacking, min(s.DiskBytes/pushShare, maxPushShare)-s.FreeBytes)
+	for _, s := range stores {
+		if !s.Open || s.DiskBytes <= 0 {
+			continue
 		}
+		wanted := min(s.DiskBytes/pushShare, maxPushShare)
+		garbage := s.Bytes - s.LiveBytes
+		disk.Lacks = max(disk.Lacks, wanted-s.FreeBytes)
+		disk.Spare = min(disk.Spare, s.FreeBytes+garbage-wanted)
+		afterRefusal = min(afterRefusal, wanted)
 	}
-	return lacking
+	if time.Since(opened.LastRefusal()) < refusedTime {
+		disk.Lacks = max(disk.Lacks, afterRefusal)
+	}
+	return disk
 }

@@ -95,7 +95,8 @@ func (m *Monitor) storageProblems(ctx context.Context) (list []problem.Problem, 
 	if len(unreachable) > 0 && m.storage.Cluster == nil {
 		list = append(list, storageUnreachable.New(problem.Examples(unreachable), reconnect))
 	}
-	if free, low := m.storage.LowSpace(); low && !slices.ContainsFunc(c.Groups, func(g ready.GroupState) bool { return g.State == ready.GroupFull }) {
+	isFull := slices.ContainsFunc(c.Groups, func(g ready.GroupState) bool { return g.State == ready.GroupFull })
+	if free, low := m.storage.LowSpace(); low && !isFull && !m.registry.Cache.Stats().ManagesDisk {
 		list = append(list, storageNearlyFull.New(fmt.Sprintf("Only %s of the disk is free.", humanize.IBytes(uint64(free))), freeSpace))
 	}
 	return list, nil
