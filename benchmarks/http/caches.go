@@ -26,6 +26,7 @@ const (
 	waitColdImage    = "the whole cold image"
 	waitTenHosts     = "ten hosts at once, the last"
 	waitOtherRepo    = "the same image in another repository"
+	waitModel        = "a cold model for five hosts, in 16 parts each"
 	waitTag          = "a cached tag"
 	waitStalledTag   = "a cached tag while upstream stalls"
 	waitStalledAgain = "the same tag again"
@@ -40,6 +41,7 @@ type caches struct {
 	comparison
 	link      shaping
 	layerSize int64
+	modelSize int64
 	stall     time.Duration // how long a stalled upstream takes to answer
 	pause     time.Duration // lets a cache finish its background work before the next row
 }
@@ -47,20 +49,20 @@ type caches struct {
 func runCaches(ctx context.Context, _ options, c comparison) error {
 	c.kinds = slices.DeleteFunc(c.kinds, func(k kind) bool { return k.name == ceiling })
 	link := shaping{delay: 50 * time.Millisecond, rate: 8 << 20}
-	b := caches{comparison: c, link: link, layerSize: 16 << 20, stall: 20 * time.Second, pause: 500 * time.Millisecond}
+	b := caches{comparison: c, link: link, layerSize: 16 << 20, modelSize: 256 << 20, stall: 20 * time.Second, pause: 500 * time.Millisecond}
 	return b.run(ctx, os.Stdout)
 }
 
 // run measures the caches in turn, each with its own upstream. The next turn begins when a cache
 // only waits for its stalled upstream, which needs no CPU time.
 func (c *caches) run(ctx context.Context, out io.Writer) error {
-	trials := make([][]*cacheTrial, len(c.kinds))
+	results := make([][]map[string]float64, len(c.kinds)) // by kind, round, and row
 	turns, ctx := errgroup.WithContext(ctx)
 	for round, i := range interleave(0, c.rounds, len(c.kinds)) {
 		k := c.kinds[i]
 		c.say("round %d, %s", round+1, k.name)
 		t := &cacheTrial{caches: c, origin: memory.New(), idle: make(chan struct{}), seconds: map[string]float64{}}
-		trials[i] = append(trials[i], t)
+		results[i] = append(results[i], t.seconds)
 		turns.Go(func() error {
 			if err := t.run(ctx, k); err != nil {
 				return fmt.Errorf("%s: %w", k.name, err)
@@ -77,12 +79,12 @@ func (c *caches) run(ctx context.Context, out io.Writer) error {
 		return err
 	}
 	printHead(out, "seconds", names(c.kinds))
-	for _, row := range []string{waitFirstByte, waitColdImage, waitTenHosts, waitOtherRepo, waitTag, waitStalledTag, waitStalledAgain} {
+	for _, row := range []string{waitFirstByte, waitColdImage, waitTenHosts, waitOtherRepo, waitModel, waitTag, waitStalledTag, waitStalledAgain} {
 		cells := []string{row}
-		for _, rounds := range trials {
+		for _, rounds := range results {
 			var seconds []float64
-			for _, t := range rounds {
-				seconds = append(seconds, t.seconds[row])
+			for _, round := range rounds {
+				seconds = append(seconds, round[row])
 			}
 			cells = append(cells, fmt.Sprintf("%.2f (%.2f–%.2f)", median(seconds), slices.Min(seconds), slices.Max(seconds)))
 		}
@@ -121,7 +123,8 @@ func (t *cacheTrial) run(ctx context.Context, k kind) error {
 	defer pusher.Close()
 	image := load.NewImage(unique(), 3, t.layerSize)
 	rollout := load.NewImage(unique(), 3, t.layerSize)
-	for repo, i := range map[string]*load.Image{"app": image, "copy": image, "rollout": rollout} {
+	model := load.NewImage(unique(), 1, t.modelSize)
+	for repo, i := range map[string]*load.Image{"app": image, "copy": image, "rollout": rollout, "model": model} {
 		if err := pusher.PushImage(ctx, repo, "v1", i); err != nil {
 			return err
 		}
@@ -129,11 +132,11 @@ func (t *cacheTrial) run(ctx context.Context, k kind) error {
 	upstream := httptest.NewServer(&slow{Handler: t, shaping: t.link})
 	defer upstream.Close()
 	return withServer(ctx, k, setup{dir: t.dir, upstream: upstream.URL, checksEveryTag: true}, func(s *server) error {
-		return t.measure(ctx, s.url, image, rollout)
+		return t.measure(ctx, s.url, image, rollout, model)
 	})
 }
 
-func (t *cacheTrial) measure(ctx context.Context, url string, image, rollout *load.Image) error {
+func (t *cacheTrial) measure(ctx context.Context, url string, image, rollout, model *load.Image) error {
 	client := load.NewClient(url)
 	defer client.Close()
 	var began time.Time
@@ -144,13 +147,16 @@ func (t *cacheTrial) measure(ctx context.Context, url string, image, rollout *lo
 		}
 	})
 	resolveTag := func() error { return client.HeadManifest(ctx, upstreamName+"/app", "v1", image) }
+	pullRollout := func(host *load.Client) error { return host.PullParallel(ctx, upstreamName+"/rollout", "v1", rollout) }
+	pullModel := func(host *load.Client) error { return host.PullModel(ctx, upstreamName+"/model", "v1", model) }
 	for _, step := range []struct {
 		row string
 		do  func() error
 	}{
 		{waitColdImage, func() error { return client.PullParallel(ctx, upstreamName+"/app", "v1", image) }},
-		{waitTenHosts, func() error { return pullFromHosts(ctx, 10, url, upstreamName+"/rollout", rollout) }},
+		{waitTenHosts, func() error { return pullFromHosts(10, url, pullRollout) }},
 		{waitOtherRepo, func() error { return client.PullParallel(ctx, upstreamName+"/copy", "v1", image) }},
+		{waitModel, func() error { return pullFromHosts(5, url, pullModel) }},
 		{waitTag, resolveTag},
 		{waitStalledTag, resolveTag},
 		{waitStalledAgain, resolveTag},
@@ -169,14 +175,14 @@ func (t *cacheTrial) measure(ctx context.Context, url string, image, rollout *lo
 	return nil
 }
 
-// pullFromHosts pulls an image with several clients at once.
-func pullFromHosts(ctx context.Context, hosts int, url, repo string, image *load.Image) error {
+// pullFromHosts calls pull with several clients at once.
+func pullFromHosts(hosts int, url string, pull func(*load.Client) error) error {
 	var pulls errgroup.Group
 	for range hosts {
 		pulls.Go(func() error {
 			client := load.NewClient(url)
 			defer client.Close()
-			return client.PullParallel(ctx, repo, "v1", image)
+			return pull(client)
 		})
 	}
 	return pulls.Wait()

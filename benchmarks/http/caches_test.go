@@ -15,11 +15,11 @@ func TestCaches(t *testing.T) {
 	none := kind{"none", func(_ context.Context, with setup) (*server, error) { return &server{url: with.upstream}, nil }}
 	c := caches{
 		comparison: comparison{kinds: []kind{none}, rounds: 2, dir: t.TempDir(), say: t.Logf},
-		link:       shaping{delay: 10 * time.Millisecond}, layerSize: 10_000, stall: 10 * time.Millisecond,
+		link:       shaping{delay: 10 * time.Millisecond}, layerSize: 10_000, modelSize: 10_001, stall: 10 * time.Millisecond,
 	}
 	var out bytes.Buffer
 	require.NoError(t, c.run(t.Context(), &out))
-	require.Len(t, regexp.MustCompile(`\| \d+\.\d\d \(`).FindAllString(out.String(), -1), 7)
+	require.Len(t, regexp.MustCompile(`\| \d+\.\d\d \(`).FindAllString(out.String(), -1), 8)
 	require.NotContains(t, out.String(), "(0.00")
 
 	c.kinds = append(c.kinds, zot("/bin/false"))
