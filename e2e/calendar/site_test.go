@@ -72,11 +72,15 @@ func startSite(t *testing.T, sections string) *site {
 
 // newSite configures a site. storage holds further keys of storage.elliptics.
 func newSite(t *testing.T, storage, sections string) *site {
+	return newSiteIn(t, t.TempDir(), storage, sections)
+}
+
+func newSiteIn(t *testing.T, dataDir, storage, sections string) *site {
 	hash, err := passwordHash()
 	require.NoError(t, err)
 	users := writeFile(t, fmt.Sprintf("ci:%s\nnode:%[1]s\n", hash))
 	address := porttest.Address(t)
-	s := &site{t: t, url: "http://" + address, config: writeFile(t, fmt.Sprintf(baseConfig, address, t.TempDir(), storage, users)+sections)}
+	s := &site{t: t, url: "http://" + address, config: writeFile(t, fmt.Sprintf(baseConfig, address, dataDir, storage, users)+sections)}
 	s.ci = registrytest.New(t, s.url).As("ci", password)
 	s.node = registrytest.New(t, s.url).As("node", password)
 	s.scanner = s.ci.With(scans.Header, "1")
