@@ -491,6 +491,7 @@ func (m *Mirror) growingBlob(ctx context.Context, repository string, d digest.Di
 		return &reader{ctx: ctx, from: start(), size: size, isSizeAssumed: isSizeAssumed, offset: offset, left: length}
 	})
 	b.Await = func(ctx context.Context, offset int64) {
+		m.up.Hurry(d)
 		_, _ = start().after(ctx, offset) // The reader handles a failure.
 	}
 	return b, nil

@@ -18,6 +18,8 @@ const (
 	maxProbePause   = 6 * time.Hour
 	// rangedTTL is how long after its last range a blob's digest mismatch is blamed on ranges.
 	rangedTTL = 24 * time.Hour
+	// hurriedTTL is how long a call of Hurry applies.
+	hurriedTTL = time.Hour
 )
 
 // link is what the downloads from one upstream know about the network that they share. The zero
@@ -29,6 +31,7 @@ type link struct {
 	changes    atomic.Int64
 	isStepping atomic.Bool
 	ranged     expiring.Map[struct{}] // the digests of blobs that were read in ranges
+	hurried    expiring.Map[struct{}] // the digests that were passed to Hurry
 
 	mu          sync.Mutex
 	pause       time.Duration
@@ -98,6 +101,10 @@ func (u *Endpoint) BlameRanges(d digest.Digest) bool {
 	}
 	return wasRanged
 }
+
+// Hurry lets the download of a blob try parallel ranges however fast its first connection is. It is
+// for clients that would otherwise fetch the blob with many connections of their own.
+func (u *Endpoint) Hurry(d digest.Digest) { u.link.hurried.Put(string(d), struct{}{}, hurriedTTL) }
 
 // meter measures speeds from the moment of its creation.
 type meter struct {

@@ -4,7 +4,7 @@ import "time"
 
 const (
 	// fastConnection is the speed, in bytes per second, above which a download keeps one
-	// connection.
+	// connection, unless Endpoint.Hurry was called for it.
 	fastConnection = 50 << 20
 	// sampleTime is the shortest duration of a sample.
 	sampleTime = 500 * time.Millisecond
@@ -135,7 +135,9 @@ func (r *rangeReader) tryProbe(baseline sample) {
 	start := r.offset + max(r.buffers.size, int64(baseline.own*probeLead.Seconds()))
 	end := start + r.buffers.size
 	isOnlyStream := r.stream != nil && len(r.window) == 0
-	if !isOnlyStream || baseline.own > fastConnection || end > r.end || !a.link.allowsProbes() {
+	_, isHurried := a.link.hurried.Get(string(r.source.digest))
+	isFastEnough := baseline.own > fastConnection && !isHurried
+	if !isOnlyStream || isFastEnough || end > r.end || !a.link.allowsProbes() {
 		return
 	}
 	probe := r.buffers.tryGet(start, end)

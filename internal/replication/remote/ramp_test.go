@@ -216,12 +216,13 @@ func TestGoodVerdictIsNotRemembered(t *testing.T) {
 
 func TestFastConnectionOrSlowConsumerDoesNotProbe(t *testing.T) {
 	for name, c := range map[string]struct {
-		baseline sample
-		probes   bool
+		baseline          sample
+		isHurried, probes bool
 	}{
-		"slow connection": {sample{own: 49 << 20}, true},
-		"fast connection": {sample{own: 51 << 20}, false},
-		"slow consumer":   {sample{own: 1 << 20, isConsumerSlow: true}, false},
+		"slow connection": {sample{own: 49 << 20}, false, true},
+		"fast connection": {sample{own: 51 << 20}, false, false},
+		"hurried":         {sample{own: 51 << 20}, true, true},
+		"slow consumer":   {sample{own: 1 << 20, isConsumerSlow: true}, true, false},
 	} {
 		inBubble(t, name, func(t *testing.T) {
 			content, err := download(t.Context(), rangedEndpoint(t, newBlob(8*testRange), maxRanges), 0)
@@ -229,6 +230,9 @@ func TestFastConnectionOrSlowConsumerDoesNotProbe(t *testing.T) {
 			defer content.Close()
 			r := content.(trackedDownload).ReadCloser.(*rangeReader)
 			r.end = 1 << 30
+			if c.isHurried {
+				r.source.up.Hurry(r.source.digest)
+			}
 			r.tryStep(c.baseline)
 			require.Equal(t, c.probes, r.ramp.step != nil)
 		})
