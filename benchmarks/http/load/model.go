@@ -11,8 +11,8 @@ import (
 // modelParts is the number of ranges that Ollama fetches at once.
 const modelParts = 16
 
-// PullModel replays the requests with which Ollama 0.24 pulls an image, except that it splits even a
-// small layer into 16 parts.
+// PullModel replays the requests with which Ollama 0.24 pulls an image, except that it splits even
+// a small layer into 16 parts.
 func (c *Client) PullModel(ctx context.Context, repo, tag string, i *Image) error {
 	if err := c.GetManifest(ctx, repo, tag, i); err != nil {
 		return err
@@ -46,8 +46,8 @@ func (c *Client) pullParts(ctx context.Context, repo string, b *Blob) error {
 	return parts.Wait()
 }
 
-// locateParts returns the Location of a blob. Ollama fails without one, but the replay then uses the
-// blob's own address, so that it can measure every registry.
+// locateParts returns the Location of a blob. Ollama fails without one, but the replay then uses
+// the blob's own address, so that it can measure every registry.
 func (c *Client) locateParts(ctx context.Context, repo string, b *Blob) (string, error) {
 	r := request{
 		method: http.MethodHead, path: blobPath(repo, b.Digest),

@@ -37,7 +37,7 @@ func (u *upload) resume(ctx context.Context) {
 	u.adopt(ctx, named.ID)
 }
 
-// adopt continues after the data of an existing upload, and reports whether there is such an upload.
+// adopt continues after the data of an existing upload, and reports whether it has found one.
 func (u *upload) adopt(ctx context.Context, id string) bool {
 	part, err := u.m.cache.uploaded(ctx, u.repository, id)
 	if err != nil {
