@@ -35,7 +35,7 @@ var boundedLists = map[string][]string{
 	"assessment.html":             {".", "."}, // rules and signers
 	"compare.html":                {".Platforms", ".Layers", "."},
 	"copy.html":                   {".Suggestions", ".Images"},
-	"copy_confirm.html":           {".Images"},
+	"copy_confirm.html":           {".Effects.Moves"},
 	"copy_result.html":            {".Notes", ".Images"},
 	"delete.html":                 {".Images", ".Images"},
 	"deleted.html":                {".Images", ".Tags"}, // The tags are hidden fields, which a restore needs.
