@@ -52,7 +52,7 @@ func TestOwnerOnAnotherPathIsRespected(t *testing.T) {
 func TestDisplacedNodeChangesNothing(t *testing.T) {
 	for name, takeOver := range map[string]func(t *testing.T, dir string){
 		"by a claim": func(t *testing.T, dir string) {
-			require.NoError(t, os.Remove(filepath.Join(dir, "owner")))
+			require.NoError(t, os.Remove(filepath.Join(dir, "node.owner")))
 			_, err := claim.Acquire(t.Context(), claim.Self(dir), claim.Options{})
 			require.NoError(t, err)
 		},

@@ -2,10 +2,10 @@
 // to it, as with FUSE and some network mounts. The caller also locks the directory, which is enough
 // if both processes use a local path.
 //
-// The owner describes itself in the file "owner". A newcomer writes its own description to
-// "owner.next", which is the challenge. A running owner answers by removing that file. If it does
-// not answer in time, the newcomer renames the challenge to "owner". Only one of the removal and
-// the rename can succeed.
+// The owner describes itself in the file "node.owner". A newcomer writes its own description to
+// "node.owner.next", which is the challenge. A running owner answers by removing that file. If it
+// does not answer in time, the newcomer renames the challenge to "node.owner". Only one of the
+// removal and the rename can succeed.
 //
 // An owner that was paused may thus have been replaced, so it calls Check before each write. A
 // released claim stays in the directory, so that such an owner also notices a successor that has
@@ -22,8 +22,8 @@ import (
 )
 
 const (
-	ownerFile     = "owner"
-	challengeFile = "owner.next"
+	ownerFile     = "node.owner"
+	challengeFile = "node.owner.next"
 
 	// answerInterval is how often an idle owner looks for a challenge.
 	answerInterval = 2 * time.Second
@@ -52,7 +52,7 @@ type Claim struct {
 	mu       sync.Mutex
 	checked  time.Time
 	released bool
-	// saved is false while the file "owner" could not be written, as on a full disk. The file may
+	// saved is false while ownerFile could not be written, as on a full disk. The file may
 	// then still hold the token of the predecessor.
 	saved       bool
 	predecessor string

@@ -42,6 +42,15 @@ func inBothOrders(t *testing.T, test func(t *testing.T, first, second Owner)) {
 	}
 }
 
+// A newcomer that cannot read the claim would take a FUSE owner for a local one.
+func TestEveryUserCanReadTheClaim(t *testing.T) {
+	dir := t.TempDir()
+	acquire(t, Self(dir))
+	info, err := os.Stat(filepath.Join(dir, ownerFile))
+	require.NoError(t, err)
+	require.EqualValues(t, 0o444, info.Mode()&0o444)
+}
+
 func TestRunningOwnerKeepsDirectory(t *testing.T) {
 	inBothOrders(t, func(t *testing.T, first, second Owner) {
 		c := acquire(t, first)

@@ -74,6 +74,7 @@ func (o Owner) write(name string, flags int) error {
 	if err != nil {
 		return err
 	}
+	_ = f.Chmod(0o644) // A newcomer may be another user. Some file systems have no modes.
 	_, err = f.Write(text)
 	return errors.Join(err, f.Close())
 }
