@@ -117,7 +117,13 @@ func readLoginsOfExport(ctx context.Context, name string) (_ *kinds.Logins, err 
 	if errors.Is(err, statefile.ErrMissing) {
 		return nil, cli.Usagef(`%s has no logins, because the command "export" has not written it`, name)
 	}
-	return backup, local.ExplainPermission(err)
+	if err != nil {
+		return nil, local.ExplainPermission(err)
+	}
+	if len(backup.Tokens) == 0 {
+		return nil, cli.Usagef("%s has no logins; only an export of the whole registry includes them", name)
+	}
+	return backup, nil
 }
 
 // printLogins prints the result of an import of logins. If quiet is set, it prints only the skips.

@@ -2,6 +2,7 @@ package accounts
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
@@ -13,6 +14,13 @@ func (a *Account) ID() string { return a.invitation.ID }
 
 // WasReset reports whether the account has replaced one with the same Origin.
 func (a *Account) WasReset() bool { return a.invitation.Origin != "" }
+
+// OnlyInGroups returns a copy of the account without the memberships of other groups.
+func (a *Account) OnlyInGroups(groups []string) *Account {
+	limited := *a
+	limited.memberships = slices.DeleteFunc(slices.Clone(a.memberships), func(m entry) bool { return !slices.Contains(groups, m.Group) })
+	return &limited
+}
 
 // Merge is like Restore, for a result of Decode.
 func (s *Store) Merge(ctx context.Context, a *Account) (restored bool, err error) {

@@ -19,6 +19,7 @@ import (
 // These are the values of Skip.Reason.
 const (
 	removedHere    = "this registry has removed it"
+	groupRemoved   = "this registry has removed it from a group, so it was imported without further groups"
 	nameTaken      = "its name is taken in this registry"
 	resetTwice     = "both registries have reset it"
 	lockedOut      = "this registry has removed that user"
@@ -79,10 +80,11 @@ type importer struct {
 	backup *kinds.Logins
 	source *inventory
 
-	before  *inventory       // this registry before the import
-	revoked *store.List      // this registry's revocations, after applyRevocations
-	reasons map[Login]string // why each login of the source was left out
-	report  *Report
+	before   *inventory       // this registry before the import
+	revoked  *store.List      // this registry's revocations, after applyRevocations
+	onlyHere map[string]bool  // the result of revokedOnlyHere
+	reasons  map[Login]string // why each login of the source was left out
+	report   *Report
 }
 
 // checkIntact fails if damage could hide a removal in this registry.
@@ -117,7 +119,11 @@ func (im *importer) applyRevocations(ctx context.Context) (err error) {
 		return err
 	}
 	im.revoked, err = im.target.Records().List(ctx, db.RevocationsList)
-	return err
+	if err != nil {
+		return err
+	}
+	im.onlyHere = im.revokedOnlyHere()
+	return nil
 }
 
 // applicableRevocations omits the removal of an account if this registry has an account with that
@@ -137,19 +143,24 @@ func (im *importer) applicableRevocations() (applicable []*statefile.Entry) {
 	return applicable
 }
 
-// removedOnlyHere returns the names of the users with a removal that the source lacks.
-func (im *importer) removedOnlyHere() map[string]bool {
-	atSource := make(map[string]string) // the removed user, by the ID of the revocation
+// revokedOnlyHere returns the values of the revocations that the source lacks.
+func (im *importer) revokedOnlyHere() map[string]bool {
+	atSource := make(map[string]string) // the value, by the ID of the revocation
 	for _, l := range im.backup.Revocations {
-		atSource[string(l.Entry.Name)] = kinds.RemovedUser(l.Entry.Value)
+		atSource[string(l.Entry.Name)] = string(l.Entry.Value)
 	}
-	removed := make(map[string]bool)
+	values := make(map[string]bool)
 	for e := range im.revoked.All() {
-		if user := kinds.RemovedUser(e.Value); user != atSource[e.Name] {
-			removed[user] = true
+		if string(e.Value) != atSource[e.Name] {
+			values[string(e.Value)] = true
 		}
 	}
-	return removed
+	return values
+}
+
+// changedOnlyHere reports whether this registry has made a change that the source does not know.
+func (im *importer) changedOnlyHere(change kinds.AccountChange, subject string) bool {
+	return im.onlyHere[string(change.Of(subject))]
 }
 
 func (im *importer) restoreAccounts(ctx context.Context) error {
@@ -157,12 +168,11 @@ func (im *importer) restoreAccounts(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	removed := im.removedOnlyHere()
 	for name, theirs := range im.source.accounts {
 		own := current.Find(name)
 		existed := im.before.accounts[name].Origin() == theirs.Origin()
 		switch {
-		case removed[name] && !existed:
+		case im.changedOnlyHere(kinds.AccountRemoved, name) && !existed:
 			im.reasons[accountLogin(name)] = removedHere
 		case own != nil && own.Origin() != theirs.Origin():
 			im.reasons[accountLogin(name)] = nameTaken
@@ -170,6 +180,11 @@ func (im *importer) restoreAccounts(ctx context.Context) error {
 		case own != nil && own.ID() != theirs.ID() && own.WasReset():
 			im.reasons[accountLogin(name)] = resetTwice
 		default:
+			// A reset gives the groups new IDs, which a removal in this registry does not revoke.
+			if existed && theirs.WasReset() && im.changedOnlyHere(kinds.GroupRemoved, name) {
+				theirs = theirs.OnlyInGroups(im.before.accounts[name].Groups())
+				im.reasons[accountLogin(name)] = groupRemoved
+			}
 			restored, err := im.accounts.Merge(ctx, theirs)
 			if err != nil {
 				return err
@@ -216,7 +231,8 @@ func (im *importer) restoreTeams(ctx context.Context) error {
 // whySkipMember returns "" if a member of one of the source's teams can be imported.
 func (im *importer) whySkipMember(current *teams.Snapshot, theirs *teams.Team, name string) string {
 	account := theirs.Members[name].Account
-	if account != "" && im.reasons[accountLogin(name)] != "" {
+	reason := im.reasons[accountLogin(name)]
+	if account != "" && reason != "" && reason != groupRemoved {
 		return accountSkipped
 	}
 	if im.revoked.Has(tokens.LockOutID(name)) {
@@ -227,6 +243,9 @@ func (im *importer) whySkipMember(current *teams.Snapshot, theirs *teams.Team, n
 		return ""
 	}
 	member, isMember := own.Members[name]
+	if !isMember && im.changedOnlyHere(kinds.MemberRemoved, theirs.Name+" "+name) {
+		return removedHere
+	}
 	isSameHolder := member.Account == account && current.Robot(name) == im.source.teams.Robot(name)
 	if isMember && !isSameHolder {
 		return nameTaken

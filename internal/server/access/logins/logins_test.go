@@ -162,6 +162,33 @@ func TestResetAtOneSiteAndRemovalAtTheOther(t *testing.T) {
 	}
 }
 
+func TestResetReturnsNoRemovedGroup(t *testing.T) {
+	hq, dr := newSite(t), newSite(t)
+	hq.join("bob")
+	require.NoError(t, hq.accounts.SetGroups(t.Context(), "bob", []string{"dev", "ops"}))
+	dr.load(hq.backup())
+	require.NoError(t, dr.accounts.SetGroups(t.Context(), "bob", []string{"dev"}))
+	hq.join("bob")
+	hq.addMember("shop", "bob", policy.Reader)
+	for range 2 {
+		require.Equal(t, []Skip{{accountLogin("bob"), groupRemoved}}, dr.load(hq.backup()).Skipped)
+		require.Equal(t, []string{"dev"}, dr.account("bob").Groups())
+		require.Equal(t, hq.account("bob").Credential(), dr.account("bob").Credential())
+		require.Contains(t, dr.teams().Find("shop").Members, "bob")
+	}
+}
+
+func TestRemovedMemberStaysOutAlthoughBothSitesAddedIt(t *testing.T) {
+	hq, dr := newSite(t), newSite(t)
+	hq.addMember("shop", "priya", policy.Lead)
+	dr.load(hq.backup())
+	hq.addMember("shop", "carol", policy.Developer)
+	dr.addMember("shop", "carol", policy.Developer)
+	require.NoError(t, dr.tokens.Teams().RemoveMember(t.Context(), dr.teams().Find("shop"), "carol"))
+	require.Equal(t, []Skip{{memberLogin("shop", "carol"), removedHere}}, dr.load(hq.backup()).Skipped)
+	require.NotContains(t, dr.teams().Find("shop").Members, "carol")
+}
+
 func TestInvitationAfterARemovalIsImported(t *testing.T) {
 	hq, dr := newSite(t), newSite(t)
 	hq.join("bob")

@@ -213,7 +213,8 @@ func TestModel(t *testing.T) {
 		}
 	})
 	if seedtest.IsDefault() {
-		require.Len(t, reasons, 7, "the histories reach every reason for a skip")
+		delete(reasons, groupRemoved) // It is rare, and has its own test.
+		require.Len(t, reasons, 7, "the histories reach every other reason for a skip")
 	}
 }
 
