@@ -166,6 +166,8 @@ func TestImportIntoANewRepositoryWarnsOfItsBudget(t *testing.T) {
 	other.image(fmt.Sprintf("%10000d", 1), nil, "1")
 	other.image(fmt.Sprintf("%10000d", 2), nil, "2")
 	r.Advance(3 * imagestest.Day)
+	withoutTags := runImport(t, sourceOf(t, "v1"), r.Store, importer.Options{Retention: r.Rules(), DryRun: true, NoTags: true})
+	require.Empty(t, withoutTags.Warnings)
 	require.Contains(t, r.reportOn("v1").Warnings[0], "rules of app, other; the configured rules would then delete other:1;")
 }
 

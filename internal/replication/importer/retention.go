@@ -45,8 +45,8 @@ func (a *arrivals) add(t tag) {
 	}
 }
 
-// ranksFirst reports whether some images count as just pushed. Returning tags do not.
-func (a *arrivals) ranksFirst() bool { return len(a.others) > 0 || len(a.returning) == 0 }
+// ranksFirst reports whether some tags count as just pushed. Returning tags do not.
+func (a *arrivals) ranksFirst() bool { return len(a.others) > 0 }
 
 // noteArrivals notes the returning tags, and records a changed repository for warnOfRetention.
 func (r *repositoryImport) noteArrivals() {
