@@ -16,9 +16,10 @@ import (
 // incompleteTTL is how long after a refused pull an incomplete image counts as a problem.
 const incompleteTTL = 24 * time.Hour
 
-// refuseIncomplete returns the error for a pull of a delayed tag whose served image needs a manifest
-// or blob that is missing. name is the repository's name in the storage. The pull is refused rather
-// than given the tag's new image, or an attacker could end the delay by deleting the previous one.
+// refuseIncomplete returns the error for a pull of a delayed tag whose served image needs a
+// manifest or blob that is missing. name is the repository's name in the storage. The pull is
+// refused rather than given the tag's new image, or an attacker could end the delay by deleting the
+// previous one.
 func (m *Mirror) refuseIncomplete(name, tag string, served, missing digest.Digest) error {
 	m.incomplete.Put(images.Name(name, tag, served), missing, incompleteTTL)
 	what := "its previous image"

@@ -43,8 +43,8 @@ type Options struct {
 }
 
 // Cache keeps mirrored images within their space limit by least-recently-used (LRU) eviction. An
-// image is evicted with its signatures and with the layers that no other image needs. Pushed, running,
-// and listed images are never evicted.
+// image is evicted with its signatures and with the layers that no other image needs. Pushed,
+// running, and listed images are never evicted.
 //
 // Any number of registries may run a Cache on the same storage. They share the list of cached
 // content (db.MirroredList). To reserve space, a registry first adds the manifest or blob to the

@@ -73,7 +73,8 @@ type call struct {
 	body  *body // the wrapped request body; nil until call.read has been called
 	query url.Values
 	route route
-	// requestedName is the repository as the client wrote it, whereas route.name is the stored name.
+	// requestedName is the repository as the client wrote it, whereas route.name is the stored
+	// name.
 	requestedName string
 	digest        digest.Digest // the digest in the URL path, or of the manifest that was read or stored
 	tag           string        // the tag in the URL path, or ""

@@ -27,7 +27,8 @@ const (
 	maxWriteLoad = 16
 	maxLoad      = 128
 
-	// A group that has not answered for failedAfter, although there were requests, seems to have failed.
+	// A group that has not answered for failedAfter, although there were requests, seems to have
+	// failed.
 	failedAfter = 500 * time.Millisecond
 	// Clients seem to be gone once no group has answered for idleAfter.
 	idleAfter = 5 * time.Second

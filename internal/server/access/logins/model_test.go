@@ -23,7 +23,8 @@ type grant struct {
 
 type grants map[grant]bool
 
-// grants finds what works on a site. It uses the lookups of a login, and not the import's inventory.
+// grants finds what works on a site. It uses the lookups of a login, and not the import's
+// inventory.
 func (s *site) grants() grants {
 	ctx := s.t.Context()
 	all := make(grants)
@@ -230,7 +231,8 @@ func TestAlternatingSitesConverge(t *testing.T) {
 			}
 			report := standby.load(active.backup())
 			want, got := active.grants(), standby.grants()
-			// A removed user of an issuer gains nothing, even if the source has admitted the user again.
+			// A removed user of an issuer gains nothing, even if the source has admitted the user
+			// again.
 			for _, skip := range report.Skipped {
 				require.Equal(t, lockedOut, skip.Reason, skip.Login)
 			}
