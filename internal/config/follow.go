@@ -89,7 +89,7 @@ func (d *decoder) checkFollow(c *Config) {
 		case strings.ContainsAny(f.URL, "?#"):
 			d.refuse(key+"url", "the address is shown to users, so it must not contain a query or a fragment; for a token, use username and passwordfile")
 		case isOwnAddress(f.URL, &c.HTTP):
-			d.bad(key+"url", f.URL, "the address of another registry; this is the address of this one")
+			d.warn(key+"url", "this is the registry's own address, so nothing is copied; that is right only after a failover under the source's name")
 		}
 		first, _, _ := strings.Cut(f.Into, "/")
 		if f.Into != "" && !namePrefix.MatchString(f.Into) {

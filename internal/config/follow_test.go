@@ -31,13 +31,15 @@ func TestFollowSection(t *testing.T) {
 	s, err = load(hq + ", username: a, password: b}]\npolicy:\n  access:") // without rules, everything is denied
 	require.NoError(t, err)
 	require.NotContains(t, strings.Join(s.Warnings, "\n"), "anyone who can reach it")
+	s, err = load("follow: [{name: hq, url: 'http://localhost:5000'}]") // as after a failover
+	require.NoError(t, err)
+	require.Contains(t, strings.Join(s.Warnings, "\n"), "the registry's own address")
 
 	for section, want := range map[string]string{
 		"follow: [{url: 'https://hq.example.com'}]":                       "follow[0].name",
 		"follow: [{name: 'H Q', url: 'https://hq.example.com'}]":          "follow[0].name",
 		"follow: [{name: hq}]":                                            "follow[0].url",
 		"follow: [{name: hq, url: 'https://a:b@hq.example.com'}]":         "must not contain credentials",
-		"follow: [{name: hq, url: 'http://localhost:5000'}]":              "the address of this one",
 		hq + "}, {name: hq, url: 'https://dr.example.com'}]":              "follow[1].name",
 		hq + ", into: 'hq/*'}]":                                           "follow[0].into",
 		hq + ", into: 'hq.'}]":                                            "follow[0].into",

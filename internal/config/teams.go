@@ -122,7 +122,7 @@ func (s *Settings) teamRisks() (risks []string) {
 		risks = append(risks, fmt.Sprintf(text, rule, firstFew(opened[rule])))
 	}
 	if len(s.Config.Follow) > 0 {
-		risks = append(risks, "follow copies neither teams nor the tokens of their robots; add rules in policy.access for those who need this site after a failover")
+		risks = append(risks, `follow copies neither teams nor the tokens of their robots; at a failover, bring them from the source's bucket with "import --logins-only"`)
 	}
 	return slices.Concat(risks, missedNamespaceRisks(s.Policy))
 }

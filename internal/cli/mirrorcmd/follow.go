@@ -27,6 +27,8 @@ import (
 // FollowStatusReport is the JSON output of follow status.
 type FollowStatusReport struct {
 	Sources []follow.Status `json:"sources"`
+	// Notes says what no source provides.
+	Notes []string `json:"notes,omitempty"`
 }
 
 // FollowChangeReport is the JSON output of the "follow" subcommands that make changes, such as
@@ -41,7 +43,8 @@ type FollowChangeReport struct {
 	// LocalOnly is set only by "follow failback", which makes local repositories follow the source
 	// again. It lists the repositories that were skipped because the source does not offer them.
 	LocalOnly []string `json:"local_only,omitempty"`
-	// Warnings is set only by "follow promote". It names the teams with retention rules.
+	// Warnings is set only by "follow promote". It names the teams with retention rules, and says
+	// how to import the logins.
 	Warnings []string `json:"warnings,omitempty"`
 }
 
@@ -63,10 +66,10 @@ func (r *FollowChangeReport) print(w io.Writer, prefix string) {
 // followRequest holds the arguments of a follow command that changes something.
 type followRequest struct {
 	follow.Selection
-	source string
-	config *config.Config
-	store  *images.Store
-	report *FollowChangeReport
+	source   string
+	settings *config.Settings
+	store    *images.Store
+	report   *FollowChangeReport
 }
 
 // Follow returns the command "follow".
@@ -144,15 +147,26 @@ func newFollower(c *config.Config, store *images.Store, source string) (*follow.
 	return follow.New(store, sources[i])
 }
 
-// promoteAndWarn also names the teams whose retention rules have skipped the repositories so far.
+// loginNotes says that a follower lacks the logins of its source, if it could have any use for them.
+func loginNotes(settings *config.Settings) []string {
+	if rules := settings.Policy.Access; !rules.HasAccounts() && !rules.HasTeams() {
+		return nil
+	}
+	return []string{`accounts, teams, and their tokens are not copied; if the source is an elliptics-registry, ` +
+		`import them from its bucket at a promotion, with "import s3://BUCKET/PREFIX --logins-only"`}
+}
+
+// promoteAndWarn also gives the loginNotes, and names the teams whose retention rules have skipped
+// the repositories so far.
 func promoteAndWarn(ctx context.Context, r followRequest) ([]string, error) {
 	promoted, err := follow.Promote(ctx, r.store, r.source, r.Selection)
 	if len(promoted) == 0 {
 		return nil, err
 	}
+	r.report.Warnings = loginNotes(r.settings)
 	stored, readErr := teamretention.Stored(ctx, r.store.Records())
 	if readErr != nil { // A failover must not fail for this reason.
-		r.report.Warnings = []string{fmt.Sprintf("cannot check which teams have retention rules: %v", readErr)}
+		r.report.Warnings = append(r.report.Warnings, fmt.Sprintf("cannot check which teams have retention rules: %v", readErr))
 	}
 	for _, rules := range stored {
 		if slices.ContainsFunc(promoted, rules.Team.Has) {
@@ -164,7 +178,7 @@ func promoteAndWarn(ctx context.Context, r followRequest) ([]string, error) {
 }
 
 func followBack(ctx context.Context, r followRequest) (changed []string, err error) {
-	f, err := newFollower(r.config, r.store, r.source)
+	f, err := newFollower(r.settings.Config, r.store, r.source)
 	if err != nil {
 		return nil, err
 	}
@@ -211,7 +225,7 @@ func followChangeCommand(cmd *cobra.Command, done, nothing string, change func(c
 		return local.WithImages(cmd, settings, func(_ *backend.Storage, store *images.Store) error {
 			result := FollowChangeReport{DryRun: dry, Source: args[0], Names: []string{}}
 			err := local.WithAudit(settings, dry, &access.Record{Action: "follow " + cmd.Name(), Source: args[0]}, func() error {
-				names, err := change(cmd.Context(), followRequest{follow.Selection{Repositories: args[1:], DryRun: dry}, args[0], settings.Config, store, &result})
+				names, err := change(cmd.Context(), followRequest{follow.Selection{Repositories: args[1:], DryRun: dry}, args[0], settings, store, &result})
 				result.Names = append(result.Names, names...)
 				if err == nil && len(names) == 0 {
 					return cli.ProblemsError{Err: fmt.Errorf(nothing, args[0])}
@@ -252,7 +266,7 @@ that copied everything. A source that is not in sync counts as a problem.` + cli
 				return cli.Usagef("this registry follows no other: give a --config with a follow section")
 			}
 			return local.WithImages(cmd, settings, func(_ *backend.Storage, store *images.Store) (problem error) {
-				var result FollowStatusReport
+				result := FollowStatusReport{Notes: loginNotes(settings)}
 				for _, source := range settings.Config.Follow {
 					s, err := follow.ReadStatus(cmd.Context(), store, source.Name, follow.Settings{
 						URL: source.URL, Repositories: source.Repositories, Tags: source.Tags, Into: source.Into,
@@ -268,7 +282,7 @@ that copied everything. A source that is not in sync counts as a problem.` + cli
 					result.Sources = append(result.Sources, s)
 				}
 				if !report.Quiet {
-					printFollowStatus(cli.PrintableLines(report.Text(cmd.OutOrStdout())), result.Sources)
+					printFollowStatus(cli.PrintableLines(report.Text(cmd.OutOrStdout())), result)
 				}
 				return errors.Join(problem, report.Write(cmd.OutOrStdout(), result))
 			})
@@ -279,14 +293,14 @@ that copied everything. A source that is not in sync counts as a problem.` + cli
 	return cmd
 }
 
-func printFollowStatus(w io.Writer, sources []follow.Status) {
+func printFollowStatus(w io.Writer, r FollowStatusReport) {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(t, "SOURCE\tURL\tREPOSITORIES\tTAGS\tRECEIVED\tLAG\tSTATE")
-	for _, s := range sources {
+	for _, s := range r.Sources {
 		fmt.Fprintf(t, "%s\t%s\t%d\t%d\t%s\t%s\t%s\n", s.Name, s.URL, s.Repositories, s.Tags, cli.Size(s.Bytes), s.LagText(), s.State)
 	}
 	_ = t.Flush()
-	for _, s := range sources {
+	for _, s := range r.Sources {
 		for _, d := range s.Details {
 			fmt.Fprintf(w, "%s: %s: %s\n", s.Name, d.Name, d.Message)
 		}
@@ -296,5 +310,8 @@ func printFollowStatus(w io.Writer, sources []follow.Status) {
 		if text := s.DeltaText(); text != "" {
 			fmt.Fprintf(w, "%s: %s\n", s.Name, text)
 		}
+	}
+	for _, note := range r.Notes {
+		fmt.Fprintln(w, "note:", note)
 	}
 }

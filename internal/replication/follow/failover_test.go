@@ -99,6 +99,28 @@ func TestFailbackNamesRepositoriesThatSourceLacks(t *testing.T) {
 	require.Equal(t, []string{"shop/unreplicated"}, localOnly)
 }
 
+func TestPromotedSiteTakesTheAddressOfItsSource(t *testing.T) {
+	first, second := twoSites(t)
+	ctx := t.Context()
+	first.push("a", "v1")
+	first.push("b", "v1")
+	pass(t, second.follow(first))
+	f := second.follow(second)
+
+	_, err := follow.Promote(ctx, second.Store, "hq", follow.Selection{Repositories: []string{"a"}})
+	require.NoError(t, err)
+	require.Contains(t, f.Pass(ctx).Error, "this registry itself", "the other repository is no longer updated")
+
+	_, err = follow.Promote(ctx, second.Store, "hq", follow.Selection{})
+	require.NoError(t, err)
+	status := pass(t, f)
+	require.Equal(t, 2, status.Promoted)
+	require.False(t, status.Synced.IsZero())
+	require.Empty(t, follow.Problems(status, true))
+	_, _, err = f.Failback(ctx, follow.Selection{})
+	require.ErrorContains(t, err, "this registry itself")
+}
+
 func TestRegistryDoesNotFollowItself(t *testing.T) {
 	original, clone := twoSites(t)
 	original.push("app", "v1")

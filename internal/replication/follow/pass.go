@@ -193,6 +193,10 @@ func (f *Follower) pass(ctx context.Context) (Report, error) {
 	// token.
 	differences := f.copyTokens(ctx)
 	offered, invalid, err := f.offered(ctx)
+	if errors.Is(err, errSelf) && f.failedOver {
+		f.pollStart = start
+		return f.reportOwnAddress(), nil
+	}
 	if err != nil {
 		return Report{}, err
 	}
@@ -232,6 +236,17 @@ func (f *Follower) pass(ctx context.Context) (Report, error) {
 		return Report{}, err
 	}
 	return f.report(ctx, all, slices.Concat(differences, invalid))
+}
+
+// reportOwnAddress returns the report of a promoted registry that has taken its source's address.
+func (f *Follower) reportOwnAddress() Report {
+	report := Report{HasSourceAddress: true}
+	for _, r := range f.repositories {
+		if r.promoted {
+			report.Promoted++
+		}
+	}
+	return report
 }
 
 // TokensPath is the path at which an elliptics-registry lists its robots' tokens for followers.

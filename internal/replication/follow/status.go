@@ -72,6 +72,9 @@ type Report struct {
 	Copying  int `json:"copying"`  // repositories whose downloads were still running when the pass ended
 	Promoted int `json:"promoted"` // selected repositories that a failover has detached from the source
 	Missing  int `json:"missing"`  // tags that the source serves, but that were deleted locally
+	// HasSourceAddress means that all repositories are promoted, and that the source's URL leads to
+	// this registry. No source remains from which they could differ.
+	HasSourceAddress bool `json:"has_source_address,omitempty"`
 	// Acknowledged counts the differences that an operator has accepted. No other field counts
 	// them.
 	Acknowledged int `json:"acknowledged"`
@@ -86,7 +89,12 @@ type Report struct {
 }
 
 // Differences returns the number of differences from the source that need an operator.
-func (r *Report) Differences() int { return r.Held + r.Problems + r.Missing + r.Paused + r.Promoted }
+func (r *Report) Differences() int {
+	if r.HasSourceAddress {
+		return 0
+	}
+	return r.Held + r.Problems + r.Missing + r.Paused + r.Promoted
+}
 
 // Detail explains why a repository or tag is not in step with the source.
 type Detail struct {
@@ -170,6 +178,7 @@ func (s Status) Advice() (advice []string) {
 		"Tokens that the source revokes keep working here until they are copied again, even if you accept this difference. Remove its cause instead.")
 	add(s.Missing > 0, "Tags that the source serves, but that were deleted here: %d.", s.Missing)
 	add(s.Promoted > 0 && s.Repositories == 0, "Since the failover, this registry copies nothing from the source, not even new repositories.")
+	add(s.HasSourceAddress, "This registry has taken the source's address. Before a failback, set url to another name of the source, and restart.")
 	add(s.Promoted > 0, `Repositories that were promoted, and are not compared with the source: %d. To follow them again, run "follow failback %s".`, s.Promoted, s.Name)
 	add(s.Paused > 0, `Tags that are paused because they were changed here: %d. To follow them again, run "follow resume %s".`, s.Paused, s.Name)
 	add(s.Problems+s.Missing+s.Paused > 0 || s.Promoted > 0 && s.Repositories > 0,

@@ -2762,6 +2762,7 @@ components:
         public: {type: integer, description: Repositories that need a login only at the source.}
         copying: {type: integer, description: Repositories with downloads that have outlasted a pass.}
         promoted: {type: integer, description: Selected repositories that a failover has detached from the source.}
+        has_source_address: {type: boolean, description: "All repositories are promoted, and the source's URL leads to this registry."}
         missing: {type: integer, description: "Tags that the source serves, but that were deleted locally."}
         acknowledged: {type: integer, description: Differences that an operator has accepted.}
         unused_tag_patterns: {type: array, items: {type: string}, description: "Patterns that match no tag at the source, while other patterns do."}
