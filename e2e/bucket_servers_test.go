@@ -34,6 +34,8 @@ type s3Server struct {
 	writer, reader s3Key // The reader may only list and get objects.
 	permanent      s3Key // may write, and needs no session token
 	link           *link // the network between the registry and the server
+
+	admin func(words string) string // runs the command "garage"; nil for MinIO
 }
 
 // forEachS3Server runs a parallel subtest with a new server of each kind.
@@ -82,15 +84,21 @@ s3_region = %[5]q
 	garage("layout assign --zone test --capacity 1G " + node)
 	garage("layout apply --version 1")
 	garage("bucket create " + bucketName)
-	createKey := func(name, permissions string) s3Key {
-		m := regexp.MustCompile(`(?s)Key ID: +(\w+).*Secret key: +(\w+)`).FindStringSubmatch(garage("key create " + name))
-		require.NotNil(t, m)
-		garage("bucket allow " + permissions + " " + bucketName + " --key " + name)
-		return s3Key{id: m[1], secret: m[2]}
-	}
-	s.writer, s.reader = createKey("registry", "--read --write"), createKey("drill", "--read")
+	s.admin = garage
+	s.writer = s.createGarageKey(t, "registry", "--read --write "+bucketName)
+	s.reader = s.createGarageKey(t, "drill", "--read "+bucketName)
 	s.permanent = s.writer
 	return s
+}
+
+// createGarageKey creates a key. Each grant holds arguments of "garage bucket allow".
+func (s *s3Server) createGarageKey(t *testing.T, name string, grants ...string) s3Key {
+	m := regexp.MustCompile(`(?s)Key ID: +(\w+).*Secret key: +(\w+)`).FindStringSubmatch(s.admin("key create " + name))
+	require.NotNil(t, m)
+	for _, grant := range grants {
+		s.admin("bucket allow " + grant + " --key " + name)
+	}
+	return s3Key{id: m[1], secret: m[2]}
 }
 
 // startMinIO limits the keys to the permissions that docs/reference/bucket.md lists. They are

@@ -129,12 +129,13 @@ func TestEditedFollowSectionIsNotInSync(t *testing.T) {
 	require.Contains(t, r.Out, "Restart the registry")
 }
 
-// TestFollowManual runs the failover and the failback of docs/recipes/second-site.md.
+// TestFollowManual runs the "follow" commands of docs/recipes/second-site.md. The end-to-end test
+// TestSecondSite runs the entire recipe.
 func TestFollowManual(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	before, list, _ := strings.Cut(filetest.Read(t, "../../docs/recipes/second-site.md"), "## Failback")
-	page := before + strings.ReplaceAll(list, "\n   ", "\n") // unindent the code blocks of the failback steps
+	before, list, _ := strings.Cut(filetest.Read(t, "../../docs/recipes/second-site.md"), "## Failover")
+	page := before + strings.NewReplacer("\n   ", "\n", "teams/", "").Replace(list) // unindent the code blocks of the steps
 	password := filetest.Temp(t, "token", "s3cr3t")
 	sections := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllStringSubmatch(page, -1)
 	require.Len(t, sections, 2)
@@ -144,7 +145,7 @@ func TestFollowManual(t *testing.T) {
 	}
 	hq := clitest.StartSite(t, "embedded", "")[0]
 	dr := clitest.StartSite(t, "embedded", section(0, hq))[0]
-	steps := regexp.MustCompile(`(?m)^(hq|dr)\$ elliptics-registry (.*)\n((?:(?:promoted|now|confirmed) .*\n)*)`).FindAllStringSubmatch(page, -1)
+	steps := regexp.MustCompile(`(?m)^(hq|dr)\$ elliptics-registry (follow .*)\n((?:(?:promoted|now|confirmed) .*\n)*)`).FindAllStringSubmatch(page, -1)
 	run := func(n int) {
 		for _, step := range steps[:n] {
 			site := map[string]*clitest.Member{"hq": hq, "dr": dr}[step[1]]

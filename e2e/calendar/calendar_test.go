@@ -136,7 +136,7 @@ func TestCalendarOfFollower(t *testing.T) {
   retention:
     - {name: builds, repositories: [shop/app], tags: ["nightly-*"], newest: 4}
     - {name: branches, repositories: ["shop/branch/*"], tags: ["*"], pushed: 2d}`)
-		local := strings.NewReplacer("https://hq.example.com", source.url, "robot:dr", "node", "/etc/elliptics-registry/hq.token", writeFile(t, password))
+		local := strings.NewReplacer("https://hq.example.com", source.url, "robot:follower", "node", "/etc/elliptics-registry/follower.token", writeFile(t, password))
 		follower := startSite(t, local.Replace(fromManual(t, "recipes/second-site.md")))
 		m := &model{newest: 4, lag: 7 * day}
 		for today := 1; today <= 30; today++ {
