@@ -124,7 +124,11 @@ func (t *Token) Identity() access.Identity {
 // whyInvalid returns why a stored token no longer works, or "" if it works.
 func (s *Store) whyInvalid(ctx context.Context, t *Token) (string, error) {
 	if !t.Expires.IsZero() && !s.opt.Now().Before(t.Expires) {
-		return "of " + t.For.Name + " expired at " + t.Expires.UTC().Format(time.RFC3339) + "; create a new one", nil
+		remedy := "create a new one"
+		if t.SignIn {
+			remedy = "sign in again, or create a new one"
+		}
+		return "of " + t.For.Name + " expired at " + t.Expires.UTC().Format(time.RFC3339) + "; " + remedy, nil
 	}
 	if policy.IsTeamRobot(t.For.Name) {
 		return s.whyRobotEnded(ctx, t)
