@@ -147,7 +147,7 @@ func newFollower(c *config.Config, store *images.Store, source string) (*follow.
 	return follow.New(store, sources[i])
 }
 
-// loginNotes says that a follower lacks the logins of its source, if it could have any use for them.
+// loginNotes says that logins are not copied, if this registry has accounts or teams turned on.
 func loginNotes(settings *config.Settings) []string {
 	if rules := settings.Policy.Access; !rules.HasAccounts() && !rules.HasTeams() {
 		return nil
