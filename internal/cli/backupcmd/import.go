@@ -63,7 +63,8 @@ pattern that selects nothing.
 
 Imported tags count as just pushed, so they can displace others under a retention rule.
 The command then warns, and --dry-run names the tags that the import would cost. A tag
-that a rule has deleted here returns with its earlier rank instead.
+that a rule has deleted here returns with its earlier rank instead. A dry run checks
+neither quotas nor immutable tags.
 
 With --logins-only, the command restores no images, but the accounts, teams, and tokens
 from an export or from a bucket's newest snapshot, as a failover needs. From a bucket, it

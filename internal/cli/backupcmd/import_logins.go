@@ -156,7 +156,7 @@ func printLoginsSummary(w io.Writer, r *logins.Report) {
 	if r.DryRun {
 		applied, restored = "would apply", "would restore"
 	}
-	fmt.Fprintf(w, "%s %s and %s\n", applied, cli.Plural(r.Revocations, "revocation"), cli.Plural(r.Withdrawals, "withdrawal"))
+	fmt.Fprintf(w, "%s %s (removals, demotions, and ended passwords, invitations, and tokens) and %s\n", applied, cli.Plural(r.Revocations, "revocation"), cli.Plural(r.Withdrawals, "withdrawal"))
 	fmt.Fprintf(w, "%s %s, %s, %s, and %s\n", restored,
 		cli.Plural(r.Accounts, "account"), cli.Plural(r.Teams, "team"), cli.Plural(r.Tokens, "token"), cli.Plural(r.Exceptions, "exception"))
 }

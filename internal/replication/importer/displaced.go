@@ -23,7 +23,7 @@ func (im *Importer) warnOfDisplaced(ctx context.Context) error {
 	im.report.Displaced = displaced[:min(len(displaced), maxListed)]
 	switch {
 	case len(displaced) > 0:
-		im.warn("unless they are pushed or pulled again, the import would cost these existing tags: %s; to keep them, change the retention rules first", listNames(displaced))
+		im.warn("in total, now or once their periods end, the import would cost these existing tags: %s; to keep them, change the retention rules first", listNames(displaced))
 	case err == nil:
 		im.note("under the configured retention rules, the import would cost no existing tag")
 	}
