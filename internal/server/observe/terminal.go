@@ -53,9 +53,9 @@ type visit struct {
 	push   transfer
 	pushed string // digest of a manifest pushed without a tag
 
-	pulls      []*pull
-	current    *pull  // the pull whose manifest was requested last
-	failedPath string // the last layer or platform that the client did not get, or ""
+	pulls   []*pull
+	current *pull    // the pull whose manifest was requested last
+	failed  []string // the digests of the layers and platforms that the client did not get
 }
 
 // NewTerminal returns a terminal that writes to out.

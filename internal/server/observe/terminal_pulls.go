@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// maxPulls limits the pulls of a visit that wait for their line.
+// maxPulls limits the pulls of a visit that wait for their line, and the failures that it keeps.
 const maxPulls = 16
 
 // pull groups a client's requests for one image.
@@ -35,20 +35,21 @@ func (t *Terminal) read(v *visit, x *Exchange) {
 	p.source = max(p.source, x.Source)
 	switch {
 	case !isGet:
-	case failsPull(x):
-		v.failedPath = x.Request.URL.Path
+	case failsPull(x, p):
+		if len(v.failed) < maxPulls && !slices.Contains(v.failed, reference(x)) {
+			v.failed = append(v.failed, reference(x))
+		}
 	case succeeded:
 		p.hasManifest = p.hasManifest || x.Route == "manifest"
 		p.hasBlobs = p.hasBlobs || x.Route == "blob"
-		if v.failedPath == x.Request.URL.Path {
-			v.failedPath = ""
-		}
+		v.failed = slices.DeleteFunc(v.failed, func(digest string) bool { return digest == reference(x) })
 	}
 }
 
-// failsPull reports whether a GET has left the client without a part of an image.
-func failsPull(x *Exchange) bool {
-	if !isDigest(reference(x)) || x.Status == http.StatusUnauthorized {
+// failsPull reports whether a GET has left the client without a part of the image of p.
+func failsPull(x *Exchange, p *pull) bool {
+	isOtherImage := x.Route == "manifest" && (p.hasBlobs || !isDigest(reference(x)))
+	if isOtherImage || x.Status == http.StatusUnauthorized || x.Status == http.StatusRequestedRangeNotSatisfiable {
 		return false
 	}
 	// Clients that download in parallel abandon the rest of an open range on purpose.
@@ -59,9 +60,11 @@ func failsPull(x *Exchange) bool {
 // selectPull sets v.current to the pull that a successful request for a manifest belongs to.
 func (t *Terminal) selectPull(v *visit, x *Exchange) {
 	name := reference(x)
-	if i := slices.IndexFunc(v.pulls, func(p *pull) bool { return name == p.tag || name == p.digest }); i >= 0 {
-		v.current = v.pulls[i]
-		return
+	for _, p := range slices.Backward(v.pulls) { // Of several tags of an image, the last one is meant.
+		if name == p.tag || name == p.digest {
+			v.current = p
+			return
+		}
 	}
 	isPlatformOrSignature := isDigest(name) || strings.HasPrefix(name, "sha256-")
 	if isPlatformOrSignature && slices.ContainsFunc(v.pulls, hasManifest) {
@@ -95,7 +98,7 @@ func (t *Terminal) printPulls(v *visit, isSelected func(*pull) bool) {
 		}
 		switch {
 		case !isSelected(p):
-		case p.hasManifest && v.failedPath != "":
+		case p.hasManifest && len(v.failed) > 0:
 			t.line("failed to pull", v.visitKey, name, p.transfer, "")
 		case p.hasManifest:
 			t.line("pulled", v.visitKey, name, p.transfer, sourceNotes[p.source])
@@ -106,5 +109,5 @@ func (t *Terminal) printPulls(v *visit, isSelected func(*pull) bool) {
 		}
 	}
 	v.pulls = slices.DeleteFunc(v.pulls, isSelected)
-	v.failedPath = ""
+	v.failed = nil
 }

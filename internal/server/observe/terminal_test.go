@@ -94,6 +94,14 @@ func TestSummaryIsTrueForEachTag(t *testing.T) {
 			[]string{"GET a/manifests/1", layer + " 503", layer},
 			[]string{"failed a", "pulled a:1"},
 		},
+		"one of two layers is repeated": {
+			[]string{"GET a/manifests/1", "GET a/blobs/sha256:first 404", layer + " 404", layer},
+			[]string{"failed to pull a:1"},
+		},
+		"an unrelated manifest is missing": {
+			[]string{"GET a/manifests/1", layer, "GET a/manifests/sha256:other 404"},
+			[]string{"pulled a:1"},
+		},
 		"a pull before a push": {
 			[]string{"GET a/manifests/1", layer, "GET a/manifests/2", "PUT a/manifests/3 201"},
 			[]string{"pulled a:1", "pushed a:3"},
