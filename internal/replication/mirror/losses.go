@@ -60,7 +60,13 @@ func (l *losses) all() []Loss {
 // has been deleted or made private. A rejected login causes a 401 too, but for every request.
 func (m *Mirror) isWithdrawn(ctx context.Context, repository string, err error) bool {
 	failed, isFailure := errors.AsType[*remote.Error](err)
-	return isFailure && failed.Status == http.StatusUnauthorized && m.up.AcceptsLogin(ctx, repository)
+	if !isFailure || failed.Status != http.StatusUnauthorized {
+		return false
+	}
+	if failed.IsLoginRefused() { // AcceptsLogin also succeeds if upstream does not ask for the login.
+		return m.up.CheckLogin(ctx) == nil
+	}
+	return m.up.AcceptsLogin(ctx, repository)
 }
 
 // noteVanished records that a cached tag has vanished. Tags of signatures are not worth a report.

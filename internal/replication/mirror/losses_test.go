@@ -1,8 +1,10 @@
 package mirror_test
 
 import (
+	"context"
 	"fmt"
 	"net/http"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -11,6 +13,8 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote/remotetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
 
 const lostApp = "upstream.example/app"
@@ -67,6 +71,30 @@ func TestRejectedLoginIsNoLoss(t *testing.T) {
 		s.pullImage(lostApp, "1")
 		require.Empty(t, s.losses())
 		require.Len(t, s.UpstreamProblems(t.Context(), 0), 1)
+	})
+}
+
+// The base path of the API proves nothing if it needs no login.
+func TestLoginThatTheTokenServerRejectsIsNoLoss(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o, opt := virtualOrigin(t)
+		var isRejected atomic.Bool
+		upstream := remotetest.WithTokens(o)
+		opt.Dial = serveInMemory(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if !isRejected.Load() || !refuses("/token", http.StatusUnauthorized, "UNAUTHORIZED")(w, r) {
+				upstream.ServeHTTP(w, r)
+			}
+		})).dial
+		opt.Name = "upstream.example"
+		opt.Credentials = func(context.Context, bool) (string, string, error) { return remotetest.User, remotetest.Password, nil }
+		store, r := newRegistries(t, mirror.Registry{Options: opt})
+		s := &several{virtualClient(t, r.Mirrors()[0], api.New(r, api.Options{Secret: []byte("a secret of the test that is long")})), store, r}
+		o.image(t, "app:1", []byte("1"))
+		s.pullImage(lostApp, "1")
+		isRejected.Store(true)
+		time.Sleep(24 * time.Hour) // The token expires.
+		s.pullImage(lostApp, "1")
+		require.Empty(t, s.losses())
 	})
 }
 
