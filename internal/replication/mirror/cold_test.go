@@ -217,6 +217,30 @@ func behindHarbor(t *testing.T, layer []byte, sizeError int64) (*origin, *testMi
 	return o, c
 }
 
+func TestOversizedLayerWithoutALengthIsPassedThrough(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		content := imagestest.Random(400_000, 1)
+		o, opt := virtualOrigin(t)
+		o.image(t, "app:v1", content)
+		o.setFault(on("/blobs/", func(w http.ResponseWriter, _ *http.Request) bool {
+			w.(http.Flusher).Flush()
+			w.Write(content)
+			return true
+		}))
+		store, _ := newStore(t, images.Options{})
+		opt.Name = "upstream.example"
+		opt.Space = mirrorcache.New(store, mirrorcache.Options{Disk: func() mirrorcache.Disk { return mirrorcache.Disk{Spare: 100_000, Free: 100_000} }})
+		cache := startCacheOn(t, store, opt)
+		cache.get("upstream.example/app/manifests/v1")
+		d := digest.FromBytes(content)
+		for range 2 {
+			cache.gets("upstream.example/app/blobs/"+d.String(), content)
+		}
+		_, err := store.Blob(t.Context(), "upstream.example/app", d)
+		require.ErrorIs(t, err, images.ErrBlobUnknown)
+	})
+}
+
 func TestLayerWithoutALengthIsStreamed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		layer := imagestest.Random(1<<20, 1)

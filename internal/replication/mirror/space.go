@@ -37,11 +37,19 @@ func (s cache) putManifest(ctx context.Context, repository string, put images.Pu
 
 // withReservation reserves cache space for a blob, and then calls fetch, which must download and
 // store the blob. If there is no space, it returns an error, so that the blob is proxied instead. A
-// blob of unknown size cannot be proxied, and is therefore fetched even without space.
+// blob of unknown size is fetched even without space, unless its manifest says that it cannot fit
+// on the disk.
 func (d *download) withReservation(ctx context.Context, fetch func() (*images.Blob, error)) (*images.Blob, error) {
 	s := d.m.cache
 	part := s.part(d.repository, d.digest, d.size)
 	part.Received = d.received
+	if d.size < 0 {
+		listed := part
+		listed.Size, _ = d.m.listedSize(ctx, d.repository, d.digest)
+		if err := s.space.CheckFits(ctx, listed); err != nil {
+			return nil, err
+		}
+	}
 	if err := s.space.Reserve(ctx, part); err != nil && d.size > 0 {
 		return nil, err
 	}

@@ -71,7 +71,13 @@ func (c *Cache) checkDisk(ctx context.Context, p Part) error {
 	if !c.lackingSince().IsZero() {
 		return fmt.Errorf("%w: the disk is nearly full", ErrNoSpace)
 	}
-	if p.Manifest || c.limits.Disk == nil {
+	return c.CheckFits(ctx, p)
+}
+
+// CheckFits fails with ErrNoSpace if a blob exceeds the disk's free space plus half of the cache.
+// It reserves nothing.
+func (c *Cache) CheckFits(ctx context.Context, p Part) error {
+	if c == nil || p.Manifest || c.limits.Disk == nil {
 		return nil
 	}
 	free := c.limits.Disk().Free
