@@ -153,7 +153,7 @@ func writeExampleFiles(t *testing.T) {
 	} {
 		require.NoError(t, os.Symlink(source, name))
 	}
-	for _, name := range []string{"cluster.secret", "hq.token", "dr.token", "harbor.secret"} {
+	for _, name := range []string{"cluster.secret", "hq.token", "follower.token", "harbor.secret"} {
 		filetest.Write(t, name, clitest.MustRun(t, "cluster", "secret").Out)
 	}
 }

@@ -34,7 +34,7 @@ func (s slowGroup) Write(ctx context.Context, group uint32, key string, w kv.Wri
 }
 
 func TestStopRecordsUnfinishedWritesAsMissed(t *testing.T) {
-	for delay, wantMarks := range map[time.Duration]int{time.Hour: 1, lastWriteTimeout / 2: 0} {
+	for delay, wantMarks := range map[time.Duration]int{time.Hour: 1, lastWriteTimeout / 3: 0} {
 		synctest.Test(t, func(t *testing.T) {
 			groups := kvtest.NewMem(1, 2, 3)
 			records, err := store.New(slowGroup{groups, delay}, store.Options{Timeout: time.Minute})

@@ -25,7 +25,7 @@ const (
 
 // recordStart adds this start to startsFile, and returns a function that records an orderly stop.
 // Both ignore errors, because a failing disk is a problem of its own.
-func (m *Monitor) recordStart() (recordStop func()) {
+func (m *Monitor) recordStart(ownsDirectory func() bool) (recordStop func()) {
 	dir := m.settings.Storage.Embedded
 	if dir == "" {
 		return func() {}
@@ -41,7 +41,7 @@ func (m *Monitor) recordStart() (recordStop func()) {
 	content, _ = json.Marshal(starts)
 	_ = os.WriteFile(file, content, 0o600)
 	return func() {
-		if m.storage.OwnsDirectory() {
+		if ownsDirectory() {
 			_ = os.Remove(file)
 		}
 	}

@@ -23,7 +23,7 @@ func TestCrashLoop(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			m := &Monitor{settings: &config.Settings{Storage: config.Parameters{Embedded: t.TempDir()}}}
-			stop := m.recordStart()
+			stop := m.recordStart(func() bool { return true })
 			for step := range strings.FieldsSeq(history) {
 				if pause, err := time.ParseDuration(step); err == nil {
 					time.Sleep(pause)
@@ -33,7 +33,7 @@ func TestCrashLoop(t *testing.T) {
 					stop()
 				}
 				m = &Monitor{settings: m.settings}
-				stop = m.recordStart()
+				stop = m.recordStart(func() bool { return true })
 			}
 			list, err := m.crashProblems(t.Context())
 			require.NoError(t, err)

@@ -37,7 +37,7 @@ func (m *Monitor) hasOutage(ctx context.Context) bool {
 // Start regularly updates the evidence of problems, even if nobody asks for the
 // status. It first discards the errors of the startup.
 func (m *Monitor) Start(ctx context.Context) (stop func()) {
-	recordStop := m.recordStart()
+	recordStop := m.recordStart(m.storage.OwnsDirectory)
 	m.traffic.Failures.Logged.Clear()
 	m.traffic.Failures.Warned.Clear()
 	stopSweeps := loop.Start(ctx, func(ctx context.Context) {

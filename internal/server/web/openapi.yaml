@@ -245,7 +245,7 @@ paths:
         transfer breaks the connection.
       parameters:
         - {name: reference, in: path, required: true, schema: {type: string}, description: "NAME:TAG, or NAME@DIGEST for an image without a name."}
-        - {name: platform, in: query, schema: {type: string}, description: "A platform of an index, such as linux/arm64, or its digest. The default is linux/amd64, or else the first."}
+        - {name: platform, in: query, schema: {type: string}, description: "A platform of an index, such as linux/arm64, or its digest. The default is linux/amd64, or else the first. It is ignored for an image without an index."}
       responses:
         "200":
           description: An OCI layout with Docker's manifest.json.
