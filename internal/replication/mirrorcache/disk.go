@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/dustin/go-humanize"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
 
 // maxLackTime is how long eviction may take to restore the free space of a disk.
@@ -74,8 +76,8 @@ func (c *Cache) checkDisk(ctx context.Context, p Part) error {
 	return c.CheckFits(ctx, p)
 }
 
-// CheckFits fails with ErrNoSpace if a blob exceeds the disk's free space plus half of the cache.
-// It reserves nothing.
+// CheckFits fails with ErrNoSpace if a blob exceeds the disk's free space plus half of the cache,
+// or if it needs an eviction that is not possible yet. It reserves nothing.
 func (c *Cache) CheckFits(ctx context.Context, p Part) error {
 	if c == nil || p.Manifest || c.limits.Disk == nil {
 		return nil
@@ -90,11 +92,28 @@ func (c *Cache) CheckFits(ctx context.Context, p Part) error {
 	}
 	room := free + cached/2
 	if p.missing() <= room {
-		return nil
+		return c.checkEvictable(ctx)
 	}
 	limit := "the disk's free space plus half of the cache is " + humanize.IBytes(uint64(room))
 	c.noteOversized(p, limit, "Enlarge the disk, or remove unrelated files from it.")
 	return fmt.Errorf("%w: it has %d bytes, and %s", ErrNoSpace, p.Size, limit)
+}
+
+// checkEvictable fails with ErrNoSpace if all images were just pulled. A download that needs their
+// space would only fill the disk.
+func (c *Cache) checkEvictable(ctx context.Context) error {
+	list, err := c.records.List(ctx, db.MirroredList)
+	if err != nil {
+		return err
+	}
+	now := c.store.Now()
+	for e := range list.All() {
+		item, _, ok := db.ParseItem(e.Name)
+		if ok && item.Kind == db.ItemManifest && now.Sub(e.Timestamp.Time()) >= beingPulled {
+			return nil
+		}
+	}
+	return fmt.Errorf("%w: the disk is filled with images that are being pulled", ErrNoSpace)
 }
 
 // admit counts the missing bytes of a blob as used space, until dismiss is called.

@@ -29,6 +29,10 @@ type smallDisk struct {
 }
 
 func withSmallDisk(t *testing.T, test func(*testing.T, *smallDisk)) {
+	withImagesOfAge(t, time.Hour, test)
+}
+
+func withImagesOfAge(t *testing.T, age time.Duration, test func(*testing.T, *smallDisk)) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(images.ClockFloor))
 		s := imagestest.NewStore(t, imagestest.NewMemStore(1), db.Options{})
@@ -41,7 +45,7 @@ func withSmallDisk(t *testing.T, test func(*testing.T, *smallDisk)) {
 			_, err := s.PutManifest(t.Context(), repository, images.PutManifest{Content: imagestest.Image(t, layer, nil), Origin: "docker.io"})
 			require.NoError(t, err)
 		}
-		time.Sleep(time.Hour)
+		time.Sleep(age)
 		defer d.Start()()
 		synctest.Wait()
 		test(t, d)
@@ -85,6 +89,16 @@ func TestLayerCannotEmptyTheCache(t *testing.T) {
 		require.NoError(t, d.Reserve(t.Context(), layer), "only the missing bytes count")
 		d.Keep(t.Context(), layer)
 		require.NotContains(t, d.notices(), "Enlarge the disk")
+	})
+}
+
+func TestLayerIsNotAdmittedBeforeAnythingCanBeEvicted(t *testing.T) {
+	withImagesOfAge(t, time.Minute, func(t *testing.T, d *smallDisk) {
+		layer := layerOf(4 * imageSize)
+		require.ErrorIs(t, d.Reserve(t.Context(), layer), mirrorcache.ErrNoSpace)
+		require.NotContains(t, d.notices(), "Enlarge the disk")
+		d.requireEvicted(10*time.Minute, 0)
+		require.NoError(t, d.Reserve(t.Context(), layer))
 	})
 }
 
