@@ -73,7 +73,7 @@ func (m *Mirror) LossNotices(ctx context.Context) ([]problem.Problem, error) {
 // LossNotices reports the losses of all upstream registries.
 func (r *Registries) LossNotices(ctx context.Context) ([]problem.Problem, error) {
 	list, _, err := r.Losses(ctx, func(string) bool { return true })
-	return lossNotices(list, `list it in mirror.images. To make it a local image with the same digest, `+
+	return lossNotices(list, `make sure that mirror.images lists it, which needs a restart. To make it a local image with the same digest, `+
 		`run "export DIRECTORY REPOSITORY", and then "import DIRECTORY/REPOSITORY NEW-NAME".`), err
 }
 
