@@ -39,7 +39,6 @@ type largeBlob struct {
 }
 
 func withLargeBlob[Case any](t *testing.T, cases map[string]Case, test func(*testing.T, *largeBlob, Case)) {
-	longtest.Skip(t)
 	content := imagestest.Random(largeSize, 1)
 	path := cachedApp + "/blobs/" + digest.FromBytes(content).String()
 	for name, c := range cases {
@@ -84,6 +83,7 @@ func (b *largeBlob) pullParts(cache *testMirror) (failed int) {
 }
 
 func TestPartsOfAModelShareOneDownload(t *testing.T) {
+	longtest.Skip(t)
 	ignoresRanges := map[string]bool{"upstream has ranges": false, "upstream ignores ranges": true}
 	withLargeBlob(t, ignoresRanges, func(t *testing.T, b *largeBlob, ignoresRanges bool) {
 		b.setFault(func(_ http.ResponseWriter, r *http.Request) bool {
@@ -103,6 +103,7 @@ func TestPartsOfAModelShareOneDownload(t *testing.T) {
 }
 
 func TestPartsDoNotWaitInVain(t *testing.T) {
+	longtest.Skip(t)
 	withLargeBlob(t, map[string]func(*testing.T, *largeBlob){
 		"the blob is passed through": func(t *testing.T, b *largeBlob) {
 			b.options.Space = mirrorcache.New(b.store, mirrorcache.Options{Space: largeSize / 2})
@@ -128,6 +129,7 @@ func (b *largeBlob) interrupt() {
 }
 
 func TestDownloadSurvivesARestart(t *testing.T) {
+	longtest.Skip(t)
 	type restart struct {
 		before, after string // the machines
 		traffic       float64
@@ -146,6 +148,7 @@ func TestDownloadSurvivesARestart(t *testing.T) {
 }
 
 func TestResumedDownloadTrustsNoStoredData(t *testing.T) {
+	longtest.Skip(t)
 	withLargeBlob(t, map[string]func(*testing.T, *largeBlob){
 		"upstream has withdrawn the blob": func(t *testing.T, b *largeBlob) {
 			b.interrupt()
