@@ -83,6 +83,33 @@ func TestImageThatDoesNotFitIsNotDownloaded(t *testing.T) {
 	})
 }
 
+func TestPlatformsAreNotReadAgainUntilTheyMayFit(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, false, func(t *testing.T, source, local *site, _ *follow.Follower) {
+		platform := build("amd64", "1", 20<<10, "app")
+		source.pushManifest("app", registrytest.Index(platform, build("arm64", "1", 20<<10, "app")), "v1")
+		var reads, free atomic.Int64
+		source.intercept(func(w http.ResponseWriter, r *http.Request, registry http.Handler) {
+			if strings.HasSuffix(r.URL.Path, "/manifests/"+platform.Digest.String()) {
+				reads.Add(1)
+			}
+			registry.ServeHTTP(w, r)
+		})
+		free.Store(30 << 10)
+		f := local.follow(source, func(o *follow.Options) { o.Free = free.Load })
+		for range 5 {
+			require.Equal(t, 1, f.Pass(t.Context()).Problems)
+			require.Contains(t, told(f.Status()), "the disk is too full")
+			time.Sleep(time.Minute)
+		}
+		require.EqualValues(t, 1, reads.Load())
+
+		free.Store(50 << 10)
+		pass(t, f)
+		require.Equal(t, source.tags(), local.tags())
+	})
+}
+
 func TestStoredPartOfLayerNeedsNoSpace(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()

@@ -14,6 +14,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/ctxlock"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/expiring"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
@@ -26,6 +27,8 @@ const maxBuffered = 20 << 20
 // every image. It is safe for concurrent use, and the Copiers of one target should share it.
 type Admissions struct {
 	deciding ctxlock.Mutex // held from the checks of an image until it is added
+	// tooLarge holds the indexes that the disk had no room for, by REPOSITORY@DIGEST.
+	tooLarge expiring.Map[tooFullError]
 
 	mu       sync.Mutex
 	admitted []*admission
@@ -166,7 +169,13 @@ func (r *Repository) checkSpace(image *admission, others admission) error {
 	if needed == 0 || needed+reserved <= r.copier.opt.Free() {
 		return nil
 	}
-	return fmt.Errorf("the disk is too full for %s of layers; free some space, or enlarge the disk", humanize.IBytes(uint64(needed)))
+	return tooFullError{needed}
+}
+
+type tooFullError struct{ needed int64 } // in bytes
+
+func (e tooFullError) Error() string {
+	return fmt.Sprintf("the disk is too full for %s of layers; free some space, or enlarge the disk", humanize.IBytes(uint64(e.needed)))
 }
 
 // withProgress returns a stream that shrinks the space that is reserved for a blob while it is

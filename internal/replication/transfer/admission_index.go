@@ -2,6 +2,8 @@ package transfer
 
 import (
 	"context"
+	"errors"
+	"time"
 
 	"github.com/opencontainers/go-digest"
 
@@ -16,6 +18,10 @@ const (
 	maxReadAheadBytes = store.LargeRead
 )
 
+// tooLargeTTL is how long the size of a refused index is remembered. It can shrink, because other
+// images may bring some of its layers.
+const tooLargeTTL = time.Hour
+
 // readResult is the outcome of reading a manifest from the source.
 type readResult struct {
 	manifest *images.Manifest
@@ -24,17 +30,27 @@ type readResult struct {
 
 // admitIndex admits the platforms of an index together. Otherwise, a backlog could fill the disk
 // with the first platform of each image, and complete none.
-func (im *image) admitIndex(ctx context.Context, references []images.Reference) (release func(), err error) {
+func (im *image) admitIndex(ctx context.Context, d digest.Digest, references []images.Reference) (release func(), err error) {
 	// With eviction, an index need not fit on the disk at once.
 	if im.copier.opt.Admissions == nil || im.copier.opt.Room != nil {
 		return func() {}, nil
+	}
+	// Registries such as Docker Hub count each read of a platform as a pull.
+	tooLarge := &im.copier.opt.Admissions.tooLarge
+	key := im.to + "@" + string(d)
+	if refusal, ok := tooLarge.Get(key); ok && refusal.needed > im.copier.opt.Free() {
+		return nil, refusal
 	}
 	blobs := im.readChildren(ctx, references)
 	if len(blobs) == 0 {
 		return func() {}, nil
 	}
 	missing, _ := im.missingBlobs(ctx, blobs)
-	return im.admit(ctx, blobs, missing)
+	release, err = im.admit(ctx, blobs, missing)
+	if refusal, ok := errors.AsType[tooFullError](err); ok {
+		tooLarge.Put(key, refusal, tooLargeTTL)
+	}
+	return release, err
 }
 
 // readChildren reads the children that the target lacks into im.readAhead, and returns their

@@ -170,7 +170,7 @@ func (im *image) store(ctx context.Context, d digest.Digest, mediaType string, d
 		return err
 	}
 	if depth == 0 {
-		release, err := im.admitIndex(ctx, references)
+		release, err := im.admitIndex(ctx, d, references)
 		if err != nil {
 			return err
 		}
