@@ -172,7 +172,7 @@ policy:
 // section returns a YAML block of the recipe, with a token file and a short polling interval.
 func (r *twoSites) section(i int, tokenFile string) string {
 	block := r.sections[i]
-	indent := block[:strings.Index(block, "follow:")]
+	indent, _, _ := strings.Cut(block, "follow:")
 	block = strings.ReplaceAll("\n"+block, "\n"+indent, "\n")
 	return regexp.MustCompile(`/etc/\S+`).ReplaceAllString(block, tokenFile+"\n    check: 200ms")
 }
