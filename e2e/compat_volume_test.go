@@ -13,8 +13,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/problemtest"
 )
 
@@ -88,28 +90,43 @@ func (v swapVolume) fill(images int, size int64) map[string]*image {
 	return want
 }
 
+// A single image is measured so quickly that the store is still creating its reserve when the start
+// is refused.
+func TestCompatRefusedStartReturnsDiskSpace(t *testing.T) {
+	t.Parallel()
+	v := swapVolume{t, smallDisk(t, 2<<30)}
+	want := v.fill(1, 100)
+	layer := digest.Digest(want["0"].blobs[1].digest)
+	sparse := distpath.BlobData(distpath.Digest{Algorithm: "sha256", Hex: layer.Encoded()})
+	require.NoError(t, os.Truncate(filepath.Join(v.dir, sparse), 4<<30))
+	before := usedBytes(t, v.dir)
+	for range 5 {
+		require.ErrorContains(t, v.begin("elliptics-registry").await(), "free); enlarge it")
+		require.Less(t, usedBytes(t, v.dir), before+8<<20)
+	}
+}
+
+func usedBytes(t *testing.T, dir string) uint64 {
+	var s syscall.Statfs_t
+	require.NoError(t, syscall.Statfs(dir, &s))
+	return (s.Blocks - s.Bfree) * uint64(s.Bsize)
+}
+
 func TestCompatImportSurvivesKillsAndFullDisk(t *testing.T) {
 	t.Parallel()
 	v := swapVolume{t, smallDisk(t, 400<<20)}
 	resize := func(size uint64) error {
 		return syscall.Mount("tmpfs", v.dir, "tmpfs", syscall.MS_REMOUNT, fmt.Sprint("size=", size))
 	}
-	used := func() uint64 {
-		var s syscall.Statfs_t
-		require.NoError(t, syscall.Statfs(v.dir, &s))
-		return (s.Blocks - s.Bfree) * uint64(s.Bsize)
-	}
 	want := v.fill(24, 12<<20)
 	files := v.oldFiles()
-	before := used()
 	require.ErrorContains(t, v.begin("elliptics-registry").await(), "free); enlarge it")
-	require.Less(t, used(), before+8<<20, "the refused start keeps its reserve")
 
 	require.NoError(t, resize(1<<30))
 	full := v.begin("elliptics-registry")
 	requireLog(t, full.process, "importing the images")
 	require.NoError(t, full.cmd.Process.Signal(syscall.SIGSTOP))
-	require.Eventually(t, func() bool { return resize(used()+8<<20) == nil }, startTimeout, time.Millisecond)
+	require.Eventually(t, func() bool { return resize(usedBytes(t, v.dir)+8<<20) == nil }, startTimeout, time.Millisecond)
 	require.NoError(t, full.cmd.Process.Signal(syscall.SIGCONT))
 	// The import retries for up to 35 seconds, which is longer than await waits.
 	require.Eventually(t, func() bool { return len(full.ready)+len(full.done) > 0 }, 4*startTimeout, 50*time.Millisecond)
@@ -130,7 +147,7 @@ func TestCompatImportSurvivesKillsAndFullDisk(t *testing.T) {
 		require.Contains(t, []int{http.StatusServiceUnavailable, http.StatusOK}, status)
 		require.Equal(t, http.StatusOK, c.status(http.MethodGet, "/"))
 		c.kill()
-		t.Logf("killed after status %d, with %d MiB on the disk", status, used()>>20)
+		t.Logf("killed after status %d, with %d MiB on the disk", status, usedBytes(t, v.dir)>>20)
 	}
 	v.start("elliptics-registry").requireImages(want)
 	require.Equal(t, files, v.oldFiles())

@@ -2,6 +2,7 @@ package servecmd
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"time"
 
@@ -35,6 +36,15 @@ func checkDistributionVolume(s *config.Settings) error {
 		return cli.UsageError{Err: err}
 	}
 	return nil
+}
+
+// newServer is like server.New, but takes care of Distribution's volume if there is one.
+func newServer(ctx context.Context, s *config.Settings, log *slog.Logger) (*server.Server, error) {
+	started, err := server.NewExtended(ctx, s, distributionExtension(s, log), log)
+	if errors.Is(err, compat.ErrVolumeTooSmall) {
+		local.DistributionVolume(s).ReleaseReserve()
+	}
+	return started, err
 }
 
 // distributionExtension makes a server import Distribution's volume, or report that it does not.

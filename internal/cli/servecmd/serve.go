@@ -129,7 +129,7 @@ Exit status: 0 stopped by a signal, 1 failed, 2 wrong usage or a bad configurati
 					_ = server.Reload() // Reload logs its errors.
 				}
 			})()
-			server, err := server.NewExtended(ctx, settings, distributionExtension(settings, log), log)
+			server, err := newServer(ctx, settings, log)
 			if err != nil {
 				return unlessStopped(ctx, err)
 			}
