@@ -2,7 +2,6 @@ package servecmd
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"time"
 
@@ -40,17 +39,18 @@ func checkDistributionVolume(s *config.Settings) error {
 
 // newServer is like server.New, but takes care of Distribution's volume if there is one.
 func newServer(ctx context.Context, s *config.Settings, log *slog.Logger) (*server.Server, error) {
-	started, err := server.NewExtended(ctx, s, distributionExtension(s, log), log)
-	if errors.Is(err, compat.ErrVolumeTooSmall) {
-		local.DistributionVolume(s).ReleaseReserve()
+	volume := local.DistributionVolume(s)
+	started, err := server.NewExtended(ctx, s, distributionExtension(s, volume, log), log)
+	if err != nil {
+		volume.CleanUpFailedStart()
+		return nil, err
 	}
-	return started, err
+	return started, nil
 }
 
 // distributionExtension makes a server import Distribution's volume, or report that it does not.
-func distributionExtension(s *config.Settings, log *slog.Logger) (e server.Extension) {
+func distributionExtension(s *config.Settings, volume *compat.Volume, log *slog.Logger) (e server.Extension) {
 	const subject = "the files of Distribution"
-	volume := local.DistributionVolume(s)
 	switch {
 	case local.ImportsDistribution(s):
 		e.Import = func(ctx context.Context, storage *backend.Storage, store *images.Store, progress func(string)) error {

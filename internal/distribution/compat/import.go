@@ -46,8 +46,8 @@ type outcome struct {
 }
 
 // ImportAtStart imports the pending links before the registry serves. It fails only if the first
-// import cannot finish, and with ErrVolumeTooSmall if the disk is the cause. Later, the registry
-// has pushes of its own to serve, so Problems reports the failure instead.
+// import cannot finish. Later, the registry has pushes of its own to serve, so Problems reports the
+// failure instead.
 func (v *Volume) ImportAtStart(ctx context.Context, t Target) error {
 	if v.IsImported() {
 		v.importAgain(ctx, t)

@@ -1,6 +1,7 @@
 package compat
 
 import (
+	"context"
 	"fmt"
 	"io/fs"
 	"log/slog"
@@ -23,6 +24,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distfs"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
@@ -242,6 +244,28 @@ func TestFullDiskPreventsOnlyTheFirstStart(t *testing.T) {
 	w.pushOld("2", 2)
 	require.NoError(t, w.ImportAtStart(t.Context(), full))
 	require.Contains(t, w.requireProblem(importPending).Cause, "100 B free")
+}
+
+func TestOnlyFailedFirstImportReleasesReserve(t *testing.T) {
+	w := newWorld(t)
+	w.Data = w.Root
+	isReleased := func() bool {
+		reserve := filepath.Join("1", engine.ReservePrefix+"1")
+		w.write(reserve, "")
+		w.CleanUpFailedStart()
+		return !exists(filepath.Join(w.Data, reserve))
+	}
+	w.pushOld("1", 1)
+	require.False(t, isReleased(), "another process may be importing")
+
+	canceled, cancel := context.WithCancel(t.Context())
+	interrupted := w.Target
+	interrupted.Progress = func(string) { cancel() }
+	require.ErrorIs(t, w.ImportAtStart(canceled, interrupted), context.Canceled)
+	require.True(t, isReleased())
+
+	w.restart()
+	require.False(t, isReleased())
 }
 
 // Later versions must understand this receipt, or deleted images would return.

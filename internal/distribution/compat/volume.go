@@ -68,22 +68,22 @@ func (v *Volume) checkMounts(mounts mountTable) error {
 	return fmt.Errorf("the volume is mounted at %s, so pushes to %s would be lost with the container; mount a persistent volume at %[2]s too", inner, v.Data)
 }
 
-// ErrVolumeTooSmall means that the first import does not fit into the data directory.
-var ErrVolumeTooSmall = errors.New("the volume is too small for a copy of Distribution's images")
-
-// ReleaseReserve returns the store's reserved space after a start has failed with
-// ErrVolumeTooSmall, because Distribution may still need it. The store must be closed, or it could
-// still be creating the files. The next start reserves the space again.
-func (v *Volume) ReleaseReserve() {
+// CleanUpFailedStart returns the store's reserved space if this process has begun the first import
+// without finishing it, because Distribution may still need that space. The store must be closed,
+// or it could still be creating the files. The next start reserves the space again.
+func (v *Volume) CleanUpFailedStart() {
+	if v.last.Load() == nil || v.IsImported() {
+		return
+	}
 	files, _ := fs.Glob(os.DirFS(v.Data), "*/"+engine.ReservePrefix+"*") // The pattern is valid.
 	for _, name := range files {
-		_ = os.Remove(filepath.Join(v.Data, name)) // The caller reports the full disk anyway.
+		_ = os.Remove(filepath.Join(v.Data, name)) // The caller reports why the start has failed.
 	}
 }
 
 func (v *Volume) explainFull(err error) error {
-	return fmt.Errorf("%w: %w; enlarge it and start again, or move %s to another volume, "+
-		"and set REGISTRY_STORAGE_ELLIPTICS_EMBEDDED to its new path", ErrVolumeTooSmall, err, v.Data)
+	return fmt.Errorf("the volume is too small for a copy of Distribution's images: %w; enlarge it and start again, "+
+		"or move %s to another volume, and set REGISTRY_STORAGE_ELLIPTICS_EMBEDDED to its new path", err, v.Data)
 }
 
 // oldFiles returns the directory that holds all of Distribution's files.
