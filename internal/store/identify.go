@@ -213,8 +213,11 @@ var errStrayFound = errors.New("a misplaced record was found")
 func FindStray(ctx context.Context, p kv.Placer, group uint32) (found *kv.Stray, err error) {
 	err = p.Strays(ctx, group, allIDs, nil, func(stray kv.Stray) error {
 		isOurs, err := Ours(ctx, p, stray)
-		if !isOurs {
+		if err != nil {
 			return err
+		}
+		if !isOurs {
+			return nil
 		}
 		found = &stray
 		return errStrayFound

@@ -52,8 +52,12 @@ func Run(ctx context.Context, store *images.Store, request gc.Purge, opt Options
 		opt.Removed(done.Registry)
 	}
 	isUnknown := errors.Is(err, images.ErrManifestUnknown) || errors.Is(err, images.ErrBlobUnknown)
-	if opt.Backup == nil || err != nil && !isUnknown {
+	mayRemainInBucket := isUnknown && opt.Backup != nil
+	if err != nil && !mayRemainInBucket {
 		return done, err
+	}
+	if opt.Backup == nil {
+		return done, nil
 	}
 	purged, bucketErr := fromBucket(ctx, opt, bucket.Purge{Repository: request.Repository, Digest: request.Digest, Gone: done.Registry.Gone, DryRun: request.DryRun})
 	done.Bucket = &purged

@@ -274,8 +274,11 @@ func (e *Evictor) evict(ctx context.Context, entries []format.ListEntry) error {
 				done, err = e.store.EvictBlob(ctx, rec, object)
 				return err
 			})
-			if !done {
+			if err != nil {
 				return err
+			}
+			if !done {
+				return nil
 			}
 		}
 		mu.Lock()

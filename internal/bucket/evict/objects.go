@@ -174,8 +174,11 @@ func (o object) replaceOrQuarantine(ctx context.Context, damaged bool) (quaranti
 		return false, err
 	}
 	quarantined, err = o.store.QuarantineEvicted(ctx, o.rec)
-	if !quarantined {
+	if err != nil {
 		return false, err
+	}
+	if !quarantined {
+		return false, nil
 	}
 	o.store.Logger().Error("an evicted blob is quarantined, because its object is missing or damaged; copy the object back and run \"bucket sync\", or push its image again", "object", o.key())
 	// The backup still assumes that the bucket has the object. Request a sync, which lists the

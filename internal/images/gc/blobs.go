@@ -157,8 +157,11 @@ func (r *collection) reviewBlob(ctx context.Context, review db.Review) error {
 	if errors.Is(err, db.ErrConflict) {
 		return r.postponeUntil(ctx, review, r.now)
 	}
-	if rec == nil {
+	if err != nil {
 		return err
+	}
+	if rec == nil {
+		return nil
 	}
 	same, err := r.records.Unanimous(ctx, rec)
 	if err != nil {

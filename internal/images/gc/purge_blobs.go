@@ -141,8 +141,11 @@ func (p *purge) eraseUnused(ctx context.Context, target db.Review) (keeper strin
 	}
 	err = p.db.Retry(ctx, "purge "+key, func(format.Timestamp) error {
 		rec, err := p.condemnUnused(ctx, key, isUnused)
-		if rec == nil {
+		if err != nil {
 			return err
+		}
+		if rec == nil {
+			return nil
 		}
 		return p.erase(ctx, rec)
 	})

@@ -34,15 +34,21 @@ func (r *collection) condemnUnused(ctx context.Context, key string, isUnused fun
 		return rec, nil
 	}
 	rec, err := readIfUnused()
+	if err != nil {
+		return nil, err
+	}
 	if rec == nil || db.Revivable(rec) {
-		return rec, err
+		return rec, nil
 	}
 	if err := r.condemn(ctx, rec); err != nil {
 		return nil, err
 	}
 	rec, err = readIfUnused()
+	if err != nil {
+		return nil, err
+	}
 	if rec == nil || db.Revivable(rec) {
-		return rec, err
+		return rec, nil
 	}
 	return nil, db.ErrConflict
 }

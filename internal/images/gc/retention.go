@@ -422,10 +422,13 @@ func (r *retainer) lastPull(ctx context.Context, d digest.Digest) (time.Time, er
 		return r.now, nil
 	}
 	last, err := r.images.LastPullIn(ctx, r.pulled, r.repository, d)
-	if last.IsZero() {
-		return last, err
+	if err != nil {
+		return time.Time{}, err
 	}
-	return last.Add(db.PulledPrecision), err
+	if last.IsZero() {
+		return time.Time{}, nil
+	}
+	return last.Add(db.PulledPrecision), nil
 }
 
 // renewed reports whether a tag was pushed again after the retention rules were evaluated.

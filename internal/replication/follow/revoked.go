@@ -154,8 +154,11 @@ func (f *Follower) deleteSignature(ctx context.Context, r *repository, d digest.
 	if revoked && err != nil {
 		return fmt.Errorf(`the source has revoked it, and it cannot be deleted here: %w; remove it with "purge"`, err)
 	}
-	if !deleted {
+	if err != nil {
 		return err
+	}
+	if !deleted {
+		return nil
 	}
 	f.opt.Logger.Info("deleted a revoked signature", "name", images.Name(r.name, "", d))
 	if f.opt.Changed != nil {

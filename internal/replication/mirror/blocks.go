@@ -114,8 +114,11 @@ func (m *Mirror) blocked(ctx context.Context, repository, tag string, d digest.D
 
 // check implements Mirror.blocked for the name of a repository in the cache.
 func (l *blockList) check(name, tag string, d digest.Digest) error {
-	if l.damage != nil || len(l.names)+len(l.digests) == 0 {
+	if l.damage != nil {
 		return l.damage
+	}
+	if len(l.names)+len(l.digests) == 0 {
+		return nil
 	}
 	found := l.names[name]
 	if found == nil && tag != "" {

@@ -242,11 +242,11 @@ func (c *Checker) syncChunk(ctx context.Context, s *Copies, n store.Name) ([]Fin
 		return nil, nil
 	}
 	if !have {
-		if len(damaged) == 0 || rejected != nil {
-			// Do not report the chunk as lost. Either it was removed after the scan listed it, or a
-			// server has refused to read it, and may still have an intact replica. The error
-			// "rejected" is nil in the first case.
-			return nil, rejected
+		if rejected != nil {
+			return nil, rejected // The server that refused the read may still have an intact replica.
+		}
+		if len(damaged) == 0 {
+			return nil, nil // The chunk was removed after the scan listed it.
 		}
 		return c.lostChunk(ctx, n)
 	}

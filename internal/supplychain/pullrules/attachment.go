@@ -86,8 +86,12 @@ func (w *attachmentWalk) manifest(ctx context.Context, m *images.Manifest, depth
 		return false, nil
 	}
 	for _, layer := range doc.Layers {
-		if ok, err := w.isText(ctx, layer); !ok {
+		isText, err := w.isText(ctx, layer)
+		if err != nil {
 			return false, err
+		}
+		if !isText {
+			return false, nil
 		}
 	}
 	return w.namesOnlyTextLayers(ctx, &doc)
@@ -112,8 +116,12 @@ func (w *attachmentWalk) index(ctx context.Context, m *images.Manifest, depth in
 		if err != nil {
 			return false, err
 		}
-		if ok, err := w.manifest(ctx, child, depth+1); !ok {
+		isAttachment, err := w.manifest(ctx, child, depth+1)
+		if err != nil {
 			return false, err
+		}
+		if !isAttachment {
+			return false, nil
 		}
 		w.attachments[entry.Digest] = true
 	}
