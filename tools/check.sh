@@ -27,6 +27,10 @@ files=$(git diff --name-only --no-renames "$base" -- && git ls-files --others --
 packages=() pages=()
 while read -r file; do
   [ -n "$file" ] || continue
+  if [[ $file == *.md ]]; then
+    pages+=("$file")
+    packages+=(./internal/repotest)
+  fi
   if [ "$(nearest go.mod "$file")" != . ]; then
     echo "$file is outside the main module, and is left to .ci/run"
     continue
@@ -36,7 +40,7 @@ while read -r file; do
   [ "$package" != . ] || package=./internal/repotest
   packages+=("$package")
   case $file in
-    *.md) pages+=("$file") ;;
+    *.md) ;; # Its tests are found below.
     internal/cli/* | examples/* | testdata/*)
       packages+=(./cmd/elliptics-registry) # It has the tests of all commands, which use these files.
       ;;
@@ -62,7 +66,7 @@ if [ ${#pages[@]} -gt 0 ]; then
     names=$(awk -v package="$package" 'NF == 2 && $1 == package { print $2 }' <<<"$tests" | paste -sd '|' -)
     ELLIPTICS_TEST_LONG=1 "$go" -C "$package" test -vet=off -run "^($names)\$" .
   done
-  awk 'NF == 3 { print $2 " in " $1 " reads a changed page, and is left to .ci/run" }' <<<"$tests"
+  awk 'NF == 3 { print $2 " in " $1 " reads a changed page, and is left to .ci/run or its nightly steps" }' <<<"$tests"
 fi
 
 lint=$(tools/install.sh golangci-lint)/golangci-lint

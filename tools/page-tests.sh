@@ -4,14 +4,14 @@
 # Lists the tests that read one of the Markdown pages, with one "PACKAGE TEST" on each line. The
 # line ends in "e2e" if the test needs that build tag.
 #
-# A declaration reads a page if it has a string with the page's file name or directory, or if it
-# uses another declaration of its package that reads the page.
+# A declaration reads a page if it has a string with the page's file name, directory, or extension,
+# or if it uses another declaration of its package that reads the page.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-patterns='"docs"'
+patterns='"docs"|"[.]md"'
 for page in "$@"; do
-  patterns+="|[\"/]$(basename "$page" .md)[.]md\"|$(dirname "$page")/[*][.]md\""
+  patterns+="|[\"/ ]$(basename "$page" .md)[.]md[\" ]|$(dirname "$page")/[*][.]md\""
 done
 
 for package in $(grep -rlE --include='*_test.go' "$patterns" -- * | xargs -n 1 dirname | sort -u); do

@@ -25,6 +25,7 @@ var tokenRecipe = regexp.MustCompile(`token create((?: --[a-z]+ [^\s"` + "`" + `
 func TestTokensOfTheManualHaveTheLeastRights(t *testing.T) {
 	t.Parallel()
 	settings, password := clitest.Initialize(t, "127.0.0.1:5443", "--tls", "self-signed")
+	settings.Config.Log.AccessLog.Disabled = true // It would bury the failures of other pages' tests.
 	users := []string{"users"}
 	settings.Policy.Access.Rules = []policy.AccessRule{
 		{Name: "all", Repositories: policy.Patterns{"**"}, Push: users, Delete: users, Scan: users, Report: users, Admin: users},

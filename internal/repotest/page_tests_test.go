@@ -21,6 +21,7 @@ func TestTestsOfAPageAreFound(t *testing.T) {
 	tests := strings.Split(string(out), "\n")
 	require.Contains(t, tests, "./cmd/elliptics-registry TestQuorumLossManual", "a long test that names the page")
 	require.Contains(t, tests, "./cmd/elliptics-registry TestCommandsInDocuments", "a test whose helper reads every page")
+	require.Contains(t, tests, "./tools/dist TestLinksOfTheManual", "a test of another module that selects pages by extension")
 	require.Regexp(t, `(?m)^\./e2e Test\w+ e2e$`, string(out))
 	require.NotContains(t, tests, "./cmd/elliptics-registry TestRestoredRegistryIsTheSame")
 }
