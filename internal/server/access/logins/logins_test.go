@@ -319,10 +319,10 @@ func TestRefusedImportWritesNothing(t *testing.T) {
 	hq.addMember("shop", "bob", policy.Lead)
 	requireRefused := func(dr *site, backup *kinds.Logins, want string) {
 		t.Helper()
-		before := dr.groups.Values()
+		before := withoutFindings(dr.groups.Values())
 		_, err := Import(t.Context(), dr.store, backup)
 		require.ErrorContains(t, err, want)
-		require.Equal(t, before, dr.groups.Values())
+		require.Equal(t, before, withoutFindings(dr.groups.Values()))
 	}
 	for _, line := range []string{`{}`, `{"version":99}`, `{"version":2,"account":"eve"}`, `{"version":4}`} {
 		backup := hq.backup()
@@ -337,4 +337,10 @@ func TestRefusedImportWritesNothing(t *testing.T) {
 	require.NoError(t, dr.store.Records().Append(t.Context(), db.RevocationsList, format.Add("another", dr.store.Records().Now())))
 	dr.open()
 	requireRefused(dr, hq.backup(), "damaged")
+}
+
+// withoutFindings omits the store's list of damage, which any read may extend in the background.
+func withoutFindings(values map[string][]byte) map[string][]byte {
+	delete(values, "elliptics-registry:findings")
+	return values
 }
