@@ -58,8 +58,11 @@ func InUse(dir string) error {
 		return fmt.Errorf("node: data directory %s: %w", dir, err)
 	}
 	remote, running, err := Running(abs)
-	if !running {
+	if err != nil {
 		return err
+	}
+	if !running {
+		return nil
 	}
 	a, _ := readAnnouncement(abs)
 	return &InUseError{Dir: abs, Remote: remote, PID: a.PID}

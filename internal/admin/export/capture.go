@@ -364,10 +364,14 @@ func (c *capture) blobs(ctx context.Context, name string, f func(ctx context.Con
 			}
 			seen[ref.Digest] = true
 			g.Go(func() error {
-				if omitted, err := c.omit(ref); omitted {
+				omitted, err := c.omit(ref)
+				if err != nil {
 					return err
 				}
-				err := c.retry(gctx, func() error {
+				if omitted {
+					return nil
+				}
+				err = c.retry(gctx, func() error {
 					b, err := c.moment.Blob(gctx, ref.Digest)
 					if err != nil {
 						return err

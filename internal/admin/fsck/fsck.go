@@ -108,10 +108,13 @@ func contentCost(c check.Census) float64 { return 0.25*float64(c.Records) + 1.5*
 
 func (r *run) checkChunk(ctx context.Context, s *check.Copies) ([]check.Finding, error) {
 	f, err := r.checker.CheckChunk(ctx, s)
-	if f == nil {
+	if err != nil {
 		return nil, err
 	}
-	return []check.Finding{*f}, err
+	if f == nil {
+		return nil, nil
+	}
+	return []check.Finding{*f}, nil
 }
 
 // checkDirectories checks all directories of the Distribution storage driver, in the order of their

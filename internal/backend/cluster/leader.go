@@ -87,8 +87,12 @@ func (l *leadership) step(ctx context.Context) (idle bool, err error) {
 	if len(status.Outgoing) > 0 {
 		return false, nil // Raft leaves the joint configuration by itself
 	}
-	if changed, err := l.updateMembers(ctx, &ms, status); changed {
+	changed, err := l.updateMembers(ctx, &ms, status)
+	if err != nil {
 		return false, err
+	}
+	if changed {
+		return false, nil
 	}
 	states := l.survey(ctx, &ms)
 	members := l.candidatesOf(&ms, status, states)
@@ -111,8 +115,12 @@ func (l *leadership) step(ctx context.Context) (idle bool, err error) {
 	// removal must wait if only one member will remain: that member will hold the only copy of the
 	// data, so it must check its disk first.
 	if absent < 0 || ms.staying() == 1 {
-		if proven, err := l.proveChunks(ctx, p.voters, members, states); !proven {
+		proven, err := l.proveChunks(ctx, p.voters, members, states)
+		if err != nil {
 			return false, err
+		}
+		if !proven {
+			return false, nil
 		}
 	}
 	if absent >= 0 {

@@ -238,8 +238,11 @@ const minPartTimeout = 2 * time.Minute
 // lines that describe the result. It does nothing if no bucket is configured.
 func (f *checkConfigFlags) checkBucket(parent context.Context, s *config.Settings) (found []string, err error) {
 	b, err := options.Bucket(s)
-	if b == nil {
+	if err != nil {
 		return nil, err
+	}
+	if b == nil {
+		return nil, nil
 	}
 	ctx, cancel := context.WithTimeout(parent, f.timeout)
 	defer cancel()

@@ -35,8 +35,11 @@ func OpenBucket(ctx context.Context, client s3.Client) (*Bucket, error) {
 		return nil, ErrDatabase
 	}
 	found, err := b.has(ctx, func(distpath.Path) bool { return true })
-	if !found {
+	if err != nil {
 		return nil, err
+	}
+	if !found {
+		return nil, nil
 	}
 	return b, nil
 }

@@ -164,8 +164,12 @@ func (c *Table) scanRepositories(ctx context.Context, repositories []*repository
 		if err != nil {
 			return err
 		}
-		if hasLoaded, err := c.lastGood.load(ctx, c.opt.Saved); !hasLoaded {
+		hasLoaded, err := c.lastGood.load(ctx, c.opt.Saved)
+		if err != nil {
 			return err
+		}
+		if !hasLoaded {
+			return nil
 		}
 		repositories = slices.DeleteFunc(slices.Clone(repositories), func(r *repository) bool { return len(r.problems) == 0 })
 	}
