@@ -26,7 +26,7 @@ build: ## build ./elliptics-registry
 
 # Each generated file has a test that compares it; see internal/testing/goldentest.
 GENERATORS = $(shell git grep --untracked -lE 'goldentest\.|stabletest\.Check' -- '$(IN)*_test.go')
-generate: ## update the generated pages, stable names, and golden files, or only those of IN=cmd
+generate: ## update the generated pages and golden files, or only those of IN=cmd
 	@UPDATE_GOLDEN=1 $(GO) test -vet=off -count 1 $(sort $(dir $(GENERATORS:%=./%))) \
 		-run "^($$(sed -nE 's/^func (Test[[:alnum:]_]+).*/\1/p' $(GENERATORS) </dev/null | paste -sd '|' -))$$"
 

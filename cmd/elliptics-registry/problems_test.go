@@ -14,5 +14,4 @@ func problemCodes() (codes []string) {
 	return codes
 }
 
-// Problem codes never change, because scripts and alert routing rules rely on them.
 func TestProblemsAreStable(t *testing.T) { stabletest.Check(t, "problems", problemCodes()) }

@@ -49,8 +49,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/stabletest"
 )
 
-// For compatibility with scripts, no command, alias, or flag is removed, and flags keep their types
-// and defaults. Flags shared by all commands are listed once.
+// Flags shared by all commands are listed once.
 func TestCommandsAreStable(t *testing.T) {
 	root := rootcmd.New()
 	var lines []string
@@ -174,7 +173,6 @@ var jsonDocuments = map[string]struct {
 	"elliptics write":                {"elliptics write greeting FILE", ellipticscmd.ResultDocument{}},
 }
 
-// For compatibility with scripts, no JSON field is removed or changes its type.
 func TestJSONIsStable(t *testing.T) {
 	clitest.EachCommand(rootcmd.New(), func(cmd *cobra.Command, name string) {
 		if cmd.Runnable() && cmd.RunE != nil && (cmd.Flag("json") != nil) && name != "elliptics" {

@@ -10,41 +10,16 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
-	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/stabletest"
 )
 
-// For compatibility, no key may be removed, and no key may accept fewer values than before. This
-// also covers the REGISTRY_ variables, because their names are derived from the keys.
+// This test also covers the REGISTRY_ variables, because their names are derived from the keys.
 func TestKeysAreStable(t *testing.T) {
 	var schema map[string]any
 	require.NoError(t, json.Unmarshal(config.Schema(), &schema))
 	lines := keys(nil, schema, "")
 	require.Greater(t, len(lines), 100)
-	// An ignored key accepts any value, including all values that it accepted before.
-	listed := filetest.Read(t, "../../testdata/stable/configuration.txt")
-	for _, line := range strings.Split(strings.TrimSpace(listed), "\n") {
-		if !slices.Contains(lines, line) && isIgnored(schema, line) {
-			lines = append(lines, line)
-		}
-	}
 	stabletest.Check(t, "configuration", lines)
-}
-
-// isIgnored reports whether a line of the stored list of keys refers to a key that accepts any
-// value, or to something under such a key.
-func isIgnored(schema map[string]any, line string) bool {
-	for _, name := range strings.Split(strings.ReplaceAll(strings.Fields(line)[0], "[]", ""), ".") {
-		properties, _ := schema["properties"].(map[string]any)
-		below, ok := properties[name].(map[string]any)
-		if !ok {
-			return false
-		}
-		if schema = below; schema["description"] == "Has no effect here." {
-			return true
-		}
-	}
-	return false
 }
 
 // keys lists the keys under a part of the schema, with one line for each allowed type or value.

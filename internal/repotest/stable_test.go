@@ -11,8 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/stabletest"
 )
 
-// For compatibility with scripts and unit files, no environment variable that the program reads is
-// removed. Variables that override a configuration key are derived from the keys.
+// Variables that override a configuration key are derived from the keys.
 func TestVariablesAreStable(t *testing.T) {
 	variable := regexp.MustCompile(`^[A-Z][A-Z0-9]*(_[A-Z0-9]+)*$`)
 	text := func(e ast.Expr) string {

@@ -18,7 +18,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/stabletest"
 )
 
-// For compatibility with probes and scripts, no path and no field of /readyz is removed.
 // internal/server/api checks the paths of the registry API.
 func TestPathsAreStable(t *testing.T) {
 	files, err := filepath.Glob("*.go")

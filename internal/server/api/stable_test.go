@@ -10,7 +10,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/stabletest"
 )
 
-// For compatibility with clients, no path, method, or error field is removed.
 func TestRoutesAreStable(t *testing.T) {
 	paths := []string{
 		"/v2", "/v2/", "/v2/_catalog", "/v2/NAME/tags/list", "/v2/NAME/manifests/REFERENCE", "/v2/NAME/blobs/DIGEST",

@@ -10,7 +10,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/stabletest"
 )
 
-// No metric is removed or changes its labels, so that dashboards and alerts keep working.
 func TestNamesAreStable(t *testing.T) {
 	ch := make(chan *prometheus.Desc)
 	go func() {

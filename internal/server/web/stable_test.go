@@ -56,7 +56,6 @@ var documentTypes = map[string]any{
 	"/ui/blocked": BlockedImages{}, "POST /ui/mirror/block": mirroradmin.BlockResult{}, "POST /ui/mirror/unblock": mirroradmin.BlockEntry{}, "POST /ui/mirror/release": mirroradmin.ReleasedImage{},
 }
 
-// For compatibility with scripts, no JSON field of a page is removed or changes its type.
 func TestJSONIsStable(t *testing.T) {
 	var lines []string
 	for path, view := range documentTypes {

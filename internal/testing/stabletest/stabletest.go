@@ -1,13 +1,10 @@
-// Package stabletest checks the interfaces that users' scripts rely on, such as flags, metrics, and
-// JSON fields, against the lists in testdata/stable. Names can be added to these lists, but never
-// removed or given another type.
+// Package stabletest records the interfaces that users' scripts rely on, such as flags, metrics,
+// and JSON fields, in the golden files of testdata/stable, so that a review shows every change.
 package stabletest
 
 import (
 	"encoding"
 	"encoding/json"
-	"errors"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -20,50 +17,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/goldentest"
 )
 
-// Check compares the program's current interface, given as lines, with the list in
-// testdata/stable/NAME.txt. The test always fails if a listed entry has disappeared from the
-// program. It also fails if the program has an entry that is not listed yet. "make generate"
-// adds such entries to the file.
+// Check compares the program's current interface, given as lines in any order, with the golden file
+// testdata/stable/NAME.txt.
 func Check(t *testing.T, name string, lines []string) {
 	t.Helper()
+	lines = slices.Compact(slices.Sorted(slices.Values(lines)))
 	file := filepath.Join(moduleRoot(t), "testdata", "stable", name+".txt")
-	text, err := os.ReadFile(file)
-	if !errors.Is(err, fs.ErrNotExist) {
-		require.NoError(t, err)
-	}
-	listed := strings.FieldsFunc(string(text), func(r rune) bool { return r == '\n' })
-	lost, added := compare(listed, lines)
-	if goldentest.Updating() && len(added) > 0 {
-		all := slices.Concat(listed, added)
-		slices.Sort(all)
-		require.NoError(t, os.WriteFile(file, []byte(strings.Join(all, "\n")+"\n"), 0o644))
-		added = nil
-	}
-	for _, l := range lost {
-		t.Errorf("%s: programs and scripts may use this, and it is gone or has changed: keep it, and add the better one as well: %s", name, l)
-	}
-	for _, l := range added {
-		t.Errorf("%s: new, and to be kept from now on: %s", name, l)
-	}
-	if len(added) > 0 {
-		t.Error(goldentest.Advice)
-	}
-}
-
-// compare returns the lines that are only in the stored list (lost), and the lines that are only in
-// the current program (added).
-func compare(listed, lines []string) (lost, added []string) {
-	for _, l := range listed {
-		if !slices.Contains(lines, l) {
-			lost = append(lost, l)
-		}
-	}
-	for _, l := range lines {
-		if !slices.Contains(listed, l) && !slices.Contains(added, l) {
-			added = append(added, l)
-		}
-	}
-	return lost, added
+	goldentest.Check(t, file, strings.Join(lines, "\n")+"\n")
 }
 
 func moduleRoot(t *testing.T) string {

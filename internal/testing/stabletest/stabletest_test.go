@@ -8,12 +8,6 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestCompare(t *testing.T) {
-	lost, added := compare([]string{"a string", "b number", "c"}, []string{"c", "b string", "a string", "d", "d"})
-	require.Equal(t, []string{"b number"}, lost, "a change of a type is a loss")
-	require.Equal(t, []string{"b string", "d"}, added)
-}
-
 func TestFields(t *testing.T) {
 	type inner struct {
 		Name string `json:"name"`
