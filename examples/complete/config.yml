@@ -255,6 +255,9 @@ health:
 #  ca: /etc/elliptics-registry/ca.pem   # if the upstream uses a private CA
 #  username: alice
 #  password: secret         # or passwordfile: /run/secrets/docker-hub
+#  private: ["alice/**"]    # private repositories that the cache may serve; default: none
+#  trustedrealms: ["https://auth.example.com"]   # the only token servers beside upstream's and Docker Hub's; default: any
+#  challenge: false         # true: ask containerd for a login, which makes it send its password for upstream
 #  ttl: 168h
 #  aliases: [docker.io]     # other names that containerd may request for the upstream, as when that is itself a cache
 #  checkinterval: 1m        # between two checks of a tag with upstream
@@ -263,9 +266,9 @@ health:
 #  exec: {command: docker-credential-helper, lifetime: 24h}
 #  cachewritetimeout: 5m  # ignored
 #  rangepassthrough: false  # ignored
-#  trustedrealms: []      # ignored
 #mirror:                  # mirror other registries, alongside this registry's own images
 #  only: true               # refuse all pushes and deletions; default: false
+#  challenge: false         # true: ask containerd for a login, which makes it send its password for upstream
 #  images: [docker.io/library/alpine:3]    # fetched in advance
 #  platforms: [linux/amd64, linux/arm64]   # platforms to fetch in advance; default: all
 #  space: 500GiB            # for all mirrored images; default: no limit

@@ -273,6 +273,11 @@ func (d *decoder) checkEndpoints(c *Config) {
 			d.bad("proxy.aliases", a, "the host of a registry, such as docker.io or registry.example.org:5000")
 		}
 	}
+	for _, realm := range c.Proxy.TrustedRealms {
+		if !isOrigin(realm) {
+			d.bad("proxy.trustedrealms", realm, "the origin of a token server, without a path or a wildcard, such as https://auth.example.com")
+		}
+	}
 	if e := c.Proxy.Exec; e != nil && e.Command == "" {
 		d.missing("proxy.exec.command", "; give a credential helper, such as docker-credential-ecr-login")
 	}

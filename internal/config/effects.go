@@ -116,7 +116,10 @@ func (d *decoder) checkAuthEffects(c *Config) {
 
 func (d *decoder) checkUpstreamEffects(c *Config) {
 	d.noEffect(c.Proxy.RemoteURL == "", "without proxy.remoteurl", "proxy.",
-		"ca", "username", "password", "passwordfile", "exec", "ttl", "aliases", "checkinterval", "followdeletions", "connections")
+		"ca", "username", "password", "passwordfile", "exec", "ttl", "aliases", "checkinterval", "followdeletions", "connections",
+		"trustedrealms", "challenge")
+	d.noEffect(c.Proxy.RemoteURL == "" || !c.Proxy.HasLogin(), "without proxy.remoteurl and a login for that registry", "proxy.", "private")
+	d.noEffect(len(c.Mirror.Registries) == 0, "without mirror.registries", "mirror.", "challenge")
 	const helper = "because the credential helper in exec provides the login"
 	d.noEffect(c.Proxy.RemoteURL != "" && c.Proxy.Exec != nil, helper, "proxy.", "username", "password")
 	d.noEffect(len(c.Mirror.Images) == 0, "without mirror.images; the cache fetches every platform that a client pulls", "mirror.", "platforms")

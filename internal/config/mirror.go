@@ -3,6 +3,7 @@ package config
 import (
 	"errors"
 	"fmt"
+	"net/url"
 	"reflect"
 	"slices"
 	"strings"
@@ -16,6 +17,25 @@ import (
 // isUpstreamName reports whether name is valid as MirroredRegistry.Name.
 func isUpstreamName(name string) bool {
 	return name != "" && !strings.ContainsAny(name, "/:*?[]{}") && policy.CheckRepositories(name) == nil
+}
+
+// isOrigin reports whether a URL has only a scheme, a host, and perhaps a port and a final slash.
+func isOrigin(text string) bool {
+	u, err := url.Parse(text)
+	if err != nil {
+		return false
+	}
+	return isURL(text) && !strings.Contains(text, "*") && strings.EqualFold(strings.TrimSuffix(text, "/"), u.Scheme+"://"+u.Host)
+}
+
+// ProxyPrivate returns proxy.private. In place of Distribution, whose cache serves whatever its
+// login can read, the default is every repository.
+func (s *Settings) ProxyPrivate() policy.Patterns {
+	isUnset := yamldoc.IsNull(yamldoc.Get(yamldoc.Get(s.root, "proxy"), "private"))
+	if isUnset && s.DistributionRoot != "" {
+		return policy.Patterns{"**"}
+	}
+	return s.Config.Proxy.Private
 }
 
 // hubAliases are the other names of docker.io.

@@ -103,3 +103,13 @@ func TestWarningsAboutUpstreams(t *testing.T) {
 		require.Contains(t, s.Warnings[0], want)
 	}
 }
+
+func TestTrustedRealmsAreOrigins(t *testing.T) {
+	for realm, isValid := range map[string]bool{
+		"https://auth.example": true, "https://auth.example:8443/": true, "auth.example": false, "https://*.example": false,
+		"https://auth.example/token": false, "https://ann@auth.example": false, "https://auth.example?a": false,
+	} {
+		_, err := config.Load(file(t, embedded+"proxy: {remoteurl: 'https://a.example', trustedrealms: ['"+realm+"']}"))
+		require.Equal(t, isValid, err == nil, "%s: %v", realm, err)
+	}
+}

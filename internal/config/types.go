@@ -272,7 +272,12 @@ type Proxy struct {
 	TTL               *time.Duration
 	CacheWriteTimeout Ignored
 	RangePassthrough  Ignored `json:"-"`
-	TrustedRealms     Ignored `json:"-"`
+	// TrustedRealms, unless it is empty, lists the origins of the only token servers that the cache
+	// uses beside upstream's own and Docker Hub's. Earlier versions omit it from their digests.
+	TrustedRealms []string `is:"words" json:"-"`
+	// Private is like MirroredRegistry.Private. Settings.ProxyPrivate applies its default.
+	Private   []string `is:"repositories" json:",omitempty"`
+	Challenge bool     `json:",omitzero"` // like Mirror.Challenge
 	// Aliases lists other host names of the upstream registry. Clients such as containerd name the
 	// upstream in the query parameter "ns", and may use any of these names there.
 	Aliases []string `is:"words"`
@@ -301,6 +306,9 @@ type Mirror struct {
 	Only       bool `json:",omitzero"`
 	Space      Size // size limit of all mirrored images; 0 means no limit
 	Registries []MirroredRegistry
+	// Challenge makes the cache ask for a login even if a request names an upstream in the query
+	// parameter "ns". containerd answers that with its password for the upstream.
+	Challenge bool `json:",omitzero"`
 	// Images lists the images to fetch in advance, such as docker.io/library/alpine:3.
 	Images []string `is:"words"`
 	// Platforms selects which platforms, such as linux/amd64, are fetched in advance for the
