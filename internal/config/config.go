@@ -56,6 +56,7 @@ type Settings struct {
 	// PreviousDirectory is the data directory of the previous start if the registry now starts with
 	// an empty one at another path, and "" otherwise. It is known only with --remember.
 	PreviousDirectory string
+	AuthNone          AuthNone
 
 	// Ignored lists the keys of a docker-registry 0.9 configuration file that have no effect in
 	// this registry, each with the reason.
@@ -248,7 +249,7 @@ func read(root *yaml.Node, environ []string, complete func(*yaml.Node)) (*Settin
 		return nil, mistakes{{text: errZot.Error()}}
 	}
 	d := &decoder{variables: make(map[*yaml.Node]string), places: make(places)}
-	d.override(root, environ)
+	d.override(root, d.takeAuthNone(root, environ))
 	if len(d.wrong) > 0 {
 		return nil, d.wrong
 	}
@@ -287,7 +288,7 @@ func (d *decoder) settings(root *yaml.Node) (*Settings, mistakes) {
 	d.storage.DiskBudget = int64(c.Bucket.Local)
 	return &Settings{
 		Config: c, Storage: d.storage, Policy: rules, Unsupported: d.unsupported, RuleOverrides: d.ruleOverrides,
-		root: root, places: d.places, tolerated: d.tolerated, warnings: d.warnings,
+		AuthNone: d.authNone, root: root, places: d.places, tolerated: d.tolerated, warnings: d.warnings,
 	}, nil
 }
 

@@ -87,6 +87,7 @@ type decoder struct {
 	unsupported   []string // see Settings.Unsupported
 	ruleOverrides []string // see Settings.RuleOverrides
 	storage       Parameters
+	authNone      AuthNone
 	// item is the line number to report for a mistake in the list entry that is being checked. If
 	// it is 0, the line of the key is reported instead.
 	item int

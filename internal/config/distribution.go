@@ -40,6 +40,7 @@ func parseDistribution(path string, text []byte, environ []string) (*Settings, e
 		return parse(path, text, environ, nil)
 	}
 	d := &decoder{variables: make(map[*yaml.Node]string), places: make(places)}
+	d.takeAuthNone(root, environ) // The variable stays, because it removes logins in Distribution.
 	d.overrideLikeDistribution(root, environ)
 	storage := subsection(root, "storage")
 	i := slices.IndexFunc(distributionDrivers, func(name string) bool { return yamldoc.Get(storage, name) != nil })
@@ -159,9 +160,6 @@ var timingKey = regexp.MustCompile(`\.(timeout|backoff|interval|draintimeout)$`)
 func (d *decoder) removeIneffective(root *yaml.Node) {
 	auth := yamldoc.Get(root, "auth")
 	removeValue(auth, yamldoc.Get(auth, "none"))
-	if method, _ := yamldoc.Text(auth); method == "none" {
-		removeValue(root, auth)
-	}
 	var c Config
 	trial := &decoder{variables: d.variables, places: make(places)}
 	trial.section(root, reflect.ValueOf(&c).Elem(), field{typ: reflect.TypeFor[Config]()}, "")
