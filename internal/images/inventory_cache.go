@@ -14,11 +14,11 @@ import (
 )
 
 const (
-	// inventoryMemory is the capacity of an inventoryCache in bytes. It holds about 350,000 images.
+	// inventoryMemory is the capacity of an inventoryCache in bytes. It holds about 300,000 images.
 	inventoryMemory = 64 << 20
 	// These estimates, in bytes, include the overhead of maps and of the allocator.
 	cachedListSize  = 512
-	cachedEntrySize = 56
+	cachedEntrySize = 72
 	// maxInventoryAge limits how long a change goes unnoticed if it leaves the list alone, as
 	// damage or an interrupted deletion does. Followers compare unchanged repositories equally
 	// often.
@@ -35,17 +35,22 @@ type inventoryCache struct {
 	size  int64
 }
 
-// listValues holds a digest for each entry of a list: the target of a tag, or the subject of a
-// manifest. It is immutable once it is cached.
+// listValue is what an inventory needs from a record.
+type listValue struct {
+	digest digest.Digest    // the target of a tag, or the subject of a manifest
+	rank   format.Timestamp // of an imported tag, or 0
+}
+
+// listValues holds a value for each entry of a list. It is immutable once it is cached.
 type listValues struct {
-	byEntry map[uint64]digest.Digest // by hashEntry
-	since   time.Time                // when the oldest value was read
+	byEntry map[uint64]listValue // by hashEntry
+	since   time.Time            // when the oldest value was read
 	size    int64
 }
 
-func (v *listValues) add(entry uint64, value digest.Digest) {
+func (v *listValues) add(entry uint64, value listValue) {
 	v.byEntry[entry] = value
-	v.size += cachedEntrySize + int64(len(value))
+	v.size += cachedEntrySize + int64(len(value.digest))
 }
 
 var entrySeed = maphash.MakeSeed()
@@ -97,17 +102,18 @@ type listedRecords struct {
 	listKey string
 	list    *store.List
 	key     func(name string) string // returns "" to skip an entry
-	value   func(name string, rec *format.Record) (digest.Digest, error)
+	value   func(name string, rec *format.Record) (listValue, error)
 }
 
-// readValues returns the value of each listed record, by name, unless it is "". It reads only the
-// records whose list entries have changed, because a push renews the entry before the record.
-func (s *Store) readValues(ctx context.Context, cache *inventoryCache, l listedRecords) (map[string]digest.Digest, error) {
+// readValues returns the value of each listed record, by name, unless it has no digest. It reads
+// only the records whose list entries have changed, because a push renews the entry before the
+// record.
+func (s *Store) readValues(ctx context.Context, cache *inventoryCache, l listedRecords) (map[string]listValue, error) {
 	old := cache.get(l.listKey, s.Now())
-	next := listValues{byEntry: make(map[uint64]digest.Digest, l.list.Len()), since: old.since, size: cachedListSize}
-	values := make(map[string]digest.Digest)
-	found := func(name string, value digest.Digest) {
-		if value != "" {
+	next := listValues{byEntry: make(map[uint64]listValue, l.list.Len()), since: old.since, size: cachedListSize}
+	values := make(map[string]listValue)
+	found := func(name string, value listValue) {
+		if value.digest != "" {
 			values[name] = value
 		}
 	}

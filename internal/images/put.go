@@ -41,7 +41,9 @@ type PutManifest struct {
 	// were pushed to that registry. Retention rules order tags by this time. The default is the
 	// current time.
 	Pushed time.Time
-	By     string
+	// Rank, unless it is zero, replaces Pushed in that order, but not in the periods of the rules.
+	Rank time.Time
+	By   string
 	// Imported relaxes validation to accept manifests that other registries and earlier releases
 	// accepted: those with duplicate JSON keys or wrong sizes in descriptors, and indexes with
 	// missing children.
@@ -49,6 +51,8 @@ type PutManifest struct {
 	// Origin is the upstream registry from which the manifest was mirrored, or "" if a client
 	// pushes the manifest. The references of a mirrored manifest may be missing.
 	Origin string
+	// Unreported hides the request from the Store's watcher, and thus from webhooks.
+	Unreported bool
 }
 
 // put holds the state of a running PutManifest request.

@@ -93,7 +93,8 @@ func (p *put) changeTags(ts format.Timestamp, tags []*db.Tag, exists bool) ([]ta
 		if p.conditional() {
 			at = last.Next()
 		}
-		rec, err := t.ChangedRecord(p.repository, db.TagChange{Digest: p.Digest, By: p.tagger(), Undeleted: p.restore != nil}, at, now)
+		state := db.TagChange{Digest: p.Digest, By: p.tagger(), Undeleted: p.restore != nil, Rank: p.Rank.UTC()}
+		rec, err := t.ChangedRecord(p.repository, state, at, now)
 		if err != nil {
 			return nil, err
 		}

@@ -137,8 +137,8 @@ type TagSnapshot struct {
 	// States holds the tag's state at the time of the snapshot, followed by its earlier states,
 	// newest first. It is empty if the tag did not exist.
 	States []db.TagChange
-	// Pushed is when the tag was last pushed, even if that push did not change the tag's manifest.
-	// It is zero if the tag did not exist.
+	// Pushed is the time by which retention ranks the tag (see Store.LastPush). It is zero if the
+	// tag did not exist.
 	Pushed time.Time
 	// Decided is the manifest that the Paxos vote for an immutable tag has chosen as the tag's
 	// permanent target. It is "" if no manifest was chosen.
@@ -296,7 +296,7 @@ func (r *RepositorySnapshot) Tag(ctx context.Context, name string) (TagSnapshot,
 	}
 	t.States = states
 	t.Pushed, err = r.db.LastPush(ctx, r.name, name, states[0])
-	t.Pushed = orDefault(t.Pushed, states[0].Set)
+	t.Pushed = db.RankIn(states, states[0].Digest, orDefault(t.Pushed, states[0].Set))
 	return t, err
 }
 

@@ -59,6 +59,8 @@ type TagState struct {
 	Digest digest.Digest `json:"digest,omitempty"` // "" if the tag does not exist
 	// Changed is when the tag was pushed or deleted; zero if it has never existed.
 	Changed time.Time `json:"changed,omitzero"`
+	// Rank is the original push time of an imported tag, or zero.
+	Rank time.Time `json:"rank,omitzero"`
 	// Expired means that retention or garbage collection has deleted the tag. It is also set if
 	// this registry has accepted the deletion as a follower, so that a chain confirms it only once.
 	Expired bool `json:"expired,omitzero"`
@@ -170,13 +172,19 @@ func (s *Store) inventory(ctx context.Context, cache *inventoryCache, repository
 	}
 	inventory := Inventory{Tags: make([]TagState, 0, len(targets)), Subjects: make(map[digest.Digest]digest.Digest)}
 	for e := range tags.All() {
-		if d, ok := targets[e.Name]; ok {
-			inventory.Tags = append(inventory.Tags, TagState{Name: e.Name, Digest: d, Changed: db.TagSet(e)})
+		target, ok := targets[e.Name]
+		if !ok {
+			continue
 		}
+		state := TagState{Name: e.Name, Digest: target.digest, Changed: db.TagSet(e)}
+		if target.rank != 0 {
+			state.Rank = target.rank.Time().UTC()
+		}
+		inventory.Tags = append(inventory.Tags, state)
 	}
 	for name, subject := range subjects {
 		d, _ := db.UnpackDigest(name) // Invalid names were skipped.
-		inventory.Subjects[d] = subject
+		inventory.Subjects[d] = subject.digest
 	}
 	return inventory, nil
 }
@@ -186,12 +194,15 @@ func tagTargets(repository string, tags *store.List) listedRecords {
 		listKey: db.TagsList(repository),
 		list:    tags,
 		key:     func(name string) string { return db.TagKey(repository, name) },
-		value: func(name string, rec *format.Record) (digest.Digest, error) {
+		value: func(name string, rec *format.Record) (listValue, error) {
 			t, err := db.ParseTagState(repository, name, rec)
-			if err != nil {
-				return "", err
+			if err == nil && t.Undeleted { // Its rank is in the history.
+				t, err = db.ParseTag(repository, name, rec)
 			}
-			return t.Digest, checkKnown(rec)
+			if err != nil {
+				return listValue{}, err
+			}
+			return listValue{digest: t.Digest, rank: timestampOf(t.ImportedRank())}, checkKnown(rec)
 		},
 	}
 }
@@ -207,16 +218,16 @@ func manifestSubjects(repository string, manifests *store.List) listedRecords {
 			}
 			return db.ManifestKey(repository, d)
 		},
-		value: func(name string, rec *format.Record) (digest.Digest, error) {
+		value: func(name string, rec *format.Record) (listValue, error) {
 			if !db.Visible(rec) && !db.Unreadable(rec) {
-				return "", checkKnown(rec)
+				return listValue{}, checkKnown(rec)
 			}
 			d, _ := db.UnpackDigest(name) // Invalid names were skipped.
 			m, err := db.DescribeManifest(d, rec)
 			if err != nil {
-				return "", err
+				return listValue{}, err
 			}
-			return m.Subject, nil
+			return listValue{digest: m.Subject}, nil
 		},
 	}
 }
@@ -245,7 +256,7 @@ func (s *Store) TagState(ctx context.Context, repository, tag string) (TagState,
 	// another registry or undeleted, only the list entry has the time of the original push.
 	tags, err := s.records.List(ctx, db.TagsList(repository))
 	if e, ok := tags.Get(tag); ok && !e.Dropped() && t.Digest != "" {
-		return TagState{Name: tag, Digest: t.Digest, Changed: db.TagSet(e)}, nil
+		return TagState{Name: tag, Digest: t.Digest, Changed: db.TagSet(e), Rank: t.ImportedRank()}, nil
 	}
 	automatic := t.IsCleanup() || strings.HasPrefix(t.By, followActorPrefix)
 	return TagState{Name: tag, Digest: t.Digest, Changed: t.Set, Expired: t.Digest == "" && automatic}, err

@@ -32,13 +32,13 @@ func (s *Store) Tag(ctx context.Context, repository, tag string) (db.Tag, error)
 }
 
 // LastPush returns the time by which retention ranks a tag. Unlike t.Set, it advances when the same
-// image is pushed again, and a follower or an undelete keeps it.
+// image is pushed again, and an import, a follower, or an undelete keeps it.
 func (s *Store) LastPush(ctx context.Context, repository string, t *db.Tag) (time.Time, error) {
 	pushed, err := s.db.LastPush(ctx, repository, t.Name, t.TagChange)
 	if pushed.IsZero() {
 		pushed = t.Set
 	}
-	return pushed, err
+	return t.RankOf(t.Digest, pushed), err
 }
 
 // DeleteTag deletes a tag, but not its manifest. The actor is "" if the user is unknown. If any

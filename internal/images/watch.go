@@ -52,6 +52,9 @@ func (s *Store) reportUntagged(ctx context.Context, repository, actor string, ta
 // report tells the Store's watcher about the manifest and the tags that the request has written. An
 // undelete or other restoration reports nothing if the manifest already existed and no tag was set.
 func (p *put) report(ctx context.Context, existed bool, changes []tagChange) {
+	if p.Unreported {
+		return
+	}
 	tags := p.Tags
 	if p.restore != nil {
 		tags = nil

@@ -53,6 +53,9 @@ type TagChange struct {
 	// deleted again, so Version identifies which of these deletions removed the tag. It is the
 	// timestamp of the manifest version that was deleted.
 	Version format.Timestamp `json:"v,omitempty"`
+	// Rank is when an imported tag was pushed to its source, or zero; see Tag.RankOf. Earlier
+	// releases ignore it. They would count periods from it if it replaced one of the other times.
+	Rank time.Time `json:"o,omitzero"`
 }
 
 // MaxHistory limits the number of states in a tag's history, so that a tag can be loaded with a
