@@ -95,6 +95,8 @@ func TestSecondSite(t *testing.T) {
 	newcomer := r.invite("dave")
 
 	t.Log("failback")
+	r.next("bucket sync")
+	require.NotContains(t, r.next("import"), "to remove it")
 	hq.setHost("hq.example.com")
 	withoutFollow := filetest.Read(t, hq.config)
 	filetest.Write(t, hq.config, withoutFollow+r.section(1, token))

@@ -24,18 +24,10 @@ const (
 // Of returns the value of the entry in db.RevocationsList for this change of an account.
 func (c AccountChange) Of(user string) []byte { return fmt.Appendf(nil, "%s:%s", c, user) }
 
-// parseAccountChange reverses AccountChange.Of. It returns false for the revocation of a token.
-func parseAccountChange(value []byte) (c AccountChange, user string, ok bool) {
+// ParseAccountChange reverses AccountChange.Of. It returns false for the revocation of a token.
+func ParseAccountChange(value []byte) (c AccountChange, user string, ok bool) {
 	change, user, ok := strings.Cut(string(value), ":")
 	return AccountChange(change), user, ok
-}
-
-// RemovedUser returns the user whose removal a value in db.RevocationsList records, or "".
-func RemovedUser(value []byte) string {
-	if change, user, _ := parseAccountChange(value); change == AccountRemoved {
-		return user
-	}
-	return ""
 }
 
 // describe names the change in a sentence.

@@ -63,7 +63,7 @@ func loadOne(ctx context.Context, store *images.Store, k *Kind, l *statefile.Lin
 type revocation struct{ *statefile.Line }
 
 func (r revocation) String() string {
-	if change, user, ok := parseAccountChange(r.Entry.Value); ok {
+	if change, user, ok := ParseAccountChange(r.Entry.Value); ok {
 		return change.describe(user)
 	}
 	return "the revocation of the token " + string(r.Entry.Name)

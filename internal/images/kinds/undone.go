@@ -77,7 +77,7 @@ func accountChangesSince(ctx context.Context, store *images.Store, since time.Ti
 	list, err := store.DB().Records().List(ctx, db.RevocationsList)
 	commands := make(map[string]string)
 	for e := range list.All() {
-		if change, user, ok := parseAccountChange(e.Value); ok && !e.Timestamp.Time().Before(since) {
+		if change, user, ok := ParseAccountChange(e.Value); ok && !e.Timestamp.Time().Before(since) {
 			commands[e.Name] = change.Command(user)
 		}
 	}
@@ -160,7 +160,7 @@ func EndedBy(ctx context.Context, store *images.Store, decisions []Decision) (id
 		if !ok {
 			continue
 		}
-		if _, _, isOfAccount := parseAccountChange(r.Entry.Value); isOfAccount || list.Has(string(r.Entry.Name)) {
+		if _, _, isOfAccount := ParseAccountChange(r.Entry.Value); isOfAccount || list.Has(string(r.Entry.Name)) {
 			ids = append(ids, string(r.Entry.Name))
 		}
 	}

@@ -22,6 +22,24 @@ func (a *Account) OnlyInGroups(groups []string) *Account {
 	return &limited
 }
 
+// GroupWithID returns the group of the membership with an ID. A nil Account has none.
+func (a *Account) GroupWithID(id string) (group string, found bool) {
+	if a == nil {
+		return "", false
+	}
+	for _, m := range a.memberships {
+		if m.ID == id {
+			return m.Group, true
+		}
+	}
+	return "", false
+}
+
+// Without returns the account as it would be after some revocations, or nil if they end it.
+func (a *Account) Without(isRevoked func(id string) bool) *Account {
+	return accountOf(a.Name, a.entries(), isRevoked)
+}
+
 // Merge is like Restore, for a result of Decode.
 func (s *Store) Merge(ctx context.Context, a *Account) (restored bool, err error) {
 	return s.restore(ctx, a.Name, a.entries())

@@ -10,6 +10,9 @@
 //     new ID, which the other registry's removal of that account does not revoke.
 //   - The grant would displace another holder of the same name.
 //
+// A source that holds a revocation has made its remaining grants afterward, so they are imported.
+// To keep that true, a registry does not store a removal that one of its own grants escapes.
+//
 // An import deletes nothing for being absent, because the source may have lost data. Instead, it
 // finally compares both registries, and reports every difference.
 package logins

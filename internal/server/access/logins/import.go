@@ -9,7 +9,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
@@ -20,6 +19,7 @@ import (
 const (
 	removedHere    = "this registry has removed it"
 	groupRemoved   = "this registry has removed it from a group, so it was imported without further groups"
+	demotedHere    = "this registry has given it a lower role"
 	nameTaken      = "its name is taken in this registry"
 	resetTwice     = "both registries have reset it"
 	lockedOut      = "this registry has removed that user"
@@ -111,7 +111,7 @@ func (im *importer) applyRevocations(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	im.report.Revocations, err = im.tokens.AddRevocations(ctx, im.applicableRevocations())
+	im.report.Revocations, err = im.tokens.AddRevocations(ctx, applicableRevocations(im.backup, im.source, im.before))
 	if err != nil {
 		return err
 	}
@@ -124,23 +124,6 @@ func (im *importer) applyRevocations(ctx context.Context) (err error) {
 	}
 	im.onlyHere = im.revokedOnlyHere()
 	return nil
-}
-
-// applicableRevocations omits the removal of an account if this registry has an account with that
-// name that survives all revocations. Such a removal ends nothing here. Storing it would tell the
-// source that the survivor was invited after the removal, so the source would import the survivor.
-func (im *importer) applicableRevocations() (applicable []*statefile.Entry) {
-	isRevoked := make(map[string]bool)
-	for _, l := range im.backup.Revocations {
-		isRevoked[string(l.Entry.Name)] = true
-	}
-	for _, l := range im.backup.Revocations {
-		survivor := im.before.accounts[kinds.RemovedUser(l.Entry.Value)]
-		if survivor == nil || isRevoked[survivor.ID()] {
-			applicable = append(applicable, l.Entry)
-		}
-	}
-	return applicable
 }
 
 // revokedOnlyHere returns the values of the revocations that the source lacks.
@@ -180,9 +163,10 @@ func (im *importer) restoreAccounts(ctx context.Context) error {
 		case own != nil && own.ID() != theirs.ID() && own.WasReset():
 			im.reasons[accountLogin(name)] = resetTwice
 		default:
-			// A reset gives the groups new IDs, which a removal in this registry does not revoke.
-			if existed && theirs.WasReset() && im.changedOnlyHere(kinds.GroupRemoved, name) {
-				theirs = theirs.OnlyInGroups(im.before.accounts[name].Groups())
+			// A removal does not name its group, so any further group may be the removed one.
+			ownGroups := im.before.accounts[name].Groups()
+			if im.changedOnlyHere(kinds.GroupRemoved, name) && !containsAll(ownGroups, theirs.Groups()) {
+				theirs = theirs.OnlyInGroups(ownGroups)
 				im.reasons[accountLogin(name)] = groupRemoved
 			}
 			restored, err := im.accounts.Merge(ctx, theirs)
@@ -243,12 +227,16 @@ func (im *importer) whySkipMember(current *teams.Snapshot, theirs *teams.Team, n
 		return ""
 	}
 	member, isMember := own.Members[name]
-	if !isMember && im.changedOnlyHere(kinds.MemberRemoved, theirs.Name+" "+name) {
-		return removedHere
-	}
 	isSameHolder := member.Account == account && current.Robot(name) == im.source.teams.Robot(name)
-	if isMember && !isSameHolder {
+	wasRemoved := im.changedOnlyHere(kinds.MemberRemoved, theirs.Name+" "+name)
+	wasDemoted := im.changedOnlyHere(kinds.MemberDemoted, theirs.Name+" "+name)
+	switch {
+	case !isMember && wasRemoved:
+		return removedHere
+	case isMember && !isSameHolder:
 		return nameTaken
+	case (wasRemoved || wasDemoted) && theirs.Members[name].Role.Exceeds(member.Role):
+		return demotedHere
 	}
 	return ""
 }

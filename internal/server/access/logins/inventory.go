@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
@@ -58,6 +59,25 @@ func readInventory(ctx context.Context, store *tokens.Store) (*inventory, error)
 		return nil, err
 	}
 	return decodeInventory(lines)
+}
+
+// without returns the accounts and teams that remain after some revocations.
+func (in *inventory) without(isRevoked func(id string) bool) *inventory {
+	rest := &inventory{accounts: make(map[string]*accounts.Account), teams: in.teams.Without(isRevoked)}
+	for name, a := range in.accounts {
+		if a := a.Without(isRevoked); a != nil {
+			rest.accounts[name] = a
+		}
+	}
+	return rest
+}
+
+// role returns "" unless the team exists, and has the member.
+func (in *inventory) role(team, member string) policy.Role {
+	if t := in.teams.Find(team); t != nil {
+		return t.Members[member].Role
+	}
+	return ""
 }
 
 // accepts reports whether a token is unexpired, and matches the password of its account or the ID

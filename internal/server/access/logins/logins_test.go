@@ -2,6 +2,7 @@ package logins
 
 import (
 	"crypto/rand"
+	"fmt"
 	"testing"
 	"time"
 
@@ -170,6 +171,7 @@ func TestResetReturnsNoRemovedGroup(t *testing.T) {
 	require.NoError(t, dr.accounts.SetGroups(t.Context(), "bob", []string{"dev"}))
 	hq.join("bob")
 	hq.addMember("shop", "bob", policy.Reader)
+	hq.load(dr.backup()) // a failback
 	for range 2 {
 		require.Equal(t, []Skip{{accountLogin("bob"), groupRemoved}}, dr.load(hq.backup()).Skipped)
 		require.Equal(t, []string{"dev"}, dr.account("bob").Groups())
@@ -187,6 +189,91 @@ func TestRemovedMemberStaysOutAlthoughBothSitesAddedIt(t *testing.T) {
 	require.NoError(t, dr.tokens.Teams().RemoveMember(t.Context(), dr.teams().Find("shop"), "carol"))
 	require.Equal(t, []Skip{{memberLogin("shop", "carol"), removedHere}}, dr.load(hq.backup()).Skipped)
 	require.NotContains(t, dr.teams().Find("shop").Members, "carol")
+}
+
+func (s *site) setGroups(name string, groups ...string) {
+	require.NoError(s.t, s.accounts.SetGroups(s.t.Context(), name, groups))
+}
+
+// In each case, hq has a grant whose ID the removal on dr does not revoke.
+func TestRemovalsSurviveAFailback(t *testing.T) {
+	addToOps := func(s *site) { s.setGroups("bob", "ops") }
+	removeFromOps := func(s *site) { s.setGroups("bob") }
+	promote := func(s *site) { s.addMember("shop", "bob", policy.Lead) }
+	for name, c := range map[string]struct {
+		give, remove func(*site)
+		reason       string
+	}{
+		"group": {addToOps, removeFromOps, groupRemoved},
+		"member": {promote, func(s *site) {
+			require.NoError(s.t, s.tokens.Teams().RemoveMember(s.t.Context(), s.teams().Find("shop"), "bob"))
+		}, removedHere},
+		"role": {promote, func(s *site) { s.addMember("shop", "bob", policy.Reader) }, demotedHere},
+	} {
+		for _, hasBoth := range []bool{false, true} {
+			t.Run(fmt.Sprint(name, ", hq has both grants: ", hasBoth), func(t *testing.T) {
+				hq, dr := newSite(t), newSite(t)
+				hq.join("bob")
+				hq.addMember("shop", "priya", policy.Lead)
+				dr.load(hq.backup())
+				c.give(hq)
+				c.give(dr)
+				if hasBoth {
+					hq.load(dr.backup())
+				}
+				c.remove(dr)
+				groups, member := dr.account("bob").Groups(), dr.teams().Find("shop").Members["bob"]
+
+				require.Len(t, hq.load(dr.backup()).Differences, 1)
+				require.Equal(t, c.reason, dr.load(hq.backup()).Skipped[0].Reason)
+				require.Equal(t, groups, dr.account("bob").Groups())
+				require.Equal(t, member, dr.teams().Find("shop").Members["bob"])
+
+				// Once hq has repeated the removal, it can give the grant again.
+				c.remove(hq)
+				hq.load(dr.backup())
+				c.give(hq)
+				require.Empty(t, dr.load(hq.backup()).Skipped)
+				require.Equal(t, hq.grants(), dr.grants())
+			})
+		}
+	}
+}
+
+func TestFailbackRemovesAGroupBesideANewOne(t *testing.T) {
+	hq, dr := newSite(t), newSite(t)
+	hq.join("bob")
+	hq.setGroups("bob", "ops")
+	dr.load(hq.backup())
+	hq.setGroups("bob", "dev", "ops")
+	dr.setGroups("bob")
+	hq.load(dr.backup())
+	require.Empty(t, dr.load(hq.backup()).Skipped)
+	require.Equal(t, []string{"dev"}, hq.account("bob").Groups())
+	require.Equal(t, []string{"dev"}, dr.account("bob").Groups())
+}
+
+func TestInterruptedImportReturnsNoRemovedGroup(t *testing.T) {
+	longtest.Skip(t)
+	hq := newSite(t)
+	hq.join("bob")
+	hq.setGroups("bob", "dev", "ops")
+	earlier := hq.backup()
+	hq.join("bob")
+	backup := hq.backup()
+	for operations, isDone := int64(1), false; !isDone; operations++ {
+		dr := newSite(t)
+		dr.load(earlier)
+		dr.setGroups("bob", "dev")
+		groups := imagestest.NewInterrupted(dr.groups)
+		killed := imagestest.Open(t, groups, store.Options{}, db.Options{})
+		groups.Interrupt(operations, nil)
+		_, err := Import(t.Context(), killed, backup)
+		isDone = err == nil
+		dr.open()
+		require.Equal(t, []Skip{{accountLogin("bob"), groupRemoved}}, dr.load(backup).Skipped, "after %d operations", operations)
+		require.NotContains(t, dr.account("bob").Groups(), "ops", "after %d operations", operations)
+	}
 }
 
 func TestInvitationAfterARemovalIsImported(t *testing.T) {

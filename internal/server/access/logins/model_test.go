@@ -34,14 +34,18 @@ func (s *site) grants() grants {
 		all[grant{accountLogin(a.Name), "origin " + a.Origin()}] = true
 		all[grant{accountLogin(a.Name), "secret " + a.ID() + a.Credential()}] = true
 		for _, group := range a.Groups() {
-			all[grant{accountLogin(a.Name), "group " + group}] = true
+			all[grant{accountLogin(a.Name), "group " + group + a.Origin()}] = true
 		}
 	}
 	teams := s.teams()
 	for _, t := range teams.All() {
 		all[grant{teamLogin(t.Name), "team " + t.ID()}] = true
 		for name, m := range t.Members {
-			all[grant{memberLogin(t.Name, name), fmt.Sprint("role ", m, t.ID())}] = true
+			for _, role := range policy.Roles {
+				if !role.Exceeds(m.Role) {
+					all[grant{memberLogin(t.Name, name), fmt.Sprint("role ", role, m.Account, t.ID())}] = true
+				}
+			}
 			if robot := teams.Robot(name).Robot; robot != "" {
 				all[grant{memberLogin(t.Name, name), "robot " + robot}] = true
 			}
@@ -58,18 +62,15 @@ func (s *site) grants() grants {
 	return all
 }
 
-// isUnique reports whether a grant has a random ID. Both sites can give the same role or group
-// independently, and a removal covers only the grants that its site knows.
-func (g grant) isUnique() bool {
-	return !slices.Contains([]string{"role ", "group"}, g.what[:5])
-}
-
 // modelSite is a site with its history.
 type modelSite struct {
 	*site
 	name      string
-	ended     grants // by the site's own changes
-	lockedOut bool   // the site has removed issuerUser
+	lockedOut bool // the site has removed issuerUser
+	// ended holds the grants that the site's own changes have ended, with the new revocations.
+	ended map[grant][]string
+	// given holds the grants that the site's own changes have made, with all its revocations then.
+	given map[grant][]string
 	// backups holds the site's state after each change, because a bucket can lag.
 	backups []modelBackup
 }
@@ -77,6 +78,13 @@ type modelSite struct {
 type modelBackup struct {
 	*kinds.Logins
 	grants grants
+}
+
+func (b modelBackup) revocations() (ids []string) {
+	for _, l := range b.Revocations {
+		ids = append(ids, string(l.Entry.Name))
+	}
+	return ids
 }
 
 const issuerUser = "company:sam"
@@ -139,6 +147,25 @@ func (s *modelSite) record() (before, after grants) {
 	return before, after
 }
 
+// recordChange is record for the site's own change.
+func (s *modelSite) recordChange() {
+	earlier := s.backups[len(s.backups)-1].revocations()
+	before, after := s.record()
+	all := s.backups[len(s.backups)-1].revocations()
+	added := slices.DeleteFunc(slices.Clone(all), func(id string) bool { return slices.Contains(earlier, id) })
+	for g := range before {
+		if !after[g] {
+			s.ended[g] = added
+		}
+	}
+	for g := range after {
+		if !before[g] {
+			s.given[g] = all
+			delete(s.ended, g)
+		}
+	}
+}
+
 // importFrom imports a recent backup or export of the other site, and checks the properties.
 func (s *modelSite) importFrom(other *modelSite, r *rand.Rand) (description string, report *Report) {
 	t := s.t
@@ -166,9 +193,14 @@ func (s *modelSite) importFrom(other *modelSite, r *rand.Rand) (description stri
 		isListed[d.Login] = true
 	}
 	for g := range after {
-		require.False(t, s.ended[g], "%s has revived %v", description, g)
+		if removal, hasEnded := s.ended[g]; hasEnded {
+			// Only a site that knows of the removal can give a group or a role again.
+			isGivenAgain := len(removal) > 0 && containsAll(other.given[g], removal)
+			require.True(t, isGivenAgain, "%s has revived %v", description, g)
+			delete(s.ended, g)
+		}
 		require.True(t, source.grants[g] || isListed[g.Login], "%s does not name %v, which works only here", description, g)
-		isNewForLeaver := s.lockedOut && g.User == issuerUser && !before[g] && g.isUnique()
+		isNewForLeaver := s.lockedOut && g.User == issuerUser && !before[g]
 		require.False(t, isNewForLeaver, "%s has given %v to a removed user", description, g)
 	}
 	for g := range source.grants {
@@ -185,7 +217,7 @@ func TestModel(t *testing.T) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		var sites []*modelSite
 		for _, name := range []string{"hq", "dr"} {
-			s := &modelSite{site: newSite(t), name: name, ended: make(grants)}
+			s := &modelSite{site: newSite(t), name: name, ended: make(map[grant][]string), given: make(map[grant][]string)}
 			s.record()
 			sites = append(sites, s)
 		}
@@ -205,16 +237,13 @@ func TestModel(t *testing.T) {
 				continue
 			}
 			t.Log(s.name, description)
-			before, after := s.record()
-			for g := range before {
-				if !after[g] && g.isUnique() {
-					s.ended[g] = true
-				}
-			}
+			s.recordChange()
 		}
 	})
 	if seedtest.IsDefault() {
-		delete(reasons, groupRemoved) // It is rare, and has its own test.
+		// These are rare, and have their own tests.
+		delete(reasons, groupRemoved)
+		delete(reasons, demotedHere)
 		require.Len(t, reasons, 7, "the histories reach every other reason for a skip")
 	}
 }
