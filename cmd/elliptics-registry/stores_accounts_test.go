@@ -83,3 +83,23 @@ func TestLeaverOfEarlierVersion(t *testing.T) {
 		}
 	}
 }
+
+// A token that an earlier version has imported from another site works once its owner signs in.
+func TestImportedLoginOfEarlierVersion(t *testing.T) {
+	t.Parallel()
+	dir, want := storeOf(t, "d3e2b8b0-logins")
+	store, closeStore := openArchivedStore(t, dir)
+	defer closeStore()
+	archived := tokens.New(store.DB().Records(), tokens.Options{Now: func() time.Time { return want.Archived }})
+	user := want.IssuerUsers[0]
+	_, err := archived.Login(t.Context(), "", user.Token)
+	require.ErrorContains(t, err, "sign in again")
+
+	listed, err := archived.List(t.Context())
+	require.NoError(t, err)
+	require.Len(t, listed, 1)
+	require.NoError(t, archived.SignedIn(t.Context(), access.Identity{User: listed[0].For, Credential: listed[0].OwnerCredential}))
+	identity, err := tokens.New(store.DB().Records(), tokens.Options{Now: func() time.Time { return want.Archived }}).Login(t.Context(), "", user.Token)
+	require.NoError(t, err)
+	require.Equal(t, user.Name, identity.Name)
+}

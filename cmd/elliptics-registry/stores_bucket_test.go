@@ -116,6 +116,7 @@ func TestBucketOfEarlierVersion(t *testing.T) {
 		{"ea152088", ".", false}, {"ea152088-cluster", "reg1", true},
 		{"b70114d6", ".", true}, {"b70114d6-cluster", "reg1", false},
 		{"8aadaea9", ".", false}, {"8aadaea9-cluster", "reg1", true},
+		{"d3e2b8b0", ".", true}, {"d3e2b8b0-cluster", "reg1", false},
 	} {
 		t.Run(c.archive, func(t *testing.T) {
 			t.Parallel()

@@ -12,7 +12,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
@@ -56,4 +58,22 @@ func startArchivedNodes(t *testing.T, dir string, names ...string) {
 	file := filepath.Join(dir, "registry.yml")
 	old := regexp.MustCompile(`nodes: "[^"]*"`).FindString(filetest.Read(t, file))
 	servertest.Edit(t, file, old, fmt.Sprintf("reviewwindow: %s, nodes: %q", distantWindow(), strings.Join(remotes, " ")))
+}
+
+// The store of a killed registry opens despite its claim, and still lists the killed writer, whose
+// entry makes the groups catch up.
+func TestKilledRegistryOfEarlierVersion(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	dir, want := storeOf(t, "d3e2b8b0-killed")
+	store, closeStore := openArchivedStore(t, dir)
+	writers, err := store.DB().Records().List(t.Context(), quorum.WritersList)
+	closeStore()
+	require.NoError(t, err)
+	require.Equal(t, 1, writers.Len())
+
+	address, stop := serveStore(t, dir)
+	defer stop()
+	requireAnswers(t, address, want.Answers)
+	clitest.InStore(t, dir, "fsck", "--digests")
 }

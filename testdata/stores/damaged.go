@@ -55,7 +55,7 @@ func writeRepaired(program, dir string) Contents {
 // writeReplicas writes a store with three groups, in which a request has found that group 1 has a
 // damaged replica of a list.
 func writeReplicas(program, dir string) Contents {
-	configure(dir, strings.Replace(configFirst, "embedded: data", "embedded: data, groups: [1, 2, 3]", 1))
+	configure(dir, threeGroups(configFirst))
 	const tag = "in-a-damaged-replica"
 	w := new(writer)
 	stop := w.start(program, dir)

@@ -140,6 +140,8 @@ var writers = map[string]func(program, dir string) Contents{
 	"truncated": writeTruncated,
 	"rebuilt":   writeRebuilt,
 	"returned":  writeReturned,
+	"killed":    writeKilled,
+	"logins":    writeLogins,
 }
 
 func main() {
@@ -270,6 +272,15 @@ type writer struct {
 
 // start runs the registry until stop is called.
 func (w *writer) start(program, dir string, flags ...string) (stop func()) {
+	cmd := w.launch(program, dir, flags...)
+	return func() {
+		check(cmd.Process.Signal(syscall.SIGTERM))
+		check(cmd.Wait())
+	}
+}
+
+// launch starts the registry, and waits until it listens.
+func (w *writer) launch(program, dir string, flags ...string) *exec.Cmd {
 	cmd := exec.Command(program, append([]string{"serve", "--config", "registry.yml"}, flags...)...)
 	cmd.Dir, cmd.Stderr = dir, os.Stderr
 	out, err := cmd.StdoutPipe()
@@ -286,10 +297,7 @@ func (w *writer) start(program, dir string, flags ...string) (stop func()) {
 		log.Fatal("the program did not say where it listens")
 	}
 	go func() { _, _ = io.Copy(io.Discard, out) }()
-	return func() {
-		check(cmd.Process.Signal(syscall.SIGTERM))
-		check(cmd.Wait())
-	}
+	return cmd
 }
 
 // mirrored runs an upstream registry with one image until stop is called.
