@@ -58,7 +58,7 @@ func (s *Sessions) Viewer(r *http.Request) *access.Viewer {
 		Users:            s.authorizer != nil,
 	}
 	var id access.Identity
-	isStranger := !v.Users && !isLocal(r)
+	isStranger := !v.Users && !IsLocal(r)
 	switch {
 	case v.Users:
 		id, v.Refused = s.identify(r)
@@ -149,9 +149,9 @@ func capitalized(message string) string {
 	return strings.ToUpper(message[:first]) + message[first:]
 }
 
-// isLocal reports whether a request comes from a loopback address, and is known not to have passed
+// IsLocal reports whether a request comes from a loopback address, and is known not to have passed
 // through a proxy.
-func isLocal(r *http.Request) bool {
+func IsLocal(r *http.Request) bool {
 	host, _, err := net.SplitHostPort(r.RemoteAddr)
 	address, aerr := netip.ParseAddr(host)
 	return err == nil && aerr == nil && address.Unmap().IsLoopback() && api.Direct(r) != ""
@@ -173,7 +173,7 @@ func (s *Sessions) Login(w http.ResponseWriter, r *http.Request, name, password 
 	if s.authorizer == nil {
 		return errors.New("This registry has no users: nobody has to sign in.") //nolint:staticcheck // The message is shown on a page.
 	}
-	if !s.IsEncrypted(r) && !isLocal(r) && s.host == nil {
+	if !s.IsEncrypted(r) && !IsLocal(r) && s.host == nil {
 		return errors.New("The password would be sent unencrypted. Use https. If a proxy terminates TLS, an administrator must set http.host.") //nolint:staticcheck // The message is shown on a page.
 	}
 	_, session, err := s.authorizer.SignIn(r, name, password)
