@@ -27,6 +27,7 @@ import (
 type container struct {
 	host string
 	args []string
+	env  []string // NAME=VALUE
 }
 
 // deployment holds the containers of one file, and the registry's configuration.
@@ -80,10 +81,10 @@ func (d deployment) run(t *testing.T) {
 		filetest.Write(t, secret, must(t, nil, "elliptics-registry", "cluster", "secret"))
 	}
 	for i, c := range d.registry {
-		var env []string
+		env := slices.Clone(c.env)
 		if len(d.cluster) > 0 {
 			data = t.TempDir()
-			env = []string{"REGISTRY_STORAGE_ELLIPTICS_CLUSTERLISTEN=" + names[2*i+1]}
+			env = append(env, "REGISTRY_STORAGE_ELLIPTICS_CLUSTERLISTEN="+names[2*i+1])
 		}
 		file := filepath.Join(t.TempDir(), "config.yml")
 		text := strings.Replace(config, "addr: :5000", "addr: 127.0.0.1:"+freePort(t), 1)
@@ -161,7 +162,7 @@ func renderChart(t *testing.T, values string, flags ...string) string {
 
 func chartDeployment(t *testing.T, values string) deployment {
 	t.Helper()
-	rendered := strings.ReplaceAll(renderChart(t, values), "/var/backups/elliptics-registry", inImage+"-backup")
+	rendered := strings.ReplaceAll(renderChart(t, "auth.enabled=false,"+values), "/var/backups/elliptics-registry", inImage+"-backup")
 	file := filetest.Temp(t, "rendered.yml", rendered)
 	return kubernetesDeployment(t, file)
 }
@@ -224,6 +225,7 @@ func kubernetesDeployment(t *testing.T, file string) (d deployment) {
 				Args []string
 				Env  []struct {
 					Name      string
+					Value     string
 					ValueFrom struct {
 						FieldRef struct {
 							FieldPath string `yaml:"fieldPath"`
@@ -264,6 +266,10 @@ func kubernetesDeployment(t *testing.T, file string) (d deployment) {
 				number := strconv.Itoa(doc.Spec.Ordinals.Start + i)
 				c := container{host: fmt.Sprintf("%s-%s.%s", doc.Metadata.Name, number, doc.Spec.ServiceName), args: slices.Clone(found.Args)}
 				for _, e := range found.Env {
+					if e.Value != "" {
+						c.env = append(c.env, e.Name+"="+e.Value)
+						continue
+					}
 					require.Equal(t, "metadata.labels['apps.kubernetes.io/pod-index']", e.ValueFrom.FieldRef.FieldPath)
 					for i := range c.args {
 						c.args[i] = strings.ReplaceAll(c.args[i], "$("+e.Name+")", number)

@@ -37,7 +37,7 @@ bucket:
   existingSecret: "" # a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY
   credentials: "" # "aws" for the cloud role of serviceAccount, instead of a Secret
   restore: false # true: a registry whose volumes are all empty loads its images from the bucket
-  askowner: false # true: that recovery is refused while the previous registry still runs
+  askowner: true # false: that recovery takes the bucket over even if the previous registry still runs
   history: "" # how far back a restore can go; default: 7d
   local: "" # such as 200GiB, to keep the other layers only in the bucket; default: keep all
 
@@ -45,13 +45,13 @@ bucket:
 # ingress, and httpRoute need it.
 url: ""
 
-# Authentication, which applies once the registry has a url or a certificate.
+# Authentication, which needs a url or a certificate.
 # config.auth.accounts adds invited users to the passwords.
 # config.auth.oidc replaces the passwords with single sign-on, and
 # config.policy.access replaces the rules. If you change admins, the chart adds
 # their permissions to your rules, and a password if the list includes admin.
 auth:
-  enabled: true # false: no login is required, for example behind an authenticating proxy
+  enabled: true # false: without logins in config, everybody can push and delete, as behind an authenticating proxy
   existingSecret: "" # a Secret whose key htpasswd holds the users, with bcrypt hashes; default: "admin" with a random password
   passwordFile: "" # for config.auth.accounts: "environment" if envFrom or REGISTRY_AUTH names the password file, which also omits the chart's rules; otherwise "chart"
   admins: [admin] # who may delete images and manage the registry, such as "group:company:ops"; all other users can pull and push
@@ -75,7 +75,7 @@ service:
   port: 5000
   nodePort: null # for the type NodePort; default: a free one
   externalTrafficPolicy: "" # for the types NodePort and LoadBalancer; Local preserves the addresses of clients
-  loadBalancerSourceRanges: [] # the networks that may reach a LoadBalancer, such as [10.0.0.0/8]; default: all
+  loadBalancerSourceRanges: [] # the networks that may reach a LoadBalancer, such as [192.0.2.0/24]; default: all
   onlyPod: "" # send all requests to this pod of a cluster, even if it has lost the quorum
   annotations: {}
 
@@ -102,7 +102,7 @@ httpRoute:
 
 # For Prometheus Operator and Grafana: docs/reference/monitoring.md.
 metrics:
-  enabled: false # serve metrics and profiles on port 5001, reachable from all pods of the Kubernetes cluster
+  enabled: false # serve metrics on port 5001, reachable from all pods of the Kubernetes cluster
   serviceMonitor: false # a ServiceMonitor that scrapes the metrics
   recommendedAlerts: false # a PrometheusRule that pages only if clients fail or data is at risk
   alerts: false # a PrometheusRule with an alert for each cause, as an alternative

@@ -21,7 +21,6 @@ data:
       level: info
       formatter: json
     http:
-      # Warning: there are no logins, so every pod can push and delete images.
       addr: :5000
       draintimeout: 25s
     storage:
@@ -67,6 +66,8 @@ spec:
         - name: registry
           image: elliptics-registry:latest
           args: [serve, --config, /etc/elliptics-registry/config.yml, --remember, /var/lib/elliptics-registry-known/registry]
+          env:
+            - {name: REGISTRY_AUTH, value: none} # every pod can push and delete; remove this when you add logins
           ports:
             - {name: registry, containerPort: 5000}
           securityContext:

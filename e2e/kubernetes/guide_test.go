@@ -289,7 +289,7 @@ func (l *load) changeBucketKey() {
 
 func (l *load) rollBackBadImage() {
 	l.interrupted("rollback from an image that does not exist", func() {
-		l.run(upgrade + "--set image.tag=mistyped --set image.pullPolicy=Never")
+		l.run(upgrade + "--set image.tag=mistyped --set image.pullPolicy=Never --no-hooks") // The check would stop the upgrade.
 		l.await("kubectl get pod registry-0 | grep ErrImageNeverPull")
 		l.run("helm rollback registry --wait")
 	})

@@ -2,14 +2,14 @@ image: {repository: docker.io/acme/elliptics-registry, tag: "1.0"} # where you h
 secretHooks: true # rollbacks leave the users unchanged
 url: https://mirror.example.com
 # Warning: anyone who can reach the URL can pull, so limit access with a firewall.
-auth: {anonymousPull: true} # otherwise containerd sends the cache its passwords for upstream
+auth: {anonymousPull: true} # the nodes pull without a login
 persistence: {size: 200Gi}
 ingress:
   enabled: true
   tlsSecret: mirror-tls
   annotations: {cert-manager.io/cluster-issuer: letsencrypt}
 config:
-  http: {trustedproxies: [10.0.0.0/8]} # the network of the ingress controller's pods
+  http: {trustedproxies: [192.0.2.0/28]} # replace with addresses that only the ingress controller has
   status: {notices: [requests-refused, token-expiring, pull-rule-will-refuse]} # routine events
   mirror:
     space: 180GiB

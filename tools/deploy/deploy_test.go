@@ -42,6 +42,7 @@ type manifest struct {
 	claims       []corev1.PersistentVolumeClaim
 	jobs         []batchv1.Job
 	sets         []appsv1.StatefulSet
+	deployments  []appsv1.Deployment
 	pods         []corev1.PodTemplateSpec // the pod templates of all objects that run pods
 	volumeClaims map[string]bool          // the claims of pod templates, by app name and volume name
 }
@@ -104,6 +105,7 @@ func read(t *testing.T, path string) manifest {
 		case "apps/v1 Deployment":
 			var v appsv1.Deployment
 			into(&v)
+			m.deployments = append(m.deployments, v)
 			m.addPod(t, v.Spec.Selector, v.Spec.Template)
 		case "apps/v1 StatefulSet":
 			var v appsv1.StatefulSet

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -46,8 +47,20 @@ var lookupScheme = sync.OnceValue(func() *runtime.Scheme {
 
 var chart = sync.OnceValues(func() (*chartv2.Chart, error) { return loader.Load("../../deploy/helm") })
 
-// template returns what the templates render, by path. Values are in YAML.
+// aboutLogins matches the values that decide how clients log in.
+var aboutLogins = regexp.MustCompile(`(?m)(^|^\{|, )(url: .?http|(auth|tls):)|\{auth:`)
+
+// template is like templateExactly, but turns logins off for the tests of other subjects.
 func template(t *testing.T, values string, cluster installed) (map[string]string, error) {
+	t.Helper()
+	if !aboutLogins.MatchString(values) {
+		values = with(t, values, "auth.enabled")
+	}
+	return templateExactly(t, values, cluster)
+}
+
+// templateExactly returns what the templates render, by path. Values are in YAML.
+func templateExactly(t *testing.T, values string, cluster installed) (map[string]string, error) {
 	t.Helper()
 	chart, err := chart()
 	if err != nil {
@@ -291,24 +304,22 @@ func TestChartAdministrator(t *testing.T) {
 	}
 }
 
-// The installation notes explain how to log in, or warn that no login is required.
+// The installation notes explain how to log in.
 func TestChartNotes(t *testing.T) {
-	const open, password = "Everybody who can connect can push and delete", "get secret images-elliptics-registry-users"
-	for values, want := range map[string]string{
-		"": open, "{url: 'https://registry.example.com', auth: {enabled: false}}": open,
-		"url: https://registry.example.com":                                     password,
-		"{url: 'https://registry.example.com', auth: {existingSecret: people}}": "",
-		"{config: {auth: {htpasswd: {realm: images, path: /etc/people}}}}":      "",
+	const password = "get secret images-elliptics-registry-users"
+	for values, want := range map[string]bool{
+		"url: https://registry.example.com":                                     true,
+		"{url: 'https://registry.example.com', auth: {enabled: false}}":         false,
+		"{url: 'https://registry.example.com', auth: {existingSecret: people}}": false,
+		"{config: {auth: {htpasswd: {realm: images, path: /etc/people}}}}":      false,
 	} {
 		rendered, err := template(t, values, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
 		notes := rendered["elliptics-registry/templates/NOTES.txt"]
-		for _, text := range []string{open, password} {
-			if strings.Contains(notes, text) != (text == want) {
-				t.Errorf("%s: notes:\n%s", values, notes)
-			}
+		if strings.Contains(notes, password) != want {
+			t.Errorf("%s: notes:\n%s", values, notes)
 		}
 	}
 }

@@ -36,6 +36,9 @@ func running(m manifest) (objects installed) {
 			})
 		}
 	}
+	for _, deployment := range m.deployments {
+		objects = append(objects, &deployment)
+	}
 	for _, service := range m.services {
 		objects = append(objects, &service)
 	}
@@ -181,6 +184,26 @@ func TestChartChecksChangedConfiguration(t *testing.T) {
 		checks := anyPod(render(t, values, running...), func(p corev1.PodTemplateSpec) bool { return p.Spec.Containers[0].Name == "check-config" })
 		if checks != want {
 			t.Errorf("%s: the configuration is checked: %v", values, checks)
+		}
+	}
+}
+
+// A new version may refuse a configuration that the installed one accepts.
+func TestChartChecksConfigurationWithNewImage(t *testing.T) {
+	settings := &corev1.Secret{
+		ObjectMeta: metav1.ObjectMeta{Namespace: "registry", Name: "settings"}, Data: map[string][]byte{"config.yml": {1}},
+	}
+	for _, values := range []string{"", "nodes: 3", "configSecret: settings", "configSecret: settings, cluster: {replicas: 1}"} {
+		m := render(t, "{"+values+"}", newNamespace...)
+		cluster := append(running(m), settings)
+		for tag, want := range map[string]bool{"latest": false, "new": true} {
+			upgraded := render(t, "{image: {tag: "+tag+"}, "+values+"}", cluster...)
+			if got := anyPod(upgraded, func(p corev1.PodTemplateSpec) bool { return p.Spec.Containers[0].Name == "check-config" }); got != want {
+				t.Fatalf("%s: the configuration is checked with the tag %s: %v", values, tag, got)
+			}
+			if want && files(t, upgraded.pod(t, "check-config"))["*"] != files(t, m.pod(t, "registry"))["*"] {
+				t.Errorf("%s: the check does not read the configuration of the pods", values)
+			}
 		}
 	}
 }

@@ -32,6 +32,9 @@ The Secret with the passwords; empty if there is none. With single sign-on, the 
 {{- define "registry.users" -}}
 {{- $v := .Values -}}
 {{- $own := ($v.config).auth | default dict -}}
+{{- if not (kindIs "map" $own) -}}
+{{- fail "config.auth needs a login method; for a registry without logins, remove it, and set auth.enabled=false" -}}
+{{- end -}}
 {{- $wantsAdmin := and (include "registry.choseAdmins" .) (include "registry.admins" . | fromJsonArray | has "admin") -}}
 {{- $besideIssuers := and $own.oidc (not (omit $own "oidc")) (include "registry.hasAddress" .) $wantsAdmin -}}
 {{- $besideAccounts := and (include "registry.accountsNeedPasswords" .) (not (omit $own "accounts" "oidc")) (include "registry.hasAddress" .) -}}
@@ -54,6 +57,26 @@ config gets rules only if the values ask for them, because it may have no user n
 {{- else if include "registry.hasAddress" . -}}true
 {{- else if and $requested (not (($v.config).policy).access) -}}
 {{- fail "auth.teams, auth.admins, and auth.anonymousPull need url, such as https://registry.example.com; without it, every user could delete images" -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Not empty if settings that the chart cannot evaluate may add logins or access rules. */}}
+{{- define "registry.mayHideLogins" -}}
+{{- if or .Values.configSecret .Values.envFrom -}}true{{- end -}}
+{{- range .Values.env -}}
+{{- $isRelevant := regexMatch `^REGISTRY_(AUTH(_(HTPASSWD|TOKEN|OIDC).*)?|POLICY(_ACCESS.*)?|HTTP(_TLS(_CLIENT.*)?)?)$` .name -}}
+{{- if and $isRelevant (ne (toString .value) "none") -}}true{{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/*
+The variable that lets a registry start without logins, as a JSON list that is empty if the pods do
+not need it. It is not in config.yml, which the pods of an earlier version share and could not read.
+*/}}
+{{- define "registry.openVariable" -}}
+{{- $isSet := toJson .Values.env | contains `"name":"REGISTRY_AUTH"` -}}
+{{- if or .Values.auth.enabled $isSet -}}[]
+{{- else -}}[{"name": "REGISTRY_AUTH", "value": "none"}]
 {{- end -}}
 {{- end -}}
 

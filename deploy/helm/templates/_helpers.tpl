@@ -70,7 +70,7 @@ templates therefore read such sections as in ($v.bucket).url, which tolerates a 
 {{- if $value -}}{{- $_ := set $bucket $key $value -}}{{- end -}}
 {{- end -}}
 {{- if $v.bucket.restore -}}{{- $_ := set $bucket "restore" true -}}{{- end -}}
-{{- if $v.bucket.askowner -}}{{- $_ := set $bucket "askowner" true -}}{{- end -}}
+{{- if hasKey $v.bucket "askowner" -}}{{- $_ := set $bucket "askowner" (not (empty $v.bucket.askowner)) -}}{{- end -}}
 {{- /* Without a volume, a push that the last round has not uploaded is lost. */ -}}
 {{- if not (include "registry.persistence" . | fromJson).enabled -}}{{- $_ := set $bucket "stoptimeout" "4m" -}}{{- end -}}
 {{- $_ := set $config "bucket" $bucket -}}
@@ -158,6 +158,13 @@ files, which it rereads. An older image, and the Secret's other settings, need t
 {{- define "registry.env" -}}
 {{- $sources := .Values.envFrom | default list -}}
 {{- $env := .Values.env | default list -}}
+{{- $open := include "registry.openVariable" . | fromJsonArray -}}
+{{- if and $open $sources -}}
+{{- /* In env, the variable would replace logins that envFrom supplies under the same name. */ -}}
+{{- $sources = prepend $sources (dict "configMapRef" (dict "name" (print (include "registry.name" .) "-open") "optional" true)) -}}
+{{- else -}}
+{{- $env = concat $env $open | default list -}}
+{{- end -}}
 {{- with (.Values.bucket).existingSecret -}}
 {{- $sources = append $sources (dict "secretRef" (dict "name" .)) -}}
 {{- if not (toJson $env | regexMatch `"AWS_(ACCESS_KEY_ID|SECRET_ACCESS_KEY|SHARED_CREDENTIALS_FILE)"`) -}}

@@ -30,49 +30,35 @@ The last two are the new and the installed configuration.
 {{- $previous := index . 2 -}}
 {{- $auth := $config.auth | default dict -}}
 {{- $rules := ($config.policy).access | default list -}}
-{{- $granted := dict "push" list "admin" list -}}
-{{- range $rule := $rules -}}
-{{- range $action, $entries := $granted -}}
-{{- $added := get $rule $action | default list -}}
+{{- $admins := list -}}
+{{- range $rules -}}
+{{- $added := .admin | default list -}}
 {{- range kindIs "slice" $added | ternary $added (list $added) -}}
 {{- $group := toString . | trimPrefix "group:" -}}
 {{- $members := and (ne $group (toString .)) (get (($config.policy).groups | default dict) $group) | default . -}}
-{{- $entries = concat $entries (toStrings $members) -}}
-{{- end -}}
-{{- $_ := set $granted $action $entries -}}
+{{- $admins = concat $admins (toStrings $members) -}}
 {{- end -}}
 {{- end -}}
 
 {{- if and (hasKey $auth "accounts") (not (kindIs "map" $auth.accounts)) }}
-WARNING: config.auth.accounts has no value, so accounts are off{{ if eq (len $auth) 1 }}, and everybody can push and delete without a login{{ end }}. Write accounts: {}.
+WARNING: config.auth.accounts has no value, so accounts are off. Write accounts: {}.
 {{- end -}}
-{{- if and (or $auth.oidc $auth.htpasswd) (not $rules) }}
+{{- if and $auth.htpasswd (not $rules) }}
 WARNING: Every user can delete images, because there are no access rules. Set url and auth.admins.
 {{- else if and (kindIs "map" $auth.accounts) (not $rules) }}
 WARNING: Every user can delete images, because there are no access rules. Add them in config.policy.access.
 {{- end -}}
 
-{{- /* An issuer without sign-in is for machines, and accepts all of them unless it has claims. */ -}}
-{{- range kindIs "slice" $auth.oidc | ternary $auth.oidc list -}}
-{{- $open := not $rules -}}
-{{- range list "users" (print .name ":*") (print .name ":**") (print .name ":system:serviceaccount:*") -}}
-{{- $open = or $open (has . $granted.push) -}}
-{{- end -}}
-{{- if and $open (not .signin) (not .claims) }}
-WARNING: Every account of the issuer {{ .name }} can push, which in Kubernetes means every pod. In config.policy.access, grant push only to the accounts that need it.
-{{- end -}}
-{{- end -}}
-
 {{- /* Without passwords, only the names with a prefix, such as company:ann, can log in. */ -}}
 {{- $hasAdmin := false -}}
-{{- range $granted.admin -}}
+{{- range $admins -}}
 {{- $hasAdmin = or $hasAdmin $auth.htpasswd $auth.token (contains ":" .) (eq . "users") -}}
 {{- end -}}
 {{- $generated := and (include "registry.users" $root) (not $root.Values.auth.existingSecret) -}}
 {{- $ownRules := (($root.Values.config).policy).access -}}
 {{- if and $rules (not $hasAdmin) }}
 WARNING: Nobody can {{ if not $ownRules }}delete images or {{ end }}manage the registry. List your administrators in auth.admins, such as [admin, "group:company:ops"]. The default, [admin], does not apply to your own rules or logins.
-{{- else if and $generated $ownRules (not (include "registry.choseAdmins" $root)) (not (has "admin" $granted.admin)) (not (has "users" $granted.admin)) }}
+{{- else if and $generated $ownRules (not (include "registry.choseAdmins" $root)) (not (has "admin" $admins)) (not (has "users" $admins)) }}
 WARNING: The user admin is not an administrator under config.policy.access. If it should be, add a rule with admin: [admin].
 {{- end -}}
 {{- if and ($previous.auth).htpasswd $auth.oidc (not $auth.htpasswd) }}
@@ -117,10 +103,10 @@ WARNING: {{ . }} has no effect, because it is not a value of this chart. If it h
 {{- $rules := dict "auth.admins" (include "registry.choseAdmins" .) "auth.anonymousPull" $v.auth.anonymousPull "auth.teams" $v.auth.teams -}}
 {{- $bucket := dict -}}
 {{- range $key, $value := omit ($v.bucket | default dict) "url" "existingSecret" -}}
-{{- $_ := set $bucket (print "bucket." $key) $value -}}
+{{- $_ := set $bucket (print "bucket." $key) (eq $key "askowner" | ternary (and $v.bucket.url (not $value)) $value) -}}
 {{- end -}}
 {{- if $v.configSecret -}}
-{{- $others := dict "config" $v.config "auth.enabled" (not $v.auth.enabled) "bucket.url" ($v.bucket).url -}}
+{{- $others := dict "config" $v.config "bucket.url" ($v.bucket).url -}}
 {{- $_ := set $ignored "on the configuration, which comes from configSecret" (merge $others $rules $bucket (dict "url" $v.url "metrics.enabled" (include "registry.metrics" .))) -}}
 {{- else if not (include "registry.hasRules" .) -}}
 {{- $_ := set $ignored "without url and auth.enabled, or with config.auth.token or a password file from the environment" (set $rules "auth.existingSecret" $v.auth.existingSecret) -}}

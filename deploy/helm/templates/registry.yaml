@@ -14,6 +14,15 @@ data:
     {{- include "registry.config" . | nindent 4 }}
 ---
 {{- end }}
+{{- if and .Values.envFrom (include "registry.openVariable" . | fromJsonArray) }}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}-open
+  labels: {{ include "registry.labels" . }}
+data: {REGISTRY_AUTH: none}
+---
+{{- end }}
 apiVersion: v1
 kind: Service
 metadata:
