@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/pprof"
+	"net/netip"
 	"net/url"
 	"strings"
 	"time"
@@ -61,11 +62,11 @@ func (s *Server) newDebugServer() (*debugServer, error) {
 		w.WriteHeader(status)
 		_ = json.NewEncoder(w).Encode(failing)
 	})
-	mux.HandleFunc("/debug/pprof/", pprof.Index)
-	mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
-	mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
-	mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
-	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
+	mux.HandleFunc("/debug/pprof/", onlyToLoopback(pprof.Index))
+	mux.HandleFunc("/debug/pprof/cmdline", onlyToLoopback(pprof.Cmdline))
+	mux.HandleFunc("/debug/pprof/profile", onlyToLoopback(pprof.Profile))
+	mux.HandleFunc("/debug/pprof/symbol", onlyToLoopback(pprof.Symbol))
+	mux.HandleFunc("/debug/pprof/trace", onlyToLoopback(pprof.Trace))
 	mux.Handle("/debug/vars", expvar.Handler())
 	if p := c.HTTP.Debug.Prometheus; p.Enabled {
 		path := literal(cmp.Or(p.Path, "/metrics"))
@@ -84,6 +85,19 @@ func (s *Server) newDebugServer() (*debugServer, error) {
 	s.log.Info("serving health, metrics, and profiles", "address", ln.Addr().String())
 	guarded := ready.Gate(mux, newHostGuard(s.settings, ln.Addr(), s.log).check)
 	return &debugServer{http: &http.Server{Handler: guarded, ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout}, listener: ln}, nil
+}
+
+// onlyToLoopback refuses the clients of other machines. The debug address is often open to a whole
+// network for its metrics, but profiles reveal the process's internals, and cost CPU time.
+func onlyToLoopback(next http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		client, _ := netip.ParseAddrPort(r.RemoteAddr) // An invalid address is not loopback.
+		if !client.Addr().IsLoopback() {
+			http.Error(w, "profiles are served only to loopback; connect to 127.0.0.1, or forward the port", http.StatusForbidden)
+			return
+		}
+		next(w, r)
+	}
 }
 
 func (d *debugServer) serve() error { return d.http.Serve(d.listener) }

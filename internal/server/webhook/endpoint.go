@@ -49,8 +49,7 @@ type endpoint struct {
 	task   *task.Task
 	onLoss func() // called for each lost event
 
-	isFailing     atomic.Bool // the last attempt to send an event has failed
-	headerWarning sync.Once   // see guardHeaders
+	isFailing atomic.Bool // the last attempt to send an event has failed
 
 	mu      sync.Mutex
 	waiting []queuedEvent // oldest first
@@ -285,25 +284,20 @@ func (e *endpoint) checkRedirect(next *http.Request, via []*http.Request) error 
 	next.Header.Del("Referer") // The previous URL may contain a secret.
 	configured := via[0].URL
 	losesTLS := configured.Scheme == "https" && next.URL.Scheme != "https"
-	if losesTLS || !strings.EqualFold(next.URL.Host, configured.Host) {
-		e.guardHeaders(next)
+	leavesEndpoint := losesTLS || !strings.EqualFold(next.URL.Host, configured.Host)
+	isPrivate := e.PrivateHeaders == nil || *e.PrivateHeaders
+	if leavesEndpoint && isPrivate {
+		e.removeHeaders(next)
 	}
 	return nil
 }
 
-// guardHeaders removes the configured headers from a redirected request if they are private, and
-// otherwise warns once. net/http removes only the standard credentials, such as Authorization.
-func (e *endpoint) guardHeaders(next *http.Request) {
+// removeHeaders removes the configured headers from a redirected request. net/http removes only
+// the standard credentials, such as Authorization.
+func (e *endpoint) removeHeaders(next *http.Request) {
 	for name := range e.Headers {
-		switch name := http.CanonicalHeaderKey(name); {
-		case name == "Content-Type", name == "Host", next.Header[name] == nil:
-		case e.PrivateHeaders:
+		if name := http.CanonicalHeaderKey(name); name != "Content-Type" && name != "Host" {
 			next.Header.Del(name)
-		default:
-			e.headerWarning.Do(func() {
-				e.log.Warn("the webhook's headers follow a redirect to another host; configure the final URL, or set privateheaders: true",
-					"to", next.URL.Scheme+"://"+next.URL.Host)
-			})
 		}
 	}
 }

@@ -81,15 +81,14 @@ func TestHeadersAfterRedirect(t *testing.T) {
 	defer configured.Close()
 	defer other.Close()
 	for _, c := range []struct {
-		to       string
-		private  bool
-		key      string
-		warnings int
+		to      string
+		private *bool
+		key     string
 	}{
-		{configured.URL, false, "s3cr3t", 0},
-		{configured.URL, true, "s3cr3t", 0},
-		{other.URL, false, "s3cr3t", 1},
-		{other.URL, true, "", 0},
+		{configured.URL, nil, "s3cr3t"},
+		{other.URL, nil, ""},
+		{other.URL, new(true), ""},
+		{other.URL, new(false), "s3cr3t"},
 	} {
 		var log bytes.Buffer
 		e := newEndpoint(config.Endpoint{
@@ -104,7 +103,6 @@ func TestHeadersAfterRedirect(t *testing.T) {
 		}
 		e.stop()
 		e.end()
-		require.Equal(t, c.warnings, strings.Count(log.String(), "privateheaders"), "%+v", c)
 		require.NotContains(t, log.String(), "s3cr3t")
 	}
 }
