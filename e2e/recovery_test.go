@@ -60,6 +60,9 @@ func newRecoveryBed(w *testbed, s *s3Server, machines ...*machine) *recoveryBed 
 	return b
 }
 
+// skipRollCall saves the time for which a recovery would wait for an answer from a killed registry.
+func (b *recoveryBed) skipRollCall() { b.env = append(b.env, "REGISTRY_BUCKET_ASKOWNER=false") }
+
 func addRestoreFlag(machines ...*machine) {
 	for _, m := range machines {
 		m.args = slices.Insert(m.args, 1, "--restore")
@@ -265,6 +268,7 @@ func TestDiskIsLostAfterEachKill(t *testing.T) {
 	t.Parallel()
 	forEachS3Server(t, func(t *testing.T, s *s3Server) {
 		b := newRecoveringServer(t, s)
+		b.skipRollCall()
 		s.link.set(linkState{delay: 2 * time.Millisecond})
 		b.startAll()
 		b.keep(b.pushDuring(func() {}))
@@ -322,6 +326,7 @@ func TestClusterRecoversFromLosingAllDisks(t *testing.T) {
 	s := startMinIO(t) // TestDiskIsLostAfterEachKill covers both kinds of server.
 	w := newFormed(t, "elliptics-registry", 0)
 	b := newRecoveryBed(w, s, w.registries[:]...)
+	b.skipRollCall()
 	b.startAll()
 	b.keep(b.pushDuring(func() { time.Sleep(time.Second) }))
 	b.run("bucket", "sync")
@@ -392,6 +397,7 @@ func TestMachinesAreUpgradedToRecovery(t *testing.T) {
 		b.requireNewest()
 	}
 	b.wipe()
+	b.skipRollCall()
 	b.startAll()
 	stopWatching()
 	b.requireClean()

@@ -127,12 +127,7 @@ func TestGoingBackNamesLaterTokens(t *testing.T) {
 func TestStagingCopyDoesNotTakeOver(t *testing.T) {
 	t.Parallel()
 	fake := s3test.NewServer(t)
-	newSite := func() *clitest.Site {
-		site := newRecoveringSite(t, fake)
-		site.Configure("bucket: {", "bucket: {askowner: true, ")
-		return site
-	}
-	production, staging := newSite(), newSite()
+	production, staging := newRecoveringSite(t, fake), newRecoveringSite(t, fake)
 	app := production.Serve().Image("shop/app", "1.0", "anna", "the app", nil)
 	production.Run(0, "bucket sync")
 
@@ -153,7 +148,7 @@ func TestStagingCopyDoesNotTakeOver(t *testing.T) {
 		}
 		return false
 	})
-	successor := newSite()
+	successor := newRecoveringSite(t, fake)
 	successor.Serve()
 	successor.RequireImage("shop/app:1.0", app, "the app")
 	require.NotContains(t, successor.Run(0, "bucket sync"), "did not stop cleanly")

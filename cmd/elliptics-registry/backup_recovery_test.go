@@ -33,6 +33,14 @@ func newRecoveringSite(t *testing.T, fake *s3test.Server) *clitest.Site {
 	return site
 }
 
+// newOvertakingSite is like newRecoveringSite, but does not wait for an answer from the bucket's
+// owner.
+func newOvertakingSite(t *testing.T, fake *s3test.Server) *clitest.Site {
+	site := newRecoveringSite(t, fake)
+	site.Configure("bucket: {", "bucket: {askowner: false, ")
+	return site
+}
+
 func TestEmptyRegistryWaitsForItsBucket(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -133,7 +141,7 @@ func TestRecoveryReportsWhatIsMissing(t *testing.T) {
 		}
 		return false
 	})
-	site := newRecoveringSite(t, fake)
+	site := newOvertakingSite(t, fake)
 	p = site.Serve() // It downloads no blob.
 	status := problemtest.Registry{URL: site.Base}
 	status.Rehearse(t, "recovery-blobs-returning", func(problem.Problem) { allowDownloads() })
@@ -190,7 +198,7 @@ func TestRecoveryLoadsAgain(t *testing.T) {
 		}
 		return false
 	})
-	site := newRecoveringSite(t, fake)
+	site := newOvertakingSite(t, fake)
 	_, started := site.StartInBackground()
 	select {
 	case <-paused:
@@ -297,7 +305,7 @@ func TestRecoveryAfterCrashIsReported(t *testing.T) {
 	old.Stop()
 	fake.Intercept(nil)
 
-	site := newRecoveringSite(t, fake)
+	site := newOvertakingSite(t, fake)
 	site.Serve()
 	var status bucket.Status
 	site.JSON(0, "bucket sync", &status)

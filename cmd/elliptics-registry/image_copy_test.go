@@ -165,7 +165,7 @@ func TestCopyReachesFollowerAndBackup(t *testing.T) {
 			for _, m := range members {
 				m.Stop()
 			}
-			restored := clitest.NewSite(t, strings.Replace(servertest.BucketSection(fake.Options), "{", "{restore: true, ", 1))
+			restored := clitest.NewSite(t, strings.Replace(servertest.BucketSection(fake.Options), "{", "{restore: true, askowner: false, ", 1))
 			restored.Serve()
 			require.True(t, hasCopy(restored.API()))
 		})

@@ -235,7 +235,7 @@ notifications:
   #  repositories: ["shop/**"] # default: all
   #  tags: ["v*", latest]     # default: all events, with or without a tag
   #  headers: {Authorization: [Bearer secret]}
-  #  privateheaders: false    # true: the headers do not follow a redirect to another host
+  #  privateheaders: true     # false: the headers follow a redirect to another host
   #  timeout: 10s
   #  threshold: 5
   #  backoff: 1s
@@ -299,7 +299,7 @@ health:
 #  stoptimeout: 10s                   # how long a stopping server waits for the backup of its last changes
 #  local: 200GiB                      # keep about this much on each disk, and the other layers only in the bucket; default: everything
 #  restore: true                      # an empty registry recovers from the bucket when it starts; default: it refuses a used bucket
-#  askowner: true                     # that recovery is refused if the previous registry still runs; default: it takes over
+#  askowner: true                     # that recovery is refused if the previous registry still runs; false: it takes over
 #follow:                  # keep copies of other registries' repositories: see docs/recipes/second-site.md
 #  - name: hq
 #    url: https://hq.example.com

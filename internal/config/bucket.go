@@ -34,8 +34,8 @@ type Bucket struct {
 	// Restore makes an empty registry recover from the backup in the bucket when it starts.
 	Restore bool
 	// AskOwner makes a recovery first ask whether the registry that owns the bucket still runs. If
-	// that registry answers, the recovery is refused.
-	AskOwner bool
+	// that registry answers, the recovery is refused. Default: true.
+	AskOwner *bool
 	// StopTimeout is how long a stopping server waits for the backup of its last changes. Default:
 	// DefaultStopTimeout.
 	StopTimeout time.Duration

@@ -211,7 +211,7 @@ func (l *Loader) recoverFrom(ctx context.Context, b *layout.Bucket, storage *bac
 	if l.settings.Config.Bucket.Local > 0 {
 		opt.CopyUpTo = evict.MaxResident
 	}
-	if l.settings.Config.Bucket.AskOwner {
+	if ask := l.settings.Config.Bucket.AskOwner; ask == nil || *ask {
 		opt.AskOwner = bucket.RollCallTimeout
 	}
 	r := restore.New(store, b, opt)
