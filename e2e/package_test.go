@@ -146,6 +146,7 @@ cat > /usr/local/bin/systemctl <<'END'
 #!/bin/sh
 [ "$1" != list-units ] || printf 'elliptics-registry-node@%s.service loaded active running A node\n' 1 2
 echo "$*" >> /restarted
+[ "$1" != reload ] || exec sh -ec "$(sed -n 's/^ExecReload=\(.*check-config\)/\1/p' /usr/lib/systemd/system/$2)"
 case "$*" in *is-enabled*.socket | *is-enabled*-scan.service | *is-enabled*-scrub.timer | *is-enabled*-backup.timer | *is-enabled*-probe.timer) exit 1 ;; esac
 END
 chmod +x /usr/local/bin/systemctl`)
@@ -153,6 +154,13 @@ chmod +x /usr/local/bin/systemctl`)
 	require.Equal(t, []string{"elliptics-registry.service", "elliptics-registry-node@1.service", "elliptics-registry-node@2.service", "elliptics-registry-scan.service"},
 		strings.Fields(h.run("sed", "-n", "s/^try-restart //p", "/restarted")))
 	require.Equal(t, "750\n", h.run("stat", "-c", "%a", "/var/backups/elliptics-registry"))
+
+	// An upgrade fails, and restarts nothing, if the new version refuses the configuration.
+	h.run("sh", "-ec", `rm /restarted; echo 'policy: {immutable: [{name: a, repositories: [a], tags: [b], except: }]}' >> /etc/elliptics-registry/config.yml`)
+	require.Contains(t, h.run(append([]string{"sh", "-c", `! "$@" 2>&1`, "sh"}, install...)...), "except: has no value")
+	require.NotContains(t, h.run("cat", "/restarted"), "try-restart")
+	h.run("sed", "-i", "$d", "/etc/elliptics-registry/config.yml")
+	h.run(install...)
 
 	// A reinstallation enables the units that were enabled, and starts them unless policy-rc.d
 	// forbids it.

@@ -24,6 +24,17 @@ restart() {
 	systemctl try-restart "$1" || :
 }
 
+# check_running fails if the new program refuses the configuration of the running registry, which
+# a restart would take down. A reload runs check-config with the service's user and environment.
+check_running() {
+	permits restart "$1" && systemctl is-active --quiet "$1" || return 0
+	systemctl reload "$1" && return 0
+	journalctl --unit "$1" --lines 20 --no-pager >&2 || :
+	echo "$config fails the check of the new version, so the previous version keeps running." >&2
+	echo "Correct the file, and install the package again." >&2
+	return 1
+}
+
 if ! getent passwd "$user" >/dev/null; then
 	if command -v systemd-sysusers >/dev/null; then
 		systemd-sysusers elliptics-registry.conf
@@ -51,6 +62,7 @@ case "$1:$2" in
 configure:) activate elliptics-registry.service ;;
 1:) systemctl preset elliptics-registry.service ;;
 *)
+	check_running elliptics-registry.service
 	restart elliptics-registry.service
 	# Restart the nodes one at a time, waiting until each is ready.
 	for node in $(systemctl list-units --plain --no-legend 'elliptics-registry-node@*' | cut -d ' ' -f 1); do

@@ -144,15 +144,9 @@ func (d *decoder) checkUpstreamEffects(c *Config) {
 // tags under which cosign stores signatures, attestations, and SBOMs.
 var attachedPattern = regexp.MustCompile(`^sha256-|\*\.(sig|att|sbom)$`)
 
-// checkRetentionEffects warns about two mistakes in a retention rule. The first is a limit, such as
-// "newest", whose key is present without a value. The second is a tag pattern that aims at cosign's
-// signature tags, to which retention rules never apply.
+// checkRetentionEffects warns about a tag pattern that aims at cosign's signature tags, to which
+// retention rules never apply.
 func (k *rulesChecker) checkRetentionEffects(tags []string) {
-	for _, key := range []string{"newest", "newestimages", "pushed", "pulled", "bytes"} {
-		if k.has(k.at+key) && !k.given(k.at+key) { // The value is empty, perhaps because a template variable was unset.
-			k.warn(k.at+key, "has no value, so it keeps no tags; give a value, or remove the key")
-		}
-	}
 	for _, pattern := range tags {
 		if attachedPattern.MatchString(pattern) {
 			// Do not refuse the pattern, because the repository may have ordinary tags that it

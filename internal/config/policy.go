@@ -50,6 +50,7 @@ func (d *decoder) rules(c *Config) *policy.Rules {
 		k.rule("immutable", i, t.Name, t.Repositories)
 		k.needs("repositories", t.Repositories)
 		k.needs("tags", t.Tags)
+		k.checkEmptyKeys()
 		k.exceptions(t.Tags, t.Except)
 		rules.Immutable = append(rules.Immutable, policy.Immutable{Name: t.Name, Repositories: t.Repositories, Tags: t.Tags, Except: t.Except})
 	}
@@ -78,10 +79,7 @@ func (d *decoder) rules(c *Config) *policy.Rules {
 			d.missing(k.at+"newest", "; the rule names tags, so select the ones to keep with newest, newestimages, pushed, pulled or bytes")
 		}
 		k.checkRetentionEffects(t.Tags)
-		if slices.ContainsFunc(d.tolerated, func(m mistake) bool { return m.key == k.at+"except" }) {
-			d.tolerate(k.at+"except", "the rule deletes nothing until this is corrected, because it might delete tags that should be kept")
-			continue
-		}
+		k.checkEmptyKeys()
 		k.exceptions(t.Tags, t.Except)
 		rules.Retention = append(rules.Retention, r)
 	}

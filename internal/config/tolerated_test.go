@@ -36,7 +36,6 @@ func TestTolerated(t *testing.T) {
 		return "policy: {groups: {leads: [alice]}, access: [{name: a, repositories: [b], pull: " + clients + "}]}"
 	}
 	warnings := map[string]string{
-		"policy: {retention: [{name: a, repositories: [a], tags: ['*'], pushed: 2d, pulled: }]}":            "pulled: has no value, so it keeps no tags",
 		"notifications: {endpoints: [{name: a, url: 'http://localhost', tags: []}]}":                        "an empty list selects everything",
 		"notifications: {endpoints: [{name: a, url: 'http://localhost', tags: ['*.sig']}]}":                 "does not select signatures",
 		"notifications: {endpoints: [{name: a, url: 'http://localhost', repositories: []}]}":                "an empty list selects everything",
@@ -173,16 +172,6 @@ func TestExclusionsAreRefused(t *testing.T) {
 	} {
 		_, err := config.Load(file(t, embedded+"policy: {"+text+"}\n"))
 		require.ErrorContains(t, err, "exclusions are not supported; list the permitted users", text)
-	}
-}
-
-// If a retention rule's exceptions can match nothing, the rule would delete the tags that the
-// exceptions were meant to keep.
-func TestRetentionWithDoubtfulExceptions(t *testing.T) {
-	for except, rules := range map[string]int{"release-*": 1, "{v*, release-*}": 1, "release-.*": 0} {
-		s := mustLoad(t, embedded+"policy: {retention: [{name: a, repositories: ['**'], tags: ['*'], newest: 1, except: ['"+except+"']}]}\n")
-		require.Len(t, s.Policy.Retention, rules, except)
-		require.Equal(t, rules == 0, strings.Contains(strings.Join(s.Tolerated, "\n"), "the rule deletes nothing until this is corrected"), except)
 	}
 }
 

@@ -29,8 +29,9 @@ Without FILE, check the configuration of the installed package, or else ./config
 For the package's bucket, the key may also be in /etc/default/elliptics-registry.
 
 The command fails for the errors that keep "serve" from starting, and for values that
-cannot mean what they appear to, which "serve" only logs. It warns about questionable
-settings, such as those without an effect. With --strict, it fails for these too.
+cannot mean what they appear to. "serve" refuses such values in retention and immutable
+rules, and only logs the others. The command warns about questionable settings, such as
+those without an effect. With --strict, it fails for these too.
 
 It does not check whether an address or the data directory is in use, or whether other
 servers are reachable. It reads files with your permissions, so run it as the registry's

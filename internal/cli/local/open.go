@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -44,6 +45,11 @@ func OpenTool(cmd *cobra.Command, settings *config.Settings) (*backend.Storage, 
 		return nil, nil, ExplainPermission(err)
 	}
 	WarnWithoutEmbeddedNode(cmd, &settings.Storage, "data")
+	if err := settings.CheckRules(); err != nil {
+		for mistake := range strings.SplitSeq(err.Error(), "\n") {
+			cli.PrintWarning(cmd, mistake)
+		}
+	}
 	storageLog := log
 	if settings.Storage.Embedded == "" && settings.Config.Log.Level != "debug" {
 		// Drop the storage's warnings, because the command reports unreachable nodes itself.

@@ -120,6 +120,9 @@ example by "rm --untagged" or by a retention rule.` + cli.ExitHelp,
 			if err != nil {
 				return err
 			}
+			if err := settings.CheckRules(); err != nil {
+				return cli.UsageError{Err: err}
+			}
 			for _, mistake := range slices.Concat(settings.Tolerated, settings.Warnings) {
 				fmt.Fprintln(cmd.ErrOrStderr(), "warning:", cli.Printable(mistake))
 			}
