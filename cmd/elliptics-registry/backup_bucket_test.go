@@ -54,6 +54,21 @@ func TestThrottledDrillFinishes(t *testing.T) {
 	require.EqualValues(t, refusals+1, requests.Load())
 }
 
+func TestRestoreDiscardsLoginsOnRequest(t *testing.T) {
+	t.Parallel()
+	fake := s3test.NewServer(t)
+	old := clitest.NewBucketSite(t, fake)
+	old.Serve().Image("shop/app", "1.0", "anna", "the app", nil)
+	old.Run(0, "token create --for robot:ci --actions pull")
+	old.Run(0, "bucket sync")
+	old.Stop()
+	for _, flags := range []string{"--drill", "--claim --tokens=false"} {
+		site := clitest.NewBucketSite(t, fake)
+		site.Run(0, "restore s3://images/production "+flags)
+		require.NotContains(t, site.Run(0, "token list"), "robot:ci")
+	}
+}
+
 func TestRestoreFromBucket(t *testing.T) {
 	t.Parallel()
 	fake := s3test.NewServer(t)
@@ -81,6 +96,7 @@ func TestRestoreFromBucket(t *testing.T) {
 	require.ErrorContains(t, site.Start(), `add --restore (bucket.restore), or run "restore s3://images/production --claim --tokens"`)
 	require.Contains(t, site.Run(cli.StatusUsage, "restore s3://images/production"), "either --claim")
 	require.Contains(t, site.Run(cli.StatusUsage, "restore s3://images/other --claim"), "holds no backup")
+	require.Contains(t, site.Run(cli.StatusUsage, "restore s3://images/production --claim"), "add --tokens to restore them, or --tokens=false")
 	var report restore.Report
 	site.JSON(0, "restore s3://images/production --claim --tokens", &report)
 	require.Equal(t, []string{status.Branch}, report.Superseded)

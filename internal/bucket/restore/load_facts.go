@@ -68,6 +68,21 @@ func (r *factReader) eachPurge(ctx context.Context, f func(context.Context, imag
 	return err
 }
 
+// checkNoLogins fails with ErrHasLogins if a restore would find logins. The snapshot's unreadable
+// parts are left to the restore, which reports them.
+func (s *Source) checkNoLogins(ctx context.Context) error {
+	facts := factReader{Source: s, newest: s.newest(), report: func(images.Problem) {}}
+	h, err := facts.find(ctx, kinds.Tokens)
+	if err != nil {
+		return err
+	}
+	if h == nil {
+		return nil
+	}
+	_, err = facts.each(ctx, h, kinds.Tokens, func(context.Context, *layout.Line) error { return ErrHasLogins })
+	return err
+}
+
 // readPurges fills l.purged from the backup's purge markers.
 func (l *loader) readPurges(ctx context.Context) error {
 	var mu sync.Mutex

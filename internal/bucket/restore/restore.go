@@ -37,6 +37,9 @@ const DefaultJobs = 64
 // ErrNoRoom means that the blobs of a snapshot do not fit on the disk.
 var ErrNoRoom = errors.New("use a larger disk, or set bucket.local in --config to leave the layers in the bucket")
 
+// ErrHasLogins is the result of Options.RefuseLogins.
+var ErrHasLogins = errors.New("the backup has tokens, accounts, or teams")
+
 // Options configure a Restore.
 type Options struct {
 	Choice
@@ -65,6 +68,8 @@ type Options struct {
 	Rate int64
 	// Tokens restores one access token from the backup. If it is nil, no token is restored.
 	Tokens func(ctx context.Context, stored []byte) (restored bool, err error)
+	// RefuseLogins makes Run fail before it changes anything if the backup has logins.
+	RefuseLogins bool
 	// KeepTokens, if not nil, revokes all tokens except the given ones. It is called only when an
 	// interrupted restore is continued. The first attempt may have loaded a token that has been
 	// revoked in the meantime.
@@ -122,7 +127,7 @@ func (r *Restore) IsAsking() bool { return r.asking.Load() }
 
 // Run restores the chosen snapshot, or continues an interrupted restore. The store cannot be served
 // until Run has succeeded. The report is nil if Run fails before it begins to copy. Run can fail
-// with bucket.ErrNotEmpty, ErrNoBackup, ErrChoice, or ErrNoRoom.
+// with bucket.ErrNotEmpty, ErrNoBackup, ErrChoice, ErrNoRoom, or ErrHasLogins.
 func (r *Restore) Run(ctx context.Context) (_ *Report, err error) {
 	ctx = s3.WithBackoff(ctx)
 	begun, err := r.backup.Restoring(ctx)
@@ -136,6 +141,11 @@ func (r *Restore) Run(ctx context.Context) (_ *Report, err error) {
 	defer func() { err = errors.Join(err, source.Close()) }()
 	if err := r.checkRoom(source); err != nil {
 		return nil, err
+	}
+	if r.opt.RefuseLogins {
+		if err := source.checkNoLogins(ctx); err != nil {
+			return nil, err
+		}
 	}
 	if begun != nil && begun.MustErase {
 		if err := r.backup.EraseRestore(ctx, r.opt.Erase); err != nil {

@@ -33,6 +33,9 @@ With --claim, the result replaces the registry that wrote the backup, and that r
 becomes read-only if it still runs. With --drill, the result is read-only, and nothing
 is written to the bucket.
 
+If the backup has tokens, accounts, or teams, --claim needs --tokens to restore them, or
+--tokens=false to discard them, which also removes them from later snapshots.
+
 If the newest images had not been uploaded completely, their tags go back to the newest
 complete image. Each such tag is listed, and makes the exit status 1, but the result can
 be served. After an interruption, run the same command again to continue.
@@ -108,6 +111,7 @@ func (f *restoreFlags) run(cmd *cobra.Command, args []string) error {
 		f.options.CopyUpTo = evict.MaxResident
 	}
 	f.options.Quotas = settings.Policy
+	f.options.RefuseLogins = f.options.Claim && !cmd.Flags().Changed("tokens")
 	// Restore into a single server even if the configuration describes a cluster. Also disable the
 	// policies, because they could refuse images that the original registry had accepted.
 	settings.Storage.Cluster = nil
@@ -151,6 +155,9 @@ func (f *restoreFlags) restore(t *bucketTool, b *layout.Bucket) error {
 	groups := t.storage.Store().Groups()
 	groups.AwaitEveryGroup()
 	report, err := runRestore(t, restore.New(t.store, b, f.options))
+	if errors.Is(err, restore.ErrHasLogins) {
+		return cli.Usagef("%v; add --tokens to restore them, or --tokens=false to discard them if somebody could have modified the backup", restore.ErrHasLogins)
+	}
 	if report == nil {
 		return err
 	}
@@ -261,10 +268,6 @@ func asChoiceError(err error) error {
 
 func (f *restoreFlags) printNextStep(t *bucketTool, b *layout.Bucket, report *restore.Report) {
 	w := t.text()
-	if !f.tokens && report.BackupTokens > 0 {
-		fmt.Fprintf(w, "left out %s; to restore them: %s\n",
-			cli.Plural(report.BackupTokens, "token"), target.SuggestLocal(t.cmd, "import", b.String(), "--snapshot", report.Snapshot.String(), "--tokens"))
-	}
 	if report.EvictedBlobs > 0 {
 		fmt.Fprintf(w, "left %s, %s, only in the bucket; to verify their content: %s\n",
 			cli.Plural(report.EvictedBlobs, "blob"), cli.Size(report.EvictedBytes), target.SuggestLocal(t.cmd, "fsck", "--download"))
