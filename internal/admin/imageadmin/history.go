@@ -7,6 +7,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 )
 
 // History lists the changes of a tag, newest first.
@@ -45,6 +46,13 @@ func (o Operator) History(ctx context.Context, image images.ImageRef) (*History,
 	}
 	versions, err := o.Store.History(ctx, image.Repository, image.Tag)
 	if err != nil {
+		return nil, err
+	}
+	runs, err := running.Read(ctx, o.Store)
+	if err != nil {
+		return nil, err
+	}
+	if err := runs.ExtendHistory(ctx, image.Repository, versions); err != nil {
 		return nil, err
 	}
 	history := &History{Changes: []HistoryEntry{}}

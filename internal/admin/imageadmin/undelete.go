@@ -41,6 +41,9 @@ func (o Operator) undelete(ctx context.Context, image images.ImageRef, dryRun bo
 	}
 	before := o.targetOfTag(ctx, image)
 	done, err := o.Restore(ctx, images.Undelete{Repository: image.Repository, Tag: image.Tag, Digest: image.Digest})
+	if done.Until.Before(o.Store.Now()) {
+		done.Until = time.Time{} // The image has outlasted its restore period, as a running one does.
+	}
 	report := &Restoration{
 		DryRun: dryRun, Reference: image.String(), Until: deadline(done.Until),
 		Manifests: append([]digest.Digest{}, done.Manifests...), Tags: append([]string{}, done.Tags...),

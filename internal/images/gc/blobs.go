@@ -6,8 +6,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/opencontainers/go-digest"
-
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
@@ -38,6 +36,9 @@ func (r *collection) reviewLink(ctx context.Context, review db.Review) error {
 	u, err := r.findUses(ctx, objectOf(review))
 	if err != nil {
 		return err
+	}
+	if u.isKeeperDeleted {
+		return r.postpone(ctx, review) // The erasure of a manifest schedules no review of its links.
 	}
 	if u.keeper != "" {
 		// A link that is in use can stay condemned: it is served, and the next push revives it.
@@ -77,37 +78,7 @@ func (r *collection) nextStepOfLink(ctx context.Context, review db.Review, link 
 	}
 	// Earlier versions remove a link a grace period after its mark, so the mark itself must wait
 	// for a recent upload.
-	due := max(link.Mtime+grace/2, upload.Timestamp+grace/2, announced+grace)
-	for _, d := range u.manifests {
-		// A running container may still be fetching its layers lazily.
-		runs, err := r.isRunning(ctx, review.Repository, d)
-		if err != nil {
-			return max(due, u.deleted+grace).Time(), err
-		}
-		if runs {
-			return max(due, u.deleted+grace).Time(), nil
-		}
-	}
-	return due.Time(), nil
-}
-
-// isRunning reports whether a manifest or one of its indexes is running. Unlike the guard, it also
-// recognizes the platforms of an erased index.
-func (r *collection) isRunning(ctx context.Context, repository string, d digest.Digest) (bool, error) {
-	indexes, err := r.images.ManifestBackrefs(ctx, repository, d)
-	if err != nil {
-		return false, err
-	}
-	for _, manifest := range append(indexes, d) {
-		runs, err := r.running.Protects(ctx, r.images, repository, manifest)
-		if err != nil {
-			return runs, err
-		}
-		if runs {
-			return true, nil
-		}
-	}
-	return false, nil
+	return max(link.Mtime+grace/2, upload.Timestamp+grace/2, announced+grace).Time(), nil
 }
 
 // condemnLink marks an unused link for deletion, and schedules its removal.

@@ -11,7 +11,7 @@ import (
 
 // A mode is the reason for a removal. No mode removes an object that a push in progress or an
 // existing user needs (db.User.Keeps). The modes differ in what they keep for an undelete, and in
-// whether running downloads can finish.
+// whether running downloads can finish. Only purging erases a deleted image that is running.
 type mode int
 
 const (
@@ -80,23 +80,23 @@ func (r *collection) staysRestorable(ctx context.Context, repository string, d d
 	return r.spared(ctx, repository, d, rec)
 }
 
-// spared reports whether an immediate run must leave a deleted manifest restorable.
+// spared reports whether a deleted manifest must stay restorable, whatever the mode's waiting
+// periods.
 func (r *collection) spared(ctx context.Context, repository string, d digest.Digest, rec *format.Record) (bool, error) {
 	if r.deletedMeanwhile(rec) {
 		return true, nil
 	}
-	isRestorable := db.Restorable(rec) && r.db.RestorableUntil(rec).After(r.now)
-	if !r.mode.isImmediate() || !isRestorable {
+	if r.mode == purging || !db.Restorable(rec) {
 		return false, nil
 	}
-	runs, err := r.running.Protects(ctx, r.images, repository, d)
+	runs, err := r.running.ProtectsDeleted(ctx, r.images, repository, d, rec)
 	if err != nil {
-		return runs, err
+		return false, err
 	}
 	if runs {
 		return true, nil
 	}
-	if r.mode != immediate {
+	if r.mode != immediate || !r.db.RestorableUntil(rec).After(r.now) {
 		return false, nil
 	}
 	if db.Expired(rec) {

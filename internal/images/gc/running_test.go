@@ -17,6 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
@@ -294,4 +295,66 @@ func TestRunningPlatformOutlivesItsIndex(t *testing.T) {
 	a.Pass(imagestest.Long)
 	_, err = a.Manifest(t.Context(), "r", platform.Digest)
 	require.ErrorIs(t, err, images.ErrManifestUnknown)
+}
+
+// A deleted image keeps its platforms, attachments, and layers for as long as any reference to it
+// is reported, and is erased completely afterwards.
+func TestDeletedRunningImageStaysRestorable(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	for _, reported := range []string{"tag", "index", "platform"} {
+		for _, removed := range []string{"image", "repository"} {
+			t.Run(reported+"/"+removed, func(t *testing.T) {
+				a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
+				platform := imagestest.PutImage(t, a.Store, "r", 1)
+				index := imagestest.PutIndex(t, a.Store, "r", "1", platform, imagestest.PutImage(t, a.Store, "r", 2))
+				signature, sbom := imagestest.Sign(t, a.Store, "r", index, ".sig", 3), imagestest.Attach(t, a.Store, "r", index, "sbom")
+				reportRunning(t, a.Store, map[string]string{"tag": "1", "index": string(index.Digest), "platform": string(platform.Digest)}[reported])
+				deleteAndWait := func() {
+					var err error
+					if removed == "image" {
+						err = a.DeleteManifest(t.Context(), "r", index.Digest, "anna")
+					} else {
+						_, err = a.RemoveRepository(t.Context(), images.RemoveRepository{Repository: "r", By: "anna"})
+					}
+					require.NoError(t, err)
+					a.Pass(imagestest.Long)
+					imagestest.RunGC(t, a.Store, gc.RunOptions{Now: true})
+				}
+				deleteAndWait()
+				requireShownAsRestorable(t, a, index.Digest)
+				_, err := a.Undelete(t.Context(), images.Undelete{Repository: "r", Tag: "1"})
+				require.NoError(t, err)
+				for _, m := range []*db.Manifest{index, signature, sbom} {
+					imagestest.RequireComplete(t, a.Store, "r", m)
+				}
+
+				deleteAndWait()
+				_, err = running.Remove(t.Context(), a.Store, "production")
+				require.NoError(t, err)
+				a.Pass(2 * imagestest.Long)
+				require.Empty(t, slices.Collect(a.Existing("manifest:")))
+				require.Empty(t, slices.Collect(a.Existing("blob:")))
+			})
+		}
+	}
+}
+
+// requireShownAsRestorable checks the list of deletions, the history of the tag 1, and the status.
+func requireShownAsRestorable(t *testing.T, a *imagestest.Registry, d digest.Digest) {
+	t.Helper()
+	deletions, err := usage.New(a.Store).Deleted(t.Context(), 100)
+	require.NoError(t, err)
+	require.True(t, slices.ContainsFunc(deletions, func(i usage.DeletedImage) bool { return i.Digest == d && i.Until.After(a.Now) }), deletions)
+	list, err := running.Read(t.Context(), a.Store)
+	require.NoError(t, err)
+	versions, err := a.History(t.Context(), "r", "1")
+	require.NoError(t, err)
+	require.NoError(t, list.ExtendHistory(t.Context(), "r", versions))
+	require.True(t, versions[1].Until.After(a.Now))
+	missing, err := list.FindMissing(t.Context(), list.All())
+	require.NoError(t, err)
+	for _, m := range missing {
+		require.True(t, m.Until.After(a.Now), m.Image)
+	}
 }

@@ -12,6 +12,8 @@ import (
 // uses summarizes the users of a link or a blob.
 type uses struct {
 	keeper string // the name of a user that keeps the object; the other fields are then incomplete
+	// isKeeperDeleted means that the keeper needs the object only for an undelete.
+	isKeeperDeleted bool
 	// pushed is the newest user whose record a push may still write.
 	pushed db.User
 	// deleted is the time of the latest deletion that an undelete may still reverse.
@@ -41,7 +43,7 @@ func (r *collection) findUses(ctx context.Context, o db.Object) (u uses, err err
 			return uses{keeper: user.Name}, err
 		}
 		if keeps {
-			return uses{keeper: user.Name}, nil
+			return uses{keeper: user.Name, isKeeperDeleted: user.IsDeleted()}, nil
 		}
 		u.add(user)
 	}

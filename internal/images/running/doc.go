@@ -1,6 +1,7 @@
 // Package running stores which images run in which environment, such as a Kubernetes cluster.
-// Retention and the mirror's eviction keep those images. A client, the reporter, regularly sends a
-// report, which is the complete list of the images that run in one environment.
+// Retention and the mirror's eviction keep those images, and garbage collection keeps them
+// restorable after a deletion. A client, the reporter, regularly sends a report, which is the
+// complete list of the images that run in one environment.
 //
 // All data is in one list (db.RunningList), so a reader gets a consistent state from one cached
 // read. The list has two kinds of entries:

@@ -34,6 +34,7 @@ type Missing struct {
 	// Deleted is when the image was deleted, or zero if that is unknown.
 	Deleted time.Time `json:"deleted,omitzero"`
 	// Until is the time until which "undelete" works, or zero if the image cannot be restored.
+	// Each report that lists the image extends it.
 	Until time.Time `json:"until,omitzero"`
 	// Existed is true if the registry is known to have had the image.
 	Existed bool `json:"-"`
@@ -94,15 +95,12 @@ func (l *List) checkImage(ctx context.Context, image Image) (*Missing, digest.Di
 	case db.Visible(rec) && isDigest(image.Reference):
 		return nil, "", nil
 	case db.Restorable(rec):
-		m.Deleted, m.Until = rec.Mtime.Time(), d.RestorableUntil(rec)
+		m.Deleted, m.Until = rec.Mtime.Time(), l.protectedUntil()
 	case db.Visible(rec): // Only the tag was deleted.
-		m.Until = m.Deleted.Add(d.Options().Grace)
+		m.Until = l.protectedUntil()
 	}
 	if rec != nil && rec.Attrs[db.AttrRefused] == nil {
 		m.Existed = true
-	}
-	if m.Until.Before(d.Options().Now()) {
-		m.Until = time.Time{}
 	}
 	m.Deleted, m.Until = m.Deleted.UTC().Truncate(time.Second), m.Until.UTC().Truncate(time.Second)
 	return m, manifest, nil

@@ -3,7 +3,6 @@ package running
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 )
@@ -60,7 +59,7 @@ func (l *List) MissingProblems(ctx context.Context, pushed []Image) (list []prob
 	for _, m := range missing {
 		switch {
 		case !m.Until.IsZero():
-			restorable = append(restorable, fmt.Sprintf("%s (restorable until %s)", m.Image, m.Until.Format(time.RFC3339)))
+			restorable = append(restorable, m.Image)
 		case m.Existed:
 			lost = append(lost, m.Image)
 		default:
@@ -69,7 +68,7 @@ func (l *List) MissingProblems(ctx context.Context, pushed []Image) (list []prob
 	}
 	if len(restorable) > 0 {
 		list = append(list, runningDeleted.New("Running images were deleted, so their containers cannot start on another host: "+problem.Examples(restorable),
-			`If the deletion was a mistake, run "undelete IMAGE" before the restore period ends. Otherwise, deploy another image and report again.`))
+			`If the deletion was a mistake, run "undelete IMAGE". Otherwise, deploy another image and report again.`))
 	}
 	if len(lost) > 0 {
 		list = append(list, runningLost.New("Running images are no longer in this registry, so their containers cannot start on another host: "+problem.Examples(lost),

@@ -186,6 +186,7 @@ func (g *Guard) Protects(ctx context.Context, s *images.Store, repository string
 	case l.Damaged(): // Entries may be lost, so every image counts as running.
 		return true, nil
 	case l.Empty():
+		*g = Guard{}
 		return false, nil
 	}
 	if version := (listVersion{l.list.Newest(), l.list.Len()}); version != g.version {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/untagged"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -72,7 +73,17 @@ func (c *Reporter) DeletedIn(ctx context.Context, isSelected func(repository str
 	if err != nil {
 		return nil, err
 	}
-	list := joinCleanups(f.result())
+	runs, err := running.Read(ctx, c.images)
+	if err != nil {
+		return nil, err
+	}
+	list := f.result()
+	for i, d := range list {
+		if list[i].Until, err = runs.RestorableUntil(ctx, d.Repository, d.Digest, d.Until); err != nil {
+			return nil, err
+		}
+	}
+	list = joinCleanups(list)
 	slices.SortFunc(list, func(a, b DeletedImage) int {
 		return cmp.Or(b.Deleted.Compare(a.Deleted), strings.Compare(a.Repository, b.Repository), strings.Compare(string(a.Digest), string(b.Digest)))
 	})

@@ -29,7 +29,7 @@ func gonePage(title string, deleted *DeletedImage, mayRestore bool) *route.Page 
 // goneTag returns the page that says when a tag was deleted. If the tag never existed, it returns
 // the argument errUnknown, which is the caller's "not found" error.
 func (h *Handler) goneTag(r *route.Request, repository, tag string, errUnknown error) (*route.Page, error) {
-	versions, err := h.opt.Images.History(r.Context(), repository, tag)
+	versions, err := h.tagVersions(r.Context(), repository, tag)
 	if errors.Is(err, images.ErrTagUnknown) {
 		return nil, errUnknown
 	}
@@ -61,7 +61,9 @@ func (h *Handler) goneImage(r *route.Request, repository string, d digest.Digest
 		}
 		return nil, errUnknown
 	}
-	deleted.Until = plan.Until
+	if plan.Until.After(h.opt.Now()) { // A running image outlasts its restore period.
+		deleted.Until = plan.Until
+	}
 	// Find out who deleted the image, and when. If the image had a tag, prefer the history of that
 	// tag, because the cached list of deletions may be out of date.
 	if tags := slices.DeleteFunc(plan.Tags, func(tag string) bool { return images.AttachedTo(tag) != "" }); len(tags) > 0 {

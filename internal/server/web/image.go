@@ -322,9 +322,22 @@ func (h *Handler) file(r *route.Request) (*route.Page, error) {
 	return &route.Page{File: blob}, err
 }
 
+// tagVersions returns the history of a tag, in which running images are still restorable.
+func (h *Handler) tagVersions(ctx context.Context, repository, tag string) ([]images.TagVersion, error) {
+	versions, err := h.opt.Images.History(ctx, repository, tag)
+	if err != nil {
+		return nil, err
+	}
+	runs, err := h.opt.ReadRunning(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return versions, runs.ExtendHistory(ctx, repository, versions)
+}
+
 // history lists the versions of a tag, newest first.
 func (h *Handler) history(ctx context.Context, repository, tag string, mayRestore bool) ([]TagVersion, error) {
-	versions, err := h.opt.Images.History(ctx, repository, tag)
+	versions, err := h.tagVersions(ctx, repository, tag)
 	if err != nil {
 		return nil, err
 	}
