@@ -53,6 +53,23 @@ func TestExport(t *testing.T) {
 	clitest.RunIn(t, dir, "export", filepath.Join(t.TempDir(), "x"), "nowhere").ExpectError(t, cli.StatusProblems, "unknown repository")
 }
 
+func TestExportsOfANewStoreKeepTheLastGoodExport(t *testing.T) {
+	t.Parallel()
+	lost := clitest.Serving(t, func(p *clitest.Pusher) {
+		for _, tag := range []string{"1", "2", "3"} {
+			p.Image("shop/app", tag, "anna", tag, nil)
+		}
+	})
+	backups := t.TempDir()
+	lines := strings.Fields(clitest.RunIn(t, lost, "export", backups, "--snapshot").Expect(t, 0).Out)
+	good := lines[len(lines)-1]
+	restarted := clitest.Serving(t, func(p *clitest.Pusher) { p.Image("probe", "latest", "probe", "a probe", nil) })
+	r := clitest.RunIn(t, restarted, "export", backups, "--snapshot", "--keep", "1", "--quiet").Expect(t, 0)
+	require.Contains(t, r.ErrOut, good+" is never pruned")
+	clitest.RunIn(t, restarted, "import", backups, "--logins-only").ExpectError(t, cli.StatusUsage, good+" has 3 manifests")
+	clitest.RunIn(t, restarted, "import", good).Expect(t, 0)
+}
+
 // "export" recovers everything even if only one of three replicas is left.
 func TestExportOfOneReplica(t *testing.T) {
 	t.Parallel()

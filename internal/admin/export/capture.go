@@ -19,6 +19,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/ocilayout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
@@ -97,10 +98,18 @@ func (ex *Exporter) captureOnce(ctx context.Context, dir string, earlier []strin
 		return nil, err
 	}
 	ex.afterMoment()
+	id, err := ex.store.ID(ctx)
+	if err != nil {
+		return nil, err
+	}
+	// A dated export keeps this mode, so it is private even if the destination is not.
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return nil, err
+	}
 	if c.layouts, err = ocilayout.NewWriter(dir, earlier...); err != nil {
 		return nil, err
 	}
-	if c.state, err = statefile.Create(filepath.Join(dir, statefile.Name), c.moment.Time()); err != nil {
+	if c.state, err = statefile.Create(filepath.Join(dir, statefile.Name), c.moment.Time(), id); err != nil {
 		return nil, err
 	}
 	defer func() {
@@ -441,13 +450,17 @@ func (c *capture) read(ctx context.Context, b *images.Blob, w io.Writer) error {
 }
 
 // end completes and closes the export's state file. It appends the blocked images and a final line
-// with the export's totals. An export of all repositories also gets the tokens.
+// with the export's totals. An export of all repositories also gets the tokens and the running
+// images.
 func (c *capture) end(ctx context.Context) error {
 	var err error
 	var gaps store.Gaps
 	ctx = gaps.Tolerate(ctx)
 	if c.opt.Tokens != nil && len(c.opt.Repositories) == 0 {
 		err = c.tokens(ctx)
+	}
+	if err == nil && len(c.opt.Repositories) == 0 {
+		err = c.runningImages(ctx)
 	}
 	if err == nil {
 		err = c.blocks(ctx)
@@ -475,6 +488,21 @@ func (c *capture) tokens(ctx context.Context) error {
 	for _, stored := range all {
 		if err == nil {
 			err = c.state.Write(statefile.Line{Token: stored})
+		}
+	}
+	return err
+}
+
+// runningImages writes the list of running images to the state file.
+func (c *capture) runningImages(ctx context.Context) error {
+	var list *running.List
+	err := c.retry(ctx, func() (err error) {
+		list, err = running.Read(ctx, c.store)
+		return err
+	})
+	for saved := range list.Save() {
+		if err == nil {
+			err = c.state.Write(statefile.Line{Running: &saved})
 		}
 	}
 	return err

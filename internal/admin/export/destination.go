@@ -1,6 +1,7 @@
 package export
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -94,7 +95,8 @@ func openDestination(dir string, snapshots bool) (_ *destination, err error) {
 			return nil, fmt.Errorf("%w: %s is not empty; name a new directory, or create a dated export in this one with --snapshot", ErrDestination, dir)
 		}
 	}
-	if err := os.MkdirAll(unfinished, 0o755); err != nil {
+	// A new destination is private, like the registry's images.
+	if err := os.MkdirAll(unfinished, 0o700); err != nil {
 		return nil, err
 	}
 	if d.lock, err = os.Create(filepath.Join(unfinished, lockName)); err != nil {
@@ -172,41 +174,39 @@ func (d *destination) list() (names []string, err error) {
 	return names, err // ReadDir has already sorted the names
 }
 
-// finish syncs the export to disk, and moves it to its final place. If maxSnapshots is not 0,
-// finish keeps only that many of the newest dated exports, and removes the older ones. It returns
-// the path of the new export and the names of the removed exports.
-func (d *destination) finish(moment time.Time, maxSnapshots int) (at string, removed []string, err error) {
+// finish syncs the export to disk, moves it to its final place, and prunes the dated exports. It
+// sets the fields Path, Removed, and Kept of the report.
+func (d *destination) finish(ctx context.Context, report *ExportReport, moment time.Time, maxSnapshots int) error {
 	if err := d.sync(syncTree, d.work()); err != nil {
-		return "", nil, err
+		return err
 	}
-	at = d.dir
+	at := d.dir
 	if d.snapshots {
 		at = filepath.Join(d.dir, moment.UTC().Format(snapshotName))
 		if err := os.Rename(d.work(), at); err != nil {
-			return "", nil, err
+			return err
 		}
 	} else {
 		files, err := os.ReadDir(d.work())
 		if err != nil {
-			return "", nil, err
+			return err
 		}
 		for _, f := range files {
 			if err := os.Rename(filepath.Join(d.work(), f.Name()), filepath.Join(at, f.Name())); err != nil {
-				return "", nil, err
+				return err
 			}
 		}
 	}
-	if maxSnapshots > 0 {
-		if removed, err = d.prune(maxSnapshots); err != nil {
-			return at, removed, err
-		}
+	report.Path = at
+	if err := d.prune(ctx, report, maxSnapshots); err != nil {
+		return err
 	}
 	// Sync again, because the new export must be durable under its final name before d.clear
 	// deletes the old exports.
 	if err := d.sync(syncEntries, d.dir); err != nil {
-		return at, removed, err
+		return err
 	}
-	return at, removed, errors.Join(d.clear(), d.close())
+	return errors.Join(d.clear(), d.close())
 }
 
 // clear deletes the contents of unfinishedDir. It removes the lock file last, because another
@@ -238,19 +238,28 @@ func (d *destination) sync(syncDir func(string) error, dir string) error {
 // the next export can reuse its blobs.
 func (d *destination) close() error { return d.lock.Close() }
 
-// prune keeps the given number of the newest dated exports, and moves the older ones into
-// unfinishedDir. It returns the names of the moved exports. The caller deletes them by calling
-// clear. If the process is killed before that, a later export deletes them.
-func (d *destination) prune(keep int) (removed []string, err error) {
+// prune keeps the predecessors and the given number of the newest dated exports, or all if keep is
+// 0. It moves the others into unfinishedDir, and the caller deletes them by calling clear. If the
+// process is killed before that, a later export deletes them.
+func (d *destination) prune(ctx context.Context, report *ExportReport, keep int) error {
 	all, err := d.list()
 	if err != nil {
-		return nil, err
+		return err
+	}
+	for _, p := range d.predecessors(ctx, all) {
+		report.Kept = append(report.Kept, p.name)
+	}
+	if keep == 0 {
+		return nil
 	}
 	for _, name := range all[:max(0, len(all)-keep)] {
-		if err := os.Rename(filepath.Join(d.dir, name), filepath.Join(d.dir, unfinishedDir, leftPrefix+name)); err != nil {
-			return removed, err
+		if slices.Contains(report.Kept, name) {
+			continue
 		}
-		removed = append(removed, name)
+		if err := os.Rename(filepath.Join(d.dir, name), filepath.Join(d.dir, unfinishedDir, leftPrefix+name)); err != nil {
+			return err
+		}
+		report.Removed = append(report.Removed, name)
 	}
-	return removed, nil
+	return nil
 }

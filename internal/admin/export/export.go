@@ -33,6 +33,7 @@ type ExportOptions struct {
 	Snapshots bool
 	// Keep is the number of dated exports to keep, including the new one; 0 keeps all of them. No
 	// older export is removed if the new export is empty or has problems, or if Outdated is set.
+	// The exports in ExportReport.Kept stay too.
 	Keep int
 	// Outdated tells the exporter that it reads a copy of the data that may lack the registry's
 	// latest changes. The export's report then says so, and no older exports are removed.
@@ -139,8 +140,7 @@ func (ex *Exporter) toDirectory(ctx context.Context, name string) (err error) {
 		keep = 0
 	}
 	done = true
-	ex.report.Path, ex.report.Removed, err = d.finish(c.moment.Time(), keep)
-	return err
+	return d.finish(ctx, &ex.report, c.moment.Time(), keep)
 }
 
 // dryRun writes the manifests and tags to a temporary directory, and only counts the blobs.

@@ -189,7 +189,7 @@ func TestExportsDoNotOverlap(t *testing.T) {
 		require.ErrorIs(t, err, ErrDestination)
 		return os.RemoveAll(name)
 	}
-	_, _, err = d.finish(time.Now(), 0)
+	err = d.finish(t.Context(), new(ExportReport), time.Now(), 0)
 	require.NoError(t, err)
 	require.Equal(t, 1, removed)
 	require.NoDirExists(t, filepath.Join(dir, unfinishedDir))

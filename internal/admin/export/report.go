@@ -36,6 +36,9 @@ type ExportReport struct {
 	// Partial is the number of mirrored manifests with layers that were never pulled.
 	Partial int      `json:"partial,omitempty"`
 	Removed []string `json:"removed,omitempty"` // older dated exports that were removed because of ExportOptions.Keep
+	// Kept lists the dated exports that are never removed, because their successor is from another
+	// store and lacks most of their manifests.
+	Kept []string `json:"kept,omitempty"`
 	// Problems lists what is missing from the export, with the reasons.
 	Problems []Problem `json:"problems"`
 	// ProblemCount is the total number of problems. It exceeds the length of Problems if there are

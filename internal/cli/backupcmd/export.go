@@ -17,12 +17,15 @@ meanwhile. It includes untagged manifests, referrers, tag histories, and the dig
 immutable tags. Layers that are only in the bucket are downloaded, so the export fails if
 the bucket is unavailable.
 
-An export of the whole registry also contains the password hashes of accounts, and the
-hashes of tokens. Select repositories if you hand the export to others.
+An export of the whole registry also contains the running images, the password hashes of
+accounts, and the hashes of tokens. Select repositories if you hand the export to others.
+Only its owner can read a new directory or archive.
 
 For backups, use --snapshot. Each run then creates a dated export: a new directory in
 DESTINATION, in which unchanged blobs are hard links to the previous one. Only new blobs
-take space, and any dated export can be deleted with rm -r.
+take space, and any dated export can be deleted with rm -r. --keep never removes an
+export if the next one is from another store and lacks most of its manifests, as after
+the loss of a volume. Each run names such exports.
 
 A dated export of a cluster machine that is stopped or has no quorum may be out of date.
 It is written, but no older export is removed, and the exit status is 1.

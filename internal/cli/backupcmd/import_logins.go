@@ -101,7 +101,10 @@ func readLoginsOfBucket(ctx context.Context, c *config.Config, url, branch strin
 }
 
 func readLoginsOfExport(ctx context.Context, name string) (_ *kinds.Logins, err error) {
-	source, err := export.Open(ctx, export.Newest(name))
+	if name, err = export.ToRestore(ctx, name); err != nil {
+		return nil, cli.UsageError{Err: err}
+	}
+	source, err := export.Open(ctx, name)
 	if err != nil {
 		return nil, cli.UsageError{Err: local.ExplainPermission(err)}
 	}

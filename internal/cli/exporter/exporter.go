@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"time"
@@ -126,6 +127,10 @@ func (f *Flags) runExport(cmd *cobra.Command, ex *export.Exporter, destination s
 	if ended == nil || report.ProblemCount > 0 {
 		printExported(f.Report.Text(cmd.OutOrStdout()), report, f.Report.Quiet)
 	}
+	for _, name := range report.Kept {
+		cmd.PrintErrf("warning: %s is never pruned, because the next export is from another store and lacks most of its images; import it, or delete it\n",
+			filepath.Join(destination, name))
+	}
 	if err := f.Report.Write(cmd.OutOrStdout(), report); err != nil {
 		return errors.Join(target.AsProblem(ended), err)
 	}
@@ -214,6 +219,7 @@ func withReplicas(cmd *cobra.Command, settings *config.Settings, tool replicaToo
 		return err
 	}
 	defer func() { err = errors.Join(err, records.Close()) }()
+	settings.Config.Storage.Maintenance.ReadOnly.Enabled = true // A store without an ID gets none.
 	store, err := local.OpenImages(ctx, settings, records, log)
 	if err != nil {
 		return err

@@ -121,8 +121,7 @@ func Replace(ctx context.Context, s *images.Store, r Report) error {
 		return err
 	}
 	now := s.DB().Records().Now()
-	header := format.Add(separator+r.Environment, now)
-	header.Value = []byte(r.Reporter[:min(len(r.Reporter), format.MaxEntryValue)])
+	header := newHeader(r.Environment, r.Reporter, now)
 	var claim, changes []format.ListEntry
 	if previous, _ := l.list.Get(header.Name); !l.list.Has(header.Name) {
 		claim = append(claim, header) // Claim the environment's name before writing any image.
@@ -157,6 +156,13 @@ func Replace(ctx context.Context, s *images.Store, r Report) error {
 	// report that fails halfway then leaves that time unchanged, so an environment whose reports
 	// keep failing shows up as stale.
 	return l.write(ctx, slices.Concat(claim, additions, changes, []format.ListEntry{header}))
+}
+
+// newHeader returns the entry that records the last report of an environment.
+func newHeader(environment, reporter string, reported format.Timestamp) format.ListEntry {
+	header := format.Add(separator+environment, reported)
+	header.Value = []byte(reporter[:min(len(reporter), format.MaxEntryValue)])
+	return header
 }
 
 // additions returns the entries that must be written so that an environment lists the given images.

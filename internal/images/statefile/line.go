@@ -9,16 +9,18 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
 // Line is one line of JSON in the state file of an export, or in a snapshot in a bucket. Each line
 // describes one thing, so it sets only one field. The exception is the first line of a state file,
-// which sets Version and Moment.
+// which sets Version, Moment, and Store.
 type Line struct {
 	Version int        `json:"version,omitempty"`
 	Moment  *time.Time `json:"moment,omitempty"` // first line only: the point in time that the export represents
+	Store   string     `json:"store,omitempty"`  // first line only: images.Store.ID of the exported store, if known
 	Tag     *Tag       `json:"tag,omitempty"`
 	// Mirrored describes a manifest that was fetched from an upstream registry.
 	Mirrored *Mirrored `json:"mirrored,omitempty"`
@@ -27,6 +29,8 @@ type Line struct {
 	// Omitted names a blob that an image in the export needs, but that the export does not contain.
 	// An incremental export leaves out such a blob because an earlier export already has it.
 	Omitted *Omitted `json:"omitted,omitempty"`
+	// Running is a tag or a digest that an environment has reported as running.
+	Running *running.Saved `json:"running,omitempty"`
 	// Token is an access token, encoded as JSON by the tokens package. It contains the hash of the
 	// token's secret, but not the secret itself.
 	Token json.RawMessage `json:"token,omitempty"`

@@ -13,6 +13,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"sync"
 	"time"
 )
@@ -33,14 +34,16 @@ type Writer struct {
 }
 
 // Create creates a state file, and writes its first line.
-func Create(name string, moment time.Time) (*Writer, error) {
+func Create(name string, moment time.Time, storeID string) (*Writer, error) {
 	// Only the owner may read the file, because it contains hashes of tokens.
 	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return nil, err
 	}
 	w := &Writer{file: f, buf: bufio.NewWriter(f)}
-	return w, w.Write(Header(moment))
+	header := Header(moment)
+	header.Store = storeID
+	return w, w.Write(header)
 }
 
 // Header returns the first line of a state file that represents the given point in time.
@@ -67,6 +70,20 @@ func (w *Writer) Close() error { return errors.Join(w.buf.Flush(), w.file.Close(
 // maxLine limits the length of a line in the state file, in bytes. The longest possible line
 // describes a team with the maximum number of members.
 const maxLine = 1 << 20
+
+// StoreOf returns Line.Store of the export in a directory, or "" if it is missing or unreadable.
+func StoreOf(dir string) string {
+	f, err := os.Open(filepath.Join(dir, Name))
+	if err != nil {
+		return ""
+	}
+	defer func() { _ = f.Close() }()
+	var header Line
+	if err := json.NewDecoder(io.LimitReader(f, maxLine)).Decode(&header); err != nil {
+		return ""
+	}
+	return header.Store
+}
 
 // ErrNameTaken means that one line cannot be restored, which does not affect the others.
 var ErrNameTaken = errors.New("its name is taken in this registry")
