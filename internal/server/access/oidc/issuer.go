@@ -94,9 +94,12 @@ func (i *Issuer) refusal(reason string) error {
 func (i *Issuer) userClaim() string { return cmp.Or(i.User, "sub") }
 
 // needs returns the names of the claims that are needed to identify a user: the required claims,
-// the user claim, and the groups claim.
+// the user claim with its verification, and the groups claim.
 func (i *Issuer) needs() []string {
 	names := append(slices.Collect(maps.Keys(i.Claims)), i.userClaim())
+	if i.userClaim() == "email" {
+		names = append(names, "email_verified")
+	}
 	if i.Groups != "" {
 		names = append(names, i.Groups)
 	}

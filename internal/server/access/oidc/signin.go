@@ -133,6 +133,9 @@ func (i *issuer) addUserInfo(ctx context.Context, token *oidc.IDToken, c claims,
 	case info.Subject != token.Subject:
 		return fmt.Errorf("%w: issuer %s returned the claims of another user", access.ErrRefused, i.Name)
 	}
+	if !missing("email") && !slices.Equal(c.texts("email"), more.texts("email")) {
+		delete(more, "email_verified") // It is about another address.
+	}
 	for name, value := range more {
 		if _, said := c[name]; !said {
 			c[name] = value

@@ -37,7 +37,9 @@ type site struct {
 	made    []tokens.Token
 }
 
-func newSite(t *testing.T) *site {
+func newSite(t *testing.T) *site { return newSiteWithUserClaim(t, "preferred_username") }
+
+func newSiteWithUserClaim(t *testing.T, claim string) *site {
 	s := &site{issuer: oidctest.Start(t, keycloak)}
 	s.issuer.Person = func() oidctest.Claims {
 		return oidctest.Claims{"sub": "1", "preferred_username": "ann<b>", "groups": []string{"staff"}}
@@ -47,7 +49,7 @@ func newSite(t *testing.T) *site {
 	t.Cleanup(func() { require.NoError(t, records.Close()) })
 	s.tokens = tokens.New(records, tokens.Options{})
 	issuers := oidc.New([]oidc.Issuer{
-		{Name: "company", URL: keycloak, CAs: s.issuer.CAs, Audience: "registry", User: "preferred_username", Groups: "groups", SignIn: true},
+		{Name: "company", URL: keycloak, CAs: s.issuer.CAs, Audience: "registry", User: claim, Groups: "groups", SignIn: true},
 		{Name: "ci", URL: keycloak, CAs: s.issuer.CAs, Audience: "jobs"},
 	}, oidc.Options{Dial: s.issuer.Dial})
 	t.Cleanup(issuers.Close)
@@ -165,6 +167,27 @@ func TestUserInfo(t *testing.T) {
 	status, body, _ := s.get(t, s.url+"/login/with/company")
 	require.Equal(t, http.StatusForbidden, status)
 	require.Empty(t, secret.FindString(body))
+}
+
+// Okta puts the address into the ID token, but its verification only into the user info.
+func TestEmailVerifiedByUserInfo(t *testing.T) {
+	s := newSiteWithUserClaim(t, "email")
+	s.issuer.Person = func() oidctest.Claims {
+		return oidctest.Claims{"sub": "1", "email": "ann@example.com", "groups": []string{"staff"}}
+	}
+	for _, c := range []struct {
+		info   oidctest.Claims
+		status int
+	}{
+		{oidctest.Claims{"sub": "1", "email": "ann@example.com", "email_verified": true}, http.StatusOK},
+		{oidctest.Claims{"sub": "1", "email": "ann@example.com", "email_verified": false}, http.StatusForbidden},
+		{oidctest.Claims{"sub": "1", "email": "eve@example.com", "email_verified": true}, http.StatusForbidden},
+		{oidctest.Claims{"sub": "1", "email_verified": true}, http.StatusForbidden},
+	} {
+		s.issuer.Info = c.info
+		status, _, _ := s.get(t, s.url+"/login/with/company")
+		require.Equal(t, c.status, status, c.info)
+	}
 }
 
 // A sign-in cannot be completed if it was started in another browser, from another page, or with
