@@ -337,3 +337,28 @@ policy: {access: [{name: operators, repositories: ["**"], push: [root], admin: [
 	require.NoError(t, older.Start())
 	require.False(t, isSignedIn(older))
 }
+
+func TestInvitationsEndWithTheirAuthor(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	s := newTeamSite(t, s3test.NewServer(t))
+	s.Configure("admins: [root]", "admins: [root, omar]")
+	s.Serve()
+	s.accept(http.StatusOK, s.invite("omar"))
+	inviteAsOmar := func(name string) string {
+		response := s.login("omar", firstPassword).PostJSON(http.StatusCreated, "/ui/accounts/invite", `{"name": "`+name+`"}`)
+		return registrytest.Decode[ops.Invitation](t, response.Content).URL
+	}
+	s.accept(http.StatusOK, inviteAsOmar("joined"))
+	open, ofRoot, lastOfRoot := inviteAsOmar("newcomer"), s.invite("bob"), s.invite("carol")
+
+	removal := string(s.manage(http.StatusOK, "remove", `{"name": "omar"}`))
+	require.Contains(t, removal, "the invitation of newcomer has ended")
+	s.accept(http.StatusOK, s.invite("omar")) // The next holder of the name revives nothing.
+	s.accept(http.StatusForbidden, open)
+	s.accept(http.StatusOK, ofRoot)
+	s.login("joined", firstPassword).Expect(http.StatusOK, "GET", "/v2/", nil)
+
+	s.Write("users", clitest.UsersWith(t, clitest.WorldPassword, "successor"))
+	s.accept(http.StatusForbidden, lastOfRoot)
+}

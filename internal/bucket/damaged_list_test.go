@@ -151,7 +151,7 @@ func TestRestoreRevivesNoAccount(t *testing.T) {
 			s := newDamagedSite(t)
 			people := accounts.New(s.registry.DB().Records())
 			for _, name := range []string{"leaves", "stays"} {
-				_, _, err := people.Invite(t.Context(), name, nil, false)
+				_, _, err := people.Invite(t.Context(), name, "root", nil, false)
 				require.NoError(t, err)
 			}
 			require.Zero(t, s.backUp())

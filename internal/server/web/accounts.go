@@ -134,7 +134,7 @@ func explainAccountError(err error) error {
 	case errors.Is(err, accounts.ErrExists):
 		return route.InField("name", route.NewProblem(http.StatusConflict, "This account already exists. To replace its password or its invitation, reset it on the People page or with --reset."))
 	case errors.Is(err, accounts.ErrInvitation):
-		return route.InField("code", route.NewProblem(http.StatusForbidden, "This invitation is wrong, used, or expired. Ask an administrator for a new one."))
+		return route.InField("code", route.NewProblem(http.StatusForbidden, "This invitation is wrong, used, or expired, or its author was removed. Ask an administrator for a new one."))
 	case errors.Is(err, accounts.ErrOutdated):
 		return errWrongPassword
 	}
@@ -166,7 +166,7 @@ func (h *Handler) invite(r *route.Request, request ops.InviteRequest) (*route.Re
 	if err != nil {
 		return nil, err
 	}
-	a, code, err := h.opt.Accounts.Store.Invite(r.Context(), record.For, record.Groups, request.Reset)
+	a, code, err := h.opt.Accounts.Store.Invite(r.Context(), record.For, r.Viewer.Name, record.Groups, request.Reset)
 	r.Audit(record.WithOutcome(err))
 	if err != nil {
 		return nil, explainAccountError(err)

@@ -28,11 +28,11 @@ func (s *site) withAccounts() (code string) {
 	store := accounts.New(s.images.DB().Records())
 	s.handler.opt.Accounts = AccountOptions{Store: store, Logins: anyPassword{store}}
 	s.images.SetRules(&policy.Rules{TeamRetention: true, Access: &policy.Access{TeamPrefix: "teams", Accounts: &policy.Accounts{Groups: []string{"developers"}}}})
-	_, code, err := store.Invite(s.t.Context(), "bob", nil, false)
+	_, code, err := store.Invite(s.t.Context(), "bob", "company:lead", nil, false)
 	require.NoError(s.t, err)
 	_, err = store.Accept(s.t.Context(), code, "long s3cr3t")
 	require.NoError(s.t, err)
-	_, code, err = store.Invite(s.t.Context(), "carol", nil, false)
+	_, code, err = store.Invite(s.t.Context(), "carol", "company:lead", nil, false)
 	require.NoError(s.t, err)
 	withTokens(&s.handler.opt)
 	s.handler.opt.Teams = s.handler.opt.Tokens.Teams()

@@ -49,13 +49,9 @@ func (h *Handler) findInvitation(r *route.Request, request ops.FindInvitationReq
 	if !h.accessRules().HasAccounts() {
 		return nil, errAccountsOff
 	}
-	current, err := h.opt.Accounts.Store.Read(r.Context())
+	a, err := h.peopleOperator(r).Invited(r.Context(), accounts.FindCode(request.Code))
 	if err != nil {
-		return nil, err
-	}
-	a := current.Invited(accounts.FindCode(request.Code))
-	if a == nil {
-		return nil, explainAccountError(accounts.ErrInvitation)
+		return nil, explainAccountError(err)
 	}
 	result := ops.ChangedAccount{Name: a.Name}
 	return &route.Reply[ops.ChangedAccount]{Result: result, Page: &route.Page{Redirect: "invitation", View: result}}, nil
@@ -78,7 +74,7 @@ func (h *Handler) acceptInvitation(r *route.Request, request ops.AcceptInvitatio
 	if err := h.checkNewPassword(r, request.NewPassword); err != nil {
 		return nil, err
 	}
-	name, err := h.opt.Accounts.Store.Accept(r.Context(), accounts.FindCode(request.Code), request.Password)
+	name, err := h.peopleOperator(r).Accept(r.Context(), accounts.FindCode(request.Code), request.Password)
 	if err != nil {
 		return nil, explainPasswordError(err)
 	}

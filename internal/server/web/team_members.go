@@ -70,8 +70,7 @@ func (h *Handler) withoutSignIn(r *route.Request, members []ops.TeamMember) map[
 	for i, m := range members {
 		if issuers.HasUser(m.Name) {
 			g.Go(func() error {
-				_, found := h.opt.Tokens.LastSeen(r.Context(), m.Name)
-				isUnseen[i] = !found
+				isUnseen[i] = !h.opt.Tokens.HasSignedIn(r.Context(), m.Name)
 				return nil
 			})
 		}

@@ -38,7 +38,7 @@ func newMachine(t *testing.T, groups *kvtest.Mem, skew time.Duration) machine {
 }
 
 func (m machine) invite(reset bool, groups ...string) string {
-	_, code, err := m.Invite(m.t.Context(), "bob", groups, reset)
+	_, code, err := m.Invite(m.t.Context(), "bob", "root", groups, reset)
 	require.NoError(m.t, err)
 	return code
 }
@@ -70,7 +70,7 @@ func TestInvitationWorksOnce(t *testing.T) {
 		expired := m.invite(false, "developers")
 		time.Sleep(InvitationLifetime)
 		require.ErrorIs(t, m.accept(expired, first), ErrInvitation)
-		_, _, err := m.Invite(t.Context(), "bob", nil, false)
+		_, _, err := m.Invite(t.Context(), "bob", "root", nil, false)
 		require.ErrorIs(t, err, ErrExists)
 
 		replaced := m.invite(true)

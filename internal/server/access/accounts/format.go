@@ -29,6 +29,7 @@ type entry struct {
 	Number  int       `json:"number,omitempty"` // of a password
 	Group   string    `json:"group,omitempty"`
 	Origin  string    `json:"origin,omitempty"` // in the invitation of a reset, the ID of the first one
+	Author  string    `json:"author,omitempty"` // of an invitation; see authorID
 }
 
 func (e entry) key(user string) string { return user + " " + e.ID }

@@ -16,7 +16,7 @@ import (
 //
 // With reset, the new account replaces an existing one, and keeps its groups unless others are
 // given. Invite fails with ErrExists, with ErrUnknown for a reset, or with an InvalidError.
-func (s *Store) Invite(ctx context.Context, name string, groups []string, reset bool) (a *Account, code string, err error) {
+func (s *Store) Invite(ctx context.Context, name, author string, groups []string, reset bool) (a *Account, code string, err error) {
 	if err := htpasswd.CheckName(name); err != nil {
 		return nil, "", InvalidError(err.Error())
 	}
@@ -37,6 +37,7 @@ func (s *Store) Invite(ctx context.Context, name string, groups []string, reset 
 	id := idOf(code)
 	a = &Account{Name: name, invitation: entry{Kind: invitationEntry, ID: id, Account: id, Created: time.Now().UTC(), Hash: hashOf(code)}}
 	a.invitation.Origin = old.Origin()
+	a.invitation.Author = authorID(author)
 	a.memberships = a.newMemberships(groups)
 	if err := s.add(ctx, name, a.entries()...); err != nil {
 		return nil, "", err

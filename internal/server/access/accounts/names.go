@@ -29,14 +29,3 @@ func CaseWarnings[V any](name string, users map[string]V) (warnings []string) {
 	}
 	return warnings
 }
-
-// OpenInvitations returns a warning for each unused invitation, whose link an administrator who
-// leaves may have kept.
-func (s *Snapshot) OpenInvitations() (warnings []string) {
-	for _, a := range s.All() {
-		if a.InvitedUntil().After(s.read) {
-			warnings = append(warnings, fmt.Sprintf("the invitation of %s is still open, so reset it if the removed user has seen its link", a.Name))
-		}
-	}
-	return warnings
-}

@@ -91,7 +91,7 @@ func (s *site) teams() *teams.Snapshot {
 
 // invite creates or resets an account, and returns the code of the invitation.
 func (s *site) invite(name string) string {
-	_, code, err := s.accounts.Invite(s.t.Context(), name, nil, s.account(name) != nil)
+	_, code, err := s.accounts.Invite(s.t.Context(), name, "root", nil, s.account(name) != nil)
 	require.NoError(s.t, err)
 	return code
 }

@@ -6,21 +6,19 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/teamretention"
 )
 
-// RemoveUser removes an account or a user of an issuer, and ends the user's sessions, tokens, and
-// memberships. The warnings describe what the user leaves behind. It fails with accounts.ErrUnknown
-// for any other name, and also works while the accounts or the teams are damaged.
+// RemoveUser removes an account or a user of an issuer, and ends the user's sessions, tokens,
+// invitations, and memberships. The warnings describe what the user leaves behind. It fails with
+// accounts.ErrUnknown for any other name, and also works while accounts or teams are damaged.
 func (o Operator) RemoveUser(ctx context.Context, name string) (warnings []string, err error) {
 	if o.Issuers.HasUser(name) {
 		return o.removeIssuerUser(ctx, name)
 	}
-	before, _ := o.LocalUsers(ctx) // The user's groups only decide about a warning.
 	err = o.removeAccount(ctx, name)
 	o.Audit(access.Record{Action: access.ActionUserRemove, For: name}.WithOutcome(err))
 	if err != nil {
@@ -31,7 +29,7 @@ func (o Operator) RemoveUser(ctx context.Context, name string) (warnings []strin
 	} else {
 		warnings = o.leaveTeams(ctx, name)
 	}
-	return append(warnings, o.leftBehind(ctx, policy.User{Name: name, Groups: before[name].Groups})...), nil
+	return append(warnings, o.afterLocalRemoval(ctx, name)...), nil
 }
 
 // FinishRemoval is RemoveUser for a user who has just been removed from the password file. It also
@@ -41,7 +39,7 @@ func (o Operator) FinishRemoval(ctx context.Context, name string) (warnings []st
 	if err := o.removeAccount(ctx, name); err != nil && !errors.Is(err, accounts.ErrUnknown) {
 		warnings = append(warnings, "cannot check for an account with the same name: "+err.Error())
 	}
-	return slices.Concat(warnings, o.leaveTeams(ctx, name), o.leftBehind(ctx, policy.User{Name: name}))
+	return slices.Concat(warnings, o.leaveTeams(ctx, name), o.afterLocalRemoval(ctx, name))
 }
 
 func (o Operator) removeAccount(ctx context.Context, name string) error {
@@ -56,17 +54,18 @@ func (o Operator) removeAccount(ctx context.Context, name string) error {
 }
 
 func (o Operator) removeIssuerUser(ctx context.Context, name string) (warnings []string, err error) {
-	user, _ := o.Tokens.LastSeen(ctx, name)
 	warnings = o.misspelledLeaver(ctx, name)
 	warnings = append(warnings, o.lastLeadOfAny(ctx, name)...)
 	// A remaining membership is a failure, because it would apply again at the next sign-in.
 	err = errors.Join(o.Tokens.LockOut(ctx, name), o.endMemberships(ctx, name))
+	invitations, invitationsErr := o.endInvitations(ctx, name)
+	err = errors.Join(err, invitationsErr)
 	o.Audit(access.Record{Action: access.ActionUserRemove, For: name}.WithOutcome(err))
 	if err != nil {
 		return nil, err
 	}
 	warnings = append(warnings, "the user's groups and the rules of the configuration apply again at the next sign-in, so the issuer must refuse the user too")
-	return append(warnings, o.leftBehind(ctx, user)...), nil
+	return slices.Concat(warnings, invitations, o.leftBehind(ctx, name)), nil
 }
 
 func (o Operator) leaveTeams(ctx context.Context, name string) (warnings []string) {
@@ -88,17 +87,19 @@ func (o Operator) endMemberships(ctx context.Context, name string) error {
 }
 
 // leftBehind describes the secrets that a removed user may have kept, and the user's rules.
-func (o Operator) leftBehind(ctx context.Context, user policy.User) []string {
-	isLeaver := func(creator string) bool { return creator == user.Name }
-	warnings := append(o.LeftTokens(ctx, isLeaver, tokens.IsAnyRobot), o.leftRetention(ctx, isLeaver)...)
-	if _, wasAdmin := o.Rules.Access.Allows(user, "", policy.Admin); !wasAdmin || !o.Rules.Access.HasAccounts() {
-		return warnings
-	}
-	current, err := o.Accounts.Read(ctx)
+func (o Operator) leftBehind(ctx context.Context, name string) []string {
+	isLeaver := func(creator string) bool { return creator == name }
+	return slices.Concat(o.LeftTokens(ctx, isLeaver, tokens.IsAnyRobot), o.leftRetention(ctx, isLeaver))
+}
+
+// afterLocalRemoval ends the invitations of a local user, and adds leftBehind. It only logs a
+// failure, because an invitation is refused anyway once its local author is missing.
+func (o Operator) afterLocalRemoval(ctx context.Context, name string) []string {
+	warnings, err := o.endInvitations(ctx, name)
 	if err != nil {
-		return append(warnings, "the accounts could not be read, so check for open invitations")
+		o.Logger.Warn("cannot end the invitations of a removed user", "user", name, "error", err)
 	}
-	return append(warnings, current.OpenInvitations()...)
+	return append(warnings, o.leftBehind(ctx, name)...)
 }
 
 func (o Operator) leftRetention(ctx context.Context, isLeaver func(name string) bool) []string {

@@ -41,7 +41,7 @@ func (o Operator) otherSpellings(ctx context.Context, name string) (others []str
 	if !o.Issuers.HasUser(name) {
 		return nil, false
 	}
-	if _, hasSignedIn := o.Tokens.LastSeen(ctx, name); hasSignedIn {
+	if o.Tokens.HasSignedIn(ctx, name) {
 		return nil, false
 	}
 	owners, err := o.Tokens.Owners(ctx)

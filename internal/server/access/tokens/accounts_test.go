@@ -56,7 +56,7 @@ func newTeam(t *testing.T) *team {
 // enroll gives bob an account and a token.
 func (w *team) enroll(reset bool) (bob access.Identity, token string) {
 	ctx := w.t.Context()
-	_, code, err := w.other.Invite(ctx, "bob", nil, reset)
+	_, code, err := w.other.Invite(ctx, "bob", "root", nil, reset)
 	require.NoError(w.t, err)
 	_, err = w.other.Accept(ctx, code, password)
 	require.NoError(w.t, err)

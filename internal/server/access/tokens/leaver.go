@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
@@ -71,14 +70,10 @@ func (s *Store) isLockedOut(ctx context.Context, session access.Session) (bool, 
 	return found && session.Expires.Unix() <= int64(e.Size), nil
 }
 
-// LastSeen returns a user of an issuer with the groups of the last sign-in. found is false if no
-// sign-in can be read.
-func (s *Store) LastSeen(ctx context.Context, name string) (user policy.User, found bool) {
+// HasSignedIn reports whether a sign-in of an issuer's user can be read.
+func (s *Store) HasSignedIn(ctx context.Context, name string) bool {
 	last, err := s.lastSignIn(ctx, name)
-	if err != nil || last == nil {
-		return policy.User{Name: name}, false
-	}
-	return policy.User{Name: name, Groups: last.Groups}, true
+	return err == nil && last != nil
 }
 
 // Owners returns the sorted names of all users and robots that have a token. It reads no token.
