@@ -58,6 +58,13 @@ func (a *Access) LifetimeRule(name string) (rule *RobotRule) {
 	return rule
 }
 
+// LetsEveryRobotPush reports whether a rule lets "users" push outside homes, which robots lack.
+func (a *Access) LetsEveryRobotPush() bool {
+	return slices.ContainsFunc(a.Rules, func(r AccessRule) bool {
+		return a.names(r.Push, anyLogin) && len(r.patternsFor(anyLogin.Name)) > 0
+	})
+}
+
 // Privilege returns a special right that the user has in some repository, or "" if there is none.
 // The result is the configuration key that grants the right: "admin", "scan", or a pull rule's
 // "exempt" or "approvers".
