@@ -63,7 +63,10 @@ type EndpointOptions struct {
 	// Credentials returns the user and password, and is called for each request. If it is nil,
 	// requests are anonymous.
 	Credentials Credentials
-	RootCAs     *x509.CertPool // nil selects the system's root CAs
+	// TrustedRealms, unless it is empty, lists the origins of the only token servers to use beside
+	// the registry's own, such as https://auth.example.com.
+	TrustedRealms []string
+	RootCAs       *x509.CertPool // nil selects the system's root CAs
 	// Certificates are presented to a server that asks for a client certificate.
 	Certificates []tls.Certificate
 	// Connections limits the connections of one download. 1 turns ranges off, and 0 means 16.
@@ -87,7 +90,8 @@ type Endpoint struct {
 	StallTimeout time.Duration // the longest time that a blob may deliver no data
 
 	http         *http.Client
-	project      string // the prefix of all repositories upstream, or ""
+	loginClient  *http.Client // like http, but may refuse token servers
+	project      string       // the prefix of all repositories upstream, or ""
 	credentials  Credentials
 	header       http.Header          // added to every request
 	loginHint    string               // tells the user how to supply a password
@@ -181,6 +185,10 @@ func newEndpoint(opt EndpointOptions) (*Endpoint, error) {
 	}
 	transport.DialContext = (&dialGuard{up: u, dial: dial}).connect
 	u.http = &http.Client{Transport: &retryAfterTransport{newSplitTransport(transport), u}}
+	u.loginClient = u.http
+	if len(opt.TrustedRealms) > 0 {
+		return u, u.restrictRealms(opt.TrustedRealms)
+	}
 	return u, nil
 }
 

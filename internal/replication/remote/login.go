@@ -45,7 +45,7 @@ func (u *Endpoint) authorized(ctx context.Context, credentialsRefused bool) (*au
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.client == nil || login != u.login {
-		u.login, u.client = login, &auth.Client{Client: u.http, Cache: auth.NewCache(), Credential: auth.StaticCredential(u.URL.Host, login), BlockedRealmPrefixes: networks}
+		u.login, u.client = login, &auth.Client{Client: u.loginClient, Cache: auth.NewCache(), Credential: auth.StaticCredential(u.URL.Host, login), BlockedRealmPrefixes: networks}
 		u.client.SetUserAgent("elliptics-registry")
 	}
 	return u.client, nil

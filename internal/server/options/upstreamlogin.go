@@ -21,25 +21,26 @@ type upstreamLogin struct {
 	section string // the configuration section, for error messages
 	address string
 	caFile  string
+	realms  []string // see config.Proxy.TrustedRealms
 }
 
 // proxyLogin returns the upstream login that the configuration's "proxy" section defines.
 func proxyLogin(c *config.Config) upstreamLogin {
 	p := c.Proxy
-	return upstreamLogin{p.Login, "proxy", p.RemoteURL, p.CA}
+	return upstreamLogin{p.Login, "proxy", p.RemoteURL, p.CA, p.TrustedRealms}
 }
 
 // mirrorLogin returns the login of entry i of mirror.registries.
 func mirrorLogin(c *config.Config, i int) upstreamLogin {
 	r := &c.Mirror.Registries[i]
-	return upstreamLogin{r.Login, fmt.Sprintf("mirror.registries[%d]", i), r.Address(), r.CA}
+	return upstreamLogin{r.Login, fmt.Sprintf("mirror.registries[%d]", i), r.Address(), r.CA, nil}
 }
 
 // followLogin returns the upstream login that entry i of the configuration's "follow" section
 // defines.
 func followLogin(c *config.Config, i int) upstreamLogin {
 	f := &c.Follow[i]
-	return upstreamLogin{f.Login, fmt.Sprintf("follow[%d]", i), f.URL, f.CA}
+	return upstreamLogin{f.Login, fmt.Sprintf("follow[%d]", i), f.URL, f.CA, nil}
 }
 
 // cacheLogins returns the logins for the upstream registries of the cache.
@@ -165,7 +166,7 @@ func (l upstreamLogin) try(ctx context.Context, timeout time.Duration) error {
 	if err != nil {
 		return err
 	}
-	up, err := remote.NewEndpoint(remote.EndpointOptions{URL: l.address, Credentials: l.credentials(), RootCAs: pool})
+	up, err := remote.NewEndpoint(remote.EndpointOptions{URL: l.address, Credentials: l.credentials(), RootCAs: pool, TrustedRealms: l.realms})
 	if err != nil {
 		return err
 	}
