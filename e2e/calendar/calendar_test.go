@@ -117,7 +117,7 @@ func TestCalendarOfCache(t *testing.T) {
 	t.Parallel()
 	clocktest.Test(t, func(t *testing.T) {
 		upstream := startSite(t, `policy: {retention: [{name: former, repositories: ["**"], untagged: 1h}]}`)
-		cache := startSite(t, fmt.Sprintf("proxy: {remoteurl: %q, username: node, password: %q}", upstream.url, password))
+		cache := startSite(t, fmt.Sprintf("proxy: {remoteurl: %q, username: node, password: %q, private: [app]}", upstream.url, password))
 		m := &model{untagged: 7 * day}
 		for today := 1; today <= 30; today++ {
 			m.liveThrough(cache, today, day/2, func(id string) {

@@ -298,10 +298,12 @@ func (d *decoder) settings(root *yaml.Node) (*Settings, mistakes) {
 		return nil, d.wrong
 	}
 	d.storage.DiskBudget = int64(c.Bucket.Local)
-	return &Settings{
+	s := &Settings{
 		Config: c, Storage: d.storage, Policy: rules, Unsupported: d.unsupported, RuleOverrides: d.ruleOverrides,
 		AuthNone: d.authNone, root: root, places: d.places, tolerated: d.tolerated, warnings: d.warnings,
-	}, nil
+	}
+	s.ProtectPrivate(rules)
+	return s, nil
 }
 
 // addCacheRules adds the retention rule of the proxy section to otherwise valid rules.

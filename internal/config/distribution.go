@@ -62,6 +62,7 @@ func parseDistribution(path string, text []byte, environ []string) (*Settings, e
 	}
 	s.File = path
 	s.DistributionRoot = rootDirectory
+	s.ProtectPrivate(s.Policy) // again, because it depends on DistributionRoot
 	s.Tolerated, s.Warnings = s.tolerated.lines(path), s.warnings.lines(path)
 	return s, nil
 }

@@ -38,6 +38,26 @@ func (s *Settings) ProxyPrivate() policy.Patterns {
 	return s.Config.Proxy.Private
 }
 
+// ProtectPrivate tells the access rules, if any, which private repositories the cache serves.
+func (s *Settings) ProtectPrivate(rules *policy.Rules) {
+	if rules.Access == nil {
+		return
+	}
+	private := policy.Private{AllowsWholeUpstream: s.DistributionRoot != ""}
+	add := func(prefix string, repositories policy.Patterns) {
+		if len(repositories) > 0 {
+			private.Upstreams = append(private.Upstreams, policy.PrivateUpstream{Prefix: prefix, Repositories: repositories})
+		}
+	}
+	if s.Config.Proxy.RemoteURL != "" {
+		add("", s.ProxyPrivate())
+	}
+	for _, r := range s.Config.Mirror.Registries {
+		add(r.Name+"/", r.Private)
+	}
+	rules.Access.Private = private
+}
+
 // hubAliases are the other names of docker.io.
 var hubAliases = []string{"registry-1.docker.io", "index.docker.io", "registry.hub.docker.com", "hub.docker.com"}
 

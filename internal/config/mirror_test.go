@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
 )
 
@@ -111,5 +112,25 @@ func TestTrustedRealmsAreOrigins(t *testing.T) {
 	} {
 		_, err := config.Load(file(t, embedded+"proxy: {remoteurl: 'https://a.example', trustedrealms: ['"+realm+"']}"))
 		require.Equal(t, isValid, err == nil, "%s: %v", realm, err)
+	}
+}
+
+func TestProxyServesPrivateImagesOnlyInPlaceOfDistribution(t *testing.T) {
+	const rules = "\npolicy: {access: [{name: all, repositories: ['**'], pull: [anonymous]}]}"
+	const distribution = "version: 0.1\nstorage: {filesystem: {rootdirectory: /data}}\n"
+	for _, c := range []struct {
+		storage, private string
+		isListed, isOpen bool
+	}{
+		{withoutMirror, "", false, true},
+		{withoutMirror, ", private: ['**']", true, false},
+		{distribution, "", true, true},
+		{distribution, ", private: []", false, true},
+	} {
+		s, err := config.LoadDistribution(file(t, c.storage+"proxy: {remoteurl: 'https://a.example', username: a, password: b"+c.private+"}"+rules))
+		require.NoError(t, err)
+		require.Equal(t, c.isListed, s.ProxyPrivate().Match("alice/app"), "%+v", c)
+		_, isOpen := s.Policy.Access.Allows(policy.User{}, "alice/app", policy.Pull)
+		require.Equal(t, c.isOpen, isOpen, "%+v", c)
 	}
 }

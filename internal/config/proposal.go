@@ -133,6 +133,7 @@ func (s *Settings) Propose(text string) (*Proposed, error) {
 	d.checkSignatures(c.Signatures)
 	rules := d.rules(&c)
 	d.addCacheRules(&c, rules)
+	s.ProtectPrivate(rules)
 	// The complete file may differ from these settings in other sections, such as http.host.
 	isElsewhere := func(m mistake) bool { return m.key != "" && !isProposed(m.key) }
 	if wrong := slices.DeleteFunc(d.wrong, isElsewhere); len(wrong) > 0 {

@@ -55,7 +55,7 @@ func TestExpiringPasswords(t *testing.T) {
 	}
 	set("s3cr3t-1")
 	script := filetest.Script(t, "docker-credential-test", `read host; printf '{"ServerURL":"%s","Username":"u","Secret":"%s"}' "$host" "$(cat `+file+`)"`)
-	r := configFile{elliptics: oneGroup(t), more: "proxy: {remoteurl: '" + address + "', exec: {command: " + script + ", lifetime: 1ms}}"}.start(t)
+	r := configFile{elliptics: oneGroup(t), more: "proxy: {remoteurl: '" + address + "', private: [app], exec: {command: " + script + ", lifetime: 1ms}}"}.start(t)
 	for i, p := range []string{"s3cr3t-1", "s3cr3t-2"} {
 		set(p)
 		time.Sleep(2 * time.Millisecond)
@@ -83,7 +83,7 @@ func TestAHelperThatHangs(t *testing.T) {
 	password.Store("s3cr3t")
 	c := ellipticstest.Start(t)
 	mirror := func(how string) *running {
-		return configFile{elliptics: onCluster(c), more: "proxy: {remoteurl: '" + address + "', " + how + "}"}.start(t)
+		return configFile{elliptics: onCluster(c), more: "proxy: {remoteurl: '" + address + "', private: [app], " + how + "}"}.start(t)
 	}
 	r := mirror("username: u, password: s3cr3t")
 	anonymous(t).Expect(http.StatusOK, "GET", r.url+"/v2/app/manifests/v1", nil)

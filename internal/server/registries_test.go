@@ -3,9 +3,13 @@ package server_test
 import (
 	"fmt"
 	"net/http"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
 
 // A registry that stores its own images can also mirror other registries. Clients reach a mirrored
@@ -52,23 +56,28 @@ func TestCacheAsksForNoPasswordThatItCannotUse(t *testing.T) {
 	const upstream = "http://127.0.0.1:1"
 	byName := []string{"manifests/1", "tags/list", "referrers/" + digestOf(nil)}
 	byDigest := []string{"manifests/" + digestOf(nil), "blobs/" + digestOf(nil)}
-	for _, c := range []struct {
-		section        string
-		statusByDigest int
-	}{
-		{mirrorOf(upstream, ""), http.StatusNotFound},
-		{"proxy: {remoteurl: '" + upstream + "', aliases: [docker.io]}", http.StatusUnauthorized}, // It serves cached digests.
+	auth := fmt.Sprintf("auth: {htpasswd: {realm: test, path: %s}}\n", passwords(t, "alice"))
+	for _, section := range []string{
+		"mirror: {challenge: false, registries: [{name: docker.io, url: '" + upstream + "'}]}",
+		"proxy: {challenge: false, remoteurl: '" + upstream + "', aliases: [docker.io]}",
 	} {
-		auth := fmt.Sprintf("auth: {htpasswd: {realm: test, path: %s}}\n", passwords(t, "alice"))
-		r := configFile{elliptics: oneGroup(t), more: auth + c.section}.start(t)
-		for _, path := range byName {
-			resp := anonymous(t).Expect(http.StatusNotFound, "GET", r.url+"/v2/team/app/"+path+"?ns=private.example", nil)
-			require.Empty(t, resp.Header.Get("WWW-Authenticate"))
-			require.NotContains(t, resp.Text(), "127.0.0.1", "the upstream's name is not public")
-			anonymous(t).Expect(http.StatusUnauthorized, "GET", r.url+"/v2/team/app/"+path+"?ns=docker.io", nil)
+		r := configFile{elliptics: oneGroup(t), http: fixedPort(t), more: auth + section}.start(t)
+		for _, path := range slices.Concat(byName, byDigest) {
+			for _, ns := range []string{"private.example", "docker.io"} {
+				resp := anonymous(t).Expect(http.StatusNotFound, "GET", r.url+"/v2/team/app/"+path+"?ns="+ns, nil)
+				require.Empty(t, resp.Header.Get("WWW-Authenticate"))
+				require.NotContains(t, resp.Text(), "127.0.0.1", "the upstream's name is not public")
+			}
 		}
-		for _, path := range byDigest {
-			anonymous(t).Expect(c.statusByDigest, "HEAD", r.url+"/v2/team/app/"+path+"?ns=private.example", nil)
-		}
+		url := r.url + "/v2/team/app/manifests/1"
+		anonymous(t).Expect(http.StatusUnauthorized, "GET", url, nil)
+		anonymous(t).Expect(http.StatusUnauthorized, "GET", url+"?ns=docker.io", nil, "Authorization", "Basic YTpi")
+		r.statusFor("alice").Rehearse(t, "mirror-login-needed", func(p problem.Problem) {
+			require.Regexp(t, ": [57].$", p.Cause) // A proxy also counts the digests of other registries.
+			servertest.Edit(t, r.file, "challenge: false", "challenge: true")
+			r.restart()
+		})
+		anonymous(t).Expect(http.StatusUnauthorized, "GET", url+"?ns=docker.io", nil)
+		anonymous(t).Expect(http.StatusNotFound, "GET", url+"?ns=private.example", nil)
 	}
 }

@@ -179,7 +179,7 @@ func (h *host) explainResponse(r response, registry string) error {
 	case r.status == http.StatusUnauthorized:
 		return errLogin
 	case r.status == http.StatusNotFound:
-		return fmt.Errorf("does not have the image: check whether it mirrors %s, and whether the image exists", registry)
+		return fmt.Errorf("does not have the image: check whether it mirrors %s, whether the image exists, and whether it needs a login", registry)
 	case r.status == http.StatusBadRequest && h.url.Scheme == "http" && strings.Contains(string(r.body), "HTTPS"):
 		return errors.New("expects TLS: write https:// before its name")
 	}

@@ -71,6 +71,7 @@ type Access struct {
 	// TeamNamespaces holds the offered namespaces by their last component, which is the name of
 	// their team. Each replaces that team's namespace below TeamPrefix.
 	TeamNamespaces map[string]string
+	Private        Private
 
 	indexed map[string]members // see IndexGroups
 }
@@ -78,7 +79,7 @@ type Access struct {
 // AccessRule permits actions in repositories. For each action, it lists the clients that may
 // perform the action. An entry of such a list has one of these forms:
 //
-//	anonymous             everybody
+//	anonymous             everybody, but see Private
 //	users                 everybody with a login
 //	alice, ci-*           local users
 //	robot:shop-*          robots
@@ -181,7 +182,7 @@ func (a *Access) HasReporters() bool {
 
 func (a *Access) permits(r *AccessRule, u User, repository string, action Action) bool {
 	// The repository is tested first, because it rules out most rules cheaply.
-	return (action == Admin || r.covers(repository, u.Name)) && a.grants(r, u, action)
+	return (action == Admin || r.covers(repository, u.Name)) && a.grants(a.ruleIn(repository, r), u, action)
 }
 
 // grants reports whether a rule lists the user for an action.

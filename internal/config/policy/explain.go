@@ -56,7 +56,8 @@ func (a *Access) PermissionsIn(repository string, team *Team, find func(name str
 			list = append(list, team.permission(name, team.Members[name].Role))
 		}
 	}
-	for _, r := range a.Rules {
+	for i := range a.Rules {
+		r := a.ruleIn(repository, &a.Rules[i])
 		add := func(client string, isAllowed func(Action) bool) {
 			list = append(list, Permission{client, actionsWhere(roleActions, isAllowed), r.Repositories, "rule " + r.Name})
 		}
@@ -73,7 +74,7 @@ func (a *Access) PermissionsIn(repository string, team *Team, find func(name str
 				name = r.UserFrom + ":" + name
 			}
 			if r.covers(repository, name) {
-				add(name, func(action Action) bool { return a.grants(&r, find(name), action) })
+				add(name, func(action Action) bool { return a.grants(r, find(name), action) })
 			}
 		}
 	}

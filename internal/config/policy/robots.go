@@ -110,8 +110,7 @@ func (a *Access) Names(u User) bool {
 func (a *Access) MayPermit(u User, pattern string, action Action) bool {
 	return a.TeamsMayPermit(u, pattern, action) || slices.ContainsFunc(a.Rules, func(r AccessRule) bool {
 		overlaps := slices.ContainsFunc(r.Repositories, func(other string) bool { return mayOverlap(pattern, other) })
-		r.Repositories = Patterns{"**"}
-		return (overlaps || action == Admin) && a.permits(&r, u, "any", action)
+		return (overlaps || action == Admin) && a.grants(&r, u, action)
 	})
 }
 

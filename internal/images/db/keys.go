@@ -163,6 +163,10 @@ func PullCountsKey(repo string) string { return "pull-counts:" + repo }
 // manifest's entry is the time of the manifest's last pull.
 const MirroredList = "mirrored:"
 
+// PrivateList is the key of the list of the mirrored repositories whose cached content may be
+// private. Package mirror defines its entries.
+const PrivateList = "private:"
+
 // AbsentList returns the key of the list of the attachments that a mirrored repository's upstream
 // does not have. Package mirror defines its entries.
 func AbsentList(repo string) string { return "absent:" + repo }

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"log/slog"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -16,14 +14,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
-// blocksTTL is how long the list of blocked images is cached. The cached list must expire, because
-// commands and other registries can change the stored list.
-const blocksTTL = 3 * time.Second
-
 // AwaitBlocks waits until all registries that share a storage have read the current list of blocked
 // images, so that none of them fetches a blocked image again.
 func AwaitBlocks(ctx context.Context) error {
-	return sleep.For(ctx, blocksTTL+time.Second) // One second is allowed for reading the list.
+	return sleep.For(ctx, snapshotTTL+time.Second) // One second is allowed for reading the list.
 }
 
 // blocks caches the list of blocked images for all mirrors that share a storage.
@@ -31,13 +25,11 @@ type blocks struct {
 	store *images.Store
 	log   *slog.Logger
 
-	reading sync.Mutex
-	last    atomic.Pointer[blockList] // nil until the first read
+	recent snapshot[*blockList]
 }
 
 // blockList is a snapshot of the blocked images.
 type blockList struct {
-	at      time.Time
 	names   map[string]*images.Block // blocked repositories, and blocked tags as REPOSITORY:TAG
 	digests map[digest.Digest]*images.Block
 	// algorithms holds the hash algorithms of the blocked digests.
@@ -46,24 +38,11 @@ type blockList struct {
 	damage error
 }
 
-// current returns the blocked images. If the cached list has expired, one request refreshes it
-// while concurrent requests use the old list. If reading fails, the old list stays in use. If no
-// read has ever succeeded, nothing is blocked, because the mirror must work even without its
-// storage.
-func (b *blocks) current(ctx context.Context) *blockList {
-	last := b.last.Load()
-	if last != nil && (time.Since(last.at) < blocksTTL || !b.reading.TryLock()) {
-		return last
-	}
-	if last == nil {
-		b.reading.Lock()
-	}
-	defer b.reading.Unlock()
-	if now := b.last.Load(); now != last {
-		return now
-	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), knownTagTimeout)
-	defer cancel()
+// current returns the blocked images. If reading fails, the old list stays in use. If no read has
+// ever succeeded, nothing is blocked, because the mirror must work even without its storage.
+func (b *blocks) current(ctx context.Context) *blockList { return b.recent.get(ctx, b.read) }
+
+func (b *blocks) read(ctx context.Context, last *blockList) *blockList {
 	now := new(blockList)
 	list, err := b.store.EnforcedBlocks(ctx)
 	switch {
@@ -77,8 +56,6 @@ func (b *blocks) current(ctx context.Context) *blockList {
 	if err != nil && now.damage == nil {
 		b.log.Warn("cannot read the list of blocked images; using the last one", "blocked", len(now.names)+len(now.digests), "error", err)
 	}
-	now.at = time.Now()
-	b.last.Store(now)
 	return now
 }
 

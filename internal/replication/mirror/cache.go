@@ -21,6 +21,9 @@ type cache struct {
 	// only.
 	origin string
 	space  *mirrorcache.Cache // nil if the size of the cache is not tracked
+
+	marks   *marks
+	private func(repository string) bool // Options.Private
 }
 
 func (s cache) name(repository string) string {
@@ -84,6 +87,9 @@ func (s cache) blob(ctx context.Context, repository string, d digest.Digest) (*i
 // A repository counts as cached if its name begins with the upstream registry's name. That includes
 // a repository that was pushed under such a name before the mirror was configured.
 func (s cache) mount(ctx context.Context, repository string, d digest.Digest) (*images.Blob, error) {
+	if err := s.markIfListed(ctx, repository); err != nil {
+		return nil, err
+	}
 	b, err := s.store.MountAny(ctx, s.name(repository), s.mountSources(), d, "")
 	if err == nil {
 		s.space.Keep(ctx, s.part(repository, d, b.Size))
@@ -108,6 +114,9 @@ func (s cache) appendUpload(ctx context.Context, repository, id string, offset i
 }
 
 func (s cache) finish(ctx context.Context, repository, id string, offset int64, r io.Reader, d digest.Digest) (*images.Blob, error) {
+	if err := s.markIfListed(ctx, repository); err != nil {
+		return nil, err
+	}
 	return s.store.Finish(ctx, s.name(repository), id, offset, r, d, "")
 }
 

@@ -31,7 +31,10 @@
 // image's manifest vouches.
 //
 // With a login, the cache fetches new content only from repositories that Options.Private allows,
-// or that an anonymous request has recently shown to be public (private.go).
+// or that an anonymous request has recently shown to be public (private.go). A repository that
+// Options.Private lists gets a stored mark before its content is cached (marks.go). A marked
+// repository that is no longer listed is unlisted. Its content is withheld until an anonymous
+// request has shown it to be public, which clears the mark (unlisted.go).
 //
 // If several repositories download the same blob, the first download is the leader. Each other one
 // confirms the blob under its own name, and then is a joiner: it relays the leader's data to its

@@ -100,8 +100,6 @@ func (m *Mirror) LimitDownloads(n int64) { m.downloadSlots = semaphore.NewWeight
 
 // ReadBlocks refreshes the cached list of blocked images.
 func (m *Mirror) ReadBlocks() {
-	m.blocks.reading.Lock() // otherwise a refresh in the background could store an older list afterwards
-	defer m.blocks.reading.Unlock()
-	fresh := &blocks{store: m.blocks.store, log: m.blocks.log}
-	m.blocks.last.Store(fresh.current(context.Background()))
+	m.blocks.recent.forget()
+	m.blocks.current(context.Background())
 }

@@ -17,13 +17,15 @@ import (
 
 // legacyCache reports whether the storage was formerly configured to cache only this mirror's
 // upstream registry, and so holds images under names without a registry prefix. If so, f.Until is
-// the time at which that configuration ended.
-func (m *Mirror) legacyCache(ctx context.Context) (f images.LegacyUpstream, ok bool) {
+// the time at which that configuration ended. The result is false if the repository's old content
+// must stay private.
+func (m *Mirror) legacyCache(ctx context.Context, repository string) (f images.LegacyUpstream, ok bool) {
 	if m.cache.origin == "" {
 		return f, false
 	}
 	f, err := m.LegacyUpstream(ctx)
-	return f, err == nil && f.Origin == remote.Origin(m.opt.URL)
+	wasProxy := err == nil && f.Origin == remote.Origin(m.opt.URL)
+	return f, wasProxy && m.checkMarkOf(ctx, repository, repository, images.ErrNameUnknown) == nil
 }
 
 // legacyManifest reuses a manifest from the time when the storage cached only this upstream
@@ -31,7 +33,7 @@ func (m *Mirror) legacyCache(ctx context.Context) (f images.LegacyUpstream, ok b
 // repository with the full name, such as docker.io/library/alpine. It returns nil if the old
 // repository does not have the manifest.
 func (m *Mirror) legacyManifest(ctx context.Context, repository string, d digest.Digest, tags ...string) *images.Manifest {
-	f, ok := m.legacyCache(ctx)
+	f, ok := m.legacyCache(ctx, repository)
 	if !ok {
 		return nil
 	}
@@ -46,7 +48,7 @@ func (m *Mirror) legacyManifest(ctx context.Context, repository string, d digest
 // copies the tag and its manifest from the old repository, such as library/alpine, to the
 // repository with the full name. It returns nil if the old repository does not have the tag.
 func (m *Mirror) legacyTag(ctx context.Context, repository, tag string) *images.Manifest {
-	f, ok := m.legacyCache(ctx)
+	f, ok := m.legacyCache(ctx, repository)
 	if !ok {
 		return nil
 	}
@@ -74,7 +76,7 @@ func (m *Mirror) legacyTag(ctx context.Context, repository, tag string) *images.
 // links the blob from its old repository, such as library/alpine, into the repository with the full
 // name. It returns nil if the old repository does not have the blob.
 func (m *Mirror) legacyBlob(ctx context.Context, repository string, d digest.Digest) *images.Blob {
-	f, ok := m.legacyCache(ctx)
+	f, ok := m.legacyCache(ctx, repository)
 	if !ok {
 		return nil
 	}
@@ -82,7 +84,7 @@ func (m *Mirror) legacyBlob(ctx context.Context, repository string, d digest.Dig
 	if err != nil || !have.Pushed.Before(f.Until) {
 		return nil
 	}
-	if m.opt.ReadOnly {
+	if m.opt.ReadOnly || m.cache.markIfListed(ctx, repository) != nil {
 		return have
 	}
 	if b, err := m.Mount(ctx, m.cache.name(repository), repository, d, ""); err == nil {

@@ -124,6 +124,9 @@ func (m *Mirror) Tags(ctx context.Context, repository, after string, n int) (pag
 	if err := errors.Join(m.blocked(ctx, repository, "", ""), m.checkNamespace(ctx, repository, images.ErrNameUnknown)); err != nil {
 		return nil, false, err
 	}
+	if err := m.checkMark(ctx, repository, images.ErrNameUnknown); err != nil {
+		return nil, false, err
+	}
 	key, limit := "tags of "+repository, newTagTimeout
 	firstCached, _, hasCached := m.cachedTags(ctx, repository, "", 1)
 	if hasCached {
@@ -177,6 +180,9 @@ func (m *Mirror) Tags(ctx context.Context, repository, after string, n int) (pag
 func (m *Mirror) Referrers(ctx context.Context, repository string, d digest.Digest, artifactType string, after digest.Digest, n int) (page []v1.Descriptor, more bool, err error) {
 	repository = m.up.Name(repository)
 	if err := errors.Join(m.blocked(ctx, repository, "", ""), m.checkNamespace(ctx, repository, images.ErrNameUnknown)); err != nil {
+		return nil, false, err
+	}
+	if err := m.checkMark(ctx, repository, images.ErrNameUnknown); err != nil {
 		return nil, false, err
 	}
 	key, limit := "referrers of "+repository+"@"+string(d), newTagTimeout

@@ -48,6 +48,8 @@ type Options struct {
 	// parameter refused is true if upstream rejected the previous credentials. If Credentials is
 	// nil, requests are anonymous.
 	Credentials func(ctx context.Context, refused bool) (user, password string, err error)
+	// TrustedRealms restricts the token servers. See remote.EndpointOptions.
+	TrustedRealms []string
 	// RootCAs, if set, is called once, and returns the CAs to trust. The default is the system's
 	// CAs.
 	RootCAs func() (*x509.CertPool, error)
@@ -98,7 +100,7 @@ type Mirror struct {
 	cache cache
 	up    *upstream
 	// anonymous is a client of the same upstream without credentials, for finding out whether a
-	// repository is public. It is nil unless both Options.Private and Options.Credentials are set.
+	// repository is public. It is nil without Options.Private.
 	anonymous *remote.Endpoint
 	counters  counters
 	delayed   *delay.Store // the stored state of delayed tags; nil without Options.Delay
@@ -155,6 +157,7 @@ func New(store *images.Store, opt Options) (*Mirror, error) {
 	}
 	endpoint := remote.EndpointOptions{URL: opt.URL, Name: opt.Name, Aliases: opt.Aliases, Credentials: opt.Credentials, Dial: opt.Dial, Lookup: opt.Lookup}
 	endpoint.Connections = opt.Connections
+	endpoint.TrustedRealms = opt.TrustedRealms
 	if opt.RootCAs != nil {
 		var err error
 		if endpoint.RootCAs, err = opt.RootCAs(); err != nil {
@@ -166,14 +169,15 @@ func New(store *images.Store, opt Options) (*Mirror, error) {
 		return nil, err
 	}
 	m := &Mirror{
-		Store: store, blocks: &blocks{store: store, log: opt.Logger}, cache: cache{store, opt.Name, opt.Space}, opt: opt,
-		up: &upstream{Endpoint: up}, knownTagTimeout: knownTagTimeout, resumeTimeout: resumeTimeout, mismatchTTL: mismatchTTL,
+		Store: store, blocks: &blocks{store: store, log: opt.Logger}, opt: opt,
+		cache: cache{store: store, origin: opt.Name, space: opt.Space, marks: &marks{images: store}, private: opt.Private},
+		up:    &upstream{Endpoint: up}, knownTagTimeout: knownTagTimeout, resumeTimeout: resumeTimeout, mismatchTTL: mismatchTTL,
 		partWait: maxPartWait, readSlots: semaphore.NewWeighted(maxConcurrentReads),
 		downloadSlots: semaphore.NewWeighted(maxDownloads), downloads: make(map[string]*download),
 		leaders: make(map[digest.Digest]*download), updates: make(map[string]*update),
 		sizeRequests: make(map[string]*sizeRequest),
 	}
-	if opt.Private != nil && opt.Credentials != nil {
+	if opt.Private != nil {
 		endpoint.Credentials = nil
 		if m.anonymous, err = remote.NewEndpoint(endpoint); err != nil {
 			return nil, err
@@ -238,6 +242,9 @@ func (m *Mirror) Manifest(ctx context.Context, repository string, d digest.Diges
 func (m *Mirror) manifest(ctx context.Context, repository string, d digest.Digest) (*images.Manifest, error) {
 	repository = m.up.Name(repository)
 	if err := m.blocked(ctx, repository, "", d); err != nil {
+		return nil, err
+	}
+	if err := m.checkMark(ctx, repository, images.ErrManifestUnknown); err != nil {
 		return nil, err
 	}
 	have, err := m.cache.manifest(ctx, repository, d)
@@ -397,6 +404,9 @@ func (m *Mirror) Blob(ctx context.Context, repository string, d digest.Digest) (
 func (m *Mirror) blob(ctx context.Context, repository string, d digest.Digest) (*images.Blob, error) {
 	repository = m.up.Name(repository)
 	if err := m.blocked(ctx, repository, "", d); err != nil {
+		return nil, err
+	}
+	if err := m.checkMark(ctx, repository, images.ErrBlobUnknown); err != nil {
 		return nil, err
 	}
 	have, err := m.cache.blob(ctx, repository, d)

@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,9 +21,14 @@ const publicTTL = 10 * time.Minute
 // caller passes a "not found" error as unknown. checkPublic wraps that error, so that the
 // repository appears not to exist.
 func (m *Mirror) checkPublic(ctx context.Context, repository string, unknown error) error {
-	if m.anonymous == nil || m.opt.Private(repository) {
+	if m.opt.Credentials == nil || m.opt.Private == nil || m.opt.Private(repository) {
 		return nil
 	}
+	return m.checkAnonymously(ctx, repository, unknown)
+}
+
+// checkAnonymously fails unless upstream has recently shown a repository to an anonymous client.
+func (m *Mirror) checkAnonymously(ctx context.Context, repository string, unknown error) error {
 	if _, ok := m.public.Get(repository); ok {
 		return nil
 	}
@@ -35,13 +41,13 @@ func (m *Mirror) checkPublic(ctx context.Context, repository string, unknown err
 		m.public.Put(repository, struct{}{}, publicTTL)
 		return nil
 	case errors.Is(err, remote.ErrNotFound), errors.As(err, &refused) && refused.IsDenied():
-		return fmt.Errorf("%s: %w: it is not public in %s (see \"private\" in mirror.registries)", repository, unknown, m.opt.Name)
+		return fmt.Errorf("%s: %w: it is not public in %s (see \"private\" in the cache's configuration)", repository, unknown, cmp.Or(m.opt.Name, "the upstream registry"))
 	}
 	return err
 }
 
 // errTurnedPrivate means that upstream now requires a login for the repository of a cached tag.
-var errTurnedPrivate = errors.New(`the repository is no longer public (see "private" in mirror.registries)`)
+var errTurnedPrivate = errors.New(`the repository is no longer public (see "private" in the cache's configuration)`)
 
 // checkStillPublic is checkPublic for a cached tag that has moved upstream. Every error is a
 // *remote.Error that concerns only this tag, so the tag keeps its cached image. The anonymous

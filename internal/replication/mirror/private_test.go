@@ -25,8 +25,10 @@ import (
 type loginWorld struct {
 	upstream     *origin
 	cache        *testMirror
-	anonymous    atomic.Int32 // the status for anonymous requests, or 0 while the repository is public
-	hidesDigests atomic.Bool  // upstream refuses HEAD requests
+	anonymous    atomic.Int32  // the status for anonymous requests, or 0 while the repository is public
+	hidesDigests atomic.Bool   // upstream refuses HEAD requests
+	store        *images.Store // the storage of the cache
+	options      mirror.Options
 }
 
 const loginRepository = "upstream.example/app"
@@ -35,12 +37,26 @@ func newLoginWorld(t *testing.T, delay time.Duration) *loginWorld {
 	store, _ := newStore(t, images.Options{})
 	w := &loginWorld{upstream: newHandler(store)}
 	w.upstream.setFault(w.intercept)
-	w.cache = startCache(t, mirror.Options{
+	w.options = mirror.Options{
 		Name: "upstream.example", URL: "http://127.0.0.1:1", Dial: serveInMemory(t, w.upstream).dial,
 		Credentials: func(context.Context, bool) (string, string, error) { return "cache", "s3cr3t", nil },
 		Private:     func(string) bool { return false }, Delay: delay, FollowDeletions: true,
-	})
+	}
+	w.cache = startCache(t, w.options)
+	w.store = w.cache.Store
 	return w
+}
+
+// restart replaces the cache with one on the same storage, which lists all repositories as private
+// or none.
+func (w *loginWorld) restart(t *testing.T, isListed bool) {
+	w.cache.Close()
+	w.options.Private = func(string) bool { return isListed }
+	groups := w.cache.groups
+	w.cache = startCacheOn(t, w.store, w.options)
+	w.cache.groups = groups
+	w.cache.StartMarking()
+	synctest.Wait()
 }
 
 func (w *loginWorld) intercept(out http.ResponseWriter, r *http.Request) bool {
@@ -90,6 +106,9 @@ func TestTagKeepsItsImageUnlessItsRepositoryIsStillPublic(t *testing.T) {
 
 // A repository turns private and public again, while its tags move. No client gets an image that
 // was pushed more than ten minutes after it was last public, and a cached tag is always served.
+//
+// The cache also restarts with the repository listed as private, or no longer listed. It then
+// serves nothing until a pull has found the repository public.
 func TestPrivacyModel(t *testing.T) {
 	longtest.SkipConcurrent(t)
 	seedtest.Run(t, "seed ", 0, 20, func(t *testing.T, seed uint64) {
@@ -108,12 +127,21 @@ func playPrivacy(t *testing.T, random *rand.Rand) {
 		pushedAt[d] = time.Now()
 	}
 	var lastPublic time.Time
+	var isListed, isMarked, wasPulledInPublic bool
 	pull := func(reference string) (isServed bool) {
+		wasPulledInPublic = wasPulledInPublic || (w.anonymous.Load() == 0 && !isListed)
 		a := w.cache.do("GET", loginRepository+"/manifests/"+reference)
 		require.NoError(t, a.err)
 		isExposed := w.anonymous.Load() == 0 || pushedAt[digest.FromBytes(a.body)].Sub(lastPublic) <= 10*time.Minute
-		require.True(t, a.StatusCode != http.StatusOK || isExposed, "a private image was served")
-		return a.StatusCode == http.StatusOK
+		if a.StatusCode != http.StatusOK {
+			return false
+		}
+		if !isListed {
+			require.True(t, isExposed, "a private image was served")
+			require.True(t, !isMarked || wasPulledInPublic, "an unlisted image was served")
+			isMarked = false
+		}
+		return true
 	}
 	push("cached")
 	w.cache.pullImage(loginRepository, "cached")
@@ -122,7 +150,7 @@ func playPrivacy(t *testing.T, random *rand.Rand) {
 		if w.anonymous.Load() == 0 {
 			lastPublic = time.Now()
 		}
-		switch random.IntN(10) {
+		switch random.IntN(11) {
 		case 0:
 			w.anonymous.Store([]int32{0, 401, 401, 403, 404, 429, 500, 504}[random.IntN(8)])
 		case 1, 2:
@@ -134,8 +162,16 @@ func playPrivacy(t *testing.T, random *rand.Rand) {
 			pull(fmt.Sprint("v", len(digests)-1))
 		case 6:
 			pull(digests[random.IntN(len(digests))].String())
+		case 7:
+			isListed = random.IntN(3) == 0
+			if isListed {
+				isMarked = true
+				wasPulledInPublic = false
+			}
+			w.restart(t, isListed)
 		default:
-			require.True(t, pull("cached"), "a cached tag was lost")
+			isWithheld := isMarked && !isListed
+			require.True(t, pull("cached") || isWithheld, "a cached tag was lost")
 		}
 	}
 }

@@ -33,6 +33,7 @@ type Registries struct {
 	SuggestPrefix bool
 
 	mirrors []*mirrored
+	marks   *marks
 	own     []string // the host names of this registry
 }
 
@@ -51,7 +52,7 @@ func (m *mirrored) has(repository string) bool {
 // NewRegistries returns a Store that caches the listed registries. ownHosts are the host names of
 // this registry itself.
 func NewRegistries(store *images.Store, list []Registry, ownHosts ...string) (*Registries, error) {
-	r := &Registries{Store: store}
+	r := &Registries{Store: store, marks: &marks{images: store}}
 	shared := &blocks{store: store, log: slog.New(slog.DiscardHandler)}
 	for _, name := range ownHosts {
 		r.own = append(r.own, remote.HostName(name, "https"))
@@ -66,6 +67,7 @@ func NewRegistries(store *images.Store, list []Registry, ownHosts ...string) (*R
 			one.Has = func(string) bool { return true }
 		}
 		shared.log, m.blocks = m.opt.Logger, shared
+		m.cache.marks = r.marks
 		r.mirrors = append(r.mirrors, &mirrored{m, one.Has})
 	}
 	return r, nil
@@ -86,16 +88,21 @@ type requestedRegistry struct{}
 // served here. The value of ns is only compared with known names, and is never used as an address
 // to connect to.
 func (r *Registries) Namespace(ctx context.Context, ns string) (context.Context, bool) {
-	host := remote.HostName(ns, "https")
-	if slices.Contains(r.own, host) {
+	if r.IsOwnHost(ns) {
 		return ctx, true
 	}
+	host := remote.HostName(ns, "https")
 	for _, m := range r.mirrors {
 		if slices.Contains(m.up.Names, host) || remote.HostName(m.opt.Name, "https") == host {
 			return context.WithValue(ctx, requestedRegistry{}, m), true
 		}
 	}
 	return context.WithValue(ctx, otherRegistry{}, ns), false
+}
+
+// IsOwnHost implements api.Renamer.
+func (r *Registries) IsOwnHost(ns string) bool {
+	return slices.Contains(r.own, remote.HostName(ns, "https"))
 }
 
 // CheckNamespace implements api.Proxy.
@@ -146,17 +153,22 @@ func (r *Registries) find(ctx context.Context, repository string) (*mirrored, st
 // and the repository's name upstream. For any other repository, it returns a nil mirror and the
 // name in the storage.
 //
-// source fails if the client's ns query parameter named a registry that is not mirrored. The caller
-// passes a suitable "not found" error as unknown, and source wraps that error.
+// source fails if the client's ns query parameter named a registry that is not mirrored, or if a
+// marked repository is no longer mirrored. The caller passes a suitable "not found" error as
+// unknown, and source wraps that error.
 func (r *Registries) source(ctx context.Context, repository string, unknown error) (m *mirrored, name string, err error) {
 	if err := r.CheckNamespace(ctx, repository, false, unknown); err != nil {
 		return nil, "", err
 	}
 	m, name = r.find(ctx, repository)
-	if m == nil || !m.has(name) {
-		return nil, r.FullName(ctx, repository), nil
+	if m != nil && m.has(name) {
+		return m, name, nil
 	}
-	return m, name, nil
+	name = r.FullName(ctx, repository)
+	if r.marks.has(ctx, name) {
+		return nil, "", fmt.Errorf("%s: %w here: it may be private, and is no longer mirrored", repository, unknown)
+	}
+	return nil, name, nil
 }
 
 // explain adds the reason to a "not found" error if the repository belongs to a mirrored registry,
@@ -272,6 +284,9 @@ func (r *Registries) refuseMirrored(ctx context.Context, repository string) erro
 	if m, _ := r.find(ctx, repository); m != nil {
 		return &images.PolicyError{Rule: "mirror", Message: fmt.Sprintf("%s has the name of the mirrored registry %s: push under another name", repository, m.opt.Name)}
 	}
+	if r.marks.has(ctx, repository) { // Nobody could pull the pushed image.
+		return &images.PolicyError{Rule: "mirror", Message: repository + " was cached from a private repository: push under another name"}
+	}
 	return nil
 }
 
@@ -321,14 +336,15 @@ func (r *Registries) Finish(ctx context.Context, repository, id string, offset i
 
 // Mount links a blob into a repository. from names the source repository; if it is "", any
 // repository can be the source. Mount fails if the target's name begins with the name of a mirrored
-// registry, or if an operator has blocked the blob in the source.
+// registry, if an operator has blocked the blob in the source, or if the source is withheld.
 func (r *Registries) Mount(ctx context.Context, repository, from string, d digest.Digest, by string) (*images.Blob, error) {
 	if err := r.refuseMirrored(ctx, repository); err != nil {
 		return nil, err
 	}
 	allowed := func(from string) bool {
 		m, name := r.find(ctx, from)
-		return m == nil || m.blocked(ctx, m.up.Name(name), "", d) == nil
+		isBlocked := m != nil && m.blocked(ctx, m.up.Name(name), "", d) != nil
+		return !isBlocked && !r.Withholds(ctx, from)
 	}
 	if from == "" {
 		return r.MountAny(ctx, repository, allowed, d, by)

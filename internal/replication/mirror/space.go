@@ -22,6 +22,9 @@ func (s cache) part(repository string, d digest.Digest, size int64) mirrorcache.
 
 // putManifest stores a manifest if there is space for it.
 func (s cache) putManifest(ctx context.Context, repository string, put images.PutManifest) (*images.Manifest, error) {
+	if err := s.markIfListed(ctx, repository); err != nil {
+		return nil, err
+	}
 	put.Origin = s.origin
 	part := s.part(repository, put.Digest, int64(len(put.Content)))
 	part.Manifest = true

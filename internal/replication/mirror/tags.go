@@ -39,6 +39,9 @@ func (m *Mirror) tagged(ctx context.Context, repository, tag string) (*images.Ma
 	if err := m.checkNamespace(ctx, repository+":"+tag, images.ErrManifestUnknown); err != nil {
 		return nil, err
 	}
+	if err := m.checkMark(ctx, repository, images.ErrManifestUnknown); err != nil {
+		return nil, err
+	}
 	key, limit := repository+":"+tag, newTagTimeout
 	last := m.lastComparison(key)
 	have, err := m.cache.tagged(ctx, repository, tag)
@@ -164,7 +167,7 @@ func (m *Mirror) compare(ctx context.Context, repository, tag string) (resolved,
 	switch {
 	case errors.Is(failed, errVanished): // noteVanished has logged it.
 	case errors.Is(failed, errTurnedPrivate):
-		m.warnDaily(`a repository is no longer public; keeping the cached image of a tag (see "private" in mirror.registries)`, repository, tag)
+		m.warnDaily(`a repository is no longer public; keeping the cached image of a tag (see "private" in the cache's configuration)`, repository, tag)
 	default:
 		m.opt.Logger.Warn("cannot compare a tag with the upstream registry; serving the cached image", "repository", repository, "tag", tag, "error", failed)
 	}

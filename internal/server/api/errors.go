@@ -222,6 +222,9 @@ func (c *call) refused(err error) error {
 	case http.StatusTooManyRequests:
 		p.status, p.items[0].Code = r.Status, codeTooManyRequests
 	}
+	if p.status == http.StatusUnauthorized && c.withholdsChallenge() {
+		return c.insteadOfChallenge()
+	}
 	if p.items[0].Message == "" {
 		p.items[0].Message = "authentication is required"
 	}

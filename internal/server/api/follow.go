@@ -48,6 +48,9 @@ func (c *call) summary() error {
 // inventory sends a follower the tags and referrers of a repository. If the query names a tag, it
 // sends only the state of that tag.
 func (c *call) inventory() (err error) {
+	if c.isWithheld(c.route.name) {
+		return images.ErrNameUnknown
+	}
 	var response any
 	if c.query.Has("tag") {
 		response, err = c.h.opt.Followable.TagState(c.r.Context(), c.route.name, c.query.Get("tag"))

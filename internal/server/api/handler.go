@@ -167,6 +167,7 @@ func (c *call) serve() (err error) {
 	if err := c.authorize(); err != nil {
 		return err
 	}
+	c.hideWithheld()
 	c.requestedName = c.route.name
 	c.route.name = c.fullName(c.route.name)
 	if err := c.reference(); err != nil {

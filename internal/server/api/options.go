@@ -66,6 +66,13 @@ type Options struct {
 	// may store the repository's content. Public must be set if Authorize is set. By default, every
 	// repository is public.
 	Public func(repository string) bool
+	// Withholds reports whether a Proxy hides a stored repository, which lists must then omit. It
+	// may be nil.
+	Withholds func(ctx context.Context, repository string) bool
+	// ChallengeWithheld, if not nil, makes a Proxy answer 404 instead of 401 if a request names
+	// another registry in the query parameter ns, and has no credentials. It is called for each
+	// such request.
+	ChallengeWithheld func()
 	// PullsUnknown is true if the registry cannot tell which repositories a user may pull, because
 	// an external token server decides that. The summary of repositories that is sent to follower
 	// registries then omits all fingerprints (content hashes). Otherwise a follower could get the

@@ -59,6 +59,8 @@ type Renamer interface {
 	// FullName returns the stored name of a repository. ctx must be the context that Namespace
 	// returned.
 	FullName(ctx context.Context, repository string) string
+	// IsOwnHost reports whether the query parameter ns names this registry itself.
+	IsOwnHost(ns string) bool
 	// HasUpstream reports whether a repository is fetched from another registry. ctx is as above.
 	HasUpstream(ctx context.Context, repository string) bool
 }

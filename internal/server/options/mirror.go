@@ -22,11 +22,12 @@ import (
 )
 
 // Proxy converts the proxy section to the options of package mirror.
-func Proxy(c *config.Config, log *slog.Logger) mirror.Options {
+func Proxy(s *config.Settings, log *slog.Logger) mirror.Options {
+	c := s.Config
 	p := c.Proxy
 	opt := mirror.Options{
 		URL: p.RemoteURL, Aliases: p.Aliases, CheckInterval: p.CheckEvery(), FollowDeletions: p.FollowDeletions,
-		Connections: p.Connections, ReadOnly: ReadOnly(c), Logger: log,
+		Connections: p.Connections, Private: s.ProxyPrivate().Match, TrustedRealms: p.TrustedRealms, ReadOnly: ReadOnly(c), Logger: log,
 	}
 	opt.Credentials, opt.RootCAs = proxyLogin(c).credentials(), proxyLogin(c).rootCAs
 	return opt

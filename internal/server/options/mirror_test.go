@@ -63,7 +63,7 @@ func TestCacheTrustsConfiguredCA(t *testing.T) {
 		c := &config.Config{Proxy: config.Proxy{RemoteURL: upstream.URL, CA: ca}}
 		c.Mirror.Registries = []config.MirroredRegistry{{Name: "example.com", URL: upstream.URL, CA: ca}}
 		require.NoError(t, CheckCAs(c))
-		for _, opt := range []mirror.Options{Proxy(c, log), MirroredRegistries(c, nil, log)[0].Options} {
+		for _, opt := range []mirror.Options{Proxy(&config.Settings{Config: c}, log), MirroredRegistries(c, nil, log)[0].Options} {
 			m, err := mirror.New(imagestest.NewStore(t, imagestest.NewMemStore(1), db.Options{}), opt)
 			require.NoError(t, err)
 			t.Cleanup(m.Close)
@@ -83,7 +83,7 @@ func TestConnectionsReachEachUpstream(t *testing.T) {
 		Follow: []config.FollowedRegistry{{Connections: 3}},
 	}
 	log := slog.New(slog.DiscardHandler)
-	require.Equal(t, 1, Proxy(c, log).Connections)
+	require.Equal(t, 1, Proxy(&config.Settings{Config: c}, log).Connections)
 	require.Equal(t, 2, MirroredRegistries(c, nil, log)[0].Connections)
 	followers, err := Follow(c, log)
 	require.NoError(t, err)

@@ -18,7 +18,7 @@ import (
 func OpenMirror(s *config.Settings, store *images.Store, log *slog.Logger) (mirror.Cache, error) {
 	switch c := s.Config; {
 	case c.Proxy.RemoteURL != "":
-		return mirror.New(store, Proxy(c, log))
+		return mirror.New(store, Proxy(s, log))
 	case len(c.Mirror.Registries) > 0:
 		space := mirrorcache.New(store, Cache(c))
 		return mirror.NewRegistries(store, MirroredRegistries(c, space, log))
@@ -36,7 +36,7 @@ func FullName(s *config.Settings, repository string) (name string, mirrored bool
 	discard := slog.New(slog.DiscardHandler)
 	switch c := s.Config; {
 	case c.Proxy.RemoteURL != "":
-		if m, err := mirror.New(nil, Proxy(c, discard)); err == nil {
+		if m, err := mirror.New(nil, Proxy(s, discard)); err == nil {
 			defer m.Close()
 			name, err = m.Mirrored(repository)
 			return name, err == nil

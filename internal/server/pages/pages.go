@@ -62,6 +62,9 @@ func New(h *registry.Registry, gatedAPI http.Handler, state *ready.Readiness, m 
 	opt.CachePage = web.CacheOptions{
 		Upstreams: h.Settings.Config.Mirror.Registries, Only: h.Settings.Config.Mirror.Only, Counters: h.MirrorStats, IsEncrypted: logins.IsEncrypted,
 	}
+	if h.HidesCached != nil {
+		opt.Sessions = cacheSessions{logins, h.HidesCached}
+	}
 	if h.Mirrors != nil {
 		opt.CachePage.Losses = h.Mirrors.Losses
 	}

@@ -30,15 +30,18 @@ func (h *Registry) MirrorOperator() mirroradmin.Operator {
 
 // openMirror returns the store that the API serves: the image store itself, or a pull-through cache
 // on top of it.
-func (h *Registry) openMirror(c *config.Config, parts Parts, opened *backend.Storage, log *slog.Logger) (api.ImageStore, error) {
+func (h *Registry) openMirror(s *config.Settings, parts Parts, opened *backend.Storage, log *slog.Logger) (api.ImageStore, error) {
+	c := s.Config
 	if c.Proxy.RemoteURL != "" {
-		opt := options.Proxy(c, log)
+		opt := options.Proxy(s, log)
 		opt.Machine = opened.Machine()
 		m, err := mirror.New(h.Images, opt)
 		if err != nil {
 			return nil, err
 		}
+		m.StartMarking()
 		h.Proxy = m
+		h.HidesCached = m.Withholds
 		h.MirrorStats, h.closers = m.Stats, append(h.closers, m.Close)
 		return m, nil
 	}
@@ -65,7 +68,9 @@ func (h *Registry) openMirror(c *config.Config, parts Parts, opened *backend.Sto
 		return nil, fmt.Errorf("mirror.registries: %w", err)
 	}
 	m.SuggestPrefix = c.Mirror.Only
+	m.StartMarking()
 	h.Mirrors = m
+	h.HidesCached = m.Withholds
 	h.MirrorStats, h.closers = m.Stats, append(h.closers, m.Close, h.Cache.Start())
 	if c.Mirror.HasDelay() {
 		h.Waiting = m.Waiting

@@ -57,6 +57,10 @@ type Registry struct {
 	// mirror section. It is nil if that section lists none.
 	Mirrors *mirror.Registries
 	Proxy   *mirror.Mirror // the pull-through cache of the proxy section; nil without one
+	// HidesCached reports whether the cache withholds a repository that may be private. It is nil
+	// without a cache.
+	HidesCached func(ctx context.Context, repository string) bool
+	Challenges  WithheldChallenges
 	// Cache limits the disk space that mirrored images use. It is nil if the configuration's mirror
 	// section lists no registries, or if the registry is read-only.
 	Cache *mirrorcache.Cache
@@ -115,7 +119,7 @@ func New(ctx context.Context, s *config.Settings, parts Parts, opened *backend.S
 	h.TeamRetention = teamretention.New(h.Images, h.Tokens.Teams(), h.Writes.WhyDisabled)
 	h.Collector = gc.New(h.Images, h.collectOptions(parts))
 	h.Tokens.PauseCleanupWhile(h.Collector.Clock().IsPaused)
-	served, err := h.openMirror(s.Config, parts, opened, log)
+	served, err := h.openMirror(s, parts, opened, log)
 	if err != nil {
 		return nil, err
 	}
@@ -170,6 +174,8 @@ func (h *Registry) apiOptions(s *config.Settings, parts Parts, log *slog.Logger)
 		StallTimeout:      s.Storage.StallTimeout,
 		Authorize:         login.Authorize(h.Authorizer),
 		Public:            login.IsPublic(h.Authorizer),
+		Withholds:         h.HidesCached,
+		ChallengeWithheld: h.Challenges.counter(s),
 		PullsUnknown:      c.Auth.Token != nil,
 		Followable:        h.Images,
 		Deltas:            c.HTTP.Deltas,
@@ -227,6 +233,7 @@ func (h *Registry) SetRules(s *config.Settings, log *slog.Logger) error {
 		return s.InFile(err)
 	}
 	rules := s.Policy
+	h.Settings.ProtectPrivate(rules) // The cache keeps the settings of the start.
 	if h.Authorizer != nil || rules.Access != nil {
 		if err := h.Authorizer.SetRules(rules.Access); err != nil {
 			return err

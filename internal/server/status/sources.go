@@ -24,6 +24,7 @@ func (m *Monitor) problemSources() []problem.Source {
 		{Name: "the recent crashes", Check: m.crashProblems},
 		{Name: "the CAs of clients", Check: m.newClientCACheck()},
 		{Name: "the upstream registries", Check: m.upstreamProblems, Interval: 30 * time.Second},
+		{Name: "the logins of the cache's clients", Check: m.registry.Challenges.Notices},
 		{Name: "the space of the cache", Check: m.registry.Cache.Notices},
 		{Name: "the sources of followers", Check: m.stalledSourceProblems},
 		{Name: "the bucket", Check: m.stalledBucketProblems, Shared: true, Interval: time.Minute},

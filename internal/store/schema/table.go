@@ -50,6 +50,11 @@ var table = []*List{
 		Loss:   "a delayed tag whose entries are lost counts as new, unless it is cached",
 	},
 	{
+		Prefix: "private:", Tolerated: true,
+		Effect: "the cache serves only the repositories that are listed as private, or that upstream shows to be public",
+		Loss:   "a private repository that is no longer listed can be pulled again if its mark is lost, so delete such repositories",
+	},
+	{
 		Prefix: "scans:", Scope: Repository, Tolerated: true,
 		Effect: "some images may be shown as unscanned",
 		Loss:   "an image whose entry is lost must be scanned again",
