@@ -69,6 +69,7 @@ type promise struct{ newest, pushed, pulled, bytes time.Duration }
 
 var (
 	asNew       = promise{0, rulePeriod, rulePeriod, budgetWait}
+	asDated     = promise{restorePeriod, rulePeriod, rulePeriod, budgetWait}
 	asRestored  = promise{restorePeriod, restorePeriod, restorePeriod, restorePeriod}
 	asReturning = promise{restorePeriod, rulePeriod, rulePeriod, restorePeriod}
 )
@@ -168,10 +169,12 @@ func fromBucket(source importer.Source) newImporter {
 	}
 }
 
+const undatedSource = "OCI layouts"
+
 var importSources = map[string]func(*testing.T, *origin) newImporter{
 	"an export":            func(t *testing.T, o *origin) newImporter { return fromFiles(t, o.exported()) },
 	"Distribution's files": func(t *testing.T, o *origin) newImporter { return fromFiles(t, o.volume()) },
-	"OCI layouts": func(t *testing.T, o *origin) newImporter {
+	undatedSource: func(t *testing.T, o *origin) newImporter {
 		dir := o.exported()
 		require.NoError(t, os.Remove(filepath.Join(dir, statefile.Name)))
 		return fromFiles(t, dir)
@@ -195,8 +198,10 @@ var importSources = map[string]func(*testing.T, *origin) newImporter{
 	"Distribution's bucket": func(t *testing.T, o *origin) newImporter {
 		fake := s3test.NewServer(t)
 		client := fake.Client(t)
-		o.asDistribution(func(path string, content []byte, _ time.Time) {
-			fake.Advance(time.Second)
+		o.asDistribution(func(path string, content []byte, modified time.Time) {
+			age := time.Since(modified)
+			fake.Advance(-age)
+			defer fake.Advance(age)
 			require.NoError(t, client.Put(t.Context(), strings.TrimPrefix(path, "/"), content))
 		})
 		source, err := distfs.OpenBucket(t.Context(), client)
@@ -243,7 +248,7 @@ func (r *ruled) apply(dry bool) map[string]gc.Expired {
 	return all
 }
 
-// importTwice runs a dry run and then the import, which must name the same expiring tags.
+// importTwice runs a dry run and then the import, which must name the same displaced tags.
 func (r *ruled) importTwice(start newImporter) *importer.Report {
 	opt := importer.Options{DryRun: true, Retention: r.store.Rules(), TeamRetention: []*gc.TeamRules{r.team}}
 	dry, err := start(r.store, opt).Run(r.t.Context())
@@ -251,8 +256,8 @@ func (r *ruled) importTwice(start newImporter) *importer.Report {
 	opt.DryRun = false
 	report, err := start(r.store, opt).Run(r.t.Context())
 	require.NoError(r.t, err)
-	require.Empty(r.t, report.Problems)
-	require.Equal(r.t, report.Expiring, dry.Expiring)
+	require.Equal(r.t, report.Problems, dry.Problems)
+	require.Equal(r.t, report.Displaced, dry.Displaced)
 	require.Subset(r.t, dry.Notes, report.Notes)
 	return report
 }
@@ -338,7 +343,7 @@ var otherWays = map[string]way{
 		return r
 	}},
 	"a recovery": {arrive: func(_ *testing.T, o *origin) *ruled { return withRules(o.recovered()) }},
-	"a volume's takeover": {promise: promise{restorePeriod, rulePeriod, rulePeriod, budgetWait}, arrive: func(t *testing.T, o *origin) *ruled {
+	"a volume's takeover": {promise: asDated, arrive: func(t *testing.T, o *origin) *ruled {
 		r := withRules(startSite(t, accessRules))
 		volume := &compat.Volume{Root: o.volume(), Data: t.TempDir()}
 		target := compat.Target{Images: r.store, Free: func() int64 { return math.MaxInt64 }, Progress: func(string) {}, Log: slog.New(slog.DiscardHandler)}
@@ -350,12 +355,16 @@ var otherWays = map[string]way{
 func allWays() map[string]way {
 	ways := maps.Clone(otherWays)
 	for name, prepare := range importSources {
-		ways["a first import from "+name] = way{promise: asNew, arrive: func(t *testing.T, o *origin) *ruled {
+		first, again := asDated, asDated
+		if name == undatedSource {
+			first, again = asNew, asReturning
+		}
+		ways["a first import from "+name] = way{promise: first, arrive: func(t *testing.T, o *origin) *ruled {
 			r := withRules(startSite(t, accessRules))
-			require.Empty(t, r.importTwice(prepare(t, o)).Warnings)
+			require.Empty(t, r.importTwice(prepare(t, o)).Problems)
 			return r
 		}}
-		ways["a return from "+name] = way{promise: asReturning, arrive: func(t *testing.T, o *origin) *ruled {
+		ways["a return from "+name] = way{promise: again, arrive: func(t *testing.T, o *origin) *ruled {
 			start := prepare(t, o)
 			r := withRules(o.site)
 			if name == "a running registry" { // The source must keep its tags.
@@ -366,7 +375,7 @@ func allWays() map[string]way {
 			require.NotEmpty(t, r.apply(false))
 			report := r.importTwice(start)
 			require.Contains(t, report.Notes, "newest: a retention rule had deleted c, d; such tags return with their earlier rank, so a rule may delete them again")
-			require.Empty(t, report.Warnings)
+			require.Empty(t, report.Problems)
 			return r
 		}}
 	}
@@ -421,21 +430,27 @@ func (w way) check(r *ruled) {
 	}
 }
 
-// A recovery forgets which tags have expired, so they arrive as new, and the import must warn.
-func TestImportAfterRecoveryWarns(t *testing.T) {
+// A recovery forgets which tags have expired, so only their push times keep them from ranking first.
+func TestImportAfterRecoveryCostsNoRelease(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	clocktest.Test(t, func(t *testing.T) {
 		o := newOrigin(t)
-		start := fromFiles(t, o.exported())
+		dated, undated := fromFiles(t, o.exported()), importSources[undatedSource](t, o)
 		require.NotEmpty(t, withRules(o.site).apply(false))
 		machines{o.site}.wait(t, 2, day)
 		r := withRules(o.recovered())
-		report := r.importTwice(start)
-		require.Equal(t, []string{"bytes:b", "bytes:a", "newest:b", "newest:a", "newestimages:b", "newestimages:a"}, report.Expiring)
-		require.Len(t, report.Warnings, 2)
-		require.Contains(t, report.Warnings[0], "would then delete "+strings.Join(report.Expiring, ", "))
-		require.Contains(t, report.Warnings[1], "a team's own rules may delete further tags in "+teamApp)
-		require.ElementsMatch(t, append(report.Expiring, teamApp+":a", teamApp+":b"), slices.Collect(maps.Keys(r.apply(false))))
+		var newest []string
+		for _, repository := range []string{"bytes", "newest", "newestimages", teamApp} {
+			newest = append(newest, repository+":a", repository+":b")
+		}
+		require.Equal(t, newest, r.importTwice(undated).Displaced)
+		require.Empty(t, r.importTwice(dated).Problems)
+		machines{r.site}.wait(t, 3, day)
+		deleted := r.apply(false)
+		require.Contains(t, deleted, "bytes:c")
+		for _, name := range newest {
+			require.NotContains(t, deleted, name)
+		}
 	})
 }

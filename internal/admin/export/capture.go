@@ -188,7 +188,9 @@ func (c *capture) repository(ctx context.Context, name string) error {
 			tags = append(tags, tag{t.Name, t.States[0], t.Pushed})
 			c.sawTag(t.States[0].Set)
 		}
-		return c.state.Write(statefile.Line{Tag: &statefile.Tag{Repository: name, Name: t.Name, States: t.States, Immutable: t.Decided}})
+		line := &statefile.Tag{Repository: name, Name: t.Name, States: t.States, Immutable: t.Decided}
+		line.Pushed = t.Pushed.UTC()
+		return c.state.Write(statefile.Line{Tag: line})
 	})
 	if err != nil {
 		return err

@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"runtime/debug"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -114,21 +113,21 @@ func deletedInAWeek(r *imagestest.Registry) (deleted []string) {
 	return deleted
 }
 
-func TestDryRunNamesWhatAnImportCosts(t *testing.T) {
+func TestImportCostsOnlyTheNamedTagsAndOnlyWithConsent(t *testing.T) {
 	longtest.Skip(t)
 	var costly, pessimistic int
 	for seed := range seedtest.Range(t, 0, 40) {
 		source := randomSource(t, seed)
 		with, existing := randomHistory(t, seed)
 		without, _ := randomHistory(t, seed)
-		opt := importer.Options{Retention: with.Rules(), Overwrite: seed%2 == 0, DryRun: true}
+		opt := importer.Options{Retention: with.Rules(), Overwrite: seed%2 == 0, DryRun: true, Displace: true}
 		dry := runImport(t, source, with.Store, opt)
 		opt.DryRun = false
 		runImport(t, source, with.Store, opt)
 
 		deleted := deletedInAWeek(with)
 		deletedAnyway := deletedInAWeek(without)
-		cost := slices.DeleteFunc(existing, func(name string) bool {
+		cost := slices.DeleteFunc(slices.Clone(existing), func(name string) bool {
 			return !slices.Contains(deleted, name) || slices.Contains(deletedAnyway, name)
 		})
 		rules := with.Rules().Retention
@@ -142,7 +141,16 @@ func TestDryRunNamesWhatAnImportCosts(t *testing.T) {
 		}
 		if len(cost) > 0 {
 			costly++
-			require.Contains(t, strings.Join(dry.Warnings, "\n"), strings.Join(dry.Displaced, ", "))
+		}
+
+		// Without consent, the import costs nothing.
+		careful, _ := randomHistory(t, seed)
+		opt.Displace = false
+		report := runImport(t, source, careful.Store, opt)
+		require.Equal(t, dry.Displaced, report.Displaced)
+		require.Equal(t, len(dry.Displaced) > 0, report.ProblemCount > 0)
+		for _, name := range deletedInAWeek(careful) {
+			require.True(t, !slices.Contains(existing, name) || slices.Contains(deletedAnyway, name), "%s, rules: %+v", name, rules)
 		}
 	}
 	if seedtest.IsDefault() {
@@ -155,11 +163,42 @@ func TestDryRunNamesTagsThatLoseTheirRank(t *testing.T) {
 	r := newRetained(t, policy.Retention{Newest: 2, Pulled: 10 * imagestest.Day})
 	r.release("v0", "v3", "v4")
 	dry := runImport(t, sourceOf(t, "v1"), r.Store, importer.Options{Retention: r.Rules(), DryRun: true})
-	require.Empty(t, dry.Expiring)
 	require.Equal(t, []string{"app:v3"}, dry.Displaced, "v0 expires without the import too")
 }
 
-func TestImportIntoANewRepositoryWarnsOfItsBudget(t *testing.T) {
+func TestImportSkipsOnlyTheRepositoriesThatWouldDisplaceTags(t *testing.T) {
+	r := newRetained(t, policy.Retention{Newest: 2})
+	r.release("v3", "v4")
+	dir := t.TempDir()
+	for _, repository := range []string{"app", "other"} {
+		l := newLayout(t, filepath.Join(dir, repository))
+		l.manifest(image(l.blob("{}"), l.blob("old")), digest.SHA256, "v1")
+	}
+	before := contentsOf(t, r.Store)
+	opt := importer.Options{Retention: r.Rules(), Repositories: []string{"app"}}
+	report := runImport(t, openSource(t, dir), r.Store, opt)
+	require.Len(t, report.Problems, 1)
+	require.Contains(t, report.Problems[0].Reason, "would delete app:v3; change the retention rules, or accept the loss with --yes")
+	require.Equal(t, before, contentsOf(t, r.Store))
+
+	opt.Repositories = nil
+	require.Equal(t, 1, runImport(t, openSource(t, dir), r.Store, opt).Total.Tags, "the other repository")
+	opt.Displace = true
+	require.Empty(t, runImport(t, openSource(t, dir), r.Store, opt).Problems)
+	require.Equal(t, []string{"v3"}, r.Retain())
+}
+
+func TestUndatedTagsOfImportsAreProtectedOnlyAfterAPush(t *testing.T) {
+	r := newRetained(t, policy.Retention{Newest: 1})
+	opt := importer.Options{Retention: r.Rules()}
+	r.importTags("v1")
+	require.Empty(t, runImport(t, sourceOf(t, "v2"), r.Store, opt).Problems)
+	r.Advance(time.Minute)
+	r.release("v2")
+	require.Equal(t, []string{"app:v2"}, runImport(t, sourceOf(t, "v3"), r.Store, opt).Displaced)
+}
+
+func TestImportIntoANewRepositoryRespectsItsBudget(t *testing.T) {
 	r := newRetained(t, policy.Retention{Bytes: 25_000})
 	r.Rules().Retention[0].Repositories = policy.Patterns{"*"}
 	other := pusher{t, r.Store, "other"}
@@ -167,8 +206,10 @@ func TestImportIntoANewRepositoryWarnsOfItsBudget(t *testing.T) {
 	other.image(fmt.Sprintf("%10000d", 2), nil, "2")
 	r.Advance(3 * imagestest.Day)
 	withoutTags := runImport(t, sourceOf(t, "v1"), r.Store, importer.Options{Retention: r.Rules(), DryRun: true, NoTags: true})
-	require.Empty(t, withoutTags.Warnings)
-	require.Contains(t, r.reportOn("v1").Warnings[0], "rules of app, other; the configured rules would then delete other:1;")
+	require.Empty(t, withoutTags.Problems)
+	report := runImport(t, sourceOf(t, "v1"), r.Store, importer.Options{Retention: r.Rules()})
+	require.Equal(t, []string{"other:1"}, report.Displaced)
+	require.Equal(t, "app", report.Problems[0].Repository)
 }
 
 func TestRehearsalEndsAsIncompleteAtTheMemoryLimit(t *testing.T) {
@@ -185,7 +226,6 @@ func TestRehearsalEndsAsIncompleteAtTheMemoryLimit(t *testing.T) {
 	}
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(32 << 20))
 	dry := runImport(t, openSource(t, dir), r.Store, importer.Options{Retention: r.Rules(), DryRun: true})
-	require.Equal(t, count, dry.Total.Tags)
-	require.Contains(t, strings.Join(dry.Warnings, "\n"), "is incomplete: ")
-	require.Empty(t, dry.Notes, "an incomplete preview promises nothing")
+	require.Zero(t, dry.Total.Tags, "an incomplete preview accepts nothing")
+	require.Contains(t, dry.Problems[0].Reason, "the preview of retention has failed: ")
 }

@@ -150,6 +150,10 @@ func TestImportFailsIfHarborsListBreaksOff(t *testing.T) {
 		source.fail("_catalog", respond(401, ""))
 		source.fail("/api/v2.0/ping", respond(200, "Pong"))
 		source.fail("/api/v2.0/projects/shop/repositories", func(w http.ResponseWriter, r *http.Request) {
+			if strings.HasSuffix(r.URL.Path, "/artifacts") {
+				respond(200, "[]")(w, r)
+				return
+			}
 			if r.FormValue("page") != "1" {
 				w.WriteHeader(http.StatusInternalServerError)
 				return
@@ -167,6 +171,7 @@ func TestImportOfNothingFails(t *testing.T) {
 	withRemote(t, func(t *testing.T, source *sourceRegistry, target *images.Store) {
 		source.push("app").image("a layer", nil, "1.0")
 		source.push("untagged").image("another layer", nil)
+		source.fail("/inventory", http.NotFound) // Another product lists no untagged images.
 		for want, test := range map[string]struct {
 			filter importer.Filter
 			names  []string
@@ -240,10 +245,8 @@ func TestImportKeepsPushOrder(t *testing.T) {
 				want := pushed
 				if name == "unknown" {
 					want = []string{"v2", "v9", "v10"}
-					require.Contains(t, report.Notes[0], "does not reveal")
-				} else {
-					require.Empty(t, report.Notes)
 				}
+				require.Equal(t, name == "unknown", strings.Contains(strings.Join(report.Notes, "\n"), "does not reveal"))
 				var set []time.Time
 				for _, name := range want {
 					tag, err := target.Tag(t.Context(), "shop/team/app", name)

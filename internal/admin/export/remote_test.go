@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"net/http"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -12,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/untagged"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote/remotetest"
@@ -35,6 +37,7 @@ type sourceRegistry struct {
 func newRemote(t *testing.T) *sourceRegistry {
 	r := &sourceRegistry{Store: registry(t), t: t, pipes: pipetest.Listen(), faults: map[string]http.HandlerFunc{}}
 	r.handler = api.New(r.Store, api.Options{Secret: []byte("a sufficiently long secret for tests"), Followable: r.Store})
+	r.fail(untaggedPath, r.listUntagged)
 	server := &http.Server{Handler: remotetest.WithTokens(r)}
 	go func() { _ = server.Serve(r.pipes) }()
 	t.Cleanup(func() {
@@ -42,6 +45,23 @@ func newRemote(t *testing.T) *sourceRegistry {
 		time.Sleep(time.Hour) // Sleeping handlers must end before the synctest bubble ends.
 	})
 	return r
+}
+
+const untaggedPath = "/ui/untagged/"
+
+// listUntagged imitates the web API, with one image on each page.
+func (r *sourceRegistry) listUntagged(w http.ResponseWriter, req *http.Request) {
+	list, err := untagged.List(req.Context(), r.Store, strings.TrimPrefix(req.URL.Path, untaggedPath))
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusNotFound)
+		return
+	}
+	page, _ := strconv.Atoi(req.FormValue("page"))
+	response := map[string]any{"images": list.Images[page-1 : min(page, len(list.Images))]}
+	if page < len(list.Images) {
+		response["next"] = "?page=" + strconv.Itoa(page+1)
+	}
+	respond(http.StatusOK, encode(r.t, response))(w, req)
 }
 
 func (r *sourceRegistry) ServeHTTP(w http.ResponseWriter, req *http.Request) {

@@ -26,6 +26,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/registry"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/teamretention"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -51,9 +52,10 @@ layout has no repository name, so REPOSITORY gives it one. If several images in 
 layout have the same tag, each is imported below REPOSITORY under its own name, such as
 team/alpine and team/busybox.
 
-From a running registry, only tagged images and their referrers are imported. If it does
-not list its repositories, name each of them. The login comes from "docker login", or
-from --username and --password-file.
+From a running registry, tagged images and their referrers are imported. From Harbor or
+an elliptics-registry, the untagged images follow, unless --tags is given. If the source
+does not list its repositories, name each of them. The login comes from "docker login",
+or from --username and --password-file.
 
 Purged manifests and blobs are skipped and listed, unless --include-purged is given.
 Tags that were pushed to this registry are kept, unless --overwrite is given. Importing
@@ -61,10 +63,10 @@ a backup also restores tag histories and, with --tokens, the tokens. Anything th
 cannot be imported is listed, and makes the exit status 1. So does a REPOSITORY or a
 pattern that selects nothing.
 
-Imported tags count as just pushed, so they can displace others under a retention rule.
-The command then warns, and --dry-run names the tags that the import would cost. A tag
-that a rule has deleted here returns with its earlier rank instead. A dry run checks
-neither quotas nor immutable tags.
+Retention ranks imported tags by their original pushes. If the source does not reveal
+these times, as with an OCI layout, the tags rank as the newest. If a rule would then
+delete a tag that was pushed here, the command names that tag and skips the repository,
+unless --yes is given. A dry run checks neither quotas nor immutable tags.
 
 With --logins-only, the command restores no images, but the accounts, teams, and tokens
 from an export or from a bucket's newest snapshot, as a failover needs. From a bucket, it
@@ -132,6 +134,7 @@ func Import() *cobra.Command {
 	f.registry.add(cmd)
 	fs := cmd.Flags()
 	fs.BoolVar(&f.options.Overwrite, "overwrite", false, "also replace tags that were pushed to this registry")
+	fs.BoolVar(&f.options.Displace, "yes", false, "also import undated tags that make retention delete tags that were pushed to this registry")
 	fs.BoolVar(&f.options.IncludePurged, "include-purged", false, includePurgedUsage)
 	fs.BoolVar(&f.options.NoTags, "no-tags", false, "import the images without setting tags, as to restore the layers of an earlier export")
 	fs.BoolVarP(&f.options.DryRun, "dry-run", "d", false, "only list what would be imported")
@@ -217,7 +220,9 @@ func (f *importFlags) importInto(cmd *cobra.Command, newImporter func(*images.St
 			f.restored = tokens.NewTally(tokens.New(s.Store(), tokens.Options{}))
 			f.options.Tokens = f.restored.Restore
 		}
-		f.findRetention(cmd.Context(), store, *settings.Policy)
+		if err := f.findRetention(cmd.Context(), store, settings); err != nil {
+			return err
+		}
 		if settings.Config.Bucket.Local > 0 {
 			f.options.Room = bucket.NewRoom(store, s.Headroom)
 		}
@@ -226,14 +231,21 @@ func (f *importFlags) importInto(cmd *cobra.Command, newImporter func(*images.St
 }
 
 // findRetention gives the importer the retention rules that the registry will apply.
-func (f *importFlags) findRetention(ctx context.Context, store *images.Store, rules policy.Rules) {
+func (f *importFlags) findRetention(ctx context.Context, store *images.Store, settings *config.Settings) (err error) {
+	rules := *settings.Policy
 	if len(f.settings.UnappliedRetention) > 0 {
 		rules.Retention = f.settings.UnappliedRetention
+	}
+	if len(rules.Retention) == 0 {
+		if rules.Retention, err = registry.RecordedRetention(settings); err != nil {
+			return err
+		}
 	}
 	if len(rules.Retention) > 0 {
 		f.options.Retention = &rules
 	}
 	f.options.TeamRetention, _ = teamretention.Stored(ctx, store.Records()) // Unreadable rules delete nothing.
+	return nil
 }
 
 // explainFullDisk adds advice to a "disk full" error from an import. It does so only if
@@ -287,9 +299,6 @@ func (f *importFlags) runImport(cmd *cobra.Command, im *importer.Importer, rules
 	if ended == nil || len(report.Repositories) > 0 || report.ProblemCount > 0 {
 		printImported(f.report.Text(cmd.OutOrStdout()), report, f.report.Quiet)
 		printTally(f.report.Text(cmd.OutOrStdout()), f.restored, f.report.Quiet || report.DryRun)
-	}
-	for _, warning := range report.Warnings {
-		cmd.PrintErrln("warning:", cli.Printable(warning))
 	}
 	warnOfUnreadable(cmd, report, rules)
 	if err := f.report.Write(cmd.OutOrStdout(), report); err != nil {

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/opencontainers/go-digest"
 	"golang.org/x/sync/errgroup"
@@ -83,6 +84,18 @@ func (b *Bucket) Repositories(ctx context.Context) (names []string, err error) {
 	})
 	slices.Sort(names)
 	return slices.Compact(names), err
+}
+
+// PushTimes is like Reader.PushTimes.
+func (b *Bucket) PushTimes(ctx context.Context, repository string) (map[string]time.Time, error) {
+	times := make(map[string]time.Time)
+	err := b.list(ctx, distpath.Repositories+"/"+repository+"/"+distpath.Manifests, func(p distpath.Path, o s3.Object) error {
+		if p.Kind == distpath.Tag && p.File {
+			times[p.Tag] = o.Modified
+		}
+		return nil
+	})
+	return times, err
 }
 
 // Entries is like Reader.Entries.

@@ -125,6 +125,17 @@ func (s *Reader) Entries(ctx context.Context, repository string, f func(d digest
 	return err
 }
 
+// PushTimes returns when the tags of a repository were last pushed. With an error, it returns the
+// times that it could read.
+func (s *Reader) PushTimes(_ context.Context, repository string) (map[string]time.Time, error) {
+	links, err := s.tags(repository)
+	times := make(map[string]time.Time, len(links))
+	for _, l := range links {
+		times[l.Tag] = l.Pushed
+	}
+	return times, err
+}
+
 // Links returns the manifests of a repository, and then its tags from the oldest to the newest. A
 // tag may point to a missing manifest. With an error, it returns the links that it could read.
 func (s *Reader) Links(ctx context.Context, repository string) ([]Link, error) {

@@ -122,6 +122,7 @@ type repositoryScan struct {
 	repository string
 	manifests  map[digest.Digest]*sizedManifest
 	headers    map[digest.Digest]*format.Record // the existing manifests' records, without content
+	tags       map[string]*db.Tag
 	newBlobs   []digest.Digest
 	matched    []*sizedManifest
 }
@@ -232,7 +233,9 @@ func (r *repositoryScan) readTags(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	r.tags = make(map[string]*db.Tag, len(tags))
 	for _, t := range tags {
+		r.tags[t.Name] = t
 		if t.Digest == "" || t.Name == images.DigestTag(t.Digest) {
 			continue
 		}
@@ -249,7 +252,7 @@ func (r *repositoryScan) readTags(ctx context.Context) error {
 		m.isProtected = m.isProtected || r.db.CheckDeletable(r.repository, t.Name) != nil
 		// The repair of a wrong clock corrects the back-references, but not this time.
 		e, _ := list.Get(t.Name)
-		if set := latest(db.TagSet(e), importTime(t)); set.Sub(r.now) < format.MaxAhead {
+		if set := latest(t.RankOf(t.Digest, db.TagSet(e)), importTime(t)); set.Sub(r.now) < format.MaxAhead {
 			m.lastUse = latest(m.lastUse, set)
 		}
 	}
@@ -272,7 +275,7 @@ func (r *repositoryScan) selectImages(ctx context.Context) error {
 			return err
 		}
 		if h.Holder == "" && !h.Orphaned {
-			m.pushed = r.headers[d].Mtime.Time()
+			m.pushed = untaggedRank(d, r.headers[d])
 			r.matched = append(r.matched, m)
 		}
 	}
@@ -292,13 +295,13 @@ func (r *repositoryScan) readUses(ctx context.Context) error {
 	return r.records.EachList(ctx, keys, func(i int, backrefs *store.List) error {
 		m := r.matched[i]
 		for e := range backrefs.All() {
-			if strings.HasPrefix(e.Name, db.TagBackrefPrefix) {
-				m.pushed = latest(m.pushed, db.TagSet(e))
+			if tag, isTag := strings.CutPrefix(e.Name, db.TagBackrefPrefix); isTag {
+				m.pushed = latest(m.pushed, r.rank(tag, m.Digest, e))
 			}
 		}
 		for _, tag := range m.matchingTags {
 			if e, ok := backrefs.Get(db.TagBackref(tag)); ok {
-				m.tagged = latest(m.tagged, db.TagSet(e))
+				m.tagged = latest(m.tagged, r.rank(tag, m.Digest, e))
 			}
 		}
 		repushed := images.Repushed(r.headers[m.Digest], backrefs).Time()
@@ -306,6 +309,24 @@ func (r *repositoryScan) readUses(ctx context.Context) error {
 		m.lastUse = r.clock.Cached().Corrected(used)
 		return nil
 	})
+}
+
+// rank returns the rank of a tag with the manifest d, given its entry in d's back-references.
+func (r *repositoryScan) rank(tag string, d digest.Digest, e format.ListEntry) time.Time {
+	if t := r.tags[tag]; t != nil {
+		return t.RankOf(d, db.TagSet(e))
+	}
+	return db.TagSet(e)
+}
+
+// untaggedRank returns when an untagged manifest was last pushed. For one that an import has
+// stored, that time is unknown, so it ranks last, and displaces no release.
+func untaggedRank(d digest.Digest, rec *format.Record) time.Time {
+	m, err := db.DescribeManifest(d, rec)
+	if err == nil && m.By == db.ByImport {
+		return time.Unix(0, 0)
+	}
+	return rec.Mtime.Time()
 }
 
 // protect marks the running images, and the repository's last push.

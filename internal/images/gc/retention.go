@@ -191,6 +191,7 @@ type retainer struct {
 type candidate struct {
 	db.TagChange           // Digest is "" if the tag list has an entry for the tag, but the tag does not exist
 	pushed       time.Time // the time of the last push, even if that push did not change the manifest
+	rank         time.Time // pushed, or the original push of an imported tag; it only orders tags
 	imported     time.Time // when the tag was imported from Distribution's volume, or zero
 	returned     time.Time // when an import brought the expired tag back, or zero; it only restarts periods
 }
@@ -292,7 +293,7 @@ func (r *retainer) readCandidates(ctx context.Context) error {
 				return nil
 			}
 			pushed, err := r.db.LastPush(ctx, r.repository, t.Name, t.TagChange)
-			*c = candidate{t.TagChange, latest(db.TagSet(e), pushed), importTime(t), t.ReturnedAt(t.Digest)}
+			*c = candidate{TagChange: t.TagChange, pushed: latest(db.TagSet(e), pushed), imported: importTime(t), returned: t.ReturnedAt(t.Digest)}
 			if !c.imported.IsZero() && !pushed.IsZero() {
 				c.pushed = pushed // After an undelete, the tag list has the time of the import.
 			}
@@ -300,6 +301,7 @@ func (r *retainer) readCandidates(ctx context.Context) error {
 				c.pushed = pushed
 				c.Set = t.Record.Mtime.Time()
 			}
+			c.rank = t.RankOf(t.Digest, c.pushed)
 			return err
 		})
 	}
@@ -337,13 +339,13 @@ func (r *retainer) expiredTags(ctx context.Context) (expired []Expired, err erro
 			continue
 		}
 		isMisdated := c.imported.IsZero() && format.IsRepaired(c.pushed)
-		exceeded, err := r.exceededBudgets(ctx, c.Digest, c.pushed)
+		exceeded, err := r.exceededBudgets(ctx, c.Digest, c.rank)
 		if err != nil {
 			return nil, err
 		}
 		// Like an import, a corrected clock changes the age of a tag, but not its rank.
 		arrived := clock.Corrected(latest(c.pushed, c.imported, c.returned))
-		tags = append(tags, policy.Tag{Name: name, Image: string(c.Digest), Pushed: c.pushed, Imported: arrived, IsMisdated: isMisdated, OverBudget: exceeded})
+		tags = append(tags, policy.Tag{Name: name, Image: string(c.Digest), Pushed: c.rank, Imported: arrived, IsMisdated: isMisdated, OverBudget: exceeded})
 	}
 	selected, err := r.spareNewestReleases(ctx, tags, policy.Expire(r.rules, tags, r.now))
 	if err != nil {
@@ -363,9 +365,13 @@ func (r *retainer) expiredTags(ctx context.Context) (expired []Expired, err erro
 		deletion := Expired{Repository: r.repository, Tag: e.Name, Digest: c.Digest, Rule: e.Rule, Why: e.Why}
 		due := r.starts
 		due = latest(due, r.budgetsWaitUntil(c.Digest, func(rule *policy.Retention) bool { return rule.AppliesTo(e.Name) }))
+		// The measurement ignores the arrival of a dated tag, which would displace all others.
+		if len(e.OverBudget) > 0 && c.rank.Equal(c.Rank) {
+			due = latest(due, e.Imported.Add(recentUse))
+		}
 		// A tag that was set after its last known push has been undeleted or copied, or has changed
 		// since the tag list was read. Keep it for one grace period from that change.
-		if c.Set.After(c.pushed) {
+		if c.Set.After(c.rank) {
 			due = latest(due, c.Set.Add(r.opt.Grace))
 		}
 		if !r.now.Before(due) {

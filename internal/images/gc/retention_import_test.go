@@ -2,6 +2,7 @@ package gc_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"io"
 	"io/fs"
@@ -23,6 +24,8 @@ import (
 const (
 	ranksReturningAsNew retentionBug = "a returning tag counts as pushed by the import"
 	agesReturning       retentionBug = "the periods of a returning tag count from its earlier push"
+	ranksDatedAsNew     retentionBug = "a dated tag ranks by its arrival"
+	agesDated           retentionBug = "the periods of a dated tag count from its original push"
 )
 
 // backup is a source for imports. It holds every image of a history, and lists one tag.
@@ -30,6 +33,11 @@ type backup struct {
 	content map[digest.Digest][]byte
 	tag     string
 	image   digest.Digest
+	pushed  time.Time // zero for an undated tag
+}
+
+func (b *backup) PushTimes(context.Context, string) (map[string]time.Time, error) {
+	return map[string]time.Time{b.tag: b.pushed}, nil
 }
 
 func (*backup) Repositories(context.Context) ([]string, error) { return []string{"r"}, nil }
@@ -71,25 +79,38 @@ func (h *retentionHistory) importTag(name string) {
 	}
 	earlier := h.expired[name]
 	isReturning := hasExpired && earlier.image.Digest == tag.image.Digest
-	opt := importer.Options{NoTags: isReturning && (h.bug == ranksReturningAsNew || h.bug == agesReturning)}
-	report, err := importer.New(&backup{h.backup, name, tag.image.Digest}, h.Store, opt).Run(h.T.Context())
+	var rank time.Time
+	if h.hasDatedTags && h.rand.IntN(3) > 0 {
+		rank = h.Now.Add(-time.Duration(1 + h.rand.Int64N(int64(20*imagestest.Day))))
+	}
+	breaksReturning := isReturning && (h.bug == ranksReturningAsNew || h.bug == agesReturning)
+	breaksDated := !rank.IsZero() && (h.bug == ranksDatedAsNew || h.bug == agesDated)
+	opt := importer.Options{NoTags: breaksReturning || breaksDated}
+	report, err := importer.New(&backup{h.backup, name, tag.image.Digest, rank}, h.Store, opt).Run(h.T.Context())
 	require.NoError(h.T, err)
 	require.Empty(h.T, report.Problems)
 	if opt.NoTags {
 		put := images.PutManifest{Content: tag.image.Content, Tags: []string{name}}
-		if h.bug == agesReturning {
+		switch h.bug {
+		case agesReturning:
 			put.Pushed = earlier.pushed
+		case agesDated:
+			put.Pushed = rank
 		}
 		_, err := h.PutManifest(h.T.Context(), "r", put)
 		require.NoError(h.T, err)
 	}
 
-	imported := modelTag{image: tag.image, seed: tag.seed, isCache: tag.isCache, pushed: h.Now}
-	if isReturning {
+	imported := modelTag{image: tag.image, seed: tag.seed, isCache: tag.isCache, pushed: h.Now, rank: rank}
+	switch {
+	case isReturning:
+		imported.rank = cmp.Or(rank, earlier.rank)
 		imported.pushed = earlier.pushed
 		imported.restored = h.Now
 		imported.returned = h.Now
-	} else {
+	case !rank.IsZero():
+		imported.restored = h.Now
+	default:
 		h.pulled[tag.image.Digest] = h.Now
 	}
 	h.tags[name] = imported

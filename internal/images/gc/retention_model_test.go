@@ -43,10 +43,11 @@ const (
 // docs/reference/retention.md.
 type retentionHistory struct {
 	*imagestest.Registry
-	rand    *rand.Rand
-	bug     retentionBug
-	rules   []policy.Retention
-	isMixed bool // see firstMixedSeed
+	rand         *rand.Rand
+	bug          retentionBug
+	rules        []policy.Retention
+	isMixed      bool // see firstMixedSeed
+	hasDatedTags bool // see firstDatedSeed
 
 	backup  map[digest.Digest][]byte // nil in a history without imports
 	expired map[string]modelTag      // the tags whose last change is their deletion by a rule
@@ -64,7 +65,10 @@ type modelTag struct {
 	isCache          bool
 	pushed, restored time.Time
 	returned         time.Time // when an import brought the expired tag back
+	rank             time.Time // the original push of a dated tag
 }
+
+func (t modelTag) ranked() time.Time { return cmp.Or(t.rank, t.pushed) }
 
 const (
 	immutableTag = "a0"
@@ -73,6 +77,8 @@ const (
 	firstMixedSeed = 24
 	// The histories from this seed on also have imports.
 	firstImportSeed = firstMixedSeed + 16
+	// From this seed on, the sources of most imports know when a tag was pushed.
+	firstDatedSeed = firstImportSeed + 24
 )
 
 func newRetentionHistory(t *testing.T, seed uint64, bug retentionBug) *retentionHistory {
@@ -85,6 +91,7 @@ func newRetentionHistory(t *testing.T, seed uint64, bug retentionBug) *retention
 		tags: map[string]modelTag{}, children: map[digest.Digest]digest.Digest{}, pulled: map[digest.Digest]time.Time{},
 	}
 	h.expired = make(map[string]modelTag)
+	h.hasDatedTags = seed >= firstDatedSeed
 	if seed >= firstImportSeed {
 		h.backup = make(map[digest.Digest][]byte)
 	}
@@ -239,11 +246,11 @@ func isNewest(rule policy.Retention, tags map[string]modelTag, name string) bool
 		if !modelMatches(rule, other) {
 			continue
 		}
-		if t.pushed.After(tags[name].pushed) {
+		if t.ranked().After(tags[name].ranked()) {
 			newerTags++
 		}
-		if t.pushed.After(imagePushed[t.image.Digest]) {
-			imagePushed[t.image.Digest] = t.pushed
+		if t.ranked().After(imagePushed[t.image.Digest]) {
+			imagePushed[t.image.Digest] = t.ranked()
 		}
 	}
 	for _, pushed := range imagePushed {
@@ -320,7 +327,7 @@ func TestRetentionGuarantees(t *testing.T) {
 	longtest.Skip(t)
 	racetest.SkipSequential(t)
 	t.Parallel()
-	for seed := range seedtest.Range(t, 0, firstImportSeed+24) {
+	for seed := range seedtest.Range(t, 0, firstDatedSeed+48) {
 		require.NoError(t, retentionViolation(t, noBug, seed, 1))
 	}
 }
@@ -337,5 +344,8 @@ func TestRetentionModelFindsPlantedBugs(t *testing.T) {
 	}
 	for _, bug := range []retentionBug{ranksReturningAsNew, agesReturning} {
 		require.Error(t, retentionViolation(t, bug, firstImportSeed, 24), bug)
+	}
+	for _, bug := range []retentionBug{ranksDatedAsNew, agesDated} {
+		require.Error(t, retentionViolation(t, bug, firstDatedSeed, 48), bug)
 	}
 }

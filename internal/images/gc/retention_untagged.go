@@ -162,7 +162,7 @@ func (p *untaggedPass) examine(ctx context.Context, d digest.Digest) error {
 	if p.unusedFor(pulled) < period {
 		return nil
 	}
-	isKept, overBudget, err := p.checkBudgets(ctx, d, m.Pushed)
+	isKept, overBudget, err := p.checkBudgets(ctx, d, untaggedRank(d, rec))
 	if err != nil {
 		return err
 	}
@@ -172,6 +172,9 @@ func (p *untaggedPass) examine(ctx context.Context, d digest.Digest) error {
 
 	e := Expired{Repository: p.repository, Digest: d, Rule: p.rule.Name}
 	waitsUntil := p.budgetsWaitUntil(d, func(rule *policy.Retention) bool { return rule.Untagged > 0 })
+	if overBudget != "" { // The measurement ignores the arrival of an imported image.
+		waitsUntil = latest(waitsUntil, m.Pushed.Add(recentUse))
+	}
 	if p.unusedFor(lostTag) < period || p.now.Before(waitsUntil) {
 		e.Why = "untagged, limit " + policy.Days(period) + overBudget
 		return p.deferUntil(ctx, latest(lostTag.Add(period), waitsUntil), e)

@@ -8,9 +8,12 @@
 //   - The state file of an export holds what an OCI layout cannot, such as tag histories, blocked
 //     images, and tokens (see package statefile).
 //   - An incremental export lists all images, but omits the blobs that earlier exports contain.
+//   - A tag is dated if the source reveals when it was pushed. That time becomes its rank, by which
+//     retention orders tags. An undated tag ranks as pushed by the import.
+//   - A protected tag is any tag in the target except for the undated tags of imports. An undated
+//     tag displaces it only with the user's consent.
 //   - A returning tag is one that a retention rule has deleted from the target, and that the import
-//     points to the same image again. It keeps its earlier push time, so that it displaces no newer
-//     tag. Every other tag counts as pushed by the import.
+//     points to the same image again. If it is undated, it keeps its earlier rank.
 //
 // Package images defines attached tags.
 package importer

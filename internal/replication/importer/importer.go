@@ -4,8 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path"
+	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/opencontainers/go-digest"
 	"golang.org/x/sync/errgroup"
@@ -52,10 +55,12 @@ type Options struct {
 	// Tokens restores one token from a backup, and reports whether it was new. If it is nil, tokens
 	// are skipped.
 	Tokens func(ctx context.Context, stored []byte) (restored bool, err error)
-	// Retention holds the configured rules, and TeamRetention those of teams. The import only warns
-	// of their effects. Both may be nil.
+	// Retention holds the configured rules, and TeamRetention those of teams. Both may be nil.
 	Retention     *policy.Rules
 	TeamRetention []*gc.TeamRules
+	// Displace also imports the repositories whose undated tags would make these rules delete a
+	// protected tag.
+	Displace bool
 }
 
 // Actor is the pseudo user name that an import records in the history of a tag.
@@ -74,6 +79,11 @@ const (
 // target already has, so running it again resumes an interrupted import.
 type Importer struct {
 	source catalog
+	// list returns a repository's entries from the source. Call listingOf instead.
+	list    func(ctx context.Context, repository string) ([]tag, error)
+	content transfer.Source
+	// client is nil unless the source is a running registry.
+	client *remote.Client
 	target *images.Store
 	copier *transfer.Copier
 	opt    Options
@@ -100,7 +110,14 @@ type Importer struct {
 	omitted  map[digest.Digest]statefile.Export
 	chain    chain
 	badState bool // corruption of the state file was already reported
-	// rehearsal is nil unless this is a dry run with retention rules.
+	// pushTimes holds the push times from the state file, by repository and tag.
+	pushTimes map[string]map[string]time.Time
+	// hasExactTimes means that push times take precedence over the order of the source's entries.
+	hasExactTimes bool
+	// listings and skipped hold the results of skipDisplacing, by the names in the source.
+	listings map[string]listing
+	skipped  map[string]bool
+	// rehearsal is nil unless this Importer rehearses another one's work.
 	rehearsal *rehearsal
 
 	progress transfer.Counters
@@ -109,15 +126,17 @@ type Importer struct {
 	report            Report
 	moved             map[string]images.Tag // the previous states of the tags that were moved, by REPOSITORY:TAG
 	coverage          *transfer.Coverage
+	unfinished        []string        // the repositories of a running registry that may have untagged images
 	failedAttachments map[string]bool // attached tags, such as signatures, that failed to import, as REPOSITORY:TAG
-	// arrived holds the changed repositories in which a retention rule deletes tags.
-	arrived map[string]*arrivals
 }
 
 // New returns an Importer that reads from files. Call its Run method to perform the import.
 func New(source Source, target *images.Store, opt Options) *Importer {
 	omitted := map[digest.Digest]statefile.Export{}
 	im := newImporter(source, fileContent{source, omitted}, target, opt)
+	im.list = func(ctx context.Context, repository string) ([]tag, error) {
+		return im.listFiles(ctx, source, repository)
+	}
 	im.salvage = true
 	im.fromFiles = true
 	im.omitted = omitted
@@ -131,6 +150,7 @@ func New(source Source, target *images.Store, opt Options) *Importer {
 func NewForBucket(source Source, known []Problem, target *images.Store, opt Options) *Importer {
 	im := New(source, target, opt)
 	im.salvage = false
+	im.hasExactTimes = true
 	for _, p := range known {
 		im.problem(p)
 	}
@@ -138,7 +158,7 @@ func NewForBucket(source Source, known []Problem, target *images.Store, opt Opti
 }
 
 func newImporter(source catalog, content transfer.Source, target *images.Store, opt Options) *Importer {
-	im := &Importer{source: source, target: target, opt: opt, report: Report{DryRun: opt.DryRun, Repositories: []RepositoryReport{}}}
+	im := &Importer{source: source, content: content, target: target, opt: opt, report: Report{DryRun: opt.DryRun, Repositories: []RepositoryReport{}}}
 	im.atOnce = max(manifestsAtOnce, opt.Jobs)
 	im.manifests = semaphore.NewWeighted(int64(max(im.atOnce, manifestsAtOnce*repositoriesAtOnce)))
 	purged := transfer.SkipPurged
@@ -146,7 +166,9 @@ func newImporter(source catalog, content transfer.Source, target *images.Store, 
 		purged = transfer.CopyPurged
 	}
 	im.moved, im.failedAttachments = make(map[string]images.Tag), make(map[string]bool)
-	im.arrived = make(map[string]*arrivals)
+	im.pushTimes = make(map[string]map[string]time.Time)
+	im.listings = make(map[string]listing)
+	im.skipped = make(map[string]bool)
 	for _, name := range opt.Repositories {
 		im.selection.Repositories = append(im.selection.Repositories, name+"/**")
 	}
@@ -172,19 +194,6 @@ var ErrNoRepository = errors.New("the source has no repository")
 // unreadable; another run then resumes the import. The report lists the individual repositories,
 // manifests, and tags that could not be imported.
 func (im *Importer) Run(ctx context.Context) (*Report, error) {
-	if !im.opt.DryRun || im.opt.Retention == nil {
-		return im.run(ctx)
-	}
-	err := im.target.WithLimitedScratch(maxRehearsalBytes(), func(scratch *images.Store) error {
-		scratch.SetRules(nil) // A dry run checks neither quotas nor immutable tags.
-		im.rehearsal = &rehearsal{scratch: scratch, blobSizes: make(map[digest.Digest]int64)}
-		_, err := im.run(ctx)
-		return err
-	})
-	return &im.report, err
-}
-
-func (im *Importer) run(ctx context.Context) (*Report, error) {
 	names, err := im.source.Repositories(ctx)
 	if err != nil {
 		return &im.report, err
@@ -204,23 +213,44 @@ func (im *Importer) run(ctx context.Context) (*Report, error) {
 	if err := im.readState(ctx, names); err != nil {
 		return &im.report, err
 	}
-	im.progress.Repositories.Store(int64(len(selected)))
-	g, gctx := errgroup.WithContext(ctx)
-	g.SetLimit(im.atOnce)
-	for _, name := range selected {
-		g.Go(func() error { return im.repository(gctx, name) })
+	if err := im.skipDisplacing(ctx, selected); err != nil {
+		return &im.report, err
 	}
-	if err = g.Wait(); err == nil {
+	selected = slices.DeleteFunc(selected, func(name string) bool { return im.skipped[name] })
+	im.progress.Repositories.Store(int64(len(selected)))
+	err = im.each(ctx, selected, im.repository)
+	// Untagged images go last, so that they take no space that a tagged image needs.
+	if err == nil && im.client != nil && len(im.selection.Tags) == 0 {
+		err = im.each(ctx, im.unfinished, im.copyUntagged)
+	}
+	if err == nil {
 		im.reportUnmatched()
 	}
 	if err == nil && !im.opt.DryRun {
 		err = im.restoreState(ctx)
 	}
 	im.noteRollbacks(ctx)
-	im.warnOfRetention(ctx)
 	im.report.Complete = err == nil
 	im.report.Sort()
 	return &im.report, err
+}
+
+// each calls f for several repositories at a time, and stops at the first error.
+func (im *Importer) each(ctx context.Context, repositories []string, f func(context.Context, string) error) error {
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(im.atOnce)
+	for _, name := range repositories {
+		g.Go(func() error { return f(ctx, name) })
+	}
+	return g.Wait()
+}
+
+// targetName returns the name that a repository of the source gets in the target.
+func (im *Importer) targetName(from string) string {
+	if IsUnnamed(from) {
+		return path.Join(im.opt.As, from)
+	}
+	return from
 }
 
 // checkWritable returns an error if the import must not write to a repository, because its name is

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/opencontainers/go-digest"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
@@ -30,6 +29,8 @@ type Filter struct {
 func NewForRegistry(client *remote.Client, filter Filter, target *images.Store, opt Options) *Importer {
 	source := &registryCatalog{client: client}
 	source.importer = newImporter(source, client, target, opt)
+	source.importer.list = source.entries
+	source.importer.client = client
 	source.importer.selection.Tags, source.importer.selection.Exclude = filter.Tags, filter.Exclude
 	source.importer.coverage = source.importer.selection.Coverage()
 	return source.importer
@@ -68,30 +69,31 @@ func (c *registryCatalog) Repositories(ctx context.Context) (names []string, err
 	return slices.DeleteFunc(slices.Compact(names), c.importer.selection.Exclude.Match), nil
 }
 
-func (c *registryCatalog) Entries(ctx context.Context, repository string, f func(d digest.Digest, mediaType, tag string) error) error {
+// errNoTagList is not a problem, because a Distribution registry keeps a repository in its catalog
+// after all of its images were deleted.
+var errNoTagList = errors.New("the repository has no list of tags")
+
+// entries returns the selected tags of a repository, from oldest to newest.
+func (c *registryCatalog) entries(ctx context.Context, repository string) (entries []tag, _ error) {
 	names, err := c.client.Tags(ctx, repository)
 	if _, listed := slices.BinarySearch(c.listed, repository); listed && errors.Is(err, images.ErrNameUnknown) {
-		// This is not an error, because a Distribution registry keeps a repository in its catalog
-		// after all of its images were deleted.
 		c.importer.note(repository + " is in the catalog of the source, but has no list of tags")
-		return nil
+		return nil, errNoTagList
 	}
 	if err != nil {
-		return err
+		return nil, err
 	}
 	names = slices.DeleteFunc(names, func(name string) bool { return !c.importer.selection.MayNeed(name) })
 	c.importer.cover(repository, names)
 	tags, err := c.resolve(ctx, repository, names)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	c.sort(ctx, repository, tags)
 	for _, t := range tags {
-		if err := f(t.Digest, "", t.Name); err != nil {
-			return err
-		}
+		entries = append(entries, tag{name: t.Name, digest: t.Digest, rank: t.Pushed})
 	}
-	return nil
+	return entries, nil
 }
 
 // resolve looks up the digests of tags. A tag whose lookup fails is reported as a problem.
@@ -114,7 +116,7 @@ func (c *registryCatalog) resolve(ctx context.Context, repository string, names 
 
 // sort orders tags by the time of their push, as far as the registry reveals that time.
 func (c *registryCatalog) sort(ctx context.Context, repository string, tags []remote.Tag) {
-	if len(tags) < 2 {
+	if len(tags) == 0 {
 		return
 	}
 	times, err := c.client.PushTimes(ctx, repository)
@@ -127,7 +129,7 @@ func (c *registryCatalog) sort(ctx context.Context, repository string, tags []re
 		}
 	}
 	// Retention does not rank attached tags, and Harbor reveals no time for those of signatures.
-	if slices.ContainsFunc(tags, func(t remote.Tag) bool { return t.Pushed.IsZero() && images.AttachedTo(t.Name) == "" }) {
+	if len(tags) > 1 && slices.ContainsFunc(tags, func(t remote.Tag) bool { return t.Pushed.IsZero() && images.AttachedTo(t.Name) == "" }) {
 		c.importer.note("the source does not reveal when some tags were pushed, so the retention rule newest sees them in the order of their version numbers")
 	}
 	remote.SortByPush(tags)

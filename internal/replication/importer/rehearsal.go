@@ -16,18 +16,35 @@ import (
 )
 
 // rehearsal is a copy-on-write view of the target, to which a dry run adds its manifests and tags,
-// but no blobs. Retention rules are previewed on that view. A failure only makes the preview
-// incomplete, and does not end the dry run.
+// but no blobs. Retention rules are previewed on that view.
 type rehearsal struct {
 	scratch *images.Store
 
 	mu        sync.Mutex
 	blobSizes map[digest.Digest]int64 // as the added manifests state them
+	tagged    map[string]bool         // the repositories that have received a tag
 	err       error                   // the first failure
 }
 
 // maxRehearsalBytes leaves most of the runtime's memory limit to the import and to the previews.
 func maxRehearsalBytes() int64 { return debug.SetMemoryLimit(-1) / 4 }
+
+// rehearse adds the source's given repositories to a copy-on-write view of the target.
+func (im *Importer) rehearse(ctx context.Context, scratch *images.Store, repositories []string) (*rehearsal, error) {
+	scratch.SetRules(nil) // A dry run checks neither quotas nor immutable tags.
+	opt := im.opt
+	opt.DryRun = true
+	opt.Verify = false
+	dry := newImporter(im.source, im.content, im.target, opt) // Its report is discarded.
+	dry.selection = im.selection
+	dry.salvage = im.salvage
+	dry.fromFiles = im.fromFiles
+	dry.origins = im.origins
+	dry.listings = im.listings
+	dry.rehearsal = &rehearsal{scratch: scratch, blobSizes: make(map[digest.Digest]int64), tagged: make(map[string]bool)}
+	err := dry.each(ctx, repositories, dry.repository)
+	return dry.rehearsal, cmp.Or(err, dry.rehearsal.failure())
+}
 
 // addManifest adds a manifest that the target lacks.
 func (h *rehearsal) addManifest(ctx context.Context, repository string, m images.PutManifest, references []images.Reference) {
@@ -47,9 +64,12 @@ func (h *rehearsal) addManifest(ctx context.Context, repository string, m images
 func (h *rehearsal) setTag(ctx context.Context, repository string, t tag) {
 	m, err := h.scratch.Manifest(ctx, repository, t.digest)
 	if err == nil {
-		err = h.put(ctx, repository, images.PutManifest{Content: m.Content, MediaType: m.MediaType, Digest: t.digest, Tags: []string{t.name}, Pushed: t.pushed})
+		err = h.put(ctx, repository, images.PutManifest{Content: m.Content, MediaType: m.MediaType, Digest: t.digest, Tags: []string{t.name}, Pushed: t.pushed, Rank: t.rank})
 	}
 	h.fail(err)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.tagged[repository] = true
 }
 
 func (h *rehearsal) markPulled(ctx context.Context, repository string, manifests []digest.Digest) {

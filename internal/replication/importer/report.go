@@ -18,12 +18,8 @@ type Report struct {
 	Tokens       int                `json:"tokens,omitempty"` // number of restored tokens
 	// Notes describes limitations of the source that did not make the import fail.
 	Notes []string `json:"notes,omitempty"`
-	// Warnings says where imported tags can displace others under retention rules.
-	Warnings []string `json:"warnings,omitempty"`
-	// Expiring lists the tags, as REPOSITORY:TAG, that the configured rules would then delete.
-	Expiring []string `json:"expiring,omitempty"`
-	// Displaced lists the existing tags, as REPOSITORY:TAG, that the configured rules would delete
-	// now or later with the import, but not without it. Only a dry run fills it.
+	// Displaced lists the protected tags, as REPOSITORY:TAG, that retention would delete now or later
+	// because of the undated tags. With Options.Displace, only a dry run fills it.
 	Displaced []string `json:"displaced,omitempty"`
 	// Kept lists the tags that were left unchanged because a client had pushed them to the target.
 	Kept []Problem `json:"kept,omitempty"`
@@ -56,16 +52,27 @@ const maxListed = 10_000
 // AddRepository adds the counts of one imported repository to r.Total. It also appends them to
 // r.Repositories, unless that list already has maxListed entries.
 func (r *Report) AddRepository(done RepositoryReport) {
-	t := &r.Total
-	t.Manifests += done.Manifests
-	t.Tags += done.Tags
-	t.Unchanged += done.Unchanged
-	t.Blobs += done.Blobs
-	t.Bytes += done.Bytes
-	t.Sparse += done.Sparse
+	r.Total.add(done)
 	if len(r.Repositories) < maxListed {
 		r.Repositories = append(r.Repositories, done)
 	}
+}
+
+// addCopies adds further counts for a repository that AddRepository has added.
+func (r *Report) addCopies(done RepositoryReport) {
+	r.Total.add(done)
+	if i := slices.IndexFunc(r.Repositories, func(old RepositoryReport) bool { return old.Repository == done.Repository }); i >= 0 {
+		r.Repositories[i].add(done)
+	}
+}
+
+func (r *RepositoryReport) add(other RepositoryReport) {
+	r.Manifests += other.Manifests
+	r.Tags += other.Tags
+	r.Unchanged += other.Unchanged
+	r.Blobs += other.Blobs
+	r.Bytes += other.Bytes
+	r.Sparse += other.Sparse
 }
 
 // AddProblem counts a problem, and lists it unless the list is full.

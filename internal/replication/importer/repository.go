@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -36,33 +35,37 @@ type repositoryImport struct {
 	// the target on purpose. They cannot be imported again, because this incremental export omits
 	// their blobs. They are in refused too, but count as problems only if a tag in chain.newTags
 	// points to them.
-	deleted map[digest.Digest]bool
-	done    RepositoryReport
-	pulled  []digest.Digest // manifests that this import has tagged, and will record as pulled
-
-	arrivals arrivals
-	// isRehearsed is true if a dry run adds this repository's changes to Importer.rehearsal.
-	isRehearsed bool
+	deleted  map[digest.Digest]bool
+	done     RepositoryReport
+	pulled   []digest.Digest // manifests that this import has tagged, and will record as pulled
+	returned []string        // the returning tags that were set
 }
 
-// tag is a tag to set in the target.
+// tag is a tag to set in the target, or an untagged manifest if its name is "".
 type tag struct {
-	name   string
-	digest digest.Digest
-	pushed time.Time // the push time to record; if zero, the time at which the tag is set
+	name      string
+	digest    digest.Digest
+	mediaType string    // may be ""
+	pushed    time.Time // the push time to record; if zero, the time at which the tag is set
+	rank      time.Time // zero for an undated tag; see db.TagChange.Rank
 
 	isReturning bool
 }
 
-func (im *Importer) repository(ctx context.Context, from string) error {
+func (im *Importer) newRepositoryImport(from string) *repositoryImport {
 	r := &repositoryImport{
-		Importer: im, name: from, refused: make(map[digest.Digest]string), deleted: make(map[digest.Digest]bool),
+		Importer: im, name: im.targetName(from), refused: make(map[digest.Digest]string), deleted: make(map[digest.Digest]bool),
 		tagged: make(map[string]digest.Digest), started: make(map[digest.Digest]bool),
 	}
-	if IsUnnamed(from) {
-		r.name = path.Join(im.opt.As, from)
+	r.copy = im.copier.Repository(from, r.name)
+	if im.salvage {
+		r.copy.Salvage = r.refuse
 	}
-	r.done.Repository = r.name
+	return r
+}
+
+func (im *Importer) repository(ctx context.Context, from string) error {
+	r := im.newRepositoryImport(from)
 	defer im.progress.RepositoriesDone.Add(1)
 	if err := im.checkWritable(ctx, r.name); IsProblem(ctx, err) {
 		im.problem(Problem{Repository: r.name, Reason: err.Error()})
@@ -70,46 +73,54 @@ func (im *Importer) repository(ctx context.Context, from string) error {
 	} else if err != nil {
 		return err
 	}
-	r.copy = im.copier.Repository(from, r.name)
-	if im.salvage {
-		r.copy.Salvage = r.refuse
-	}
-	r.isRehearsed = im.rehearsal != nil && len(im.opt.Retention.Retained(r.name)) > 0
-	if r.isRehearsed {
+	if im.rehearsal != nil {
 		r.copy.Planned = func(m images.PutManifest, references []images.Reference) {
 			im.rehearsal.addManifest(ctx, r.name, m, references)
 		}
 	}
-	err := r.copyImages(ctx, from)
+	listed := im.listingOf(ctx, from)
+	err := r.copyImages(ctx, listed)
 	if err == nil && !im.opt.NoTags {
 		err = r.setTags(ctx)
 	}
-	if r.isRehearsed {
+	if err == nil && !im.opt.NoTags && !im.opt.DryRun {
+		err = r.correctRanks(ctx)
+	}
+	if im.rehearsal != nil {
 		im.rehearsal.markPulled(ctx, r.name, r.pulled)
 	}
 	if len(r.pulled) > 0 && !im.opt.DryRun {
 		err = errors.Join(err, transfer.RetryStorage(ctx, func() error { return im.target.MarkPulled(ctx, r.name, r.pulled...) }))
 	}
 	r.reportRefused()
-	r.noteArrivals()
+	r.noteReturned()
 	if err == nil {
 		err = r.noteUnscanned(ctx)
 	}
 	if err == nil {
 		err = r.recordExport(ctx)
 	}
-	n := r.copy.Counts()
-	r.done.Manifests = n.Manifests
-	r.done.Blobs = n.Blobs
-	r.done.Bytes = n.Bytes
-	r.done.Sparse = n.Sparse
 	im.mu.Lock()
 	defer im.mu.Unlock()
-	im.report.AddRepository(r.done)
+	im.report.AddRepository(r.counts())
+	if im.client != nil && listed.err == nil {
+		im.unfinished = append(im.unfinished, from)
+	}
 	if err != nil && ctx.Err() == nil {
 		return fmt.Errorf("%s: %w", r.name, err)
 	}
 	return err
+}
+
+// counts returns what the import has added to the repository.
+func (r *repositoryImport) counts() RepositoryReport {
+	n, done := r.copy.Counts(), r.done
+	done.Repository = r.name
+	done.Manifests = n.Manifests
+	done.Blobs = n.Blobs
+	done.Bytes = n.Bytes
+	done.Sparse = n.Sparse
+	return done
 }
 
 // noteUnscanned warns in the report if the imported images will bypass a pull rule that limits
@@ -132,24 +143,24 @@ func (r *repositoryImport) noteUnscanned(ctx context.Context) error {
 }
 
 // copyImages imports the manifests of the source's repository, and collects their tags.
-func (r *repositoryImport) copyImages(ctx context.Context, from string) error {
+func (r *repositoryImport) copyImages(ctx context.Context, listed listing) error {
+	if isFatal(ctx, listed.err) {
+		return cmp.Or(listed.err, context.Cause(ctx))
+	}
+	if listed.err != nil && !errors.Is(listed.err, errNoTagList) {
+		r.problem(Problem{Repository: r.name, Reason: listed.err.Error()})
+	}
 	var attached []tag
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(r.atOnce)
-	err := r.source.Entries(ctx, from, func(d digest.Digest, mediaType, name string) error {
-		if !r.selection.HasTag(name) {
-			attached = append(attached, tag{name: name, digest: d})
-		} else if r.add(tag{name: name, digest: d}) {
-			g.Go(func() error { return r.manifest(gctx, d, mediaType) })
+	for _, t := range listed.entries {
+		if !r.selection.HasTag(t.name) {
+			attached = append(attached, t)
+		} else if r.add(t) {
+			g.Go(func() error { return r.manifest(gctx, t.digest, t.mediaType) })
 		}
-		return context.Cause(gctx)
-	})
-	stopped := g.Wait()
-	if stopped == nil && err != nil && !isFatal(ctx, err) {
-		r.problem(Problem{Repository: r.name, Reason: err.Error()})
-		err = nil
 	}
-	if err = cmp.Or(stopped, err); err != nil {
+	if err := g.Wait(); err != nil {
 		return err
 	}
 	return r.copyAttached(ctx, attached)
@@ -203,7 +214,6 @@ func (r *repositoryImport) setTags(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r.arrivals.hadTags = existing.Len() > 0
 	if err := r.markReturning(ctx, existing); err != nil {
 		return err
 	}
@@ -323,7 +333,7 @@ func (r *repositoryImport) setTag(ctx context.Context, t tag) error {
 		if kept || r.opt.DryRun {
 			break
 		}
-		if err = r.copy.SetTag(ctx, t.name, t.digest, now.Digest, t.pushed); !errors.Is(err, images.ErrPrecondition) || attempt == tagAttempts {
+		if err = r.copy.SetTag(ctx, t.name, t.digest, now.Digest, t.pushed, t.rank); !errors.Is(err, images.ErrPrecondition) || attempt == tagAttempts {
 			break
 		}
 	}
@@ -341,14 +351,16 @@ func (r *repositoryImport) setTag(ctx context.Context, t tag) error {
 	if now.Digest != "" {
 		r.recordMove(r.name, now)
 	}
-	if r.isRehearsed {
+	if r.rehearsal != nil {
 		r.rehearsal.setTag(ctx, r.name, t)
 	}
 	r.count(func(done *RepositoryReport) { done.Tags++ })
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.arrivals.add(t)
-	if !t.isReturning { // A pull would move the image to the front of a budget.
+	if t.isReturning && images.AttachedTo(t.name) == "" {
+		r.returned = append(r.returned, t.name)
+	}
+	if !t.isReturning && t.rank.IsZero() { // A pull would move the image to the front of a budget.
 		r.pulled = append(r.pulled, t.digest)
 	}
 	return nil

@@ -1,7 +1,9 @@
 package importer
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
@@ -11,10 +13,9 @@ import (
 )
 
 // markReturning finds the returning tags in r.tags, and gives them their earlier push times. It
-// must run before any tag is set, because that overwrites the time. The source's times play no
-// part, because they are not comparable with those of the target.
+// must run before any tag is set, because that overwrites the time.
 func (r *repositoryImport) markReturning(ctx context.Context, tagList *store.List) error {
-	var undated []*tag
+	var forgotten []*tag
 	for batch := range slices.Chunk(r.tags, store.BulkReads) {
 		err := transfer.RetryStorage(ctx, func() error { return r.readEarlierPushes(ctx, batch) })
 		if err != nil {
@@ -22,17 +23,17 @@ func (r *repositoryImport) markReturning(ctx context.Context, tagList *store.Lis
 		}
 		for i := range batch {
 			if batch[i].isReturning && batch[i].pushed.IsZero() {
-				undated = append(undated, &batch[i])
+				forgotten = append(forgotten, &batch[i])
 			}
 		}
 	}
-	if len(undated) == 0 {
+	if len(forgotten) == 0 {
 		return nil
 	}
 	// Whole milliseconds cannot be mistaken for repaired times (see format.IsRepaired).
 	oldest := r.oldestPush(tagList).Truncate(time.Millisecond)
-	for i, t := range undated {
-		t.pushed = oldest.Add(time.Duration(i-len(undated)) * time.Millisecond)
+	for i, t := range forgotten {
+		t.pushed = oldest.Add(time.Duration(i-len(forgotten)) * time.Millisecond)
 	}
 	return nil
 }
@@ -56,8 +57,18 @@ func (r *repositoryImport) readEarlierPushes(ctx context.Context, tags []tag) er
 		if t.pushed, err = r.target.PushBeforeExpiry(ctx, r.name, old); err != nil {
 			return err
 		}
+		if earlier := old.RankOf(t.digest, t.pushed); !earlier.Equal(t.pushed) {
+			t.rank = cmp.Or(t.rank, earlier)
+		}
 	}
 	return nil
+}
+
+func (r *repositoryImport) noteReturned() {
+	if len(r.returned) > 0 {
+		slices.Sort(r.returned)
+		r.note(fmt.Sprintf("%s: a retention rule had deleted %s; such tags return with their earlier rank, so a rule may delete them again", r.name, listNames(r.returned)))
+	}
 }
 
 // oldestPush returns a time that is no later than the last push of any tag that the repository has

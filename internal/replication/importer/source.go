@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
@@ -15,24 +16,42 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
 )
 
-// catalog lists the images that an Importer copies. It is safe for concurrent use.
+// catalog lists the repositories that an Importer copies. It is safe for concurrent use.
 type catalog interface {
 	// Repositories returns the sorted names of all repositories. A source that does not name its
 	// repository returns Unnamed.
 	Repositories(ctx context.Context) ([]string, error)
-	// Entries calls f for each tag of a repository, from oldest to newest. It also calls f for
-	// untagged manifests, but may omit an untagged manifest that another manifest references.
-	// Digests and tags are not validated. The media type and the tag may be empty.
-	Entries(ctx context.Context, repository string, f func(d digest.Digest, mediaType, tag string) error) error
 }
 
 // Source provides repositories that are stored in files. It is safe for concurrent use.
 type Source interface {
 	catalog
+	// Entries calls f for each tag of a repository, from oldest to newest. It also calls f for
+	// untagged manifests, but may omit an untagged manifest that another manifest references.
+	// Digests and tags are not validated. The media type and the tag may be empty.
+	Entries(ctx context.Context, repository string, f func(d digest.Digest, mediaType, tag string) error) error
 	// Open opens a manifest or a blob of a repository, and returns its size. It returns
 	// fs.ErrNotExist if the content does not exist.
 	Open(ctx context.Context, repository string, d digest.Digest) (io.ReadCloser, int64, error)
 	io.Closer
+}
+
+// datedSource is a Source that knows when its tags were pushed, without a state file.
+type datedSource interface {
+	PushTimes(ctx context.Context, repository string) (map[string]time.Time, error)
+}
+
+// listFiles returns the entries of a repository in a Source, with the known push times.
+func (im *Importer) listFiles(ctx context.Context, source Source, repository string) (entries []tag, err error) {
+	times := im.pushTimes[repository]
+	if dated, ok := source.(datedSource); ok {
+		times, _ = dated.PushTimes(ctx, repository) // Entries reports the same errors.
+	}
+	err = source.Entries(ctx, repository, func(d digest.Digest, mediaType, name string) error {
+		entries = append(entries, tag{name: name, digest: d, mediaType: mediaType, rank: times[name]})
+		return context.Cause(ctx)
+	})
+	return entries, err
 }
 
 // Unnamed is the placeholder name for the repository of a source that has no repository names. If

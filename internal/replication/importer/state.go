@@ -17,8 +17,8 @@ import (
 )
 
 // readState reads the state file of a backup. From it, readState learns which manifests came from
-// the pull-through cache, and which blobs an incremental export omits. It also reports the
-// repositories that the state file names, but that are not among presentRepositories.
+// the pull-through cache, when the tags were pushed, and which blobs an incremental export omits.
+// It also reports the repositories that the file names, but that are not among presentRepositories.
 func (im *Importer) readState(ctx context.Context, presentRepositories []string) error {
 	im.origins = make(map[string]string)
 	there := make(map[string]bool)
@@ -38,6 +38,9 @@ func (im *Importer) readState(ctx context.Context, presentRepositories []string)
 		}
 		if t := l.Tag; t != nil && len(t.States) > 0 && !there[t.Repository] && transfer.Within(t.Repository, im.opt.Repositories) {
 			missing[t.Repository] = true
+		}
+		if t := l.Tag; t != nil && len(t.States) > 0 && transfer.Within(t.Repository, im.opt.Repositories) {
+			im.addPushTime(t)
 		}
 		if o := l.Omitted; o != nil {
 			im.omitted[o.Digest] = o.Export
@@ -84,8 +87,8 @@ func (im *Importer) recordMove(repository string, old images.Tag) {
 // noteRollbacks warns about tags that were moved back to an earlier image because an older export
 // was imported. This is not an error, because a restore does it on purpose.
 //
-// Suppose that the import has moved a tag from image B to image A. Push times cannot show which
-// image is older, because the target knows only when it imported B, not when B was first pushed.
+// Suppose that the import has moved a tag from image B to image A. Push times cannot always show
+// which image is older, because the target may know only when it imported B.
 // noteRollbacks therefore looks for B in the export's history of the tag. If B is not there, the
 // export predates B, so the move was a rollback.
 func (im *Importer) noteRollbacks(ctx context.Context) {

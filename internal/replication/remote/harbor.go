@@ -11,6 +11,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/opencontainers/go-digest"
+
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/jsonlimit"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
@@ -97,25 +99,43 @@ func (c *Client) harborCatalog(ctx context.Context) (names []string, err error) 
 	return slices.Compact(names), nil
 }
 
+type harborArtifact struct {
+	Digest digest.Digest
+	Tags   []struct {
+		Name   string
+		Pushed time.Time `json:"push_time"`
+	}
+}
+
+// harborArtifacts lists the images of the repository project/name. Harbor omits their platforms and
+// referrers.
+func (c *Client) harborArtifacts(ctx context.Context, project, name string, add func(harborArtifact)) error {
+	// Harbor requires the name to be escaped twice.
+	err := harborList(ctx, c, "projects/"+project+"/repositories/"+url.PathEscape(url.PathEscape(name))+"/artifacts", add)
+	if IsFinal(err) {
+		err = fmt.Errorf("%w; the login needs Harbor's permission List Artifact", err)
+	}
+	return err
+}
+
 // harborPushTimes returns when the tags of the repository project/name were pushed.
 func (c *Client) harborPushTimes(ctx context.Context, project, name string) (map[string]time.Time, error) {
-	type artifact struct {
-		Tags []struct {
-			Name   string
-			Pushed time.Time `json:"push_time"`
-		}
-	}
 	times := make(map[string]time.Time)
-	// Harbor requires the name to be escaped twice.
-	err := harborList(ctx, c, "projects/"+project+"/repositories/"+url.PathEscape(url.PathEscape(name))+"/artifacts", func(a artifact) {
+	err := c.harborArtifacts(ctx, project, name, func(a harborArtifact) {
 		for _, tag := range a.Tags {
 			if images.CheckTag(tag.Name) == nil && len(times) < maxNames {
 				times[tag.Name] = tag.Pushed
 			}
 		}
 	})
-	if IsFinal(err) {
-		err = fmt.Errorf("%w; the login needs Harbor's permission List Artifact", err)
-	}
 	return times, err
+}
+
+func (c *Client) harborUntagged(ctx context.Context, project, name string) (digests []digest.Digest, err error) {
+	err = c.harborArtifacts(ctx, project, name, func(a harborArtifact) {
+		if len(a.Tags) == 0 && images.CheckDigest(a.Digest) == nil {
+			digests = append(digests, a.Digest)
+		}
+	})
+	return digests, err
 }

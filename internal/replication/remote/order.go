@@ -44,7 +44,7 @@ func (c *Client) PushTimes(ctx context.Context, repository string) (map[string]t
 		c.hasInventory.CompareAndSwap(nil, &found)
 	}
 	for _, tag := range inventory.Tags {
-		times[tag.Name] = tag.Changed
+		times[tag.Name] = cmp.Or(tag.Rank, tag.Changed)
 	}
 	return times, nil
 }

@@ -77,6 +77,8 @@ type Options struct {
 	Admissions *Admissions
 	// Free, if not nil, returns how many more bytes the storage would accept.
 	Free func() int64
+	// Unreported, if not nil, says whether a manifest that is stored now causes no webhook.
+	Unreported func() bool
 	// Deltas apply to the repositories that have UseDeltas.
 	Deltas DeltaOptions
 	// Origin, if not nil, tells the Copier which of the source's manifests came from a pull-through
@@ -213,8 +215,9 @@ func (r *Repository) CheckTag(tag string, d digest.Digest) error {
 // SetTag points a tag to the stored manifest d, as a compare-and-swap. It fails with
 // images.ErrPrecondition unless the tag currently points to expected. An empty expected means that
 // the tag must not exist yet. pushed is when the tag was pushed to the source; zero means now.
-func (r *Repository) SetTag(ctx context.Context, tag string, d, expected digest.Digest, pushed time.Time) error {
-	p := images.PutManifest{Digest: d, Tags: []string{tag}, Pushed: pushed}
+// rank may be zero too; see images.PutManifest.
+func (r *Repository) SetTag(ctx context.Context, tag string, d, expected digest.Digest, pushed, rank time.Time) error {
+	p := images.PutManifest{Digest: d, Tags: []string{tag}, Pushed: pushed, Rank: rank}
 	if expected == "" {
 		p.IfNoneMatch = []digest.Digest{"*"}
 	} else {
@@ -251,6 +254,7 @@ func (r *Repository) stored(ctx context.Context, d digest.Digest) (m *images.Man
 func (r *Repository) put(ctx context.Context, p images.PutManifest) error {
 	p.By = r.copier.opt.By
 	p.Imported = true
+	p.Unreported = r.copier.opt.Unreported != nil && r.copier.opt.Unreported()
 	p.Origin = r.origin(p.Digest)
 	return RetryStorage(ctx, func() error {
 		_, err := r.copier.target.PutManifest(ctx, r.to, p)

@@ -21,32 +21,25 @@ import (
 const protectionsFile = "protections.json"
 
 // protections are the settings that commands enforce even without the registry's configuration.
-// Retention rules are not among them, because they would make "garbage-collect --data" delete
-// images. A path to the configuration would not work across containers or in a copy.
+// A path to the configuration would not work across containers or in a copy.
 type protections struct {
 	Immutable   []policy.Immutable `json:"immutable,omitempty"`
 	Quotas      []policy.Quota     `json:"quotas,omitempty"`
 	KeepDeleted time.Duration      `json:"keepdeleted,omitempty"`
+	// Retention is only previewed, because "garbage-collect --data" must delete no images.
+	Retention []policy.Retention `json:"retention,omitempty"`
 }
 
 // ApplyProtections adds the immutable rules, the quotas, and keepdeleted that the registry has
 // recorded in its data directory to the settings of a command. It keeps those that the environment
 // has set. It does nothing if the settings come from a file, or if their Policy is nil.
 func ApplyProtections(s *config.Settings) error {
-	if s.File != "" || s.Policy == nil || s.Storage.Embedded == "" {
+	if s.Policy == nil {
 		return nil
 	}
-	name := filepath.Join(s.Storage.Embedded, protectionsFile)
-	text, err := os.ReadFile(name)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	var recorded protections
-	if err == nil {
-		err = json.Unmarshal(text, &recorded)
-	}
+	recorded, err := readProtections(s)
 	if err != nil {
-		return fmt.Errorf("cannot read the registry's rules from %s: %w; give the registry's configuration with --config", name, err)
+		return err
 	}
 	if len(s.Policy.Immutable) == 0 {
 		s.Policy.Immutable = recorded.Immutable
@@ -60,6 +53,31 @@ func ApplyProtections(s *config.Settings) error {
 	return nil
 }
 
+// RecordedRetention returns the retention rules that the registry has recorded in its data
+// directory, or nil if the settings come from a file.
+func RecordedRetention(s *config.Settings) ([]policy.Retention, error) {
+	recorded, err := readProtections(s)
+	return recorded.Retention, err
+}
+
+func readProtections(s *config.Settings) (recorded protections, _ error) {
+	if s.File != "" || s.Storage.Embedded == "" {
+		return recorded, nil
+	}
+	name := filepath.Join(s.Storage.Embedded, protectionsFile)
+	text, err := os.ReadFile(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return recorded, nil
+	}
+	if err == nil {
+		err = json.Unmarshal(text, &recorded)
+	}
+	if err != nil {
+		return recorded, fmt.Errorf("cannot read the registry's rules from %s: %w; give the registry's configuration with --config", name, err)
+	}
+	return recorded, nil
+}
+
 // protectionsRecorder returns a function that stores the protections for ApplyProtections. Only the
 // rules can change while the registry runs.
 func protectionsRecorder(storage config.Parameters, ownsDirectory func() bool, log *slog.Logger) func(*policy.Rules) {
@@ -71,6 +89,7 @@ func protectionsRecorder(storage config.Parameters, ownsDirectory func() bool, l
 		if rules != nil {
 			p.Immutable = rules.Immutable
 			p.Quotas = rules.Quotas
+			p.Retention = rules.Retention
 		}
 		if err := p.write(filepath.Join(storage.Embedded, protectionsFile)); err != nil {
 			log.Warn("cannot store the rules in the data directory: commands need --config to obey them", "error", err)

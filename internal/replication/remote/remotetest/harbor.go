@@ -18,6 +18,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/untagged"
 )
 
 // harborHashTime is how long Harbor needs to check the password of a user. A robot's is cheap.
@@ -122,6 +123,11 @@ func (f *Fake) harborArtifacts(ctx context.Context, repository string) (items []
 	}
 	for _, d := range slices.Sorted(maps.Keys(tags)) {
 		items = append(items, map[string]any{"digest": d, "tags": tags[d]})
+	}
+	if list, err := untagged.List(ctx, f.Store, repository); err == nil {
+		for _, image := range list.Images {
+			items = append(items, map[string]any{"digest": image.Digest, "tags": nil})
+		}
 	}
 	return items
 }
