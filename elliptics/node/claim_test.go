@@ -4,6 +4,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -23,6 +24,9 @@ func contentOf(t *testing.T, dir string) map[string]string {
 			content, err = os.ReadFile(path)
 		}
 		files[path] = string(content)
+		if filepath.Base(path) == "node.owner" { // The heartbeat changes its padding.
+			files[path] = strings.TrimSpace(files[path])
+		}
 		return err
 	}))
 	return files

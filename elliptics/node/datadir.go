@@ -22,12 +22,12 @@ import (
 // A data directory holds the backends of one node, and the files through which other processes find
 // that node:
 //
-//	LOCK       locked (flock) by the running node, as is the directory itself
-//	owner      the claim of the last node, for file systems that do not share locks
-//	node.sock  the socket of the running node, accessible only to its user
-//	node.json  the address and process ID of the running node
-//	groups     the numbers of the groups in this directory
-//	group-N/   the backend of group N
+//	LOCK        locked (flock) by the running node, as is the directory itself
+//	node.owner  the claim of the last node, for file systems that do not share locks
+//	node.sock   the socket of the running node, accessible only to its user
+//	node.json   the address and process ID of the running node
+//	groups      the numbers of the groups in this directory
+//	group-N/    the backend of group N
 const (
 	lockFile   = "LOCK"
 	nodeFile   = "node.json"

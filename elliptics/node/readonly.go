@@ -24,7 +24,7 @@ func openReadOnly(ctx context.Context, path string) (*dataDir, error) {
 	free, err := locks.tryLock(false)
 	if err != nil {
 		locks.close()
-		return nil, errors.Join(err, &InUseError{Dir: path})
+		return nil, fmt.Errorf("node: cannot lock data directory %s: %w", path, err)
 	}
 	if !free {
 		locks.close()

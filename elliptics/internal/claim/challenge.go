@@ -83,12 +83,17 @@ func (ch *challenge) await(ctx context.Context) error {
 		ch.withdraw()
 		return &HeldError{By: ch.previous}
 	}
+	owner := pulse{path: ch.own.path(ownerFile)}
 	for range answerTimeout / pollInterval {
 		if err := sleep.For(ctx, pollInterval); err != nil {
 			ch.withdraw()
 			return err
 		}
 		if !ch.isAt(ch.own.path(challengeFile)) {
+			return ch.refusal()
+		}
+		if owner.hasBeaten() {
+			ch.withdraw()
 			return ch.refusal()
 		}
 	}

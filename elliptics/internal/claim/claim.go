@@ -7,6 +7,9 @@
 // does not answer in time, the newcomer renames the challenge to "node.owner". Only one of the
 // removal and the rename can succeed.
 //
+// A mount that caches missing names hides the challenge from the owner. An owner on a FUSE or
+// network mount therefore also has a heartbeat, which answers every challenge.
+//
 // An owner that was paused may thus have been replaced, so it calls Check before each write. A
 // released claim stays in the directory, so that such an owner also notices a successor that has
 // already stopped.
@@ -25,7 +28,7 @@ const (
 	ownerFile     = "node.owner"
 	challengeFile = "node.owner.next"
 
-	// answerInterval is how often an idle owner looks for a challenge.
+	// answerInterval is how often an idle owner looks for a challenge, and how often it beats.
 	answerInterval = 2 * time.Second
 	// answerTimeout is how long a newcomer waits for the answer.
 	answerTimeout = 10 * time.Second
@@ -96,7 +99,10 @@ func (c *Claim) Watch() {
 			case <-ctx.Done():
 				return
 			case <-tick.C:
-				_ = c.Check() // Options.OnLoss reports the error.
+				isOwner := c.Check() == nil // Options.OnLoss reports the error.
+				if isOwner && c.own.Mount != "" {
+					c.own.beat()
+				}
 			}
 		}
 	}()

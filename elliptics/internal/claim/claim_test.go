@@ -106,8 +106,42 @@ func TestMissingClaimProvesNothing(t *testing.T) {
 	})
 }
 
-func TestIdleOwnerWritesNothing(t *testing.T) {
-	inBothOrders(t, func(t *testing.T, first, _ Owner) {
+// The owner's directory has the claim, but never shows the challenge.
+func TestOwnerWithCachedLookupsKeepsDirectory(t *testing.T) {
+	mount, disk := t.TempDir(), t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		owner := remote(mount, "NFS")
+		c := acquire(t, owner)
+		c.Watch()
+		require.NoError(t, os.Link(owner.path(ownerFile), filepath.Join(disk, ownerFile)))
+		for _, newcomer := range []Owner{remote(disk, ""), remote(disk, "NFS")} {
+			_, err := Acquire(t.Context(), newcomer, Options{})
+			require.Equal(t, &HeldError{By: owner}, err)
+			require.Equal(t, &HeldError{By: owner}, CheckVacant(t.Context(), newcomer))
+			require.NoFileExists(t, newcomer.path(challengeFile))
+		}
+		require.NoError(t, c.Check())
+	})
+}
+
+func TestBeatLeavesTheClaimOfASuccessor(t *testing.T) {
+	inBothOrders(t, func(t *testing.T, first, second Owner) {
+		acquire(t, first)
+		acquire(t, second)
+		successor := pulse{path: second.path(ownerFile)}
+		require.False(t, successor.hasBeaten())
+		first.beat()
+		require.False(t, successor.hasBeaten())
+		second.beat()
+		require.True(t, successor.hasBeaten())
+		require.Equal(t, second, readOwner(second.path(ownerFile)))
+	})
+}
+
+func TestIdleOwnerOfALocalDiskWritesNothing(t *testing.T) {
+	dir := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		first := remote(dir, "")
 		acquire(t, first).Watch()
 		old := time.Unix(1e9, 0)
 		paths := []string{first.Dir, first.path(ownerFile)}

@@ -12,6 +12,9 @@ var mountKinds = map[uint32]string{
 	unix.V9FS_MAGIC:       "9P",
 	unix.CEPH_SUPER_MAGIC: "CephFS",
 	unix.AFS_FS_MAGIC:     "AFS",
+	unix.AFS_SUPER_MAGIC:  "AFS",
+	0x19830326:            "BeeGFS",
+	0x0bd00bd0:            "Lustre",
 	0x786f4256:            "VirtualBox",
 }
 
