@@ -53,3 +53,54 @@ func TestHoleIsFoundOnce(t *testing.T) {
 		require.Equal(t, found, HoleTime(dir), first)
 	}
 }
+
+// storeWithCompactedSegment returns the options of a closed store, and the path of its first
+// segment. The second segment was compacted, so the sequence numbers have a harmless gap.
+func storeWithCompactedSegment(t *testing.T, dir string) (opt Options, first string) {
+	opt = Options{MinFree: 1, SegmentSize: 64 << 10, Logger: quiet}
+	s, err := Open(dir, opt)
+	require.NoError(t, err)
+	for i, k := range []Key{key(0), key(1), key(1)} { // Each write starts a segment.
+		require.NoError(t, set(s, k, pattern(i, 40<<10)))
+	}
+	require.NoError(t, s.flush(t.Context()))
+	require.NoError(t, s.retire(s.segments[2]))
+	first = s.segments[1].path
+	require.NoError(t, s.Close())
+	return opt, first
+}
+
+func TestRebuildFindsAHoleBeforeACompactedSegment(t *testing.T) {
+	dir := t.TempDir()
+	opt, path := storeWithCompactedSegment(t, dir)
+	log, err := os.ReadFile(path)
+	require.NoError(t, err)
+	clear(log)
+	require.NoError(t, os.WriteFile(path, log, 0o600))
+	require.NoError(t, os.RemoveAll(filepath.Join(dir, indexDir)))
+
+	replica := opt
+	replica.NoGaps = true
+	_, err = Open(dir, replica)
+	require.ErrorIs(t, err, ErrLoss)
+
+	s, err := Open(dir, opt)
+	require.NoError(t, err)
+	require.NoError(t, s.Close())
+	require.NotZero(t, HoleTime(dir))
+}
+
+func TestTornWriteBeforeACompactedSegmentIsNotAHole(t *testing.T) {
+	dir := t.TempDir()
+	opt, path := storeWithCompactedSegment(t, dir)
+	log, err := os.ReadFile(path)
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(path, append(log, log[:500]...), 0o600))
+	for range 2 { // The first start has the index, and rewrites the list of segments.
+		s, err := Open(dir, opt)
+		require.NoError(t, err)
+		require.NoError(t, s.Close())
+		require.NoError(t, os.RemoveAll(filepath.Join(dir, indexDir)))
+	}
+	require.Zero(t, HoleTime(dir))
+}

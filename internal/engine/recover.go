@@ -302,13 +302,17 @@ func (s *DB) findLosses(list map[uint64]listEntry, from position, indexUsable bo
 	// A backup that is unpacked over the store truncates a segment, and also brings back the list
 	// that matches the shorter file. If the list is outdated, only the index knows the lengths.
 	var indexed map[uint64]uint64
-	if _, isListed := list[from.segment]; indexUsable && !isListed {
+	_, isListed := list[from.segment]
+	isListOutdated := indexUsable && !isListed
+	if isListOutdated {
 		indexed, _ = s.indexedSizes() // The index reports its own damage.
 	}
 	for id, g := range s.segments {
 		want := max(list[id].size, indexed[id])
 		g.synced = min(want, g.end)
-		if indexUsable && id < from.segment { // the index covers this whole segment, and the index refers only to durable data
+		// A segment that the index covers is durable. Its listed length is still preferable, because
+		// the file may end with a torn write, which a rebuild would then take for a loss.
+		if isListOutdated && id < from.segment {
 			g.synced = g.end
 		}
 		if indexUsable && id == from.segment {

@@ -136,7 +136,7 @@ func (l *replay) segment(g *segment, pos uint64) error {
 			l.noteHole(g, at)
 		}
 		if followsLoss && s.opt.NoGaps {
-			return fmt.Errorf("%w: changes before byte %d of %s are damaged, and it is unknown which records they affect", ErrLoss, at, g.path)
+			return gapError(g, at)
 		}
 		l.last, l.lastIn = f.seq, g.id
 		if l.truncated && f.kind != kindVoid {
@@ -194,9 +194,8 @@ func (l *replay) segment(g *segment, pos uint64) error {
 	if dropped > 0 {
 		s.opt.Logger.Warn("a crash has truncated the log; dropped later changes, which were never acknowledged", "file", g.path, "changes", dropped)
 	}
-	// No later frame reveals a loss at the end of the log, but the list of segments does.
-	if end < g.synced && g.id+1 == s.nextID() {
-		l.noteHole(g, g.synced)
+	if err := l.checkEnd(g, end); err != nil {
+		return err
 	}
 	l.unread = l.unread || unread
 	if err := commit(end); err != nil {
@@ -213,6 +212,27 @@ func (l *replay) segment(g *segment, pos uint64) error {
 	}
 	l.done = began + size
 	return nil
+}
+
+// checkEnd looks for a loss after the last valid frame of g. Usually, the first frame of the next
+// segment reveals it. If that segment is empty or was compacted, only the list of segments does.
+func (l *replay) checkEnd(g *segment, end uint64) error {
+	s := l.store
+	next := s.segments[g.id+1]
+	hasNextFrame := next != nil && next.synced > 0
+	if end >= g.synced || hasNextFrame {
+		return nil
+	}
+	l.noteHole(g, g.synced)
+	endsLog := g.id+1 == s.nextID()
+	if s.opt.NoGaps && !endsLog {
+		return gapError(g, g.synced)
+	}
+	return nil
+}
+
+func gapError(g *segment, at uint64) error {
+	return fmt.Errorf("%w: changes before byte %d of %s are damaged, and it is unknown which records they affect", ErrLoss, at, g.path)
 }
 
 // noteHole notes that durable frames are missing before an offset of g.
