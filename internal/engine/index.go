@@ -81,7 +81,7 @@ func (s *DB) openIndex(name string, create bool) (*index, error) {
 		// such compaction rewrites the whole next level of the LSM tree.
 		L0CompactionThreshold:      4,
 		Logger:                     pebbleLogger{log, h},
-		FormatMajorVersion:         pebble.FormatNewest,
+		FormatMajorVersion:         pebble.FormatValueSeparation, // earlier releases cannot open a newer format
 		CompactionConcurrencyRange: func() (int, int) { return 1, 1 },
 		ErrorIfNotExists:           !create,
 		ErrorIfExists:              create,
