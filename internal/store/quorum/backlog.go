@@ -17,9 +17,11 @@ const (
 
 	// MaxBacklog is the default of Options.Backlog.
 	MaxBacklog = 64 << 20
-	// A write counts toward Options.Backlog with its size, but within these bounds. The lower bound
-	// covers its goroutines, and the upper bound leaves room for maxLaggingWrites of any size.
-	minWriteCost, maxWriteCost = 64 << 10, MaxBacklog / maxLaggingWrites
+	// A write counts toward Options.Backlog with its size, but at least with minWriteCost, which
+	// covers its goroutines.
+	minWriteCost = 64 << 10
+	// A write that exceeds bytesPerSlot counts as several of the maxLaggingWrites.
+	bytesPerSlot = MaxBacklog / maxLaggingWrites
 
 	// The load of a write is 1, plus 1 for each bytesPerLoad, up to maxWriteLoad. The backlog
 	// therefore sends many small writes at once, but few large ones, which reads would wait for.
@@ -68,12 +70,13 @@ func (b *backlog) add(cost, load int) {
 func (gs *Groups) queue(ctx, undecided context.Context, group, size int) (leave func(), err error) {
 	h := &gs.health.groups[group]
 	b := h.backlog
-	cost := min(max(size, minWriteCost), maxWriteCost)
+	cost := max(size, minWriteCost)
+	slots := int64(min((cost+bytesPerSlot-1)/bytesPerSlot, maxLaggingWrites))
 	load := min(1+size/bytesPerLoad, maxWriteLoad)
-	hasSlot := b.slots.TryAcquire(1)
+	hasSlot := b.slots.TryAcquire(slots)
 	mustWait := !hasSlot && h.lagging.Load() && !gs.isAwaited(group)
 	if mustWait {
-		hasSlot = b.slots.Acquire(undecided, 1) == nil
+		hasSlot = b.slots.Acquire(undecided, slots) == nil
 	}
 	if hasSlot || !mustWait {
 		b.add(cost, load)
@@ -83,7 +86,7 @@ func (gs *Groups) queue(ctx, undecided context.Context, group, size int) (leave 
 	return func() {
 		b.add(-cost, -load)
 		if hasSlot {
-			b.slots.Release(1)
+			b.slots.Release(slots)
 		}
 	}, nil
 }

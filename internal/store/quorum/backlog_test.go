@@ -86,7 +86,7 @@ func (s *distantSite) missed(t *testing.T) int {
 }
 
 func TestBacklogIsLimitedByBytes(t *testing.T) {
-	for size, fitting := range map[int]int{100: 1024, 1 << 20: 64, 4 << 20: 16, 16 << 20: 16} {
+	for size, fitting := range map[int]int{100: 1024, 1 << 20: 64, 4 << 20: 16, 16 << 20: 4, 64 << 20: 1} {
 		synctest.Test(t, func(t *testing.T) {
 			s := (&distantSite{threads: 256, trip: 2 * time.Second}).open(t)
 			begun := time.Now() // This is the simulated clock.
