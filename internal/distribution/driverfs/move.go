@@ -2,7 +2,6 @@ package driverfs
 
 import (
 	"context"
-	"errors"
 	"path"
 
 	"golang.org/x/sync/errgroup"
@@ -27,7 +26,7 @@ func (fs *FS) Move(ctx context.Context, from, to string) error {
 		if !src.Exists() {
 			dir, err := fs.isDir(ctx, from)
 			if err != nil {
-				return errors.Join(err, ErrNotExist)
+				return err
 			}
 			if !dir {
 				return ErrNotExist
