@@ -99,13 +99,15 @@ any one.`,
 			// Ignore SIGHUP, which would otherwise end the process. A node has no settings to
 			// reload.
 			defer onHangup(func() {})()
+			running, stop := untilReaderExits(cmd.Context())
+			defer stop()
 			n, err := backend.OpenNode(data, list, node.Config{
 				Listen:      address,
 				AllowRemote: remote,
 				Peers:       peers,
 				MaxRecord:   int64(longest),
 				AcceptLoss:  acceptLoss,
-				Starting:    cmd.Context(),
+				Starting:    running,
 				Progress: func(group uint32, done, total int64) {
 					_ = systemd.Starting(fmt.Sprintf("group %d has read %d%% of its data", group, done*100/max(total, 1)), nodeStartExtension)
 				},
@@ -116,7 +118,7 @@ any one.`,
 			case errors.Is(err, node.ErrRemoteAddress):
 				return cli.Usagef("--listen: %s: %w; give a loopback address, or add --allow-remote on a private network", listen, node.ErrRemoteAddress)
 			case err != nil:
-				return unlessStopped(cmd.Context(), err)
+				return unlessStopped(running, err)
 			}
 			warnOfEmptyStart(data, previous, log)
 			known.Write(data, log)
@@ -127,7 +129,7 @@ any one.`,
 			if err := systemd.Ready("node at " + n.Remote()); err != nil {
 				log.Warn(err.Error())
 			}
-			backend.GuardFiles(cmd.Context(), n, nodeFilesInterval, log) // It returns when the node must stop.
+			backend.GuardFiles(running, n, nodeFilesInterval, log) // It returns when the node must stop.
 			_ = systemd.Stopping("waiting for requests")
 			ctx, cancel := context.WithTimeout(context.Background(), nodeShutdownTimeout)
 			defer cancel()

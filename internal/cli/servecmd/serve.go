@@ -120,9 +120,9 @@ Exit status: 0 stopped by a signal, 1 failed, 2 wrong usage or a bad configurati
 			chooseAccessLog(cmd, settings)
 			observe.SetLogOutput(cmd.ErrOrStderr())
 			settings.Version, settings.Commit = cli.ProgramVersion(), cli.ProgramCommit()
-			ctx := cmd.Context()
+			ctx, stop := untilReaderExits(cmd.Context())
+			defer stop()
 			if settings.File == "" {
-				var stop context.CancelFunc
 				ctx, stop = untilTerminalCloses(ctx, cmd.OutOrStdout())
 				defer stop()
 			}
