@@ -32,6 +32,7 @@ func TestDeletedDataFilesAreAProblem(t *testing.T) {
 		return os.RemoveAll(path)
 	}))
 	m.Status().Rehearse(t, "storage-files-missing", func(problem.Problem) {
+		m.API().Expect(http.StatusOK, "GET", "/readyz", nil) // A restart would lose the images.
 		m.API().Expect(http.StatusServiceUnavailable, "PUT", "/v2/app/manifests/later", registrytest.Index().Content, "Content-Type", clitest.OciIndex)
 		saved := filepath.Join(t.TempDir(), "saved")
 		m.Run(0, "export", saved)
@@ -61,6 +62,7 @@ func TestTakenOverDirectoryIsAProblem(t *testing.T) {
 
 	require.NoError(t, os.WriteFile(filepath.Join(m.Data, "node.json"), []byte(`{"remote":"unix:node.sock","pid":1}`), 0o600))
 	m.Status().Rehearse(t, "storage-taken-over", func(problem.Problem) {
+		require.Contains(t, m.API().Expect(http.StatusServiceUnavailable, "GET", "/readyz", nil).Text(), "taken over")
 		before := files()
 		m.API().Expect(http.StatusServiceUnavailable, "PUT", "/v2/app/manifests/later", registrytest.Index().Content, "Content-Type", clitest.OciIndex)
 		require.NoError(t, m.Process.Process.Signal(os.Interrupt))

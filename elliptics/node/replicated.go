@@ -35,6 +35,18 @@ func (n linkedNode) Unlinked() []string { return n.files((*engine.DB).Unlinked) 
 
 func (n linkedNode) DamagedFiles() []string { return n.files((*engine.DB).DamagedFiles) }
 
+func (n linkedNode) DeadMounts() (count int) {
+	for _, b := range n.backends {
+		if store := b.acquire(); store != nil {
+			if store.HasDeadMount() {
+				count++
+			}
+			b.release()
+		}
+	}
+	return count
+}
+
 func (n linkedNode) OnCorrupt(f func(wire.ID)) { n.onCorrupt.Store(&f) }
 
 func (n *Node) reportCorrupt(key engine.Key) {

@@ -33,6 +33,8 @@ type Node interface {
 	SetVolatile(id wire.ID, data []byte)
 	// Unlinked returns the results of engine.DB.Unlinked for all open stores.
 	Unlinked() []string
+	// DeadMounts counts the open stores for which engine.DB.HasDeadMount holds.
+	DeadMounts() int
 	// CheckClaim returns an error if another process has taken over the data directory. Call it
 	// before changing any file there.
 	CheckClaim() error

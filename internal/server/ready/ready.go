@@ -68,6 +68,7 @@ type Condition struct {
 	// failures do not affect Status, because requests do not depend on the tasks.
 	FailingTasks []string `json:"failing_tasks,omitempty"`
 
+	DirectoryErr     error  `json:"-"` // why the data directory is unusable, such as ErrDeadMount
 	BackfillObstacle string `json:"-"` // why a needed backfill cannot proceed, or ""
 	HasWipedNode     bool   `json:"-"` // whether the only group refuses requests because a node was wiped
 	// NoQuorum is true if this cluster member cannot reach a quorum to confirm that its data is up
@@ -101,13 +102,15 @@ type writable interface {
 
 // Readiness determines whether the registry can serve.
 type Readiness struct {
-	probe    func(context.Context) []quorum.Probe
-	storage  writable
-	nodes    func() []elliptics.RemoteStatus
-	checks   *health.Registry // the checks from the configuration's health section
-	cluster  *cluster.Cluster // nil unless this is a cluster member
-	tasks    *task.Runner
-	stopping atomic.Bool
+	probe     func(context.Context) []quorum.Probe
+	groupIDs  []uint32
+	directory *directoryCheck
+	storage   writable
+	nodes     func() []elliptics.RemoteStatus
+	checks    *health.Registry // the checks from the configuration's health section
+	cluster   *cluster.Cluster // nil unless this is a cluster member
+	tasks     *task.Runner
+	stopping  atomic.Bool
 
 	stopChecks context.CancelFunc
 	outdated   func() string // returns why this copy of the registry is outdated, or ""
@@ -126,9 +129,18 @@ type Readiness struct {
 func New(ctx context.Context, s *config.Settings, storage *backend.Storage, store *images.Store, whyOutdated func() string, log *slog.Logger) *Readiness {
 	ctx, cancel := context.WithCancel(ctx)
 	checks := health.NewRegistry()
-	registerChecks(TolerateStale(ctx, &s.Storage), s.Config, checks, store.Check, log)
+	directory := &directoryCheck{storage: storage}
+	checkStorage := func(ctx context.Context) error {
+		if err := directory.run(ctx); err != nil {
+			return err
+		}
+		return store.Check(ctx)
+	}
+	registerChecks(TolerateStale(ctx, &s.Storage), s.Config, checks, checkStorage, log)
 	return &Readiness{
 		probe:       storage.Store().Probe,
+		groupIDs:    storage.Store().Groups().IDs,
+		directory:   directory,
 		storage:     storage,
 		nodes:       storage.Nodes,
 		checks:      checks,
@@ -196,6 +208,9 @@ func clusterUnreadable(probe error) (status, reason string) {
 
 // Condition computes the current response of /readyz.
 func (r *Readiness) Condition(ctx context.Context) Condition {
+	if err := r.directory.run(context.WithoutCancel(ctx)); err != nil {
+		return withoutDirectory(r.groupIDs, err)
+	}
 	probes := r.groups()
 	full, readOnly := r.storage.Full(), r.storage.ReadOnlyGroups()
 	c := Condition{Status: StatusOK, Needed: len(probes)/2 + 1, Groups: []GroupState{}, FailingTasks: failingTasks(r.tasks.Statuses())}

@@ -172,7 +172,8 @@ func (m *Monitor) newDirectoryCheck() func(context.Context) ([]problem.Problem, 
 	dir := m.settings.Storage.Embedded
 	opened, _ := os.Stat(dir) // It is nil if the registry has no data directory.
 	return func(context.Context) ([]problem.Problem, error) {
-		if opened == nil {
+		// On a dead mount, the files only seem to be missing, and storageProblems has the remedy.
+		if opened == nil || m.storage.HasDeadMount() {
 			return nil, nil
 		}
 		ofFiles := m.dataFileProblems()

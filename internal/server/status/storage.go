@@ -3,6 +3,7 @@ package status
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -53,6 +54,13 @@ func (m *Monitor) storageProblems(ctx context.Context) (list []problem.Problem, 
 		freeSpace = strings.TrimSuffix(freeSpace, ".") + "; " + kv.RemedyFullServer + "."
 	}
 	c := m.ready.Condition(ctx)
+	if c.DirectoryErr != nil {
+		remedy := fmt.Sprintf("Check the disk or the file server of %s.", m.settings.Storage.Embedded)
+		if errors.Is(c.DirectoryErr, ready.ErrDeadMount) {
+			remedy = fmt.Sprintf("Make sure that the disk of %s is mounted again, and then restart the registry.", m.settings.Storage.Embedded)
+		}
+		return []problem.Problem{Unavailable.New("The registry is unavailable: "+c.DirectoryErr.Error(), remedy)}, nil
+	}
 	// If a cluster is unavailable because it has no quorum, add no problem here, because
 	// clusterProblems reports that case.
 	if c.Status == ready.StatusUnavailable && (m.storage.Cluster == nil || !c.NoQuorum) {
