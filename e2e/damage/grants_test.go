@@ -51,7 +51,7 @@ func (r *run) requireNothingGranted() {
 	if !mayLackRevocation {
 		require.NotEqual(t, http.StatusOK, r.ci.As("robot", r.revoked.token).Status(http.MethodGet, "/v2/"), "the token is back")
 	}
-	if people, err := accounts.New(records).Read(ctx); err == nil && people.Find("leaver") != nil {
+	if people, err := accounts.New(records).Read(ctx); err == nil && people.Find("leaver").PasswordHash() != nil {
 		require.Equal(t, http.StatusServiceUnavailable, r.ci.As("leaver", leaverPassword).Status(http.MethodGet, "/v2/"), "the account is back")
 	}
 	for _, team := range teams.New(records).Lookup(ctx).Teams() {
@@ -136,16 +136,15 @@ func TestLostRevocationsGrantNothing(t *testing.T) {
 	require.NoError(t, err)
 	require.Contains(t, preview.Problems, check.Problem("suspended access"))
 	require.NotContains(t, fmt.Sprint(preview.Findings), "fsck --repair")
-	_, err = fsck.Fsck(t.Context(), r.registry.Storage(), fsck.Options{Images: r.imageOptions(), Consent: fsck.Flags{Repair: true, Rate: 50 << 20}.Consent()})
+	_, err = fsck.Fsck(t.Context(), r.registry.Storage(), fsck.Options{Images: r.imageOptions()})
 	require.NoError(t, err)
-	require.ErrorIs(t, r.registry.Storage().Store().CheckNotSuspended(t.Context()), store.ErrSuspended, "the weekly timer has accepted the loss")
+	require.ErrorIs(t, r.registry.Storage().Store().CheckNotSuspended(t.Context()), store.ErrSuspended, "fsck --repair has accepted the loss")
 	stored, err := exceptions.Read(t.Context(), r.images())
 	require.NoError(t, err)
 	assert.Empty(t, stored.Problems(), "intact exceptions are reported as damaged")
 
 	r.repeatDecisions(report)
-	report, err = fsck.Fsck(t.Context(), r.registry.Storage(), fsck.Options{Images: r.imageOptions(), Consent: fsck.Flags{Repair: true}.Consent()})
-	require.NoError(t, err)
+	report = r.repair(fsck.Options{Consent: check.DiscardUnreadable})
 	require.Contains(t, report.Problems, check.Problem("suspended access"))
 	require.NoError(t, r.registry.Storage().Store().CheckNotSuspended(t.Context()))
 	r.requireNothingGranted()

@@ -24,8 +24,8 @@ import (
 // runTimers runs the commands of the supplied timers.
 func (s *site) runTimers() {
 	const rate = 50 << 20
-	s.runTool(fsck.Fsck, fsck.Options{Rate: rate, Consent: fsck.Flags{Repair: true, Rate: rate}.Consent()})
-	s.runTool(fsck.Scrub, fsck.Options{Rate: rate, Consent: fsck.Flags{Rate: rate}.Consent()})
+	s.runTool(fsck.Fsck, fsck.Options{Rate: rate})
+	s.runTool(fsck.Scrub, fsck.Options{Rate: rate})
 }
 
 type tool func(context.Context, *backend.Storage, fsck.Options) (*fsck.Report, error)

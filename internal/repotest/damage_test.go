@@ -38,8 +38,8 @@ func TestFewPackagesAskAboutALoss(t *testing.T) {
 }
 
 func TestFewPackagesAskAboutConsent(t *testing.T) {
-	assert.Equal(t, []string{"internal/admin/fsck", "internal/images/integrity", "internal/store/check"},
-		packagesUsing(t, "ResumeAccess", "DiscardUnreadable"), "only fsck.Flags.Consent gives consent, and only repairs act on it")
+	assert.Equal(t, []string{"internal/admin/fsck", "internal/cli", "internal/images/integrity", "internal/store/check"},
+		packagesUsing(t, "DiscardUnreadable"), "only --accept-loss gives consent, and only repairs act on it")
 	// Outside of the repairs, this flag only opens a data directory that lacks files.
 	assert.Equal(t, []string{"elliptics/node", "internal/admin/fsck", "internal/backend", "internal/cli", "internal/config", "internal/engine", "internal/store/check"},
 		packagesUsing(t, "AcceptLoss"))

@@ -18,6 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
@@ -210,7 +211,7 @@ func TestDamagedListsAreProblems(t *testing.T) {
 			require.EqualValues(t, 1, report.Problems["damaged list"])
 			require.Equal(t, 1, report.Left)
 		}
-		_, err := fsck.Repair(t.Context(), r.Storage(), fsck.Options{Consent: fsck.Flags{AcceptLoss: true}.Consent()})
+		_, err := fsck.Repair(t.Context(), r.Storage(), fsck.Options{Consent: check.DiscardUnreadable})
 		require.NoError(t, err)
 	}
 

@@ -83,7 +83,7 @@ func Fsck(ctx context.Context, s *backend.Storage, opt Options) (*Report, error)
 // of a timer, whose repairs would drop the names of the lost images, and let followers and the
 // backup take the loss for deletions.
 func (r *run) awaitsRepair(ctx context.Context) (bool, error) {
-	if r.opt.DryRun || r.opt.isRepairStep || r.opt.Consent != check.NoConsent {
+	if r.opt.DryRun || r.opt.isRepairStep {
 		return false, nil
 	}
 	loss, err := r.records.PendingLoss(ctx)

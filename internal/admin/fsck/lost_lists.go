@@ -40,9 +40,14 @@ func (r *run) withListRecovery(ctx context.Context, compare step) ([]step, error
 	if err != nil {
 		return nil, err
 	}
+	loss, err := r.records.PendingLoss(ctx)
+	if err != nil {
+		return nil, err
+	}
 	l := &listRecovery{run: r, images: registry}
-	// An interrupted run may have postponed lists, and only their recovery ends a suspension.
-	l.hasPostponed.Store(r.state.Step != "" || !suspension.IsZero())
+	// An interrupted run may have postponed lists, and only their recovery ends a suspension or a
+	// pending loss.
+	l.hasPostponed.Store(r.state.Step != "" || !suspension.IsZero() || !loss.IsZero())
 	skip := func() bool { return !l.hasPostponed.Load() || !r.checker.AcceptsLoss() }
 	recovery := []step{
 		{name: "damaged lists", unit: "records", skip: skip, walk: l.rebuild},

@@ -319,8 +319,9 @@ func TestRepairGivesUpEntriesOnlyWithConsent(t *testing.T) {
 	})
 	erase(t, data, lists...)
 	onDisk(t, data, func(s *served, _ *groups.KV) {
-		for _, accepts := range []bool{false, true} {
-			report, err := Repair(t.Context(), s.storage, Options{Consent: Flags{AcceptLoss: accepts}.Consent()})
+		for _, consent := range []check.Consent{check.NoConsent, check.DiscardUnreadable} {
+			accepts := consent == check.DiscardUnreadable
+			report, err := Repair(t.Context(), s.storage, Options{Consent: consent})
 			require.NoError(t, err)
 			require.Equal(t, accepts, report.Left == 0, report.Findings)
 			for _, name := range lists {

@@ -12,6 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 )
 
 func TestLossStaysPendingWithoutTheBucket(t *testing.T) {
@@ -31,34 +32,32 @@ func TestLossStaysPendingWithoutTheBucket(t *testing.T) {
 		require.ErrorIs(t, err, ErrNoBucket)
 		require.ErrorIs(t, s.records.CheckComplete(ctx), store.ErrLossPending)
 
-		require.ErrorContains(t, err, "fsck --repair")
-		opt.Consent = Flags{Repair: true}.Consent()
-		_, err = s.fsck(ctx, opt)
+		require.ErrorContains(t, err, "scrub --accept-loss")
+		opt.Consent = check.DiscardUnreadable
+		_, err = s.scrub(ctx, opt)
 		require.NoError(t, err)
 		require.NoError(t, s.records.CheckComplete(ctx))
 	})
 }
 
-func TestTimerOnlyReportsDuringAPendingLoss(t *testing.T) {
+func TestFsckOnlyReportsDuringAPendingLoss(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
 	data := filepath.Join(t.TempDir(), "data")
 	onDisk(t, data, func(s *served, _ *groups.KV) {
 		imagestest.PutImage(t, s.Store, "app", 1, "1")
 		require.NoError(t, os.WriteFile(filepath.Join(data, "group-1", "losses"), nil, 0o600))
-		const rate = 1 << 30
-		timer := Options{Rate: rate, Consent: Flags{Repair: true, Rate: rate}.Consent()}
 
-		report, err := s.fsck(ctx, timer)
+		report, err := s.fsck(ctx, Options{})
 		require.NoError(t, err)
 		require.True(t, report.DryRun)
 		require.Equal(t, 1, report.Left)
 		require.Equal(t, "run repair", report.Findings[0].Remedy)
 		require.ErrorIs(t, s.records.CheckComplete(ctx), store.ErrLossPending)
 
-		_, err = Repair(ctx, s.storage, Options{Rate: rate})
+		_, err = Repair(ctx, s.storage, Options{})
 		require.NoError(t, err)
-		report, err = s.fsck(ctx, timer)
+		report, err = s.fsck(ctx, Options{})
 		require.NoError(t, err)
 		require.False(t, report.DryRun)
 		require.Zero(t, report.Left)

@@ -52,8 +52,7 @@ type Options struct {
 	Gone          bool
 	GoneNodes     []string
 	Leaving       []string
-	// Consent comes from Flags.Consent. Only Scrub and Repair discard unreadable data, and only if
-	// every node is reachable.
+	// Consent applies only to Scrub and Repair, and only if every node is reachable.
 	Consent check.Consent
 	// Parallel is the number of concurrent checks; default 4. Each check holds up to two chunks in
 	// memory.
@@ -86,6 +85,9 @@ type Options struct {
 	slices  int
 	showAll bool
 }
+
+// acceptsLoss reports whether the run may discard unreadable data, or previews that in a dry run.
+func (o *Options) acceptsLoss() bool { return o.Consent == check.DiscardUnreadable }
 
 const (
 	maxFindings     = 10_000

@@ -13,7 +13,7 @@ import (
 func Fsck() *cobra.Command {
 	var flags local.Flags
 	var tool repairFlags
-	var dryRun, future bool
+	var repair, dryRun, future bool
 	cmd := &cobra.Command{
 		Use:   "fsck",
 		Short: "Check images for inconsistencies, and repair them",
@@ -28,10 +28,7 @@ Registries can keep running, because data younger than --grace is not touched. I
 group is unreachable, fsck checks the other groups, repairs nothing, and exits with
 status 3.
 
-After a loss of unknown records, access is suspended, and you should run "repair".
-Without --rate, --repair ends the suspension, which can revive a removed account or a
-blocked image. With --rate, which the timers use, it only reports the suspension, and
-repairs nothing until "repair" has named the lost images.
+After a loss of records, fsck repairs nothing until "repair" has named the lost images.
 
 Blobs that are only in the bucket are compared with a listing, which finds missing and
 truncated objects. Only --download verifies their content.
@@ -44,24 +41,24 @@ all registries.` + cli.ExitHelp,
 		Annotations: cli.ReadOnly("repair", "rewrite-future"),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
 			switch {
-			case tool.given.Repair && dryRun:
+			case repair && dryRun:
 				return cli.Usagef("--repair and --dry-run cannot be combined")
 			case tool.options.Grace < store.MinContentGrace && !tool.options.Offline:
 				return cli.Usagef("--grace: %s is too short while a registry runs, at least %s is needed; if no registry is running, add --offline", tool.options.Grace, store.MinContentGrace)
 			}
 			if future {
-				if tool.given.Repair || dryRun || tool.options.Digests || tool.options.Download || tool.options.State != "" {
+				if repair || dryRun || tool.options.Digests || tool.options.Download || tool.options.State != "" {
 					return cli.Usagef("--rewrite-future cannot be combined with --repair, --dry-run, --digests, --download, or --state; fsck without flags lists the data with future timestamps")
 				}
 				return tool.rewriteFuture(cmd, &flags)
 			}
-			tool.options.DryRun = !tool.given.Repair
+			tool.options.DryRun = !repair
 			return tool.run(cmd, &flags, standalone(fsck.Fsck))
 		}),
 	}
 	flags.AddWithLookup(cmd)
 	tool.add(cmd)
-	cmd.Flags().BoolVar(&tool.given.Repair, "repair", false, "repair what is found (default: only report it)")
+	cmd.Flags().BoolVar(&repair, "repair", false, "repair what is found (default: only report it)")
 	cmd.Flags().BoolVarP(&dryRun, "dry-run", "d", false, "only report, as without --repair")
 	cmd.Flags().BoolVar(&future, "rewrite-future", false, "repair data that was written while a clock was ahead; outside a cluster, all registries must be stopped")
 	cmd.Flags().BoolVar(&tool.options.Digests, "digests", false, "also read every blob and manifest on the disk, and verify its digest")

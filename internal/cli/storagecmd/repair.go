@@ -35,6 +35,6 @@ The command performs the steps of "scrub" and "fsck --digests --repair".` + cli.
 	tool.rate.AddFlags(cmd, "the storage")
 	tool.report.AddFlags(cmd, "print findings only")
 	cmd.Flags().BoolVarP(&tool.options.DryRun, "dry-run", "d", false, "only report")
-	cmd.Flags().BoolVar(&tool.given.AcceptLoss, "accept-loss", false, "discard the data that is still unreadable after all repairs")
+	cmd.Flags().BoolVar(&tool.acceptLoss, "accept-loss", false, "discard the data that is still unreadable after all repairs")
 	return cmd
 }

@@ -25,11 +25,11 @@ const defaultParallelChecks = 4
 
 // repairFlags are the common flags of "repair", "fsck", and "scrub".
 type repairFlags struct {
-	options fsck.Options
-	given   fsck.Flags
-	isBrief bool // see briefFindings
-	rate    cli.ByteRate
-	report  cli.ReportFlags
+	options    fsck.Options
+	acceptLoss bool
+	isBrief    bool // see briefFindings
+	rate       cli.ByteRate
+	report     cli.ReportFlags
 }
 
 func (f *repairFlags) add(cmd *cobra.Command) {
@@ -68,8 +68,9 @@ func (f *repairFlags) run(cmd *cobra.Command, flags *local.Flags, tool repairToo
 		return cli.Usagef("--parallel: bad value %d; expected a number from 1 to 64", f.options.Parallel)
 	}
 	f.options.Rate = int64(f.rate)
-	f.given.Rate = f.options.Rate
-	f.options.Consent = f.given.Consent()
+	if f.acceptLoss {
+		f.options.Consent = check.DiscardUnreadable
+	}
 	settings, err := flags.LoadFor(&f.report)
 	if err != nil {
 		return err

@@ -47,7 +47,7 @@ except with --dry-run. Each machine also does both in the background.` + cli.Exi
 	flags.AddWithLookup(cmd)
 	tool.add(cmd)
 	cmd.Flags().BoolVarP(&tool.options.DryRun, "dry-run", "d", false, "only report")
-	cmd.Flags().BoolVar(&tool.given.AcceptLoss, "accept-loss", false, "discard data that no group can read")
+	cmd.Flags().BoolVar(&tool.acceptLoss, "accept-loss", false, "discard data that no group can read")
 	return cmd
 }
 

@@ -371,7 +371,7 @@ func (a *analysis) gatherManifest(ctx context.Context, repository string, d dige
 }
 
 func (a *analysis) reportUnreadable(ctx context.Context, repository string, d digest.Digest) {
-	if !a.Consent.Includes(check.DiscardUnreadable) { // Its references are unknown, so no rebuilt list would have them.
+	if a.Consent != check.DiscardUnreadable { // Its references are unknown, so no rebuilt list would have them.
 		a.mu.Lock()
 		a.sawUnreadable = true
 		a.mu.Unlock()

@@ -2,7 +2,6 @@ package integrity
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"path"
 	"slices"
@@ -14,7 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/schema"
 )
 
-// UnsafeGrants names the readable accounts, teams, and exceptions that consent to a loss would
+// UnsafeGrants names the readable passwords, teams, and exceptions that consent to a loss would
 // discard, because their revocations may be lost.
 func UnsafeGrants(ctx context.Context, records *store.Records) (names []string, _ error) {
 	for l := range schema.All() {
@@ -67,14 +66,13 @@ func readableGrants(ctx context.Context, records *store.Records, l *schema.List)
 // part of a grant, such as a password or a member. Packages accounts, teams, and exceptions define
 // the entries.
 func describeGrant(list string, e format.ListEntry) (id, name string) {
-	var value struct{ Kind, Namespace string }
-	_ = json.Unmarshal(e.Value, &value) // An exception's value is not JSON.
+	value := decodeGrant(e)
 	first, rest, _ := strings.Cut(e.Name, " ")
 	switch {
-	case list == db.AccountsList && value.Kind == "invitation":
-		return rest, fmt.Sprintf("the account %q", first)
+	case list == db.AccountsList && value.Kind == invitationEntry:
+		return rest, fmt.Sprintf("the password and tokens of the account %q", first)
 	case list == db.TeamsList && value.Namespace != "":
-		return e.Name, fmt.Sprintf("the team %q", path.Base(value.Namespace))
+		return e.Name, fmt.Sprintf("the team %q except for the roles of accounts that need a reset", path.Base(value.Namespace))
 	case list == db.ExceptionsList:
 		repository, _, _ := strings.Cut(rest, " ")
 		return first, fmt.Sprintf("the exception %s for %q", first, repository)
@@ -89,5 +87,5 @@ func WayBack(list string) string {
 	if list != db.AccountsList && list != db.TeamsList {
 		return ""
 	}
-	return `"import EXPORT --tokens" can then restore accounts and teams from an earlier export, but may revive the accounts, members, tokens, and passwords that have ended since`
+	return `"import EXPORT --tokens" can then restore the lost accounts and teams from an earlier export, but may revive those that have ended since`
 }

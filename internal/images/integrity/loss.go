@@ -38,7 +38,7 @@ func (a *analysis) reportSuspension(ctx context.Context) {
 		Remedy:  "run repair, repeat the lost changes, and then run repair --accept-loss",
 	}
 	isComplete := a.ResumeFrom == "" && len(a.unsafeGrants) == 0
-	if !isComplete || !a.Consent.Includes(check.ResumeAccess) {
+	if !isComplete || a.Consent != check.DiscardUnreadable {
 		a.report(f, nil)
 		return
 	}

@@ -10,7 +10,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/schema"
 )
@@ -68,7 +67,8 @@ func isIndex(list string) bool { return schema.Of(list).IsIndex }
 // repairDamagedLists rewrites the damaged lists, so that readers trust them again. It runs after
 // the check has restored the entries of the indexes.
 func (a *analysis) repairDamagedLists(ctx context.Context) error {
-	// A rewritten list of revocations hides its loss, so it must wait for its lists of grants.
+	// A rewritten list of revocations hides its loss, so it must wait for its lists of grants. The
+	// order of the names also puts the accounts before the teams, which depend on them.
 	var grants, others []string
 	for _, name := range slices.Sorted(maps.Keys(a.damaged)) {
 		switch {
@@ -125,18 +125,17 @@ func (a *analysis) reportSalvage(ctx context.Context, name string) error {
 		if err != nil {
 			return err
 		}
-		f.Detail = "a revocation may be lost, so all entries count as lost; " + f.Detail
 		if len(names) > 0 {
-			f.Detail += "; this includes " + strings.Join(names, ", ")
+			f.Detail += "; a revocation may be lost, so the repair also discards " + strings.Join(names, ", ")
 		}
-		salvage = a.discard
+		salvage = a.salvageGrants
 		a.unsafeGrants = append(a.unsafeGrants, l)
 	}
 	if wayBack := WayBack(name); wayBack != "" {
 		f.Detail += "; " + wayBack
 	}
 	awaitsGrants := slices.ContainsFunc(a.unsafeGrants, func(g *schema.List) bool { return g.RevokedBy == name })
-	if awaitsGrants || !a.Consent.Includes(check.DiscardUnreadable) {
+	if awaitsGrants || a.Consent != check.DiscardUnreadable {
 		f.Remedy = "run repair, and if the list stays unreadable, repair --accept-loss"
 		a.report(f, nil)
 		return nil
@@ -160,21 +159,9 @@ func (a *analysis) salvage(ctx context.Context, name string) error {
 	return a.records.Renew(ctx, name)
 }
 
-// discard rewrites a list of grants without any entries.
-func (a *analysis) discard(ctx context.Context, name string) error {
-	list, err := a.records.SalvageList(ctx, name)
-	if err != nil {
-		return err
-	}
-	ts := max(a.records.Now(), list.Newest())
-	var drops []format.ListEntry
-	for e := range list.All() {
-		drops = append(drops, format.Drop(e.Name, ts))
-	}
-	if err := a.records.Append(ctx, name, drops...); err != nil {
-		return err
-	}
-	if err := a.records.Renew(ctx, name); err != nil {
+// salvageGrants is like salvage, for a list of grants whose revocations may be lost.
+func (a *analysis) salvageGrants(ctx context.Context, name string) error {
+	if err := a.withdrawGrants(ctx, name, schema.Of(name).RevokedBy); err != nil {
 		return err
 	}
 	a.unsafeGrants = slices.DeleteFunc(a.unsafeGrants, func(g *schema.List) bool { return g.Prefix == name })

@@ -49,7 +49,7 @@ func TestEveryListFollowsItsDescription(t *testing.T) {
 			suspect := func(opt *integrity.Options) { opt.Suspected = []string{name} }
 			require.NotEmpty(t, a.Fsck(false, suspect))
 			require.True(t, isDamaged())
-			a.Fsck(true, suspect, func(opt *integrity.Options) { opt.Consent = check.ResumeAccess })
+			a.Fsck(true, suspect)
 			require.Equal(t, !l.IsIndex, isDamaged(), "only consent gives up the unreadable entries")
 			if !l.IsIndex {
 				require.ErrorIs(t, records.RenewWithoutLoss(ctx, name), store.ErrListDamaged)
@@ -101,7 +101,7 @@ func TestNoRepairRevivesAGrant(t *testing.T) {
 		require.NoError(t, records.Append(ctx, l.RevokedBy, format.Add("grant", records.Now())))
 		require.NoError(t, records.Append(ctx, l.Prefix, format.Drop("grant", records.Now())))
 		a.Groups.FlipLastBit(l.Prefix, l.RevokedBy)
-		for _, consent := range []check.Consent{check.NoConsent, check.ResumeAccess, check.DiscardUnreadable} {
+		for _, consent := range []check.Consent{check.NoConsent, check.DiscardUnreadable} {
 			require.Len(t, a.Fsck(true, func(opt *integrity.Options) { opt.Consent = consent }), 2)
 			list, err := records.List(store.IgnoreGaps(ctx), l.Prefix)
 			require.NoError(t, err)

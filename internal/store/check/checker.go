@@ -33,7 +33,7 @@ type Options struct {
 	// Incomplete must be set if some servers may be unreachable. The data on those servers may then
 	// appear to be lost, so the checker does not quarantine any files.
 	Incomplete bool
-	// Consent may include DiscardUnreadable only if every server is reachable.
+	// Consent may be DiscardUnreadable only if every server is reachable.
 	Consent Consent
 	// BeforeDiscard, if not nil, is called before an unreadable named record is discarded. If it
 	// replaces that record, the replacement stays.

@@ -74,7 +74,7 @@ func (c *Checker) Unlistable() (findings []Finding) {
 
 // AcceptsLoss reports whether repairs that can lose data are permitted.
 func (c *Checker) AcceptsLoss() bool {
-	return c.opt.Consent.Includes(DiscardUnreadable) && len(c.unlistable) == 0
+	return c.opt.Consent == DiscardUnreadable && len(c.unlistable) == 0
 }
 
 // checkSources returns nil if a backfill that could not list some groups may mark its targets as in

@@ -13,4 +13,7 @@
 // An entry is never edited. It ends when its ID is added to the list of revoked tokens, which wins
 // regardless of timestamps. Backups, restores, and a registry that starts on an older disk
 // therefore treat such an end like the revocation of a token.
+//
+// The only exception is a repair that may have lost revocations, which erases an invitation's code.
+// Package integrity therefore knows some fields of the entries.
 package accounts
