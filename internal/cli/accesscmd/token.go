@@ -78,14 +78,15 @@ of docker login or any other client, with any user name:
     --expires 90d | docker login -u robot --password-stdin registry.example.com
 
 policy.access determines what robot:shop-ci may do; --repositories and --actions restrict
-that further. The token of a user in auth.htpasswd becomes invalid when the user is removed
+that further. A robot outside teams needs --actions if "users" may push, or if there are
+no rules. The token of a user in auth.htpasswd becomes invalid when the user is removed
 or the password changes. policy.robots can limit the lifetime of a robot's tokens.
 The token of a team's robot, such as robot:ci@payments, lasts 90 days by default.
 
-All registries accept the token immediately.
+All registries accept the token immediately. A file that receives it becomes private.
 
 With a URL, the command works from any machine. The login must be a password, and the
-owner must be that user, or a robot that the user manages.` + cli.ExitHelp,
+owner must be that user, or a robot that policy.access lets the user manage.` + cli.ExitHelp,
 		Args: cobra.NoArgs,
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
 			if request.For == "" {
@@ -156,6 +157,7 @@ func issueToken[Request any](
 }
 
 func printNewToken(cmd *cobra.Command, t ops.NewToken, asJSON bool) error {
+	cli.RestrictOutput(cmd.OutOrStdout(), 0o077)
 	if asJSON {
 		return (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), t)
 	}

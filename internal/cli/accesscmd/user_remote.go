@@ -35,6 +35,7 @@ works once, for seven days. Send it privately, because anybody can use it.` + ac
 				return cli.Usagef("--role needs --team")
 			}
 			request.Name = args[0]
+			cli.RestrictOutput(cmd.OutOrStdout(), 0o077)
 			return target.CallAndPrint(cmd, &flags, func(client *apiclient.Client) (ops.Invitation, error) {
 				return apiclient.Do(cmd.Context(), client, ops.Invite, request)
 			}, func(w io.Writer, invitation ops.Invitation) error {

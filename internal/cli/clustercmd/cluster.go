@@ -2,13 +2,13 @@ package clustercmd
 
 import (
 	"fmt"
-	"os"
 
 	"github.com/spf13/cobra"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
 )
 
@@ -36,13 +36,7 @@ SIGHUP; then remove the first line everywhere, and reload again.`, `restart the 
 at a time; then remove the first line everywhere, and restart them again.`),
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			// If the secret is redirected to a file, the shell has probably created that file
-			// world-readable, so remove the permissions of other users.
-			if f, ok := cmd.OutOrStdout().(*os.File); ok {
-				if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
-					_ = f.Chmod(info.Mode().Perm() &^ 0o007) // If this fails, "serve" warns about the file's mode.
-				}
-			}
+			cli.RestrictOutput(cmd.OutOrStdout(), 0o007) // The service may read it through its group.
 			_, err := fmt.Fprintln(cmd.OutOrStdout(), peers.NewSecret())
 			return err
 		},
