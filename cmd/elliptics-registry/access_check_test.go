@@ -46,14 +46,15 @@ admin   no       -
 	require.Regexp(t, `(?s)pull +yes.*push +no.*delete +yes +team\n`, check(rules, "bob", "shop/app"))
 	require.Regexp(t, `(?s)pull +no.*admin +yes +operators`, check(rules, "root", "other"))
 	require.Regexp(t, `(?s)There is no policy.access.*pull +yes.*delete +yes.*admin +yes`, check("", "bob", "other"))
-	const logins = "auth: {oidc: [{name: company, issuer: 'https://sso.invalid', audience: registry}]}"
-	require.Regexp(t, `(?s)including admin.*admin +yes`, check(logins, "company:ann", "other"))
-	require.NotContains(t, check(logins, "anonymous", "other"), "yes")
+	passwords := "auth: {htpasswd: {realm: test, path: " + filetest.Temp(t, "users", clitest.UsersWith(t, "s3cr3t", "ann")) + "}}"
+	require.Regexp(t, `(?s)including admin.*admin +yes`, check(passwords, "ann", "other"))
+	require.NotContains(t, check(passwords, "anonymous", "other"), "yes")
 	require.Contains(t, clitest.Run(t, "check-access", "--data", t.TempDir(), "bob", "other").ErrOut, "add --config FILE")
 	require.Contains(t, check(rules, "group:leads", "shop/app"), "group:leads is a group, not a user; give one of its members: bob")
 	require.Contains(t, check(rules, "group:lead", "shop/app"), "did you mean leads?")
 	require.Contains(t, check(rules, "group:keycloak:shop", "shop/app"), "give a user of its issuer, and --group keycloak:shop")
-	const homes = logins + "\npolicy: {access: [{name: people, userfrom: company, repositories: ['people/{user}/**'], push: [users]}]}"
+	const logins = "auth: {oidc: [{name: company, issuer: 'https://sso.invalid', audience: registry}]}"
+	const homes = logins + "\npolicy: {access: [{name: people, userfrom: company, repositories: ['people/{user}/**'], push: ['company:*']}]}"
 	require.Regexp(t, `push +yes +people`, check(homes, "company:ann", "people/ann/app"))
 	require.NotContains(t, check(homes, "company:Ann", "people/ann/app"), "yes")
 	require.Contains(t, clitest.Run(t, "check-access", "--config", clitest.ConfigOf(t, "/data", homes), "company:Ann", "people/ann/app").ErrOut, `{user} in the rule "people" never matches company:Ann`)

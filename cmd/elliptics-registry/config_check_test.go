@@ -229,12 +229,12 @@ func TestCheckConfigExplainsCommonMistakes(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "config.yml")
 	for text, want := range map[string]string{
 		zot: "this is a configuration of zot",
-		`{"storage": {"rootDirectory": "/var/lib/zot"}}`:                                                             "this is a configuration of zot",
-		"version: 0.1\nstorage: {filesystem: {rootdirectory: /var/lib/registry}}":                                    "elliptics-registry import",
-		start + "policy: {quotas: [{name: a, prefix: b, tags: 1.000}]}":                                              "1.000 is ambiguous; write 1 or 1000",
-		start + "policy: {access: [{name: a, repositories: [b], pull: [group: leads]}]}":                             `write "group:leads" without the space`,
-		start + "auth: {oidc: [{name: a, issuer: 'https://i.example', audience: r, claims: {ref: 'refs/tags/v*'}}]}": `"refs/tags/v*" is compared exactly`,
-		start + "mirror: {registries: [{name: docker.io, exec: {command: /no/such/helper}}]}":                        "install the credential helper",
+		`{"storage": {"rootDirectory": "/var/lib/zot"}}`:                                                                                   "this is a configuration of zot",
+		"version: 0.1\nstorage: {filesystem: {rootdirectory: /var/lib/registry}}":                                                          "elliptics-registry import",
+		start + "policy: {quotas: [{name: a, prefix: b, tags: 1.000}]}":                                                                    "1.000 is ambiguous; write 1 or 1000",
+		start + "policy: {access: [{name: a, repositories: [b], pull: [group: leads]}]}":                                                   `write "group:leads" without the space`,
+		start + "policy: {access: []}\nauth: {oidc: [{name: a, issuer: 'https://i.example', audience: r, claims: {ref: 'refs/tags/v*'}}]}": `"refs/tags/v*" is compared exactly`,
+		start + "mirror: {registries: [{name: docker.io, exec: {command: /no/such/helper}}]}":                                              "install the credential helper",
 	} {
 		filetest.Write(t, file, text)
 		require.Contains(t, clitest.Run(t, "check-config", file).Text(), want)

@@ -83,7 +83,6 @@ func TestCheckConfigWarnsAboutAccessRisks(t *testing.T) {
 	users := filepath.Join(t.TempDir(), "users")
 	clitest.MustRun(t, "user", "add", "alice", "--file", users)
 	for text, want := range map[string]string{
-		kubernetes: everyPod,
 		kubernetes + rules("users", "'robot:ops'"): everyPod,
 		kubernetes + rules("'k8s:*'", "'k8s:a'"):   everyPod,
 		restricted + rules("users", "'robot:ops'"): "",

@@ -77,7 +77,7 @@ http:
 #    autoredirect: false
 #    autoredirectpath: /auth/token/
 #auth:
-#  oidc:                   # OpenID Connect: see docs/recipes/single-sign-on.md
+#  oidc:                   # OpenID Connect; needs policy.access; see docs/recipes/single-sign-on.md
 #    - name: github        # prefix of its user names: github:acme/shop
 #      issuer: https://token.actions.githubusercontent.com
 #      audience: registry.example.com

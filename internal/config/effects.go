@@ -110,7 +110,6 @@ func (d *decoder) checkAuthEffects(c *Config) {
 		section := fmt.Sprintf("auth.oidc[%d].", i)
 		d.noEffect(!o.SignIn, "without signin: true", section, "clientsecret", "scopes")
 		d.noEffect(o.JWKS != "" && !strings.Contains(o.JWKS, "://"), "because jwks is a file, so the issuer is never contacted", section, "ca")
-		d.noEffect(!d.has("policy.access"), "without policy.access, so every user of this issuer has full access", section, "groups")
 	}
 }
 

@@ -95,6 +95,9 @@ func TestEveryKeyHasAnEffectOrIsReported(t *testing.T) {
 					setKey(document, strings.Split(name, "."), section)
 				}
 			}
+			if strings.HasPrefix(key, "auth.oidc.") && !strings.HasSuffix(key, ".groups") {
+				setKey(document, []string{"policy", "access"}, json.RawMessage(sections["policy.access"]))
+			}
 			text, err := json.Marshal(setKey(document, strings.Split(key, "."), value))
 			require.NoError(t, err)
 			require.NoError(t, os.WriteFile(path, text, 0o600))

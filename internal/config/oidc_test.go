@@ -19,6 +19,7 @@ auth:
       claims: {repository_owner_id: 0123456789, ref: [refs/heads/main, refs/heads/next]}
       user: repository
     - {name: company, issuer: http://localhost:8080/realms/acme, audience: registry, signin: true, clientsecret: 1234, scopes: groups}
+policy: {access: [{name: all, repositories: ["**"], push: [users]}]}
 `))
 	require.NoError(t, err)
 	require.Empty(t, s.Warnings)
@@ -37,11 +38,12 @@ func TestBadOIDC(t *testing.T) {
 	const good = "name: a, issuer: 'https://i.example', audience: r"
 	for text, want := range map[string]string{
 		"": "auth.oidc: missing; give an issuer",
-		"{issuer: 'https://i.example', audience: r}":                           "auth.oidc[0].name: missing",
-		"{name: a, audience: r}":                                               "auth.oidc[0].issuer: missing",
-		"{name: a, issuer: 'https://i.example'}":                               "auth.oidc[0].audience: missing",
-		"{name: group, issuer: 'https://i.example', audience: r}":              `auth.oidc[0].name: bad value "group": group is a reserved word in access rules`,
-		"{name: 'a:b', issuer: 'https://i.example', audience: r}":              `auth.oidc[0].name: bad value "a:b": the name of an issuer consists of`,
+		"{issuer: 'https://i.example', audience: r}":              "auth.oidc[0].name: missing",
+		"{name: a, audience: r}":                                  "auth.oidc[0].issuer: missing",
+		"{name: a, issuer: 'https://i.example'}":                  "auth.oidc[0].audience: missing",
+		"{name: group, issuer: 'https://i.example', audience: r}": `auth.oidc[0].name: bad value "group": group is a reserved word in access rules`,
+		"{name: 'a:b', issuer: 'https://i.example', audience: r}": `auth.oidc[0].name: bad value "a:b": the name of an issuer consists of`,
+		"{" + good + "}":                                                       "auth.oidc: requires policy.access",
 		"{" + good + "}, {" + good + "}":                                       `auth.oidc[1].name: bad value "a"; expected a name that no other issuer has`,
 		"{name: a, issuer: 'http://i.example', audience: r}":                   "auth.oidc[0].issuer: bad value \"http://i.example\"; expected an https address",
 		"{name: a, issuer: i.example, audience: r}":                            "auth.oidc[0].issuer: bad value \"i.example\"; expected an address",
@@ -72,7 +74,7 @@ func TestClaimsThatRestrictPublicIssuers(t *testing.T) {
 		"https://gitlab.com, claims: {groups_direct: [acme, acme/shop]}":              true,
 		"https://token.actions.githubusercontent.com, claims: {sub: 'repo:acme/app'}": false,
 	} {
-		_, err := config.Load(file(t, embedded+"auth: {oidc: [{name: sso, audience: registry, issuer: "+issuer+"}]}\n"))
+		_, err := config.Load(file(t, embedded+"policy: {access: []}\nauth: {oidc: [{name: sso, audience: registry, issuer: "+issuer+"}]}\n"))
 		require.Equal(t, isAccepted, err == nil, "%s: %v", issuer, err)
 	}
 }

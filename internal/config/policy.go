@@ -138,6 +138,9 @@ func (k *rulesChecker) access(c *Config) *policy.Access {
 		if p.Teams != nil {
 			k.refuse(teamsKey, "requires policy.access; without it, every user has every permission")
 		}
+		if len(c.Auth.OIDC) > 0 {
+			k.refuse("auth.oidc", "requires policy.access; without it, every login of an issuer has every permission")
+		}
 		return nil
 	}
 	if NeedsHost(c) {
@@ -157,13 +160,11 @@ func (k *rulesChecker) access(c *Config) *policy.Access {
 		switch needsRepositories := len(t.Pull)+len(t.Push)+len(t.Delete)+len(t.Scan)+len(t.Report) > 0; {
 		case needsRepositories:
 			k.needs("repositories", t.Repositories)
-			if len(t.Admin) > 0 && !slices.Contains(t.Repositories, "**") {
-				k.warn(k.at+"admin", "applies to the whole registry, not only to this rule's repositories; if that is intended, move it to a rule without repositories")
-			}
 		case len(t.Admin) == 0:
 			k.missing(k.at+"pull", "; grant at least one permission, as in pull: [alice, group:leads]")
-		case len(t.Repositories) > 0:
-			k.bad(k.at+"repositories", t.Repositories, "pull, push or delete beside them: admin is about the whole registry")
+		}
+		if len(t.Admin) > 0 && len(t.Repositories) > 0 && !slices.Contains(t.Repositories, "**") {
+			k.refuse(k.at+"admin", "applies to the whole registry, not only to this rule's repositories; move it to a rule without repositories")
 		}
 		for _, key := range sortedKeys(clients) {
 			k.checkClients(k.at+key, clients[key])

@@ -126,6 +126,7 @@ func TestCompleteExampleUncommented(t *testing.T) {
 	exceptions := map[string]string{
 		"tls":    "letsencrypt",
 		"nodes":  "are both given",
+		"oidc":   "requires policy.access",
 		"teams":  "requires policy.access",
 		"robots": "requires policy.access",
 		"pull":   "pull rules need policy.access",
@@ -150,7 +151,11 @@ func TestCompleteExampleUncommented(t *testing.T) {
 		}
 		file := filetest.Temp(t, "config.yml", strings.Join(changed, "\n"))
 		_, err := config.Load(file)
-		if want := exceptions[first[3]]; want != "" {
+		section := first[3]
+		if slices.ContainsFunc(changed, func(line string) bool { return strings.HasPrefix(line, "  oidc:") }) {
+			section = "oidc"
+		}
+		if want := exceptions[section]; want != "" {
 			require.ErrorContains(t, err, want, first[3])
 		} else {
 			require.NoError(t, err, first[3])

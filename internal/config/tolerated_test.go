@@ -42,8 +42,7 @@ func TestTolerated(t *testing.T) {
 		"notifications: {endpoints: [{name: a, url: 'http://localhost', headers: {'Authorization: a b'}}]}": "a header has no value",
 
 		in("['prod**']"): "write prod*/** to match them, or else prod*",
-		issuers + pull("['github:repo:acme/shop:**']"):                                                    "write github:repo:acme/shop:*/** to match them",
-		local + "policy: {access: [{name: a, repositories: ['shop/**'], push: [alice], admin: [alice]}]}": "access[0].admin: applies to the whole registry",
+		issuers + pull("['github:repo:acme/shop:**']"): "write github:repo:acme/shop:*/** to match them",
 
 		pull("[bob]"): "bob cannot log in without auth.htpasswd",
 		issuers + "policy: {access: [{name: a, repositories: [b], delete: [users]}]}": "delete: no effect without storage.delete.enabled",
@@ -178,6 +177,7 @@ func TestExclusionsAreRefused(t *testing.T) {
 // Names from an identity provider are not split at spaces, so a member of "Admins" is not in
 // "Domain Admins".
 func TestNamesWithSpaces(t *testing.T) {
+	const rules = "policy: {access: [{name: a, repositories: [a], pull: [users]}]}"
 	for claim, want := range map[string][]string{
 		"['Domain Admins']":  {"Domain Admins"},
 		"Domain Admins":      {"Domain Admins"},
@@ -190,7 +190,7 @@ func TestNamesWithSpaces(t *testing.T) {
 		"True":               {"True", "true"},
 		"no":                 {"no", "false"},
 	} {
-		s, err := config.Load(file(t, embedded+strings.Replace(issuers, "groups: groups", "claims: {x: "+claim+"}", 1)))
+		s, err := config.Load(file(t, embedded+strings.Replace(issuers, "groups: groups", "claims: {x: "+claim+"}", 1)+rules))
 		require.NoError(t, err, claim)
 		require.Equal(t, want, s.Config.Auth.OIDC[0].Claims["x"], claim)
 		one := strings.Trim(claim, "'[]") == want[0] && strings.ContainsAny(want[0], " ,") && !strings.HasPrefix(claim, "[")

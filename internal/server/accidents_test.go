@@ -330,7 +330,8 @@ func TestMistakesOfClientsAreNoProblems(t *testing.T) {
 	source := configFile{}.start(t)
 	upstream := proxyTo(t, source)
 	rules := strings.Replace(pullRules(t, signaturetest.NewSigner(t).KeyFile, "signed/**", "enforce"), "  pull:\n",
-		`    - {name: public, repositories: ["hub.test/**"], pull: [anonymous], admin: [eve]}
+		`    - {name: public, repositories: ["hub.test/**"], pull: [anonymous]}
+    - {name: eve, admin: [eve]}
   pull:
     - {name: scanned, repositories: ["shop/**"], severity: high, requirescan: true, grace: 0d, mode: enforce}
 `, 1)

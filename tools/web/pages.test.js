@@ -84,6 +84,7 @@ test("the pages to sign in are accessible, and lead with single sign-on", async 
 http: {host: "http://127.0.0.1:PORT"}
 storage: {elliptics: {embedded: DIR/data}}
 auth: {oidc: [{name: company, issuer: "http://127.0.0.1:9/", audience: registry, signin: true}]}
+policy: {access: [{name: all, repositories: ["**"], pull: [users]}]}
 `);
   t.after(() => other.stop());
   for (const colorScheme of /** @type {const} */ (["light", "dark"])) {

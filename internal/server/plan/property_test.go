@@ -115,7 +115,11 @@ func (r *trial) rule(section string) string {
 	switch section {
 	case "access":
 		keys = r.pick(keys, keys, "repositories: ['home/{user}/**'], ")
-		keys += fmt.Sprintf("pull: ['%s'], %s: ['%s']", r.pick("anonymous", r.client(), r.client()), r.pick("push", "push", "delete", "scan", "report", "admin"), r.client())
+		action := r.pick("push", "push", "delete", "scan", "report", "admin")
+		if action == "admin" {
+			keys = "repositories: ['**'], "
+		}
+		keys += fmt.Sprintf("pull: ['%s'], %s: ['%s']", r.pick("anonymous", r.client(), r.client()), action, r.client())
 		keys = r.pick(keys, keys, keys, "repositories: ['people/{user}/**'], userfrom: company, push: ['company:*']")
 	case "immutable":
 		keys += r.pick("tags: ['v*']", "tags: ['*'], except: ['*4']", "tags: [nightly-0, nightly-1]")

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
@@ -46,7 +47,9 @@ func newWorld(t *testing.T) *world {
 		lines += fmt.Sprintf("%s:%s\n", user, hash)
 	}
 	w.write("users", lines)
-	w.planner = plan.New(plan.Options{Settings: w.apply(""), Images: w.Store, PullRules: w.checker, Tokens: w.tokens})
+	withIssuer := w.apply("policy: {access: []}")
+	w.apply("")
+	w.planner = plan.New(plan.Options{Settings: withIssuer, Images: w.Store, PullRules: w.checker, Tokens: w.tokens})
 	return w
 }
 
@@ -62,8 +65,12 @@ func (w *world) file(sections string) string {
 storage: {delete: {enabled: true}, elliptics: {embedded: %[1]s/data}}
 auth:
   htpasswd: {realm: test, path: %[1]s/users}
-  oidc: [{name: company, issuer: "https://127.0.0.1:1", audience: registry, user: preferred_username, groups: groups}]
 `
+	const issuer = `  oidc: [{name: company, issuer: "https://127.0.0.1:1", audience: registry, user: preferred_username, groups: groups}]
+`
+	if strings.Contains(sections, "access:") { // An issuer needs access rules.
+		sections = issuer + sections
+	}
 	return w.write("config.yml", fmt.Sprintf(base, w.dir)+sections)
 }
 
