@@ -9,17 +9,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/untagged"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/signatures"
 )
 
 // RemoveImage removes a tag with its image, or a manifest with its tags. With keepImage, it removes
 // only the tag. A digest must be complete.
 func (o Operator) RemoveImage(ctx context.Context, image images.ImageRef, keepImage bool) (report ImageRemoval, err error) {
-	var done images.RemovedImage
-	if keepImage {
-		done, err = o.untag(ctx, image)
-	} else {
-		done, err = o.Store.RemoveImage(ctx, images.RemoveImage{Repository: image.Repository, Tag: image.Tag, Digest: image.Digest, By: o.By})
-	}
+	done, err := o.remove(ctx, image, keepImage)
 	o.audit(ActionDelete, image, err)
 	report = ImageRemoval{Reference: image.String(), Digest: done.Digest, NeededBy: done.User, Tags: append([]string{}, done.Tags...)}
 	if err != nil {
@@ -30,6 +26,18 @@ func (o Operator) RemoveImage(ctx context.Context, image images.ImageRef, keepIm
 	report.Until = deadline(done.Until)
 	report.RunningErr = o.findEnvironments(ctx, image.Repository, &report)
 	return report, nil
+}
+
+func (o Operator) remove(ctx context.Context, image images.ImageRef, keepImage bool) (images.RemovedImage, error) {
+	if o.KeepsSignatures {
+		if err := signatures.CheckDeletion(ctx, o.Store, image); err != nil {
+			return images.RemovedImage{}, err
+		}
+	}
+	if keepImage {
+		return o.untag(ctx, image)
+	}
+	return o.Store.RemoveImage(ctx, images.RemoveImage{Repository: image.Repository, Tag: image.Tag, Digest: image.Digest, By: o.By})
 }
 
 func (o Operator) untag(ctx context.Context, image images.ImageRef) (images.RemovedImage, error) {
