@@ -67,7 +67,7 @@ func TestProbeBehindNginx(t *testing.T) {
 	config, token := filepath.Join(e.dir, "config.yml"), filepath.Join(e.dir, "token")
 	filetest.Write(t, config, fmt.Sprintf(probedRegistry, e.dir))
 	registry := serve(t, "--config", config)
-	must(t, nil, "sh", "-c", `"$0" token create --for robot:probe --config "$1" >"$2"`, program(t, "elliptics-registry"), config, token)
+	must(t, nil, "sh", "-c", `"$0" token create --for robot:probe --actions pull,push --config "$1" >"$2"`, program(t, "elliptics-registry"), config, token)
 
 	for name, c := range map[string]struct {
 		mistake, step, cause string

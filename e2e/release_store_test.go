@@ -65,7 +65,7 @@ func fillReleaseStore(t *testing.T, r release) *releaseStore {
 	}
 	_, status := r.run(t, s.dir, "rm", "shop/app:gone", "--config", "config.yml")
 	require.Zero(t, status)
-	token, status := r.run(t, s.dir, "token", "create", "--for", "robot:ci", "--config", "config.yml")
+	token, status := r.run(t, s.dir, "token", "create", "--for", "robot:ci", "--actions", "pull,push,delete", "--config", "config.yml")
 	require.Zero(t, status)
 	p.stop()
 	s.token = strings.TrimSpace(string(token))

@@ -65,7 +65,7 @@ func TestSecondSite(t *testing.T) {
 	r.asAdmin("exception add URL teams/shop/prod:excepted --rule production --expires 7d --reason urgent")
 	r.requirePull(personal, "teams/shop/prod:excepted")
 
-	token := filetest.Temp(t, "follower.token", r.asAdmin("token create URL --for robot:follower"))
+	token := filetest.Temp(t, "follower.token", r.asAdmin("token create URL --for robot:follower --actions pull"))
 	dr.edit("\npolicy:\n", "\n"+r.section(0, token))
 	dr.start()
 	require.Contains(t, dr.await("follow status", "in sync"), "--logins-only")

@@ -77,7 +77,7 @@ policy: {access: [{name: probe, repositories: [monitoring/probe], push: ["robot:
 `, storage))
 		registry, address := u.start("elliptics-registry")
 		token := filepath.Join(u.root, "etc/elliptics-registry/probe.token")
-		must(t, nil, "sh", "-c", `"$0" token create --for robot:probe --config "$1" >"$2"`, program(t, "elliptics-registry"), config, token)
+		must(t, nil, "sh", "-c", `"$0" token create --for robot:probe --actions pull,push --config "$1" >"$2"`, program(t, "elliptics-registry"), config, token)
 		u.variables["PROBE_URL"] = "http://" + address
 		u.run("elliptics-registry-probe") // This also pushes the image that the other commands read.
 

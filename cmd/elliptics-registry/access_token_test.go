@@ -52,7 +52,7 @@ func TestToken(t *testing.T) {
 
 	// The audit log records these commands, but no secrets.
 	audit := s.EnableAudit()
-	secret := s.Token("robot:audited")
+	secret := s.Token("robot:audited --actions pull")
 	s.Run(0, "token revoke "+secret)
 	lines := filetest.Read(t, audit)
 	require.Regexp(t, `(?s)"action":"token create",.*"for":"robot:audited".*"action":"token revoke",.*"for":"robot:audited"`, lines)
@@ -70,9 +70,10 @@ func TestToken(t *testing.T) {
 		{"token create --for robot:a --expires 90", cli.StatusUsage, "such as 90d"},
 		{"token create --for robot:a --expires 0d", cli.StatusUsage, "such as 90d"},
 		{"token create --for robot:a --actions write", cli.StatusUsage, "[pull push delete admin scan report]"},
-		{"token create --for robot:a --repositories Shop/*", cli.StatusUsage, "lower case"},
+		{"token create --for robot:a --actions pull --repositories Shop/*", cli.StatusUsage, "lower case"},
 		{"token create --for robot:a --repositories=", cli.StatusUsage, "--repositories is empty"},
 		{"token create --for robot:a --actions=", cli.StatusUsage, "--actions is empty"},
+		{"token create --for robot:a --repositories shop", cli.StatusUsage, "name the actions of a token for robot:a"},
 		{"token revoke " + id[1], cli.StatusProblems, "no such token: " + id[1]},
 		{"token revoke " + strings.TrimSpace(created.Out), cli.StatusProblems, "this secret was revoked"},
 		{"token revok", cli.StatusUsage, "did you mean"},
@@ -89,7 +90,7 @@ func TestToken(t *testing.T) {
 	// The commands apply policy.robots, and warn of tokens that will not work.
 	s.Configure("policy:\n", "policy:\n  access: []\n  robots: [{name: shop, robots: ['shop/*'], expires: 7d}]\n")
 	require.Contains(t, clitest.RunIn(t, dir, "token", "create", "--for", "robot:shop/ci", "--expires", "8d").Message(t), "limits tokens of robot:shop/ci to 7 days")
-	require.Regexp(t, `it expires at .*\nwarning: no rule in policy.access names robot:shop/ci`, clitest.RunIn(t, dir, "token", "create", "--for", "robot:shop/ci").ErrOut)
+	require.Regexp(t, `it expires at .*\nwarning: no rule in policy.access names robot:shop/ci.*\nthe token is unrestricted`, clitest.RunIn(t, dir, "token", "create", "--for", "robot:shop/ci").ErrOut)
 	require.Regexp(t, `warning: token \w+ of robot:shop/ci expires at `, clitest.RunIn(t, dir, "token", "list").ErrOut)
 }
 
@@ -108,5 +109,4 @@ func TestTokenRotate(t *testing.T) {
 
 	mistyped := clitest.RunIn(t, dir, "token", "rotate", old.Secret+"A").Expect(t, cli.StatusProblems)
 	require.NotContains(t, mistyped.ErrOut, "ellreg_")
-	require.Contains(t, clitest.RunIn(t, dir, "token", "create", "--for", "robot:ci").ErrOut, "the token is unrestricted")
 }

@@ -82,7 +82,7 @@ func TestRestoreFromBucket(t *testing.T) {
 	_, err := p.Store.Recheck(t.Context(), "hq/web")
 	require.NoError(t, err)
 	require.NoError(t, p.Store.SetOwner(t.Context(), "hq/web", images.Owner{Source: "hq", URL: "http://127.0.0.1:1", Repository: "web"}))
-	old.Run(0, "token create --for robot:ci")
+	old.Run(0, "token create --for robot:ci --actions pull")
 
 	var status bucket.Status
 	old.JSON(0, "bucket sync", &status)

@@ -33,7 +33,7 @@ func TestGroupsRecoverIntoNewGroups(t *testing.T) {
 	leader, other := newGroupsSite(t, fake, groups, ""), newGroupsSite(t, fake, groups, "")
 	first := leader.Serve().Image("shop/app", "1.0", "anna", "the first app", nil)
 	leader.Run(0, "bucket sync")
-	leader.Run(0, "token create --for robot:ci")
+	leader.Run(0, "token create --for robot:ci --actions pull")
 
 	// The second registry takes over the lease, and backs up its last push without one group.
 	p := other.Serve()

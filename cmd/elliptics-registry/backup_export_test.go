@@ -21,7 +21,7 @@ func TestExport(t *testing.T) {
 		p.Image("shop/app", "1.0", "anna", "the app", nil)
 		p.Image("tools", "1.0", "anna", "a tool", nil)
 	})
-	clitest.InStore(t, dir, "token", "create", "--for", "robot:ci")
+	clitest.InStore(t, dir, "token", "create", "--for", "robot:ci", "--actions", "pull")
 	backup := filepath.Join(t.TempDir(), "backup")
 	r := clitest.RunIn(t, dir, "export", backup, "--snapshot", "--verify", "--keep", "2").Expect(t, 0)
 	require.Contains(t, r.Out, "exported 2 manifests and 2 tags of 2 repositories")

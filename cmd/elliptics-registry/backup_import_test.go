@@ -115,7 +115,7 @@ storage: {elliptics: {embedded: registry-data}}
 policy: {retention: [{name: last, repositories: ["**"], tags: ["*"], newest: 1}]}
 `)
 	source, _ := clitest.Stopped(t, func(p *clitest.Pusher) { p.Image("app", "v1", "anna", "old", nil) })
-	clitest.InStore(t, source, "token", "create", "--for", "robot:ci")
+	clitest.InStore(t, source, "token", "create", "--for", "robot:ci", "--actions", "pull")
 	backup := filepath.Join(t.TempDir(), "backup")
 	clitest.InStore(t, source, "export", backup)
 	writeLayout(t, "layout")

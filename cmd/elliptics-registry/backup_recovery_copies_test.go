@@ -31,7 +31,7 @@ func TestOlderDiskIsNotReady(t *testing.T) {
 	p := live.Serve()
 	first := p.Image("shop/app", "1.0", "anna", "the first app", nil)
 	leak := p.Image("shop/app", "leak", "anna", "a password", nil)
-	token := live.Token("robot:leaked")
+	token := live.Token("robot:leaked --actions pull")
 	live.Run(0, "bucket sync")
 	live.Stop()
 	live.CopyDataTo(older)
@@ -78,7 +78,7 @@ func TestOlderDiskLosesNoDecision(t *testing.T) {
 	fake := s3test.NewServer(t)
 	live, older, next := clitest.NewBucketSite(t, fake), clitest.NewBucketSite(t, fake), newRecoveringSite(t, fake)
 	leak := live.Serve().Image("shop/app", "leak", "anna", "a password", nil)
-	revokedLater, revokedOnDisk, kept := live.Token("robot:later"), live.Token("robot:disk"), live.Token("robot:kept")
+	revokedLater, revokedOnDisk, kept := live.Token("robot:later --actions pull"), live.Token("robot:disk --actions pull"), live.Token("robot:kept --actions pull")
 	live.Run(0, "bucket sync")
 	live.Stop()
 	live.CopyDataTo(older)
@@ -111,12 +111,12 @@ func TestGoingBackNamesLaterTokens(t *testing.T) {
 	fake := s3test.NewServer(t)
 	live := clitest.NewBucketSite(t, fake)
 	live.Serve().Image("shop/app", "1.0", "anna", "the app", nil)
-	live.Run(0, "token create --for robot:ci")
+	live.Run(0, "token create --for robot:ci --actions pull")
 	time.Sleep(time.Second) // A token records only the second of its creation.
 	var earlier bucket.Status
 	live.JSON(0, "bucket sync", &earlier)
 	live.Stop()
-	live.Run(0, "token create --for robot:intruder")
+	live.Run(0, "token create --for robot:intruder --actions pull")
 	live.Run(0, "bucket sync")
 
 	out := clitest.NewBucketSite(t, fake).Run(0, "restore s3://images/production --drill --tokens --snapshot "+earlier.Snapshot)

@@ -47,7 +47,7 @@ func TestEmptyRegistryWaitsForItsBucket(t *testing.T) {
 	fake := s3test.NewServer(t)
 	old := clitest.NewBucketSite(t, fake)
 	app := old.Serve().Image("shop/app", "1.0", "anna", "the app", nil)
-	old.Run(0, "token create --for robot:ci")
+	old.Run(0, "token create --for robot:ci --actions pull")
 	old.Run(0, "bucket sync")
 	old.Stop()
 

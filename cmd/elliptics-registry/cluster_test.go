@@ -115,7 +115,7 @@ func TestScrubFindsDivergedMember(t *testing.T) {
 	m.Kill()
 	identity := filepath.Join(m.Data, "cluster.json")
 	require.NoError(t, os.Rename(identity, identity+".hidden"))
-	clitest.MustRun(t, "token", "create", "--for", "robot:outside", "--data", m.Data)
+	clitest.MustRun(t, "token", "create", "--for", "robot:outside", "--actions", "pull", "--data", m.Data)
 	require.NoError(t, os.Rename(identity+".hidden", identity))
 	m.Start()
 	// On a slow machine, the background comparison of the members' records can stop the diverged

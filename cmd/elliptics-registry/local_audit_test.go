@@ -38,7 +38,7 @@ func TestCommandsAreAudited(t *testing.T) {
 	run("undelete", "shop/app@"+string(app.Digest)) // a repeated undelete changes nothing
 	run("purge", "--yes", "shop/leak@"+string(leak.Digest))
 	run("repository", "rm", "shop/old")
-	secret := strings.TrimSpace(run("token", "create", "--for", "robot:ci"))
+	secret := strings.TrimSpace(run("token", "create", "--for", "robot:ci", "--actions", "pull"))
 	run("token", "revoke", secret)
 
 	text := filetest.Read(t, log)

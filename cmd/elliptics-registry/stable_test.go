@@ -209,7 +209,7 @@ func TestDocuments(t *testing.T) {
 		return []byte(r.Out)
 	}
 	run("elliptics write greeting FILE")
-	require.NoError(t, json.Unmarshal(run("token create --for robot:old"), &token))
+	require.NoError(t, json.Unmarshal(run("token create --for robot:old --actions pull"), &token))
 	for name, d := range jsonDocuments {
 		if d.args == "" || name == "elliptics remove" {
 			continue

@@ -25,7 +25,7 @@ func TestProbe(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	m := clitest.StartSite(t, "embedded", "policy: {access: [{name: a, repositories: [check], push: ['robot:probe'], pull: [anonymous]}]}")[0]
-	token := filetest.Temp(t, "token", m.Run(0, "token", "create", "--for", "robot:probe").Out)
+	token := filetest.Temp(t, "token", m.Run(0, "token", "create", "--for", "robot:probe", "--actions", "pull,push").Out)
 
 	require.Contains(t, probeMember(m, cli.StatusProblems, "check", "--read-only").Cause, "image is missing")
 	require.Equal(t, "upload", probeMember(m, cli.StatusProblems, "check").Failed)

@@ -95,7 +95,7 @@ func TestStatus(t *testing.T) {
 	require.Contains(t, run(0, "token", "revoke", m.Base, leaked, "--token-file", admin).Out, "of robot:ci")
 	require.Contains(t, run(cli.StatusProblems, "token", "revoke", m.Base, leaked, "--token-file", admin).ErrOut, "already revoked")
 	require.Contains(t, run(cli.StatusUsage, "token", "revoke", leaked).ErrOut, "give its URL")
-	require.Contains(t, run(0, "token", "create", "--for", "robot:ci", "--data", m.Data).ErrOut, "no --config was given")
+	require.Contains(t, run(0, "token", "create", "--for", "robot:ci", "--actions", "pull", "--data", m.Data).ErrOut, "no --config was given")
 	require.Contains(t, run(cli.StatusUsage, "status", m.Base, "--token-file", ci).ErrOut, "401")
 
 	require.NoError(t, os.Rename(m.Config, m.Config+".moved"))

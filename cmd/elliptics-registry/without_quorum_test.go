@@ -41,7 +41,7 @@ func startSurvivor(t *testing.T, edit func(string) string) (m *clitest.Member, i
 		return s + fmt.Sprintf("auth: {htpasswd: {realm: test, path: %q}}\nmirror: {registries: [{name: example.com, url: %q}]}\n", users, upstream[0].Base)
 	})
 	m.Await("/readyz")
-	created := clitest.RunProgram(t, nil, "token", "create", "--for", "robot:ci", "--config", m.Config)
+	created := clitest.RunProgram(t, nil, "token", "create", "--for", "robot:ci", "--actions", "pull,push", "--config", m.Config)
 	token = regexp.MustCompile(`ellreg_\w+`).FindString(created.Out)
 	require.NotEmpty(t, token, created.ErrOut)
 	m.Run(0, "mirror", "block", "example.com/app:bad")

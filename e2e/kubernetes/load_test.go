@@ -242,7 +242,7 @@ func (l *load) eventually(request func() error) {
 
 // newLoad creates a robot in a running pod, and pushes the first image.
 func newLoad(s *shell, pod string) *load {
-	token := s.run("kubectl exec " + pod + " -- elliptics-registry token create --for robot:load 2>/dev/null")
+	token := s.run("kubectl exec " + pod + " -- elliptics-registry token create --for robot:load --actions pull,push 2>/dev/null")
 	l := &load{shell: s, client: client{"robot", token, "app"}}
 	l.eventually(l.pushOne)
 	return l

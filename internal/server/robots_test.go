@@ -10,7 +10,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
@@ -165,8 +167,40 @@ func TestRobotNeedsARuleToRevokeTokens(t *testing.T) {
 	revoke := func(status int, by, token ops.NewToken) {
 		anonymous(t).With("Authorization", "Bearer "+by.Secret).PostJSON(status, r.url+"/ui/tokens/revoke", fmt.Sprintf(`{"id": %q}`, token.ID))
 	}
-	robot := r.changeToken(http.StatusCreated, "alice", "create", `{"robot": "ci"}`)
+	stored, secret := r.createToken(t, tokens.Token{For: policy.User{Name: "robot:ci"}}, 0)
+	robot := ops.NewToken{Token: ops.Token{ID: stored.ID}, Secret: secret}
 	personal := r.changeToken(http.StatusCreated, "alice", "create", `{}`)
 	revoke(http.StatusForbidden, robot, personal)
 	revoke(http.StatusOK, personal, robot)
+}
+
+// Without rules, a robot's token would outlive the login of any user who has created it.
+func TestRobotTokensWithoutRulesNeedTheServer(t *testing.T) {
+	t.Parallel()
+	r := configFile{elliptics: oneGroup(t), more: loginsOf(t, "alice")}.start(t)
+	stored, _ := r.createToken(t, tokens.Token{For: policy.User{Name: "robot:ci"}}, 0)
+	r.changeToken(http.StatusForbidden, "alice", "create", `{"robot": "ci", "actions": "pull"}`)
+	r.changeToken(http.StatusForbidden, "alice", "rotate", fmt.Sprintf(`{"id": %q}`, stored.ID))
+	page := as(t, "alice").Do("GET", r.url+"/ui/access", nil, "Accept", "text/html").Text()
+	require.Contains(t, page, "Revoke "+stored.ID)
+	require.NotContains(t, page, "Rotate "+stored.ID)
+	require.NotContains(t, page, `name="robot"`)
+}
+
+func TestRobotTokenNeedsActionsIfUsersMayPush(t *testing.T) {
+	t.Parallel()
+	for rule, status := range map[string]int{
+		`repositories: ["shop/**"], push: [users]`:               http.StatusBadRequest,
+		`repositories: ["shop/**"], push: ["group:all"]`:         http.StatusBadRequest,
+		`repositories: ["**"], pull: [users], push: ["robot:*"]`: http.StatusCreated,
+		`repositories: ["home/{user}/**"], push: [users]`:        http.StatusCreated,
+	} {
+		rules := "policy: {groups: {all: [users]}, access: [{name: a, admin: [root]}, {name: b, " + rule + "}]}"
+		r := configFile{elliptics: oneGroup(t), more: loginsOf(t, "root") + "\n" + rules}.start(t)
+		r.changeToken(status, "root", "create", `{"robot": "ci", "repositories": ["shop/**"]}`)
+		r.changeToken(http.StatusCreated, "root", "create", `{"robot": "ci", "actions": "pull"}`)
+		r.changeToken(http.StatusCreated, "root", "create", `{}`)
+		unrestricted, _ := r.createToken(t, tokens.Token{For: policy.User{Name: "robot:ci"}}, 0)
+		r.changeToken(http.StatusCreated, "root", "rotate", fmt.Sprintf(`{"id": %q}`, unrestricted.ID))
+	}
 }

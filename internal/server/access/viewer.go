@@ -42,6 +42,8 @@ type Viewer struct {
 	MayRevoke bool
 	// Users is true if the registry has authentication.
 	Users bool
+	// NoRules is true if the registry has no policy.access, so that every user is an administrator.
+	NoRules bool
 	// May reports whether the viewer may perform an action, such as Pull or Push, in a repository.
 	May func(action, repository string) bool
 	// MaySomewhere returns false if May is false in every repository. It may be nil.

@@ -102,6 +102,7 @@ func (s *Sessions) Viewer(r *http.Request) *access.Viewer {
 		return s.authorizer.Approves(id, rule, repository)
 	}
 	_, v.Admin = s.authorizer.May(id, "", policy.Admin)
+	v.NoRules = v.Users && !s.authorizer.HasRules()
 	v.MayRevoke = v.Users && v.Admin && (s.authorizer.HasRules() || !tokens.IsRobot(id.Name))
 	return v
 }

@@ -95,7 +95,8 @@ func (a *Access) DayChoices() []int {
 // OffersRotation reports whether the page has a button with which the viewer rotates a token.
 func (f *frame) OffersRotation(t ops.Token) bool {
 	isOwn := t.For == f.Viewer.Name && isLocalName(t.For) && !t.Ended
-	return !f.Viewer.ByToken && (isOwn || strings.HasPrefix(t.For, "robot:"))
+	isOfRobot := strings.HasPrefix(t.For, "robot:") && !f.Viewer.NoRules
+	return !f.Viewer.ByToken && (isOwn || isOfRobot)
 }
 
 // shownEvents is the default number of audit events on the page, and moreEvents is the larger

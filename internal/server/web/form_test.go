@@ -62,7 +62,7 @@ func TestFormsKeepTheirStatuses(t *testing.T) {
 	require.JSONEq(t, `{"repository": "app", "tags": ["a"], "digests": []}`, c.call(303, "/ui/delete", "repository=app&tag=a", asForm...))
 	c.call(303, "/ui/delete", "repository=app&tag=a", asForm...)
 	c.call(303, "/ui/undelete", "repository=app&tag=a", asForm...)
-	require.Contains(t, c.call(200, "/ui/tokens/create", "robot=ci", asForm...), `"secret": "ellreg_`)
+	require.Contains(t, c.call(200, "/ui/tokens/create", "robot=ci&actions=push,delete", asForm...), `"secret": "ellreg_`)
 	c.call(303, "/ui/tokens/revoke", "id="+c.token("alice"), asForm...)
 	c.call(200, "/ui/login", "name=alice&password=wrong", asForm...)
 	c.call(303, "/ui/login", "name=alice&password=secret", asForm...)

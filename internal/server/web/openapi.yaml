@@ -1028,7 +1028,8 @@ paths:
       summary: Create a token
       description: >-
         It requires a password or a session, because a token cannot create other tokens. A robot's
-        token can be created by an administrator, or by a manager in policy.robots.
+        token can be created by an administrator, or by a manager in policy.robots, but not without
+        policy.access. If a rule lets "users" push, a robot outside teams needs "actions".
       requestBody:
         required: true
         content:
@@ -1045,7 +1046,7 @@ paths:
       summary: Create a replacement for a token
       description: >-
         The new token has the same name, owner, limits, and lifetime. It requires the permissions
-        for creating that token. The old token stays valid until it is revoked.
+        for creating that token, but it may lack actions. The old token stays valid until it is revoked.
       requestBody:
         required: true
         content:

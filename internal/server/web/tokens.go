@@ -110,6 +110,8 @@ func tokenField(err error) string {
 		return "name"
 	case errors.Is(err, tokens.ErrInvalidRepositories):
 		return "repositories"
+	case errors.Is(err, tokens.ErrInvalidActions):
+		return "actions"
 	case errors.Is(err, tokens.ErrInvalidLifetime), errors.As(err, new(people.LifetimeError)):
 		return "days"
 	}
@@ -171,6 +173,9 @@ func (h *Handler) checkOwner(r *route.Request, owner string) error {
 		return route.BadRequest("You get a token of your own when you sign in at %s", h.opt.PublicURL(r.Request).JoinPath(signin.Path))
 	case owner != r.Viewer.Name && !strings.HasPrefix(owner, "robot:"):
 		return route.NewProblem(http.StatusForbidden, "A token for another user can be created only on the server. For a robot, write robot:NAME.")
+	case owner != r.Viewer.Name && r.Viewer.NoRules:
+		const message = "Without policy.access, a robot's token can be created or rotated only on the server, because it would outlive your login. Run the command there, or add policy.access with an administrator."
+		return route.NewProblem(http.StatusForbidden, message)
 	case policy.IsTeamRobot(owner) && !r.Viewer.MayManage(owner):
 		return errNotLead
 	case !r.Viewer.MayManage(owner):

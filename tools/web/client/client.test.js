@@ -34,7 +34,7 @@ policy:
 
   /** @type {Client} */
   const alice = createClient({ baseUrl: registry.url, headers: { Authorization: "Basic " + btoa("alice:alice") } });
-  const token = await ok(alice.POST("/ui/tokens/create", { body: { robot: "ci", repositories: ["shop/**"], days: 3 } }));
+  const token = await ok(alice.POST("/ui/tokens/create", { body: { robot: "ci", repositories: ["shop/**"], actions: ["push", "delete"], days: 3 } }));
   const access = await ok(alice.GET("/ui/access"));
   assert.deepEqual(access.tokens.map((one) => [one.id, one.expires_soon]), [[token.id, true]]);
   assert.equal((await ok(alice.GET("/ui/cluster"))).status, "ok");

@@ -41,7 +41,12 @@ func (o Operator) CreateToken(ctx context.Context, request ops.CreateTokenReques
 	if lifetime > 0 {
 		wanted.Expires = time.Now().Add(lifetime)
 	}
-	return o.issue(ctx, wanted, authorize)
+	return o.issue(ctx, wanted, func(t *tokens.Request) error {
+		if err := authorize(t); err != nil {
+			return err
+		}
+		return t.CheckActions(o.Rules.Access)
+	})
 }
 
 // lifetimeOf returns 0 if the request leaves the lifetime to the rules.

@@ -24,6 +24,21 @@ func (t *Token) LimitLifetime(rules *policy.Access, now time.Time) error {
 	return nil
 }
 
+// CheckActions fails with ErrInvalid if a new token of a robot would get permissions that nobody has
+// named for that robot.
+func (r Request) CheckActions(rules *policy.Access) error {
+	const text = "%w: %s, so name the actions of a token for %s, such as pull or push (--actions)"
+	switch {
+	case len(r.Actions) > 0, !IsRobot(r.For):
+		return nil
+	case rules == nil:
+		return fmt.Errorf(text, ErrInvalidActions, "without policy.access, a robot has every permission", r.For)
+	case rules.LetsEveryRobotPush():
+		return fmt.Errorf(text, ErrInvalidActions, "policy.access lets everybody with a login push", r.For)
+	}
+	return nil
+}
+
 // Warnings returns messages about mismatches between a token and the rules. For example, the token
 // may list a permission that no rule gives to its owner, or last longer than the rules allow.
 func (t *Token) Warnings(all *policy.Rules) (warnings []string) {

@@ -84,6 +84,7 @@ var (
 	ErrInvalidOwner        = fmt.Errorf("%w", ErrInvalid)
 	ErrInvalidName         = fmt.Errorf("%w", ErrInvalid)
 	ErrInvalidRepositories = fmt.Errorf("%w", ErrInvalid)
+	ErrInvalidActions      = fmt.Errorf("%w", ErrInvalid)
 	ErrInvalidLifetime     = fmt.Errorf("%w", ErrInvalid)
 	// ErrTokenUnknown is returned if no token has the requested ID or secret.
 	ErrTokenUnknown = errors.New("no such token")
@@ -183,7 +184,7 @@ func (t *Token) check(now time.Time) error {
 	}
 	for _, a := range t.Limits.Actions {
 		if !slices.Contains(Actions, a) {
-			return bad(ErrInvalid, "unknown action %q; expected some of %v", a, Actions)
+			return bad(ErrInvalidActions, "unknown action %q; expected some of %v", a, Actions)
 		}
 	}
 	return nil
