@@ -3,6 +3,8 @@
 #   docker build -t elliptics-registry .
 #   podman build -t elliptics-registry --format docker .    # the OCI format has no health check
 #
+# The image serves only with logins, which "init" sets up, or with REGISTRY_AUTH=none.
+#
 # tools/dist/image.go defines the same image, and TestCompose in e2e compares the two.
 ARG GO_IMAGE=docker.io/library/golang:1.26
 

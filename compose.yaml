@@ -9,7 +9,9 @@ services:
       - 127.0.0.1:${ELLIPTICS_REGISTRY_PORT:-5000}:5000 # only for this machine, because there is no login yet
     environment:
       REGISTRY_LOG_ACCESSLOG_FORMATTER: summary # one line for each push and pull
-      ELLIPTICS_REGISTRY_GUARD_BROWSERS: "true" # refuse requests that other websites send through a browser
+      # Start without logins, because the port is local. Unlike REGISTRY_AUTH=none, this
+      # never opens a store that has had logins.
+      ELLIPTICS_REGISTRY_GUARD_BROWSERS: "true"
       ELLIPTICS_REGISTRY_COMPOSE_PORT: ${ELLIPTICS_REGISTRY_PORT:-5000} # for the commands that the registry prints
     volumes:
       - images:/var/lib/elliptics-registry

@@ -99,7 +99,7 @@ func TestExampleCIJob(t *testing.T) {
 	dir, port := t.TempDir(), freePort(t)
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "hello"), helloProgram(t), 0o755))
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "Dockerfile"), []byte("FROM scratch\nCOPY hello /hello\nCMD [\"/hello\"]\n"), 0o644))
-	here := strings.NewReplacer("localhost:5000", "localhost:"+port, "--rm", "--rm --network none", "--network host", "--network host -e REGISTRY_HTTP_ADDR=127.0.0.1:"+port)
+	here := strings.NewReplacer("localhost:5000", "localhost:"+port, "--rm", "--rm --network none", "127.0.0.1:5000", "127.0.0.1:"+port)
 	var out strings.Builder
 	for _, step := range workflow.Jobs["image"].Steps {
 		if step.Uses == "" {

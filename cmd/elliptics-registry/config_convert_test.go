@@ -18,7 +18,7 @@ func TestConvertAndCheck(t *testing.T) {
 	t.Setenv("SETTINGS_FLAVOR", "prod")
 	old := write("old.yml", "prod: {storage: elliptics, elliptics_nodes: 'db1:1025:2 db2:1025:2', elliptics_groups: '[1, 2]', bugsnag: x}\n")
 	out := clitest.MustRun(t, "check-config", old).Text()
-	const ok = ": ok: listens on 0.0.0.0:5000; nodes db1:1025:2 db2:1025:2, groups [1 2], namespace DOCKER\n"
+	const ok = ": ok: listens on 127.0.0.1:5000; nodes db1:1025:2 db2:1025:2, groups [1 2], namespace DOCKER\n"
 	require.Equal(t, old+ok+old+": ignored: bugsnag: watch the log instead\n", out)
 
 	converted := write("new.yml", clitest.MustRun(t, "convert-config", old).Text())

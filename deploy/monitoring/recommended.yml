@@ -35,7 +35,7 @@ groups:
         # A backup that is catching up, such as the first one, needs no operator.
         expr: >-
           max without (instance, pod) (
-            elliptics_registry_problems{code=~"backup-dropped|config-section-dropped|maintenance-damage-left"}
+            elliptics_registry_problems{code=~"backup-dropped|maintenance-damage-left"}
             or elliptics_registry_problems{code="backup-behind"}
               unless on (instance) elliptics_registry_bucket_state{state="catching up"} == 1
           ) > 0

@@ -14,7 +14,7 @@ jobs:
       - uses: actions/checkout@v4
       - name: Start a registry
         run: |
-          docker run -d --name registry --network host "$REGISTRY_IMAGE"
+          docker run -d --name registry --network host -e REGISTRY_HTTP_ADDR=127.0.0.1:5000 "$REGISTRY_IMAGE"
           curl -sSf --retry 10 --retry-connrefused http://localhost:5000/v2/
       - name: Build and push
         run: |

@@ -113,13 +113,10 @@ func (d *decoder) checkFollow(c *Config) {
 		} else if f.Username == "" && f.Password+f.PasswordFile != "" {
 			d.missing(key+"username", "; a password needs one")
 		}
-		isOpen := c.Auth.Type() == "" && !d.has("policy.access")
-		if f.HasLogin() && isOpen {
-			d.warn(key+"url", "the source needs a login, but this registry has neither auth nor policy.access, so anyone who can reach it can pull the followed images")
-		}
 		if f.Tokens && !f.HasLogin() {
 			d.missing(key+"username", "; tokens needs a login with the permission admin at the source")
 		}
+		isOpen := c.Auth.Type() == "" && !d.has("policy.access")
 		if f.Tokens && isOpen {
 			d.warn(key+"tokens", "the copied tokens have no effect, because this registry has neither auth nor policy.access")
 		}

@@ -24,13 +24,6 @@ func TestFollowSection(t *testing.T) {
 	require.Equal(t, 25, f.MaxChanged)
 	require.True(t, f.Selects("hq/shop/app"))
 	require.False(t, f.Selects("shop/app") || f.Selects("hq/app"))
-	require.Contains(t, s.Warnings[0], "anyone who can reach it can pull the followed images")
-	s, err = load(hq + ", username: a, password: b}]\npolicy: {access: [{name: all, repositories: ['**'], pull: ['robot:ci']}]}")
-	require.NoError(t, err)
-	require.NotContains(t, strings.Join(s.Warnings, "\n"), "anyone who can reach it")
-	s, err = load(hq + ", username: a, password: b}]\npolicy:\n  access:") // without rules, everything is denied
-	require.NoError(t, err)
-	require.NotContains(t, strings.Join(s.Warnings, "\n"), "anyone who can reach it")
 	s, err = load("follow: [{name: hq, url: 'http://localhost:5000'}]") // as after a failover
 	require.NoError(t, err)
 	require.Contains(t, strings.Join(s.Warnings, "\n"), "the registry's own address")

@@ -63,14 +63,14 @@ func TestOldConfigurations(t *testing.T) {
 				LogFile:      "/dev/stderr",
 				Driver:       config.Driver{Groups: []uint32{1, 2, 3}, WaitTimeout: time.Minute, IOThreads: 2, NonblockingIOThreads: 2},
 			},
-			level: "warn", address: "0.0.0.0:5000",
+			level: "warn", address: "127.0.0.1:5000",
 			ignored: []string{"bugsnag", "cache_lru"},
 		},
 		"values of the environment": {
 			file: "flavors.yml", env: []string{
 				"SETTINGS_FLAVOR", "elliptics", "ELLIPTICS_NODES", "db3:1025 db4:1025:10", "ELLIPTICS_GROUPS", "[7]",
 				"ELLIPTICS_WAIT_TIMEOUT", "5", "ELLIPTICS_VERBOSITY", "error", "ELLIPTICS_LOGFILE", "", "LOGLEVEL", "debug",
-				"ELLIPTICS_IO_THREAD_NUM", "9", "REGISTRY_HOST", "127.0.0.1", "REGISTRY_PORT", "5001", "DEBUG", "true",
+				"ELLIPTICS_IO_THREAD_NUM", "9", "REGISTRY_HOST", "127.0.0.2", "REGISTRY_PORT", "5001", "DEBUG", "true",
 				"STANDALONE", "false", "MIRROR_SOURCE", "https://mirror", "BUGSNAG", "", "SEARCH_BACKEND", "sqlalchemy",
 			},
 			want: config.Parameters{
@@ -80,7 +80,7 @@ func TestOldConfigurations(t *testing.T) {
 				LogLevel:     &errors,
 				Driver:       config.Driver{Groups: []uint32{7}, WaitTimeout: 5 * time.Second, IOThreads: 9, NonblockingIOThreads: 2},
 			},
-			level: "debug", address: "127.0.0.1:5001",
+			level: "debug", address: "127.0.0.2:5001",
 			ignored: []string{"cache_lru", "debug", "index_endpoint", "mirroring", "search_backend", "sqlalchemy_index_database", "standalone"},
 		},
 		"no flavors": {
@@ -91,7 +91,7 @@ func TestOldConfigurations(t *testing.T) {
 				LogFile:  "dev/stderr",
 				Driver:   config.Driver{Groups: []uint32{1, 2}, Namespace: "IMAGES", WaitTimeout: 30 * time.Second, NodeFlags: []string{"mix_states", "no_csum"}},
 			},
-			level: "error", address: "0.0.0.0:5000", secret: "a secret of all: registries #1",
+			level: "error", address: "127.0.0.1:5000", secret: "a secret of all: registries #1",
 			ignored: []string{"standalone", "storage_path"},
 		},
 		"includes": {
@@ -100,7 +100,7 @@ func TestOldConfigurations(t *testing.T) {
 				Nodes:  []string{"db1:1025:2"},
 				Driver: config.Driver{Groups: []uint32{9}, WaitTimeout: 15 * time.Second},
 			},
-			level: "error", address: "0.0.0.0:5000",
+			level: "error", address: "127.0.0.1:5000",
 		},
 		"included by name": {
 			file: "includes.yml", env: []string{"SETTINGS_FLAVOR", "staging"},
@@ -108,7 +108,7 @@ func TestOldConfigurations(t *testing.T) {
 				Nodes:  []string{"db1:1025:2"},
 				Driver: config.Driver{Groups: []uint32{9}, WaitTimeout: 15 * time.Second, Namespace: "STAGING"},
 			},
-			level: "error", address: "0.0.0.0:5000",
+			level: "error", address: "127.0.0.1:5000",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -169,7 +169,7 @@ version: 0.1
 log:
   level: info
 http:
-  addr: "0.0.0.0:5000"  # where the old registry listened
+  addr: "127.0.0.1:5000"  # beyond loopback, the registry needs logins or "auth: none"
   # secret: a long random text, the same in all registries on the cluster
 storage:
   elliptics:

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"crypto/tls"
 	"slices"
 	"strings"
 
@@ -34,4 +35,12 @@ func (d *decoder) takeAuthNone(root *yaml.Node, environ []string) []string {
 func isAuthNone(variable string) bool {
 	value, isAuth := strings.CutPrefix(variable, variablePrefix+"AUTH=")
 	return isAuth && yamldoc.Unquote(strings.TrimSpace(value)) == "none"
+}
+
+// HasLogins reports whether the registry restricts access in any way: with the section auth, with
+// access rules, or with required client certificates.
+func (s *Settings) HasLogins() bool {
+	t := &s.Config.HTTP.TLS
+	requiresCertificates := len(t.ClientCAs) > 0 && ClientAuth[t.ClientAuth] == tls.RequireAndVerifyClientCert
+	return s.Config.Auth.Type() != "" || s.Policy.Access != nil || requiresCertificates
 }

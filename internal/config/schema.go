@@ -22,6 +22,9 @@ func Schema() []byte {
 	root["required"] = []string{"version", "storage"}
 	properties := root["properties"].(map[string]any)
 	properties["version"] = map[string]any{"enum": []any{json.Number(fileVersion), fileVersion}}
+	auth := properties["auth"].(map[string]any)
+	auth["type"] = []string{"object", "string", "null"}
+	auth["pattern"] = "^none$"
 	storage := properties["storage"].(map[string]any)
 	storage["type"], storage["required"] = "object", []string{Name}
 	elliptics := storage["properties"].(map[string]any)[Name].(map[string]any)["properties"].(map[string]any)

@@ -137,7 +137,7 @@ func TestAccessHidesImages(t *testing.T) {
 	// A reload can revoke permissions, but cannot disable access control.
 	before, _, _ := strings.Cut(filetest.Read(t, r.file), "policy:")
 	filetest.Write(t, r.file, before)
-	require.ErrorContains(t, r.Reload(), "policy.access: adding or removing the section needs a restart")
+	require.ErrorContains(t, r.Reload(), "to keep them, restore policy.access")
 	anonymous(t).Expect(http.StatusOK, "GET", r.url+"/v2/public/app/tags/list", nil)
 	filetest.Write(t, r.file, before+"policy: {access: []}\n")
 	require.NoError(t, r.Reload())

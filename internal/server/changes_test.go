@@ -160,14 +160,6 @@ func TestDroppedSectionsAreReported(t *testing.T) {
 	c.restartWith(quotas, "")
 	awaitNotice(t, c.monitor, "config-section-dropped", "policy.quotas")
 	c.monitor.RequireHealthy(t)
-
-	logins := strings.TrimSpace(fmt.Sprintf(monitoredRules, c.users))
-	c.restartWith(logins, "# no logins")
-	c.restart()
-	c.monitor.Rehearse(t, "config-section-dropped", func(p problem.Problem) {
-		require.Contains(t, p.Cause, "full access")
-		c.restartWith("# no logins", logins)
-	})
 }
 
 func TestUploadsWhoseDataNeverArrivesAreAProblem(t *testing.T) {

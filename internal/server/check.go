@@ -13,6 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/boot"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/certs"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/exposure"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/registry"
@@ -21,9 +22,9 @@ import (
 
 // Check validates the settings without starting a registry. It opens no port and changes nothing.
 //
-// It detects the errors that New would return before opening the storage. It is stricter than New
-// about the list of cluster machines and the signatures section: New only logs mistakes in them,
-// but Check returns an error.
+// It detects the errors that New would return before opening the storage, except those that depend
+// on the data directory. It is stricter than New about the list of cluster machines and the
+// signatures section: New only logs mistakes in them, but Check returns an error.
 func Check(s *config.Settings) error {
 	if err := s.CheckUpstreams(); err != nil {
 		return err
@@ -49,6 +50,9 @@ func Check(s *config.Settings) error {
 				return s.InFile(fmt.Errorf("storage.elliptics.clusterlisten: %q is not a port; use a number up to 65535", port))
 			}
 		}
+	}
+	if err := exposure.CheckAddress(s, s.Config.HTTP.Net, s.Config.HTTP.Addr); err != nil {
+		return s.InFile(fmt.Errorf("http.addr: %w", err))
 	}
 	return observe.CheckTracing()
 }

@@ -8,28 +8,18 @@ import (
 	"net/url"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/exposure"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 )
 
-// A registry on loopback without authentication is open to all local programs, including browsers.
-// A malicious website can reach it from the user's browser by making the site's own host name
-// resolve to 127.0.0.1 (DNS rebinding). hostGuard detects such requests, because they carry the
-// website's name in the Host header.
-
-// authenticates reports whether the registry restricts access in any way: with logins, with
-// required client certificates, or with access rules.
-func authenticates(s *config.Settings) bool {
-	c := s.Config
-	kind := c.Auth.Type()
-	asks := c.HTTP.TLS.ClientAuth
-	return s.Policy.Access != nil || kind != "" && kind != "none" ||
-		len(c.HTTP.TLS.ClientCAs) > 0 && (asks == "" || asks == "require-and-verify-client-cert")
-}
+// A registry without logins is open to all programs that can reach it, including browsers. A
+// malicious website can reach it from the user's browser by making the site's own host name resolve
+// to the registry's address (DNS rebinding). hostGuard detects such requests, because they carry
+// the website's name in the Host header.
 
 // localNames are names by which containers and virtual machines reach their host.
 var localNames = []string{
@@ -49,23 +39,16 @@ type hostGuard struct {
 	logger       *slog.Logger
 }
 
-// guardVariable turns on the guard for a registry that listens on all addresses of a container,
-// whose port is published only on loopback. It is not a configuration key, because earlier images
-// would refuse to start with an unknown one.
-const guardVariable = "ELLIPTICS_REGISTRY_GUARD_BROWSERS"
-
-// newHostGuard returns a guard against DNS rebinding, or nil if no guard is needed. No guard is
-// needed if the registry authenticates clients, uses TLS, or allows all host names. A registry that
-// listens on an address other than loopback gets a guard only from guardVariable, because an
-// attacker can usually connect to it directly and has no need for DNS rebinding.
+// newHostGuard returns a guard against DNS rebinding, or nil if the registry has logins, uses TLS,
+// or allows all host names. Beyond loopback, a replacement for Distribution gets a guard only on
+// request, because Distribution's browser front ends use any name.
 func newHostGuard(s *config.Settings, addr net.Addr, log *slog.Logger) *hostGuard {
 	c := s.Config
 	tls := c.HTTP.TLS.Certificate != "" || c.HTTP.TLS.LetsEncrypt.CacheFile != ""
-	if tls || authenticates(s) || slices.Contains(s.Storage.Hosts, "*") {
+	if tls || s.HasLogins() || slices.Contains(s.Storage.Hosts, "*") {
 		return nil
 	}
-	isRequested, _ := strconv.ParseBool(os.Getenv(guardVariable))
-	if !onLoopback(addr) && !isRequested {
+	if s.DistributionRoot != "" && !onLoopback(addr) && !exposure.ReliesOnGuard() {
 		return nil
 	}
 	g := &hostGuard{names: slices.Clone(localNames), logger: log, cors: len(c.HTTP.Headers.Values("Access-Control-Allow-Origin")) > 0}
@@ -142,12 +125,12 @@ func onLoopback(addr net.Addr) bool {
 	return ok && tcp.IP.IsLoopback()
 }
 
-// warnWithoutAuthentication logs a warning if the registry is reachable from other machines and
-// does not restrict access. It logs nothing for a loopback address or a Unix socket.
+// warnWithoutAuthentication logs a warning if a replacement for Distribution is open to other
+// machines. Any other registry would have refused to start, unless it is open on purpose.
 func warnWithoutAuthentication(s *config.Settings, addr net.Addr, log *slog.Logger) {
 	c := s.Config
 	tcp, ok := addr.(*net.TCPAddr)
-	if !ok || tcp.IP.IsLoopback() || authenticates(s) {
+	if !ok || tcp.IP.IsLoopback() || s.DistributionRoot == "" || s.HasLogins() || s.AuthNone.IsSet() {
 		return
 	}
 	can := "pull and push"

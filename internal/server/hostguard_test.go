@@ -64,43 +64,39 @@ func TestUnknownHostsAreRefused(t *testing.T) {
 	require.Equal(t, http.StatusForbidden, status, "%s", body)
 }
 
-// Any Host is accepted if the registry is reachable from the network anyway, requires
-// authentication, or is configured to accept it.
+// Any Host is accepted if the registry requires authentication, or is configured to accept it.
 func TestAnyHostWhereThatIsSafe(t *testing.T) {
 	t.Parallel()
 	users := filetest.Temp(t, "users", "a:$2y$05$J5LyGbPHCTtFt8oSRsnWYOcGf1LBHfJD7OJMdTjnCSdvZTZX1Cu1i\n")
 	for name, file := range map[string]configFile{
-		"beyond loopback": {http: "addr: '0.0.0.0:0'"},
-		"authentication":  {more: "\nauth: {htpasswd: {realm: r, path: " + users + "}}"},
-		"configured":      {elliptics: "hosts: ['*']"},
-		"pages may ask":   {http: "headers: {Access-Control-Allow-Origin: ['*']}", elliptics: "hosts: [evil.example.org]"},
+		"authentication": {more: "\nauth: {htpasswd: {realm: r, path: " + users + "}}"},
+		"configured":     {elliptics: "hosts: ['*']"},
+		"pages may ask":  {http: "headers: {Access-Control-Allow-Origin: ['*']}", elliptics: "hosts: [evil.example.org]"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if name == "beyond loopback" && !porttest.Isolate(t) {
-				return
-			}
 			file.elliptics += "\nembedded: " + t.TempDir()
 			r := file.start(t)
-			_, port, err := net.SplitHostPort(r.Addr().String())
-			require.NoError(t, err)
-			r.url = "http://127.0.0.1:" + port
 			status, body := ask(t, r, "POST", "/v2/a/blobs/uploads/", "evil.example.org", "Origin", "http://x.example.org")
 			require.NotEqual(t, http.StatusForbidden, status, "%s", body)
 		})
 	}
 }
 
-// The registry of compose.yaml listens on all addresses of its container.
 func TestGuardOfBrowsersBeyondLoopback(t *testing.T) {
 	if !porttest.Isolate(t) {
 		return
 	}
-	t.Setenv("ELLIPTICS_REGISTRY_GUARD_BROWSERS", "true")
-	start := func(elliptics, more string) *running {
-		r := configFile{http: "addr: '0.0.0.0:0'", elliptics: elliptics + "\nembedded: " + t.TempDir(), more: more}.start(t)
+	startWith := func(s *config.Settings) *running {
+		r := run(t, s)
 		r.url = fmt.Sprint("http://127.0.0.1:", r.Addr().(*net.TCPAddr).Port)
 		return r
 	}
+	load := func(elliptics, more string) *config.Settings {
+		return configFile{http: "addr: '0.0.0.0:0'", elliptics: elliptics + "\nembedded: " + t.TempDir(), more: more}.load(t)
+	}
+	start := func(elliptics, more string) *running { return startWith(load(elliptics, more)) }
+	requireRefusal(t, configFile{http: "addr: '0.0.0.0:0'"}, "listens only on loopback")
+	t.Setenv("REGISTRY_AUTH", "none")
 	const foreign, upload = "evil.example.org", "/v2/a/blobs/uploads/"
 	guarded := start("hosts: [listed.example.org]", "")
 	for _, c := range []struct {
@@ -120,7 +116,11 @@ func TestGuardOfBrowsersBeyondLoopback(t *testing.T) {
 	}
 
 	withLogins := start("", "\nauth: {htpasswd: {realm: r, path: "+filetest.Temp(t, "users", "")+"}}")
-	for r, want := range map[*running]int{start("hosts: ['*']", ""): http.StatusAccepted, withLogins: http.StatusUnauthorized} {
+	compat := load("", "")
+	compat.DistributionRoot = t.TempDir()
+	for r, want := range map[*running]int{
+		start("hosts: ['*']", ""): http.StatusAccepted, withLogins: http.StatusUnauthorized, startWith(compat): http.StatusAccepted,
+	} {
 		status, body := ask(t, r, "POST", upload, foreign, "User-Agent", "Mozilla/5.0")
 		require.Equal(t, want, status, body)
 	}
@@ -134,19 +134,22 @@ func logged(t *testing.T, s *config.Settings) string {
 	return log.String()
 }
 
-func TestInsecureSettingsAreLogged(t *testing.T) {
+func TestOpenReplacementOfDistributionIsLogged(t *testing.T) {
 	if !porttest.Isolate(t) {
 		return
 	}
 	const warning = "NO AUTHENTICATION"
 	load := func(http, more string) *config.Settings {
-		return configFile{http: http, more: more}.load(t)
+		s := configFile{http: http, more: more}.load(t)
+		s.DistributionRoot = t.TempDir()
+		return s
 	}
 	log := logged(t, load("addr: '0.0.0.0:0'", ""))
 	require.Equal(t, 1, strings.Count(log, warning), "%s", log)
 	require.Contains(t, log, "pull, push, and delete")
 	require.Contains(t, logged(t, load("addr: '0.0.0.0:0'", "\nproxy: {remoteurl: 'http://127.0.0.1:1'}")), "can pull everything")
 	require.NotContains(t, logged(t, load("", "")), warning)
+	require.NotContains(t, logged(t, load("addr: '0.0.0.0:0'", "\nauth: none")), warning)
 	users := filetest.Temp(t, "users", "")
 	require.NotContains(t, logged(t, load("addr: '0.0.0.0:0'", "\nauth: {htpasswd: {realm: r, path: "+users+"}}")), warning)
 }

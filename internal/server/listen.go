@@ -21,6 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/boot"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/certs"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/cork"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/exposure"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/h2flow"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/systemd"
@@ -48,20 +49,36 @@ func applicationProtocols(c *config.Config) []string {
 
 // listen listens on http.addr, with TLS unless t is nil. If the service manager has passed a
 // socket, that socket is used instead of http.addr.
-func listen(c *config.Config, t *certs.TLS) (net.Listener, error) {
-	ln, err := systemd.Listener()
+func listen(s *config.Settings, t *certs.TLS) (net.Listener, error) {
+	ln, err := passedListener(s)
 	if err != nil {
 		return nil, err
 	}
 	if ln == nil {
-		ln, err = listener.NewListener(c.HTTP.Net, c.HTTP.Addr)
-	}
-	if err != nil {
-		return nil, listenError("http.addr", c.HTTP.Addr, err, "choose another address with --listen or http.addr")
+		h := &s.Config.HTTP
+		if err := exposure.CheckAddress(s, h.Net, h.Addr); err != nil {
+			return nil, err
+		}
+		if ln, err = listener.NewListener(h.Net, h.Addr); err != nil {
+			return nil, listenError("http.addr", h.Addr, err, "choose another address with --listen or http.addr")
+		}
 	}
 	ln = cork.Listener(ln)
 	if t != nil {
 		ln = tls.NewListener(ln, t.Config)
+	}
+	return ln, nil
+}
+
+// passedListener returns the socket that the service manager has passed, or nil.
+func passedListener(s *config.Settings) (net.Listener, error) {
+	ln, err := systemd.Listener()
+	if ln == nil {
+		return nil, err
+	}
+	if err := exposure.CheckAddress(s, ln.Addr().Network(), ln.Addr().String()); err != nil {
+		_ = ln.Close() // It has served nothing.
+		return nil, err
 	}
 	return ln, nil
 }
@@ -102,7 +119,7 @@ func (s *Server) listen(onBadCertificate func()) error {
 	if s.tls, err = certs.LoadTLS(s.config, base, failure.Uncounted(s.log)); err != nil {
 		return err
 	}
-	if s.listener, err = listen(s.config, s.tls); err != nil {
+	if s.listener, err = listen(s.settings, s.tls); err != nil {
 		return err
 	}
 	if err := s.listenForRedirects(); err != nil {

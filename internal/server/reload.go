@@ -13,6 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/exposure"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/systemd"
 )
 
@@ -103,6 +104,9 @@ func (s *Server) changesSince(rules *policy.Rules, trust *signature.TrustStore) 
 
 // SetRules applies the policies and the trusted keys of a reloaded configuration.
 func (s *Server) setRules(reloaded *config.Settings, log *slog.Logger) error {
+	if err := exposure.CheckReload(s.settings, reloaded); err != nil {
+		return err
+	}
 	if err := s.registry.SetRules(reloaded, log); err != nil {
 		return err
 	}

@@ -11,6 +11,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/signin"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/login"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/ready"
 )
@@ -23,10 +25,11 @@ func (s *Server) routes() http.Handler {
 	prefix := strings.TrimRight(c.HTTP.Prefix, "/")
 	root := literal(prefix)
 	images := s.whenReady(h.API)
+	pages := ready.Gate(s.pages, known, s.requireLocalForPages, s.requireMarkerForPage)
 
 	table := map[string]http.Handler{
 		"/":           images, // /v2/, and 404 for unknown paths
-		root + "/ui/": ready.Gate(http.StripPrefix(prefix, s.pages), known),
+		root + "/ui/": http.StripPrefix(prefix, pages),
 		root + "/ui":  ready.Gate(s.toPages(images), known),
 	}
 	if root != "" {
@@ -37,7 +40,7 @@ func (s *Server) routes() http.Handler {
 	// normally strips it from requests. Serve the pages below that path too, so that the links also
 	// work in a browser that bypasses the proxy.
 	if host, err := url.Parse(c.HTTP.Host); err == nil && strings.Trim(host.Path, "/") != "" {
-		table[literal(host.Path)+"/ui/"] = ready.Gate(http.StripPrefix(strings.TrimRight(host.Path, "/"), s.pages), known)
+		table[literal(host.Path)+"/ui/"] = http.StripPrefix(strings.TrimRight(host.Path, "/"), pages)
 	}
 	alive := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}) // Load balancers request "/" as a health check.
 	table["/{$}"] = ready.Gate(s.toPages(alive), known)
@@ -79,8 +82,18 @@ func (s *Server) routes() http.Handler {
 // whenReady returns a handler that calls next only while the registry can serve the request.
 func (s *Server) whenReady(next http.Handler) http.Handler {
 	known := newHostGuard(s.settings, s.listener.Addr(), s.log).check
-	checks := append([]ready.Check{known, s.ready.RequireHealthy, ready.RequireClock(time.Now)}, s.registry.Checks()...)
+	checks := append([]ready.Check{known, s.ready.RequireHealthy, ready.RequireClock(time.Now), s.requireMarker}, s.registry.Checks()...)
 	return ready.WithStaleReads(ready.Gate(next, checks...), &s.settings.Storage)
+}
+
+// requireLocalForPages keeps the pages of a replacement for Distribution from bypassing a proxy.
+// Distribution serves nothing outside /v2/, so the proxy may ask for a password only there.
+func (s *Server) requireLocalForPages(r *http.Request) *api.Problem {
+	mayRelyOnProxy := s.settings.DistributionRoot != "" && s.config.Auth.Type() == "" && !s.settings.AuthNone.IsSet()
+	if !mayRelyOnProxy || login.IsLocal(r) {
+		return nil
+	}
+	return api.Denied("without auth, the pages answer only requests from the registry's own machine: configure auth, or set REGISTRY_AUTH=none to open them")
 }
 
 // literal escapes a configured path, which may contain any characters, for use in a ServeMux
@@ -90,13 +103,14 @@ func literal(p string) string {
 	return strings.TrimSuffix(u.EscapedPath(), "/")
 }
 
-// toPages returns a handler that redirects browsers to the web pages, and calls next for all other
-// clients.
+// toPages returns a handler that redirects browsers to the web pages if they may see them, and
+// calls next for all other clients.
 func (s *Server) toPages(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-cache")
 		w.Header().Set("Vary", "Accept")
-		if (r.Method == http.MethodGet || r.Method == http.MethodHead) && strings.Contains(r.Header.Get("Accept"), "text/html") {
+		wantsPage := (r.Method == http.MethodGet || r.Method == http.MethodHead) && strings.Contains(r.Header.Get("Accept"), "text/html")
+		if wantsPage && s.requireLocalForPages(r) == nil {
 			http.Redirect(w, r, s.pages.Base(r), http.StatusFound)
 			return
 		}
@@ -108,7 +122,7 @@ func (s *Server) toPages(next http.Handler) http.Handler {
 // use in Docker's registry-mirrors setting. Docker sends its Docker Hub credentials to that
 // address. These credentials are meaningless to this registry, so every client is treated as
 // anonymous.
-func mirroredRegistry(prefix, name string, api http.Handler) http.Handler {
+func mirroredRegistry(prefix, name string, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		path := strings.TrimPrefix(r.URL.Path, prefix+"/"+name+"/v2")
 		if strings.Trim(path, "/") == "" {
@@ -123,7 +137,7 @@ func mirroredRegistry(prefix, name string, api http.Handler) http.Handler {
 		r.URL.Path = prefix + "/v2" + path
 		r.URL.RawPath = ""
 		r.URL.RawQuery = query.Encode()
-		api.ServeHTTP(w, r)
+		next.ServeHTTP(w, r)
 	})
 }
 

@@ -144,7 +144,7 @@ func TestRoutes(t *testing.T) {
 
 	// The storage is unreachable at startup, and then turns out to be in Distribution's layout.
 	other := ellipticstest.Start(t)
-	s = load(other, mirrored)
+	s = load(other, mirrored+"\nauth: none") // Otherwise, every route waits for the marker.
 	writeAsDistribution(t, s, "/docker/registry/v2/repositories/app/_manifests/tags/v1/current/link")
 	other.Stop(0)
 	r = run(t, s)

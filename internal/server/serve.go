@@ -21,6 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/boot"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/certs"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/exposure"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/pages"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/ready"
@@ -45,12 +46,15 @@ type Server struct {
 	monitor  *status.Monitor
 	pages    *web.Handler
 
+	markerFile   exposure.File    // used only with a data directory
+	markerRecord *exposure.Record // nil with a data directory
+
 	http      *http.Server
 	listener  net.Listener
 	starting  *boot.Progress  // handles requests until Run is called
 	handler   http.Handler    // handles requests from then on
 	scheduler *bulk.Scheduler // lets small requests go before the transfers and handshakes of s.http
-	failed    chan error      // errors of the HTTP servers
+	failed    chan error      // errors of the HTTP servers, and a late refusal by the marker
 	debug     *debugServer    // serves health, metrics, and profiles; nil without http.debug.addr
 	statusKey string          // the secret for LocalStatusPath; "" without a data directory
 	announced string          // the file that holds the registry's address; "" if not written
@@ -118,7 +122,7 @@ func newServer(ctx context.Context, settings *config.Settings, extension Extensi
 		return nil, err
 	}
 	s := &Server{
-		settings: settings, config: settings.Config, log: log, proxies: parts.Proxies, failed: make(chan error, 3),
+		settings: settings, config: settings.Config, log: log, proxies: parts.Proxies, failed: make(chan error, 4),
 		extension: extension, logs: observe.NewLogOutputs(settings.Config.Log, parts.Audit.Guard(), failures.Logged),
 	}
 	defer func() {
@@ -131,6 +135,9 @@ func newServer(ctx context.Context, settings *config.Settings, extension Extensi
 		_ = s.close()
 	}()
 	habits := traffic.ReadHabits(settings)
+	if err := s.checkMarkerFile(habits); err != nil {
+		return nil, err
+	}
 	if err := s.listen(habits.HandshakeFailed); err != nil {
 		return nil, err
 	}
@@ -170,7 +177,7 @@ func (s *Server) openStorage(ctx context.Context, parts registry.Parts) (err err
 	if s.tracing != nil {
 		s.tracing.TraceStorage(s.storage)
 	}
-	if err := loader.Load(ctx, s.storage); err != nil {
+	if err := loader.Load(ctx, s.storage, s.checkMarkerRecord); err != nil {
 		return err
 	}
 	if err := loader.Import(ctx, s.storage, s.extension.Import); err != nil {
@@ -234,6 +241,7 @@ func (s *Server) Storage() *backend.Storage { return s.storage }
 func (s *Server) Run(ctx context.Context) error {
 	s.log.Info("serving", "address", s.listener.Addr().String(), "version", s.settings.Version)
 	s.handler = observe.Handler(s.handler, s.config.HTTP.Prefix, s.proxies, s.observers())
+	stopMarking := s.updateMarker(ctx)
 	stopWatching := s.monitor.Start(ctx)
 	s.starting.Finish()
 	s.log.Info(s.listeningMessage())
@@ -252,6 +260,7 @@ func (s *Server) Run(ctx context.Context) error {
 	}
 	stopExtension()
 	stopWatching()
+	stopMarking()
 	stopRegistry()
 	return errors.Join(err, s.close())
 }

@@ -94,6 +94,9 @@ func (r *Regressions) lookUp(h Habit) (value uint64, hasWorked bool) {
 	return value, Habit(value&habitMask) == h && age <= habitDays
 }
 
+// Knows reports whether a habit has ever worked, and has not been displaced since.
+func (r *Regressions) Knows(h Habit) bool { return Habit(r.slot(h).Load()&habitMask) == h }
+
 // Succeed records a success at the time now, and ends the habit's failures. It takes no lock.
 func (r *Regressions) Succeed(h Habit, now time.Time) {
 	value := uint64(h) | uint64(dayOf(now))<<dayShift

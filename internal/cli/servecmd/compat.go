@@ -2,6 +2,7 @@ package servecmd
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/compat"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/exposure"
 )
 
 // hasImageDefaults reports whether s comes from the unchanged file of the ordinary image.
@@ -43,6 +45,9 @@ func newServer(ctx context.Context, s *config.Settings, log *slog.Logger) (*serv
 	started, err := server.NewExtended(ctx, s, distributionExtension(s, volume, log), log)
 	if err != nil {
 		volume.CleanUpFailedStart()
+		if errors.As(err, new(exposure.Refusal)) {
+			return nil, cli.UsageError{Err: err}
+		}
 		return nil, err
 	}
 	return started, nil

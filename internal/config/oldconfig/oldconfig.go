@@ -471,10 +471,10 @@ func empty(v any) bool {
 	return false
 }
 
-// oldAddress returns the host and port on which docker-registry would listen, according to the
-// environment variables REGISTRY_HOST and REGISTRY_PORT.
+// oldAddress returns the address in docker-registry's variables REGISTRY_HOST and REGISTRY_PORT.
+// Unlike in docker-registry, the default host is loopback, because an old file has no logins.
 func (o *oldFile) oldAddress() string {
-	host, port := "0.0.0.0", "5000"
+	host, port := "127.0.0.1", "5000"
 	if v, _ := o.env("REGISTRY_HOST"); v != "" {
 		host = v
 	}
@@ -504,7 +504,7 @@ func (o *oldFile) print(options map[string]any, ignored []string) []byte {
 		level = "info" // docker-registry's default
 	}
 	line("log:\n  level: %s", level)
-	line("http:\n  addr: %s  # where the old registry listened", inline(o.oldAddress()))
+	line("http:\n  addr: %s  # beyond loopback, the registry needs logins or \"auth: none\"", inline(o.oldAddress()))
 	if s := o.settings["secret_key"]; !empty(s) {
 		line("  secret: %s", inline(fmt.Sprint(s)))
 	} else {

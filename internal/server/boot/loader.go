@@ -41,12 +41,16 @@ func (l *Loader) Open(ctx context.Context) (*backend.Storage, error) {
 }
 
 // Load blocks until it is safe to serve from the storage. It converts the images of an earlier
-// version, and compares an empty storage with its bucket.
-func (l *Loader) Load(ctx context.Context, storage *backend.Storage) error {
+// version, and compares an empty storage with its bucket. Before it changes anything, it calls
+// admit, whose error ends the start.
+func (l *Loader) Load(ctx context.Context, storage *backend.Storage, admit func(context.Context) error) error {
 	if !options.ReadOnly(l.settings.Config) {
 		storage.Store().Groups().KeepWriterEntry()
 	}
 	storage.Wait(ctx)
+	if err := admit(ctx); err != nil {
+		return err
+	}
 	if err := l.convert(ready.TolerateStale(ctx, &l.settings.Storage), storage); err != nil {
 		return err
 	}

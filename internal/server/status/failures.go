@@ -43,7 +43,6 @@ func (m *Monitor) Start(ctx context.Context) (stop func()) {
 	stopSweeps := loop.Start(ctx, func(ctx context.Context) {
 		for range loop.Every(ctx, sweepInterval) {
 			m.syncIntermediates(ctx)
-			m.traffic.SyncLogins(ctx)
 			m.sweepFailures(ctx)
 			m.traffic.SaveHabits(traffic.HabitsInterval)
 		}

@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
@@ -14,15 +13,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
 )
 
-var sectionDropped = problem.Define("config-section-dropped", problem.Warning)
+var sectionDropped = problem.Define("config-section-dropped", problem.Notice)
 
 // formerSettings compares the settings in effect with those before a restart or a reload. It
 // remembers them as habits.
 type formerSettings struct {
 	habits *failure.Regressions
-	// lostLogins is true if the registry has had logins, but has none now.
-	lostLogins   atomic.Bool
-	loginsSynced atomic.Bool // whether Watcher.SyncLogins has succeeded
 
 	mu       sync.Mutex
 	rules    []failure.Habit // the contents of the rules that judge images and tags
@@ -38,12 +34,12 @@ func newRuleHabit(name string) failure.Habit { return failure.HabitOf("new rule"
 // isNewRule reports whether a rule was added or changed within the last week.
 func (f *formerSettings) isNewRule(name string) bool { return f.habits.HasWorked(newRuleHabit(name)) }
 
-// isOpen reports whether every client has full access.
-func isOpen(s *config.Settings) bool { return s.Config.Auth.Type() == "" && s.Policy.Access == nil }
+// HadSection reports whether a section of the configuration, such as auth, was in effect at an
+// earlier start, however long ago.
+func (h *Habits) HadSection(key string) bool { return h.regressions.Knows(sectionHabit(key)) }
 
 func newFormerSettings(s *config.Settings, trust *signature.TrustStore, habits *failure.Regressions) *formerSettings {
 	f := &formerSettings{habits: habits}
-	f.lostLogins.Store(isOpen(s) && habits.HasWorked(sectionHabit("auth")))
 	f.load(s.Config, s, trust)
 	return f
 }
@@ -100,33 +96,27 @@ func (f *formerSettings) renew() {
 		f.habits.Succeed(rule, now)
 	}
 	for key, isInEffect := range f.sections {
-		// Time alone must not end the problem of lost logins.
-		if isInEffect || key == "auth" && f.lostLogins.Load() {
+		if isInEffect {
 			f.habits.Succeed(sectionHabit(key), now)
 		}
 	}
 }
 
-func (w *Watcher) formerSettingsProblems(ctx context.Context) ([]problem.Problem, error) {
-	w.SyncLogins(ctx)
+func (w *Watcher) formerSettingsProblems(context.Context) ([]problem.Problem, error) {
 	return w.former.problems(), nil
 }
 
 // problems reports the sections that are no longer in effect. That may be deliberate, so it is only
-// a notice, unless it opens the registry to everybody.
+// a notice.
 func (f *formerSettings) problems() (list []problem.Problem) {
-	if f.lostLogins.Load() {
-		list = append(list, sectionDropped.New("The registry used to require logins, but now gives every client full access.",
-			"Restore the section auth, and restart the registry. Then check the access log for unwanted pushes and deletions.").Dismissible("auth"))
-	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	dropped := slices.DeleteFunc(slices.Sorted(maps.Keys(f.sections)), func(key string) bool {
-		return f.sections[key] || key == "auth" && f.lostLogins.Load() || !f.habits.HasWorked(sectionHabit(key))
+		return f.sections[key] || !f.habits.HasWorked(sectionHabit(key))
 	})
 	if len(dropped) > 0 {
 		list = append(list, sectionDropped.New("These sections were removed from the configuration: "+problem.Examples(dropped),
-			"If that was a mistake, restore them. Otherwise, this notice ends within a week.").AsNotice())
+			"If that was a mistake, restore them. Otherwise, this notice ends within a week."))
 	}
 	return list
 }

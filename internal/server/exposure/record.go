@@ -1,0 +1,72 @@
+package exposure
+
+import (
+	"context"
+	"sync/atomic"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+)
+
+const markerKey = "elliptics-registry:logins"
+
+// Record is the marker of a store on Elliptics groups, which may be unreachable at the start.
+type Record struct {
+	settings  *config.Settings
+	records   *store.Records
+	hasPassed atomic.Bool
+}
+
+// NewRecord returns the marker in the given records. It does no I/O.
+func NewRecord(s *config.Settings, records *store.Records) *Record {
+	r := &Record{settings: s, records: records}
+	strictest := Marker{Logins: true, Rules: true, HadVariable: true}
+	r.hasPassed.Store(strictest.Check(s) == nil)
+	return r
+}
+
+// Check is like Marker.Check, but also fails if it needs the marker and cannot read it. Once it has
+// succeeded, it does no more I/O.
+func (r *Record) Check(ctx context.Context) error {
+	if r.hasPassed.Load() {
+		return nil
+	}
+	m, err := r.load(ctx)
+	if err != nil {
+		return err
+	}
+	if err := m.Check(r.settings); err != nil {
+		return err
+	}
+	r.hasPassed.Store(true)
+	return nil
+}
+
+// Update adds the logins of the settings to the record. Call it after Check has succeeded.
+func (r *Record) Update(ctx context.Context) error {
+	if !r.settings.HasLogins() {
+		return nil
+	}
+	m, err := r.load(ctx)
+	if err != nil {
+		return err
+	}
+	if next := m.after(r.settings); next != m {
+		return r.records.Save(ctx, markerKey, next.encode())
+	}
+	return nil
+}
+
+func (r *Record) load(ctx context.Context) (Marker, error) {
+	rec, err := r.records.Read(ctx, markerKey)
+	switch {
+	case err != nil:
+		return Marker{}, err
+	case rec.Unknown(): // Only a store with logins has a record that can be damaged.
+		return Marker{Logins: true}, nil
+	case rec == nil || !rec.Exists():
+		return Marker{}, nil
+	}
+	m, _ := parseMarker(rec.Inline)
+	return m, nil
+}

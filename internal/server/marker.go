@@ -1,0 +1,114 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/exposure"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/traffic"
+)
+
+// This file compares the configuration with the store's marker (see package exposure). The marker
+// of a data directory is read first of all. Groups may be unreachable at the start, so requests are
+// refused until their marker has been read, and a late refusal stops the server.
+
+const (
+	// markerTimeout limits how long unreachable groups delay the start.
+	markerTimeout = 2 * time.Second
+	markerRetry   = time.Second
+)
+
+// checkMarkerFile refuses a data directory whose logins the configuration has lost.
+func (s *Server) checkMarkerFile(habits *traffic.Habits) (err error) {
+	if s.settings.Storage.Embedded == "" {
+		return nil
+	}
+	if s.markerFile, err = exposure.ReadFile(s.settings, habits.HadSection); err != nil {
+		return err
+	}
+	return s.markerFile.Check(s.settings)
+}
+
+// checkMarkerRecord does the same for groups. It returns nil if they do not answer.
+func (s *Server) checkMarkerRecord(ctx context.Context) error {
+	if s.settings.Storage.Embedded != "" {
+		return nil
+	}
+	s.markerRecord = exposure.NewRecord(s.settings, s.storage.Store())
+	ctx, cancel := context.WithTimeout(ctx, markerTimeout)
+	defer cancel()
+	if err := s.markerRecord.Check(ctx); isRefusal(err) {
+		return err
+	}
+	return nil
+}
+
+func isRefusal(err error) bool { return errors.As(err, new(exposure.Refusal)) }
+
+// updateMarker records the logins of this start. On groups, it keeps trying in the background.
+func (s *Server) updateMarker(ctx context.Context) (stop func()) {
+	if s.markerRecord == nil {
+		if s.storage.OwnsDirectory() {
+			if err := s.markerFile.Update(s.settings); err != nil {
+				s.log.Warn("cannot record the logins in the data directory, so a start without them may not be refused", "error", err)
+			}
+		}
+		return func() {}
+	}
+	first, cancel := context.WithTimeout(context.WithoutCancel(ctx), markerTimeout)
+	defer cancel()
+	if s.updateMarkerRecord(first) == nil {
+		return func() {}
+	}
+	return loop.Start(ctx, s.retryMarkerRecord)
+}
+
+func (s *Server) updateMarkerRecord(ctx context.Context) error {
+	if err := s.markerRecord.Check(ctx); err != nil {
+		return err
+	}
+	if options.ReadOnly(s.config) {
+		return nil
+	}
+	return s.markerRecord.Update(ctx)
+}
+
+func (s *Server) retryMarkerRecord(ctx context.Context) {
+	for range loop.Every(ctx, markerRetry) {
+		err := s.updateMarkerRecord(ctx) // Other checks report a failing storage.
+		if isRefusal(err) {
+			s.failed <- err
+		}
+		if err == nil || isRefusal(err) {
+			return
+		}
+	}
+}
+
+// requireMarker refuses a request unless the marker permits this configuration.
+func (s *Server) requireMarker(r *http.Request) *api.Problem {
+	if s.markerRecord == nil {
+		return nil
+	}
+	if err := s.markerRecord.Check(r.Context()); err != nil {
+		return api.Unavailable(cmp.Or(backend.Reason(err), "the registry cannot serve this storage: see its log"), nil)
+	}
+	return nil
+}
+
+// requireMarkerForPage is like requireMarker, but exempts the pages that explain an outage.
+func (s *Server) requireMarkerForPage(r *http.Request) *api.Problem {
+	page := strings.TrimPrefix(r.URL.Path, "/ui/")
+	if page == "status" || page == "cluster" || page == "login" || strings.HasPrefix(page, "assets/") {
+		return nil
+	}
+	return s.requireMarker(r)
+}

@@ -1,0 +1,100 @@
+package server_test
+
+import (
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"net/http"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/exposure"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
+)
+
+func requireRefusal(t *testing.T, file configFile, want string) {
+	t.Helper()
+	_, err := server.New(t.Context(), file.load(t), slog.New(slog.DiscardHandler))
+	require.ErrorAs(t, err, new(exposure.Refusal))
+	require.ErrorContains(t, err, want)
+}
+
+func TestLostLoginsAreRefused(t *testing.T) {
+	t.Parallel()
+	for _, storage := range []string{"embedded: " + t.TempDir(), oneGroup(t)} {
+		with := func(sections string) configFile { return configFile{elliptics: storage, more: sections} }
+		logins := loginsOf(t, "alice")
+		with("").start(t).Stop()
+		with(logins).start(t).Stop()
+		requireRefusal(t, with(""), "has had logins")
+		with(logins + "policy: {access: []}").start(t).Stop()
+		requireRefusal(t, with(logins), "has had access rules")
+		anonymous(t).Expect(http.StatusOK, "GET", with("auth: none").start(t).url+"/v2/_catalog", nil)
+	}
+}
+
+// A directory of an earlier version has only its habits.
+func TestRefusalChangesNoFile(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	configFile{elliptics: "embedded: " + dir, more: loginsOf(t, "alice")}.start(t).Stop()
+	require.NoError(t, os.Remove(filepath.Join(dir, "logins.json")))
+	files := func() (list []string) {
+		require.NoError(t, filepath.Walk(dir, func(path string, info fs.FileInfo, err error) error {
+			require.NoError(t, err)
+			list = append(list, fmt.Sprint(path, info.Size(), info.ModTime()))
+			return nil
+		}))
+		return list
+	}
+	before := files()
+	requireRefusal(t, configFile{elliptics: "embedded: " + dir}, "has had logins")
+	require.Equal(t, before, files())
+}
+
+func TestLostLoginsOnGroupsThatAnswerLate(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	groups := ellipticstest.Start(t, 1)
+	configFile{elliptics: onCluster(groups), more: loginsOf(t, "alice")}.start(t).Stop()
+	groups.Stop(0)
+	s := servertest.New(t, configFile{elliptics: onCluster(groups)}.load(t), slog.New(slog.DiscardHandler))
+	ended := make(chan error, 1)
+	go func() { ended <- s.Run(t.Context()) }()
+	url := "http://" + s.Addr().String()
+	anonymous(t).Expect(http.StatusServiceUnavailable, "GET", url+"/v2/", nil)
+	groups.Restart(0)
+	for len(ended) == 0 {
+		for _, path := range []string{"/v2/_catalog", "/ui/"} {
+			if answer, err := anonymous(t).Try("GET", url+path, nil); err == nil {
+				require.Equal(t, http.StatusServiceUnavailable, answer.StatusCode)
+			}
+		}
+	}
+	require.ErrorContains(t, <-ended, "has had logins")
+}
+
+func TestPagesInPlaceOfDistribution(t *testing.T) {
+	t.Parallel()
+	for sections, want := range map[string]int{"": http.StatusForbidden, "auth: none": http.StatusOK, loginsOf(t, "alice"): http.StatusOK} {
+		s := configFile{more: sections}.load(t)
+		s.DistributionRoot = t.TempDir()
+		url := run(t, s).url
+		local := as(t, "alice")
+		proxied := local.With("X-Forwarded-For", "192.0.2.7")
+		local.Expect(http.StatusOK, "GET", url+"/ui/assets/icon.svg", nil)
+		proxied.Expect(want, "GET", url+"/ui/assets/icon.svg", nil)
+		proxied.Expect(http.StatusOK, "GET", url+"/v2/_catalog", nil)
+		if want == http.StatusForbidden {
+			local.Expect(http.StatusOK, "GET", url+"/ui/", nil)
+			proxied.Expect(want, "GET", url+"/ui/download/app:1", nil)
+			proxied.Expect(http.StatusOK, "GET", url+"/", nil, "Accept", "text/html")
+		}
+	}
+}
