@@ -58,8 +58,9 @@ http:
   #    enabled: true
   #    path: /metrics
 
-# Without authentication, every client has full access. htpasswd and token are
-# mutually exclusive; oidc can be combined with either.
+# Without logins, every client has full access, so the registry listens only on
+# loopback, unless this section is "auth: none". htpasswd and token are mutually
+# exclusive; oidc can be combined with either.
 #auth:
 #  htpasswd:
 #    realm: registry.example.com
