@@ -36,7 +36,8 @@ const importHelp = `Import images with their digests, tags, and referrers. SOURC
   - the URL of a running registry, such as Harbor, Distribution, or zot
   - a directory or a tar archive with one or more OCI image layouts, as written by
     "export", zot, skopeo, or docker save
-  - a directory with dated exports from "export --snapshot", of which the newest is used
+  - a directory with dated exports from "export --snapshot", of which the newest is used,
+    unless it seems to be from a registry that has lost its data
   - the rootdirectory of CNCF Distribution (registry:2 or registry:3) with the
     filesystem driver, often /var/lib/registry
   - s3://BUCKET/PREFIX with the rootdirectory of Distribution's s3 driver, or with this
@@ -162,7 +163,9 @@ func (f *importFlags) run(cmd *cobra.Command, name string, repositories []string
 	if cli.HasScheme(name) {
 		return f.importRegistry(cmd, name)
 	}
-	name = export.Newest(name)
+	if name, err = export.ToRestore(cmd.Context(), name); err != nil {
+		return cli.UsageError{Err: err}
+	}
 	source, err := export.Open(cmd.Context(), name)
 	// The argument is not an existing file, so the user may have meant a registry's host name.
 	if errors.Is(err, os.ErrNotExist) && !filepath.IsAbs(name) {

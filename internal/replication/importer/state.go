@@ -12,6 +12,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
 )
@@ -19,6 +20,7 @@ import (
 // readState reads the state file of a backup. From it, readState learns which manifests came from
 // the pull-through cache, when the tags were pushed, and which blobs an incremental export omits.
 // It also reports the repositories that the file names, but that are not among presentRepositories.
+// Finally, it restores the running images.
 func (im *Importer) readState(ctx context.Context, presentRepositories []string) error {
 	im.origins = make(map[string]string)
 	there := make(map[string]bool)
@@ -28,6 +30,7 @@ func (im *Importer) readState(ctx context.Context, presentRepositories []string)
 	missing := make(map[string]bool)
 	total := 0
 	hasTokens := false
+	var runs []running.Saved
 	if err := im.chain.read(ctx, im.target); err != nil {
 		return err
 	}
@@ -47,6 +50,9 @@ func (im *Importer) readState(ctx context.Context, presentRepositories []string)
 			// This export is incremental, so it is not the last copy of its images: a missing blob
 			// may be in an earlier export. Do not store an index without some of its children.
 			im.salvage = false
+		}
+		if r := l.Running; r != nil && transfer.Within(r.Repository, im.opt.Repositories) {
+			runs = append(runs, *r)
 		}
 		hasTokens = hasTokens || l.Token != nil
 		if l.End != nil {
@@ -72,7 +78,21 @@ func (im *Importer) readState(ctx context.Context, presentRepositories []string)
 	if n := total - len(presentRepositories) - len(missing); n > 0 && len(im.opt.Repositories) == 0 {
 		im.problem(Problem{Reason: fmt.Sprintf("the backup lacks %d of its %d repositories; import another one", n, total)})
 	}
-	return nil
+	return im.restoreRunning(ctx, runs)
+}
+
+// restoreRunning restores the backup's running images. They precede the images themselves, because
+// retention may run during the import.
+func (im *Importer) restoreRunning(ctx context.Context, runs []running.Saved) error {
+	if im.opt.DryRun || im.opt.NoTags {
+		return nil
+	}
+	err := transfer.RetryStorage(ctx, func() error { return running.Restore(ctx, im.target, runs) })
+	if errors.Is(err, running.ErrInvalid) || errors.Is(err, running.ErrFull) {
+		im.problem(Problem{Reason: "the running images were not restored, so report them again: " + err.Error()})
+		return nil
+	}
+	return err
 }
 
 // recordMove saves the tag's previous state for noteRollbacks.
