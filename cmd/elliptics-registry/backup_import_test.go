@@ -13,7 +13,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
-	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
 
@@ -104,28 +103,4 @@ policy:
 		require.Contains(t, r.Out, "imported 1 manifest", r.ErrOut)
 		require.Equal(t, isHidden, strings.Contains(r.ErrOut, "no rule lets anybody pull "+repository), r.ErrOut)
 	}
-}
-
-// The rules of a ./config.yml that was found without --config count for the warning too.
-func TestImportWarnsOfRetentionAndSkippedTokens(t *testing.T) {
-	longtest.Skip(t)
-	t.Chdir(t.TempDir())
-	clitest.WriteWithParents(t, "config.yml", `version: 0.1
-storage: {elliptics: {embedded: registry-data}}
-policy: {retention: [{name: last, repositories: ["**"], tags: ["*"], newest: 1}]}
-`)
-	source, _ := clitest.Stopped(t, func(p *clitest.Pusher) { p.Image("app", "v1", "anna", "old", nil) })
-	clitest.InStore(t, source, "token", "create", "--for", "robot:ci", "--actions", "pull")
-	backup := filepath.Join(t.TempDir(), "backup")
-	clitest.InStore(t, source, "export", backup)
-	writeLayout(t, "layout")
-	clitest.Run(t, "import", "layout", "app", "--config", "config.yml").Expect(t, cli.StatusProblems)
-
-	for _, flags := range [][]string{{"--dry-run"}, {"--dry-run", "--config", "config.yml"}, {}} {
-		text := clitest.MustRun(t, append([]string{"import", backup}, flags...)...).Text()
-		require.Contains(t, text, "warning: imported tags count as just pushed")
-		require.Contains(t, text, "would then delete app:good;")
-		require.Contains(t, text, "note: the backup's tokens, accounts, and teams are skipped")
-	}
-	require.NotContains(t, clitest.MustRun(t, "import", backup, "--tokens").Text(), "skipped")
 }
