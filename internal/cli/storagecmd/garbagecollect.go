@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -12,10 +13,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/registry"
 	records "github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -135,6 +139,11 @@ example by "rm --untagged" or by a retention rule.` + cli.ExitHelp,
 			if len(flags.UnappliedRetention) > 0 && dry {
 				settings.Policy.Retention = flags.UnappliedRetention
 			}
+			keeper, err := newKeeper(settings.Config)
+			if err != nil {
+				return err
+			}
+			defer keeper.Close()
 			return local.WithImages(cmd, settings, func(s *backend.Storage, store *images.Store) error {
 				var audit *access.Audit
 				if !dry {
@@ -143,7 +152,7 @@ example by "rm --untagged" or by a retention rule.` + cli.ExitHelp,
 					}
 				}
 				opt := gc.RunOptions{DryRun: dry, Now: now, IncludeExpired: includeExpired}
-				return collectGarbage(cmd, s, store, opt, audit, &report)
+				return collectGarbage(cmd, s, store, keeper, opt, audit, &report)
 			})
 		}),
 	}
@@ -162,8 +171,16 @@ example by "rm --untagged" or by a retention rule.` + cli.ExitHelp,
 const remedyFullCollection = `to erase all deleted and expired images permanently, repeat "garbage-collect --now --include-expired"; ` +
 	"if that removes nothing, remove unrelated files from the disk, or enlarge it"
 
+func newKeeper(c *config.Config) (*follow.Keeper, error) {
+	sources, err := options.Follow(c, slog.Default())
+	if err != nil {
+		return nil, cli.UsageError{Err: err}
+	}
+	return follow.NewKeeper(sources, slog.Default())
+}
+
 // collectGarbage runs a collection and reports its progress and result.
-func collectGarbage(cmd *cobra.Command, s *backend.Storage, store *images.Store, run gc.RunOptions, audit *access.Audit, flags *cli.ReportFlags) error {
+func collectGarbage(cmd *cobra.Command, s *backend.Storage, store *images.Store, keeper *follow.Keeper, run gc.RunOptions, audit *access.Audit, flags *cli.ReportFlags) error {
 	show := cli.StartProgress(cmd, flags.Quiet)
 	defer show.End()
 	out := flags.Text(show.Stdout())
@@ -204,7 +221,7 @@ func collectGarbage(cmd *cobra.Command, s *backend.Storage, store *images.Store,
 			fmt.Fprintln(out, describeCollected(&item, run.DryRun))
 		}
 	}
-	r, err := gc.New(store, gc.Options{AwaitPulls: true}).Collect(cmd.Context(), opt)
+	r, err := gc.New(store, gc.Options{AwaitPulls: true, KeepsForSource: keeper.Keeps}).Collect(cmd.Context(), opt)
 	finished := err == nil || errors.Is(err, records.ErrSkipped)
 	if finished && r.Blobs > 0 && !run.DryRun {
 		local.RecountEvicted(cmd.Context(), store)

@@ -37,6 +37,8 @@ type Options struct {
 	// TeamRules returns the teams' retention rules that apply now. It is called only if
 	// policy.Rules.TeamRetention is set. If it is nil, those rules are omitted.
 	TeamRules func(context.Context) ([]*TeamRules, error)
+	// KeepsForSource, if not nil, can spare an untagged image of a followed repository.
+	KeepsForSource func(ctx context.Context, owner *images.Owner, d digest.Digest) bool
 }
 
 // Collector removes unreferenced data from a registry.
@@ -68,7 +70,7 @@ func (c *Collector) Clock() *clockguard.Guard { return c.clock }
 // dryRun calls f with a Collector whose changes are discarded.
 func (c *Collector) dryRun(f func(*Collector) error) error {
 	return c.images.WithScratch(func(scratch *images.Store) error {
-		dry := New(scratch, Options{TeamRules: c.background.TeamRules})
+		dry := New(scratch, Options{TeamRules: c.background.TeamRules, KeepsForSource: c.background.KeepsForSource})
 		dry.isDry = true
 		return f(dry)
 	})

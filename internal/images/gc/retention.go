@@ -178,7 +178,7 @@ type retainer struct {
 	now        time.Time
 	downSince  time.Time // the result of recentDowntime
 	starts     time.Time // the rules delete no tag before this time
-	isFollowed bool
+	owner      images.Owner
 	promoted   time.Time // zero unless the repository is promoted
 	tagList    *store.List
 	pulled     *store.List
@@ -213,11 +213,11 @@ func (r *retainer) evaluate(ctx context.Context) (expired []Expired, err error) 
 	return r.expiredTags(ctx)
 }
 
-// readOwner sets r.isFollowed and r.promoted. Until a promotion, this registry cannot see the
+// readOwner sets r.owner and r.promoted. Until a promotion, this registry cannot see the
 // pulls from the source, so every image counts as pulled at that time.
 func (r *retainer) readOwner(ctx context.Context) error {
 	owner, err := r.images.Owner(ctx, r.repository)
-	r.isFollowed = owner.Followed()
+	r.owner = owner
 	r.promoted = r.clock.Cached().Corrected(owner.PromotedAt())
 	if owner.IsDamaged() { // The promotion may have just happened.
 		r.promoted = r.now

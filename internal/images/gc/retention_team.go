@@ -69,7 +69,7 @@ func (c *Collector) readTeamRules(ctx context.Context) (teamsByNamespace, error)
 // expiredByTeam is like expiredTags for the team's rules, but includes the deferred deletions of a
 // dry run. It also returns the candidates of that evaluation.
 func (r *retainer) expiredByTeam(ctx context.Context) ([]Expired, map[string]*candidate, error) {
-	if r.isFollowed {
+	if r.owner.Followed() {
 		return nil, nil, nil
 	}
 	own := &retainer{
@@ -166,7 +166,7 @@ func (c *Collector) PreviewTeam(ctx context.Context, team *TeamRules, at time.Ti
 			if err := r.previewTeam(kv.UseReserve(ctx), report); err != nil {
 				return fmt.Errorf("retention in %s: %w", e.Name, err)
 			}
-			if r.isFollowed && len(team.Retained(e.Name)) > 0 {
+			if r.owner.Followed() && len(team.Retained(e.Name)) > 0 {
 				followed = append(followed, e.Name)
 			}
 		}

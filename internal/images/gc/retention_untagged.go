@@ -170,6 +170,10 @@ func (p *untaggedPass) examine(ctx context.Context, d digest.Digest) error {
 		return nil
 	}
 
+	if keeps := p.background.KeepsForSource; keeps != nil && p.owner.Followed() && keeps(ctx, &p.owner, d) {
+		return nil
+	}
+
 	e := Expired{Repository: p.repository, Digest: d, Rule: p.rule.Name}
 	waitsUntil := p.budgetsWaitUntil(d, func(rule *policy.Retention) bool { return rule.Untagged > 0 })
 	if overBudget != "" { // The measurement ignores the arrival of an imported image.

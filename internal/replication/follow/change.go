@@ -26,6 +26,7 @@ type change struct {
 	routine   bool // the change is exempt from Options.MaxChanged
 	held      bool // the change is held back until an operator confirms it
 	confirmed bool
+	isOld     bool // the source's tag predates the following, so setting it causes no webhook
 }
 
 // These are the reasons for which an individual change is held back until an operator confirms it.
@@ -225,7 +226,8 @@ func (f *Follower) setTag(ctx context.Context, r *repository, c *change) error {
 		r.tagged.Store(true)
 		_, err := f.store.PutManifest(ctx, r.name, images.PutManifest{
 			Content: m.Content, MediaType: m.MediaType, Digest: m.Digest, Imported: true,
-			Tags: []string{c.local.Name}, IfUnchanged: c.local, Pushed: c.to.Changed, By: f.actor,
+			Tags: []string{c.local.Name}, IfUnchanged: c.local, Pushed: c.to.Changed, Rank: c.to.Rank, By: f.actor,
+			Unreported: c.isOld,
 		})
 		return err
 	})

@@ -13,6 +13,9 @@
 // registry would not serve after a failover. An operator can resolve or acknowledge each difference
 // (differences.go).
 //
+// Each site keeps what the other one uses: the follower reports its pulls to the source (pulls.go),
+// and keeps the untagged images that the source still has (keeper.go).
+//
 // If several processes share the storage, a lease selects the one that follows the source
 // (follower.go). Safety does not depend on the lease. A follower reads the local tag, then the
 // source's tag, and writes only if the local tag is still unchanged. A process that stalls and

@@ -38,7 +38,7 @@ type Options struct {
 	Rate               int64         // the maximum download rate in bytes per second; 0 means no limit
 	Deletions          bool          // delete the tags and signatures that the source has deleted
 	// Retention exempts routine changes from MaxChanged, and also deletes the tags of repositories
-	// that the source has emptied. It requires Deletions.
+	// that the source has emptied. See also Keeper. It requires Deletions.
 	Retention bool
 	// MaxChanged is the percentage of tags that the follower may move or delete within a day before
 	// an operator must confirm the changes.
@@ -103,6 +103,8 @@ type Follower struct {
 
 	mu     sync.Mutex
 	status Status
+	// pullsReported is the time until which the source knows of the pulls in all repositories.
+	pullsReported time.Time
 }
 
 // New returns a Follower. It does no I/O.
@@ -119,6 +121,7 @@ func New(store *images.Store, opt Options) (*Follower, error) {
 	f.copier = transfer.NewCopier(source.Client, store, transfer.Options{
 		By: f.actor, Rate: opt.Rate, SlowAfter: slowAfter, Reuse: f.owns, Purged: transfer.SkipPurgedManifests, Room: opt.Room,
 		Free: opt.Free, Admissions: cmp.Or(opt.Admissions, transfer.NewAdmissions()), Deltas: f.deltaOptions(),
+		Unreported: f.isInitialCopy,
 	})
 	f.selection = transfer.Selection{Repositories: opt.Repositories, Tags: opt.Tags}
 	f.largeComparison = semaphore.NewWeighted(1)
@@ -133,6 +136,12 @@ func (f *Follower) owns(repository string) bool {
 	defer f.mu.Unlock()
 	r := f.repositories[repository]
 	return r != nil && r.followed.Load()
+}
+
+// isInitialCopy reports whether the follower still copies what the source had at the beginning.
+func (f *Follower) isInitialCopy() bool {
+	s := f.Status()
+	return s.FirstCopied.IsZero() && s.Synced.IsZero()
 }
 
 // Close closes the connections to the source.
@@ -231,8 +240,9 @@ func (f *Follower) renew(ctx context.Context, l *lease.Lease, holder string) err
 	f.mu.Lock()
 	if rec != nil && stored.Holder != l.Holder() {
 		f.status = stored.Status
+		f.pullsReported = stored.PullsReported
 	}
-	status := f.status
+	status, pullsReported := f.status, f.pullsReported
 	f.mu.Unlock()
 	if !l.Available(lease.Term{Holder: stored.Holder, Renewed: stored.Renewed}) {
 		return errLeaseHeld
@@ -254,7 +264,7 @@ func (f *Follower) renew(ctx context.Context, l *lease.Lease, holder string) err
 	if holder == "" {
 		status.Renewed = time.Time{}
 	}
-	value, err := json.Marshal(storedStatus{status, holder, settings})
+	value, err := json.Marshal(storedStatus{status, holder, settings, pullsReported})
 	if err != nil {
 		return err
 	}

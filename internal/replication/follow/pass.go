@@ -51,6 +51,8 @@ type repository struct {
 	searched time.Time // when all images were last checked for new referrers
 	local    string    // the local repository's fingerprint in the last pass; see noteLocalChanges
 	sourceID string    // the source's registry ID when noteSourceID last ran for this repository
+	// pullsReported is the time until which the source knows of the pulls here, or zero.
+	pullsReported time.Time
 	// examples holds a sample of the source's tags in this repository. The follower uses it to find
 	// out which of the configured tag patterns match (see Follower.examples).
 	examples []string
@@ -207,6 +209,7 @@ func (f *Follower) pass(ctx context.Context) (Report, error) {
 	if err != nil {
 		return Report{}, err
 	}
+	f.reportPulls(ctx)
 	concurrency := f.concurrency(maxConcurrentRepositories)
 	interrupted := each(ctx, due, concurrency, func(ctx context.Context, r *repository) error {
 		if r.err = f.compare(ctx, r); isInterruption(ctx, r.err) {

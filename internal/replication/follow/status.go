@@ -213,6 +213,8 @@ type storedStatus struct {
 	Status
 	Holder   string        `json:"holder"`   // the process that holds the lease; "" if it was released
 	Settings digest.Digest `json:"settings"` // a hash of the Settings with which the status was computed
+	// PullsReported is Follower.pullsReported.
+	PullsReported time.Time `json:"pulls_reported,omitzero"`
 }
 
 func readStatus(ctx context.Context, store *images.Store, source string) (storedStatus, *format.Record, error) {

@@ -107,12 +107,12 @@ func (c *comparison) queryAndSync(ctx context.Context, local *db.Tag, isNeeded b
 // copyAndSubmit copies the image of a new or moved tag, and submits the change. It returns
 // errCopying while that image is still being copied, even if the tag advances to an earlier one.
 func (c *comparison) copyAndSubmit(ctx context.Context, local *db.Tag, theirs images.TagState) error {
-	pushed, err := c.pushTime(theirs)
+	pushed, isKnown, err := c.pushTime(theirs)
 	if err != nil {
 		return err
 	}
 	theirs.Changed = pushed
-	newest := &change{local: local, to: theirs}
+	newest := &change{local: local, to: theirs, isOld: c.predatesFollowing(pushed, isKnown)}
 
 	err = c.copyWithAttachedTags(ctx, local, theirs.Digest)
 	if errors.Is(err, errCopying) {
@@ -216,24 +216,35 @@ func (c *comparison) completeIndex(ctx context.Context, d digest.Digest) error {
 // newest tags. pushTime prefers the time from the source's vendor-specific API, and falls back to
 // the Last-Modified header. If it gets no plausible time, it makes one up, assuming that tags with
 // higher version numbers were pushed later.
-func (c *comparison) pushTime(theirs images.TagState) (time.Time, error) {
-	pushed := theirs.Changed
+func (c *comparison) pushTime(theirs images.TagState) (pushed time.Time, isKnown bool, _ error) {
+	pushed = theirs.Changed
 	if !c.source.extended && len(c.listed) > 1 {
 		if err := c.loadPushTimes(); err != nil {
-			return time.Time{}, err
+			return time.Time{}, false, err
 		}
 		pushed = cmp.Or(c.pushTimes[theirs.Name], pushed)
 	}
 	now := c.now()
 	isPlausible := !pushed.IsZero() && !pushed.After(now.Add(time.Hour))
 	if isPlausible {
-		return pushed, nil
+		return pushed, true, nil
 	}
 	estimate := c.listed[theirs.Name].Changed
 	if estimate.IsZero() || estimate.After(now) {
-		return now, nil
+		return now, false, nil
 	}
-	return estimate, nil
+	return estimate, false, nil
+}
+
+// predatesFollowing reports whether the source had a tag before this registry began to follow it.
+// If the tag's push time is unknown, that is assumed of the whole initial copy.
+func (c *comparison) predatesFollowing(pushed time.Time, isKnown bool) bool {
+	// New settings reset Started, and "follow resume" resets Since.
+	started := c.Status().Started
+	if !isKnown {
+		return c.isInitialCopy() && !c.owner.Since.Before(started)
+	}
+	return pushed.Before(started) && pushed.Before(c.owner.Since)
 }
 
 // readPushTimes asks the source when the repository's tags were pushed. It fails only if the pass

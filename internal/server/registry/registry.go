@@ -117,7 +117,12 @@ func New(ctx context.Context, s *config.Settings, parts Parts, opened *backend.S
 		PublicURL: parts.publicURL, Proxies: parts.Proxies, Audit: parts.Audit, Log: log,
 	})
 	h.TeamRetention = teamretention.New(h.Images, h.Tokens.Teams(), h.Writes.WhyDisabled)
-	h.Collector = gc.New(h.Images, h.collectOptions(parts))
+	keeper, err := follow.NewKeeper(parts.followed, log)
+	if err != nil {
+		return nil, err
+	}
+	h.closers = append(h.closers, keeper.Close)
+	h.Collector = gc.New(h.Images, h.collectOptions(parts, keeper))
 	h.Tokens.PauseCleanupWhile(h.Collector.Clock().IsPaused)
 	served, err := h.openMirror(s, parts, opened, log)
 	if err != nil {
@@ -292,12 +297,12 @@ func (h *Registry) teamRules(ctx context.Context) ([]*gc.TeamRules, error) {
 	}
 }
 
-func (h *Registry) collectOptions(parts Parts) gc.Options {
+func (h *Registry) collectOptions(parts Parts, keeper *follow.Keeper) gc.Options {
 	s, opened := h.Settings, h.Storage
 	opt := gc.Options{
 		Rate: s.Storage.ReviewRate, Refused: opened.LastRefusal, Refusals: opened.Single().Refusals, AwaitPulls: true,
 		Expired:   func(e gc.Expired) { parts.Audit.Write(ExpiredRecord(e)) },
-		TeamRules: h.teamRules,
+		TeamRules: h.teamRules, KeepsForSource: keeper.Keeps,
 	}
 	if w := s.Storage.ReviewWindow; w != nil {
 		opt.Window = w.Left
