@@ -17,6 +17,7 @@ func TestChartHasLoginsUnlessTheyAreTurnedOff(t *testing.T) {
 		{"env: [{name: TZ, value: UTC}, {name: REGISTRY_AUTH_FILE, value: /a}]", waysOut},
 		{"env: [{name: REGISTRY_AUTH, value: none}]", waysOut},
 		{"config: {http: {tls: {clientcas: [a], clientauth: verify-client-cert-if-given}}}", waysOut},
+		{"config: {http: {tls: {clientcas: [a], clientauth: require-any-client-cert}}}", waysOut},
 		{"{url: 'https://a', config: {auth: {accounts: null}}}", "write accounts: {}"},
 		{"config: {auth: none}", "set auth.enabled=false"},
 		{"config: {auth: {oidc: [{name: a}]}}", "needs access rules"},

@@ -127,7 +127,9 @@ would refuse them only after Helm has replaced other objects.
 {{- $config := include "registry.config" . | fromYaml -}}
 {{- $auth := $config.auth | default dict -}}
 {{- $hasRules := hasKey ($config.policy | default dict) "access" -}}
-{{- $hasLogins := or $auth.htpasswd $auth.token $auth.oidc $hasRules (include "registry.requiresClientCertificates" .) -}}
+{{- $acceptsAnyCertificate := eq (toString (($config.http).tls).clientauth) "require-any-client-cert" -}}
+{{- $verifiesClients := and (include "registry.requiresClientCertificates" .) (not $acceptsAnyCertificate) -}}
+{{- $hasLogins := or $auth.htpasswd $auth.token $auth.oidc $hasRules $verifiesClients -}}
 {{- if and $v.auth.enabled (not $hasLogins) -}}
 {{- $cause := empty $auth | ternary "" " Keys of config.auth that have no value hide the chart's password: remove them, or write accounts: {}." -}}
 {{- fail (print "auth.enabled is true, but the registry would have no logins. Set the address at which clients log in, such as url=http://localhost:5000 for kubectl port-forward, or set auth.enabled=false to let everybody push and delete." $cause) -}}
