@@ -139,6 +139,9 @@ func (s *Settings) Propose(text string) (*Proposed, error) {
 	if wrong := slices.DeleteFunc(d.wrong, isElsewhere); len(wrong) > 0 {
 		return nil, wrong.withoutLines()
 	}
+	if wrong := d.tolerated.inRules(); len(wrong) > 0 {
+		return nil, wrong.withoutLines()
+	}
 	warnings := slices.DeleteFunc(slices.Concat(d.tolerated, d.warnings), isElsewhere)
 	return &Proposed{Policy: rules, Signatures: c.Signatures, Warnings: warnings.withoutLines().lines("")}, nil
 }

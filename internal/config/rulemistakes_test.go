@@ -35,7 +35,8 @@ func TestCheckRules(t *testing.T) {
 	} {
 		s := mustLoad(t, embedded+text+"\n")
 		_, reloadErr := s.Reread()
-		for _, err := range []error{s.CheckRules(), reloadErr} {
+		_, planErr := s.Propose(text)
+		for _, err := range []error{s.CheckRules(), reloadErr, planErr} {
 			if want == "" {
 				require.NoError(t, err, text)
 			} else {
