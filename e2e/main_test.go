@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/envtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/secrettest"
 )
 
@@ -29,6 +30,7 @@ func TestMain(m *testing.M) {
 		os.Exit(timePulls(blob))
 	}
 	flag.Parse()
+	envtest.DisableState()
 	debug.SetGCPercent(400)
 	os.Exit(run(m))
 }

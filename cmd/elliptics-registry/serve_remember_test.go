@@ -5,12 +5,14 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
@@ -73,4 +75,27 @@ func TestEmptyStartAtANewPathIsReported(t *testing.T) {
 	require.NoError(t, os.Rename(old, filepath.Join(larger, "data")))
 	require.Contains(t, statusAt(larger), old)
 	require.NotContains(t, statusAt(filepath.Join(larger, "data")), "started empty")
+}
+
+func TestRegistryWithLoginsRemembersItsStoreByDefault(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	data, home := filepath.Join(t.TempDir(), "data"), t.TempDir()
+	users := filetest.Temp(t, "htpasswd", clitest.UsersWith(t, clitest.WorldPassword, "anna"))
+	args := []string{"serve", "--listen", "0", "--config", clitest.ConfigOf(t, data, "auth: {htpasswd: {realm: r, path: "+users+"}}")}
+	env := []string{"HOME=" + home}
+	starts := func() {
+		p := clitest.StartProgram(t, env, args...)
+		p.NextLine("push to")
+		p.Stop()
+	}
+	starts()
+	starts()
+	require.NoError(t, os.RemoveAll(data))
+	r := clitest.RunProgram(t, env, args...).Expect(t, cli.StatusProblems)
+	require.NoDirExists(t, data)
+	_, marker, _ := strings.Cut(r.Message(t), "remove ")
+	require.Equal(t, filepath.Join(home, ".local", "state", "elliptics-registry"), filepath.Dir(marker))
+	require.NoError(t, os.Remove(marker))
+	starts()
 }

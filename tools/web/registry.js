@@ -33,7 +33,7 @@ export async function start(configuration = "", files = {}) {
   } else {
     args.push("--data", join(dir, "data"));
   }
-  const running = spawn(program, args, { stdio: ["ignore", "pipe", "pipe"] });
+  const running = spawn(program, args, { stdio: ["ignore", "pipe", "pipe"], env: { ...process.env, XDG_STATE_HOME: dir } });
   const ended = new Promise((resolve) => { running.once("exit", resolve); });
   const port = await new Promise((resolve, reject) => {
     let log = "";

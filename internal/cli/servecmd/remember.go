@@ -4,13 +4,16 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"strings"
 
+	"github.com/opencontainers/go-digest"
 	"github.com/spf13/pflag"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
 // markerFile is the value of --remember: the path of a file that is used to detect an unmounted
@@ -24,6 +27,39 @@ type markerFile string
 
 func (m *markerFile) add(flags *pflag.FlagSet) {
 	cli.PathVar(flags, (*string)(m), "remember", "", "marker `file` on another disk; refuse to start if the data directory is unexpectedly empty, as when its disk is not mounted")
+}
+
+// defaultMarker returns a marker file in the user's state directory for a configured registry with
+// logins. It returns "" if that directory is not writable, or if an empty data directory is normal,
+// because a bucket, a cluster, or Distribution's files fill it.
+func defaultMarker(s *config.Settings) markerFile {
+	isRefilled := s.Config.Bucket.URL != "" || len(s.Storage.Cluster) > 0 || s.DistributionRoot != ""
+	if s.File == "" || s.Storage.Embedded == "" || !s.HasLogins() || isRefilled {
+		return ""
+	}
+	state := os.Getenv("XDG_STATE_HOME")
+	if state == "" {
+		home, err := os.UserHomeDir()
+		if err != nil {
+			return ""
+		}
+		state = filepath.Join(home, ".local", "state")
+	}
+	dir, data := local.Absolute(filepath.Join(state, "elliptics-registry")), local.Absolute(s.Storage.Embedded)
+	// A marker inside the data directory would vanish with it.
+	if strings.HasPrefix(dir, data+string(filepath.Separator)) || !isWritable(dir) {
+		return ""
+	}
+	return markerFile(filepath.Join(dir, "data-"+digest.FromString(data).Encoded()[:16]))
+}
+
+// isWritable creates a directory if necessary, and reports whether files can be created in it.
+func isWritable(dir string) bool {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return false
+	}
+	probe, err := os.MkdirTemp(dir, "probe-")
+	return err == nil && os.Remove(probe) == nil
 }
 
 // Check returns an error if the data directory dir holds no store, although the marker file records
@@ -41,7 +77,7 @@ func (m markerFile) Check(dir string) (previous string, err error) {
 	}
 	known, err := os.ReadFile(string(m))
 	if err != nil && !os.IsNotExist(err) {
-		return "", fmt.Errorf("--remember: %w", err)
+		return "", fmt.Errorf("cannot read the marker file: %w", err)
 	}
 	previous = strings.TrimSpace(string(known))
 	if previous != local.Absolute(dir) {
@@ -68,6 +104,6 @@ func (m markerFile) Write(dir string, log *slog.Logger) {
 		return
 	}
 	if err := os.WriteFile(string(m), []byte(line), 0o600); err != nil {
-		log.Warn("cannot write the --remember file; the next start will not detect an unmounted data directory", "error", err)
+		log.Warn("cannot write the marker file; the next start will not detect an unmounted data directory", "error", err)
 	}
 }
