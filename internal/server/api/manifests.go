@@ -158,6 +158,12 @@ func safeType(mediaType string) string {
 // deleteManifest deletes a manifest with its tags, or only a tag ("Deleting tags", "Deleting
 // Manifests").
 func (c *call) deleteManifest() error {
+	if !c.grant.Admin {
+		ref := images.ImageRef{Repository: c.route.name, Tag: c.tag, Digest: c.digest}
+		if err := c.h.opt.CheckDeletion(c.r.Context(), ref); err != nil {
+			return err
+		}
+	}
 	var only []digest.Digest
 	if c.conditional() {
 		now, err := c.lookup()

@@ -88,6 +88,8 @@ type Options struct {
 	// CheckPull is called for each GET or HEAD of an existing manifest, and refuses the request by
 	// returning an error. It can return a *Refusal to ask the client to log in.
 	CheckPull func(r *http.Request, p Pull) error
+	// CheckDeletion can refuse the deletion of a tag or a manifest by a client without Grant.Admin.
+	CheckDeletion func(ctx context.Context, ref images.ImageRef) error
 	// Event is called for each pull and change before the response ends. It must not block.
 	Event func(r *http.Request, e Event)
 	// AllStaleReferrers applies a request's kv.StaleReads to every list of referrers. By default,
@@ -150,7 +152,7 @@ func (o *Options) fill() {
 		o.StallTimeout = defaultStallTimeout
 	}
 	if o.Authorize == nil {
-		o.Authorize = func(*http.Request, []Access) (Grant, error) { return Grant{}, nil }
+		o.Authorize = func(*http.Request, []Access) (Grant, error) { return Grant{Admin: true}, nil }
 	}
 	if o.WhyRefused == nil {
 		o.WhyRefused = func(policy.Action) string { return "" }
@@ -160,6 +162,9 @@ func (o *Options) fill() {
 	}
 	if o.CheckPull == nil {
 		o.CheckPull = func(*http.Request, Pull) error { return nil }
+	}
+	if o.CheckDeletion == nil {
+		o.CheckDeletion = func(context.Context, images.ImageRef) error { return nil }
 	}
 	if o.CountPull == nil {
 		o.CountPull = func(string) {}
@@ -216,6 +221,8 @@ type Grant struct {
 	// manifests during a push, and Pusher lets Options.CheckPull exempt those reads from pull
 	// rules.
 	Pusher bool
+	// Admin is true if the user has the admin permission. It is set only for DELETE requests.
+	Admin bool
 	// Groups lists the user's groups at an OIDC issuer.
 	Groups []string
 	// Delegated is true if the client has logged in with a robot's token, and a manager rather than

@@ -186,6 +186,7 @@ func (h *Registry) apiOptions(s *config.Settings, parts Parts, log *slog.Logger)
 		Deltas:            c.HTTP.Deltas,
 		CheckUpload:       h.checkUpload,
 		CheckPull:         checkPull(h.PullRules, h.Authorizer, log),
+		CheckDeletion:     h.checkDeletion,
 		Host:              parts.publicURL,
 		Unavailable:       unavailable,
 		Logger:            log,
