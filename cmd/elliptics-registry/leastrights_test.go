@@ -70,12 +70,8 @@ func TestTokensOfTheManualHaveTheLeastRights(t *testing.T) {
 func TestCheckConfigWarnsAboutAccessRisks(t *testing.T) {
 	t.Parallel()
 	const (
-		issuer     = `{name: k8s, issuer: "https://kubernetes.default.svc", audience: registry`
-		kubernetes = "auth: {oidc: [" + issuer + "}]}\n"
-		restricted = "auth: {oidc: [" + issuer + ", claims: {sub: builder}}]}\n"
-		passwords  = "auth: {htpasswd: {realm: test, path: USERS}}\n"
-		everyPod   = "warning: every account of the issuer k8s can push"
-		nobody     = "warning: no rule in policy.access gives admin"
+		passwords = "auth: {htpasswd: {realm: test, path: USERS}}\n"
+		nobody    = "warning: no rule in policy.access gives admin"
 	)
 	rules := func(push, admin string) string {
 		return "policy: {groups: {ops: [" + admin + "], ci: [" + push + "]}, access: [{name: a, repositories: [a], push: ['group:ci']}, {name: b, admin: ['group:ops']}]}"
@@ -83,12 +79,6 @@ func TestCheckConfigWarnsAboutAccessRisks(t *testing.T) {
 	users := filepath.Join(t.TempDir(), "users")
 	clitest.MustRun(t, "user", "add", "alice", "--file", users)
 	for text, want := range map[string]string{
-		kubernetes + rules("users", "'robot:ops'"): everyPod,
-		kubernetes + rules("'k8s:*'", "'k8s:a'"):   everyPod,
-		restricted + rules("users", "'robot:ops'"): "",
-
-		kubernetes + rules("'k8s:system:serviceaccount:shop:*'", "'robot:ops'"): "",
-
 		passwords + rules("users", "alice"): "",
 		passwords + rules("users", "bob"):   nobody,
 		rules("users", "alice"):             nobody,
@@ -97,8 +87,6 @@ func TestCheckConfigWarnsAboutAccessRisks(t *testing.T) {
 	} {
 		file := clitest.ConfigOf(t, "data", "http: {addr: '127.0.0.1:0'}", strings.Replace(text, "USERS", users, 1))
 		r := clitest.MustRun(t, "check-config", file)
-		for _, warning := range []string{everyPod, nobody} {
-			assert.Equal(t, warning == want, strings.Contains(r.Out, warning), "%s\n%s", text, r.Out)
-		}
+		assert.Equal(t, want == nobody, strings.Contains(r.Out, nobody), "%s\n%s", text, r.Out)
 	}
 }

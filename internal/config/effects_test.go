@@ -95,7 +95,7 @@ func TestEveryKeyHasAnEffectOrIsReported(t *testing.T) {
 					setKey(document, strings.Split(name, "."), section)
 				}
 			}
-			if strings.HasPrefix(key, "auth.oidc.") && !strings.HasSuffix(key, ".groups") {
+			if strings.HasPrefix(key, "auth.oidc.") {
 				setKey(document, []string{"policy", "access"}, json.RawMessage(sections["policy.access"]))
 			}
 			text, err := json.Marshal(setKey(document, strings.Split(key, "."), value))

@@ -23,6 +23,7 @@ policy: {access: [{name: all, repositories: ["**"], push: [users]}]}
 `))
 	require.NoError(t, err)
 	require.Empty(t, s.Warnings)
+	require.Equal(t, []string{"company"}, s.Policy.Access.SignInIssuers)
 	require.Equal(t, "oidc", s.Config.Auth.Type())
 	require.Equal(t, []config.OIDC{
 		{

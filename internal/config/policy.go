@@ -154,6 +154,11 @@ func (k *rulesChecker) access(c *Config) *policy.Access {
 		k.checkClients("policy.groups."+name, p.Groups[name])
 	}
 	access := &policy.Access{Groups: p.Groups, Accounts: k.accounts(c)}
+	for _, issuer := range c.Auth.OIDC {
+		if issuer.SignIn {
+			access.SignInIssuers = append(access.SignInIssuers, issuer.Name)
+		}
+	}
 	for i, t := range p.Access {
 		k.rule("access", i, t.Name, t.Repositories)
 		clients := map[string][]string{"pull": t.Pull, "push": t.Push, "delete": t.Delete, "admin": t.Admin, "scan": t.Scan, "report": t.Report}

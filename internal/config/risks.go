@@ -1,7 +1,6 @@
 package config
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
@@ -11,36 +10,11 @@ import (
 // AccessRisks describes the ways in which the rules probably permit too much or too little.
 // Each of them can be intended, so they are not part of Warnings, for which a strict check fails.
 func (s *Settings) AccessRisks() (risks []string) {
-	for _, issuer := range s.Config.Auth.OIDC {
-		// An issuer without sign-in is for machines, and accepts all of them unless it has claims.
-		if issuer.SignIn || len(issuer.Claims) > 0 {
-			continue
-		}
-		if why := whyEveryAccountCanPush(s.Policy.Access, issuer.Name); why != "" {
-			const text = "every account of the issuer %s can push, which in Kubernetes means every pod, because %s; grant push only to the accounts that need it"
-			risks = append(risks, fmt.Sprintf(text, issuer.Name, why))
-		}
-	}
 	if s.Policy.Access != nil && !s.hasAdministrator() {
 		risks = append(risks, "no rule in policy.access gives admin to anyone who can log in, so nobody can see the status or manage all tokens remotely; "+
 			"add a rule such as {name: operators, admin: [alice]}")
 	}
 	return slices.Concat(risks, privilegedGroupRisks(s.Policy), s.teamRisks(), teamRobotRisks(s.Policy), quotaRisks(s.Policy))
-}
-
-// whyEveryAccountCanPush returns "" unless an arbitrary service account of the issuer may push.
-func whyEveryAccountCanPush(access *policy.Access, issuer string) string {
-	if access == nil {
-		return "there is no policy.access"
-	}
-	account := policy.User{Name: issuer + ":system:serviceaccount:any-namespace:any-account"}
-	isAccount := func(entry string) bool { return policy.Named(entry, account) }
-	for _, rule := range access.Rules {
-		if slices.ContainsFunc(expandGroups(access, rule.Push), isAccount) {
-			return fmt.Sprintf("of the rule %q", rule.Name)
-		}
-	}
-	return ""
 }
 
 func (s *Settings) hasAdministrator() bool {

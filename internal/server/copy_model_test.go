@@ -134,8 +134,8 @@ func newCopyModel(t *testing.T, seed uint64) *copyModel {
 		add("the password of "+user, clientAs(t, r.url, user))
 	}
 	for _, token := range [][2]string{
-		{"root", `{"robot": "ci"}`},
-		{"alice", `{"robot": "managed", "days": 1}`},
+		{"root", `{"robot": "ci", "actions": ["push", "delete"]}`},
+		{"alice", `{"robot": "managed", "actions": ["push", "delete"], "days": 1}`},
 		{"lea", `{"for": "robot:ci@shop", "days": 1}`},
 		{"alice", `{"name": "all"}`},
 		{"root", `{"name": "some", "repositories": ["dev/**", "open/**", "signed/**"], "actions": "push"}`},

@@ -66,6 +66,8 @@ type Access struct {
 	Robots []RobotRule
 	// Accounts is nil unless accounts can log in.
 	Accounts *Accounts
+	// SignInIssuers names the issuers with browser sign-in. See IsMachine for the others.
+	SignInIssuers []string
 	// TeamPrefix is the parent of the namespaces of teams, or "" if teams are off.
 	TeamPrefix string
 	// TeamNamespaces holds the offered namespaces by their last component, which is the name of
@@ -80,7 +82,7 @@ type Access struct {
 // perform the action. An entry of such a list has one of these forms:
 //
 //	anonymous             everybody, but see Private
-//	users                 everybody with a login
+//	users                 everybody with a login, but machines only for Pull (see IsMachine)
 //	alice, ci-*           local users
 //	robot:shop-*          robots
 //	keycloak:ann          a user of the OIDC issuer "keycloak"
@@ -190,6 +192,9 @@ func (a *Access) grants(r *AccessRule, u User, action Action) bool {
 	if IsTeamRobot(u.Name) { // Builds must reach base images and the cache.
 		return action == Pull && a.grants(r, anyLogin, Pull)
 	}
+	if action == Pull && a.IsMachine(u.Name) && a.names(slices.Concat(r.Pull, r.Push, r.Scan, r.Report), anyLogin) {
+		return true
+	}
 	switch action {
 	case Admin: // Anonymous clients are never admins, even through a group.
 		return u.Name != "" && !u.Delegated && a.names(r.Admin, u)
@@ -233,9 +238,9 @@ func (a *Access) names(list []string, u User) bool {
 	return !IsTeamRobot(u.Name) && slices.ContainsFunc(list, func(entry string) bool {
 		if group, ok := LocalGroup(entry); ok {
 			isAssigned := slices.Contains(u.Groups, group) && a.IsAssignable(group)
-			return isAssigned || a.membersOf(group).include(u)
+			return isAssigned || a.includes(a.membersOf(group), u)
 		}
-		return Named(entry, u)
+		return a.matches(entry, u)
 	})
 }
 

@@ -41,12 +41,13 @@ func components(s string) []string { return strings.Split(s, "/") }
 // naive is a simple reference implementation of docs/guide/03-people-and-ci.md, for patterns whose
 // only wildcards are stars.
 func naive(a *Access, u User, repository string, action Action) bool {
+	isMachine := strings.HasPrefix(u.Name, "ci:")
 	var listed func(list []string) bool
 	listed = func(list []string) bool {
 		for _, entry := range list {
 			parts, name := strings.Split(entry, ":"), strings.Split(u.Name, ":")
 			switch {
-			case entry == "anonymous", entry == "users" && u.Name != "":
+			case entry == "anonymous", entry == "users" && u.Name != "" && (!isMachine || action == Pull):
 				return true
 			case parts[0] == "group" && len(parts) == 2:
 				if listed(a.Groups[parts[1]]) {
@@ -112,10 +113,10 @@ func FuzzAccess(f *testing.F) {
 			}
 			return picked
 		}
-		names := []string{"alice", "bob", "a*", "*", "robot:shop-*", "robot:*", "kc:ann", "kc:*/x", "group:kc:staff", "group:kc:s*", "anonymous", "users"}
+		names := []string{"alice", "bob", "a*", "*", "robot:shop-*", "robot:*", "kc:ann", "kc:*/x", "ci:job", "group:kc:staff", "group:kc:s*", "anonymous", "users"}
 		clients := append(slices.Clone(names), "group:leads", "group:all")
 		repositories := []string{"a", "a/b", "shop/*", "shop/**", "**", "**/b", "*/b", "home/{user}", "home/{user}/**", "{user}/a*"}
-		a := &Access{Groups: map[string][]string{"leads": some(names...), "all": some(names...)}}
+		a := &Access{Groups: map[string][]string{"leads": some(names...), "all": some(names...)}, SignInIssuers: []string{"kc"}}
 		for _, list := range [][]string{a.Groups["leads"], a.Groups["all"], clients} {
 			for _, entry := range list {
 				require.NoError(t, CheckClients(entry))
@@ -131,7 +132,7 @@ func FuzzAccess(f *testing.F) {
 			if i == 50 {
 				a.IndexGroups()
 			}
-			u := User{Name: pick("", "alice", "bob", "shop", "*", "a*", "a/b", "robot:shop-ci", "robot:x", "kc:ann", "kc:b/x", "leads", "users", "anonymous")}
+			u := User{Name: pick("", "alice", "bob", "shop", "*", "a*", "a/b", "robot:shop-ci", "robot:x", "kc:ann", "kc:b/x", "ci:job", "ci:other", "leads", "users", "anonymous")}
 			if r.IntN(2) == 0 {
 				u.Groups = []string{pick("kc:staff", "kc:x", "gh:staff", "leads", "all")}
 			}

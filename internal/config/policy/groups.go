@@ -11,8 +11,9 @@ type members struct {
 	patterns []string        // all other entries
 }
 
-func (m members) include(u User) bool {
-	return m.names[u.Name] || slices.ContainsFunc(m.patterns, func(entry string) bool { return Named(entry, u) })
+// includes reports whether a user is among the members.
+func (a *Access) includes(m members, u User) bool {
+	return m.names[u.Name] || slices.ContainsFunc(m.patterns, func(entry string) bool { return a.matches(entry, u) })
 }
 
 // IndexGroups makes the cost of a check independent of how many users the groups list. Call it

@@ -86,7 +86,7 @@ func (a *Access) ruleIn(repository string, r *AccessRule) *AccessRule {
 // withoutAnonymous returns a rule's list without "anonymous", which may also be in a local group.
 func (a *Access) withoutAnonymous(entries []string) (named []string) {
 	for _, entry := range entries {
-		if group, ok := LocalGroup(entry); ok && a.membersOf(group).include(User{}) {
+		if group, ok := LocalGroup(entry); ok && a.includes(a.membersOf(group), User{}) {
 			named = append(named, a.Groups[group]...)
 		} else {
 			named = append(named, entry)

@@ -99,7 +99,9 @@ func (r *Rules) Privilege(u User) string {
 func (a *Access) Names(u User) bool {
 	return slices.ContainsFunc(a.Rules, func(r AccessRule) bool {
 		return slices.ContainsFunc(r.Clients(), func(entry string) bool {
-			return a.names([]string{entry}, u) && !a.names([]string{entry}, User{})
+			list := []string{entry}
+			matches := a.names(list, u) || (a.IsMachine(u.Name) && a.names(list, anyLogin))
+			return matches && !a.names(list, User{})
 		})
 	})
 }

@@ -64,6 +64,17 @@ func missingClients(before, after []string) []string {
 	})
 }
 
+// missingFor is like missingClients, but knows that "users" lets machines only pull.
+func (s *side) missingFor(action policy.Action, before, after []string) []string {
+	named := filter(after, func(entry string) bool { return entry != "users" })
+	return filter(before, func(entry string) bool {
+		if action != policy.Pull && s.rules.Access.IsMachine(strings.TrimPrefix(entry, "group:")) {
+			return len(missingClients([]string{entry}, named)) > 0
+		}
+		return len(missingClients([]string{entry}, after)) > 0
+	})
+}
+
 func includesClient(wider, entry string) bool {
 	switch {
 	case wider == "anonymous":

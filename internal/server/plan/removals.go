@@ -57,7 +57,7 @@ func (c *comparison) removedGrants(rule policy.AccessRule) {
 			continue
 		}
 		if action == policy.Admin {
-			for _, entry := range filter(missingClients(clients, c.proposedGrantees(action, "", "")), c.mayNameUnknownUsers) {
+			for _, entry := range filter(c.proposed.missingFor(action, clients, c.proposedGrantees(action, "", "")), c.mayNameUnknownUsers) {
 				c.removed("access", rule.Name, "grants admin to %s", entry)
 			}
 			continue
@@ -65,7 +65,7 @@ func (c *comparison) removedGrants(rule policy.AccessRule) {
 		for _, pattern := range rule.Repositories {
 			isLocal := policy.IsHome(pattern) && rule.UserFrom == "" && c.Settings.Config.Auth.Token == nil
 			isEmpty := !slices.ContainsFunc(c.repositories, scopeOf(pattern).Match)
-			for _, entry := range missingClients(clients, c.proposedGrantees(action, pattern, rule.UserFrom)) {
+			for _, entry := range c.proposed.missingFor(action, clients, c.proposedGrantees(action, pattern, rule.UserFrom)) {
 				if !isLocal && c.mayNameUnknownUsers(entry) || isEmpty && c.namesKnownClient(entry) {
 					c.removed("access", rule.Name, "grants %s in %s to %s", action, pattern, entry)
 				}
@@ -115,7 +115,7 @@ func (c *comparison) removedManagers(rule policy.RobotRule) {
 				managers = append(managers, other.Managers...)
 			}
 		}
-		for _, entry := range missingClients(c.current.expand(rule.Managers), c.proposed.expand(managers)) {
+		for _, entry := range c.proposed.missingFor(policy.Admin, c.current.expand(rule.Managers), c.proposed.expand(managers)) {
 			c.removed("robots", rule.Name, "lets %s manage robot:%s", entry, pattern)
 		}
 	}
@@ -127,10 +127,10 @@ func (c *comparison) removedPrivileges(rule policy.PullRule) {
 		if !next.Enforce || !c.succeeds("pull", next.Name, rule.Name) || !slices.ContainsFunc(rule.Repositories, next.Repositories.MayOverlap) {
 			continue
 		}
-		for _, entry := range missingClients(c.current.expand(rule.Exempt), c.proposed.expand(next.Exempt)) {
+		for _, entry := range c.proposed.missingFor(policy.Admin, c.current.expand(rule.Exempt), c.proposed.expand(next.Exempt)) {
 			c.removed("pull", rule.Name, "exempts %s", entry)
 		}
-		for _, entry := range missingClients(c.current.expand(rule.Approvers), c.proposed.expand(next.Approvers)) {
+		for _, entry := range c.proposed.missingFor(policy.Admin, c.current.expand(rule.Approvers), c.proposed.expand(next.Approvers)) {
 			c.removed("pull", rule.Name, "lets %s approve exceptions", entry)
 		}
 	}
