@@ -28,6 +28,10 @@ type scenario struct {
 	older   bool         // the replacement disk holds the initial state instead of being empty
 	start   func(*world) // optionally modifies the initial world
 	mistake string       // the planted bug
+
+	indexes     bool  // m2 is an index of m1, and the operations are those of pins_test.go
+	crashes     bool  // with indexes: client 0 may crash, and its pins may then expire
+	withoutPins uint8 // with indexes: bit set of the clients that run an earlier version
 }
 
 func (s *scenario) planted(mistake string) bool { return s.mistake == mistake }
@@ -177,8 +181,9 @@ func (m *model) explain(moves []move, wrong string) error {
 	var b strings.Builder
 	w := m.first
 	for _, e := range moves {
-		if e.late == loss {
-			fmt.Fprintf(&b, "\n  %c loses its disk", 'A'+e.replica)
+		if e.late <= loss {
+			events := map[int8]string{loss: fmt.Sprintf("%c loses its disk", 'A'+e.replica), crash: "client 0 crashes", expiry: "the pins expire"}
+			b.WriteString("\n  " + events[e.late])
 			m.apply(&w, e)
 			continue
 		}

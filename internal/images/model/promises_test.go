@@ -16,6 +16,7 @@ var operations = map[string]func(*client, op) int8{
 	"put": put, "put if": putIf, "get": get, "head": head, "untag": untag, "remove": remove, "removeUnused": remove, "finish": finish,
 	"put blob": putBlob, "purge": purge, "rewrite": rewrite, "fill": fill, "undelete": undelete, "refused put": refusedPut,
 	"mount": mount, "put new blob": putNewBlob, "put unused blob": putUnusedBlob,
+	"push": push, "retag": push, "push if": push, "push other": pushOther, "delete": deleteManifest, "collect": deleteManifest, "complete": deleteManifest,
 }
 
 // These are the results of operations. The operation get returns a manifest's number instead.
@@ -24,6 +25,8 @@ const (
 	done    int8 = 1
 	broken  int8 = -1 // a referenced object is missing
 	again   int8 = -2
+	busy    int8 = -3 // the request gave way to another one
+	stored  int8 = -4 // a conditional push has stored its manifest, but has not set its tag
 )
 
 func yes(ok bool) int8 {
@@ -35,6 +38,9 @@ func yes(ok bool) int8 {
 
 // wrong describes the violated invariant, or returns "" if there is none.
 func (m *model) wrong(w *world) string {
+	if m.indexes {
+		return m.wrongOutcome(w)
+	}
 	if w.ops != m.valid {
 		wrong, ok := m.judged[w.ops]
 		if !ok {
@@ -51,25 +57,17 @@ func (m *model) wrong(w *world) string {
 			return ""
 		}
 	}
-	newest := func(k key) (r record) {
-		for i := range w.store {
-			if w.store[i][k].at > r.at {
-				r = w.store[i][k]
-			}
-		}
-		return r
-	}
 	for n := int8(1); n <= tags; n++ {
-		if t := newest(tag(n)); t.state == alive && newest(manifest(t.val)).state == deleted {
+		if t := w.newest(tag(n)); t.state == alive && w.newest(manifest(t.val)).state == deleted {
 			return fmt.Sprintf("t%d points to m%d, which is deleted", n, t.val)
 		}
 	}
-	b := newest(blob)
+	b := w.newest(blob)
 	if b.state != deleted && w.store[0][destroyed].set>>b.val&1 == 0 {
 		return ""
 	}
 	for n := int8(1); n <= manifests && m.blobs; n++ {
-		if newest(manifest(n)).state == alive {
+		if w.newest(manifest(n)).state == alive {
 			return fmt.Sprintf("m%d needs the blob, which is gone", n)
 		}
 	}

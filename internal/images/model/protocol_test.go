@@ -212,25 +212,32 @@ func putIf(c *client, o op) int8 {
 			return refused
 		}
 		c.keep(manifest(o.val))
-		me := c.op + 1
-		won := c.change(func(old record) record {
-			if old.with >= t.at {
-				return old
-			}
-			return record{with: t.at, val: o.val, by: me, set: old.set | 1<<me}
-		})
-		if won.with == t.at {
-			next := t.next()
-			next.val = won.val
-			c.write(tag(o.tag), next) // also on behalf of another winner, which may have crashed
-			if won.by == me {
-				c.lookAgain(tag(o.tag), next)
-			}
+		next, hasWon := c.replaceTag(o, t)
+		if hasWon && next.state == alive {
+			c.lookAgain(tag(o.tag), next)
 		}
-		if won.set>>me&1 != 0 { // this client may have won without seeing the reply
+		if hasWon {
 			return done
 		}
 	}
+}
+
+// replaceTag proposes o.val as the successor of the version t of a tag. It returns the record that
+// it has written, if any.
+func (c *client) replaceTag(o op, t record) (next record, hasWon bool) {
+	me := c.op + 1
+	won := c.change(func(old record) record {
+		if old.with >= t.at {
+			return old
+		}
+		return record{with: t.at, val: o.val, by: me, set: old.set | 1<<me}
+	})
+	if won.with == t.at {
+		next = t.next()
+		next.val = won.val
+		c.write(tag(o.tag), next) // also on behalf of another winner, which may have crashed
+	}
+	return next, won.set>>me&1 != 0 // this client may have won without seeing the reply
 }
 
 // change runs CASPaxos: it replaces the vote's value with f's result and returns that result.

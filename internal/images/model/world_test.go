@@ -35,6 +35,18 @@ type world struct {
 	ops  history
 	lost int8 // the wiped replica that may not vote yet; replicas are numbered from 1
 	disk bool // whether a disk may still be lost
+
+	expired bool // the pins of the crashed client have expired
+}
+
+// newest returns the newest version of a record on any replica.
+func (w *world) newest(k key) (r record) {
+	for i := range w.store {
+		if w.store[i][k].at > r.at {
+			r = w.store[i][k]
+		}
+	}
+	return r
 }
 
 type message struct {
@@ -46,6 +58,15 @@ type history [maxOps]struct {
 	status status
 	result int8
 	before uint8 // bit set of the operations that finished before this one began
+}
+
+func (h *history) has(s status) bool {
+	for _, o := range h {
+		if o.status == s {
+			return true
+		}
+	}
+	return false
 }
 
 type status uint8
@@ -88,7 +109,7 @@ type record struct {
 	val, by int8   // val is a tag's or vote's manifest, or the blob's content; by is a vote's proposer
 	at      int16  // the timestamp, or a vote's highest promise
 	with    int16  // the manifest version that a tag was deleted with, or the tag version that a vote replaces
-	set     uint16 // a list's entries, or a vote's winners so far
+	set     uint32 // a list's entries, or a vote's winners so far
 
 	accepted int16 // a vote's accepted ballot number
 }
@@ -101,6 +122,8 @@ const (
 	deleting // marked for deletion, but still intact
 	deleted
 )
+
+func (r record) isVisible() bool { return r.state == alive || r.state == deleting }
 
 // becomes returns a copy of r with the same version, but in the state s.
 func (r record) becomes(s state) record {
@@ -174,10 +197,15 @@ func (s *summary) take(from int8, q *request, answer record, ok bool) {
 }
 
 // move is one event in the model: a client's request reaches a replica, a late message reaches a
-// replica, or a replica loses its disk.
+// replica, or one of the following events happens.
 type move struct{ client, replica, late int8 }
 
-const loss = -2 // the value of move.late for a disk loss
+// These are values of move.late.
+const (
+	loss   = -2 // a replica loses its disk
+	crash  = -3 // client 0 crashes
+	expiry = -4 // its pins expire
+)
 
 // canAnswer reports whether a replica takes part in a request. A wiped replica accepts only writes.
 func (m *model) canAnswer(w *world, r int8, q *request) bool {
@@ -223,10 +251,27 @@ func (m *model) moves(w *world, to []move) []move {
 			to = append(to, move{-1, late.to - 1, int8(l)})
 		}
 	}
+	if !m.crashes {
+		return to
+	}
+	if n := m.nodes[w.clients[0].knows].next; n.ask != nil && n.ask.do != read && w.ops[n.op].status == running {
+		to = append(to, move{0, 0, crash})
+	}
+	if w.ops.has(died) && !w.ops.has(running) && !w.expired {
+		to = append(to, move{-1, 0, expiry})
+	}
 	return to
 }
 
 func (m *model) apply(w *world, e move) {
+	if e.late == crash {
+		m.crash(w)
+		return
+	}
+	if e.late == expiry {
+		m.expire(w)
+		return
+	}
 	if e.late == loss {
 		w.store[e.replica], w.lost, w.disk = [keys]record{}, e.replica+1, false
 		if m.older {
@@ -359,6 +404,7 @@ func (m *model) run(n node) (then next) {
 	for i, o := range m.ops {
 		if o.by == n.client {
 			c.op = int8(i)
+			c.pinNumber = 2 * c.op
 			c.wait(next{op: c.op, result: operations[o.do](c, o)})
 		}
 	}
@@ -371,6 +417,8 @@ type client struct {
 	op   int8
 	got  []summary // the replies to replay, in reverse order
 	seen int16     // the newest timestamp seen
+
+	pinNumber int8 // identifies the operation's current pin
 }
 
 // wait returns the client's next recorded reply, or aborts the replay if there is none.
