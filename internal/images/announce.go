@@ -29,18 +29,6 @@ const maxAbsent = 256
 // at the first batch with a missing object. It returns the manifest's current record, and the
 // current state of the request's tags.
 func (p *put) announceAll(ctx context.Context, ts format.Timestamp) (old *format.Record, tags []*db.Tag, err error) {
-	p.announcesInBatch = false
-	if p.mayAnnounceInBatch() {
-		old, tags, err = p.check(ctx, p.doc.References, true)
-		if err != nil {
-			return nil, nil, err
-		}
-		// An unchanged tag is not written, so nothing would be read after its announcement.
-		p.announcesInBatch = !slices.ContainsFunc(tags, func(t *db.Tag) bool { return t.Digest == p.Digest })
-		if p.announcesInBatch {
-			return old, tags, nil
-		}
-	}
 	for rest := p.doc.References; ; {
 		now := rest[:min(len(rest), announceBatch)]
 		rest = rest[len(now):]
@@ -57,42 +45,36 @@ func (p *put) announceAll(ctx context.Context, ts format.Timestamp) (old *format
 	}
 }
 
-// mayAnnounceInBatch reports whether the request only adds tags to a stored manifest, and can
-// announce them in the batch that writes them. The manifest's own push has announced its
-// references, and restoreIfDeleted is the read that follows the announcement of the tags.
-func (p *put) mayAnnounceInBatch() bool {
-	onlyTags := p.skipsBackrefs && p.fromClient() && !p.conditional()
-	return onlyTags && p.store.ordersBatches() && len(p.doc.References) <= announceBatch
-}
-
 // announcement returns the first writes of a manifest push, which tell garbage collection and
 // concurrent deletions what the push needs. They are:
 //
 //   - for each of the given blobs and children, a back-reference to the manifest;
-//   - for the manifest, a back-reference to each of the request's tags;
-//   - a review, which makes garbage collection examine the manifest later, and any other reviews.
-func (p *put) announcement(ts format.Timestamp, references []db.Reference, reviews ...db.Review) store.Step {
-	reviews = append(reviews, db.Review{Kind: db.ReviewManifest, Repository: p.repository, Digest: p.Digest})
-	lists := []store.Entries{p.store.db.ReviewEntries(ts, reviews...)}
+//   - for the manifest, a back-reference to each of the request's tags, and the request's pin;
+//   - a review, which makes garbage collection examine the manifest later.
+func (p *put) announcement(ts format.Timestamp, references []db.Reference) store.Step {
+	lists := []store.Entries{p.store.db.ReviewEntries(ts, db.Review{Kind: db.ReviewManifest, Repository: p.repository, Digest: p.Digest})}
 	if !p.skipsBackrefs {
 		user := []format.ListEntry{format.Add(db.ManifestBackref(p.Digest), ts)}
 		for _, r := range references {
 			lists = append(lists, store.Entries{List: db.BackrefList(p.repository, r.Digest), Entries: user})
 		}
 	}
-	if len(p.Tags) > 0 {
-		entries := make([]format.ListEntry, 0, len(p.Tags))
-		for _, name := range p.Tags {
-			e := format.Add(db.TagBackref(name), ts)
-			e.Value = db.TagEntryValue(p.Pushed)
-			if p.restore != nil {
-				// Keep the time of the tag's last real push, so that an undelete does not count as
-				// a push in db.DB.LastPush.
-				e.Value = db.TagEntryValue(p.restore.tagPushed[name])
-			}
-			entries = append(entries, e)
+	own := store.Entries{List: db.BackrefList(p.repository, p.Digest)}
+	for _, name := range p.Tags {
+		e := format.Add(db.TagBackref(name), ts)
+		e.Value = db.TagEntryValue(p.Pushed)
+		if p.restore != nil {
+			// Keep the time of the tag's last real push, so that an undelete does not count as a
+			// push in db.DB.LastPush.
+			e.Value = db.TagEntryValue(p.restore.tagPushed[name])
 		}
-		lists = append(lists, store.Entries{List: db.BackrefList(p.repository, p.Digest), Entries: entries})
+		own.Entries = append(own.Entries, e)
+	}
+	if p.pin != nil {
+		own = p.pin.Hold(own.Entries...)
+	}
+	if len(own.Entries) > 0 {
+		lists = append(lists, own)
 	}
 	return store.Step{Appends: lists}
 }
@@ -164,6 +146,11 @@ func (p *put) check(ctx context.Context, references []db.Reference, announced bo
 	if err := p.checkImmutable(ctx, tags); err != nil {
 		return nil, nil, err
 	}
+	if announced {
+		if err := p.checkAnnouncement(old); err != nil {
+			return nil, nil, err
+		}
+	}
 	records = records[len(p.Tags):]
 	found := make([]bool, len(references))
 	var g errgroup.Group
@@ -189,10 +176,6 @@ func (p *put) check(ctx context.Context, references []db.Reference, announced bo
 	if err := g.Wait(); err != nil {
 		return nil, nil, err
 	}
-	if announced && p.skipsBackrefs && (old == nil || old.State != format.StateLive) {
-		p.skipsBackrefs = false
-		return nil, nil, db.ErrConflict
-	}
 	missing := &MissingError{}
 	for i, r := range references {
 		switch {
@@ -211,6 +194,21 @@ func (p *put) check(ctx context.Context, references []db.Reference, announced bo
 		return nil, nil, missing
 	}
 	return old, tags, nil
+}
+
+// checkAnnouncement fails with db.ErrConflict unless the back-references to the manifest protect
+// its blobs and children. old is the manifest's record. If it is not live, the request must have
+// added those back-references itself, with a timestamp that the deletion does not supersede.
+func (p *put) checkAnnouncement(old *format.Record) error {
+	switch {
+	case old != nil && old.State == format.StateLive:
+	case p.skipsBackrefs:
+		p.skipsBackrefs = false
+		return db.ErrConflict
+	case old != nil && p.pin != nil && old.Timestamp >= p.pin.Timestamp():
+		return cmp.Or(p.store.records.Observe(old.Timestamp, old.Name), db.ErrConflict)
+	}
+	return nil
 }
 
 // readForCheck reads the named records in one batch, and abridges those of the manifest's children.
@@ -249,10 +247,16 @@ func (p *put) checkOwner(rec *format.Record) error {
 // there is no such manifest, findChild looks for a blob, because BuildKit lists blobs in indexes.
 //
 // announced says whether the caller has already added the index to the child's back-references. If
-// so, findChild restores a child that is being deleted.
+// so, findChild waits for the child's deletions. It then clears a remaining mark, which defeats a
+// deletion by an earlier release that takes no pins.
 func (p *put) findChild(ctx context.Context, r db.Reference, rec *format.Record, announced bool) (_ bool, err error) {
 	s := p.store
-	if announced && rec != nil && rec.State == format.StateDeleting {
+	if announced && p.pin != nil && isMarked(rec) {
+		if rec, err = p.awaitDeletions(ctx, r.Digest); err != nil {
+			return false, err
+		}
+	}
+	if announced && isMarked(rec) {
 		if rec, err = s.bringBack(ctx, p.repository, r.Digest, rec); err != nil {
 			return false, err
 		}

@@ -3,6 +3,7 @@ package images_test
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
 
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
@@ -16,16 +17,18 @@ import (
 
 // interruptEverywhere runs a race on ordered batches, once for each storage operation of a request.
 // The function race calls interrupt just before it sends that request to s.
-func interruptEverywhere(t *testing.T, race func(other *imagestest.Registry, s *images.Store, interrupt func(action func()))) {
+func interruptEverywhere(t *testing.T, race func(t *testing.T, other *imagestest.Registry, s *images.Store, interrupt func(action func()))) {
 	raced := true
 	for operations := int64(1); raced; operations++ {
 		raced = false
-		other := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
-		storage := imagestest.NewInterrupted(other.Groups)
-		race(other, imagestest.NewStore(t, orderedStore{storage}, *other.DB().Options()), func(action func()) {
-			storage.Interrupt(operations, func() {
-				raced = true
-				action()
+		synctest.Test(t, func(t *testing.T) {
+			other := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
+			storage := imagestest.NewInterrupted(other.Groups)
+			race(t, other, imagestest.NewStore(t, orderedStore{storage}, *other.DB().Options()), func(action func()) {
+				storage.Interrupt(operations, func() {
+					raced = true
+					action()
+				})
 			})
 		})
 	}
@@ -38,7 +41,7 @@ func TestNewBlobRacesWithPurge(t *testing.T) {
 	content := imagestest.Random(70_000, 1)
 	d := digest.FromBytes(content)
 	for _, purged := range []string{"other", "own"} {
-		interruptEverywhere(t, func(other *imagestest.Registry, s *images.Store, interrupt func(func())) {
+		interruptEverywhere(t, func(t *testing.T, other *imagestest.Registry, s *images.Store, interrupt func(func())) {
 			interrupt(func() {
 				require.NoError(t, other.Store.Records().Observe(s.Records().Now(), "the first push"))
 				imagestest.PutBlob(t, other.Store, purged, content)
@@ -56,12 +59,14 @@ func TestNewBlobRacesWithPurge(t *testing.T) {
 	}
 }
 
-// A tag never points to a deleted manifest, even if a quota prevents the manifest's restoration.
+// A tag never points to a deleted manifest, even if the deletion ignores pins, and a quota prevents
+// the manifest's restoration.
 func TestNewTagRacesWithDeletion(t *testing.T) {
 	for _, fillsQuota := range []bool{false, true} {
-		interruptEverywhere(t, func(other *imagestest.Registry, s *images.Store, interrupt func(func())) {
+		interruptEverywhere(t, func(t *testing.T, other *imagestest.Registry, s *images.Store, interrupt func(func())) {
 			image := imagestest.PutImage(t, s, "r", 1, "old")
 			interrupt(func() {
+				voidPins(t, other.Store, image)
 				require.NoError(t, other.DeleteManifest(t.Context(), "r", image.Digest, ""))
 				if fillsQuota {
 					s.SetRules(imagestest.Quota(policy.Quota{Name: "full", Repositories: policy.Patterns{"r"}, Bytes: 1}))

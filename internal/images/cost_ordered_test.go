@@ -58,7 +58,7 @@ func TestLogEntriesOfRequests(t *testing.T) {
 		}
 		takes("PUT manifest in a new repository", 2, func() error { return put("new", "v1") })
 		takes("PUT manifest", 2, func() error { return put("r", "v1") })
-		takes("PUT tag", 1, func() error { return put("r", "v2") })
+		takes("PUT tag", 2, func() error { return put("r", "v2") })
 		takes("DELETE tag", 1, func() error { return s.DeleteTag(ctx, "r", "v2", "") })
 		takes("DELETE manifest", 2, func() error { return s.DeleteManifest(ctx, "r", image.Digest, "") })
 
@@ -77,7 +77,7 @@ func TestLogEntriesOfPushes(t *testing.T) {
 	for _, want := range []struct {
 		rules      *policy.Rules
 		image, tag int
-	}{{nil, 13, 1}, {quota, 18, 2}} {
+	}{{nil, 13, 2}, {quota, 18, 3}} {
 		synctest.Test(t, func(t *testing.T) {
 			m := &meter{MemStore: imagestest.NewMemStore(1)}
 			s := imagestest.NewStore(t, orderedMeter{m}, db.Options{Rules: want.rules})

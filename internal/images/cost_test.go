@@ -118,18 +118,18 @@ func TestCosts(t *testing.T) {
 		put := images.PutManifest{Content: content, Tags: []string{"v1"}}
 		// Each reference costs two reads: the link and the blob's record. The repository's owner is
 		// read in the same batch.
-		atMost("PUT manifest with a tag, first in its repository", cost{2*n + 6, 3, n + 8}, func() { _, err := s.PutManifest(ctx, "r", put); must(err) })
+		atMost("PUT manifest with a tag, first in its repository", cost{2*n + 6, 4, n + 8}, func() { _, err := s.PutManifest(ctx, "r", put); must(err) })
 		second := images.PutManifest{Content: imagestest.Image(t, config, func(m *v1.Manifest) { m.Annotations = map[string]string{"a": "b"} }, layers...), Tags: []string{"v2"}}
-		atMost("PUT manifest with a tag", cost{2*n + 6, 3, n + 7}, func() { _, err := s.PutManifest(ctx, "r", second); must(err) })
+		atMost("PUT manifest with a tag", cost{2*n + 6, 4, n + 7}, func() { _, err := s.PutManifest(ctx, "r", second); must(err) })
 		put.Tags = []string{"v3"}
-		atMost("PUT tag of a known manifest", cost{2*n + 4, 3, 4}, func() { _, err := s.PutManifest(ctx, "r", put); must(err) })
+		atMost("PUT tag of a known manifest", cost{2*n + 4, 4, 5}, func() { _, err := s.PutManifest(ctx, "r", put); must(err) })
 		atMost("GET manifest by digest", cost{1, 0, 0}, func() { _, err := s.Manifest(ctx, "r", digest.FromBytes(content)); must(err) })
 		atMost("GET manifest by tag", cost{2, 0, 0}, func() { _, err := s.Tagged(ctx, "r", "v1"); must(err) })
 		atMost("a page of tags", cost{1, 0, 0}, func() { _, _, err := s.Tags(ctx, "r", "", 2); must(err) })
 		atMost("a page of the catalog", cost{1, 0, 0}, func() { _, _, err := s.Repositories(ctx, "", 2); must(err) })
 		atMost("DELETE tag", cost{2, 3, 3}, func() { must(s.DeleteTag(ctx, "r", "v3", "")) })
 		tags := 2 // the tags that ever pointed to the image: v1 and v3
-		atMost("DELETE manifest", cost{5 + 2*tags, 6, 2*tags + 8}, func() { must(s.DeleteManifest(ctx, "r", digest.FromBytes(content), "")) })
+		atMost("DELETE manifest", cost{5 + 2*tags, 7, 2*tags + 8}, func() { must(s.DeleteManifest(ctx, "r", digest.FromBytes(content), "")) })
 		free := imagestest.PutBlob(t, s, "r", imagestest.Random(10, 3)).Digest
 		atMost("DELETE blob", cost{5, 3, 3}, func() { must(s.DeleteBlob(ctx, "r", free)) })
 	})
@@ -169,7 +169,7 @@ func TestCostsOfPushes(t *testing.T) {
 			require.LessOrEqual(t, got.rounds, limit.rounds, what+": rounds")
 			require.LessOrEqual(t, got.reads, limit.reads, what+": reads")
 		}
-		count("docker push of five layers", cost{6*9 + 6, 4*6 + 3, 6*9 + 6 + 8}, func() {
+		count("docker push of five layers", cost{6*9 + 6, 4*6 + 4, 6*9 + 6 + 8}, func() {
 			var blobs []v1.Descriptor
 			for i := range 6 { // HEAD, POST, PATCH, PUT, HEAD
 				content := imagestest.Random(100_000, uint64(i))
@@ -187,7 +187,7 @@ func TestCostsOfPushes(t *testing.T) {
 		})
 		var cache []v1.Descriptor
 		// Blobs that have dropped out of the process's cache are read again.
-		count("BuildKit's cache of 100 entries", cost{100*(2+3+3) + 15, 100*2 + 3, 100*(4+1) + 8}, func() {
+		count("BuildKit's cache of 100 entries", cost{100*(2+3+3) + 15, 100*2 + 4, 100*(4+1) + 8}, func() {
 			for i := range 100 { // HEAD, POST, and a monolithic PUT
 				content := imagestest.Random(50, uint64(100+i))
 				_, err := s.Blob(t.Context(), "cache", digest.FromBytes(content))
@@ -204,7 +204,7 @@ func TestCostsOfPushes(t *testing.T) {
 				require.NoError(t, err)
 			}
 		})
-		count("an index of eight platforms with attestations", cost{16*(2*3+2*2+5+1) + 5, 16*(2*2+3) + 3, 16*(2*4+2+7+1) + 8}, func() {
+		count("an index of eight platforms with attestations", cost{16*(2*3+2*2+5+1) + 5, 16*(2*2+3) + 4, 16*(2*4+2+7+1) + 8}, func() {
 			var children []v1.Descriptor
 			for i := range 16 { // a config, a layer and a manifest each
 				child := imagestest.PutImage(t, s, "multi", uint64(1000+i))

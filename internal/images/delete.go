@@ -1,7 +1,6 @@
 package images
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,8 +16,9 @@ import (
 )
 
 // DeleteManifest deletes a manifest and every tag that points to it. It fails with *InUseError if
-// an index refers to the manifest, or if such an index is being pushed. It fails with
-// ErrManifestUnknown if the manifest does not exist. The actor is "" if the user is unknown.
+// an index refers to the manifest, if such an index is being pushed, or if a push of the manifest
+// does not end in time. It fails with ErrManifestUnknown if the manifest does not exist. The actor
+// is "" if the user is unknown.
 //
 // An interrupted deletion has no effect unless it has already deleted a tag, in which case garbage
 // collection completes it.
@@ -120,9 +120,9 @@ func (s *Store) DeleteIfUntagged(ctx context.Context, repository string, d diges
 // error for a tag that points to the manifest. It fails with db.ErrConflict if the manifest was
 // pushed again, because the tags may belong to that push.
 //
-// A concurrent push is safe. DeleteUnless marks the manifest as being deleted, and then looks for
-// its tags. A push sets its tag, and then reads the manifest. So either the deletion sees the tag,
-// or the push sees the mark.
+// A concurrent push is safe. DeleteUnless pins the manifest, marks it as being deleted, and then
+// waits for the pins of its pushes before it looks for tags. A push pins the manifest, and then
+// reads it. So either the deletion sees the push's tags, or the push sees the mark.
 //
 // The tombstone of each tag gets a timestamp just above that of the version that it deletes. A
 // concurrent push of the tag has a higher timestamp, and wins.
@@ -135,66 +135,75 @@ func (s *Store) DeleteUnless(ctx context.Context, repository string, d digest.Di
 
 // markAndDelete performs the steps of DeleteUnless.
 func (s *Store) markAndDelete(ctx context.Context, repository string, d digest.Digest, rec *format.Record, actor string, checkTag func(tag string) error) error {
-	backrefs := func() (tags []string, err error) {
-		users, err := s.db.Users(ctx, db.Majority, db.Object{Repository: repository, Digest: d})
-		if err != nil {
-			return nil, err
-		}
-		u, err := users.Uses(ctx, nil)
-		if user := cmp.Or(u.Current, u.Pending); err == nil && user != "" {
-			err = &InUseError{Digest: d, User: user, Pending: u.Current == ""}
-		}
-		return users.Names(db.TagUser), err
-	}
-	if _, err := backrefs(); err != nil {
+	manifest := db.Object{Repository: repository, Digest: d}
+	if _, err := s.awaitPushes(ctx, manifest); err != nil {
 		return err
 	}
+	pin := s.db.NewPin(db.DeletionPin, manifest, s.records.Now())
+	marked, tags, err := s.mark(ctx, manifest, rec, pin, checkTag)
+	if err != nil {
+		unpin(ctx, pin, false, err)
+		return err
+	}
+	err = s.deleteMarked(ctx, manifest, marked, tags, pin, actor)
+	unpin(ctx, pin, true, err)
+	return err
+}
+
+// mark takes the pin, and marks the version rec of a manifest as being deleted. If the deletion may
+// proceed, it returns the marked record and the manifest's tags.
+func (s *Store) mark(
+	ctx context.Context, manifest db.Object, rec *format.Record, pin *db.Pin, checkTag func(tag string) error,
+) (marked *format.Record, tags []*db.Tag, err error) {
+	repository, d := manifest.Repository, manifest.Digest
 	review := s.db.ReviewEntries(s.records.Now(), db.Review{Kind: db.ReviewManifest, Repository: repository, Digest: d})
-	mark := []store.Step{{Appends: []store.Entries{review}}}
-	resumed := rec.State == format.StateDeleting
+	steps := []store.Step{{Appends: []store.Entries{review, pin.Hold()}}}
+	resumed := isMarked(rec)
 	if !resumed {
 		rec = s.db.WithState(rec, format.StateDeleting, db.StepDeleting)
-		mark = append(mark, store.Step{Records: []*format.Record{rec}})
+		steps = append(steps, store.Step{Records: []*format.Record{rec}})
 	}
-	if err := s.records.WriteSteps(ctx, mark...); err != nil {
-		return err
+	if err := s.records.WriteSteps(ctx, steps...); err != nil {
+		return nil, nil, err
 	}
-	names, err := backrefs()
+	names, err := s.awaitPushes(ctx, manifest)
 	if err != nil {
-		return err
+		return nil, nil, err
 	}
 	ever, err := s.ReadTags(ctx, repository, names)
 	if err != nil {
-		return err
+		return nil, nil, err
 	}
-	var tags []*db.Tag
 	for _, t := range ever {
 		if t.Digest == d {
 			tags = append(tags, t)
 		} else if _, gone := t.DeletedWith(d, rec); gone && resumed {
 			if err := s.unlistTag(ctx, repository, t.Name, t.Record.Timestamp); err != nil {
-				return err
+				return nil, nil, err
 			}
 		}
 	}
 	for _, t := range tags { // check all tags before deleting any
 		if reason := checkTag(t.Name); reason != nil {
-			return reason
+			return nil, nil, reason
 		}
 	}
+	// Read the manifest again, because a push may have replaced the marked version. The tags may
+	// then belong to that push, which writes the manifest before its tags.
+	now, err := s.records.Read(ctx, rec.Name)
+	if err != nil {
+		return nil, nil, err
+	}
+	if now != nil && now.Timestamp.Step(0) > rec.Timestamp.Step(0) {
+		return nil, nil, db.ErrConflict
+	}
+	return rec, tags, nil
+}
+
+// deleteMarked deletes the tags of a marked manifest, and then the manifest.
+func (s *Store) deleteMarked(ctx context.Context, manifest db.Object, rec *format.Record, tags []*db.Tag, pin *db.Pin, actor string) error {
+	repository, d := manifest.Repository, manifest.Digest
 	version := rec.Timestamp.Step(0)
-	// Read the manifest again, to avoid deleting a tag that belongs to a newer push of the same
-	// manifest. A push writes the manifest before its tags, so such a push would show as a newer
-	// timestamp.
-	if len(tags) > 0 {
-		now, err := s.records.Read(ctx, rec.Name)
-		if err != nil {
-			return err
-		}
-		if now != nil && now.Timestamp.Step(0) > version {
-			return db.ErrConflict
-		}
-	}
 	var last []*db.Tag     // the batch of tags that is not written yet; the final batch is written with the manifest
 	var steps []store.Step // the pending writes that delete the tags in last
 	for batch := range slices.Chunk(tags, announceBatch) {
@@ -218,7 +227,7 @@ func (s *Store) markAndDelete(ctx context.Context, repository string, d digest.D
 	rec = s.db.WithState(rec, format.StateDeleted, db.StepDeleted)
 	lists, unreadable := s.unlistEntries(ctx, repository, d, rec) // an unreadable manifest is deleted anyway
 	steps = append(steps, store.Step{Records: []*format.Record{rec}}, store.Step{Appends: lists})
-	if err := s.records.WriteSteps(ctx, steps...); err != nil {
+	if err := s.db.WriteAndRelease(ctx, pin, steps...); err != nil {
 		return err
 	}
 	s.report(ctx, Change{Repository: repository, Deleted: true, Digest: d, By: actor})

@@ -41,10 +41,24 @@
 // does not depend on the size of the registry.
 //
 // If the store has ordered batches (kv.Properties.OrderedBatches), consecutive writes share a
-// batch. A mount, the first push of a blob, and a new tag of a stored manifest then need only one.
-// They read first, write the announcement and the reference together, and then read the target
-// again. That last read upholds the rule: if a deletion has missed the announcement, the request
-// restores the target or fails.
+// batch. A mount and the first push of a blob then need only one. They read first, write the
+// announcement and the reference together, and then read the target again. That last read upholds
+// the rule: if a deletion has missed the announcement, the request restores the target or fails.
+//
+// # Pins
+//
+// A tag's back-reference and a deletion's mark outlive their request, so neither shows whether that
+// request is still in progress. A pin (db/pins.go) does: it is an entry in a manifest's
+// back-references that belongs to one request, which releases it at its end.
+//
+// A push of a tag or an index pins its manifest, and so does a deletion. A deletion waits for the
+// pins of the manifest's pushes. An index that finds a child marked waits for the pins of that
+// child's deletions. Pins are announced and then read, so one side gives way before it changes a
+// tag. A request that has waited for two seconds fails, and pulls never wait.
+//
+// After a crash, or a failed write that the storage may still execute, a pin stays until
+// db.PendingUseTimeout has passed. Earlier releases ignore pins, so a push still undoes a deletion
+// that has overlooked it (put_restore.go, put.findChild).
 //
 // # Operations
 //
@@ -56,18 +70,19 @@
 // A mount (mount.go) takes the same steps without transferring content. It succeeds only if the
 // blob still exists or can be revived.
 //
-// A PUT of a manifest (put.go) announces its references and its tags, and then reads their records.
-// It revives the records that are marked for deletion, and fails if a reference is missing. It
-// writes the manifest and its list entries first, and the tags after them. Finally, it reads the
-// manifest again. If the manifest is deleted or being deleted, and one of the tags still has the
-// value that the push wrote, the push restores the manifest.
+// A PUT of a manifest (put.go) announces its pin, its references, and its tags, and then reads
+// their records. It revives the records that are marked for deletion, and fails if a reference is
+// missing. It writes the manifest and its list entries first, and the tags after them, and releases
+// the pin. Finally, it reads the manifest again. If a deletion without a pin has marked or deleted
+// the manifest, and one of the tags still has the value that the push wrote, the push restores the
+// manifest.
 //
-// A DELETE of a manifest (delete.go) changes its state from live to deleting, which readers still
-// treat as live. It then reads the back-references, and fails if the manifest is in use; the state
-// then remains deleting. Otherwise, it replaces exactly the tags that point to the manifest with
-// tombstones, changes the state to deleted, and removes the manifest from the lists. A DELETE of a
-// blob marks its link as condemned (to be deleted), reads the back-references, and then replaces
-// the link with a tombstone.
+// A DELETE of a manifest (delete.go) pins it, and changes its state from live to deleting, which
+// readers still treat as live. It then reads the back-references, and fails if the manifest is in
+// use; the state then remains deleting. Otherwise, it replaces exactly the tags that point to the
+// manifest with tombstones, changes the state to deleted, removes the manifest from the lists, and
+// releases the pin. A DELETE of a blob marks its link as condemned (to be deleted), reads the
+// back-references, and then replaces the link with a tombstone.
 //
 // Garbage collection (gc/run.go) runs a review when it is due, usually after a grace period.
 // The review reads the object's back-references, and looks for one that names an existing record.

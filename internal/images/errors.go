@@ -29,6 +29,8 @@ var (
 	ErrTooLate = errors.New("too late to restore")
 	// ErrNotDeleted means that there is nothing to undelete.
 	ErrNotDeleted = errors.New("nothing to restore")
+	// ErrBeingDeleted means that the deletion of a pushed index's child is slow, or was interrupted.
+	ErrBeingDeleted = errors.New("is being deleted")
 	// ErrTooLarge means that a manifest is larger than Options.MaxManifest.
 	ErrTooLarge = errors.New("manifest is too large")
 	// ErrPrecondition means that a tag is not in the state that a conditional request requires, for
@@ -58,13 +60,19 @@ func (e *MissingError) Error() string {
 // InUseError means that something to be deleted is still in use.
 type InUseError struct {
 	Digest digest.Digest // the blob or manifest to be deleted
-	User   string        // the tag, or the digest of the manifest or index, that refers to Digest
+	User   string        // the tag, or the digest of the manifest or index, that refers to Digest, or UnfinishedPush
 	// Pending is true if the manifest named by User does not exist yet, but a push that may still
 	// be in progress has added a back-reference for it.
 	Pending bool
 }
 
+// UnfinishedPush is the InUseError.User of a manifest whose own push is slow, or was interrupted.
+const UnfinishedPush = "(unfinished push)"
+
 func (e *InUseError) Error() string {
+	if e.User == UnfinishedPush {
+		return fmt.Sprintf("%s is being pushed: try again later; an interrupted push expires after %.0f minutes", e.Digest, db.PendingUseTimeout.Minutes())
+	}
 	if e.Pending {
 		return fmt.Sprintf("%s is used by manifest %s, whose push may be in progress: try again later; an abandoned push expires after %.0f minutes",
 			e.Digest, e.User, db.PendingUseTimeout.Minutes())

@@ -61,6 +61,12 @@ func enterAudit(m *model, c *call) {
 			return o.kind == putManifest && o.repo == f.Path && o.unknown()
 		})
 	})
+	// Likewise, the tombstone of a tag whose deletion has failed may appear between two audits.
+	found = slices.DeleteFunc(found, func(f check.Finding) bool {
+		return f.Problem == "name without tag" && len(m.sim.Groups) > 1 && m.begunBefore(c, func(o *call) bool {
+			return o.kind == deleteTag && o.repo+":"+o.tags[0] == f.Path && o.unknown()
+		})
+	})
 	found = slices.DeleteFunc(found, func(f check.Finding) bool {
 		return f.Problem == "tag without manifest" && slices.ContainsFunc(m.strandedPushes(), func(o *call) bool {
 			repo, tag, _ := strings.Cut(f.Path, ":")

@@ -180,6 +180,10 @@ func enterDeleteBlob(m *model, c *call) {
 func (m *model) judgeInUse(c *call, d digest.Digest) {
 	var used *images.InUseError
 	errors.As(c.err, &used)
+	if used.User == images.UnfinishedPush {
+		m.judgePinned(c, func(o *call) bool { return o.kind == putManifest && o.repo == c.repo && o.artifact.digest == d })
+		return
+	}
 	i := artifactOf(digest.Digest(used.User))
 	if i < 0 || !allArtifacts[i].uses(d) {
 		m.fail("%s: %v, which does not", c.request, c.err)
@@ -205,53 +209,39 @@ func (m *model) judgeInUse(c *call, d digest.Digest) {
 	})
 }
 
+// judgePinned checks that a request gave way only to the pin of a conflicting request, which must
+// have overlapped it unless a fault has prevented the release.
+func (m *model) judgePinned(c *call, conflicts func(*call) bool) {
+	isFaulty := m.faulty()
+	m.judged = append(m.judged, func() string {
+		if m.during(c, conflicts) || (isFaulty && m.begunBefore(c, conflicts)) {
+			return ""
+		}
+		return fmt.Sprintf("%s: %v, but no conflicting request holds a pin", c.request, c.err)
+	})
+}
+
 func enterPutManifest(m *model, c *call) {
-	enterRestoredChildren(m, c)
 	if c.err != nil && !c.unknown() {
 		var missing *images.MissingError
 		switch {
 		case errors.As(c.err, &missing):
 			m.judgeMissing(c, missing)
+		case errors.Is(c.err, images.ErrBeingDeleted):
+			m.judgePinned(c, func(o *call) bool {
+				return o.kind == review || (o.kind == deleteManifest && o.repo == c.repo && c.artifact.uses(o.artifact.digest))
+			})
 		case errors.Is(c.err, db.ErrDenied) && m.rules != nil: // another client set the immutable tag first
 			m.access(c, manifestPath(c.repo, c.artifact), kvtest.Access{Write: true, Optional: true, Values: []kvtest.Value{1}})
 		default:
 			m.fail("%s is refused: %v", c.request, c.err)
 		}
-		m.judged = append(m.judged, func() string {
-			// The push may have succeeded at first, and been retried after another request deleted
-			// the manifest. It then removes the tags that it has set.
-			deleted := m.during(c, func(o *call) bool {
-				return o.kind == deleteManifest && o.repo == c.repo && o.artifact == c.artifact
-			})
-			if deleted {
-				m.access(c, manifestPath(c.repo, c.artifact), kvtest.Access{Write: true, Optional: true, Values: []kvtest.Value{1}})
-				pushed := []kvtest.Value{value(c.artifact)}
-				for _, t := range c.tags {
-					m.access(c, tagPath(c.repo, t), kvtest.Access{Write: true, Optional: true, Values: pushed})
-					m.access(c, tagPath(c.repo, t), kvtest.Access{Write: true, Optional: true, Values: []kvtest.Value{0}, Replace: pushed})
-				}
-			}
-			return ""
-		})
 		return
 	}
 	m.write(c, manifestPath(c.repo, c.artifact), 1)
 	for _, t := range c.tags {
 		m.write(c, tagPath(c.repo, t), value(c.artifact))
 	}
-}
-
-// enterRestoredChildren lets the push of an index restore a child whose deletion it has overlapped.
-func enterRestoredChildren(m *model, c *call) {
-	m.judged = append(m.judged, func() string {
-		for _, child := range c.artifact.children {
-			deletesChild := func(o *call) bool { return o.kind == deleteManifest && o.repo == c.repo && o.artifact == child }
-			if m.during(c, deletesChild) {
-				m.access(c, manifestPath(c.repo, child), kvtest.Access{Write: true, Optional: true, Unknown: c.unknown(), Values: []kvtest.Value{1}})
-			}
-		}
-		return ""
-	})
 }
 
 // judgeMissing checks that the objects reported as missing really were absent.
@@ -332,16 +322,16 @@ func (m *model) judgePulled(c *call, p pulled) {
 }
 
 func enterDeleteManifest(m *model, c *call) {
-	refused := turnedBack(c.err)
-	switch {
-	case isInUse(c.err):
+	if isInUse(c.err) {
 		m.judgeInUse(c, c.artifact.digest)
-	case !refused:
-		m.access(c, manifestPath(c.repo, c.artifact), kvtest.Access{Write: true, Values: []kvtest.Value{0}, Unknown: c.unknown()})
 	}
+	if turnedBack(c.err) {
+		return
+	}
+	m.access(c, manifestPath(c.repo, c.artifact), kvtest.Access{Write: true, Values: []kvtest.Value{0}, Unknown: c.unknown()})
 	for _, t := range m.tags {
 		m.access(c, tagPath(c.repo, t), kvtest.Access{
-			Write: true, Values: []kvtest.Value{0}, Replace: []kvtest.Value{value(c.artifact)}, Unknown: c.unknown(), Optional: refused,
+			Write: true, Values: []kvtest.Value{0}, Replace: []kvtest.Value{value(c.artifact)}, Unknown: c.unknown(),
 		})
 	}
 }

@@ -3,6 +3,7 @@ package images_test
 import (
 	"bytes"
 	"context"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -23,9 +24,8 @@ type mutant struct {
 	model  *model
 	faulty bool // replies may be lost
 
-	mu     sync.Mutex
-	held   map[string][]heldWrite // by group
-	looked bool                   // a tag was written since the last back-reference
+	mu   sync.Mutex
+	held map[string][]heldWrite // by group
 }
 
 type heldWrite struct {
@@ -116,14 +116,15 @@ func entries(w kv.Write) (list []format.ListEntry) {
 
 // announces reports whether a write adds a back-reference within a repository.
 func announces(key string, w kv.Write) bool {
-	return w.Append && strings.HasPrefix(key, "users:") && !strings.HasPrefix(key, "users:@")
+	adds := slices.ContainsFunc(entries(w), func(e format.ListEntry) bool { return e.Type == format.ListAdd })
+	return adds && strings.HasPrefix(key, "users:") && !strings.HasPrefix(key, "users:@")
 }
 
 type (
 	usersLate       struct{ *mutant }
 	readFirst       struct{ *mutant }
 	tagFirst        struct{ *mutant }
-	lastLookMissing struct{ *mutant }
+	noPins          struct{ *mutant }
 	newTombstones   struct{ *mutant }
 	deletedFirst    struct{ *mutant }
 	noRepetition    struct{ *mutant }
@@ -173,33 +174,19 @@ func (m tagFirst) Write(ctx context.Context, g uint32, key string, w kv.Write) e
 	return err
 }
 
-// Write plants a bug: a push does not notice that its manifest was deleted while the push was
-// setting the tags.
-func (m lastLookMissing) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
-	m.mu.Lock()
-	if rec := written("tag:", key, w); db.Visible(rec) {
-		m.looked = true
-	} else if announces(key, w) {
-		m.looked = false
+// Write plants a bug: pins are not stored.
+func (m noPins) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
+	if w.Append && strings.HasPrefix(key, "users:") && !strings.HasPrefix(key, "users:@") {
+		var log []byte
+		for _, e := range entries(w) {
+			if e.Dropped() {
+				e.Name = "ignored"
+			}
+			log = e.Append(log)
+		}
+		w.Data = [][]byte{log}
 	}
-	m.mu.Unlock()
 	return m.Store.Write(ctx, g, key, w)
-}
-
-func (m lastLookMissing) Read(ctx context.Context, g uint32, key string, offset, size uint64) (kv.Value, error) {
-	v, err := m.Store.Read(ctx, g, key, offset, size)
-	m.mu.Lock()
-	looked := m.looked
-	m.mu.Unlock()
-	if err != nil || !looked || !strings.HasPrefix(key, "manifest:") {
-		return v, err
-	}
-	if rec, err := format.DecodeRecord(key, v.Data); err == nil && !db.Visible(rec) || rec.State == format.StateDeleting {
-		rec.State = format.StateLive
-		v.Data = rec.Encode()
-		v.Size = uint64(len(v.Data))
-	}
-	return v, nil
 }
 
 // Write plants a bug: when a manifest is deleted, the tombstones of its tags get new timestamps.
@@ -296,6 +283,7 @@ func (m oneGroupWritten) Write(ctx context.Context, g uint32, key string, w kv.W
 // The model must find every planted bug. The following bugs are not planted, because they are
 // harmless or too rare in the model:
 //
+//   - Requests take no pins. TestModelOfIndexRaces plants this bug.
 //   - A revival overwrites a deleted record. The record is read again before the trash is emptied.
 //   - A removal ignores the current version. A push adds back-references before it reads, and
 //     garbage collection reads them after it marks an object. TestRemovalOrRevival finds this bug.
@@ -322,20 +310,19 @@ func TestModelFindsPlantedBugs(t *testing.T) {
 		first uint64 // a seed that once found the bug; the search starts there
 		plant func(*mutant) kv.Store
 	}{
-		{"back-references are written after the record", 137, func(m *mutant) kv.Store { return usersLate{m} }},
-		{"a dependency is read before its back-reference is written", 175, func(m *mutant) kv.Store { return readFirst{m} }},
+		{"back-references are written after the record", 182, func(m *mutant) kv.Store { return usersLate{m} }},
+		{"a dependency is read before its back-reference is written", 215, func(m *mutant) kv.Store { return readFirst{m} }},
 		{"a tag is set before its manifest is there", 7, func(m *mutant) kv.Store { return tagFirst{m} }},
-		{"a push does not look at the manifest again", 22, func(m *mutant) kv.Store { return lastLookMissing{m} }},
-		{"a manifest's tags are deleted with new timestamps", 1684, func(m *mutant) kv.Store { return newTombstones{m} }},
+		{"a manifest's tags are deleted with new timestamps", 5117, func(m *mutant) kv.Store { return newTombstones{m} }},
 		{"a manifest is deleted before its tags", 1164, func(m *mutant) kv.Store { return deletedFirst{m} }},
 		{"a tag that has not changed is not written", 59, func(m *mutant) kv.Store { return noRepetition{m} }},
-		{"a revival has an old timestamp", 963, func(m *mutant) kv.Store { return oldRevival{m} }},
+		{"a revival has an old timestamp", 1207, func(m *mutant) kv.Store { return oldRevival{m} }},
 		{"names are listed before the checks", 108, func(m *mutant) kv.Store { return linksFirst{m} }},
-		{"an upload's content is removed without asking the blob", 465, func(m *mutant) kv.Store { return noOwners{m} }},
+		{"an upload's content is removed without asking the blob", 514, func(m *mutant) kv.Store { return noOwners{m} }},
 		{"a recent back-reference is ignored", 7966, func(m *mutant) kv.Store { return oldUses{m} }},
-		{"a link is written before its back-reference", 1860, func(m *mutant) kv.Store { return memberFirst{m} }},
+		{"a link is written before its back-reference", 2071, func(m *mutant) kv.Store { return memberFirst{m} }},
 		{"condemning has a timestamp of now", 1524, func(m *mutant) kv.Store { return freshCondemned{m} }},
-		{"reviews are scheduled after the change", 1345, func(m *mutant) kv.Store { return notesLate{m} }},
+		{"reviews are scheduled after the change", 1476, func(m *mutant) kv.Store { return notesLate{m} }},
 		{"a review schedules no further reviews", 9, func(m *mutant) kv.Store { return noNewNotes{m} }},
 		{"a review takes an unreachable group for an empty one", 3637, func(m *mutant) kv.Store { return unreachableIsEmpty{m} }},
 		{"a review does not ask who has a blob", 62, func(m *mutant) kv.Store { return noMembers{m} }},

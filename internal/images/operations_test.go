@@ -268,7 +268,7 @@ func refused(err error) bool {
 	if errors.As(err, &failed) { // the request's writes may have been applied
 		return false
 	}
-	for _, e := range []error{images.ErrNameUnknown, images.ErrBlobUnknown, images.ErrManifestUnknown, images.ErrTagUnknown, images.ErrUploadUnknown, images.ErrPrecondition, images.ErrTooLate, images.ErrNotDeleted, db.ErrDenied, gc.ErrPushInProgress} {
+	for _, e := range []error{images.ErrNameUnknown, images.ErrBlobUnknown, images.ErrManifestUnknown, images.ErrTagUnknown, images.ErrUploadUnknown, images.ErrPrecondition, images.ErrTooLate, images.ErrNotDeleted, images.ErrBeingDeleted, db.ErrDenied, gc.ErrPushInProgress} {
 		if errors.Is(err, e) {
 			return true
 		}

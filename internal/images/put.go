@@ -72,8 +72,7 @@ type put struct {
 	// retry adds new back-references, because the old ones are obsolete if the manifest was deleted
 	// in the meantime.
 	skipsBackrefs bool
-	// announcesInBatch means that announceAll has left the announcement to the method write.
-	announcesInBatch bool
+	pin           *db.Pin // the pin of the current attempt; nil unless needsPin
 
 	content format.Content // the chunks of a manifest that is too large to store inline
 	inline  []byte
@@ -93,19 +92,15 @@ type put struct {
 
 // PutManifest stores a manifest and sets tags. If a reference is missing, it fails with
 // *MissingError. It can also fail with ErrManifestInvalid, ErrTooLarge, ErrDigestMismatch,
-// ErrDigestInvalid, ErrTagInvalid, ErrPrecondition, or ErrDenied.
-//
-// A refused push normally stores nothing. However, if a concurrent deletion makes step 4 fail, the
-// push deletes the tags that it has set. It does not restore their previous values, because that
-// could undo another server's push. See "Known races" in docs/reference/reliability.md.
+// ErrDigestInvalid, ErrTagInvalid, ErrPrecondition, ErrBeingDeleted, or ErrDenied.
 //
 // The order of the steps makes it safe against concurrent deletions:
 //
-//  1. It adds the back-references for the manifest's references and for the tags, and then reads
-//     their targets. A deletion does the reverse, so at least one of the two sees the other.
+//  1. It pins the manifest, adds the back-references for its references and for the tags, and then
+//     reads their targets. A deletion does the reverse, so at least one of the two sees the other.
 //  2. It writes the manifest and its list entries.
-//  3. It writes the tags, which therefore never point to a missing manifest.
-//  4. It reads the manifest again, and restores it if a deletion missed the tags.
+//  3. It writes the tags, which therefore never point to a missing manifest, and releases the pin.
+//  4. It reads the manifest again, and restores it if a deletion without a pin has missed the tags.
 func (s *Store) PutManifest(ctx context.Context, repository string, request PutManifest) (*db.Manifest, error) {
 	// Make the following reads reflect the current time rather than the start of the HTTP request,
 	// because the body may have arrived long after the request began.
@@ -170,6 +165,8 @@ func (p *put) runLocked(ctx context.Context) (*db.Manifest, error) {
 	var rec *format.Record
 	err := s.db.Retry(ctx, "put manifest "+repository+"@"+string(p.Digest), func(ts format.Timestamp) (err error) {
 		rec, err = p.attempt(ctx, ts)
+		unpin(ctx, p.pin, p.written, err)
+		p.pin = nil
 		return err
 	})
 	p.discardUnused(ctx, rec)
@@ -193,6 +190,9 @@ func (p *put) runLocked(ctx context.Context) (*db.Manifest, error) {
 func (p *put) attempt(ctx context.Context, ts format.Timestamp) (*format.Record, error) {
 	if err := p.precheck(ctx); err != nil {
 		return nil, err
+	}
+	if p.needsPin() {
+		p.pin = p.store.db.NewPin(db.PushPin, db.Object{Repository: p.repository, Digest: p.Digest}, ts)
 	}
 	old, tags, err := p.announceAll(ctx, ts)
 	if err != nil {
@@ -227,7 +227,7 @@ func (p *put) attempt(ctx context.Context, ts format.Timestamp) (*format.Record,
 	if p.conditional() || needsVote {
 		plain, voted = nil, changes
 	}
-	if err := p.write(ctx, ts, rec, old, tags, changes, plain); err != nil {
+	if err := p.write(ctx, rec, old, tags, changes, plain); err != nil {
 		return nil, err
 	}
 	for _, some := range p.inWriteOrder(voted) {

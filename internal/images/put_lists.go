@@ -19,8 +19,9 @@ import (
 // their Paxos vote.
 //
 // Finally, it stores the tag records of the changes in unconditional. That slice either equals
-// changes, or is nil if the caller will store the tag records itself.
-func (p *put) write(ctx context.Context, ts format.Timestamp, rec, old *format.Record, tags []*db.Tag, changes, unconditional []tagChange) error {
+// changes, in which case write also releases the request's pin, or is nil if the caller will store
+// the tag records itself.
+func (p *put) write(ctx context.Context, rec, old *format.Record, tags []*db.Tag, changes, unconditional []tagChange) error {
 	s := p.store
 	name := db.PackDigest(p.Digest)
 	catalogued := rec == old && s.catalogued.get(p.key) == old.Timestamp
@@ -65,10 +66,7 @@ func (p *put) write(ctx context.Context, ts format.Timestamp, rec, old *format.R
 	}
 	slices.SortStableFunc(names, func(a, b format.ListEntry) int { return cmp.Compare(b.Timestamp, a.Timestamp) })
 	add(db.TagsList(p.repository), names...)
-	var announce store.Step
-	if p.announcesInBatch {
-		announce = p.announcement(ts, nil, left...) // a batch can append to a review list only once
-	} else if len(left) > 0 {
+	if len(left) > 0 {
 		lists = append(lists, s.db.ReviewEntries(s.records.Now(), left...))
 	}
 	inCatalog, isStored := p.catalogEntry()
@@ -82,12 +80,17 @@ func (p *put) write(ctx context.Context, ts format.Timestamp, rec, old *format.R
 	for _, c := range unconditional {
 		tagRecords.Records = append(tagRecords.Records, c.rec)
 	}
-	steps := []store.Step{announce, manifest, tagRecords}
-	confirms := s.ordersBatches() && len(unconditional) == len(changes)
+	steps := []store.Step{manifest, tagRecords}
+	writesAllTags := len(unconditional) == len(changes)
+	confirms := s.ordersBatches() && writesAllTags
 	if confirms {
 		steps = append(steps, p.confirmation(rec))
 	}
-	if err := s.records.WriteSteps(ctx, steps...); err != nil {
+	var released *db.Pin
+	if writesAllTags {
+		released = p.pin
+	}
+	if err := s.db.WriteAndRelease(ctx, released, steps...); err != nil {
 		return err
 	}
 	if confirms {

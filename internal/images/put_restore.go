@@ -8,10 +8,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// restoreIfDeleted makes sure that the manifest still exists after its tags were set. A concurrent
-// deletion may have deleted the manifest without seeing the new tags, which would then point to
-// nothing. In that case, restoreIfDeleted restores the manifest, provided that at least one tag
-// still has the version that this request wrote.
+// restoreIfDeleted makes sure that the manifest still exists after its tags were set. A deletion
+// can miss the new tags if this request has no pin, or if it comes from an earlier release, which
+// ignores pins.
 func (p *put) restoreIfDeleted(ctx context.Context, rec *format.Record, changes []tagChange) (*format.Record, error) {
 	if len(changes) == 0 || p.outlivedTags {
 		return rec, nil
@@ -23,21 +22,50 @@ func (p *put) restoreIfDeleted(ctx context.Context, rec *format.Record, changes 
 	if now == nil || now.State == format.StateLive || now.State == format.StateQuarantined {
 		return rec, nil // a quarantined manifest is damaged, not deleted
 	}
+	if p.pin == nil {
+		return rec, p.restoreForTags(ctx, changes)
+	}
+	// A pinned deletion sees the tags, and must not be undone. Take a new pin to keep out later ones.
+	manifest := db.Object{Repository: p.repository, Digest: p.Digest}
+	pin := p.store.db.NewPin(db.PushPin, manifest, p.store.records.Now())
+	err = p.restoreUnlessBeingDeleted(ctx, manifest, pin, changes)
+	unpin(ctx, pin, false, err)
+	return rec, err
+}
+
+func (p *put) restoreUnlessBeingDeleted(ctx context.Context, manifest db.Object, pin *db.Pin, changes []tagChange) error {
+	if err := p.store.records.AppendAll(ctx, pin.Hold()); err != nil {
+		return err
+	}
+	users, err := p.store.db.Users(ctx, db.Majority, manifest)
+	if err != nil {
+		return err
+	}
+	if users.IsPinned(db.DeletionPin) {
+		return nil
+	}
+	return p.restoreForTags(ctx, changes)
+}
+
+// restoreForTags restores the manifest, provided that at least one tag still has the version that
+// this request wrote. If that is impossible, it deletes those tags. It does not put their previous
+// values back, because that could undo another server's push.
+func (p *put) restoreForTags(ctx context.Context, changes []tagChange) error {
 	var left []tagChange
 	for _, c := range changes {
 		t, err := p.store.records.Read(ctx, c.rec.Name)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		if t != nil && t.Timestamp == c.rec.Timestamp {
 			left = append(left, c)
 		}
 	}
 	if len(left) == 0 {
-		return rec, nil
+		return nil
 	}
 	back := p.withoutTags()
-	_, err = back.runLocked(ctx)
+	_, err := back.runLocked(ctx)
 	var missing *MissingError
 	// The manifest cannot be restored if its blobs or children are gone too, or if another push has
 	// taken the quota that the deletion released.
@@ -49,7 +77,7 @@ func (p *put) restoreIfDeleted(ctx context.Context, rec *format.Record, changes 
 		}
 		err = errors.Join(err, p.store.db.RemoveIfEmpty(ctx, p.repository))
 	}
-	return rec, err
+	return err
 }
 
 // withoutTags returns a copy of the request that sets no tags. It is used to restore the manifest

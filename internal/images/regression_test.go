@@ -301,6 +301,7 @@ func TestRefusedPutLeavesNoRepository(t *testing.T) {
 			if key == db.TagsList("r") {
 				written.Wait()
 				once.Do(func() {
+					voidPins(t, other, m)
 					deleted = other.DeleteManifest(t.Context(), "r", m.Digest, "")
 					member, err := other.DB().Records().Read(t.Context(), db.LinkKey("r", layer.Digest))
 					require.NoError(t, err)

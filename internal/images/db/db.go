@@ -91,6 +91,7 @@ type DB struct {
 	ledgers       *Ledgers
 	verifying     sync.Map // the running *verifyJob of each ledger, by its key
 	reconciled    reconcileLimiter
+	idlePins      idlePins
 	started       time.Time
 }
 

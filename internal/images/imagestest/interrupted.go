@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"math"
-	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -17,20 +16,20 @@ import (
 type Interrupted struct {
 	*MemStore
 	Left atomic.Int64
-	mu   sync.Mutex
-	by   func() // the interrupting action, or nil to kill the registry
+	lock chan struct{} // unlike a mutex, it lets virtual time pass while the action sleeps
+	by   func()        // the interrupting action, or nil to kill the registry
 }
 
 func NewInterrupted(groups *MemStore) *Interrupted {
-	s := &Interrupted{MemStore: groups}
+	s := &Interrupted{MemStore: groups, lock: make(chan struct{}, 1)}
 	s.Left.Store(math.MaxInt64)
 	return s
 }
 
 // Interrupt arranges for an action to run after the given number of storage operations.
 func (s *Interrupted) Interrupt(operations int64, action func()) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.lock <- struct{}{}
+	defer func() { <-s.lock }()
 	s.by = action
 	s.Left.Store(operations)
 }
@@ -49,8 +48,8 @@ func (s *Interrupted) begin() error {
 	if s.Left.Add(-1) > 0 {
 		return nil
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.lock <- struct{}{}
+	defer func() { <-s.lock }()
 	if s.Left.Load() > 0 {
 		// While this operation waited for the lock, a concurrent operation ran the action and reset
 		// s.Left.

@@ -131,6 +131,8 @@ func (c *call) problem(err error) *Problem {
 				"the manifest refers to a blob or manifest missing in this repository: " + d.String(), map[string]string{"digest": d.String()}})
 		}
 		return p
+	case errors.Is(err, images.ErrBeingDeleted), errors.As(err, &used) && used.User == images.UnfinishedPush:
+		return Unavailable(sentence(err), c.detail())
 	case errors.As(err, &used):
 		message := used.Error()
 		if c.route.kind == kindManifest {

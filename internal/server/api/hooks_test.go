@@ -222,6 +222,8 @@ func TestErrorsHaveTheirCodes(t *testing.T) {
 		{images.ErrDigestMismatch, 400, "DIGEST_INVALID"},
 		{images.ErrPrecondition, 412, "DENIED"},
 		{images.ErrDenied, 403, "DENIED"},
+		{images.ErrBeingDeleted, 503, "UNAVAILABLE"},
+		{&images.InUseError{User: images.UnfinishedPush}, 503, "UNAVAILABLE"},
 		{errUnreachable, 503, "UNAVAILABLE"},
 		{errors.New("a bug"), 500, "UNKNOWN"},
 		{context.DeadlineExceeded, 503, "UNAVAILABLE"},

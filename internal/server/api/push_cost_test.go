@@ -50,6 +50,6 @@ func TestRoundTripsOfPushOnThreeGroups(t *testing.T) {
 			send(http.StatusCreated, "PUT", with(location, "digest", blob.Digest.String()), blob)
 		}
 		send(http.StatusCreated, "PUT", "/v2/app/manifests/second", registrytest.NewManifest(config, layer).Blob)
-		require.Equal(t, 15, int(time.Since(begun)/groupRoundTrip))
+		require.Equal(t, 16, int(time.Since(begun)/groupRoundTrip))
 	})
 }
