@@ -47,8 +47,7 @@ func TestCopyCommand(t *testing.T) {
 		{"writer", "copy URL shop/app:a docker://registry.example.com/shop/release", 2, "omit the address of the registry: shop/release"},
 		{"writer", "copy URL shop/app:a shop/release --wait=-1s", 2, "negative"},
 		{"writer", "copy URL shop/app:a 127.0.0.1/shop/release", 2, "write shop/release instead"},
-		{"root", "copy URL shop/app:a 127.0.0.1/shop/release", 0, "write shop/release instead"},
-		{"root", "copy URL shop/app:a 127.0.0.1/shop/release --wait 1m", 2, "write shop/release instead"},
+		{"root", "copy URL shop/app:a 127.0.0.1/shop/release", 2, "write shop/release instead"},
 		{"root", "copy URL shop/app:a other.example/shop --wait 1m", 0, "stays in this registry"},
 		{"", "copy URL public/base:1 public/other", 2, "docker login"},
 	} {

@@ -62,7 +62,7 @@ func (h *Handler) checkCopy(r *route.Request, request ops.CopyRequest) (source, 
 	switch {
 	case parseErr != nil || destination.Digest != "":
 		err = route.BadRequest("Write the destination as REPOSITORY or REPOSITORY:TAG, with a repository in lower case, and without the registry's address.")
-	case isOwnHost && (isPage || request.IfAccepted):
+	case isOwnHost:
 		err = route.BadRequest("%s", asSentence(warning))
 	case r.Viewer.May(access.Push, destination.Repository):
 	case r.Viewer.IsVisitor():
