@@ -27,7 +27,6 @@ var promotedImages = flag.Int("promote.images", 3, "the number of different imag
 
 const promotions = 20
 
-// The rule has no requirescan, so it serves an unscanned image only if that predates all scans.
 const promotionConfig = `version: 0.1
 storage: {elliptics: {embedded: %s, %s}}
 signatures: [{name: release, file: %s}]

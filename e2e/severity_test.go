@@ -72,7 +72,7 @@ func TestSeverityRule(t *testing.T) {
 	const refused = "it has fixable vulnerabilities of severity critical or higher: CVE-2019-10744"
 
 	vulnerable := cluster.push("shop/app", "1", npmLayer(t, "lodash", "4.17.4")).Digest
-	requireStatus(machines[1], "shop/app:1", http.StatusOK, "") // before the first scan
+	requireStatus(machines[1], "shop/app:1", http.StatusServiceUnavailable, "it has not been scanned yet")
 	require.Contains(t, must(t, nil, "elliptics-registry", "search", machines[2].url(""), "CVE-2019-10744"), "Nothing matches")
 	scan(cluster)
 	cluster.push("shop/app", "2", npmLayer(t, "lodash", "4.17.21"))
@@ -117,8 +117,8 @@ func TestSeverityRule(t *testing.T) {
 	config = configure("", "follow: [{name: hq, check: 1s, "+upstream+"}]")
 	follower := newScanSite(t, serve(t, "--config", config), config)
 	require.Eventually(t, func() bool {
-		status, _ := getAnonymously(t, follower.process, "/v2/shop/app/manifests/1")
-		return status == http.StatusOK // Results are not copied.
+		_, body := getAnonymously(t, follower.process, "/v2/shop/app/manifests/1")
+		return strings.Contains(body, "it has not been scanned yet") // Results are not copied.
 	}, time.Minute, 200*time.Millisecond)
 	scan(follower)
 	requireStatus(follower.process, "shop/app:1", http.StatusForbidden, refused)

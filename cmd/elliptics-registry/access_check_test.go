@@ -106,7 +106,7 @@ policy:
   access: [{name: all, repositories: ["**"], pull: [users], scan: ["robot:scanner"]}]
   pull:
     - {name: signed, repositories: ["shop/*"], signers: [release], mode: enforce, exempt: ["robot:signer"], exceptions: [{id: %q, until: %s, reason: old}]}
-    - {name: patched, repositories: ["shop/*"], severity: high, grace: 1d, mode: enforce}
+    - {name: patched, repositories: ["shop/*"], severity: high, grace: 1d, requirescan: false, mode: enforce}
 `, signaturetest.NewSigner(t).KeyFile, excepted.Digest, until))
 	for args, want := range map[string]string{
 		"robot:node shop/app:1":                          `(?s)pull +no +all.*"patched" accepts this image.\nThe pull rule "signed" refuses this image: it is not signed by release.`,

@@ -102,6 +102,6 @@ policy:
   quotas: [{name: dev, repositories: ["dev/*"], tags: %d}, {name: prod, prefix: prod, bytes: 1GiB}]`,
 		s.Address, s.Dir, w.users, w.signers[0].KeyFile, w.signers[1].KeyFile, ifSet(p.admitsGuest, ", guest"), ifSet(p.robotIsAdmin, `, "robot:shop/ci"`),
 		ifSet(!p.distrustsSecondKey, ", second"), cmp.Or(ifSet(p.reportOnly, "report"), "enforce"), ifSet(p.excepted != "", exception),
-		ifSet(!p.hasNoApprovers, ", approvers: [lead]"), clitest.TagQuota)
+		ifSet(!p.hasNoApprovers, ", approvers: [lead]")+ifSet(s.Name == "the follower", ", requirescan: false"), clitest.TagQuota)
 	filetest.Write(w.t, filepath.Join(s.Dir, "registry.yml"), text+s.Sections+"\n")
 }

@@ -195,7 +195,7 @@ policy:
   #    severity: critical # refuse fixable vulnerabilities at or above this level,
   #    grace: 14d         # once their fix has been known for this long
   #    maxscanage: 7d     # refuse images whose last scan is older; default: no limit
-  #    requirescan: true  # also refuse unscanned images from before the first scan; default: false
+  #    requirescan: true  # false: accept unscanned images from before the first scan
   #    mode: report       # or enforce
   #    exempt: ["robot:prod-signer"]
   #    approvers: [alice] # may add exceptions without a reload; default: nobody

@@ -47,7 +47,8 @@ func (k *rulesChecker) pullRules(c *Config, access *policy.Access) (rules []poli
 		k.needs("repositories", t.Repositories)
 		rule := policy.PullRule{Name: t.Name, Repositories: t.Repositories, Signers: t.Signers, Grace: t.Grace, Enforce: t.Mode == "enforce", Exempt: t.Exempt}
 		rule.MaxScanAge = t.MaxScanAge
-		rule.RequireScan = t.RequireScan
+		// The default stays out of t, whose digest must match that of earlier versions.
+		rule.RequireScan = t.RequireScan || (t.Severity != "" && !k.given(k.at+"requirescan"))
 		rule.Approvers = t.Approvers
 		rule.Severity, _ = scan.ParseSeverity(t.Severity) // An invalid value was already reported during decoding.
 		if t.Mode == "" {

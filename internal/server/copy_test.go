@@ -126,7 +126,7 @@ func TestCopyOfIncompleteIndexes(t *testing.T) {
 // The rule serves the images that predate the first scan, and a promotion must not change that.
 func TestWaitingCopyDisturbsNothing(t *testing.T) {
 	t.Parallel()
-	r := configFile{more: `policy: {access: [{name: all, repositories: ["**"], push: [anonymous]}], pull: [{name: scanned, repositories: [prod], severity: critical, grace: 720h, mode: enforce}]}`}.start(t)
+	r := configFile{more: `policy: {access: [{name: all, repositories: ["**"], push: [anonymous]}], pull: [{name: scanned, repositories: [prod], severity: critical, grace: 720h, requirescan: false, mode: enforce}]}`}.start(t)
 	c, results := clientAs(t, r.url, ""), scans.New(servertest.Images(t, r.Storage()))
 	storeScan := func(repository string, image registrytest.Manifest, findings ...scan.Finding) {
 		_, err := results.Put(t.Context(), repository, image.Digest, &scan.Report{Scanner: "test 1", Findings: findings})
@@ -170,10 +170,27 @@ func TestCopyThatCannotFitUsesNoQuota(t *testing.T) {
 	require.Len(t, regexp.MustCompile(`"action":"push","denied":true.*"repository":"prod".*quota exceeded`).FindAllString(filetest.Read(t, r.audit), -1), 1)
 }
 
+func TestWaitNeedsAScanByDefault(t *testing.T) {
+	t.Parallel()
+	r := configFile{more: `policy: {access: [{name: all, repositories: ["**"], push: [anonymous]}], pull: [
+		{name: gate, repositories: [prod], severity: critical, grace: 0d, mode: enforce}]}`}.start(t)
+	c := clientAs(t, r.url, "")
+	c.Push("staging", registrytest.Image("new"), "1")
+	c.PostJSON(http.StatusAccepted, "/ui/copy", `{"source": "staging:1", "destination": "prod", "if_accepted": true}`)
+	c.Expect(http.StatusNotFound, "GET", "/v2/prod/manifests/1", nil)
+}
+
+func TestCopyRefusesTheRegistrysOwnAddress(t *testing.T) {
+	t.Parallel()
+	c := clientAs(t, configFile{}.start(t).url, "")
+	c.Push("staging", registrytest.Image("new"), "1")
+	require.Contains(t, c.PostJSON(http.StatusBadRequest, "/ui/copy", `{"source": "staging:1", "destination": "127.0.0.1/prod"}`).Text(), "write prod instead")
+}
+
 func TestWaitWarnsIfNothingWasEverScanned(t *testing.T) {
 	t.Parallel()
 	r := configFile{more: `policy: {access: [{name: all, repositories: ["**"], push: [anonymous]}], pull: [
-		{name: gate, repositories: [prod], severity: critical, grace: 0d, mode: enforce},
+		{name: gate, repositories: [prod], severity: critical, grace: 0d, requirescan: false, mode: enforce},
 		{name: trial, repositories: [prod, test], severity: high, grace: 0d, mode: report}]}`}.start(t)
 	c := clientAs(t, r.url, "")
 	image := c.Push("staging", registrytest.Image("new"), "1")

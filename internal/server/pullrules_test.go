@@ -262,14 +262,16 @@ func BenchmarkPullRule(b *testing.B) {
 
 func TestUnscannedImageIsAProblem(t *testing.T) {
 	t.Parallel()
-	rules := strings.NewReplacer("signers: [release]", "severity: high, grace: 0d", "  pull:\n", "    - {name: operators, admin: [eve]}\n  pull:\n").
-		Replace(pullRules(t, signaturetest.NewSigner(t).KeyFile, "shop/**", "enforce"))
-	r := configFile{more: rules}.start(t)
-	image := "shop/app@" + string(putScannable(t, r.url).Digest)
-	r.statusFor("eve").Rehearse(t, "pull-rule-unscanned", func(p problem.Problem) {
-		require.Contains(t, p.Cause, "1, such as "+image)
-		as(t, "scanner").PostJSON(http.StatusOK, r.url+"/ui/scans/"+image, `{"report": {"scanner": "test", "packages": [], "findings": []}}`)
-	})
+	for code, key := range map[string]string{"pull-rule-needs-scan": "", "pull-rule-unscanned": ", requirescan: false"} {
+		rules := strings.NewReplacer("signers: [release]", "severity: high, grace: 0d"+key, "  pull:\n", "    - {name: operators, admin: [eve]}\n  pull:\n").
+			Replace(pullRules(t, signaturetest.NewSigner(t).KeyFile, "shop/**", "enforce"))
+		r := configFile{more: rules}.start(t)
+		image := "shop/app@" + string(putScannable(t, r.url).Digest)
+		r.statusFor("eve").Rehearse(t, code, func(p problem.Problem) {
+			require.Contains(t, p.Cause, "1, such as "+image)
+			as(t, "scanner").PostJSON(http.StatusOK, r.url+"/ui/scans/"+image, `{"report": {"scanner": "test", "packages": [], "findings": []}}`)
+		})
+	}
 }
 
 // "oras copy" reads each manifest back before it copies the signature.

@@ -22,6 +22,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/teamretention"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
 )
 
 // FollowStatusReport is the JSON output of follow status.
@@ -43,8 +44,8 @@ type FollowChangeReport struct {
 	// LocalOnly is set only by "follow failback", which makes local repositories follow the source
 	// again. It lists the repositories that were skipped because the source does not offer them.
 	LocalOnly []string `json:"local_only,omitempty"`
-	// Warnings is set only by "follow promote". It names the teams with retention rules, and says
-	// how to import the logins.
+	// Warnings is set only by "follow promote". It names the teams with retention rules, counts the
+	// images that need a scan, and says how to import the logins.
 	Warnings []string `json:"warnings,omitempty"`
 }
 
@@ -156,14 +157,14 @@ func loginNotes(settings *config.Settings) []string {
 		`import them from its bucket at a promotion, with "import s3://BUCKET/PREFIX --logins-only"`}
 }
 
-// promoteAndWarn also gives the loginNotes, and names the teams whose retention rules have skipped
-// the repositories so far.
+// promoteAndWarn also gives the loginNotes, counts the images that need a scan, and names the teams
+// whose retention rules have skipped the repositories so far.
 func promoteAndWarn(ctx context.Context, r followRequest) ([]string, error) {
 	promoted, err := follow.Promote(ctx, r.store, r.source, r.Selection)
 	if len(promoted) == 0 {
 		return nil, err
 	}
-	r.report.Warnings = loginNotes(r.settings)
+	r.report.Warnings = append(loginNotes(r.settings), pullrules.ScanWarnings(ctx, r.store, promoted)...)
 	stored, readErr := teamretention.Stored(ctx, r.store.Records())
 	if readErr != nil { // A failover must not fail for this reason.
 		r.report.Warnings = append(r.report.Warnings, fmt.Sprintf("cannot check which teams have retention rules: %v", readErr))

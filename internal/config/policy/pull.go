@@ -25,8 +25,7 @@ type PullRule struct {
 	// limit.
 	MaxScanAge time.Duration
 	// RequireScan makes the rule require a scan even for old images. An image is old if it was
-	// pushed before the registry stored its first scan result. By default, the rule accepts old
-	// images without a scan.
+	// pushed before the registry stored its first scan result. The configuration's default is true.
 	RequireScan bool
 	// Enforce makes the registry refuse pulls that violate the rule. If it is false, violations are
 	// only reported.

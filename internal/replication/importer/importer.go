@@ -22,6 +22,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
 )
 
 // Options configure an import.
@@ -230,9 +231,23 @@ func (im *Importer) Run(ctx context.Context) (*Report, error) {
 		err = im.restoreState(ctx)
 	}
 	im.noteRollbacks(ctx)
+	if err == nil && !im.opt.DryRun {
+		im.noteUnscanned(ctx, selected)
+	}
 	im.report.Complete = err == nil
 	im.report.Sort()
 	return &im.report, err
+}
+
+// noteUnscanned counts the images that pull rules refuse in the imported repositories.
+func (im *Importer) noteUnscanned(ctx context.Context, imported []string) {
+	names := make([]string, len(imported))
+	for i, from := range imported {
+		names[i] = im.targetName(from)
+	}
+	for _, warning := range pullrules.ScanWarnings(ctx, im.target, names) {
+		im.report.AddNote(warning)
+	}
 }
 
 // each calls f for several repositories at a time, and stops at the first error.

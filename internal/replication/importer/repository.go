@@ -14,7 +14,6 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
@@ -95,9 +94,6 @@ func (im *Importer) repository(ctx context.Context, from string) error {
 	r.reportRefused()
 	r.noteReturned()
 	if err == nil {
-		err = r.noteUnscanned(ctx)
-	}
-	if err == nil {
 		err = r.recordExport(ctx)
 	}
 	im.mu.Lock()
@@ -121,25 +117,6 @@ func (r *repositoryImport) counts() RepositoryReport {
 	done.Bytes = n.Bytes
 	done.Sparse = n.Sparse
 	return done
-}
-
-// noteUnscanned warns in the report if the imported images will bypass a pull rule that limits
-// vulnerability severity. That happens if the target has never run a scan: the rule then accepts
-// unscanned images, and an import copies no scan results.
-func (r *repositoryImport) noteUnscanned(ctx context.Context) error {
-	for _, rule := range r.target.Rules().PullRules(r.name) {
-		if !rule.LimitsSeverity() || r.copy.Counts().Manifests == 0 {
-			continue
-		}
-		began, err := scans.New(r.target).Began(ctx)
-		if err != nil {
-			return err
-		}
-		if began.IsZero() {
-			r.note(fmt.Sprintf(`findings are not imported, so the pull rule %q accepts the imported images until they are scanned; run "scan" before clients pull`, rule.Name))
-		}
-	}
-	return nil
 }
 
 // copyImages imports the manifests of the source's repository, and collects their tags.

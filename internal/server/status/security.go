@@ -60,6 +60,10 @@ func (m *Monitor) scanProblems(ctx context.Context) ([]problem.Problem, error) {
 	return backlog.Problems(rules, m.Grace.Scan), nil
 }
 
+func (m *Monitor) unscannedProblems(ctx context.Context) ([]problem.Problem, error) {
+	return m.registry.PullRules.UnscannedProblems(ctx, m.Grace.Scan)
+}
+
 func (m *Monitor) forecastProblems(ctx context.Context) ([]problem.Problem, error) {
 	forecast, err := m.registry.PullRules.Forecast(ctx)
 	if err != nil {

@@ -62,7 +62,7 @@ func (m *Monitor) problemSources() []problem.Source {
 		{Name: "the backup", Check: m.backupProblems, Shared: true},
 		{Name: "the recovery", Check: m.recoveryProblems, Shared: true, Interval: 5 * time.Second},
 		{Name: "the certificate", Check: m.certificateProblems},
-		{Name: "the scan results", Check: m.registry.PullRules.UnscannedProblems, Shared: true, Interval: time.Minute},
+		{Name: "the scan results", Check: m.unscannedProblems, Shared: true, Interval: time.Minute},
 		{Name: "the followed registries", Check: m.followProblems, Shared: true},
 		{Name: "fsck and scrub", Check: m.maintenanceProblems, Shared: true, Interval: checksInterval},
 		{Name: "the tokens", Check: m.tokenProblems, Shared: true, Interval: checksInterval},

@@ -60,9 +60,8 @@ type Checker struct {
 	// entries caches whether a given index lists a given manifest.
 	entries memo.Cache[indexEntry, bool]
 	fixable memo.Cache[scanKey, []vulnerability]
-	// scanned holds the repositories in which Checker.Unscanned has found no unscanned images to
-	// report. It maps each name to the repository's fingerprint at that time. Unscanned skips the
-	// repository until the fingerprint changes.
+	// scanned holds the repositories without unscanned images. It maps each name to the
+	// repository's fingerprint when it was examined.
 	scanned  memo.Cache[string, string]
 	decoding ctxlock.Mutex // held while a scan report is decoded
 }

@@ -21,6 +21,7 @@ import (
 var (
 	willRefuse      = problem.Define("pull-rule-will-refuse", problem.Warning)
 	servesUnscanned = problem.Define("pull-rule-unscanned", problem.Warning)
+	needsScans      = problem.Define("pull-rule-needs-scan", problem.Warning)
 	pullsBlocked    = problem.Define("pull-rule-blocking", problem.Warning)
 	runningRefused  = problem.Define("running-image-refused", problem.Warning)
 )
@@ -40,24 +41,32 @@ func (f Forecast) Problems() (list []problem.Problem) {
 	return list
 }
 
-// UnscannedProblems reports the images that pass a pull rule only because they have no scan result.
-// Such a rule is enforced and limits the severity of vulnerabilities, but accepts unscanned images.
-func (c *Checker) UnscannedProblems(ctx context.Context) ([]problem.Problem, error) {
-	list, err := c.Unscanned(ctx)
+// UnscannedProblems reports the images that an enforced rule refuses or accepts only because they
+// have no scan result. See NeedScan for grace.
+func (c *Checker) UnscannedProblems(ctx context.Context, grace time.Duration) (list []problem.Problem, _ error) {
+	refused, err := c.NeedScan(ctx, grace)
 	if err != nil {
 		return nil, err
 	}
-	if len(list) == 0 {
-		return nil, nil
+	accepted, err := c.Unscanned(ctx)
+	if err != nil {
+		return nil, err
 	}
-	count := fmt.Sprint(len(list))
-	if len(list) == MaxUnscanned {
-		count += " or more"
+	add := func(kind problem.Kind, verb string, names []string) {
+		if len(names) == 0 {
+			return
+		}
+		count := fmt.Sprint(len(names))
+		if len(names) == MaxUnscanned {
+			count += " or more"
+		}
+		list = append(list, kind.New(
+			fmt.Sprintf("images that a severity rule %s only because they have no scan result in this registry: %s, such as %s", verb, count, names[0]),
+			`run "scan" for this registry. If an image cannot be scanned, delete it, or add its digest to the rule's exceptions`))
 	}
-	return []problem.Problem{servesUnscanned.New(
-		fmt.Sprintf("images that a severity rule accepts only because they have no scan result in this registry: %s, such as %s", count, list[0]),
-		`run "scan" for this registry. If an image cannot be scanned, delete it, or add its digest to the rule's exceptions`,
-	)}, nil
+	add(needsScans, "refuses", refused)
+	add(servesUnscanned, "accepts", accepted)
+	return list, nil
 }
 
 // BlockedProblems reports pulls that have been failing for the period grace, although the rules are

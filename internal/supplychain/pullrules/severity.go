@@ -218,8 +218,7 @@ func (k *check) checkFindings(ctx context.Context, p platform, result scans.Resu
 
 // predatesScans reports whether an image was pushed before began, the time of the registry's first
 // scan. A zero began means that nothing has been scanned yet, so every image qualifies. Such an
-// image is accepted without a scan result unless the rule sets RequireScan, because turning scans
-// on must not block existing images.
+// image is accepted without a scan result if the rule has RequireScan turned off.
 func predatesScans(pushed, began time.Time) bool { return began.IsZero() || pushed.Before(began) }
 
 // vulnerabilities returns the fixable findings of a scan, the most severe first.

@@ -165,6 +165,29 @@ func TestRequireScan(t *testing.T) {
 	require.Empty(t, f.verdict(f.scanned(old)))
 }
 
+func TestImagesThatNeedAScanAreCounted(t *testing.T) {
+	f := newSeverityFixture(t)
+	f.rule.RequireScan = true
+	f.reload()
+	requireCount := func(want int) {
+		t.Helper()
+		list, err := f.NeedScan(t.Context(), time.Hour)
+		require.NoError(t, err)
+		require.Len(t, list, want)
+	}
+	first, second := f.image(), f.image()
+	f.index(first, second)
+	requireCount(2)
+	f.scanned(first)
+	late := f.image()
+	requireCount(1) // The scanner has an hour for the late image.
+	f.ahead = day
+	requireCount(2)
+	f.scanned(second)
+	f.scanned(late)
+	requireCount(0)
+}
+
 func TestMaxScanAge(t *testing.T) {
 	f := newSeverityFixture(t)
 	clean, flawed := f.scanned(f.image()), f.scanned(f.image(), fixable("CVE-2026-1", scan.High))

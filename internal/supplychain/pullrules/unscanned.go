@@ -3,8 +3,10 @@ package pullrules
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/opencontainers/go-digest"
 
@@ -14,16 +16,24 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 )
 
-// This file finds the images that pull rules accept without a scan, so that the registry's status
-// can report them.
-//
-// By default, a rule that limits the severity of vulnerabilities accepts an unscanned image if the
-// image was pushed before the registry's first scan. That is a risk for followers and imports,
-// which copy images without their scan results. The rule may then accept every copied image, even
-// one that the original registry refuses.
+// This file finds the images that have no scan result, for the status and for commands. Followers
+// and imports copy images without their scan results. A rule that limits the severity of
+// vulnerabilities then refuses every copy or, without RequireScan, may accept every copy.
 
-// MaxUnscanned is the maximum number of images that Checker.Unscanned returns.
+// MaxUnscanned limits the images that the status counts.
 const MaxUnscanned = 100
+
+// unscannedImage is an image that needs a scan, and has no result.
+type unscannedImage struct {
+	digest        digest.Digest
+	pushed        time.Time
+	predatesScans bool
+}
+
+// isAcceptedBy reports whether a rule that limits the severity does without the image's scan.
+func (i unscannedImage) isAcceptedBy(r *policy.PullRule) bool {
+	return i.predatesScans && !r.RequireScan
+}
 
 func mayAcceptUnscanned(r *policy.PullRule) bool { return r.LimitsSeverity() && !r.RequireScan }
 
@@ -48,33 +58,76 @@ func (c *Checker) AcceptedUnscanned(ctx context.Context, p Pull) (names []string
 	for i, platform := range platforms {
 		digests[i] = platform.digest
 	}
-	unscanned, _, err := c.acceptedUnscanned(ctx, p.Repository, digests)
+	unscanned, _, err := c.unscannedAmong(ctx, p.Repository, digests)
 	if err != nil {
 		return nil, err
 	}
 	for _, rule := range rules {
-		if slices.ContainsFunc(unscanned, func(d digest.Digest) bool { return !c.isExcepted(ctx, rule, p.Repository, d) }) {
+		isAccepted := func(i unscannedImage) bool {
+			return i.isAcceptedBy(rule) && !c.isExcepted(ctx, rule, p.Repository, i.digest)
+		}
+		if slices.ContainsFunc(unscanned, isAccepted) {
 			names = append(names, rule.Name)
 		}
 	}
 	return names, nil
 }
 
-// Unscanned lists the images that an enforced severity-limiting rule accepts although they have no
-// scan result. It returns up to MaxUnscanned names of the form REPOSITORY@DIGEST. A repository
-// without unscanned images is not examined again until it changes.
-func (c *Checker) Unscanned(ctx context.Context) (list []string, err error) {
-	config := c.config.Load().rules
-	isIrrelevant := func(r *policy.PullRule) bool { return !r.Enforce || !mayAcceptUnscanned(r) }
-	if !slices.ContainsFunc(config.Pull, func(r policy.PullRule) bool { return !isIrrelevant(&r) }) {
+// Unscanned lists up to MaxUnscanned images that an enforced rule accepts although they have no
+// scan result.
+func (c *Checker) Unscanned(ctx context.Context) ([]string, error) {
+	return c.findAllUnscanned(ctx, unscannedImage.isAcceptedBy)
+}
+
+// NeedScan lists up to MaxUnscanned images that an enforced rule refuses because they have no scan
+// result. Once a scanner has worked, it has the period grace for each new image.
+func (c *Checker) NeedScan(ctx context.Context, grace time.Duration) ([]string, error) {
+	return c.findAllUnscanned(ctx, func(i unscannedImage, r *policy.PullRule) bool {
+		isOverdue := i.predatesScans || c.opt.Now().Sub(i.pushed) >= grace
+		return isOverdue && !i.isAcceptedBy(r)
+	})
+}
+
+// ScanWarnings counts the images in some repositories that the store's rules refuse for lack of a
+// scan result. It is for commands that must not fail for this reason, so an error is a warning too.
+func ScanWarnings(ctx context.Context, store *images.Store, repositories []string) []string {
+	rules := store.Rules()
+	if rules == nil || len(rules.Pull) == 0 {
+		return nil
+	}
+	c := New(store, Options{})
+	c.Configure(rules, nil)
+	list, err := c.findUnscanned(ctx, repositories, math.MaxInt, func(i unscannedImage, r *policy.PullRule) bool { return !i.isAcceptedBy(r) })
+	if err != nil {
+		return []string{fmt.Sprintf("cannot count the images that need a scan: %v", err)}
+	}
+	if len(list) == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf(`scan results are not copied, so run "scan" for this registry; images that pull rules refuse until then: %d`, len(list))}
+}
+
+func (c *Checker) findAllUnscanned(ctx context.Context, selects func(unscannedImage, *policy.PullRule) bool) ([]string, error) {
+	if !slices.ContainsFunc(c.config.Load().rules.Pull, func(r policy.PullRule) bool { return enforcesSeverity(&r) }) {
 		return nil, nil
 	}
 	names, _, err := c.images.Repositories(ctx, "", math.MaxInt)
 	if err != nil {
 		return nil, err
 	}
-	rulesOf := func(name string) []*policy.PullRule { return slices.DeleteFunc(config.PullRules(name), isIrrelevant) }
-	names = slices.DeleteFunc(names, func(name string) bool { return len(rulesOf(name)) == 0 || c.opt.Mirrored(name) })
+	return c.findUnscanned(ctx, names, MaxUnscanned, selects)
+}
+
+func enforcesSeverity(r *policy.PullRule) bool { return r.Enforce && r.LimitsSeverity() }
+
+// findUnscanned returns up to limit names of the form REPOSITORY@DIGEST. It calls selects for each
+// unscanned image, and each enforced rule that limits its severity and has no exception for it.
+func (c *Checker) findUnscanned(ctx context.Context, names []string, limit int, selects func(unscannedImage, *policy.PullRule) bool) (list []string, _ error) {
+	config := c.config.Load().rules
+	rulesOf := func(name string) []*policy.PullRule {
+		return slices.DeleteFunc(config.PullRules(name), func(r *policy.PullRule) bool { return !enforcesSeverity(r) })
+	}
+	names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return len(rulesOf(name)) == 0 || c.opt.Mirrored(name) })
 	repositories, err := c.images.Fingerprints(ctx, names)
 	if err != nil {
 		return nil, err
@@ -84,11 +137,14 @@ func (c *Checker) Unscanned(ctx context.Context) (list []string, err error) {
 		if err != nil {
 			return nil, err
 		}
-		for _, d := range unscanned {
-			if slices.ContainsFunc(rulesOf(r.Name), func(rule *policy.PullRule) bool { return !c.isExcepted(ctx, rule, r.Name, d) }) {
-				list = append(list, images.Name(r.Name, "", d))
+		rules := rulesOf(r.Name)
+		for _, i := range unscanned {
+			if slices.ContainsFunc(rules, func(rule *policy.PullRule) bool {
+				return selects(i, rule) && !c.isExcepted(ctx, rule, r.Name, i.digest)
+			}) {
+				list = append(list, images.Name(r.Name, "", i.digest))
 			}
-			if len(list) == MaxUnscanned {
+			if len(list) == limit {
 				return list, nil
 			}
 		}
@@ -96,9 +152,9 @@ func (c *Checker) Unscanned(ctx context.Context) (list []string, err error) {
 	return list, nil
 }
 
-// unscannedIn returns the images of a repository that have no scan result and were pushed before
-// the registry's first scan. An empty result is cached until the repository changes.
-func (c *Checker) unscannedIn(ctx context.Context, r images.RepositorySummary) ([]digest.Digest, error) {
+// unscannedIn returns the unscanned images of a repository. An empty result is cached until the
+// repository changes.
+func (c *Checker) unscannedIn(ctx context.Context, r images.RepositorySummary) ([]unscannedImage, error) {
 	if known, ok := c.scanned.Get(r.Name); ok && known == r.Fingerprint {
 		return nil, nil
 	}
@@ -106,18 +162,17 @@ func (c *Checker) unscannedIn(ctx context.Context, r images.RepositorySummary) (
 	if err != nil {
 		return nil, err
 	}
-	list, complete, err := c.acceptedUnscanned(ctx, r.Name, slices.Collect(manifests.All()))
+	list, complete, err := c.unscannedAmong(ctx, r.Name, slices.Collect(manifests.All()))
 	if err == nil && complete && len(list) == 0 {
 		c.scanned.Put(r.Name, r.Fingerprint, 1)
 	}
 	return list, err
 }
 
-// acceptedUnscanned filters digests. It keeps the images that need a scan, have no scan result, and
-// were pushed before the registry's first scan. complete is false if a manifest could not be
-// examined because it is not stored. That happens during a push, which lists a manifest before
-// storing it.
-func (c *Checker) acceptedUnscanned(ctx context.Context, repository string, digests []digest.Digest) (list []digest.Digest, complete bool, err error) {
+// unscannedAmong returns the unscanned images among digests. complete is false if a manifest could
+// not be examined because it is not stored. That happens during a push, which lists a manifest
+// before storing it.
+func (c *Checker) unscannedAmong(ctx context.Context, repository string, digests []digest.Digest) (list []unscannedImage, complete bool, err error) {
 	began, err := c.scans.Began(ctx)
 	if err != nil {
 		return nil, false, err
@@ -137,8 +192,8 @@ func (c *Checker) acceptedUnscanned(ctx context.Context, repository string, dige
 			complete = false
 		case err != nil:
 			return nil, false, err
-		case !db.IsIndex(m.MediaType) && predatesScans(m.Pushed, began) && scans.Scannable(m.Document()):
-			list = append(list, d)
+		case !db.IsIndex(m.MediaType) && scans.Scannable(m.Document()):
+			list = append(list, unscannedImage{d, m.Pushed, predatesScans(m.Pushed, began)})
 		}
 	}
 	return list, complete, nil
