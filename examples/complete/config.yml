@@ -316,7 +316,7 @@ health:
 #    connections: 1                 # the most for one layer; default: 16, or 1 with a rate
 #    deltas: true                   # for a slow link; needs http.deltas at the source; default: false
 #    followdeletions: true          # default: false
-#    followretention: true          # accept what the source's retention deletes; default: false
+#    followretention: true          # accept what the source's retention deletes, and keep the untagged images that it has; default: false
 #    maxchanged: 25                 # percentage of tags that may move or be deleted in a day without confirmation
 #    tokens: false                  # also copy the tokens of robots
 #signatures:              # trusted signers, for the web page and for policy.pull

@@ -31,8 +31,9 @@ type FollowedRegistry struct {
 	// FollowDeletions makes this registry delete its copy of a tag once the source has deleted the
 	// tag.
 	FollowDeletions bool
-	// FollowRetention exempts the source's routine changes from MaxChanged, and extends
-	// FollowDeletions to repositories that become empty. It is omitted from JSON like Tokens.
+	// FollowRetention exempts the source's routine changes from MaxChanged, extends FollowDeletions
+	// to repositories that become empty, and keeps the untagged images that the source still has.
+	// It is omitted from JSON like Tokens.
 	FollowRetention bool `json:",omitzero"`
 	// MaxChanged limits the percentage of the followed tags that this registry moves or deletes
 	// within a day. If the source changes more tags, an operator must confirm the changes. Five
