@@ -76,13 +76,13 @@ func TestCheckAccessLooksBeyondRules(t *testing.T) {
 policy: {access: [{name: all, repositories: ["**"], pull: [anonymous], push: [users], delete: [alice]}]}
 `)
 	for _, c := range []struct{ user, push, warning string }{
-		{"alice", "yes", "delete is refused for everyone"},
-		{"robot:ci", "yes", ""},
-		{"bob", "no", "bob cannot log in, and has only anonymous access: " + users + " has no valid line"},
-		{"company:ann", "no", `auth.oidc has no issuer named "company"`},
+		{"alice", "yes +all", "delete is refused for everyone"},
+		{"robot:ci", "yes +all", ""},
+		{"bob", "no +all", "bob cannot log in, and has only anonymous access: " + users + " has no valid line"},
+		{"company:ann", "no +-", `auth.oidc has no issuer named "company"`},
 	} {
 		r := clitest.MustRun(t, "check-access", "--config", file, c.user, "app")
-		require.Regexp(t, `pull +yes +all\npush +`+c.push+` +all\n`, r.Out, c.user)
+		require.Regexp(t, `pull +yes +all\npush +`+c.push+`\n`, r.Out, c.user)
 		require.Contains(t, r.ErrOut, c.warning)
 		require.Contains(t, r.ErrOut, "delete: no effect without storage.delete.enabled")
 		require.Equal(t, c.warning == "", strings.Count(r.ErrOut, "\n") == 1)

@@ -194,7 +194,7 @@ func (w *world) sign(m *modelImage) {
 }
 
 func (w *world) revoke(m *modelImage) {
-	w.hq.Must(http.StatusAccepted, "ci", "DELETE", clitest.ProdApp+"manifests/"+m.signature, "", nil)
+	w.hq.Must(http.StatusAccepted, "root", "DELETE", clitest.ProdApp+"manifests/"+m.signature, "", nil)
 	m.revoked = m.signature
 	m.signature = ""
 }

@@ -93,7 +93,7 @@ auth: {htpasswd: {realm: test, path: %s}}
 signatures: [{name: first, file: %s}, {name: second, file: %s}]
 policy:
   access:
-    - {name: all, repositories: ["**"], push: [ci, "robot:shop/*"], delete: [ci], pull: [root, node%s], scan: [scanner], report: [node]}
+    - {name: all, repositories: ["**"], push: [ci, "robot:shop/*"], delete: [ci, root], pull: [root, node%s], scan: [scanner], report: [node]}
     - {name: operators, admin: [root%s]}
   robots: [{name: shop, robots: ["shop/*"], managers: [lead]}]
   pull:
