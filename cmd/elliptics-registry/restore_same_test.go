@@ -182,7 +182,9 @@ func writeRandomHistory(t *testing.T, site *clitest.Site, seed int) (questions [
 		require.NoError(t, err)
 		_, err = gc.PauseRetention(t.Context(), s)
 		require.NoError(t, err)
-		// The backup omits deleted images, so let garbage collection remove them.
+		// The backup omits deleted images, so let garbage collection remove them. It would keep
+		// those that are running.
+		h.purgeDeletedRunningImages()
 		for range quietDays {
 			past.Add(-int64(24 * time.Hour))
 			_, err := gc.New(s, gc.Options{}).Run(t.Context(), gc.RunOptions{})
@@ -276,6 +278,23 @@ func (h *randomHistory) reportRunning(r *rand.Rand) {
 		report.Images = append(report.Images, running.Image{Repository: pickFrom(r, sameRepositories), Reference: pickFrom(r, sameTags)})
 	}
 	require.NoError(h.T, running.Replace(h.T.Context(), h.Store, report))
+}
+
+// purgeDeletedRunningImages purges the images that stay restorable only because of a report.
+func (h *randomHistory) purgeDeletedRunningImages() {
+	ctx := h.T.Context()
+	for _, repository := range sameRepositories {
+		isProtected, err := running.Protected(ctx, h.Store, repository)
+		require.NoError(h.T, err)
+		for _, image := range h.pushed[repository] {
+			until, err := h.Store.RestorableUntil(ctx, repository, image.Digest)
+			require.NoError(h.T, err)
+			if !until.IsZero() && isProtected(image.Digest) {
+				_, err = gc.New(h.Store, gc.Options{}).Purge(ctx, gc.Purge{Repository: repository, Digest: image.Digest, By: images.ByPurge})
+				require.NoError(h.T, err)
+			}
+		}
+	}
 }
 
 // changeExceptions approves an exception for a vulnerability and one for an image, and withdraws
