@@ -25,7 +25,7 @@ func (p *put) restoreIfDeleted(ctx context.Context, rec *format.Record, changes 
 	if p.pin == nil {
 		return rec, p.restoreForTags(ctx, changes)
 	}
-	// A pinned deletion sees the tags, and must not be undone. Take a new pin to keep out later ones.
+	// A pinned deletion sees the tags, and must not be undone. A new pin keeps out later ones.
 	manifest := db.Object{Repository: p.repository, Digest: p.Digest}
 	pin := p.store.db.NewPin(db.PushPin, manifest, p.store.records.Now())
 	err = p.restoreUnlessBeingDeleted(ctx, manifest, pin, changes)

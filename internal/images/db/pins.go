@@ -82,7 +82,7 @@ func (p *Pin) entries(step format.Timestamp) store.Entries {
 	return store.Entries{List: BackrefList(p.object.Repository, p.object.Digest), Entries: []format.ListEntry{e}}
 }
 
-// WriteAndRelease performs steps, and then releases the pin p, in the same batch if the store orders
+// WriteAndRelease performs steps, and then releases the pin p, in one batch if the store orders
 // batches. If p is nil or was released before, it only performs the steps.
 func (db *DB) WriteAndRelease(ctx context.Context, p *Pin, steps ...store.Step) error {
 	if p == nil || p.id == "" {
