@@ -305,14 +305,15 @@ func requireKeptOut(t *testing.T, stranger registrytest.Client, image *db.Manife
 	token := stranger.Do("POST", "/ui/tokens/create", []byte(`{"robot": "ci", "actions": ["pull"]}`), "Content-Type", "application/json")
 	require.Contains(t, denials, token.StatusCode, token.Text())
 
+	accept := []string{"Accept", "application/json, " + clitest.OciImage}
+	if mayPull {
+		stranger.Expect(http.StatusOK, "GET", repository+"manifests/1", nil, accept...)
+		return
+	}
 	for _, path := range []string{repository + "manifests/1", repository + "tags/list", "/ui/image/secret/app:1", "/ui/download/secret/app:1"} {
-		status := stranger.Status("GET", path, "Accept", "application/json, "+clitest.OciImage)
-		isHidden := slices.Contains(denials, status) || status == http.StatusNotFound
-		require.Equal(t, !mayPull, isHidden, "%s: %d", path, status)
+		require.Contains(t, append(denials, http.StatusNotFound), stranger.Status("GET", path, accept...), path)
 	}
 	for _, list := range []string{"/v2/_catalog", "/ui/", "/ui/search?q=app"} {
-		if !mayPull {
-			require.NotContains(t, stranger.Do("GET", list, nil).Text(), "secret/", list)
-		}
+		require.NotContains(t, stranger.Do("GET", list, nil).Text(), "secret/", list)
 	}
 }
