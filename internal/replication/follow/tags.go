@@ -112,7 +112,10 @@ func (c *comparison) copyAndSubmit(ctx context.Context, local *db.Tag, theirs im
 		return err
 	}
 	theirs.Changed = pushed
-	newest := &change{local: local, to: theirs, isOld: c.predatesFollowing(pushed, isKnown)}
+	newest := &change{local: local, to: theirs}
+	// A rollback or an undelete at the source is news, although the tag's push time may be old.
+	isFirstCopy := local.Set.IsZero()
+	newest.isOld = isFirstCopy && c.predatesFollowing(pushed, isKnown)
 
 	err = c.copyWithAttachedTags(ctx, local, theirs.Digest)
 	if errors.Is(err, errCopying) {
