@@ -178,11 +178,3 @@ images: ## build only the container images elliptics-registry:local and :local-c
 
 clean: ## remove the build output
 	rm -rf elliptics-registry cover.out cover.html dist
-
-# Scripts may use these previous names.
-test-short: test-all-short
-race: test-race
-clocks: test-clock-ahead
-e2e-clocks: test-e2e-clock-ahead
-e2e: test-e2e
-chaos whole: test-chaos

@@ -52,11 +52,6 @@ type InUseError struct {
 	PID    int    // 0 if not known yet
 }
 
-// ErrInUse is the former name of InUseError.
-//
-// Deprecated: use InUseError.
-type ErrInUse = InUseError
-
 // Error returns a text that names the directory, and how to reach the node that uses it.
 func (e *InUseError) Error() string {
 	switch {

@@ -20,8 +20,6 @@ func TestGroups(t *testing.T) {
 	var inUse *InUseError
 	require.ErrorAs(t, InUse(dir), &inUse)
 	require.Equal(t, InUseError{Dir: dir, Remote: n.Remote(), PID: os.Getpid()}, *inUse)
-	var former *ErrInUse // the deprecated name of the error type
-	require.ErrorAs(t, InUse(dir), &former)
 	require.NoError(t, n.Close())
 	require.NoError(t, InUse(dir))
 	for _, other := range []string{"group-x", "group-0", "group", "lost+found"} {
