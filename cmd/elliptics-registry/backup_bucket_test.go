@@ -157,8 +157,8 @@ func TestDrillAndImportFromBucket(t *testing.T) {
 
 	site.Run(0, "import s3://images/production shop/web --at "+before)
 	site.RequireImage("shop/web:1.0", web, "the web")
-	require.Contains(t, site.Run(cli.StatusUsage, "import s3://images/production --at 2020-01-01"), "no snapshot before")
-	require.Contains(t, site.Run(0, "import s3://images/production --at 2206-01-01 --dry-run"), "is in the future")
+	require.Contains(t, site.Run(cli.StatusUsage, "import s3://images/production --at 2020-01-01T00:00"), "no snapshot before")
+	require.Contains(t, site.Run(0, "import s3://images/production --at 2206-01-01T00:00 --dry-run"), "is in the future")
 	site.Stop()
 	require.Contains(t, site.Run(cli.StatusProblems, "bucket status"), "no process is backing up")
 	site.Run(0, "bucket sync") // The command does the work itself.

@@ -9,6 +9,7 @@ import (
 	"text/tabwriter"
 	"unicode/utf8"
 
+	"github.com/dustin/go-humanize/english"
 	"github.com/opencontainers/go-digest"
 	"github.com/spf13/pflag"
 	"golang.org/x/term"
@@ -84,15 +85,7 @@ func terminalWidth(out io.Writer) int {
 }
 
 // Plural formats a count with its noun in the singular or plural, as in "1 tag" or "2 tags".
-func Plural(n int, thing string) string {
-	if n == 1 {
-		return "1 " + thing
-	}
-	if stem, ok := strings.CutSuffix(thing, "ory"); ok {
-		return fmt.Sprintf("%d %sories", n, stem)
-	}
-	return fmt.Sprintf("%d %ss", n, thing)
-}
+func Plural(n int, thing string) string { return english.Plural(n, thing, "") }
 
 // ShortDigest abbreviates a digest for output.
 func ShortDigest(d digest.Digest) string {
