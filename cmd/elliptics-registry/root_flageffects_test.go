@@ -13,18 +13,18 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/rootcmd"
 )
 
-// flagWarnings returns the warnings for a command line, without running the command.
-func flagWarnings(t *testing.T, line ...string) string {
+// checkFlags returns the exit status and the messages for a command line, without running it.
+func checkFlags(t *testing.T, line string) (int, string) {
 	root, out := rootcmd.New(), new(bytes.Buffer)
 	clitest.EachCommand(root, func(cmd *cobra.Command, _ string) {
 		cmd.Args, cmd.RunE = cobra.ArbitraryArgs, func(*cobra.Command, []string) error { return nil }
 	})
 	root.SetErr(out)
-	require.Zero(t, rootcmd.Execute(t.Context(), root, line), "%s: %s", line, out)
-	return out.String()
+	status := rootcmd.Execute(t.Context(), root, strings.Fields(line))
+	return status, out.String()
 }
 
-func TestIgnoredFlagsAreReported(t *testing.T) {
+func TestFlagsWithoutEffectAreRefused(t *testing.T) {
 	t.Parallel()
 	for line, want := range map[string]string{
 		"check-config --timeout 1s":                 "--timeout has no effect without --connect",
@@ -39,12 +39,21 @@ func TestIgnoredFlagsAreReported(t *testing.T) {
 		"elliptics read --id --namespace a key":     "--namespace has no effect with --id",
 		"mirror pull --platform= a":                 "--platform is empty, and has no effect",
 		"mirror pull --platform a --platform b c":   "",
-		"ls --data a --data b --data c":             "--data takes one value, so only the last one has an effect",
 		"ls --data a --data a -- --data":            "",
 	} {
+		wantStatus := 0
 		if want != "" {
-			want = "warning: " + want + "\n"
+			wantStatus, want = 2, "elliptics-registry: "+want+"\n"
 		}
-		assert.Equal(t, want, flagWarnings(t, strings.Fields(line)...), line)
+		status, out := checkFlags(t, line)
+		assert.Equal(t, wantStatus, status, line)
+		assert.Equal(t, want, out, line)
 	}
+}
+
+func TestOverriddenFlagsAreReported(t *testing.T) {
+	t.Parallel()
+	status, out := checkFlags(t, "ls --data a --data b --data c")
+	require.Zero(t, status)
+	require.Equal(t, "warning: --data takes one value, so only the last one has an effect\n", out)
 }

@@ -11,10 +11,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
-// The code in this file warns about flags that have no effect on a command. They cause only a
-// warning, not an error, because existing scripts may pass them. No script depends on a new flag,
-// so do not list new flags here. Make the command reject them wherever they have no effect.
-
 // unusedFlags describes when a command does not use some of its flags.
 type unusedFlags struct {
 	Command string // the command's name; the entry also applies to its subcommands
@@ -68,29 +64,28 @@ func (u *unusedFlags) why(cmd *cobra.Command, args []string) string {
 	return ""
 }
 
-// refusesEmptyList reports whether a command returns an error for a list flag with an empty value.
-// Such a command needs no warning about the empty value.
+// refusesEmptyList reports whether a command has its own error for a list flag with an empty value.
 func refusesEmptyList(cmd *cobra.Command, flag string) bool {
 	name := strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ")
 	return name == "token create" || name == "merge" || flag == "mirror"
 }
 
-// ignoredFlags returns warnings about the flags on a parsed command line that have no effect.
-func ignoredFlags(cmd *cobra.Command, args []string) (warnings []string) {
+// refuseUnusedFlags returns an error if a flag on a parsed command line has no effect.
+func refuseUnusedFlags(cmd *cobra.Command, args []string) (err error) {
 	for _, u := range flagConditions {
 		why := u.why(cmd, args)
 		for _, name := range u.Flags {
 			if why != "" && cli.IsGiven(cmd.Flags(), name) {
-				warnings = append(warnings, fmt.Sprintf("--%s has no effect %s", name, why))
+				return cli.Usagef("--%s has no effect %s", name, why)
 			}
 		}
 	}
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		if cli.IsEmptyList(f) && !refusesEmptyList(cmd, f.Name) {
-			warnings = append(warnings, fmt.Sprintf("--%s is empty, and has no effect", f.Name))
+			err = cli.Usagef("--%s is empty, and has no effect", f.Name)
 		}
 	})
-	return warnings
+	return err
 }
 
 // overriddenFlags returns a warning for each single-valued flag that was given more than once with
@@ -111,16 +106,16 @@ func overriddenFlags(cmd *cobra.Command, commandLine []string) (warnings []strin
 	return slices.Compact(warnings)
 }
 
-// warnOfIgnoredFlags makes every command warn of its flags that have no effect.
-func warnOfIgnoredFlags(root *cobra.Command, commandLine []string) {
+// checkFlagEffects makes every command refuse flags without effect, and warn of overridden ones.
+func checkFlagEffects(root *cobra.Command, commandLine []string) {
 	check := root.PersistentPreRunE
 	root.PersistentPreRunE = func(cmd *cobra.Command, args []string) error {
 		if err := check(cmd, args); err != nil {
 			return err
 		}
-		for _, warning := range slices.Concat(overriddenFlags(cmd, commandLine), ignoredFlags(cmd, args)) {
+		for _, warning := range overriddenFlags(cmd, commandLine) {
 			cli.PrintWarning(cmd, warning)
 		}
-		return nil
+		return refuseUnusedFlags(cmd, args)
 	}
 }

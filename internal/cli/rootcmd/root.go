@@ -43,9 +43,8 @@ func Run(args []string) int {
 // Execute runs a subcommand of the root command. If the subcommand fails, Execute writes the reason
 // to the root command's standard error.
 func Execute(ctx context.Context, root *cobra.Command, args []string) (status int) {
-	args = translateOldArguments(root, args)
 	root.SetArgs(args)
-	warnOfIgnoredFlags(root, args)
+	checkFlagEffects(root, args)
 	return exitStatus(root, root.ExecuteContext(ctx))
 }
 
@@ -73,8 +72,6 @@ To try it: elliptics-registry serve`,
 		SilenceUsage:      true,
 		CompletionOptions: cobra.CompletionOptions{HiddenDefaultCmd: true},
 	}
-	collect := storagecmd.GarbageCollect()
-	acceptOldFlags(collect)
 	addGroup(root, "Run",
 		servecmd.Serve(), configcmd.Init(), statuscmd.Status(), statuscmd.Probe(), statuscmd.Dismiss(),
 		statuscmd.Health(), clustercmd.Cluster(),
@@ -87,7 +84,7 @@ To try it: elliptics-registry serve`,
 		scancmd.Search(), scancmd.Scan(), scancmd.Exception(),
 	)
 	addGroup(root, "Maintain the storage",
-		imagecmd.Du(), collect, storagecmd.Repair(), storagecmd.Fsck(), storagecmd.Scrub(),
+		imagecmd.Du(), storagecmd.GarbageCollect(), storagecmd.Repair(), storagecmd.Fsck(), storagecmd.Scrub(),
 	)
 	addGroup(root, "Back up and migrate",
 		backupcmd.Bucket(), backupcmd.Restore(), backupcmd.Export(), backupcmd.Import(), backupcmd.ImportV1(),

@@ -20,11 +20,16 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
 
+// AddDeleteUntagged defines Distribution's flag, which only "garbage-collect FILE" has.
+func AddDeleteUntagged(collect *cobra.Command) {
+	collect.Flags().BoolP("delete-untagged", "m", false, "first delete the images that have no tag")
+}
+
 // AdaptGarbageCollect gives "garbage-collect FILE" and its --delete-untagged their meanings in
 // Distribution.
 func AdaptGarbageCollect(root *cobra.Command, configFile string) {
 	collect, _, _ := root.Find([]string{"garbage-collect"}) // The command exists.
-	collect.Flag("delete-untagged").Deprecated = ""
+	AddDeleteUntagged(collect)
 	run := collect.RunE
 	collect.RunE = func(cmd *cobra.Command, args []string) error {
 		settings, err := local.LoadConfig(configFile)

@@ -158,10 +158,6 @@ example by "rm --untagged" or by a retention rule.` + cli.ExitHelp,
 	}
 	flags.AddWithLookup(cmd)
 	report.AddFlags(cmd, "print nothing")
-	// Accept --offline, although it has no effect. Existing scripts pass it, because other registry
-	// products must be offline during garbage collection.
-	cmd.Flags().Bool("offline", false, "")
-	_ = cmd.Flags().MarkDeprecated("offline", "clients can push and pull meanwhile") // This fails only for an undefined flag.
 	cmd.Flags().BoolVarP(&dry, "dry-run", "d", false, "only list what would be removed")
 	cmd.Flags().BoolVar(&now, "now", false, "free the space immediately; deleted images can no longer be restored")
 	cmd.Flags().BoolVar(&includeExpired, "include-expired", false, "with --now, also destroy the images that retention rules deleted")
