@@ -89,9 +89,10 @@ func TestExceptionCommands(t *testing.T) {
 		require.Contains(t, exception(cli.StatusUsage, refused, "add", inApp), "Only the approvers")
 	}
 	exception(cli.StatusUsage, token("lead --repositories *"), "add", everywhere)
-	for _, mistake := range []string{"prod/app" + terms, "prod/app:2" + terms, "prod/app:1 --vulnerability CVE-2026-1234" + terms, inApp + " --expires 1y", "prod/app:1"} {
+	for _, mistake := range []string{"prod/app" + terms, "prod/app:1 --vulnerability CVE-2026-1234" + terms, inApp + " --expires 1y", "prod/app:1"} {
 		exception(cli.StatusUsage, lead, "add", mistake)
 	}
+	exception(cli.StatusProblems, lead, "add", "prod/app:2"+terms)
 	require.Equal(t, http.StatusForbidden, s.Pull("node", "1"))
 
 	for args, token := range map[string]string{inApp: narrow, everywhere: lead, "prod/app:1" + terms: lead, "prod/app@" + string(image.Digest) + terms: lead} {
@@ -101,9 +102,9 @@ func TestExceptionCommands(t *testing.T) {
 		require.Regexp(t, id+" +production .* lead +<unreachable>\n", exception(0, token, "list", ""))
 		exception(0, token, "withdraw", id)
 		require.Equal(t, http.StatusForbidden, s.Pull("node", "1"), args)
-		exception(cli.StatusUsage, token, "withdraw", id)
+		exception(cli.StatusProblems, token, "withdraw", id)
 	}
-	require.Contains(t, exception(cli.StatusUsage, lead, "withdraw", "CVE-2026-1234"), `Give an ID from "exception list"`)
+	require.Contains(t, exception(cli.StatusProblems, lead, "withdraw", "CVE-2026-1234"), `Give an ID from "exception list"`)
 	events := func(words string) int {
 		return len(registrytest.Decode[web.Access](t, s.Get("root", "/ui/access?q="+words)).Audit)
 	}

@@ -2,16 +2,12 @@ package main
 
 import (
 	"fmt"
-	"io"
-	"net/http"
-	"net/http/httptest"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
-	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
 )
 
 // podList returns a page of the Kubernetes API whose pod runs the given tags of prod/app.
@@ -36,22 +32,4 @@ func TestOnePageOfPodsReleasesNoImage(t *testing.T) {
 
 	bothPages := podList("next", "a", "b") + podList("", "c")
 	require.NotContains(t, s.Report(0, "k8s", bothPages), "unconfirmed")
-}
-
-func TestOlderRegistryAcceptsOnePageOfPods(t *testing.T) {
-	t.Parallel()
-	older := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		body, _ := io.ReadAll(r.Body)
-		w.Header().Set("Content-Type", "application/json")
-		if strings.Contains(string(body), "coverage") {
-			w.WriteHeader(http.StatusBadRequest)
-			fmt.Fprint(w, `{"error": "Unknown parameter \"coverage\"."}`)
-			return
-		}
-		fmt.Fprint(w, `{"environment": {"name": "production", "images": 1}}`)
-	}))
-	defer older.Close()
-	file := filetest.Temp(t, "list.json", podList("next", "a"))
-	r := clitest.MustRun(t, "running", "report", older.URL, "production", "--file", file)
-	require.Contains(t, r.Out, "production: 1 reference of this registry")
 }

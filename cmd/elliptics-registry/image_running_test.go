@@ -30,7 +30,7 @@ func TestRunningImages(t *testing.T) {
 		require.NotContains(t, s.Running(0, "k8s", "list"), "abandoned")
 		require.Contains(t, s.Running(cli.StatusUsage, "k8s", "rm", "abandoned"), "requires the admin permission")
 		require.JSONEq(t, `{"environment": "abandoned", "images": 1}`, s.Running(0, "root", "rm", "abandoned", "--json"))
-		require.Contains(t, s.Running(cli.StatusUsage, "root", "rm", "abandoned"), "There is no environment")
+		require.Contains(t, s.Running(cli.StatusProblems, "root", "rm", "abandoned"), "There is no environment")
 	})
 
 	s.Push("1")
@@ -57,7 +57,7 @@ warning: ignored local image IDs, which name no repository: 0123456789ab
 	require.Contains(t, s.Report(cli.StatusUsage, "k8s", "error: You must be logged in\n"), "line 1")
 	require.Contains(t, s.Report(cli.StatusUsage, "k8s", "alias.test/prod/app:1"), "only of alias.test")
 	require.Contains(t, s.Report(cli.StatusUsage, "ci", all), "requires the report permission")
-	require.Contains(t, s.Report(cli.StatusUsage, "other", all), "another user reports this environment")
+	require.Contains(t, s.Report(cli.StatusProblems, "other", all), "another user reports this environment")
 	s.Must(http.StatusUnauthorized, "nobody", "POST", "/ui/running/report", "application/json", []byte("{}"))
 	s.Must(http.StatusBadRequest, "ci", "POST", "/ui/running/report", "application/json", make([]byte, 8<<20+1))
 	require.Equal(t, before, s.Running(0, "k8s", "list", "--json"))

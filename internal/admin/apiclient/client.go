@@ -12,7 +12,6 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -200,25 +199,7 @@ func decodeError(status int, decoder *json.Decoder) *Error {
 		body.Code = ""
 		body.Message = notTheAPI
 	case body.Code == "":
-		body.Code = legacyCode(status, body.Message)
+		body.Code = apicode.ForStatus(status)
 	}
 	return &body.Error
-}
-
-// legacyCode derives the code for a registry that is too old to send one. Nothing else may depend
-// on the wording of a message.
-func legacyCode(status int, message string) apicode.Code {
-	switch {
-	case message == "There is no such page.":
-		return apicode.UnknownRoute
-	case strings.HasPrefix(message, "Unknown parameter"), strings.Contains(message, `unknown field "`):
-		return apicode.UnknownParameter
-	case strings.HasPrefix(message, "the login cannot be checked now"):
-		return apicode.LoginUnchecked
-	case strings.HasSuffix(message, "The request has no login."):
-		return apicode.NoLogin
-	case strings.HasPrefix(message, "This registry delays no tags."):
-		return apicode.NoDelay
-	}
-	return apicode.ForStatus(status)
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/http"
 	"net/url"
 	"strconv"
 	"time"
@@ -66,12 +65,8 @@ func (c Commands) History(ctx context.Context, image images.ImageRef) (*imageadm
 func (c Commands) Space(ctx context.Context, q imageadmin.SpaceQuery) (*imageadmin.SpaceReport, error) {
 	query := url.Values{"within": {q.Within}, "unique": {strconv.FormatBool(q.Unique)}, "exact": {strconv.FormatBool(q.Exact)}}
 	report := new(imageadmin.SpaceReport)
-	err := c.client.call(ctx, "commands/du", query, nil, report)
-	if q.Partial && Status(err) == http.StatusServiceUnavailable { // Earlier versions lack the parameter.
-		query.Set("partial", "true")
-		err = c.client.call(ctx, "commands/du", query, nil, report)
-	}
-	return report, err
+	query.Set("partial", strconv.FormatBool(q.Partial))
+	return report, c.client.call(ctx, "commands/du", query, nil, report)
 }
 
 // Remove removes images. It removes none unless the login may remove all.

@@ -21,31 +21,31 @@ func (m Mirror) Block(ctx context.Context, image images.ImageRef, reason string)
 		request["reason"] = reason
 	}
 	result := new(mirroradmin.BlockResult)
-	return result, m.client.callRetrying(ctx, "mirror/block", request, result)
+	return result, m.client.callWith(ctx, "mirror/block", request, result)
 }
 
 // Unblock lifts a block.
 func (m Mirror) Unblock(ctx context.Context, image images.ImageRef) (*mirroradmin.BlockEntry, error) {
 	result := new(mirroradmin.BlockEntry)
-	return result, m.client.callRetrying(ctx, "mirror/unblock", imageRequest(image), result)
+	return result, m.client.callWith(ctx, "mirror/unblock", imageRequest(image), result)
 }
 
 // Blocked lists the blocks.
 func (m Mirror) Blocked(ctx context.Context) (*mirroradmin.BlockList, error) {
 	result := new(mirroradmin.BlockList)
-	return result, m.client.callRetrying(ctx, "blocked", nil, result)
+	return result, m.client.callWith(ctx, "blocked", nil, result)
 }
 
 // Waiting lists the waiting images. It fails with status 404 if no upstream has a delay.
 func (m Mirror) Waiting(ctx context.Context) (*mirroradmin.WaitingList, error) {
 	result := new(mirroradmin.WaitingList)
-	return result, m.client.callRetrying(ctx, "waiting", nil, result)
+	return result, m.client.callWith(ctx, "waiting", nil, result)
 }
 
 // Release lets a delayed tag serve its waiting image at once.
 func (m Mirror) Release(ctx context.Context, image images.ImageRef) (*mirroradmin.ReleasedImage, error) {
 	result := new(mirroradmin.ReleasedImage)
-	return result, m.client.callRetrying(ctx, "mirror/release", imageRequest(image), result)
+	return result, m.client.callWith(ctx, "mirror/release", imageRequest(image), result)
 }
 
 func imageRequest(image images.ImageRef) map[string]any {

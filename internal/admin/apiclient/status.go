@@ -26,14 +26,9 @@ func LocalTransport(network, address string, certificates []tls.Certificate) *ht
 	}
 }
 
-// statusAttempts is the maximum number of attempts for a request that keeps getting the status 404.
-// Another attempt can succeed because, during a rolling upgrade, a load balancer may have chosen an
-// older machine that lacks the requested route.
-const statusAttempts = 8
-
 // Problems returns the status of the registry, including its current problems.
 func (c *Client) Problems(ctx context.Context) (s problem.Status, err error) {
-	err = c.callRetrying(ctx, "status", nil, &s)
+	err = c.callWith(ctx, "status", nil, &s)
 	return s, err
 }
 

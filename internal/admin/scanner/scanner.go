@@ -14,7 +14,6 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/apiclient"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/apicode"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/ocilayout"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
@@ -155,7 +154,7 @@ func (s *Scanner) scanAndStore(ctx context.Context, vex VEX, image search.DueIma
 		outcome.Packages = len(report.Packages)
 		outcome.Findings, _ = scan.Count(report.Findings)
 		outcome.Suppressed = report.Suppressed
-		if err = s.storeReport(ctx, image, report); isRefusedReport(err) {
+		if err = s.Registry.StoreScan(ctx, image.Repository, image.Digest, scan.Upload{Report: report}); isRefusedReport(err) {
 			failure = err
 		}
 	}
@@ -204,21 +203,6 @@ func (s *Scanner) warnAbout(vex VEX) {
 	for _, warning := range vex.warnings(s.Tool) {
 		s.Warn(warning)
 	}
-}
-
-// storeReport uploads a report. If the registry is too old for it, storeReport omits the source
-// packages and the facts about VEX documents.
-func (s *Scanner) storeReport(ctx context.Context, image search.DueImage, report *scan.Report) error {
-	err := s.Registry.StoreScan(ctx, image.Repository, image.Digest, scan.Upload{Report: report})
-	if apiclient.Code(err) != apicode.UnknownParameter {
-		return err
-	}
-	report.VEX = ""
-	report.Suppressed = 0
-	for i, p := range report.Packages {
-		report.Packages[i] = scan.Package{Name: p.Name, Version: p.Version, Type: p.Type}
-	}
-	return s.Registry.StoreScan(ctx, image.Repository, image.Digest, scan.Upload{Report: report})
 }
 
 // isRefusedReport reports whether err means that a scan report is invalid or too large for the

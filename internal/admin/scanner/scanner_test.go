@@ -117,15 +117,6 @@ func TestVEXDocumentsAreReadForEachRun(t *testing.T) {
 
 	require.ErrorContains(t, run(`{"statements": [`), "vex.json is not valid JSON")
 	require.Len(t, r.uploads, 2)
-
-	r.refuse = func(upload scan.Upload) error {
-		if upload.Report != nil && upload.Report.VEX != "" {
-			return &apiclient.Error{Status: http.StatusBadRequest, Code: apicode.UnknownParameter}
-		}
-		return nil
-	}
-	require.NoError(t, run(document()))
-	require.NotNil(t, r.uploads[2].Report, "an earlier registry gets the findings")
 }
 
 func TestOnlyFindingsThatVEXRemovesAreCounted(t *testing.T) {

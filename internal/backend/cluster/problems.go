@@ -88,9 +88,6 @@ func (c *Cluster) Check(ctx context.Context, own Report, starting bool) ([]probl
 	return append(problems, disagreements(machines, reports)...), machines
 }
 
-// IsAboutVersions reports whether a problem says that the members run different versions.
-func IsAboutVersions(p problem.Problem) bool { return p.Code == versionsProblem.Code }
-
 const upgradeAdvice = "Finish the upgrade, one machine at a time."
 
 // reportOf asks a member for its Report. If the request fails, the returned Report contains a

@@ -35,7 +35,7 @@ Only administrators create and remove teams. Every change needs a password, not 
 func sendTeamChange[Request any](
 	cmd *cobra.Command, op ops.Op[Request, ops.ChangedTeam], request *Request, fields []*string, confirm func(ops.ChangedTeam) string,
 ) *cobra.Command {
-	flags := target.NewCallFlags(target.DailyFamily)
+	var flags target.CallFlags
 	cmd.Args = cobra.ExactArgs(len(fields))
 	cmd.RunE = cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 		for i, field := range fields {
@@ -113,7 +113,7 @@ func teamRmMemberCommand() *cobra.Command {
 }
 
 func teamListCommand() *cobra.Command {
-	flags := target.NewCallFlags(target.DailyFamily)
+	var flags target.CallFlags
 	cmd := &cobra.Command{
 		Use:         "list URL",
 		Short:       "List your teams with their members; administrators see all teams",

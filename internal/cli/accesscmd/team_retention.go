@@ -37,7 +37,7 @@ the previous rules at once, and the new ones start a day later.` + cli.ExitHelp,
 }
 
 func retentionShowCommand() *cobra.Command {
-	flags := target.NewCallFlags(target.DailyFamily)
+	var flags target.CallFlags
 	cmd := &cobra.Command{
 		Use:         "show URL TEAM",
 		Short:       "Show a team's own retention rules",
@@ -102,7 +102,7 @@ func retentionRmCommand() *cobra.Command {
 func sendRetentionChange(
 	cmd *cobra.Command, change func(ctx context.Context, client *apiclient.Client, args []string, save bool) (RetentionChange, error),
 ) *cobra.Command {
-	flags := target.NewCallFlags(target.DailyFamily)
+	var flags target.CallFlags
 	yes := cmd.Flags().Bool("yes", false, "save the previewed rules")
 	cmd.RunE = cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 		return target.CallAndPrint(cmd, &flags, func(client *apiclient.Client) (RetentionChange, error) {

@@ -178,7 +178,7 @@ func printNewToken(cmd *cobra.Command, t ops.NewToken, asJSON bool) error {
 }
 
 func tokenListCommand() *cobra.Command {
-	registry := target.Registry{Family: target.TokenFamily}
+	registry := target.Registry{FreeArguments: true, MayGetSecret: true}
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:     "list [URL]",
@@ -279,7 +279,7 @@ func (l *TokenList) rows() [][]string {
 }
 
 func tokenRevokeCommand() *cobra.Command {
-	registry := target.Registry{Family: target.TokenFamily}
+	registry := target.Registry{FreeArguments: true, MayGetSecret: true}
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:     "revoke [URL] ID|SECRET",

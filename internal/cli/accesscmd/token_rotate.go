@@ -11,7 +11,7 @@ import (
 )
 
 func tokenRotateCommand() *cobra.Command {
-	var registry target.Registry
+	registry := target.Registry{MayGetSecret: true}
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "rotate [URL] ID",

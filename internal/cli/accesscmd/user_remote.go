@@ -21,7 +21,7 @@ const accountLoginHelp = `
 The registry needs auth.accounts, and the login must be an administrator's password.` + cli.ExitHelp
 
 func userInviteCommand() *cobra.Command {
-	flags := target.NewCallFlags(target.DailyFamily)
+	var flags target.CallFlags
 	var request ops.InviteRequest
 	cmd := &cobra.Command{
 		Use:   "invite URL NAME",

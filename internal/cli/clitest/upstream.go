@@ -31,7 +31,7 @@ func (s *RunningSite) Mirror(user, command string, args ...string) Result {
 // OlderRegistry returns the URL of a registry that lacks every page.
 func OlderRegistry(t *testing.T) string {
 	older := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		http.Error(w, `{"error": "There is no such page."}`, http.StatusNotFound)
+		http.Error(w, `{"error": "There is no such page.", "code": "unknown_route"}`, http.StatusNotFound)
 	}))
 	t.Cleanup(older.Close)
 	return older.URL

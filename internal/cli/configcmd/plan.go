@@ -79,7 +79,7 @@ func (f *checkConfigFlags) requestPlan(ctx context.Context, proposal *config.Pro
 		return nil, cli.UsageError{Err: err}
 	}
 	result := new(plan.Plan)
-	registry := target.Registry{Family: target.StatusFamily, URL: f.plan, API: f.api}
+	registry := target.Registry{FreeArguments: true, GivesVerdict: true, URL: f.plan, API: f.api}
 	err = registry.Call(ctx, func(c *target.Connection) error {
 		return c.Plan(ctx, proposal.Text, files, plan.Timeout+time.Minute, result)
 	})

@@ -34,7 +34,7 @@ func Running() *cobra.Command {
 }
 
 func runningReportCommand() *cobra.Command {
-	flags := target.NewCallFlags(target.RunningFamily)
+	flags := target.CallFlags{Registry: target.Registry{FreeArguments: true}}
 	var file string
 	var hosts []string
 	cmd := &cobra.Command{
@@ -45,9 +45,7 @@ Retention and the mirror keep these images until seven days after they have left
 
 The standard input is Kubernetes objects in JSON, or one image reference on each line.
 Only the references are sent to the registry. The login needs the report permission.
-
-Exit status: 0 the list was stored, even if images are missing, 2 wrong usage, or the
-input or the login was refused, 3 the registry was unreachable or failed.`,
+Missing images do not affect the exit status.` + cli.ExitHelp,
 		Example: `  kubectl get pods,deployments,replicasets,statefulsets,daemonsets,jobs,cronjobs -A -o json > list.json &&
     elliptics-registry running report https://registry.example.com production --file list.json`,
 		Args: cobra.ExactArgs(1),
@@ -132,14 +130,11 @@ func printReceipt(w io.Writer, registry *target.Registry, r *running.Receipt) er
 			fmt.Fprintf(w, "missing: %s is not in this registry\n", m.Image)
 		}
 	}
-	if r.Warning != "" {
-		fmt.Fprintln(w, "warning:", r.Warning)
-	}
 	return nil
 }
 
 func runningListCommand() *cobra.Command {
-	flags := target.NewCallFlags(target.RunningFamily)
+	flags := target.CallFlags{Registry: target.Registry{FreeArguments: true}}
 	cmd := &cobra.Command{
 		Use:     "list URL",
 		Aliases: []string{"ls"},
@@ -201,7 +196,7 @@ can use its name again. The login needs the admin permission.` + cli.ExitHelp,
 // The function release sends the API request. message is the format string for the command's
 // output. Its arguments are the environment's name and a count such as "3 references".
 func withRelease(cmd *cobra.Command, release func(*apiclient.Client, context.Context, string) (*running.Release, error), message string) *cobra.Command {
-	flags := target.NewCallFlags(target.RunningFamily)
+	flags := target.CallFlags{Registry: target.Registry{FreeArguments: true}}
 	cmd.Args = cobra.ExactArgs(1)
 	cmd.RunE = cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 		return target.CallAndPrint(cmd, &flags, func(client *apiclient.Client) (*running.Release, error) {

@@ -43,7 +43,8 @@ type mirrorTarget struct {
 const mirrorListHelp = "\n\nWith a URL, the command works from any machine, and lists what the login may see."
 
 func (t *mirrorTarget) addFlags(cmd *cobra.Command, jsonUsage string) {
-	t.Family = target.MirrorFamily
+	t.FreeArguments = true
+	t.ForbiddenRemedy = "use an administrator's login and a registry that accepts changes, or run the command on the server with --config"
 	t.Attach(cmd)
 	cmd.Flags().BoolVar(&t.json, "json", false, jsonUsage)
 }
@@ -145,8 +146,6 @@ func (t *mirrorTarget) localOperator(settings *config.Settings, store *images.St
 // explainLocal gives an error of a mirroradmin.Operator its exit status.
 func explainLocal(err error) error {
 	switch {
-	case errors.Is(err, images.ErrTooManyBlocks):
-		return err // Scripts rely on status 3, which says that the command did not finish.
 	case errors.As(err, new(mirroradmin.InvalidError)):
 		return cli.UsageError{Err: err}
 	case errors.As(err, new(mirroradmin.ConflictError)):

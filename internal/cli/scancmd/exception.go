@@ -27,10 +27,9 @@ func Exception() *cobra.Command {
 	return cmd
 }
 
-const exceptionExitHelp = `
-
-Exit status: 0 success, 2 wrong usage, or the request or the login was refused, 3 the
-registry was unreachable or failed.`
+func exceptionFlags() target.CallFlags {
+	return target.CallFlags{Registry: target.Registry{FreeArguments: true, TakesPastedName: true}}
+}
 
 type exceptionAddFlags struct {
 	target.CallFlags
@@ -38,7 +37,7 @@ type exceptionAddFlags struct {
 }
 
 func exceptionAddCommand() *cobra.Command {
-	f := exceptionAddFlags{CallFlags: target.NewCallFlags(target.ExceptionFamily)}
+	f := exceptionAddFlags{CallFlags: exceptionFlags()}
 	cmd := &cobra.Command{
 		Use:   "add URL {IMAGE | REPOSITORY --vulnerability ID} --rule NAME --expires DURATION --reason TEXT",
 		Short: "Approve an exception to a pull rule",
@@ -47,7 +46,7 @@ The rule must list the login under approvers.
 
 With --vulnerability, the rule tolerates that vulnerability in all images of REPOSITORY,
 which can be '**' for all repositories of the rule. Otherwise, the rule tolerates any fault
-of one image, even a missing signature. A tag stands for the image that it points to now.` + exceptionExitHelp,
+of one image, even a missing signature. A tag stands for the image that it points to now.` + cli.ExitHelp,
 		Example: `  elliptics-registry exception add https://registry.example.com prod/shop --vulnerability CVE-2026-1234 \
     --rule production --expires 7d --reason "the parser is not reachable"`,
 		Args: cobra.ExactArgs(1),
@@ -126,13 +125,13 @@ func printException(format string) func(io.Writer, *exceptions.Exception) error 
 }
 
 func exceptionListCommand() *cobra.Command {
-	flags := target.NewCallFlags(target.ExceptionFamily)
+	flags := exceptionFlags()
 	cmd := &cobra.Command{
 		Use:     "list URL",
 		Aliases: []string{"ls"},
 		Short:   "List the approved exceptions",
 		Long: `List the approved exceptions that the login may withdraw, and those for repositories that
-it may pull. Exceptions in the configuration file are not listed.` + exceptionExitHelp,
+it may pull. Exceptions in the configuration file are not listed.` + cli.ExitHelp,
 		Args:        cobra.NoArgs,
 		Annotations: cli.ReadOnly(),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
@@ -158,13 +157,13 @@ func printExceptions(w io.Writer, list *exceptions.ExceptionList) error {
 }
 
 func exceptionWithdrawCommand() *cobra.Command {
-	flags := target.NewCallFlags(target.ExceptionFamily)
+	flags := exceptionFlags()
 	cmd := &cobra.Command{
 		Use:     "withdraw URL ID",
 		Aliases: []string{"rm"},
 		Short:   "End an approved exception",
 		Long: `End an approved exception permanently. "exception list" shows the IDs. The login must be
-an approver of the rule, or have the admin permission.` + exceptionExitHelp,
+an approver of the rule, or have the admin permission.` + cli.ExitHelp,
 		Args: cobra.ExactArgs(1),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			return target.CallAndPrint(cmd, &flags, func(client *apiclient.Client) (*exceptions.Exception, error) {

@@ -30,7 +30,7 @@ type scanFlags struct {
 
 // Scan returns the command "scan".
 func Scan() *cobra.Command {
-	f := scanFlags{target: target.Registry{Family: target.ScanFamily, NeedsURL: true, API: target.APIFlags{PodmanIsOptional: true}}}
+	f := scanFlags{target: target.Registry{FreeArguments: true, NeedsURL: true, API: target.APIFlags{PodmanIsOptional: true}}}
 	cmd := &cobra.Command{
 		Use:   "scan URL --with SCANNER",
 		Short: "Scan a running registry's images with Trivy or Grype",

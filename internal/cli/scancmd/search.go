@@ -18,7 +18,7 @@ import (
 
 // Search returns the command "search".
 func Search() *cobra.Command {
-	registry := target.Registry{Family: target.SearchFamily, NeedsURL: true, API: target.APIFlags{PodmanIsOptional: true}}
+	registry := target.Registry{FreeArguments: true, NeedsURL: true, API: target.APIFlags{PodmanIsOptional: true}}
 	var table cli.DigestTable
 	var json bool
 	cmd := &cobra.Command{
@@ -31,8 +31,7 @@ Maven coordinates. * stands for any text. Packages come from scans and from atta
 The results include only the repositories that the login may pull. They end with how the
 text was read, and with the number of images that were searched.
 
-Exit status: 0 the search finished, with or without results, 2 wrong usage, or a text that
-cannot be evaluated, 3 the search failed, or the registry has not finished indexing.`,
+A search without results succeeds. It does not finish while the registry is still indexing.` + cli.ExitHelp,
 		Example: `  elliptics-registry search https://registry.example.com CVE-2021-44228 CVE-2021-45046
   elliptics-registry search https://registry.example.com 'log4j-core >=2.0 <2.15'`,
 		Args:        cobra.MinimumNArgs(1),
@@ -127,11 +126,7 @@ func printResults(out io.Writer, results *search.Results, table *cli.DigestTable
 	if len(results.Repositories) < results.RepositoryCount {
 		fmt.Fprintf(out, "Only %d of the %d matching repositories are listed.\n", len(results.Repositories), results.RepositoryCount)
 	}
-	if results.Interpretation == "" {
-		fmt.Fprintln(out, "The registry runs an older version, which takes lists, ranges, and wildcards literally.")
-	} else {
-		fmt.Fprintf(out, "Searched for %s.\n", cli.Printable(results.Interpretation))
-	}
+	fmt.Fprintf(out, "Searched for %s.\n", cli.Printable(results.Interpretation))
 	_, err := fmt.Fprintln(out, results.Coverage)
 	return err
 }

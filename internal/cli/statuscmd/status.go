@@ -41,7 +41,7 @@ Exit status: 0 no problems, 1 problems, 2 wrong usage or login, 3 the registry d
 
 // Status returns the command "status".
 func Status() *cobra.Command {
-	registry := target.Registry{Family: target.StatusFamily}
+	registry := target.Registry{FreeArguments: true, GivesVerdict: true, AsksLocalServer: true}
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:         "status [URL]",
@@ -58,9 +58,6 @@ func Status() *cobra.Command {
 			}
 			if err != nil {
 				return err
-			}
-			if status.Notices == nil { // Older registries have no notices.
-				status.Notices = []problem.Problem{}
 			}
 			if asJSON {
 				err = (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), status)

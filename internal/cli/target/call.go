@@ -15,13 +15,9 @@ type CallFlags struct {
 	JSON bool
 }
 
-// NewCallFlags returns the flags of a command that works only by URL.
-func NewCallFlags(family commandFamily) CallFlags {
-	return CallFlags{Registry: Registry{Family: family, NeedsURL: true}}
-}
-
-// Add is like Attach, and also defines --json.
+// Add is like Attach, but requires the URL, and also defines --json.
 func (f *CallFlags) Add(cmd *cobra.Command) {
+	f.NeedsURL = true
 	f.Attach(cmd)
 	cmd.Flags().BoolVar(&f.JSON, "json", false, "print JSON instead of text")
 }

@@ -14,52 +14,19 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
-// commandFamily selects a row of exitStatuses.
-type commandFamily int
-
-const (
-	DailyFamily commandFamily = iota // the commands for images, "dismiss", and "token create"
-	MirrorFamily
-	RunningFamily
-	ExceptionFamily
-	SearchFamily
-	StatusFamily // also "check-config --plan"
-	TokenFamily
-	ScanFamily
-)
-
-// exitStatuses gives the exit status for each kind of refusal. The rows differ only because scripts
-// rely on them, so a new command belongs to DailyFamily.
-var exitStatuses = [...]struct{ invalid, misunderstood, forbidden, notFound, wrongURL, conflict int }{
-	DailyFamily:     {2, 3, 2, 1, 3, 1},
-	MirrorFamily:    {2, 2, 2, 3, 3, 1},
-	RunningFamily:   {2, 2, 2, 2, 3, 2},
-	ExceptionFamily: {2, 2, 2, 2, 2, 2},
-	SearchFamily:    {2, 2, 3, 3, 3, 3},
-	StatusFamily:    {3, 3, 2, 3, 3, 3},
-	TokenFamily:     {3, 3, 3, 3, 3, 3},
-	ScanFamily:      {3, 3, 3, 3, 3, 3},
-}
-
-func (f commandFamily) exitStatus(e *apiclient.Error) int {
-	row := exitStatuses[f]
+// exitStatus returns the exit status for a refusal by the registry.
+func (t *Registry) exitStatus(e *apiclient.Error) int {
 	switch {
 	case e.Code == apicode.UnknownRoute, e.Code == apicode.LoginUnchecked:
 		return cli.StatusIncomplete
-	case e.Status == http.StatusUnauthorized, e.Code == apicode.NoDelay:
+	case e.Status == http.StatusUnauthorized, e.Status == http.StatusForbidden, e.Code == apicode.NoDelay:
 		return cli.StatusUsage
+	case t.GivesVerdict:
+		return cli.StatusIncomplete
 	case e.Status == http.StatusBadRequest && e.Code == apicode.Invalid:
-		return row.invalid
-	case e.Status == http.StatusBadRequest: // from an older registry, or from another server
-		return row.misunderstood
-	case e.Status == http.StatusForbidden:
-		return row.forbidden
-	case e.Code == apicode.NotFound:
-		return row.notFound
-	case e.Status == http.StatusNotFound:
-		return row.wrongURL
-	case e.Status == http.StatusConflict:
-		return row.conflict
+		return cli.StatusUsage
+	case e.Code == apicode.NotFound, e.Status == http.StatusConflict:
+		return cli.StatusProblems
 	}
 	return cli.StatusIncomplete
 }
@@ -73,7 +40,7 @@ func (t *Registry) Explain(err error) error {
 	if remedy := t.remedy(response); remedy != "" {
 		err = fmt.Errorf("%s; %s", strings.TrimSuffix(err.Error(), "."), remedy)
 	}
-	return cli.WithStatus(t.Family.exitStatus(response), err)
+	return cli.WithStatus(t.exitStatus(response), err)
 }
 
 func (t *Registry) remedy(e *apiclient.Error) string {
@@ -85,9 +52,9 @@ func (t *Registry) remedy(e *apiclient.Error) string {
 		return "the registry is too old for this command, so upgrade all of its machines"
 	case e.Status == http.StatusUnauthorized && e.Code != apicode.LoginUnchecked:
 		return `give a valid token with --token-file, or use "docker login"`
-	case e.Status == http.StatusForbidden && t.Family == MirrorFamily:
-		return "use an administrator's login and a registry that accepts changes, or run the command on the server with --config"
-	case e.Status == http.StatusNotFound && e.Code == "" && t.Family == DailyFamily:
+	case e.Status == http.StatusForbidden:
+		return t.ForbiddenRemedy
+	case e.Status == http.StatusNotFound && e.Code == "" && !t.FreeArguments:
 		return "a repository is a separate argument after the URL"
 	}
 	return ""

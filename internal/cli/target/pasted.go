@@ -58,7 +58,7 @@ func (t *Registry) withName(name string, args []string) ([]string, bool) {
 		return args, t.fits(args)
 	}
 	args = slices.Concat([]string{name}, args)
-	takesImages := t.Family == DailyFamily || t.Family == ExceptionFamily
+	takesImages := !t.FreeArguments || t.TakesPastedName
 	return args, takesImages && t.fits(args)
 }
 
@@ -77,7 +77,7 @@ func (t *Registry) hasLocalRegistry() bool {
 // because its data directory is missing. A server with an unmounted disk looks the same, so neither
 // a change nor "status" may turn to another registry.
 func (t *Registry) ignoresConfigFile() bool {
-	if !cli.OnlyReads(t.Cmd) || t.Family == StatusFamily || local.FindConfig() != local.ConfigFile {
+	if !cli.OnlyReads(t.Cmd) || t.AsksLocalServer || local.FindConfig() != local.ConfigFile {
 		return false
 	}
 	if t.Cmd.Flags().Lookup("file") != nil { // "user list" needs only the password file.
@@ -146,8 +146,7 @@ func (t *Registry) lacksAPI(address string) bool {
 func (t *Registry) suggestCorrection(err error, args []string) error {
 	isUnknown := imageadmin.KindOf(err) == imageadmin.Unknown || apiclient.Code(err) == apicode.NotFound
 	isMistake := isUnknown || cli.ExitStatus(err) == cli.StatusUsage
-	mayHaveSecret := t.Family == TokenFamily || t.Cmd.Name() == "rotate"
-	if !isMistake || mayHaveSecret {
+	if !isMistake || t.MayGetSecret {
 		return err
 	}
 	address, name, rest := t.intendedRegistry(args, isUnknown)

@@ -69,7 +69,7 @@ func (t *Registry) completeError(err error) error {
 func (t *Registry) suggestDeleted(err error) error {
 	mentions := func(cause error) bool { return strings.Contains(err.Error(), cause.Error()) }
 	causes := []error{images.ErrNameUnknown, images.ErrTagUnknown, images.ErrNotDeleted}
-	if err == nil || t.Family != DailyFamily || !slices.ContainsFunc(causes, mentions) {
+	if err == nil || t.FreeArguments || !slices.ContainsFunc(causes, mentions) {
 		return err
 	}
 	return fmt.Errorf("%w; to list deleted images: %s", err, t.Suggest("ls --deleted"))

@@ -38,12 +38,26 @@ type ImageOperator interface {
 // Registry is the registry of a command: the one at a leading URL, or else the local one, or
 // else the one in URLVariable.
 type Registry struct {
-	Family    commandFamily
 	NeedsURL  bool // the command cannot open the local storage
 	TakesUser bool // the first argument is a user, whose name can look like a host
 	// ExplicitURL is for a command that also works without a registry. Neither URLVariable nor a
 	// pasted name may redirect it.
 	ExplicitURL bool
+	// FreeArguments is for a command whose arguments need not name stored images. They may be URLs,
+	// and errors get no advice about images.
+	FreeArguments bool
+	// TakesPastedName lets the URL end in the first argument, despite FreeArguments.
+	TakesPastedName bool
+	// MayGetSecret keeps the arguments out of suggestions, because one may be a pasted token.
+	MayGetSecret bool
+	// GivesVerdict reserves exit status 1 for the command's findings. A refused request then has
+	// status 3, unless the login is at fault.
+	GivesVerdict bool
+	// AsksLocalServer is for a command that, without a URL, calls the registry that runs on this
+	// machine. It may need a login for that, and never ignores an installed configuration.
+	AsksLocalServer bool
+	// ForbiddenRemedy is added to a refusal with HTTP status 403.
+	ForbiddenRemedy string
 
 	Cmd       *cobra.Command
 	checkArgs cobra.PositionalArgs
@@ -85,8 +99,8 @@ func (t *Registry) Attach(cmd *cobra.Command) {
 			err = run(cmd, args)
 		}
 		if hasOnlyURL && len(args) > 0 && cli.ExitStatus(err) == cli.StatusProblems {
-			// The path is neither a prefix nor a repository, and scripts rely on this status.
-			return cli.WithStatus(exitStatuses[t.Family].wrongURL, err)
+			// The path is neither a prefix nor a repository, so the URL is wrong.
+			return cli.WithStatus(cli.StatusIncomplete, err)
 		}
 		return t.suggestCorrection(t.suggestDeleted(t.completeError(t.explainIgnoredURL(err))), args)
 	}
@@ -101,7 +115,7 @@ func (t *Registry) check(args []string) error {
 		return errNoURL
 	case lacksURL || !t.fits(args):
 		return cli.WrongArguments(t.Cmd)
-	case t.Family == DailyFamily && slices.ContainsFunc(args, cli.IsURL):
+	case !t.FreeArguments && slices.ContainsFunc(args, cli.IsURL):
 		return cli.Usagef("the registry's URL must be the first argument")
 	case t.URL != "" && t.hasLocalFlag():
 		return cli.Usagef("a URL cannot be combined with --config or --data")
@@ -119,7 +133,7 @@ func (t *Registry) hasLocalFlag() bool {
 
 func (t *Registry) hasRemoteFlag() bool {
 	given := t.Cmd.Flags().Changed
-	needsToken := given("token-file") && t.Family != StatusFamily // A local status may need a login.
+	needsToken := given("token-file") && !t.AsksLocalServer
 	return needsToken || given("ca")
 }
 

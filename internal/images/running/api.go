@@ -14,10 +14,6 @@ type Receipt struct {
 	// permission for their repositories.
 	Denied  []string  `json:"denied"`
 	Missing []Missing `json:"missing"`
-	// Warning explains why the reported images may be deleted despite the report, for example
-	// because a machine still runs an earlier version of the registry. It is "" if there is no such
-	// risk.
-	Warning string `json:"warning,omitempty"`
 }
 
 // EnvironmentList lists environments.

@@ -158,12 +158,6 @@ func runningOptions(h *registry.Registry) web.RunningOptions {
 	if h.Mirrors != nil || h.Proxy != nil {
 		opt.Mirrored = h.MirroredRepository
 	}
-	if h.Storage.Cluster != nil {
-		opt.MixedVersions = func(ctx context.Context) bool {
-			problems, _ := h.Storage.Cluster.Check(ctx, cluster.Report{Version: h.Settings.Version}, false)
-			return slices.ContainsFunc(problems, cluster.IsAboutVersions)
-		}
-	}
 	return opt
 }
 

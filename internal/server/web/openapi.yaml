@@ -2959,7 +2959,6 @@ components:
         other_hosts: {type: array, items: {type: string}}
         denied: {type: array, items: {type: string}, description: The references for which the reporter lacks the permission.}
         missing: {type: array, items: {$ref: "#/components/schemas/MissingImage"}}
-        warning: {type: string, description: Why the images may not be protected.}
     MissingImage:
       description: A running image that this registry lacks.
       type: object

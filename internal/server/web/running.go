@@ -32,10 +32,6 @@ type RunningOptions struct {
 	// that repository. If host is "", path is the name under which clients pull from this registry.
 	// Mirrored is nil if the registry has no pull-through cache.
 	Mirrored func(ctx context.Context, host, path string) string
-	// MixedVersions reports whether the members of a cluster run different versions of the program.
-	// If they do, the response to a report of running images includes a warning. The function may
-	// be nil.
-	MixedVersions func(ctx context.Context) bool
 }
 
 const (
@@ -218,9 +214,6 @@ func (h *Handler) report(r *route.Request) (any, error) {
 		return nil, err
 	}
 	receipt.Missing = append(receipt.Missing, missing...)
-	if opt.MixedVersions != nil && opt.MixedVersions(r.Context()) {
-		receipt.Warning = "the machines of the registry run different versions, and an earlier version may delete running images; finish the upgrade"
-	}
 	return receipt, nil
 }
 

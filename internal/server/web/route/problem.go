@@ -37,7 +37,7 @@ func BadRequest(format string, args ...any) *Problem {
 // NotFound returns a Problem with the status 404.
 func NotFound(message string) *Problem { return NewProblem(http.StatusNotFound, message) }
 
-// ErrUnknownRoute keeps its wording, because earlier versions of the commands match it.
+// ErrUnknownRoute refuses a path that has no route.
 var ErrUnknownRoute = NotFound("There is no such page.").WithCode(apicode.UnknownRoute)
 
 // ErrNoLogin refuses an anonymous request.
