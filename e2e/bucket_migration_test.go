@@ -5,7 +5,6 @@ package e2e
 import (
 	"fmt"
 	"net/http"
-	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -50,29 +49,4 @@ storage:
 		catalog := p.api(t).Do(http.MethodGet, "/v2/_catalog", nil).Text()
 		require.JSONEq(t, `{"repositories": ["shop", "shop/app", "shop/app/debug"]}`, catalog)
 	})
-}
-
-// The last version without buckets serves a data directory that had one. After another upgrade, the
-// backup catches up with the pushes that it has missed.
-func TestBucketAndDowngrade(t *testing.T) {
-	t.Parallel()
-	data, s := t.TempDir(), startGarage(t)
-	env, args := s.env(s.writer), []string{"serve", "--data", data, "--listen", "127.0.0.1:0"}
-	before, during := newTaggedImage("shop/app", "1.0", multipartSize), newTaggedImage("shop/app", "2.0", 1000)
-	p := startWith(t, env, registryLine, append(args, "--bucket", bucketURL)...)
-	require.NoError(t, before.push(p.addr))
-	must(t, nil, "elliptics-registry", "bucket", "sync", "--data", data)
-	p.stop()
-
-	p = startProgram(t, lastWithoutBuckets, nil, registryLine, args...)
-	requireImages(t, p, before)
-	require.NoError(t, during.push(p.addr))
-	must(t, nil, lastWithoutBuckets, "garbage-collect", "--data", data)
-	must(t, nil, lastWithoutBuckets, "fsck", "--data", data)
-	p.stop()
-
-	require.NotContains(t, must(t, env, "elliptics-registry", "bucket", "sync", "--data", data), "branch")
-	restored := filepath.Join(t.TempDir(), "data")
-	must(t, env, "elliptics-registry", "restore", bucketURL, "--data", restored, "--drill")
-	requireImages(t, serve(t, "--data", restored), before, during)
 }

@@ -294,23 +294,39 @@ func TestRunbookRestore(t *testing.T) {
 	r.requireHealthy(threeHosts...)
 }
 
-// A cluster that runs the first version to support clusters is upgraded and then downgraded, while
-// a client pushes.
+// A cluster of the previous release is upgraded one member at a time, while a client pushes. One
+// member then returns to the previous release, and is upgraded again.
 func TestRunbookUpgrade(t *testing.T) {
+	const current = "elliptics-registry"
 	r := newRunbook(t)
-	install := func(version string) {
-		for _, host := range threeHosts {
+	install := func(version string, hosts ...string) {
+		for _, host := range hosts {
 			r.host(host).program = version
 		}
 	}
-	install(firstWithClusters)
+	install(previous, threeHosts...)
 	r.form()
-	for _, version := range []string{"elliptics-registry", firstWithClusters, "elliptics-registry"} {
-		install(version)
-		r.underLoad(threeHosts, func() {
-			r.follow("Upgrade")
-			r.run("reg3", "elliptics-registry cluster status --wait-to-stop reg1")
-		})
-	}
+	install(current, threeHosts...)
+	r.underLoad(threeHosts, func() {
+		r.follow("Upgrade")
+		r.run("reg3", "elliptics-registry cluster status --wait-to-stop reg1")
+	})
 	r.requireHealthy(threeHosts...)
+
+	for _, version := range []string{previous, current} {
+		install(version, "reg2")
+		r.underLoad(threeHosts, func() {
+			r.run("reg2", "elliptics-registry cluster status --wait-to-stop reg2")
+			r.run("reg2", "systemctl restart elliptics-registry")
+			r.run("reg2", "elliptics-registry cluster status --wait-to-stop reg1")
+		})
+		// Without reg1, every write needs both versions if they differ.
+		r.stop("reg1")
+		for _, host := range []string{"reg2", "reg3"} {
+			tag := fmt.Sprint("pair", len(r.images))
+			require.Eventually(t, func() bool { return r.push(host, tag) == nil }, startTimeout, 100*time.Millisecond)
+		}
+		r.run("reg1", "systemctl restart elliptics-registry")
+		r.requireHealthy(threeHosts...)
+	}
 }

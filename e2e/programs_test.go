@@ -17,21 +17,11 @@ import (
 // internal/store/timescale.
 const hasty = "elliptics-registry-hasty"
 
-// firstWithClusters is the name of a build of the oldest version that a cluster can be upgraded
-// from.
-const firstWithClusters = "elliptics-registry-fa26b40"
-
-// lastWithoutBuckets is the name of a build of the last version that cannot back up to a bucket.
-const lastWithoutBuckets = "elliptics-registry-b4c51f1"
-
-// lastWithoutRecovery is the name of a build of the last version that cannot recover by itself.
-const lastWithoutRecovery = "elliptics-registry-d4bd919"
+// previous is the name of a build of previousRelease.
+const previous = "elliptics-registry-" + previousRelease
 
 // lastThatStrands is the name of a build of the last version whose rebalancing can hide writes.
 const lastThatStrands = "elliptics-registry-3e13090"
-
-// lastWithoutFindings is the name of a build of the last version that forgets damaged lists.
-const lastWithoutFindings = "elliptics-registry-a5db688"
 
 // take makes an existing program available in bin.
 func take(path string) error {
@@ -55,11 +45,8 @@ var tools = map[string]func() error{
 		}
 		return build(clocked, "..", "./cmd/elliptics-registry", "-overlay", strings.TrimSpace(overlay))
 	}),
-	lastWithoutBuckets:  oldVersion(lastWithoutBuckets, "b4c51f114f64a37529fe0b28788c25550a9b8571"),
-	lastWithoutRecovery: oldVersion(lastWithoutRecovery, "d4bd9191918deb829088f499fe7d9399f38770e5"),
-	lastThatStrands:     oldVersion(lastThatStrands, "3e130906316899e564c4cf1209538f995597be2c"),
-	lastWithoutFindings: oldVersion(lastWithoutFindings, "a5db688dc79cfec87f5dc9d64c3f8285895b0f85"),
-	firstWithClusters:   oldVersion(firstWithClusters, "fa26b40e8fdeb3ea38c11e838cc9c24487224556"),
+	previous:        oldVersion(previous, previousRelease),
+	lastThatStrands: oldVersion(lastThatStrands, "3e130906316899e564c4cf1209538f995597be2c"),
 
 	"crane":        tool("crane", "../tools", "github.com/google/go-containerregistry/cmd/crane"),
 	"oras":         tool("oras", "../tools", "oras.land/oras/cmd/oras"),

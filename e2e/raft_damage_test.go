@@ -13,8 +13,6 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-
-	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
 
 // flip finds the given data in a machine's segment files, and changes one byte in the middle of
@@ -60,49 +58,6 @@ func TestDamageOnMachines(t *testing.T) {
 		three.flip(t, data)
 		w.requireEverywhere(digest, size)
 	}
-}
-
-// The previous version serves beside the findings of this one, and drops none of them.
-func TestFindingsSurviveRollingUpgrade(t *testing.T) {
-	t.Parallel()
-	const size, current = 300_000, "elliptics-registry"
-	w := startFormed(t, lastWithoutFindings, 1)
-	upgraded, old := w.registries[0], w.registries[1]
-	install := func(program string) {
-		upgraded.stop()
-		w.program = program
-		w.start(upgraded)
-		w.awaitComplete()
-	}
-	requireProblem := func(registry int, text string) {
-		out, _ := w.tool(registry, "status")
-		require.Contains(t, out, text)
-	}
-	data, err := io.ReadAll(content(1, size))
-	require.NoError(t, err)
-	digest := mustPushBlob(t, old.process, "app", content(1, size))
-	w.requireEverywhere(digest, size)
-	install(current)
-
-	for _, m := range w.registries {
-		m.flip(t, data)
-	}
-	_, _, err = pullBlob(upgraded.process, "app", digest)
-	require.Error(t, err)
-	storage, closeStorage := servertest.OpenStorage(t, servertest.Default(t, upgraded.data).Storage)
-	servertest.DamageList(t, storage.Store(), "tags:unused")
-	_, _ = storage.Store().List(t.Context(), "tags:unused")
-	closeStorage()
-	requireProblem(0, "storage-content-lost")
-	requireProblem(1, "storage-content-lost")
-
-	install(lastWithoutFindings)
-	mustPushBlob(t, old.process, "app", content(1, size))
-	w.requireEverywhere(digest, size)
-	install(current)
-	out, _ := w.tool(0, "status")
-	require.Contains(t, out, "tags:unused")
-	require.NotContains(t, out, "storage-content-lost")
 }
 
 // A machine that cannot tell which record it has lost refuses to start, because clients and garbage

@@ -375,30 +375,3 @@ func TestClusterRecoversFromLosingAllDisks(t *testing.T) {
 	require.NotContains(t, replaced.output(), loadLine)
 	b.requireClean()
 }
-
-// A cluster keeps its backup while one machine after another is upgraded, and then recovers from a
-// bucket that both versions have written.
-func TestMachinesAreUpgradedToRecovery(t *testing.T) {
-	t.Parallel()
-	w := newFormed(t, lastWithoutRecovery, 0)
-	b := newRecoveryBed(w, startGarage(t), w.registries[:]...)
-	b.startAll()
-	b.keep(b.pushDuring(func() {}))
-	b.program = "elliptics-registry"
-	stopWatching := b.watch()
-	for _, m := range b.machines {
-		b.keep(b.pushDuring(func() {
-			m.stop()
-			addRestoreFlag(m)
-			b.start(m)
-			b.awaitComplete()
-		}))
-		b.run("bucket", "sync")
-		b.requireNewest()
-	}
-	b.wipe()
-	b.skipRollCall()
-	b.startAll()
-	stopWatching()
-	b.requireClean()
-}

@@ -120,24 +120,6 @@ func TestCacheOfEarlierVersionsIsUsed(t *testing.T) {
 	require.Zero(t, requests.Load())
 }
 
-// Both managers choose the same certificates from a cache that this version has written.
-func TestEarlierVersionsUseTheCache(t *testing.T) {
-	url, requests := refusingAuthority(t, http.StatusForbidden, "unauthorized", "no")
-	dir := t.TempDir()
-	modern, legacy, answer := issue(t, false, 60), issue(t, true, 60), issue(t, false, 1)
-	put(t, dir, name, modern)
-	put(t, dir, name+"+rsa", legacy)
-	put(t, dir, name+challengeSuffix, answer) // by another machine
-	m, _ := start(t, Options{Hosts: []string{name}, Cache: dir, DirectoryURL: url})
-	earlier := &autocert.Manager{Cache: autocert.DirCache(dir), Client: &acme.Client{DirectoryURL: url}}
-	for _, get := range []func(*tls.ClientHelloInfo) (*tls.Certificate, error){m.GetCertificate, earlier.GetCertificate} {
-		require.Equal(t, modern.Certificate[0], handshake(t, get, &tls.Config{ServerName: name}).Raw)
-		require.Equal(t, legacy.Certificate[0], handshake(t, get, rsaOnlyClient()).Raw)
-		require.Equal(t, answer.Certificate[0], handshake(t, get, &tls.Config{ServerName: name, NextProtos: []string{Protocol}}).Raw)
-	}
-	require.Zero(t, requests.Load())
-}
-
 func TestFailureIsLoggedOnce(t *testing.T) {
 	for _, c := range []struct {
 		status     int
