@@ -42,7 +42,6 @@ func claimDir(path string, cfg Config) (*claim.Claim, error) {
 	})
 	defer explain.Stop()
 	c, err := claim.Acquire(cfg.Starting, own, claim.Options{
-		Rival: announcedRival,
 		OnLoss: func(err error) {
 			cfg.Logger.Error("this node changes nothing more; stop both processes, and start only one of them", "directory", path, "error", err)
 		},
@@ -50,8 +49,8 @@ func claimDir(path string, cfg Config) (*claim.Claim, error) {
 	if err != nil {
 		return nil, claimError(path, err)
 	}
-	// Remove the node.json that a killed process may have left, which would pass for a rival. This
-	// node writes a new one once it is listening.
+	// Remove the node.json that a killed process may have left, so that no command takes it for
+	// this node's. This node writes a new one once it is listening.
 	if err := os.Remove(filepath.Join(path, nodeFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("node: data directory: %w", err)
 	}
@@ -61,16 +60,6 @@ func claimDir(path string, cfg Config) (*claim.Claim, error) {
 		cfg.Logger.Warn("the file system of the data directory may not share locks: use the directory through one path, on one machine", "directory", path, "filesystem", own.Mount)
 	}
 	return c, nil
-}
-
-// announcedRival returns the process that has replaced node.json. That is the only trace of an
-// older version, which ignores claims.
-func announcedRival(own claim.Owner) *claim.Owner {
-	a, err := readAnnouncement(own.Dir)
-	if err != nil || a.PID == 0 || a.Claim == own.Token {
-		return nil
-	}
-	return &claim.Owner{Process: claim.Process{PID: a.PID}}
 }
 
 // checkClaim returns an error if another process has taken over the data directory. The node must

@@ -54,42 +54,30 @@ func TestOwnerOnAnotherPathIsRespected(t *testing.T) {
 }
 
 func TestDisplacedNodeChangesNothing(t *testing.T) {
-	for name, takeOver := range map[string]func(t *testing.T, dir string){
-		"by a claim": func(t *testing.T, dir string) {
-			require.NoError(t, os.Remove(filepath.Join(dir, "node.owner")))
-			_, err := claim.Acquire(t.Context(), claim.Self(dir), claim.Options{})
-			require.NoError(t, err)
-		},
-		"by an older version": func(t *testing.T, dir string) {
-			require.NoError(t, os.WriteFile(filepath.Join(dir, nodeFile), []byte(`{"remote":"unix:node.sock","pid":7}`), 0o600))
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			dir := t.TempDir()
-			n, err := OpenDir(dir, []uint32{1}, Config{MinFree: 1})
-			require.NoError(t, err)
-			defer n.Close()
-			write := func(size int) error {
-				wait, err := n.Write(t.Context(), 1, 0, wire.IOAttr{ID: wire.ID{1}}, [][]byte{make([]byte, size)}, func() {})
-				if err != nil {
-					return err
-				}
-				return wait(t.Context())
-			}
-			require.NoError(t, write(1))
-			require.NoError(t, write(2))
-
-			takeOver(t, dir)
-			require.Eventually(t, func() bool { return nodelink.Of(n).CheckClaim() != nil }, time.Minute, 10*time.Millisecond)
-			before := contentOf(t, dir)
-			require.ErrorIs(t, write(1<<20), wire.ErrReadOnly)
-			require.ErrorIs(t, n.Remove(t.Context(), 1, wire.ID{1}), wire.ErrReadOnly)
-			require.Error(t, n.backends[0].store.Compact(t.Context()))
-			require.Equal(t, wire.ErrIO, n.backends[0].setIDs([]wire.ID{{2}}))
-			n.backends[0].reopenDamaged()
-			require.ErrorContains(t, n.Close(), "has taken over the data directory")
-			require.Equal(t, before, contentOf(t, dir))
-		})
+	dir := t.TempDir()
+	n, err := OpenDir(dir, []uint32{1}, Config{MinFree: 1})
+	require.NoError(t, err)
+	defer n.Close()
+	write := func(size int) error {
+		wait, err := n.Write(t.Context(), 1, 0, wire.IOAttr{ID: wire.ID{1}}, [][]byte{make([]byte, size)}, func() {})
+		if err != nil {
+			return err
+		}
+		return wait(t.Context())
 	}
+	require.NoError(t, write(1))
+	require.NoError(t, write(2))
+
+	require.NoError(t, os.Remove(filepath.Join(dir, "node.owner")))
+	_, err = claim.Acquire(t.Context(), claim.Self(dir), claim.Options{})
+	require.NoError(t, err)
+	require.Eventually(t, func() bool { return nodelink.Of(n).CheckClaim() != nil }, time.Minute, 10*time.Millisecond)
+	before := contentOf(t, dir)
+	require.ErrorIs(t, write(1<<20), wire.ErrReadOnly)
+	require.ErrorIs(t, n.Remove(t.Context(), 1, wire.ID{1}), wire.ErrReadOnly)
+	require.Error(t, n.backends[0].store.Compact(t.Context()))
+	require.Equal(t, wire.ErrIO, n.backends[0].setIDs([]wire.ID{{2}}))
+	n.backends[0].reopenDamaged()
+	require.ErrorContains(t, n.Close(), "has taken over the data directory")
+	require.Equal(t, before, contentOf(t, dir))
 }

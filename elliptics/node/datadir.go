@@ -42,7 +42,6 @@ type announcement struct {
 	// data directory, which other processes may see under another name.
 	Remote string `json:"remote"`
 	PID    int    `json:"pid"`
-	Claim  string `json:"claim"` // the token of the node's claim; older versions have none
 }
 
 // InUseError is returned by OpenDir when a node runs on the directory already.
@@ -330,7 +329,7 @@ func checkSocket(path string) error {
 
 // announce publishes the address of the node in node.json.
 func (d *dataDir) announce(socket string) error {
-	a := announcement{PID: os.Getpid(), Claim: d.claim.Owner().Token}
+	a := announcement{PID: os.Getpid()}
 	if socket != "" {
 		if rel, err := filepath.Rel(d.path, socket); err == nil && filepath.IsLocal(rel) {
 			socket = rel

@@ -79,7 +79,7 @@ func (ch *challenge) await(ctx context.Context) error {
 	}
 	// A suspended owner cannot answer. It keeps the directory if the challenge appears at its own
 	// path, which tells this directory from a copy.
-	if ch.isAtAny(ch.previous.visiblePaths(ch.own.Process, challengeFile)) {
+	if slices.ContainsFunc(ch.previous.visiblePaths(ch.own.Process, challengeFile), ch.isAt) {
 		ch.withdraw()
 		return &HeldError{By: ch.previous}
 	}
@@ -104,8 +104,6 @@ func (ch *challenge) isAt(path string) bool {
 	found, err := openOwner(path)
 	return err == nil && found.Token == ch.token
 }
-
-func (ch *challenge) isAtAny(paths []string) bool { return slices.ContainsFunc(paths, ch.isAt) }
 
 func (ch *challenge) refusal() error { return &HeldError{By: readOwner(ch.own.path(ownerFile))} }
 

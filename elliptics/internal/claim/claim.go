@@ -38,9 +38,6 @@ const (
 
 // Options configure Acquire.
 type Options struct {
-	// Rival, if set, returns a process that may use the directory without a claim, or nil. Acquire
-	// refuses if it sees that process run, and Check fails for any that appears later.
-	Rival func(own Owner) *Owner
 	// OnLoss, if set, is called once with the error of Check.
 	OnLoss func(error)
 }
@@ -73,12 +70,6 @@ func Acquire(ctx context.Context, own Owner, opt Options) (*Claim, error) {
 	if err := ch.await(ctx); err != nil {
 		return nil, err
 	}
-	if opt.Rival != nil {
-		if rival := opt.Rival(own); rival != nil && ch.isAtAny(rival.lockedPaths(challengeFile)) {
-			ch.withdraw()
-			return nil, &HeldError{By: *rival}
-		}
-	}
 	if err := ch.takeOver(); err != nil {
 		return nil, err
 	}
@@ -107,9 +98,6 @@ func (c *Claim) Watch() {
 		}
 	}()
 }
-
-// Owner returns the description of this process.
-func (c *Claim) Owner() Owner { return c.own }
 
 // Lost returns the last result of Check, without using the disk.
 func (c *Claim) Lost() error {
@@ -165,21 +153,15 @@ func (c *Claim) answer() {
 	}
 }
 
-// findSuccessor records the loss of the claim if a file names another owner. A missing or
+// findSuccessor records the loss of the claim if ownerFile names another owner. A missing or
 // unreadable file proves nothing.
 func (c *Claim) findSuccessor() bool {
 	found := readOwner(c.own.path(ownerFile))
 	isStale := !c.saved && found.Token == c.predecessor
-	var successor *Owner
-	if found.Token != "" && found.Token != c.own.Token && !isStale {
-		successor = &found
-	} else if c.opt.Rival != nil {
-		successor = c.opt.Rival(c.own)
-	}
-	if successor == nil {
+	if found.Token == "" || found.Token == c.own.Token || isStale {
 		return false
 	}
-	c.lost.Store(&LostError{By: *successor})
+	c.lost.Store(&LostError{By: found})
 	if c.opt.OnLoss != nil {
 		c.opt.OnLoss(c.Lost())
 	}

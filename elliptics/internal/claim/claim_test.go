@@ -3,7 +3,6 @@ package claim
 import (
 	"context"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"runtime"
 	"sync"
@@ -224,28 +223,6 @@ func TestVisibleOwner(t *testing.T) {
 		acquire(t, Self(dir))
 		require.Zero(t, time.Since(began))
 	})
-}
-
-// An older version has no claim, but keeps its lock file open.
-func TestVisibleRival(t *testing.T) {
-	if runtime.GOOS != "linux" {
-		t.Skip("only Linux identifies processes")
-	}
-	dir := t.TempDir()
-	lock, err := os.Create(filepath.Join(dir, "LOCK"))
-	require.NoError(t, err)
-	process := exec.CommandContext(t.Context(), "sleep", "600")
-	process.Stdin = lock
-	require.NoError(t, process.Start())
-	t.Cleanup(func() { _ = process.Wait() })
-	require.NoError(t, lock.Close())
-	rival := Owner{Process: Process{PID: process.Process.Pid}}
-	opt := Options{Rival: func(Owner) *Owner { return &rival }}
-
-	_, err = Acquire(t.Context(), Self(dir), opt)
-	require.Equal(t, &HeldError{By: rival}, err)
-	_, err = Acquire(t.Context(), Self(t.TempDir()), opt)
-	require.NoError(t, err, "the rival uses another directory")
 }
 
 func TestLinksAreNotFollowed(t *testing.T) {

@@ -58,22 +58,6 @@ func (o Owner) visiblePaths(self Process, name string) []string {
 	return nil
 }
 
-// lockedPaths is like visiblePaths for a process of which only the ID is known. It finds the
-// process's directories by their open lock files.
-func (p Process) lockedPaths(name string) (paths []string) {
-	if p.PID == os.Getpid() {
-		return nil // A restarted container reuses the ID.
-	}
-	dir := filepath.Join("/proc", strconv.Itoa(p.PID))
-	descriptors, _ := filepath.Glob(filepath.Join(dir, "fd", "*")) // The pattern is valid.
-	for _, descriptor := range descriptors {
-		if file, _ := os.Readlink(descriptor); filepath.Base(file) == "LOCK" {
-			paths = append(paths, filepath.Join(dir, "root", filepath.Dir(file), name))
-		}
-	}
-	return paths
-}
-
 // innermostPID returns the ID that a process has in its own PID namespace, or 0.
 func innermostPID(dir string) int {
 	status, _ := os.ReadFile(filepath.Join(dir, "status"))

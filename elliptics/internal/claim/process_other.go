@@ -11,5 +11,3 @@ func thisProcess() Process { return Process{PID: os.Getpid()} }
 func (Process) hasExited(Process) bool { return false }
 
 func (Owner) visiblePaths(Process, string) []string { return nil }
-
-func (Process) lockedPaths(string) []string { return nil }
