@@ -2,7 +2,6 @@ package engine
 
 import (
 	"errors"
-	"os"
 	"path/filepath"
 	"time"
 
@@ -27,14 +26,7 @@ func (s *DB) recordLosses() error {
 	s.lastLoss = losses.time
 	// Earlier versions stored no time. Add it before a copy of the directory loses it.
 	if isNew || (losses.lacksTime && !s.opt.ReadOnly) {
-		if err := s.replaceSmall(lossFile, losses.encode()); err != nil {
-			return err
-		}
-	}
-	if !losses.time.IsZero() && !s.opt.ReadOnly {
-		// Earlier versions identify a loss by the modification time, so after a downgrade, another
-		// time would be another loss. A failure costs only a repair then.
-		_ = os.Chtimes(filepath.Join(s.dir, lossFile), time.Time{}, losses.time)
+		return s.replaceSmall(lossFile, losses.encode())
 	}
 	return nil
 }

@@ -22,9 +22,6 @@ func TestLossKeepsItsTimeInACopy(t *testing.T) {
 		}
 		require.NoError(t, s.Close())
 		require.True(t, s.LastLoss().Equal(LossTime(dir)))
-		if info, err := os.Stat(filepath.Join(dir, lossFile)); err == nil {
-			require.WithinDuration(t, s.LastLoss(), info.ModTime(), 0, "an earlier version would see another loss")
-		}
 		return s.LastLoss()
 	}
 	loseSegment := func() (name string) {

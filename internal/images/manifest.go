@@ -60,7 +60,6 @@ func (s *Store) Tagged(ctx context.Context, repository, tag string) (*db.Manifes
 		if err != nil {
 			return nil, err
 		}
-		s.db.WarnOfOldRegistry(t)
 		if t.Digest == "" {
 			return nil, fmt.Errorf("%s:%s: %w", repository, tag, ErrManifestUnknown)
 		}

@@ -45,7 +45,6 @@ func (p *put) checkTags(records []*format.Record) ([]*db.Tag, error) {
 		if p.set[name] {
 			continue
 		}
-		p.store.db.WarnOfOldRegistry(t)
 		if t.Record != nil && t.Digest != p.Digest {
 			if err := p.store.records.Observe(t.Record.Timestamp, t.Record.Name); err != nil {
 				return nil, err // the tag's timestamp is in the future

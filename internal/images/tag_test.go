@@ -2,10 +2,7 @@ package images_test
 
 import (
 	"bytes"
-	"encoding/json"
-	"log/slog"
 	"testing"
-	"time"
 
 	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
@@ -14,8 +11,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
-	"github.com/elliptics-registry/elliptics-registry/internal/store"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
 // A tag records the user who changed it. A tag that was deleted together with a manifest also
@@ -78,37 +73,4 @@ func TestPushOverDeletedManifestLeavesNoContent(t *testing.T) {
 	}
 	a.Pass(imagestest.Long)
 	require.Zero(t, a.Keys("chunk:"))
-}
-
-// Registries of releases that predate the current replication protocol can undo pushes. If such a
-// registry has set a tag since the current registry started, the current registry can tell from the
-// tag that the old registry still accepts writes.
-func TestRegistryOfEarlierVersion(t *testing.T) {
-	groups, now := imagestest.NewMemStore(1, 2, 3), time.Now()
-	open := func(logs *bytes.Buffer) *images.Store {
-		clock := func() time.Time { return now }
-		return imagestest.Open(t, groups, store.Options{Now: clock, Logger: slog.New(slog.NewTextHandler(logs, nil))}, db.Options{Now: clock})
-	}
-	var logs bytes.Buffer
-	s := open(&logs)
-	m := imagestest.PutImage(t, s, "r", 1, "v1")
-	pull := func(s *images.Store) {
-		t.Helper()
-		_, err := s.Tagged(t.Context(), "r", "v1")
-		require.NoError(t, err)
-	}
-	now = now.Add(2 * format.MaxAhead)
-	imagestest.Put(t, s, "r", m.Content, "v1")
-	pull(s)
-	require.Empty(t, logs.String())
-
-	ts := s.DB().Records().Now()
-	value, err := json.Marshal(map[string]any{"d": m.Digest, "t": ts.Time(), "b": "anna"}) // the format of commit d687163
-	require.NoError(t, err)
-	require.NoError(t, s.DB().Records().Write(t.Context(), &format.Record{State: format.StateLive, Timestamp: ts, Mtime: ts, Name: db.TagKey("r", "v1"), Inline: value}))
-	pull(s)
-	require.Contains(t, logs.String(), "storage.maintenance.readonly")
-	logs.Reset()
-	pull(open(&logs))
-	require.Empty(t, logs.String(), "it may have been replaced by this one")
 }

@@ -92,7 +92,6 @@ type DB struct {
 	verifying     sync.Map // the running *verifyJob of each ledger, by its key
 	reconciled    reconcileLimiter
 	idlePins      idlePins
-	started       time.Time
 }
 
 // defaultGrace is the default of Options.Grace.
@@ -124,7 +123,7 @@ func New(records *store.Records, opt Options) (*DB, error) {
 	default:
 		return nil, fmt.Errorf("unknown mode %q for the validation of platforms; expected all, none or list", opt.Validation.Platforms)
 	}
-	s := &DB{opt: &opt, records: records, ledgers: NewLedgers(records, nil), quotasChanged: make(chan struct{}, 1), started: opt.Now()}
+	s := &DB{opt: &opt, records: records, ledgers: NewLedgers(records, nil), quotasChanged: make(chan struct{}, 1)}
 	s.rules.Store(opt.Rules)
 	return s, nil
 }

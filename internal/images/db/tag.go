@@ -36,7 +36,6 @@ type Tag struct {
 	History []TagChange
 
 	Record *format.Record
-	rule   int // which timestamp scheme the tag's writer used; see tagValue.Rule
 }
 
 // TagChange is one entry in a tag's history: the tag was set to Digest, or was deleted if Digest is
@@ -66,10 +65,9 @@ const MaxHistory = 50
 type tagValue struct {
 	TagChange
 	History []TagChange `json:"h,omitempty"`
-	// Rule is the version of the timestamp scheme that wrote the tag (see the constant rule). It is
-	// 0 for old releases, which assign timestamps differently and can therefore undo the pushes of
-	// other registries on the same storage. WarnOfOldRegistry uses the field to detect such a
-	// release.
+	// Rule is the version of the timestamp scheme that wrote the tag (see the constant rule), or 0
+	// in old records. ParseTagState expects it after the history. The previous release warns of an
+	// outdated registry if a new tag lacks it.
 	Rule int `json:"r,omitempty"`
 }
 
@@ -210,7 +208,6 @@ func ParseTag(repository, tag string, rec *format.Record) (*Tag, error) {
 	}
 	t.TagChange = v.TagChange
 	t.History = v.History
-	t.rule = v.Rule
 	if !Visible(rec) {
 		t.Digest = ""
 	}
@@ -237,15 +234,6 @@ func ParseTagState(repository, tag string, rec *format.Record) (*Tag, error) {
 	abridged := *rec
 	abridged.Inline = slices.Concat(state, historyEnd[len("]"):])
 	return ParseTag(repository, tag, &abridged)
-}
-
-// WarnOfOldRegistry logs a warning if a tag shows that a registry of an earlier release is
-// accepting pushes on the same storage.
-func (db *DB) WarnOfOldRegistry(t *Tag) {
-	if t.Digest != "" && t.rule < rule && t.Set.After(db.started.Add(format.MaxAhead)) { // allow for clock skew
-		db.records.Groups().Warn("old registry", "a registry of an earlier version takes pushes, and can undo those of others: set storage.maintenance.readonly there, then replace it",
-			"tag", t.Record.Name, "pushed", t.Set)
-	}
 }
 
 // ChangedRecord returns the record that stores c as the new state of the tag t, and moves the

@@ -25,7 +25,6 @@ func FuzzParseTagState(f *testing.F) {
 			tag, err = ParseTag("r", tag.Name, rec)
 			require.NoError(t, err)
 			require.Equal(t, tag.TagChange, state.TagChange)
-			require.Equal(t, tag.rule, state.rule)
 			require.Len(t, tag.History, i)
 			require.Empty(t, state.History)
 		}

@@ -76,8 +76,7 @@ func (r *collection) nextStepOfLink(ctx context.Context, review db.Review, link 
 	if !db.Visible(link) {
 		return (max(link.Mtime, upload.Timestamp+grace/2, announced, u.deleted) + grace).Time(), nil
 	}
-	// Earlier versions remove a link a grace period after its mark, so the mark itself must wait
-	// for a recent upload.
+	// The mark hides the link, so the mark itself must wait for a recent upload.
 	return max(link.Mtime+grace/2, upload.Timestamp+grace/2, announced+grace).Time(), nil
 }
 

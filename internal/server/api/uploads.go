@@ -126,8 +126,8 @@ func (c *call) checkUploadID(id string) (digest.Algorithm, error) {
 		if ok && c.h.opt.Now().Before(ends) {
 			return algorithm, nil
 		}
-		// Do not reject an invalid token yet. An earlier version of the registry may have issued
-		// it, and the upload can then continue if its data is in the store.
+		// Do not reject an invalid token yet. It may have been signed with another http.secret,
+		// and the upload can then continue if its data is in the store.
 		foreign = !ok
 	}
 	u, err := c.h.store.Upload(c.r.Context(), c.route.name, id)
