@@ -82,21 +82,21 @@ func (c *Cluster) needsDiscovery() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	f := &c.found
-	if f.unprobed || len(f.predecessors)+len(f.successors)+len(f.siblings) > 0 || len(c.members.Members) == 0 || c.store.Member().Leaderless() > discoveryInterval {
-		return true
-	}
-	// Run discovery if a member answers but cannot reach the rest of the cluster. The cause may be
-	// that this member has moved, in which case discovery tells the other member the new address.
-	if s := c.Watched(); s != nil && slices.ContainsFunc(s.Machines, func(m State) bool { return m.Error == "" && (m.Isolated || len(m.CannotReach) > 0) }) {
-		return true
-	}
-	if own.Predecessor != 0 && slices.ContainsFunc(c.seeds, func(seed string) bool { return c.members.named(seed) == nil }) {
-		// This cluster was created by "cluster recover", and one of its seeds is not a member yet.
-		// Keep probing, because a member of the old cluster may come back under that name.
-		return true
-	}
-	return slices.ContainsFunc(c.members.Members, func(m member) bool { return m.ID != own.Member && c.network.Err(uint64(m.ID)) != nil })
+	hasNewAddress := f.unprobed
+	hasRelatives := len(f.predecessors)+len(f.successors)+len(f.siblings) > 0
+	lacksMembership := len(c.members.Members) == 0
+	lacksLeader := c.store.Member().Leaderless() > discoveryInterval
+	missesPeer := slices.ContainsFunc(c.members.Members, func(m member) bool { return m.ID != own.Member && c.network.Err(uint64(m.ID)) != nil })
+	// A peer may be cut off because this member has moved. Discovery then tells it the new address.
+	status := c.Watched()
+	hasCutOffPeer := status != nil && slices.ContainsFunc(status.Machines, isCutOff)
+	// After "cluster recover", a member of the old cluster may come back under a seed's name.
+	awaitsSeed := own.Predecessor != 0 && slices.ContainsFunc(c.seeds, func(seed string) bool { return c.members.named(seed) == nil })
+	return hasNewAddress || hasRelatives || lacksMembership || lacksLeader || missesPeer || hasCutOffPeer || awaitsSeed
 }
+
+// isCutOff reports whether a member answers, but cannot reach the rest of the cluster.
+func isCutOff(s State) bool { return s.Error == "" && (s.Isolated || len(s.CannotReach) > 0) }
 
 // discover probes every known address, and exchanges addresses and memberships with the members
 // that answer.

@@ -30,6 +30,9 @@ const (
 	transferTicks = 30 * electionTicks
 )
 
+// fullPass is the base of a pass that sends every record. Any other pass is incremental.
+const fullPass = 0
+
 // transfer is the leader's state for one pass of a snapshot. The first pass sends every record, and
 // later passes send the records that have changed in the meantime.
 type transfer struct {
@@ -37,10 +40,10 @@ type transfer struct {
 	to, term  uint64
 	startedAt uint64       // the leader's applied index when the first pass began
 	snapshot  *pb.Snapshot // this pass's MsgSnap content: the leader's applied position when the pass began
-	base      uint64       // log index at which the previous pass began; 0 if this pass sends every record
+	base      uint64       // log index at which the previous pass began, or fullPass
 
-	next    Key              // the first unsent key; used only if this pass sends every record
-	pending []Key            // in a pass that sends only the changed records, the unsent keys in order
+	next    Key              // in a full pass, the first unsent key
+	pending []Key            // in an incremental pass, the unsent keys in order
 	changed map[Key]struct{} // keys that have changed since this pass began; nil if more than maxChangedKeys
 
 	sent     bool // whether all parts have been delivered
@@ -49,6 +52,50 @@ type transfer struct {
 }
 
 func (t *transfer) index() uint64 { return t.snapshot.GetMetadata().GetIndex() }
+
+// transferState is the stage that a transfer has reached. The leader derives it from Raft's view of
+// the recipient.
+type transferState int
+
+const (
+	// transferSending means that some parts of the pass have not been delivered yet.
+	transferSending transferState = iota
+	// transferUnacknowledged means that the recipient has all parts, but has not acknowledged the
+	// MsgSnap.
+	transferUnacknowledged
+	// transferCatchingUp means that the recipient continues from the log. The transfer is kept, so
+	// that the next pass can be incremental if the recipient falls too far behind again.
+	transferCatchingUp
+	// transferOutrun means that the recipient has acknowledged the pass, but the log no longer has
+	// the entries that follow it.
+	transferOutrun
+	// transferTimedOut means that the recipient has not caught up within transferTicks.
+	transferTimedOut
+	// transferObsolete means that the recipient needs no snapshot anymore, or that this member is
+	// no longer its leader.
+	transferObsolete
+)
+
+func (m *Member) stateOf(t *transfer) transferState {
+	p, ok := m.progressOf(t.to)
+	if !ok || !m.isCurrent(t) {
+		return transferObsolete
+	}
+	needsSnapshot := p.State == tracker.StateSnapshot
+	switch {
+	case !t.sent && needsSnapshot:
+		return transferSending
+	case !t.sent, !needsSnapshot && p.Match >= m.log.applied.index:
+		return transferObsolete
+	case m.ticks-t.sentAt > transferTicks:
+		return transferTimedOut
+	case !needsSnapshot:
+		return transferCatchingUp
+	case p.Match >= t.index():
+		return transferOutrun
+	}
+	return transferUnacknowledged
+}
 
 // SnapshotTask asks the member's caller to send one part of a snapshot. The caller must call Read,
 // call Member.SealSnapshotPart, and send the part. Finally it must call Member.ReportSnapshot, even
@@ -79,7 +126,7 @@ func (t *SnapshotTask) Read(size int) error {
 		p.Keys, p.Records = append(p.Keys, k), append(p.Records, r)
 		return true
 	}
-	if t.base == 0 {
+	if t.base == fullPass {
 		p.From, p.Index = t.from, t.readAt
 		return t.records.Scan(t.from, func(k Key, r Record) bool {
 			if !IsReserved(&k) && !add(k, r) {
@@ -124,20 +171,22 @@ func (m *Member) SealSnapshotPart(task *SnapshotTask) (SnapshotPart, error) {
 func (m *Member) ReportSnapshot(task *SnapshotTask, err error) {
 	m.do(func() error {
 		t := task.transfer
-		switch {
-		case !m.isCurrent(t):
-		case err != nil:
+		if !m.isCurrent(t) {
+			return nil
+		}
+		if err != nil {
 			m.abortTransfer(t.to)
-		default:
-			t.parts++
-			t.next, t.pending = task.part.To, t.pending[len(task.keys):]
-			t.sent = task.part.Last && len(t.pending) == 0
-			if t.sent {
-				t.sentAt = m.ticks
-				m.sendSnapshot(t)
-			} else {
-				m.requestPart(t)
-			}
+			return nil
+		}
+		t.parts++
+		t.next = task.part.To
+		t.pending = t.pending[len(task.keys):]
+		t.sent = task.part.Last && len(t.pending) == 0
+		if t.sent {
+			t.sentAt = m.ticks
+			m.sendSnapshot(t)
+		} else {
+			m.requestPart(t)
 		}
 		return nil
 	})
@@ -161,9 +210,11 @@ func (m *Member) startPass(to uint64) {
 	}
 	t := &transfer{
 		transferPosition: transferPosition{transfer: m.random()}, to: to, term: m.raft.BasicStatus().GetTerm(),
-		startedAt: m.log.applied.index, snapshot: m.log.snapshot(), changed: map[Key]struct{}{},
+		startedAt: m.log.applied.index, snapshot: m.log.snapshot(), base: fullPass, changed: map[Key]struct{}{},
 	}
-	if previous := m.transfers[to]; previous != nil && m.isCurrent(previous) && previous.sent && p.Match >= previous.index() && previous.changed != nil {
+	previous := m.transfers[to]
+	isAcknowledged := previous != nil && m.isCurrent(previous) && previous.sent && p.Match >= previous.index()
+	if isAcknowledged && previous.changed != nil {
 		t.startedAt, t.base = previous.startedAt, previous.index()
 		t.pending = slices.SortedFunc(maps.Keys(previous.changed), compareKeys)
 	}
@@ -215,20 +266,19 @@ func (m *Member) advanceTransfers() {
 	}
 	for _, to := range slices.Sorted(maps.Keys(m.transfers)) {
 		t := m.transfers[to]
-		p, ok := m.progressOf(to)
-		switch {
-		case !ok || !m.isCurrent(t), p.State != tracker.StateSnapshot && (!t.sent || p.Match >= m.log.applied.index):
-			delete(m.transfers, to)
-		case !t.sent:
-		case m.ticks-t.sentAt > transferTicks:
-			m.abortTransfer(to)
-		case p.State != tracker.StateSnapshot:
-			// The recipient is now catching up from the log. Keep the transfer, so that the next
-			// pass can still be incremental if the recipient falls too far behind again.
-		case p.Match >= t.index():
+		switch m.stateOf(t) {
+		case transferSending, transferCatchingUp:
+			// ReportSnapshot and Raft drive these states.
+		case transferUnacknowledged:
+			if m.ticks >= t.resendAt {
+				m.sendSnapshot(t)
+			}
+		case transferOutrun:
 			m.startPass(to)
-		case m.ticks >= t.resendAt:
-			m.sendSnapshot(t)
+		case transferTimedOut:
+			m.abortTransfer(to)
+		case transferObsolete:
+			delete(m.transfers, to)
 		}
 	}
 }
