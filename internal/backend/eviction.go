@@ -2,11 +2,9 @@ package backend
 
 import (
 	"context"
-	"errors"
 	"math"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
-	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
@@ -111,23 +109,4 @@ func shortageOfPeers(status *cluster.Status) (bytes int64) {
 		}
 	}
 	return bytes
-}
-
-// CheckEvictedRecords returns an error if a machine of the cluster runs a version that cannot read
-// the records of evicted blobs.
-//
-// The version of an unreachable machine may be unknown. That is an error only before the first
-// eviction, while begun is false. Afterwards it is tolerated, because one unreachable machine would
-// otherwise stop eviction and let the disks fill up.
-func (s *Storage) CheckEvictedRecords(begun bool) error {
-	if s.Cluster == nil {
-		return nil
-	}
-	switch oldest, allReached := s.Cluster.Store().OldestFormat(); {
-	case oldest < peers.FormatEvictedRecords:
-		return errors.New("a machine runs a version without bucket.local; upgrade all machines")
-	case !allReached && !begun:
-		return errors.New("the version of an unreachable machine is unknown; start all machines")
-	}
-	return nil
 }

@@ -38,10 +38,6 @@ type Options struct {
 	// Free returns how many more bytes the disk can hold. If it is nil, the space counts as
 	// unlimited.
 	Free func() int64
-	// MayEvict returns an error if eviction must be postponed, for example because a member of the
-	// cluster is too old to read evicted blobs. begun is false when the registry is about to enable
-	// eviction, and true once it has done so. Default: eviction is never postponed.
-	MayEvict func(begun bool) error
 	// Tokens calls f with the stored form of each access token. If Tokens is nil, the backup omits
 	// the tokens.
 	Tokens func(ctx context.Context, f func(stored []byte) error) error
@@ -113,9 +109,6 @@ func New(store *images.Store, bucket *layout.Bucket, opt Options) *Backup {
 	}
 	if opt.Free == nil {
 		opt.Free = func() int64 { return math.MaxInt64 }
-	}
-	if opt.MayEvict == nil {
-		opt.MayEvict = func(bool) error { return nil }
 	}
 	b := &Backup{store: store, bucket: bucket, opt: opt, stopping: make(chan struct{}), partSize: defaultPartSize, maxResident: evict.MaxResident}
 	b.lease = lease.New(lease.Options{Duration: leaseDuration, Exclusive: opt.Exclusive, Holder: bucket.NewID(), Now: opt.Now})

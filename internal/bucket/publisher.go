@@ -98,7 +98,7 @@ func newPublisher(b *Backup) *publisher {
 
 func (p *publisher) newEvictor() *evict.Evictor {
 	return evict.New(p.store, p.bucket, p.uploads, evict.Options{
-		Local: p.opt.Local, MaxResident: p.maxResident, Shortage: p.opt.Shortage, Free: p.opt.Free, MayEvict: p.opt.MayEvict, Now: p.opt.Now,
+		Local: p.opt.Local, MaxResident: p.maxResident, Shortage: p.opt.Shortage, Free: p.opt.Free, Now: p.opt.Now,
 	})
 }
 
@@ -173,7 +173,7 @@ func (p *publisher) confirm(ctx context.Context) error {
 	if err := p.advance(ctx); err != nil {
 		return err
 	}
-	if s := &p.state.Value; p.opt.Local > 0 && !s.Evicts && p.opt.MayEvict(false) == nil {
+	if s := &p.state.Value; p.opt.Local > 0 && !s.Evicts {
 		s.Evicts = true
 		if err := p.save(ctx); err != nil {
 			return err

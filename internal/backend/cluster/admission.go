@@ -18,19 +18,27 @@ const removedReason = "has removed this machine from its cluster"
 var (
 	errRemoved = errors.New(removedReason + "; switch it off, or run \"cluster rejoin --export DIRECTORY\" to add it again")
 	errClone   = errors.New("reports that this member is already running elsewhere, so this data directory is a clone; stop one of the two")
+	errTooNew  = errors.New("runs a version that is too new for a rolling upgrade of this machine" + upgradeTogetherAdvice)
 )
+
+// errTooOld is the result of probing a machine whose format is older than peers.OldestFormat.
+var errTooOld = errors.New("runs a version that is too old for a rolling upgrade" + upgradeTogetherAdvice)
+
+const upgradeTogetherAdvice = "; stop all machines, and upgrade them together"
 
 // greeting returns the IDs with which this process identifies itself in each request and response.
 func (c *Cluster) greeting() peers.Greeting {
 	id := c.identity()
-	return peers.Greeting{Format: peers.CurrentFormat, Cluster: uint64(id.Cluster), Member: uint64(id.Member), Start: id.Starts, Process: c.process}
+	return peers.Greeting{Format: peers.CurrentFormat, Cluster: uint64(id.Cluster), Member: uint64(id.Member), Process: c.process}
 }
 
-// admit refuses requests from other clusters, from removed members, and from clones of running
-// members.
+// admit refuses requests from unsupported versions, from other clusters, from removed members, and
+// from clones of running members.
 func (c *Cluster) admit(g peers.Greeting) error {
 	own, caller := c.identity(), ID(g.Member)
 	switch {
+	case g.Format < peers.OldestFormat:
+		return errTooNew
 	case own.Cluster != 0 && g.Cluster != 0 && ID(g.Cluster) == own.Predecessor:
 		return errors.New("belongs to a cluster that was recovered from this machine's cluster; " +
 			"run \"cluster rejoin --export DIRECTORY\" to save this machine's images and join that cluster; " +
@@ -67,18 +75,19 @@ func (c *Cluster) admit(g peers.Greeting) error {
 }
 
 // checkAdmitted asks the other machines whether this member is allowed to start. It returns an
-// error if this member is a clone of a running member, or if every machine that answers refuses it.
-// Unreachable machines do not prevent the start.
+// error if this member is a clone of a running member, if another member runs an unsupported
+// version, or if every machine that answers refuses it. Unreachable machines do not prevent the
+// start.
 //
 // checkAdmitted also returns the highest log index that the other members have seen this member
 // store. If the local log ends before that index, the data directory was rolled back.
 func (c *Cluster) checkAdmitted(ctx context.Context) (witnessed uint64, refusal error) {
 	own := c.identity()
 	// Find out whether this process is a clone: look for a running member with the same ID. The
-	// probes do not reveal this process's member ID. If they did, a peer on an older release would
-	// accept a clone, and refuse the original member from then on.
+	// probes do not reveal this process's member ID, so that no peer admits a clone by mistake.
 	answers := slices.DeleteFunc(c.probeAll(ctx, c.candidates()), func(a answer) bool {
-		return a.err != nil || a.process == c.process || a.hello.Cluster == 0 || a.hello.Cluster == own.Predecessor
+		isSilent := a.err != nil && !errors.Is(a.err, errTooOld)
+		return isSilent || a.process == c.process || a.hello.Cluster == 0 || a.hello.Cluster == own.Predecessor
 	})
 	for _, a := range answers {
 		if a.hello.Member == own.Member {
@@ -95,6 +104,13 @@ func (c *Cluster) checkAdmitted(ctx context.Context) (witnessed uint64, refusal 
 	}
 	if related := slices.DeleteFunc(slices.Clone(answers), unrelated); len(answers)-len(related) <= (len(own.Others)+1)/2 {
 		answers = related
+	}
+	// Check the versions before revealing the member ID. A peer of format 1 would take this member
+	// for a restored copy, and advise the operator to empty its data directory.
+	for _, a := range answers {
+		if errors.Is(a.err, errTooOld) {
+			return 0, fmt.Errorf("%s %w", quote(a.address), a.err)
+		}
 	}
 	admitted := false
 	for _, a := range answers {

@@ -213,7 +213,6 @@ func (c *Cluster) listen() error {
 	}
 	err = c.updateIdentity(func(id *identity) {
 		id.Address, id.Secret = l.Addr().String(), absolute(c.cfg.Secret)
-		id.Starts++
 	})
 	if err != nil {
 		return errors.Join(err, l.Close())

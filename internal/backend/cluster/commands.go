@@ -116,10 +116,6 @@ type Control struct {
 // Status calls Cluster.Status in the running registry.
 func (c Control) Status(ctx context.Context) (s Status, err error) {
 	err = c.send(ctx, statusPath, nil, &s)
-	for i := range s.Machines {
-		// Derive the role here, because an older release does not report roles.
-		s.Machines[i].setRole()
-	}
 	return s, err
 }
 

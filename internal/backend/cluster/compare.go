@@ -3,13 +3,11 @@ package cluster
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
 	"time"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/replicated"
 )
 
@@ -20,9 +18,6 @@ const (
 	// command.
 	compareStepTimeout = 2 * time.Minute
 )
-
-// ErrCannotCompare means that the running registry is an older release that cannot compare records.
-var ErrCannotCompare = errors.New("the running registry is too old to compare records; restart it")
 
 // Comparison is the result of comparing all records of one member with the records of the other
 // members.
@@ -103,9 +98,6 @@ func (c Control) Compare(ctx context.Context, enforce bool) (Comparison, error) 
 		ctx, cancel := context.WithTimeout(ctx, compareStepTimeout)
 		_, err := exchangeJSON(ctx, client, address, compareStepPath, step, &next)
 		cancel()
-		if refused, ok := errors.AsType[*peers.ResponseError](err); ok && refused.Status == http.StatusNotFound {
-			return Comparison{}, ErrCannotCompare
-		}
 		if err != nil {
 			return Comparison{}, fmt.Errorf("cannot compare records with the other machines: %w", err)
 		}

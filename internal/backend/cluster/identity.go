@@ -55,9 +55,6 @@ type identity struct {
 	// Recovering means that the command "cluster recover" has begun to rewrite the directory, and
 	// has not finished.
 	Recovering bool `json:"recovering,omitempty"`
-	// Starts is the number of times that the process has been started. Older releases refuse a
-	// restarted peer unless this number has increased.
-	Starts uint64 `json:"starts"`
 
 	// CLI commands use the following fields to connect to the running process.
 	Address string `json:"address,omitempty"` // where the process listens for members

@@ -11,7 +11,6 @@ import (
 	"slices"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
-	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/replicated"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -107,11 +106,10 @@ func (c *Cluster) provePrefix(ctx context.Context, tip consensus.Tip) error {
 			var answer prefixAnswer
 			// The request carries no member ID, because the cluster may have removed this member.
 			_, err := callJSON(ctx, c.prober, a.address, prefixPath, tip, &answer)
-			refusal, refused := errors.AsType[*peers.ResponseError](err)
 			switch {
 			case err == nil && answer.Contains:
 				return nil
-			case err == nil, refused && refusal.Status == http.StatusNotFound: // 404 comes from an older release, which cannot compare logs
+			case err == nil:
 				refuted = true
 			default:
 				obstacle = fmt.Sprintf("%s to compare their histories (%s)", quote(a.address), reason(err))

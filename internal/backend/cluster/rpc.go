@@ -198,13 +198,17 @@ type answer struct {
 	address string
 	hello   hello
 	process uint64
-	err     error // why the probe failed; nil if a machine has answered
+	err     error // why the probe failed; after errTooOld, the other fields are valid
 }
 
-// probe asks the machine at an address for its identity.
+// probe asks the machine at an address for its identity. A machine with an unsupported version
+// counts as a failure, so that this member never joins it or adopts its membership.
 func (c *Cluster) probe(ctx context.Context, address string) answer {
 	a := answer{address: address}
 	g, err := callJSON(ctx, c.prober, address, helloPath, nil, &a.hello)
+	if err == nil && g.Format < peers.OldestFormat {
+		err = errTooOld
+	}
 	a.process, a.err = g.Process, err
 	return a
 }

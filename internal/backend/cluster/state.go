@@ -417,19 +417,10 @@ func (c *Cluster) stateOf(ctx context.Context, id ID) State {
 			return State{Error: "another member answers at its address"}
 		}
 		return State{Error: "replaced: a machine with another data directory answers at its address", Replaced: true}
-	case r.Role == "":
-		// Only an older release reports no role. Such a release also runs no read barrier, so it
-		// cannot tell whether it is isolated. Treat it as isolated if it has not even reached the
-		// log index that this member had applied a few seconds ago.
-		r.Isolated = r.Error == "" && r.Applied < c.appliedEarlier()
-		if r.Isolated {
-			r.Complete = false
-		}
-	default:
-		r.raft = r.Raft
-		c.recordLatency(id, time.Since(began)-r.Took)
-		c.witness(id, r.Applied)
 	}
+	r.raft = r.Raft
+	c.recordLatency(id, time.Since(began)-r.Took)
+	c.witness(id, r.Applied)
 	return r.State
 }
 
@@ -447,15 +438,4 @@ func (c *Cluster) reconnect() {
 		c.reconnected = time.Now()
 		c.client.Close()
 	}
-}
-
-// appliedEarlier returns this member's applied index from the status that Watched returns, which
-// was collected about watchInterval ago.
-func (c *Cluster) appliedEarlier() uint64 {
-	if s := c.Watched(); s != nil {
-		if own := s.find(c.identity().Member); own != nil {
-			return own.Applied
-		}
-	}
-	return 0
 }

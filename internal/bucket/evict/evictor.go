@@ -45,11 +45,7 @@ type Options struct {
 	Shortage func(context.Context) int64
 	// Free returns how many more bytes the disk can hold.
 	Free func() int64
-	// MayEvict returns an error if eviction must be postponed, for example because a cluster member
-	// runs a version that cannot read evicted blobs. begun tells whether the registry has already
-	// enabled eviction (state.State.Evicts).
-	MayEvict func(begun bool) error
-	Now      func() time.Time
+	Now  func() time.Time
 }
 
 // Backup tells an Evictor which blobs the backup protects.
@@ -111,9 +107,6 @@ func (e *Evictor) WantsRound() bool {
 // disk, and evicts as many others as necessary.
 func (e *Evictor) Pass(ctx context.Context) error {
 	s, err := state.Load(ctx, e.store)
-	if err == nil && !s.Value.Evicts && e.opt.Local > 0 {
-		return e.opt.MayEvict(false)
-	}
 	if err != nil {
 		return err
 	}
@@ -144,9 +137,6 @@ func (e *Evictor) Pass(ctx context.Context) error {
 		return obstacle
 	case e.opt.Local == 0:
 		return e.endEviction(ctx)
-	}
-	if err := e.opt.MayEvict(true); err != nil {
-		return err
 	}
 	return cmp.Or(e.evictExcess(ctx, shortage), obstacle)
 }

@@ -2,7 +2,6 @@ package storagecmd
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"slices"
 	"strings"
@@ -70,8 +69,6 @@ func withComparison(tool repairTool) repairTool {
 func compareMembers(ctx context.Context, s *backend.Storage, opt fsck.Options, report *fsck.Report) error {
 	c, err := cluster.Control{Dir: s.Parameters.Embedded, Secret: s.Parameters.Secret}.Compare(ctx, !opt.DryRun)
 	switch {
-	case errors.Is(err, cluster.ErrCannotCompare):
-		slog.Warn(err.Error())
 	case err != nil:
 		report.Complete = false
 		return err

@@ -85,7 +85,7 @@ func (h *Registry) newBackup(ctx context.Context, b *layout.Bucket) error {
 	resident, _ := options.BucketLocal(h.Settings.Config)
 	single := h.Storage.Single()
 	h.Backup = bucket.New(h.Images, b, bucket.Options{
-		Local: resident, Shortage: h.Storage.Shortage, Free: h.Storage.Free, MayEvict: h.Storage.CheckEvictedRecords,
+		Local: resident, Shortage: h.Storage.Shortage, Free: h.Storage.Free,
 		History: options.BucketHistory(h.Settings.Config), Tokens: h.Tokens.Save, Exclusive: standalone, Member: h.Storage.Cluster != nil, KeepInPlace: h.Storage.Node == nil,
 		HasPeers: h.hasPeers, Server: !options.ReadOnly(h.Settings.Config), Tasks: h.Records.Tasks(), Logger: h.log,
 		Writes: single.Writes, SetVolatile: single.SetVolatile,

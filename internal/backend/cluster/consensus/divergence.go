@@ -17,9 +17,8 @@ import (
 // quorum without the conflicting member. It then sets the verdict flag in its messages to that
 // member, which tells the member to stop. A conflicting summary without that flag stops no member.
 //
-// These checks have two limits. They miss a rollback in which a leader resumes from a VM memory
-// snapshot and continues its term, because the leader's epoch (history.go) does not change. And
-// older releases do not compare epochs at all.
+// These checks miss a rollback in which a leader resumes from a VM memory snapshot and continues
+// its term, because the leader's epoch (history.go) does not change.
 
 // verdictTicks is how long a leader must stay in office after it notices that another member's log
 // contradicts its own. Only then does the leader set the verdict flag, which tells that member to
@@ -39,7 +38,6 @@ const msgSummary = pb.MsgUnreachable
 type peer struct {
 	activeUntil int   // the tick until which the peer counts as recently active
 	lastEpoch   epoch // the newest epoch in the peer's log, according to its last message
-	legacy      bool  // the peer runs an older release: its last message had no log summary
 
 	comparedAt  int  // the tick at which the peer's log was last compared with this member's log
 	contradicts bool // the last comparison showed that the two logs contradict each other
@@ -84,7 +82,7 @@ func (m *Member) attachSummaries(messages []*pb.Message) {
 			continue // A forwarded message keeps the log summary of its original sender.
 		}
 		s, p := own, m.peer(msg.GetTo())
-		if n := len(s.epochs); n > 1 && msg.GetType() != msgSummary && (p.legacy || p.lastEpoch == s.epochs.last()) {
+		if n := len(s.epochs); n > 1 && msg.GetType() != msgSummary && p.lastEpoch == s.epochs.last() {
 			s.flags, s.epochs = s.flags|abridged, s.epochs[n-1:]
 		}
 		if p.contradicts {
@@ -100,24 +98,16 @@ func (m *Member) attachSummaries(messages []*pb.Message) {
 // admit checks an incoming message against this member's log, and reports whether the message may
 // be passed to Raft. An error stops the member.
 func (m *Member) admit(msg *pb.Message) (bool, error) {
-	theirs, ok, err := summaryOf(msg)
-	if err != nil {
+	theirs, ok := summaryOf(msg)
+	if !ok {
 		return false, nil
 	}
-	p := m.peer(msg.GetFrom())
-	p.legacy = !ok
-	if p.legacy {
-		p.contradicts = false
-		p.objects = false
-		p.disputeTerm = 0
-	} else {
-		agree, err := m.compare(msg, p, &theirs)
-		if err != nil {
-			return false, err
-		}
-		if !agree {
-			return false, nil
-		}
+	agree, err := m.compare(msg, m.peer(msg.GetFrom()), &theirs)
+	if err != nil {
+		return false, err
+	}
+	if !agree {
+		return false, nil
 	}
 	if msg.GetTerm() < m.raft.BasicStatus().GetTerm() {
 		// The message has an old term. Raft rejects it, and tells the sender the current term.
@@ -137,8 +127,8 @@ func (m *Member) admit(msg *pb.Message) (bool, error) {
 		}
 	case pb.MsgAppResp:
 		// Drop an acknowledgement of entries beyond the end of this member's log. A diverged
-		// follower can send one if it runs an older release. It then does not notice the
-		// divergence, and acknowledges everything up to its own commit index.
+		// follower can send one if the epochs do not reveal the divergence. It then acknowledges
+		// everything up to its own commit index.
 		return msg.GetReject() || msg.GetIndex() <= m.log.last() || msg.GetTerm() > m.log.state.hard.GetTerm(), nil
 	}
 	return true, nil
@@ -210,9 +200,9 @@ func (m *Member) checkOwnLeadership() error {
 }
 
 // replacesCommitted returns the index of a committed entry that a MsgApp contradicts, or 0 if there
-// is none. It compares only indexes and terms, so it also works if the leader runs an older release
-// that sends no log summaries. For the same reason, it misses a contradiction between two entries
-// with the same term, which a disk rollback can produce.
+// is none. It compares only indexes and terms, so it also works for entries whose epochs are
+// unknown. For the same reason, it misses a contradiction between two entries with the same term,
+// which a disk rollback can produce.
 func (m *Member) replacesCommitted(msg *pb.Message) uint64 {
 	index := msg.GetIndex()
 	term := msg.GetLogTerm()

@@ -119,15 +119,30 @@ func TestDivergedMemberCountsTowardNoQuorum(t *testing.T) {
 	require.Equal(t, []string{"lost", "kept"}, []string{g.value(1), g.value(2)})
 }
 
-// Older releases send no log summaries. Even without summaries, a member stops with ErrDiverged
-// when the leader tries to replace one of the member's committed entries.
-func TestDivergenceWithoutSummaries(t *testing.T) {
+// withoutEpochs gives a message a summary that contradicts no log.
+func withoutEpochs(msg *pb.Message) *pb.Message {
+	new(summary).attachTo(msg)
+	return msg
+}
+
+// Even if the epochs are unknown, a member stops with ErrDiverged when the leader tries to replace
+// one of the member's committed entries.
+func TestDivergenceWithoutEpochs(t *testing.T) {
 	g := split(t, false, 0)
 	g.start(1)
-	g.pass = func(m *pb.Message) bool { m.ProtoReflect().SetUnknown(nil); return true }
+	g.pass = func(m *pb.Message) bool { withoutEpochs(m); return true }
 	g.tick(electionTicks/2, 1, 2, 3)
 	require.ErrorIs(t, g.stopped[1], ErrDiverged)
 	require.Len(t, g.stopped, 1)
+}
+
+func TestMessageWithoutSummaryIsDropped(t *testing.T) {
+	g := newGroup(t, 1, 2, 3)
+	g.elect(1)
+	require.True(t, g.serves(1))
+	g.pass = func(m *pb.Message) bool { m.ProtoReflect().SetUnknown(nil); return true }
+	require.False(t, g.serves(1))
+	require.Empty(t, g.stopped)
 }
 
 // A follower's disk is rolled back. Its log is still long enough to reach the leader's commit
@@ -238,13 +253,13 @@ func FuzzSummary(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		msg := &pb.Message{}
 		msg.ProtoReflect().SetUnknown(b)
-		s, ok, _ := summaryOf(msg)
+		s, ok := summaryOf(msg)
 		if !ok {
 			return
 		}
 		s.attachTo(msg)
-		again, _, err := summaryOf(msg)
-		require.NoError(t, err)
+		again, ok := summaryOf(msg)
+		require.True(t, ok)
 		require.Equal(t, s, again)
 	})
 }

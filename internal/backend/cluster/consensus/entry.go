@@ -46,16 +46,9 @@ const (
 	knownBits = hasRemove | hasAppend | hasIfNotNewer | hasIfSum
 )
 
-// Limits for the EntrySize of a proposal, in bytes.
-const (
-	// MaxEntrySize is the size in bytes that no log entry may exceed. An entry of this size, plus
-	// framing, fits into the 2 GiB of a protobuf message.
-	MaxEntrySize = 2000 << 20
-	// MaxPortableEntrySize is the size in bytes of the largest log entry that every release can
-	// receive. An entry of this size, plus framing, fits into a message of 64 MiB. A caller may
-	// propose a larger entry only if all members can receive larger messages.
-	MaxPortableEntrySize = 62 << 20
-)
+// MaxEntrySize is the limit for the EntrySize of a proposal, in bytes. An entry of this size, plus
+// framing, fits into the 2 GiB of a protobuf message.
+const MaxEntrySize = 2000 << 20
 
 // changeSize is the length in bytes of the fixed fields of an encoded Change: Key, one byte for its
 // options, Timestamp, Flags, and the length of Data. It excludes Data itself and IfSum.

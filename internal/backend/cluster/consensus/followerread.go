@@ -20,9 +20,7 @@ import (
 // knowsCommitted.
 func (m *Member) answerConfirmedRead(request *pb.Message) bool {
 	s, c := m.raft.BasicStatus(), m.log.applied.members
-	// The error can be ignored, because Member.admit has already dropped messages whose log summary
-	// is malformed.
-	sender, ok, _ := summaryOf(request)
+	sender, ok := summaryOf(request)
 	if !m.IsLeader() || !ok || sender.term != s.GetTerm() || request.GetFrom() == m.id {
 		return false
 	}

@@ -22,8 +22,7 @@ type epoch struct {
 }
 
 // epochIDSize is the size in bytes of an epoch's ID, which is the only data in the epoch's first
-// entry. Older releases, which do not know about epochs, read such an entry as a proposal without
-// changes.
+// entry. Such an entry decodes as a proposal without changes.
 const epochIDSize = 8
 
 // epochStartedBy returns the epoch whose first entry is e, or false if e does not begin an epoch.

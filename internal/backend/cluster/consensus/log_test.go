@@ -78,14 +78,15 @@ func TestCrashDoesNotCommitReplacedEntry(t *testing.T) {
 		m, err := Open(Config{ID: 1, Records: d, Voters: []uint64{1, 2, 3}})
 		require.NoError(t, err)
 		replicate := func(leader, term, commit uint64) {
-			m.Receive(&pb.Message{
+			m.Receive(withoutEpochs(&pb.Message{
 				Type: pb.MsgApp.Enum(), From: new(leader), To: new(uint64(1)), Term: new(term), Index: new(uint64(1)), LogTerm: new(uint64(1)),
 				Entries: []*pb.Entry{{Index: new(uint64(2)), Term: new(term)}}, Commit: new(commit),
-			})
+			}))
 			_, err := m.Advance()
 			require.NoError(t, err)
 		}
 		replicate(2, 2, 1)
+		require.EqualValues(t, 2, m.log.last())
 		d.sync(len(d.changes))
 		replicate(3, 3, 2)
 		all = len(d.changes)

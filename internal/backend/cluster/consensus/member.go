@@ -185,11 +185,6 @@ func (m *Member) step(msg *pb.Message) error {
 			return nil
 		}
 		for _, e := range msg.GetEntries() {
-			if m.peer(msg.GetFrom()).legacy && len(e.GetData()) > MaxPortableEntrySize {
-				// Skip the proposal. The leader would replicate the entry back to the sender, which
-				// runs an older release and might not be able to receive an entry of this size.
-				continue
-			}
 			if err := m.accept(msg.GetTerm(), e.GetData()); err != nil {
 				return err
 			}

@@ -66,7 +66,7 @@ func TestRepairRecord(t *testing.T) {
 func TestLostEntries(t *testing.T) {
 	m, err := Open(Config{ID: 1, Records: newDisk(), Voters: []uint64{1, 2, 3}})
 	require.NoError(t, err)
-	m.Receive(&pb.Message{Type: pb.MsgHeartbeat.Enum(), From: new(uint64(2)), To: new(uint64(1)), Term: new(uint64(2)), Commit: new(uint64(9))})
+	m.Receive(withoutEpochs(&pb.Message{Type: pb.MsgHeartbeat.Enum(), From: new(uint64(2)), To: new(uint64(1)), Term: new(uint64(2)), Commit: new(uint64(9))}))
 	_, err = m.Advance()
 	require.ErrorIs(t, err, ErrLostEntries)
 }
@@ -103,7 +103,7 @@ func TestUnknownFormatStopsMember(t *testing.T) {
 	for name, msg := range map[string]*pb.Message{
 		"condition":  replicate(&pb.Entry{Data: conditional}),
 		"entry type": replicate(&pb.Entry{Type: pb.EntryType(99).Enum()}),
-		"snapshot": {Type: pb.MsgSnap.Enum(), Snapshot: &pb.Snapshot{
+		"snapshot": {Type: pb.MsgSnap.Enum(), Context: transferPosition{}.encode(), Snapshot: &pb.Snapshot{
 			Data: []byte{snapshotFormat + 1, 0}, Metadata: position{9, 2, &pb.ConfState{Voters: []uint64{1, 2}}}.metadata(),
 		}},
 	} {
@@ -111,7 +111,7 @@ func TestUnknownFormatStopsMember(t *testing.T) {
 		m, err := Open(Config{ID: 1, Records: d, Voters: []uint64{1, 2}})
 		require.NoError(t, err)
 		msg.From, msg.To, msg.Term = two, one, two
-		m.Receive(msg)
+		m.Receive(withoutEpochs(msg))
 		work, _ := m.Advance()
 		for _, w := range work.Writes {
 			m.Written(w)

@@ -67,8 +67,7 @@ func (r *Runner) AsDiverged(reason string) *Runner {
 
 // lostEntriesReason is the reason that loseEntries stores in the divergence mark (see Member.mark).
 // After a restart, a mark with this reason stops the member with ErrLostEntries instead of
-// ErrDiverged. An older release does not recognize the text and reports ErrDiverged, which also
-// keeps the member stopped and its data intact.
+// ErrDiverged.
 const lostEntriesReason = "it has lost log entries that it had acknowledged"
 
 // loseEntries marks this member as having lost acknowledged entries, and returns the error with

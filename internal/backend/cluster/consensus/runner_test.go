@@ -193,7 +193,8 @@ func testReadBarrierAsOf(t *testing.T) {
 	}
 	require.False(t, asks(before))
 	require.True(t, asks(time.Now()))
-	require.NoError(t, r.InstallSnapshotPart(ctx, SnapshotPart{Last: true, Index: 100}))
+	part := partContext{leader: r.Status().Leader, term: r.Status().Term, readAt: 100, horizon: horizon{index: 100}}
+	require.NoError(t, r.InstallSnapshotPart(ctx, SnapshotPart{Last: true, Index: 100, Context: part.encode()}))
 	require.True(t, asks(before))
 }
 

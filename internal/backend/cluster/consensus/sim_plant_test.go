@@ -107,24 +107,20 @@ func (w *world) plantInMember(s *server) {
 }
 
 // plantInMessage returns the message that the recipient gets, after the planted bug has altered it.
-func (w *world) plantInMessage(msg *pb.Message, from, to *server) *pb.Message {
-	legacy := from.legacy || to.legacy || w.plant == "no summaries"
-	if w.plant == "read responses from before a restart" && msg.GetType() == pb.MsgReadIndexResp {
+func (w *world) plantInMessage(msg *pb.Message, to *server) *pb.Message {
+	switch {
+	case w.plant == "read responses from before a restart" && msg.GetType() == pb.MsgReadIndexResp:
 		msg = proto.CloneOf(msg)
 		round := min(binary.LittleEndian.Uint64(msg.GetEntries()[0].GetData()), to.member.requests.round)
 		msg.Entries[0].Data = binary.LittleEndian.AppendUint64(nil, round)
-	}
-	if !legacy && w.plant != "parts are not counted" {
-		return msg
-	}
-	msg = proto.CloneOf(msg)
-	if legacy {
-		msg.ProtoReflect().SetUnknown(nil)
-	}
-	if msg.GetType() == pb.MsgSnap && legacy {
-		msg.Snapshot.Data = nil
-	} else if msg.GetType() == pb.MsgSnap {
-		msg.Context = nil
+	case w.plant == "parts are not counted" && msg.GetType() == pb.MsgSnap:
+		msg = proto.CloneOf(msg)
+		msg.Context = to.member.received.encode()
+	case w.plant == "no summaries":
+		msg = withoutEpochs(proto.CloneOf(msg))
+		if msg.GetType() == pb.MsgSnap {
+			msg.Snapshot.Data = nil
+		}
 	}
 	return msg
 }

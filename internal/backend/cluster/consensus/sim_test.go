@@ -23,12 +23,9 @@ type server struct {
 	session     session
 	image       map[Key]Record // a saved copy of the disk, for rollBack
 	partitioned bool
-	// legacy simulates an older release: the log summaries and the epochs are removed from the
-	// server's messages.
-	legacy     bool
-	stopped    error  // why the member has stopped after a rollback
-	served     bool   // whether the member has completed the read with the ID finalRead
-	lastChange uint64 // used only by the planted bug "replaced membership change stays pending"
+	stopped     error  // why the member has stopped after a rollback
+	served      bool   // whether the member has completed the read with the ID finalRead
+	lastChange  uint64 // used only by the planted bug "replaced membership change stays pending"
 }
 
 // flight is a snapshot part on its way to another server.
@@ -102,7 +99,6 @@ func newWorld(t *testing.T, seed uint64, plant string, rollbacks bool) *world {
 // add starts a new server.
 func (w *world) add(bootstrap []uint64) *server {
 	s := &server{id: uint64(len(w.servers) + 1), disk: newDisk(), bootstrap: bootstrap}
-	s.legacy = !w.rollbacks && w.rng.IntN(5) == 0
 	w.plantInDisk(s.disk)
 	w.servers = append(w.servers, s)
 	w.start(s)
@@ -326,7 +322,7 @@ func (w *world) deliver(n int) {
 	if kind := msg.GetType(); kind == pb.MsgProp || kind == pb.MsgReadIndexResp {
 		w.echoes = append(w.echoes[max(0, len(w.echoes)-maxEchoes):], msg)
 	}
-	to.member.Receive(w.plantInMessage(msg, from, to))
+	to.member.Receive(w.plantInMessage(msg, to))
 	w.advance(to)
 }
 
@@ -394,7 +390,7 @@ func (w *world) written(s *server) {
 // if it is not. Each member notices independently.
 func (w *world) refuseConnection(s *server) {
 	leader := s.member.raft.BasicStatus().Lead
-	if !w.refusals || leader == 0 || leader == s.id || s.legacy {
+	if !w.refusals || leader == 0 || leader == s.id {
 		return
 	}
 	switch isDown := w.servers[leader-1].member == nil; {

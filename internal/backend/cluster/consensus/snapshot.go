@@ -32,7 +32,7 @@ type SnapshotPart struct {
 	Keys    []Key
 	Records []Record
 	// Context identifies the transfer to which the part belongs. It has at most 100 bytes, and is
-	// opaque to the network. It is empty if the leader runs an older release that sends no context.
+	// opaque to the network.
 	Context []byte
 }
 
@@ -163,12 +163,7 @@ func (m *Member) checkPart(p *SnapshotPart) (c partContext, err error) {
 	if m.failed != nil {
 		return c, m.failed
 	}
-	if len(p.Context) == 0 {
-		c.readAt, c.horizon.index = p.Index, p.Index
-		for _, r := range p.Records {
-			c.horizon.index = max(c.horizon.index, r.Index)
-		}
-	} else if _, err := parseNumbers(p.Context, c.fields()...); err != nil {
+	if _, err := parseNumbers(p.Context, c.fields()...); err != nil {
 		return refuse("its context is malformed")
 	}
 	switch s := m.raft.BasicStatus(); {
@@ -177,7 +172,6 @@ func (m *Member) checkPart(p *SnapshotPart) (c partContext, err error) {
 		// checkpoint. Such an old part could bring back a removed record whose tombstone this
 		// member has already erased.
 		return refuse("it is older than this member's checkpoint")
-	case len(p.Context) == 0:
 	case c.leader != s.Lead || c.term != s.GetTerm() || c.term != m.log.state.hard.GetTerm() || m.peer(c.leader).contradicts:
 		// Accept parts only from the current leader, and only if its log agrees with this member's
 		// log. Records from any other sender could belong to a diverged history.
@@ -194,9 +188,7 @@ func (m *Member) checkPart(p *SnapshotPart) (c partContext, err error) {
 // hasAllParts reports whether this member has installed all snapshot parts that the leader sent
 // before the given MsgSnap. Parts that were installed before a restart do not count.
 func (m *Member) hasAllParts(msg *pb.Message) bool {
-	// An empty msg.Context means that the leader runs an older release, which does not count parts.
-	// There is nothing to check in that case.
-	return len(msg.GetContext()) == 0 || bytes.Equal(msg.GetContext(), m.received.encode())
+	return bytes.Equal(msg.GetContext(), m.received.encode())
 }
 
 // markAhead notes that the records may reflect log entries up to the given index. It must be called

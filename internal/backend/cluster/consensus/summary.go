@@ -6,8 +6,7 @@ import (
 )
 
 // summary describes the log of a message's sender, so that the recipient can detect that their logs
-// have diverged. It travels in a protobuf field that Raft's schema does not define, so older
-// releases ignore it.
+// have diverged. It travels in a protobuf field that Raft's schema does not define.
 type summary struct {
 	flags  summaryFlags
 	term   uint64
@@ -47,23 +46,25 @@ func (s *summary) attachTo(msg *pb.Message) {
 	msg.ProtoReflect().SetUnknown(protowire.AppendBytes(field, b))
 }
 
-// summaryOf returns the log summary that is attached to a message, and whether the message has one.
-func summaryOf(msg *pb.Message) (s summary, ok bool, err error) {
+// summaryOf returns the log summary that is attached to a message. It returns false if the summary
+// is missing or malformed.
+func summaryOf(msg *pb.Message) (s summary, ok bool) {
 	for b := []byte(msg.ProtoReflect().GetUnknown()); len(b) > 0; {
 		number, kind, size := protowire.ConsumeField(b)
 		if size < 0 {
-			return s, false, errMalformed
+			return s, false
 		}
 		if number == summaryField && kind == protowire.BytesType {
 			value, _ := protowire.ConsumeBytes(b[protowire.SizeTag(number):size])
-			if value, err = parseNumbers(value, (*uint64)(&s.flags), &s.term, &s.commit, &s.last, &s.voters); err == nil {
-				s.epochs, err = parseHistory(value)
+			epochs, err := parseNumbers(value, (*uint64)(&s.flags), &s.term, &s.commit, &s.last, &s.voters)
+			if err == nil {
+				s.epochs, err = parseHistory(epochs)
 			}
-			return s, err == nil, err
+			return s, err == nil
 		}
 		b = b[size:]
 	}
-	return s, false, nil
+	return s, false
 }
 
 // contradicts reports whether two logs cannot both come from a correct run of Raft.

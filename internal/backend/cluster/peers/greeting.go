@@ -6,19 +6,15 @@ import (
 	"net/http"
 )
 
-// Format is a version of the protocol between members. A process understands all formats up to its
-// own.
+// Format is a version of the protocol between members. A process works with peers of OldestFormat
+// or any later format.
 type Format uint64
 
 const (
-	// FormatInitial limits a message to 64 MiB.
-	FormatInitial Format = 1
-	// FormatLargeMessages raises the message size limit, so that a message can hold any log entry.
-	FormatLargeMessages Format = 2
-	// FormatEvictedRecords means that the process can read the record of an evicted blob.
-	FormatEvictedRecords Format = 3
-	// CurrentFormat is the newest format that this version understands.
-	CurrentFormat = FormatEvictedRecords
+	// OldestFormat is the format of the previous release.
+	OldestFormat Format = 3
+	// CurrentFormat is the format that this version announces.
+	CurrentFormat Format = 4
 )
 
 // Greeting identifies the sending process in every request and response. Later versions may add
@@ -27,7 +23,6 @@ type Greeting struct {
 	Format  Format // the newest format that the process understands
 	Cluster uint64 // the cluster's ID, or 0 before the process has joined one
 	Member  uint64 // the member's ID, or 0 if it has none
-	Start   uint64 // the number of times that the member has been started
 	Process uint64 // random ID of the process; tells apart processes that run on copies of one data directory
 }
 

@@ -23,7 +23,7 @@ const (
 	messagesPath     = "/consensus/messages"
 	snapshotPartPath = "/consensus/piece"
 	// contextParameter is the name of the URL query parameter that identifies the transfer to which
-	// a snapshot part belongs (SnapshotPart.Context). Older releases ignore the parameter.
+	// a snapshot part belongs (SnapshotPart.Context).
 	contextParameter = "context"
 
 	// maxQueue and maxQueueBytes limit the send queue of a message stream. The stream drops further
@@ -92,7 +92,6 @@ type stream struct {
 	queue   chan []byte // length-prefixed messages
 	queued  atomic.Int64
 	failure atomic.Pointer[error] // the latest error; nil while connected and during the first attempt
-	format  atomic.Uint64         // the peer's Format when the stream last connected
 }
 
 // SetAddress sets or changes the address of a member. An empty address removes the member.
@@ -163,15 +162,6 @@ func (n *Network) Err(id uint64) error {
 // Refuses implements consensus.CrashDetector. A closed stream alone does not count, because a
 // change of the secrets closes the streams too.
 func (n *Network) Refuses(id uint64) bool { return errors.Is(n.Err(id), syscall.ECONNREFUSED) }
-
-// Format returns the protocol version that a member advertised when it was last reached, or 0 if it
-// has not been reached.
-func (n *Network) Format(id uint64) Format {
-	if m := n.member(id); m != nil {
-		return Format(m.main.format.Load())
-	}
-	return 0
-}
 
 // Call is like Client.Call for the member with the given ID. A different member at the same address
 // refuses the request.
@@ -253,10 +243,6 @@ func (s *stream) run(ctx context.Context, c *Client) error {
 	resp, err := c.call(ctx, s.id, s.address, messagesPath, &outbox{stream: s, ctx: ctx, replaced: c.secrets.creds.Load().replaced, ticks: ticks.C, rest: make([]byte, 4)})
 	if err == nil {
 		defer resp.Body.Close()
-		// Ignore the error: if the response has no greeting header, the peer's protocol version
-		// stays unknown.
-		greeting, _ := GreetingOf(resp.Header)
-		s.format.Store(uint64(greeting.Format))
 		s.failure.Store(nil)
 		for b := make([]byte, 16); err == nil; _, err = resp.Body.Read(b) {
 			lost.Reset(streamTimeout)

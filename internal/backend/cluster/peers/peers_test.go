@@ -48,7 +48,7 @@ func secretsOf(t testing.TB, secrets ...string) *Secrets {
 
 func greet(member uint64) func() Greeting {
 	return func() Greeting {
-		return Greeting{Format: 1, Cluster: 7, Member: member, Start: 2, Process: member * 1000}
+		return Greeting{Format: CurrentFormat, Cluster: 7, Member: member, Process: member * 1000}
 	}
 }
 

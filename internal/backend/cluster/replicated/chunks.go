@@ -11,7 +11,6 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
-	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/memory"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
@@ -34,9 +33,6 @@ type Attributes struct {
 // Peers calls the stores of the other members. Transport implements it.
 type Peers interface {
 	consensus.Network
-	// Format returns the protocol version that another member has advertised, or 0 if it is
-	// unknown.
-	Format(member uint64) peers.Format
 	// SendChunk calls KV.StoreChunk on another member, with size bytes from data.
 	SendChunk(ctx context.Context, to uint64, id wire.ID, a Attributes, data io.Reader, size int64) error
 	// FetchChunk calls KV.LocalChunk on another member. If that call fails with wire.ErrNotFound or

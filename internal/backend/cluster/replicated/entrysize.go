@@ -2,10 +2,8 @@ package replicated
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
-	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
 )
 
 // Most records are small, but a list record has no size limit. Compacting or repairing a list
@@ -28,9 +26,6 @@ func (s *KV) propose(ctx context.Context, changes ...consensus.Change) (outcomes
 		for ; n < len(changes) && size+consensus.EntrySize(changes[n]) <= maxBatchSize; n++ {
 			size += consensus.EntrySize(changes[n])
 		}
-		if err := s.checkReceivable(size); err != nil {
-			return outcomes, err
-		}
 		done, err := s.Member().Change(ctx, changes[:n]...)
 		if err != nil {
 			return outcomes, err
@@ -38,33 +33,4 @@ func (s *KV) propose(ctx context.Context, changes ...consensus.Change) (outcomes
 		outcomes, changes = append(outcomes, done...), changes[n:]
 	}
 	return outcomes, nil
-}
-
-// checkReceivable returns an error unless every member can receive an entry of the given size in
-// bytes. An entry that a majority cannot receive would block all later entries.
-func (s *KV) checkReceivable(size int64) error {
-	if size <= consensus.MaxPortableEntrySize {
-		return nil
-	}
-	for _, member := range s.others() {
-		if s.peers.Format(member) < peers.FormatLargeMessages {
-			return fmt.Errorf("%w: the entry has %d bytes, and a machine is unreachable or runs a version that accepts only %d bytes; start and upgrade all machines",
-				consensus.ErrTooLarge, size, consensus.MaxPortableEntrySize)
-		}
-	}
-	return nil
-}
-
-// OldestFormat returns the oldest protocol version that any member has advertised. allReached is
-// false if the version of some member is unknown, because that member has not been reached.
-func (s *KV) OldestFormat() (oldest peers.Format, allReached bool) {
-	oldest, allReached = peers.CurrentFormat, true
-	for _, member := range s.others() {
-		if format := s.peers.Format(member); format == 0 {
-			allReached = false
-		} else {
-			oldest = min(oldest, format)
-		}
-	}
-	return oldest, allReached
 }

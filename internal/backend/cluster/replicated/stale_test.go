@@ -2,6 +2,7 @@ package replicated_test
 
 import (
 	"context"
+	"encoding/binary"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -65,7 +66,13 @@ func TestNoStaleReadsDuringSnapshot(t *testing.T) {
 		s := ms.start(3, dirs[2]).store
 		ctx, _ := permitStale(t.Context())
 		require.NoError(t, record.read(ctx, s))
-		require.NoError(t, s.Member().InstallSnapshotPart(t.Context(), consensus.SnapshotPart{To: consensus.Key{0, 0, 0, 1}, Index: 1 << 20}))
+		const index = 1 << 20
+		part, status := consensus.SnapshotPart{To: consensus.Key{0, 0, 0, 1}, Index: index}, s.Member().Status()
+		// These are the fields of consensus.partContext for the first part of a transfer.
+		for _, n := range []uint64{1, 0, status.Leader, status.Term, 0, index, index, 0, 0, 0} {
+			part.Context = binary.AppendUvarint(part.Context, n)
+		}
+		require.NoError(t, s.Member().InstallSnapshotPart(t.Context(), part))
 		require.Error(t, record.read(ctx, s))
 	})
 }

@@ -24,7 +24,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
-	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/replicated"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/local"
@@ -59,7 +58,6 @@ type machines struct {
 	beforeSendChunk atomic.Pointer[func(to uint64)]
 	beforeSend      atomic.Pointer[func(*pb.Message)]
 	hung            atomic.Uint64 // the member that never answers FetchChunk and Record
-	outdated        atomic.Uint64 // the member that advertises peers.FormatInitial
 }
 
 // diskWrapper injects faults into the disk of a member that is starting.
@@ -173,13 +171,6 @@ func (ms *machines) Send(msg *pb.Message) {
 	if s := ms.store(msg.GetTo()); s != nil {
 		s.Member().Receive(msg)
 	}
-}
-
-func (ms *machines) Format(member uint64) peers.Format {
-	if member == ms.outdated.Load() {
-		return peers.FormatInitial
-	}
-	return peers.CurrentFormat
 }
 
 func (ms *machines) SendSnapshotPart(ctx context.Context, to uint64, p consensus.SnapshotPart) error {
