@@ -42,7 +42,7 @@ func TestOwnerOnAnotherPathIsRespected(t *testing.T) {
 	c.Watch()
 	defer c.Release()
 	require.NoError(t, os.WriteFile(filepath.Join(dir, lockFile), nil, 0o600))
-	require.NoError(t, (&dataDir{path: dir, claim: c}).announce(""))
+	require.NoError(t, (&dataDir{path: dir}).announce(""))
 	before := contentOf(t, dir)
 
 	for _, cfg := range []Config{{}, {AllowReadOnly: true}, {ReadOnly: true}} {

@@ -83,12 +83,10 @@ func (c *Cluster) Check(ctx context.Context, own Report, starting bool) ([]probl
 		}
 	}
 	if slices.ContainsFunc(reports, func(r Report) bool { return r.Version != "" && r.Version != own.Version }) {
-		problems = append(problems, versionsProblem.New("The machines run different versions.", upgradeAdvice))
+		problems = append(problems, versionsProblem.New("The machines run different versions.", "Finish the upgrade, one machine at a time."))
 	}
 	return append(problems, disagreements(machines, reports)...), machines
 }
-
-const upgradeAdvice = "Finish the upgrade, one machine at a time."
 
 // reportOf asks a member for its Report. If the request fails, the returned Report contains a
 // single problem that describes the failure.
@@ -102,8 +100,6 @@ func (c *Cluster) reportOf(ctx context.Context, id ID, starting bool) (r Report)
 	refusal, refused := errors.AsType[*peers.ResponseError](err)
 	switch {
 	case err == nil:
-	case refused && refusal.Status == http.StatusNotFound:
-		r.Problems = []problem.Problem{versionsProblem.New("An earlier version is running, which reports only its state in the cluster.", upgradeAdvice)}
 	case refused && refusal.Status == http.StatusServiceUnavailable && starting:
 	default:
 		r.Problems = []problem.Problem{problem.Incomplete.New("The request for problems failed: "+reason(err), "Read the log there, and check the status again.")}
