@@ -188,16 +188,48 @@ func (p *put) runLocked(ctx context.Context) (*db.Manifest, error) {
 // fails with db.ErrConflict if the stored manifest has a newer timestamp. If the tags are set with
 // a compare-and-swap, it fails with kv.ErrStale when another request has changed one of them.
 func (p *put) attempt(ctx context.Context, ts format.Timestamp) (*format.Record, error) {
-	if err := p.precheck(ctx); err != nil {
-		return nil, err
-	}
-	if p.needsPin() {
-		p.pin = p.store.db.NewPin(db.PushPin, db.Object{Repository: p.repository, Digest: p.Digest}, ts)
-	}
-	old, tags, err := p.announceAll(ctx, ts)
+	old, tags, err := p.pinAndAnnounce(ctx, ts) // step 1 of PutManifest
 	if err != nil {
 		return nil, err
 	}
+	w, err := p.planWrites(ctx, ts, old, tags)
+	if err != nil {
+		return nil, err
+	}
+	if err := p.writeManifest(ctx, w); err != nil { // step 2, usually in one batch with step 3
+		return nil, err
+	}
+	if err := p.writeSeparateTags(ctx, w.separate); err != nil { // step 3
+		return nil, err
+	}
+	p.report(ctx, db.Visible(old), w.changes)
+	return p.restoreIfDeleted(ctx, w.rec, w.changes) // step 4
+}
+
+// pinAndAnnounce pins the manifest, adds the back-references, and then reads their targets. It
+// returns the manifest's current record, and the current state of the request's tags.
+func (p *put) pinAndAnnounce(ctx context.Context, ts format.Timestamp) (old *format.Record, tags []*db.Tag, err error) {
+	if err := p.precheck(ctx); err != nil {
+		return nil, nil, err
+	}
+	if p.needsPin() { // The announcement stores the pin.
+		p.pin = p.store.db.NewPin(db.PushPin, db.Object{Repository: p.repository, Digest: p.Digest}, ts)
+	}
+	return p.announceAll(ctx, ts)
+}
+
+// putWrites holds what an attempt has read, and what it writes.
+type putWrites struct {
+	old, rec *format.Record // the manifest's current and next version, which may be the same
+	tags     []*db.Tag      // the current state of the request's tags
+	changes  []tagChange
+	// Either batched or separate equals changes, and the other is nil. Batched tags are written
+	// together with the manifest, and separate tags afterwards, with their own storage requests.
+	batched, separate []tagChange
+}
+
+// planWrites chooses the next versions of the manifest and its tags, and counts them for the quota.
+func (p *put) planWrites(ctx context.Context, ts format.Timestamp, old *format.Record, tags []*db.Tag) (*putWrites, error) {
 	if err := p.countRelinked(ctx); err != nil {
 		return nil, err
 	}
@@ -210,36 +242,43 @@ func (p *put) attempt(ctx context.Context, ts format.Timestamp) (*format.Record,
 		return nil, err
 	}
 	p.countTags(tags, changes)
+	w := &putWrites{old: old, rec: rec, tags: tags, changes: changes}
+	// A batch can hold neither a compare-and-swap, nor the Paxos vote of a new immutable tag.
+	needsVote := slices.ContainsFunc(changes, func(c tagChange) bool { return p.awaitsDecision(c.tag) })
+	if p.conditional() || needsVote {
+		w.separate = changes
+	} else {
+		w.batched = changes
+	}
+	return w, nil
+}
+
+// writeManifest writes the manifest, its list entries, and then the batched tags.
+func (p *put) writeManifest(ctx context.Context, w *putWrites) error {
 	// Stop if the client has disconnected. This process may have been paused for so long that the
 	// client has timed out, and has pushed something newer through another server. A disconnection
-	// after this check is harmless: the timestamps of the writes below are already chosen, so they
-	// lose to the newer push.
+	// after this check is harmless: the timestamps of the writes are already chosen, so they lose
+	// to the newer push.
 	if p.client.Err() != nil {
-		return nil, context.Cause(p.client)
+		return context.Cause(p.client)
 	}
 	p.written = true
 	p.outlivedTags = false
-	// If the request is conditional, or if a new immutable tag first needs a Paxos vote on its
-	// target, the tags cannot be written together with the manifest. They are written afterwards,
-	// with separate storage requests.
-	plain, voted := changes, []tagChange(nil)
-	needsVote := slices.ContainsFunc(changes, func(c tagChange) bool { return p.awaitsDecision(c.tag) })
-	if p.conditional() || needsVote {
-		plain, voted = nil, changes
-	}
-	if err := p.write(ctx, rec, old, tags, changes, plain); err != nil {
-		return nil, err
-	}
-	for _, some := range p.inWriteOrder(voted) {
+	return p.write(ctx, w.rec, w.old, w.tags, w.changes, w.batched)
+}
+
+// writeSeparateTags writes the tags that were not batched. The request's pin then stays until the
+// attempt has ended.
+func (p *put) writeSeparateTags(ctx context.Context, changes []tagChange) error {
+	for _, some := range p.inWriteOrder(changes) {
 		if err := p.decideImmutable(ctx, some); err != nil {
-			return nil, err
+			return err
 		}
 		if err := p.writeTags(ctx, some); err != nil {
-			return nil, err
+			return err
 		}
 	}
-	p.report(ctx, db.Visible(old), changes)
-	return p.restoreIfDeleted(ctx, rec, changes)
+	return nil
 }
 
 // byDigest reports whether a client pushes the manifest without a tag. Such a push always resets
