@@ -31,12 +31,12 @@ type Blob struct {
 
 	store  *Store
 	record *format.Record
-	open   func(ctx context.Context, offset, length int64) BlobReader // if not nil, supplies the content instead of a Store; see NewBlob
+	open   func(context.Context, RangeRequest) BlobReader // if not nil, supplies the content instead of a Store; see NewBlob
 }
 
-// NewBlob returns a blob that is not, or not yet, in a Store. The blob's Reader method calls the
-// function open.
-func NewBlob(d digest.Digest, size int64, open func(ctx context.Context, offset, length int64) BlobReader) *Blob {
+// NewBlob returns a blob that is not, or not yet, in a Store. The blob's readers come from the
+// function open, which never gets a negative length.
+func NewBlob(d digest.Digest, size int64, open func(context.Context, RangeRequest) BlobReader) *Blob {
 	return &Blob{Digest: d, Size: size, open: open}
 }
 
@@ -49,10 +49,18 @@ type BlobReader interface {
 // Reader returns a reader of length bytes from offset; a negative length reads to the end. The
 // caller must close it.
 func (b *Blob) Reader(ctx context.Context, offset, length int64) BlobReader {
-	if b.open != nil {
-		return b.open(ctx, offset, length)
+	return b.Open(ctx, RangeRequest{Offset: offset, Length: length})
+}
+
+// Open returns a reader of a range. The caller must close it.
+func (b *Blob) Open(ctx context.Context, r RangeRequest) BlobReader {
+	if b.open == nil {
+		return b.store.ReadRecord(ctx, b.Digest, b.record, r.Offset, r.Length)
 	}
-	return b.store.ReadRecord(ctx, b.Digest, b.record, offset, length)
+	if r.Length < 0 {
+		r.Length = max(b.Size-r.Offset, 0)
+	}
+	return b.open(ctx, r)
 }
 
 // Evicted reports whether the content is only in the bucket.

@@ -179,8 +179,8 @@ func (s *Store) Uploaded(ctx context.Context, repository, id string) (*Blob, err
 	}
 	// Bypass ReadRecord, which serves and tracks blobs by their digests. An upload has no digest,
 	// and is never evicted.
-	open := func(ctx context.Context, offset, length int64) BlobReader {
-		return s.records.Reader(ctx, rec, offset, length)
+	open := func(ctx context.Context, r RangeRequest) BlobReader {
+		return s.records.Reader(ctx, rec, r.Offset, r.Length)
 	}
 	return NewBlob("", rec.Size(), open), nil
 }

@@ -49,7 +49,7 @@ func (m *Mirror) fetchBlobs(ctx context.Context, repository string, of *images.M
 // fetchBlob waits until a blob is stored. cached is a progress callback, which receives the number
 // of bytes that have arrived so far.
 func (m *Mirror) fetchBlob(ctx context.Context, repository string, d digest.Digest, cached func(int64)) error {
-	b, err := m.blob(images.WithRead(ctx, d), repository, d)
+	b, err := m.blob(ctx, images.BlobRequest{Repository: repository, Digest: d, WillRead: true})
 	if err != nil {
 		return err
 	}

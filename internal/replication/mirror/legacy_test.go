@@ -36,7 +36,7 @@ func TestLegacyCacheIsReused(t *testing.T) {
 		_, err = old.Tagged(t.Context(), "library/alpine", tag)
 		require.NoError(t, err)
 	}
-	b, err := old.Blob(t.Context(), "library/alpine", layer.Digest)
+	b, err := old.RequestBlob(t.Context(), images.BlobRequest{Repository: "library/alpine", Digest: layer.Digest})
 	require.NoError(t, err)
 	r := b.Reader(t.Context(), 0, -1)
 	_, err = r.WriteTo(discard{})

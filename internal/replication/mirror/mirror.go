@@ -390,19 +390,19 @@ func (m *Mirror) join(key string, timeout time.Duration, f func(context.Context)
 	})
 }
 
-// Blob returns a blob from the cache. If the blob is not cached, the returned blob is fetched from
-// upstream while it is read.
-func (m *Mirror) Blob(ctx context.Context, repository string, d digest.Digest) (*images.Blob, error) {
-	found, err := m.blob(ctx, repository, d)
+// RequestBlob returns a blob from the cache. If the blob is not cached, the returned blob is
+// fetched from upstream while it is read.
+func (m *Mirror) RequestBlob(ctx context.Context, r images.BlobRequest) (*images.Blob, error) {
+	found, err := m.blob(ctx, r)
 	if errors.Is(err, images.ErrBlobUnknown) {
-		err = m.explainMissing(ctx, m.up.Name(repository), d, err)
+		err = m.explainMissing(ctx, m.up.Name(r.Repository), r.Digest, err)
 	}
 	return found, err
 }
 
-// blob is Blob for the mirror's own use, like manifest.
-func (m *Mirror) blob(ctx context.Context, repository string, d digest.Digest) (*images.Blob, error) {
-	repository = m.up.Name(repository)
+// blob is RequestBlob for the mirror's own use, like manifest.
+func (m *Mirror) blob(ctx context.Context, r images.BlobRequest) (*images.Blob, error) {
+	repository, d := m.up.Name(r.Repository), r.Digest
 	if err := m.blocked(ctx, repository, "", d); err != nil {
 		return nil, err
 	}
@@ -426,7 +426,7 @@ func (m *Mirror) blob(ctx context.Context, repository string, d digest.Digest) (
 		return have, nil
 	}
 	fetch := m.blobAfterHead
-	if images.WillRead(ctx, d) && m.mustDownload(ctx, repository, d) {
+	if r.WillRead && m.mustDownload(ctx, repository, d) {
 		fetch = m.blobWithoutHead
 	}
 	found, err := fetch(ctx, repository, d)
@@ -494,11 +494,8 @@ func (m *Mirror) growingBlob(ctx context.Context, repository string, d digest.Di
 		return start().whole(ctx)
 	}
 	start = sync.OnceValue(start) // A reader must use the download that Await has waited for.
-	b := images.NewBlob(d, size, func(ctx context.Context, offset, length int64) images.BlobReader {
-		if length < 0 {
-			length = size - offset
-		}
-		return &reader{ctx: ctx, from: start(), size: size, isSizeAssumed: isSizeAssumed, offset: offset, left: length}
+	b := images.NewBlob(d, size, func(ctx context.Context, r images.RangeRequest) images.BlobReader {
+		return &reader{ctx: ctx, from: start(), size: size, isSizeAssumed: isSizeAssumed, offset: r.Offset, left: r.Length, inParts: r.InParts}
 	})
 	b.Await = func(ctx context.Context, offset int64) {
 		m.up.Hurry(d)

@@ -31,11 +31,12 @@ const (
 
 // reader reads a blob while it is fetched.
 type reader struct {
-	ctx    context.Context
-	from   *download
-	size   int64 // of the blob
-	offset int64
-	left   int64
+	ctx     context.Context
+	from    *download
+	size    int64 // of the blob
+	offset  int64
+	left    int64
+	inParts bool // see images.RangeRequest
 	// isSizeAssumed means that size comes from a manifest, which can be wrong. Only the download
 	// verifies it, so no range is read from upstream directly.
 	isSizeAssumed bool
@@ -68,7 +69,7 @@ func (r *reader) await() (data *images.Blob, available int64, err error) {
 	if r.isSizeAssumed {
 		data, err = r.from.after(r.ctx, r.offset)
 	} else {
-		data, err = r.from.afterIfNear(r.ctx, r.offset, r.left > maxPiece || images.HasParts(r.ctx))
+		data, err = r.from.afterIfNear(r.ctx, r.offset, r.left > maxPiece || r.inParts)
 	}
 	last := r.size - 1
 	if err == nil && r.offset == last {
@@ -145,11 +146,8 @@ func (r *reader) Close() error {
 
 // proxiedBlob returns a blob that is streamed from upstream without being stored.
 func (m *Mirror) proxiedBlob(repository string, d digest.Digest, size int64) *images.Blob {
-	return images.NewBlob(d, size, func(ctx context.Context, offset, length int64) images.BlobReader {
-		if length < 0 {
-			length = size - offset
-		}
-		return m.direct(ctx, repository, d, size, offset, length)
+	return images.NewBlob(d, size, func(ctx context.Context, r images.RangeRequest) images.BlobReader {
+		return m.direct(ctx, repository, d, size, r.Offset, r.Length)
 	})
 }
 

@@ -231,17 +231,18 @@ func (r *Registries) Pulled(repository string, d digest.Digest) {
 	r.Store.Pulled(repository, d)
 }
 
-// Blob returns a stored blob. A mirrored blob that is not stored yet is fetched from upstream while
-// it is read.
-func (r *Registries) Blob(ctx context.Context, repository string, d digest.Digest) (*images.Blob, error) {
-	m, name, err := r.source(ctx, repository, images.ErrBlobUnknown)
+// RequestBlob returns a stored blob. A mirrored blob that is not stored yet is fetched from
+// upstream while it is read.
+func (r *Registries) RequestBlob(ctx context.Context, request images.BlobRequest) (*images.Blob, error) {
+	m, name, err := r.source(ctx, request.Repository, images.ErrBlobUnknown)
 	if err != nil {
 		return nil, err
 	}
+	request.Repository = name
 	if m == nil {
-		return r.Store.Blob(ctx, name, d)
+		return r.Store.RequestBlob(ctx, request)
 	}
-	return m.Blob(ctx, name, d)
+	return m.RequestBlob(ctx, request)
 }
 
 // Tags lists the tags of a repository. See Mirror.Tags.

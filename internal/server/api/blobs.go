@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/opencontainers/go-digest"
+
 	"github.com/elliptics-registry/elliptics-registry/internal/base/bulk"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -30,10 +32,8 @@ func (c *call) getBlob() error {
 	ctx := c.r.Context()
 	if c.w.head { // Clients ask before they push a blob.
 		ctx = kv.ReadEagerly(ctx)
-	} else {
-		ctx = images.WithRead(ctx, c.digest)
 	}
-	b, err := c.h.store.Blob(ctx, c.route.name, c.digest)
+	b, err := c.h.store.RequestBlob(ctx, images.BlobRequest{Repository: c.route.name, Digest: c.digest, WillRead: !c.w.head})
 	if err != nil {
 		return err
 	}
@@ -87,6 +87,11 @@ func (c *call) getBlob() error {
 		c.event(Event{Action: ActionPull, Digest: c.digest, Size: b.Size, MediaType: blobType, Blob: true})
 	}
 	return err
+}
+
+// lookUpBlob finds a blob of the request's repository without starting a cache's download.
+func (c *call) lookUpBlob(d digest.Digest) (*images.Blob, error) {
+	return c.h.store.RequestBlob(c.r.Context(), images.BlobRequest{Repository: c.route.name, Digest: d})
 }
 
 // responseSize returns the number of bytes in the ranges, or the blob's size if there are none.
@@ -159,10 +164,14 @@ func (c *call) sendEach(b *images.Blob, spans []span, headers []string) error {
 	return nil
 }
 
-// copy sends a range of a blob to the client. It writes directly from the storage's buffers,
-// without an intermediate buffer.
+// copy sends a span of a blob to the client.
 func (c *call) copy(b *images.Blob, s span) error {
-	r := c.h.open(b, c.r.Context(), s.start, s.length)
+	return c.copyRange(b, images.RangeRequest{Offset: s.start, Length: s.length})
+}
+
+// copyRange writes directly from the storage's buffers, without an intermediate buffer.
+func (c *call) copyRange(b *images.Blob, wanted images.RangeRequest) error {
+	r := c.h.open(b, c.r.Context(), wanted)
 	defer r.Close()
 	n, err := r.WriteTo(c.w)
 	switch {
@@ -170,8 +179,8 @@ func (c *call) copy(b *images.Blob, s span) error {
 		return c.w.err
 	case err != nil:
 		return err
-	case n != s.length:
-		return fmt.Errorf("cannot send %d bytes from offset %d of %s: %w after %d bytes", s.length, s.start, b.Digest, io.ErrUnexpectedEOF, n)
+	case n != wanted.Length:
+		return fmt.Errorf("cannot send %d bytes from offset %d of %s: %w after %d bytes", wanted.Length, wanted.Offset, b.Digest, io.ErrUnexpectedEOF, n)
 	}
 	return nil
 }
@@ -179,7 +188,7 @@ func (c *call) copy(b *images.Blob, s span) error {
 // deleteBlob removes a blob from the repository (OCI distribution specification, "Deleting Blobs").
 func (c *call) deleteBlob() error {
 	if c.conditional() {
-		if _, err := c.h.store.Blob(c.r.Context(), c.route.name, c.digest); err != nil {
+		if _, err := c.lookUpBlob(c.digest); err != nil {
 			return err
 		}
 		if _, err := c.conditions(c.digest); err != nil {

@@ -56,11 +56,11 @@ func (c *call) deltaBlobs() (base, target *images.Blob, err error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	target, err = c.h.store.Blob(c.r.Context(), c.route.name, c.digest)
+	target, err = c.lookUpBlob(c.digest)
 	if err != nil {
 		return nil, nil, err
 	}
-	base, err = c.h.store.Blob(c.r.Context(), c.route.name, baseDigest)
+	base, err = c.lookUpBlob(baseDigest)
 	switch {
 	case err != nil:
 		return nil, nil, newProblem(http.StatusNotFound, codeBlobUnknown, "the base is unknown in this repository; download the whole blob", c.detail())

@@ -72,14 +72,14 @@ type cacheOf struct {
 	blocked, uncached digest.Digest
 }
 
-func (c cacheOf) Blob(ctx context.Context, repository string, d digest.Digest) (*images.Blob, error) {
-	switch d {
+func (c cacheOf) RequestBlob(ctx context.Context, r images.BlobRequest) (*images.Blob, error) {
+	switch r.Digest {
 	case c.blocked:
 		return nil, images.ErrDenied
 	case c.uncached:
-		return images.NewBlob(d, delta.MinSize, func(context.Context, int64, int64) images.BlobReader { panic("it is read") }), nil
+		return images.NewBlob(r.Digest, delta.MinSize, func(context.Context, images.RangeRequest) images.BlobReader { panic("it is read") }), nil
 	}
-	return c.ImageStore.Blob(ctx, repository, d)
+	return c.ImageStore.RequestBlob(ctx, r)
 }
 
 func TestDeltaLooksUpBothBlobs(t *testing.T) {

@@ -37,7 +37,7 @@ const maxURL = 32 << 10
 type Handler struct {
 	store          ImageStore
 	opt            Options
-	open           func(b *images.Blob, ctx context.Context, offset, length int64) images.BlobReader
+	open           func(*images.Blob, context.Context, images.RangeRequest) images.BlobReader
 	secret         atomic.Pointer[[]byte] // caches the key for signing upload URLs, from store.SharedSecret
 	large          *semaphore.Weighted    // the memory budget for large manifests, in bytes
 	largeLimit     int64                  // the capacity of the semaphore large, in bytes
@@ -55,7 +55,7 @@ func New(store ImageStore, opt Options) *Handler {
 	return &Handler{
 		store:          store,
 		opt:            opt,
-		open:           (*images.Blob).Reader,
+		open:           (*images.Blob).Open,
 		large:          semaphore.NewWeighted(budget),
 		largeLimit:     budget,
 		reserveTimeout: reserveTimeout,

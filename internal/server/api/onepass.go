@@ -36,7 +36,7 @@ func isFasterInOnePass(spans []span, size int64) bool {
 // sendInOnePass is like sendEach, but reads the whole blob once, and skips what lies between the
 // ranges. Unlike a read of a range, such a read is verified, shared with other clients, and cached.
 func (c *call) sendInOnePass(b *images.Blob, spans []span, headers []string) error {
-	r := c.h.open(b, c.r.Context(), 0, b.Size)
+	r := c.h.open(b, c.r.Context(), images.RangeRequest{Length: b.Size})
 	defer r.Close()
 	var offset int64
 	for i, s := range spans {

@@ -28,11 +28,9 @@ const (
 // Smaller socket buffers do not solve the problem. In measurements, they wasted more data than the
 // pauses and were much slower. With TLS and HTTP/2, they had no effect.
 func (c *call) copyOpen(b *images.Blob, s span) error {
-	if s.length > openStep {
-		c.r = c.r.WithContext(images.WithParts(c.r.Context()))
-	}
+	inParts := s.length > openStep
 	for step := 1; step <= openSteps && s.length > openStep; step++ {
-		if err := c.copy(b, span{s.start, openStep}); err != nil {
+		if err := c.copyRange(b, images.RangeRequest{Offset: s.start, Length: openStep, InParts: inParts}); err != nil {
 			return err
 		}
 		s = span{s.start + openStep, s.length - openStep}
@@ -47,5 +45,5 @@ func (c *call) copyOpen(b *images.Blob, s span) error {
 			return c.r.Context().Err()
 		}
 	}
-	return c.copy(b, s)
+	return c.copyRange(b, images.RangeRequest{Offset: s.start, Length: s.length, InParts: inParts})
 }

@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -37,11 +36,11 @@ func newFaulty(t *testing.T) *faulty {
 	return &faulty{ImageStore: s, group: g}
 }
 
-func (f *faulty) Blob(ctx context.Context, repository string, d digest.Digest) (*images.Blob, error) {
+func (f *faulty) RequestBlob(ctx context.Context, r images.BlobRequest) (*images.Blob, error) {
 	if f.fail != nil {
 		return nil, f.fail
 	}
-	return f.ImageStore.Blob(ctx, repository, d)
+	return f.ImageStore.RequestBlob(ctx, r)
 }
 
 func (f *faulty) Tags(ctx context.Context, repository, after string, n int) ([]string, bool, error) {
@@ -65,8 +64,8 @@ func (f *faulty) SharedSecret(ctx context.Context) ([]byte, error) {
 	return []byte("0123456789abcdef0123456789abcdef"), nil // all test stores share this secret
 }
 
-func (f *faulty) open(b *images.Blob, ctx context.Context, offset, length int64) images.BlobReader {
-	return &faultyReader{BlobReader: b.Reader(ctx, offset, length), f: f}
+func (f *faulty) open(b *images.Blob, ctx context.Context, r images.RangeRequest) images.BlobReader {
+	return &faultyReader{BlobReader: b.Open(ctx, r), f: f}
 }
 
 type faultyReader struct {

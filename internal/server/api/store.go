@@ -12,7 +12,7 @@ import (
 
 // ImageStore is the part of *images.Store that the handlers use.
 type ImageStore interface {
-	Blob(ctx context.Context, repository string, d digest.Digest) (*images.Blob, error)
+	RequestBlob(ctx context.Context, request images.BlobRequest) (*images.Blob, error)
 	DeleteBlob(ctx context.Context, repository string, d digest.Digest) error
 	Mount(ctx context.Context, repository, from string, d digest.Digest, by string) (*images.Blob, error)
 	PutBlob(ctx context.Context, repository string, r io.Reader, d digest.Digest, by string) (*images.Blob, error)
