@@ -18,10 +18,9 @@ const (
 	bucketRate  = 80 << 20 // bytes per second on each connection
 )
 
-// bucketProxy makes a local S3 server as slow as one in a cloud, and counts requests and bytes.
+// bucketProxy makes a local S3 server as slow as one in a cloud, and counts requests.
 type bucketProxy struct {
-	next       http.Handler
-	downloaded atomic.Int64 // the bytes of all response bodies
+	next http.Handler
 
 	// requests counts all finished requests. The others count only the finished uploads of one kind
 	// of object.
@@ -38,7 +37,7 @@ func newBucketProxy(endpoint *url.URL) *bucketProxy {
 		Transport: &http.Transport{MaxIdleConnsPerHost: 256, DisableCompression: true},
 		ErrorLog:  log.New(io.Discard, "", 0),
 		ModifyResponse: func(r *http.Response) error {
-			r.Body = &throttled{ReadCloser: r.Body, total: &p.downloaded}
+			r.Body = &throttled{ReadCloser: r.Body}
 			return p.ageListing(r)
 		},
 	}
@@ -96,7 +95,6 @@ type throttled struct {
 	io.ReadCloser
 	began time.Time
 	read  int64
-	total *atomic.Int64 // if not nil, a shared counter to which the bytes read are added
 }
 
 func (t *throttled) Read(p []byte) (int, error) {
@@ -105,9 +103,6 @@ func (t *throttled) Read(p []byte) (int, error) {
 	}
 	n, err := t.ReadCloser.Read(p)
 	t.read += int64(n)
-	if t.total != nil {
-		t.total.Add(int64(n))
-	}
 	time.Sleep(time.Until(t.began.Add(time.Duration(float64(t.read) / bucketRate * float64(time.Second)))))
 	return n, err
 }

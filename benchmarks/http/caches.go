@@ -20,6 +20,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/benchmarks/http/memory"
 )
 
+// transferTimeout limits one round of the comparison of caches.
+const transferTimeout = 5 * time.Minute
+
 // The rows of the comparison of caches.
 const (
 	waitFirstByte    = "a cold image's first byte of a layer"

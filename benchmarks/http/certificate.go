@@ -13,11 +13,9 @@ import (
 	"os"
 	"path/filepath"
 	"time"
-
-	"github.com/elliptics-registry/elliptics-registry/benchmarks/http/delay"
 )
 
-// certificate is a self-signed TLS certificate for 127.0.0.1 and delay.Host.
+// certificate is a self-signed TLS certificate for 127.0.0.1.
 type certificate struct {
 	file, keyFile string
 	roots         *x509.CertPool
@@ -30,7 +28,7 @@ func newCertificate(dir string) (*certificate, error) {
 		return nil, err
 	}
 	template := &x509.Certificate{
-		Subject: pkix.Name{CommonName: "benchmark"}, DNSNames: []string{registryName}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1), net.ParseIP(delay.Host)},
+		Subject: pkix.Name{CommonName: "benchmark"}, DNSNames: []string{registryName}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
 		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(24 * time.Hour),
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)

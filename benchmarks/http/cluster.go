@@ -18,9 +18,6 @@ import (
 // and each read barrier.
 func clustered(name, binary string, members int, toLeader bool) kind {
 	return kind{name, func(ctx context.Context, with setup) (*server, error) {
-		if with.nodeRoundTrip > 0 {
-			return nil, errors.ErrUnsupported
-		}
 		c := cluster{binary: binary, setup: with}
 		c.term = c.highestTerm
 		err := c.start(ctx, members)

@@ -22,22 +22,15 @@ const (
 
 var commands = []command{
 	{"compare", "throughput, beside other registries", "cluster old reuse tls" + rivalFlags + tableFlags, withRivals(runComparison)},
-	{"slow-disk", "writes under a quota, on a disk with slow syncs", "sync old reuse" + rivalFlags + tableFlags, withRivals(runSlowDisk)},
 	{"regress", "fails if any row is slower than with the -old program", "old limit groups cluster reuse" + tableFlags, runRegression},
 	{"lived-in", "each operation under all rules, as the registry grows", "sizes teams bucket old rounds counts" + rivalFlags, withRivals(runLivedIn)},
-	{"growth", "a small registry, beside one with the content of -fill", "fill store groups" + tableFlags, runGrowth},
 	{"large", "starts, requests, memory, and recovery with very many images", "store images rows fixture cgroup period rounds counts", runLarge},
-	{"reports", "du, garbage-collect, and the pages on a -store that growth has filled", "store old rows rounds", runReports},
-	{"links", "real clients over TLS and long links", "cluster rows rounds size" + rivalFlags, withRivals(runLinks)},
 	{"cold", "cold layers through a cache behind a slow link", "old rows size rate", runCold},
 	{"caches", "what the clients of a cache wait for, beside other caches", "old distribution zot servers rounds", withRivals(runCaches)},
 	{"deltas", "a follower on a slow link, with and without deltas", "builds rows size rate", runDeltas},
 	{"storm", "small requests while many nodes pull an image", "nodes layer slow nat login cache bucket cluster old rounds counts" + rivalFlags, runStorm},
 	{"crowd", "peak memory with pushes that stall or outrun the disk", "pushes settle cluster" + rivalFlags, withRivals(runCrowd)},
-	{"headers", "the longest wait for response headers with a large layer", "size rounds cluster" + rivalFlags, withRivals(runHeaders)},
 	{"failover", "the longest wait when the leader of a cluster gets a signal", "cluster rounds", runFailovers},
-	{"backup", "the backup, beside Distribution's s3 driver", "bucket distribution rounds size counts", withBucket(runBackup)},
-	{"evicted", "pulls of evicted layers, beside Distribution's s3 driver", "bucket distribution rows rounds size", withBucket(runEvicted)},
 	{"recovery", "the recovery from a bucket, and the backup's lag", "bucket images layer period old rounds size", withBucket(runRecovery)},
 }
 
@@ -95,30 +88,6 @@ func runLivedIn(ctx context.Context, o options, c comparison) error {
 	return printLivedIn(ctx, o, c, os.Stdout)
 }
 
-func runGrowth(ctx context.Context, o options, c comparison) (err error) {
-	g := growth{comparison: c, store: o.store}
-	g.kinds = []kind{ours("small", o.ours, o.groups), ours("grown", o.ours, o.groups)}
-	if g.rows, err = selectRows(o.rows); err != nil {
-		return err
-	}
-	if g.fill, err = parseFill(o.fill); err != nil {
-		return err
-	}
-	all, err := g.run(ctx)
-	if err != nil {
-		return err
-	}
-	return g.publish(all, "small", o.json)
-}
-
-func runLinks(ctx context.Context, o options, c comparison) error {
-	routes, err := selectRoutes(o.rows)
-	if err != nil {
-		return err
-	}
-	return (&links{comparison: c, routes: routes}).run(ctx, os.Stdout)
-}
-
 func runStorm(ctx context.Context, o options, c comparison) (err error) {
 	if o.bucket != "" {
 		return withBucket(runEvictedStorm)(ctx, o, c)
@@ -135,24 +104,6 @@ func runEvictedStorm(ctx context.Context, o options, b *buckets) error {
 
 func runCrowd(ctx context.Context, o options, c comparison) error {
 	return (&crowd{kinds: c.kinds, pushes: o.pushes, duration: o.settle, dir: c.dir}).run(ctx, os.Stdout)
-}
-
-func runHeaders(ctx context.Context, _ options, c comparison) error {
-	return c.printHeaderWaits(ctx, os.Stdout)
-}
-
-func runBackup(ctx context.Context, _ options, b *buckets) error {
-	if err := b.buildDistribution(ctx); err != nil {
-		return err
-	}
-	return b.printSpeeds(ctx, os.Stdout)
-}
-
-func runEvicted(ctx context.Context, o options, b *buckets) error {
-	if err := b.buildDistribution(ctx); err != nil {
-		return err
-	}
-	return b.printPulls(ctx, o.rows, os.Stdout)
 }
 
 func runRecovery(ctx context.Context, o options, b *buckets) error {

@@ -90,7 +90,7 @@ func (c *comparison) once(ctx context.Context, k kind, row load.Row) (s sample, 
 				return err
 			}
 		}
-		s, err = c.measureRow(ctx, server, row, "")
+		s, err = c.measureRow(ctx, server, row)
 		return err
 	})
 	return s, err
@@ -111,24 +111,23 @@ func withServer(ctx context.Context, k kind, with setup, use func(*server) error
 }
 
 // unique returns a random ID, which keeps the names and blobs of one benchmark run apart from those
-// of other runs. The ID starts with "80" because load.Fill creates names with the prefixes "00" to
-// "ff". The run's names therefore sort in the middle of a filled registry's names.
+// of other runs.
 func unique() string {
 	b := make([]byte, 5)
 	_, _ = rand.Read(b) // never fails
-	return "80x" + hex.EncodeToString(b)
+	return hex.EncodeToString(b)
 }
 
 // measureRow runs a row on a server. If the server fails the row, it records that failure in the
 // sample. It returns an error only if the benchmark program itself fails or is interrupted.
-func (c *comparison) measureRow(ctx context.Context, s *server, row load.Row, grown string) (sample, error) {
+func (c *comparison) measureRow(ctx context.Context, s *server, row load.Row) (sample, error) {
 	runtime.GC() // so that collecting the garbage of earlier rows does not slow down this row
 	limited, cancel := context.WithTimeout(ctx, rowTimeout)
 	defer cancel()
 	u := &usage{server: s}
 	client := load.NewTLSClient(s.url, c.cert.clientConfig(), load.HTTP1)
 	defer client.Close()
-	bench := load.Bench{Client: client, Scale: c.scale, Unique: unique(), Grown: grown, Meter: u}
+	bench := load.Bench{Client: client, Scale: c.scale, Unique: unique(), Meter: u}
 	result, err := bench.Run(limited, row)
 	got := sample{Result: result, CPU: u.after.cpu - u.before.cpu, Peak: u.after.peak,
 		Read: u.after.read - u.before.read, Written: u.after.written - u.before.written}

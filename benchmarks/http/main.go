@@ -42,17 +42,17 @@ func main() {
 
 // options are the values of the flags.
 type options struct {
-	ours, old, distribution, fixture                     string // absolute paths of programs
-	rows, servers, dir, json, fill, store, cache, bucket string
-	cgroup, builds                                       string
-	rounds, groups, cluster                              int
-	pushes, images, nodes, slow, teams                   int
-	sizes                                                []int
-	counts                                               float64
-	reuse, login, nat, tls                               bool
-	settle, limit, period, sync                          time.Duration
-	size, layer, rate                                    byteSize
-	others                                               others
+	ours, old, distribution, fixture               string // absolute paths of programs
+	rows, servers, dir, json, store, cache, bucket string
+	cgroup, builds                                 string
+	rounds, groups, cluster                        int
+	pushes, images, nodes, slow, teams             int
+	sizes                                          []int
+	counts                                         float64
+	reuse, login, nat, tls                         bool
+	settle, limit, period                          time.Duration
+	size, layer, rate                              byteSize
+	others                                         others
 }
 
 // allFlags sets the defaults, and returns the flags of all commands.
@@ -86,14 +86,12 @@ func (o *options) allFlags() *flag.FlagSet {
 	f.Float64Var(&o.counts, "counts", 1, "`factor` for the number of images, tags, requests and so on")
 	f.StringVar(&o.dir, "dir", ".", "`directory` on the disk to measure; a temporary directory is created in it")
 	f.StringVar(&o.json, "json", "", "writes all samples to this `file`")
-	f.StringVar(&o.fill, "fill", "tags=100000", "content of the large registry, as `WHAT=N,...`: tags in one repository, repositories, blobs")
 	f.StringVar(&o.store, "store", "", "`directory` that keeps the filled store for later runs")
 	f.StringVar(&o.bucket, "bucket", "", "`URL` of a bucket, such as http://127.0.0.1:9000/BUCKET; needs the AWS_* variables")
 	f.StringVar(&o.cgroup, "cgroup", "", "runs the registry in the control group with this `directory`, to limit its memory")
 	f.StringVar(&o.builds, "builds", "", "`directory` of layers that builds.sh has filled")
 	f.IntVar(&o.images, "images", 10000, "`number` of images")
 	f.DurationVar(&o.period, "period", 0, "also measures the backup's lag; each observation of the backup lasts this `time`")
-	f.DurationVar(&o.sync, "sync", 10*time.Millisecond, "`time` that each sync of the slow disk takes")
 	f.DurationVar(&o.settle, "settle", 10*time.Second, "`time` to wait before memory is measured")
 	f.IntVar(&o.pushes, "pushes", 1000, "`number` of concurrent pushes over TLS")
 	f.IntVar(&o.nodes, "nodes", 1200, "`number` of nodes that pull at once over TLS")

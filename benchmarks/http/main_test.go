@@ -61,27 +61,6 @@ func TestComparison(t *testing.T) {
 	require.Empty(t, left, "stores are removed")
 }
 
-func TestGrowth(t *testing.T) {
-	k, err := inMemory()
-	require.NoError(t, err)
-	small, grown := k, k
-	small.name, grown.name = "small", "grown"
-	store := t.TempDir()
-	g := growth{fill: load.Fill{Tags: 300, Repositories: 20, Blobs: 50}, store: store,
-		comparison: comparison{kinds: []kind{small, grown}, rows: load.Rows, scale: tiny, rounds: 2, dir: t.TempDir(), say: t.Logf}}
-	all, err := g.run(t.Context())
-	require.NoError(t, err)
-	require.NotEmpty(t, all)
-	for _, m := range all {
-		for _, s := range m.Samples {
-			require.Empty(t, s.Error+s.Failure, m.Row)
-		}
-	}
-	note, err := os.ReadFile(filepath.Join(store, "filled.json"))
-	require.NoError(t, err)
-	require.JSONEq(t, `{"Tags":300,"Repositories":20,"Blobs":50}`, string(note))
-}
-
 func TestDocumentedCommandsParse(t *testing.T) {
 	invocation := regexp.MustCompile("benchmarks/http run \\. ([^`\n]+)")
 	documented := map[string]bool{}
@@ -153,33 +132,8 @@ func TestFlags(t *testing.T) {
 	for _, bad := range []string{"", "x", "0", "-1MiB", "1MB"} {
 		require.Error(t, size.Set(bad), bad)
 	}
-	fill, err := parseFill("tags=5,blobs=7")
-	require.NoError(t, err)
-	require.Equal(t, load.Fill{Tags: 5, Blobs: 7}, fill)
-	for _, bad := range []string{"", "tags", "tags=-1", "apples=3"} {
-		_, err := parseFill(bad)
-		require.Error(t, err, bad)
-	}
-	_, err = selectRows("nothing")
+	_, err := selectRows("nothing")
 	require.Error(t, err)
-}
-
-// The in-memory registry supports only the routes that add latency between the client and the
-// registry.
-func TestLinks(t *testing.T) {
-	k, err := inMemory()
-	require.NoError(t, err)
-	first, second := k, k
-	first.name, second.name = "first", "second"
-	routes, err := selectRoutes("^(http1-0|http2-40|nodes-40|upstream-0)ms$")
-	require.NoError(t, err)
-	l := links{routes: routes, comparison: comparison{kinds: []kind{first, second}, scale: tiny, rounds: 1, dir: t.TempDir(), say: t.Logf}}
-	var out bytes.Buffer
-	require.NoError(t, l.run(t.Context(), &out))
-	for _, row := range []string{"0 ms, HTTP/1.1, push", "0 ms, HTTP/1.1, pull", "40 ms, HTTP/2, push", "40 ms, HTTP/2, pull"} {
-		require.Regexp(t, `\| `+row+`( \| [0-9.]+){3} \|`, out.String())
-	}
-	require.Contains(t, out.String(), "| 40 ms, registry to nodes, pull | – | – | – |")
 }
 
 func TestCrowd(t *testing.T) {

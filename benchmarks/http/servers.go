@@ -18,7 +18,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/elliptics-registry/elliptics-registry/benchmarks/http/delay"
 	"github.com/elliptics-registry/elliptics-registry/benchmarks/http/load"
 	"github.com/elliptics-registry/elliptics-registry/benchmarks/http/memory"
 )
@@ -40,11 +39,10 @@ func names(kinds []kind) (all []string) {
 
 // setup describes how a registry runs in one measurement.
 type setup struct {
-	dir           string        // the data directory, which is empty or holds the data of an earlier run
-	cert          *certificate  // the TLS certificate that the registry serves; nil for plain HTTP
-	users         string        // the htpasswd file with load.User; "" if clients need no login
-	upstream      string        // URL of the registry to cache; "" for none
-	nodeRoundTrip time.Duration // latency between the registry and its Elliptics nodes
+	dir      string       // the data directory, which is empty or holds the data of an earlier run
+	cert     *certificate // the TLS certificate that the registry serves; nil for plain HTTP
+	users    string       // the htpasswd file with load.User; "" if clients need no login
+	upstream string       // URL of the registry to cache; "" for none
 	// checksEveryTag makes a cache ask upstream about each tag that a client resolves. Repository
 	// names must then begin with upstreamName, and zot needs its sync extension.
 	checksEveryTag bool
@@ -56,9 +54,8 @@ type setup struct {
 // server is a running registry.
 type server struct {
 	url       string
-	program   string     // the executable if the function ours has started the registry, and otherwise ""
-	processes []*process // empty if this program has not started the registry
-	links     []*delay.Link
+	program   string                                // the executable if the function ours has started the registry, and otherwise ""
+	processes []*process                            // empty if this program has not started the registry
 	term      func(context.Context) (uint64, error) // returns the Raft term; nil without a cluster
 	// shared is true if several measurements reuse the processes, so that the method stop leaves
 	// them running. See the function reuse.
@@ -84,13 +81,12 @@ func running(name, url string) kind {
 }
 
 // ours describes how to start this project's registry with the given number of Elliptics groups. A
-// single group normally uses an embedded node. If there are several groups, or if the setup asks
-// for latency between the registry and its nodes, each group gets its own node process.
+// single group uses an embedded node. If there are several groups, each gets its own node process.
 func ours(name, binary string, groups int) kind {
 	return kind{name, func(ctx context.Context, with setup) (*server, error) {
 		s := &server{program: binary}
 		storage := "    embedded: " + filepath.Join(with.dir, "data") + "\n    sync: always\n"
-		if groups > 1 || with.nodeRoundTrip > 0 {
+		if groups > 1 {
 			var nodes, numbers []string
 			for g := 1; g <= groups; g++ {
 				group := fmt.Sprint(g)
@@ -126,21 +122,7 @@ func (s *server) startNode(with setup, binary, group string) (string, error) {
 		return "", err
 	}
 	s.processes = append(s.processes, p)
-	return s.behindLink(addr, with.nodeRoundTrip)
-}
-
-// behindLink returns an address that forwards to addr with the given latency. The address works
-// until the server stops.
-func (s *server) behindLink(addr string, roundTrip time.Duration) (string, error) {
-	if roundTrip == 0 {
-		return addr, nil
-	}
-	link, err := delay.Listen(addr, roundTrip)
-	if err != nil {
-		return "", err
-	}
-	s.links = append(s.links, link)
-	return link.Addr(), nil
+	return addr, nil
 }
 
 // distribution describes how to start CNCF Distribution with its unmodified filesystem driver.
@@ -148,9 +130,6 @@ func (s *server) behindLink(addr string, roundTrip time.Duration) (string, error
 // image.
 func distribution(binary string) kind {
 	return kind{"filesystem", func(ctx context.Context, with setup) (*server, error) {
-		if with.nodeRoundTrip > 0 {
-			return nil, errors.ErrUnsupported
-		}
 		s := &server{}
 		storage := "filesystem:\n    rootdirectory: " + filepath.Join(with.dir, "data") + "\n  cache: {blobdescriptor: inmemory}\n"
 		return s, s.serve(ctx, with, storage, []string{"OTEL_TRACES_EXPORTER=none"}, binary, "serve")
@@ -162,7 +141,7 @@ func distribution(binary string) kind {
 func zot(binary string) kind {
 	return kind{"zot", func(ctx context.Context, with setup) (*server, error) {
 		cannotCache := with.upstream != "" && !with.checksEveryTag
-		if with.nodeRoundTrip > 0 || cannotCache {
+		if cannotCache {
 			return nil, errors.ErrUnsupported
 		}
 		s := &server{}
@@ -209,7 +188,7 @@ const ceiling = "memory"
 func inMemory() (kind, error) {
 	self, err := os.Executable()
 	return kind{ceiling, func(ctx context.Context, with setup) (*server, error) {
-		if with.nodeRoundTrip > 0 || with.upstream != "" || with.users != "" {
+		if with.upstream != "" || with.users != "" {
 			return nil, errors.ErrUnsupported
 		}
 		s := &server{}
@@ -332,10 +311,7 @@ func (s *server) stop() error {
 	for i := len(s.processes) - 1; i >= 0; i-- {
 		errs = append(errs, s.processes[i].stop())
 	}
-	for _, link := range s.links {
-		link.Close()
-	}
-	s.processes, s.links = nil, nil
+	s.processes = nil
 	return errors.Join(errs...)
 }
 

@@ -164,29 +164,6 @@ func (t *table) print(w io.Writer) {
 	t.printNotes(w)
 }
 
-// printRates prints only the rates, and compares the first server with the fastest of the other
-// servers.
-func (t *table) printRates(w io.Writer, unit string) {
-	printHead(w, unit, append(slices.Clone(t.servers), t.servers[0]+" ÷ fastest other"))
-	for _, row := range t.rows {
-		cells := []string{row.Title}
-		var fastest float64
-		for i, s := range t.servers {
-			m := t.of[[2]string{row.Key, s}]
-			cells = append(cells, t.rates(m))
-			if i > 0 && s != ceiling {
-				fastest = max(fastest, median(m.values(rate)))
-			}
-		}
-		var ratio float64
-		if fastest > 0 {
-			ratio = median(t.of[[2]string{row.Key, t.servers[0]}].values(rate)) / fastest
-		}
-		printRow(w, append(cells, number(ratio)))
-	}
-	t.printNotes(w)
-}
-
 func (t *table) printNotes(w io.Writer) {
 	for i, note := range t.notes {
 		fmt.Fprintf(w, "\n[%d] %s\n", i+1, note)

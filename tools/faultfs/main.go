@@ -1,7 +1,7 @@
-// Command faultfs is a FUSE file system that injects disk faults for tests and benchmarks. It keeps
-// its files in a directory.
+// Command faultfs is a FUSE file system that injects disk faults for tests. It keeps its files in a
+// directory.
 //
-//	faultfs [-cache DURATION] DIRECTORY MOUNTPOINT
+//	faultfs DIRECTORY MOUNTPOINT
 //
 // It reads one command per line, and answers each with a line:
 //
@@ -32,27 +32,26 @@ import (
 )
 
 func main() {
-	cache := flag.Duration("cache", 0, "`time` for which the kernel may cache names and attributes")
 	flag.Parse()
 	if flag.NArg() != 2 {
-		fmt.Fprintln(os.Stderr, "usage: faultfs [-cache DURATION] DIRECTORY MOUNTPOINT")
+		fmt.Fprintln(os.Stderr, "usage: faultfs DIRECTORY MOUNTPOINT")
 		os.Exit(2)
 	}
-	if err := run(flag.Arg(0), flag.Arg(1), *cache, os.Stdin, os.Stdout); err != nil {
+	if err := run(flag.Arg(0), flag.Arg(1), os.Stdin, os.Stdout); err != nil {
 		fmt.Fprintln(os.Stderr, "faultfs:", err)
 		os.Exit(1)
 	}
 }
 
-func run(dir, mountpoint string, cache time.Duration, in io.Reader, out io.Writer) error {
+func run(dir, mountpoint string, in io.Reader, out io.Writer) error {
 	d := newDisk(filepath.Join(dir, "files"), filepath.Join(dir, "lost"))
 	if err := d.begin(); err != nil {
 		return err
 	}
 	server, err := fs.Mount(mountpoint, &node{LoopbackNode: &fs.LoopbackNode{RootData: &fs.LoopbackRoot{Path: d.files}}, disk: d}, &fs.Options{
 		MountOptions: fuse.MountOptions{DirectMount: true, AllowOther: true, FsName: "faultfs", Name: "faultfs", MaxWrite: 1 << 20},
-		EntryTimeout: &cache,
-		AttrTimeout:  &cache,
+		EntryTimeout: new(time.Duration), // The kernel caches no names or attributes.
+		AttrTimeout:  new(time.Duration),
 	})
 	if err != nil {
 		return err

@@ -75,9 +75,6 @@ type Bench struct {
 	// Unique is a string that is included in every generated name and blob, so that a benchmark can
 	// run repeatedly on the same registry without colliding with its earlier runs.
 	Unique string
-	// Grown names an existing large repository, for the rows that measure how size affects speed.
-	// If Grown is empty, these rows create their own repository.
-	Grown string
 
 	row    string
 	result Result
@@ -97,15 +94,6 @@ func (b *Bench) Run(ctx context.Context, row Row) (Result, error) {
 // repo returns the name of a repository that belongs to the current row.
 func (b *Bench) repo(name string) string {
 	return fmt.Sprintf("bench/%s/%s/%s", b.Unique, b.row, name)
-}
-
-// shared returns the repository in which a row creates its tags and manifests. That is the large
-// repository Bench.Grown if it is set, and otherwise a repository of the row's own.
-func (b *Bench) shared(name string) string {
-	if b.Grown != "" {
-		return b.Grown
-	}
-	return b.repo(name)
 }
 
 func (b *Bench) seed(what string, n int) string {

@@ -3,7 +3,6 @@ package load
 import (
 	"bytes"
 	"crypto/sha256"
-	"encoding/binary"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -38,17 +37,6 @@ func textBlob(text []byte) *Blob {
 	b := &Blob{Size: int64(len(text)), unit: text}
 	b.sum()
 	return b
-}
-
-// numberedBlob returns a blob with the same size as b, but with different content for each number.
-// It copies b.unit and overwrites the first eight bytes with number, which is cheaper than
-// generating new random data.
-func numberedBlob(b *Blob, number uint64) *Blob {
-	unit := bytes.Clone(b.unit)
-	binary.BigEndian.PutUint64(unit, number)
-	n := &Blob{Size: b.Size, unit: unit}
-	n.sum()
-	return n
 }
 
 func (b *Blob) sum() {

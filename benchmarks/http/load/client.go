@@ -275,15 +275,6 @@ func (c *Client) PushBlob(ctx context.Context, repo string, b *Blob, partSize in
 	return c.finish(ctx, at, b)
 }
 
-// PushMonolithic pushes a blob in one PUT, as containerd does.
-func (c *Client) PushMonolithic(ctx context.Context, repo string, b *Blob) error {
-	at, err := c.begin(ctx, repo)
-	if err != nil {
-		return err
-	}
-	return c.finishFrom(ctx, at, b, 0)
-}
-
 // PutBlob pushes a small blob in one request, or in two if the registry requires that.
 func (c *Client) PutBlob(ctx context.Context, repo string, b *Blob) error {
 	resp, err := c.call(ctx, request{method: http.MethodPost, path: "/v2/" + repo + "/blobs/uploads/?digest=" + b.Digest,

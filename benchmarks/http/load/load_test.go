@@ -51,43 +51,26 @@ func row(t *testing.T, key string) Row {
 }
 
 func TestAllRowsSucceedOnARegistryThatIsRight(t *testing.T) {
-	for _, grown := range []string{"", FilledRepository} {
-		b := bench(t, honest)
-		b.Grown = grown
-		for _, r := range Rows {
-			got, err := b.Run(testContext(t), r)
-			require.NoError(t, err, r.Key)
-			require.Zero(t, got.Failed, "%s: %s", r.Key, got.Failure)
-			require.Positive(t, got.Rate, r.Key)
-			require.Positive(t, got.Received, r.Key)
-		}
+	b := bench(t, honest)
+	for _, r := range Rows {
+		got, err := b.Run(testContext(t), r)
+		require.NoError(t, err, r.Key)
+		require.Zero(t, got.Failed, "%s: %s", r.Key, got.Failure)
+		require.Positive(t, got.Rate, r.Key)
+		require.Positive(t, got.Received, r.Key)
 	}
 }
 
 // Rows can run repeatedly on the same registry.
 func TestRowsRunAgain(t *testing.T) {
 	b := bench(t, honest)
-	require.NoError(t, Fill{Tags: 300, Repositories: 300, Blobs: 300}.Run(testContext(t), b.Client, Fill{}, nil))
 	for _, unique := range []string{"80x1", "80x2"} {
-		b.Unique, b.Grown = unique, FilledRepository
+		b.Unique = unique
 		for _, r := range Rows {
 			_, err := b.Run(testContext(t), r)
 			require.NoError(t, err, r.Key)
 		}
 	}
-}
-
-func TestFillGoesOnWhereItWas(t *testing.T) {
-	b := bench(t, honest)
-	ctx := testContext(t)
-	require.NoError(t, Fill{Tags: 300}.Run(ctx, b.Client, Fill{}, nil))
-	require.NoError(t, Fill{Tags: 450, Repositories: 20}.Run(ctx, b.Client, Fill{Tags: 300}, nil))
-	tags, err := b.Client.Tags(ctx, FilledRepository, "", 100, 0)
-	require.NoError(t, err)
-	require.Len(t, tags, 451, "and the one of its first image")
-	repos, err := b.Client.Catalog(ctx, "", 7, 0)
-	require.NoError(t, err)
-	require.Len(t, repos, 22, "and the one that it mounts from, and that of the tags")
 }
 
 // answer is a response that a fault can modify before the client receives it.

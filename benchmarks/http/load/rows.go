@@ -13,8 +13,6 @@ type Row struct {
 	Unit  string
 	// Large is true if the row transfers a blob of Scale.Size bytes.
 	Large bool
-	// Grown is true if the row measures how much a large registry slows requests down.
-	Grown bool
 
 	run func(ctx context.Context, b *Bench) error
 }
@@ -28,17 +26,17 @@ var Rows = []Row{
 	{Key: "pull-four", Title: "pull it, four clients", Unit: "MiB/s", Large: true, run: pullFour},
 	{Key: "ranges", Title: "ranges of it, one client", Unit: "MiB/s", Large: true, run: ranges},
 	{Key: "open-ranges", Title: "open ranges of it that are closed early, four clients", Unit: "MiB/s", Large: true, run: openRanges},
-	{Key: "push-small", Title: "push small images, 8 clients", Unit: "images/s", Grown: true, run: pushSmall},
-	{Key: "pull-small", Title: "pull them, 8 clients", Unit: "images/s", Grown: true, run: pullSmall},
-	{Key: "tags", Title: "PUT of tags of one manifest, 8 clients", Unit: "tags/s", Grown: true, run: putTags},
-	{Key: "head", Title: "HEAD of a tag that has moved 50 times, 8 clients", Unit: "requests/s", Grown: true, run: heads},
-	{Key: "list", Title: "list of tags", Unit: "lists/s", Grown: true, run: list},
-	{Key: "list-pages", Title: "the same in pages", Unit: "lists/s", Grown: true, run: listPages},
-	{Key: "repositories", Title: "new repositories, 8 clients", Unit: "repositories/s", Grown: true, run: newRepositories},
-	{Key: "catalog", Title: "catalog in pages", Unit: "lists/s", Grown: true, run: catalog},
-	{Key: "delete", Title: "DELETE of manifests, 8 clients", Unit: "manifests/s", Grown: true, run: deleteManifests},
-	{Key: "resume", Title: "uploads that are cut and resumed, 4 clients", Unit: "uploads/s", Grown: true, run: resume},
-	{Key: "mount", Title: "mounts, 8 clients", Unit: "mounts/s", Grown: true, run: mounts},
+	{Key: "push-small", Title: "push small images, 8 clients", Unit: "images/s", run: pushSmall},
+	{Key: "pull-small", Title: "pull them, 8 clients", Unit: "images/s", run: pullSmall},
+	{Key: "tags", Title: "PUT of tags of one manifest, 8 clients", Unit: "tags/s", run: putTags},
+	{Key: "head", Title: "HEAD of a tag that has moved 50 times, 8 clients", Unit: "requests/s", run: heads},
+	{Key: "list", Title: "list of tags", Unit: "lists/s", run: list},
+	{Key: "list-pages", Title: "the same in pages", Unit: "lists/s", run: listPages},
+	{Key: "repositories", Title: "new repositories, 8 clients", Unit: "repositories/s", run: newRepositories},
+	{Key: "catalog", Title: "catalog in pages", Unit: "lists/s", run: catalog},
+	{Key: "delete", Title: "DELETE of manifests, 8 clients", Unit: "manifests/s", run: deleteManifests},
+	{Key: "resume", Title: "uploads that are cut and resumed, 4 clients", Unit: "uploads/s", run: resume},
+	{Key: "mount", Title: "mounts, 8 clients", Unit: "mounts/s", run: mounts},
 	{Key: "few-deletes", Title: "DELETE of 100 tagged manifests, 4 clients", Unit: "manifests/s", run: fewDeletes},
 	{Key: "few-mounts", Title: "mounts, 4 clients", Unit: "mounts/s", run: fewMounts},
 	{Key: "few-repositories", Title: "new repositories from two mounts and a manifest, 4 clients", Unit: "repositories/s", run: fewRepositories},

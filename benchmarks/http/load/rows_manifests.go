@@ -21,9 +21,8 @@ func (b *Bench) images(n int, layerSize int64) []*Image {
 }
 
 // smallRepo returns the repository for the small image with index i. The images are spread over a
-// few repositories, because concurrent builds usually push to different repositories. If
-// Bench.Grown is set, all images go to that repository instead.
-func (b *Bench) smallRepo(i int) string { return b.shared("app-" + strconv.Itoa(i%clients)) }
+// few repositories, because concurrent builds usually push to different repositories.
+func (b *Bench) smallRepo(i int) string { return b.repo("app-" + strconv.Itoa(i%clients)) }
 
 func pushSmall(ctx context.Context, b *Bench) error {
 	return b.pushImages(ctx, clients, b.images(b.Scale.Images, b.Scale.Layer))
@@ -68,7 +67,7 @@ func (b *Bench) one(ctx context.Context, repo string) (*Image, error) {
 func putTags(ctx context.Context, b *Bench) error { return b.addTags(ctx, clients, b.Scale.Tags) }
 
 func (b *Bench) addTags(ctx context.Context, workers, tags int) error {
-	repo := b.shared("tagged")
+	repo := b.repo("tagged")
 	i, err := b.one(ctx, repo)
 	if err != nil {
 		return err
@@ -85,10 +84,9 @@ func (b *Bench) addTags(ctx context.Context, workers, tags int) error {
 	return all(ctx, tags, func(ctx context.Context, n int) error { return b.Client.GetManifest(ctx, repo, b.tag(n), i) })
 }
 
-// tagged pushes one image with n tags. It uses the existing large repository Bench.Grown if that is
-// set, and otherwise a new repository.
+// tagged pushes one image with n tags.
 func (b *Bench) tagged(ctx context.Context, n int) (repo string, i *Image, err error) {
-	repo = b.shared("tagged")
+	repo = b.repo("tagged")
 	if i, err = b.one(ctx, repo); err != nil {
 		return repo, i, err
 	}
@@ -116,7 +114,7 @@ func (b *Bench) tagAll(ctx context.Context, repo string, i *Image, n int) error 
 // heads resolves a tag with a long history, because clients mostly poll tags such as "latest".
 func heads(ctx context.Context, b *Bench) error {
 	const moves = 50
-	repo := b.shared("tagged")
+	repo := b.repo("tagged")
 	image, err := b.one(ctx, repo)
 	if err != nil {
 		return err
@@ -138,30 +136,18 @@ func list(ctx context.Context, b *Bench) error { return b.listTags(ctx, 0) }
 func listPages(ctx context.Context, b *Bench) error { return b.listTags(ctx, b.Scale.Page) }
 
 // listTags pushes tags, and then measures how fast the registry lists them. size is the page size,
-// or 0 for no pagination. If the tags go to the large repository Bench.Grown, only the new tags are
-// listed, not the entire repository.
+// or 0 for no pagination.
 func (b *Bench) listTags(ctx context.Context, size int) error {
 	repo, _, err := b.tagged(ctx, b.Scale.Listed)
 	if err != nil {
 		return err
 	}
-	first := b.Unique + "-" + b.row
-	var want []string
+	want := []string{b.Unique + "-" + b.row}
 	for n := range b.Scale.Listed {
 		want = append(want, b.tag(n))
 	}
-	last, pages := "", 0
-	if b.Grown == "" {
-		want = append([]string{first}, want...)
-	} else {
-		last = first
-		if size == 0 {
-			size = b.Scale.Listed
-		}
-		pages = (b.Scale.Listed + size - 1) / size
-	}
 	return b.measure(ctx, 1, b.Scale.Walks, 1, func(ctx context.Context, _ int) error {
-		got, err := b.Client.Tags(ctx, repo, last, size, pages)
+		got, err := b.Client.Tags(ctx, repo, "", size, 0)
 		if err != nil {
 			return err
 		}
@@ -229,7 +215,7 @@ func deleteManifests(ctx context.Context, b *Bench) error {
 
 // deleteTagged deletes manifests that have one tag each.
 func (b *Bench) deleteTagged(ctx context.Context, workers, manifests int) error {
-	repo := b.shared("deleted")
+	repo := b.repo("deleted")
 	first, err := b.one(ctx, repo)
 	if err != nil {
 		return err
@@ -260,9 +246,6 @@ func (b *Bench) deleteTagged(ctx context.Context, workers, manifests int) error 
 	})
 	if err != nil {
 		return err
-	}
-	if b.Grown != "" {
-		return nil
 	}
 	left, err := b.Client.Tags(ctx, repo, "", 0, 0)
 	if want := b.Unique + "-" + b.row; err == nil && !slices.Equal(left, []string{want}) {

@@ -1,6 +1,0 @@
-//go:build s3
-
-package main
-
-// The benchmark of the bucket needs this driver, whose SDK takes a minute to build.
-import _ "github.com/distribution/distribution/v3/registry/storage/driver/s3-aws"
