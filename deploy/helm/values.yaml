@@ -53,7 +53,6 @@ url: ""
 auth:
   enabled: true # false: without logins in config, everybody can push and delete, as behind an authenticating proxy
   existingSecret: "" # a Secret whose key htpasswd holds the users, with bcrypt hashes; default: "admin" with a random password
-  passwordFile: "" # for config.auth.accounts: "environment" if envFrom or REGISTRY_AUTH names the password file, which also omits the chart's rules; otherwise "chart"
   admins: [admin] # who may delete images and manage the registry, such as "group:company:ops"; all other users can pull and push
   anonymousPull: false # true: pulls need no login
   teams: false # true: turns on accounts and teams, and users other than admins have only what their teams give them

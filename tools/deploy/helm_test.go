@@ -356,51 +356,30 @@ func TestTeamSettingsKeepThePrefix(t *testing.T) {
 	}
 }
 
-// The chart cannot see a password file in the environment, beside which earlier charts added
-// no rules.
+// The chart cannot see a password file in the environment, whose users would get the chart's rules.
 func TestChartDoesNotGuessWhoMayLogIn(t *testing.T) {
 	const (
-		envFrom  = "envFrom: [{secretRef: {name: logins}}]"
-		variable = "env: [{name: REGISTRY_AUTH, valueFrom: {secretKeyRef: {name: logins, key: auth}}}]"
 		accounts = "config: {auth: {accounts: {}}}"
-		rules    = "config: {auth: {accounts: {}}, policy: {access: [{name: a, admin: [bob]}]}}"
-		issuer   = "config: {auth: {accounts: {}, oidc: [{name: a}]}}"
+		refusal  = "name your file in config.auth.htpasswd"
 	)
-	for _, c := range []struct{ auth, others, refused string }{
-		{"anonymousPull: true", accounts, "auth.anonymousPull"},
-		{"admins: [ann]", rules, "auth.admins"},
-		{"", rules + ", scanner: {enabled: true, image: a, existingSecret: b}", "scanner.enabled"},
-		{"", rules + ", probe: {enabled: true, existingSecret: c}", "probe.enabled"},
-
-		{"", accounts, ""},
-		{"", rules, ""},
-		{"admins: [ann]", accounts, ""},
-		{"anonymousPull: true", rules, ""},
-		{"anonymousPull: true", issuer, ""},
-		{"anonymousPull: true", "config: {}", ""},
-		{"anonymousPull: true, teams: true", accounts, ""},
-		{"anonymousPull: true, existingSecret: people", accounts, ""},
+	for _, environment := range []string{
+		"envFrom: [{secretRef: {name: logins}}]",
+		"env: [{name: REGISTRY_AUTH, valueFrom: {secretKeyRef: {name: logins, key: auth}}}]",
 	} {
-		values := func(environment, passwordFile string) string {
-			return fmt.Sprintf("{url: 'https://a', %s, auth: {passwordFile: %q, %s}, %s}", environment, passwordFile, c.auth, c.others)
-		}
-		requireSame := func(got, want string) {
-			t.Helper()
-			if got, want := render(t, got), render(t, want); len(got.secrets) != len(want.secrets) || !reflect.DeepEqual(got.configs[0].Data, want.configs[0].Data) {
-				t.Errorf("%+v: got %v, want %v", c, got.configs[0].Data, want.configs[0].Data)
+		for others, want := range map[string]string{
+			accounts: refusal,
+			accounts + ", auth: {anonymousPull: true}":                       refusal,
+			accounts + ", auth: {passwordFile: environment}":                 "passwordFile",
+			accounts + ", auth: {teams: true}":                               "",
+			accounts + ", auth: {existingSecret: people}":                    "",
+			"auth: {passwordFile: '', anonymousPull: true}":                  "",
+			"config: {auth: {accounts: {}, oidc: [{name: a}]}}":              "",
+			"config: {auth: {accounts: {}, htpasswd: {realm: a, path: /a}}}": "",
+		} {
+			_, err := template(t, fmt.Sprintf("{url: 'https://a', %s, %s}", environment, others), nil)
+			if (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) {
+				t.Errorf("%s, %s: got the error %v, want %q", environment, others, err, want)
 			}
-		}
-		withoutFile := values("env: []", "")
-		for _, environment := range []string{envFrom, variable} {
-			if c.refused == "" {
-				requireSame(values(environment, ""), withoutFile)
-				continue
-			}
-			if _, err := template(t, values(environment, ""), nil); err == nil || !strings.Contains(err.Error(), c.refused+" could grant") {
-				t.Errorf("%+v: got the error %v", c, err)
-			}
-			requireSame(values(environment, "chart"), withoutFile)
-			requireSame(values(environment, "environment"), values("env: [{name: REGISTRY_AUTH_HTPASSWD_PATH, value: /a}]", ""))
 		}
 	}
 }

@@ -166,7 +166,7 @@ func with(t *testing.T, values, path string) string {
 // In every mode, a value has its effect, or Helm's output names the value.
 func TestEveryValueHasItsEffect(t *testing.T) {
 	// secretHooks acts only on a new installation, which TestRollbackKeepsSecrets imitates.
-	// parallelPods is implied in most modes, and has its own test, as does auth.passwordFile.
+	// parallelPods is implied in most modes, and has its own test. auth.passwordFile must be empty.
 	testedElsewhere := []string{"secretHooks", "parallelPods", "auth.passwordFile"}
 	paths := slices.DeleteFunc(schemaPaths(t), func(path string) bool { return slices.Contains(testedElsewhere, path) })
 	if tested := slices.Sorted(maps.Keys(changes)); !slices.Equal(paths, tested) {
@@ -226,9 +226,8 @@ func TestChartWarns(t *testing.T) {
 
 		"{url: 'https://a', auth: {admins: ['robot:ops']}, config: {auth: {oidc: [{name: k8s}]}}}": "",
 
-		"{config: {auth: {accounts: null, token: {realm: a}}}}":                              "accounts are off",
-		"{url: 'https://a', auth: {passwordFile: environment}}":                              "auth.passwordFile has no effect",
-		"{envFrom: [{}], auth: {passwordFile: environment}, config: {auth: {accounts: {}}}}": "Every user can delete images",
+		"{config: {auth: {accounts: null, token: {realm: a}}}}":                                   "accounts are off",
+		"{env: [{name: REGISTRY_AUTH_HTPASSWD_PATH, value: /a}], config: {auth: {accounts: {}}}}": "Every user can delete images",
 
 		"{nodes: 3, config: {http: {tls: {clientcas: [a]}}}}": "cannot pass their probes",
 		"{config: {http: {tls: {clientcas: [a]}}}}":           "",

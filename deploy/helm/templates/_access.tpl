@@ -21,7 +21,7 @@ logins in config.
 {{/* Not empty if config turns on accounts, but neither config nor the environment names the password file that they need. */}}
 {{- define "registry.accountsNeedPasswords" -}}
 {{- $own := (.Values.config).auth | default dict -}}
-{{- $hasFile := or $own.htpasswd (toJson .Values.env | contains "REGISTRY_AUTH_HTPASSWD") (eq (toString .Values.auth.passwordFile) "environment") -}}
+{{- $hasFile := or $own.htpasswd (toJson .Values.env | contains "REGISTRY_AUTH_HTPASSWD") -}}
 {{- if and (kindIs "map" $own.accounts) (not $hasFile) -}}true{{- end -}}
 {{- end -}}
 
@@ -78,30 +78,6 @@ not need it. It is not in config.yml, which the pods of an earlier version share
 {{- if or .Values.auth.enabled $isSet -}}[]
 {{- else -}}[{"name": "REGISTRY_AUTH", "value": "none"}]
 {{- end -}}
-{{- end -}}
-
-{{/*
-The values that would widen access if the environment had a password file that the chart cannot see,
-as a JSON list. Beside such a file, earlier charts wrote no rules unless there was single sign-on, and
-did not know auth.teams. Without rules, every login already has every permission.
-*/}}
-{{- define "registry.riskyGuesses" -}}
-{{- $v := .Values -}}
-{{- $hidesFile := or $v.envFrom (toJson $v.env | contains `"REGISTRY_AUTH"`) -}}
-{{- $isSettled := or $v.auth.passwordFile $v.auth.existingSecret $v.auth.teams (($v.config).auth).oidc -}}
-{{- $grants := dict -}}
-{{- if and (include "registry.accountsNeedPasswords" .) (include "registry.users" .) $hidesFile (not $isSettled) -}}
-{{- $grants = dict "auth.anonymousPull" $v.auth.anonymousPull -}}
-{{- if (($v.config).policy).access -}}
-{{- $addsAdmins := and (include "registry.choseAdmins" .) $v.auth.admins -}}
-{{- $grants = dict "auth.admins" $addsAdmins "scanner.enabled" ($v.scanner).enabled "probe.enabled" ($v.probe).enabled -}}
-{{- end -}}
-{{- end -}}
-{{- $paths := list -}}
-{{- range $path, $isSet := $grants -}}
-{{- if $isSet -}}{{- $paths = append $paths $path -}}{{- end -}}
-{{- end -}}
-{{- toJson $paths -}}
 {{- end -}}
 
 {{/* policy.access. Rules in config replace the chart's rules, except those for a changed auth.admins, the scanner, and the probe. */}}

@@ -27,9 +27,6 @@ A Secret remains an ordinary object in these cases:
 {{- /* A new namespace may have no ConfigMap yet, but only a connected Helm gets a list. */ -}}
 {{- else if or (include "registry.connected" $root) (lookup "v1" "ConfigMap" $root.Release.Namespace "") -}}
 {{- $_ := set $annotations "helm.sh/hook" "pre-install,pre-upgrade" -}}
-{{- /* With these annotations, an earlier chart can adopt the Secret after a downgrade. */ -}}
-{{- $_ := set $annotations "meta.helm.sh/release-name" $root.Release.Name -}}
-{{- $_ := set $annotations "meta.helm.sh/release-namespace" $root.Release.Namespace -}}
 {{- end -}}
 {{- toJson $annotations -}}
 {{- end -}}

@@ -113,9 +113,6 @@ WARNING: {{ . }} has no effect, because it is not a value of this chart. If it h
 {{- else if (($v.config).policy).access -}}
 {{- $_ := set $ignored "with config.policy.access; add a rule with pull: [anonymous]" (pick $rules "auth.anonymousPull") -}}
 {{- end -}}
-{{- if not (kindIs "map" (($v.config).auth).accounts) -}}
-{{- $_ := set $ignored "without config.auth.accounts" (dict "auth.passwordFile" $v.auth.passwordFile) -}}
-{{- end -}}
 {{- if not ($v.bucket).url -}}
 {{- $_ := set $ignored "without bucket.url" (set $bucket "maintenance.drill" ($v.maintenance).drill) -}}
 {{- end -}}

@@ -43,8 +43,11 @@ would refuse them only after Helm has replaced other objects.
 {{- if and (include "registry.accountsNeedPasswords" .) (not (or (include "registry.users" .) $v.configSecret $v.envFrom)) -}}
 {{- fail "config.auth.accounts needs the chart's passwords: set url and auth.enabled, and remove config.auth.token" -}}
 {{- end -}}
-{{- with include "registry.riskyGuesses" . | fromJsonArray -}}
-{{- fail (printf "the chart cannot see whether envFrom or REGISTRY_AUTH names the password file for config.auth.accounts, and %s could grant more than before: set auth.passwordFile=environment to use that file without the chart's rules, or auth.passwordFile=chart to apply the chart's passwords and rules" (join " and " .)) -}}
+{{- /* The chart's passwords come with its rules, which would also apply to a hidden file's users. */ -}}
+{{- $mayHideFile := or $v.envFrom (toJson $v.env | contains `"REGISTRY_AUTH"`) -}}
+{{- $wantsRules := or $v.auth.existingSecret $v.auth.teams (($v.config).auth).oidc -}}
+{{- if and (include "registry.accountsNeedPasswords" .) (include "registry.users" .) $mayHideFile (not $wantsRules) -}}
+{{- fail "the chart cannot see whether envFrom or REGISTRY_AUTH names the password file for config.auth.accounts: name your file in config.auth.htpasswd, or set auth.existingSecret to a Secret with the passwords" -}}
 {{- end -}}
 {{- /* 2 is the default, and 1 describes a single registry correctly. */ -}}
 {{- if and (not $v.nodes) (gt (int $v.replicas) 2) (ne (int $v.replicas) $pods) -}}
