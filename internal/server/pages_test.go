@@ -113,7 +113,7 @@ func TestPeopleSignIn(t *testing.T) {
 	b := r.newBrowser(http.Client{})
 	image := url.Values{"repository": {"shop/app"}, "tag": {"1"}}
 	b.Expect(http.StatusNotFound, "GET", "/ui/repository/shop/app", nil)
-	b.signIn("alice", secrettest.Password("bob"))
+	b.submit(http.StatusUnauthorized, "/ui/login", url.Values{"name": {"alice"}, "password": {secrettest.Password("bob")}})
 	require.Contains(t, b.open("/ui/").Text(), "Sign in")
 	b.signIn("bob", secrettest.Password("bob"))
 	body := b.open("/ui/repository/shop/app").Text()

@@ -56,16 +56,16 @@ func TestFailedUndeleteRefreshesDeletedImages(t *testing.T) {
 	require.NotContains(t, c.call(200, "/ui/deleted", ""), `"app"`)
 }
 
-func TestFormsKeepTheirStatuses(t *testing.T) {
+func TestFormsThatAskForJSON(t *testing.T) {
 	c := newAPIClient(t, withTokens)
 	c.pushTags("a")
-	require.JSONEq(t, `{"repository": "app", "tags": ["a"], "digests": []}`, c.call(303, "/ui/delete", "repository=app&tag=a", asForm...))
-	c.call(303, "/ui/delete", "repository=app&tag=a", asForm...)
-	c.call(303, "/ui/undelete", "repository=app&tag=a", asForm...)
+	require.JSONEq(t, `{"repository": "app", "tags": ["a"], "digests": []}`, c.call(200, "/ui/delete", "repository=app&tag=a", asForm...))
+	c.call(200, "/ui/delete", "repository=app&tag=a", asForm...)
+	c.call(200, "/ui/undelete", "repository=app&tag=a", asForm...)
 	require.Contains(t, c.call(200, "/ui/tokens/create", "robot=ci&actions=push,delete", asForm...), `"secret": "ellreg_`)
-	c.call(303, "/ui/tokens/revoke", "id="+c.token("alice"), asForm...)
-	c.call(200, "/ui/login", "name=alice&password=wrong", asForm...)
-	c.call(303, "/ui/login", "name=alice&password=secret", asForm...)
+	c.call(200, "/ui/tokens/revoke", "id="+c.token("alice"), asForm...)
+	c.call(401, "/ui/login", "name=alice&password=wrong", asForm...)
+	c.call(200, "/ui/login", "name=alice&password=secret", asForm...)
 }
 
 func TestBadJSONChangesNothing(t *testing.T) {
@@ -119,7 +119,7 @@ func TestActionsRefuseUnreadInput(t *testing.T) {
 			}
 		}
 		require.Zero(t, ran, pattern)
-		c.call(303, path, "&", asForm...)
+		c.call(200, path, "&", asForm...)
 		require.Equal(t, 1, ran, pattern)
 		ran = 0
 	}

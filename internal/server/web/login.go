@@ -72,13 +72,12 @@ func (h *Handler) login(r *route.Request) (*route.Page, error) {
 	name := r.PostForm.Get("name")
 	v.Providers = h.providers(r, v.Next)
 	if err := h.opt.Sessions.Login(r.Writer, r.Request, name, r.PostForm.Get("password")); err != nil {
-		if r.SentJSON() {
+		if r.WantsJSON() {
 			return nil, route.NewProblem(http.StatusUnauthorized, err.Error())
 		}
 		v.Error = err.Error()
-		// Scripts expect the status 200 here, so the router cannot treat this as an error.
 		mistake := &route.Mistake{Form: "login", Field: "password", Message: v.Error, Input: url.Values{"name": {name}}}
-		return &route.Page{Title: "Sign in", Template: "login.html", View: v, Path: "login", Mistake: mistake}, nil
+		return &route.Page{Title: "Sign in", Template: "login.html", View: v, Path: "login", Mistake: mistake, Status: http.StatusUnauthorized}, nil
 	}
 	return &route.Page{Redirect: h.next(r, v.Next), View: &Session{SignedIn: true}}, nil
 }

@@ -47,7 +47,7 @@ type sampleMistake struct {
 type fields = map[string]string
 
 var sampleMistakes = []sampleMistake{
-	{"login.html", "login?next=/ui/space", "login", "password", 200, fields{"name": hostile, "password": "s3cr3t"}},
+	{"login.html", "login?next=/ui/space", "login", "password", 401, fields{"name": hostile, "password": "s3cr3t"}},
 	{"password.html", "invitation", "invitation", "code", 403, fields{"code": "s3cr3t", "password": "long s3cr3t", "repeated": "long s3cr3t"}},
 	{"password.html", "invitation", "invitation", "password", 400, fields{"code": "s3cr3t", "password": "long s3cr3t", "repeated": "s3cr3t"}},
 	{"password.html", "access?view=password", "accounts/password", "password", 400, fields{"current": "s3cr3t", "password": "long s3cr3t", "repeated": "s3cr3t"}},

@@ -103,7 +103,7 @@ func (c *apiClient) call(status int, target, body string, header ...string) stri
 	c.handler.ServeHTTP(w, r)
 	require.Equal(c.t, status, w.Code, "%s %.200s: %s", target, body, w.Body)
 	require.Equal(c.t, "application/json", w.Header().Get("Content-Type"))
-	require.Equal(c.t, status == http.StatusSeeOther, w.Header().Get("Location") != "")
+	require.Empty(c.t, w.Header().Get("Location"))
 	require.Empty(c.t, w.Header()["Warning"], target)
 	if status >= 400 {
 		require.Regexp(c.t, `"code": "\w+"`, w.Body.String(), target)

@@ -218,7 +218,7 @@ func TestLogin(t *testing.T) {
 	s := newSite(t, func(o *Options) { o.PublicPath = func(*http.Request) string { return "/registry" } })
 	s.people.viewer = access.Viewer{May: func(string, string) bool { return false }}
 	status, _, body := s.post("/ui/login", url.Values{"name": {"alice"}, "password": {"wrong"}})
-	require.Equal(t, http.StatusOK, status)
+	require.Equal(t, http.StatusUnauthorized, status)
 	require.Contains(t, body, "the name or the password is wrong")
 	require.NotContains(t, body, "value=\"wrong\"")
 	for next, want := range map[string]string{

@@ -93,8 +93,7 @@ func (r *Request) warnOfIgnoredQuery() {
 }
 
 // WantsRefresh reports whether the query parameter "refresh" asks for new values instead of cached
-// ones. For compatibility, any non-empty value counts, but values other than "1" and "true" cause a
-// Warning header.
+// ones.
 func (r *Request) WantsRefresh() bool {
-	return r.Choice("refresh", "", "1", "true") != "" || r.URL.Query().Get("refresh") != ""
+	return r.Choice("refresh", "", "1", "true") != ""
 }

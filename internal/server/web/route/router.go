@@ -146,15 +146,9 @@ func (rt *Router) handler(serve func(*Request) (*Page, error)) http.Handler {
 			rt.download(w, r, p.File)
 			return
 		}
-		if p.Template == "" && !q.SentJSON() {
-			if !q.WantsJSON() {
-				http.Redirect(w, r, rt.opt.Base(r)+p.Redirect, http.StatusSeeOther)
-				return
-			}
-			// If a client posts a form and asks for JSON, send the JSON body with the status 303
-			// instead of 200, because existing scripts treat 303 as success.
-			w.Header().Set("Location", rt.opt.Base(r)+p.Redirect)
-			p.Status = http.StatusSeeOther
+		if p.Template == "" && !q.WantsJSON() {
+			http.Redirect(w, r, rt.opt.Base(r)+p.Redirect, http.StatusSeeOther)
+			return
 		}
 		p.HasGaps = len(gaps.Lists()) > 0
 		rt.send(q, p)
