@@ -108,9 +108,6 @@ func (d *decoder) add(to *mistakes, key, text string) {
 }
 
 // warn reports a questionable setting, but lets the registry start.
-//
-// When you add a check, use warn or tolerate if an existing, working configuration could fail it.
-// With refuse, that registry would no longer start after an upgrade.
 func (d *decoder) warn(key, text string) { d.add(&d.warnings, key, text) }
 
 // tolerate reports a mistake that fails check-config, but does not prevent a start, because earlier

@@ -254,7 +254,6 @@ func TestMistakesInYAML(t *testing.T) {
 		require.NotContains(t, err.Error(), "\n", text)
 	}
 	for _, text := range []string{
-		"%YAML 1.2\n---\n" + embedded, "# a comment\n\n%YAML 1.2 # as new editors write it\n---\n" + embedded,
 		"version: &version 0.1\nstorage: {elliptics: {embedded: /data}}\nlog: {fields: {&name a: 1, b: {*name : 2}}}\n",
 		embedded + "http: {<<: }\n",
 	} {
@@ -296,8 +295,9 @@ func TestDocuments(t *testing.T) {
 	}
 	for text, want := range map[string]string{
 		good + "---\nauth: {htpasswd: {realm: a, path: /b}}\n": ":6: a second YAML document begins here",
-		strings.Replace(good, "grün", "gr\xfcn", 1):            ":3: the byte 0xFC is not UTF-8",
-		wide(0, 8)[2:]: ": the file has NUL bytes",
+		strings.Replace(good, "grün", "gr\xfcn", 1):            ":3: the line is not valid UTF-8",
+		wide(0, 8)[2:]:            "control characters are not allowed",
+		"%YAML 1.2\n---\n" + good: ":1: the directive %YAML 1.2 is not supported",
 		strings.Replace(good, "  secret", "\tsecret", 1):                         ":3: the line begins with a tab",
 		strings.Replace(good, "  secret", "\u00a0\u00a0secret", 1):               ":3: the key \"\\u00a0\\u00a0secret\" has a no-break space",
 		"```yaml\n" + good + "```\n":                                             ":1: ``` is Markdown",

@@ -19,7 +19,7 @@ import (
 )
 
 func TestOtherLinesAreKept(t *testing.T) {
-	path := filetest.Temp(t, "htpasswd", "# bob: sales\r\nbob:{SHA}old\nbobby:x\n bob :again\nj\xfcrgen:x\nann:x")
+	path := filetest.Temp(t, "htpasswd", "# bob: sales\r\nbob:{SHA}old\nbobby:x\n bob :again\njürgen:x\nann:x")
 	require.ErrorIs(t, Add(t.Context(), path, "bob", "s3cr3t"), ErrExists)
 	require.ErrorIs(t, Remove(t.Context(), path, "# bob"), ErrNotFound)
 	require.NoError(t, SetPassword(t.Context(), path, "bob", "s3cr3t"))

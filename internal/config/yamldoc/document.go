@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"regexp"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -42,11 +41,12 @@ func Parse(text []byte) (*yaml.Node, error) {
 	if len(text) > maxFile {
 		return nil, fmt.Errorf("the file is larger than %d MiB, too large for a configuration", maxFile>>20)
 	}
-	text, err := toUTF8(text)
-	if err != nil {
-		return nil, err
+	text = credentials.ToUTF8(text)
+	for i, line := range bytes.Split(text, []byte("\n")) {
+		if !utf8.Valid(line) {
+			return nil, atLine(i+1, "the line is not valid UTF-8; save the file as UTF-8")
+		}
 	}
-	text = withoutVersion(text)
 	var document *yaml.Node
 	for d := yaml.NewDecoder(bytes.NewReader(text)); ; {
 		var next yaml.Node
@@ -71,20 +71,6 @@ func Parse(text []byte) (*yaml.Node, error) {
 	return r.resolve(document)
 }
 
-// newerVersion matches a %YAML version directive at the start of a file. The parser refuses
-// "%YAML 1.2", so withoutVersion disables the directive. The differences between YAML versions do
-// not matter for configurations.
-var newerVersion = regexp.MustCompile(`\A(?:\s*(?:#[^\n]*)?\n)*%YAML 1\.[0-9]+\s`)
-
-// withoutVersion turns a %YAML directive into a comment, which preserves line numbers.
-func withoutVersion(text []byte) []byte {
-	if at := newerVersion.FindIndex(text); at != nil {
-		text = bytes.Clone(text)
-		text[bytes.LastIndexByte(text[:at[1]], '%')] = '#'
-	}
-	return text
-}
-
 // Error is a mistake in one line of a document.
 type Error struct {
 	Line int // begins with 1
@@ -96,22 +82,6 @@ func (e *Error) Error() string { return fmt.Sprintf("line %d: %s", e.Line, e.Tex
 // atLine returns an error that names a line of the file.
 func atLine(line int, format string, args ...any) error {
 	return &Error{line, fmt.Sprintf(format, args...)}
-}
-
-// toUTF8 converts UTF-16 to UTF-8 and removes a byte-order mark.
-func toUTF8(text []byte) ([]byte, error) {
-	text = credentials.ToUTF8(text)
-	if bytes.IndexByte(text, 0) >= 0 {
-		return nil, errors.New("the file has NUL bytes: it is either binary, or UTF-16 without a byte-order mark; save it as UTF-8")
-	}
-	for i := 0; i < len(text); {
-		r, size := utf8.DecodeRune(text[i:])
-		if r == utf8.RuneError && size == 1 {
-			return nil, atLine(1+bytes.Count(text[:i], []byte("\n")), "the byte 0x%X is not UTF-8, perhaps Latin-1; save the file as UTF-8", text[i])
-		}
-		i += size
-	}
-	return text, nil
 }
 
 // Invisible lists characters that look like a space or have no width, but that YAML treats as

@@ -26,6 +26,8 @@ func explain(text []byte, err error) error {
 		switch {
 		case codeFence.MatchString(line):
 			return atLine(i+1, "%s is Markdown, not YAML; remove the line", strings.TrimSpace(line)[:3])
+		case strings.HasPrefix(line, "%YAML 1.2"):
+			return atLine(i+1, "the directive %%YAML 1.2 is not supported; remove the line")
 		case tabIndent.MatchString(line):
 			return atLine(i+1, "the line begins with a tab; YAML needs spaces")
 		case oddSpacing.MatchString(line):

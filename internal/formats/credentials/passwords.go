@@ -36,6 +36,8 @@ func ReadPasswords(path string) (users Passwords, problems []string, err error) 
 		user, hash, ok := bytes.Cut(line, []byte(":"))
 		skip := func(reason string) { report("is ignored because it " + reason) }
 		switch {
+		case !utf8.Valid(line):
+			skip("is not valid UTF-8; save the file as UTF-8")
 		case !ok:
 			skip("has no colon between a user and a hash; correct it, or delete it and run \"user add\"")
 		case line[0] == '"' || line[0] == '\'':
@@ -49,11 +51,7 @@ func ReadPasswords(path string) (users Passwords, problems []string, err error) 
 		case !bcryptHash.Match(hash):
 			skip("has no bcrypt hash; set a password with \"user passwd\"")
 		default:
-			name := string(bytes.TrimSpace(user))
-			users[name] = slices.Clone(hash)
-			if _, known := users[fromLatin1(name)]; !known && !utf8.ValidString(name) {
-				users[fromLatin1(name)] = users[name]
-			}
+			users[string(bytes.TrimSpace(user))] = slices.Clone(hash)
 			if anotherHash.Match(hash) {
 				report("has more than one user, and only the first can log in; put each user on a separate line")
 			}
@@ -83,16 +81,7 @@ func ReadNames(path string) (names []string, err error) {
 func IsLineOf(user string, line []byte) bool {
 	before, _, ok := bytes.Cut(line, []byte(":"))
 	name := string(bytes.TrimSpace(before))
-	return ok && !strings.HasPrefix(name, "#") && (name == user || !utf8.ValidString(name) && fromLatin1(name) == user)
-}
-
-// fromLatin1 converts Latin-1 text, which old editors write, to UTF-8.
-func fromLatin1(s string) string {
-	runes := make([]rune, len(s))
-	for i := range len(s) {
-		runes[i] = rune(s[i])
-	}
-	return string(runes)
+	return ok && !strings.HasPrefix(name, "#") && name == user
 }
 
 // maxProblems limits how many invalid lines of a file are reported.

@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"html/template"
 	"regexp"
+	"unicode/utf8"
 
 	"github.com/yuin/goldmark"
 	"github.com/yuin/goldmark/ast"
@@ -34,12 +35,14 @@ type Rendered struct {
 	HTML      template.HTML
 	Cut       bool // the end is missing, because the file is too long or too complex
 	OmitsHTML bool // the file has raw HTML other than comments and line breaks
+	NotUTF8   bool // the file has invalid bytes, which HTML shows as replacement characters
 }
 
 // Render converts CommonMark with tables to HTML. The result has no raw HTML, no images, no styles,
 // and links only to HTTP and HTTPS URLs and to its own headings.
 func Render(file []byte) Rendered {
-	whole := normalize(file)
+	decoded := normalize(file)
+	whole := bytes.ToValidUTF8(decoded, []byte("\ufffd"))
 	source := whole[:affordableLength(whole)]
 	isCut := len(file) > MaxBytes || len(source) < len(whole)
 	tables := extension.NewTable(extension.WithTableCellAlignMethod(extension.TableCellAlignNone))
@@ -49,7 +52,7 @@ func Render(file []byte) Rendered {
 	s.sanitize(document)
 	var out bytes.Buffer
 	_ = converter.Renderer().Render(&out, source, document) // A buffer never fails.
-	return Rendered{HTML: template.HTML(out.String()), Cut: isCut, OmitsHTML: s.omitsHTML}
+	return Rendered{HTML: template.HTML(out.String()), Cut: isCut, OmitsHTML: s.omitsHTML, NotUTF8: !utf8.Valid(decoded)}
 }
 
 // affordableLength returns the size of the first lines that stay within the limits.

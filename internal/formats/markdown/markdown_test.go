@@ -24,7 +24,7 @@ var examples = map[string]string{
 	"# É\n# É\n[a](#%C3%A9-1)":                    `<h3>É</h3><h3 id="readme-é-1">É</h3><p><a href="#readme-%C3%A9-1">a</a></p>`,
 	"\xff\xfe#\x00 \x00\xe9\x00":                  "<h3>é</h3>",
 	"\xfe\xff\x00#\x00 \x00\xe9":                  "<h3>é</h3>",
-	"# caf\xe9\r\x80":                             "<h3>café</h3><p>€</p>",
+	"# caf\xe9\r\x80":                             "<h3>caf\ufffd</h3><p>\ufffd</p>",
 	"é \xff":                                      "<p>é \ufffd</p>",
 	"---\r\nlicense: mit\r\n---\r\na":             "<p>a</p>",
 }
@@ -34,6 +34,7 @@ func TestRender(t *testing.T) {
 		r := Render([]byte(source))
 		require.False(t, r.Cut, source)
 		require.Equal(t, strings.Contains(want, "omitted"), r.OmitsHTML, source)
+		require.Equal(t, strings.Contains(want, "\ufffd"), r.NotUTF8, source)
 		require.Equal(t, want, strings.ReplaceAll(string(r.HTML), "\n", ""))
 	}
 	require.False(t, Render([]byte("<!-- toc -->\n\na <!-- b -->")).OmitsHTML)

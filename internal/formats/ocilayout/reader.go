@@ -4,7 +4,6 @@
 package ocilayout
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -19,6 +18,8 @@ import (
 
 	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 // These are the names of the entries in a layout's directory.
@@ -176,10 +177,7 @@ func (r *Reader) entries(ctx context.Context, repository string, f func(*entry) 
 		return fmt.Errorf("%s has %d bytes, but the limit is %d", name, size, maxIndex)
 	}
 	var index struct{ Manifests []entry }
-	text := bufio.NewReader(io.LimitReader(file, maxIndex))
-	if mark, _ := text.Peek(3); string(mark) == "\ufeff" { // skip a byte order mark, which some editors add
-		_, _ = text.Discard(len(mark))
-	}
+	text := transform.NewReader(io.LimitReader(file, maxIndex), unicode.BOMOverride(transform.Nop))
 	if err := json.NewDecoder(text).Decode(&index); err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}

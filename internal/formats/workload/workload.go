@@ -98,12 +98,7 @@ type List struct {
 // Its memory use does not depend on the length of the input.
 func Read(r io.Reader) (*List, error) {
 	limited := &io.LimitedReader{R: r, N: maxInput + 1}
-	in := bufio.NewReaderSize(limited, 64<<10)
-	// Converting the text encoding is slow, so do it only if the first byte can begin a byte order
-	// mark.
-	if first, _ := in.Peek(1); len(first) > 0 && first[0] >= 0xef {
-		in = bufio.NewReaderSize(transform.NewReader(in, unicode.BOMOverride(transform.Nop)), 64<<10)
-	}
+	in := bufio.NewReaderSize(transform.NewReader(limited, unicode.BOMOverride(transform.Nop)), 64<<10)
 	c := &collector{
 		parsed: make(map[string]Reference), references: make(map[Reference]bool), inferred: make(map[Reference]bool),
 		ignored: make(map[Reference]bool), ids: make(map[string]bool), invalid: make(map[string]bool),
