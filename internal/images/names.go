@@ -8,6 +8,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/clip"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
 
@@ -54,10 +55,7 @@ func CheckRepository(name string) error {
 // CheckTag returns ErrTagInvalid for a tag that the specification does not allow.
 func CheckTag(tag string) error {
 	if len(tag) > maxTag || !tagPattern.MatchString(tag) {
-		if len(tag) > maxTag {
-			tag = tag[:maxTag] + "…"
-		}
-		return fmt.Errorf("%w: %q", ErrTagInvalid, tag)
+		return fmt.Errorf("%w: %q", ErrTagInvalid, clip.Text(tag, maxTag))
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/clip"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/exposure"
@@ -94,9 +95,9 @@ func (g *hostGuard) check(r *http.Request) *api.Problem {
 	case g == nil, g.onlyBrowsers && !isFromBrowser(r):
 		return nil
 	case !g.knows(r.Host):
-		return g.refuse(r, "unknown host "+truncated(hostName(r.Host))+": use localhost or an IP address, or add the name to storage.elliptics.hosts")
+		return g.refuse(r, "unknown host "+clip.Text(hostName(r.Host), maxQuoted)+": use localhost or an IP address, or add the name to storage.elliptics.hosts")
 	case !g.cors && sameOrigin.Check(r) != nil:
-		return g.refuse(r, "changes from "+truncated(cmp.Or(r.Header.Get("Origin"), "another origin"))+" are not allowed: see Access-Control-Allow-Origin in http.headers")
+		return g.refuse(r, "changes from "+clip.Text(cmp.Or(r.Header.Get("Origin"), "another origin"), maxQuoted)+" are not allowed: see Access-Control-Allow-Origin in http.headers")
 	}
 	return nil
 }
@@ -112,13 +113,8 @@ func (g *hostGuard) refuse(r *http.Request, message string) *api.Problem {
 	return api.Denied(message)
 }
 
-// truncated shortens a client's input to its first 100 bytes, for use in a message.
-func truncated(s string) string {
-	if len(s) > 100 {
-		s = strings.ToValidUTF8(s[:100], "") + "…"
-	}
-	return s
-}
+// maxQuoted limits how many bytes of a client's input a message repeats.
+const maxQuoted = 100
 
 func onLoopback(addr net.Addr) bool {
 	tcp, ok := addr.(*net.TCPAddr)

@@ -1,5 +1,4 @@
-// Package httperr removes URLs from the errors of an HTTP client. A URL may contain a password, a
-// signature, or the secret of a webhook.
+// Package httperr interprets the failures of an HTTP client.
 package httperr
 
 import (
@@ -11,7 +10,8 @@ import (
 var errBadRedirect = errors.New("the response redirects to a malformed URL")
 
 // WithoutURL returns the cause that a *url.Error wraps, so that the message omits the request's
-// URL. It returns other errors unchanged.
+// URL, which may contain a password, a signature, or the secret of a webhook. It returns other
+// errors unchanged.
 func WithoutURL(err error) error {
 	failed, ok := errors.AsType[*url.Error](err)
 	switch {

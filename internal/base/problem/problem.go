@@ -11,6 +11,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/clip"
 )
 
 // Severity says how urgent a problem is.
@@ -59,10 +61,7 @@ func (k Kind) New(cause, remedy string) Problem {
 }
 
 func sentence(text string) string {
-	if len(text) > maxText {
-		text = text[:maxText] + "…"
-	}
-	text = strings.Join(strings.Fields(strings.ToValidUTF8(text, "?")), " ")
+	text = clip.Line(text, maxText)
 	if text != "" && 'a' <= text[0] && text[0] <= 'z' {
 		text = strings.ToUpper(text[:1]) + text[1:]
 	}

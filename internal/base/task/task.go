@@ -9,9 +9,10 @@ import (
 	"context"
 	"log/slog"
 	"slices"
-	"strings"
 	"sync"
 	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/clip"
 )
 
 const (
@@ -157,7 +158,7 @@ func (t *Task) recordSuccess() (recovered bool) {
 // recordFailure counts a failure. It returns the new status, and whether the caller should log a
 // warning.
 func (t *Task) recordFailure(err error) (_ Status, warn bool) {
-	message, now := oneLine(err.Error()), time.Now()
+	message, now := clip.Line(err.Error(), maxErrorLength), time.Now()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.status.Failures++
@@ -171,11 +172,4 @@ func (t *Task) recordFailure(err error) (_ Status, warn bool) {
 		t.warned, t.warnedError = now, message
 	}
 	return t.status, warn
-}
-
-func oneLine(message string) string {
-	if len(message) > maxErrorLength {
-		message = message[:maxErrorLength] + "…"
-	}
-	return strings.Join(strings.Fields(strings.ToValidUTF8(message, "?")), " ")
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/clip"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/jsonlimit"
 )
 
@@ -181,7 +182,7 @@ func (s *Signature) readStatement(payload []byte) bool {
 		return false
 	}
 	if statement.PredicateType != PlainPredicate {
-		s.Statement = clip(statement.PredicateType)
+		s.Statement = clip.Text(statement.PredicateType, maxText)
 	}
 	var subjects []struct {
 		Digest map[digest.Algorithm]string `json:"digest"`

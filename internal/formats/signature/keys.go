@@ -11,6 +11,8 @@ import (
 	"encoding/asn1"
 	"fmt"
 	"slices"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/clip"
 )
 
 const (
@@ -124,5 +126,5 @@ func identityOf(c *x509.Certificate) (identity, issuer string) {
 // setSigner records the identity that a certificate claims.
 func (s *Signature) setSigner(c *x509.Certificate) {
 	identity, issuer := identityOf(c)
-	s.Identity, s.Issuer = clip(identity), clip(issuer)
+	s.Identity, s.Issuer = clip.Text(identity, maxText), clip.Text(issuer, maxText)
 }

@@ -13,6 +13,8 @@ import (
 	notaryjws "github.com/notaryproject/notation-core-go/signature/jws"
 	"github.com/opencontainers/go-digest"
 	"github.com/veraison/go-cose"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/clip"
 )
 
 const (
@@ -92,7 +94,7 @@ func (s *Signature) openEnvelope(mediaType string, content []byte) (*notary.Sign
 		return nil, errors.New("the signed payload does not describe an image")
 	}
 	s.Images = []digest.Digest{payload.Target.Digest}
-	s.MediaType = clip(payload.Target.MediaType)
+	s.MediaType = clip.Text(payload.Target.MediaType, maxText)
 	s.Size = payload.Target.Size
 	return &opened.SignerInfo, nil
 }

@@ -6,11 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/bmatcuk/doublestar/v4"
 	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/clip"
 )
 
 // Format is the encoding of a signature.
@@ -67,19 +68,12 @@ func (s Signature) At(now time.Time) Signature {
 
 // reject records why s is not verified, and returns s.
 func (s *Signature) reject(reason error) *Signature {
-	s.Problem = clip(reason.Error())
+	s.Problem = clip.Text(reason.Error(), maxText)
 	return s
 }
 
 // maxText bounds, in bytes, the texts that are copied from a signature.
 const maxText = 500
-
-func clip(text string) string {
-	if len(text) <= maxText {
-		return text
-	}
-	return strings.ToValidUTF8(text[:maxText], "") + "…"
-}
 
 func day(t time.Time) string { return t.UTC().Format("2 January 2006") }
 

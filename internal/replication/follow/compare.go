@@ -13,6 +13,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/clip"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/jsonlimit"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
@@ -72,7 +73,7 @@ func (r *result) fail(item string, err error) {
 		r.failures = make(map[string]error)
 	}
 	if len(r.failures) < maxItemFailures {
-		r.failures[item] = errors.New(clip(err.Error()))
+		r.failures[item] = errors.New(clip.Line(err.Error(), maxMessage))
 	} else {
 		r.failures["the remaining tags"] = fmt.Errorf("more than %d have failed", maxItemFailures)
 	}
@@ -331,7 +332,7 @@ func (c *comparison) run(ctx context.Context, inventory images.Inventory) error 
 	}
 	for referrer, subject := range inventory.Subjects {
 		attached = append(attached, func() error {
-			return c.noteItem(ctx, clip("referrer "+string(referrer)), c.syncReferrer(ctx, referrer, subject))
+			return c.noteItem(ctx, clip.Line("referrer "+string(referrer), maxMessage), c.syncReferrer(ctx, referrer, subject))
 		})
 	}
 	concurrency := c.concurrency(maxConcurrentTags)
@@ -435,7 +436,7 @@ func (c *comparison) readLocal(ctx context.Context, inventory images.Inventory) 
 		c.taggedImages[t.Digest] = true
 		if err := images.CheckTag(t.Name); err != nil {
 			if c.selection.HasTag(t.Name) {
-				c.fail(clip("tag "+t.Name), err)
+				c.fail(clip.Line("tag "+t.Name, maxMessage), err)
 			}
 		} else if _, seen := c.listed[t.Name]; !seen {
 			// If the source does not reveal when tags were pushed, assume that they were pushed in

@@ -8,6 +8,7 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/clip"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
@@ -28,7 +29,7 @@ func (f *Follower) deltaOptions() transfer.DeltaOptions {
 		Open:  f.source.Delta,
 		Turns: f.opt.DeltaTurns,
 		Failed: func(repository string, layer digest.Digest, err error) {
-			f.opt.Logger.Info("downloading a layer without a delta", "name", repository, "digest", layer, "reason", clip(err.Error()))
+			f.opt.Logger.Info("downloading a layer without a delta", "name", repository, "digest", layer, "reason", clip.Line(err.Error(), maxMessage))
 		},
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/clip"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
 )
@@ -91,7 +92,7 @@ func (f *Follower) Diff(ctx context.Context, selected Selection) (*Diff, error) 
 		return nil, err
 	}
 	for _, p := range f.unlistablePatterns() { // It may hide a selected repository.
-		d.diff.Problems = append(d.diff.Problems, Detail{p.name, clip(p.message)})
+		d.diff.Problems = append(d.diff.Problems, Detail{p.name, clip.Line(p.message, maxMessage)})
 	}
 	if len(selected.Repositories) == 0 {
 		for _, p := range append(problems, unmatched(d.coverage)...) {
@@ -117,7 +118,7 @@ func (d *differ) note(ctx context.Context, name string, err error) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if len(d.diff.Problems) < maxDiffLength {
-		d.diff.Problems = append(d.diff.Problems, Detail{clip(name), clip(err.Error())})
+		d.diff.Problems = append(d.diff.Problems, Detail{clip.Line(name, maxMessage), clip.Line(err.Error(), maxMessage)})
 	}
 	return nil
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/clip"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
@@ -125,7 +126,7 @@ func (f *Follower) Pass(ctx context.Context) Status {
 	f.mu.Lock()
 	before := f.status
 	if err != nil {
-		f.status.Error = clip(err.Error())
+		f.status.Error = clip.Line(err.Error(), maxMessage)
 	} else {
 		f.status.Error, f.status.Report = "", report
 		f.status.Deltas = f.deltaState()
@@ -317,7 +318,7 @@ func (f *Follower) offered(ctx context.Context) (offered map[string]images.Repos
 		case err == nil:
 			offered[path.Join(f.opt.Into, r.Name)] = r
 		case len(invalid) < maxItemFailures:
-			invalid = append(invalid, difference{kind: kindUnfollowed, name: clip(r.Name), message: err.Error()})
+			invalid = append(invalid, difference{kind: kindUnfollowed, name: clip.Line(r.Name, maxMessage), message: err.Error()})
 		}
 	}
 	return offered, invalid, nil

@@ -11,6 +11,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/clip"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
@@ -113,17 +114,8 @@ const (
 func (r *Report) add(counter *int, name, message string) {
 	*counter++
 	if *counter <= maxDetails {
-		r.Details = append(r.Details, Detail{name, clip(message)})
+		r.Details = append(r.Details, Detail{name, clip.Line(message, maxMessage)})
 	}
-}
-
-// clip turns a message into a single line of valid UTF-8, and truncates it after maxMessage bytes.
-// Messages need this because they can contain arbitrary text from the source.
-func clip(message string) string {
-	if len(message) > maxMessage {
-		message = message[:maxMessage] + "…"
-	}
-	return strings.Join(strings.Fields(strings.ToValidUTF8(message, "?")), " ")
 }
 
 // at returns the status with its state and lag computed for the given time.

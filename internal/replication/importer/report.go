@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/clip"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
@@ -79,16 +80,16 @@ func (r *RepositoryReport) add(other RepositoryReport) {
 func (r *Report) AddProblem(p Problem) {
 	r.ProblemCount++
 	if len(r.Problems) < maxListed {
-		p.Repository = shorten(p.Repository)
-		p.Tag = shorten(p.Tag)
-		p.Reason = shorten(p.Reason)
+		p.Repository = clip.Text(p.Repository, maxText)
+		p.Tag = clip.Text(p.Tag, maxText)
+		p.Reason = clip.Text(p.Reason, maxText)
 		r.Problems = append(r.Problems, p)
 	}
 }
 
 // AddNote adds a note, unless it is a duplicate or the list is full.
 func (r *Report) AddNote(text string) {
-	text = shorten(text)
+	text = clip.Text(text, maxText)
 	if len(r.Notes) < maxListed && !slices.Contains(r.Notes, text) {
 		r.Notes = append(r.Notes, text)
 	}
@@ -152,14 +153,8 @@ func (im *Importer) reportUnmatched() {
 	}
 }
 
-// shorten truncates a text for the report, because a text from the source can have any length.
-func shorten(text string) string {
-	const limit = 2000
-	if len(text) <= limit {
-		return text
-	}
-	return strings.ToValidUTF8(text[:limit], "") + "..."
-}
+// maxText limits a text in the report, in bytes, because the source can send any length.
+const maxText = 2000
 
 func (im *Importer) note(text string) {
 	im.mu.Lock()

@@ -12,6 +12,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/clip"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
@@ -257,7 +258,7 @@ func (r *repositoryImport) problem(p Problem) {
 func (r *repositoryImport) refuse(d digest.Digest, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.refused[d] = shorten(err.Error())
+	r.refused[d] = clip.Text(err.Error(), maxText)
 }
 
 // reportRefused adds the manifests that could not be imported, with their tags, to the report.

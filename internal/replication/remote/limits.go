@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/httperr"
 )
 
 const (
@@ -244,14 +246,8 @@ func parseLimit(s string) (n int64, window time.Duration, ok bool) {
 	return max(n, 0), window, err == nil
 }
 
-// ParseRetryAfter parses a Retry-After header: seconds, or a date.
-func ParseRetryAfter(s string) (time.Duration, bool) {
-	if seconds, err := strconv.ParseInt(s, 10, 64); err == nil && seconds >= 0 {
-		return time.Duration(min(seconds, int64(maxRetryAfter/time.Second))) * time.Second, true
-	}
-	at, err := http.ParseTime(s)
-	return min(time.Until(at), maxRetryAfter), err == nil
-}
+// ParseRetryAfter returns the pause that a Retry-After header asks for, up to maxRetryAfter.
+func ParseRetryAfter(s string) (time.Duration, bool) { return httperr.RetryAfter(s, maxRetryAfter) }
 
 // limited returns the error for a request that is not sent because of a rate limit.
 func (u *Endpoint) limited(wait time.Duration) *Error {

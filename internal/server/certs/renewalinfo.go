@@ -9,9 +9,10 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"strconv"
 	"strings"
 	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/httperr"
 )
 
 const (
@@ -49,8 +50,8 @@ func (a *authority) renewalInfo(ctx context.Context, leaf *x509.Certificate) (*r
 	if window := info.SuggestedWindow; window.Start.IsZero() || !window.End.After(window.Start) {
 		return nil, errors.New("the suggested window is invalid")
 	}
-	if seconds, err := strconv.ParseUint(header.Get("Retry-After"), 10, 32); err == nil {
-		info.queryInterval = min(time.Duration(seconds)*time.Second, maxQueryInterval)
+	if pause, ok := httperr.RetryAfter(header.Get("Retry-After"), maxQueryInterval); ok {
+		info.queryInterval = pause
 	}
 	return info, nil
 }

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"strconv"
 	"strings"
 	"time"
 
@@ -17,6 +16,8 @@ import (
 	"go.opentelemetry.io/otel/exporters/otlp/otlptrace"
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/httperr"
 )
 
 const (
@@ -144,7 +145,8 @@ func (c *client) post(ctx context.Context, body []byte) (*http.Response, []byte,
 	err = fmt.Errorf("%s: %s: %q", c.url.Host, resp.Status, b[:min(len(b), 500)])
 	switch resp.StatusCode {
 	case http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
-		return nil, nil, c.retryAfter(err, parseRetryAfter(resp.Header.Get("Retry-After")))
+		pause, _ := httperr.RetryAfter(resp.Header.Get("Retry-After"), time.Hour)
+		return nil, nil, c.retryAfter(err, pause)
 	}
 	return nil, nil, backoff.Permanent(err)
 }
@@ -155,16 +157,4 @@ func (c *client) retryAfter(err error, d time.Duration) error {
 		return err
 	}
 	return fmt.Errorf("%w (%w)", err, &backoff.RetryAfterError{Duration: max(d, c.pause)})
-}
-
-// parseRetryAfter parses a Retry-After header. It returns 0 if the header is missing or names a
-// time in the past.
-func parseRetryAfter(v string) time.Duration {
-	if seconds, err := strconv.ParseUint(v, 10, 31); err == nil {
-		return time.Duration(seconds) * time.Second
-	}
-	if t, err := http.ParseTime(v); err == nil {
-		return max(0, time.Until(t))
-	}
-	return 0
 }

@@ -156,14 +156,7 @@ func TestCollectorIsDown(t *testing.T) {
 	}
 }
 
-func TestRetryAfter(t *testing.T) {
-	require.Equal(t, 7*time.Second, parseRetryAfter("7"))
-	for _, v := range []string{"", "0", "-1", "soon", "99999999999999999999", "Sun, 06 Nov 1994 08:49:37 GMT"} {
-		require.Zero(t, parseRetryAfter(v), v)
-	}
-	in := parseRetryAfter(time.Now().Add(time.Hour).UTC().Format(http.TimeFormat))
-	require.Greater(t, in, 50*time.Minute)
-	require.LessOrEqual(t, in, time.Hour)
+func TestRetryDelay(t *testing.T) {
 	require.Equal(t, 1500*time.Millisecond, retryDelay(retryInfo(1, 5e8)))
 
 	// A collector cannot cause a busy loop by requesting a tiny delay.

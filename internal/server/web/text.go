@@ -3,6 +3,7 @@ package web
 import (
 	"fmt"
 	"html/template"
+	"math"
 	"net/url"
 	"reflect"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/dustin/go-humanize"
+	"github.com/dustin/go-humanize/english"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/label"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
@@ -105,16 +107,7 @@ func link(base string, parts ...string) string {
 
 // many formats a count with a noun, which is given in the singular. For example, many(1, "tag") is
 // "1 tag", and many(2, "tag") is "2 tags".
-func many(n int, one string) string {
-	if n == 1 {
-		return "1 " + one
-	}
-	plural := one + "s"
-	if stem, ok := strings.CutSuffix(one, "y"); ok && !strings.HasSuffix(stem, "a") {
-		plural = stem + "ies"
-	}
-	return humanize.Comma(int64(n)) + " " + plural
-}
+func many(n int, one string) string { return english.Plural(n, one, "") }
 
 // sentence formats an error whose message begins with an English word.
 func sentence(err error) string { return asSentence(err.Error()) }
@@ -141,6 +134,24 @@ func author(user string) string {
 	return user
 }
 
+// The units of times in the past and in the future. Each applies to durations below its D.
+var (
+	pastUnits = []humanize.RelTimeMagnitude{
+		{D: 2 * time.Minute, Format: "1 minute ago"},
+		{D: time.Hour, Format: "%d minutes ago", DivBy: time.Minute},
+		{D: 2 * time.Hour, Format: "1 hour ago"},
+		{D: humanize.Day, Format: "%d hours ago", DivBy: time.Hour},
+		{D: 2 * humanize.Day, Format: "yesterday"},
+		{D: math.MaxInt64, Format: "%d days ago", DivBy: humanize.Day},
+	}
+	futureUnits = []humanize.RelTimeMagnitude{
+		{D: 2 * time.Minute, Format: "1 minute"},
+		{D: 2 * time.Hour, Format: "%d minutes", DivBy: time.Minute},
+		{D: 2 * humanize.Day, Format: "%d hours", DivBy: time.Hour},
+		{D: math.MaxInt64, Format: "%d days", DivBy: humanize.Day},
+	}
+)
+
 // ago formats the time since t, such as "3 hours ago".
 func ago(t, now time.Time) string {
 	switch d := now.Sub(t); {
@@ -148,19 +159,9 @@ func ago(t, now time.Time) string {
 		return ""
 	case d < time.Minute:
 		return "just now"
-	case d < 2*time.Minute:
-		return "1 minute ago"
-	case d < time.Hour:
-		return fmt.Sprintf("%d minutes ago", d/time.Minute)
-	case d < 2*time.Hour:
-		return "1 hour ago"
-	case d < 24*time.Hour:
-		return fmt.Sprintf("%d hours ago", d/time.Hour)
-	case d < 48*time.Hour:
-		return "yesterday"
-	case d < 14*24*time.Hour:
-		return fmt.Sprintf("%d days ago", d/(24*time.Hour))
-	case t.Year() == now.Year() || d < 300*24*time.Hour:
+	case d < 14*humanize.Day:
+		return humanize.CustomRelTime(t, now, "", "", pastUnits)
+	case t.Year() == now.Year() || d < 300*humanize.Day:
 		return t.UTC().Format("2 Jan")
 	}
 	return t.UTC().Format("2 Jan 2006")
@@ -168,17 +169,13 @@ func ago(t, now time.Time) string {
 
 // until formats the time until t, such as "3 hours".
 func until(t, now time.Time) string {
-	const slack = 5 * time.Minute // A period of 24 hours that has just begun is not "23 hours".
 	switch d := t.Sub(now); {
 	case t.IsZero():
 		return ""
 	case d < time.Minute:
 		return "any moment"
-	case d < 2*time.Hour:
-		return fmt.Sprintf("%d minutes", d/time.Minute)
-	case d < 48*time.Hour:
-		return fmt.Sprintf("%d hours", (d+slack)/time.Hour)
-	default:
-		return fmt.Sprintf("%d days", (d+slack)/(24*time.Hour))
+	case d >= 2*time.Hour:
+		t = t.Add(5 * time.Minute) // A period of 24 hours that has just begun is not "23 hours".
 	}
+	return humanize.CustomRelTime(now, t, "", "", futureUnits)
 }

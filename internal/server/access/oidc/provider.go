@@ -16,6 +16,7 @@ import (
 	"github.com/coreos/go-oidc/v3/oidc"
 	"github.com/go-jose/go-jose/v4"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/clip"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 )
 
@@ -144,21 +145,17 @@ type unavailableError struct {
 	reason string // why the issuer is unusable; may contain an entire error page
 }
 
-func (e *unavailableError) Error() string { return "issuer " + e.issuer + ": " + clip(e.reason) }
+func (e *unavailableError) Error() string {
+	return "issuer " + e.issuer + ": " + clip.Line(e.reason, maxQuoted)
+}
 
 // Failure returns the HTTP status, the message, and the Retry-After value to send to the client.
 func (e *unavailableError) Failure() (status int, message, retryAfter string) {
 	return http.StatusServiceUnavailable, "the issuer of this login is unavailable: try again later", "10"
 }
 
-// clip shortens a text to one line.
-func clip(s string) string {
-	s = strings.Join(strings.Fields(s), " ")
-	if len(s) > 300 {
-		s = strings.ToValidUTF8(s[:300], "") + "…"
-	}
-	return s
-}
+// maxQuoted limits how many bytes of a foreign text a message repeats.
+const maxQuoted = 300
 
 // discover reads an issuer's public keys from the file or URL jwks. If jwks is empty, it takes the
 // URL of the keys from the issuer's OpenID Connect discovery document.
@@ -179,7 +176,7 @@ func discover(ctx context.Context, client *http.Client, url, jwks string) (*meta
 	// readKeys treats a location that is not a URL as a file name. Refuse such a location, so that
 	// an issuer cannot make the registry read a local file.
 	if !strings.Contains(more.Keys, "://") {
-		return nil, fmt.Errorf("jwks_uri in the issuer's configuration is not a URL: %q", clip(more.Keys))
+		return nil, fmt.Errorf("jwks_uri in the issuer's configuration is not a URL: %q", clip.Line(more.Keys, maxQuoted))
 	}
 	return readKeys(ctx, client, found, more.Keys)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/coreos/go-oidc/v3/oidc"
 	"golang.org/x/oauth2"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/clip"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
 
@@ -66,7 +67,7 @@ func (s *Source) Finish(ctx context.Context, flow Flow, callback, code, state st
 	var refused *oauth2.RetrieveError
 	switch {
 	case errors.As(err, &refused) && refused.ErrorCode != "":
-		return id, fmt.Errorf("%w: issuer %s: %s", access.ErrRefused, i.Name, clip(refused.ErrorCode+" "+refused.ErrorDescription))
+		return id, fmt.Errorf("%w: issuer %s: %s", access.ErrRefused, i.Name, clip.Line(refused.ErrorCode+" "+refused.ErrorDescription, maxQuoted))
 	case err != nil:
 		return id, &unavailableError{i.URL, err.Error()}
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/coreos/go-oidc/v3/oidc"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/clip"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
@@ -110,7 +111,7 @@ func (s *Source) Login(ctx context.Context, _, password string) (access.Identity
 	}
 	// Try every configured issuer whose URL equals the token's iss claim, because the configuration
 	// may list the same URL several times with different required claims.
-	var err error = &access.ExplainedRefusal{Message: refusedToken, Detail: fmt.Sprintf("issuer %q is not in auth.oidc", clip(url))}
+	var err error = &access.ExplainedRefusal{Message: refusedToken, Detail: fmt.Sprintf("issuer %q is not in auth.oidc", clip.Line(url, maxQuoted))}
 	for _, i := range s.issuers {
 		if i.URL != url {
 			continue
@@ -185,7 +186,7 @@ func (i *issuer) verify(ctx context.Context, raw, keyID string) (*oidc.IDToken, 
 	case keys.hasRefused:
 		return nil, nil, i.unknownKey()
 	case err != nil:
-		return nil, nil, i.refusal(clip(err.Error()))
+		return nil, nil, i.refusal(clip.Line(err.Error(), maxQuoted))
 	}
 	return token, c, nil
 }
