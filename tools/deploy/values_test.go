@@ -133,6 +133,7 @@ func schemaPaths(t *testing.T) (paths []string) {
 	}
 	delete(root.Properties, "global") // These two belong to a parent chart.
 	delete(root.Properties, "enabled")
+	delete(root.Properties["auth"].Properties, "passwordFile") // It must be empty.
 	for key, section := range root.Properties {
 		if len(section.Properties) == 0 {
 			paths = append(paths, key)
@@ -166,8 +167,8 @@ func with(t *testing.T, values, path string) string {
 // In every mode, a value has its effect, or Helm's output names the value.
 func TestEveryValueHasItsEffect(t *testing.T) {
 	// secretHooks acts only on a new installation, which TestRollbackKeepsSecrets imitates.
-	// parallelPods is implied in most modes, and has its own test. auth.passwordFile must be empty.
-	testedElsewhere := []string{"secretHooks", "parallelPods", "auth.passwordFile"}
+	// parallelPods is implied in most modes, and has its own test.
+	testedElsewhere := []string{"secretHooks", "parallelPods"}
 	paths := slices.DeleteFunc(schemaPaths(t), func(path string) bool { return slices.Contains(testedElsewhere, path) })
 	if tested := slices.Sorted(maps.Keys(changes)); !slices.Equal(paths, tested) {
 		t.Fatalf("the schema has the values\n%v\nbut the test changes\n%v", paths, tested)
