@@ -60,7 +60,7 @@ func TestFormsThatAskForJSON(t *testing.T) {
 	c := newAPIClient(t, withTokens)
 	c.pushTags("a")
 	require.JSONEq(t, `{"repository": "app", "tags": ["a"], "digests": []}`, c.call(200, "/ui/delete", "repository=app&tag=a", asForm...))
-	c.call(200, "/ui/delete", "repository=app&tag=a", asForm...)
+	c.call(404, "/ui/delete", "repository=app&tag=a", asForm...)
 	c.call(200, "/ui/undelete", "repository=app&tag=a", asForm...)
 	require.Contains(t, c.call(200, "/ui/tokens/create", "robot=ci&actions=push,delete", asForm...), `"secret": "ellreg_`)
 	c.call(200, "/ui/tokens/revoke", "id="+c.token("alice"), asForm...)

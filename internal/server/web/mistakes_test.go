@@ -274,7 +274,9 @@ func TestARefusedFormShowsNoInput(t *testing.T) {
 		for _, s.people.viewer = range []access.Viewer{{Users: true, May: nothing}, {Name: "eve", Users: true, May: nothing}, readOnly} {
 			status, body := s.send(t, form, sample.fill(t, form))
 			seen[status]++
-			if status == http.StatusUnauthorized || status == http.StatusForbidden {
+			isMistake := status == http.StatusUnauthorized && sample.form == "login" // A wrong password keeps the name.
+			isRefusal := status == http.StatusUnauthorized || status == http.StatusForbidden
+			if isRefusal && !isMistake {
 				require.NotRegexp(t, marker+"|s3cr3t", body, sample.form)
 				formsShown += strings.Count(body, " open>")
 			}
