@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -91,7 +90,7 @@ func TestStatus(t *testing.T) {
 	// Only an administrator's token can revoke tokens.
 	require.Contains(t, run(0, "token", "list", m.Base, "--token-file", admin).Out, "robot:ci")
 	require.NotContains(t, run(0, "token", "list", m.Base, "--token-file", ci).Out, "robot:admin")
-	require.Contains(t, run(cli.StatusIncomplete, "token", "revoke", m.Base, leaked, "--token-file", ci).ErrOut, "admin permission")
+	require.Contains(t, run(cli.StatusUsage, "token", "revoke", m.Base, leaked, "--token-file", ci).ErrOut, "admin permission")
 	require.Contains(t, run(0, "token", "revoke", m.Base, leaked, "--token-file", admin).Out, "of robot:ci")
 	require.Contains(t, run(cli.StatusProblems, "token", "revoke", m.Base, leaked, "--token-file", admin).ErrOut, "already revoked")
 	require.Contains(t, run(cli.StatusUsage, "token", "revoke", leaked).ErrOut, "give its URL")
@@ -133,19 +132,13 @@ func TestStatusDuringAStart(t *testing.T) {
 	require.NotContains(t, clitest.RunProgram(t, nil, "status", "--config", m.Config).Out, "has no status")
 }
 
-// "status" works behind a load balancer that sends some requests to servers without the status
-// endpoint.
+// "status" works through a proxy, and explains the responses of servers without a status.
 func TestStatusOfOtherServers(t *testing.T) {
 	t.Parallel()
 	target, err := url.Parse(clitest.StartSite(t, "embedded", "")[0].Base)
 	require.NoError(t, err)
-	var requests atomic.Int32
 	for want, handler := range map[string]http.HandlerFunc{
 		`Version: \w`: func(w http.ResponseWriter, r *http.Request) {
-			if requests.Add(1) < 3 {
-				http.NotFound(w, r)
-				return
-			}
 			httputil.NewSingleHostReverseProxy(target).ServeHTTP(w, r)
 		},
 		"status-incomplete .* no status at this URL": func(w http.ResponseWriter, r *http.Request) {
@@ -167,7 +160,6 @@ func TestStatusOfOtherServers(t *testing.T) {
 		other.Close()
 		require.Regexp(t, want, r.Out+r.ErrOut)
 	}
-	require.EqualValues(t, 3, requests.Load())
 }
 
 func TestProblemsOfAFollower(t *testing.T) {

@@ -319,11 +319,11 @@ func TestLoggersAreGiven(t *testing.T) {
 	})
 }
 
-// The operations on tokens, accounts, and teams are declared in package ops. Their handlers get a
-// typed request, so that the name of a parameter is spelled only in its declaration.
+// The operations of commands are declared in package ops. Their handlers get a typed request,
+// so that the name of a parameter is spelled only in its declaration.
 func TestOperationsReadNoRawFields(t *testing.T) {
 	raw := []string{"PostForm", "PostFormValue", "Form", "FormValue", "IsSet", "Words", "ParseBody", "ReadBody"}
-	declared := regexp.MustCompile(`^"(POST )?/ui/(tokens|accounts|teams?|invitation)\b`)
+	declared := regexp.MustCompile(`^"(POST )?/ui/(tokens|accounts|teams?|invitation|commands|mirror|running|exceptions|untagged|dismiss|plan)\b`)
 	handlers := 0
 	sources(t, func(dir, _ string, set *token.FileSet, parsed *ast.File) {
 		if !strings.HasPrefix(dir, "internal/server/") || dir == "internal/server/web/route" {

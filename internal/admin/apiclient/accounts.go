@@ -2,7 +2,6 @@ package apiclient
 
 import (
 	"context"
-	"net/url"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 )
@@ -28,16 +27,4 @@ func (c *Client) Profiles(ctx context.Context) ([]policy.Profile, error) {
 	var result struct{ Users []policy.Profile }
 	err := c.call(ctx, "people", nil, nil, &result)
 	return result.Users, err
-}
-
-// AccessCheck is what a user may do in a repository.
-type AccessCheck struct {
-	Decisions []policy.Decision
-	Warnings  []string
-}
-
-// CheckAccess requires the admin permission, unless the user is the login's own and has no groups.
-func (c *Client) CheckAccess(ctx context.Context, user string, groups []string, repository string) (result AccessCheck, err error) {
-	err = c.call(ctx, "commands/check-access", url.Values{"user": {user}, "group": groups, "repository": {repository}}, nil, &result)
-	return result, err
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/apicode"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/untagged"
@@ -52,7 +53,7 @@ func (c Commands) Untagged(ctx context.Context, repository string, onlyTotals bo
 
 // RemoveUntagged deletes the images that a listing has found deletable.
 func (c Commands) RemoveUntagged(ctx context.Context, preview *untagged.Listing, progress imageadmin.Progress) (untagged.Result, error) {
-	return c.runSteps(ctx, "untagged/delete", map[string]any{"repository": preview.Repository, "cleanup": preview.Cleanup}, progress)
+	return c.runSteps(ctx, ops.RemoveUntagged, ops.CleanupRequest{Repository: preview.Repository, Cleanup: preview.Cleanup}, progress)
 }
 
 // RestoreUntagged undoes a cleanup, or the latest one for "". It supports no dry run.
@@ -61,18 +62,16 @@ func (c Commands) RestoreUntagged(ctx context.Context, repository, cleanup strin
 		err := errors.New("--untagged --dry-run does not work with a URL; the web page Deleted lists the cleanups")
 		return untagged.Result{}, imageadmin.Error{Kind: imageadmin.Invalid, Err: err}
 	}
-	request := map[string]any{"repository": repository}
-	if cleanup != "" {
-		request["cleanup"] = cleanup
-	}
-	return c.runSteps(ctx, "untagged/restore", request, progress)
+	return c.runSteps(ctx, ops.RestoreUntagged, ops.CleanupRequest{Repository: repository, Cleanup: cleanup}, progress)
 }
 
 // runSteps repeats a request until no images are left, and returns the sum of the results.
-func (c Commands) runSteps(ctx context.Context, path string, request map[string]any, progress imageadmin.Progress) (sum untagged.Result, err error) {
+func (c Commands) runSteps(
+	ctx context.Context, op ops.Op[ops.CleanupRequest, untagged.Result], request ops.CleanupRequest, progress imageadmin.Progress,
+) (sum untagged.Result, err error) {
 	for {
-		var step untagged.Result
-		if err := c.post(ctx, path, request, &step); err != nil {
+		step, err := Do(ctx, c.client, op, request)
+		if err != nil {
 			return sum, err
 		}
 		step.Digests = append(sum.Digests, step.Digests...)
@@ -84,12 +83,11 @@ func (c Commands) runSteps(ctx context.Context, path string, request map[string]
 		if sum.Left == 0 {
 			return sum, nil
 		}
-		request["cleanup"] = sum.Cleanup
+		request.Cleanup = sum.Cleanup
 	}
 }
 
 // Free makes all deletions in a repository permanent.
-func (c Commands) Free(ctx context.Context, repository string) (freed imageadmin.FreedQuota, err error) {
-	err = c.post(ctx, "commands/free", map[string]any{"repository": repository}, &freed)
-	return freed, err
+func (c Commands) Free(ctx context.Context, repository string) (imageadmin.FreedQuota, error) {
+	return Do(ctx, c.client, ops.Free, ops.FreeRequest{Repository: repository})
 }

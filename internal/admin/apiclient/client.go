@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -18,6 +19,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/mirroradmin"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/apicode"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
@@ -46,6 +48,13 @@ func New(base *url.URL, credentials remote.Credentials, transport *http.Transpor
 		// The API never redirects, and following a redirect would turn a POST into a GET.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}
+}
+
+// withTimeout returns a Client that shares the connections of c.
+func (c *Client) withTimeout(timeout time.Duration) *Client {
+	patient := *c.http
+	patient.Timeout = timeout
+	return &Client{base: c.base, credentials: c.credentials, http: &patient}
 }
 
 // Close closes idle connections.
@@ -110,14 +119,11 @@ func (c *Client) Search(ctx context.Context, query string, page int) (*SearchPag
 // whose last scan attempt is older than maxAge is included too. maxAge is rounded down to whole
 // seconds, but not below one second. An image is also due if its scan.Report.VEX differs from vex.
 func (c *Client) Due(ctx context.Context, maxAge time.Duration, vex string) (*search.DueImages, error) {
-	query, result := make(url.Values), new(search.DueImages)
+	request := ops.DueScansRequest{VEX: vex}
 	if maxAge > 0 {
-		query.Set("max_age", strconv.Itoa(max(int(maxAge/time.Second), 1)))
+		request.MaxAge = uint32(min(max(maxAge/time.Second, 1), math.MaxUint32))
 	}
-	if vex != "" {
-		query.Set("vex", vex)
-	}
-	return result, c.call(ctx, "scans", query, nil, result)
+	return Get(ctx, c, ops.DueScans, request)
 }
 
 // StoreScan stores the outcome of a scan. It fails with status 404 if the image has been deleted.
@@ -176,10 +182,22 @@ func (c *Client) send(ctx context.Context, target *url.URL, body []byte, refused
 		refusal.sentLogin = password != ""
 		return refusal
 	}
-	if err := decoder.Decode(result); err != nil {
+	if err := decodeResult(decoder, result); err != nil {
 		return fmt.Errorf("the response of %s is not valid JSON; check the URL: %w", target.Path, err)
 	}
 	return nil
+}
+
+// decodeResult refuses null, which would leave a pointer nil.
+func decodeResult(decoder *json.Decoder, result any) error {
+	var document json.RawMessage
+	if err := decoder.Decode(&document); err != nil {
+		return err
+	}
+	if string(document) == "null" {
+		return errors.New("it is null")
+	}
+	return json.Unmarshal(document, result)
 }
 
 // decodeError reads the body of an error response. A registry that is still starting responds in

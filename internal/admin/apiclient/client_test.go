@@ -45,3 +45,10 @@ func TestTimedOutChangeHasAnUnknownOutcome(t *testing.T) {
 		require.NotContains(t, err.Error(), warning)
 	})
 }
+
+func TestNullIsNoResult(t *testing.T) {
+	var list *struct{}
+	require.Error(t, decodeResult(json.NewDecoder(strings.NewReader(" null\n")), &list))
+	require.NoError(t, decodeResult(json.NewDecoder(strings.NewReader("{}")), &list))
+	require.NotNil(t, list)
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/mirroradmin"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
@@ -16,38 +17,25 @@ func (c *Client) Mirror() Mirror { return Mirror{c} }
 
 // Block blocks an image, and removes it from the cache. The reason may be "".
 func (m Mirror) Block(ctx context.Context, image images.ImageRef, reason string) (*mirroradmin.BlockResult, error) {
-	request := imageRequest(image)
-	if reason != "" {
-		request["reason"] = reason
-	}
-	result := new(mirroradmin.BlockResult)
-	return result, m.client.callWith(ctx, "mirror/block", request, result)
+	return Do(ctx, m.client, ops.Block, ops.BlockRequest{Image: image.String(), Reason: reason})
 }
 
 // Unblock lifts a block.
 func (m Mirror) Unblock(ctx context.Context, image images.ImageRef) (*mirroradmin.BlockEntry, error) {
-	result := new(mirroradmin.BlockEntry)
-	return result, m.client.callWith(ctx, "mirror/unblock", imageRequest(image), result)
+	return Do(ctx, m.client, ops.Unblock, ops.MirroredImage{Image: image.String()})
 }
 
 // Blocked lists the blocks.
 func (m Mirror) Blocked(ctx context.Context) (*mirroradmin.BlockList, error) {
-	result := new(mirroradmin.BlockList)
-	return result, m.client.callWith(ctx, "blocked", nil, result)
+	return Get(ctx, m.client, ops.Blocked, ops.None{})
 }
 
 // Waiting lists the waiting images. It fails with status 404 if no upstream has a delay.
 func (m Mirror) Waiting(ctx context.Context) (*mirroradmin.WaitingList, error) {
-	result := new(mirroradmin.WaitingList)
-	return result, m.client.callWith(ctx, "waiting", nil, result)
+	return Get(ctx, m.client, ops.Waiting, ops.None{})
 }
 
 // Release lets a delayed tag serve its waiting image at once.
 func (m Mirror) Release(ctx context.Context, image images.ImageRef) (*mirroradmin.ReleasedImage, error) {
-	result := new(mirroradmin.ReleasedImage)
-	return result, m.client.callWith(ctx, "mirror/release", imageRequest(image), result)
-}
-
-func imageRequest(image images.ImageRef) map[string]any {
-	return map[string]any{"image": image.String()}
+	return Do(ctx, m.client, ops.Release, ops.MirroredImage{Image: image.String()})
 }

@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 )
 
 // maxPlanRequest is the size limit of the route /ui/plan, in bytes.
@@ -17,10 +19,7 @@ var ErrPolicyTooLarge = errors.New("the policy and its keys exceed the limit of 
 // the JSON response into result. files holds the public keys that the configuration names, by their
 // configuration key.
 func (c *Client) Plan(ctx context.Context, configuration string, files map[string][]byte, timeout time.Duration, result any) error {
-	request := struct {
-		Configuration string   `json:"configuration"`
-		Files         []string `json:"files,omitempty"`
-	}{Configuration: configuration}
+	request := ops.PlanRequest{Configuration: configuration}
 	for key, content := range files {
 		if len(content) > 0 {
 			request.Files = append(request.Files, key+"\n"+string(content))
@@ -33,7 +32,5 @@ func (c *Client) Plan(ctx context.Context, configuration string, files map[strin
 	if len(body) > maxPlanRequest {
 		return ErrPolicyTooLarge
 	}
-	patient := *c.http
-	patient.Timeout = timeout
-	return (&Client{base: c.base, credentials: c.credentials, http: &patient}).call(ctx, "plan", nil, body, result)
+	return c.withTimeout(timeout).call(ctx, ops.Plan.Path, nil, body, result)
 }

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/url"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/apicode"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 )
@@ -27,9 +28,8 @@ func LocalTransport(network, address string, certificates []tls.Certificate) *ht
 }
 
 // Problems returns the status of the registry, including its current problems.
-func (c *Client) Problems(ctx context.Context) (s problem.Status, err error) {
-	err = c.callWith(ctx, "status", nil, &s)
-	return s, err
+func (c *Client) Problems(ctx context.Context) (problem.Status, error) {
+	return Get(ctx, c, ops.Status, ops.None{})
 }
 
 // Certificate returns the TLS certificate with which the last response arrived, or nil. It belongs

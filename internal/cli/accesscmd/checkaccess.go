@@ -10,6 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/apiclient"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/target"
@@ -170,7 +172,7 @@ func printPermissions(w io.Writer, list []Permission) error {
 }
 
 func checkRemoteAccess(cmd *cobra.Command, c *target.Connection, user policy.User, repository string, asJSON bool) error {
-	result, err := c.CheckAccess(cmd.Context(), cmp.Or(user.Name, "anonymous"), user.Groups, repository)
+	result, err := apiclient.Get(cmd.Context(), c.Client, ops.CheckAccess, ops.CheckAccessRequest{User: cmp.Or(user.Name, "anonymous"), Groups: user.Groups, Repository: repository})
 	if err != nil {
 		return err
 	}

@@ -31,15 +31,14 @@ func withOperator(cmd *cobra.Command, settings *config.Settings, tool func(peopl
 		return err
 	}
 	return local.WithStorage(cmd, settings, func(s *backend.Storage) error {
-		return tool(people.Operator{
-			Tokens: localTokens(settings, s), Accounts: accounts.New(s.Store()), Issuers: people.IssuersOf(settings.Config),
-			FileUsers: func() ([]string, error) { return namesInFile(settings) },
-			Rules:     settings.Policy, Logger: slog.New(slog.DiscardHandler),
-			Audit: func(record access.Record) {
-				record.User = local.SystemUser()
-				audit.Write(record)
-			},
-		})
+		fileUsers := func() ([]string, error) { return namesInFile(settings) }
+		operator := people.NewOperator(localTokens(settings, s), accounts.New(s.Store()), fileUsers,
+			people.IssuersOf(settings.Config), settings.Policy, slog.New(slog.DiscardHandler))
+		operator.Audit = func(record access.Record) {
+			record.User = local.SystemUser()
+			audit.Write(record)
+		}
+		return tool(operator)
 	})
 }
 

@@ -13,7 +13,6 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/spf13/cobra"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/purge"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
@@ -23,6 +22,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/operators"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 )
 
@@ -114,7 +114,7 @@ blob fail. The bytes stay on disk until "garbage-collect --now" compacts the dat
 			}
 			want.Repository, _ = options.FullName(settings, want.Repository)
 			return local.WithImages(cmd, settings, func(s *backend.Storage, store *images.Store) error {
-				want.Digest, err = imageadmin.Operator{Store: store}.ExpandDigest(cmd.Context(), want)
+				want.Digest, err = operators.Images(settings, store, nil, nil).ExpandDigest(cmd.Context(), want)
 				if err != nil {
 					return target.AsProblem(err)
 				}

@@ -2,7 +2,6 @@ package imagecmd
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"io"
 	"os"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/apiclient"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/target"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/workload"
@@ -65,8 +65,11 @@ Missing images do not affect the exit status.` + cli.ExitHelp,
 					fmt.Fprintln(cmd.ErrOrStderr(), `warning: the input is only one page of a longer list (see metadata.continue); use "kubectl get -o json", which reads all pages`)
 				}
 				receipt, err := client.ReportRunning(cmd.Context(), args[0], list, hosts)
+				if err != nil {
+					return nil, err
+				}
 				receipt.Missing = slices.DeleteFunc(receipt.Missing, func(m running.Missing) bool { return isWrongGuess(m, list) })
-				return receipt, err
+				return receipt, nil
 			}, func(w io.Writer, r *running.Receipt) error { return printReceipt(w, &flags.Registry, r) })
 		}),
 	}
@@ -147,7 +150,7 @@ the list, and are kept for a rollback. UNCONFIRMED are kept until "running confi
 		Annotations: cli.ReadOnly(),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
 			return target.CallAndPrint(cmd, &flags, func(client *apiclient.Client) (*running.EnvironmentList, error) {
-				return client.Environments(cmd.Context())
+				return apiclient.Get(cmd.Context(), client, ops.Environments, ops.None{})
 			}, printEnvironments)
 		}),
 	}
@@ -176,7 +179,7 @@ asks for this when a list has shrunk by half, has lost all digests, or is only o
 when its reporter has lost a permission. The images are kept for seven more days. The login
 needs the admin permission.` + cli.ExitHelp,
 	}
-	return withRelease(cmd, (*apiclient.Client).ConfirmEnvironment, "%s: keeping %s for seven more days\n")
+	return withRelease(cmd, ops.ConfirmEnvironment, "%s: keeping %s for seven more days\n")
 }
 
 func runningRemoveCommand() *cobra.Command {
@@ -187,20 +190,20 @@ func runningRemoveCommand() *cobra.Command {
 		Long: `Remove an environment. Its images lose their protection immediately, and any reporter
 can use its name again. The login needs the admin permission.` + cli.ExitHelp,
 	}
-	return withRelease(cmd, (*apiclient.Client).RemoveEnvironment, "removed %s, which protected %s\n")
+	return withRelease(cmd, ops.RemoveEnvironment, "removed %s, which protected %s\n")
 }
 
 // withRelease adds flags and a RunE to "running confirm" or "running rm". Both commands release
 // images that the registry protects because an environment has reported them as running.
 //
-// The function release sends the API request. message is the format string for the command's
-// output. Its arguments are the environment's name and a count such as "3 references".
-func withRelease(cmd *cobra.Command, release func(*apiclient.Client, context.Context, string) (*running.Release, error), message string) *cobra.Command {
+// message is the format string for the command's output. Its arguments are the environment's name
+// and a count such as "3 references".
+func withRelease(cmd *cobra.Command, release ops.Op[ops.EnvironmentRequest, *running.Release], message string) *cobra.Command {
 	flags := target.CallFlags{Registry: target.Registry{FreeArguments: true}}
 	cmd.Args = cobra.ExactArgs(1)
 	cmd.RunE = cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 		return target.CallAndPrint(cmd, &flags, func(client *apiclient.Client) (*running.Release, error) {
-			return release(client, cmd.Context(), args[0])
+			return apiclient.Do(cmd.Context(), client, release, ops.EnvironmentRequest{Environment: args[0]})
 		}, func(w io.Writer, r *running.Release) error {
 			_, err := fmt.Fprintf(w, message, r.Environment, cli.Plural(r.Images, "reference"))
 			return err

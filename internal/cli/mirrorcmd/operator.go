@@ -19,6 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/operators"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 )
 
@@ -115,7 +116,9 @@ func (t *mirrorTarget) run(cmd *cobra.Command, tool func(mirrorOperator) error) 
 		return err
 	}
 	if t.onlyStorage {
-		return local.WithImages(cmd, settings, func(_ *backend.Storage, store *images.Store) error { return tool(mirroradmin.Operator{Store: store}) })
+		return local.WithImages(cmd, settings, func(_ *backend.Storage, store *images.Store) error {
+			return tool(operators.Mirror(settings, store, nil))
+		})
 	}
 	err = withMirror(cmd, settings, func(store *images.Store, cache mirror.Cache) error {
 		operator, err := t.localOperator(settings, store, cache)
@@ -131,10 +134,9 @@ func (t *mirrorTarget) run(cmd *cobra.Command, tool func(mirrorOperator) error) 
 }
 
 func (t *mirrorTarget) localOperator(settings *config.Settings, store *images.Store, cache mirror.Cache) (mirroradmin.Operator, error) {
-	operator := mirroradmin.Operator{Store: store, Cache: cache, Await: AwaitBlocks, By: local.SystemUser()}
-	if registries, ok := cache.(*mirror.Registries); ok && settings.Config.Mirror.HasDelay() {
-		operator.Delayed = registries
-	}
+	operator := operators.Mirror(settings, store, cache)
+	operator.Await = AwaitBlocks
+	operator.By = local.SystemUser()
 	if t.action == "" {
 		return operator, nil
 	}

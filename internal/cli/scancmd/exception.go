@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/apiclient"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/target"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
@@ -77,7 +78,8 @@ func (f *exceptionAddFlags) run(cmd *cobra.Command, args []string) error {
 		if err != nil {
 			return nil, err
 		}
-		return client.AddException(cmd.Context(), exceptions.Exception{Rule: f.rule, Repository: image.Repository, Target: target, Reason: f.reason}, lifetime)
+		request := ops.AddExceptionRequest{Rule: f.rule, Repository: image.Repository, Target: target, Reason: f.reason, Expires: lifetime.String()}
+		return apiclient.Do(cmd.Context(), client, ops.AddException, request)
 	}, printException("%s: the rule %q tolerates %s in %s until %s\n"))
 	if err == nil && f.vulnerability != "" && !f.JSON {
 		fmt.Fprintln(cmd.ErrOrStderr(), "note: a mistyped vulnerability is accepted too; pull the image, or open its web page, to check that it is no longer refused")
@@ -136,7 +138,7 @@ it may pull. Exceptions in the configuration file are not listed.` + cli.ExitHel
 		Annotations: cli.ReadOnly(),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
 			return target.CallAndPrint(cmd, &flags, func(client *apiclient.Client) (*exceptions.ExceptionList, error) {
-				return client.Exceptions(cmd.Context())
+				return apiclient.Get(cmd.Context(), client, ops.Exceptions, ops.None{})
 			}, printExceptions)
 		}),
 	}
@@ -167,7 +169,7 @@ an approver of the rule, or have the admin permission.` + cli.ExitHelp,
 		Args: cobra.ExactArgs(1),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			return target.CallAndPrint(cmd, &flags, func(client *apiclient.Client) (*exceptions.Exception, error) {
-				withdrawn, err := client.WithdrawException(cmd.Context(), args[0])
+				withdrawn, err := apiclient.Do(cmd.Context(), client, ops.WithdrawException, ops.WithdrawExceptionRequest{ID: args[0]})
 				if err == nil {
 					warnOfOtherExceptions(cmd, client, withdrawn)
 				}
@@ -182,7 +184,7 @@ an approver of the rule, or have the admin permission.` + cli.ExitHelp,
 // warnOfOtherExceptions names the exceptions that keep a withdrawn one in effect, such as its
 // extension.
 func warnOfOtherExceptions(cmd *cobra.Command, client *apiclient.Client, withdrawn *exceptions.Exception) {
-	list, err := client.Exceptions(cmd.Context())
+	list, err := apiclient.Get(cmd.Context(), client, ops.Exceptions, ops.None{})
 	if err != nil {
 		return // The withdrawal has succeeded anyway.
 	}

@@ -12,11 +12,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
-	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/untagged"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/teamretention"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/operators"
 )
 
 // ImageOperator is an imageadmin.Operator on the local storage, or an apiclient.Commands.
@@ -166,16 +164,8 @@ func (t *Registry) Run(cmd *cobra.Command, tool func(ImageOperator) error) error
 	}
 	t.local = settings
 	return local.WithImages(cmd, settings, func(_ *backend.Storage, store *images.Store) error {
-		operator := imageadmin.Operator{
-			Store:       store,
-			FullName:    func(repository string) (string, bool) { return options.FullName(settings, repository) },
-			MirrorSpace: int64(settings.Config.Mirror.Space),
-			By:          "(" + strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ") + ")",
-		}
-		operator.OtherRetention = func(ctx context.Context, repository string) []*policy.Retention {
-			unapplied := policy.Rules{Retention: t.Settings.UnappliedRetention}
-			return append(unapplied.Retained(repository), teamretention.StoredFor(ctx, store.Records(), repository)...)
-		}
+		operator := operators.Images(settings, store, nil, t.Settings.UnappliedRetention)
+		operator.By = "(" + strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ") + ")"
 		if dryRun, _ := cmd.Flags().GetBool("dry-run"); !dryRun && !cli.OnlyReads(cmd) {
 			if operator.Audit, err = local.ImageAuditor(settings); err != nil {
 				return err

@@ -38,17 +38,24 @@ func FullName(s *config.Settings, repository string) (name string, mirrored bool
 	case c.Proxy.RemoteURL != "":
 		if m, err := mirror.New(nil, Proxy(s, discard)); err == nil {
 			defer m.Close()
-			name, err = m.Mirrored(repository)
-			return name, err == nil
+			return FullNameIn(m, repository)
 		}
 	case len(c.Mirror.Registries) > 0:
 		if r, err := mirror.NewRegistries(nil, MirroredRegistries(c, nil, discard)); err == nil {
 			defer r.Close()
-			_, err = r.Mirrored(repository)
-			return r.FullName(context.Background(), repository), err == nil
+			return FullNameIn(r, repository)
 		}
 	}
 	return repository, false
+}
+
+// FullNameIn is FullName for a cache that is already open.
+func FullNameIn(cache mirror.Cache, repository string) (name string, mirrored bool) {
+	name, err := cache.Mirrored(repository)
+	if registries, ok := cache.(*mirror.Registries); ok {
+		name = registries.FullName(context.Background(), repository) // It may no longer be mirrored.
+	}
+	return name, err == nil
 }
 
 // listedImages returns the images that eviction must skip.

@@ -10,22 +10,20 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirrorcache"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/operators"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 )
 
 // MirrorOperator returns the operator for the routes that block and release mirrored images.
 func (h *Registry) MirrorOperator() mirroradmin.Operator {
-	operator := mirroradmin.Operator{Store: h.Images, Await: mirror.AwaitBlocks}
+	var cache mirror.Cache
 	switch {
 	case h.Proxy != nil:
-		operator.Cache = h.Proxy
+		cache = h.Proxy
 	case h.Mirrors != nil:
-		operator.Cache = h.Mirrors
+		cache = h.Mirrors
 	}
-	if h.Waiting != nil {
-		operator.Delayed = h.Mirrors
-	}
-	return operator
+	return operators.Mirror(h.Settings, h.Images, cache)
 }
 
 // openMirror returns the store that the API serves: the image store itself, or a pull-through cache

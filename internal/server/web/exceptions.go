@@ -11,6 +11,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
@@ -23,10 +24,9 @@ import (
 // This file has the routes through which approvers add and withdraw exceptions to pull rules.
 
 func (h *Handler) addExceptionRoutes() {
-	field := route.TextField.Required()
-	h.router.Page("GET /ui/exceptions", h.listExceptions)
-	h.router.Action("/ui/exceptions/add", route.Parameters{"rule": field, "repository": field, "target": field, "reason": field, "expires": field, "image": route.PageField}, h.addException)
-	h.router.Action("/ui/exceptions/withdraw", route.Parameters{"id": field}, h.withdrawException)
+	h.router.Page(ops.Exceptions.Pattern(), h.listExceptions)
+	route.Handle(h.router, ops.AddException, h.addException)
+	route.Handle(h.router, ops.WithdrawException, h.withdrawException)
 }
 
 var errNoPullRules = route.NotFound("This registry has no pull rules. The setting policy.pull adds them.")
@@ -71,13 +71,13 @@ func (h *Handler) listExceptions(r *route.Request) (*route.Page, error) {
 	return &route.Page{Title: "Exceptions", Section: "exceptions", Template: "exceptions.html", View: v}, nil
 }
 
-func (h *Handler) addException(r *route.Request) (*route.Page, error) {
+func (h *Handler) addException(r *route.Request, request ops.AddExceptionRequest) (*route.Reply[*exceptions.Exception], error) {
 	if err := h.checkExceptionsRequest(r); err != nil {
 		return nil, err
 	}
-	field := func(name string) string { return strings.TrimSpace(r.PostForm.Get(name)) }
-	e := exceptions.Exception{Rule: field("rule"), Repository: field("repository"), Target: field("target"), Reason: field("reason"), By: r.Viewer.Name}
-	lifetime, ok := config.ParseDuration(field("expires"))
+	trim := strings.TrimSpace
+	e := exceptions.Exception{Rule: trim(request.Rule), Repository: trim(request.Repository), Target: trim(request.Target), Reason: trim(request.Reason), By: r.Viewer.Name}
+	lifetime, ok := config.ParseDuration(trim(request.Expires))
 	if !ok {
 		return nil, route.InField("expires", route.BadRequest("The expiry must be a period such as 12h or 7d."))
 	}
@@ -91,10 +91,10 @@ func (h *Handler) addException(r *route.Request) (*route.Page, error) {
 	}
 	h.exceptionChanged(r, access.ActionExceptionAdd, e)
 	next := "exceptions"
-	if repository, tag, d := inspect.SplitReference(field("image")); images.CheckRepository(repository) == nil && (images.CheckTag(tag) == nil || images.CheckDigest(d) == nil) {
+	if repository, tag, d := inspect.SplitReference(trim(request.Image)); images.CheckRepository(repository) == nil && (images.CheckTag(tag) == nil || images.CheckDigest(d) == nil) {
 		next = imagePath(repository, tag, d)
 	}
-	return h.confirmed(r, next, "The exception was added.", &e), nil
+	return confirm(h, r, next, "The exception was added.", &e), nil
 }
 
 // checkApproval returns an error unless the viewer may approve an exception that can have an
@@ -148,7 +148,7 @@ func explainException(err error) error {
 	return err
 }
 
-func (h *Handler) withdrawException(r *route.Request) (*route.Page, error) {
+func (h *Handler) withdrawException(r *route.Request, request ops.WithdrawExceptionRequest) (*route.Reply[*exceptions.Exception], error) {
 	if err := h.checkExceptionsRequest(r); err != nil {
 		return nil, err
 	}
@@ -156,7 +156,7 @@ func (h *Handler) withdrawException(r *route.Request) (*route.Page, error) {
 	if err != nil {
 		return nil, err
 	}
-	e, err := stored.Find(r.PostForm.Get("id"), h.opt.Now())
+	e, err := stored.Find(request.ID, h.opt.Now())
 	if err != nil || !h.maySee(r.Viewer, e) {
 		return nil, route.NotFound(`No exception that you may see has this ID. Give an ID from "exception list", which omits expired and withdrawn exceptions.`)
 	}
@@ -176,7 +176,7 @@ func (h *Handler) withdrawException(r *route.Request) (*route.Page, error) {
 		return nil, err
 	}
 	h.exceptionChanged(r, access.ActionExceptionWithdraw, e)
-	return h.confirmed(r, "exceptions", "The exception was withdrawn.", &e), nil
+	return confirm(h, r, "exceptions", "The exception was withdrawn.", &e), nil
 }
 
 func (h *Handler) exceptionChanged(r *route.Request, action string, e exceptions.Exception) {

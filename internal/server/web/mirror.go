@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/mirroradmin"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
@@ -26,10 +27,10 @@ const (
 )
 
 func (h *Handler) addMirrorRoutes() {
-	h.router.Page("GET /ui/blocked", h.blocked)
-	h.router.Action("/ui/mirror/block", route.Parameters{"image": route.TextField.Required(), "reason": route.TextField.OrBlank()}, h.changeMirror("mirror block", h.block))
-	h.router.Action("/ui/mirror/unblock", route.Parameters{"image": route.TextField.Required()}, h.changeMirror("mirror unblock", h.unblock))
-	h.router.Action("/ui/mirror/release", route.Parameters{"image": route.TextField.Required()}, h.changeMirror("mirror release", h.releaseWaiting))
+	h.router.Page(ops.Blocked.Pattern(), h.blocked)
+	route.Handle(h.router, ops.Block, h.block)
+	route.Handle(h.router, ops.Unblock, h.unblock)
+	route.Handle(h.router, ops.Release, h.releaseWaiting)
 }
 
 // BlockedImages is the page that lists the blocks.
@@ -54,47 +55,50 @@ func (f *frame) MayBlock(repository string) bool {
 	return f.Viewer.MayAdminister() && isCached(f.Mirror, repository)
 }
 
-// changeMirror returns the handler of an administrator's action on the image that the request
-// names. The audit log records the action under the given name.
-func (h *Handler) changeMirror(action string, serve func(*route.Request, mirroradmin.Operator, images.ImageRef) (*route.Page, error)) func(*route.Request) (*route.Page, error) {
-	return func(r *route.Request) (*route.Page, error) {
-		if r.Viewer.IsVisitor() {
-			return nil, route.ErrNoLogin
-		}
-		image, err := mirror.ParseImage(strings.TrimSpace(r.PostForm.Get("image")))
-		if err != nil {
-			return nil, route.InField("image", route.BadRequest("%.600s", err))
-		}
-		if err := r.RequireAdmin(access.ImageRecord(action, image)); err != nil {
-			return nil, err
-		}
-		operator := h.opt.Mirror
-		operator.By = images.Author(r.Viewer.Name)
-		operator.Audit = func(image images.ImageRef, err error) { h.operator(r).Audit(action, image, err) }
-		p, err := serve(r, operator, image)
-		switch {
-		case errors.Is(err, images.ErrReasonInvalid):
-			return nil, invalidField(r, "reason", err)
-		case errors.As(err, new(mirroradmin.InvalidError)):
-			return nil, route.InField("image", route.BadRequest("%v", err))
-		case errors.As(err, new(mirroradmin.ConflictError)):
-			return nil, route.NewProblem(http.StatusConflict, err.Error())
-		}
-		return p, err
+// checkMirrorChange parses the image of an administrator's action, and returns the operator that
+// records the action in the audit log.
+func (h *Handler) checkMirrorChange(r *route.Request, action, name string) (operator mirroradmin.Operator, image images.ImageRef, err error) {
+	if r.Viewer.IsVisitor() {
+		return operator, image, route.ErrNoLogin
 	}
+	image, err = mirror.ParseImage(strings.TrimSpace(name))
+	if err != nil {
+		return operator, image, route.InField("image", route.BadRequest("%.600s", err))
+	}
+	operator = h.opt.Mirror
+	operator.By = images.Author(r.Viewer.Name)
+	operator.Audit = func(image images.ImageRef, err error) { h.operator(r).Audit(action, image, err) }
+	return operator, image, r.RequireAdmin(access.ImageRecord(action, image))
 }
 
-func (h *Handler) block(r *route.Request, operator mirroradmin.Operator, image images.ImageRef) (*route.Page, error) {
+// explainMirrorError converts the errors of package mirroradmin into messages for the viewer.
+func explainMirrorError(r *route.Request, err error) error {
+	switch {
+	case errors.Is(err, images.ErrReasonInvalid):
+		return invalidField(r, "reason", err)
+	case errors.As(err, new(mirroradmin.InvalidError)):
+		return route.InField("image", route.BadRequest("%v", err))
+	case errors.As(err, new(mirroradmin.ConflictError)):
+		return route.NewProblem(http.StatusConflict, err.Error())
+	}
+	return err
+}
+
+func (h *Handler) block(r *route.Request, request ops.BlockRequest) (*route.Reply[*mirroradmin.BlockResult], error) {
+	operator, image, err := h.checkMirrorChange(r, "mirror block", request.Image)
+	if err != nil {
+		return nil, err
+	}
 	// Finish the removal even if the client disconnects while the other machines are awaited.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), blockTimeout)
 	defer cancel()
-	done, err := operator.Block(ctx, image, r.PostForm.Get("reason"))
+	done, err := operator.Block(ctx, image, request.Reason)
 	if err != nil && done != nil && !errors.As(err, new(mirroradmin.ConflictError)) {
 		h.opt.Logger.Error("cannot remove a blocked image", "image", done.Image, "error", err)
 		return nil, route.NewProblem(http.StatusServiceUnavailable, done.Image+" is blocked, but is not removed yet. Block it again; the registry's log has the reason.")
 	}
 	if err != nil {
-		return nil, err
+		return nil, explainMirrorError(r, err)
 	}
 	message := "Blocked " + done.Image + "."
 	if n := len(done.Running); n > 0 {
@@ -112,23 +116,31 @@ func (h *Handler) block(r *route.Request, operator mirroradmin.Operator, image i
 	if len(done.Notices) > maxNotices {
 		message += " The page Delayed tags lists more such tags."
 	}
-	return h.confirmed(r, "blocked", message, done), nil
+	return confirm(h, r, "blocked", message, done), nil
 }
 
-func (h *Handler) unblock(r *route.Request, operator mirroradmin.Operator, image images.ImageRef) (*route.Page, error) {
-	done, err := operator.Unblock(r.Context(), image)
+func (h *Handler) unblock(r *route.Request, request ops.MirroredImage) (*route.Reply[*mirroradmin.BlockEntry], error) {
+	operator, image, err := h.checkMirrorChange(r, "mirror unblock", request.Image)
 	if err != nil {
 		return nil, err
 	}
-	return h.confirmed(r, "blocked", "Unblocked "+done.Image+".", done), nil
+	done, err := operator.Unblock(r.Context(), image)
+	if err != nil {
+		return nil, explainMirrorError(r, err)
+	}
+	return confirm(h, r, "blocked", "Unblocked "+done.Image+".", done), nil
 }
 
-func (h *Handler) releaseWaiting(r *route.Request, operator mirroradmin.Operator, image images.ImageRef) (*route.Page, error) {
+func (h *Handler) releaseWaiting(r *route.Request, request ops.MirroredImage) (*route.Reply[*mirroradmin.ReleasedImage], error) {
+	operator, image, err := h.checkMirrorChange(r, "mirror release", request.Image)
+	if err != nil {
+		return nil, err
+	}
 	ctx, cancel := context.WithTimeout(r.Context(), releaseTimeout)
 	defer cancel()
 	done, err := operator.Release(ctx, image)
 	if err != nil {
-		return nil, err
+		return nil, explainMirrorError(r, err)
 	}
-	return h.confirmed(r, "waiting", done.String()+".", done), nil
+	return confirm(h, r, "waiting", done.String()+".", done), nil
 }

@@ -71,7 +71,7 @@ func TestAPIRefusesWhatOpenAPIForbids(t *testing.T) {
 		"/ui/free":          {`{"repository": ["team/other"]}`},
 		"/ui/delete":        {`{"repository": "team/other", "tag": ["a"], "untag": ["b"], "digest": ["DIGEST"]}`},
 		"/ui/undelete":      {`{"repository": "team/other", "tag": ["a"], "digest": ["DIGEST"]}`, `{"repository": "team/other", "tag": "a", "version": "DIGEST", "now": "DIGEST"}`},
-		"/ui/tokens/create": {`{"name": "ci", "robot": "ci", "repositories": ["a"], "actions": "pull", "days": 7}`, `{"for": "robot:ci", "expires": "12h"}`},
+		"/ui/tokens/create": {`{"name": "ci", "robot": "ci", "repositories": ["a"], "actions": "pull", "days": 7}`, `{"for": "robot:ci", "expires": "12h", "actions": ["pull"]}`},
 		"/ui/tokens/rotate": {`{"id": "one"}`},
 		"/ui/tokens/revoke": {`{"id": "one"}`},
 		"/ui/login":         {`{"name": "alice", "password": "secret"}`},

@@ -1,7 +1,6 @@
 package web
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -106,10 +105,7 @@ func (h *Handler) localUsers(ctx context.Context) (map[string]policy.User, error
 
 // peopleReader returns an operator that cannot make changes, because it has no audit log.
 func (h *Handler) peopleReader() people.Operator {
-	return people.Operator{
-		Tokens: h.opt.Tokens, Accounts: h.opt.Accounts.Store, FileUsers: h.opt.Users, Issuers: h.opt.Issuers,
-		Rules: cmp.Or(h.opt.Running.Store.Rules(), new(policy.Rules)), Logger: h.opt.Logger,
-	}
+	return people.NewOperator(h.opt.Tokens, h.opt.Accounts.Store, h.opt.Users, h.opt.Issuers, h.opt.Running.Store.Rules(), h.opt.Logger)
 }
 
 // peopleOperator returns the operator for a request's changes of users and tokens.

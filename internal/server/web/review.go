@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
@@ -66,27 +67,21 @@ func (h *Handler) repositoryAccess(r *route.Request, repository string) (*Reposi
 	return v, nil
 }
 
-// AccessCheck is what a user may do in a repository.
-type AccessCheck struct {
-	Decisions []policy.Decision `json:"decisions"`
-	Warnings  []string          `json:"warnings,omitempty"`
-}
-
 func (h *Handler) checkAccess(r *route.Request) (any, error) {
-	user := policy.User{Name: r.Query("user"), Groups: r.QueryLists("group")["group"]}
-	repository := r.Query("repository")
+	request := route.DecodeQuery(r, ops.CheckAccess)
+	user := policy.User{Name: request.User, Groups: request.Groups}
 	isSelf := user.Name == r.Viewer.Name && len(user.Groups) == 0
 	switch {
-	case user.Name == "" || strings.HasPrefix(user.Name, "group:") || images.CheckRepository(repository) != nil:
+	case user.Name == "" || strings.HasPrefix(user.Name, "group:") || images.CheckRepository(request.Repository) != nil:
 		return nil, route.BadRequest("Give the names of one user and one repository.")
 	case !isSelf && !r.Viewer.Admin:
 		return nil, route.NewProblem(http.StatusForbidden, "Without the admin permission, you can check only your own access.")
 	}
-	resolved, err := h.opt.Commands.Resolve(r.Context(), repository)
+	resolved, err := h.opt.Commands.Resolve(r.Context(), request.Repository)
 	if err != nil {
 		return nil, err
 	}
-	v := new(AccessCheck)
+	v := new(ops.AccessCheck)
 	if isSelf {
 		user = r.Viewer.User
 	} else if user, v.Warnings, err = h.findChecked(r, user); err != nil {

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/workload"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
@@ -43,16 +44,11 @@ const (
 	maxHosts = 100
 )
 
-var (
-	reportParameters      = route.Parameters{"environment": route.TextField.Required(), "images": route.ListField.Required(), "hosts": route.ListField, "coverage": route.TextField}
-	environmentParameters = route.Parameters{"environment": route.TextField.Required()}
-)
-
 func (h *Handler) addRunningRoutes() {
-	h.router.Page("GET /ui/running", h.environments)
-	h.router.Upload(reportRoute, reportParameters, route.WithBodyBudget(h.readers.reportBytes, route.OnlyJSON(h.report)))
-	h.router.Action("/ui/running/confirm", environmentParameters, h.release("running-confirm", running.Confirm, "%s keeps %s for seven more days."))
-	h.router.Action("/ui/running/remove", environmentParameters, h.release("running-remove", running.Remove, "Removed %s, which protected %s."))
+	h.router.Page(ops.Environments.Pattern(), h.environments)
+	route.HandleUpload(h.router, ops.ReportRunning, h.readers.reportBytes, h.report)
+	route.Handle(h.router, ops.ConfirmEnvironment, h.release("running-confirm", running.Confirm, "%s keeps %s for seven more days."))
+	route.Handle(h.router, ops.RemoveEnvironment, h.release("running-remove", running.Remove, "Removed %s, which protected %s."))
 }
 
 // EnvironmentList is the page of environments.
@@ -153,26 +149,22 @@ func (h *Handler) pullFault(ctx context.Context, reference string) (string, erro
 }
 
 // report replaces the list of images that run in an environment with the list in the request.
-func (h *Handler) report(r *route.Request) (any, error) {
-	if err := r.ParseBody(reportParameters); err != nil {
-		return nil, err
-	}
-	name := r.PostForm.Get("environment")
+func (h *Handler) report(r *route.Request, request ops.RunningReport) (*running.Receipt, error) {
+	name := request.Environment
 	if err := running.CheckName(name); err != nil {
 		return nil, route.BadRequest("%v.", err)
 	}
-	coverage := r.PostForm.Get("coverage")
-	if !slices.Contains([]string{"", "complete", "partial"}, coverage) {
+	if !slices.Contains([]string{"", "complete", "partial"}, request.Coverage) {
 		return nil, route.BadRequest(`The parameter "coverage" must be "complete" or "partial".`)
 	}
 	receipt := &running.Receipt{OtherHosts: []string{}, Denied: []string{}, Missing: []running.Missing{}}
-	pushed, mirrored, err := h.sortReferences(r, receipt)
+	pushed, mirrored, err := h.sortReferences(r, request, receipt)
 	if err != nil {
 		return nil, err
 	}
 	report := running.Report{
 		Environment: name, Reporter: r.Viewer.Name, Images: slices.Concat(pushed, mirrored),
-		Partial: coverage == "partial", Covers: r.Viewer.MayReport,
+		Partial: request.Coverage == "partial", Covers: r.Viewer.MayReport,
 	}
 	change := access.Record{Action: access.Report, Environment: name}
 	switch {
@@ -223,13 +215,13 @@ func (h *Handler) report(r *route.Request) (any, error) {
 //
 // It leaves out the images of other registries, and the images for which the viewer lacks the
 // report permission. It records both kinds in receipt, the response to the client.
-func (h *Handler) sortReferences(r *route.Request, receipt *running.Receipt) (pushed, mirrored []running.Image, err error) {
-	texts, opt := r.PostForm["images"], &h.opt.Running
-	if len(texts) > workload.MaxReferences || len(r.PostForm["hosts"]) > maxHosts {
+func (h *Handler) sortReferences(r *route.Request, request ops.RunningReport, receipt *running.Receipt) (pushed, mirrored []running.Image, err error) {
+	texts, opt := request.Images, &h.opt.Running
+	if len(texts) > workload.MaxReferences || len(request.Hosts) > maxHosts {
 		return nil, nil, route.BadRequest("A report is limited to %d images and %d hosts.", workload.MaxReferences, maxHosts)
 	}
 	own := make(map[string]bool)
-	for _, host := range slices.Concat(opt.Hosts, r.PostForm["hosts"], []string{r.Host}) {
+	for _, host := range slices.Concat(opt.Hosts, request.Hosts, []string{r.Host}) {
 		own[withoutPort(host)] = true
 	}
 	seen := make(map[workload.Reference]bool)
@@ -283,12 +275,14 @@ func withoutPort(host string) string {
 // The handler calls apply (running.Confirm or running.Remove), and records the change in the audit
 // log under the given action name. message formats the environment's name and its number of
 // affected references for a browser.
-func (h *Handler) release(action string, apply func(context.Context, *images.Store, string) (int, error), message string) func(*route.Request) (*route.Page, error) {
-	return func(r *route.Request) (*route.Page, error) {
+func (h *Handler) release(
+	action string, apply func(context.Context, *images.Store, string) (int, error), message string,
+) func(*route.Request, ops.EnvironmentRequest) (*route.Reply[*running.Release], error) {
+	return func(r *route.Request, request ops.EnvironmentRequest) (*route.Reply[*running.Release], error) {
 		if r.Viewer.IsVisitor() {
 			return nil, route.ErrNoLogin
 		}
-		name := r.PostForm.Get("environment")
+		name := request.Environment
 		if err := running.CheckName(name); err != nil {
 			return nil, route.BadRequest("%v.", err)
 		}
@@ -304,6 +298,6 @@ func (h *Handler) release(action string, apply func(context.Context, *images.Sto
 			return nil, err
 		}
 		r.Audit(change)
-		return h.confirmed(r, "running", fmt.Sprintf(message, name, many(n, "reference")), &running.Release{Environment: name, Images: n}), nil
+		return confirm(h, r, "running", fmt.Sprintf(message, name, many(n, "reference")), &running.Release{Environment: name, Images: n}), nil
 	}
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/plan"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/web/adminapi"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
@@ -35,7 +34,7 @@ var documentTypes = map[string]any{
 
 	"POST /ui/accounts/invite": ops.Invitation{}, "POST /ui/accounts/remove": ops.ChangedAccount{}, "/ui/invitation": PasswordForm{},
 
-	"/ui/teams": TeamList{}, "/ui/team": TeamPage{}, "POST /ui/teams/add": ops.ChangedTeam{}, "/ui/people": People{}, "/ui/commands/check-access": AccessCheck{},
+	"/ui/teams": TeamList{}, "/ui/team": TeamPage{}, "POST /ui/teams/add": ops.ChangedTeam{}, "/ui/people": People{}, "/ui/commands/check-access": ops.AccessCheck{},
 
 	"/ui/team/members": TeamMembers{}, "/ui/team/retention": ops.TeamRetention{}, "POST /ui/teams/retention/preview": ops.RetentionPreview{},
 
@@ -49,7 +48,7 @@ var documentTypes = map[string]any{
 
 	"/ui/commands/name": imageadmin.ResolvedName{}, "/ui/commands/ls": imageadmin.ListPage{}, "/ui/commands/history": imageadmin.History{},
 	"/ui/commands/du": imageadmin.SpaceReport{}, "POST /ui/commands/rm": imageadmin.Removals{}, "POST /ui/commands/free": imageadmin.FreedQuota{},
-	"POST /ui/commands/repository-rm": imageadmin.RemovedRepository{}, "POST /ui/commands/undelete": imageadmin.Restoration{}, "POST /ui/dismiss": adminapi.Dismissal{},
+	"POST /ui/commands/repository-rm": imageadmin.RemovedRepository{}, "POST /ui/commands/undelete": imageadmin.Restoration{}, "POST /ui/dismiss": ops.Dismissal{},
 
 	"/ui/cache": CachePage{},
 

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/untagged"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
@@ -41,6 +42,12 @@ type CleanupResult struct {
 	Done, Total int `json:"-"`
 }
 
+// progress returns the reply whose page shows the progress, and starts the next step.
+func (v *CleanupResult) progress(title string) *route.Reply[untagged.Result] {
+	page := &route.Page{Title: title, Section: "repositories", Template: "progress.html", View: v}
+	return &route.Reply[untagged.Result]{Result: v.Result, Page: page}
+}
+
 const (
 	// cleanupStep is the number of images that one request deletes or restores. The server keeps no
 	// state between the steps, so any machine can serve the next one.
@@ -49,10 +56,9 @@ const (
 )
 
 func (h *Handler) addUntaggedRoutes() {
-	accepted := route.Parameters{"repository": route.TextField.Required(), "cleanup": route.TextField, "done": {FormOnly: true}}
 	h.router.Page("GET /ui/untagged/{name...}", h.untaggedImages)
-	h.router.Action("/ui/untagged/delete", accepted, h.deleteUntagged)
-	h.router.Action("/ui/untagged/restore", accepted, h.restoreUntagged)
+	route.Handle(h.router, ops.RemoveUntagged, h.deleteUntagged)
+	route.Handle(h.router, ops.RestoreUntagged, h.restoreUntagged)
 }
 
 // checkPull returns an error unless the viewer may see a repository.
@@ -95,14 +101,14 @@ func (h *Handler) readUntagged(r *route.Request, repository string) (*UntaggedPa
 	return v, err
 }
 
-func (h *Handler) deleteUntagged(r *route.Request) (*route.Page, error) {
-	repository := r.PostForm.Get("repository")
-	v, err := h.runCleanupStep(r, access.Delete, h.operator(r).CleanUp)
+func (h *Handler) deleteUntagged(r *route.Request, request ops.CleanupRequest) (*route.Reply[untagged.Result], error) {
+	repository := request.Repository
+	v, err := h.runCleanupStep(r, request, access.Delete, h.operator(r).CleanUp)
 	if err != nil {
-		return &route.Page{Title: "Deleting untagged images", Section: "repositories", Template: "progress.html", View: v}, err
+		return nil, err
 	}
 	if v.Left > 0 || r.WantsJSON() {
-		return &route.Page{Title: "Deleting untagged images", Section: "repositories", Template: "progress.html", View: v}, nil
+		return v.progress("Deleting untagged images"), nil
 	}
 	next := link("untagged/", repository)
 	if _, err := h.opt.Images.Overview(r.Context(), repository); err != nil {
@@ -110,28 +116,29 @@ func (h *Handler) deleteUntagged(r *route.Request) (*route.Page, error) {
 	}
 	message := "Deleted " + many(v.Done, "untagged image") + "."
 	if v.Done == 0 {
-		return h.confirmed(r, next, message, v), nil
+		return confirm(h, r, next, message, v.Result), nil
 	}
-	return h.redirect(r.Context(), next, url.Values{"done": {doneCleaned}, "text": {message}, "repository": {repository}, "cleanup": {v.Cleanup}}), nil
+	page := h.redirect(r.Context(), next, url.Values{"done": {doneCleaned}, "text": {message}, "repository": {repository}, "cleanup": {v.Cleanup}})
+	return &route.Reply[untagged.Result]{Result: v.Result, Page: page}, nil
 }
 
-func (h *Handler) restoreUntagged(r *route.Request) (*route.Page, error) {
-	repository := r.PostForm.Get("repository")
-	v, err := h.runCleanupStep(r, access.ActionUndelete, h.operator(r).UndoCleanup)
+func (h *Handler) restoreUntagged(r *route.Request, request ops.CleanupRequest) (*route.Reply[untagged.Result], error) {
+	repository := request.Repository
+	v, err := h.runCleanupStep(r, request, access.ActionUndelete, h.operator(r).UndoCleanup)
 	if err != nil {
-		return &route.Page{Title: "Restoring untagged images", Section: "repositories", Template: "progress.html", View: v}, err
+		return nil, err
 	}
 	if v.Left > 0 {
-		return &route.Page{Title: "Restoring untagged images", Section: "repositories", Template: "progress.html", View: v}, nil
+		return v.progress("Restoring untagged images"), nil
 	}
-	return h.confirmed(r, link("untagged/", repository), "Restored "+many(v.Done, "untagged image")+".", v), nil
+	return confirm(h, r, link("untagged/", repository), "Restored "+many(v.Done, "untagged image")+".", v.Result), nil
 }
 
 // runCleanupStep checks the permissions, and deletes or restores up to cleanupStep images.
 func (h *Handler) runCleanupStep(
-	r *route.Request, action string, step func(context.Context, untagged.Request) (untagged.Result, error),
+	r *route.Request, sent ops.CleanupRequest, action string, step func(context.Context, untagged.Request) (untagged.Result, error),
 ) (*CleanupResult, error) {
-	request := untagged.Request{Repository: r.PostForm.Get("repository"), Cleanup: r.PostForm.Get("cleanup"), Limit: cleanupStep}
+	request := untagged.Request{Repository: sent.Repository, Cleanup: sent.Cleanup, Limit: cleanupStep}
 	if err := r.CheckChange(action, request.Repository); err != nil {
 		return nil, err
 	}
@@ -140,7 +147,7 @@ func (h *Handler) runCleanupStep(
 	if errors.Is(err, untagged.ErrInvalidID) {
 		return nil, route.BadRequest(`The parameter "cleanup" must be the ID from the list of untagged images.`)
 	}
-	earlier, _ := strconv.Atoi(r.PostForm.Get("done")) // The first step has none.
+	earlier, _ := strconv.Atoi(sent.Done) // The first step has none.
 	done := earlier + len(result.Digests)
 	return &CleanupResult{Result: result, Done: done, Total: done + result.Left}, err
 }

@@ -1,6 +1,7 @@
 package people
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -16,8 +17,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Operator performs the operations of one request or command. All fields are required, but Accounts
-// is used only if the rules turn accounts on.
+// Operator performs the operations of one request or command. It uses Accounts only if the rules
+// turn accounts on.
 type Operator struct {
 	Tokens   *tokens.Store
 	Accounts *accounts.Store
@@ -28,6 +29,11 @@ type Operator struct {
 	// Audit adds the acting user to a record, and writes it to the audit log.
 	Audit  func(access.Record)
 	Logger *slog.Logger
+}
+
+// NewOperator returns an Operator that can read. To make changes, set its Audit.
+func NewOperator(t *tokens.Store, a *accounts.Store, fileUsers func() ([]string, error), issuers Issuers, rules *policy.Rules, log *slog.Logger) Operator {
+	return Operator{Tokens: t, Accounts: a, FileUsers: fileUsers, Issuers: issuers, Rules: cmp.Or(rules, new(policy.Rules)), Logger: log}
 }
 
 // Issuers holds the names of the issuers in auth.oidc.

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
@@ -39,26 +40,38 @@ func (c *Commands) Register(router *route.Router) {
 	listings := semaphore.NewWeighted(16)
 	changes := semaphore.NewWeighted(maxConcurrentCommands)
 	measurements := semaphore.NewWeighted(2)
-	router.Page("GET /ui/commands/name", command(c.resolveName))
-	router.Page("GET /ui/commands/ls", route.Limited(listings, command(c.listImages)))
-	router.Page("GET /ui/commands/deleted", route.Limited(measurements, command(c.listDeleted)))
-	router.Page("GET /ui/commands/history", route.Limited(listings, command(c.tagHistory)))
-	router.Page("GET /ui/commands/du", route.Limited(measurements, command(c.measureSpace)))
-	router.Action("/ui/commands/rm", route.Parameters{"image": route.ListField.Required(), "dry_run": route.BoolField},
-		route.Limited(changes, command(c.removeImages)))
-	router.Action("/ui/commands/repository-rm", route.Parameters{"repository": route.TextField.Required(), "dry_run": route.BoolField},
-		route.Limited(changes, command(c.removeRepository)))
-	router.Action("/ui/commands/undelete", route.Parameters{"image": route.TextField.Required(), "dry_run": route.BoolField},
-		route.Limited(changes, command(c.restoreImage)))
-	router.Action("/ui/commands/free", route.Parameters{"repository": route.TextField.Required()}, route.Limited(changes, command(c.freeRepository)))
-	router.Action("/ui/dismiss", route.Parameters{"id": route.TextField.Required(), "undo": route.BoolField}, route.OnlyJSON(c.dismiss))
-	router.Action("/ui/plan", planParameters, route.OnlyJSON(c.plan))
+	router.Page(ops.Resolve.Pattern(), query(ops.Resolve, c.resolveName))
+	router.Page(ops.List.Pattern(), route.Limited(listings, query(ops.List, c.listImages)))
+	router.Page(ops.Deleted.Pattern(), route.Limited(measurements, query(ops.Deleted, c.listDeleted)))
+	router.Page(ops.History.Pattern(), route.Limited(listings, query(ops.History, c.tagHistory)))
+	router.Page(ops.Space.Pattern(), route.Limited(measurements, query(ops.Space, c.measureSpace)))
+	handleChange(router, changes, ops.Remove, c.removeImages)
+	handleChange(router, changes, ops.RemoveRepository, c.removeRepository)
+	handleChange(router, changes, ops.Undelete, c.restoreImage)
+	handleChange(router, changes, ops.Free, c.freeRepository)
+	route.HandleJSON(router, ops.Dismiss, c.dismiss)
+	route.HandleJSON(router, ops.Plan, c.plan)
+}
+
+// command performs the operation of a command.
+type command[Request, Result any] func(context.Context, *route.Request, Request) (Result, error)
+
+// query returns the handler of a command that only reads.
+func query[Request, Result any](q ops.Query[Request, Result], serve command[Request, Result]) func(*route.Request) (*route.Page, error) {
+	return func(r *route.Request) (*route.Page, error) { return serve.respond(r, route.DecodeQuery(r, q)) }
+}
+
+// handleChange registers a command that makes changes, and limits its concurrent requests.
+func handleChange[Request, Result any](router *route.Router, limit *semaphore.Weighted, op ops.Op[Request, Result], serve command[Request, Result]) {
+	route.HandlePage(router, op, func(r *route.Request, request Request) (*route.Page, error) {
+		return route.WithSemaphore(r.Context(), limit, 1, func() (*route.Page, error) { return serve.respond(r, request) })
+	})
 }
 
 // commandFailure is an error response that includes the finished part of the work.
-type commandFailure struct {
+type commandFailure[Result any] struct {
 	*route.Problem
-	Result any `json:"result,omitempty"`
+	Result Result `json:"result,omitzero"`
 }
 
 var statusOfKind = map[imageadmin.Kind]int{
@@ -67,36 +80,34 @@ var statusOfKind = map[imageadmin.Kind]int{
 	imageadmin.Refused: http.StatusConflict,
 }
 
-// command returns the handler of a command's route.
-func command(serve func(context.Context, *route.Request) (any, error)) func(*route.Request) (*route.Page, error) {
-	return func(r *route.Request) (*route.Page, error) {
-		switch {
-		case !r.WantsJSON():
-			return nil, route.NewProblem(http.StatusNotAcceptable, "This route is available only as JSON.")
-		case r.Viewer.IsVisitor() && !route.HasPermission(access.Pull)(r.Viewer):
-			return nil, route.ErrNoLogin
-		}
-		ctx, cancel := context.WithTimeout(r.Untimed, commandTimeout)
-		defer cancel()
-		r.Request = r.WithContext(ctx)
-		result, err := serve(ctx, r)
-		if err == nil {
-			return &route.Page{Template: route.JSONOnly, View: result}, nil
-		}
-		failure := commandFailure{Result: result}
-		switch status := statusOfKind[imageadmin.KindOf(err)]; {
-		case status != 0:
-			failure.Problem = route.NewProblem(status, err.Error())
-		case kv.IsNoSpace(err):
-			failure.Problem = route.NewProblem(http.StatusInsufficientStorage, route.StorageMessage(err))
-		case errors.As(err, new(imageadmin.Error)):
-			// Hide the errors of earlier images from explain, which would take them for the cause.
-			failure.Problem = r.Explain(errors.New(err.Error()))
-		default:
-			failure.Problem = r.Explain(err)
-		}
-		return &route.Page{Template: route.JSONOnly, View: failure, Status: failure.Status}, nil
+// respond runs the command, and returns its result or its failure.
+func (serve command[Request, Result]) respond(r *route.Request, request Request) (*route.Page, error) {
+	switch {
+	case !r.WantsJSON():
+		return nil, route.NewProblem(http.StatusNotAcceptable, "This route is available only as JSON.")
+	case r.Viewer.IsVisitor() && !route.HasPermission(access.Pull)(r.Viewer):
+		return nil, route.ErrNoLogin
 	}
+	ctx, cancel := context.WithTimeout(r.Untimed, commandTimeout)
+	defer cancel()
+	r.Request = r.WithContext(ctx)
+	result, err := serve(ctx, r, request)
+	if err == nil {
+		return &route.Page{Template: route.JSONOnly, View: result}, nil
+	}
+	failure := commandFailure[Result]{Result: result}
+	switch status := statusOfKind[imageadmin.KindOf(err)]; {
+	case status != 0:
+		failure.Problem = route.NewProblem(status, err.Error())
+	case kv.IsNoSpace(err):
+		failure.Problem = route.NewProblem(http.StatusInsufficientStorage, route.StorageMessage(err))
+	case errors.As(err, new(imageadmin.Error)):
+		// Hide the errors of earlier images from explain, which would take them for the cause.
+		failure.Problem = r.Explain(errors.New(err.Error()))
+	default:
+		failure.Problem = r.Explain(err)
+	}
+	return &route.Page{Template: route.JSONOnly, View: failure, Status: failure.Status}, nil
 }
 
 // hidden returns the error for a repository that the viewer may not pull, whether or not it exists.
@@ -119,14 +130,13 @@ func checkChange(r *route.Request, action, repository string) error {
 	return err
 }
 
-func (c *Commands) resolveName(ctx context.Context, r *route.Request) (any, error) {
-	repository := r.Query("repository")
-	if err := images.CheckRepository(repository); err != nil {
-		return nil, route.BadRequest("%v", err)
+func (c *Commands) resolveName(ctx context.Context, r *route.Request, request ops.ResolveRequest) (name imageadmin.ResolvedName, err error) {
+	if err := images.CheckRepository(request.Repository); err != nil {
+		return name, route.BadRequest("%v", err)
 	}
-	name, err := c.Operator(r).Resolve(ctx, repository)
+	name, err = c.Operator(r).Resolve(ctx, request.Repository)
 	if !r.Viewer.MayPull(name.Repository) {
-		return nil, hidden(r, repository)
+		return imageadmin.ResolvedName{}, hidden(r, request.Repository)
 	}
 	if denied := r.CheckChange(access.ActionPurge, name.Repository); denied != nil {
 		name.FreeDenied = denied.Error()
@@ -134,17 +144,17 @@ func (c *Commands) resolveName(ctx context.Context, r *route.Request) (any, erro
 	return name, err
 }
 
-func (c *Commands) listImages(ctx context.Context, r *route.Request) (_ any, err error) {
+func (c *Commands) listImages(ctx context.Context, r *route.Request, request ops.ListRequest) (_ *imageadmin.ListPage, err error) {
 	var within images.ImageRef
-	if name := r.Query("within"); name != "" {
-		if within, err = imageadmin.ParseReference(name); err != nil {
+	if request.Within != "" {
+		if within, err = imageadmin.ParseReference(request.Within); err != nil {
 			return nil, err
 		}
 	}
 	if within.Digest != "" {
 		return nil, route.BadRequest(`The parameter "within" cannot have a digest.`)
 	}
-	list, err := c.Operator(r).List(ctx, within, r.Query("after"))
+	list, err := c.Operator(r).List(ctx, within, request.After)
 	if errors.Is(err, images.ErrNameUnknown) && !r.Viewer.MayPull(within.Repository) {
 		return nil, hidden(r, within.Repository)
 	}
@@ -152,18 +162,17 @@ func (c *Commands) listImages(ctx context.Context, r *route.Request) (_ any, err
 }
 
 // listDeleted does not use the report of the Deleted page, whose limit applies before any filter.
-func (c *Commands) listDeleted(ctx context.Context, r *route.Request) (any, error) {
-	within := r.Query("within")
-	if err := images.CheckRepository(within); within != "" && err != nil {
+func (c *Commands) listDeleted(ctx context.Context, r *route.Request, request ops.DeletedRequest) (*imageadmin.DeletionList, error) {
+	if err := images.CheckRepository(request.Within); request.Within != "" && err != nil {
 		return nil, route.BadRequest("%v", err)
 	}
 	operator := c.Operator(r)
 	operator.Visible = func(repository string) bool { return r.Viewer.MayPull(repository) && r.Viewer.MayRestore(repository) }
-	return operator.Deleted(ctx, within)
+	return operator.Deleted(ctx, request.Within)
 }
 
-func (c *Commands) tagHistory(ctx context.Context, r *route.Request) (any, error) {
-	image, err := imageadmin.ParseReference(r.Query("image"))
+func (c *Commands) tagHistory(ctx context.Context, r *route.Request, request ops.HistoryRequest) (*imageadmin.History, error) {
+	image, err := imageadmin.ParseReference(request.Image)
 	if err != nil {
 		return nil, err
 	}
@@ -175,13 +184,8 @@ func (c *Commands) tagHistory(ctx context.Context, r *route.Request) (any, error
 
 // measureSpace gives an administrator the report of the local command. Other viewers get theirs
 // from the data of the Space page, whose refreshes are rate-limited.
-func (c *Commands) measureSpace(ctx context.Context, r *route.Request) (any, error) {
-	q := imageadmin.SpaceQuery{
-		Within:  r.Query("within"),
-		Unique:  r.Choice("unique", "false", "true") == "true",
-		Exact:   r.Choice("exact", "false", "true") == "true",
-		Partial: r.Choice("partial", "false", "true") == "true",
-	}
+func (c *Commands) measureSpace(ctx context.Context, r *route.Request, request ops.SpaceRequest) (*imageadmin.SpaceReport, error) {
+	q := imageadmin.SpaceQuery(request)
 	if err := images.CheckRepository(q.Within); q.Within != "" && err != nil {
 		return nil, route.BadRequest("%v", err)
 	}
@@ -220,9 +224,9 @@ func (c *Commands) measureVisibleSpace(ctx context.Context, r *route.Request, q 
 	return report, nil
 }
 
-func (c *Commands) removeImages(ctx context.Context, r *route.Request) (any, error) {
+func (c *Commands) removeImages(ctx context.Context, r *route.Request, request ops.RemoveRequest) (*imageadmin.Removals, error) {
 	var wanted []images.ImageRef
-	for _, name := range r.PostForm["image"] {
+	for _, name := range request.Images {
 		image, err := imageadmin.ParseReference(name)
 		if err != nil {
 			return nil, err
@@ -235,59 +239,52 @@ func (c *Commands) removeImages(ctx context.Context, r *route.Request) (any, err
 		}
 		wanted = append(wanted, image)
 	}
-	result, err := c.Operator(r).Remove(ctx, wanted, r.IsSet("dry_run"))
+	result, err := c.Operator(r).Remove(ctx, wanted, request.DryRun)
 	for i, image := range result.Images {
 		result.Images[i].Running = r.Viewer.Mask(image.Running)
 	}
 	return result, err
 }
 
-func (c *Commands) removeRepository(ctx context.Context, r *route.Request) (any, error) {
-	repository := r.PostForm.Get("repository")
-	if err := checkChange(r, imageadmin.ActionDelete, repository); err != nil {
+func (c *Commands) removeRepository(ctx context.Context, r *route.Request, request ops.RemoveRepositoryRequest) (*imageadmin.RemovedRepository, error) {
+	if err := checkChange(r, imageadmin.ActionDelete, request.Repository); err != nil {
 		return nil, err
 	}
-	result, err := c.Operator(r).RemoveRepository(ctx, repository, r.IsSet("dry_run"), func(int, int) {})
+	result, err := c.Operator(r).RemoveRepository(ctx, request.Repository, request.DryRun, func(int, int) {})
 	result.Running = r.Viewer.Mask(result.Running)
 	return result, err
 }
 
-func (c *Commands) restoreImage(ctx context.Context, r *route.Request) (any, error) {
-	image, err := imageadmin.ParseReference(r.PostForm.Get("image"))
+func (c *Commands) restoreImage(ctx context.Context, r *route.Request, request ops.UndeleteRequest) (*imageadmin.Restoration, error) {
+	image, err := imageadmin.ParseReference(request.Image)
 	if err != nil {
 		return nil, err
 	}
 	if err := checkChange(r, imageadmin.ActionUndelete, image.Repository); err != nil {
 		return nil, err
 	}
-	return c.Operator(r).Undelete(ctx, image, r.IsSet("dry_run"))
+	return c.Operator(r).Undelete(ctx, image, request.DryRun)
 }
 
-func (c *Commands) freeRepository(ctx context.Context, r *route.Request) (any, error) {
-	repository := r.PostForm.Get("repository")
-	if err := checkChange(r, imageadmin.ActionPurge, repository); err != nil {
-		return nil, err
+func (c *Commands) freeRepository(ctx context.Context, r *route.Request, request ops.FreeRequest) (imageadmin.FreedQuota, error) {
+	if err := checkChange(r, imageadmin.ActionPurge, request.Repository); err != nil {
+		return imageadmin.FreedQuota{}, err
 	}
-	return c.Operator(r).Free(ctx, repository)
+	return c.Operator(r).Free(ctx, request.Repository)
 }
 
-// Dismissal is the response to dismissing a problem, or to undoing that.
-type Dismissal struct {
-	Changed bool `json:"changed"` // false if the problem was already in the requested state
-}
-
-func (c *Commands) dismiss(r *route.Request) (any, error) {
-	change := access.Record{Action: access.ActionDismiss, Problem: r.PostForm.Get("id")}
+func (c *Commands) dismiss(r *route.Request, request ops.DismissRequest) (ops.Dismissal, error) {
+	change := access.Record{Action: access.ActionDismiss, Problem: request.ID}
 	if !problem.IsID(change.Problem) {
-		return nil, route.BadRequest("This is not the ID of a problem. Copy the ID from the problem's remedy.")
+		return ops.Dismissal{}, route.BadRequest("This is not the ID of a problem. Copy the ID from the problem's remedy.")
 	}
-	if r.IsSet("undo") {
+	if request.Undo {
 		change.Action = access.ActionUndismiss
 	}
 	if err := r.RequireAdmin(change); err != nil {
-		return nil, err
+		return ops.Dismissal{}, err
 	}
-	changed, err := c.SetDismissed(r.Context(), change.Problem, !r.IsSet("undo"))
+	changed, err := c.SetDismissed(r.Context(), change.Problem, !request.Undo)
 	r.Audit(change.WithOutcome(err))
-	return Dismissal{changed}, err
+	return ops.Dismissal{Changed: changed}, err
 }

@@ -6,9 +6,7 @@ import (
 	"errors"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
-	"time"
 
 	"github.com/opencontainers/go-digest"
 	"golang.org/x/sync/semaphore"
@@ -38,27 +36,8 @@ type Scanner struct {
 // Register adds the routes.
 func (s *Scanner) Register(router *route.Router) {
 	s.uploads = semaphore.NewWeighted(2)
-	router.Page("GET /ui/scans", s.dueImages)
+	s.addDueRoute(router)
 	router.Upload(StoreScanRoute, route.Parameters{"report": {}, "failure": {}}, s.storeScan)
-}
-
-// maxDue limits the number of images in one response to a scanner that asks what to scan next.
-const maxDue = 100
-
-// dueImages responds to a vulnerability scanner with the images that it should scan next.
-func (s *Scanner) dueImages(r *route.Request) (*route.Page, error) {
-	if !r.WantsJSON() {
-		return nil, route.NewProblem(http.StatusNotAcceptable, "This list is for scanners, and is available only as JSON.")
-	}
-	if r.Viewer.Users && r.Viewer.Name == "" {
-		return nil, route.NewProblem(http.StatusUnauthorized, "A scanner must log in.")
-	}
-	seconds, _ := strconv.ParseUint(r.QueryIf("max_age", func(s string) bool {
-		n, err := strconv.ParseUint(s, 10, 32)
-		return err == nil && n > 0
-	}), 10, 32)
-	due, err := s.Search.Due(r.Context(), r.Viewer.MayScan, time.Duration(seconds)*time.Second, r.Query("vex"), maxDue)
-	return &route.Page{Template: route.JSONOnly, View: due}, err
 }
 
 // StoreScanRoute is the ServeMux pattern for uploading a scan result.

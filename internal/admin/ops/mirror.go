@@ -1,0 +1,25 @@
+package ops
+
+import (
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/mirroradmin"
+)
+
+// These are the operations on the pull-through cache.
+var (
+	Blocked = Query[None, *mirroradmin.BlockList]{"blocked"}
+	Waiting = Query[None, *mirroradmin.WaitingList]{"waiting"}
+	Block   = Op[BlockRequest, *mirroradmin.BlockResult]{"mirror/block"}
+	Unblock = Op[MirroredImage, *mirroradmin.BlockEntry]{"mirror/unblock"}
+	Release = Op[MirroredImage, *mirroradmin.ReleasedImage]{"mirror/release"}
+)
+
+// MirroredImage names a repository, tag, or digest of an upstream registry.
+type MirroredImage struct {
+	Image string `json:"image" param:"required"`
+}
+
+// BlockRequest describes a new block.
+type BlockRequest struct {
+	Image  string `json:"image" param:"required"`
+	Reason string `json:"reason,omitempty" param:"blank"`
+}

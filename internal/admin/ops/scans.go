@@ -1,0 +1,35 @@
+package ops
+
+import (
+	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
+)
+
+// These are the operations on scans, and on the exceptions to pull rules.
+var (
+	DueScans          = Query[DueScansRequest, *search.DueImages]{"scans"}
+	Exceptions        = Query[None, *exceptions.ExceptionList]{"exceptions"}
+	AddException      = Op[AddExceptionRequest, *exceptions.Exception]{"exceptions/add"}
+	WithdrawException = Op[WithdrawExceptionRequest, *exceptions.Exception]{"exceptions/withdraw"}
+)
+
+// DueScansRequest adds to the images that need a scan.
+type DueScansRequest struct {
+	MaxAge uint32 `query:"max_age"` // in seconds; an image whose last attempt is older is due
+	VEX    string `query:"vex"`     // an image whose scan.Report.VEX differs is due
+}
+
+// AddExceptionRequest describes a new exceptions.Exception.
+type AddExceptionRequest struct {
+	Rule       string `json:"rule" param:"required"`
+	Repository string `json:"repository" param:"required"`
+	Target     string `json:"target" param:"required"`
+	Reason     string `json:"reason" param:"required"`
+	Expires    string `json:"expires" param:"required"` // a period, such as 7d
+	Image      string `json:"-" form:"image"`           // the image to whose page the browser returns
+}
+
+// WithdrawExceptionRequest names an exception.
+type WithdrawExceptionRequest struct {
+	ID string `json:"id" param:"required"`
+}
