@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"fmt"
 	"io"
 	"net/http"
@@ -47,6 +48,10 @@ type caches struct {
 	modelSize int64
 	stall     time.Duration // how long a stalled upstream takes to answer
 	pause     time.Duration // lets a cache finish its background work before the next row
+
+	// zot streams layers only from an upstream with TLS.
+	upstreamCert *certificate
+	upstreamTLS  *tls.Config
 }
 
 func runCaches(ctx context.Context, _ options, c comparison) error {
@@ -59,6 +64,9 @@ func runCaches(ctx context.Context, _ options, c comparison) error {
 // run measures the caches in turn, each with its own upstream. The next turn begins when a cache
 // only waits for its stalled upstream, which needs no CPU time.
 func (c *caches) run(ctx context.Context, out io.Writer) error {
+	if err := c.certifyUpstream(); err != nil {
+		return err
+	}
 	results := make([][]map[string]float64, len(c.kinds)) // by kind, round, and row
 	turns, ctx := errgroup.WithContext(ctx)
 	for round, i := range interleave(0, c.rounds, len(c.kinds)) {
@@ -93,6 +101,20 @@ func (c *caches) run(ctx context.Context, out io.Writer) error {
 		}
 		printRow(out, cells)
 	}
+	return nil
+}
+
+func (c *caches) certifyUpstream() error {
+	cert, err := newCertificate(c.dir)
+	if err != nil {
+		return err
+	}
+	pair, err := tls.LoadX509KeyPair(cert.file, cert.keyFile)
+	if err != nil {
+		return err
+	}
+	c.upstreamCert = cert
+	c.upstreamTLS = &tls.Config{Certificates: []tls.Certificate{pair}}
 	return nil
 }
 
@@ -132,9 +154,11 @@ func (t *cacheTrial) run(ctx context.Context, k kind) error {
 			return err
 		}
 	}
-	upstream := httptest.NewServer(&slow{Handler: t, shaping: t.link})
+	upstream := httptest.NewUnstartedServer(&slow{Handler: t, shaping: t.link})
+	upstream.TLS = t.upstreamTLS
+	upstream.StartTLS()
 	defer upstream.Close()
-	return withServer(ctx, k, setup{dir: t.dir, upstream: upstream.URL, checksEveryTag: true}, func(s *server) error {
+	return withServer(ctx, k, setup{dir: t.dir, upstream: upstream.URL, upstreamCert: t.upstreamCert, checksEveryTag: true}, func(s *server) error {
 		return t.measure(ctx, s.url, image, rollout, model)
 	})
 }

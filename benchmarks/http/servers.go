@@ -43,6 +43,8 @@ type setup struct {
 	cert     *certificate // the TLS certificate that the registry serves; nil for plain HTTP
 	users    string       // the htpasswd file with load.User; "" if clients need no login
 	upstream string       // URL of the registry to cache; "" for none
+	// upstreamCert is the TLS certificate of upstream, or nil for plain HTTP.
+	upstreamCert *certificate
 	// checksEveryTag makes a cache ask upstream about each tag that a client resolves. Repository
 	// names must then begin with upstreamName, and zot needs its sync extension.
 	checksEveryTag bool
@@ -164,7 +166,8 @@ func zot(binary string) kind {
 				"log":             map[string]any{"level": "error"},
 			}
 			if with.upstream != "" {
-				upstream := map[string]any{"urls": []string{with.upstream}, "onDemand": true, "preserveDigest": true, "tlsVerify": false}
+				listener["writeTimeout"] = transferTimeout.String() // A streamed layer is one response.
+				upstream := map[string]any{"urls": []string{with.upstream}, "onDemand": true, "stream": true}
 				settings["extensions"] = map[string]any{"sync": map[string]any{"registries": []any{upstream}}}
 			}
 			config, err := json.Marshal(settings)
@@ -175,7 +178,7 @@ func zot(binary string) kind {
 			if err := os.WriteFile(file, config, 0o600); err != nil {
 				return nil, err
 			}
-			return startProcess(with.dir, "zot", nil, binary, "serve", file)
+			return startProcess(with.dir, "zot", with.upstreamCert.trustEnv(), binary, "serve", file)
 		})
 	}}
 }
@@ -249,7 +252,7 @@ func (s *server) serve(ctx context.Context, with setup, storage string, env []st
 		if err := os.WriteFile(config, with.configuration(addr, storage), 0o600); err != nil {
 			return nil, err
 		}
-		return startProcess(with.dir, "registry", append(env, with.cert.trustEnv()...), binary, append(args, config)...)
+		return startProcess(with.dir, "registry", append(env, cmp.Or(with.upstreamCert, with.cert).trustEnv()...), binary, append(args, config)...)
 	})
 }
 
