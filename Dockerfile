@@ -6,7 +6,7 @@
 # The image serves only with logins, which "init" sets up, or with REGISTRY_AUTH=none.
 #
 # tools/dist/image.go defines the same image, and TestCompose in e2e compares the two.
-ARG GO_IMAGE=docker.io/library/golang:1.26
+ARG GO_IMAGE=docker.io/library/golang:1.27
 
 FROM $GO_IMAGE AS build
 WORKDIR /src

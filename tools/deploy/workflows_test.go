@@ -101,18 +101,11 @@ func TestWorkflowsRunEveryStep(t *testing.T) {
 	}
 }
 
-// Workflows install the latest patch release of the Go version in go.mod. With "go-version-file",
-// setup-go would install exactly the minimum version, and releases would lack Go's security fixes.
+// Checks use the Go version in go.mod, and releases use the one in the Dockerfile. Both install its
+// latest patch release, because "go-version-file" would leave out Go's security fixes.
 func TestWorkflowsUseLatestGoPatch(t *testing.T) {
-	module, err := os.ReadFile("../../go.mod")
-	if err != nil {
-		t.Fatal(err)
-	}
-	match := regexp.MustCompile(`(?m)^go (\d+\.\d+)`).FindSubmatch(module)
-	if match == nil {
-		t.Fatal("go.mod names no Go version")
-	}
-	version := string(match[1])
+	version := goVersionIn(t, "go.mod", `(?m)^go (\d+\.\d+)`)
+	releaseVersion := goVersionIn(t, "Dockerfile", `golang:(\d+\.\d+)`)
 
 	found := false
 	for file, workflow := range readWorkflows(t) {
@@ -123,8 +116,11 @@ func TestWorkflowsUseLatestGoPatch(t *testing.T) {
 				}
 				found = true
 				want := version
-				if name == "newest-go" {
+				switch {
+				case name == "newest-go":
 					want = "stable"
+				case filepath.Base(file) == "release.yml":
+					want = releaseVersion
 				}
 				if step.With["go-version"] != want || step.With["check-latest"] != true {
 					t.Errorf("%s: job %s needs go-version: %q and check-latest: true", file, name, want)
@@ -135,4 +131,18 @@ func TestWorkflowsUseLatestGoPatch(t *testing.T) {
 	if !found {
 		t.Error("no workflow installs Go")
 	}
+}
+
+// goVersionIn returns the first submatch of the pattern in a file of the repository.
+func goVersionIn(t *testing.T, file, pattern string) string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join("../..", file))
+	if err != nil {
+		t.Fatal(err)
+	}
+	match := regexp.MustCompile(pattern).FindSubmatch(text)
+	if match == nil {
+		t.Fatalf("%s names no Go version", file)
+	}
+	return string(match[1])
 }
