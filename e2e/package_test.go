@@ -220,6 +220,11 @@ echo '# mine' >> /etc/elliptics-registry/config.yml`)
 	h.run("sh", "-c", "! test -e /etc/elliptics-registry")
 }
 
+func TestDebianPackagePassesLintian(t *testing.T) {
+	t.Parallel()
+	must(t, nil, "lintian", "--allow-root", "--fail-on", "error", distFile(t, "*_"+runtime.GOARCH+".deb"))
+}
+
 // rpmArch maps Go's architecture names to RPM's.
 var rpmArch = map[string]string{"amd64": "x86_64", "arm64": "aarch64"}
 

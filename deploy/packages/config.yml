@@ -5,7 +5,7 @@
 # After a change:   elliptics-registry check-config /etc/elliptics-registry/config.yml
 #                   systemctl restart elliptics-registry
 # Every key:        /usr/share/doc/elliptics-registry/examples/complete/config.yml
-# Manual:           /usr/share/doc/elliptics-registry/docs/configuration.md
+# Manual:           /usr/share/doc/elliptics-registry/docs/reference/configuration.md
 
 version: 0.1
 

@@ -44,8 +44,10 @@ contents:
   - {src: "${DIST}/completions/zsh", dst: /usr/share/zsh/vendor-completions/_elliptics-registry, packager: deb, file_info: {mode: 0644}}
   - {src: "${DIST}/completions/zsh", dst: /usr/share/zsh/site-functions/_elliptics-registry, packager: rpm, file_info: {mode: 0644}}
   - {src: "${DIST}/completions/fish", dst: /usr/share/fish/vendor_completions.d/elliptics-registry.fish, file_info: {mode: 0644}}
-  # The comments in installed configurations refer to these paths.
+  # An upgrade keeps the installed configuration, whose comments may name these paths.
   - {src: docs/reference/configuration.md, dst: /usr/share/doc/elliptics-registry/configuration.md, type: symlink, file_info: {mode: 0777}}
   - {src: reference/configuration.md, dst: /usr/share/doc/elliptics-registry/docs/configuration.md, type: symlink, file_info: {mode: 0777}}
-  - {src: LICENSE, dst: /usr/share/doc/elliptics-registry/copyright, file_info: {mode: 0644}}
+  - {src: deploy/packages/copyright, dst: /usr/share/doc/elliptics-registry/copyright, packager: deb, file_info: {mode: 0644}}
+  - {src: "${DIST}/debian/changelog.Debian.gz", dst: /usr/share/doc/elliptics-registry/changelog.Debian.gz, packager: deb, file_info: {mode: 0644}}
+  - {src: deploy/packages/lintian-overrides, dst: /usr/share/lintian/overrides/elliptics-registry, packager: deb, file_info: {mode: 0644}}
   - {src: "${DIST}/THIRD-PARTY-LICENSES", dst: /usr/share/doc/elliptics-registry/THIRD-PARTY-LICENSES, file_info: {mode: 0644}}

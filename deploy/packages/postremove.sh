@@ -27,8 +27,11 @@ case "$1" in
 purge | 0)
 	rm -rf /var/lib/elliptics-registry-known
 	rm -rf /var/cache/elliptics-registry-scan /var/cache/private/elliptics-registry-scan
-	if [ -d /var/lib/elliptics-registry ]; then
-		echo "images stay in /var/lib/elliptics-registry: remove it by hand if they are not needed" >&2
-	fi
+	for kept in images:/var/lib logs:/var/log backups:/var/backups; do
+		dir=${kept#*:}/elliptics-registry
+		if [ -d "$dir" ] && ! rmdir "$dir" 2>/dev/null; then
+			echo "${kept%:*} stay in $dir: remove it by hand if they are not needed" >&2
+		fi
+	done
 	;;
 esac

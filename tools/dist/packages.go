@@ -1,11 +1,13 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/goreleaser/nfpm/v2"
 	_ "github.com/goreleaser/nfpm/v2/deb" // registers the Debian format with nfpm
@@ -23,6 +25,9 @@ func (r *release) packages(t target) error {
 	config, err := nfpm.Parse(strings.NewReader(os.Expand(string(text), func(key string) string { return values[key] })))
 	if err != nil {
 		return fmt.Errorf("deploy/packages/nfpm.yaml: %w", err)
+	}
+	if err := r.writeDebianChangelog(config.Info); err != nil {
+		return err
 	}
 	documents, err := manual()
 	if err != nil {
@@ -63,4 +68,19 @@ func (r *release) packages(t target) error {
 		}
 	}
 	return nil
+}
+
+// writeDebianChangelog writes the changelog that Debian requires. Its only entry refers to the
+// project's own.
+func (r *release) writeDebianChangelog(info nfpm.Info) error {
+	dir := filepath.Join(r.work, "debian")
+	if err := errors.Join(os.RemoveAll(dir), os.Mkdir(dir, 0o755)); err != nil {
+		return err
+	}
+	entry := fmt.Appendf(nil, "%s (%s-%s) stable; urgency=medium\n\n  * See CHANGELOG.md in this directory.\n\n -- %s  %s\n",
+		info.Name, info.Version, info.Release, info.Maintainer, r.date.Format(time.RFC1123Z))
+	if err := os.WriteFile(filepath.Join(dir, "changelog.Debian"), entry, 0o644); err != nil {
+		return err
+	}
+	return compressAll(dir)
 }

@@ -29,7 +29,8 @@ const (
 // file.
 var defaultConfigs = []string{
 	"46cfcafddd14b47b311552ff886f09b7d572beda49692daea932496b57dbda57", // the deb and RPM packages of commit b4c51f11
-	"141a975a6b962599e0653d70317ec46c6ac3db1c22474ba7cfd7bb6c8f1cf220", // later deb and RPM packages
+	"141a975a6b962599e0653d70317ec46c6ac3db1c22474ba7cfd7bb6c8f1cf220", // the packages up to commit d3e2b8b0
+	"1e758e74fe2911327e6baf3fe3fb64e697f18276748a0d7075e7a01c16376a3f", // later packages
 	ImageConfigDigest,
 }
 
