@@ -30,6 +30,8 @@ The verbs ~ls~ and ~list~ are interchangeable in every command. So are ~rm~, ~re
 | 2 | The usage or the configuration is wrong. ~check-config~ reports a wrong file with status 1. |
 | 3 | The command did not finish. |
 
+A command that changes tokens, accounts, or teams by URL gives up after a minute without an answer. The change may still be made, so check for it before you repeat the command.
+
 These flags can lose data, so read the command's help first:
 
 | flag | what it can lose |
