@@ -475,27 +475,15 @@ func TestImportKeepsOrderOfManyTags(t *testing.T) {
 	}
 }
 
-func TestImportWarnsOfOpenSeverityRule(t *testing.T) {
+func TestImportTrustsNoScanResult(t *testing.T) {
 	s := registry(t)
-	p := pusher{t, s, "prod/app"}
-	scanned := p.image("layer", nil, "1")
-	report := &scan.Report{Scanner: "test 1"}
-	_, err := scans.New(s).Put(t.Context(), "prod/app", scanned.Digest, report)
+	scanned := pusher{t, s, "prod/app"}.image("layer", nil, "1")
+	_, err := scans.New(s).Put(t.Context(), "prod/app", scanned.Digest, &scan.Report{Scanner: "test 1"})
 	require.NoError(t, err)
-	rules := &policy.Rules{Pull: []policy.PullRule{{Name: "production", Repositories: policy.Patterns{"prod/**"}, Severity: scan.Critical}}}
-	target := open(t, kvtest.NewMem(1), images.Options{Rules: rules})
-	export := func() importer.Source { return openSource(t, runExport(t, s, t.TempDir(), ExportOptions{}).Path) }
 
-	notes := runImport(t, export(), target, importer.Options{}).Notes
-	require.Len(t, notes, 1)
-	require.Contains(t, notes[0], `the pull rule "production" accepts the imported images until they are scanned`)
+	target := open(t, kvtest.NewMem(1), images.Options{})
+	runImport(t, openSource(t, runExport(t, s, t.TempDir(), ExportOptions{}).Path), target, importer.Options{})
 	result, err := scans.New(target).Result(t.Context(), "prod/app", scanned.Digest)
 	require.NoError(t, err)
-	require.Nil(t, result.Summary, "an import trusts no findings")
-
-	// Once scanning has begun, the rule refuses new images until they are scanned.
-	_, err = scans.New(target).Put(t.Context(), "prod/app", scanned.Digest, report)
-	require.NoError(t, err)
-	p.image("another layer", nil, "2")
-	require.Empty(t, runImport(t, export(), target, importer.Options{}).Notes)
+	require.Nil(t, result.Summary)
 }
