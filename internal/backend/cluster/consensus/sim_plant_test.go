@@ -34,8 +34,8 @@ var plantedRollbackBugs = []string{"no summaries", "epochs without IDs", "histor
 // search wraps around, so an outdated entry costs only time. The test logs the seed that has
 // revealed each bug.
 var firstSeeds = map[string]uint64{
-	"session during a snapshot": 10, "changed keys are not tracked": 40, "commit index is not stored": 15,
-	"replaced membership change stays pending": 56, "no summaries": 25, "epochs without IDs": 110,
+	"session during a snapshot": 13, "changed keys are not tracked": 80, "parts are not counted": 25, "commit index is not stored": 15,
+	"replaced membership change stays pending": 63, "no summaries": 25, "epochs without IDs": 110,
 }
 
 func TestSimulationFindsPlantedBugs(t *testing.T) {

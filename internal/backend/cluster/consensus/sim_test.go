@@ -353,6 +353,12 @@ func (w *world) advanceFlight(n int) {
 	default:
 		err = w.install(f)
 		w.late = append(w.late, f)
+		mayCrash := w.faulty && !w.rollbacks && to.member != nil
+		if mayCrash && w.rng.IntN(10) == 0 {
+			// The leader counts the part as delivered, although the recipient has not synced it.
+			w.crash(to)
+			w.start(to)
+		}
 	}
 	w.flights = slices.Delete(w.flights, n, n+1)
 	if alive {
