@@ -43,9 +43,14 @@ func (s *Server) checkMarkerRecord(ctx context.Context) error {
 		return nil
 	}
 	s.markerRecord = exposure.NewRecord(s.settings, s.storage.Store())
+	return refusalOf(ctx, s.markerRecord.Check)
+}
+
+// refusalOf runs a check of the store. It ignores other errors, because requests repeat the check.
+func refusalOf(ctx context.Context, check func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, markerTimeout)
 	defer cancel()
-	if err := s.markerRecord.Check(ctx); isRefusal(err) {
+	if err := check(ctx); isRefusal(err) {
 		return err
 	}
 	return nil
@@ -93,12 +98,16 @@ func (s *Server) retryMarkerRecord(ctx context.Context) {
 	}
 }
 
-// requireMarker refuses a request unless the marker permits this configuration.
+// requireMarker refuses a request unless the store's marker and content permit this configuration.
 func (s *Server) requireMarker(r *http.Request) *api.Problem {
-	if s.markerRecord == nil {
-		return nil
+	err := s.publicCache.Check(r.Context())
+	if isRefusal(err) {
+		s.refuseCache.Do(func() { s.failed <- err })
 	}
-	if err := s.markerRecord.Check(r.Context()); err != nil {
+	if err == nil && s.markerRecord != nil {
+		err = s.markerRecord.Check(r.Context())
+	}
+	if err != nil {
 		return api.Unavailable(cmp.Or(backend.Reason(err), "the registry cannot serve this storage: see its log"), nil)
 	}
 	return nil

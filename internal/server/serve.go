@@ -48,6 +48,8 @@ type Server struct {
 
 	markerFile   exposure.File    // used only with a data directory
 	markerRecord *exposure.Record // nil with a data directory
+	publicCache  *exposure.Cache
+	refuseCache  sync.Once // stops the server if its store is read only after the start
 
 	http      *http.Server
 	listener  net.Listener
@@ -150,6 +152,10 @@ func newServer(ctx context.Context, settings *config.Settings, extension Extensi
 
 	ctx = context.WithoutCancel(ctx)
 	if s.registry, err = registry.New(ctx, settings, parts, s.storage, s.hooks(), log); err != nil {
+		return nil, err
+	}
+	s.publicCache = exposure.NewCache(settings, s.listener.Addr(), s.registry.Images)
+	if err := refusalOf(ctx, s.publicCache.Check); err != nil {
 		return nil, err
 	}
 	s.ready = ready.New(ctx, settings, s.storage, s.registry.Images, s.registry.WhyOutdated, log)

@@ -20,14 +20,18 @@ func ReliesOnGuard() bool {
 // CheckAddress returns a Refusal unless the registry may listen on an address. It resolves no
 // names, so that its answer is the same on every machine.
 func CheckAddress(s *config.Settings, network, address string) error {
-	host, _, _ := net.SplitHostPort(address)
-	isLocal := network == "unix" || host == "localhost" || net.ParseIP(host).IsLoopback()
-	isOpenOnPurpose := s.AuthNone.IsSet() || ReliesOnGuard() || s.DistributionRoot != "" || isPublicCache(s)
-	if isLocal || s.HasLogins() || isOpenOnPurpose {
+	if mayListenWithAnyContent(s, network, address) || isPublicCache(s) {
 		return nil
 	}
 	return Refusal("without logins, the registry listens only on loopback, not on " + address +
 		`; add logins with "init" or the section auth, or open it to everyone with "auth: none" or REGISTRY_AUTH=none`)
+}
+
+func mayListenWithAnyContent(s *config.Settings, network, address string) bool {
+	host, _, _ := net.SplitHostPort(address)
+	isLocal := network == "unix" || host == "localhost" || net.ParseIP(host).IsLoopback()
+	isOpenOnPurpose := s.AuthNone.IsSet() || ReliesOnGuard() || s.DistributionRoot != ""
+	return isLocal || s.HasLogins() || isOpenOnPurpose
 }
 
 // isPublicCache reports whether the registry accepts no pushes, and fetches only public images.
