@@ -74,6 +74,7 @@ type Cache struct {
 	used, removed atomic.Int64 // the values of Stats.Bytes and Stats.Removed
 	lastOversized atomic.Pointer[oversized]
 	disk          diskState
+	surveys       surveys
 }
 
 // New returns a Cache. It does no I/O.
@@ -81,7 +82,7 @@ func New(s *images.Store, opt Options) *Cache {
 	return &Cache{
 		collector: gc.New(s, gc.Options{}), store: s, records: s.Records(), limits: opt, totals: db.NewLedgers(s.Records(), opt.Has),
 		evicting: ctxlock.New(), storing: ctxlock.New(), pulls: make(map[string]format.Timestamp), pulled: make(chan struct{}, 1),
-		disk: diskState{wake: make(chan struct{}, 1), admitted: make(map[string]Part)},
+		disk: diskState{wake: make(chan struct{}, 1), admitted: make(map[string]Part)}, surveys: surveys{lock: ctxlock.New()},
 	}
 }
 
@@ -93,6 +94,8 @@ type Part struct {
 	Manifest   bool
 	// Received returns how many bytes of a blob are stored so far. It may be nil.
 	Received func() int64
+	// Image holds the blobs that a client needs together with this blob. It may be nil.
+	Image Sizes
 }
 
 // missing returns how many bytes are not stored yet, or 0 if the size is unknown.
@@ -129,24 +132,51 @@ func (c *Cache) Reserve(ctx context.Context, p Part) error {
 	if c == nil {
 		return nil
 	}
-	c.noteIfOversized(p)
-	if c.isOversized(p) {
-		return fmt.Errorf("%s: %w: it has %d bytes, and mirror.space is %d", p.Digest, ErrNoSpace, p.Size, c.limits.Space)
+	err := c.CheckFits(ctx, p)
+	if image, isMisfit := errors.AsType[*misfit](err); isMisfit {
+		err = c.addIfFree(ctx, p, image)
+	} else if err == nil {
+		err = c.addAndShrink(ctx, p)
 	}
-	if err := c.checkDisk(ctx, p); err != nil {
+	if err != nil {
 		return fmt.Errorf("%s: %w", p.Digest, err)
 	}
-	if c.limits.Space > 0 && !p.Manifest {
-		// Cache a layer only if a stored manifest refers to it. If none does, the manifest
-		// presumably did not fit into the cache, and the layer alone would waste space.
-		parent, err := c.store.Parent(ctx, p.Repository, p.Digest)
-		if err == nil && parent == "" {
-			err = errSpaceUsed
-		}
-		if err != nil {
-			return fmt.Errorf("%s: %w", p.Digest, err)
-		}
+	if !p.Manifest {
+		c.admit(p)
 	}
+	return nil
+}
+
+// CheckFits fails with ErrNoSpace if no eviction should be tried for a manifest or blob. It
+// reserves nothing.
+func (c *Cache) CheckFits(ctx context.Context, p Part) error {
+	if c == nil {
+		return nil
+	}
+	c.noteIfOversized(p)
+	if c.isOversized(p) {
+		return fmt.Errorf("%w: it has %d bytes, and mirror.space is %d", ErrNoSpace, p.Size, c.limits.Space)
+	}
+	if err := c.checkDisk(ctx, p); err != nil {
+		return err
+	}
+	if c.limits.Space == 0 || p.Manifest {
+		return nil
+	}
+	// Cache a layer only if a stored manifest refers to it. If none does, the manifest presumably
+	// did not fit into the cache, and the layer alone would waste space.
+	parent, err := c.store.Parent(ctx, p.Repository, p.Digest)
+	if err != nil {
+		return err
+	}
+	if parent == "" {
+		return errSpaceUsed
+	}
+	return c.checkImage(ctx, p)
+}
+
+// addAndShrink lists a manifest or blob, and evicts images to make room for it.
+func (c *Cache) addAndShrink(ctx context.Context, p Part) error {
 	err := c.add(ctx, p)
 	if err == nil && c.limits.Space > 0 {
 		wait, cancel := context.WithTimeoutCause(ctx, reserveTime, errSpaceUsed)
@@ -157,12 +187,8 @@ func (c *Cache) Reserve(ctx context.Context, p Part) error {
 	}
 	if err != nil {
 		c.Release(ctx, p)
-		return fmt.Errorf("%s: %w", p.Digest, err)
 	}
-	if !p.Manifest {
-		c.admit(p)
-	}
-	return nil
+	return err
 }
 
 func (c *Cache) add(ctx context.Context, p Part) error {

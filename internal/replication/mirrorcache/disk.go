@@ -67,19 +67,13 @@ func (c *Cache) managesDisk() bool {
 	return c.limits.IsOnlyWriter && !hasFailed
 }
 
-// checkDisk fails with ErrNoSpace if the disk lacks space already, or if a blob would evict more
-// than half of the cache.
+// checkDisk fails with ErrNoSpace if the disk lacks space already, if a blob exceeds the disk's
+// free space plus half of the cache, or if it needs an eviction that is not possible yet.
 func (c *Cache) checkDisk(ctx context.Context, p Part) error {
 	if !c.lackingSince().IsZero() {
 		return fmt.Errorf("%w: the disk is nearly full", ErrNoSpace)
 	}
-	return c.CheckFits(ctx, p)
-}
-
-// CheckFits fails with ErrNoSpace if a blob exceeds the disk's free space plus half of the cache,
-// or if it needs an eviction that is not possible yet. It reserves nothing.
-func (c *Cache) CheckFits(ctx context.Context, p Part) error {
-	if c == nil || p.Manifest || c.limits.Disk == nil {
+	if p.Manifest || c.limits.Disk == nil {
 		return nil
 	}
 	free := c.limits.Disk().Free

@@ -13,10 +13,13 @@ import (
 
 var layerTooLarge = problem.Define("mirror-layer-too-large", problem.Notice)
 
+const raiseSpace = "Raise mirror.space, and restart the registry."
+
 // oversizedTTL is how long after its last download an oversized layer is reported.
 const oversizedTTL = 24 * time.Hour
 
-// oversized is the download of a layer that is too large for Options.Space or for the disk.
+// oversized is the download of a layer that is, alone or with its image, too large for
+// Options.Space or for the disk.
 type oversized struct {
 	digest digest.Digest
 	notice problem.Problem
@@ -27,7 +30,7 @@ func (c *Cache) isOversized(p Part) bool { return c.limits.Space > 0 && p.Size >
 
 func (c *Cache) noteIfOversized(p Part) {
 	if c.isOversized(p) && !p.Manifest {
-		c.noteOversized(p, "mirror.space is "+humanize.IBytes(uint64(c.limits.Space)), "Raise mirror.space, and restart the registry.")
+		c.noteOversized(p, "mirror.space is "+humanize.IBytes(uint64(c.limits.Space)), raiseSpace)
 	}
 }
 
