@@ -16,10 +16,10 @@ const (
 	// attestationInterval is how often the pulls of one manifest start a search for missing
 	// attestations. It also limits each search, and is the pause after a rate limit.
 	attestationInterval = 10 * time.Minute
-	// maxRemembered is the capacity of Mirror.attestationsQueued.
+	// maxRemembered is the capacity of Mirror.attestationsQueued and of pullOrder.
 	maxRemembered = 10_000
-	// attestationsKey is the key of the pause in upstream.backoffs.
-	attestationsKey = "attestations"
+	// optionalKey is the key in upstream.backoffs that pauses the requests that no client needs.
+	optionalKey = "optional"
 )
 
 // queueAttestations schedules fetchAttestations for a pulled manifest. It does no I/O.
@@ -52,9 +52,7 @@ func (m *Mirror) fetchAttestations(ctx context.Context, repository string, d dig
 			continue
 		}
 		err := m.fetchAttestation(ctx, repository, e.digest)
-		if failed, ok := errors.AsType[*remote.Error](err); ok && failed.IsLimit() {
-			m.up.backOffKey(attestationsKey, attestationInterval)
-		}
+		m.pauseIfLimited(err)
 		failures = append(failures, err)
 	}
 	return errors.Join(failures...)
@@ -81,10 +79,17 @@ func (m *Mirror) cachedIndexOf(ctx context.Context, repository string, d digest.
 
 // hasSpareRequests reports whether upstream works, and has at least half of its pull limit left.
 func (m *Mirror) hasSpareRequests() bool {
-	isPaused, _ := m.up.isBackingOff(attestationsKey)
+	isPaused, _ := m.up.isBackingOff(optionalKey)
 	limit, isLimited := m.up.ReportedLimit()
 	isScarce := isLimited && limit.Remaining < limit.Total/2
 	return !isPaused && !isScarce
+}
+
+// pauseIfLimited makes hasSpareRequests false for a while if err comes from a rate limit.
+func (m *Mirror) pauseIfLimited(err error) {
+	if failed, ok := errors.AsType[*remote.Error](err); ok && failed.IsLimit() {
+		m.up.backOffKey(optionalKey, attestationInterval)
+	}
 }
 
 // fetchAttestation stores an attestation with its referrers. It requests only what is missing.

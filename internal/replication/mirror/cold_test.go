@@ -156,9 +156,9 @@ func TestResponseWithoutALengthHasALimit(t *testing.T) {
 		isStored            bool
 	}{
 		{"within the space", 100_000, 1000, 100_000, true},
-		{"within twice the size", 10_000, 50_000, 100_000, true},
+		{"within twice the size", 60_000, 50_000, 100_000, true},
 		{"beyond the space", 100_000, 1000, 400_000, false},
-		{"beyond twice the size", 10_000, 50_000, 400_000, false},
+		{"beyond twice the size", 60_000, 50_000, 400_000, false},
 		{"unlimited", 0, 1000, 400_000, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {

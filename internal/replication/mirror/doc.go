@@ -26,6 +26,10 @@
 // of the download are proxied too, unless their client waits with images.Blob.Await. All content is
 // proxied while the storage is failing. A large download survives a restart (resume.go).
 //
+// An image is whole if the cache has all blobs of its manifest. Runtimes never request a layer that
+// they have, so the cache completes a pulled image in the background (completion.go). A blob's
+// request counts for the most recently pulled image that lists the blob (pullorder.go).
+//
 // A blob is confirmed once upstream has shown that the repository has it (confirm.go). If the cache
 // has a login, only a plain GET, which is one without a range, confirms a blob for which no
 // image's manifest vouches.

@@ -130,6 +130,8 @@ type Mirror struct {
 
 	attestations       fetchQueue
 	attestationsQueued memo.Cache[string, time.Time]
+	completion         *completion
+	pullOrder          pullOrder
 
 	// These fields default to the constants with the same names. Tests override them.
 	knownTagTimeout, resumeTimeout, mismatchTTL time.Duration
@@ -191,6 +193,8 @@ func New(store *images.Store, opt Options) (*Mirror, error) {
 	m.attachments.queue = fetchQueue{m: m, what: "signatures", fetch: m.attachments.fetchOwn}
 	m.attestations = fetchQueue{m: m, what: "attestations", fetch: m.fetchAttestations}
 	m.attestationsQueued.Capacity = maxRemembered
+	m.completion = newCompletion(m)
+	m.pullOrder.last.Capacity = maxRemembered
 	m.ctx, m.stop = context.WithCancel(context.Background())
 	return m, nil
 }
@@ -225,6 +229,7 @@ func (m *Mirror) background(f func(context.Context)) bool {
 func (m *Mirror) Pulled(repository string, d digest.Digest) {
 	repository = m.up.Name(repository)
 	m.cache.pulled(repository, d)
+	m.pullOrder.record(repository, d, m.Records().Now())
 	m.queueAttestations(repository, d)
 }
 

@@ -2,9 +2,13 @@ package mirror
 
 import (
 	"context"
+	"slices"
 	"sync"
+	"time"
 
 	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 )
 
 // maxQueued limits the length of a fetchQueue. What belongs to further images is fetched only when
@@ -16,6 +20,7 @@ type fetchQueue struct {
 	m     *Mirror
 	what  string // names the content in the log
 	fetch func(ctx context.Context, repository string, image digest.Digest) error
+	delay time.Duration // the minimum time that an image waits
 
 	mu      sync.Mutex
 	waiting []queuedImage
@@ -25,15 +30,17 @@ type fetchQueue struct {
 type queuedImage struct {
 	repository string
 	digest     digest.Digest
+	due        time.Time
 }
 
 func (q *fetchQueue) add(repository string, d digest.Digest) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.m.opt.ReadOnly || len(q.waiting) >= maxQueued {
+	isSame := func(other queuedImage) bool { return other.digest == d && other.repository == repository }
+	if q.m.opt.ReadOnly || len(q.waiting) >= maxQueued || slices.ContainsFunc(q.waiting, isSame) {
 		return
 	}
-	q.waiting = append(q.waiting, queuedImage{repository, d})
+	q.waiting = append(q.waiting, queuedImage{repository, d, time.Now().Add(q.delay)})
 	if !q.running {
 		q.running = q.m.background(q.run)
 	}
@@ -50,6 +57,9 @@ func (q *fetchQueue) run(ctx context.Context) {
 		next := q.waiting[0]
 		q.waiting = q.waiting[1:]
 		q.mu.Unlock()
+		if sleep.For(ctx, time.Until(next.due)) != nil {
+			continue
+		}
 		if err := q.fetch(ctx, next.repository, next.digest); err != nil && ctx.Err() == nil {
 			q.m.opt.Logger.Debug("cannot fetch the "+q.what+" of an image", "repository", next.repository, "digest", next.digest, "error", err)
 		}

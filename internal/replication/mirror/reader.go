@@ -38,7 +38,7 @@ type reader struct {
 	left    int64
 	inParts bool // see images.RangeRequest
 	// isSizeAssumed means that size comes from a manifest, which can be wrong. Only the download
-	// verifies it, so no range is read from upstream directly.
+	// verifies it, so no range is read from upstream directly, unless the blob does not fit.
 	isSizeAssumed bool
 	// now is the underlying reader, which next opens. It reads either the part of the blob that is
 	// already downloaded, or directly from upstream. If it is nil, next must be called before
@@ -53,8 +53,8 @@ func (r *reader) next() error {
 	switch {
 	case err == nil:
 		r.now = b.Reader(r.ctx, r.offset, min(r.left, available-r.offset))
-	case r.left == r.size && errors.Is(err, mirrorcache.ErrNoSpace):
-		r.now = r.direct() // It verifies a whole blob, and thus an assumed size.
+	case errors.Is(err, mirrorcache.ErrNoSpace):
+		r.now = r.direct()
 	case r.isSizeAssumed, r.ctx.Err() != nil, errors.As(err, &failed), r.from.m.ctx.Err() != nil:
 		return err
 	default: // After errTooFarAhead or a storage error, the client can still be served from upstream.

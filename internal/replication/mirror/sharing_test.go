@@ -64,6 +64,7 @@ type sharingWorld struct {
 }
 
 func newSharingWorld(t *testing.T, size int) *sharingWorld {
+	t.Cleanup(func() { time.Sleep(time.Second) }) // Upstream pauses after the last piece too.
 	store, _ := newStore(t, images.Options{})
 	w := &sharingWorld{upstream: newHandler(store), layer: imagestest.Random(size, 1)}
 	w.digest = digest.FromBytes(w.layer)
@@ -91,7 +92,7 @@ func (w *sharingWorld) ServeHTTP(out http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(out, `{"tags":[]}`)
 	case route == "manifests/v1":
 		w.sendManifest(out, how)
-	case !strings.HasPrefix(route, "blobs/"):
+	case route != "blobs/"+w.digest.String():
 		respondsWith(http.StatusNotFound)(out, r)
 	case mayLose && w.loses(repository):
 		<-r.Context().Done()
@@ -171,6 +172,13 @@ func (w *sharingWorld) request(method, repository string, headers ...string) ans
 	return w.cache.do(method, "upstream.example/"+repository+"/blobs/"+w.digest.String(), headers...)
 }
 
+// layerGETs returns the requests to send the layer that upstream has got since the last call.
+func (w *sharingWorld) layerGETs() []string {
+	return slices.DeleteFunc(w.upstream.takeRequests(), func(request string) bool {
+		return !strings.HasPrefix(request, "GET") || !strings.HasSuffix(request, w.digest.String())
+	})
+}
+
 // pull reports whether a pull has succeeded, which it may only do with the right bytes.
 func (w *sharingWorld) pull(t *testing.T, repository string) bool {
 	a := w.request("GET", repository)
@@ -213,8 +221,7 @@ func TestRepositoriesShareADownload(t *testing.T) {
 					clients.Go(func() { assert.True(t, w.pull(t, fmt.Sprint("team", i/2, "/", serves))) })
 				}
 				clients.Wait()
-				gets := slices.DeleteFunc(w.upstream.blobMethods(), func(method string) bool { return method != "GET" })
-				require.Len(t, gets, wantGETs)
+				require.Len(t, w.layerGETs(), wantGETs)
 				w.upstream.setFault(dropsConnection)
 				for i := range 3 {
 					require.True(t, w.pull(t, fmt.Sprint("team", i, "/", serves)), "each repository has mounted the layer")
@@ -269,8 +276,7 @@ func TestSubstituteIsNotReplaced(t *testing.T) {
 			clients.Go(func() { assert.True(t, w.pull(t, repository)) })
 		}
 		clients.Wait()
-		gets := slices.DeleteFunc(w.upstream.blobMethods(), func(method string) bool { return method != "GET" })
-		require.Len(t, gets, 4, "the leader and its substitute send each request twice")
+		require.Len(t, w.layerGETs(), 4, "the leader and its substitute send each request twice")
 	})
 }
 
@@ -393,6 +399,10 @@ func TestModelsFindPlantedBugs(t *testing.T) {
 		{"the start marks nothing", "unlisted.go", "isOwn && m.opt.Private(repository)", "OLD && !BUG", "an unlisted image was served"},
 		{"a mark is never cleared", "marks.go", "list == nil || !list.Has(name)", "OLD || BUG", "a cached tag was lost"},
 		{"only a HEAD reveals a move", "tags.go", "if now.Digest != have.Digest", "OLD && !BUG", "a private image was served"},
+		{"a configuration links nothing", "completion.go", `if source == ""`, "OLD || BUG", "a pulled image is not whole"},
+		{"a layer downloads nothing", "completion.go", "if blob != image.Document().Config.Digest", "OLD && !BUG", "a pulled image is not whole"},
+		{"a configuration downloads the layers", "completion.go", "c.links.add(repository, image.Digest)", "OLD; if BUG { c.downloads.add(repository, image.Digest) }", "that no node needs"},
+		{"the newest manifest counts as pulled", "pullorder.go", "served, _ := o.last.Get(blobKey(repository, manifest))", "OLD; if BUG { served = 0 }", "TestWholeImagesModel/seed"},
 		{"a private repository counts as deleted", "private.go", "Err: errTurnedPrivate}", "Err: map[bool]error{false: errTurnedPrivate, true: remote.ErrNotFound}[BUG]}", "a cached tag was lost"},
 	}
 	sources := plantedtest.Sources{}
@@ -406,7 +416,7 @@ func TestModelsFindPlantedBugs(t *testing.T) {
 	program := sources.Build(t)
 	for _, bug := range bugs {
 		t.Run(bug.name, func(t *testing.T) {
-			require.Contains(t, program.Run(t, bug.name, "-test.run=^Test(Sharing|Privacy)Model$", "-seeds=200"), bug.symptom)
+			require.Contains(t, program.Run(t, bug.name, "-test.run=^Test(Sharing|Privacy|WholeImages)Model$", "-seeds=200"), bug.symptom)
 		})
 	}
 }

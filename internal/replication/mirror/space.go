@@ -20,6 +20,15 @@ func (s cache) part(repository string, d digest.Digest, size int64) mirrorcache.
 	return mirrorcache.Part{Repository: s.name(repository), Digest: d, Size: size}
 }
 
+// blobSizes returns the sizes that a manifest states for its blobs.
+func blobSizes(manifest *images.Manifest) mirrorcache.Sizes {
+	sizes := mirrorcache.Sizes{}
+	for _, b := range blobsOf(manifest) {
+		sizes[b.Digest] = b.Size
+	}
+	return sizes
+}
+
 // putManifest stores a manifest if there is space for it.
 func (s cache) putManifest(ctx context.Context, repository string, put images.PutManifest) (*images.Manifest, error) {
 	if err := s.markIfListed(ctx, repository); err != nil {
@@ -39,21 +48,21 @@ func (s cache) putManifest(ctx context.Context, repository string, put images.Pu
 }
 
 // withReservation reserves cache space for a blob, and then calls fetch, which must download and
-// store the blob. If there is no space, it returns an error, so that the blob is proxied instead. A
-// blob of unknown size is fetched even without space, unless its manifest says that it cannot fit
-// on the disk.
+// store the blob. If there is no space, it returns an error, so that the blob is proxied instead. If
+// upstream states no size, the manifest's size counts. A blob that has neither is always fetched.
 func (d *download) withReservation(ctx context.Context, fetch func() (*images.Blob, error)) (*images.Blob, error) {
 	s := d.m.cache
 	part := s.part(d.repository, d.digest, d.size)
 	part.Received = d.received
 	if d.size < 0 {
-		listed := part
-		listed.Size, _ = d.m.listedSize(ctx, d.repository, d.digest)
-		if err := s.space.CheckFits(ctx, listed); err != nil {
-			return nil, err
+		part.Size, _ = d.m.listedSize(ctx, d.repository, d.digest)
+	}
+	if s.space.Stats().Space > 0 {
+		if image, _ := d.m.pulledImageOf(ctx, d.repository, d.digest); image != nil {
+			part.Image = blobSizes(image)
 		}
 	}
-	if err := s.space.Reserve(ctx, part); err != nil && d.size > 0 {
+	if err := s.space.Reserve(ctx, part); err != nil && part.Size > 0 {
 		return nil, err
 	}
 	b, err := fetch()

@@ -86,7 +86,23 @@ func (c *call) getBlob() error {
 	if err == nil {
 		c.event(Event{Action: ActionPull, Digest: c.digest, Size: b.Size, MediaType: blobType, Blob: true})
 	}
+	c.recordBlobPull(err == nil)
 	return err
+}
+
+// recordBlobPull tells a cache that a client uses a whole blob. A client that downloads in parallel
+// begins with "bytes=0-", and closes that response early. Other ranges may come from a lazy pull,
+// even if they cover the blob.
+func (c *call) recordBlobPull(isSent bool) {
+	cache, isCache := c.h.store.(Completer)
+	if !isCache || c.w.head || !c.usesImages() {
+		return
+	}
+	ranges := c.r.Header.Get("Range")
+	isSentWhole := ranges == "" && isSent
+	if isSentWhole || ranges == "bytes=0-" {
+		cache.BlobPulled(c.route.name, c.digest)
+	}
 }
 
 // lookUpBlob finds a blob of the request's repository without starting a cache's download.

@@ -65,6 +65,12 @@ type Renamer interface {
 	HasUpstream(ctx context.Context, repository string) bool
 }
 
+// Completer is an ImageStore that fetches the rest of an image when a client pulls a part of it.
+type Completer interface {
+	// BlobPulled reports that a client has requested a whole blob. It does no I/O.
+	BlobPulled(repository string, d digest.Digest)
+}
+
 // Warning is an error that accompanies a usable result, such as an incomplete list.
 type Warning interface {
 	error
