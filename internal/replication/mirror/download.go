@@ -30,6 +30,9 @@ const (
 	partSize    = 32 << 20
 	minPartTime = 200 * time.Millisecond
 	maxPartTime = 5 * time.Second
+	// firstPartSize lets a client begin at once. That many bytes arrive in TCP's first round trip,
+	// overflow the HTTP server's buffer, and fit into the upload's record, so they need no chunk.
+	firstPartSize = 8 << 10
 	// retryTimeout is how long a download is retried if it has not received any data yet. Once data
 	// has arrived, resumeTimeout applies instead, which is long enough for upstream to restart.
 	retryTimeout  = time.Second
@@ -69,8 +72,8 @@ type download struct {
 	blob    *images.Blob  // the complete, verified blob
 	err     error         // why the download failed
 	ended   bool
-	first   int64     // the size of the first part in bytes, for estimating the speed
-	firstAt time.Time // when the first part was stored
+	first   int64     // the size of the first large part in bytes, for estimating the speed
+	firstAt time.Time // when that part was stored
 }
 
 // unconfirmed is the size of a download that starts before upstream has answered for the blob.
@@ -171,7 +174,7 @@ func (d *download) publish(change func()) {
 func (d *download) publishPart(part *images.Blob) {
 	d.publish(func() {
 		d.part = part
-		if d.firstAt.IsZero() {
+		if d.first <= firstPartSize { // The first round trips say little about the speed.
 			d.first, d.firstAt = part.Size, time.Now()
 		}
 	})
@@ -374,6 +377,9 @@ func (u *upload) finish(ctx context.Context, rest io.Reader) (*images.Blob, erro
 func (u *upload) store(ctx context.Context, r io.Reader) error {
 	for {
 		p := &part{r: r, left: partSize, until: time.Now().Add(min(max(time.Since(u.started)/16, minPartTime), maxPartTime))}
+		if u.have == 0 {
+			p.left = firstPartSize
+		}
 		now, err := u.m.cache.appendUpload(ctx, u.repository, u.id, u.have, u.digest.Algorithm(), p)
 		if now.Size > u.have {
 			stored, err := u.m.cache.uploaded(ctx, u.repository, u.id)
