@@ -69,6 +69,7 @@ func TestLongStart(t *testing.T) {
 	disk := mountFaulty(t, lower.mount)
 	data := filepath.Join(disk.mount, "data")
 	p := serve(t, "--data", data)
+	awaitHTTP(t, p.url("/readyz"), http.StatusOK) // On these disks, even this start can be long.
 	digest := ""
 	for i := range 40 {
 		digest = mustPushBlob(t, p, "hello", content(byte(i), 100_000))

@@ -23,7 +23,7 @@ import (
 // other than robots are anonymous.
 const severityPolicy = `
 policy:
-  access: [{name: all, repositories: ["**"], pull: [anonymous], push: ["robot:ci"], scan: ["robot:scanner"]}]
+  access: [{name: all, repositories: ["**", "registry.example.com/shop/**"], pull: [anonymous], push: ["robot:ci"], scan: ["robot:scanner"]}]
   pull:
     - {name: scanned, repositories: ["**/shop/*"], severity: critical, grace: 0, mode: enforce, exempt: ["robot:ci"]}
     - {name: signed, repositories: ["prod/**"], signers: [release], mode: enforce, exempt: ["robot:ci"]}
@@ -124,7 +124,7 @@ func TestSeverityRule(t *testing.T) {
 	requireStatus(follower.process, "shop/app:1", http.StatusForbidden, refused)
 	requireHit(follower.process, vulnerable)
 
-	config = configure("", "mirror: {registries: [{name: registry.example.com, private: ['**'], "+upstream+"}]}")
+	config = configure("", "mirror: {registries: [{name: registry.example.com, private: ['shop/**'], "+upstream+"}]}")
 	mirror := newScanSite(t, serve(t, "--config", config), config)
 	requireStatus(mirror.process, "registry.example.com/shop/app:1", http.StatusOK, "")
 	require.Contains(t, scan(mirror), "1 critical")
