@@ -237,6 +237,7 @@ func TestRPMPackage(t *testing.T) {
 	h.run("rpm", "--nosignature", "-K", "/package.rpm")
 	h.run("rpm", "--nodeps", "-i", "/package.rpm")
 	require.Contains(t, h.run("rpm", "-qc", "elliptics-registry"), "/etc/elliptics-registry/config.yml")
+	require.Contains(t, h.run("cat", "/etc/logrotate.d/elliptics-registry"), "/var/log/elliptics-registry/audit.log")
 	cmd, addr := h.serveUnit(newManager(t))
 	registrytest.New(t, "http://"+addr).Expect(http.StatusOK, http.MethodGet, "/v2/", nil)
 	require.NoError(t, cmd.Process.Signal(syscall.SIGTERM))

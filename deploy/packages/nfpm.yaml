@@ -22,8 +22,10 @@ scripts:
 overrides:
   deb:
     depends: [passwd]
+    recommends: [logrotate]
   rpm:
     depends: [shadow-utils]
+    recommends: [logrotate]
 rpm:
   buildhost: reproducible
   group: System Environment/Daemons
@@ -35,6 +37,7 @@ contents:
   # installation instead.
   - {src: deploy/packages/config.yml, dst: /usr/share/elliptics-registry/config.yml, packager: deb, file_info: {mode: 0644}}
   - {src: deploy/packages/config.yml, dst: /etc/elliptics-registry/config.yml, type: config|noreplace, packager: rpm, file_info: {mode: 0640}}
+  - {src: deploy/packages/logrotate.conf, dst: /etc/logrotate.d/elliptics-registry, type: config|noreplace, file_info: {mode: 0644}}
   - {src: deploy/systemd/*.service, dst: /usr/lib/systemd/system/, file_info: {mode: 0644}}
   - {src: deploy/systemd/*.socket, dst: /usr/lib/systemd/system/, file_info: {mode: 0644}}
   - {src: deploy/systemd/*.timer, dst: /usr/lib/systemd/system/, file_info: {mode: 0644}}
