@@ -50,7 +50,7 @@ func TestCommandsAreAudited(t *testing.T) {
 		got = append(got, strings.TrimSpace(fmt.Sprint(r.Action, " ", r.Repository, r.For, " ", r.Reason)))
 	}
 	require.Equal(t, []string{
-		"delete shop/app", "undelete shop/app", "undelete shop/app failed", "purge shop/leak", "delete shop/old",
+		"delete shop/app", "undelete shop/app", "undelete shop/app failed", "purge shop/leak", "delete shop/old", "delete shop/old",
 		"token create robot:ci", "token revoke robot:ci",
 	}, got)
 }

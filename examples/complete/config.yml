@@ -13,6 +13,7 @@ log:
     formatter: full       # or summary: one line for each push and pull, the default in a terminal
     #proxyheaders: false  # ignored; see http.trustedproxies
   #audit: /var/log/elliptics-registry/audit.log   # who changed what, and what was denied; or stdout
+  keep: 365d              # how long the audit trail keeps changes, refusals, and pulls; 0 stops recording
   hooks: []               # mail is not supported: see deploy/monitoring for alerts
   #- type: mail
   #  disabled: false
@@ -178,6 +179,7 @@ policy:
   #    report: ["robot:production"]    # may report running images; includes pull
   #  - name: operators
   #    admin: [root]
+  #    audit: [eve]       # reads the audit log, and the lists of people and tokens
   groups: {}              # for access, for example {leads: [alice, bob]}
   #teams:                 # teams that manage their own members; requires access
   #  prefix: teams        # the team NAME owns teams/NAME

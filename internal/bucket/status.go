@@ -104,7 +104,9 @@ type Status struct {
 	sync, stop progress
 	withheld   state.Withheld
 	owner      presence
-	isClaimed  bool // another registry has claimed the bucket
+	isClaimed  bool   // another registry has claimed the bucket
+	isChecked  bool   // the leader has finished its first round
+	id         string // the backup's ID; "" until the registry has accepted this bucket
 }
 
 // IsRolledBack reports whether the registry is Behind its own history, as on an older disk.
@@ -219,6 +221,8 @@ func readStatusWith(ctx context.Context, store *images.Store, now time.Time, has
 	s.MissingObjects = repairs.Value.StillMissing(st)
 	s.withheld = st.Withheld
 	s.owner = r.Owner
+	s.isChecked = r.Checked
+	s.id = st.ID
 	s.isClaimed = st.SupersededBy != ""
 	s.Differences = r.Differences
 	s.Recovery = st.Recovery
@@ -235,6 +239,7 @@ func readStatusWith(ctx context.Context, store *images.Store, now time.Time, has
 	if s.URL != st.URL {
 		// The bucket's URL has changed, so the stored progress describes the previous bucket.
 		s.Synced, s.Snapshot = time.Time{}, ""
+		s.id = ""
 	}
 	switch {
 	case st.Restore != nil:

@@ -153,7 +153,7 @@ func (k *rulesChecker) checkUserPatterns(repositories []string, clients map[stri
 	}
 	var entries []string
 	for _, key := range sortedKeys(clients) {
-		if key != string(policy.Admin) {
+		if !policy.Action(key).IsGlobal() {
 			entries = append(entries, clients[key]...)
 		}
 	}

@@ -289,6 +289,9 @@ func (d *decoder) settings(root *yaml.Node) (*Settings, mistakes) {
 		d.missing("storage."+Name, "; "+embedded+" keeps the images on the local disk; "+d.addition(embedded, DefaultData))
 	}
 	applyDefaults(c)
+	if !d.given("log.keep") {
+		c.Log.Keep = defaultLogKeep
+	}
 	d.check(c, root)
 	d.checkEffects(c)
 	c.LogLevel = ""
@@ -328,6 +331,8 @@ func isZot(root *yaml.Node) bool {
 	}
 	return yamldoc.Get(root, "distSpecVersion") != nil || yamldoc.Get(yamldoc.Get(root, "storage"), "rootDirectory") != nil
 }
+
+const defaultLogKeep = 365 * 24 * time.Hour
 
 // applyDefaults sets each missing value to its default.
 func applyDefaults(c *Config) {

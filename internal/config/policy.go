@@ -107,7 +107,7 @@ func (k *rulesChecker) checkLocalUsers(c *Config) {
 		return
 	}
 	for i, t := range c.Policy.Access {
-		for _, client := range slices.Concat(t.Pull, t.Push, t.Delete, t.Admin, t.Scan, t.Report) {
+		for _, client := range slices.Concat(t.Pull, t.Push, t.Delete, t.Admin, t.Audit, t.Scan, t.Report) {
 			if client != "anonymous" && client != "users" && !strings.Contains(client, ":") {
 				k.warn(fmt.Sprintf("policy.access[%d]", i), client+" cannot log in without auth.htpasswd, only robots with tokens can")
 				return
@@ -161,24 +161,25 @@ func (k *rulesChecker) access(c *Config) *policy.Access {
 	}
 	for i, t := range p.Access {
 		k.rule("access", i, t.Name, t.Repositories)
-		clients := map[string][]string{"pull": t.Pull, "push": t.Push, "delete": t.Delete, "admin": t.Admin, "scan": t.Scan, "report": t.Report}
+		clients := map[string][]string{"pull": t.Pull, "push": t.Push, "delete": t.Delete, "admin": t.Admin, "audit": t.Audit, "scan": t.Scan, "report": t.Report}
 		switch needsRepositories := len(t.Pull)+len(t.Push)+len(t.Delete)+len(t.Scan)+len(t.Report) > 0; {
 		case needsRepositories:
 			k.needs("repositories", t.Repositories)
-		case len(t.Admin) == 0:
+		case len(t.Admin)+len(t.Audit) == 0:
 			k.missing(k.at+"pull", "; grant at least one permission, as in pull: [alice, group:leads]")
 		}
-		if len(t.Admin) > 0 && len(t.Repositories) > 0 && !slices.Contains(t.Repositories, "**") {
-			k.refuse(k.at+"admin", "applies to the whole registry, not only to this rule's repositories; move it to a rule without repositories")
-		}
+		isNarrow := len(t.Repositories) > 0 && !slices.Contains(t.Repositories, "**")
 		for _, key := range sortedKeys(clients) {
+			if isNarrow && policy.Action(key).IsGlobal() && len(clients[key]) > 0 {
+				k.refuse(k.at+key, "applies to the whole registry, not only to this rule's repositories; move it to a rule without repositories")
+			}
 			k.checkClients(k.at+key, clients[key])
 			k.checkGroups(k.at+key, clients[key])
 		}
 		k.noEffect(!c.Storage.Delete.Enabled, "without storage.delete.enabled", k.at, "delete")
 		rule := policy.AccessRule{
 			Name: t.Name, Repositories: t.Repositories, UserFrom: t.UserFrom,
-			Pull: t.Pull, Push: t.Push, Delete: t.Delete, Admin: t.Admin, Scan: t.Scan, Report: t.Report,
+			Pull: t.Pull, Push: t.Push, Delete: t.Delete, Admin: t.Admin, Audit: t.Audit, Scan: t.Scan, Report: t.Report,
 		}
 		if rule.UserFrom == "" {
 			k.checkUserPatterns(t.Repositories, clients)
@@ -186,7 +187,7 @@ func (k *rulesChecker) access(c *Config) *policy.Access {
 			k.checkUserFrom(&rule)
 		}
 		k.checkSharedHomes(&rule, access.Rules)
-		for _, key := range []string{"admin", "scan", "report"} {
+		for _, key := range []string{"admin", "audit", "scan", "report"} {
 			if slices.Contains(clients[key], "anonymous") {
 				k.bad(k.at+key, "anonymous", "users who log in")
 			}

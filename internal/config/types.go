@@ -55,6 +55,8 @@ type Log struct {
 	}
 	// Audit is the file of the audit log, or "stdout".
 	Audit string `is:"path"`
+	// Keep is how long the audit trail keeps its records. The default is a year, and 0 stops it.
+	Keep  time.Duration `is:"age" json:",omitempty"`
 	Hooks Ignored
 }
 
@@ -407,6 +409,7 @@ type Policy struct {
 		Push         []string `is:"clients"`
 		Delete       []string `is:"clients"`
 		Admin        []string `is:"clients"`
+		Audit        []string `is:"clients" json:",omitempty"`
 		Scan         []string `is:"clients" json:",omitempty"`
 		Report       []string `is:"clients" json:",omitempty"`
 		UserFrom     string   `json:",omitempty"`

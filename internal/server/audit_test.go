@@ -1,7 +1,7 @@
 package server_test
 
 import (
-	"encoding/json"
+	"context"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -81,6 +81,7 @@ policy:
 			"push by robot:ci, denied: false":     true,
 			"push by robot:ci, denied: true":      true,
 			"pull by robot:ci, denied: true":      true,
+			"pull by robot:ci, denied: false":     true,
 			"delete by robot:ci, denied: false":   true,
 			"token revoke by root, denied: false": false,
 			"login by , denied: true":             true,
@@ -122,14 +123,14 @@ func TestClusterShowsOneAuditLog(t *testing.T) {
 		v := c.machines[0].searchAudit("q=push")
 		require.Len(t, v.Audit, pushes*2/3)
 		require.Len(t, v.AuditNotices, 1)
-		require.Contains(t, v.AuditNotices[0], fmt.Sprintf("The events of the machine %q are missing: %s", c.names[2], reason))
+		require.Contains(t, v.AuditNotices[0], fmt.Sprintf("the machine %q could not be searched: %s", c.names[2], reason))
 	}
 	resume := make(chan struct{})
-	hanging := func(json.RawMessage) (json.RawMessage, error) {
+	hanging := func(context.Context, []byte) ([]byte, error) {
 		<-resume
 		return nil, os.ErrDeadlineExceeded
 	}
-	c.machines[2].Storage().Cluster.ServeAudit(hanging)
+	c.machines[2].Storage().Cluster.ServeTrail(hanging)
 	func() {
 		defer close(resume)
 		requireWithoutLast("it did not answer (timeout)")

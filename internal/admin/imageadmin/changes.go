@@ -16,7 +16,7 @@ import (
 // only the tag. A digest must be complete.
 func (o Operator) RemoveImage(ctx context.Context, image images.ImageRef, keepImage bool) (report ImageRemoval, err error) {
 	done, err := o.remove(ctx, image, keepImage)
-	o.audit(ActionDelete, image, err)
+	o.auditRemoval(image, done, err)
 	report = ImageRemoval{Reference: image.String(), Digest: done.Digest, NeededBy: done.User, Tags: append([]string{}, done.Tags...)}
 	if err != nil {
 		return report, err
@@ -26,6 +26,20 @@ func (o Operator) RemoveImage(ctx context.Context, image images.ImageRef, keepIm
 	report.Until = deadline(done.Until)
 	report.RunningErr = o.findEnvironments(ctx, image.Repository, &report)
 	return report, nil
+}
+
+// auditRemoval records what was removed, or the request if it has failed.
+func (o Operator) auditRemoval(image images.ImageRef, done images.RemovedImage, err error) {
+	if err != nil {
+		o.audit(ActionDelete, image, err)
+		return
+	}
+	for _, tag := range done.Tags {
+		o.audit(ActionDelete, images.ImageRef{Repository: image.Repository, Tag: tag, Digest: done.Digest}, nil)
+	}
+	if len(done.Tags) == 0 {
+		o.audit(ActionDelete, images.ImageRef{Repository: image.Repository, Digest: done.Digest}, nil)
+	}
 }
 
 func (o Operator) remove(ctx context.Context, image images.ImageRef, keepImage bool) (images.RemovedImage, error) {
@@ -57,7 +71,8 @@ func (o Operator) Restore(ctx context.Context, request images.Undelete) (images.
 	request.By = o.By
 	done, err := o.Store.Undelete(ctx, request)
 	skipped := request.IfDeleted && errors.Is(err, images.ErrNotDeleted)
-	if !skipped {
+	isUnchanged := err == nil && len(done.Manifests)+len(done.Tags) == 0
+	if !skipped && !isUnchanged {
 		o.audit(ActionUndelete, images.ImageRef{Repository: request.Repository, Tag: request.Tag, Digest: request.Digest}, err)
 	}
 	return done, err
@@ -100,6 +115,9 @@ func (o Operator) FreeQuotas(ctx context.Context, repositories ...string) (gc.Re
 		o.Collector = gc.New(o.Store, gc.Options{})
 	}
 	done, err := o.Collector.FreeQuota(ctx, repositories)
+	if err == nil && done.Erased+done.Links+done.Blobs == 0 {
+		return done, nil
+	}
 	for _, repository := range repositories {
 		o.audit(ActionPurge, images.ImageRef{Repository: repository}, err)
 	}

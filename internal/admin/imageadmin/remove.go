@@ -122,6 +122,7 @@ type RemovedItem struct {
 func (o Operator) RemoveRepository(ctx context.Context, repository string, dryRun bool, progress Progress) (*RemovedRepository, error) {
 	result := new(RemovedRepository)
 	manifests := 0
+	var lastAudited digest.Digest
 	found := func(item images.RemovedItem) {
 		if item.Tag == "" {
 			manifests++
@@ -129,6 +130,12 @@ func (o Operator) RemoveRepository(ctx context.Context, repository string, dryRu
 		}
 		if dryRun {
 			result.Items = append(result.Items, RemovedItem(item))
+			return
+		}
+		// A manifest follows its tags, whose records already name it.
+		if item.Tag != "" || item.Digest != lastAudited {
+			o.audit(ActionDelete, images.ImageRef{Repository: repository, Tag: item.Tag, Digest: item.Digest}, nil)
+			lastAudited = item.Digest
 		}
 	}
 	done, err := o.Store.RemoveRepository(ctx, images.RemoveRepository{Repository: repository, By: o.By, DryRun: dryRun, Found: found})

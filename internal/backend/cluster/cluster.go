@@ -97,7 +97,7 @@ type Cluster struct {
 	loaded       atomic.Pointer[map[string]string]
 	usersChanged atomic.Pointer[time.Time]
 	report       atomic.Pointer[func(context.Context) Report]
-	audit        atomic.Pointer[AuditSearch]
+	trail        atomic.Pointer[TrailFunc]
 	watched      atomic.Pointer[Status]
 	eviction     atomic.Pointer[func() (evicts bool, bytes int64)]
 

@@ -103,7 +103,7 @@ func (c *Cluster) handle(mux *http.ServeMux) {
 		reply(w, stateResponse{State: s, Raft: s.raft, Took: time.Since(began)})
 	})
 	mux.HandleFunc("GET "+reportPath, c.serveReport)
-	mux.HandleFunc("POST "+auditPath, c.serveAudit)
+	mux.HandleFunc("POST "+trailPath, c.serveTrail)
 	mux.HandleFunc("POST "+announcePath, func(w http.ResponseWriter, r *http.Request) {
 		var a announcement
 		if readJSON(w, r, &a) {

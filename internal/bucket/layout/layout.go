@@ -8,6 +8,7 @@
 //	sweeps/SEQUENCE-RANDOM-ID.jsonl.zst   the keys of objects that may be deleted at any moment
 //	snapshots/roll-call-RANDOM-ID         the question whether the owner of the bucket still runs
 //	stopped.json                          the last snapshot before the latest orderly stop
+//	audit/DAY/FILE                        the audit trail, which package trail defines
 //
 // The catalog describes the registry's contents other than blobs, with one line of JSON for each
 // manifest, tag, or token. It is split into objects called parts, which snapshots share. A sweep is
@@ -44,6 +45,9 @@ const (
 	sweepsPrefix    = "sweeps/"
 	probesPrefix    = "probes/" // holds the temporary objects of Probe
 )
+
+// AuditPrefix begins the keys of the audit trail.
+const AuditPrefix = "audit/"
 
 // Bucket accesses the objects of one registry. It is safe for concurrent use.
 type Bucket struct {

@@ -12,7 +12,7 @@ import (
 const maxSearched = 10_000
 
 // nestedKey matches the keys with which the listing of a backup below the prefix can begin.
-var nestedKey = regexp.MustCompile(`^(.+)/(` + blobsPrefix + `|` + partsPrefix + `|` + regexp.QuoteMeta(identityKey) + `$)`)
+var nestedKey = regexp.MustCompile(`^(.+)/(` + AuditPrefix + `|` + blobsPrefix + `|` + partsPrefix + `|` + regexp.QuoteMeta(identityKey) + `$)`)
 
 var errSearchEnded = errors.New("the search has ended")
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 )
 
@@ -43,6 +44,9 @@ func ReadLogins(ctx context.Context, b *layout.Bucket, branch string) (*kinds.Lo
 		HasRevocations: slices.Contains(snapshot.Kinds, kinds.Revocations.Name),
 	}
 	for _, p := range snapshot.Parts {
+		if kinds.HoldsUses(p.Kind) {
+			logins.Uses = append(logins.Uses, readUses(ctx, b, p)...)
+		}
 		if !kinds.HoldsLogins(p.Kind) {
 			continue
 		}
@@ -57,4 +61,13 @@ func ReadLogins(ctx context.Context, b *layout.Bucket, branch string) (*kinds.Lo
 		}
 	}
 	return logins, nil
+}
+
+// readUses returns the days of last use in a part, or none if the part is unreadable.
+func readUses(ctx context.Context, b *layout.Bucket, p layout.Part) []*statefile.Entry {
+	var part kinds.Logins
+	if b.ReadPart(ctx, p.Key, func(l *layout.Line) error { part.Add(l); return nil }) != nil {
+		return nil
+	}
+	return part.Uses
 }

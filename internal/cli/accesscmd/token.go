@@ -112,7 +112,7 @@ owner must be that user, or a robot that policy.access lets the user manage.` + 
 	cmd.Flags().StringVar(&request.For, "for", "", "owner of the token: robot:`NAME`, an account, or a user of auth.htpasswd")
 	cmd.Flags().StringVar(&request.Name, "name", "", "`name` that identifies the token, such as laptop")
 	cmd.Flags().StringSliceVar(&request.Repositories, "repositories", nil, "restrict the token to repositories that match these `patterns`, such as 'shop/**'")
-	cmd.Flags().StringSliceVar(&request.Actions, "actions", nil, "restrict the token to these `actions`: pull, push, delete, admin, scan, report")
+	cmd.Flags().StringSliceVar(&request.Actions, "actions", nil, "restrict the token to these `actions`: pull, push, delete, admin, scan, report, audit")
 	cli.OfferValues(cmd, "actions", tokens.Actions...)
 	cmd.Flags().StringVar(&request.Expires, "expires", "", "`duration` until the token expires, such as 90d (default: the maximum in policy.robots, or never)")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the token in JSON, with its secret")

@@ -163,24 +163,24 @@ func userListCommand() *cobra.Command {
 				cmd.PrintErrln(mistake)
 			}
 			all := readAccounts(cmd, users.settings).UsersWith(slices.Collect(maps.Keys(passwords)))
-			if report.JSON {
-				return report.Write(cmd.OutOrStdout(), users.profiles(cmd, all))
+			if showsProfiles(cmd, report) {
+				return printProfiles(cmd, report, users.profiles(cmd, all))
 			}
 			printUsers(cmd, slices.Collect(maps.Keys(all)))
 			return nil
 		},
 	}
 	users.addFlags(cmd)
-	cmd.Flags().BoolVar(&report.JSON, "json", false, "print JSON, with the groups and teams of each user")
+	cmd.Flags().BoolVar(&report.JSON, "json", false, "print JSON, with the groups, teams, and last use of each user")
 	acceptURL(cmd, new(target.Registry), func(c *target.Connection, _ []string) error {
-		if !report.JSON {
+		if !showsProfiles(cmd, report) {
 			return listRemoteUsers(cmd, c)
 		}
 		profiles, err := c.Profiles(cmd.Context())
 		if err != nil {
 			return err
 		}
-		return report.Write(cmd.OutOrStdout(), UserList{profiles})
+		return printProfiles(cmd, report, UserList{profiles})
 	})
 	return cmd
 }
@@ -197,6 +197,7 @@ func (f *userFile) profiles(cmd *cobra.Command, users map[string]policy.User) Us
 		user.TeamSource = current.Naming(name)
 		list.Users = append(list.Users, rules.ProfileOf(user))
 	}
+	addUsage(cmd, f.settings, list.Users)
 	return list
 }
 

@@ -120,7 +120,7 @@ func listRemoteUsers(cmd *cobra.Command, c *target.Connection) error {
 		return err
 	}
 	if directory == nil {
-		return cli.Usagef("listing the users requires the admin permission")
+		return cli.Usagef("listing the users requires the admin or the audit permission")
 	}
 	warnOfEach(cmd, notices)
 	var names []string

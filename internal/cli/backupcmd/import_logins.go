@@ -11,6 +11,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/export"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/restore"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
@@ -23,6 +24,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/logins"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/trail"
 )
 
 // checkLoginsUsage rejects the arguments and flags that have no effect with --logins-only.
@@ -69,16 +71,31 @@ func (f *importFlags) importLogins(cmd *cobra.Command, args []string) error {
 		run = logins.Preview
 	}
 	var report *logins.Report
+	var copied int
+	var trailErr error
 	err = local.WithImages(cmd, settings, func(_ *backend.Storage, store *images.Store) error {
-		return local.WithAudit(settings, f.options.DryRun, &access.Record{Action: "import --logins-only", Source: source}, func() (err error) {
+		err := local.WithAudit(settings, f.options.DryRun, &access.Record{Action: "import --logins-only", Source: source}, func() (err error) {
 			report, err = run(ctx, store, backup)
 			return err
 		})
+		if err != nil {
+			return err
+		}
+		if s3.IsURL(source) && !f.options.DryRun && trail.IsKept(settings) {
+			copied, trailErr = importTrail(ctx, settings, store, source)
+		}
+		return nil
 	})
 	if err != nil {
 		return err
 	}
 	printLogins(f.report.Text(cmd.OutOrStdout()), report, f.report.Quiet)
+	if copied > 0 && !f.report.Quiet {
+		fmt.Fprintf(f.report.Text(cmd.OutOrStdout()), "copied %s of the audit trail\n", cli.Plural(copied, "file"))
+	}
+	if trailErr != nil {
+		cmd.PrintErrln("warning: the other site's audit trail is incomplete here; repeat this command later:", cli.Printable(trailErr.Error()))
+	}
 	if err := f.report.Write(cmd.OutOrStdout(), report); err != nil {
 		return err
 	}
@@ -86,6 +103,34 @@ func (f *importFlags) importLogins(cmd *cobra.Command, args []string) error {
 		return cli.ProblemsError{Err: fmt.Errorf("cannot import %s for the reasons above; create those again that you need here", cli.Plural(n, "login"))}
 	}
 	return nil
+}
+
+// importTrail copies the audit trail in a bucket to the registry's own bucket, or to its directory
+// if it has no bucket.
+func importTrail(ctx context.Context, settings *config.Settings, store *images.Store, url string) (files int, _ error) {
+	source, err := options.BucketAt(settings.Config, url)
+	if err != nil {
+		return 0, err
+	}
+	own, err := options.Bucket(settings)
+	if err != nil {
+		return 0, err
+	}
+	if own == nil {
+		return trail.Import(ctx, trail.Bucket{Client: source}, trail.DirOf(settings))
+	}
+	backup := bucket.New(store, own, bucket.Options{})
+	if err := backup.Refresh(ctx); err != nil {
+		return 0, err
+	}
+	owns, err := backup.OwnsBucket(ctx)
+	if err != nil {
+		return 0, err
+	}
+	if !owns {
+		return 0, fmt.Errorf(`this registry does not back up to %s; see "bucket status"`, own)
+	}
+	return trail.Import(ctx, trail.Bucket{Client: source}, trail.Bucket{Client: own})
 }
 
 func readLoginsOfBucket(ctx context.Context, c *config.Config, url, branch string) (*kinds.Logins, error) {

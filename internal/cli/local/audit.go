@@ -8,6 +8,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/trail"
 )
 
 // WithAudit calls run, which changes the storage, and then writes record to the configured audit
@@ -26,15 +27,19 @@ func WithAudit(settings *config.Settings, dryRun bool, record *access.Record, ru
 	return err
 }
 
-// OpenAudit opens the audit log of the registry. If the audit log is configured as "stdout", the
+// OpenAudit opens the registry's trail and audit log. If that log is configured as "stdout", the
 // command writes its audit records to its own standard error, because it cannot write to the
 // standard output of the registry's process.
-func OpenAudit(settings *config.Settings) (*access.Audit, error) {
+func OpenAudit(settings *config.Settings) (log *access.Audit, err error) {
 	if settings.Config.Log.Audit == "stdout" {
-		return access.AuditTo(os.Stderr, slog.Default()), nil
+		log = access.AuditTo(os.Stderr, slog.Default())
+	} else if log, err = access.OpenAudit(settings.Config.Log.Audit, slog.Default()); err != nil {
+		return nil, ExplainPermission(err)
 	}
-	log, err := access.OpenAudit(settings.Config.Log.Audit, slog.Default())
-	return log, ExplainPermission(err)
+	if trail.IsKept(settings) {
+		log = log.WithTrail(trail.NewCommand(trail.DirOf(settings), slog.Default()))
+	}
+	return log, nil
 }
 
 // SystemUser returns the name of the system user who runs the command, in parentheses, such as

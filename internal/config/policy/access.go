@@ -14,13 +14,15 @@ import (
 // Action is what a rule permits.
 type Action string
 
-// These are the actions that rules can permit. Besides Pull, Push, and Delete, there are three:
+// These are the actions that rules can permit. Besides Pull, Push, and Delete, there are four:
 //
 //   - Scan permits storing the results of vulnerability scans.
 //   - Report permits telling the registry which images are running, so that it keeps them.
 //   - Admin applies to the registry as a whole, and permits neither pulls nor pushes.
+//   - Audit also applies to the whole registry. It permits reading the audit trail, and the lists
+//     of people and tokens.
 //
-// Push, Scan, and Report each imply Pull.
+// Push, Scan, and Report each imply Pull, and Admin implies Audit.
 const (
 	Pull   Action = "pull"
 	Push   Action = "push"
@@ -28,11 +30,21 @@ const (
 	Admin  Action = "admin"
 	Scan   Action = "scan"
 	Report Action = "report"
+	Audit  Action = "audit"
 )
+
+// IsGlobal reports whether the action applies to the whole registry rather than to a repository.
+func (a Action) IsGlobal() bool { return a == Admin || a == Audit }
 
 // Includes reports whether the permission for action a implies the permission for action b.
 func (a Action) Includes(b Action) bool {
-	return a == b || (a == Push || a == Scan || a == Report) && b == Pull
+	switch a {
+	case Push, Scan, Report:
+		return b == a || b == Pull
+	case Admin:
+		return b == a || b == Audit
+	}
+	return b == a
 }
 
 // User identifies a client, such as a person or a robot, whose permissions are checked. The zero
@@ -46,7 +58,7 @@ type User struct {
 	Groups []string
 	// Delegated is true if the client's robot token was created by a manager (see
 	// RobotRule.Managers), or belongs to a team. Such a client never gets the rights that only
-	// administrators may grant: Admin, Scan, and exemptions from pull rules.
+	// administrators may grant: Admin, Audit, Scan, and exemptions from pull rules.
 	Delegated bool
 	// Account distinguishes an account from other users that have had its name. It is "" unless the
 	// user is an account.
@@ -101,7 +113,7 @@ type AccessRule struct {
 	UserFrom           string
 	Pull, Push, Delete []string
 	Scan, Report       []string
-	Admin              []string // admins of the entire registry, regardless of Repositories
+	Admin, Audit       []string // for the entire registry, regardless of Repositories
 }
 
 const (
@@ -112,7 +124,7 @@ const (
 )
 
 // Permits returns the names of the rules that permit an action, and the role in a team that does.
-// The result is empty if the action is denied. For Admin, the repository is ignored.
+// The result is empty if the action is denied. For Admin and Audit, the repository is ignored.
 func (a *Access) Permits(u User, repository string, action Action) (rules []string) {
 	if a == nil {
 		return nil
@@ -174,7 +186,12 @@ func (a *Access) OnlyScans(u User, repository string) bool {
 
 // Clients returns every user and group that the rule names, for any action.
 func (r *AccessRule) Clients() []string {
-	return slices.Concat(r.Pull, r.Push, r.Delete, r.Admin, r.Scan, r.Report)
+	return slices.Concat(r.Pull, r.Push, r.Delete, r.Admin, r.Audit, r.Scan, r.Report)
+}
+
+// HasAuditors reports whether any rule permits the action Audit other than through Admin.
+func (a *Access) HasAuditors() bool {
+	return a != nil && slices.ContainsFunc(a.Rules, func(r AccessRule) bool { return len(r.Audit) > 0 })
 }
 
 // HasReporters reports whether any rule permits the action Report.
@@ -184,7 +201,7 @@ func (a *Access) HasReporters() bool {
 
 func (a *Access) permits(r *AccessRule, u User, repository string, action Action) bool {
 	// The repository is tested first, because it rules out most rules cheaply.
-	return (action == Admin || r.covers(repository, u.Name)) && a.grants(a.ruleIn(repository, r), u, action)
+	return (action.IsGlobal() || r.covers(repository, u.Name)) && a.grants(a.ruleIn(repository, r), u, action)
 }
 
 // grants reports whether a rule lists the user for an action.
@@ -198,6 +215,8 @@ func (a *Access) grants(r *AccessRule, u User, action Action) bool {
 	switch action {
 	case Admin: // Anonymous clients are never admins, even through a group.
 		return u.Name != "" && !u.Delegated && a.names(r.Admin, u)
+	case Audit:
+		return u.Name != "" && !u.Delegated && (a.names(r.Audit, u) || a.names(r.Admin, u))
 	case Pull:
 		return a.names(r.Pull, u) || a.names(r.Push, u) || a.grants(r, u, Scan) || a.grants(r, u, Report)
 	case Report:

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 )
 
 // Decision says whether a user may perform one action, and which rules or teams permit it.
@@ -101,6 +102,8 @@ func (r *Rules) PermissionsOf(u User) (list []Permission) {
 		}
 		if isGranted(Admin) {
 			add(rule.Name, nil, string(Admin))
+		} else if isGranted(Audit) {
+			add(rule.Name, nil, string(Audit))
 		}
 	}
 	for _, rule := range a.ManagedBy(u) {
@@ -134,6 +137,10 @@ type Profile struct {
 	IsAccount bool         `json:"account"`
 	Groups    []string     `json:"groups"`
 	Teams     []Membership `json:"teams"`
+	// Used is the day on which an account, or one of its tokens, was last used.
+	Used time.Time `json:"used,omitzero"`
+	// InvitedUntil is set while an account has a valid invitation instead of a password.
+	InvitedUntil time.Time `json:"invited_until,omitzero"`
 }
 
 // Membership is a user's role in a team.

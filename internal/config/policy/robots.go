@@ -79,6 +79,9 @@ func (r *Rules) Privilege(u User) string {
 		if r.Access.names(rule.Admin, u) {
 			return string(Admin)
 		}
+		if r.Access.names(rule.Audit, u) {
+			return string(Audit)
+		}
 		if r.Access.names(rule.Scan, u) {
 			return string(Scan)
 		}
@@ -112,7 +115,7 @@ func (a *Access) Names(u User) bool {
 func (a *Access) MayPermit(u User, pattern string, action Action) bool {
 	return a.TeamsMayPermit(u, pattern, action) || slices.ContainsFunc(a.Rules, func(r AccessRule) bool {
 		overlaps := slices.ContainsFunc(r.Repositories, func(other string) bool { return mayOverlap(pattern, other) })
-		return (overlaps || action == Admin) && a.grants(&r, u, action)
+		return (overlaps || action.IsGlobal()) && a.grants(&r, u, action)
 	})
 }
 

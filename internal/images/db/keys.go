@@ -266,3 +266,9 @@ func FollowDifferencesList(source string) string { return "differences:" + sourc
 // deleted. The follower records in that list whether each change is allowed, or must wait for an
 // operator's confirmation.
 func FollowChangesList(source string) string { return "changes:" + source }
+
+// These lists hold the day of last use of each token and each account.
+const (
+	TokenUsesList   = "token-uses:"
+	AccountUsesList = "account-uses:"
+)

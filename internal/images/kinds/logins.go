@@ -18,12 +18,17 @@ type Logins struct {
 
 	Tokens                               [][]byte // including accounts and teams
 	Revocations, Exceptions, Withdrawals []*statefile.Line
+	Uses                                 []*statefile.Entry // the days of last use of tokens and accounts
 }
 
 // HoldsLogins reports whether the facts of the named kind belong in Logins.
 func HoldsLogins(name string) bool {
 	return name == Tokens.Name || name == Revocations.Name || name == Exceptions.Name || name == withdrawals.Name
 }
+
+// HoldsUses reports whether the facts of the named kind belong in Logins.Uses. They decide nothing,
+// so their damage is tolerated.
+func HoldsUses(name string) bool { return name == tokenUses.Name || name == accountUses.Name }
 
 // Add adds a line of the backup, and reports whether that line belongs in Logins.
 func (l *Logins) Add(line *statefile.Line) bool {
@@ -38,6 +43,8 @@ func (l *Logins) Add(line *statefile.Line) bool {
 		l.Exceptions = append(l.Exceptions, line)
 	case line.Entry.List == db.WithdrawalsList:
 		l.Withdrawals = append(l.Withdrawals, line)
+	case line.Entry.List == db.TokenUsesList, line.Entry.List == db.AccountUsesList:
+		l.Uses = append(l.Uses, line.Entry)
 	default:
 		return false
 	}

@@ -26,6 +26,11 @@ var listings = &Kind{Keys: []string{db.CatalogList, "manifests:", "tags:"}, Trea
 
 var withdrawals = &Kind{Keys: []string{db.WithdrawalsList}, Treatment: AsFacts, Name: "exception-withdrawals", Codec: copyLists(once), FromNewest: true}
 
+var (
+	tokenUses   = &Kind{Keys: []string{db.TokenUsesList}, Treatment: AsFacts, Name: "token-uses", Codec: copyLists(once), Hourly: true}
+	accountUses = &Kind{Keys: []string{db.AccountUsesList}, Treatment: AsFacts, Name: "account-uses", Codec: copyLists(once), Hourly: true}
+)
+
 // table classifies every record and list that a registry stores, by the prefix of its name.
 var table = []*Kind{
 	{Keys: []string{"blob:", "member:", "manifest:", "tag:", "ballot:", "vote:"}, Treatment: WithImages},
@@ -35,7 +40,8 @@ var table = []*Kind{
 	{Keys: []string{db.DelayedList}, Treatment: AsFacts, Name: "delayed-tags", Codec: copyLists(once), FromNewest: true},
 	Revocations,
 	Tokens,
-	{Keys: []string{"token-uses:"}, Treatment: AsFacts, Name: "token-uses", Codec: copyLists(once), Hourly: true},
+	tokenUses,
+	accountUses,
 	{
 		Keys: []string{"source:", db.FollowedList}, Treatment: AsFacts, Name: "followed", Codec: followedCodec,
 		InMixedParts: func(l *statefile.Line) bool { return l.Followed != nil },

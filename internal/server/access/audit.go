@@ -90,7 +90,9 @@ type Record struct {
 	// rules that a team has saved.
 	Changes []string `json:"changes,omitempty"`
 	// Exception is the exception to a pull rule that is approved or withdrawn.
-	Exception *exceptions.Exception `json:"exception,omitempty"`
+	Exception  *exceptions.Exception `json:"exception,omitempty"`
+	BuildCache bool                  `json:"build_cache,omitempty"` // the pushed manifest is a build cache
+	Dropped    int                   `json:"dropped,omitempty"`     // the number of records that a gap in the trail stands for
 }
 
 // ImageRecord returns the record of an action on a tag, a manifest, or a whole repository.
@@ -115,11 +117,16 @@ func (r Record) WithOutcome(err error) Record {
 	return r
 }
 
-// Audit writes the audit log. A nil *Audit writes nothing.
+// Trail keeps the records that the pages search.
+type Trail interface{ Record(Record) }
+
+// Audit writes each record to the trail, and to the file or stream of log.audit. A nil *Audit
+// writes nothing.
 type Audit struct {
-	path string
-	out  io.Writer // if not nil, records go here instead of to path
-	log  *slog.Logger
+	trail Trail // may be nil
+	path  string
+	out   io.Writer // if not nil, records go here instead of to path
+	log   *slog.Logger
 	// guard is nil until Guard is called.
 	guard *stall.Writer
 
@@ -152,6 +159,15 @@ func OpenAudit(path string, log *slog.Logger) (*Audit, error) {
 // AuditTo returns a log that is written to out.
 func AuditTo(out io.Writer, log *slog.Logger) *Audit { return &Audit{out: out, log: log} }
 
+// WithTrail returns a log that also writes to a trail. It must be called before the first Write.
+func (a *Audit) WithTrail(t Trail) *Audit {
+	if a == nil {
+		return &Audit{trail: t}
+	}
+	a.trail = t
+	return a
+}
+
 // Guard makes Write queue its records while the output blocks, and returns the queue. It is for a
 // server, and must be called before the first Write. It returns nil for a nil *Audit.
 func (a *Audit) Guard() *stall.Writer {
@@ -180,6 +196,15 @@ func (a *Audit) Write(r Record) {
 		r.Time = time.Now()
 	}
 	r.Time = r.Time.UTC()
+	if a.trail != nil {
+		a.trail.Record(r)
+	}
+	if a.path != "" || a.out != nil {
+		a.writeLine(r)
+	}
+}
+
+func (a *Audit) writeLine(r Record) {
 	line, err := json.Marshal(r)
 	if err == nil {
 		var out io.Writer = auditOutput{a}

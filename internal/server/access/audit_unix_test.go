@@ -8,9 +8,10 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
 )
 
 // If root runs a command before the registry has created its audit log, the registry can still
@@ -31,9 +32,7 @@ func TestAuditLogMadeByRoot(t *testing.T) {
 		a, err := OpenAudit(file, slog.New(slog.DiscardHandler))
 		require.NoError(t, err)
 		a.Write(Record{Action: ActionPurge})
-		n := 0
-		require.NoError(t, a.Backward(time.Time{}, func(Record) bool { n++; return true }))
-		require.Equal(t, 1, n)
+		require.Contains(t, filetest.Read(t, file), ActionPurge)
 	}
 	write(filepath.Join(dir, "audit.log"))
 	require.Equal(t, service, owner(filepath.Join(dir, "audit.log")))

@@ -30,6 +30,8 @@ type Options struct {
 	Sources []Source
 	// Users provides the groups of accounts for each request. It may be nil.
 	Users *Users
+	// ReadOnly keeps the Authorizer from storing the last use of accounts.
+	ReadOnly bool
 	// Teams is required if the rules can turn teams on.
 	Teams *teams.Store
 	// External checks the tokens of another token server. If nil, the Authorizer issues tokens
@@ -182,9 +184,18 @@ const homebrewPlaceholder = "QQ=="
 func (a *Authorizer) authenticate(r *http.Request, grace time.Duration) (authentication, error) {
 	s, err := a.checkHeader(r, grace)
 	if err == nil {
-		s.User, err = a.opt.Users.WithGroups(r.Context(), s.User)
+		s.User, err = a.asAccount(r.Context(), s.User)
 	}
 	return s, err
+}
+
+// asAccount completes a user who has logged in to an account, and records the account's use.
+func (a *Authorizer) asAccount(ctx context.Context, user policy.User) (policy.User, error) {
+	user, err := a.opt.Users.WithGroups(ctx, user)
+	if user.Account != "" && !a.opt.ReadOnly {
+		a.opt.Users.Accounts.RecordUse(user.Account, a.opt.Logger)
+	}
+	return user, err
 }
 
 func (a *Authorizer) checkHeader(r *http.Request, grace time.Duration) (s authentication, err error) {
@@ -453,7 +464,7 @@ func (a *Authorizer) deny(r *http.Request, s authentication, access []api.Access
 		reason, with = reason+"; "+s.GroupsProblem, "; "+s.GroupsProblem
 	}
 	if s.header && want.Type == "repository" {
-		a.audit(r, Record{Action: want.Action, Denied: true, User: s.Name, Repository: want.Name, Credential: s.Credential, Token: TokenID(s.Credential), Reason: reason})
+		a.audit(r, Record{Action: intendedAction(r, s, want), Denied: true, User: s.Name, Repository: want.Name, Credential: s.Credential, Token: TokenID(s.Credential), Reason: reason})
 	}
 	if s.Name == "" && (a.opt.External == nil || !s.header) {
 		err := errScheme
@@ -464,6 +475,17 @@ func (a *Authorizer) deny(r *http.Request, s authentication, access []api.Access
 	}
 	a.opt.Refused(r, want.Action+" denied: "+reason)
 	return &api.Refusal{Status: http.StatusForbidden, Message: fmt.Sprintf("%s may not %s here%s", cmp.Or(s.Name, "an anonymous user"), want.Action, with)}
+}
+
+// intendedAction returns the action of a denied request for the audit log. A push begins with HEAD
+// requests, which differ from those of a pull only in the scope that the client has asked for.
+func intendedAction(r *http.Request, s authentication, want api.Access) string {
+	push := want
+	push.Action = Push
+	if r.Method == http.MethodHead && covers(s.scopes, push) {
+		return Push
+	}
+	return want.Action
 }
 
 // The reason that Options.Refused gets contains one of these texts in the corresponding case.

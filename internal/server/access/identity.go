@@ -72,7 +72,7 @@ func (l *Limits) Allow(repository string, action policy.Action) bool {
 		return true
 	}
 	return (len(l.Actions) == 0 || slices.ContainsFunc(l.Actions, func(a policy.Action) bool { return a.Includes(action) })) &&
-		(len(l.Repositories) == 0 || action != policy.Admin && l.Repositories.Match(repository))
+		(len(l.Repositories) == 0 || !action.IsGlobal() && l.Repositories.Match(repository))
 }
 
 var (

@@ -14,7 +14,7 @@ type Permissions struct {
 }
 
 // May reports whether an identity may perform an action in a repository, and returns the name of
-// the rule that permits it. For the action policy.Admin, the repository is ignored.
+// the rule that permits it. For a global action, the repository is ignored.
 func (p Permissions) May(id Identity, repository string, action policy.Action) (rule string, ok bool) {
 	if !id.Limits.Allow(repository, action) {
 		if p.Rules == nil || action != policy.Pull {
@@ -36,6 +36,9 @@ func (p Permissions) Decide(user policy.User, repository string) (list []policy.
 	}
 	if p.Rules.HasReporters() {
 		actions = append(actions, policy.Report)
+	}
+	if p.Rules.HasAuditors() {
+		actions = append(actions, policy.Audit)
 	}
 	for _, action := range actions {
 		_, allowed := p.May(Identity{User: user}, repository, action)

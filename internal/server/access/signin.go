@@ -74,7 +74,7 @@ func (a *Authorizer) SignedIn(ctx context.Context, session string) (Identity, er
 		err = fmt.Errorf("%w: the session was ended", ErrRefused)
 	}
 	if err == nil {
-		id.User, err = a.opt.Users.WithGroups(ctx, id.User)
+		id.User, err = a.asAccount(ctx, id.User)
 	}
 	if err != nil {
 		return Identity{}, err

@@ -51,6 +51,11 @@ type Viewer struct {
 	// Admin is true if the viewer has the admin permission, which is needed to see nodes, disks,
 	// and the total space, for example.
 	Admin bool
+	// Auditor is true if the viewer has the audit permission.
+	Auditor bool
+	// Maintains reports whether the viewer has the permissions pull and delete in a repository, even
+	// while the registry refuses deletions. It may be nil.
+	Maintains func(repository string) bool
 	// Manages lists the rules in policy.robots that let the viewer manage the tokens of robots.
 	Manages []policy.RobotRule
 	// Approves reports whether the viewer may approve exceptions to a pull rule in a repository, or
@@ -74,6 +79,14 @@ type Viewer struct {
 
 // MayPull reports whether the viewer may see a repository.
 func (v *Viewer) MayPull(repository string) bool { return v.May(Pull, repository) }
+
+// MayAudit reports whether the viewer may read the audit trail, and the lists of people and tokens.
+func (v *Viewer) MayAudit() bool { return v.Admin || v.Auditor }
+
+// MaySeePullers reports whether the viewer may see who has pulled the images of a repository.
+func (v *Viewer) MaySeePullers(repository string) bool {
+	return v.Name != "" && (v.MayAudit() || (v.Maintains != nil && v.Maintains(repository)))
+}
 
 // MayManage reports whether the viewer may see, create, and revoke the tokens of a user or robot.
 func (v *Viewer) MayManage(owner string) bool {

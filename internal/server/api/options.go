@@ -273,6 +273,7 @@ type Event struct {
 	Blob       bool           // true for a blob, false for a manifest
 	User       string         // "" if unknown
 	Rule       string         // the access rule that permitted the request
+	BuildCache bool           // the pushed manifest is a build cache
 	Follower   bool           // the client is a registry that follows this one
 	Findings   []scan.Finding // for ActionVulnerability: the new critical vulnerabilities
 }

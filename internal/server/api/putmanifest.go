@@ -14,6 +14,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/label"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
@@ -82,8 +83,13 @@ func (c *call) putManifest() error {
 	for _, value := range accepted {
 		h.Add("OCI-Tag", value)
 	}
-	c.event(Event{Action: ActionPush, Digest: m.Digest, Tags: tags, MediaType: m.MediaType, Size: m.Size})
+	c.event(Event{Action: ActionPush, Digest: m.Digest, Tags: tags, MediaType: m.MediaType, Size: m.Size, BuildCache: isBuildCache(m)})
 	return c.empty(http.StatusCreated)
+}
+
+// isBuildCache parses only the manifests that mention BuildKit's cache, which is much cheaper.
+func isBuildCache(m *images.Manifest) bool {
+	return bytes.Contains(m.Content, []byte("buildkit.cacheconfig")) && label.Of(m.Document()) == label.BuildCache
 }
 
 func isEmpty(s string) bool { return s == "" }

@@ -6,7 +6,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/opencontainers/go-digest"
+
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/trail"
 )
 
 // Event is a record of the audit log, as the pages show it.
@@ -21,16 +24,21 @@ type Event struct {
 	From   string    `json:"from,omitempty"`   // the repository from which a push was copied
 	Rule   string    `json:"rule,omitempty"`
 	Reason string    `json:"reason,omitempty"` // why the action was denied
-	// Token and Credential are those of access.Record.
-	Token      string `json:"token,omitempty"`
-	Credential string `json:"credential,omitempty"`
-	Machine    string `json:"machine,omitempty"` // the member that logged the event; "" outside a cluster
+	// These fields are those of access.Record.
+	Tags       []string      `json:"tags,omitempty"`
+	Digest     digest.Digest `json:"digest,omitempty"`
+	Request    string        `json:"request,omitempty"`
+	Token      string        `json:"token,omitempty"`
+	Credential string        `json:"credential,omitempty"`
+	Machine    string        `json:"machine,omitempty"` // the machine that recorded the event; "" for a single server
 }
 
-func eventOf(r access.Record) Event {
+// EventOf returns the event of a record.
+func EventOf(r trail.Entry) Event {
 	e := Event{
 		Time: r.Time, User: r.User, Client: r.Client, Action: r.Action, Denied: r.Denied, Failed: !r.Denied && r.Reason != "",
 		What: r.Repository, From: r.From, Rule: r.Rule, Token: r.Token, Credential: r.Credential,
+		Machine: r.Machine, Tags: r.Tags, Digest: r.Digest, Request: r.Request,
 	}
 	if r.Denied {
 		e.Reason = r.Reason
@@ -55,38 +63,11 @@ func eventOf(r access.Record) Event {
 		e.What = r.For + " in " + strings.Join(r.Groups, ", ")
 	case r.For != "":
 		e.What = r.For
+	case r.Repository == "":
+		e.What = cmp.Or(r.Environment, r.Source, r.Problem)
 	}
 	return e
 }
 
 // CredentialToken returns the ID of the token in Credential, or "" if that is not a token.
 func (e Event) CredentialToken() string { return access.TokenID(e.Credential) }
-
-// isRoutine reports whether the event is one of the many that periodic jobs cause.
-func (e Event) isRoutine() bool {
-	return (e.Action == access.Scan || e.Action == access.Report) && !e.Denied && !e.Failed
-}
-
-// matches reports whether the event has all of the words, which must be in lower case.
-func (e Event) matches(words []string) bool {
-	text := strings.ToLower(strings.Join([]string{cmp.Or(e.User, "anonymous"), e.Client, e.Action, e.What, e.From, e.Rule}, " "))
-	if e.Denied {
-		text += " denied"
-	}
-	if e.Failed {
-		text += " failed"
-	}
-	for _, word := range words {
-		if !strings.Contains(text, word) && !e.hasID(word) {
-			return false
-		}
-	}
-	return true
-}
-
-// hasID reports whether a word names the event's token or credential. It must be the entire ID,
-// because short words, such as "add", would match parts of random IDs.
-func (e Event) hasID(word string) bool {
-	id := cmp.Or(access.TokenID(word), word)
-	return id == e.Token || id == e.CredentialToken() || strings.EqualFold(word, e.Credential)
-}

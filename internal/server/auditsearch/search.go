@@ -1,142 +1,104 @@
-// Package auditsearch finds events in the audit log. Every machine writes its own log, so in a
-// cluster, each member searches its file, and the member that was asked merges their results.
+// Package auditsearch answers the questions that the pages ask of the audit trail.
 package auditsearch
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
-	"log/slog"
-	"slices"
 	"time"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/trail"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 )
 
-// Query selects events. The members of a cluster exchange it, so its JSON must stay compatible.
-type Query struct {
-	Words       []string  `json:"words,omitempty"` // in lower case; an event must have all of them
-	Since       time.Time `json:"since,omitzero"`  // inclusive; zero means no limit
-	Before      time.Time `json:"before,omitzero"` // exclusive; zero means no limit
-	HideRoutine bool      `json:"hideRoutine,omitempty"`
-	Limit       int       `json:"limit"` // the maximum number of events
-}
-
-// result is what one machine has found. Like Query, it must stay compatible.
-type result struct {
-	Events  []Event `json:"events,omitempty"` // newest first
-	HasMore bool    `json:"hasMore,omitempty"`
-	Notice  string  `json:"notice,omitempty"` // why a part of the log was not searched
-}
-
-// Log is one machine's audit log, such as an *access.Audit.
-type Log interface {
-	Backward(before time.Time, each func(access.Record) bool) error
-}
-
-// Members searches the logs of all members, as a *cluster.Cluster does.
-type Members interface {
-	SearchAudit(ctx context.Context, query json.RawMessage) []cluster.AuditAnswer
-}
-
-// Searcher searches a registry's audit log. It is safe for concurrent use.
+// Searcher searches a registry's audit trail. It is safe for concurrent use.
 type Searcher struct {
-	Log     Log
-	Members Members // nil outside a cluster
-	// HasUnknownPeers is true on Elliptics groups, where other registries may use the same storage.
-	HasUnknownPeers bool
-	Logger          *slog.Logger
+	// Places returns this machine, the other members of its cluster, and its bucket.
+	Places func() []trail.Place
+	// Scope is a sentence about the records that no search of this registry can find, or "".
+	Scope string
+	// IsOff is true if the configuration has stopped the recording.
+	IsOff bool
 }
 
-// Search returns the newest events that match a query, newest first. The notices explain which
-// events may be missing.
-func (s *Searcher) Search(ctx context.Context, q Query) (_ []Event, notices display.Notices, _ error) {
-	var found result
-	if s.Members == nil {
-		found = s.searchLog(q)
-	} else {
-		query, err := json.Marshal(q)
-		if err != nil {
-			return nil, nil, err
-		}
-		found = merge(s.Members.SearchAudit(ctx, query), q.Limit, &notices)
-	}
-	if found.HasMore {
-		notices.Add("Only the newest %d matching events are shown.", q.Limit)
-	}
-	if found.Notice != "" {
-		notices.Add("%s", found.Notice)
-	}
-	if s.HasUnknownPeers && found.Notice != noticeNoFile {
-		notices.Add("This log has only the requests that this machine served. Every machine keeps its own audit log.")
-	}
-	return found.Events, notices, nil
+// Query selects events.
+type Query struct {
+	Words       []string  // in lower case; an event must have all of them
+	Since       time.Time // inclusive; zero means no limit
+	Before      time.Time // exclusive; zero means no limit
+	HideRoutine bool
+	Limit       int // the maximum number of events
 }
 
-// Answer searches only this machine's log, for cluster.Cluster.ServeAudit.
-func (s *Searcher) Answer(query json.RawMessage) (json.RawMessage, error) {
-	var q Query
-	if err := json.Unmarshal(query, &q); err != nil {
-		return nil, err
-	}
-	return json.Marshal(s.searchLog(q))
+// Coverage says which period a search has covered.
+type Coverage struct {
+	Begins time.Time `json:"begins,omitzero"` // the start of the trail; zero if it is empty
+	Since  time.Time `json:"since,omitzero"`
+	Before time.Time `json:"before"`
+	// Next is set if the search has stopped early. As the parameter "before", it continues there.
+	Next  time.Time `json:"next,omitzero"`
+	Scope string    `json:"scope,omitempty"`
 }
 
-const noticeNoFile = "There is no audit log to show. Set log.audit to the name of a file."
+// Cursor returns Next as the value of the parameter "before".
+func (c Coverage) Cursor() string { return c.Next.Format(time.RFC3339Nano) }
 
-func (s *Searcher) searchLog(q Query) (found result) {
-	err := s.Log.Backward(q.Before, func(r access.Record) bool {
-		switch e := eventOf(r); {
-		case e.Time.Before(q.Since):
-			return false
-		case !e.matches(q.Words), q.HideRoutine && e.isRoutine():
-		case len(found.Events) >= q.Limit:
-			found.HasMore = true
-			return false
-		default:
-			found.Events = append(found.Events, e)
-		}
-		return true
+// Found is the result of a search.
+type Found struct {
+	Entries  []trail.Entry // newest first
+	Coverage Coverage
+	Gaps     display.Notices // only for auditors, because they name users, machines, and files
+}
+
+// Search returns the newest records that match a query. Only a query with words finds pulls.
+func (s *Searcher) Search(ctx context.Context, q Query) (Found, error) {
+	words := parseWords(q.Words)
+	kinds := []trail.Kind{trail.Changes}
+	if len(words) > 0 {
+		kinds = append(kinds, trail.Pulls)
+	}
+	return s.Find(ctx, trail.Query{
+		Since: q.Since, Before: q.Before, Limit: q.Limit, Kinds: kinds, Hints: words.hints(),
+		Match: func(e trail.Entry) bool { return (!q.HideRoutine || !isRoutine(e.Record)) && words.match(e) },
 	})
-	switch {
-	case errors.Is(err, access.ErrNoAuditFile):
-		found.Notice = noticeNoFile
-	case errors.Is(err, access.ErrAuditLimit):
-		found.Notice = "Only 8 MiB of the log were searched. Choose an earlier end date to search older events."
-	case err != nil:
-		s.Logger.Warn("cannot read the audit log", "error", err)
-		found.Notice = "The audit log could not be read. The registry's log has the reason."
-	}
-	return found
 }
 
-// merge returns the newest events of all members, and adds a notice for each incomplete answer.
-func merge(answers []cluster.AuditAnswer, limit int, notices *display.Notices) (all result) {
-	for _, a := range answers {
-		var found result
-		err := a.Err
-		if err == nil {
-			err = json.Unmarshal(a.Result, &found)
+// isRoutine reports whether a record is one of the many that periodic jobs cause.
+func isRoutine(r access.Record) bool {
+	return (r.Action == access.Scan || r.Action == access.Report) && !r.Denied && r.Reason == ""
+}
+
+// Find is like Search for any query of the trail.
+func (s *Searcher) Find(ctx context.Context, q trail.Query) (Found, error) {
+	now := time.Now().UTC()
+	result, err := trail.Search(ctx, s.Places(), q)
+	c := Coverage{Begins: result.Begins, Since: result.Begins, Before: now, Next: result.Next, Scope: s.Scope}
+	for _, later := range []time.Time{q.Since, result.Next} {
+		if later.After(c.Since) {
+			c.Since = later
 		}
-		if err != nil {
-			notices.Add("The events of the machine %q are missing: %v.", a.Machine, err)
-			continue
-		}
-		if found.Notice != "" {
-			notices.Add("Machine %q: %s", a.Machine, found.Notice)
-		}
-		for _, e := range found.Events {
-			e.Machine = a.Machine
-			all.Events = append(all.Events, e)
-		}
-		all.HasMore = all.HasMore || found.HasMore
 	}
-	slices.SortStableFunc(all.Events, func(a, b Event) int { return b.Time.Compare(a.Time) })
-	if len(all.Events) > limit {
-		all.Events = all.Events[:limit]
-		all.HasMore = true
+	if !q.Before.IsZero() && q.Before.Before(now) {
+		c.Before = q.Before
 	}
-	return all
+	found := Found{Entries: result.Entries, Coverage: c, Gaps: result.Gaps}
+	if s.IsOff {
+		found.Gaps.Add("Nothing is being recorded, because log.keep is 0.")
+	}
+	return found, err
+}
+
+// maxGaps limits the gaps that a page lists.
+const maxGaps = 50
+
+// Notices explains to a viewer which records may be missing.
+func (f Found) Notices(isAuditor bool) (notices display.Notices) {
+	switch {
+	case isAuditor:
+		var cut display.Notices
+		notices.Merge(display.FirstRows(f.Gaps, maxGaps, "gaps", &cut))
+		notices.Merge(cut)
+	case len(f.Gaps) > 0:
+		notices.Add("Some records of this period may be missing. The audit log has the details for administrators.")
+	}
+	return notices
 }

@@ -102,6 +102,11 @@ func (s *Sessions) Viewer(r *http.Request) *access.Viewer {
 		return s.authorizer.Approves(id, rule, repository)
 	}
 	_, v.Admin = s.authorizer.May(id, "", policy.Admin)
+	_, v.Auditor = s.authorizer.May(id, "", policy.Audit)
+	v.Maintains = func(repository string) bool {
+		_, mayDelete := s.authorizer.May(id, repository, policy.Delete)
+		return mayDelete && v.MayPull(repository)
+	}
 	v.NoRules = v.Users && !s.authorizer.HasRules()
 	v.MayRevoke = v.Users && v.Admin && (s.authorizer.HasRules() || !tokens.IsRobot(id.Name))
 	return v

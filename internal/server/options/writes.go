@@ -30,7 +30,7 @@ func (w Writes) WhyRefused(action policy.Action) string {
 func (w Writes) WhyDisabled(action policy.Action) string {
 	changesImages := action == policy.Push || action == policy.Delete
 	switch {
-	case action == policy.Pull || action == policy.Admin:
+	case action == policy.Pull || action.IsGlobal():
 		return ""
 	case changesImages && w.Config.Proxy.RemoteURL != "":
 		return "this registry is a mirror: push to the upstream registry"

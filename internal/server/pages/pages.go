@@ -18,7 +18,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/people"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/auditsearch"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/copier"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/login"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
@@ -37,9 +36,9 @@ func New(h *registry.Registry, gatedAPI http.Handler, state *ready.Readiness, m 
 		Images: h.Images, Collector: h.Collector, Usage: usage.New(h.Images), Sessions: logins,
 		Scans: scans.New(h.Images), Search: h.Search, Exceptions: h.Images, PullCounts: h.PullCounts,
 		ReadRunning: func(ctx context.Context) (*running.List, error) { return running.Read(ctx, h.Images) },
-		PublicPath:  logins.PublicPath, SharedStorage: h.Storage.Cluster != nil || h.Storage.Node == nil,
-		Cluster: func(ctx context.Context) web.Cluster { return describeStorage(ctx, h, state, m) },
-		Version: h.Settings.Version, Trust: h.PullRules.Trust, PullRules: h.PullRules, Logger: log,
+		PublicPath:  logins.PublicPath,
+		Cluster:     func(ctx context.Context) web.Cluster { return describeStorage(ctx, h, state, m) },
+		Version:     h.Settings.Version, Trust: h.PullRules.Trust, PullRules: h.PullRules, Logger: log,
 		Status: m.Check, RecentStatus: m.Recent, Running: runningOptions(h), Waiting: h.Waiting,
 		Mirror: h.MirrorOperator(), Commands: commandOperator(h), SetDismissed: h.Storage.SetDismissed,
 		Audit: func(r *http.Request, record access.Record) {
@@ -79,8 +78,7 @@ func New(h *registry.Registry, gatedAPI http.Handler, state *ready.Readiness, m 
 	opt.Teams = h.Tokens.Teams()
 	opt.TeamRetention = h.TeamRetention
 	opt.Issuers = people.IssuersOf(h.Settings.Config)
-	opt.AuditLog = h.Audit
-	opt.AuditSearch = newAuditSearch(h, log)
+	opt.AuditSearch = h.AuditSearch
 	opt.Machine, _ = os.Hostname() // Without a name, the page says "this machine".
 	if users := h.Logins.Users; users != nil {
 		opt.Users = users.File.Names
@@ -90,19 +88,6 @@ func New(h *registry.Registry, gatedAPI http.Handler, state *ready.Readiness, m 
 		opt.Host = h.PublicURL.Host
 	}
 	return web.New(opt)
-}
-
-// newAuditSearch returns the search of the audit log. In a cluster, it also answers the searches of
-// the other members from now on.
-func newAuditSearch(h *registry.Registry, log *slog.Logger) *auditsearch.Searcher {
-	s := &auditsearch.Searcher{Log: h.Audit, Logger: log}
-	if c := h.Storage.Cluster; c != nil {
-		s.Members = c
-		c.ServeAudit(s.Answer)
-	} else {
-		s.HasUnknownPeers = h.Storage.Node == nil
-	}
-	return s
 }
 
 // describeStorage returns the state of the storage for the web pages.

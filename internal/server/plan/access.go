@@ -113,9 +113,13 @@ func (c *comparison) compareAccess(ctx context.Context) error {
 		return nil
 	}
 	c.noteLimitsOfAccess()
+	hasAuditors := c.current.rules.Access.HasAuditors() || c.proposed.rules.Access.HasAuditors()
 	repositories := filter(c.repositories, c.scopeOfAccessEdits().Match)
 	for _, client := range c.clients {
 		for _, action := range tokens.Actions {
+			if action == policy.Audit && !hasAuditors { // It then changes only with admin.
+				continue
+			}
 			if err := c.compareAction(ctx, client, action, repositories); err != nil {
 				return err
 			}
@@ -205,7 +209,7 @@ func (c *comparison) compareAction(ctx context.Context, client client, action po
 	switch {
 	case len(logins) == 0:
 		return ctx.Err()
-	case action == policy.Admin:
+	case action.IsGlobal():
 		compare("", Registry)
 		return nil
 	}

@@ -96,7 +96,7 @@ func includesClient(wider, entry string) bool {
 // grantees returns the clients that a rule lists for each action.
 func grantees(r *policy.AccessRule) map[policy.Action][]string {
 	return map[policy.Action][]string{
-		policy.Pull: r.Pull, policy.Push: r.Push, policy.Delete: r.Delete, policy.Scan: r.Scan, policy.Report: r.Report, policy.Admin: r.Admin,
+		policy.Pull: r.Pull, policy.Push: r.Push, policy.Delete: r.Delete, policy.Scan: r.Scan, policy.Report: r.Report, policy.Admin: r.Admin, policy.Audit: r.Audit,
 	}
 }
 

@@ -189,7 +189,8 @@ func (r *trial) observe(dry bool) behavior {
 		for _, repository := range append([]string{""}, repositories...) {
 			for _, action := range tokens.Actions {
 				_, ok := authorizer.May(id, repository, action)
-				if ok && id.Limits.Allow(repository, action) && (action == policy.Admin) == (repository == "") {
+				isImplied := action == policy.Audit // These policies grant it only through admin.
+				if ok && !isImplied && id.Limits.Allow(repository, action) && action.IsGlobal() == (repository == "") {
 					permitted[string(action)+" "+repository] = true
 				}
 			}

@@ -56,9 +56,9 @@ func (c *comparison) removedGrants(rule policy.AccessRule) {
 		if len(clients) == 0 {
 			continue
 		}
-		if action == policy.Admin {
+		if action.IsGlobal() {
 			for _, entry := range filter(c.proposed.missingFor(action, clients, c.proposedGrantees(action, "", "")), c.mayNameUnknownUsers) {
-				c.removed("access", rule.Name, "grants admin to %s", entry)
+				c.removed("access", rule.Name, "grants %s to %s", action, entry)
 			}
 			continue
 		}
@@ -80,7 +80,7 @@ func (c *comparison) proposedGrantees(action policy.Action, pattern, userFrom st
 	var clients []string
 	for _, rule := range c.proposed.rules.Access.Rules {
 		alike := filter(rule.Repositories, func(p string) bool { return !policy.IsHome(p) || rule.UserFrom == userFrom })
-		if action != policy.Admin && !includesPattern(alike, pattern) {
+		if !action.IsGlobal() && !includesPattern(alike, pattern) {
 			continue
 		}
 		for granted, list := range grantees(&rule) {

@@ -2,6 +2,7 @@ package registry
 
 import (
 	"net/http"
+	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
@@ -16,7 +17,19 @@ func audit(to *access.Audit, r *http.Request, e api.Event) {
 		return
 	}
 	x := observe.ExchangeOf(r)
-	to.Write(x.Attribute(access.Record{Action: e.Action, User: e.User, Repository: e.Repository, Tags: e.Tags, Digest: e.Digest, From: x.CopySource, Rule: e.Rule}))
+	to.Write(x.Attribute(access.Record{
+		Action: e.Action, User: e.User, Repository: e.Repository, Tags: e.Tags, Digest: e.Digest, From: x.CopySource, Rule: e.Rule, BuildCache: e.BuildCache,
+	}))
+}
+
+// auditPull records a request for a manifest in the trail, but not in log.audit.
+func (h *Registry) auditPull(r *http.Request, e api.Event) {
+	if h.Trail == nil || e.Action != api.ActionPull || e.Blob {
+		return
+	}
+	h.Trail.Record(observe.ExchangeOf(r).Attribute(access.Record{
+		Time: time.Now(), Action: e.Action, User: e.User, Repository: h.storedName(e.Repository), Tags: e.Tags, Digest: e.Digest, Rule: e.Rule,
+	}))
 }
 
 // auditRefusal writes an audit record for a request that a policy has forbidden.

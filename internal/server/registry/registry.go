@@ -22,11 +22,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirrorcache"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/auditsearch"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/login"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/ready"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/teamretention"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/trail"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/webhook"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	storecheck "github.com/elliptics-registry/elliptics-registry/internal/store/check"
@@ -66,12 +68,15 @@ type Registry struct {
 	Cache *mirrorcache.Cache
 	// Waiting lists the new upstream images that the pull-through cache is holding back: it serves
 	// them under their tags only after the configured delay. It is nil if no delay is configured.
-	Waiting   func(ctx context.Context, repository string) ([]delay.Image, error)
-	Notifier  *webhook.Notifier // sends webhook events; nil if no endpoint is configured
-	Followers []*follow.Follower
-	Backup    *bucket.Backup // backs up the registry to its bucket; nil without a bucket
-	marks     restoreMarks   // used only without a bucket
-	Audit     *access.Audit
+	Waiting     func(ctx context.Context, repository string) ([]delay.Image, error)
+	Notifier    *webhook.Notifier // sends webhook events; nil if no endpoint is configured
+	Followers   []*follow.Follower
+	Backup      *bucket.Backup // backs up the registry to its bucket; nil without a bucket
+	marks       restoreMarks   // used only without a bucket
+	Audit       *access.Audit
+	Trail       *trail.Writer // nil without logins, and if log.keep is 0
+	AuditSearch *auditsearch.Searcher
+	keeper      *trail.Keeper // nil without Trail
 
 	hooks    Hooks
 	unlinked unlinked
@@ -108,13 +113,14 @@ func New(ctx context.Context, s *config.Settings, parts Parts, opened *backend.S
 	if err := h.attachBucket(s, parts.Bucket, opened); err != nil {
 		return nil, err
 	}
+	h.openTrail(parts.Bucket)
 	h.Notifier = webhook.New(s.Config, parts.publicURL, h.Records.Tasks(), log)
 	if h.Notifier != nil {
 		h.Images.Watch(h.notifyOfChange)
 	}
 	h.Service = login.NewService(&h.Logins, login.Options{
 		Settings: s, Records: h.Records, Rules: h.Images.Rules, Secret: h.Images.SharedSecret,
-		PublicURL: parts.publicURL, Proxies: parts.Proxies, Audit: parts.Audit, Log: log,
+		PublicURL: parts.publicURL, Proxies: parts.Proxies, Audit: h.Audit, Log: log,
 	})
 	h.TeamRetention = teamretention.New(h.Images, h.Tokens.Teams(), h.Writes.WhyDisabled)
 	keeper, err := follow.NewKeeper(parts.followed, log)
@@ -155,6 +161,7 @@ func New(ctx context.Context, s *config.Settings, parts Parts, opened *backend.S
 	if !options.ReadOnly(s.Config) {
 		h.closers = append(h.closers, loop.Start(context.Background(), h.preloadLedgers))
 	}
+	h.keepTrail(parts.Bucket)
 	h.Search = search.New(h.Images, search.Options{})
 	close(h.created)
 	return h, nil
@@ -200,11 +207,13 @@ func (h *Registry) apiOptions(s *config.Settings, parts Parts, log *slog.Logger)
 }
 
 // countPull counts a pull under the name with which the repository is stored.
-func (h *Registry) countPull(repository string) {
+func (h *Registry) countPull(repository string) { h.PullCounts.Add(h.storedName(repository)) }
+
+func (h *Registry) storedName(repository string) string {
 	if h.Proxy != nil {
 		repository, _ = h.Proxy.Mirrored(repository) // never fails
 	}
-	h.PullCounts.Add(repository)
+	return repository
 }
 
 // onEvent reports a pull or a change to the hooks, to the webhooks, and to the audit log.
@@ -217,6 +226,7 @@ func (h *Registry) onEvent(r *http.Request, e api.Event) {
 		h.Notifier.Notify(r, e)
 	}
 	audit(h.Audit, r, e)
+	h.auditPull(r, e)
 }
 
 // notifyOfChange sends the webhook event for a change of a manifest or a tag.
@@ -282,6 +292,7 @@ func (h *Registry) Close() {
 	for _, f := range h.closers {
 		f()
 	}
+	h.closeTrail()
 	// Close the notifier last, because the background work that was stopped above can send events.
 	if h.Notifier != nil {
 		h.Notifier.Close()
@@ -302,7 +313,7 @@ func (h *Registry) collectOptions(parts Parts, keeper *follow.Keeper) gc.Options
 	s, opened := h.Settings, h.Storage
 	opt := gc.Options{
 		Rate: s.Storage.ReviewRate, Refused: opened.LastRefusal, Refusals: opened.Single().Refusals, AwaitPulls: true,
-		Expired:   func(e gc.Expired) { parts.Audit.Write(ExpiredRecord(e)) },
+		Expired:   func(e gc.Expired) { h.Audit.Write(ExpiredRecord(e)) },
 		TeamRules: h.teamRules, KeepsForSource: keeper.Keeps,
 	}
 	if w := s.Storage.ReviewWindow; w != nil {

@@ -138,7 +138,7 @@ func (m *Monitor) expiredTokenProblems(ctx context.Context) ([]problem.Problem, 
 }
 
 func (m *Monitor) auditProblems(context.Context) ([]problem.Problem, error) {
-	return m.registry.Audit.Problems(), nil
+	return append(m.registry.Audit.Problems(), m.registry.Trail.Problems()...), nil
 }
 
 func (m *Monitor) issuerProblems(ctx context.Context) ([]problem.Problem, error) {

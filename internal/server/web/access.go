@@ -1,7 +1,6 @@
 package web
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -18,7 +17,7 @@ import (
 // users, the rules, and the audit log. A browser gets each of these as a separate page.
 type Access struct {
 	// Tokens are the tokens of the viewer and of the robots that the viewer manages. An
-	// administrator gets all tokens.
+	// administrator or an auditor gets all tokens.
 	Tokens []ops.Token `json:"tokens"`
 	// Filter selects the tokens that contain all of its words.
 	Filter string `json:"filter,omitempty"`
@@ -28,13 +27,9 @@ type Access struct {
 	// Notices holds a message for the viewer if some tokens could not be read.
 	Notices display.Notices     `json:"notices,omitempty"`
 	Audit   []auditsearch.Event `json:"audit,omitempty"` // the audit log's events, newest first
-	// Search selects the audit events that contain all of its words.
-	Search string `json:"search,omitempty"`
-	// Since and Until limit the audit events by date, such as 2026-12-01. Rows is the maximum
-	// number of events.
-	Since string `json:"since,omitempty"`
-	Until string `json:"until,omitempty"`
-	Rows  int    `json:"-"`
+	AuditSearch
+	// AuditCoverage says which period Audit covers.
+	AuditCoverage *auditsearch.Coverage `json:"audit_coverage,omitempty"`
 	// AuditNotices explain which events are missing from Audit.
 	AuditNotices display.Notices `json:"audit_notices,omitempty"`
 	// MayCreate reports whether the viewer may create at least one kind of token: a personal token,
@@ -99,23 +94,18 @@ func (f *frame) OffersRotation(t ops.Token) bool {
 	return !f.Viewer.ByToken && (isOwn || isOfRobot)
 }
 
-// shownEvents is the default number of audit events on the page, and moreEvents is the larger
-// number that the viewer can choose.
-const (
-	shownEvents = 100
-	moreEvents  = 1000
-)
-
 func (h *Handler) access(r *route.Request) (*route.Page, error) {
-	v := &Access{Search: strings.TrimSpace(r.Query("q")), Since: r.Query("since"), Until: r.Query("until")}
+	v := &Access{AuditSearch: auditSearchOf(r)}
 	v.Rows = r.Rows(shownEvents, moreEvents)
 	v.Filter = r.Query("filter")
 	view := r.Choice("view", "", "audit", "rules", "password")
 	wantsAudit := view == "audit" || v.Search+v.Since+v.Until != ""
 	switch {
 	case r.WantsJSON() || h.opt.Tokens == nil:
-	case wantsAudit && r.Viewer.Admin:
-		return &route.Page{Title: "Audit log", Section: "audit", Template: "audit.html", View: v}, h.readAudit(r.Context(), v, v.Search == "")
+	case v.Search != strings.TrimSpace(r.Query("q")): // Keep the secret out of the address bar.
+		return &route.Page{Redirect: "access?" + v.URLQuery().Encode()}, nil
+	case wantsAudit && r.Viewer.MayAudit():
+		return &route.Page{Title: "Audit log", Section: "audit", Template: "audit.html", View: v}, h.readAudit(r, v, v.Search == "")
 	case view == "rules" && r.Viewer.Admin:
 		v.Directory = h.readDirectory(&v.Notices)
 		h.addAccounts(r, v.Directory, &v.Notices)
@@ -127,7 +117,7 @@ func (h *Handler) access(r *route.Request) (*route.Page, error) {
 }
 
 func (h *Handler) accessPage(r *route.Request, v *Access) (*route.Page, error) {
-	list, err := h.managedTokens(r, &v.Notices)
+	list, err := h.listTokens(r, func(owner string) bool { return r.Viewer.MayAudit() || r.Viewer.MayManage(owner) }, &v.Notices)
 	if err != nil {
 		return nil, err
 	}
@@ -136,23 +126,26 @@ func (h *Handler) accessPage(r *route.Request, v *Access) (*route.Page, error) {
 		v.Robots = append(v.Robots, ManagedRobots{Rule: rule.Name, Patterns: rule.Robots, MaxSeconds: int64(rule.Expires / time.Second)})
 	}
 	v.MayCreate = !r.Viewer.ByToken && (r.Viewer.Admin || len(v.Robots) > 0 || isLocalName(r.Viewer.Name))
-	if r.Viewer.Admin && r.WantsJSON() {
+	if r.Viewer.MayAudit() && r.WantsJSON() {
 		v.Directory = h.readDirectory(&v.Notices)
 		h.addAccounts(r, v.Directory, &v.Notices)
-		if err := h.readAudit(r.Context(), v, false); err != nil {
+		if !r.Viewer.Admin {
+			v.Directory.Groups, v.Directory.Rules = nil, nil
+		}
+		if err := h.readAudit(r, v, false); err != nil {
 			return nil, err
 		}
 	}
 	return &route.Page{Title: "Tokens", Section: "access", Template: "access.html", View: v}, nil
 }
 
-// managedTokens returns the tokens that the viewer manages. If only some cannot be read, it adds a
+// listTokens returns the tokens of the selected owners. If only some cannot be read, it adds a
 // notice.
-func (h *Handler) managedTokens(r *route.Request, notices *display.Notices) ([]ops.Token, error) {
+func (h *Handler) listTokens(r *route.Request, selected func(owner string) bool, notices *display.Notices) ([]ops.Token, error) {
 	if err := h.requireLogin(r, "see your tokens"); err != nil {
 		return nil, err
 	}
-	list, err := h.tokensOf(r.Context(), r.Viewer.MayManage)
+	list, err := h.tokensOf(r.Context(), selected)
 	if err != nil && len(list) == 0 {
 		return nil, err
 	}
@@ -166,32 +159,4 @@ func (h *Handler) tokensOf(ctx context.Context, selected func(owner string) bool
 		return nil, nil
 	}
 	return h.peopleReader().ListTokens(ctx, selected)
-}
-
-// readAudit finds the audit events that match the search in v.
-func (h *Handler) readAudit(ctx context.Context, v *Access, hideRoutine bool) error {
-	var from, before time.Time
-	var err, lastErr error
-	if v.Since != "" {
-		from, err = time.Parse(time.DateOnly, v.Since)
-	}
-	if v.Until != "" {
-		before, lastErr = time.Parse(time.DateOnly, v.Until)
-		before = before.AddDate(0, 0, 1)
-	}
-	const wrongDate = "Write dates in the form 2026-12-01."
-	if err != nil {
-		return route.InField("since", route.BadRequest(wrongDate))
-	}
-	if lastErr != nil {
-		return route.InField("until", route.BadRequest(wrongDate))
-	}
-	v.Rows = cmp.Or(v.Rows, shownEvents)
-	words, err := searchWords(v.Search)
-	if err != nil {
-		return err
-	}
-	query := auditsearch.Query{Words: words, Since: from, Before: before, HideRoutine: hideRoutine, Limit: v.Rows}
-	v.Audit, v.AuditNotices, err = h.opt.AuditSearch.Search(ctx, query)
-	return err
 }

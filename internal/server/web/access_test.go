@@ -11,7 +11,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/auditsearch"
 )
 
 // withTokens gives a site a store for tokens, and an audit log.
@@ -19,7 +18,7 @@ func withTokens(o *Options) {
 	o.Tokens = tokens.New(o.Exceptions.Records(), tokens.Options{Rules: func() *policy.Access {
 		return cmp.Or(o.Exceptions.Rules(), new(policy.Rules)).Access
 	}})
-	o.AuditSearch = &auditsearch.Searcher{Log: fakeLog{}, Logger: o.Logger}
+	o.AuditSearch = sampleTrail().searcher()
 }
 
 // token creates a token, and returns its ID.
@@ -37,13 +36,7 @@ func (s *site) tokens() []tokens.Token {
 
 var lastEvent = time.Date(2026, 12, 10, 12, 0, 0, 0, time.UTC)
 
-// fakeLog is an audit log with sample records, unless it has an error to return.
-type fakeLog struct{ err error }
-
-func (l fakeLog) Backward(before time.Time, each func(access.Record) bool) error {
-	if l.err != nil {
-		return l.err
-	}
+func sampleTrail() *fakeTrail {
 	log := []access.Record{
 		{User: "alice", Action: "push", Repository: "shop/app", Token: "0123456789abcdef"},
 		{Action: "pull", Repository: "shop/app", Denied: true},
@@ -53,13 +46,10 @@ func (l fakeLog) Backward(before time.Time, each func(access.Record) bool) error
 		log = append(log, access.Record{User: "ci", Action: "pull", Repository: "shop/web"})
 	}
 	log = append(log, access.Record{User: "alice", Action: "undelete", Repository: "shop/old", Reason: "failed"})
-	for i, e := range log {
-		e.Time = lastEvent.Add(-time.Duration(i) * time.Hour)
-		if (before.IsZero() || e.Time.Before(before)) && !each(e) {
-			break
-		}
+	for i := range log {
+		log[i].Time = lastEvent.Add(-time.Duration(i) * time.Hour)
 	}
-	return nil
+	return &fakeTrail{records: log}
 }
 
 func TestSearchAuditLog(t *testing.T) {
@@ -83,7 +73,7 @@ func TestTokenLinksToItsEvents(t *testing.T) {
 	link := `href="/ui/access?q=` + s.token("alice") + `"`
 	require.Contains(t, s.expect(http.StatusOK, "/ui/access"), link)
 	s.people.viewer.Admin = false
-	require.NotContains(t, s.expect(http.StatusOK, "/ui/access"), link, "only administrators may read the audit log")
+	require.NotContains(t, s.expect(http.StatusOK, "/ui/access"), link, "only auditors may read the audit log")
 }
 
 // Revoking a token asks for confirmation, which works without JavaScript.

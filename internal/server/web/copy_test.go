@@ -277,7 +277,7 @@ func TestActivityNamesOnlyVisibleSources(t *testing.T) {
 	s.withTeams("lea")
 	s.createTeam("shop", map[string]policy.Role{"lea": policy.Lead})
 	for _, copied := range [][2]string{{"secret/app", "0"}, {"shop/staging", "1"}, {"shop/staging", "2"}} {
-		s.handler.opt.AuditLog.Write(access.Record{Action: access.Push, User: "ci", Repository: "shop/app", Tags: copied[1:], Digest: digest.FromString(copied[1]), From: copied[0]})
+		s.trail().add(access.Record{Action: access.Push, User: "ci", Repository: "shop/app", Tags: copied[1:], Digest: digest.FromString(copied[1]), From: copied[0]})
 	}
 	s.signIn("lea")
 	s.people.viewer.May = func(_, repository string) bool { return strings.HasPrefix(repository, "shop/") }

@@ -73,7 +73,7 @@ func (h *Handler) readDirectory(notices *display.Notices) *Directory {
 	for _, r := range rules.Rules {
 		grants := []Grant{
 			{policy.Pull, r.Pull}, {policy.Push, r.Push}, {policy.Delete, r.Delete},
-			{policy.Scan, r.Scan}, {policy.Report, r.Report}, {policy.Admin, r.Admin},
+			{policy.Scan, r.Scan}, {policy.Report, r.Report}, {policy.Admin, r.Admin}, {policy.Audit, r.Audit},
 		}
 		grants = slices.DeleteFunc(grants, func(g Grant) bool { return len(g.Clients) == 0 })
 		d.Rules = append(d.Rules, AccessRule{r.Name, r.Repositories, r.UserFrom, grants})

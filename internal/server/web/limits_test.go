@@ -17,7 +17,6 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/sbom"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
@@ -178,19 +177,6 @@ func TestCompareDoesNotCallUnreadImagesTheSame(t *testing.T) {
 	}
 	s.view("/ui/compare?from=app:0&to=app:1", &v)
 	require.Equal(t, []Difference{{"$A", `""`, ""}, {"l", "0, 1", "0, 2"}}, v.Config)
-}
-
-func TestAuditLogSaysWhatItLacks(t *testing.T) {
-	for text, err := range map[string]error{"no audit log to show": access.ErrNoAuditFile, "Only 8 MiB": access.ErrAuditLimit, "could not be read": errors.New("I/O error")} {
-		failing := func(o *Options) { o.AuditSearch.Log = fakeLog{err} }
-		newSite(t, withTokens, failing).requireNotice("/ui/access?view=audit", text)
-	}
-	s := newSite(t, withTokens, func(o *Options) { o.AuditSearch.HasUnknownPeers = true })
-	s.requireNotice("/ui/access?view=audit", "only the requests that this machine served")
-	s.requireNotice("/ui/access?view=audit", "Only the newest 100")
-	var v Access
-	newSite(t, withTokens).view("/ui/access?n=1000", &v)
-	require.Empty(t, v.AuditNotices)
 }
 
 func TestCutSharingAndHistoryAreReported(t *testing.T) {

@@ -47,11 +47,11 @@ func (h *Handler) menu(v *access.Viewer, current string) []menuEntry {
 		}),
 		section(administration, current, []menuPage{
 			{"status", "Status", "status", v.Admin && h.opt.Status != nil},
-			{"people", "People", "people", v.Admin && hasLogin},
+			{"people", "People", "people", v.MayAudit() && hasLogin},
 			{"access", "Tokens", "access", hasLogin},
 			{"password", "Password", "access?view=password", v.HasAccount},
 			{"rules", "Rules", "access?view=rules", v.Admin && hasLogin},
-			{"audit", "Audit log", "access?view=audit", v.Admin && hasLogin},
+			{"audit", "Audit log", "access?view=audit", v.MayAudit() && hasLogin},
 			{"running", "Environments", "running", v.Admin && h.seenEnvironments.Load()},
 		}),
 	}

@@ -685,16 +685,62 @@ paths:
       operationId: getAccess
       summary: List tokens, users, and rules, and search the audit log
       parameters:
-        - {name: q, in: query, schema: {type: string}, description: "Words that an audit event must contain, or the entire ID of a token. A cluster searches the logs of all its machines."}
+        - {name: q, in: query, schema: {type: string}, description: "Words that an audit event must contain, a digest, or the entire ID of a token or a request. Only a search with words finds pulls."}
         - {name: view, in: query, schema: {enum: [audit, rules, password]}, description: Makes the HTML page show another part instead of the tokens.}
         - {name: filter, in: query, schema: {type: string}, description: "Words that a token's ID, name, owner, or creator must contain."}
         - {name: since, in: query, schema: {type: string, format: date}, description: The first day of the audit events.}
         - {name: until, in: query, schema: {type: string, format: date}, description: The last day of the audit events.}
         - {name: n, in: query, schema: {enum: [100, 1000]}, description: The number of events. The default is 100.}
+        - {name: before, in: query, schema: {type: string, format: date-time}, description: "Continues an earlier request, from the field next of its coverage."}
       responses:
         "200":
           description: Success.
           content: {application/json: {schema: {$ref: "#/components/schemas/Access"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/audit/search:
+    post:
+      operationId: prepareAuditSearch
+      summary: Replace the secrets of tokens in a search with their IDs
+      description: It keeps a secret out of the URL of the search.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/AuditSearchRequest"}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/AuditSearch"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/audit/download:
+    get:
+      operationId: downloadAudit
+      summary: Download all results of a search of the audit log
+      description: It requires the audit permission.
+      parameters:
+        - {name: q, in: query, schema: {type: string}, description: "The words, as for /ui/access."}
+        - {name: since, in: query, schema: {type: string, format: date}, description: The first day.}
+        - {name: until, in: query, schema: {type: string, format: date}, description: The last day.}
+        - {name: before, in: query, schema: {type: string, format: date-time}, description: "Continues an earlier request, from the field next of its coverage."}
+      responses:
+        "200":
+          description: One record on each line, newest first. A line with the action gap follows for each gap.
+          content: {application/jsonl: {}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/pulled/{reference}:
+    get:
+      operationId: listPullers
+      summary: List who has pulled an image or its platforms in the last 30 days
+      description: It requires the audit permission, or pull and delete in the repository.
+      parameters:
+        - {name: reference, in: path, required: true, schema: {type: string}, description: "NAME:TAG or NAME@DIGEST."}
+        - {name: before, in: query, schema: {type: string, format: date-time}, description: "Continues an earlier request, from the field next of its coverage."}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/PulledBy"}}}
         default: {$ref: "#/components/responses/Error"}
 
   /ui/people:
@@ -702,7 +748,7 @@ paths:
       operationId: listPeople
       summary: List the users with their groups and teams
       description: >-
-        It requires the admin permission.
+        It requires the admin or the audit permission.
       parameters:
         - {name: filter, in: query, schema: {type: string}, description: "Words that a user's name, groups, or teams must contain."}
       responses:
@@ -781,6 +827,9 @@ paths:
         It requires an active team, and its lead or an administrator, with a password or a sign-in instead of a token.
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: filter, in: query, schema: {type: string}, description: Words that an event must contain.}
+        - {name: caches, in: query, schema: {enum: [1]}, description: Includes build caches.}
+        - {name: before, in: query, schema: {type: string, format: date-time}, description: "Continues an earlier request, from the field next of its coverage."}
       responses:
         "200":
           description: Success.
@@ -1271,7 +1320,7 @@ components:
         name: {type: string, minLength: 1, description: "A label, such as laptop."}
         robot: {type: string, minLength: 1, description: "The robot that owns the token. By default, the user owns it."}
         repositories: {$ref: "#/components/schemas/Strings", description: "Restricts the token to these patterns, such as shop/**."}
-        actions: {$ref: "#/components/schemas/Strings", description: "Restricts the token to some of pull, push, delete, admin, scan, and report."}
+        actions: {$ref: "#/components/schemas/Strings", description: "Restricts the token to some of pull, push, delete, admin, scan, report, and audit."}
         for: {type: string, minLength: 1, description: "Instead of robot: robot:NAME, or the user's own name."}
         expires: {type: string, minLength: 1, description: "Instead of days: a duration, such as 12h or 90d."}
         days: {type: integer, minimum: 1, maximum: 3650, description: "The lifetime. The default is the maximum in policy.robots, or else no expiry."}
@@ -3043,7 +3092,7 @@ components:
         skipped: {type: array, items: {type: string}, description: "The selected tags that were not restored, because they exist."}
         previous: {type: string, description: The image that a moved tag pointed to before.}
     Access:
-      description: The tokens of the user and of the robots that the user manages. Administrators get all tokens and the audit log.
+      description: The tokens of the user and of the robots that the user manages. Administrators and auditors get all tokens and the audit log.
       type: object
       required: [tokens, may_create]
       properties:
@@ -3054,6 +3103,7 @@ components:
         search: {type: string}
         since: {type: string}
         until: {type: string}
+        audit_coverage: {$ref: "#/components/schemas/Coverage"}
         audit_notices: {type: array, items: {type: string}, description: Says what was cut or could not be read.}
         directory: {$ref: "#/components/schemas/Directory"}
         may_create: {type: boolean}
@@ -3142,6 +3192,8 @@ components:
         account: {type: boolean}
         groups: {type: array, items: {type: string}}
         teams: {type: array, items: {$ref: "#/components/schemas/Membership"}}
+        used: {type: string, format: date-time, description: The day on which an account or one of its tokens was last used.}
+        invited_until: {type: string, format: date-time, description: Present while an account has a valid invitation.}
     Membership:
       description: A user's role in a team.
       type: object
@@ -3202,11 +3254,12 @@ components:
         repositories: {type: array, items: {type: string}, description: "Patterns within the team's namespace."}
         effect: {type: string, description: Sentences for people.}
     TeamActivity:
-      description: Up to 100 successful actions in a team, except scans, from the audit log of one machine.
+      description: Up to 100 successful actions in a team, except scans.
       type: object
       required: [machine, events]
       properties:
-        machine: {type: string}
+        machine: {type: string, description: The machine that has answered.}
+        coverage: {$ref: "#/components/schemas/Coverage"}
         events: {type: array, items: {$ref: "#/components/schemas/TeamEvent"}, description: Newest first.}
         notices: {type: array, items: {type: string}}
     TeamEvent:
@@ -3389,6 +3442,52 @@ components:
       required: [id]
       properties:
         id: {type: string}
+    AuditSearchRequest:
+      type: object
+      properties:
+        q: {type: string}
+        since: {type: string}
+        until: {type: string}
+        n: {type: string}
+        view: {type: string}
+    AuditSearch:
+      description: A search of the audit log, without secrets.
+      type: object
+      properties:
+        search: {type: string}
+        since: {type: string}
+        until: {type: string}
+    Coverage:
+      description: The period that a search of the audit trail has covered.
+      type: object
+      required: [before]
+      properties:
+        begins: {type: string, format: date-time, description: The start of the trail. It is missing if the trail is empty.}
+        since: {type: string, format: date-time}
+        before: {type: string, format: date-time}
+        next: {type: string, format: date-time, description: Present if the search has stopped early. Pass it as the parameter before to continue.}
+        scope: {type: string, description: Says which records no search of this registry can find.}
+    PulledBy:
+      description: The clients that have recently pulled an image or one of its platforms.
+      type: object
+      required: [repository, digest, pullers, coverage]
+      properties:
+        repository: {type: string}
+        tag: {type: string}
+        digest: {type: string}
+        pullers: {type: array, items: {$ref: "#/components/schemas/Puller"}, description: The most recent first.}
+        coverage: {$ref: "#/components/schemas/Coverage"}
+        notices: {type: array, items: {type: string}}
+    Puller:
+      description: A client that has pulled an image. Only auditors get its address and its token.
+      type: object
+      required: [day]
+      properties:
+        user: {type: string, description: Missing for anonymous clients.}
+        client: {type: string}
+        token: {type: string}
+        day: {type: string, format: date, description: The day of the last pull in UTC.}
+        tags: {type: array, items: {type: string}, description: Missing if the client has pulled only by digest.}
     Event:
       description: An entry in the audit log.
       type: object
@@ -3405,7 +3504,10 @@ components:
         reason: {type: string, description: Why the action was denied.}
         token: {type: string, description: The ID of the token that the client has used.}
         credential: {type: string, description: "The password or token of a login or a denial, or the token that was created or revoked, as in token:ID."}
-        machine: {type: string, description: The machine of a cluster that has logged the event.}
+        machine: {type: string, description: The machine that has recorded the event. A single server has no name.}
+        tags: {type: array, items: {type: string}}
+        digest: {type: string}
+        request: {type: string, description: The ID of the request in the access log.}
         rule: {type: string}
     Login:
       description: The ways to sign in.

@@ -76,6 +76,7 @@ func TestAPIRefusesWhatOpenAPIForbids(t *testing.T) {
 		"/ui/tokens/revoke": {`{"id": "one"}`},
 		"/ui/login":         {`{"name": "alice", "password": "secret"}`},
 		"/ui/logout":        {`{}`},
+		"/ui/audit/search":  {`{"q": "push", "since": "2026-12-01", "until": "2026-12-02", "n": "100", "view": "audit"}`},
 
 		"/ui/accounts/invite":   {`{"name": "bob", "groups": ["developers"], "reset": true, "team": "shop", "role": "lead"}`},
 		"/ui/accounts/groups":   {`{"name": "bob", "groups": ["developers"]}`},

@@ -304,6 +304,8 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 	} {
 		c.call(200, path, "")
 	}
+	c.call(200, "/ui/pulled/team/app:1", "")
+	c.call(200, "/ui/audit/search", `{"q": "push"}`)
 	c.images.Pulled("team/app", first.Digest)
 	require.Contains(t, c.call(200, "/ui/plan", `{"configuration": "policy: {immutable: [{name: a, repositories: ['**'], tags: ['*']}]}"}`), `"locks"`)
 	require.Contains(t, c.call(200, "/ui/refusals", ""), "not signed by release")
@@ -385,6 +387,7 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 
 	c.succeeded["GET /ui/file/{reference}"] = "(not JSON)"
 	c.succeeded["GET /ui/download/{reference}"] = "(not JSON)"
+	c.succeeded["GET /ui/audit/download"] = "(not JSON)"
 	for pattern := range c.handler.router.Routes {
 		assert.NotEmpty(t, c.succeeded[operationName(pattern)], "no response of %s was validated", pattern)
 	}

@@ -39,8 +39,8 @@ func (p *People) Profile(name string) policy.Profile {
 }
 
 func (h *Handler) people(r *route.Request) (*route.Page, error) {
-	if !r.Viewer.Admin {
-		return nil, route.NewProblem(http.StatusForbidden, "Listing the users requires the admin permission.")
+	if !r.Viewer.MayAudit() {
+		return nil, route.NewProblem(http.StatusForbidden, "Listing the users requires the admin or the audit permission.")
 	}
 	local, err := h.localUsers(r.Context())
 	if err != nil {
@@ -65,6 +65,9 @@ func (h *Handler) people(r *route.Request) (*route.Page, error) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(local)) {
 		list(&v.Users, local[name])
+	}
+	if h.accessRules().HasAccounts() {
+		h.noteUnread(&v.Notices, "The days of last use", h.opt.Accounts.Store.AddUsage(r.Context(), v.Users))
 	}
 	ofIssuers, err := h.peopleReader().IssuerUsers(r.Context(), current)
 	h.noteUnread(&v.Notices, "The owners of tokens", err)

@@ -57,6 +57,7 @@ var changeRoutes = map[string]struct{ needs, body string }{
 	"exceptions/add":          {"approve", `{"rule": "signed", "repository": "app", "target": "DIGEST", "reason": "urgent", "expires": "1d"}`},
 	"exceptions/withdraw":     {"approve,admin", `{"id": "EXCEPTION"}`}, // either suffices
 	"login":                   {"", `{"name": "alice", "password": "secret"}`},
+	"audit/search":            {"", `{"q": "push"}`},
 	"logout":                  {"", `{}`},
 }
 

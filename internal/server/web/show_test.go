@@ -118,8 +118,8 @@ func (s *site) showTeam(production policy.PullRule) {
 	s.createTeam("shop", map[string]policy.Role{
 		"alice": policy.Lead, "bob": policy.Developer, "group:company:support": policy.Reader, "robot:ci@shop": policy.Developer,
 	})
-	s.handler.opt.AuditLog.Write(access.Record{Action: access.ActionTeamAdd, User: "alice", Team: "shop", For: "bob", Role: policy.Developer})
-	s.handler.opt.AuditLog.Write(access.Record{Action: access.Push, User: "robot:ci@shop", Repository: "shop/checkout", Tags: []string{"latest"}})
+	s.trail().add(access.Record{Action: access.ActionTeamAdd, User: "alice", Team: "shop", For: "bob", Role: policy.Developer})
+	s.trail().add(access.Record{Action: access.Push, User: "robot:ci@shop", Repository: "shop/checkout", Tags: []string{"latest"}})
 	s.people.viewer.ByPassword = true
 	s.people.viewer.User = policy.User{Name: "alice", TeamSource: s.handler.opt.Teams.Lookup(s.t.Context())}
 }

@@ -40,7 +40,7 @@ var documentTypes = map[string]any{
 
 	"/ui/copy": CopySelection{}, "POST /ui/copy": ops.Copied{}, "/ui/commands/deleted": imageadmin.DeletionList{},
 
-	"/ui/team/activity": TeamActivity{},
+	"/ui/team/activity": TeamActivity{}, "/ui/pulled": PulledBy{},
 
 	"/ui/untagged": UntaggedPage{}, "POST /ui/untagged/delete": CleanupResult{},
 

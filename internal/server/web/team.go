@@ -183,7 +183,9 @@ func (h *Handler) teamHome(r *route.Request) (*route.Page, error) {
 	case !r.WantsJSON():
 		v.Attention = h.findAttention(r, t, v)
 	case header.showsActivity():
-		v.Activity = h.readActivity(r.Viewer, t, shownEvents)
+		if v.Activity, err = h.readActivity(r, t, activityQuery{limit: shownEvents}); err != nil {
+			return nil, err
+		}
 	}
 	return &route.Page{Title: "Team " + t.Name, Section: "teams", Template: "team.html", View: v}, nil
 }

@@ -1,8 +1,10 @@
 package web
 
 import (
-	"errors"
+	"cmp"
 	"net/http"
+	"regexp"
+	"slices"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -10,15 +12,18 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/auditsearch"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/trail"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
-// TeamActivity holds the newest successful actions in a team, from one machine's audit log.
+// TeamActivity holds the newest successful actions in a team.
 type TeamActivity struct {
-	Machine string          `json:"machine"`
-	Events  []TeamEvent     `json:"events"` // newest first
-	Notices display.Notices `json:"notices,omitempty"`
+	Machine  string               `json:"machine"` // the machine that has answered
+	Events   []TeamEvent          `json:"events"`  // newest first
+	Notices  display.Notices      `json:"notices,omitempty"`
+	Coverage auditsearch.Coverage `json:"coverage"`
 }
 
 // TeamEvent is the part of an audit record that a team's leads may see.
@@ -40,6 +45,7 @@ type teamActivityPage struct {
 	*TeamActivity
 	Header TeamHeader    `json:"-"`
 	Rows   []activityRow `json:"-"`
+	Query  activityQuery `json:"-"`
 }
 
 func (h *Handler) teamActivity(r *route.Request) (*route.Page, error) {
@@ -50,13 +56,22 @@ func (h *Handler) teamActivity(r *route.Request) (*route.Page, error) {
 	if !header.showsActivity() {
 		return nil, route.NewProblem(http.StatusForbidden, "Only leads and administrators see a team's activity, with a password or a sign-in, and not while the team is suspended.")
 	}
-	v := &teamActivityPage{Header: header}
-	if r.WantsJSON() {
-		v.TeamActivity = h.readActivity(r.Viewer, t, shownEvents)
-	} else {
-		v.TeamActivity = h.readActivity(r.Viewer, t, moreEvents) // Several events can share a row.
-		rows := describeActivity(t.Name, v.Events)
-		v.Rows = rows[:min(len(rows), shownEvents)]
+	q := activityQuery{Filter: r.Query("filter"), ShowCaches: r.Choice("caches", "", "1") != "", limit: shownEvents}
+	if q.before, err = continuationOf(r); err != nil {
+		return nil, err
+	}
+	if !r.WantsJSON() {
+		q.limit = moreEvents // Several events can share a row.
+	}
+	v := &teamActivityPage{Header: header, Query: q}
+	if v.TeamActivity, err = h.readActivity(r, t, q); err != nil {
+		return nil, err
+	}
+	v.Rows = describeActivity(t.Name, v.Events)
+	if len(v.Rows) > shownEvents && !r.WantsJSON() {
+		v.Coverage.Next = v.Rows[shownEvents].Time.Add(time.Nanosecond)
+		v.Coverage.Since = v.Coverage.Next
+		v.Rows = v.Rows[:shownEvents]
 	}
 	return &route.Page{Title: "Team " + t.Name + ": activity", Section: "teams", Template: "team_activity.html", View: v}, nil
 }
@@ -75,30 +90,64 @@ func isActivityOf(t *teams.Team, r access.Record) bool {
 	return isRobotOf(t.Name, r.For)
 }
 
-func (h *Handler) readActivity(viewer *access.Viewer, t *teams.Team, limit int) *TeamActivity {
-	a := &TeamActivity{Machine: h.opt.Machine, Events: []TeamEvent{}}
-	// Each record of the team has its name, as a team, in a namespace, or in a robot's name.
-	err := h.opt.AuditLog.Mentioning(t.Name, func(r access.Record) bool {
-		if isActivityOf(t, r) {
-			e := TeamEvent{Time: r.Time, Action: r.Action, User: r.User, Repository: r.Repository, Tags: r.Tags, Digest: r.Digest, Member: r.For, Role: r.Role}
-			if r.From != "" && viewer.MayPull(r.From) {
-				e.From = r.From
-			}
-			a.Events = append(a.Events, e)
+// cacheTag matches the tags under which Kaniko and Buildah push each cached layer.
+var cacheTag = regexp.MustCompile(`^[0-9a-f]{64}$`)
+
+func isBuildCache(r access.Record) bool {
+	isOrdinary := func(tag string) bool { return !cacheTag.MatchString(tag) }
+	return r.BuildCache || (len(r.Tags) > 0 && !slices.ContainsFunc(r.Tags, isOrdinary))
+}
+
+// activityQuery selects the events of a team's activity.
+type activityQuery struct {
+	Filter     string
+	ShowCaches bool
+	before     time.Time
+	limit      int
+}
+
+// matches searches only what the leads may see, so that a filter reveals nothing else.
+func (q activityQuery) matches(team string, e TeamEvent) bool {
+	if q.Filter == "" {
+		return true
+	}
+	texts := []string{cmp.Or(e.User, "anonymous"), e.Action, activityPhrases[e.Action], e.Repository + "@" + string(e.Digest), e.Member, string(e.Role)}
+	for _, tag := range e.Tags {
+		texts = append(texts, e.Repository+":"+tag)
+	}
+	row := describeEvent(team, e)
+	return matchesFilter(q.Filter, append(texts, row.Before, row.Object, row.After)...)
+}
+
+func (h *Handler) readActivity(r *route.Request, t *teams.Team, q activityQuery) (*TeamActivity, error) {
+	eventOf := func(record access.Record) TeamEvent {
+		e := TeamEvent{
+			Time: record.Time, Action: record.Action, User: record.User, Repository: record.Repository,
+			Tags: record.Tags, Digest: record.Digest, Member: record.For, Role: record.Role,
 		}
-		return len(a.Events) < limit
-	})
-	switch {
-	case errors.Is(err, access.ErrNoAuditFile):
-		a.Notices.Add("There is no audit log to show. An administrator can set log.audit to the name of a file.")
-		return a
-	case errors.Is(err, access.ErrAuditLimit):
-		a.Notices.Add("Only the newest 8 MiB of the audit log were read.")
-	default:
-		h.noteUnread(&a.Notices, "The audit log", err)
+		if record.From != "" && r.Viewer.MayPull(record.From) {
+			e.From = record.From
+		}
+		return e
 	}
-	if h.opt.SharedStorage {
-		a.Notices.Add("Requests that other machines have served are missing, because every machine keeps its own audit log.")
+	query := trail.Query{
+		Since: t.Created(), Before: q.before, Limit: q.limit, Kinds: []trail.Kind{trail.Changes},
+		// Each record of the team has its name, as a team, in a namespace, or in a robot's name.
+		Hints: [][]string{{t.Name}},
+		Match: func(e trail.Entry) bool {
+			return isActivityOf(t, e.Record) && (q.ShowCaches || !isBuildCache(e.Record)) && q.matches(t.Name, eventOf(e.Record))
+		},
 	}
-	return a
+	found, err := h.searchTrail(r.Context(), func() (auditsearch.Found, error) { return h.opt.AuditSearch.Find(r.Context(), query) })
+	if err != nil {
+		return nil, err
+	}
+	a := &TeamActivity{Machine: h.opt.Machine, Events: []TeamEvent{}, Notices: found.Notices(false), Coverage: found.Coverage}
+	for _, e := range found.Entries {
+		a.Events = append(a.Events, eventOf(e.Record))
+	}
+	if len(a.Events) < q.limit && !a.Coverage.Next.IsZero() {
+		a.Notices.Add(stoppedEarly)
+	}
+	return a, nil
 }

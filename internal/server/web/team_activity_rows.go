@@ -47,22 +47,26 @@ var activityPhrases = map[string]string{
 // describeActivity returns the rows for a team's events, which are ordered newest first.
 func describeActivity(team string, events []TeamEvent) (rows []activityRow) {
 	for _, e := range joinBatches(joinPushes(events)) {
-		row := activityRow{Time: e.Time, User: cmp.Or(e.User, "anonymous")}
-		row.Object, row.Path = e.object(team)
-		row.Before, row.After, _ = strings.Cut(cmp.Or(activityPhrases[e.Action], e.Action+": _"), "_")
-		row.After += string(e.Role)
-		if e.From != "" {
-			row.Before = "copied "
-			row.After = " from " + e.From
-		}
-		if subject := e.attachedTo(); subject != "" && e.Action == access.Push {
-			row.Before += "an attachment of "
-			row.Object = e.Repository + "@" + display.Short(subject)
-			row.Path = imagePath(e.Repository, "", subject)
-		}
-		rows = append(rows, row)
+		rows = append(rows, describeEvent(team, e))
 	}
 	return rows
+}
+
+func describeEvent(team string, e TeamEvent) activityRow {
+	row := activityRow{Time: e.Time, User: cmp.Or(e.User, "anonymous")}
+	row.Object, row.Path = e.object(team)
+	row.Before, row.After, _ = strings.Cut(cmp.Or(activityPhrases[e.Action], e.Action+": _"), "_")
+	row.After += string(e.Role)
+	if e.From != "" {
+		row.Before = "copied "
+		row.After = " from " + e.From
+	}
+	if subject := e.attachedTo(); subject != "" && e.Action == access.Push {
+		row.Before += "an attachment of "
+		row.Object = e.Repository + "@" + display.Short(subject)
+		row.Path = imagePath(e.Repository, "", subject)
+	}
+	return row
 }
 
 // object returns the name and the page of what an event has changed.

@@ -160,7 +160,7 @@ func TestActivityHasOneSentenceForEachPush(t *testing.T) {
 	} {
 		at = at.Add(step.after)
 		step.record.Time = at
-		s.handler.opt.AuditLog.Write(step.record)
+		s.trail().add(step.record)
 		if step.sentence != "" {
 			want = append([]string{step.sentence}, want...)
 		}

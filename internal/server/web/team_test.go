@@ -3,9 +3,7 @@ package web
 import (
 	"encoding/json"
 	"fmt"
-	"log/slog"
 	"net/http"
-	"path/filepath"
 	"testing"
 	"time"
 
@@ -24,8 +22,6 @@ import (
 func (s *site) withTeams(users ...string) *policy.Rules {
 	rules := &policy.Rules{Access: &policy.Access{TeamPrefix: "teams", TeamNamespaces: map[string]string{"shop": "shop"}}}
 	s.images.SetRules(rules)
-	audit, err := access.OpenAudit(filepath.Join(s.t.TempDir(), "audit.log"), slog.New(slog.DiscardHandler))
-	require.NoError(s.t, err)
 	opt := &s.handler.opt
 	withTokens(opt)
 	opt.Teams = opt.Tokens.Teams()
@@ -33,7 +29,7 @@ func (s *site) withTeams(users ...string) *policy.Rules {
 	opt.Users = func() ([]string, error) { return users, nil }
 	opt.Issuers = []string{"company"}
 	s.people.issuer = "company"
-	opt.AuditLog = audit
+	opt.AuditSearch = new(fakeTrail).searcher()
 	opt.Machine = "reg1"
 	return rules
 }
@@ -126,8 +122,7 @@ func TestTeamPageShowsTheTeamsOwnRetention(t *testing.T) {
 func TestLeadsSeeOnlyTheActivityOfTheirTeam(t *testing.T) {
 	s := newSite(t)
 	rules := s.withTeams("lea")
-	audit := s.handler.opt.AuditLog
-	audit.Write(access.Record{Action: "push", Repository: "shop/app", User: "hidden", Time: time.Now().Add(-time.Minute)})
+	s.trail().add(access.Record{Action: "push", Repository: "shop/app", User: "hidden", Time: time.Now().Add(-time.Minute)})
 	s.createTeam("shop", map[string]policy.Role{"lea": policy.Lead, "dev": policy.Developer})
 	for _, r := range []access.Record{
 		{Action: "push", User: "dev", Repository: "shop/app", Tags: []string{"1"}, Client: "hidden", Credential: "hidden", Rule: "hidden", Request: "hidden"},
@@ -142,7 +137,7 @@ func TestLeadsSeeOnlyTheActivityOfTheirTeam(t *testing.T) {
 		{Action: access.ActionTeamAdd, User: "hidden", Team: "workshop", For: "robot:ci@shop", Role: policy.Reader},
 		{Action: access.ActionTokenCreate, User: "hidden", For: "robot:shop"},
 	} {
-		audit.Write(r)
+		s.trail().add(r)
 	}
 	s.signIn("lea")
 	var home TeamPage
@@ -152,9 +147,9 @@ func TestLeadsSeeOnlyTheActivityOfTheirTeam(t *testing.T) {
 	require.NotContains(t, s.expect(http.StatusOK, "/ui/team/shop", "Accept", "application/json"), "hidden")
 	var tab TeamActivity
 	s.view("/ui/team/shop/activity", &tab)
-	require.Equal(t, home.Activity, &tab)
+	require.Equal(t, home.Activity.Events, tab.Events)
 	page := s.expect(http.StatusOK, "/ui/team/shop/activity")
-	require.Contains(t, page, "the machine reg1")
+	require.Contains(t, page, "The trail begins at")
 	require.NotContains(t, page, ">hidden<")
 
 	requireNoActivity := func() {

@@ -222,7 +222,7 @@ func (h *Handler) authorizeRobotToken(creator *access.Viewer, t *tokens.Request)
 }
 
 func (h *Handler) revokeToken(r *route.Request, request ops.TokenRequest) (*route.Reply[ops.RevokedToken], error) {
-	list, err := h.managedTokens(r, new(display.Notices))
+	list, err := h.listTokens(r, r.Viewer.MayManage, new(display.Notices))
 	switch {
 	case err != nil:
 		return nil, err

@@ -151,14 +151,9 @@ type Options struct {
 	Issuers people.Issuers
 	// Plan previews a policy. If it is nil, POST /ui/plan is not served.
 	Plan func(context.Context, plan.Request) (*plan.Plan, error)
-	// SharedStorage is true if other machines may serve the same registry. Each machine has its own
-	// audit log, so a team's activity then points out that it is incomplete.
-	SharedStorage bool
 	// Audit writes a record to the audit log. It may be nil.
 	Audit func(*http.Request, access.Record)
-	// AuditLog provides the activity of teams. It may be nil.
-	AuditLog *access.Audit
-	// Machine names the machine whose AuditLog the pages show.
+	// Machine names the machine that serves the pages.
 	Machine string
 	// FoundCritical is called when a scan has found critical vulnerabilities that the image's
 	// previous scan did not have. It may be nil.
@@ -264,6 +259,7 @@ func New(opt Options) *Handler {
 	route.Handle(h.router, ops.CreateToken, h.createToken)
 	route.Handle(h.router, ops.RotateToken, h.rotateToken)
 	route.Handle(h.router, ops.RevokeToken, h.revokeToken)
+	h.addAuditRoutes()
 	h.addAccountRoutes()
 	h.addTeamRoutes()
 	h.router.Page("GET /ui/people", h.people)

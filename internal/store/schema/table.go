@@ -124,6 +124,11 @@ var table = []*List{
 		Loss:   "a layer whose entry is lost may be evicted early or late",
 	},
 	{
+		Prefix: "account-uses:", Tolerated: true,
+		Effect: "some accounts may look unused",
+		Loss:   "an account whose entry is lost looks unused until its next use",
+	},
+	{
 		Prefix: "token-uses:", Tolerated: true,
 		Effect: "some tokens may look unused",
 		Loss:   "a token whose entry is lost looks unused until its next use",

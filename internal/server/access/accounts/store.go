@@ -8,6 +8,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/lastuse"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -39,13 +40,14 @@ func (e InvalidError) Error() string { return string(e) }
 type Store struct {
 	records  *store.Records
 	withheld func(id string) bool
+	uses     *lastuse.List
 	cached   atomic.Pointer[Snapshot]
 	changed  atomic.Pointer[time.Time] // when this Store last wrote
 }
 
 // New returns a Store. It does no I/O.
 func New(records *store.Records) *Store {
-	s := &Store{records: records, withheld: func(string) bool { return false }}
+	s := &Store{records: records, uses: lastuse.New(records, db.AccountUsesList), withheld: func(string) bool { return false }}
 	s.cached.Store(new(Snapshot))
 	s.changed.Store(new(time.Time))
 	return s

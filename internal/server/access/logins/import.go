@@ -10,6 +10,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/lastuse"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
@@ -43,7 +44,7 @@ func Import(ctx context.Context, target *images.Store, backup *kinds.Logins) (*R
 	}
 	steps := []func(context.Context) error{
 		im.checkIntact, im.applyRevocations, im.applyWithdrawals,
-		im.restoreAccounts, im.restoreTeams, im.restoreTokens, im.restoreExceptions,
+		im.restoreAccounts, im.restoreTeams, im.restoreTokens, im.restoreExceptions, im.restoreUses,
 	}
 	for _, step := range steps {
 		if err := step(ctx); err != nil {
@@ -85,6 +86,22 @@ type importer struct {
 	onlyHere map[string]bool  // the result of revokedOnlyHere
 	reasons  map[Login]string // why each login of the source was left out
 	report   *Report
+}
+
+// restoreUses keeps the later of the two sites' days for each token and account.
+func (im *importer) restoreUses(ctx context.Context) error {
+	for _, list := range []string{db.TokenUsesList, db.AccountUsesList} {
+		days := make(map[string]uint64)
+		for _, e := range im.backup.Uses {
+			if e.List == list {
+				days[string(e.Name)] = e.Size
+			}
+		}
+		if err := lastuse.New(im.target.Records(), list).Advance(ctx, days); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // checkIntact fails if damage could hide a removal in this registry.

@@ -104,19 +104,13 @@ func (s *Store) removeExpired(ctx context.Context) error {
 	if err := s.removeExpiredRevocations(ctx); err != nil {
 		return err
 	}
-	uses, err := s.records.List(ctx, usesList)
-	if err != nil {
+	if err := s.uses.Prune(ctx, list.Has, now.Add(-cleanupInterval)); err != nil {
 		return err
 	}
-	for e := range uses.All() {
-		if list.Has(e.Name) || now.Sub(e.Timestamp.Time()) < cleanupInterval {
-			continue
-		}
-		if err := s.records.Append(ctx, usesList, format.Drop(e.Name, s.records.Now())); err != nil {
-			return err
-		}
+	if s.opt.Users == nil || !s.opt.Users.Rules().HasAccounts() {
+		return nil
 	}
-	return nil
+	return s.opt.Users.Accounts.PruneUses(ctx, now.Add(-cleanupInterval))
 }
 
 // unlistMissing drops the list entry of a token whose creation or revocation was interrupted.

@@ -20,7 +20,7 @@ const (
 	signInPrefix  = "signin:"
 	signOutPrefix = "signout:"
 	tokensList    = db.TokensList
-	usesList      = "token-uses:"
+	usesList      = db.TokenUsesList
 	revokedList   = db.RevocationsList
 )
 
@@ -57,15 +57,6 @@ type storedToken struct {
 	// Team is set if the token belongs to a team's robot.
 	Team teams.RobotID `json:"team,omitzero"`
 }
-
-// dayOf returns the number of days from 1970 to t. usesList stores the last use of each token in
-// this form.
-//
-// The last use is not kept in the token's own record. Each use would then rewrite that record, and
-// a delayed write could bring back a revoked token.
-func dayOf(t time.Time) uint64 { return uint64(t.Unix()) / secondsInDay }
-
-const secondsInDay = 24 * 3600
 
 // storedSignIn is the JSON content of the record that describes the last OIDC sign-in under a user
 // name.

@@ -8,14 +8,12 @@ import (
 	"regexp"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
@@ -110,7 +108,9 @@ func (s *Store) identity(ctx context.Context, id, hash string) (access.Identity,
 		s.revokeIfOwnerRemoved(ctx, id, t.For.Name, t.Created)
 		return refused(why)
 	}
-	s.recordUse(c, s.opt.Now())
+	if !s.opt.ReadOnly {
+		s.uses.Record(id, s.opt.Now(), s.opt.Logger)
+	}
 	return t.Identity(), nil
 }
 
@@ -175,28 +175,6 @@ func (s *Store) RevokeOfAccount(ctx context.Context, name string) {
 	}
 }
 
-// recordUse stores the day on which a token was last used. It writes at most once a day.
-func (s *Store) recordUse(c *cachedToken, now time.Time) {
-	id, day := c.token.ID, dayOf(now)
-	if s.opt.ReadOnly || c.usedToday.Load() {
-		return
-	}
-	if last, ok := s.records.Known(usesList, id); ok && last.Size >= day || c.usedToday.Swap(true) {
-		return
-	}
-	s.records.Background(time.Minute, func(ctx context.Context) {
-		uses, err := s.records.List(ctx, usesList)
-		if last, ok := uses.Get(id); err == nil && (!ok || last.Size < day) {
-			use := format.Add(id, s.records.Now())
-			use.Size = day
-			err = s.records.Append(ctx, usesList, use)
-		}
-		if err != nil {
-			s.opt.Logger.Debug("cannot store the last use of a token", "token", id, "error", err)
-		}
-	})
-}
-
 // read reads a token from the storage. It returns nil if the token does not exist.
 func (s *Store) read(ctx context.Context, id string) (*known, error) {
 	rec, err := s.records.Read(ctx, tokenPrefix+id)
@@ -231,9 +209,8 @@ func (s *Store) readUnlessRevoked(ctx context.Context, id string) (*known, error
 // cachedToken is a cache entry. It contains either a token or the fact that the token does not
 // exist.
 type cachedToken struct {
-	token     *known // nil: no such token
-	at        time.Time
-	usedToday atomic.Bool // today's use has been recorded
+	token *known // nil: no such token
+	at    time.Time
 }
 
 // readCached returns a token from the cache, and reads it again if the entry is older than

@@ -53,8 +53,8 @@ func (t *Token) Warnings(all *policy.Rules) (warnings []string) {
 			warn("pattern %q: %s", pattern, err)
 		}
 	}
-	if len(patterns) > 0 && slices.Contains(actions, policy.Admin) {
-		warn("a token that is restricted to repositories never has the permission admin")
+	if i := slices.IndexFunc(actions, policy.Action.IsGlobal); i >= 0 && len(patterns) > 0 {
+		warn("a token that is restricted to repositories never has the permission %s", actions[i])
 	}
 	rules := all.Access
 	if rules == nil {
@@ -78,7 +78,7 @@ func (t *Token) Warnings(all *policy.Rules) (warnings []string) {
 		}
 	}
 	for _, pattern := range patterns {
-		if !slices.ContainsFunc(Actions, func(a policy.Action) bool { return a != policy.Admin && rules.MayPermit(t.For, pattern, a) }) {
+		if !slices.ContainsFunc(Actions, func(a policy.Action) bool { return !a.IsGlobal() && rules.MayPermit(t.For, pattern, a) }) {
 			warn("no rule in policy.access gives %s any permission in %s", t.For.Name, pattern)
 		}
 	}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/lastuse"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -119,6 +120,7 @@ type Store struct {
 	opt     Options
 	records *store.Records
 	teams   *teams.Store
+	uses    *lastuse.List
 	cache   cache
 	saved   store.RecordSet
 	reading singleflight.Group // merges concurrent reads of the same token ID
@@ -147,7 +149,7 @@ func New(records *store.Records, opt Options) *Store {
 	if opt.Now == nil {
 		opt.Now = time.Now
 	}
-	return &Store{opt: opt, records: records, teams: teams.New(records)}
+	return &Store{opt: opt, records: records, teams: teams.New(records), uses: lastuse.New(records, usesList)}
 }
 
 // maxName is the maximum length in bytes of the name of a token's owner. The name must fit into the
@@ -191,7 +193,7 @@ func (t *Token) check(now time.Time) error {
 }
 
 // Actions are the possible values of Limits.Actions.
-var Actions = []policy.Action{policy.Pull, policy.Push, policy.Delete, policy.Admin, policy.Scan, policy.Report}
+var Actions = []policy.Action{policy.Pull, policy.Push, policy.Delete, policy.Admin, policy.Scan, policy.Report, policy.Audit}
 
 // Create creates a token and returns it with its secret, which cannot be recovered later. It sets
 // the fields ID and Created. It fails with ErrInvalid if the requested token is invalid.
@@ -281,7 +283,7 @@ func (s *Store) listAll(ctx context.Context, selected func(owner string) bool) (
 	if err != nil {
 		return nil, err
 	}
-	uses, err := s.records.List(ctx, usesList)
+	lastUse, err := s.uses.Read(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -325,9 +327,7 @@ func (s *Store) listAll(ctx context.Context, selected func(owner string) bool) (
 	tokens := make([]Token, 0, len(found))
 	for _, t := range found {
 		if t != nil {
-			if use, ok := uses.Get(t.ID); ok {
-				t.Used = time.Unix(int64(use.Size*secondsInDay), 0).UTC()
-			}
+			t.Used = lastUse(t.ID)
 			tokens = append(tokens, t.Token)
 		}
 	}

@@ -184,3 +184,14 @@ document.addEventListener("keydown", (event) => {
     search.focus();
   }
 });
+
+// A search for a token's secret is posted, so that the secret never appears in a URL.
+for (const form of document.querySelectorAll("form")) {
+  const { secretAction } = form.dataset;
+  if (!secretAction) continue;
+  form.addEventListener("submit", () => {
+    if (!/ellreg_/i.test(String(new FormData(form).get("q")))) return;
+    form.method = "post";
+    form.action = secretAction;
+  });
+}

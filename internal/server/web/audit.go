@@ -1,0 +1,210 @@
+package web
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/jsonescape"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/auditsearch"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/trail"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
+)
+
+// shownEvents is the default number of audit events on the page, and moreEvents is the larger
+// number that the viewer can choose. A download reads downloadedEvents at a time.
+const (
+	shownEvents      = 100
+	moreEvents       = 1000
+	downloadedEvents = 20_000
+)
+
+const auditDownloadTimeout = 30 * time.Minute
+
+func (h *Handler) addAuditRoutes() {
+	text := route.TextField.OrBlank()
+	h.router.Action("/ui/audit/search", route.Parameters{"view": text, "q": text, "since": text, "until": text, "n": text}, submitAuditSearch)
+	h.router.Page("GET /ui/audit/download", h.downloadAudit)
+	h.router.Page("GET /ui/pulled/{reference...}", h.pulledBy)
+}
+
+// submitAuditSearch redirects to the results. The page posts a search with a token's secret, so that
+// the secret reaches no URL, and thus no proxy's log.
+func submitAuditSearch(r *route.Request) (*route.Page, error) {
+	s := AuditSearch{Search: auditsearch.WithoutSecrets(r.PostForm.Get("q")), Since: r.PostForm.Get("since"), Until: r.PostForm.Get("until")}
+	query := s.URLQuery()
+	if n := r.PostForm.Get("n"); n != "" {
+		query.Set("n", n)
+	}
+	return &route.Page{Redirect: "access?" + query.Encode(), View: &s}, nil
+}
+
+// AuditSearch is a search of the audit log.
+type AuditSearch struct {
+	// Search selects the audit events that contain all of its words.
+	Search string `json:"search,omitempty"`
+	// Since and Until limit the audit events by date, such as 2026-12-01. Rows is the maximum
+	// number of events.
+	Since string `json:"since,omitempty"`
+	Until string `json:"until,omitempty"`
+	Rows  int    `json:"-"`
+}
+
+func auditSearchOf(r *route.Request) AuditSearch {
+	return AuditSearch{Search: auditsearch.WithoutSecrets(strings.TrimSpace(r.Query("q"))), Since: r.Query("since"), Until: r.Query("until")}
+}
+
+// URLQuery returns the parameters of the search.
+func (s *AuditSearch) URLQuery() url.Values {
+	query := url.Values{"view": {"audit"}}
+	for name, value := range map[string]string{"q": s.Search, "since": s.Since, "until": s.Until} {
+		if value != "" {
+			query.Set(name, value)
+		}
+	}
+	return query
+}
+
+// query validates the search.
+func (s *AuditSearch) query(r *route.Request) (q auditsearch.Query, err error) {
+	const wrongDate = "Write dates in the form 2026-12-01."
+	if s.Since != "" {
+		if q.Since, err = time.Parse(time.DateOnly, s.Since); err != nil {
+			return q, route.InField("since", route.BadRequest(wrongDate))
+		}
+	}
+	if q.Before, err = continuationOf(r); err != nil {
+		return q, err
+	}
+	if s.Until != "" {
+		last, err := time.Parse(time.DateOnly, s.Until)
+		if err != nil {
+			return q, route.InField("until", route.BadRequest(wrongDate))
+		}
+		if end := last.AddDate(0, 0, 1); q.Before.IsZero() || end.Before(q.Before) {
+			q.Before = end
+		}
+	}
+	q.Limit = cmp.Or(s.Rows, shownEvents)
+	q.Words, err = searchWords(s.Search)
+	return q, err
+}
+
+// continuationOf returns the time before which a request continues a search, or zero.
+func continuationOf(r *route.Request) (time.Time, error) {
+	text := r.Query("before")
+	if text == "" {
+		return time.Time{}, nil
+	}
+	before, err := time.Parse(time.RFC3339Nano, text)
+	if err != nil {
+		return before, route.BadRequest("Write the parameter before in the form 2026-12-01T08:00:00Z.")
+	}
+	return before, nil
+}
+
+// searchTrail limits how many searches hold files of the trail in memory.
+func (h *Handler) searchTrail(ctx context.Context, search func() (auditsearch.Found, error)) (auditsearch.Found, error) {
+	return route.WithSemaphore(ctx, h.readers.trail, 1, search)
+}
+
+func (h *Handler) searchAudit(ctx context.Context, q auditsearch.Query) (auditsearch.Found, error) {
+	return h.searchTrail(ctx, func() (auditsearch.Found, error) { return h.opt.AuditSearch.Search(ctx, q) })
+}
+
+// readAudit finds the audit events that match the search in v.
+func (h *Handler) readAudit(r *route.Request, v *Access, hideRoutine bool) error {
+	q, err := v.query(r)
+	if err != nil {
+		return err
+	}
+	q.HideRoutine = hideRoutine
+	found, err := h.searchAudit(r.Context(), q)
+	if err != nil {
+		return err
+	}
+	for _, e := range found.Entries {
+		v.Audit = append(v.Audit, auditsearch.EventOf(e))
+	}
+	v.AuditCoverage = &found.Coverage
+	switch {
+	case found.Coverage.Next.IsZero():
+	case len(v.Audit) >= q.Limit:
+		v.AuditNotices.Add("Only the newest %d matching events are shown.", q.Limit)
+	default:
+		v.AuditNotices.Add(stoppedEarly)
+	}
+	v.AuditNotices.Merge(found.Notices(true))
+	return nil
+}
+
+const stoppedEarly = "The search has stopped after a few seconds, before it reached the earlier days."
+
+// downloadAudit sends all results of a search as JSON lines, newest first, and then its gaps.
+func (h *Handler) downloadAudit(r *route.Request) (*route.Page, error) {
+	if !r.Viewer.MayAudit() || h.opt.Tokens == nil {
+		return nil, route.NewProblem(http.StatusForbidden, "Reading the audit log requires the audit permission.")
+	}
+	search := auditSearchOf(r)
+	q, err := search.query(r)
+	if err != nil {
+		return nil, err
+	}
+	q.Limit = downloadedEvents
+	return &route.Page{Stream: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		ctx, cancel := context.WithTimeout(r.Context(), auditDownloadTimeout)
+		defer cancel()
+		control := http.NewResponseController(w)
+		_ = control.SetWriteDeadline(time.Now().Add(auditDownloadTimeout)) // Tests have no deadlines.
+		defer func() { _ = control.SetWriteDeadline(time.Time{}) }()
+		w.Header().Set("Content-Type", "application/jsonl")
+		w.Header().Set("Content-Disposition", `attachment; filename="audit.jsonl"`)
+		if err := h.writeAudit(ctx, w, q); err != nil {
+			panic(http.ErrAbortHandler) // An incomplete download must not look complete.
+		}
+	})}, nil
+}
+
+func (h *Handler) writeAudit(ctx context.Context, w http.ResponseWriter, q auditsearch.Query) error {
+	write := func(entries []trail.Entry) error {
+		for _, e := range entries {
+			line, err := json.Marshal(e)
+			if err != nil {
+				return err
+			}
+			if _, err := w.Write(append(jsonescape.Controls(line), '\n')); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	var all auditsearch.Found
+	for {
+		found, err := h.searchAudit(ctx, q)
+		if err != nil {
+			return err
+		}
+		if err := write(found.Entries); err != nil {
+			return err
+		}
+		all.Gaps.Merge(found.Gaps)
+		all.Coverage = found.Coverage
+		q.Before = found.Coverage.Next
+		if q.Before.IsZero() {
+			break
+		}
+	}
+	if begins := all.Coverage.Begins; begins.After(q.Since) {
+		all.Gaps.Add("The trail begins at %s.", begins.Format(time.RFC3339))
+	}
+	var gaps []trail.Entry
+	for _, text := range all.Gaps {
+		gaps = append(gaps, trail.Entry{Record: access.Record{Time: all.Coverage.Since, Action: trail.ActionGap, Reason: text}})
+	}
+	return write(gaps)
+}
