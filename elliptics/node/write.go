@@ -125,7 +125,7 @@ func (r *request) checkConditions(old *engine.Snapshot, known *checksummed) erro
 		case info.Size <= maxCompared:
 			b := make([]byte, info.Size)
 			if err := n.readAt(old, b, 0); err != nil {
-				return err
+				return r.unlessSalvageMatches(old, err)
 			}
 			sum = sha512.Sum512(b)
 		case known.version != 0 && known.sum != io.Parent:
@@ -166,7 +166,32 @@ func (r *request) readCurrent(result *checksummed) error {
 	defer snap.Close()
 	result.version = snap.Version()
 	result.sum, err = r.conn.checksum(snap)
-	return err
+	if err != nil {
+		result.sum = r.io.Parent
+		return r.unlessSalvageMatches(snap, err)
+	}
+	return nil
+}
+
+// unlessSalvageMatches returns readErr, unless the record is corrupt and a compare-and-swap expects
+// exactly its corrupt bytes. As with dnet_ioserv, a client can thus replace a damaged record
+// without losing a concurrent append.
+func (r *request) unlessSalvageMatches(snap *engine.Snapshot, readErr error) error {
+	if !errors.Is(readErr, engine.ErrCorrupt) {
+		return readErr
+	}
+	hash, buffer := sha512.New(), make([]byte, maxCompared)
+	for offset, size := uint64(0), snap.Info().Size; offset < size; offset += maxCompared {
+		piece := buffer[:min(maxCompared, size-offset)]
+		if r.conn.node.withDiskSlot(func() error { return snap.Read(piece, int64(offset), true) }) != nil {
+			return readErr
+		}
+		hash.Write(piece)
+	}
+	if [64]byte(hash.Sum(nil)) != r.io.Parent {
+		return readErr
+	}
+	return nil
 }
 
 // tooLong reports whether a change grows a record beyond Config.MaxRecord.

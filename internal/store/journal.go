@@ -452,7 +452,7 @@ func (j *Journal) apply(tails []quorum.Answer[quorum.Tail], begun time.Time) {
 			c.Last = slices.Clone(last)
 		}
 		if c.isDamaged() {
-			j.all.store.suspectReplica(quorum.Replica{Group: j.all.store.groups.IDs[t.Index], Flags: j.all.flags, Key: j.key})
+			j.all.store.SuspectReplica(quorum.Replica{Group: j.all.store.groups.IDs[t.Index], Flags: j.all.flags, Key: j.key})
 		}
 	}
 	j.looksDamaged = quorum.MayLackWrites(j.all.store.groups, tails, func(t quorum.Answer[quorum.Tail]) bool { return j.copies[t.Index].isDamaged() })

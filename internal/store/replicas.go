@@ -22,7 +22,8 @@ const (
 	maxReplicaSuspects = maxFindings / 10
 )
 
-func (s *Records) suspectReplica(r quorum.Replica) {
+// SuspectReplica is like Suspect, for the replica in one of several groups.
+func (s *Records) SuspectReplica(r quorum.Replica) {
 	if len(s.groups.IDs) > 1 {
 		s.Suspect(damagedReplica, fmt.Sprint(r.Group, " ", r.Flags, " ", r.Key))
 	}
@@ -36,6 +37,17 @@ func parseReplica(name string) (r quorum.Replica, ok bool) {
 	group, groupErr := strconv.ParseUint(fields[0], 10, 32)
 	flags, flagsErr := strconv.ParseUint(fields[1], 10, 64)
 	return quorum.Replica{Group: uint32(group), Flags: flags, Key: fields[2]}, groupErr == nil && flagsErr == nil
+}
+
+// ReportedKeys returns the keys of the replicas that any process has reported as damaged. It does
+// not read them again.
+func (s *Records) ReportedKeys(ctx context.Context) (keys []string, _ error) {
+	_, reported, err := s.reportedIn(ctx, replicaFindingsList)
+	for entry := range reported {
+		r, _ := parseReplica(parseSubject(replicaFindingsList, entry).name)
+		keys = append(keys, r.Key)
+	}
+	return keys, err
 }
 
 // DamagedGroups returns the groups in which any process has found a damaged replica of a value that
@@ -76,7 +88,7 @@ func (s *Records) isReplicaDamaged(ctx context.Context, name string) (bool, erro
 	if !ok || !slices.Contains(s.groups.IDs, r.Group) {
 		return false, nil
 	}
-	if err := s.groups.VerifyReplica(ctx, r); !kv.IsDamage(err) {
+	if err := s.groups.VerifyReplica(ctx, r); !kv.IsUnreadable(err) {
 		return false, err
 	}
 	for _, g := range s.groups.IDs {

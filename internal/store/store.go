@@ -160,7 +160,7 @@ func New(groups kv.Store, opt Options) (*Records, error) {
 
 		OnDamagedRecord:  func(name string) { s.Suspect(DamagedRecord, name) },
 		OnDamagedValue:   func(key string) { s.SuspectID(groups.ID(key)) },
-		OnDamagedReplica: func(r quorum.Replica) { s.suspectReplica(r) },
+		OnDamagedReplica: func(r quorum.Replica) { s.SuspectReplica(r) },
 	})
 	if err != nil {
 		return nil, err

@@ -68,15 +68,20 @@ func (r *run) keepRestrictions(ctx context.Context) error {
 	return integrity.New(registry).KeepRestrictions(ctx)
 }
 
+const remedyCatchUp = "resolve that cause and any other finding, and run the command again"
+
 // catchUpStep ends the notice about missed writes. The comparison alone cannot, because it skips
 // running uploads, and may have begun in an earlier run.
 func (r *run) catchUpStep() step {
 	return step{
 		name: "missed writes",
-		skip: func() bool { return r.opt.DryRun || len(r.skipped) > 0 || len(r.records.Groups().IDs) == 1 },
+		skip: func() bool {
+			lacksGroup := len(r.skipped) > 0 || len(r.checker.Unlistable()) > 0 // That is a finding already.
+			return r.opt.DryRun || lacksGroup || len(r.records.Groups().IDs) == 1
+		},
 		walk: func(ctx context.Context) error {
 			if err := check.CatchUp(ctx, r.records, r.throttle); err != nil && ctx.Err() == nil {
-				r.records.Options().Logger.Warn("a group may still lack writes", "error", err)
+				r.report(check.Finding{Problem: "missed writes", Detail: "catching up has failed: " + err.Error(), Remedy: remedyCatchUp})
 			}
 			return ctx.Err()
 		},

@@ -1,10 +1,12 @@
 // Package catchup lets one of the registries on a set of Elliptics groups run check.CatchUp after a
-// group has missed writes, or after a process was killed.
+// group has missed writes, a read has found a damaged replica, or a process was killed. That
+// registry also verifies all replicas once in 28 days.
 package catchup
 
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
@@ -27,23 +29,33 @@ const (
 	leaseDuration = 3 * interval
 )
 
-// Start marks gaps for killed processes, and catches up at the given rate, unless that is 0. It
-// does nothing if the store has only one group. The function reconnects counts the times that a
-// node has returned. A return ends the pause after a failed pass, because a restart often removes
-// the cause. The returned function stops the background work.
-func Start(records *store.Records, bytesPerSecond int64, reconnects func() uint64) (stop func()) {
+// Options configure Start.
+type Options struct {
+	// Rate limits catching up and verification, in bytes per second. Zero turns both off.
+	Rate int64
+	// Verifies turns on the verification.
+	Verifies bool
+	// Reconnects counts the times that a node has returned. A return ends the pause after a failed
+	// pass, because a restart often removes the cause.
+	Reconnects func() uint64
+}
+
+// Start marks gaps for killed processes, catches up, and verifies. It does nothing if the store has
+// only one group. The returned function stops the background work.
+func Start(records *store.Records, opt Options) (stop func()) {
 	if len(records.Groups().IDs) == 1 {
 		return func() {}
 	}
 	stopObserving := loop.Start(context.Background(), (&observer{records: records}).run)
-	if bytesPerSecond == 0 {
+	if opt.Rate == 0 {
 		return stopObserving
 	}
 	w := &worker{
-		records:    records,
-		lease:      lease.New(lease.Options{Duration: leaseDuration}),
-		limiter:    throttle.New(bytesPerSecond, bytesPerSecond),
-		reconnects: reconnects,
+		Options: opt,
+		records: records,
+		lease:   lease.New(lease.Options{Duration: leaseDuration}),
+		limiter: throttle.New(opt.Rate, opt.Rate),
+		pause:   interval,
 	}
 	stopCopying := loop.Start(context.Background(), w.run)
 	return func() {
@@ -53,41 +65,72 @@ func Start(records *store.Records, bytesPerSecond int64, reconnects func() uint6
 }
 
 type worker struct {
-	records    *store.Records
-	lease      *lease.Lease
-	limiter    *throttle.Limiter
-	reconnects func() uint64
+	Options
+	records *store.Records
+	lease   *lease.Lease
+	limiter *throttle.Limiter
+
+	pause            time.Duration // after the next pass
+	nextPass         time.Time
+	reconnectsAtPass uint64
 }
 
 func (w *worker) run(ctx context.Context) {
-	task := w.records.Tasks().Task(taskName)
-	pause := interval
-	var nextPass time.Time
-	var reconnectsAtPass uint64
+	lastVerification := time.Now()
 	for range loop.Every(ctx, interval) {
-		if !w.isDue(ctx) {
-			task.Report(ctx, nil)
-			pause = interval
-			nextPass = time.Time{}
-			continue
+		w.catchUp(ctx)
+		if w.Verifies && time.Since(lastVerification) >= time.Hour {
+			w.verify(ctx)
+			lastVerification = time.Now()
 		}
-		if time.Now().Before(nextPass) && w.reconnects() == reconnectsAtPass {
-			continue
-		}
-		reconnectsAtPass = w.reconnects()
-		task.Skip() // A pass can take hours, and the pauses show an error that recurs.
-		err := w.pass(ctx)
-		if errors.Is(err, errLeaseHeld) {
-			continue
-		}
-		task.Report(ctx, err)
-		nextPass = time.Now().Add(pause)
-		pause = min(2*pause, maxPause)
 	}
 }
 
-// Obstacle returns why missed writes cannot be copied now, with the remedy, or "" if this process
-// knows of no reason.
+// catchUp runs a pass if one is due.
+func (w *worker) catchUp(ctx context.Context) {
+	task := w.records.Tasks().Task(taskName)
+	if !w.isDue(ctx) {
+		task.Report(ctx, nil)
+		w.pause = interval
+		w.nextPass = time.Time{}
+		return
+	}
+	if time.Now().Before(w.nextPass) && w.Reconnects() == w.reconnectsAtPass {
+		return
+	}
+	w.reconnectsAtPass = w.Reconnects()
+	task.Skip() // A pass can take hours, and the pauses show an error that recurs.
+	err := w.withLease(ctx, func(ctx context.Context) error { return check.CatchUp(ctx, w.records, w.limiter.Wait) })
+	if errors.Is(err, errLeaseHeld) {
+		return
+	}
+	if err == nil {
+		w.records.Options().Logger.Info("copied the writes that groups had missed")
+	}
+	task.Report(ctx, err)
+	w.nextPass = time.Now().Add(w.pause)
+	w.pause = min(2*w.pause, maxPause)
+}
+
+// verify verifies the batches that are due. Catching up is more urgent, so it runs in between.
+func (w *worker) verify(ctx context.Context) {
+	err := check.VerifyUntil(ctx, w.records, check.Today(w.records), func(ctx context.Context, prefix byte) error {
+		w.catchUp(ctx)
+		return w.withLease(ctx, func(ctx context.Context) error { return check.VerifyReplicas(ctx, w.records, prefix, w.limiter.Wait) })
+	})
+	task := w.records.Tasks().Task(check.VerificationTask)
+	switch {
+	case err == nil:
+		task.Report(ctx, nil)
+	case errors.Is(err, errLeaseHeld), w.records.Groups().CheckHealthy(ctx) != nil: // An outage is a problem of its own.
+		task.Skip()
+	default:
+		task.Report(ctx, fmt.Errorf("cannot verify the replicas: %w", err))
+	}
+}
+
+// Obstacle returns why groups cannot catch up or be healed now, with the remedy, or "" if this
+// process knows of no reason.
 func Obstacle(ctx context.Context, records *store.Records) string {
 	err := records.Groups().CheckHealthy(ctx)
 	if err != nil && ctx.Err() != nil {
@@ -108,11 +151,15 @@ func Obstacle(ctx context.Context, records *store.Records) string {
 func (w *worker) isDue(ctx context.Context) bool {
 	groups := w.records.Groups()
 	marks, err := groups.GapMarks(ctx)
-	return err == nil && len(marks) > 0 && groups.CheckHealthy(ctx) == nil
+	if err != nil {
+		return false
+	}
+	damaged, _ := w.records.DamagedGroups(ctx)
+	return len(marks)+len(damaged) > 0 && groups.CheckHealthy(ctx) == nil
 }
 
-// pass runs check.CatchUp while this process holds the lease.
-func (w *worker) pass(ctx context.Context) error {
+// withLease calls work while this process holds the lease.
+func (w *worker) withLease(ctx context.Context, work func(context.Context) error) error {
 	if err := w.takeLease(ctx); err != nil {
 		return err
 	}
@@ -126,10 +173,9 @@ func (w *worker) pass(ctx context.Context) error {
 		}
 	})
 	defer stopRenewing()
-	if err := check.CatchUp(ctx, w.records, w.limiter.Wait); err != nil {
+	if err := work(ctx); err != nil {
 		return errors.Join(context.Cause(ctx), err)
 	}
-	w.records.Options().Logger.Info("copied the writes that groups had missed")
 	return nil
 }
 

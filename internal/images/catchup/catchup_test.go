@@ -69,7 +69,7 @@ func TestOneRegistryCopiesAtTheGivenRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newOutage(t)
 		for range 2 {
-			defer catchup.Start(o.records, 4<<10, o.connects.Load)()
+			defer catchup.Start(o.records, catchup.Options{Rate: 4 << 10, Reconnects: o.connects.Load})()
 			time.Sleep(time.Second)
 		}
 		time.Sleep(3 * time.Minute)
@@ -83,7 +83,7 @@ func TestOneRegistryCopiesAtTheGivenRate(t *testing.T) {
 func TestNothingIsCopiedWhenTurnedOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newOutage(t)
-		defer catchup.Start(o.records, 0, o.connects.Load)()
+		defer catchup.Start(o.records, catchup.Options{})()
 		time.Sleep(time.Hour)
 		o.requireState(t, 1, 8)
 	})
@@ -93,45 +93,46 @@ func TestNothingIsCopiedWhileAGroupIsWiped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newOutage(t)
 		o.ReplaceDisk(2)
-		defer catchup.Start(o.records, 1<<30, o.connects.Load)()
+		defer catchup.Start(o.records, catchup.Options{Rate: 1 << 30, Reconnects: o.connects.Load})()
 		time.Sleep(5 * time.Minute)
 		o.requireState(t, 1, 8)
 		require.Contains(t, catchup.Obstacle(t.Context(), o.records), "group 2")
 	})
 }
 
-func TestDamageKeepsTheMarkButStopsNoCopy(t *testing.T) {
+func TestUnhealableDamageKeepsTheMarkButStopsNoCopy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newOutage(t)
 		o.Damage(1, "users:")
+		o.Damage(2, "users:")
 		damaged := o.Snapshot(1, "users:")
-		defer catchup.Start(o.records, 1<<30, o.connects.Load)()
+		defer catchup.Start(o.records, catchup.Options{Rate: 1 << 30, Reconnects: o.connects.Load})()
 		time.Sleep(time.Hour)
 		o.requireState(t, 1, 0)
 		require.Equal(t, damaged, o.Snapshot(1, "users:"))
 		require.Less(t, o.passes(), 10)
-		require.Regexp(t, `group 1.*run "repair"`, catchup.Obstacle(t.Context(), o.records))
+		require.Regexp(t, `groups \[1 2\].*run "repair"`, catchup.Obstacle(t.Context(), o.records))
 	})
 }
 
 func TestObstacleNamesItsRemedyAndEndsWithARestart(t *testing.T) {
 	for remedy, fault := range map[string]struct {
-		op  string
+		ops string
 		err error
 	}{
-		"restart that group's server": {"read", wire.ErrInvalid},
+		"restart that group's server": {"read write remove", wire.ErrInvalid},
 		"free space":                  {"write", kv.ErrNoSpace},
 		"restart its server":          {"write", kv.ErrReadOnly},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			o := newOutage(t)
 			o.SetFaults(func(group uint32, op, key string) (_, _ error) {
-				if group == 3 && op == fault.op && strings.HasPrefix(key, "blob:") {
+				if group == 3 && strings.Contains(fault.ops, op) && strings.HasPrefix(key, "blob:") {
 					return fault.err, nil
 				}
 				return nil, nil
 			}, nil)
-			defer catchup.Start(o.records, 1<<30, o.connects.Load)()
+			defer catchup.Start(o.records, catchup.Options{Rate: 1 << 30, Reconnects: o.connects.Load})()
 			time.Sleep(2 * time.Hour)
 			require.Regexp(t, "group 3.*"+remedy, catchup.Obstacle(t.Context(), o.records))
 
@@ -153,7 +154,7 @@ func TestARunningPassShowsNoEarlierError(t *testing.T) {
 			}
 			return nil, nil
 		}, nil)
-		defer catchup.Start(o.records, 4<<10, o.connects.Load)()
+		defer catchup.Start(o.records, catchup.Options{Rate: 4 << 10, Reconnects: o.connects.Load})()
 		for end := time.Now().Add(time.Hour); catchup.Obstacle(t.Context(), o.records) == ""; {
 			require.True(t, time.Now().Before(end), "the first pass must fail")
 			time.Sleep(time.Second)
@@ -178,7 +179,7 @@ func TestQuarantinesStayAndBallotsAreNotCopied(t *testing.T) {
 		require.NoError(t, err)
 		blobs := o.Snapshot(1, "blob:")
 		o.SetDown(3, false)
-		defer catchup.Start(o.records, 1<<30, o.connects.Load)()
+		defer catchup.Start(o.records, catchup.Options{Rate: 1 << 30, Reconnects: o.connects.Load})()
 		time.Sleep(time.Minute)
 		require.Equal(t, blobs, o.Snapshot(3, "blob:"))
 		require.Empty(t, o.Keys(3, "ballot:"))

@@ -46,7 +46,7 @@ func (w *world) crash() {
 	observer, err := store.New(observerStore{w.groups, w.bug}, store.Options{})
 	require.NoError(w, err)
 	defer observer.Close()
-	defer catchup.Start(observer, 0, nil)()
+	defer catchup.Start(observer, catchup.Options{})()
 	time.Sleep(6 * time.Minute)
 }
 

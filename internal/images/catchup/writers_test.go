@@ -26,7 +26,7 @@ func watch(t *testing.T) *watched {
 	w := &watched{T: t, groups: kvtest.NewMem(1, 2, 3)}
 	for range 2 {
 		w.records = w.open(0)
-		t.Cleanup(catchup.Start(w.records, 0, nil))
+		t.Cleanup(catchup.Start(w.records, catchup.Options{}))
 		time.Sleep(7 * time.Second)
 	}
 	return w

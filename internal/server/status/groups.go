@@ -46,25 +46,48 @@ func (m *Monitor) groupNotices(ctx context.Context) (list []problem.Problem, _ e
 
 // adviseOnCatchingUp returns a sentence with the reason for any wait, and the remedy.
 func (m *Monitor) adviseOnCatchingUp(ctx context.Context) (wait, remedy string) {
-	if m.storage.Parameters.CatchUpLimit() == 0 || options.ReadOnly(m.settings.Config) {
+	if !m.catchesUp() {
 		return " This registry does not catch up, because it is read-only or catchuprate is off.",
 			`Run "scrub" while all nodes are up, and before you take a disk out of service.`
 	}
-	ctx, cancel := context.WithTimeout(ctx, obstacleTimeout)
-	defer cancel()
-	if obstacle := catchup.Obstacle(ctx, m.registry.Records); obstacle != "" {
+	if obstacle := m.obstacle(ctx); obstacle != "" {
 		return " Catching up is waiting: " + obstacle + ".",
 			"Resolve the cause, and take no disk out of service until a registry has copied the writes."
 	}
 	return "", `Keep all nodes up until a registry has copied the writes, or run "scrub". Take no disk out of service before that.`
 }
 
-// replicaProblems reports damage that does not affect clients while the other groups are up.
+func (m *Monitor) catchesUp() bool {
+	return m.storage.Parameters.CatchUpLimit() > 0 && !options.ReadOnly(m.settings.Config)
+}
+
+func (m *Monitor) obstacle(ctx context.Context) string {
+	ctx, cancel := context.WithTimeout(ctx, obstacleTimeout)
+	defer cancel()
+	return catchup.Obstacle(ctx, m.registry.Records)
+}
+
+// replicaProblems reports damage that a registry has not healed yet.
 func (m *Monitor) replicaProblems(ctx context.Context) (list []problem.Problem, _ error) {
 	groups, err := m.registry.Records.DamagedGroups(ctx)
+	if len(groups) == 0 {
+		return nil, err
+	}
+	wait, remedy := m.adviseOnHealing(ctx)
 	for _, g := range groups {
-		list = append(list, replicasDamaged.New(fmt.Sprintf("Group %d has damaged replicas, so some pulls may fail while another group is down.", g),
-			`Check the disks of that group, and run "repair" before you restart another group.`))
+		list = append(list, replicasDamaged.New(fmt.Sprintf("Group %d has damaged replicas, so some requests may fail while another group is down.%s", g, wait), remedy))
 	}
 	return list, err
+}
+
+// adviseOnHealing is like adviseOnCatchingUp, for damaged replicas.
+func (m *Monitor) adviseOnHealing(ctx context.Context) (wait, remedy string) {
+	if !m.catchesUp() {
+		return " This registry does not heal them, because it is read-only or catchuprate is off.",
+			`Check the disks of that group, and run "repair" before you restart another group.`
+	}
+	if obstacle := m.obstacle(ctx); obstacle != "" {
+		return " Healing is waiting: " + obstacle + ".", "Resolve the cause before you restart another group."
+	}
+	return "", `Keep all nodes up until a registry has healed the replicas, or run "repair". Check that group's disks, unless its server has crashed.`
 }

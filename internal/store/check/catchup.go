@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -22,29 +23,33 @@ const (
 )
 
 // CatchUp copies the writes that groups have missed, and clears their marks (quorum.GapMarks) if no
-// gap remains. Without marks, it does nothing. It fails unless all groups are healthy. The function
+// gap remains. It also heals the damaged replicas that it finds, or that reads have reported.
+// Without marks or reports, it does nothing. It fails unless all groups are healthy. The function
 // throttle is used as Options.Throttle.
 //
-// Unlike Checker.Sync, it is safe to run unattended, because it only repeats writes that another
-// group has executed. It repairs no damage, and reads no chunk that every group has.
+// Unlike Checker.Sync, it is safe to run unattended, because it only repeats writes that an intact
+// replica has, and heals only if the intact replicas have every acknowledged write.
 func CatchUp(ctx context.Context, s *store.Records, throttle func(context.Context, int) error) error {
 	marks, err := s.Groups().GapMarks(ctx)
 	if err != nil {
 		return err
 	}
-	if len(marks) == 0 {
-		return nil
-	}
-	// Read repair would write without the precautions of catchUp.copyDifferences.
-	opt := s.Options()
-	opt.NoRepair = true
-	opt.Clock = s.Groups().Clock
-	view, err := store.New(s.Groups().Store, opt)
+	keys, err := s.ReportedKeys(ctx)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = view.Close() }()
-	c := &catchUp{Checker: NewChecker(view, Options{Repair: true, Throttle: throttle})}
+	if len(marks)+len(keys) == 0 {
+		return nil
+	}
+	reported := make(map[wire.ID]bool)
+	for _, key := range keys {
+		reported[s.Groups().Store.ID(key)] = true
+	}
+	c, err := newCatchUp(ctx, s, throttle, func(s *Copies) bool { return reported[s.ID] })
+	if err != nil {
+		return withRemedy(err)
+	}
+	defer c.close()
 	if err := c.run(ctx); err != nil {
 		return withRemedy(err)
 	}
@@ -57,7 +62,7 @@ func withRemedy(err error) error {
 	case errors.Is(err, kv.ErrDegraded):
 		return err // It names its own remedy.
 	case kv.IsRejected(err):
-		return fmt.Errorf(`%w; restart that group's server, check its disk, and run "scrub"`, err)
+		return fmt.Errorf("%w; restart that group's server, and check its disk if that does not help", err)
 	case kv.IsDamage(err):
 		return fmt.Errorf(`%w; run "repair"`, err)
 	case kv.IsNoSpace(err):
@@ -68,20 +73,39 @@ func withRemedy(err error) error {
 	return err
 }
 
-// catchUp is one pass of CatchUp.
+// catchUp is one pass of CatchUp or VerifyReplicas.
 type catchUp struct {
-	*Checker
-	damage      error // the first unreadable replica, which must not stop the pass
+	*Checker                // on a view without read repair
+	origin   *store.Records // receives the findings, which must outlive the view
+	// mustRead selects the values whose replicas are all read, even if their listings agree.
+	mustRead    func(*Copies) bool
+	damage      error // the first value that was not healed, which must not stop the pass
 	firstDamage sync.Once
 }
 
-func (c *catchUp) run(ctx context.Context) error {
-	if err := c.groups.CheckHealthy(ctx); err != nil {
-		return err
+func newCatchUp(ctx context.Context, s *store.Records, throttle func(context.Context, int) error, mustRead func(*Copies) bool) (*catchUp, error) {
+	if err := s.Groups().CheckHealthy(ctx); err != nil {
+		return nil, err
 	}
+	// Read repair would write without the precautions of catchUp.copyDifferences.
+	opt := s.Options()
+	opt.NoRepair = true
+	opt.Clock = s.Groups().Clock
+	view, err := store.New(s.Groups().Store, opt)
+	if err != nil {
+		return nil, err
+	}
+	c := &catchUp{Checker: NewChecker(view, Options{Repair: true, Throttle: throttle}), origin: s, mustRead: mustRead}
 	if err := c.LoadTrash(ctx); err != nil {
-		return err
+		c.close()
+		return nil, err
 	}
+	return c, nil
+}
+
+func (c *catchUp) close() { _ = c.store.Close() }
+
+func (c *catchUp) run(ctx context.Context) error {
 	census, err := c.Count(ctx, nil)
 	if err != nil {
 		return err
@@ -108,7 +132,7 @@ func (c *catchUp) copySlice(ctx context.Context, r kv.Range) error {
 	for _, s := range slices.DeleteFunc(list, c.canSkip) {
 		all.Go(func() error {
 			err := c.copyValue(ctx, s)
-			if kv.IsUnreadable(err) {
+			if kv.IsUnreadable(err) || errors.Is(err, errChanged) {
 				c.firstDamage.Do(func() { c.damage = fmt.Errorf("one %s is unreadable: %w", s.Kind(), err) })
 				return nil
 			}
@@ -123,8 +147,10 @@ func (c *catchUp) canSkip(s *Copies) bool {
 	switch {
 	case s.Kind() == format.RecordBallot:
 		return true // A ballot is the vote of one group.
+	case c.mustRead(s):
+		return false
 	case s.Kind() == format.RecordChunk:
-		return len(c.holders(s)) == len(c.groups.IDs)
+		return !slices.ContainsFunc(s.copies, func(f kv.RecordInfo) bool { return f.Size != s.Size() })
 	case format.IsLog(s.flags()):
 		return false // Replicas of equal size and age can lack different entries.
 	}
@@ -136,24 +162,46 @@ func (c *catchUp) copyValue(ctx context.Context, s *Copies) error {
 		return err
 	}
 	n, err := c.name(ctx, s)
-	switch {
-	case errors.Is(err, store.ErrForeign):
+	if err == nil {
+		err = c.copyNamed(ctx, s, n)
+	}
+	if errors.Is(err, store.ErrForeign) {
 		return nil
-	case err != nil:
-		return err
+	}
+	if kv.IsUnreadable(err) || errors.Is(err, errChanged) {
+		c.report(s, n)
+	}
+	return err
+}
+
+func (c *catchUp) copyNamed(ctx context.Context, s *Copies, n store.Name) error {
+	switch {
 	case s.Kind() == format.RecordChunk:
 		return c.copyChunk(ctx, s, n)
 	case s.Kind() == format.RecordCursor:
 		_, err := c.syncSmallRecord(ctx, n.Key, s) // An outdated cursor only repeats work.
 		return err
 	case format.IsLog(s.flags()):
-		return c.copyDifferences(ctx, n.Key, func() (differences, error) { return c.compareLog(ctx, n, s.flags()) })
+		return c.reconcile(ctx, n.Key, func() (differences, error) { return c.compareLog(ctx, n, s.flags()) })
 	}
-	return c.copyDifferences(ctx, n.Key, func() (differences, error) { return c.compareRecord(ctx, n.Path) })
+	return c.reconcile(ctx, n.Key, func() (differences, error) { return c.compareRecord(ctx, n.Path) })
 }
 
-// copyChunk copies a chunk that a record refers to, or that a running upload has sent.
+// copyChunk copies or heals a chunk that a record refers to, or that a running upload has sent.
+// Chunks are immutable, so one intact replica suffices.
 func (c *catchUp) copyChunk(ctx context.Context, s *Copies, n store.Name) error {
+	found, err := c.compareChunk(ctx, s)
+	defer found.intact.Release()
+	if err != nil {
+		return err
+	}
+	isRemoved := found.intact.Data == nil && len(found.damaged) == 0
+	if isRemoved || len(found.missing)+len(found.damaged) == 0 {
+		return nil
+	}
+	if found.intact.Data != nil {
+		n = found.name
+	}
 	wasReferenced, err := c.isReferenced(ctx, n)
 	mayBeUploading := c.inFlight[n.Extent] && !c.inTrash(n.Extent)
 	if err != nil {
@@ -162,26 +210,16 @@ func (c *catchUp) copyChunk(ctx context.Context, s *Copies, n store.Name) error 
 	if !wasReferenced && !mayBeUploading {
 		return nil
 	}
-	holders := c.holders(s)
-	var chunk kv.Value
-	for _, g := range holders {
-		if chunk, err = c.groups.ReadChunk(ctx, g, n.Extent, n.Number, n.Size); err == nil {
-			break
+	if found.intact.Data == nil {
+		return c.reportLostChunk(ctx, n, found.damaged)
+	}
+	w := kv.Write{Data: [][]byte{found.intact.Data}, Timestamp: s.newest(), Flags: format.FlagsChunk}
+	for _, g := range slices.Concat(found.missing, found.damaged) {
+		write := c.write
+		if slices.Contains(found.damaged, g) {
+			write = c.heal
 		}
-		err = fmt.Errorf("group %d: %w", g, err)
-	}
-	if kv.IsNotFound(err) {
-		return nil // The chunk was removed after the listing.
-	}
-	if err != nil {
-		return err
-	}
-	defer chunk.Release()
-	for _, g := range c.groups.IDs {
-		if slices.Contains(holders, g) {
-			continue
-		}
-		if err := c.write(ctx, g, n.Key, kv.Write{Data: [][]byte{chunk.Data}, Timestamp: s.newest(), Flags: format.FlagsChunk}); err != nil {
+		if err := write(ctx, g, n.Key, w); err != nil {
 			return err
 		}
 	}

@@ -2,6 +2,7 @@ package check
 
 import (
 	"context"
+	"crypto/sha512"
 	"errors"
 	"fmt"
 	"slices"
@@ -12,11 +13,34 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
-// differences maps each group to the write that it lacks. Each element of the write's Data is one
-// version of a record, or one entry of a log.
-type differences map[uint32]kv.Write
+// differences maps each group to the write that it needs.
+type differences map[uint32]difference
 
-var errComparisonExpired = errors.New("comparing the replicas of a record took too long")
+// difference is a write. Each element of its Data is one version of a record, or one entry of a
+// log.
+type difference struct {
+	kv.Write
+	isDamaged bool // The write replaces a damaged replica entirely.
+}
+
+// maxHealAttempts limits the attempts to heal a value that other writers keep changing.
+const maxHealAttempts = 5
+
+var (
+	errComparisonExpired = errors.New("comparing the replicas of a record took too long")
+	errChanged           = errors.New("a damaged replica was written to while it was being replaced")
+)
+
+// reconcile calls copyDifferences until no concurrent write interferes.
+func (c *catchUp) reconcile(ctx context.Context, key string, compare func() (differences, error)) (err error) {
+	for range maxHealAttempts {
+		err = c.copyDifferences(ctx, key, compare)
+		if !errors.Is(err, errChanged) {
+			break
+		}
+	}
+	return err
+}
 
 // copyDifferences writes what compare finds missing. Tombstones are removed eventually, and writing
 // an older version after that would bring deleted data back. Two precautions prevent that:
@@ -40,16 +64,30 @@ func (c *catchUp) copyDifferences(ctx context.Context, key string, compare func(
 	if err != nil {
 		return err
 	}
-	for _, g := range c.groups.IDs {
-		w := second[g]
+	// Intact replicas come first, because a rejected replica is briefly missing while it is healed.
+	isDamaged := func(g uint32) bool { return second[g].isDamaged }
+	intact := slices.DeleteFunc(slices.Clone(c.groups.IDs), isDamaged)
+	damaged := slices.DeleteFunc(slices.Clone(c.groups.IDs), func(g uint32) bool { return !isDamaged(g) })
+	for _, g := range slices.Concat(intact, damaged) {
+		w := second[g].Write
 		w.Data = intersection(first[g].Data, w.Data)
+		write := c.write
+		if isDamaged(g) {
+			// A replacement must omit nothing, so the second comparison has to confirm the entire
+			// first one. The first IfSum protects the entries that were appended since.
+			if !first[g].isDamaged || len(intersection(w.Data, first[g].Data)) < len(first[g].Data) {
+				return errChanged
+			}
+			w.IfSum = first[g].IfSum
+			write = c.heal
+		}
 		if len(w.Data) == 0 {
 			continue
 		}
 		if opt.Now().Sub(begun).Abs() > min(opt.Timeout, opt.TrashGrace/2) {
 			return errComparisonExpired
 		}
-		if err := c.write(ctx, g, key, w); err != nil {
+		if err := write(ctx, g, key, w); err != nil {
 			return err
 		}
 	}
@@ -61,15 +99,18 @@ func intersection(a, b [][]byte) [][]byte {
 	for _, item := range a {
 		inA[string(item)] = true
 	}
-	return slices.DeleteFunc(b, func(item []byte) bool { return !inA[string(item)] })
+	return slices.DeleteFunc(slices.Clone(b), func(item []byte) bool { return !inA[string(item)] })
 }
 
 func (c *catchUp) compareRecord(ctx context.Context, name string) (differences, error) {
 	replicas := make(map[uint32]quorum.Copy)
 	var newest quorum.Copy
+	var damaged []uint32
 	for _, g := range c.groups.IDs {
 		replica, err := c.groups.ReadCopy(ctx, g, name)
-		if err != nil {
+		if kv.IsUnreadable(err) {
+			damaged = append(damaged, g)
+		} else if err != nil {
 			return nil, fmt.Errorf("group %d: %w", g, err)
 		}
 		replicas[g] = replica
@@ -77,10 +118,14 @@ func (c *catchUp) compareRecord(ctx context.Context, name string) (differences, 
 			newest = replica
 		}
 	}
+	if err := c.checkHealable(damaged, newest.Record != nil); err != nil {
+		return nil, err
+	}
 	found := make(differences)
 	for g, replica := range replicas {
 		if newest.Newer(replica) {
-			found[g] = kv.Write{Data: [][]byte{newest.Raw}, Timestamp: newest.Record.Timestamp, Flags: format.RecordFlags(name), IfNotNewer: true}
+			w := kv.Write{Data: [][]byte{newest.Raw}, Timestamp: newest.Record.Timestamp, Flags: format.RecordFlags(name), IfNotNewer: true}
+			found[g] = difference{w, slices.Contains(damaged, g)}
 		}
 	}
 	return found, nil
@@ -88,28 +133,52 @@ func (c *catchUp) compareRecord(ctx context.Context, name string) (differences, 
 
 func (c *catchUp) compareLog(ctx context.Context, n store.Name, flags uint64) (differences, error) {
 	replicas := make(map[uint32][]byte)
+	var damaged []uint32
 	var all []byte
 	for _, g := range c.groups.IDs {
-		replica, err := c.groups.ReadGroupLog(ctx, g, n.Key)
-		if _, intact := format.Frames(flags, replica); err == nil && !intact {
-			err = format.ErrDamaged // The lost entry may be a tombstone.
-		}
+		replica, isDamaged, err := c.salvageLog(ctx, g, n.Key, flags)
 		if err != nil {
 			return nil, fmt.Errorf("group %d: %w", g, err)
 		}
 		replicas[g] = replica
-		all = append(all, replica...)
+		if isDamaged { // It is not a source, because a lost entry may be a tombstone.
+			damaged = append(damaged, g)
+		} else {
+			all = append(all, replica...)
+		}
+	}
+	if err := c.checkHealable(damaged, len(all) > 0); err != nil {
+		return nil, err
 	}
 	if len(all) == 0 {
 		return nil, nil // The log was removed after the listing.
 	}
 	found := make(differences)
 	for g, replica := range replicas {
-		if entries, _ := format.Frames(flags, lackingEntries(n, flags, replica, all)); len(entries) > 0 {
-			found[g] = kv.Write{Data: entries, Timestamp: c.store.Now(), Flags: flags, Append: true}
+		own, _ := format.Frames(flags, replica)
+		lacking, _ := format.Frames(flags, lackingEntries(n, flags, slices.Concat(own...), all))
+		w := kv.Write{Data: lacking, Timestamp: c.store.Now(), Flags: flags}
+		if slices.Contains(damaged, g) {
+			// Its own entries stay, because an append may not have reached the other groups yet.
+			w.Data = slices.Concat(own, lacking)
+			w.IfSum = new(sha512.Sum512(replica))
+			found[g] = difference{Write: w, isDamaged: true}
+		} else if len(lacking) > 0 {
+			w.Append = true
+			found[g] = difference{Write: w}
 		}
 	}
 	return found, nil
+}
+
+// checkHealable fails unless the replicas outside the damaged groups have every acknowledged write,
+// which they do if they overlap every majority. hasSource says whether one of them exists.
+func (c *catchUp) checkHealable(damaged []uint32, hasSource bool) error {
+	hasEveryWrite := hasSource && 2*len(damaged) <= len(c.groups.IDs)
+	if len(damaged) == 0 || hasEveryWrite {
+		return nil
+	}
+	return &unhealableError{damaged}
 }
 
 // lackingEntries returns the entries of all that would change the state of a replica.

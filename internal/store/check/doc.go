@@ -7,7 +7,8 @@
 //     repair those that can be repaired without data loss.
 //   - Checker.Backfill copies all records to a group that was added or has lost records, and then
 //     marks the group as in sync, so that it counts toward the read quorum.
-//   - CatchUp copies the writes that a group has missed while it was unreachable or slow.
+//   - CatchUp copies the writes that a group has missed while it was unreachable or slow, and heals
+//     damaged replicas. VerifyReplicas does the same for data that nobody reads.
 //   - Rewriter corrects timestamps that a wrong clock has written.
 //
 // In this package, a record is any stored value, including a chunk or a log. Package kv says when a

@@ -3,6 +3,7 @@ package check
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -27,7 +28,7 @@ func (c *Checker) writeReplica(ctx context.Context, group uint32, key string, w 
 		return rejection
 	}
 	if err := groups.Remove(ctx, group, key); err != nil {
-		return errors.Join(rejection, err)
+		return fmt.Errorf("%w, and %w", rejection, err)
 	}
 	w.Append = format.IsLog(w.Flags) // A registry may have appended since the removal.
 	return groups.Write(ctx, group, key, w)

@@ -3,6 +3,7 @@ package check
 import (
 	"bytes"
 	"context"
+	"crypto/sha512"
 	"errors"
 	"fmt"
 	"slices"
@@ -461,13 +462,18 @@ func (c *Checker) hasChunk(ctx context.Context, id format.ContentID, n, size int
 	return false, rejected
 }
 
-// syncTrash appends to each group's replica of a trash log the entries that the replica is missing.
+// syncTrash appends to each group's replica of a trash log the entries that the replica is missing,
+// and replaces a damaged replica.
 func (c *Checker) syncTrash(ctx context.Context, key string) ([]Finding, error) {
 	entries := make([]map[string]bool, len(c.groups.IDs))
 	all := make(map[string]format.Timestamp)
 	unreadable := make([]bool, len(c.groups.IDs))
+	torn := make(map[uint32]*[64]byte) // the sums of the replicas that have invalid bytes
 	take := func(i int, b []byte, damaged bool) {
 		entries[i], unreadable[i] = make(map[string]bool), damaged
+		if _, isIntact := format.Frames(format.FlagsTrash, b); !isIntact && !damaged {
+			torn[c.groups.IDs[i]] = new(sha512.Sum512(b))
+		}
 		format.EachTrash(b, func(e format.TrashEntry) {
 			frame := string(e.Encode())
 			entries[i][frame] = true
@@ -494,13 +500,14 @@ func (c *Checker) syncTrash(ctx context.Context, key string) ([]Finding, error) 
 	missing := make(map[uint32][]byte)
 	for i, g := range c.groups.IDs {
 		for frame, ts := range all {
-			if entries[i][frame] || ts < limit { // the group has the entry already, or the log is about to be emptied
-				continue
+			isLacking := !entries[i][frame] && ts >= limit // An older log is about to be emptied.
+			isKept := entries[i][frame] && torn[g] != nil
+			if isLacking || isKept {
+				missing[g] = append(missing[g], frame...)
 			}
-			missing[g] = append(missing[g], frame...)
 		}
 		switch {
-		case unreadable[i]:
+		case unreadable[i] || torn[g] != nil:
 			damaged = append(damaged, g)
 		case len(missing[g]) > 0:
 			lacking = append(lacking, g)
@@ -510,9 +517,13 @@ func (c *Checker) syncTrash(ctx context.Context, key string) ([]Finding, error) 
 		if len(missing[g]) == 0 {
 			return c.groups.Store.Remove(ctx, g, key)
 		}
-		return c.writeReplica(ctx, g, key, kv.Write{
-			Data: [][]byte{missing[g]}, Timestamp: c.groups.Clock.Next(), Flags: format.FlagsTrash, Append: !slices.Contains(damaged, g),
+		err := c.writeReplica(ctx, g, key, kv.Write{
+			Data: [][]byte{missing[g]}, Timestamp: c.groups.Clock.Next(), Flags: format.FlagsTrash, Append: !slices.Contains(damaged, g), IfSum: torn[g],
 		})
+		if kv.IsConflict(err) {
+			return errChanged
+		}
+		return err
 	}
 	return append(c.Restore("incomplete trash log", "", key, lacking, write), c.Restore("damaged trash log", "", key, damaged, write)...), nil
 }

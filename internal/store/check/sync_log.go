@@ -8,6 +8,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/schema"
@@ -61,6 +62,21 @@ func (c *Checker) readLogs(ctx context.Context, key string, take func(group int,
 		return nil
 	}
 	return rejected
+}
+
+// salvageLog returns as many bytes of one group's replica of a log as are readable. The replica is
+// damaged if it has invalid bytes, fails its checksum, or is rejected by its server.
+func (c *Checker) salvageLog(ctx context.Context, group uint32, key string, flags uint64) (raw []byte, isDamaged bool, err error) {
+	raw, err = c.groups.ReadGroupLog(ctx, group, key)
+	if !kv.IsUnreadable(err) {
+		_, isIntact := format.Frames(flags, raw)
+		return raw, !isIntact, err
+	}
+	raw, err = c.groups.SalvageLog(ctx, group, key)
+	if kv.IsUnreadable(err) {
+		return nil, true, nil
+	}
+	return raw, true, err
 }
 
 // read returns each group's copy of the log, and the state that results from merging the copies.

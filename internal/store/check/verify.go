@@ -17,6 +17,8 @@ import (
 )
 
 const (
+	// VerificationTask is the name of the background task that calls VerifyUntil.
+	VerificationTask = "disk-verification"
 	// verifyDays is the length of a pass. Each day covers the IDs with certain first bytes.
 	verifyDays = 28
 	// verifyRate is in bytes per second, and suffices for 70 TB.
@@ -56,22 +58,27 @@ func NewVerifier(s *store.Records, disk Disk) *Verifier {
 func (v *Verifier) Run(ctx context.Context) {
 	var verified int64
 	for range loop.Every(ctx, time.Hour) {
-		today := v.store.Options().Now().Unix() / (24 * 60 * 60)
+		today := Today(v.store)
 		if today == verified {
 			continue
 		}
-		err := v.catchUp(ctx, today)
+		err := VerifyUntil(ctx, v.store, today, v.Slice)
 		if err == nil {
 			verified = today
 		} else {
 			err = fmt.Errorf("cannot verify the stored data; check the disk: %w", err)
 		}
-		v.store.Tasks().Task("disk-verification").Report(ctx, err)
+		v.store.Tasks().Task(VerificationTask).Report(ctx, err)
 	}
 }
 
-func (v *Verifier) catchUp(ctx context.Context, today int64) error {
-	saved, err := v.store.Load(ctx, verifiedKey)
+// Today returns the number of the current day, counted since 1970.
+func Today(s *store.Records) int64 { return s.Options().Now().Unix() / (24 * 60 * 60) }
+
+// VerifyUntil calls verify for each first byte of the IDs that are due on the days since the last
+// verified one, and stores its progress after each day.
+func VerifyUntil(ctx context.Context, s *store.Records, today int64, verify func(ctx context.Context, prefix byte) error) error {
+	saved, err := s.Load(ctx, verifiedKey)
 	if err != nil {
 		return err
 	}
@@ -81,14 +88,14 @@ func (v *Verifier) catchUp(ctx context.Context, today int64) error {
 	}
 	for day := max(last, today-verifyDays) + 1; day <= today; day++ {
 		for prefix := day % verifyDays; prefix <= 0xff; prefix += verifyDays {
-			if err := v.Slice(ctx, byte(prefix)); err != nil {
+			if err := verify(ctx, byte(prefix)); err != nil {
 				return err
 			}
 		}
 		// Unlike Save, Reset replaces a record that a wrong clock has written.
-		now := v.store.Now()
+		now := s.Now()
 		progress := &format.Record{State: format.StateLive, Timestamp: now, Mtime: now, Name: verifiedKey, Inline: strconv.AppendInt(nil, day, 10)}
-		if err := v.store.Reset(kv.UseReserve(ctx), progress); err != nil {
+		if err := s.Reset(kv.UseReserve(ctx), progress); err != nil {
 			return err
 		}
 	}
@@ -98,10 +105,8 @@ func (v *Verifier) catchUp(ctx context.Context, today int64) error {
 // Slice verifies the values whose IDs begin with prefix. It reaches chunks through their records,
 // so that it notices missing chunks, and skips the trash. Damage is not an error.
 func (v *Verifier) Slice(ctx context.Context, prefix byte) error {
-	ids := kv.Range{First: wire.ID{prefix}, Last: store.MaxID}
-	ids.Last[0] = prefix
 	var values []kv.RecordInfo
-	err := v.disk.Scan(ctx, v.group, ids, kv.RequireAllNodes, func(info kv.RecordInfo) error {
+	err := v.disk.Scan(ctx, v.group, prefixRange(prefix), kv.RequireAllNodes, func(info kv.RecordInfo) error {
 		if info.Kind() != format.RecordChunk && info.Kind() != format.RecordForeign {
 			values = append(values, info)
 		}
@@ -117,6 +122,9 @@ func (v *Verifier) Slice(ctx context.Context, prefix byte) error {
 	}
 	return nil
 }
+
+// prefixRange returns the IDs that begin with prefix.
+func prefixRange(prefix byte) kv.Range { return Slices(int(prefix), 256) }
 
 // Investigate finds out in the background what a damaged value belongs to.
 func (v *Verifier) Investigate(id wire.ID) {

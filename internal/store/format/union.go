@@ -2,7 +2,8 @@ package format
 
 import "errors"
 
-// Frames splits a log into its encoded entries, and reports whether the log has no invalid bytes.
+// Frames returns the valid encoded entries of a log, including those after invalid bytes, and
+// reports whether the log has no invalid bytes.
 func Frames(userFlags uint64, log []byte) (frames [][]byte, intact bool) {
 	used, damaged := 0, false
 	each := func(frame []byte) { frames = append(frames, frame) }
@@ -12,18 +13,17 @@ func Frames(userFlags uint64, log []byte) (frames [][]byte, intact bool) {
 	case RecordList:
 		used, damaged = EachListEntry(log, func(_ ListEntry, frame []byte) { each(frame) })
 	default: // all other logs consist of length-prefixed records
-		for rest := log; len(rest) > 0; {
-			frame, more, err := cutLength(rest)
-			if err != nil || !ValidFrame(frame) {
-				break
-			}
-			n := len(rest) - len(more)
-			each(rest[:n])
-			rest = more
-			used += n
-		}
+		used, damaged = eachEntry(log, nextPrefixedFrame, func(_ struct{}, frame []byte) { each(frame) })
 	}
 	return frames, used == len(log) && !damaged
+}
+
+// nextPrefixedFrame returns the length of the valid length-prefixed frame at the start of b, or 0.
+func nextPrefixedFrame(b []byte) (_ struct{}, n int) {
+	if frame, rest, err := cutLength(b); err == nil && ValidFrame(frame) {
+		n = len(b) - len(rest)
+	}
+	return struct{}{}, n
 }
 
 // Lacking compares two replicas of a log, "have" and "other". It returns the entries that only

@@ -45,7 +45,7 @@ func (gs *Groups) SaveGapMarks(ctx context.Context) error {
 		if missed == counts.marked.Load() {
 			continue
 		}
-		if err := gs.saveGapMark(ctx, g); err != nil {
+		if err := gs.SaveGapMark(ctx, g); err != nil {
 			return err
 		}
 		counts.marked.Store(missed)
@@ -53,7 +53,8 @@ func (gs *Groups) SaveGapMarks(ctx context.Context) error {
 	return nil
 }
 
-func (gs *Groups) saveGapMark(ctx context.Context, group uint32) error {
+// SaveGapMark creates or renews the mark of one group.
+func (gs *Groups) SaveGapMark(ctx context.Context, group uint32) error {
 	old, err := gs.ReadRecord(ctx, gapMarkName(group))
 	if err != nil {
 		return err

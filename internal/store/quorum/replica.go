@@ -18,9 +18,9 @@ func recordReplica(group uint32, name string) Replica {
 	return Replica{group, format.RecordFlags(name), format.RecordKey(name)}
 }
 
-// reportDamage calls Options.OnDamagedReplica if the error of a read means damage.
+// reportDamage calls Options.OnDamagedReplica if a read has found the replica unreadable.
 func (gs *Groups) reportDamage(r Replica, readErr error) {
-	if kv.IsDamage(readErr) {
+	if kv.IsUnreadable(readErr) {
 		gs.opt.OnDamagedReplica(r)
 	}
 }

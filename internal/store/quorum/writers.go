@@ -77,7 +77,7 @@ func (gs *Groups) RemoveWriterEntry(ctx context.Context) error {
 // unless they have been renewed, and advances the list's fence beyond the given one.
 func (gs *Groups) ExpireWriters(ctx context.Context, expired []format.ListEntry, fence format.Timestamp) error {
 	for _, g := range gs.IDs {
-		if err := gs.saveGapMark(ctx, g); err != nil {
+		if err := gs.SaveGapMark(ctx, g); err != nil {
 			return err
 		}
 	}
