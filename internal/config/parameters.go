@@ -101,7 +101,7 @@ type Parameters struct {
 	// ReviewRate limits how many objects per second garbage collection checks for references. Zero
 	// means no limit.
 	ReviewRate int
-	// SkipsVerification keeps a single server from reading its data in the background.
+	// SkipsVerification keeps a single server or groups from being read in the background.
 	SkipsVerification bool
 	// CatchUpRate is the value of catchuprate, or nil if the key is not set; see CatchUpLimit.
 	CatchUpRate *int64
@@ -114,8 +114,8 @@ type Parameters struct {
 	Driver
 }
 
-// CatchUpLimit returns how many bytes per second a registry copies to a group that has missed
-// writes. The default is 32 MiB, and 0 turns the copying off.
+// CatchUpLimit returns how many bytes per second a registry copies, heals, or verifies among
+// groups. The default is 32 MiB, and 0 turns that work off.
 func (p *Parameters) CatchUpLimit() int64 {
 	if p.CatchUpRate == nil {
 		return 32 << 20

@@ -59,7 +59,7 @@ func TestMissedWritesAreANoticeUntilAScrub(t *testing.T) {
 func TestDamageInOneGroupIsAProblemUntilARepair(t *testing.T) {
 	t.Parallel()
 	groups := ellipticstest.Start(t, 1, 2, 3)
-	r := configFile{elliptics: onCluster(groups, 1, 2, 3)}.start(t)
+	r := configFile{elliptics: onCluster(groups, 1, 2, 3) + "catchuprate: off\n"}.start(t)
 	pushImage(t, r.url, "", "app", "1")
 	records := r.Storage().Store()
 	garbage := kv.Write{Data: [][]byte{[]byte("garbage")}, Timestamp: records.Now(), Flags: format.FlagsList, Append: true}
@@ -70,7 +70,7 @@ func TestDamageInOneGroupIsAProblemUntilARepair(t *testing.T) {
 		return err == nil && len(damaged) > 0
 	}, "no read has found the damage")
 	r.status().Rehearse(t, "storage-replicas-damaged", func(p problem.Problem) {
-		require.Contains(t, p.Cause, "Group 2")
+		require.Regexp(t, "Group 2.*does not heal.*catchuprate is off", p.Cause)
 		require.Contains(t, p.Remedy, `"repair"`)
 		_, err := fsck.Repair(t.Context(), r.Storage(), fsck.Options{})
 		require.NoError(t, err)
