@@ -161,6 +161,9 @@ func (c *catchUp) copyValue(ctx context.Context, s *Copies) error {
 	if err := c.Throttle(ctx, max(int(s.Size()), comparisonCost)); err != nil {
 		return err
 	}
+	if c.mustRead(s) {
+		c.logUnrepaired(c.CheckRecordOnDisk(ctx, s))
+	}
 	n, err := c.name(ctx, s)
 	if err == nil {
 		err = c.copyNamed(ctx, s, n)

@@ -143,7 +143,7 @@ func (v *Verifier) verify(ctx context.Context, info kv.RecordInfo) error {
 		return err
 	}
 	onDisk, _ := v.checker.checkDisks(ctx, info.ID, v.disk.Groups()) // The read reports a failing disk.
-	v.logUnrepaired(onDisk)
+	v.checker.logUnrepaired(onDisk)
 	name, err := store.Identify(ctx, v.disk, v.group, info)
 	if kv.IsDamage(err) {
 		v.suspect(ctx, info)
@@ -158,10 +158,10 @@ func (v *Verifier) verify(ctx context.Context, info kv.RecordInfo) error {
 	return err
 }
 
-func (v *Verifier) logUnrepaired(findings []Finding) {
+func (c *Checker) logUnrepaired(findings []Finding) {
 	for _, f := range findings {
 		if !f.Repaired {
-			v.store.Options().Logger.Error("cannot repair damaged data; check the disk, and run repair", "record", f.Key, "error", f.Error)
+			c.store.Options().Logger.Error("cannot repair damaged data; check the disk, and run repair", "record", f.Key, "error", f.Error)
 		}
 	}
 }
@@ -189,7 +189,7 @@ func (v *Verifier) readContent(ctx context.Context, name string) error {
 		return nil
 	}
 	onDisk := v.checker.NewContentCheck(rec)
-	v.logUnrepaired(onDisk.Advance(ctx, 0))
+	v.checker.logUnrepaired(onDisk.Advance(ctx, 0))
 	r := v.store.Reader(ctx, rec, 0, -1)
 	defer r.Close()
 	for {
@@ -197,7 +197,7 @@ func (v *Verifier) readContent(ctx context.Context, name string) error {
 		if err := v.limiter.Wait(ctx, int(n)); err != nil {
 			return err
 		}
-		v.logUnrepaired(onDisk.Advance(ctx, int(n)))
+		v.checker.logUnrepaired(onDisk.Advance(ctx, int(n)))
 		if errors.Is(err, io.EOF) {
 			return nil
 		}
