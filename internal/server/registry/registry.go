@@ -139,7 +139,10 @@ func New(ctx context.Context, s *config.Settings, parts Parts, opened *backend.S
 	if !options.ReadOnly(s.Config) {
 		h.closers = append(h.closers, storecheck.StartBackfill(h.Records), storecheck.StartRebalancing(h.Records))
 		h.closers = append(h.closers, loop.Start(context.Background(), opened.VerifyDisk), loop.Start(context.Background(), h.Images.RecheckDamage))
-		h.closers = append(h.closers, catchup.Start(h.Records, s.Storage.CatchUpLimit(), opened.Connects))
+		h.closers = append(h.closers, catchup.Start(h.Records, catchup.Options{
+			Rate: s.Storage.CatchUpLimit(), Reconnects: opened.Connects,
+			Verifies: !s.Storage.SkipsVerification && opened.Node == nil, // VerifyDisk covers an embedded node.
+		}))
 	}
 	h.PullCounts = pullcounts.New(h.Images)
 	h.closers = append(h.closers, h.PullCounts.Start())
