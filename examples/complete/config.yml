@@ -127,9 +127,9 @@ storage:
     keepdeleted: 24h      # how long deleted images can be restored
     #hosts: [registry.internal]  # further names of this registry
     #reviewwindow: 22:00-06:00   # hours for garbage collection; default: any
-    #catchuprate: 32MiB   # bytes per second copied to a group that has missed writes, or off
+    #catchuprate: 32MiB   # bytes per second for copying, verifying, and healing among groups, or off
     #reviewrate: 100      # objects that garbage collection checks per second
-    verify: monthly       # whether a single server reads its data to find damage; or never
+    verify: monthly       # whether unused data is read to find damage; or never
     trashgrace: 1h        # how long deleted content is kept in the trash
     netthreadnum: 2       # connections to each node
     iothreadnum: 64       # parallel requests for content
