@@ -25,18 +25,7 @@ func keyOf(p *v1.Platform) platformKey {
 	if p == nil || p.OS == "" {
 		return ""
 	}
-	name := p.OS + "/" + p.Architecture
-	// Omit v8, the default variant of arm64, from the key, because some builders state that variant
-	// and others do not.
-	if p.Variant != "" && (p.Architecture != "arm64" || p.Variant != "v8") {
-		name += "/" + p.Variant
-	}
-	// Cut a Windows version such as 10.0.17763.5329 after the build number, 17763. The last number
-	// is the revision, which changes every month.
-	if version := strings.SplitN(p.OSVersion, ".", 4); p.OSVersion != "" {
-		name += ":" + strings.Join(version[:min(len(version), 3)], ".")
-	}
-	return platformKey(name)
+	return platformKey(images.PlatformKey(p))
 }
 
 // withoutVariant returns the key without the architecture variant. The operating system, the

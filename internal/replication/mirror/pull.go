@@ -282,7 +282,7 @@ func selectPlatforms(all []v1.Descriptor, platforms []v1.Platform) (list []v1.De
 			if is := images.PlatformName(d.Platform); !slices.Contains(known, is) {
 				known = append(known, is)
 			}
-			if isFor(d.Platform, &want) {
+			if images.MatchesPlatform(d.Platform, &want) {
 				taken[string(d.Digest)], found = true, true
 			}
 		}
@@ -296,16 +296,6 @@ func selectPlatforms(all []v1.Descriptor, platforms []v1.Platform) (list []v1.De
 		}
 	}
 	return list, nil
-}
-
-// isFor reports whether an image's platform matches a wanted platform. A wanted platform without a
-// variant matches all variants. An arm64 image without a variant counts as v8.
-func isFor(has, want *v1.Platform) bool {
-	variant := has.Variant
-	if variant == "" && has.Architecture == "arm64" {
-		variant = "v8"
-	}
-	return has.OS == want.OS && has.Architecture == want.Architecture && (want.Variant == "" || want.Variant == variant)
 }
 
 // pullBlobs waits until all blobs of the manifests are cached, and returns their total size in
