@@ -1,5 +1,6 @@
 // Package search finds images by name, tag, digest, package, or vulnerability. It also summarizes
-// all vulnerabilities, and finds the images that are due for a scan.
+// all vulnerabilities, and finds the images that are due for a scan. An image's base is a stored
+// image whose layers are a proper prefix of its own, and the image is derived from that base.
 //
 // Each process keeps its own search index in memory, so there is no stored format. The index is
 // empty until the first query, and no work is done between queries. Every query starts an update,

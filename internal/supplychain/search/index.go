@@ -50,6 +50,7 @@ type Index struct {
 	mu           sync.Mutex
 	dictionary   *dictionary
 	built        time.Time // when the dictionary was created
+	isFilled     bool      // an update has ended since then
 	repositories map[string]entry
 	updates      int       // the number of updates that have started
 	ended        int       // the number of updates that have ended
@@ -191,6 +192,7 @@ func (x *Index) startUpdate() {
 	if x.dictionary == nil || x.dictionary.isFull() && x.now().Sub(x.built) > rebuildInterval {
 		x.dictionary = newDictionary(x.opt.Memory)
 		x.built = x.now()
+		x.isFilled = false
 		x.repositories = make(map[string]entry)
 	}
 	u := &update{Index: x, number: x.updates, dictionary: x.dictionary}
@@ -203,6 +205,7 @@ func (x *Index) startUpdate() {
 		x.mu.Lock()
 		defer x.mu.Unlock()
 		x.ended++
+		x.isFilled = true
 		x.endedAt = x.now()
 		close(x.running)
 		x.running = nil
@@ -257,7 +260,7 @@ func (u *update) findChanged(ctx context.Context, names []string) (changed []str
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for _, c := range current {
-		if r := u.repositories[c.Name].repository; r != nil && r.settled && r.fingerprint == c.Fingerprint {
+		if r := u.repositories[c.Name].repository; r != nil && r.isCurrent(c.Fingerprint, u.now()) {
 			u.repositories[c.Name] = entry{r, u.number}
 		} else {
 			changed = append(changed, c.Name)

@@ -42,9 +42,12 @@ type content struct {
 	pushed  format.Timestamp
 	isImage bool // the manifest is a container image, not an index or an artifact
 	// retry is true if the next update of the search index must read the manifest again, because
-	// the blob of an SBOM was missing. A pull-through cache, for example, lacks the blob until a
-	// client pulls it.
+	// its configuration or the blob of an SBOM was missing. A pull-through cache, for example,
+	// lacks a blob until a client pulls it.
 	retry    bool
+	steps    int32 // the length of an image's history
+	layers   []digestKey
+	chain    chain
 	children []child
 	sbom     *attachedSBOM // nil unless the manifest contains an SBOM
 }
@@ -131,9 +134,14 @@ func (u *update) readContent(ctx context.Context, repository string, d digest.Di
 			listed.subject = subject
 		}
 		if p := e.Platform; p != nil {
-			listed.platform = scan.CleanText(images.PlatformName(p))
+			listed.platform = scan.CleanText(images.PlatformWithBuild(p))
 		}
 		c.children = append(c.children, listed)
+	}
+	if c.isImage {
+		if err := u.readLayers(ctx, repository, doc, &c); err != nil {
+			return c, err
+		}
 	}
 	return c, u.readSBOMs(ctx, repository, doc, &c)
 }

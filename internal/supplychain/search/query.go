@@ -17,7 +17,7 @@ type Query struct {
 	// a substring, and both must match. If tagRepository is empty, tags in all repositories are
 	// searched.
 	tagRepository, tag string
-	digests            []string // prefixes of the hexadecimal part of a manifest's digest
+	digests            []string // prefixes of the hexadecimal part of a manifest's or a layer's digest
 	packages           []packageQuery
 	vulnerabilities    []string // complete names, which may contain wildcards
 	// severity selects the findings of this severity. It is "critical", "high", or "".

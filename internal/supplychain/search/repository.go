@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/opencontainers/go-digest"
 	"golang.org/x/sync/errgroup"
@@ -25,7 +26,9 @@ type repository struct {
 	// settled is false if a listed manifest or tag had no record yet. That happens during a push,
 	// which writes the list entry before the record. The next update of the search index then tries
 	// again to read the record.
-	settled   bool
+	settled bool
+	// recheck is when to look again for the blobs that were missing, or zero.
+	recheck   time.Time
 	manifests []manifest // sorted by digest
 	tags      []tag      // sorted by name
 }
@@ -34,6 +37,7 @@ type tag struct {
 	name    string
 	version format.Timestamp // the timestamp of the tag's record
 	digest  digest.Digest
+	former  []digestKey // the manifests in the tag's history
 }
 
 // find returns the manifest with a digest, or nil.
@@ -83,6 +87,9 @@ func (u *update) readRepository(ctx context.Context, name string, l lists, old *
 	r.manifests = slices.DeleteFunc(r.manifests, func(m manifest) bool { return m.version == 0 })
 	slices.SortFunc(r.manifests, func(a, b manifest) int { return strings.Compare(string(a.digest), string(b.digest)) })
 	r.settled = len(r.manifests) == l.manifests.Len()
+	if slices.ContainsFunc(r.manifests, func(m manifest) bool { return m.retry }) {
+		r.recheck = u.now().Add(recheckInterval)
+	}
 	if err := u.readTags(ctx, r, l.tags, old); err != nil {
 		return nil, err
 	}
@@ -110,7 +117,7 @@ func (u *update) readTags(ctx context.Context, r *repository, list *store.List, 
 		}
 		for _, t := range tags {
 			if t.Digest != "" {
-				r.tags = append(r.tags, tag{name: t.Name, version: t.Record.Timestamp, digest: t.Digest})
+				r.tags = append(r.tags, tag{name: t.Name, version: t.Record.Timestamp, digest: t.Digest, former: formerManifests(t)})
 			}
 			if e, _ := list.Get(t.Name); t.Digest == "" || db.Pending(&e, t.Record) {
 				r.settled = false
@@ -119,6 +126,21 @@ func (u *update) readTags(ctx context.Context, r *repository, list *store.List, 
 	}
 	slices.SortFunc(r.tags, func(a, b tag) int { return strings.Compare(a.name, b.name) })
 	return nil
+}
+
+func formerManifests(t *db.Tag) (keys []digestKey) {
+	for _, change := range t.History {
+		if change.Digest != "" {
+			keys = append(keys, keyOf(change.Digest))
+		}
+	}
+	return keys
+}
+
+// isCurrent reports whether the repository needs no update, given its fingerprint in the storage.
+func (r *repository) isCurrent(fingerprint string, now time.Time) bool {
+	isDue := !r.recheck.IsZero() && now.After(r.recheck)
+	return r.settled && r.fingerprint == fingerprint && !isDue
 }
 
 // link connects each manifest to its tags, to the image indexes that list it, and to its SBOMs.

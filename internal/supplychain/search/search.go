@@ -39,6 +39,7 @@ type Hit struct {
 	MoreTags bool      `json:"more_tags,omitempty"`
 	Platform string    `json:"platform,omitempty"` // "" unless an image index lists the manifest
 	Pushed   time.Time `json:"pushed"`
+	HasLayer bool      `json:"has_layer,omitempty"` // one of the image's layers matches a digest
 	// Matches are up to 10 matching packages and findings. MoreMatches is true if there are more.
 	Matches     []Match `json:"matches,omitempty"`
 	MoreMatches bool    `json:"more_matches,omitempty"`
@@ -147,9 +148,10 @@ func (r *repository) search(q *Query, set []bool) (hits []found) {
 		}
 		return has
 	}
+	layers := q.layerPrefixes()
 	for i := range r.manifests {
 		m := &r.manifests[i]
-		matches := q.matchesDigest(m.digest)
+		matches := q.matchesDigest(m.digest) || m.hasLayer(layers)
 		if set != nil && m.isImage {
 			m.eachList(func(list *packageList, source string) { matches = matches || hasTerm(list, source) })
 		}
@@ -174,13 +176,11 @@ func (x *Index) verify(ctx context.Context, q *Query, f found) (Hit, error) {
 		return Hit{}, nil
 	}
 	var matching, others []*tag
-	for _, tagged := range append([]*manifest{m}, m.parents...) {
-		for _, t := range tagged.tags {
-			if q.matchesTag(repository, t.name) {
-				matching = append(matching, t)
-			} else {
-				others = append(others, t)
-			}
+	for _, t := range m.allTags() {
+		if q.matchesTag(repository, t.name) {
+			matching = append(matching, t)
+		} else {
+			others = append(others, t)
 		}
 	}
 	tags := slices.Concat(matching, others)
@@ -193,6 +193,7 @@ func (x *Index) verify(ctx context.Context, q *Query, f found) (Hit, error) {
 		return Hit{}, err
 	}
 	hit := Hit{Repository: repository, Digest: m.digest, Platform: m.platform(), Pushed: m.pushed.Time().UTC(), MoreTags: len(tags) > maxPerHit}
+	hit.HasLayer = m.hasLayer(q.layerPrefixes())
 	for i, t := range current {
 		if t.Digest == tags[i].digest && !slices.Contains(hit.Tags, t.Name) {
 			hit.Tags = append(hit.Tags, t.Name)

@@ -1,0 +1,144 @@
+package search
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+)
+
+// diffIDs has a layer for each capital letter.
+func diffIDs(steps string) (list []digest.Digest) {
+	for _, c := range steps {
+		if c < 'a' {
+			list = append(list, digest.FromString(string(c)))
+		}
+	}
+	return list
+}
+
+func configOf(steps string) []byte {
+	content, _ := json.Marshal(v1.Image{Author: steps, RootFS: v1.RootFS{DiffIDs: diffIDs(steps)}, History: make([]v1.History, len(steps))})
+	return content
+}
+
+// build pushes an image with a step for each letter. Each repository compresses layers differently.
+func (f *fixture) build(repository, steps string, tags ...string) *db.Manifest {
+	f.advance(time.Second)
+	var layers []v1.Descriptor
+	for _, id := range diffIDs(steps) {
+		layers = append(layers, imagestest.PutBlob(f.t, f.images, repository, []byte(repository+string(id))))
+	}
+	config := imagestest.PutBlob(f.t, f.images, repository, configOf(steps))
+	return imagestest.Put(f.t, f.images, repository, imagestest.Image(f.t, config, nil, layers...), tags...)
+}
+
+func (f *fixture) base(repository string, m *db.Manifest, steps string, visible func(string) bool) *Base {
+	f.t.Helper()
+	base, isKnown := f.Base(f.t.Context(), images.ImageRef{Repository: repository, Digest: m.Digest}, diffIDs(steps), visible, time.Minute)
+	require.True(f.t, isKnown)
+	return base
+}
+
+func TestBaseIsTheLongestVisiblePrefix(t *testing.T) {
+	f := newFixture(t, Options{})
+	f.build("settings", "ABe", "1")
+	debian, python := f.build("debian", "A", "latest", "12"), f.build("python", "AB", "3")
+	f.build("copy", "AB", "3")
+	f.build("reordered", "BAC", "1")
+	f.build("same", "ABCD", "1")
+	app := f.build("app", "ABCD", "1")
+	require.Equal(t, &Base{Repository: "python", Digest: python.Digest, Tag: "3", Layers: 2}, f.base("app", app, "ABCD", everything))
+	onlyDebian := func(name string) bool { return name == "debian" }
+	require.Equal(t, &Base{Repository: "debian", Digest: debian.Digest, Tag: "12", Layers: 1}, f.base("app", app, "ABCD", onlyDebian))
+
+	reads := f.failReads("manifest:", nil)
+	updates := f.updates
+	f.base("app", app, "ABCD", everything)
+	require.Zero(t, reads.Load())
+	require.Equal(t, updates, f.updates, "an image's page starts no update")
+
+	require.NoError(t, f.images.DeleteManifest(t.Context(), "debian", debian.Digest, ""))
+	require.Nil(t, f.base("app", app, "ABCD", onlyDebian))
+}
+
+func TestBaseIsOutdatedOnlyByNewerLayers(t *testing.T) {
+	f := newFixture(t, Options{})
+	older := imagestest.PutIndex(t, f.images, "debian", "12", f.build("debian", "O"))
+	used := f.build("debian", "A")
+	imagestest.PutIndex(t, f.images, "debian", "12", used)
+	app := f.build("app", "AB", "1")
+	lostTag := func() string { return f.base("app", app, "AB", everything).LostTag }
+	require.Empty(t, lostTag())
+
+	imagestest.PutIndex(t, f.images, "debian", "12", used, f.build("debian", "X"))
+	require.Empty(t, lostTag(), "only another platform has changed")
+	f.build("debian", "Ae", "12")
+	require.Empty(t, lostTag(), "only a setting has changed")
+	_, err := f.images.PutManifest(t.Context(), "debian", images.PutManifest{Content: older.Content, Digest: older.Digest, Tags: []string{"12"}})
+	require.NoError(t, err)
+	require.Empty(t, lostTag(), "the tag has moved back")
+	imagestest.PutIndex(t, f.images, "debian", "12", f.build("debian", "N"))
+	require.Equal(t, "12", lostTag())
+}
+
+// A cache stores a manifest before its configuration, which then changes no list.
+func TestLateConfigurationIsIndexed(t *testing.T) {
+	f := newFixture(t, Options{})
+	manifest := imagestest.Image(t, imagestest.Describe(configOf("A"), v1.MediaTypeImageConfig), nil)
+	_, err := f.images.PutManifest(t.Context(), "cached", images.PutManifest{Content: manifest, Origin: "docker.io"})
+	require.NoError(t, err)
+	app := f.build("app", "AB", "1")
+	require.Nil(t, f.base("app", app, "AB", everything))
+	imagestest.PutBlob(t, f.images, "cached", configOf("A"))
+	f.advance(2 * recheckInterval)
+	require.Eventually(t, func() bool { return f.base("app", app, "AB", everything) != nil }, time.Minute, time.Millisecond)
+}
+
+func TestDerivedImages(t *testing.T) {
+	f := newFixture(t, Options{})
+	f.build("base", "AB", "1")
+	f.build("app", "ABU")
+	f.build("app", "AC", "other")
+	f.build("app", "ABC", "2", "1")
+	imagestest.PutIndex(t, f.images, "multi", "1", f.build("multi", "X"), f.build("multi", "ABCD"))
+	deleted := f.build("tool", "ABD", "1")
+	f.build("hidden", "ABC", "1")
+	list := func(offset, limit int) string {
+		found, err := f.Derived(t.Context(), diffIDs("AB"), func(name string) bool { return name != "hidden" }, offset, limit)
+		require.NoError(t, err)
+		var names []string
+		for _, image := range found.Images {
+			names = append(names, fmt.Sprint(image.Repository, ":", image.Tag, "+", image.OwnLayers))
+		}
+		return fmt.Sprintf("%s of %d in %d, %d pending", strings.Join(names, " "), found.Count, found.RepositoryCount, found.PendingRepositories)
+	}
+	require.Equal(t, "app:1+1 app:2+1 multi:1+2 tool:1+1 of 4 in 3, 0 pending", list(0, 10))
+	require.Equal(t, "app:2+1 multi:1+2 of 4 in 3, 0 pending", list(1, 2))
+
+	require.NoError(t, f.images.DeleteManifest(t.Context(), "tool", deleted.Digest, ""))
+	f.failReads(db.ManifestKey("tool", f.build("tool", "Z", "2").Digest), errors.New("the disk failed"))
+	require.Equal(t, "app:1+1 app:2+1 multi:1+2 of 3 in 2, 1 pending", list(0, 10))
+}
+
+func TestLayerDigestFindsItsImages(t *testing.T) {
+	f := newFixture(t, Options{})
+	first, second := f.build("app", "AB").Digest, f.build("app", "CA").Digest
+	f.build("app", "C")
+	layer := digest.FromString("app" + string(diffIDs("A")[0]))
+	for _, text := range []string{string(layer), layer.Encoded()[:12], "app@" + string(layer)} {
+		require.ElementsMatch(t, []digest.Digest{first, second}, f.find(text), text)
+		require.True(t, f.search(text).Hits[0].HasLayer)
+	}
+	require.Empty(t, f.find("sha256:"+layer.Encoded()[:11]))
+}
