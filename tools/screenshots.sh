@@ -36,6 +36,7 @@ shot repositories 700 ''
 shot repository 1080 repository/shop/checkout
 shot space 400 space
 shot image 1000 image/shop/checkout:latest
+shot files 790 'compare/files?from=data/forecast:1.4&to=data/forecast:1.5'
 shot deleted 520 deleted
 prepare refusals # A team's page shows them without waiting.
 shot team 760 team/shop

@@ -79,6 +79,29 @@ for (const [name, options] of Object.entries({
   });
 }
 
+test("the files and the base of an image are on accessible pages", async (t) => {
+  const other = await start();
+  t.after(() => other.stop());
+  /** @param {string} name */
+  const layer = (name) => execFileSync("tar", ["--create", "--directory", import.meta.dirname, "--transform", `s|.*|${name}|`, "package.json"], { encoding: "utf8" });
+  await other.push("base", { tags: ["1"], layers: [layer("etc/a")] });
+  await other.push("app", { tags: ["1"], layers: [layer("etc/a"), layer("etc/a"), layer(`${"long".repeat(50)}/${evil}`)] });
+  await other.push("base", { tags: ["1", "2"], layers: [layer("etc/b")] });
+  for (const options of /** @type {const} */ ([{ colorScheme: "light" }, { colorScheme: "dark" }, { viewport: { width: 390, height: 800 } }])) {
+    const page = await open(t, other.url + "/ui/derived/base:2?wait=1", options);
+    for (const path of ["/ui/files/app:1", "/ui/compare/files?from=base:2&to=app:1", "/ui/image/app:1"]) {
+      await page.goto(other.url + path);
+      await page.locator("tbody tr").nth(2).waitFor();
+      await accessible(page);
+    }
+    await page.getByText("The base is outdated").waitFor();
+    await page.getByRole("link", { name: "base@" }).click();
+    await page.getByRole("link", { name: "Built on it" }).click();
+    await page.getByRole("link", { name: "app:1" }).waitFor();
+    await accessible(page);
+  }
+});
+
 test("the pages to sign in are accessible, and lead with single sign-on", async (t) => {
   const other = await start(`version: 0.1
 http: {host: "http://127.0.0.1:PORT"}

@@ -145,10 +145,10 @@ func TestModel(t *testing.T) {
 // existed.
 func TestBuilt(t *testing.T) {
 	for _, created := range []time.Time{{}, time.Unix(0, 0), time.Date(1980, 1, 1, 0, 0, 1, 0, time.UTC)} {
-		require.Empty(t, inspect.ConfigFields(&v1.Image{Created: &created}))
+		require.Empty(t, inspect.ConfigFields(&inspect.Config{Image: v1.Image{Created: &created}}))
 	}
 	created := time.Date(2026, 12, 22, 7, 30, 0, 0, time.UTC)
-	require.Equal(t, []inspect.Field{{Name: "Built", Value: "22 December 2026, 07:30 UTC"}}, inspect.ConfigFields(&v1.Image{Created: &created}))
+	require.Equal(t, []inspect.Field{{Name: "Built", Value: "22 December 2026, 07:30 UTC"}}, inspect.ConfigFields(&inspect.Config{Image: v1.Image{Created: &created}}))
 }
 
 // largeBlob is a storage that reports one of its blobs as too large for a download.

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/opencontainers/go-digest"
-	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/sbom"
@@ -20,21 +19,32 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
-// Comparison is the page with the differences between two images.
-type Comparison struct {
+// ComparedPair describes the two images of a comparison.
+type ComparedPair struct {
 	From Compared `json:"from"`
 	To   Compared `json:"to"`
 	// Platforms lists the platforms of To, if To is an index.
 	Platforms []inspect.Platform `json:"platforms,omitempty"`
+	HasFiles  bool               `json:"-"` // both are container images
+	Requested string             `json:"-"` // the query parameter "platform"
+}
+
+// Comparison is the page with the differences between two images.
+type Comparison struct {
+	ComparedPair
 	// New is the number of bytes that a client must download to pull the image To if it already has
 	// the image From.
 	New int64 `json:"new"`
-	// SameLayers is the number of layers that the two images have in common at the start and at the
-	// end of their layer lists. Layers lists the remaining layers in pairs.
+	// SameLayers is the number of layers that both images have, wherever they lie. Layers lists the
+	// remaining layers in pairs.
 	SameLayers int          `json:"same_layers"`
 	Layers     []LayerPair  `json:"layers"`
+	Steps      []Step       `json:"steps"` // all steps of both builds
 	Packages   []Difference `json:"packages"`
 	Config     []Difference `json:"config"` // the differences in the configurations, labels, and annotations
+	// Other says where the images' JSON differs, if their digests differ but their steps and Config
+	// do not.
+	Other []Difference `json:"other,omitempty"`
 	// Findings holds the differences between the vulnerabilities of the two images. It is nil if
 	// either side is an artifact, or if the registry has never scanned any image.
 	Findings *FindingChanges `json:"findings,omitempty"`
@@ -60,79 +70,108 @@ type Compared struct {
 }
 
 // Reference returns the image's name for use in links.
-func (c *Compared) Reference() string {
+func (c Compared) Reference() string {
 	return (&inspect.Target{Repository: c.Repository, Tag: c.Tag, Digest: c.Digest}).Reference()
 }
 
-// LayerPair contains the layers that the two compared images have at the same position. Either
-// layer may be nil.
+// LayerPair contains the layers that the two compared images have in the same place. Either layer
+// may be nil.
 type LayerPair struct {
 	From *inspect.Layer `json:"from,omitempty"`
 	To   *inspect.Layer `json:"to,omitempty"`
 }
 
-// Difference describes a package or a configuration field whose value differs between the two
-// compared images. From or To is "" if the corresponding image lacks the package or field.
-type Difference struct {
-	Name string `json:"name"`
-	From string `json:"from,omitempty"`
-	To   string `json:"to,omitempty"`
-}
+// Difference is a row in a table of differences.
+type Difference = inspect.Difference
 
 // side is the data of one image in a comparison.
 type side struct {
 	*inspect.Target
-	view   Compared
-	layers []inspect.Layer
-	// fields maps the names of the image's configuration fields, labels, and annotations to their
-	// values. packages maps the names of its packages to their versions. Each map is nil if its
-	// data could not be read.
-	fields, packages map[string][]string
+	view  *Compared
+	steps []inspect.Layer
+	// These maps hold the values of the image's settings, those of its labels and annotations, and
+	// the versions of its packages, by name. Each map is nil if its data could not be read.
+	settings, labels, packages map[string][]string
 }
 
-func (h *Handler) compare(r *route.Request) (*route.Page, error) {
-	var sides [2]side
-	g, ctx := errgroup.WithContext(r.Context())
+// comparedTargets resolves the two images of a comparison, for the same platform if both have it.
+func (h *Handler) comparedTargets(r *route.Request) (from, to *inspect.Target, err error) {
 	if r.Query("repository") != "" { // Only the form on an image's page sends this parameter.
 		r.Origin = route.Origin{Page: link("image/", r.Query("to")) + "?platform=" + url.QueryEscape(r.Query("platform")), Form: "compare"}
 	}
-	for i, field := range []string{"from", "to"} {
-		reference := r.Query(field)
-		t, err := h.target(r, completed(r, reference), r.Query("platform"))
-		switch {
-		case errors.Is(err, images.ErrTagUnknown), errors.Is(err, images.ErrManifestUnknown):
-			return nil, route.InField(field, route.NotFound("There is no image "+reference+" to compare with."))
-		case err != nil:
+	resolve := func(field, platform string) (*inspect.Target, error) {
+		t, err := h.target(r, completed(r, r.Query(field)), platform)
+		if errors.Is(err, images.ErrTagUnknown) || errors.Is(err, images.ErrManifestUnknown) {
+			err = route.NotFound("There is no image " + r.Query(field) + " to compare with.")
+		}
+		if err != nil {
 			return nil, route.InField(field, err)
 		}
-		g.Go(func() (err error) { sides[i], err = h.side(ctx, t); return err })
+		return t, nil
 	}
+	platform := r.Query("platform")
+	if from, err = resolve("from", ""); err != nil {
+		return nil, nil, err
+	}
+	if platform == "" && len(from.Platforms) == 0 {
+		platform = h.inspector.PlatformOf(r.Context(), from).Name
+	}
+	if to, err = resolve("to", platform); err != nil {
+		return nil, nil, err
+	}
+	// The request may name the platform by a digest, which only one image has.
+	from, err = resolve("from", h.inspector.PlatformOf(r.Context(), to).Name)
+	return from, to, err
+}
+
+func (h *Handler) comparedPair(r *route.Request, from, to *inspect.Target) ComparedPair {
+	describe := func(t *inspect.Target) Compared {
+		platform := h.inspector.PlatformOf(r.Context(), t).Name
+		return Compared{Repository: t.Repository, Tag: t.Tag, Digest: t.Digest, Platform: platform, Bytes: t.Image.Size(), Pushed: t.Manifest.Pushed}
+	}
+	return ComparedPair{From: describe(from), To: describe(to), Platforms: to.Platforms, HasFiles: from.Image.HasFiles() && to.Image.HasFiles(), Requested: r.Query("platform")}
+}
+
+func comparisonNotices(from, to *inspect.Target) (notices display.Notices) {
+	notices.Merge(slices.Concat(from.Notices, to.Notices))
+	if from.Digest != to.Digest && max(len(from.Platforms), len(to.Platforms)) > 1 {
+		notices.Add("Only one platform is compared at a time. The others may differ.")
+	}
+	return notices
+}
+
+func (h *Handler) compare(r *route.Request) (*route.Page, error) {
+	before, after, err := h.comparedTargets(r)
+	if err != nil {
+		return nil, err
+	}
+	v := &Comparison{ComparedPair: h.comparedPair(r, before, after), Layers: []LayerPair{}, Steps: []Step{}, Packages: []Difference{}, Config: []Difference{}}
+	from, to := &side{Target: before, view: &v.From}, &side{Target: after, view: &v.To}
+	g, ctx := errgroup.WithContext(r.Context())
+	g.Go(func() error { return h.readSide(ctx, from) })
+	g.Go(func() error { return h.readSide(ctx, to) })
 	if err := g.Wait(); err != nil {
 		return nil, err
 	}
-	from, to := &sides[0], &sides[1]
 	if from.packages == nil || to.packages == nil {
 		if err := h.useScannedPackages(r.Context(), from, to); err != nil {
 			return nil, err
 		}
 	}
-	v := &Comparison{
-		From: from.view, To: to.view, Platforms: to.Platforms, Layers: []LayerPair{}, Packages: []Difference{}, Config: []Difference{},
-		LayersCompared:   from.ImageWasRead() && to.ImageWasRead(),
-		PackagesCompared: from.packages != nil && to.packages != nil,
-		ConfigCompared:   from.fields != nil && to.fields != nil,
-	}
-	v.Notices.Merge(slices.Concat(from.Notices, to.Notices))
-	if from.Digest != to.Digest && max(len(from.Platforms), len(to.Platforms)) > 1 {
-		v.Notices.Add("Only one platform is compared at a time. The others may differ.")
-	}
-	if v.LayersCompared {
-		v.SameLayers, v.Layers = pairs(from.layers, to.layers)
-		v.Layers = display.FirstRows(v.Layers, maxRows, "differing layers", &v.Notices)
-		v.New = missingBytes(from.layers, to.layers)
-	}
+	v.LayersCompared = from.ImageWasRead() && to.ImageWasRead()
+	v.PackagesCompared = from.packages != nil && to.packages != nil
+	v.ConfigCompared = from.settings != nil && to.settings != nil
+	v.Notices = comparisonNotices(before, after)
+	hasSameSteps := v.LayersCompared && v.compareSteps(from.steps, to.steps)
 	if v.ConfigCompared {
-		v.Config = display.FirstRows(differences(from.fields, to.fields), maxRows, "configuration differences", &v.Notices)
+		v.Config = append(differences(from.settings, to.settings), differences(from.labels, to.labels)...)
+		v.Config = display.FirstRows(v.Config, maxRows, "configuration differences", &v.Notices)
+	}
+	if from.Digest != to.Digest && hasSameSteps && v.ConfigCompared && len(v.Config) == 0 {
+		if v.Other, err = h.inspector.DocumentDifferences(r.Context(), before, after); err != nil {
+			return nil, err
+		}
+		v.Other = display.FirstRows(v.Other, maxRows, "other differences", &v.Notices)
 	}
 	if v.PackagesCompared {
 		v.Packages = differences(from.packages, to.packages)
@@ -140,10 +179,30 @@ func (h *Handler) compare(r *route.Request) (*route.Page, error) {
 			v.Packages = display.FirstRows(v.Packages, maxRows, "package differences", &v.Notices)
 		}
 	}
-	if err := h.compareFindings(r, v, from.Target, to.Target); err != nil {
+	if err := h.compareFindings(r, v, before, after); err != nil {
 		return nil, err
 	}
 	return &route.Page{Title: "Compare " + from.Reference() + " and " + to.Reference(), Section: "repositories", Template: "compare.html", View: v}, nil
+}
+
+// compareSteps fills in the layers and the steps, and reports whether all steps are the same.
+func (v *Comparison) compareSteps(from, to []inspect.Layer) (areSame bool) {
+	areSame = true
+	steps := alignSteps(from, to)
+	for _, step := range steps {
+		areSame = areSame && step.Change == "same"
+		switch {
+		case cmp.Or(step.To, step.From).Digest == "":
+		case step.IsShared():
+			v.SameLayers++
+		default:
+			v.Layers = append(v.Layers, step.LayerPair)
+		}
+	}
+	v.Layers = display.FirstRows(v.Layers, maxRows, "differing layers", &v.Notices)
+	v.Steps = display.FirstRows(steps, maxRows, "build steps", &v.Notices)
+	v.New = missingBytes(from, to)
+	return areSame
 }
 
 // completed turns a bare tag or digest into a full reference, by prefixing it with the query
@@ -161,30 +220,27 @@ func completed(r *route.Request, reference string) string {
 	return reference
 }
 
-// side reads the layers, configuration, and packages of t, which is one of the two compared images.
-// For anything that it cannot read, it adds a message for the viewer to t.notices.
-func (h *Handler) side(ctx context.Context, t *inspect.Target) (s side, err error) {
-	config, err := h.inspector.ReadConfig(ctx, t.Repository, t.Image)
-	s = side{
-		view:   Compared{Repository: t.Repository, Tag: t.Tag, Digest: t.Digest, Platform: inspect.PlatformName(&config.Platform), Bytes: t.Image.Size(), Pushed: t.Manifest.Pushed},
-		Target: t, layers: inspect.LayersOf(t.Image, config),
-	}
+// readSide reads the steps, configuration, and packages of one of the two compared images. For
+// anything that it cannot read, it adds a notice.
+func (h *Handler) readSide(ctx context.Context, s *side) error {
+	config, err := h.inspector.ReadConfig(ctx, s.Repository, s.Image)
+	s.steps = inspect.StepsOf(s.Image, &config.Image)
 	if err != nil {
-		t.Notices.Add("The configuration of %s was not read, because %s.", t.Reference(), inspect.WhyUnreadable(err))
-	} else if t.ImageWasRead() && t.Parsed.Problem == nil {
-		s.fields = comparableFields(t, config)
+		s.Notices.Add("The configuration of %s was not read, because %s.", s.Reference(), inspect.WhyUnreadable(err))
+	} else if s.ImageWasRead() && s.Parsed.Problem == nil {
+		settings := inspect.ConfigFields(config)
+		if s.Image.Config != nil && !s.Image.HasImageConfig() {
+			settings = append(settings, inspect.Field{Name: "Configuration digest", Value: string(s.Image.Config.Digest)})
+		}
+		s.settings = valuesByName(settings)
+		s.labels = valuesByName(slices.Concat(inspect.Annotate(s.Parsed.Annotations), inspect.Annotate(s.Image.Annotations), inspect.Annotate(config.Config.Labels)))
 	}
-	return s, h.readPackages(ctx, &s)
+	return h.readPackages(ctx, s)
 }
 
-// comparableFields returns the configuration fields, the labels, and the annotations of an image,
-// by name. A name can have several values, for example as a label and as an annotation. All
-// distinct values are kept, so that the comparison notices a change in any of them.
-func comparableFields(t *inspect.Target, config *v1.Image) map[string][]string {
-	list := slices.Concat(inspect.Annotate(t.Parsed.Annotations), inspect.Annotate(t.Image.Annotations), inspect.Annotate(config.Config.Labels), inspect.ConfigFields(config))
-	if t.Image.Config != nil && !t.Image.HasImageConfig() {
-		list = append(list, inspect.Field{Name: "Configuration digest", Value: string(t.Image.Config.Digest)})
-	}
+// valuesByName keeps all distinct values of a name, such as that of a label and that of an
+// annotation, so that the comparison notices a change in any of them.
+func valuesByName(list []inspect.Field) map[string][]string {
 	values := make(map[string][]string)
 	for _, f := range list {
 		values[f.Name] = append(values[f.Name], cmp.Or(f.Value, `""`))
@@ -277,40 +333,12 @@ func missingBytes(from, to []inspect.Layer) (bytes int64) {
 	return bytes
 }
 
-// pairs lines up the layers of two images for display. It skips the common prefix and the common
-// suffix of the two lists, and pairs the remaining layers by position. It also returns the combined
-// length of that prefix and suffix.
-func pairs(from, to []inspect.Layer) (same int, list []LayerPair) {
-	list = []LayerPair{}
-	for len(from) > 0 && len(to) > 0 && from[0].Digest == to[0].Digest {
-		from = from[1:]
-		to = to[1:]
-		same = same + 1
-	}
-	for len(from) > 0 && len(to) > 0 && from[len(from)-1].Digest == to[len(to)-1].Digest {
-		from = from[:len(from)-1]
-		to = to[:len(to)-1]
-		same = same + 1
-	}
-	for i := range max(len(from), len(to)) {
-		var pair LayerPair
-		if i < len(from) {
-			pair.From = &from[i]
-		}
-		if i < len(to) {
-			pair.To = &to[i]
-		}
-		list = append(list, pair)
-	}
-	return same, list
-}
-
 // differences lists the names whose values differ, sorted by name.
 func differences(from, to map[string][]string) []Difference {
 	list := []Difference{}
 	for name, values := range from {
 		if !slices.Equal(values, to[name]) {
-			list = append(list, Difference{name, strings.Join(values, ", "), strings.Join(to[name], ", ")})
+			list = append(list, Difference{Name: name, From: strings.Join(values, ", "), To: strings.Join(to[name], ", ")})
 		}
 	}
 	for name, values := range to {

@@ -36,7 +36,7 @@ func TestCompare(t *testing.T) {
 	s.refer("app", first, "application/spdx+json", spdx("1.2"))
 	s.refer("app", second, "application/vnd.cyclonedx+json", `{"bomFormat":"CycloneDX","components":[{"name":"zlib","version":"1.3","purl":"pkg:deb/zlib"},{"name":"zlib","version":"1.4","purl":"pkg:deb/zlib"},{"name":"new"},{"name":"tini","version":"0.19.0-1+b3"}]}`)
 	v = compare(string(first.Digest), "2")
-	require.Equal(t, []Difference{{"ca-certificates", "20250419", ""}, {"new", "", "no version"}, {"zlib (deb)", "1.2", "1.3, 1.4"}}, v.Packages)
+	require.Equal(t, []Difference{{Name: "ca-certificates", From: "20250419"}, {Name: "new", To: "no version"}, {Name: "zlib (deb)", From: "1.2", To: "1.3, 1.4"}}, v.Packages)
 	v = compare("1", "1")
 	require.Empty(t, v.Packages)
 	require.Empty(t, v.Layers)

@@ -207,7 +207,7 @@ func (h *Handler) caption(r *route.Request, d digest.Digest, repository, other s
 	}
 	c.Pushed = t.Manifest.Pushed
 	config, _ := h.inspector.ReadConfig(r.Context(), repository, t.Image)
-	c.Built = inspect.BuildTime(config)
+	c.Built = inspect.BuildTime(&config.Image)
 	c.Version = fmt.Sprintf("%.*s", maxCaptionVersion, t.Annotation(config, v1.AnnotationVersion))
 	for _, name := range []string{repository, other} {
 		if !r.Viewer.MayPull(name) {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/shell"
@@ -30,6 +29,13 @@ func (h *Handler) downloadImage(r *route.Request) (*route.Page, error) {
 		return nil, download.Refuse("It is in the cache, which may lack some of its layers.")
 	case isCached(h.opt.Mirror.Cache, image.Repository):
 		return nil, route.ErrHidden
+	}
+	// Only its configuration tells the platform of an image without an index. Prepare explains any
+	// error.
+	if platform := r.Query("platform"); platform != "" {
+		if t, err := h.target(r, r.PathValue("reference"), platform); err == nil && t.LacksPlatform {
+			return nil, download.ErrNoPlatform
+		}
 	}
 	// A page's context tolerates damaged lists, which a pull must not.
 	ctx, cancel := context.WithTimeout(r.Untimed, route.Timeout)
@@ -66,10 +72,6 @@ func (h *Handler) offerDownload(r *route.Request, t *inspect.Target) *downloadOf
 	image := images.ImageRef{Repository: t.Repository, Tag: t.Tag, Digest: t.Digest}
 	name := inspect.SelectedName(t.Platforms)
 	offer := &downloadOffer{Path: link(h.Base(r.Request), "download/", t.Reference()), Platform: name, File: download.FileName(image, name)}
-	// Images for different versions of Windows share the name of their platform.
-	if slices.ContainsFunc(t.Platforms, func(p inspect.Platform) bool { return p.Name == name && !p.Selected }) {
-		offer.Platform = string(t.Shown)
-	}
 	offer.Command = h.downloadCommand(r, offer)
 	return offer
 }

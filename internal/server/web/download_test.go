@@ -94,7 +94,7 @@ func TestDownloadKeepsNamesText(t *testing.T) {
 	require.Equal(t, `attachment; filename="app_odd______id__..__b__.tar"`, name)
 	page := html.UnescapeString(s.expect(http.StatusOK, "/ui/image/app:odd"))
 	require.Contains(t, page, `--user 'o'\''neil' --output app_odd______id__..__b__.tar 'https://registry.example.com/ui/download/app:odd?platform=%22%27%3B%24%28id%29/../%3Cb%3E%3A'`)
-	require.Contains(t, s.expect(http.StatusOK, "/ui/image/app:twins?platform="+string(second.Digest)), `name="platform" value="`+string(second.Digest))
+	require.Contains(t, s.expect(http.StatusOK, "/ui/image/app:twins?platform="+string(second.Digest)), `&lt;b&gt;::2"`)
 }
 
 func TestOnlyLoadableImagesHaveADownload(t *testing.T) {

@@ -17,6 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/signatures"
 )
 
@@ -43,6 +44,11 @@ type Image struct {
 	Bytes     int64              `json:"bytes"` // the bytes that a pull of the image transfers
 	Layers    []inspect.Layer    `json:"layers"`
 	Config    []inspect.Field    `json:"config,omitempty"`
+	// Base is the image that this image is built on, or nil. BasePending is true if that is not
+	// known yet, because the search index is being updated.
+	Base        *search.Base `json:"base,omitempty"`
+	BasePending bool         `json:"base_pending,omitempty"`
+	HasFiles    bool         `json:"-"` // the page shows a container image
 	// Annotations holds the annotations of the index and of the image, and the image's labels.
 	Annotations []inspect.Field     `json:"annotations,omitempty"`
 	Attached    []inspect.Attached  `json:"attached,omitempty"`
@@ -173,7 +179,7 @@ func (h *Handler) image(r *route.Request) (*route.Page, error) {
 	v.Download = h.offerDownload(r, t)
 	var attachmentNotices display.Notices
 	g, ctx := errgroup.WithContext(r.Context())
-	g.Go(func() error { return h.contents(ctx, r.Viewer, v, t) })
+	g.Go(func() error { return h.contents(ctx, r.Viewer, v, t, baseWait(r)) })
 	g.Go(func() error { return h.addAssessment(ctx, r.Viewer, v, t) })
 	g.Go(func() (err error) {
 		if v.Attached, attachmentNotices, err = h.inspector.Attachments(ctx, t); err == nil {
@@ -253,13 +259,13 @@ func (h *Handler) addSignatures(ctx context.Context, v *Image, t *inspect.Target
 	return nil
 }
 
-// contents fills in the layers, the configuration, and the annotations.
-func (h *Handler) contents(ctx context.Context, viewer *access.Viewer, v *Image, t *inspect.Target) error {
+// contents fills in the layers, the base, the configuration, and the annotations.
+func (h *Handler) contents(ctx context.Context, viewer *access.Viewer, v *Image, t *inspect.Target, baseWait time.Duration) error {
 	m := t.Image
 	v.Bytes = m.Size()
 	config, err := h.inspector.ReadConfig(ctx, v.Repository, m)
 	v.Platform = inspect.PlatformName(&config.Platform)
-	v.Layers = display.FirstRows(inspect.LayersOf(m, config), maxRows, "layers", &v.Notices)
+	v.Layers = display.FirstRows(inspect.LayersOf(m, &config.Image), maxRows, "layers", &v.Notices)
 	v.Annotations = display.FirstRows(inspect.Annotate(t.Parsed.Annotations, m.Annotations, config.Config.Labels), maxRows, "labels and annotations", &v.Notices)
 	switch {
 	case m.Config != nil && v.Kind == label.Model:
@@ -272,6 +278,9 @@ func (h *Handler) contents(ctx context.Context, viewer *access.Viewer, v *Image,
 	if err != nil {
 		v.Notices.Add("The configuration cannot be shown completely, because %s.", inspect.WhyUnreadable(err))
 	}
+	v.HasFiles = t.ImageWasRead() && m.HasFiles()
+	base, isKnown := h.opt.Search.Base(ctx, images.ImageRef{Repository: v.Repository, Digest: t.Shown}, config.RootFS.DiffIDs, viewer.MayPull, baseWait)
+	v.Base, v.BasePending = base, !isKnown
 	return h.addSharing(ctx, viewer, v)
 }
 

@@ -19,6 +19,7 @@ const maxRows = 1000
 // must acquire them in the order of the fields.
 type readers struct {
 	imagePages, sbomPages, searches *semaphore.Weighted
+	filePages                       *semaphore.Weighted // limits the requests that wait for layers
 	untaggedLists, cleanups         *semaphore.Weighted // limit the requests that hold all manifests of a repository
 	trail                           *semaphore.Weighted // limits the searches of the audit trail
 	reportBytes                     *semaphore.Weighted // limits the bytes of reports of running images in memory
@@ -27,7 +28,7 @@ type readers struct {
 func newReaders() readers {
 	return readers{
 		imagePages: semaphore.NewWeighted(16), sbomPages: semaphore.NewWeighted(4), searches: semaphore.NewWeighted(8),
-		untaggedLists: semaphore.NewWeighted(2), cleanups: semaphore.NewWeighted(2), reportBytes: semaphore.NewWeighted(2 * maxReportBytes),
+		filePages: semaphore.NewWeighted(32), untaggedLists: semaphore.NewWeighted(2), cleanups: semaphore.NewWeighted(2), reportBytes: semaphore.NewWeighted(2 * maxReportBytes),
 		trail: semaphore.NewWeighted(4),
 	}
 }

@@ -176,7 +176,7 @@ func TestCompareDoesNotCallUnreadImagesTheSame(t *testing.T) {
 		s.put("app", m, "ci", fmt.Sprint(i))
 	}
 	s.view("/ui/compare?from=app:0&to=app:1", &v)
-	require.Equal(t, []Difference{{"$A", `""`, ""}, {"l", "0, 1", "0, 2"}}, v.Config)
+	require.Equal(t, []Difference{{Name: "$A", From: `""`}, {Name: "l", From: "0, 1", To: "0, 2"}}, v.Config)
 }
 
 func TestCutSharingAndHistoryAreReported(t *testing.T) {

@@ -33,7 +33,10 @@ var boundedLists = map[string][]string{
 	"audit.html":                  {".Audit"},
 	"directory.html":              {".Rules", ".Grants", "."},
 	"assessment.html":             {".", "."}, // rules and signers
-	"compare.html":                {".Platforms", ".Layers", "."},
+	"compare.html":                {".Platforms", ".Steps", "."},
+	"compare_files.html":          {".", ".Changes", ".Aspects"},
+	"derived.html":                {".Images"},
+	"files.html":                  {".Entries", ".", ".", ".Platforms", ".Trail"},
 	"copy.html":                   {".Suggestions", ".Images"},
 	"copy_confirm.html":           {".Effects.Moves"},
 	"copy_result.html":            {".Notes", ".Images"},

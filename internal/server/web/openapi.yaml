@@ -149,6 +149,62 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/Comparison"}}}
         default: {$ref: "#/components/responses/Error"}
 
+  /ui/files/{reference}:
+    get:
+      operationId: listFiles
+      summary: List a directory of an image
+      description: >-
+        The request needs a login if the registry has logins, and counts as no pull. It waits up to
+        five minutes for the layers, and then gets 503. A repetition within ten seconds keeps the
+        progress. An image that exceeds a limit, or has a missing, foreign, encrypted, or damaged
+        layer, gets 409.
+      parameters:
+        - {name: reference, in: path, required: true, schema: {type: string}, description: "NAME:TAG or NAME@DIGEST."}
+        - {name: platform, in: query, schema: {type: string}, description: "The platform of an index, such as linux/arm64."}
+        - {name: path, in: query, schema: {type: string}, description: "A directory, escaped like the paths in the response. The default is /."}
+        - {name: page, in: query, schema: {type: integer}, description: "The page number, from 1."}
+        - {name: n, in: query, schema: {enum: [50, 500]}, description: The number of rows. The default is 50.}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/FilesPage"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/compare/files:
+    get:
+      operationId: compareFiles
+      summary: Compare the files of two images
+      description: The request waits and fails like listFiles.
+      parameters:
+        - {name: from, in: query, required: true, schema: {type: string}, description: "NAME:TAG or NAME@DIGEST."}
+        - {name: to, in: query, required: true, schema: {type: string}, description: "NAME:TAG or NAME@DIGEST."}
+        - {name: repository, in: query, schema: {type: string}, description: "The repository, if from and to are only tags or digests."}
+        - {name: platform, in: query, schema: {type: string}, description: "The platform of an index, such as linux/arm64."}
+        - {name: path, in: query, schema: {type: string}, description: "A directory, escaped like the paths in the response. The default is /."}
+        - {name: page, in: query, schema: {type: integer}, description: "The page number, from 1."}
+        - {name: n, in: query, schema: {enum: [50, 500]}, description: The number of rows. The default is 50.}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/FileComparison"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/derived/{reference}:
+    get:
+      operationId: listDerivedImages
+      summary: List the tagged images that are built on an image
+      parameters:
+        - {name: reference, in: path, required: true, schema: {type: string}, description: "NAME:TAG or NAME@DIGEST."}
+        - {name: platform, in: query, schema: {type: string}, description: "The platform of an index, such as linux/arm64."}
+        - {name: page, in: query, schema: {type: integer}, description: "The page number, from 1."}
+        - {name: n, in: query, schema: {enum: [50, 500]}, description: The number of rows. The default is 50.}
+        - {name: wait, in: query, schema: {enum: [1]}, description: Makes the HTML page wait for slow results. A request for JSON always waits.}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/DerivedPage"}}}
+        default: {$ref: "#/components/responses/Error"}
+
   /ui/search:
     get:
       operationId: search
@@ -245,7 +301,7 @@ paths:
         transfer breaks the connection.
       parameters:
         - {name: reference, in: path, required: true, schema: {type: string}, description: "NAME:TAG, or NAME@DIGEST for an image without a name."}
-        - {name: platform, in: query, schema: {type: string}, description: "A platform of an index, such as linux/arm64, or its digest. The default is linux/amd64, or else the first. It is ignored for an image without an index."}
+        - {name: platform, in: query, schema: {type: string}, description: "A platform of an index, such as linux/arm64, or its digest. The default is linux/amd64, or else the first. A platform that the image lacks gets 404."}
       responses:
         "200":
           description: An OCI layout with Docker's manifest.json.
@@ -1679,6 +1735,8 @@ components:
         bytes: {type: integer, description: The size of a pull.}
         layers: {type: [array, "null"], items: {$ref: "#/components/schemas/Layer"}}
         config: {type: array, items: {$ref: "#/components/schemas/Field"}}
+        base: {$ref: "#/components/schemas/Base"}
+        base_pending: {type: boolean, description: "The base is not known yet, because the search index is being updated."}
         annotations: {type: array, items: {$ref: "#/components/schemas/Field"}}
         attached: {type: array, items: {$ref: "#/components/schemas/Attached"}}
         provenance: {$ref: "#/components/schemas/Provenance"}
@@ -2180,14 +2238,16 @@ components:
     Comparison:
       description: The differences between two images. An empty list means no differences only if its flag, such as layers_compared, is true.
       type: object
-      required: [from, to, new, same_layers, layers, packages, config, layers_compared, packages_compared, config_compared]
+      required: [from, to, new, same_layers, layers, steps, packages, config, layers_compared, packages_compared, config_compared]
       properties:
         from: {$ref: "#/components/schemas/Compared"}
         to: {$ref: "#/components/schemas/Compared"}
         platforms: {type: array, items: {$ref: "#/components/schemas/Platform"}}
         new: {type: integer, description: The bytes that a client with the first image must pull to get the second.}
         same_layers: {type: integer}
-        layers: {type: array, items: {$ref: "#/components/schemas/LayerPair"}}
+        layers: {type: array, items: {$ref: "#/components/schemas/LayerPair"}, description: The layers that only one image has.}
+        steps: {type: array, items: {$ref: "#/components/schemas/Step"}, description: All steps of both builds.}
+        other: {type: array, items: {$ref: "#/components/schemas/Difference"}, description: "Where the images' JSON differs, if their digests differ but their steps and config do not."}
         packages: {type: array, items: {$ref: "#/components/schemas/Difference"}}
         config: {type: array, items: {$ref: "#/components/schemas/Difference"}}
         findings: {$ref: "#/components/schemas/FindingChanges"}
@@ -2465,6 +2525,7 @@ components:
         pushed: {type: string, format: date-time}
         matches: {type: array, items: {$ref: "#/components/schemas/SearchMatch"}, description: Up to 10 packages and findings.}
         more_matches: {type: boolean}
+        has_layer: {type: boolean, description: One of the image's layers matches a digest.}
         assessment: {$ref: "#/components/schemas/Assessment", description: "That of the first tag, or else that of the digest."}
     SearchMatch:
       description: A package, or a vulnerability in a package.
@@ -2502,8 +2563,140 @@ components:
         bytes: {type: integer}
         pushed: {type: string, format: date-time}
         sbom: {type: string}
+    Step:
+      description: A build step of one or both images. A step without a layer has an empty digest.
+      type: object
+      required: [change]
+      properties:
+        from: {$ref: "#/components/schemas/Layer"}
+        to: {$ref: "#/components/schemas/Layer"}
+        change: {type: string, description: "same, moved, changed, added, or removed."}
+    FilesPage:
+      description: A directory of an image. The totals and the largest files include all subdirectories.
+      type: object
+      required: [repository, digest, path, layers, bytes, files, entries, largest, hidden, hidden_bytes, hidden_files, page, pages]
+      properties:
+        repository: {type: string}
+        tag: {type: string}
+        digest: {type: string, description: "For an index, the digest of the selected platform."}
+        platform: {type: string}
+        platforms: {type: array, items: {$ref: "#/components/schemas/Platform"}}
+        path: {type: string}
+        layers: {type: array, items: {$ref: "#/components/schemas/Layer"}}
+        bytes: {type: integer}
+        files: {type: integer, description: The number of paths that are not directories.}
+        entries: {type: array, items: {$ref: "#/components/schemas/File"}, description: "One page of the entries, the largest first. A directory has the size of its content."}
+        largest: {type: array, items: {$ref: "#/components/schemas/File"}, description: The 10 largest files.}
+        hidden: {type: array, items: {$ref: "#/components/schemas/HiddenFile"}, description: The 10 largest files that later layers have deleted or replaced.}
+        hidden_bytes: {type: integer}
+        hidden_files: {type: integer}
+        page: {type: integer}
+        pages: {type: integer}
+        previous: {type: string, description: The query string of the previous page.}
+        next: {type: string, description: The query string of the next page.}
+        notices: {type: array, items: {type: string}, description: Says what was cut or could not be read.}
+    File:
+      description: A path in an image. Names have the escapes of a Go string for quotes, backslashes, unprintable characters, and invalid UTF-8.
+      type: object
+      required: [path, type, bytes, mode, owner, layer]
+      properties:
+        path: {type: string}
+        type: {type: string, description: "file, directory, symlink, character device, block device, or fifo."}
+        bytes: {type: integer, description: It is 0 if hard_link is set.}
+        mode: {type: string, description: Four octal digits.}
+        owner: {type: string, description: "UID:GID."}
+        link: {type: string, description: The target of a symbolic link.}
+        hard_link: {type: string, description: "The oldest name of the same file, which has its size."}
+        layer: {type: integer, description: "The position of the layer that has written the path, from 0."}
+    HiddenFile:
+      description: A file that a pull transfers, although a later layer has deleted or replaced it.
+      type: object
+      required: [path, bytes, layer, by, replaced]
+      properties:
+        path: {type: string}
+        bytes: {type: integer}
+        layer: {type: integer, description: "The position of the layer that has the file, from 0."}
+        by: {type: integer, description: The position of the layer that hides it.}
+        replaced: {type: boolean, description: The final file system has the path.}
+    FileComparison:
+      description: The paths below a directory that differ between two images. The counts include directories.
+      type: object
+      required: [from, to, path, added, removed, changed, growth, directories, changes, page, pages]
+      properties:
+        from: {$ref: "#/components/schemas/Compared"}
+        to: {$ref: "#/components/schemas/Compared"}
+        platforms: {type: array, items: {$ref: "#/components/schemas/Platform"}}
+        path: {type: string}
+        added: {type: integer}
+        removed: {type: integer}
+        changed: {type: integer}
+        growth: {type: integer, description: "The difference in bytes, which is negative if the second image is smaller."}
+        directories: {type: array, items: {$ref: "#/components/schemas/DirectoryChange"}, description: The 10 subdirectories with the largest differences.}
+        changes: {type: array, items: {$ref: "#/components/schemas/FileChange"}, description: "One page of the changes, the largest difference first."}
+        page: {type: integer}
+        pages: {type: integer}
+        previous: {type: string, description: The query string of the previous page.}
+        next: {type: string, description: The query string of the next page.}
+        notices: {type: array, items: {type: string}, description: Says what was cut or could not be read.}
+    DirectoryChange:
+      description: The difference in size of everything below a directory.
+      type: object
+      required: [path, growth]
+      properties:
+        path: {type: string}
+        growth: {type: integer}
+    FileChange:
+      description: A path that was added (without from), removed (without to), or changed.
+      type: object
+      required: [path, growth]
+      properties:
+        path: {type: string}
+        growth: {type: integer}
+        aspects: {type: array, items: {type: string}, description: "What has changed: type, or any of content, link, mode, and owner."}
+        from: {$ref: "#/components/schemas/File"}
+        to: {$ref: "#/components/schemas/File"}
+    Base:
+      description: The image with the most diff_ids that are a proper prefix of another image's, among those that the user may pull.
+      type: object
+      required: [repository, digest, layers]
+      properties:
+        repository: {type: string}
+        digest: {type: string}
+        tag: {type: string, description: A tag that still leads to the base.}
+        layers: {type: integer}
+        lost_tag: {type: string, description: "If the base is outdated, its former tag, which now points to a newer image with other layers."}
+    DerivedPage:
+      description: A page of the tagged images that are built on an image, from the repositories that the user may pull.
+      type: object
+      required: [repository, digest, images, count, repository_count, pending_repositories, page, pages]
+      properties:
+        repository: {type: string}
+        tag: {type: string}
+        digest: {type: string, description: "For an index, the digest of the selected platform."}
+        platform: {type: string}
+        platforms: {type: array, items: {$ref: "#/components/schemas/Platform"}}
+        images: {type: array, items: {$ref: "#/components/schemas/DerivedImage"}}
+        count: {type: integer, description: The number of tags on all pages.}
+        repository_count: {type: integer}
+        pending_repositories: {type: integer, description: "The number of repositories that are not indexed yet, and whose images may be missing."}
+        page: {type: integer}
+        pages: {type: integer}
+        previous: {type: string, description: The query string of the previous page.}
+        next: {type: string, description: The query string of the next page.}
+        notices: {type: array, items: {type: string}, description: Says what was cut or could not be read.}
+    DerivedImage:
+      description: A tag that leads to an image with all layers of a base, and further layers.
+      type: object
+      required: [repository, tag, digest, own_layers, pushed]
+      properties:
+        repository: {type: string}
+        tag: {type: string}
+        digest: {type: string, description: "For an index, the digest of the platform that is built on the base."}
+        platform: {type: string}
+        own_layers: {type: integer}
+        pushed: {type: string, format: date-time}
     LayerPair:
-      description: The layers of both images at one position.
+      description: The layers that the two images have in the same place.
       type: object
       properties:
         from: {$ref: "#/components/schemas/Layer"}

@@ -293,6 +293,11 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 	} {
 		c.call(200, path, "")
 	}
+	c.layered("team/base", "1", nil, registrytest.Tar("a/b", "old"))
+	c.layered("team/derived", "1", nil, registrytest.Tar("a/b", "old"), registrytest.Tar("a/b", "newer"))
+	for _, path := range []string{"/ui/files/team/derived:1", "/ui/compare/files?from=team/base:1&to=team/derived:1", "/ui/derived/team/base:1", "/ui/image/team/derived:1"} {
+		c.call(200, path, "")
+	}
 	c.run("production", "team/app:1")
 	c.call(200, "/ui/scans", "")
 	c.call(200, "/ui/scans/team/app@"+string(first.Digest), vulnerableReport)

@@ -289,7 +289,7 @@ func namespaces(names []string, within string) (list []Namespace) {
 // pageQuery returns the address of another page of a list, relative to the current page.
 func pageQuery(query url.Values, n int) string {
 	q := url.Values{}
-	for _, key := range []string{"q", "in", "sort", "reverse", "n", "severity"} {
+	for _, key := range []string{"q", "in", "sort", "reverse", "n", "severity", "platform", "path", "from", "to", "repository"} {
 		if v := query.Get(key); v != "" {
 			q.Set(key, v)
 		}

@@ -23,6 +23,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/pullcounts"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/reports"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
 
 var show = flag.String("show", "", "serve example pages on this `address` until the test is stopped, as in 127.0.0.1:8080")
@@ -67,6 +68,7 @@ func TestShow(t *testing.T) {
 		s.image("ci/nightly", "ci-shop", amd64, []string{"COPY . /app"}, [][]byte{bytes.Repeat([]byte{build}, 3<<20)}, "latest")
 	}
 	s.showTeam(production)
+	s.showFiles()
 	mux := http.NewServeMux()
 	mux.Handle("/ui/", s.handler)
 	mux.Handle("/{$}", http.RedirectHandler("/ui/", http.StatusFound))
@@ -105,6 +107,23 @@ func (s *site) describeAndPull(repository string) {
 		}
 	}
 	s.ago.Store(0)
+}
+
+// showFiles pushes two versions of an image with files, and then a new version of their base.
+func (s *site) showFiles() {
+	content := func(kib int) string { return string(imagestest.Random(kib<<10, uint64(kib))) }
+	debian := func(openssl int) []byte {
+		return registrytest.Tar("usr/bin/bash", content(1235), "usr/lib/libc.so.6", content(1877), "usr/lib/libssl.so.3", content(openssl), "etc/os-release", "ID=debian")
+	}
+	commands := []string{"ADD rootfs.tar /", "RUN pip install -r requirements.txt", "COPY . /app", "RUN rm -r /root/.cache"}
+	packages := registrytest.Tar("opt/venv/lib/numpy/_core.so", content(6900), "root/.cache/pip/numpy.whl", content(2400))
+	cleanup := registrytest.Tar("root/.wh..cache", "")
+	s.layered("base/debian", "12", commands, debian(672))
+	s.layered("data/forecast", "1.4", commands, debian(672), packages, registrytest.Tar(
+		"app/main.py", content(14), "app/model.onnx", content(3100), "app/legacy.py", content(22), "app/settings.yml", "days: 14"), cleanup)
+	s.layered("data/forecast", "1.5", commands, debian(672), packages, registrytest.Tar(
+		"app/main.py", content(15), "app/model.onnx", content(4300), "app/tests/orders.csv", content(31000), "app/settings.yml", "days: 28"), cleanup)
+	s.layered("base/debian", "12", commands, debian(675))
 }
 
 // showTeam gives the namespace shop to a team that the viewer leads.

@@ -52,6 +52,8 @@ var documentTypes = map[string]any{
 
 	"/ui/cache": CachePage{},
 
+	"/ui/files": FilesPage{}, "/ui/compare/files": FileComparison{}, "/ui/derived": DerivedPage{},
+
 	"/ui/blocked": BlockedImages{}, "POST /ui/mirror/block": mirroradmin.BlockResult{}, "POST /ui/mirror/unblock": mirroradmin.BlockEntry{}, "POST /ui/mirror/release": mirroradmin.ReleasedImage{},
 }
 

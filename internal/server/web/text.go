@@ -37,6 +37,7 @@ var functions = template.FuncMap{
 	"parent":    func(name string) string { return name[:strings.LastIndexByte(name, '/')+1] },
 	"last":      func(name string) string { return name[strings.LastIndexByte(name, '/')+1:] },
 	"link":      link,
+	"abs":       abs,
 	// Omit the prefix "linux/", because nearly all images are for Linux.
 	"platform":    func(s string) string { return strings.TrimPrefix(s, "linux/") },
 	"kind":        label.OfType,

@@ -25,6 +25,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/memo"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/rootfs"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -48,6 +49,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/adminapi"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/download"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/listings"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/reports"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
@@ -170,6 +172,7 @@ type Handler struct {
 	router    *route.Router
 	inspector *inspect.Inspector
 	reports   *reports.Cache
+	listings  *listings.Cache
 	readers   readers
 	copies    *semaphore.Weighted
 	versions  memo.Cache[versionKey, string]
@@ -212,6 +215,7 @@ func New(opt Options) *Handler {
 	opt.Commands.Freeing = new(ctxlock.New())
 	h := &Handler{opt: opt, readers: newReaders(), copies: semaphore.NewWeighted(maxConcurrentCopies)}
 	h.versions.Capacity = maxVersions
+	h.listings = listings.New(rootfs.DefaultLimits())
 	h.router = route.New(route.Options{
 		Viewer: opt.Sessions.Viewer, Base: h.Base, Render: h.render, BodyRules: bodyRules, Audit: opt.Audit, Logger: opt.Logger,
 		WhyUnavailable: opt.WhyUnavailable,
@@ -230,6 +234,9 @@ func New(opt Options) *Handler {
 	h.router.Page("GET /ui/image/{reference...}", route.Limited(h.readers.imagePages, h.image))
 	h.router.Page("GET /ui/packages/{reference...}", route.Limited(h.readers.sbomPages, h.packages))
 	h.router.Page("GET /ui/compare", route.Limited(h.readers.sbomPages, h.compare))
+	h.router.Page("GET /ui/compare/files", route.Limited(h.readers.filePages, h.compareFiles))
+	h.router.Page("GET /ui/files/{reference...}", route.Limited(h.readers.filePages, h.files))
+	h.router.Page("GET /ui/derived/{reference...}", route.Limited(h.readers.searches, h.derived))
 	h.router.Page("GET /ui/file/{reference...}", h.file)
 	h.router.Page("GET /ui/download/{reference...}", route.Limited(h.readers.imagePages, h.downloadImage))
 	h.router.Page("GET /ui/search", route.Limited(h.readers.searches, h.search))
@@ -274,6 +281,7 @@ func New(opt Options) *Handler {
 
 // Close stops the background refreshes.
 func (h *Handler) Close() {
+	h.listings.Close()
 	h.reports.Close()
 	h.opt.Search.Close()
 }

@@ -35,6 +35,9 @@ import (
 // maxManifest limits the manifest that a download keeps in memory, in bytes.
 const maxManifest = 1 << 20
 
+// ErrNoPlatform refuses the download of a platform that the image lacks.
+var ErrNoPlatform = route.NotFound("The image does not have this platform. Its page lists the platforms.")
+
 // Downloader prepares downloads. It is safe for concurrent use.
 type Downloader struct {
 	API          http.Handler  // serves /v2/, behind the same checks as for clients
@@ -99,7 +102,7 @@ func (c client) pullImage(ctx context.Context, request Request) (m *images.Manif
 	platforms := inspect.PlatformsOf(m.Document().Manifests)
 	at, isWanted := inspect.SelectPlatform(platforms, request.Platform)
 	if len(platforms) == 0 || !isWanted {
-		return nil, "", route.NotFound("The image does not have this platform. Its page lists the platforms.")
+		return nil, "", ErrNoPlatform
 	}
 	m, err = c.pullManifest(ctx, string(platforms[at].Digest))
 	return m, platforms[at].Name, err

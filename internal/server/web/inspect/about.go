@@ -14,7 +14,7 @@ import (
 )
 
 // Annotation returns an annotation of the index or of its image, or else the label of that name.
-func (t *Target) Annotation(config *v1.Image, name string) string {
+func (t *Target) Annotation(config *Config, name string) string {
 	return cmp.Or(t.Parsed.Annotations[name], t.Image.Annotations[name], config.Config.Labels[name])
 }
 

@@ -70,7 +70,7 @@ func parse(m *images.Manifest) *Manifest {
 }
 
 // role returns the manifest's role, given the results of ReadConfig.
-func (m *Manifest) role(config *v1.Image, err error) label.Role {
+func (m *Manifest) role(config *Config, err error) label.Role {
 	return m.traits.Role(func() (map[string]string, error) { return config.Config.Labels, err })
 }
 
@@ -92,12 +92,12 @@ func PlatformTest(entries []v1.Descriptor) func(*v1.Descriptor) bool {
 	return func(d *v1.Descriptor) bool { return !isAttestation(d) }
 }
 
-// PlatformName returns a name such as "linux/arm64", or "".
+// PlatformName returns a name such as "linux/arm64" or "windows/amd64:10.0.17763", or "".
 func PlatformName(p *v1.Platform) string {
 	if p == nil || p.OS == "" {
 		return ""
 	}
-	name := images.PlatformName(p)
+	name := images.PlatformWithBuild(p)
 	if len(name) > maxPlatform {
 		return ""
 	}
@@ -197,7 +197,7 @@ func (in *Inspector) summarize(ctx context.Context, repository string, d digest.
 	a.listDocuments(m, parsed)
 	a.readme = readmeIn(parsed)
 
-	readConfig := func(image *Manifest) (*v1.Image, error) {
+	readConfig := func(image *Manifest) (*Config, error) {
 		config, err := in.ReadConfig(ctx, repository, image)
 		final = final && (err == nil || isPermanent(err))
 		return config, err

@@ -3,8 +3,10 @@ package inspect
 import (
 	"cmp"
 	"context"
+	"maps"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -62,14 +64,44 @@ func (m *Manifest) HasImageConfig() bool {
 	return m.Config != nil && label.OfType(m.Config.MediaType) == label.Image && !isOllamaModel(m)
 }
 
+// HasFiles reports whether the manifest's layers are those of a container image.
+func (m *Manifest) HasFiles() bool { return m.HasImageConfig() && m.traits.Label == label.Image }
+
+// Config is the configuration of a container image.
+type Config struct {
+	v1.Image
+	// settings holds all keys of the object "config", including those that only Docker has.
+	settings map[string]any
+}
+
 // ReadConfig reads the configuration of a container image. The result is never nil. It is empty if
 // the manifest is not a container image, and it is empty or only partly filled after an error.
-func (in *Inspector) ReadConfig(ctx context.Context, repository string, m *Manifest) (*v1.Image, error) {
-	config := new(v1.Image)
+func (in *Inspector) ReadConfig(ctx context.Context, repository string, m *Manifest) (*Config, error) {
+	config := new(Config)
 	if !m.HasImageConfig() {
 		return config, nil
 	}
-	return config, in.decodeBlob(ctx, repository, m.Config.Digest, config)
+	return config, in.withBlob(ctx, repository, m.Config.Digest, func(content []byte) error {
+		if err := decodeJSON(content, &config.Image, MaxConfigEntries); err != nil {
+			return err
+		}
+		return decodeJSON(content, &struct{ Config *map[string]any }{&config.settings}, MaxConfigEntries)
+	})
+}
+
+// StepsOf is like LayersOf, but includes the build steps that have created no layer. Those have
+// only a command.
+func StepsOf(m *Manifest, config *v1.Image) (steps []Layer) {
+	layers := LayersOf(m, config)
+	for _, step := range config.History {
+		if step.EmptyLayer {
+			steps = append(steps, Layer{Command: dockerfileCommand(step.CreatedBy)})
+		} else if len(layers) > 0 {
+			steps = append(steps, layers[0])
+			layers = layers[1:]
+		}
+	}
+	return append(steps, layers...)
 }
 
 // commands returns the build command of each layer, taken from the image's history. It skips the
@@ -107,20 +139,13 @@ func dockerfileCommand(s string) string {
 
 // ConfigFields lists the settings in an image's configuration for display, such as the defaults for
 // its containers and its build time.
-func ConfigFields(config *v1.Image) (list []Field) {
+func ConfigFields(config *Config) (list []Field) {
 	add := func(name string, values ...string) {
 		if value := strings.Join(values, " "); value != "" {
 			list = append(list, Field{Name: name, Value: value})
 		}
 	}
-	names := func(m map[string]struct{}) []string {
-		keys := make([]string, 0, len(m))
-		for k := range m {
-			keys = append(keys, k)
-		}
-		slices.Sort(keys)
-		return keys
-	}
+	names := func(m map[string]struct{}) []string { return quoted(slices.Sorted(maps.Keys(m))) }
 	c := &config.Config
 	add("Entrypoint", quoted(c.Entrypoint)...)
 	add("Command", quoted(c.Cmd)...)
@@ -129,14 +154,40 @@ func ConfigFields(config *v1.Image) (list []Field) {
 	add("Ports", names(c.ExposedPorts)...)
 	add("Volumes", names(c.Volumes)...)
 	add("Stop signal", c.StopSignal)
+	for _, key := range slices.Sorted(maps.Keys(config.settings)) {
+		if !slices.Contains(namedSettings, key) {
+			add(key, settingText(key, config.settings[key]))
+		}
+	}
 	for _, e := range c.Env {
 		name, value, _ := strings.Cut(e, "=")
 		list = append(list, Field{Name: "$" + name, Value: value})
 	}
-	if built := BuildTime(config); !built.IsZero() {
+	if built := BuildTime(&config.Image); !built.IsZero() {
 		add("Built", built.UTC().Format("2 January 2006, 15:04 UTC"))
 	}
 	return list
+}
+
+// namedSettings are the keys of the object "config" that the pages show under names of their own.
+var namedSettings = []string{"Entrypoint", "Cmd", "WorkingDir", "User", "ExposedPorts", "Volumes", "StopSignal", "Env", "Labels"}
+
+// settingText returns a setting as JSON, or "" if it has a value that Docker writes for an unused
+// setting.
+func settingText(key string, value any) string {
+	if check, isObject := value.(map[string]any); isObject && key == "Healthcheck" {
+		check = maps.Clone(check)
+		for _, name := range []string{"Interval", "Timeout", "StartPeriod", "StartInterval"} {
+			if nanoseconds, isNumber := check[name].(float64); isNumber {
+				check[name] = time.Duration(nanoseconds).String()
+			}
+		}
+		value = check
+	}
+	if text := jsonText(value); !slices.Contains([]string{`""`, "false", "[]", "{}"}, text) {
+		return text
+	}
+	return ""
 }
 
 // BuildTime returns when an image was built, or zero. It ignores dates before Docker existed, which
@@ -148,12 +199,12 @@ func BuildTime(config *v1.Image) time.Time {
 	return *config.Created
 }
 
-// quoted quotes the arguments that are empty or contain white space.
+// quoted quotes the arguments that are empty, or contain white space or quotes.
 func quoted(args []string) []string {
 	list := slices.Clone(args)
 	for i, a := range list {
-		if a == "" || strings.ContainsAny(a, " \t\n") {
-			list[i] = `"` + a + `"`
+		if a == "" || strings.ContainsAny(a, " \t\n\"") {
+			list[i] = strconv.Quote(a)
 		}
 	}
 	return list
@@ -161,9 +212,9 @@ func quoted(args []string) []string {
 
 // Annotate merges maps of annotations or labels into one list, sorted by name. If several maps
 // contain the same name, the value from the earliest map is used.
-func Annotate(maps ...map[string]string) (list []Field) {
+func Annotate(sources ...map[string]string) (list []Field) {
 	seen := make(map[string]bool)
-	for _, m := range maps {
+	for _, m := range sources {
 		for name, value := range m {
 			if !seen[name] {
 				seen[name] = true

@@ -1,7 +1,6 @@
 package inspect
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -28,8 +27,10 @@ type Target struct {
 	// platform, or if the selected platform's manifest was never pushed.
 	Shown digest.Digest
 	// Child is the stored manifest of the selected platform, or nil if there is none.
-	Child   *images.Manifest
-	Notices display.Notices
+	Child *images.Manifest
+	// LacksPlatform is true if another platform than the requested one is shown.
+	LacksPlatform bool
+	Notices       display.Notices
 }
 
 // Reference returns REPOSITORY:TAG or REPOSITORY@DIGEST.
@@ -70,10 +71,24 @@ func (in *Inspector) Resolve(ctx context.Context, reference, platform string) (t
 	}
 	if t.Parsed.isIndex {
 		err = in.selectImage(ctx, t, platform)
-	} else if platform != "" {
-		t.Notices.Add("%s is not a multi-platform image, so the requested platform was ignored.", t.Reference())
+	} else if platform != "" && platform != string(t.Digest) {
+		if has := in.PlatformOf(ctx, t); has.Name != "" && !has.matches(platform) {
+			t.LacksPlatform = true
+			t.Notices.Add(otherPlatform, t.Reference(), has.Name)
+		}
 	}
 	return t, err
+}
+
+const otherPlatform = "%s has no image for the requested platform, so %s is shown."
+
+// PlatformOf returns the platform of the image that t shows. Its name is "" if it is unknown.
+func (in *Inspector) PlatformOf(ctx context.Context, t *Target) Platform {
+	if i := slices.IndexFunc(t.Platforms, func(p Platform) bool { return p.Selected }); i >= 0 {
+		return t.Platforms[i]
+	}
+	config, _ := in.ReadConfig(ctx, t.Repository, t.Image) // The pages report the error elsewhere.
+	return Platform{Name: PlatformName(&config.Platform), Digest: t.Shown, spec: config.Platform}
 }
 
 // ImageWasRead reports whether t.image is an image manifest that was read completely.
@@ -93,7 +108,8 @@ func (in *Inspector) selectImage(ctx context.Context, t *Target, wanted string) 
 	}
 	at, isWanted := SelectPlatform(list, wanted)
 	if !isWanted {
-		t.Notices.Add("%s has no image for the requested platform, so %s is shown.", t.Reference(), list[at].Name)
+		t.LacksPlatform = true
+		t.Notices.Add(otherPlatform, t.Reference(), list[at].Name)
 	}
 	if last := MaxPlatforms - 1; at > last {
 		// The list is about to be truncated, so move the selected image to the last position that
@@ -121,24 +137,65 @@ func (in *Inspector) selectImage(ctx context.Context, t *Target, wanted string) 
 	return nil
 }
 
-// PlatformsOf returns the platforms among the entries of an index.
+// PlatformsOf returns the platforms among the entries of an index. If several images have the same
+// platform, the names of the later ones end with "@" and their short digest.
 func PlatformsOf(entries []v1.Descriptor) (list []Platform) {
 	isPlatform := PlatformTest(entries)
+	isTaken := make(map[string]bool)
 	for i := range entries {
-		if e := &entries[i]; isPlatform(e) {
-			list = append(list, Platform{Name: cmp.Or(PlatformName(e.Platform), display.Short(e.Digest)), Digest: e.Digest})
+		e := &entries[i]
+		if !isPlatform(e) {
+			continue
 		}
+		p := Platform{Name: display.Short(e.Digest), Digest: e.Digest}
+		if name := PlatformName(e.Platform); name != "" {
+			if isTaken[name] {
+				name += "@" + p.Name
+			}
+			isTaken[name] = true
+			p.Name, p.spec = name, *e.Platform
+		}
+		list = append(list, p)
 	}
 	return list
 }
 
-// SelectPlatform returns the position of the platform with the wanted name or digest. It falls back
-// to linux/amd64, and then to the first platform. isWanted is then false, unless wanted is "".
+// SelectPlatform returns the position of the platform that best matches the wanted name or digest.
+// It falls back to linux/amd64, and then to the first platform. isWanted is then false, unless
+// wanted is "".
 func SelectPlatform(list []Platform, wanted string) (at int, isWanted bool) {
-	if at := slices.IndexFunc(list, func(p Platform) bool { return p.Name == wanted || string(p.Digest) == wanted }); at >= 0 {
+	if at := findPlatform(list, wanted); at >= 0 {
 		return at, true
 	}
-	return max(slices.IndexFunc(list, func(p Platform) bool { return p.Name == "linux/amd64" }), 0), wanted == ""
+	return max(findPlatform(list, "linux/amd64"), 0), wanted == ""
+}
+
+func findPlatform(list []Platform, wanted string) int {
+	key := images.PlatformKey(parsePlatform(wanted))
+	for _, test := range []func(Platform) bool{
+		func(p Platform) bool { return p.Name == wanted || string(p.Digest) == wanted },
+		func(p Platform) bool { return p.spec.OS != "" && images.PlatformKey(&p.spec) == key },
+		func(p Platform) bool { return p.matches(wanted) },
+	} {
+		if at := slices.IndexFunc(list, test); at >= 0 {
+			return at
+		}
+	}
+	return -1
+}
+
+func (p Platform) matches(wanted string) bool {
+	return p.Name == wanted || (p.spec.OS != "" && images.MatchesPlatform(&p.spec, parsePlatform(wanted)))
+}
+
+// parsePlatform parses the name of a Platform. An invalid name yields a platform that no image has.
+func parsePlatform(name string) *v1.Platform {
+	p := new(v1.Platform)
+	name, _, _ = strings.Cut(name, "@")
+	name, p.OSVersion, _ = strings.Cut(name, ":")
+	p.OS, name, _ = strings.Cut(name, "/")
+	p.Architecture, p.Variant, _ = strings.Cut(name, "/")
+	return p
 }
 
 // SelectedName returns the name of the selected platform, or "" if none is selected.
@@ -155,4 +212,6 @@ type Platform struct {
 	Digest   digest.Digest `json:"digest"`
 	Missing  bool          `json:"missing,omitempty"` // the image was never pushed
 	Selected bool          `json:"selected,omitempty"`
+
+	spec v1.Platform
 }

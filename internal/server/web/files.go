@@ -1,0 +1,187 @@
+package web
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/rootfs"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
+)
+
+// ShownImage names the image that a page is about.
+type ShownImage struct {
+	Repository string             `json:"repository"`
+	Tag        string             `json:"tag,omitempty"`
+	Digest     digest.Digest      `json:"digest"`             // for an index, the digest of the selected platform's image
+	Platform   string             `json:"platform,omitempty"` // the selected platform of an index, or ""
+	Platforms  []inspect.Platform `json:"platforms,omitempty"`
+	Notices    display.Notices    `json:"notices,omitempty"`
+	Reference  string             `json:"-"`
+}
+
+func shownImage(t *inspect.Target) ShownImage {
+	return ShownImage{
+		Repository: t.Repository, Tag: t.Tag, Digest: cmp.Or(t.Shown, t.Digest), Platform: inspect.SelectedName(t.Platforms), Platforms: t.Platforms,
+		Notices: t.Notices, Reference: t.Reference(),
+	}
+}
+
+// FilesPage is the page of one directory of an image. Its totals include all subdirectories.
+type FilesPage struct {
+	ShownImage
+	Location
+	Layers []inspect.Layer `json:"layers"`
+	Bytes  int64           `json:"bytes"`
+	Files  int             `json:"files"` // without directories
+	// Entries is one page of the directory's entries, the largest first.
+	Entries []File `json:"entries"`
+	Largest []File `json:"largest"`
+	// Hidden lists the largest of the files that later layers have deleted or replaced.
+	Hidden      []HiddenFile `json:"hidden"`
+	HiddenBytes int64        `json:"hidden_bytes"`
+	HiddenFiles int          `json:"hidden_files"`
+	Paging
+	Reading
+}
+
+// File is a file or a directory in an image.
+type File struct {
+	Path     string `json:"path"`
+	Type     string `json:"type"`
+	Bytes    int64  `json:"bytes"` // see rootfs.File; in a list of entries, a directory has the size of its content
+	Mode     string `json:"mode"`
+	Owner    string `json:"owner"`
+	Link     string `json:"link,omitempty"`
+	HardLink string `json:"hard_link,omitempty"`
+	Layer    int    `json:"layer"` // an index into the image's layers
+}
+
+// HiddenFile is a rootfs.Hidden.
+type HiddenFile struct {
+	Path  string `json:"path"`
+	Bytes int64  `json:"bytes"`
+	Layer int    `json:"layer"`
+	By    int    `json:"by"`
+	// Replaced is false if the final file system lacks the path.
+	Replaced bool `json:"replaced"`
+}
+
+// maxLargest limits the lists of the largest files and directories.
+const maxLargest = 10
+
+func describeFile(f *rootfs.File) *File {
+	if f == nil {
+		return nil
+	}
+	return &File{
+		Path: escapePath(f.Path), Type: f.Type.String(), Bytes: f.Size, Mode: fmt.Sprintf("%04o", f.Mode), Owner: fmt.Sprintf("%d:%d", f.UID, f.GID),
+		Link: escapePath(f.Link), HardLink: escapePath(f.HardLink), Layer: f.Layer,
+	}
+}
+
+func (h *Handler) files(r *route.Request) (*route.Page, error) {
+	t, err := h.target(r, r.PathValue("reference"), r.Query("platform"))
+	if err != nil {
+		return nil, err
+	}
+	v := &FilesPage{ShownImage: shownImage(t)}
+	if v.Location, err = requestedLocation(r); err != nil {
+		return nil, err
+	}
+	config, err := h.inspector.ReadConfig(r.Context(), t.Repository, t.Image)
+	if err != nil {
+		v.Notices.Add("The build commands are missing, because the configuration was not read: %s.", inspect.WhyUnreadable(err))
+	}
+	v.Layers = inspect.LayersOf(t.Image, &config.Image)
+	p := &route.Page{Title: "Files of " + t.Reference(), Section: "repositories", Template: "files.html", View: v}
+	return h.showFiles(r, p, &v.Reading, []*inspect.Target{t}, func(merged []*rootfs.FS) error {
+		v.addFiles(r, merged[0].Below(v.directory))
+		v.addHidden(merged[0])
+		return v.check(merged)
+	})
+}
+
+func (v *FilesPage) addFiles(r *route.Request, below []rootfs.File) {
+	var entries, largest []rootfs.File
+	positions := make(map[string]int) // in entries, by the path of a directory
+	size := func(f rootfs.File) int64 { return f.Size }
+	for _, f := range below {
+		// A directory is sorted before its content.
+		if child := v.child(f.Path); child != f.Path {
+			entries[positions[child]].Size += f.Size
+		} else {
+			entries = append(entries, f)
+			if f.Type == rootfs.Directory {
+				positions[child] = len(entries) - 1
+			}
+		}
+		if f.Type != rootfs.Directory {
+			v.Files++
+			v.Bytes += f.Size
+			largest = keepLargest(largest, f, size)
+		}
+	}
+	slices.SortFunc(entries, func(a, b rootfs.File) int {
+		return cmp.Or(cmp.Compare(b.Size, a.Size), strings.Compare(a.Path, b.Path))
+	})
+	entries, v.Paging = pageOf(r, entries)
+	v.Entries = describeFiles(entries)
+	v.Largest = describeFiles(largest)
+}
+
+func describeFiles(list []rootfs.File) []File {
+	described := make([]File, len(list))
+	for i := range list {
+		described[i] = *describeFile(&list[i])
+	}
+	return described
+}
+
+func (v *FilesPage) addHidden(fs *rootfs.FS) {
+	var largest []rootfs.Hidden
+	for _, h := range fs.Hidden {
+		if strings.HasPrefix(h.Path, v.directory) {
+			v.HiddenFiles++
+			v.HiddenBytes += h.Size
+			largest = keepLargest(largest, h, func(h rootfs.Hidden) int64 { return h.Size })
+		}
+	}
+	v.Hidden = make([]HiddenFile, len(largest))
+	for i, h := range largest {
+		v.Hidden[i] = HiddenFile{Path: escapePath(h.Path), Bytes: h.Size, Layer: h.Layer, By: h.By, Replaced: fs.Find(h.Path) != nil}
+	}
+}
+
+// keepLargest adds an item to a list of the maxLargest largest items, unless it is empty.
+func keepLargest[T any](list []T, item T, size func(T) int64) []T {
+	at := len(list)
+	for at > 0 && size(list[at-1]) < size(item) {
+		at--
+	}
+	if at == maxLargest || size(item) == 0 {
+		return list
+	}
+	return slices.Insert(list[:min(len(list), maxLargest-1)], at, item)
+}
+
+// pageOf returns the rows on the requested page of a list.
+func pageOf[T any](r *route.Request, all []T) ([]T, Paging) {
+	rows := r.Rows(pageSize, 10*pageSize)
+	first := r.PageIndex() * rows
+	return all[min(first, len(all)):min(first+rows, len(all))], pages(r.URL.Query(), first, len(all), rows)
+}
+
+// layerLabel is a layer with its position, counted from 1.
+type layerLabel struct {
+	inspect.Layer
+	Number int
+}
+
+// Label returns the layer with an index.
+func (v *FilesPage) Label(i int) layerLabel { return layerLabel{v.Layers[i], i + 1} }
