@@ -39,6 +39,7 @@ type Account struct {
 	Admin        bool      `json:"admin,omitempty"`
 	HasPassword  bool      `json:"has_password"`
 	InvitedUntil time.Time `json:"invited_until,omitzero"` // set while an invitation is valid
+	ID           string    `json:"-"`                      // changes with each invitation
 }
 
 // IsIn reports whether the account has been given a group.
@@ -67,7 +68,7 @@ func (h *Handler) addAccounts(r *route.Request, d *Directory, notices *display.N
 		return
 	}
 	for _, stored := range current.All() {
-		a := Account{Name: stored.Name, Groups: assignedGroups(stored, rules), HasPassword: stored.PasswordHash() != nil}
+		a := Account{ID: stored.ID(), Name: stored.Name, Groups: assignedGroups(stored, rules), HasPassword: stored.PasswordHash() != nil}
 		_, a.Admin = rules.Allows(policy.User{Name: a.Name, Groups: a.Groups}, "", policy.Admin)
 		if until := stored.InvitedUntil(); until.After(h.opt.Now()) {
 			a.InvitedUntil = until

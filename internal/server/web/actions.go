@@ -2,6 +2,7 @@ package web
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"net/http"
 	"net/url"
@@ -16,6 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/apicode"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
@@ -31,6 +33,8 @@ type Deletion struct {
 type DeletedEntry struct {
 	Tag    string        `json:"tag,omitempty"`
 	Digest digest.Digest `json:"digest"`
+	// MovedFrom is the tag's image on the page from which a browser has come, if that is another.
+	MovedFrom digest.Digest `json:"-"`
 	// Tags are all tags that will be deleted.
 	Tags []string `json:"tags,omitempty"`
 	// Stays names another tag or an index that still refers to the image, and so keeps the image
@@ -141,7 +145,7 @@ func (h *Handler) confirmDelete(r *route.Request) (*route.Page, error) {
 	if err := h.operator(r).WithDryRun(true, func(o imageadmin.Operator) error { return v.preview(r, o, list) }); err != nil {
 		return nil, err
 	}
-	return &route.Page{Title: "Delete from " + repository, Section: "repositories", Template: "delete.html", View: v}, nil
+	return &route.Page{Title: "Delete from " + repository, Section: "repositories", Template: "delete.html", View: v, Path: "delete?" + r.URL.RawQuery}, nil
 }
 
 // preview deletes the selection with an Operator that discards changes, and describes the outcome.
@@ -151,6 +155,10 @@ func (d *Deletion) preview(r *route.Request, dryRun imageadmin.Operator, list []
 	for _, one := range list {
 		entry := DeletedEntry{Tag: one.Tag, Digest: one.Digest, TagOnly: one.keepImage}
 		done, err := dryRun.RemoveImage(r.Context(), one.ImageRef, one.keepImage)
+		if errors.Is(err, images.ErrPrecondition) && one.Tag != "" && !r.WantsJSON() {
+			entry.MovedFrom = one.Digest
+			done, err = dryRun.RemoveImage(r.Context(), images.ImageRef{Repository: one.Repository, Tag: one.Tag}, one.keepImage)
+		}
 		if err = cmp.Or(err, done.RunningErr); err == nil {
 			entry.Digest = done.Digest
 			entry.Tags = done.Tags
@@ -193,6 +201,7 @@ func (h *Handler) deleteImages(r *route.Request) (*route.Page, error) {
 	}
 	v := &DeleteResult{Repository: repository, Tags: []string{}, Digests: []string{}}
 	status := http.StatusOK
+	var pinned []string // the deleted tags, with short digests that fit into the flash message
 	for i, one := range list {
 		done, err := h.operator(r).RemoveImage(r.Context(), one.ImageRef, one.keepImage)
 		if errors.Is(err, images.ErrTagUnknown) || errors.Is(err, images.ErrManifestUnknown) {
@@ -216,6 +225,7 @@ func (h *Handler) deleteImages(r *route.Request) (*route.Page, error) {
 		v.Running = union(v.Running, done.Running)
 		if one.Tag != "" {
 			v.Tags = append(v.Tags, one.Tag)
+			pinned = append(pinned, one.Tag+"@"+display.Short(done.Digest))
 		} else {
 			v.Digests = append(v.Digests, string(one.Digest))
 		}
@@ -229,7 +239,7 @@ func (h *Handler) deleteImages(r *route.Request) (*route.Page, error) {
 	if tags, err := h.opt.Images.TagList(r.Context(), repository); err == nil && len(tags) > 0 {
 		next = link("repository/", repository)
 	}
-	note := url.Values{"done": {doneDeleted}, "repository": {repository}, "tag": v.Tags, "digest": v.Digests}
+	note := url.Values{"done": {doneDeleted}, "repository": {repository}, "tag": pinned, "digest": v.Digests}
 	if v.Left > 0 {
 		note.Set("left", strconv.Itoa(v.Left))
 	}
@@ -261,7 +271,7 @@ func (h *Handler) undelete(r *route.Request) (*route.Page, error) {
 	if r.PostForm.Has("now") {
 		return nil, route.BadRequest(`The parameter "now" requires "version".`)
 	}
-	requests, err := restoration(repository, r.PostForm)
+	requests, err := h.restoration(r.Context(), repository, r.PostForm)
 	if err != nil {
 		return nil, err
 	}
@@ -299,20 +309,41 @@ func (h *Handler) undelete(r *route.Request) (*route.Page, error) {
 
 // restoration returns the images and tags that a form selects for restoring. A form that selects no
 // image and no tag restores the entire repository.
-func restoration(repository string, form url.Values) (list []images.Undelete, err error) {
+func (h *Handler) restoration(ctx context.Context, repository string, form url.Values) (list []images.Undelete, err error) {
+	if len(form["digest"])+len(form["tag"]) > maxSelected {
+		return nil, route.NewProblem(http.StatusBadRequest, "At most "+strconv.Itoa(maxSelected)+" tags can be restored at a time.")
+	}
 	for _, d := range form["digest"] {
 		list = append(list, images.Undelete{Repository: repository, Digest: digest.Digest(d)})
 	}
-	for _, tag := range form["tag"] {
-		list = append(list, images.Undelete{Repository: repository, Tag: tag, IfDeleted: true})
-	}
-	if len(list) > maxSelected {
-		return nil, route.NewProblem(http.StatusBadRequest, "At most "+strconv.Itoa(maxSelected)+" tags can be restored at a time.")
+	for _, selected := range form["tag"] {
+		tag, version, isPinned := strings.Cut(selected, "@") // In TAG@DIGEST, DIGEST is the image that the tag gets back.
+		one := images.Undelete{Repository: repository, Tag: tag, IfDeleted: true}
+		if isPinned {
+			if one.Digest, err = h.earlierImage(ctx, repository, tag, version); err != nil {
+				return nil, err
+			}
+		}
+		list = append(list, one)
 	}
 	if len(list) == 0 {
 		list = []images.Undelete{{Repository: repository}}
 	}
 	return list, nil
+}
+
+// earlierImage returns the image in a tag's history that has a full or a short digest.
+func (h *Handler) earlierImage(ctx context.Context, repository, tag, version string) (digest.Digest, error) {
+	history, err := h.opt.Images.History(ctx, repository, tag)
+	if err != nil {
+		return "", err
+	}
+	for _, v := range history {
+		if v.Digest != "" && (version == string(v.Digest) || version == display.Short(v.Digest)) {
+			return v.Digest, nil
+		}
+	}
+	return "", route.NewProblem(http.StatusConflict, "The history of "+tag+" does not have this image.")
 }
 
 // operator returns the Operator that acts for the viewer.

@@ -115,7 +115,7 @@ func (b *copyBatch) check() error {
 var errInvalidBatch = route.BadRequest("This selection of images is invalid. Select them again.")
 
 func (b *copyBatch) page(title, template string) *route.Page {
-	return &route.Page{Title: title, Section: "repositories", Template: template, View: b}
+	return &route.Page{Title: title, Section: "repositories", Template: template, View: b, IsReloadable: true}
 }
 
 // refuse shows an error for which there is no form, with the results so far and a way back. A
@@ -158,7 +158,9 @@ func (h *Handler) continueBatch(r *route.Request, request ops.CopyRequest) (*rou
 			return nil, err
 		}
 		if b.Effects.needConfirmation() {
-			return b.page("Confirm the copy to "+b.To.Repository, "copy_confirm.html"), nil
+			page := b.page("Confirm the copy to "+b.To.Repository, "copy_confirm.html")
+			page.IsQuestion = true
+			return page, nil
 		}
 	}
 	err = h.copyNext(r, b, *cmp.Or(request.Choice, new("")))

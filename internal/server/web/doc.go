@@ -7,7 +7,9 @@
 //
 // A form with typed fields is written with frame.Form and the templates in form.html. If its
 // handler fails, the router shows the form again, with the error beside the field that
-// route.InField names.
+// route.InField names. Any other posted form includes form.Guard. The router then performs each
+// submission only once. A form that acts on displayed state pins it in its parameters, or names it
+// with form.Showing. Each form needs an entry in sampleSubmissions.
 //
 // The viewer (access.Viewer) is the user who requests a page, and has the same permissions as in
 // the API. A repository that the viewer may not pull is treated as if it did not exist.

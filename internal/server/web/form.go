@@ -46,6 +46,9 @@ type form struct {
 	Button, Class      string // the label and the CSS class of the submit button
 	Cancel             string // the URL of the link "Cancel" outside a dialog, or ""
 
+	page     *route.Page
+	nonce    string         // "" if the form may be repeated
+	seen     string         // the fingerprint of the state on which the form acts, or ""
 	mistake  route.Mistake  // zero unless this form has failed
 	reported *route.Mistake // the page's Mistake, until Error has shown it
 	selected string         // the value of the current select element
@@ -58,13 +61,40 @@ func (f *frame) Form(path string, keys ...string) *form {
 	for _, key := range keys {
 		id += "/" + url.QueryEscape(key)
 	}
-	begun := &form{ID: id, Action: f.Base + path, Origin: f.formPage + "#" + id}
+	begun := &form{ID: id, Action: f.Base + path, Origin: f.formPage + "#" + id, page: f.Page, nonce: f.Nonce}
 	if m := f.Mistake; m != nil && m.Form == id {
 		begun.mistake = *m
 		begun.reported = m
 		begun.IsOpen = true
 	}
 	return begun
+}
+
+// FormPage returns the page, relative to /ui/, from which the viewer has come with a form.
+func (f *frame) FormPage() string { return f.formPage }
+
+// Showing names the displayed values on which the form acts. If they have changed when the form is
+// submitted, or if the page no longer has the form, the router shows the page again instead.
+func (f *form) Showing(state ...any) *form {
+	f.seen = f.page.Shows(f.ID, state...)
+	return f
+}
+
+// Repeatable lets a duplicate of the form run again, because it changes no data.
+func (f *form) Repeatable() *form {
+	f.nonce = ""
+	return f
+}
+
+// Guard returns the hidden fields that every posted form needs. The templates in form.html call it.
+func (f *form) Guard() template.HTML {
+	var fields template.HTML
+	for _, field := range [][2]string{{route.OriginField, f.Origin}, {route.OnceField, f.nonce}, {route.SeenField, f.seen}} {
+		if field[1] != "" {
+			fields += template.HTML(attributes(`<input type="hidden" name="%s" value="%s">`, field[0], field[1]))
+		}
+	}
+	return fields
 }
 
 // Titled sets the dialog's title to the concatenated parts.

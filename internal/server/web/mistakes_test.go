@@ -154,9 +154,9 @@ func (wrongPassword) SignIn(*http.Request, string, string) (access.Identity, str
 }
 
 // newSiteWithAllForms returns a site whose viewer is offered every form.
-func newSiteWithAllForms(t *testing.T) *site {
+func newSiteWithAllForms(t *testing.T, change ...func(*Options)) *site {
 	rule := policy.PullRule{Name: "production", Repositories: policy.Patterns{"prod/**"}, Severity: scan.Critical, Enforce: true, Approvers: []string{"bob"}}
-	s := newSite(t, withRules(t, signaturetest.NewSigner(t), rule), hub{}.configure)
+	s := newSite(t, append(change, withRules(t, signaturetest.NewSigner(t), rule), hub{}.configure)...)
 	s.storeFindings("prod/shop", s.image("prod/shop", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("layer")}, "1").Digest, lodash)
 	s.withAccounts()
 	s.handler.opt.Accounts.Logins = wrongPassword{}
@@ -196,6 +196,8 @@ func TestAMistakeKeepsTheForm(t *testing.T) {
 			// The origin may change, and the second round below shows that it still works.
 			want.Del(route.OriginField)
 			got.Del(route.OriginField)
+			want.Del(route.OnceField)
+			got.Del(route.OnceField)
 			assert.Equal(t, want, got)
 			sample.requireMarked(t, page, again, s.messageFor(t, form, sent, status))
 			requireSafeLinks(t, page, attribute(form, "method") == "post")

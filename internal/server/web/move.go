@@ -50,7 +50,7 @@ func (h *Handler) move(r *route.Request, repository string) (*route.Page, error)
 		return nil, err
 	}
 	if seen != "" && seen != before.Digest {
-		return nil, route.NewProblem(http.StatusConflict, tag+" has changed since you opened the page. Reload it and try again.")
+		return nil, route.NewProblem(http.StatusConflict, tag+" has changed since you opened the page. Check its current image, and then try again.")
 	}
 	got, err := h.operator(r).Restore(r.Context(), images.Undelete{
 		Repository: repository, Tag: tag, Digest: version, IfDeleted: before.Digest == "", IfMatch: before.Digest,

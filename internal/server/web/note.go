@@ -7,6 +7,7 @@ import (
 	"encoding/base64"
 	"net/url"
 	"strconv"
+	"strings"
 
 	"github.com/opencontainers/go-digest"
 
@@ -110,7 +111,8 @@ func (h *Handler) note(ctx context.Context, q url.Values) (n note) {
 			n.Text = "It had been deleted already."
 			return n
 		case count == 1 && len(q["tag"]) == 1:
-			n.Text = "Deleted " + q.Get("tag") + "."
+			tag, _, _ := strings.Cut(q.Get("tag"), "@")
+			n.Text = "Deleted " + tag + "."
 		case count == len(q["tag"]):
 			n.Text = "Deleted " + many(count, "tag") + "."
 		default:

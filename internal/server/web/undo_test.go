@@ -89,7 +89,7 @@ func TestMoveBack(t *testing.T) {
 	// Neither action overwrites a concurrent push.
 	third := s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("3")}, "latest")
 	for body, button := range map[string]string{question: "Move back", page: "Undo"} {
-		status, body = s.press(body, button)
+		status, body = s.press(strings.ReplaceAll(body, `"_once" value="`, `"_once" value="unused`), button)
 		require.Equal(t, http.StatusConflict, status)
 		require.Contains(t, body, "latest has changed since you opened the page.")
 		s.requireTag("app", "latest", third.Digest)

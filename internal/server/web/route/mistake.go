@@ -1,7 +1,7 @@
 package route
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -52,10 +52,14 @@ func InField(name string, err error) error {
 	return fieldError{err, name}
 }
 
-// takeOrigin moves OriginField from a posted form to r.Origin, and remembers the other fields.
+// takeOrigin moves the router's own fields from a posted form to r, and remembers the other fields.
 func (r *Request) takeOrigin(form url.Values) {
 	r.Origin.Page, r.Origin.Form, _ = strings.Cut(form.Get(OriginField), "#")
+	r.nonce = form.Get(OnceField)
+	r.seen = form.Get(SeenField)
 	form.Del(OriginField)
+	form.Del(OnceField)
+	form.Del(SeenField)
 	r.input = form
 }
 
@@ -80,16 +84,38 @@ func (r *Request) mistake(err error, failed *Problem) (m *Mistake, page string) 
 	if failed.Status == http.StatusUnauthorized || failed.Status == http.StatusForbidden {
 		m.Input = nil
 	}
+	if errors.Is(err, ErrChanged) { // The input would hide the current state.
+		m.Input = nil
+	}
 	return m, page
 }
 
-// showFormAgain responds with the page that has a failed request's form. If the viewer's page has
-// no such form, it sends nothing, and returns false.
+// showFormAgain responds with the page that has a failed request's form. After a conflict, it does
+// so even without that form, to show the current state. It returns false if it has sent nothing.
 func (rt *Router) showFormAgain(r *Request, err error, failed *Problem) bool {
 	m, path := r.mistake(err, failed)
-	address, err := url.Parse("/ui/" + path)
-	if r.WantsJSON() || m.Form == "" || err != nil {
+	if r.WantsJSON() || m.Form == "" {
 		return false
+	}
+	body, err := rt.renderAgain(r, path, func(p *Page) { p.Mistake = m })
+	isExplained := m.Shown
+	if err == nil && !isExplained && failed.Status == http.StatusConflict {
+		body, err = rt.renderAgain(r, path, func(p *Page) { p.Conflict = failed.Message })
+		isExplained = true
+	}
+	if cmp.Or(err, r.Viewer.User.TeamsErr()) != nil || !isExplained {
+		return false
+	}
+	r.write(failed.Status, htmlType, body)
+	return true
+}
+
+// renderAgain returns the HTML that the viewer would now get for a path below /ui/. It passes the
+// page to prepare first.
+func (rt *Router) renderAgain(r *Request, path string, prepare func(*Page)) (string, error) {
+	address, err := url.Parse("/ui/" + path)
+	if err != nil {
+		return "", ErrUnknownRoute
 	}
 	ctx, cancel := context.WithTimeout(r.Untimed, Timeout)
 	defer cancel()
@@ -101,21 +127,21 @@ func (rt *Router) showFormAgain(r *Request, err error, failed *Problem) bool {
 	var found pageMatch
 	rt.pages.ServeHTTP(&found, get)
 	if found.serve == nil {
-		return false
+		return "", ErrUnknownRoute
 	}
 	again := &Request{Request: get, Writer: r.Writer, Viewer: r.Viewer, Untimed: r.Untimed, router: rt}
 	p, err := found.serve(again)
-	if err != nil || r.Viewer.User.TeamsErr() != nil {
-		return false
+	if err != nil {
+		return "", err
 	}
-	p.Mistake = m
+	if p.Template == "" || p.Template == JSONOnly {
+		return "", ErrUnknownRoute
+	}
 	p.HasGaps = len(gaps.Lists()) > 0
-	var body bytes.Buffer
-	if rt.opt.Render(&body, again, p) != nil || !m.Shown {
-		return false
-	}
-	r.write(failed.Status, htmlType, body.String())
-	return true
+	prepare(p)
+	var body strings.Builder
+	err = rt.render(&body, again, p)
+	return body.String(), err
 }
 
 // pageMatch receives the handler that Router.pages selects. It poses as a ResponseWriter, because

@@ -23,7 +23,9 @@ type Request struct {
 	// send OriginField.
 	Origin Origin
 	input  url.Values // the fields of a posted form, even if they are invalid
-	router *Router
+	// nonce and seen are the values of OnceField and SeenField.
+	nonce, seen string
+	router      *Router
 }
 
 // ExtendTimeout replaces Timeout for the rest of the request, including its response.
@@ -60,6 +62,16 @@ type Page struct {
 	// the response to another page's form, or if its query is long and essential.
 	Path    string
 	Mistake *Mistake // why one of the page's forms has failed, or nil
+	// Conflict explains a refused request whose form the page no longer has, or cannot mark.
+	Conflict string
+	// Nonce distinguishes this view of the page from all others. The router sets it.
+	Nonce string
+	// IsReloadable lets a reload show this response to a form again, because it has no secret.
+	IsReloadable bool
+	// IsQuestion marks a response that only asks for confirmation, so that its form may run again.
+	IsQuestion bool
+
+	states map[string]string // if not nil, it receives the results of Shows, by the form's ID
 }
 
 // JSONOnly takes the place of a template name for a response that exists only as JSON.

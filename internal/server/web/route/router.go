@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"io"
 	"log/slog"
@@ -50,13 +51,15 @@ type Router struct {
 
 	opt     Options
 	mux     *http.ServeMux
-	pages   *http.ServeMux // finds the handlers of GET requests for showFormAgain
+	pages   *http.ServeMux // finds the handlers of GET requests for renderAgain
 	guarded http.Handler
+	recent  submissions
 }
 
 // New returns a Router without routes.
 func New(opt Options) *Router {
 	rt := &Router{Routes: make(map[string]Parameters), opt: opt, mux: http.NewServeMux(), pages: http.NewServeMux()}
+	rt.recent.known = make(map[string]*submission)
 	rt.mux.Handle("/ui/", rt.failure(ErrUnknownRoute))
 	// Protect changes, sign-in, and sign-out from cross-site request forgery.
 	protection := http.NewCrossOriginProtection()
@@ -96,7 +99,12 @@ func (rt *Router) Action(path string, accepted Parameters, serve func(*Request) 
 		if time.Since(begun) > maxLoginAge {
 			r.Viewer = rt.opt.Viewer(r.Request)
 		}
-		return serve(r)
+		return rt.recent.once(r, func(r *Request) (*Page, error) {
+			if err := rt.checkSeen(r); err != nil {
+				return nil, err
+			}
+			return serve(r)
+		})
 	})
 }
 
@@ -199,13 +207,18 @@ func (rt *Router) send(r *Request, p *Page) {
 			rt.opt.Logger.Error("a page could not be encoded", "path", r.URL.Path, "error", err)
 			status = http.StatusInternalServerError
 		}
-	} else if err := rt.opt.Render(&body, r, p); err != nil {
+	} else if err := rt.render(&body, r, p); err != nil {
 		rt.opt.Logger.Error("a page could not be rendered", "path", r.URL.Path, "error", err)
 		status = http.StatusInternalServerError
 		body.Reset()
 		body.WriteString("This page could not be rendered. The registry's log has the reason.")
 	}
 	r.write(status, mediaType, body.String())
+}
+
+func (rt *Router) render(w io.Writer, r *Request, p *Page) error {
+	p.Nonce = cmp.Or(p.Nonce, rand.Text())
+	return rt.opt.Render(w, r, p)
 }
 
 func (r *Request) write(status int, mediaType, body string) {

@@ -1,0 +1,313 @@
+package web
+
+import (
+	"maps"
+	"net/http"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/opencontainers/go-digest"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"golang.org/x/net/html"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
+)
+
+// sampleSubmission describes how a user successfully submits a form.
+type sampleSubmission struct {
+	template string
+	form     string                 // the form's ID
+	page     func(*formSite) string // prepares the site, and returns the HTML with the form
+	input    fields
+	// change is what somebody else does while the page is open. It is nil only if the form acts on
+	// nothing but its input, or on an object that cannot change.
+	change func(*formSite)
+	// check verifies that the form has acted on what it showed. If it is nil, the form must be
+	// refused after the change.
+	check func(*formSite)
+}
+
+var sampleSubmissions = []sampleSubmission{
+	{template: "access.html", form: "tokens/create", page: pageAt("access"), input: fields{"robot": "ci"}},
+	{template: "access.html", form: "tokens/rotate/*", page: pageAt("access", addToken)},
+	{template: "access.html", form: "tokens/revoke/*", page: pageAt("access", addToken)},
+	{template: "password.html", form: "accounts/password", page: pageAt("access?view=password"), input: fields{"current": "long s3cr3t", "password": "new s3cr3t", "repeated": "new s3cr3t"}},
+	{template: "password.html", form: "invitation", page: invitationWithCode, input: fields{"password": "new s3cr3t", "repeated": "new s3cr3t"}},
+	{template: "people.html", form: "accounts/invite", page: pageAt("people"), input: fields{"name": "dan"}, change: does("accounts/invite", "name=dan")},
+	{template: "people.html", form: "accounts/invite/carol", page: pageAt("people")},
+	{template: "people.html", form: "accounts/groups/carol", page: pageAt("people")},
+	{template: "people.html", form: "accounts/remove/carol", page: pageAt("people")},
+	{template: "teams.html", form: "teams/create", page: pageAt("teams"), input: fields{"team": "bank"}, change: does("teams/create", "team=bank")},
+	{template: "team_members.html", form: "teams/add", page: pageAt("team/shop/members"), input: fields{"member": "carol"}, change: carolIs("lead")},
+	{template: "team_members.html", form: "teams/add/carol", page: pageAt("team/shop/members", carolIs("reader")), change: does("teams/remove-member", "team=shop&member=carol")},
+	{template: "team_members.html", form: "teams/remove-member/carol", page: pageAt("team/shop/members", carolIs("reader")), change: carolIs("lead")},
+	{template: "team_members.html", form: "teams/remove", page: pageAt("team/shop/members"), change: carolIs("lead")},
+	{template: "team_robots.html", form: "teams/add", page: pageAt("team/shop/robots"), input: fields{"robot": "cd"}, change: does("teams/add", "team=shop&robot=cd&role=reader")},
+	{template: "team_robots.html", form: "teams/remove-member/robot*", page: pageAt("team/shop/robots"), change: promoteRobot},
+	{template: "team_robots.html", form: robotTokenForm, page: pageAt("team/shop/robots"), change: promoteRobot},
+	{template: "team_retention_preview.html", form: "teams/retention/save", page: rulePreview("a"), change: saveRule("b")},
+	{template: "team_retention.html", form: "teams/retention/remove", page: pageAt("team/shop/retention", saveRule("a")), change: saveRule("b")},
+	{template: "blocked.html", form: "mirror/block", page: pageAt("blocked?image=" + mirroredApp)},
+	{template: "blocked.html", form: "mirror/unblock/*", page: pageAt("blocked", blockFor("old")), change: inTurn(does("mirror/unblock", "image="+mirroredApp), blockFor("new"))},
+	{template: "waiting.html", form: "mirror/release/*", page: pageAt("waiting")},
+	{template: "exceptions.html", form: "exceptions/add/production", page: pageAt("image/prod/shop:1"), input: fields{"reason": "urgent"}},
+	{template: "exceptions.html", form: "exceptions/withdraw/*", page: pageAt("exceptions", does("exceptions/add", "rule=production&repository=prod/shop&target=CVE-2026-1234&reason=a&expires=1d"))},
+	{template: "running.html", form: "running/confirm", page: pageAt("running?environment=prod", runs("abcdefghijkl"), runs("a")), change: runs("z")},
+	{template: "running.html", form: "running/remove", page: pageAt("running?environment=prod", runs("a")), change: runs("ab")},
+	{template: "delete.html", form: "delete", page: pageAt("delete?repository=app&tag=1", pushes("a")), change: pushes("b")},
+	{template: "move.html", form: "undelete/move", page: moveBack, change: pushes("c")},
+	{template: "deleted.html", form: "undelete/app", page: pageAt("deleted", discards("a")), change: discards("b"), check: tagHas("a")},
+	{template: "gone.html", form: "undelete", page: pageAt("image/app:1", discards("a")), change: discards("b"), check: tagHas("a")},
+	{template: "frame.html", form: "undelete/undo", page: undoOfDeletion, change: discards("b"), check: tagHas("a")},
+	{template: "free.html", form: "free", page: pageAt("free?scope=app/", limitApp, discards("a"))},
+	{template: "untagged.html", form: "untagged/delete", page: pageAt("untagged/app", pushes("a"), pushes("b")), change: inTurn(pushes("c"), pushes("d")), check: stillHas("c")},
+	{template: "copy.html", form: "copy", page: pageAt("copy?repository=app&tag=1", pushes("a")), input: fields{"destination": "copy"}, change: pushes("b"), check: copyHas("a")},
+	{template: "copy_confirm.html", form: "copy/next", page: copyOverTag, change: func(s *formSite) { s.versions["c"] = s.pushVersion("copy", "c", "1") }, check: copyHas("c")},
+}
+
+// unsampledForms are the forms that continue a sampled one, or whose path another sample has.
+var unsampledForms = []string{
+	"copy_result.html copy", "progress.html untagged/delete", "deleted.html untagged/restore",
+	// These templates only name the path of a form that changes no data.
+	"login.html login", "team_retention.html teams/retention/preview", "image.html compare",
+}
+
+// TestEveryFormIsGuardedAndSampled makes TestEveryFormActsOnceOnWhatItShowed cover a new form.
+func TestEveryFormIsGuardedAndSampled(t *testing.T) {
+	begun := regexp.MustCompile(`\.Form "([^"]+)"`)
+	entries, err := files.ReadDir("templates")
+	require.NoError(t, err)
+	for _, e := range entries {
+		content, err := files.ReadFile("templates/" + e.Name())
+		require.NoError(t, err)
+		for _, form := range formOf.FindAllString(string(content), -1) {
+			if strings.Contains(form, `method="post"`) && !strings.Contains(form, `}}logout"`) {
+				assert.Contains(t, form, ".Guard}}", "%s: a posted form needs form.Guard", e.Name())
+			}
+		}
+		for _, m := range begun.FindAllStringSubmatch(string(content), -1) {
+			isSampled := slices.ContainsFunc(sampleSubmissions, func(s sampleSubmission) bool {
+				return s.template == e.Name() && strings.HasPrefix(s.form+"/", m[1]+"/")
+			})
+			isExempt := m[1] == route.SearchForm || slices.Contains(unsampledForms, e.Name()+" "+m[1])
+			assert.True(t, isSampled || isExempt, "%s: add the form %s to sampleSubmissions", e.Name(), m[1])
+		}
+	}
+}
+
+func TestEveryFormActsOnceOnWhatItShowed(t *testing.T) {
+	for _, sample := range sampleSubmissions {
+		t.Run(sample.template+" "+sample.form, func(t *testing.T) {
+			t.Parallel()
+			s := newFormSite(t)
+			action, values := s.open(sample)
+			status, location, body := s.post(action, values)
+			require.Less(t, status, http.StatusBadRequest, body)
+			require.Positive(t, s.changes, "the form must have an effect")
+			s.changes = 0
+			statusAgain, locationAgain, body := s.post(action, values)
+			require.Less(t, statusAgain, http.StatusBadRequest, body)
+			require.Equal(t, location, locationAgain)
+			require.Zero(t, s.changes, "the duplicate must have no effect")
+			if sample.change == nil {
+				return
+			}
+
+			s = newFormSite(t)
+			action, values = s.open(sample)
+			sample.change(s)
+			s.changes = 0
+			status, _, body = s.post(action, values)
+			if sample.check != nil {
+				require.Less(t, status, http.StatusBadRequest, body)
+				sample.check(s)
+				return
+			}
+			require.Equal(t, http.StatusConflict, status, body)
+			require.Zero(t, s.changes)
+			require.Contains(t, body, `role="alert"`, "the form's page must explain the conflict")
+		})
+	}
+}
+
+func TestDeletionAsksAgainAfterATagHasMoved(t *testing.T) {
+	s := newFormSite(t)
+	inTurn(pushes("a"), pushes("b"))(s)
+	question := pageAt("delete?repository=app&tag=1@" + string(s.versions["a"]))(s)
+	require.Contains(t, question, "The tag has moved from "+s.versions["a"].Encoded()[:12])
+	pushes("c")(s)
+	status, question := s.press(question, "Delete")
+	require.Equal(t, http.StatusConflict, status)
+	require.Contains(t, question, s.versions["c"].Encoded()[:12])
+	tagHas("c")(s)
+	s.press(question, "Delete")
+	s.requireTag("app", "1", "")
+}
+
+// formSite is a site with all forms that counts its changes.
+type formSite struct {
+	*site
+	t        *testing.T
+	changes  int                      // counts pushes, and the audit records of successful actions
+	versions map[string]digest.Digest // the images of app:1, by their content
+	typed    fields                   // input that is known only at run time
+}
+
+func newFormSite(t *testing.T) *formSite {
+	s := &formSite{t: t, versions: make(map[string]digest.Digest), typed: fields{}}
+	s.site = newSiteWithAllForms(t, func(o *Options) {
+		o.Copier.API = api.New(o.Exceptions, api.Options{Event: func(_ *http.Request, e api.Event) {
+			if e.Action == api.ActionPush {
+				s.changes++
+			}
+		}})
+		o.Audit = func(_ *http.Request, record access.Record) {
+			if record.Reason == "" {
+				s.changes++
+			}
+		}
+	})
+	s.handler.opt.Accounts.Logins = anyPassword{s.handler.opt.Accounts.Store}
+	return s
+}
+
+// open shows the sample's page, and returns its form after the input.
+func (s *formSite) open(sample sampleSubmission) (action string, values url.Values) {
+	body := sample.page(s)
+	id := regexp.MustCompile("#" + strings.ReplaceAll(sample.form, "*", ".*") + "$")
+	forms := elements(parseHTML(s.t, body), func(n *html.Node) bool { return n.Data == "form" && id.MatchString(valuesOf(n).Get(route.OriginField)) })
+	require.Len(s.t, forms, 1, body)
+	values = valuesOf(forms[0])
+	maps.Copy(s.typed, sample.input)
+	for name, value := range s.typed {
+		values.Set(name, value)
+	}
+	s.changes = 0
+	return attribute(forms[0], "action"), values
+}
+
+// script posts a form without the router's fields, and returns the next page.
+func (s *formSite) script(path, form string) string {
+	values, err := url.ParseQuery(form)
+	require.NoError(s.t, err)
+	status, location, body := s.post("/ui/"+path, values)
+	require.Less(s.t, status, http.StatusBadRequest, body)
+	if location == "" {
+		return body
+	}
+	return s.expect(http.StatusOK, location)
+}
+
+func pageAt(path string, preparations ...func(*formSite)) func(*formSite) string {
+	return func(s *formSite) string {
+		inTurn(preparations...)(s)
+		_, body := s.get("/ui/" + path)
+		// A busy machine first gets a page that says that its data is still being read.
+		for strings.Contains(body, "data-reload>") {
+			_, body = s.get("/ui/" + path)
+		}
+		return body
+	}
+}
+
+func inTurn(steps ...func(*formSite)) func(*formSite) {
+	return func(s *formSite) {
+		for _, step := range steps {
+			step(s)
+		}
+	}
+}
+
+func does(path, form string) func(*formSite) { return func(s *formSite) { s.script(path, form) } }
+
+func carolIs(role string) func(*formSite) {
+	return does("teams/add", "team=shop&member=carol&role="+role)
+}
+
+func blockFor(reason string) func(*formSite) {
+	return does("mirror/block", "image="+mirroredApp+"&reason="+reason)
+}
+
+var (
+	addToken     = does("tokens/create", "robot=ci")
+	promoteRobot = does("teams/add", "team=shop&robot=ci&role=lead")
+)
+
+func invitationWithCode(s *formSite) string {
+	_, code, err := s.handler.opt.Accounts.Store.Invite(s.t.Context(), "dan", "bob", nil, false)
+	require.NoError(s.t, err)
+	s.typed["code"] = code
+	return pageAt("invitation")(s)
+}
+
+func rulePreview(name string) func(*formSite) string {
+	return func(s *formSite) string {
+		return s.script("teams/retention/preview", "_form=team/shop/retention%23teams/retention/preview/&team=shop&tags=*&newest=1&name="+name)
+	}
+}
+
+func saveRule(name string) func(*formSite) {
+	return func(s *formSite) { s.press(rulePreview(name)(s), "Save the rules") }
+}
+
+// runs reports that the environment prod runs one tag for each letter.
+func runs(letters string) func(*formSite) {
+	return func(s *formSite) {
+		var references []string
+		for _, letter := range letters {
+			references = append(references, "app:"+string(letter))
+		}
+		s.run("prod", references...)
+	}
+}
+
+func limitApp(s *formSite) {
+	s.images.SetRules(&policy.Rules{Quotas: []policy.Quota{{Name: "app", Prefix: "app", Bytes: 1 << 20}}})
+}
+
+func pushes(content string) func(*formSite) {
+	return func(s *formSite) { s.versions[content] = s.pushVersion("app", content, "1") }
+}
+
+func discards(content string) func(*formSite) {
+	return inTurn(pushes(content), does("delete", "repository=app&tag=1"))
+}
+
+func undoOfDeletion(s *formSite) string {
+	pushes("a")(s)
+	return s.script("delete", "repository=app&tag=1")
+}
+
+func moveBack(s *formSite) string {
+	inTurn(pushes("a"), pushes("b"))(s)
+	return pageAt("undelete?repository=app&tag=1&version=" + string(s.versions["a"]))(s)
+}
+
+func copyOverTag(s *formSite) string {
+	s.pushVersion("copy", "b", "1")
+	return s.submitCopy(http.StatusOK, pageAt("copy?repository=app&tag=1", pushes("a"))(s), "copy")
+}
+
+func tagHas(content string) func(*formSite) {
+	return func(s *formSite) { s.requireTag("app", "1", s.versions[content]) }
+}
+
+func copyHas(content string) func(*formSite) {
+	return func(s *formSite) {
+		s.requireTag("copy", "1", s.versions[content])
+	}
+}
+
+func stillHas(content string) func(*formSite) {
+	return func(s *formSite) {
+		_, err := s.images.Manifest(s.t.Context(), "app", s.versions[content])
+		require.NoError(s.t, err)
+	}
+}
