@@ -31,6 +31,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/teamlist"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/delay"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
@@ -180,6 +181,10 @@ func writeRandomHistory(t *testing.T, site *clitest.Site, seed int) (questions [
 		require.NoError(t, err)
 		_, err = teamretention.New(s, nil, nil).Save(t.Context(), team, "", []teamretention.Rule{{Name: "all", Tags: []string{"*"}, Newest: 1}}, "anna")
 		require.NoError(t, err)
+		for _, list := range teamlist.All {
+			_, err = list.Add(t.Context(), records, team.Namespace, map[string]any{"name": "releases", "tags": []string{"v*"}}, "anna")
+			require.NoError(t, err)
+		}
 		_, err = gc.PauseRetention(t.Context(), s)
 		require.NoError(t, err)
 		// The backup omits deleted images, so let garbage collection remove them. It would keep

@@ -184,6 +184,8 @@ policy:
   #teams:                 # teams that manage their own members; requires access
   #  prefix: teams        # the team NAME owns teams/NAME
   #  retention: true      # leads can add retention rules for their team; default: false
+  #  immutable: true      # leads can make their team's tags immutable; default: false
+  #  webhooks: ["https://ci.example.com"]  # origins to which leads can add webhooks; default: none
   #  namespaces: [legacy/etl]  # the team etl owns this namespace instead
   #robots:                # who manages the tokens of certain robots; requires access
   #  - name: shop
@@ -238,6 +240,7 @@ notifications:
   #  repositories: ["shop/**"] # default: all
   #  tags: ["v*", latest]     # default: all events, with or without a tag
   #  headers: {Authorization: [Bearer secret]}
+  #  secret: whsec_ZXhhbXBsZSBvbmx5OiB1c2UgcmFuZG9tIGJ5dGVz # signs the events; default: none
   #  privateheaders: true     # false: the headers follow a redirect to another host
   #  timeout: 10s
   #  threshold: 5

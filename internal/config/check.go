@@ -261,6 +261,9 @@ func (d *decoder) checkEndpoints(c *Config) {
 		if e.URL == "" {
 			d.missing(key+"url", "")
 		}
+		if e.Secret != "" && e.Secret.Key() == nil {
+			d.refuse(key+"secret", `bad value; expected whsec_ and 24 to 64 bytes in Base64, as from: echo "whsec_$(openssl rand -base64 32)"`)
+		}
 		d.checkIgnored(key, &e)
 	}
 	if u := c.Proxy.RemoteURL; u != "" && !isURL(u) {

@@ -96,7 +96,8 @@ func (s *Settings) InFile(err error) error {
 // after a restart.
 func (s *Settings) NeedRestart(newer *Settings) []string {
 	return slices.DeleteFunc(changedKeys(s.root, newer.root, ""), func(key string) bool {
-		return key == "loglevel" || key == "log.level" || key == "signatures" || isBelow(key, "policy") || isBelow(key, "status") || isBelow(key, accountsKey)
+		isInSection := func(section string) bool { return isBelow(key, section) }
+		return slices.ContainsFunc([]string{"loglevel", "log.level", "signatures", "policy", "status", "notifications", accountsKey}, isInSection)
 	})
 }
 

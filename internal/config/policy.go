@@ -44,7 +44,11 @@ func (d *decoder) rules(c *Config) *policy.Rules {
 	k := rulesChecker{decoder: d, config: c, names: make(map[string]bool), clients: newClients(c)}
 	rules := &policy.Rules{Access: k.access(c)}
 	rules.Pull = k.pullRules(c, rules.Access)
-	rules.TeamRetention = p.Teams != nil && p.Teams.Retention
+	if t := p.Teams; t != nil {
+		rules.TeamRetention = t.Retention
+		rules.TeamImmutable = t.Immutable
+		rules.TeamWebhooks = t.Webhooks
+	}
 	d.noEffect(rules.TeamRetention && !c.Storage.Delete.Enabled, "without storage.delete.enabled", teamsKey+".", "retention")
 	for i, t := range p.Immutable {
 		k.rule("immutable", i, t.Name, t.Repositories)

@@ -20,6 +20,10 @@ type Teams struct {
 	Prefix string // the team NAME owns PREFIX/NAME, and all repositories below it
 	// Retention lets each team store retention rules for its namespace.
 	Retention bool `json:",omitempty"`
+	// Immutable lets each team add immutability rules for its namespace.
+	Immutable bool `json:",omitempty"`
+	// Webhooks are the origins to which teams may add webhooks.
+	Webhooks []string `is:"origins" json:",omitempty"`
 	// Namespaces are offered to the teams that their last components name, instead of PREFIX/NAME.
 	Namespaces []string `is:"words" json:",omitempty"`
 }

@@ -216,7 +216,8 @@ type Endpoint struct {
 	Repositories      []string `is:"repositories"`             // the repositories whose events are sent; default: all
 	Tags              []string `is:"tags"`                     // the tags whose events are sent; default: all events
 	Headers           http.Header
-	PrivateHeaders    *bool // Headers do not follow a redirect to another host; default: true
+	Secret            WebhookSecret `json:",omitempty"` // signs the events
+	PrivateHeaders    *bool         // Headers do not follow a redirect to another host; default: true
 	Timeout           time.Duration
 	Threshold         int
 	Backoff           time.Duration

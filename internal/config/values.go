@@ -101,6 +101,7 @@ var kinds = map[string]kind{
 	"repositories": {"a pattern", readPattern(policy.CheckRepositories)},
 	"tags":         {"a pattern", func(s string) (string, error) { s = policy.Unspaced(s); return s, policy.CheckTags(s) }},
 
+	"origins":          {"an origin", func(s string) (string, error) { return s, policy.CheckOrigin(s) }},
 	"claims":           {want: "a text"},
 	"userrepositories": {"a pattern", readPattern(policy.CheckAccessRepositories)},
 	"robots":           {"a pattern", policy.ParseRobots},

@@ -136,7 +136,7 @@ func (p *put) check(ctx context.Context, references []db.Reference, announced bo
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := p.checkOwner(records[1]); err != nil {
+	if err := p.checkOwner(ctx, records[1]); err != nil {
 		return nil, nil, err
 	}
 	old, records = records[0], records[2:]
@@ -229,12 +229,15 @@ func (p *put) readForCheck(ctx context.Context, names []string) ([]*format.Recor
 // checkOwner refuses a client's push to a followed repository, which only its follower may write
 // to. An undelete is exempt. rec is the record that names the repository's source (see Owner). The
 // caller reads rec together with its other records, so that this check costs no round trip.
-func (p *put) checkOwner(rec *format.Record) error {
+func (p *put) checkOwner(ctx context.Context, rec *format.Record) error {
 	if rec.Unknown() && p.fromClient() {
 		return fmt.Errorf(`cannot tell whether %s is followed: %w; run "repair"`, p.repository, kv.ErrCorrupt)
 	}
 	o, err := parseOwner(rec)
 	if err != nil {
+		return err
+	}
+	if err := p.store.RequireTeamRules(ctx, p.repository, o.Followed()); err != nil {
 		return err
 	}
 	if p.restore != nil {

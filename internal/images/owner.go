@@ -60,6 +60,9 @@ const followActorPrefix = "(follow "
 // FollowActor returns the user name under which the follower of a source makes its changes.
 func FollowActor(source string) string { return followActorPrefix + source + ")" }
 
+// IsFollowActor reports whether a user name is a result of FollowActor.
+func IsFollowActor(user string) bool { return strings.HasPrefix(user, followActorPrefix) }
+
 // check returns a *PolicyError unless the actor may change the repository. Only its own follower
 // may change a followed repository, and no follower may change any other repository.
 func (o *Owner) check(repository, actor string) error {
@@ -67,7 +70,7 @@ func (o *Owner) check(repository, actor string) error {
 	case o.Followed() && actor != FollowActor(o.Source):
 		return &PolicyError{Rule: "follow", Message: fmt.Sprintf(
 			"%s follows %s at %s: push or delete there, or fail over with \"follow promote %s\"", repository, o.Repository, o.URL, o.Source)}
-	case !o.Followed() && strings.HasPrefix(actor, followActorPrefix):
+	case !o.Followed() && IsFollowActor(actor):
 		return &PolicyError{Rule: "follow", Message: repository + " no longer follows another registry"}
 	}
 	return nil
@@ -130,6 +133,9 @@ func (s *Store) SetOwner(ctx context.Context, repository string, o Owner) error 
 func (s *Store) CheckWriter(ctx context.Context, repository, actor string) error {
 	o, err := s.Owner(ctx, repository)
 	if err != nil {
+		return err
+	}
+	if err := s.RequireTeamRules(ctx, repository, o.Followed()); err != nil {
 		return err
 	}
 	return o.check(repository, actor)

@@ -64,6 +64,7 @@ type Store struct {
 	fingerprinter, localFingerprinter *Fingerprinter
 
 	inventories *inventoryCache
+	teamRules   teamRules
 }
 
 // New returns a Store on top of records, which must stay open while the Store is in use. It does no
@@ -75,6 +76,7 @@ func New(records *store.Records, opt Options) (*Store, error) {
 	}
 	s := &Store{db: d, opt: d.Options(), records: records}
 	s.pulls.writer = ctxlock.New()
+	s.teamRules.reading = ctxlock.New()
 	s.fingerprinter = s.NewFingerprinter()
 	s.localFingerprinter = s.newLocalFingerprinter()
 	s.inventories = newInventoryCache(memory.Scale(inventoryMemory))

@@ -42,7 +42,7 @@ func (s *Server) registerReloaders() {
 		s.onReload("the secret of the cluster", c.Reload)
 	}
 	if s.settings.File != "" {
-		s.onReload("log.level, policy, and signatures", func() error {
+		s.onReload("log.level, notifications, policy, and signatures", func() error {
 			defer s.pages.RulesChanged()
 			return reloadConfiguration(s.settings, s.setRules, s.log)
 		})
@@ -115,8 +115,8 @@ func (s *Server) setRules(reloaded *config.Settings, log *slog.Logger) error {
 	return nil
 }
 
-// reloadConfiguration applies the log level, the policies, and the trusted keys from the
-// configuration file, unless the file has errors. It warns about other changed keys, which take
+// reloadConfiguration applies the log level, the webhooks, the policies, and the trusted keys from
+// the configuration file, unless the file has errors. It warns about other changed keys, which take
 // effect only after a restart.
 func reloadConfiguration(running *config.Settings, setRules func(*config.Settings, *slog.Logger) error, log *slog.Logger) error {
 	settings, err := running.Reread()

@@ -21,6 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/teamlist"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/schema"
@@ -459,7 +460,7 @@ func (c *capture) end(ctx context.Context) error {
 	var gaps store.Gaps
 	ctx = gaps.Tolerate(ctx)
 	if c.opt.Tokens != nil && len(c.opt.Repositories) == 0 {
-		err = c.tokens(ctx)
+		err = errors.Join(c.tokens(ctx), c.teamEntries(ctx))
 	}
 	if err == nil && len(c.opt.Repositories) == 0 {
 		err = c.runningImages(ctx)
@@ -490,6 +491,21 @@ func (c *capture) tokens(ctx context.Context) error {
 	for _, stored := range all {
 		if err == nil {
 			err = c.state.Write(statefile.Line{Token: stored})
+		}
+	}
+	return err
+}
+
+// teamEntries writes the immutability rules and the webhooks of teams to the state file.
+func (c *capture) teamEntries(ctx context.Context) error {
+	var all []teamlist.Saved
+	err := c.retry(ctx, func() (err error) {
+		all, err = teamlist.Save(ctx, c.store.Records())
+		return err
+	})
+	for _, saved := range all {
+		if err == nil {
+			err = c.state.Write(statefile.Line{OfTeam: &saved})
 		}
 	}
 	return err

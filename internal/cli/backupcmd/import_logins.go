@@ -207,4 +207,7 @@ func printLoginsSummary(w io.Writer, r *logins.Report) {
 	fmt.Fprintf(w, "%s %s (removals, demotions, and ended passwords, invitations, and tokens) and %s\n", applied, cli.Plural(r.Revocations, "revocation"), cli.Plural(r.Withdrawals, "withdrawal"))
 	fmt.Fprintf(w, "%s %s, %s, %s, and %s\n", restored,
 		cli.Plural(r.Accounts, "account"), cli.Plural(r.Teams, "team"), cli.Plural(r.Tokens, "token"), cli.Plural(r.Exceptions, "exception"))
+	if r.TeamSettings > 0 {
+		fmt.Fprintf(w, "%s immutability rules and webhooks of teams: %d\n", restored, r.TeamSettings)
+	}
 }

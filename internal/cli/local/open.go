@@ -101,6 +101,8 @@ func WithImages(cmd *cobra.Command, settings *config.Settings, tool func(*backen
 	if err != nil {
 		return err
 	}
+	_ = all.ReadTeamRules(ctx) // A writer tries again, and reports the error.
+	defer all.WatchTeamRules()()
 	return tool(s, all)
 }
 

@@ -29,6 +29,12 @@ func (r *Rules) byID() map[RuleID][]any {
 	if r.TeamRetention {
 		add("retention", "policy.teams.retention", true)
 	}
+	if r.TeamImmutable {
+		add("immutable", "policy.teams.immutable", true)
+	}
+	for _, origin := range r.TeamWebhooks {
+		add("webhook origin", origin, true)
+	}
 	for _, rule := range r.Pull {
 		add("pull", rule.Name, rule)
 	}

@@ -16,6 +16,12 @@ type Rules struct {
 	Pull      []PullRule
 	// TeamRetention turns on the retention rules that teams store in the registry.
 	TeamRetention bool
+	// TeamImmutable lets teams add immutability rules. Existing ones apply regardless.
+	TeamImmutable bool
+	// TeamWebhooks are the origins to which the webhooks of teams may go.
+	TeamWebhooks Origins
+
+	ofTeams *TeamProtections
 }
 
 // Immutable is a rule for tags that cannot change once they are set.
@@ -24,6 +30,11 @@ type Immutable struct {
 	Repositories Patterns
 	Tags         Patterns
 	Except       Patterns // tags that may change although they match Tags
+}
+
+// Covers reports whether the rule makes a tag immutable.
+func (r *Immutable) Covers(repository, tag string) bool {
+	return r.Tags.Match(tag) && !r.Except.Match(tag) && r.Repositories.Match(repository)
 }
 
 // Retention is a retention rule. A tag is deleted only if at least one rule applies to it, and none
@@ -80,9 +91,16 @@ func (r *Rules) ImmutableTag(repository, tag string) *Immutable {
 	if r == nil {
 		return nil
 	}
-	for i := range r.Immutable {
-		if rule := &r.Immutable[i]; rule.Tags.Match(tag) && !rule.Except.Match(tag) && rule.Repositories.Match(repository) {
-			return rule
+	if rule := firstCovering(r.Immutable, repository, tag); rule != nil {
+		return rule
+	}
+	return r.ofTeams.immutableTag(repository, tag)
+}
+
+func firstCovering(rules []Immutable, repository, tag string) *Immutable {
+	for i := range rules {
+		if rules[i].Covers(repository, tag) {
+			return &rules[i]
 		}
 	}
 	return nil

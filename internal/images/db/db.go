@@ -83,8 +83,9 @@ type DB struct {
 	records *store.Records
 	// locks serializes the requests of this process that change the same record. Otherwise, their
 	// compare-and-swap operations would force each other to retry.
-	locks ctxlock.Keyed[string]
-	rules atomic.Pointer[policy.Rules]
+	locks        ctxlock.Keyed[string]
+	rules        atomic.Pointer[policy.Rules]
+	settingRules sync.Mutex // serializes the writers of rules
 	// quotaChanges counts how often the quotas have changed in this process.
 	quotaChanges  atomic.Uint64
 	quotasChanged chan struct{} // wakes PreloadLedgers

@@ -237,6 +237,13 @@ const TeamsList = "teams:"
 // teamretention defines. Its entries end through RevocationsList.
 const TeamRetentionList = "team-retention:"
 
+// TeamImmutableList and TeamWebhooksList are the keys of the lists of the teams' own immutability
+// rules and webhooks, which package teamlist defines. Their entries end through RevocationsList.
+const (
+	TeamImmutableList = "team-immutable:"
+	TeamWebhooksList  = "team-webhooks:"
+)
+
 // AccountsList is the key of the list of accounts. RevocationsList holds the IDs of revoked tokens,
 // and of the entries of accounts that have ended. Packages accounts and tokens define the entries.
 const (

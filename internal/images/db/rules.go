@@ -11,10 +11,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// SetRules replaces the policies for subsequent operations. Registries on the same storage should
-// have the same rules: each registry enforces only its own.
+// SetRules replaces the policies for subsequent operations, but keeps the rules of teams.
+// Registries on the same storage should have the same rules: each registry enforces only its own.
 func (db *DB) SetRules(rules *policy.Rules) {
-	old := db.rules.Swap(rules)
+	db.settingRules.Lock()
+	defer db.settingRules.Unlock()
+	old := db.Rules()
+	merged := rules.WithTeams(old.OfTeams())
+	db.rules.Store(merged)
 	if !slices.EqualFunc(quotasOf(old), quotasOf(rules), func(a, b policy.Quota) bool { return reflect.DeepEqual(a, b) }) {
 		db.quotaChanges.Add(1)
 		select {
@@ -22,6 +26,13 @@ func (db *DB) SetRules(rules *policy.Rules) {
 		default:
 		}
 	}
+}
+
+// SetTeamRules replaces the immutability rules of teams.
+func (db *DB) SetTeamRules(p *policy.TeamProtections) {
+	db.settingRules.Lock()
+	defer db.settingRules.Unlock()
+	db.rules.Store(db.Rules().WithTeams(p))
 }
 
 // Rules returns the policies; nil if there are none.

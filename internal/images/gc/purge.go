@@ -88,6 +88,9 @@ func (c *Collector) Purge(ctx context.Context, request Purge) (done Purged, err 
 	if err := c.records.VerifyBalanced(ctx); err != nil {
 		return done, fmt.Errorf("purge: %w", err)
 	}
+	if err := c.images.RequireTeamRules(ctx, request.Repository, false); err != nil {
+		return done, err
+	}
 	p := &purge{collection: c.newCollection(purging), repository: request.Repository, by: request.By}
 	err = p.manifestOrBlob(ctx, request.Digest)
 	for i := range p.result.Shared {

@@ -14,11 +14,13 @@ const (
 	PasswordChanged AccountChange = "password change"
 	GroupRemoved    AccountChange = "group change"
 
-	// The subject of these changes is "TEAM" or "TEAM MEMBER" instead of a user.
+	// The subject of these changes is "TEAM", "TEAM MEMBER", or "TEAM ID" instead of a user.
 	TeamRemoved          AccountChange = "team removal"
 	MemberRemoved        AccountChange = "member removal"
 	MemberDemoted        AccountChange = "demotion"
 	TeamRetentionChanged AccountChange = "retention change"
+	TeamRuleRemoved      AccountChange = "immutability removal"
+	TeamWebhookRemoved   AccountChange = "webhook removal"
 )
 
 // Of returns the value of the entry in db.RevocationsList for this change of an account.
@@ -42,6 +44,10 @@ func (c AccountChange) describe(subject string) string {
 		return fmt.Sprintf("the demotion of %.64q in the team %.64q", member, team)
 	case TeamRetentionChanged:
 		return fmt.Sprintf("the change of the retention rules of the team %.64q", team)
+	case TeamRuleRemoved:
+		return fmt.Sprintf("the removal of an immutability rule of the team %.64q", team)
+	case TeamWebhookRemoved:
+		return fmt.Sprintf("the removal of a webhook of the team %.64q", team)
 	default:
 		return fmt.Sprintf("the %.20s of the account %.64q", c, subject)
 	}
@@ -59,6 +65,10 @@ func (c AccountChange) Command(subject string) string {
 		return "team add URL " + team + " " + quoted(member) + " --role ROLE"
 	case TeamRetentionChanged:
 		return "team retention rm URL " + team
+	case TeamRuleRemoved:
+		return "team immutable rm URL " + subject
+	case TeamWebhookRemoved:
+		return "team webhook rm URL " + subject
 	case AccountRemoved:
 		if strings.Contains(subject, ":") {
 			subject = quoted(subject)

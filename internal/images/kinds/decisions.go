@@ -15,8 +15,8 @@ import (
 )
 
 // Decision is a fact that forbids something: a revocation, a purge, a block, the withdrawal of an
-// exception, or the findings of a scan. Unlike other facts, a decision can be applied to a registry
-// that is in use.
+// exception, a team's immutability rule, or the findings of a scan. Unlike other facts, a decision
+// can be applied to a registry that is in use.
 type Decision interface {
 	fmt.Stringer
 	// IsLacking reports whether a registry has neither the decision nor a later change that
@@ -31,7 +31,7 @@ type Revoke func(ctx context.Context, id string) error
 
 // HoldsDecisions reports whether the facts of the named kind are decisions.
 func HoldsDecisions(name string) bool {
-	return name == Purges.Name || name == Blocks.Name || name == Revocations.Name || name == withdrawals.Name || name == Findings.Name
+	return name == Purges.Name || name == Blocks.Name || name == Revocations.Name || name == withdrawals.Name || name == Findings.Name || name == teamRules.Name
 }
 
 // DecisionOf returns the decision in a line of a backup, or nil if the line holds no valid one.
@@ -41,6 +41,8 @@ func DecisionOf(l *statefile.Line) Decision {
 		return revocation{l}
 	case l.Entry != nil && l.Entry.List == db.WithdrawalsList:
 		return withdrawal{id: string(l.Entry.Name), until: time.Unix(int64(l.Entry.Size), 0)}
+	case l.Entry != nil && l.Entry.List == db.TeamImmutableList:
+		return teamRule{TeamEntryOf(l)}
 	case l.Purged != nil && images.CheckRepository(l.Purged.Repository) == nil && images.CheckDigest(l.Purged.Digest) == nil:
 		return purge{l}
 	case l.Blocked != nil && images.CheckRepository(l.Blocked.Repository()) == nil:

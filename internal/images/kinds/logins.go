@@ -1,10 +1,12 @@
 package kinds
 
 import (
+	"slices"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/teamlist"
 )
 
 // Logins holds the facts of a backup that give clients access, or that end it.
@@ -18,12 +20,13 @@ type Logins struct {
 
 	Tokens                               [][]byte // including accounts and teams
 	Revocations, Exceptions, Withdrawals []*statefile.Line
+	OfTeams                              []*teamlist.Saved  // their immutability rules and webhooks
 	Uses                                 []*statefile.Entry // the days of last use of tokens and accounts
 }
 
 // HoldsLogins reports whether the facts of the named kind belong in Logins.
 func HoldsLogins(name string) bool {
-	return name == Tokens.Name || name == Revocations.Name || name == Exceptions.Name || name == withdrawals.Name
+	return slices.Contains([]string{Tokens.Name, Revocations.Name, Exceptions.Name, withdrawals.Name, teamRules.Name, teamWebhooks.Name}, name)
 }
 
 // HoldsUses reports whether the facts of the named kind belong in Logins.Uses. They decide nothing,
@@ -32,7 +35,9 @@ func HoldsUses(name string) bool { return name == tokenUses.Name || name == acco
 
 // Add adds a line of the backup, and reports whether that line belongs in Logins.
 func (l *Logins) Add(line *statefile.Line) bool {
-	switch {
+	switch ofTeam := TeamEntryOf(line); {
+	case ofTeam != nil:
+		l.OfTeams = append(l.OfTeams, ofTeam)
 	case line.Token != nil:
 		l.Tokens = append(l.Tokens, line.Token)
 	case line.Entry == nil:

@@ -31,6 +31,11 @@ var (
 	accountUses = &Kind{Keys: []string{db.AccountUsesList}, Treatment: AsFacts, Name: "account-uses", Codec: copyLists(once), Hourly: true}
 )
 
+var (
+	teamRules    = &Kind{Keys: []string{db.TeamImmutableList}, Treatment: AsFacts, Name: "team-immutable", Codec: copyLists(once), FromNewest: true}
+	teamWebhooks = &Kind{Keys: []string{db.TeamWebhooksList}, Treatment: AsFacts, Name: "team-webhooks", Codec: copyLists(once), FromNewest: true, OnlyNewest: true}
+)
+
 // table classifies every record and list that a registry stores, by the prefix of its name.
 var table = []*Kind{
 	{Keys: []string{"blob:", "member:", "manifest:", "tag:", "ballot:", "vote:"}, Treatment: WithImages},
@@ -50,6 +55,8 @@ var table = []*Kind{
 	{Keys: []string{db.ImportedList}, Treatment: AsFacts, Name: "imports", Codec: copyLists(once)},
 	{Keys: []string{db.RetentionPauseKey}, Treatment: AsFacts, Name: "retention-pause", Codec: copyRecords(once)},
 	{Keys: []string{db.TeamRetentionList}, Treatment: AsFacts, Name: "team-retention", Codec: copyLists(once), FromNewest: true, OnlyNewest: true},
+	teamRules,
+	teamWebhooks,
 	{Keys: []string{db.RunningList}, Treatment: AsFacts, Name: "running", Codec: copyLists(once)},
 	Pulls,
 	{Keys: []string{"untagged:"}, Treatment: AsFacts, Name: "untagged-times", Codec: copyRepositoryLists(db.UntaggedList), Hourly: true},

@@ -12,6 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/teamlist"
 )
 
 // Undone finds the revocations, purges, blocks, and withdrawals of a registry that would be undone
@@ -54,6 +55,15 @@ func NewUndone(ctx context.Context, store *images.Store, backedUp time.Time) (*U
 			u.commands[blockCommand(b.Image)] = b.Since
 		}
 	}
+	rules, _, err := teamlist.Immutable.Salvage(ctx, store.Records())
+	if err != nil {
+		return nil, err
+	}
+	for _, rule := range rules {
+		if !rule.Added.Before(backedUp) {
+			u.commands[immutableCommand(rule)] = rule.Added
+		}
+	}
 	return u, store.EachPurge(ctx, nil, func(m images.PurgeMarker) error {
 		u.purged[images.Name(m.Repository, "", m.Digest)] = m.Erased
 		return nil
@@ -93,6 +103,8 @@ func (u *Undone) See(l *statefile.Line) {
 	switch {
 	case l.Blocked != nil:
 		delete(u.commands, blockCommand(l.Blocked.Image))
+	case l.Entry != nil && l.Entry.List == db.TeamImmutableList:
+		delete(u.commands, immutableCommand(TeamEntryOf(l).Entry()))
 	case l.Token != nil:
 		id := db.TokenEntry(l.Token, oldest).Name
 		if when, ok := u.revoked[id]; ok {

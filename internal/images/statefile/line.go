@@ -11,6 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/teamlist"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -34,7 +35,9 @@ type Line struct {
 	// Token is an access token, encoded as JSON by the tokens package. It contains the hash of the
 	// token's secret, but not the secret itself.
 	Token json.RawMessage `json:"token,omitempty"`
-	End   *Counts         `json:"end,omitempty"` // last line only; proves that the file is complete
+	// OfTeam is an immutability rule or a webhook of a team, with its secrets.
+	OfTeam *teamlist.Saved `json:"of_team,omitempty"`
+	End    *Counts         `json:"end,omitempty"` // last line only; proves that the file is complete
 
 	// The following kinds of lines occur only in a bucket, never in an export.
 	Manifest *Manifest           `json:"manifest,omitempty"`

@@ -49,6 +49,12 @@ const (
 	ActionTeamRetentionSet    = "team retention set"
 	ActionTeamRetentionRemove = "team retention rm"
 
+	ActionTeamImmutableAdd    = "team immutable add"
+	ActionTeamImmutableRemove = "team immutable rm"
+	ActionTeamWebhookAdd      = "team webhook add"
+	ActionTeamWebhookRemove   = "team webhook rm"
+	ActionTeamWebhookTest     = "team webhook test"
+
 	ActionExceptionAdd      = "exception add"
 	ActionExceptionWithdraw = "exception withdraw"
 )

@@ -31,5 +31,6 @@ func (l *Loader) Import(ctx context.Context, storage *backend.Storage, f ImportF
 	if err != nil {
 		return err
 	}
+	defer store.WatchTeamRules()()
 	return f(ctx, storage, store, l.starting.sayNow)
 }

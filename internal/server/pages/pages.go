@@ -50,10 +50,8 @@ func New(h *registry.Registry, gatedAPI http.Handler, state *ready.Readiness, m 
 	opt.IsEncrypted = logins.IsEncrypted
 	opt.WhyUnavailable = func() string { return h.Collector.Clock().Cached().WhyRefused() }
 	opt.Plan = plan.New(plan.Options{Settings: h.Settings, Images: h.Images, PullRules: h.PullRules, Tokens: h.Tokens, Users: h.Logins.Users}).Plan
-	if notifier := h.Notifier; notifier != nil {
-		opt.FoundCritical = func(r *http.Request, user, repository string, d digest.Digest, findings []scan.Finding) {
-			notifier.Notify(r, api.Event{Action: api.ActionVulnerability, Repository: repository, Digest: d, User: user, Findings: findings})
-		}
+	opt.FoundCritical = func(r *http.Request, user, repository string, d digest.Digest, findings []scan.Finding) {
+		h.Notifier.Notify(r, api.Event{Action: api.ActionVulnerability, Repository: repository, Digest: d, User: user, Findings: findings})
 	}
 	if h.Backup != nil {
 		opt.Bucket = h.Backup.Status
@@ -77,6 +75,7 @@ func New(h *registry.Registry, gatedAPI http.Handler, state *ready.Readiness, m 
 	}
 	opt.Teams = h.Tokens.Teams()
 	opt.TeamRetention = h.TeamRetention
+	opt.TeamHooks = h.TeamHooks
 	opt.Issuers = people.IssuersOf(h.Settings.Config)
 	opt.AuditSearch = h.AuditSearch
 	opt.Machine, _ = os.Hostname() // Without a name, the page says "this machine".

@@ -125,7 +125,7 @@ func (p *Planner) Plan(ctx context.Context, r Request) (*Plan, error) {
 		after.Accounts = c.current.rules.Access.Accounts
 		c.notChecked("turning off auth.accounts, which the file lacks")
 	}
-	c.proposed = p.newSide(proposed.Policy, trust)
+	c.proposed = p.newSide(proposed.Policy.WithTeams(c.current.rules.OfTeams()), trust)
 	err = c.run(ctx)
 	switch {
 	case err == nil:

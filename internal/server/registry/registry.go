@@ -27,6 +27,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/ready"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/teamhooks"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/teamretention"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/trail"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/webhook"
@@ -50,6 +51,7 @@ type Registry struct {
 	Images        *images.Store
 	Collector     *gc.Collector
 	TeamRetention *teamretention.Store
+	TeamHooks     *teamhooks.Store
 	PullCounts    *pullcounts.Counter
 	PullRules     *pullrules.Checker
 	Logins        login.Methods
@@ -69,7 +71,7 @@ type Registry struct {
 	// Waiting lists the new upstream images that the pull-through cache is holding back: it serves
 	// them under their tags only after the configured delay. It is nil if no delay is configured.
 	Waiting     func(ctx context.Context, repository string) ([]delay.Image, error)
-	Notifier    *webhook.Notifier // sends webhook events; nil if no endpoint is configured
+	Notifier    *webhook.Notifier // sends webhook events
 	Followers   []*follow.Follower
 	Backup      *bucket.Backup // backs up the registry to its bucket; nil without a bucket
 	marks       restoreMarks   // used only without a bucket
@@ -115,14 +117,14 @@ func New(ctx context.Context, s *config.Settings, parts Parts, opened *backend.S
 	}
 	h.openTrail(parts.Bucket)
 	h.Notifier = webhook.New(s.Config, parts.publicURL, h.Records.Tasks(), log)
-	if h.Notifier != nil {
-		h.Images.Watch(h.notifyOfChange)
-	}
+	h.Images.Watch(h.notifyOfChange)
+	h.closers = append(h.closers, h.Images.WatchTeamRules())
 	h.Service = login.NewService(&h.Logins, login.Options{
 		Settings: s, Records: h.Records, Rules: h.Images.Rules, Secret: h.Images.SharedSecret,
 		PublicURL: parts.publicURL, Proxies: parts.Proxies, Audit: h.Audit, Log: log,
 	})
 	h.TeamRetention = teamretention.New(h.Images, h.Tokens.Teams(), h.Writes.WhyDisabled)
+	h.TeamHooks = teamhooks.New(h.Tokens.Teams(), h.Images.Rules, h.Notifier)
 	keeper, err := follow.NewKeeper(parts.followed, log)
 	if err != nil {
 		return nil, err
@@ -165,6 +167,8 @@ func New(ctx context.Context, s *config.Settings, parts Parts, opened *backend.S
 		h.closers = append(h.closers, loop.Start(context.Background(), h.preloadLedgers))
 	}
 	h.keepTrail(parts.Bucket)
+	_ = h.TeamHooks.Sync(ctx) // Run tries again.
+	h.closers = append(h.closers, loop.Start(context.Background(), h.TeamHooks.Run))
 	h.Search = search.New(h.Images, search.Options{})
 	close(h.created)
 	return h, nil
@@ -225,7 +229,7 @@ func (h *Registry) onEvent(r *http.Request, e api.Event) {
 	changesImage := !e.Blob && (e.Action == api.ActionPush || e.Action == api.ActionDelete)
 	// Send no webhook event for a change of a manifest or a tag, because it would be a duplicate.
 	// The image store calls notifyOfChange for these changes, which sends the event.
-	if h.Notifier != nil && !changesImage {
+	if !changesImage {
 		h.Notifier.Notify(r, e)
 	}
 	audit(h.Audit, r, e)
@@ -245,7 +249,7 @@ func (h *Registry) notifyOfChange(ctx context.Context, c images.Change) {
 	h.Notifier.Notify(cause, e)
 }
 
-// SetRules replaces the policies and the trusted keys.
+// SetRules replaces the policies, the trusted keys, and the webhooks.
 func (h *Registry) SetRules(s *config.Settings, log *slog.Logger) error {
 	trust, err := loadTrust(s, log)
 	if err != nil {
@@ -260,6 +264,7 @@ func (h *Registry) SetRules(s *config.Settings, log *slog.Logger) error {
 	}
 	h.Images.SetRules(rules)
 	h.PullRules.Configure(rules, trust)
+	h.Notifier.SetEndpoints(s.Config.Notifications.Endpoints)
 	h.recordProtections(rules)
 	return nil
 }

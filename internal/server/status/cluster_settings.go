@@ -24,7 +24,7 @@ func (m *Monitor) comparedSettings(ctx context.Context) map[string]cluster.Setti
 		"storage.delete":                    {Value: fmt.Sprint(c.Storage.Delete.Enabled)},
 		"storage.maintenance.readonly":      {Value: fmt.Sprint(options.ReadOnly(c))},
 		"storage.maintenance.uploadpurging": {Value: fmt.Sprint(c.Storage.Maintenance.UploadPurging.Enabled, c.Storage.Maintenance.UploadPurging.Age)},
-		"notifications.endpoints":           {Value: describeWebhooks(c.Notifications.Endpoints)},
+		"notifications.endpoints":           {Value: describeWebhooks(m.loaded.Load().Config.Notifications.Endpoints)},
 		"log.audit":                         {Value: fmt.Sprint(c.Log.Audit != "")},
 	}
 	if options.ReadOnly(c) {

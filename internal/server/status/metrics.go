@@ -72,9 +72,7 @@ func newMetrics(h *registry.Registry, state *ready.Readiness, status func(contex
 		Tasks: h.Records.Tasks().Statuses, Violations: n.lastViolations,
 		Problems: func() []problem.Problem { return status(n.ctx).Problems },
 	}
-	if h.Notifier != nil {
-		sources.Queued, sources.Lost = h.Notifier.Queued, h.Notifier.Lost
-	}
+	sources.Queued, sources.Lost = h.Notifier.Queued, h.Notifier.Lost
 	if opened.Cluster != nil {
 		sources.Cluster = func() (metrics.Cluster, bool) { return ready.ClusterMetrics(opened.Cluster.Watched()) }
 	}

@@ -50,8 +50,5 @@ func (m *Monitor) stalledBucketProblems(ctx context.Context) ([]problem.Problem,
 }
 
 func (m *Monitor) webhookProblems(context.Context) ([]problem.Problem, error) {
-	if m.registry.Notifier == nil {
-		return nil, nil
-	}
 	return m.registry.Notifier.Problems(m.Grace.Webhook), nil
 }

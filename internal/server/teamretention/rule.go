@@ -1,10 +1,8 @@
 package teamretention
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -38,17 +36,9 @@ func invalidf(format string, args ...any) error {
 	return teams.InvalidError(fmt.Sprintf(format, args...))
 }
 
-// FieldError is a teams.InvalidError that one field of a Rule has caused.
-type FieldError struct {
-	error
-	Field string // as in JSON
-}
-
-func (e FieldError) Unwrap() error { return e.error }
-
-// invalidf returns a FieldError. The format continues a sentence about the rule.
+// invalidf returns a teams.FieldError. The format continues a sentence about the rule.
 func (r Rule) invalidf(field, format string, args ...any) error {
-	return FieldError{invalidf("the rule %q %s", r.Name, fmt.Sprintf(format, args...)), field}
+	return teams.InvalidField(field, "the rule %q %s", r.Name, fmt.Sprintf(format, args...))
 }
 
 // Decode parses rules in JSON, or fails with a teams.InvalidError. It refuses unknown fields,
@@ -91,9 +81,6 @@ func compile(namespace string, rules []Rule) (compiled []policy.Retention, _ err
 		return nil, invalidf("a team has at most %d rules, with %d bytes of JSON in all", maxRules, maxEncoded)
 	}
 	for _, rule := range rules {
-		if !ruleName.MatchString(rule.Name) {
-			return nil, FieldError{invalidf("the name of a rule has 1 to 40 letters, digits, spaces, dots, underscores, and hyphens"), "name"}
-		}
 		if slices.ContainsFunc(compiled, func(other policy.Retention) bool { return other.Name == rule.Name }) {
 			return nil, invalidf("two rules have the name %q", rule.Name)
 		}
@@ -106,11 +93,13 @@ func compile(namespace string, rules []Rule) (compiled []policy.Retention, _ err
 	return compiled, nil
 }
 
-var ruleName = regexp.MustCompile(`^[\pL\pN][\pL\pN ._-]{0,39}$`)
-
-// compile fails with a FieldError.
+// compile fails with a teams.FieldError.
 func (r Rule) compile(namespace string) (compiled policy.Retention, err error) {
-	compiled = policy.Retention{Name: r.Name, Tags: r.Tags, Except: r.Except, Newest: r.Newest}
+	selection := policy.Selection{Name: r.Name, Repositories: r.Repositories, Tags: r.Tags, Except: r.Except}
+	if err := teams.CheckSelection("rule", namespace, selection); err != nil {
+		return compiled, err
+	}
+	compiled = policy.Retention{Name: r.Name, Repositories: selection.Below(namespace), Tags: r.Tags, Except: r.Except, Newest: r.Newest}
 	if compiled.Pushed, err = r.parsePeriod("pushed", r.Pushed, "1h"); err != nil {
 		return compiled, err
 	}
@@ -125,19 +114,7 @@ func (r Rule) compile(namespace string) (compiled policy.Retention, err error) {
 	case !compiled.OfTags():
 		return compiled, r.invalidf("newest", "keeps nothing; give newest, pushed, or pulled")
 	}
-	if err := cmp.Or(r.checkPatterns("tags", r.Tags, policy.CheckTags), r.checkPatterns("except", r.Except, policy.CheckTags)); err != nil {
-		return compiled, err
-	}
-	for _, pattern := range r.Repositories {
-		if strings.HasPrefix(pattern, namespace+"/") {
-			return compiled, r.invalidf("repositories", "names %q, but its repositories are relative to %s/; omit that part", pattern, namespace)
-		}
-		compiled.Repositories = append(compiled.Repositories, namespace+"/"+pattern)
-	}
-	if len(r.Repositories) == 0 {
-		compiled.Repositories = policy.Patterns{namespace + "/**"}
-	}
-	return compiled, r.checkPatterns("repositories", r.Repositories, policy.CheckRepositories)
+	return compiled, nil
 }
 
 func (r Rule) parsePeriod(field, text, minimum string) (time.Duration, error) {
@@ -152,16 +129,4 @@ func (r Rule) parsePeriod(field, text, minimum string) (time.Duration, error) {
 		return 0, r.invalidf(field, "needs a period of at least %s for %s", minimum, field)
 	}
 	return period, nil
-}
-
-func (r Rule) checkPatterns(field string, patterns []string, check func(string) error) error {
-	for _, pattern := range patterns {
-		if strings.Contains(pattern, "{") { // Matching them can take exponential time.
-			return r.invalidf(field, "has braces in %.64q; write several patterns instead", pattern)
-		}
-		if err := check(pattern); err != nil {
-			return r.invalidf(field, "has the bad pattern %.64q: %s", pattern, err)
-		}
-	}
-	return nil
 }

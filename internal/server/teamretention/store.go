@@ -2,8 +2,6 @@ package teamretention
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"strings"
@@ -15,6 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/teamlist"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -145,19 +144,12 @@ func (s *Store) Save(ctx context.Context, t *teams.Team, version string, rules [
 	if len(rules) == 0 {
 		return Saved{}, nil
 	}
-	entry := format.Add(fmt.Sprintf("%s %s %s", t.ID(), newID(), Encode(rules)), s.records.Now())
+	entry := format.Add(fmt.Sprintf("%s %s %s", t.ID(), teamlist.NewID(), Encode(rules)), s.records.Now())
 	entry.Value = []byte(by)
 	if err := s.records.Append(ctx, db.TeamRetentionList, entry); err != nil {
 		return Saved{}, err
 	}
 	return s.Read(ctx, t)
-}
-
-// newID returns an ID in the format of a token's, because they share db.RevocationsList.
-func newID() string {
-	var id [8]byte
-	_, _ = rand.Read(id[:]) // It never fails.
-	return hex.EncodeToString(id[:])
 }
 
 // Remove removes all rules of a team, even on a full disk.

@@ -45,6 +45,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/auditsearch"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/copier"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/plan"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/teamhooks"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/teamretention"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/adminapi"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/download"
@@ -146,9 +147,10 @@ type Options struct {
 	Users func() ([]string, error)
 	// Accounts is required if the rules can turn accounts on.
 	Accounts AccountOptions
-	// Teams and TeamRetention are required if the rules can turn teams on.
+	// Teams, TeamRetention, and TeamHooks are required if the rules can turn teams on.
 	Teams         *teams.Store
 	TeamRetention *teamretention.Store
+	TeamHooks     *teamhooks.Store
 	// Issuers are the names of the OIDC issuers, whose users can be members of teams.
 	Issuers people.Issuers
 	// Plan previews a policy. If it is nil, POST /ui/plan is not served.

@@ -48,6 +48,11 @@ type endpoint struct {
 	client *http.Client
 	task   *task.Task
 	onLoss func() // called for each lost event
+	// attempt sends an event once, and pause says how long to wait after failures in a row.
+	attempt func(context.Context, queuedEvent) error
+	pause   func(failures int) time.Duration
+	// sharedBytes is the size of all queues that share a limit with this one.
+	sharedBytes *atomic.Int64
 
 	isFailing atomic.Bool // the last attempt to send an event has failed
 
@@ -65,11 +70,14 @@ type endpoint struct {
 }
 
 type queuedEvent struct {
+	id    string
 	body  []byte
 	since time.Time
+
+	action, repository, tag string
 }
 
-func newEndpoint(c config.Endpoint, tasks *task.Runner, log *slog.Logger, onLoss func()) *endpoint {
+func withDefaults(c config.Endpoint) config.Endpoint {
 	if c.Timeout <= 0 {
 		c.Timeout = defaultTimeout
 	}
@@ -79,14 +87,30 @@ func newEndpoint(c config.Endpoint, tasks *task.Runner, log *slog.Logger, onLoss
 	if c.Backoff <= 0 {
 		c.Backoff = time.Second
 	}
+	return c
+}
+
+func newEndpoint(c config.Endpoint, tasks *task.Runner, log *slog.Logger, onLoss func()) *endpoint {
+	e := newIdleEndpoint(c, tasks, log, onLoss)
+	go e.run()
+	return e
+}
+
+// newIdleEndpoint leaves it to the caller to start the method run.
+func newIdleEndpoint(c config.Endpoint, tasks *task.Runner, log *slog.Logger, onLoss func()) *endpoint {
+	c = withDefaults(c)
 	e := &endpoint{
 		Endpoint: c, format: formatNamed(c.Format), log: log.With("endpoint", c.Name), task: tasks.TaskFor("webhook", c.Name),
-		client: &http.Client{Timeout: c.Timeout}, onLoss: onLoss,
+		client: &http.Client{Timeout: c.Timeout}, onLoss: onLoss, sharedBytes: new(atomic.Int64),
 		wake: make(chan struct{}, 1), last: make(chan struct{}), done: make(chan struct{}),
 	}
 	e.client.CheckRedirect = e.checkRedirect
+	e.pause = e.configuredPause
+	e.attempt = func(ctx context.Context, event queuedEvent) error {
+		_, err := e.send(ctx, event)
+		return err
+	}
 	e.ctx, e.abort = context.WithCancel(context.Background())
-	go e.run()
 	return e
 }
 
@@ -115,14 +139,23 @@ func (e *endpoint) queue(event *event) {
 	if !e.selects(event) {
 		return
 	}
-	body, err := e.format.encode(event)
+	encoded, err := e.encode(event)
 	if err != nil {
 		e.log.Error("cannot encode an event", "error", err)
 		return
 	}
+	e.enqueue(encoded)
+}
+
+func (e *endpoint) encode(event *event) (queuedEvent, error) {
+	body, err := e.format.encode(event)
+	return queuedEvent{id: event.ID, body: body, since: time.Now(), action: event.Action, repository: event.Target.Repository, tag: event.Target.Tag}, err
+}
+
+func (e *endpoint) enqueue(event queuedEvent) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.bytes+len(body) > maxQueued {
+	if e.bytes+len(event.body) > maxQueued {
 		e.lost++
 		e.onLoss()
 		if now := time.Now(); now.Sub(e.logged) > time.Minute {
@@ -131,8 +164,9 @@ func (e *endpoint) queue(event *event) {
 		}
 		return
 	}
-	e.waiting = append(e.waiting, queuedEvent{body, time.Now()})
-	e.bytes += len(body)
+	e.waiting = append(e.waiting, event)
+	e.bytes += len(event.body)
+	e.sharedBytes.Add(int64(len(event.body)))
 	select {
 	case e.wake <- struct{}{}:
 	default:
@@ -140,20 +174,26 @@ func (e *endpoint) queue(event *event) {
 }
 
 // next returns the oldest event in the queue, or nil if the queue is empty.
-func (e *endpoint) next() []byte {
+func (e *endpoint) next() *queuedEvent {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if len(e.waiting) == 0 {
 		return nil
 	}
-	return e.waiting[0].body
+	return new(e.waiting[0])
 }
 
 // removeOldest removes the oldest event from the queue. The queue must not be empty.
 func (e *endpoint) removeOldest() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	e.removeFirst()
+}
+
+// removeFirst is like removeOldest, for a caller that holds e.mu.
+func (e *endpoint) removeFirst() {
 	e.bytes -= len(e.waiting[0].body)
+	e.sharedBytes.Add(-int64(len(e.waiting[0].body)))
 	e.waiting[0] = queuedEvent{} // releases the memory
 	e.waiting = e.waiting[1:]
 }
@@ -168,8 +208,8 @@ func (e *endpoint) queueLength() int {
 func (e *endpoint) run() {
 	defer close(e.done)
 	for {
-		body := e.next()
-		if body == nil {
+		event := e.next()
+		if event == nil {
 			select {
 			case <-e.wake:
 				continue
@@ -182,7 +222,7 @@ func (e *endpoint) run() {
 				return
 			}
 		}
-		if !e.deliver(body) {
+		if !e.deliver(*event) {
 			return
 		}
 		e.removeOldest()
@@ -192,10 +232,10 @@ func (e *endpoint) run() {
 // deliver sends an event, and retries until the receiver accepts it. It drops the event if the
 // receiver rejects it permanently (see statusError.blamesEvent), or keeps answering with an
 // ambiguous status such as 500 for maxRetryTime. It returns false if a shutdown interrupts it.
-func (e *endpoint) deliver(body []byte) (finished bool) {
+func (e *endpoint) deliver(event queuedEvent) (finished bool) {
 	refusedSince := time.Now()
 	for failures := 1; ; failures++ {
-		err := e.send(body)
+		err := e.attempt(e.ctx, event)
 		e.task.Report(e.ctx, err)
 		e.isFailing.Store(err != nil)
 		if err == nil {
@@ -206,18 +246,24 @@ func (e *endpoint) deliver(body []byte) (finished bool) {
 			refusedSince = time.Now()
 		case status.blamesEvent() || time.Since(refusedSince) >= maxRetryTime:
 			e.onLoss()
-			e.log.Error("dropped an event that the endpoint rejects", "error", err, "event", string(body))
+			e.log.Error("dropped an event that the endpoint rejects", "error", err, "event", string(event.body))
 			return true
 		}
-		pause := e.Backoff
-		if failures < e.Threshold {
-			pause = min(pause, 100*time.Millisecond<<min(failures, 6))
-		}
-		if sleep.For(e.ctx, pause) != nil {
+		if sleep.For(e.ctx, e.pause(failures)) != nil {
 			return false
 		}
 	}
 }
+
+func (e *endpoint) configuredPause(failures int) time.Duration {
+	if failures < e.Threshold {
+		return min(e.Backoff, 100*time.Millisecond<<min(failures, 6))
+	}
+	return e.Backoff
+}
+
+// timeoutError means that a receiver has not responded in time.
+type timeoutError struct{ error }
 
 // statusError is an error that holds the HTTP status with which a receiver has refused an event.
 type statusError int
@@ -243,35 +289,38 @@ func (s statusError) blamesEvent() bool {
 	return s/100 == 4 && s != http.StatusUnauthorized && s != http.StatusForbidden && s != http.StatusNotFound
 }
 
-// send posts an event once. Its errors may name the receiver's host, but never include the rest of
-// the URL or the headers, which may contain a secret.
-func (e *endpoint) send(body []byte) error {
-	r, err := http.NewRequestWithContext(e.ctx, http.MethodPost, e.URL, bytes.NewReader(body))
+// send posts an event once, and returns the response's status, or 0. Its errors may name the
+// receiver's host, but never include the rest of the URL or the headers, which may hold a secret.
+func (e *endpoint) send(ctx context.Context, event queuedEvent) (status int, _ error) {
+	r, err := http.NewRequestWithContext(ctx, http.MethodPost, e.URL, bytes.NewReader(event.body))
 	if err != nil {
-		return errors.New("the endpoint's url is invalid")
+		return 0, errors.New("the endpoint's url is invalid")
 	}
 	r.Header.Set("Content-Type", e.format.mediaType)
 	for key, values := range e.Headers {
 		r.Header[http.CanonicalHeaderKey(key)] = values
+	}
+	if key := e.Secret.Key(); key != nil {
+		sign(r.Header, key, event.id, event.body)
 	}
 	// Copy a configured Host header to r.Host, because net/http ignores it in r.Header.
 	r.Host = cmp.Or(r.Header.Get("Host"), r.Host)
 	resp, err := e.client.Do(r)
 	if failed, ok := errors.AsType[*url.Error](err); ok { // Do returns no other type of error.
 		if failed.Timeout() {
-			return fmt.Errorf("%s did not respond within %s; if the receiver is slow, raise the endpoint's timeout", r.URL.Host, e.Timeout)
+			return 0, timeoutError{fmt.Errorf("%s did not respond within %s; if the receiver is slow, raise the endpoint's timeout", r.URL.Host, e.Timeout)}
 		}
-		return fmt.Errorf("cannot reach %s: %w", r.URL.Host, httperr.WithoutURL(err))
+		return 0, fmt.Errorf("cannot reach %s: %w", r.URL.Host, httperr.WithoutURL(err))
 	}
 	defer resp.Body.Close()
 	_, _ = io.Copy(io.Discard, io.LimitReader(resp.Body, 64<<10))
 	if to, err := resp.Location(); resp.StatusCode/100 == 3 && err == nil {
-		return fmt.Errorf("the endpoint redirects to %s://%s with status %d, which would drop the event; configure the final URL", to.Scheme, to.Host, resp.StatusCode)
+		return resp.StatusCode, fmt.Errorf("the endpoint redirects to %s://%s with status %d, which would drop the event; configure the final URL", to.Scheme, to.Host, resp.StatusCode)
 	}
 	if resp.StatusCode/100 != 2 {
-		return statusError(resp.StatusCode)
+		return resp.StatusCode, statusError(resp.StatusCode)
 	}
-	return nil
+	return resp.StatusCode, nil
 }
 
 // checkRedirect follows only the redirects that preserve the request. After status 301, 302, or
@@ -305,19 +354,28 @@ func (e *endpoint) removeHeaders(next *http.Request) {
 // stop closes the queue. No more events may follow.
 func (e *endpoint) stop() { close(e.last) }
 
-// end waits up to FlushTimeout for the queued events to be sent. It then stops sending, and logs
-// the events that remain unsent.
-func (e *endpoint) end() {
+// end waits until a deadline for the queued events to be sent. It then stops sending, and logs the
+// events that remain unsent.
+func (e *endpoint) end(deadline time.Time) {
 	select {
 	case <-e.done:
-	case <-time.After(FlushTimeout):
+	case <-time.After(time.Until(deadline)):
 	}
+	e.interrupt()
+	e.logUnsent()
+}
+
+// interrupt stops sending at once. The event that was being sent stays in the queue.
+func (e *endpoint) interrupt() {
 	e.abort()
 	<-e.done
+}
+
+func (e *endpoint) logUnsent() {
 	for _, unsent := range e.waiting {
 		e.log.Warn("unsent event", "event", string(unsent.body))
 	}
 	if n := len(e.waiting); n > 0 {
-		e.log.Warn("events were not sent before the shutdown", "events", n, "error", errors.New("the endpoint does not accept events"))
+		e.log.Warn("events were not sent before the shutdown or the reload", "events", n, "error", errors.New("the endpoint does not accept events"))
 	}
 }

@@ -23,6 +23,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
+func (e *endpoint) sendSample() error { return e.attempt(e.ctx, queuedEvent{body: []byte("event")}) }
+
 // If an endpoint accepts no events, its queue stays bounded, and the dropped events are counted.
 func TestLostEvents(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) }))
@@ -56,7 +58,7 @@ func TestEndpointThatRedirects(t *testing.T) {
 	for status, kept := range map[int]bool{301: false, 302: false, 303: false, 307: true, 308: true} {
 		e := newEndpoint(config.Endpoint{Name: "e", URL: server.URL + "/" + strconv.Itoa(status), Timeout: time.Minute}, task.NewRunner(nil), slog.New(slog.DiscardHandler), func() {})
 		got.Store(0)
-		err := e.send([]byte("event"))
+		err := e.sendSample()
 		if kept {
 			require.NoError(t, err)
 			require.EqualValues(t, 5, got.Load())
@@ -64,7 +66,7 @@ func TestEndpointThatRedirects(t *testing.T) {
 			require.ErrorContains(t, err, "configure the final URL")
 		}
 		e.stop()
-		e.end()
+		e.end(time.Now().Add(FlushTimeout))
 	}
 }
 
@@ -96,13 +98,13 @@ func TestHeadersAfterRedirect(t *testing.T) {
 			Headers: http.Header{"x-api-key": {"s3cr3t"}, "content-type": {"application/json"}}, PrivateHeaders: c.private,
 		}, task.NewRunner(nil), slog.New(slog.NewTextHandler(&log, nil)), func() {})
 		for range 2 {
-			require.NoError(t, e.send([]byte("event")))
+			require.NoError(t, e.sendSample())
 			header := <-received
 			require.Equal(t, c.key, header.Get("X-Api-Key"), "%+v", c)
 			require.Equal(t, "application/json", header.Get("Content-Type"))
 		}
 		e.stop()
-		e.end()
+		e.end(time.Now().Add(FlushTimeout))
 		require.NotContains(t, log.String(), "s3cr3t")
 	}
 }
@@ -116,9 +118,9 @@ func TestConfiguredHeadersReplaceDefaults(t *testing.T) {
 	defer server.Close()
 	headers := http.Header{"host": {"hooks.example.test"}, "content-type": {"application/json"}, "User-Agent": {"mine"}}
 	e := newEndpoint(config.Endpoint{Name: "e", URL: server.URL, Timeout: time.Minute, Headers: headers}, task.NewRunner(nil), slog.New(slog.DiscardHandler), func() {})
-	require.NoError(t, e.send([]byte("event")))
+	require.NoError(t, e.sendSample())
 	e.stop()
-	e.end()
+	e.end(time.Now().Add(FlushTimeout))
 }
 
 // receiverFunc is a receiver that needs no network, so that tests can use a fake clock.
@@ -175,7 +177,7 @@ func TestFailingReceiver(t *testing.T) {
 				require.Equal(t, 2*(len(want)-1), e.queueLength())
 				time.Sleep(time.Hour)
 				e.stop()
-				e.end()
+				e.end(time.Now().Add(FlushTimeout))
 				require.Equal(t, want, got)
 				require.Equal(t, 2-len(want), lost)
 				require.Zero(t, tasks.Statuses()[0].FailingFor())

@@ -2,7 +2,6 @@
 package webhook
 
 import (
-	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
@@ -10,6 +9,7 @@ import (
 	"os"
 	"path"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -22,38 +22,29 @@ import (
 )
 
 // Notifier sends events to the endpoints that the "notifications" section of the configuration
-// lists.
+// lists, and to the webhooks of teams.
 type Notifier struct {
+	mu        sync.RWMutex
 	endpoints []*endpoint
-	source    notifications.SourceRecord
-	public    *url.URL // the registry's public URL, from the setting http.host; nil if it is not set
-	prefix    string   // the path prefix of the registry's URLs, from the setting http.prefix
-	scheme    string   // "https" if this process serves TLS, and otherwise "http"
-	lost      atomic.Uint64
+	teams     teamEndpoints
+
+	tasks  *task.Runner
+	log    *slog.Logger
+	source notifications.SourceRecord
+	public *url.URL // the registry's public URL, from the setting http.host; nil if it is not set
+	prefix string   // the path prefix of the registry's URLs, from the setting http.prefix
+	scheme string   // "https" if this process serves TLS, and otherwise "http"
+	lost   atomic.Uint64
 }
 
-// New returns a Notifier, or nil if no endpoint is enabled. public is the registry's public URL
-// from http.host, and may be nil.
+// New returns a Notifier. public is the registry's public URL from http.host, and may be nil.
 func New(c *config.Config, public *url.URL, tasks *task.Runner, log *slog.Logger) *Notifier {
-	n := &Notifier{public: public, prefix: c.HTTP.Prefix, scheme: "http"}
+	n := &Notifier{tasks: tasks, log: log, public: public, prefix: c.HTTP.Prefix, scheme: "http"}
 	if c.HTTP.TLS.Certificate != "" || c.HTTP.TLS.LetsEncrypt.CacheFile != "" {
 		n.scheme = "https"
 	}
-	for i, e := range c.Notifications.Endpoints {
-		if e.Disabled {
-			continue
-		}
-		// Make the name unique. The configuration allows duplicates, but endpoints with the same
-		// name would share one task status, so that one endpoint's successes would hide another's
-		// failures.
-		if slices.ContainsFunc(n.endpoints, func(other *endpoint) bool { return other.Name == e.Name }) {
-			e.Name = fmt.Sprintf("%s[%d]", e.Name, i)
-		}
-		n.endpoints = append(n.endpoints, newEndpoint(e, tasks, log, func() { n.lost.Add(1) }))
-	}
-	if len(n.endpoints) == 0 {
-		return nil
-	}
+	n.teams.transport = newTeamTransport()
+	n.SetEndpoints(c.Notifications.Endpoints)
 	host, err := os.Hostname()
 	if err != nil {
 		host = c.HTTP.Addr
@@ -74,6 +65,11 @@ const maxFindings = 100
 // A new kind of action needs no change in this package. Declare its constant next to
 // api.ActionPush, and add it to the list with which package config validates ignore.actions.
 func (n *Notifier) Notify(r *http.Request, e api.Event) {
+	n.mu.RLock()
+	defer n.mu.RUnlock()
+	if len(n.endpoints) == 0 && !n.teams.mayWant(e) {
+		return
+	}
 	out := event{blob: e.Blob, Findings: e.Findings[:min(len(e.Findings), maxFindings)]}
 	out.Action = e.Action
 	out.Source = n.source
@@ -110,6 +106,9 @@ func (n *Notifier) Notify(r *http.Request, e api.Event) {
 		for _, to := range n.endpoints {
 			to.queue(&out)
 		}
+		if n.teams.mayWant(e) {
+			n.teams.queue(out)
+		}
 	}
 }
 
@@ -118,6 +117,8 @@ func (n *Notifier) Lost() uint64 { return n.lost.Load() }
 
 // Queued returns the number of waiting events for each endpoint.
 func (n *Notifier) Queued() map[string]int {
+	n.mu.RLock()
+	defer n.mu.RUnlock()
 	queued := make(map[string]int, len(n.endpoints))
 	for _, e := range n.endpoints {
 		queued[e.Name] = e.queueLength()
@@ -128,10 +129,18 @@ func (n *Notifier) Queued() map[string]int {
 // Close keeps sending the queued events for up to a few seconds. It then logs the events that
 // remain unsent, one per line, so that an operator can send them manually.
 func (n *Notifier) Close() {
-	for _, e := range n.endpoints {
+	n.mu.RLock()
+	all := slices.Clone(n.endpoints)
+	for _, e := range n.teams.byID {
+		all = append(all, e.endpoint)
+	}
+	n.mu.RUnlock()
+	for _, e := range all {
 		e.stop()
 	}
-	for _, e := range n.endpoints {
-		e.end()
+	deadline := time.Now().Add(FlushTimeout)
+	for _, e := range all {
+		e.end(deadline)
 	}
+	(&http.Client{Transport: n.teams.transport}).CloseIdleConnections()
 }

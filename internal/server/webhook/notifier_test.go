@@ -6,6 +6,7 @@ import (
 	"net/http/httptest"
 	"net/url"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/opencontainers/go-digest"
@@ -32,12 +33,12 @@ func TestTargetURL(t *testing.T) {
 		{public: &url.URL{Scheme: "https", Host: "registry.example.com", Path: "/oci"}, want: "https://registry.example.com/oci/v2/app/manifests/"},
 		{want: "https://reg1:5000/prefix/v2/app/manifests/"},
 	} {
-		queue := &endpoint{format: formatNamed("cloudevents")}
+		queue := &endpoint{format: formatNamed("cloudevents"), sharedBytes: new(atomic.Int64)}
 		n := &Notifier{endpoints: []*endpoint{queue}, public: c.public, prefix: "/prefix/", scheme: "https"}
 		n.source.Addr = "reg1:5000"
 		n.Notify(c.request, api.Event{Action: api.ActionPush, Repository: "app", Digest: d, Blob: c.blob})
 		var got cloudEvent
-		require.NoError(t, json.Unmarshal(queue.next(), &got))
+		require.NoError(t, json.Unmarshal(queue.next().body, &got))
 		require.Equal(t, c.want+d.String(), got.Data.URL)
 	}
 }
@@ -46,7 +47,7 @@ func TestTagPatterns(t *testing.T) {
 	d := digest.FromString("")
 	pushed := append([]string{"v1", "buildcache"}, images.AttachedTags(d)...)
 	sent := func(patterns ...string) (events []string) {
-		queue := &endpoint{Endpoint: config.Endpoint{Tags: patterns}, format: formatNamed("cloudevents")}
+		queue := &endpoint{Endpoint: config.Endpoint{Tags: patterns}, format: formatNamed("cloudevents"), sharedBytes: new(atomic.Int64)}
 		n := &Notifier{endpoints: []*endpoint{queue}}
 		for _, e := range []api.Event{
 			{Action: api.ActionPush, Tags: pushed},

@@ -12,6 +12,8 @@ var lagging = problem.Define("webhook-lagging", problem.Warning)
 // Problems reports the endpoints that accept events, but so slowly that one has waited for longer
 // than grace. An endpoint that refuses events is a failing task instead.
 func (n *Notifier) Problems(grace time.Duration) (list []problem.Problem) {
+	n.mu.RLock()
+	defer n.mu.RUnlock()
 	for _, e := range n.endpoints {
 		if e.isFailing.Load() || e.lag() <= grace {
 			continue

@@ -30,6 +30,16 @@ var table = []*List{
 		Loss:   "a team or a member whose entries are lost must be added again",
 	},
 	{
+		Prefix: "team-immutable:",
+		Effect: "no tag of a team can be moved or deleted",
+		Loss:   "a team's tags can change if their rule is lost, so have each team review its immutability rules",
+	},
+	{
+		Prefix: "team-webhooks:", RevokedBy: "token-revocations:",
+		Effect: "the webhooks of teams send nothing",
+		Loss:   "a team's webhook whose entry is lost must be added again",
+	},
+	{
 		Prefix: "token-revocations:",
 		Effect: "accounts cannot log in, teams grant nothing, and tokens cannot be imported",
 		Loss:   "an old export can bring back an account or token whose revocation is lost",

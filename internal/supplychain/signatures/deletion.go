@@ -14,7 +14,7 @@ import (
 // with an immutable tag. Only an administrator may delete such a signature, because pull rules
 // would then refuse the image.
 func CheckDeletion(ctx context.Context, store *images.Store, ref images.ImageRef) error {
-	if rules := store.Rules(); rules == nil || len(rules.Immutable) == 0 {
+	if !store.Rules().MayHaveImmutable(ref.Repository) {
 		return nil
 	}
 	signed, err := signedBy(ctx, store, ref)

@@ -9,6 +9,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/teamlist"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/lastuse"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
@@ -44,7 +45,7 @@ func Import(ctx context.Context, target *images.Store, backup *kinds.Logins) (*R
 	}
 	steps := []func(context.Context) error{
 		im.checkIntact, im.applyRevocations, im.applyWithdrawals,
-		im.restoreAccounts, im.restoreTeams, im.restoreTokens, im.restoreExceptions, im.restoreUses,
+		im.restoreAccounts, im.restoreTeams, im.restoreTeamEntries, im.restoreTokens, im.restoreExceptions, im.restoreUses,
 	}
 	for _, step := range steps {
 		if err := step(ctx); err != nil {
@@ -110,7 +111,7 @@ func (im *importer) checkIntact(ctx context.Context) error {
 	if err := records.CheckNotSuspended(ctx); err != nil {
 		return err
 	}
-	if _, err := records.ListAll(ctx, db.TokensList, db.AccountsList, db.TeamsList, db.RevocationsList); err != nil {
+	if _, err := records.ListAll(ctx, db.TokensList, db.AccountsList, db.TeamsList, db.TeamImmutableList, db.TeamWebhooksList, db.RevocationsList); err != nil {
 		return err
 	}
 	approved, err := exceptions.Read(ctx, im.target)
@@ -132,7 +133,7 @@ func (im *importer) applyRevocations(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(im.accounts.DropEnded(ctx), im.tokens.Teams().DropEnded(ctx)); err != nil {
+	if err := errors.Join(im.accounts.DropEnded(ctx), im.tokens.Teams().DropEnded(ctx), teamlist.DropEnded(ctx, im.target.Records())); err != nil {
 		return err
 	}
 	im.revoked, err = im.target.Records().List(ctx, db.RevocationsList)
@@ -224,6 +225,21 @@ func (im *importer) restoreTeams(ctx context.Context) error {
 		}
 		if restored {
 			im.report.Teams++
+		}
+	}
+	return nil
+}
+
+// restoreTeamEntries also restores those of skipped teams. A rule still protects its namespace, and
+// a webhook never runs without its team.
+func (im *importer) restoreTeamEntries(ctx context.Context) error {
+	for _, saved := range im.backup.OfTeams {
+		restored, err := saved.Restore(ctx, im.target.Records())
+		if err != nil {
+			return err
+		}
+		if restored {
+			im.report.TeamSettings++
 		}
 	}
 	return nil

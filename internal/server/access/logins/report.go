@@ -19,12 +19,13 @@ type Report struct {
 	Notes    []string  `json:"notes"`
 
 	// These fields count what the import has added to this registry.
-	Revocations int `json:"revocations"`
-	Withdrawals int `json:"withdrawals"`
-	Accounts    int `json:"accounts"`
-	Teams       int `json:"teams"`
-	Tokens      int `json:"tokens"`
-	Exceptions  int `json:"exceptions"`
+	Revocations  int `json:"revocations"`
+	Withdrawals  int `json:"withdrawals"`
+	Accounts     int `json:"accounts"`
+	Teams        int `json:"teams"`
+	Tokens       int `json:"tokens"`
+	Exceptions   int `json:"exceptions"`
+	TeamSettings int `json:"team_settings,omitempty"` // immutability rules and webhooks
 
 	Skipped     []Skip       `json:"skipped"`
 	Differences []Difference `json:"differences"`

@@ -9,6 +9,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/teamhooks"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/teamretention"
 )
 
@@ -89,7 +90,7 @@ func (o Operator) endMemberships(ctx context.Context, name string) error {
 // leftBehind describes the secrets that a removed user may have kept, and the user's rules.
 func (o Operator) leftBehind(ctx context.Context, name string) []string {
 	isLeaver := func(creator string) bool { return creator == name }
-	return slices.Concat(o.LeftTokens(ctx, isLeaver, tokens.IsAnyRobot), o.leftRetention(ctx, isLeaver))
+	return slices.Concat(o.LeftTokens(ctx, isLeaver, tokens.IsAnyRobot), o.leftSettings(ctx, isLeaver))
 }
 
 // afterLocalRemoval ends the invitations of a local user, and adds leftBehind. It only logs a
@@ -102,15 +103,20 @@ func (o Operator) afterLocalRemoval(ctx context.Context, name string) []string {
 	return append(warnings, o.leftBehind(ctx, name)...)
 }
 
-func (o Operator) leftRetention(ctx context.Context, isLeaver func(name string) bool) []string {
-	if !o.Rules.TeamRetention {
+// leftSettings describes the retention rules and the webhooks that a leaver has given to teams.
+func (o Operator) leftSettings(ctx context.Context, isLeaver func(name string) bool) (warnings []string) {
+	if !o.Rules.Access.HasTeams() {
 		return nil
 	}
 	current, err := o.Tokens.Teams().Read(ctx)
 	if err != nil {
-		return []string{"the teams could not be read, so check who has saved their retention rules"}
+		return []string{"the teams could not be read, so check who has saved their retention rules and webhooks"}
 	}
-	return teamretention.LeftBehind(ctx, o.Tokens.Teams().Records(), current.All(), isLeaver)
+	records := o.Tokens.Teams().Records()
+	if o.Rules.TeamRetention {
+		warnings = teamretention.LeftBehind(ctx, records, current.All(), isLeaver)
+	}
+	return append(warnings, teamhooks.LeftBehind(ctx, records, current.All(), isLeaver)...)
 }
 
 // LeftTokens describes the valid tokens of robots whose secrets a leaver has seen. They are not
