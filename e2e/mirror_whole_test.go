@@ -20,7 +20,7 @@ import (
 
 // A runtime requests a common base layer only once, and never if it had the layer before the cache
 // existed. A new node still gets every image after upstream has gone.
-func TestCacheHoldsWholeImages(t *testing.T) {
+func TestWholeImages(t *testing.T) {
 	t.Parallel()
 	runtimes := map[string]func(t *testing.T) (pull func(image string)){
 		"containerd": func(t *testing.T) func(string) {

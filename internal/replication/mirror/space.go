@@ -48,8 +48,8 @@ func (s cache) putManifest(ctx context.Context, repository string, put images.Pu
 }
 
 // withReservation reserves cache space for a blob, and then calls fetch, which must download and
-// store the blob. If there is no space, it returns an error, so that the blob is proxied instead. If
-// upstream states no size, the manifest's size counts. A blob that has neither is always fetched.
+// store the blob. If there is no space, it returns an error, so that the blob is proxied instead.
+// If upstream states no size, the manifest's counts. A blob with neither is always fetched.
 func (d *download) withReservation(ctx context.Context, fetch func() (*images.Blob, error)) (*images.Blob, error) {
 	s := d.m.cache
 	part := s.part(d.repository, d.digest, d.size)
