@@ -34,6 +34,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/teamlist"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/delay"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/lastuse"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
@@ -347,6 +348,8 @@ func (h *randomHistory) changeTokens() {
 	h.issued = append(h.issued, token.ID)
 	_, err = h.tokens.Login(h.T.Context(), "", secret)
 	require.NoError(h.T, err)
+	accountUses := lastuse.New(h.Store.Records(), db.AccountUsesList)
+	require.NoError(h.T, accountUses.Advance(h.T.Context(), map[string]uint64{"account": uint64(len(h.issued))}))
 }
 
 // questions returns the JSON API paths and the command lines whose output is compared before and

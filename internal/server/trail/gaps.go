@@ -115,7 +115,8 @@ func (w *Writer) Problems() []problem.Problem {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	remedy := "Make " + w.dir.Path + " writable for the registry's user, or free space on its disk. This ends within a minute."
+	remedy := "Make " + w.dir.Path + " writable for the registry's user, or free space on its disk. This ends within a minute. " +
+		"To run without a trail, as on a read-only disk, set log.keep to 0."
 	switch {
 	case w.lastError != nil:
 		return []problem.Problem{trailFailing.New("Records of the audit trail are being lost: "+w.lastError.Error(), remedy)}

@@ -100,14 +100,15 @@ func mistakeInRule(field, value string) sampleMistake {
 
 // faultlessFields are the typed fields that no error names, mostly because they accept any text.
 var faultlessFields = map[string][]string{
-	"frame.html":        {"q"}, // The page search.html shows its mistakes.
-	"login.html":        {"name"},
-	"password.html":     {"repeated"},
-	"access.html":       {"filter"},
-	"people.html":       {"filter"},
-	"repositories.html": {"q"},
-	"repository.html":   {"q"},
-	"teams.html":        {"filter"},
+	"frame.html":         {"q"}, // The page search.html shows its mistakes.
+	"login.html":         {"name"},
+	"password.html":      {"repeated"},
+	"access.html":        {"filter"},
+	"people.html":        {"filter"},
+	"repositories.html":  {"q"},
+	"repository.html":    {"q"},
+	"teams.html":         {"filter"},
+	"team_activity.html": {"filter"},
 }
 
 // secretFields are the fields whose input never comes back.
