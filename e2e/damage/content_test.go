@@ -209,7 +209,7 @@ func addFacts(t *testing.T, s *images.Store) {
 	require.NoError(t, err)
 	// These lists need another registry or a retention rule, so they get only a removal.
 	for _, list := range []string{
-		db.DelayedList, db.MirroredList, db.PrivateList, db.AbsentList("tools"), db.ImportedList, db.UntaggedList("tools"),
+		db.DelayedList, db.MirroredList, db.PrivateList, db.WithdrawnList, db.AbsentList("tools"), db.ImportedList, db.UntaggedList("tools"),
 		db.FollowedList, db.FollowChangesList("hq"), db.FollowDifferencesList("hq"),
 	} {
 		require.NoError(t, records.Append(ctx, list, format.Drop("tools", records.Now())))

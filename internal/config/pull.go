@@ -64,8 +64,8 @@ func (k *rulesChecker) pullRules(c *Config, access *policy.Access) (rules []poli
 		if (&policy.Rules{Access: access}).Exempts(&rule, policy.User{}) {
 			k.refuse(k.at+"exempt", "anonymous stands for everybody, so the rule would have no effect; name the clients")
 		}
-		if rule.Enforce && namesMirror(c, t.Repositories) {
-			k.warn(k.at+"mode", "in mirrored repositories, the rule only reports, because clients would pull a refused image from upstream")
+		if upstream := unenforcedUpstream(c, t.Repositories); rule.Enforce && upstream != "" {
+			k.warn(k.at+"mode", "in mirrored repositories, the rule only reports; to enforce it there, add a pattern such as "+upstream+"/**")
 		}
 		for j, e := range t.Exceptions {
 			rule.Exceptions = append(rule.Exceptions, k.exception(fmt.Sprintf("%sexceptions[%d].", k.at, j), &rule, e))
@@ -118,14 +118,18 @@ func (k *rulesChecker) checkSeverity(access *policy.Access, t *PullRule) {
 	}
 }
 
-// namesMirror reports whether any of the repository patterns clearly selects repositories of a
-// pull-through cache. With the proxy section, the whole registry is a cache, so the result is
-// always true. With the mirror section, the result is true if a pattern is **, or begins with the
-// name of an upstream registry.
-func namesMirror(c *Config, patterns []string) bool {
-	return c.Proxy.RemoteURL != "" || slices.ContainsFunc(c.Mirror.Registries, func(r MirroredRegistry) bool {
-		return slices.ContainsFunc(patterns, func(p string) bool { return p == "**" || strings.HasPrefix(p, r.Name+"/") })
-	})
+// unenforcedUpstream returns an upstream in whose cache some of the patterns only report, or "".
+func unenforcedUpstream(c *Config, patterns []string) string {
+	for _, r := range c.Mirror.Registries {
+		onlyReports := func(pattern string) bool {
+			first, _, _ := strings.Cut(pattern, "/")
+			return first != r.Name && policy.Patterns{first}.Match(r.Name) && pattern != "*"
+		}
+		if slices.ContainsFunc(patterns, onlyReports) && !slices.Contains(patterns, r.Name+"/**") {
+			return r.Name
+		}
+	}
+	return ""
 }
 
 var (

@@ -38,7 +38,26 @@ func TestPullRule(t *testing.T) {
 		"proxy: {remoteurl: https://registry.example.org}")
 	require.NoError(t, err)
 	require.Len(t, s.Policy.Pull, 1)
-	require.Regexp(t, "(?s)the rule only reports.*the exception has ended", strings.Join(s.Warnings, "\n"))
+	require.Contains(t, strings.Join(s.Warnings, "\n"), "the exception has ended")
+	require.NotContains(t, strings.Join(s.Warnings, "\n"), "only reports")
+}
+
+func TestPatternsThatOnlyReportInACache(t *testing.T) {
+	for patterns, want := range map[string]string{
+		"**": "docker.io", "**/shop/*": "docker.io", "{ghcr.io,quay.io}/**": "ghcr.io", "** docker.io/**": "ghcr.io", "** docker.io/a/**": "docker.io",
+		"docker.io/library/*": "", "prod/**": "", "*": "", "** docker.io/** ghcr.io/**": "",
+	} {
+		s, err := config.Load(file(t, embedded+`
+mirror: {registries: [docker.io, ghcr.io]}
+policy:
+  access: [{name: all, repositories: ["**"], pull: [anonymous], scan: ["robot:scanner"]}]
+  pull: [{name: gate, severity: high, grace: 0, mode: enforce, repositories: ["`+strings.ReplaceAll(patterns, " ", `", "`)+`"]}]
+`))
+		require.NoError(t, err)
+		_, advice, _ := strings.Cut(strings.Join(s.Warnings, "\n"), "the rule only reports; to enforce it there, add a pattern such as ")
+		upstream, _, _ := strings.Cut(advice, "/")
+		require.Equal(t, want, upstream, patterns)
+	}
 }
 
 // A mistake in a pull rule stops the start, because ignoring it could let any image be pulled.

@@ -22,6 +22,7 @@ type BlockEntry struct {
 	By       string        `json:"by,omitempty"`
 	Since    time.Time     `json:"since,omitzero"`
 	Removed  bool          `json:"removed,omitempty"`   // Operator.Block has removed the cached image
+	Restored bool          `json:"restored,omitempty"`  // Operator.Unblock has restored the cached image
 	NeededBy string        `json:"needed_by,omitempty"` // a manifest that still refers to the blocked content
 }
 

@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/opencontainers/go-digest"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/delay"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
 // Operator acts on a cache on behalf of one user. It checks no permission.
@@ -101,6 +103,10 @@ func (o Operator) Block(ctx context.Context, image images.ImageRef, reason strin
 	result.BlockEntry = entryOf(blocked.Block)
 	result.Removed = blocked.Removed
 	result.NeededBy = blocked.NeededBy
+	isRepository := image.Tag == "" && image.Digest == ""
+	if isRepository && !blocked.Removed && err == nil {
+		result.Notices = append(result.Notices, "nothing was cached under the name "+image.Repository+", and a block covers only that repository, not those below it")
+	}
 	undelayed, blocksErr := o.Undelayed(ctx, waiting)
 	result.Notices = append(result.Notices, undelayed...)
 	if cause := cmp.Or(delayErr, blocksErr); cause != nil {
@@ -109,14 +115,19 @@ func (o Operator) Block(ctx context.Context, image images.ImageRef, reason strin
 	return result, err
 }
 
-// Unblock lifts a block. Only the field Image of the result is set.
+// Unblock lifts a block, and restores what the block has removed. Only the fields Image and
+// Restored of the result are set.
 func (o Operator) Unblock(ctx context.Context, image images.ImageRef) (*BlockEntry, error) {
 	// Ignore the error, so that a repository that is no longer mirrored can still be unblocked.
 	image, _ = o.resolve(image)
 	if image.Digest != "" {
 		image.Tag = "" // Block ignores the tag too.
 	}
-	err := o.Store.Unblock(ctx, image.String())
+	blocks, err := o.Store.Blocks(store.IgnoreGaps(ctx)) // Damage must not prevent the change.
+	if err != nil {
+		return nil, err
+	}
+	err = o.Store.Unblock(ctx, image.String())
 	o.Audit(image, err)
 	switch {
 	case errors.Is(err, images.ErrNotBlocked):
@@ -124,7 +135,13 @@ func (o Operator) Unblock(ctx context.Context, image images.ImageRef) (*BlockEnt
 	case err != nil:
 		return nil, err
 	}
-	return &BlockEntry{Image: image.String()}, nil
+	done := &BlockEntry{Image: image.String()}
+	if i := slices.IndexFunc(blocks, func(b images.Block) bool { return b.Image == done.Image }); i >= 0 {
+		if done.Restored, err = o.Store.RestoreUnblocked(ctx, blocks[i]); err != nil {
+			return nil, ConflictError{fmt.Errorf(`%s is unblocked, but its cached copy cannot be restored; run "undelete" if upstream no longer has it: %w`, done.Image, err)}
+		}
+	}
+	return done, nil
 }
 
 // Blocked lists all blocks.

@@ -52,7 +52,7 @@ func checkImage(cmd *cobra.Command, s *config.Settings, user policy.User, image 
 		if err != nil {
 			return target.AsProblem(err)
 		}
-		checker := pullrules.New(store, pullrules.Options{Mirrored: func(string) bool { return mirrored }})
+		checker := pullrules.New(store, pullrules.Options{Mirrored: func(string) bool { return mirrored }, IsProxy: s.Config.Proxy.RemoteURL != ""})
 		checker.Configure(s.Policy, trust)
 		list = checker.Check(cmd.Context(), pull)
 		if i := slices.IndexFunc(list, func(v pullrules.Violation) bool { return v.Err != nil }); i >= 0 {

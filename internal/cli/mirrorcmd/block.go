@@ -93,7 +93,8 @@ func mirrorUnblockCommand() *cobra.Command {
 		Use:   "unblock [URL] IMAGE",
 		Short: "Let a blocked image be fetched again",
 		Long: `Allow a blocked image again. Use the name that "mirror blocked" prints. All registries of
-a cluster follow within seconds.` + target.AdminURLHelp + cli.ExitHelp,
+a cluster follow within seconds. The cached copy that the block has removed is restored, if
+"undelete" still can.` + target.AdminURLHelp + cli.ExitHelp,
 		Args: cobra.ExactArgs(1),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			image, err := registry.parseImage(cmd, args[0])
@@ -106,7 +107,11 @@ a cluster follow within seconds.` + target.AdminURLHelp + cli.ExitHelp,
 					return err
 				}
 				return registry.write(cmd, done, func() error {
-					_, err := fmt.Fprintln(cmd.OutOrStdout(), "unblocked", cli.Printable(done.Image))
+					text := "unblocked " + cli.Printable(done.Image)
+					if done.Restored {
+						text += "\nrestored its cached copy"
+					}
+					_, err := fmt.Fprintln(cmd.OutOrStdout(), text)
 					return err
 				})
 			})

@@ -44,6 +44,12 @@ func (r *PullRule) HasApprovers() bool { return len(r.Approvers) > 0 }
 // LimitsSeverity reports whether the rule examines vulnerabilities.
 func (r *PullRule) LimitsSeverity() bool { return r.Severity != scan.Unknown }
 
+// PatternsWithin returns the rule's patterns that begin with the name of an upstream registry. Only
+// those are enforced in that upstream's cache.
+func (r *PullRule) PatternsWithin(upstream string) Patterns {
+	return slices.DeleteFunc(slices.Clone(r.Repositories), func(pattern string) bool { return !strings.HasPrefix(pattern, upstream+"/") })
+}
+
 // Exception suspends a pull rule for one image or one vulnerability.
 type Exception struct {
 	// ID is the digest of a manifest, or the ID of a vulnerability.

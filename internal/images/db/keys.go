@@ -167,6 +167,10 @@ const MirroredList = "mirrored:"
 // private. Package mirror defines its entries.
 const PrivateList = "private:"
 
+// WithdrawnList is the key of the list of the cached images that upstream no longer serves. Package
+// withdrawn defines its entries.
+const WithdrawnList = "withdrawn:"
+
 // AbsentList returns the key of the list of the attachments that a mirrored repository's upstream
 // does not have. Package mirror defines its entries.
 func AbsentList(repo string) string { return "absent:" + repo }

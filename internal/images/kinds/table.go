@@ -81,9 +81,9 @@ var table = []*Kind{
 	// The state of the storage itself.
 	{Keys: []string{"cluster:", "clock:", "disk:", "routes:", "lastrun:", db.DowntimeKey, "elliptics-registry:"}, Treatment: Derived},
 
-	// The bookkeeping of the pull-through cache: its lists of content, of private repositories, and
-	// of absent attachments, and the name of its upstream.
-	{Keys: []string{db.MirroredList, db.PrivateList, "absent:", db.OriginKey}, Treatment: Omitted},
+	// The bookkeeping of the pull-through cache: its lists of content, of private repositories, of
+	// withdrawn images, and of absent attachments, and the name of its upstream.
+	{Keys: []string{db.MirroredList, db.PrivateList, db.WithdrawnList, "absent:", db.OriginKey}, Treatment: Omitted},
 	// Unfinished uploads, and the saved progress of tools such as the import from docker-registry
 	// 0.9.
 	{Keys: []string{"upload:", "memory:"}, Treatment: Omitted},

@@ -45,12 +45,16 @@ func (c *attachments) fetchAll(ctx context.Context, repository string, image dig
 		return err
 	}
 	for _, p := range platforms {
-		tags := slices.DeleteFunc(images.CosignTags(p.Digest), func(tag string) bool { return !strings.HasSuffix(tag, ".sig") })
-		if err := c.fetch(ctx, repository, p.Digest, tags); err != nil {
+		if err := c.fetch(ctx, repository, p.Digest, signatureTags(p.Digest)); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// signatureTags returns the attached tags that can hold an image's signatures.
+func signatureTags(image digest.Digest) []string {
+	return slices.DeleteFunc(images.CosignTags(image), func(tag string) bool { return !strings.HasSuffix(tag, ".sig") })
 }
 
 // fetch stores an image's referrers, and those of the given attached tags that exist.

@@ -57,12 +57,12 @@ func BlockImage(ctx context.Context, store *images.Store, request BlockRequest) 
 	}
 	switch {
 	case d != "":
-		_, err = store.RemoveImage(ctx, images.RemoveImage{Repository: image.Repository, Digest: d, By: "(mirror block)"})
+		_, err = store.RemoveImage(ctx, images.RemoveImage{Repository: image.Repository, Digest: d, By: images.ByBlock})
 		if errors.Is(err, images.ErrManifestUnknown) {
 			err = store.DeleteBlob(ctx, image.Repository, d)
 		}
 	case image.Tag == "":
-		_, err = store.RemoveRepository(ctx, images.RemoveRepository{Repository: image.Repository, By: "(mirror block)"})
+		_, err = store.RemoveRepository(ctx, images.RemoveRepository{Repository: image.Repository, By: images.ByBlock})
 	default:
 		return done, nil // The tag is not cached, so there is nothing to remove.
 	}

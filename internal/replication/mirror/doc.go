@@ -14,9 +14,14 @@
 // image is incomplete if such a tag still serves it, but upstream has deleted a part of it that is
 // not cached. Pulls of that part are refused (incomplete.go), and reported (problems.go).
 //
-// A cached tag has vanished if upstream answers 404, or 401 although it accepts the mirror's login.
-// A loss is a vanished tag, or an image that a refusal has removed. Losses are reported while the
-// operator can still save their images (losses.go).
+// A cached tag has vanished if upstream answers 404, or denies it although it accepts the mirror's
+// login or serves another repository. A loss is a vanished tag, or an image that a refusal has
+// removed. Losses are stored, and reported while the operator can still save their images
+// (losses.go and package withdrawn).
+//
+// A gate is a pull rule that is enforced in the cache. The mirror fetches the signatures that its
+// verdict needs (gate.go). A tag is held while it keeps its previous image, because its new image
+// has not passed a gate (held.go).
 //
 // A missing blob is downloaded once for all clients, into an upload of this registry (download.go).
 // Clients read the upload while it grows (reader.go), so a slow client does not delay other

@@ -103,3 +103,6 @@ func (m *Mirror) ReadBlocks() {
 	m.blocks.recent.forget()
 	m.blocks.current(context.Background())
 }
+
+// StoredLosses exports storedLosses.
+func (m *Mirror) StoredLosses(ctx context.Context) ([]Loss, bool, error) { return m.storedLosses(ctx) }

@@ -3,142 +3,212 @@ package mirror
 import (
 	"context"
 	"errors"
+	"maps"
+	"math/rand/v2"
 	"net/http"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/expiring"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirrorcache"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/withdrawn"
 )
 
-// maxLosses limits the losses that a Mirror remembers. Each report reads the storage for each.
-const maxLosses = 200
+const (
+	// pruneInterval is how often a full list of losses is searched for outdated marks.
+	pruneInterval = 10 * time.Minute
+	// servesOther tries maxSamples of the first maxSampled cached repositories.
+	maxSamples = 3
+	maxSampled = 1000
+)
 
 // errVanished means that a cached tag has vanished upstream.
 var errVanished = errors.New("the upstream registry no longer has the tag")
 
 // Loss is an image that upstream no longer serves, and of which the cache may hold the last copy.
-type Loss struct {
-	// Image has the stored name and the digest. Its tag is empty if a pull by digest was refused.
-	Image images.ImageRef
-	// IsRemoved is true if a refusal has removed the image, and false if its tag has vanished.
-	IsRemoved bool
-	// RestorableUntil is when a removed image may be erased.
-	RestorableUntil time.Time
-}
+type Loss = withdrawn.Mark
 
-// losses holds the most recently observed losses, the latest last.
+// losses keeps the stored marks up to date. A failure is only logged, because the next comparison
+// of the tag repeats the change.
 type losses struct {
-	mu   sync.Mutex
-	list []Loss
+	m      *Mirror
+	recent snapshot[*withdrawn.List]
+	pruned expiring.Map[struct{}]
 }
 
-func (l *losses) add(loss Loss) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.list = slices.DeleteFunc(l.list, func(old Loss) bool { return old.Image == loss.Image })
-	l.list = append(l.list[max(len(l.list)-maxLosses+1, 0):], loss)
+// current returns the marks of a few seconds ago, or nil if they cannot be read or changed.
+func (l *losses) current(ctx context.Context) *withdrawn.List {
+	if l.m.opt.ReadOnly {
+		return nil
+	}
+	return l.recent.get(ctx, func(ctx context.Context, _ *withdrawn.List) *withdrawn.List {
+		list, _ := withdrawn.Read(ctx, l.m.Store, l.m.opt.Name != "") // Pulls must work without the storage.
+		return list
+	})
 }
 
-func (l *losses) remove(isOver func(Loss) bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.list = slices.DeleteFunc(l.list, isOver)
+func (l *losses) add(ctx context.Context, loss Loss) {
+	list := l.current(ctx)
+	if list == nil || list.Has(loss) {
+		return
+	}
+	if !list.IsFull() {
+		l.changed(list.Add(ctx, loss))
+		return
+	}
+	if _, isPruned := l.pruned.Get(""); !isPruned {
+		l.pruned.Put("", struct{}{}, pruneInterval)
+		l.changed(list.Prune(ctx))
+		l.add(ctx, loss)
+	}
 }
 
-func (l *losses) all() []Loss {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return slices.Clone(l.list)
+func (l *losses) changed(err error) {
+	l.recent.forget()
+	if err != nil {
+		l.m.opt.Logger.Warn("cannot update the list of images that upstream has withdrawn", "error", err)
+	}
 }
 
-// isWithdrawn reports whether err is the 401 with which Docker Hub answers for a repository that
-// has been deleted or made private. A rejected login causes a 401 too, but for every request.
+// isWithdrawn reports whether err is the denial with which upstream answers for a repository that
+// has been deleted or made private. A rejected login causes a denial too, but for every request.
 func (m *Mirror) isWithdrawn(ctx context.Context, repository string, err error) bool {
 	failed, isFailure := errors.AsType[*remote.Error](err)
-	if !isFailure || failed.Status != http.StatusUnauthorized {
+	switch {
+	case !isFailure:
 		return false
-	}
-	if failed.IsLoginRefused() { // AcceptsLogin also succeeds if upstream does not ask for the login.
+	case failed.IsLoginRefused(): // AcceptsLogin also succeeds if upstream does not ask for the login.
 		return m.up.CheckLogin(ctx) == nil
+	case failed.IsTokenRefused(): // GHCR
+		return m.servesOther(ctx, repository)
+	case failed.Status != http.StatusUnauthorized:
+		return false
+	case m.up.IsHarbor() && m.opt.Credentials == nil: // Its base path accepts no anonymous token.
+		return m.servesOther(ctx, repository)
 	}
 	return m.up.AcceptsLogin(ctx, repository)
 }
 
+// servesOther reports whether upstream serves a tag of another repository. It tries the tags that
+// have worked last, and then a few cached ones, because none has worked yet after a restart.
+func (m *Mirror) servesOther(ctx context.Context, repository string) bool {
+	isServed := func(tag images.ImageRef) bool {
+		if tag.Repository == repository {
+			return false
+		}
+		d, _ := m.up.Resolve(ctx, tag.Repository, tag.Tag) // A failure yields no digest.
+		return d != ""
+	}
+	m.doubt.mu.Lock()
+	witnesses := slices.Clone(m.doubt.witnesses)
+	m.doubt.mu.Unlock()
+	if slices.ContainsFunc(witnesses, isServed) {
+		return true
+	}
+	prefix := m.cache.name("")
+	names, _, _ := m.Repositories(ctx, prefix, maxSampled) // Without the storage, nothing is proven.
+	names = slices.DeleteFunc(names, func(name string) bool { return !strings.HasPrefix(name, prefix) || name == prefix+repository })
+	for _, i := range rand.Perm(len(names))[:min(len(names), maxSamples)] {
+		other := strings.TrimPrefix(names[i], prefix)
+		if tags, _, hasTags := m.cachedTags(ctx, other, "", 1); hasTags && isServed(images.ImageRef{Repository: other, Tag: tags[0]}) {
+			return true
+		}
+	}
+	return false
+}
+
 // noteVanished records that a cached tag has vanished. Tags of signatures are not worth a report.
-func (m *Mirror) noteVanished(repository, tag string, cached digest.Digest) {
-	m.warnDaily("the upstream registry no longer has a tag; keeping it as long as it is pulled or listed", repository, tag)
+func (m *Mirror) noteVanished(ctx context.Context, repository, tag string, cached digest.Digest) {
+	m.warnDaily("the upstream registry no longer has a tag; keeping its cached image", repository, tag)
 	if images.AttachedTo(tag) == "" {
-		m.losses.add(Loss{Image: images.ImageRef{Repository: m.cache.name(repository), Tag: tag, Digest: cached}})
+		m.losses.add(ctx, Loss{Image: images.ImageRef{Repository: m.cache.name(repository), Tag: tag, Digest: cached}})
 	}
 }
 
 // noteOffered records that upstream serves a tag.
-func (m *Mirror) noteOffered(repository, tag string) {
-	name := m.cache.name(repository)
-	m.losses.remove(func(l Loss) bool { return !l.IsRemoved && l.Image.Repository == name && l.Image.Tag == tag })
+func (m *Mirror) noteOffered(ctx context.Context, repository, tag string) {
+	list := m.losses.current(ctx)
+	if list == nil {
+		return
+	}
+	wasMarked, err := list.Clear(ctx, m.cache.name(repository), tag)
+	if wasMarked {
+		m.losses.changed(err)
+	}
 }
 
 // noteRemoved records that a refusal has removed a cached image. tag may be empty.
-func (m *Mirror) noteRemoved(repository, tag string, cached digest.Digest) {
-	m.losses.add(Loss{Image: images.ImageRef{Repository: m.cache.name(repository), Tag: tag, Digest: cached}, IsRemoved: true})
+func (m *Mirror) noteRemoved(ctx context.Context, repository, tag string, cached digest.Digest) {
+	m.losses.add(ctx, Loss{Image: images.ImageRef{Repository: m.cache.name(repository), Tag: tag, Digest: cached}, IsRemoved: true})
 }
 
-// Losses returns the losses that this process has noticed, and whose images can still be saved.
-// They are sorted by name. isVisible selects repositories by their stored names. isFull is true if
-// earlier losses may have been forgotten.
-func (m *Mirror) Losses(ctx context.Context, isVisible func(repository string) bool) (current []Loss, isFull bool, err error) {
-	all := m.losses.all()
-	for _, noted := range all {
-		if !isVisible(noted.Image.Repository) {
+// storedLosses returns the losses of all upstreams whose images can still be saved, sorted by name.
+// isFull is true if later losses may have been ignored.
+func (m *Mirror) storedLosses(ctx context.Context) (current []Loss, isFull bool, _ error) {
+	list, err := withdrawn.Read(ctx, m.Store, m.opt.Name != "")
+	if err != nil {
+		return nil, false, err
+	}
+	current, err = list.Current(ctx)
+	slices.SortFunc(current, func(a, b Loss) int { return strings.Compare(a.Image.String(), b.Image.String()) })
+	return current, len(current) >= withdrawn.MaxMarks, err
+}
+
+// LossReport describes a loss. The further fields are zero for a removed image.
+type LossReport struct {
+	Loss
+	// Platforms lists the platforms that can be pulled. An artifact has the platform "".
+	Platforms  []string
+	Protection mirrorcache.Protection
+}
+
+// Losses describes the losses in the repositories that isVisible selects by their stored names.
+// See storedLosses for isFull.
+func (r *Registries) Losses(ctx context.Context, isVisible func(repository string) bool) (reports []LossReport, isFull bool, _ error) {
+	all, isFull, err := r.mirrors[0].storedLosses(ctx)
+	if err != nil {
+		return nil, false, err
+	}
+	protections, err := r.mirrors[0].opt.Space.Protections(ctx) // All mirrors share the space.
+	if err != nil {
+		return nil, false, err
+	}
+	for _, loss := range all {
+		m, repository := r.find(ctx, loss.Image.Repository)
+		if m == nil || !isVisible(loss.Image.Repository) {
 			continue
 		}
-		loss := noted
-		var canBeSaved bool
-		if loss.IsRemoved {
-			loss.RestorableUntil, err = m.RestorableUntil(ctx, loss.Image.Repository, loss.Image.Digest)
-			canBeSaved = loss.RestorableUntil.After(m.Now())
-		} else {
-			canBeSaved, err = m.isCachedAs(ctx, loss.Image)
+		report := LossReport{Loss: loss}
+		if !loss.IsRemoved {
+			report.Protection = protections[loss.Image]
+			if report.Platforms, err = m.wholePlatforms(ctx, repository, loss.Image.Digest); err != nil {
+				return nil, false, err
+			}
 		}
-		switch {
-		case err != nil:
-			return nil, false, err
-		case canBeSaved:
-			current = append(current, loss)
-		default:
-			m.losses.remove(func(l Loss) bool { return l == noted })
-		}
+		reports = append(reports, report)
 	}
-	slices.SortFunc(current, func(a, b Loss) int { return strings.Compare(a.Image.String(), b.Image.String()) })
-	return current, len(all) == maxLosses, nil
+	return reports, isFull, nil
 }
 
-// Losses returns the results of Mirror.Losses for all upstream registries.
-func (r *Registries) Losses(ctx context.Context, isVisible func(repository string) bool) (all []Loss, isAnyFull bool, _ error) {
-	for _, m := range r.mirrors {
-		list, isFull, err := m.Losses(ctx, isVisible)
-		if err != nil {
-			return nil, false, err
-		}
-		all = append(all, list...)
-		isAnyFull = isAnyFull || isFull
-	}
-	return all, isAnyFull, nil
-}
-
-// isCachedAs reports whether an image's tag still points to it, and it has not become a local one.
-func (m *Mirror) isCachedAs(ctx context.Context, image images.ImageRef) (bool, error) {
-	cached, err := m.Store.Tagged(ctx, image.Repository, image.Tag)
-	if errors.Is(err, images.ErrManifestUnknown) {
-		return false, nil
+// wholePlatforms names the platforms for which a cached image can be pulled without upstream.
+func (m *Mirror) wholePlatforms(ctx context.Context, repository string, d digest.Digest) (names []string, _ error) {
+	image, err := m.cache.manifest(ctx, repository, d)
+	if errors.Is(err, images.ErrManifestUnknown) { // It has just been evicted.
+		return nil, nil
 	}
 	if err != nil {
-		return false, err
+		return nil, err
 	}
-	return cached.Digest == image.Digest && !m.cache.isPushed(cached), nil
+	platforms, err := m.cachedPlatforms(ctx, repository, image)
+	for _, key := range slices.Sorted(maps.Keys(platforms)) {
+		if !strings.HasPrefix(string(key), "attestation of ") {
+			names = append(names, string(key))
+		}
+	}
+	return names, err
 }

@@ -12,15 +12,18 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote/remotetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/withdrawn"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
 
 const lostApp = "upstream.example/app"
 
 func (c *testMirror) losses() []mirror.Loss {
-	list, _, err := c.Losses(c.t.Context(), func(string) bool { return true })
+	list, _, err := c.StoredLosses(c.t.Context())
 	require.NoError(c.t, err)
 	return list
 }
@@ -120,7 +123,7 @@ func TestLossesAreBounded(t *testing.T) {
 		d, _ := o.image(t, "app:1", []byte("1"))
 		image, err := o.Manifest(t.Context(), "app", d)
 		require.NoError(t, err)
-		for i := range 201 {
+		for i := range withdrawn.MaxMarks + 1 {
 			tag := fmt.Sprintf("v%03d", i)
 			_, err := s.store.PutManifest(t.Context(), lostApp, images.PutManifest{Content: image.Content, Tags: []string{tag}, Origin: "upstream.example"})
 			require.NoError(t, err)
@@ -129,7 +132,87 @@ func TestLossesAreBounded(t *testing.T) {
 		list, isFull, err := s.registries.Losses(t.Context(), func(string) bool { return true })
 		require.NoError(t, err)
 		require.True(t, isFull)
-		require.Len(t, list, 200)
-		require.Equal(t, "v001", list[0].Image.Tag)
+		require.Len(t, list, withdrawn.MaxMarks)
+		require.Equal(t, "v000", list[0].Image.Tag)
+
+		require.NoError(t, s.store.DeleteTag(t.Context(), lostApp, "v000", ""))
+		time.Sleep(time.Hour)
+		s.get(lostApp + "/manifests/v500")
+		require.Equal(t, "v500", s.losses()[withdrawn.MaxMarks-1].Image.Tag, "an outdated mark makes room")
+	})
+}
+
+func TestLossesSurviveARestartAndNameTheirPlatforms(t *testing.T) {
+	withService(t, "Quay", func(t *testing.T, s *service) {
+		publisher := registrytest.New(t, "http://upstream.example").Via(virtualClient(t, nil, newHandler(s.Store).registry).client)
+		publisher.Push("team/app", registrytest.Index(registrytest.Image("a"), registrytest.ImageFor("arm64", registrytest.Layer("b"))), "pulled")
+		publisher.Push("team/app", registrytest.Index(registrytest.Image("c")), "checked")
+		c := startCache(t, s.options)
+		for range 2 {
+			c.pullImage(cachedApp, "pulled")
+			c.get(cachedApp + "/manifests/checked")
+			s.setFault(refuses("/app/", http.StatusNotFound, "NAME_UNKNOWN"))
+			time.Sleep(time.Hour)
+		}
+		restarted, err := mirror.NewRegistries(c.Store, []mirror.Registry{{Options: s.options}})
+		require.NoError(t, err)
+		defer restarted.Close()
+		list, _, err := restarted.Losses(t.Context(), func(string) bool { return true })
+		require.NoError(t, err)
+		require.Len(t, list, 2)
+		require.Empty(t, list[0].Platforms)
+		require.Equal(t, []string{"linux/amd64/v1"}, list[1].Platforms)
+	})
+}
+
+func TestRepositoryThatDeniesAnonymousClientsHasVanishedIfAnotherWorks(t *testing.T) {
+	t.Parallel()
+	for _, product := range []string{"GHCR", "Harbor"} {
+		t.Run(product, func(t *testing.T) {
+			withService(t, product, func(t *testing.T, s *service) {
+				names := []string{"team/private", "team/deleted", "team/working"}
+				c := startCache(t, s.options)
+				pullAll := func() {
+					for _, name := range names {
+						c.pullImage("upstream.example/"+name, "1")
+					}
+					time.Sleep(time.Hour)
+					c = startCacheOn(t, c.Store, s.options) // No tag has worked since this restart.
+				}
+				for i, name := range names {
+					imagestest.PutImage(t, s.Store, name, uint64(i), "1")
+				}
+				pullAll()
+				s.setFault(refuses("/token", http.StatusForbidden, "DENIED"))
+				pullAll()
+				require.Empty(t, c.losses(), "nothing works")
+
+				s.setFault(nil)
+				s.registry.(*remotetest.Fake).Private.Store(names[0], true)
+				_, err := s.RemoveRepository(t.Context(), images.RemoveRepository{Repository: names[1]})
+				require.NoError(t, err)
+				pullAll()
+				list := c.losses()
+				require.Len(t, list, 2)
+				require.False(t, list[0].IsRemoved || list[1].IsRemoved)
+			})
+		})
+	}
+}
+
+func TestHarborsRefusalOfAPlatformIsNoticedWithoutALogin(t *testing.T) {
+	withService(t, "Harbor", func(t *testing.T, s *service) {
+		platform := s.release()
+		c := startCache(t, s.options)
+		c.pullImage(cachedApp, "latest")
+		s.registry.(*remotetest.Fake).Vulnerable.Store(platform.Digest, true)
+		time.Sleep(time.Minute)
+		byDigest := cachedApp + "/manifests/" + string(platform.Digest)
+		c.refused(byDigest, http.StatusForbidden, "DENIED")
+		require.Len(t, c.losses(), 1)
+		s.setFault(respondsWith(http.StatusInternalServerError))
+		for _, path := range []string{byDigest, cachedApp + "/manifests/latest"} {
+			require.Equal(t, http.StatusBadGateway, c.do("GET", path).StatusCode, "an outage must not lift the refusal")
+		}
 	})
 }

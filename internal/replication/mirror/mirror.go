@@ -25,6 +25,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/delay"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirrorcache"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
 )
 
 // Options configure a Mirror. URL is required.
@@ -76,6 +77,9 @@ type Options struct {
 	ReadOnly bool
 	// Space limits the size of the cache. If it is nil, there is no limit.
 	Space *mirrorcache.Cache
+	// Rules judges the pulls in CheckPull, and the new images of moved tags. It may be nil if
+	// CheckPull is not called.
+	Rules *pullrules.Checker
 	// Logger receives messages for the operator. If it is nil, they are discarded.
 	Logger *slog.Logger
 }
@@ -127,6 +131,8 @@ type Mirror struct {
 	blocks        *blocks
 	doubt         doubt
 	losses        losses
+	gate          gate
+	held          heldTags
 
 	attestations       fetchQueue
 	attestationsQueued memo.Cache[string, time.Time]
@@ -189,6 +195,9 @@ func New(store *images.Store, opt Options) (*Mirror, error) {
 		m.delayed = delay.NewStore(store.Records())
 		m.started = store.Records().Now().Time()
 	}
+	m.losses.m = m
+	m.gate.m = m
+	m.held = heldTags{m: m, tags: make(map[string]HeldTag)}
 	m.attachments.m = m
 	m.attachments.queue = fetchQueue{m: m, what: "signatures", fetch: m.attachments.fetchOwn}
 	m.attestations = fetchQueue{m: m, what: "attestations", fetch: m.fetchAttestations}

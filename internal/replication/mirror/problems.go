@@ -34,23 +34,39 @@ func (m *Mirror) UpstreamProblems(ctx context.Context, grace time.Duration) []pr
 	if err == nil {
 		return nil
 	}
-	// The error itself can name a repository that a client has chosen.
-	cause := "the address " + m.up.URL.Host + " does not lead to a registry"
 	failed, isFailure := errors.AsType[*remote.Error](err)
-	if isFailure {
-		status := *failed
-		status.Refusal = ""
-		_, cause, _ = status.Failure()
-	}
 	remedy := "Check that registry, the network, and the mirror's url and login."
 	if isFailure && failed.IsProxyFailure() {
 		remedy = "Check the proxy, and the variables HTTPS_PROXY, HTTP_PROXY, and NO_PROXY."
 	}
-	p := upstreamFailing.New("The cache gets no new images and serves outdated tags, because "+cause, remedy+" The log has the error.")
+	p := upstreamFailing.New("The cache gets no new images and serves outdated tags, because "+m.describeOutage(err), remedy+" The log has the error.")
 	if isFailure && failed.IsFinal() {
 		p = p.Dismissible(m.up.URL.Host) // The failure may concern only the tested images.
 	}
 	return []problem.Problem{p}
+}
+
+// describeOutage explains the result of outage. The error itself can name a repository that a
+// client has chosen.
+func (m *Mirror) describeOutage(err error) string {
+	failed, isFailure := errors.AsType[*remote.Error](err)
+	if !isFailure {
+		return "the address " + m.up.URL.Host + " does not lead to a registry"
+	}
+	status := *failed
+	status.Refusal = ""
+	_, cause, _ := status.Failure()
+	return cause
+}
+
+// Outage says why an upstream registry serves nothing, or returns "". It tests the registry only if
+// the last request for a tag has failed.
+func (r *Registries) Outage(ctx context.Context, upstream string) string {
+	m, _ := r.find(ctx, upstream+"/")
+	if err := m.outage(ctx, 0); err != nil {
+		return m.describeOutage(err)
+	}
+	return ""
 }
 
 // UpstreamProblems returns the results of Mirror.UpstreamProblems for all upstream registries.
@@ -66,14 +82,14 @@ func (r *Registries) UpstreamProblems(ctx context.Context, grace time.Duration) 
 
 // LossNotices reports the losses of a cache of a single registry.
 func (m *Mirror) LossNotices(ctx context.Context) ([]problem.Problem, error) {
-	list, _, err := m.Losses(ctx, func(string) bool { return true })
+	list, _, err := m.storedLosses(ctx)
 	return lossNotices(list, `save it with "export DIRECTORY REPOSITORY", and "import" it into a registry that accepts pushes.`), err
 }
 
 // LossNotices reports the losses of all upstream registries.
 func (r *Registries) LossNotices(ctx context.Context) ([]problem.Problem, error) {
-	list, _, err := r.Losses(ctx, func(string) bool { return true })
-	return lossNotices(list, `make sure that mirror.images lists it, which needs a restart. To make it a local image with the same digest, `+
+	list, _, err := r.mirrors[0].storedLosses(ctx)
+	return lossNotices(list, `see on the page Cache whether it is complete and protected from eviction, which mirror.images ensures after a restart. To make it a local image with the same digest, `+
 		`run "export DIRECTORY REPOSITORY", and then "import DIRECTORY/REPOSITORY NEW-NAME".`), err
 }
 

@@ -3,6 +3,8 @@ package mirror
 import (
 	"context"
 	"errors"
+	"net/http"
+	"slices"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -12,10 +14,14 @@ import (
 // refusalIn returns err as a *remote.Error if upstream has deliberately refused to serve a
 // manifest, for example because of a vulnerability policy. Otherwise it returns nil. An expired
 // password can cause the same response, but should be treated like an outage. refusalIn therefore
-// also checks that upstream still accepts the mirror's login.
+// also checks that upstream still accepts the mirror's login. Harbor's 412 needs no such check,
+// because Harbor applies its policies after the authorization.
 func (m *Mirror) refusalIn(ctx context.Context, repository string, err error) *remote.Error {
 	var failed *remote.Error
-	if !errors.As(err, &failed) || failed.Refusal == "" || !m.up.AcceptsLogin(ctx, repository) {
+	if !errors.As(err, &failed) || failed.Refusal == "" {
+		return nil
+	}
+	if failed.Status != http.StatusPreconditionFailed && !m.up.AcceptsLogin(ctx, repository) {
 		return nil
 	}
 	return failed
@@ -35,7 +41,7 @@ func (m *Mirror) dropRefused(ctx context.Context, repository, tag string, cached
 		var err error
 		if _, upstreamErr := m.up.Manifest(ctx, repository, string(cached.Digest), m.opt.MaxManifest); errors.As(upstreamErr, new(*remote.Error)) {
 			err = m.dropImage(ctx, repository, cached, maxNesting)
-			m.noteRemoved(repository, tag, cached.Digest)
+			m.noteRemoved(ctx, repository, tag, cached.Digest)
 		}
 		if tagErr := m.cache.deleteTag(ctx, repository, tag); !errors.Is(tagErr, images.ErrTagUnknown) {
 			err = errors.Join(err, tagErr)
@@ -68,10 +74,13 @@ func (m *Mirror) noteRefusal(repository string, err error) {
 }
 
 // checkDigest asks upstream whether a cached image may still be served. It asks only if upstream
-// has recently refused some image of the same repository. It fails only if upstream refuses this
-// image or ctx ends, so an outage does not block the pull.
+// has recently refused some image of the same repository, or is Harbor, which refuses platforms but
+// never their index. It fails only if upstream refuses this image or ctx ends, so an outage does
+// not block the pull.
 func (m *Mirror) checkDigest(ctx context.Context, repository string, cached *images.Manifest) error {
-	if _, isGuarded := m.guarded.Get(repository); !isGuarded || m.cache.isPushed(cached) {
+	_, isGuarded := m.guarded.Get(repository)
+	mayBeRefused := isGuarded || m.up.IsHarbor()
+	if !mayBeRefused || m.cache.isPushed(cached) {
 		return nil
 	}
 	key := repository + "@" + string(cached.Digest)
@@ -89,10 +98,10 @@ func (m *Mirror) checkDigest(ctx context.Context, repository string, cached *ima
 		}
 		m.noteRefusal(repository, refusal)
 		if !m.opt.ReadOnly && m.cache.check(ctx) == nil {
-			if err := m.dropImage(ctx, repository, cached, maxNesting); err != nil {
+			if err := m.dropWithIndexes(ctx, repository, cached); err != nil {
 				m.opt.Logger.Warn("cannot remove a refused image from the cache", "repository", repository, "digest", cached.Digest, "error", err)
 			}
-			m.noteRemoved(repository, "", cached.Digest)
+			m.noteRemoved(ctx, repository, "", cached.Digest)
 		}
 		return nil, passOn(refusal)
 	})
@@ -106,6 +115,28 @@ func (m *Mirror) checkDigest(ctx context.Context, repository string, cached *ima
 	m.up.backOff(key, m.opt.CheckInterval, failed)
 	return nil
 }
+
+// dropWithIndexes deletes a cached image. It first deletes the indexes that list it, which would
+// keep it.
+func (m *Mirror) dropWithIndexes(ctx context.Context, repository string, image *images.Manifest) error {
+	list, err := m.withIndexes(ctx, repository, image.Digest, maxDroppedIndexes)
+	if err != nil {
+		return err
+	}
+	for _, d := range slices.Backward(list[1:]) {
+		index, err := m.cache.manifest(ctx, repository, d)
+		if err == nil {
+			err = m.dropImage(ctx, repository, index, 0)
+		}
+		if err != nil && !errors.Is(err, images.ErrManifestUnknown) {
+			return err
+		}
+	}
+	return m.dropImage(ctx, repository, image, maxNesting)
+}
+
+// maxDroppedIndexes limits the work of one refusal. The next pull continues it.
+const maxDroppedIndexes = 100
 
 // dropImage deletes a cached manifest and its tags. For an index, it also deletes the children,
 // recursively down to the given depth. It skips a manifest that a client has pushed or that is

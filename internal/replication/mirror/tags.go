@@ -196,12 +196,13 @@ func (m *Mirror) latest(ctx context.Context, repository, tag string, cached *ima
 		if err != nil {
 			return resolved{}, err
 		}
-		m.noteOffered(repository, tag)
+		m.noteOffered(ctx, repository, tag)
 		return m.confirm(key, now), nil
 	}
 	now, err := m.revalidate(ctx, repository, tag, cached)
 	if err == nil {
-		m.noteOffered(repository, tag)
+		m.noteOffered(ctx, repository, tag)
+		now = m.held.choose(ctx, repository, tag, cached, now)
 	}
 	if refusal := m.refusalIn(ctx, repository, err); refusal != nil {
 		return resolved{}, m.dropRefused(ctx, repository, tag, cached, refusal)
@@ -214,12 +215,12 @@ func (m *Mirror) latest(ctx context.Context, repository, tag string, cached *ima
 	case errors.Is(err, remote.ErrProxyNotFound):
 		return resolved{}, &remote.Error{Upstream: m.up.URL.Host, Status: http.StatusNotFound, Err: err}
 	case m.isWithdrawn(ctx, repository, err):
-		m.noteVanished(repository, tag, cached.Digest)
+		m.noteVanished(ctx, repository, tag, cached.Digest)
 		return resolved{}, &remote.Error{Upstream: m.up.URL.Host, Status: http.StatusUnauthorized, Err: fmt.Errorf("%w, or now denies access to it", errVanished)}
 	case !errors.Is(err, remote.ErrNotFound):
 		return resolved{}, err
 	case !m.opt.FollowDeletions:
-		m.noteVanished(repository, tag, cached.Digest)
+		m.noteVanished(ctx, repository, tag, cached.Digest)
 		return resolved{}, &remote.Error{Upstream: m.up.URL.Host, Status: http.StatusNotFound, Err: errVanished}
 	case !m.opt.ReadOnly && m.cache.check(ctx) == nil:
 		// The stored tag must be deleted too, or it would reappear during an outage.

@@ -68,7 +68,10 @@ func (r *Registries) Release(ctx context.Context, image images.ImageRef) (digest
 	if err != nil {
 		return "", err
 	}
-	return d, m.catchUp(ctx, repository, image.Tag)
+	if err := m.catchUp(ctx, repository, image.Tag); err != nil {
+		return d, err
+	}
+	return d, m.held.err(repository, image.Tag)
 }
 
 func (m *Mirror) release(ctx context.Context, repository, tag string, d digest.Digest) (digest.Digest, error) {

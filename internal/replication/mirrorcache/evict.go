@@ -117,7 +117,12 @@ func (c *Cache) evict(ctx context.Context, e eviction) (freed int64, err error) 
 	if err := e.readList(ctx); err != nil {
 		return 0, err
 	}
-	if len(e.queue) == 0 {
+	vanished, err := readVanished(ctx, &e)
+	if err != nil {
+		return 0, err
+	}
+	seesAll := len(e.queue) == 0
+	if seesAll {
 		e.queue = e.manifestsByAge()
 	}
 	for ; len(e.queue) > 0; e.queue = e.queue[1:] {
@@ -131,8 +136,11 @@ func (c *Cache) evict(ctx context.Context, e eviction) (freed int64, err error) 
 		}
 		t, _, _ := db.ParseItem(oldest.Name)
 		if e.expired == nil || e.expired(t.Repository, unused) {
-			err = e.consider(ctx, oldest, &t)
+			err = vanished.considerOrPostpone(ctx, oldest, &t)
 		}
+	}
+	if err == nil && seesAll && e.expired == nil {
+		err = vanished.considerPostponed(ctx)
 	}
 	c.candidates = nil
 	if e.freed >= e.bytes {

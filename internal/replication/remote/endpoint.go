@@ -99,6 +99,7 @@ type Endpoint struct {
 	lastResponse atomic.Int64         // Unix time in ns of the last response
 	retryAfter   expiring.Map[string] // the last Retry-After header for each URL, recorded by retryAfterTransport
 	openTimeout  time.Duration        // limits the time until a blob starts to arrive, apart from the wait for its headers
+	isHarbor     atomic.Bool
 	heartbeat    heartbeat
 	limits       limits
 	link         link
@@ -326,8 +327,9 @@ func (u *Endpoint) isOtherHost(target *url.URL) bool {
 }
 
 // retryAfterTransport records the Retry-After headers of error responses, because the errors of
-// package auth do not include them. It also marks a transport error with errRedirectTarget if the
-// failed request was redirected out of upstream's API, for example to an object store.
+// package auth do not include them, and notices Harbor's challenge. It also marks a transport error
+// with errRedirectTarget if the failed request was redirected out of upstream's API, for example to
+// an object store.
 type retryAfterTransport struct {
 	*splitTransport
 	up *Endpoint
@@ -341,6 +343,9 @@ func (p *retryAfterTransport) RoundTrip(r *http.Request) (*http.Response, error)
 	case err != nil:
 		return nil, err
 	case resp.StatusCode >= http.StatusBadRequest:
+		if strings.Contains(resp.Header.Get("Www-Authenticate"), `service="harbor-registry"`) {
+			p.up.isHarbor.Store(true)
+		}
 		if after := resp.Header.Get("Retry-After"); after != "" {
 			p.up.retryAfter.Put(r.URL.Host+r.URL.Path, after, headerTimeout)
 		}
@@ -349,6 +354,9 @@ func (p *retryAfterTransport) RoundTrip(r *http.Request) (*http.Response, error)
 	}
 	return resp, nil
 }
+
+// IsHarbor reports whether a challenge has named Harbor's token service.
+func (u *Endpoint) IsHarbor() bool { return u.isHarbor.Load() }
 
 // maxErrorBody limits how many bytes of an error response are read.
 const maxErrorBody = 16 << 10

@@ -66,6 +66,7 @@ type Error struct {
 	unreachable  bool   // upstream does not respond to any request
 	unchallenged bool   // the status is 401, but the response does not say how to log in
 	badLogin     bool   // see IsLoginRefused
+	noToken      bool   // see IsTokenRefused
 }
 
 func (e *Error) Error() string { return e.Upstream + ": " + e.Err.Error() }
@@ -170,6 +171,10 @@ func (e *Error) IsInvalidName() bool { return e.invalidName != "" }
 // In contrast, IsDenied is also true for a repository that is private or does not exist.
 func (e *Error) IsLoginRefused() bool { return e.badLogin }
 
+// IsTokenRefused reports whether the token server has denied a token, as GHCR's does for a
+// repository that is private or does not exist.
+func (e *Error) IsTokenRefused() bool { return e.noToken }
+
 func (e *Error) timeout() bool {
 	var timeout net.Error
 	return errors.Is(e.Err, context.DeadlineExceeded) || errors.As(e.Err, &timeout) && timeout.Timeout()
@@ -198,6 +203,7 @@ func (u *Endpoint) Failed(err error) *Error {
 			e.Err = fmt.Errorf("%w: %w", e.Err, details)
 		}
 		e.badLogin = u.credentials != nil && e.Status == http.StatusUnauthorized
+		e.noToken = e.IsDenied()
 	case errors.Is(err, errTokenRefused):
 		e.Status, e.Err = http.StatusUnauthorized, errTokenRefused
 	case errors.Is(err, auth.ErrBasicCredentialNotFound):

@@ -237,6 +237,8 @@ type Pull struct {
 	Repository string
 	Tag        string // "" for a pull by digest
 	Manifest   *images.Manifest
+	// MayChallenge is false if the client must not be asked for a login. See ChallengeWithheld.
+	MayChallenge bool
 }
 
 // author returns the user name to record in the history of a repository.

@@ -11,19 +11,36 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirrorcache"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
 )
 
 // OpenMirror returns the configured pull-through cache, for tools that run alongside the registry.
 // It fails if no mirror is configured.
 func OpenMirror(s *config.Settings, store *images.Store, log *slog.Logger) (mirror.Cache, error) {
-	switch c := s.Config; {
-	case c.Proxy.RemoteURL != "":
-		return mirror.New(store, Proxy(s, log))
-	case len(c.Mirror.Registries) > 0:
-		space := mirrorcache.New(store, Cache(c))
-		return mirror.NewRegistries(store, MirroredRegistries(c, space, log))
+	c := s.Config
+	isProxy := c.Proxy.RemoteURL != ""
+	if !isProxy && len(c.Mirror.Registries) == 0 {
+		return nil, ErrNoMirror
 	}
-	return nil, ErrNoMirror
+	// A tool must not move a tag that the registry would hold.
+	rules := pullrules.New(store, pullrules.Options{Mirrored: func(string) bool { return true }, IsProxy: isProxy})
+	if len(c.Policy.Pull) > 0 {
+		trust, _, err := TrustStore(c)
+		if err != nil {
+			return nil, s.InFile(err)
+		}
+		rules.Configure(s.Policy, trust)
+	}
+	if isProxy {
+		opt := Proxy(s, log)
+		opt.Rules = rules
+		return mirror.New(store, opt)
+	}
+	upstreams := MirroredRegistries(c, mirrorcache.New(store, Cache(c)), log)
+	for i := range upstreams {
+		upstreams[i].Rules = rules
+	}
+	return mirror.NewRegistries(store, upstreams)
 }
 
 // ErrNoMirror is the error of OpenMirror for a configuration without upstreams.

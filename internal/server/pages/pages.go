@@ -64,6 +64,8 @@ func New(h *registry.Registry, gatedAPI http.Handler, state *ready.Readiness, m 
 	}
 	if h.Mirrors != nil {
 		opt.CachePage.Losses = h.Mirrors.Losses
+		opt.CachePage.Held = h.Mirrors.HeldTags
+		opt.CachePage.Outage = h.Mirrors.Outage
 	}
 	if h.Cache != nil {
 		opt.Cache = h.Cache.Stats

@@ -33,6 +33,7 @@ func (h *Registry) openMirror(s *config.Settings, parts Parts, opened *backend.S
 	if c.Proxy.RemoteURL != "" {
 		opt := options.Proxy(s, log)
 		opt.Machine = opened.Machine()
+		opt.Rules = h.PullRules
 		m, err := mirror.New(h.Images, opt)
 		if err != nil {
 			return nil, err
@@ -60,6 +61,7 @@ func (h *Registry) openMirror(s *config.Settings, parts Parts, opened *backend.S
 	upstreams := options.MirroredRegistries(c, h.Cache, log)
 	for i := range upstreams {
 		upstreams[i].Machine = opened.Machine()
+		upstreams[i].Rules = h.PullRules
 	}
 	m, err := mirror.NewRegistries(h.Images, upstreams, own...)
 	if err != nil {

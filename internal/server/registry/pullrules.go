@@ -12,7 +12,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
@@ -21,20 +20,32 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/signatures"
 )
 
-// newPullRules returns the checker that applies the rules in policy.pull to the images in store.
-// served is what the API reads from: either store itself or a pull-through cache on top of it. If
-// it is a cache, the checker asks it which repositories are mirrored.
-func newPullRules(s *config.Settings, trust *signature.TrustStore, store *images.Store, served api.ImageStore, withheld func(id string) bool) *pullrules.Checker {
-	opt := pullrules.Options{Withheld: withheld}
-	if cache, ok := served.(interface{ Mirrored(string) (string, error) }); ok {
-		opt.Mirrored = func(repository string) bool {
-			_, err := cache.Mirrored(repository)
-			return err == nil
-		}
-	}
-	checker := pullrules.New(store, opt)
-	checker.Configure(s.Policy, trust)
+// newPullRules returns the checker that applies the rules in policy.pull. The cache needs it, so it
+// is created first, and must not be used before the cache is open.
+func (h *Registry) newPullRules(trust *signature.TrustStore) *pullrules.Checker {
+	checker := pullrules.New(h.Images, pullrules.Options{Withheld: h.withholds, Mirrored: h.isMirrored, IsProxy: h.Settings.Config.Proxy.RemoteURL != ""})
+	checker.Configure(h.Settings.Policy, trust)
 	return checker
+}
+
+// isMirrored reports whether a stored repository belongs to the cache.
+func (h *Registry) isMirrored(repository string) bool {
+	if h.Mirrors == nil {
+		return h.Proxy != nil
+	}
+	_, err := h.Mirrors.Mirrored(repository)
+	return err == nil
+}
+
+// judge applies the pull rules to a client's pull, and returns the pull as it was judged.
+func (h *Registry) judge(ctx context.Context, p pullrules.Pull) (pullrules.Pull, []pullrules.Violation) {
+	switch {
+	case h.Proxy != nil:
+		return h.Proxy.CheckPull(ctx, p)
+	case h.isMirrored(p.Repository):
+		return h.Mirrors.CheckPull(ctx, p)
+	}
+	return p, h.PullRules.Check(ctx, p)
 }
 
 // withholds reports whether a newer copy of the registry has withdrawn an exception.
@@ -50,20 +61,24 @@ func loadTrust(s *config.Settings, log *slog.Logger) (*signature.TrustStore, err
 }
 
 // checkPull returns the callback api.Options.CheckPull, which applies the pull rules.
-func checkPull(checker *pullrules.Checker, authorizer *access.Authorizer, log *slog.Logger) func(*http.Request, api.Pull) error {
+func (h *Registry) checkPull(log *slog.Logger) func(*http.Request, api.Pull) error {
+	checker := h.PullRules
 	return func(r *http.Request, p api.Pull) error {
+		if !checker.HasRules() {
+			return nil
+		}
+		mayPush := p.Grant.Pusher && !h.isMirrored(p.Repository) // The cache refuses all pushes.
 		// Do not apply pull rules to the reads that a client makes as part of a push, because a new
 		// image cannot have a signature or a scan result yet. Such a client sends a HEAD request
 		// for the manifest before the push, and may read the manifest back afterwards.
-		if !checker.HasRules() || p.Grant.Pusher && (r.Method == http.MethodHead || isReadBack(r, p)) {
+		if mayPush && (r.Method == http.MethodHead || isReadBack(r, p)) {
 			return nil
 		}
-		pull := pullrules.Pull{
+		pull, violations := h.judge(r.Context(), pullrules.Pull{
 			Repository: p.Repository, Tag: p.Tag, Manifest: p.Manifest,
 			User:    policy.User{Name: p.Grant.User, Groups: p.Grant.Groups, Delegated: p.Grant.Delegated},
-			MayPush: p.Grant.Pusher, MayScan: p.Grant.Scanner,
-		}
-		violations := checker.Check(r.Context(), pull)
+			MayPush: mayPush, MayScan: p.Grant.Scanner,
+		})
 		if err := r.Context().Err(); err != nil {
 			return err
 		}
@@ -76,7 +91,7 @@ func checkPull(checker *pullrules.Checker, authorizer *access.Authorizer, log *s
 		// Many clients send their credentials only after a challenge, and a pull from a public
 		// repository normally triggers no challenge. Without this step, the registry would never
 		// recognize scanners and other clients that are exempt from the rule.
-		if challenge := authorizer.Challenge(r, p.Repository); challenge != nil && v.Blocks() {
+		if challenge := h.Authorizer.Challenge(r, p.Repository); challenge != nil && p.MayChallenge && v.Blocks() {
 			message := fmt.Sprintf("the pull rule %q serves this image only to exempt clients: %s", v.Rule, v.Reason)
 			return &api.Refusal{Status: http.StatusUnauthorized, Header: challenge, Message: message}
 		}

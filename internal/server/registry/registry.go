@@ -132,11 +132,11 @@ func New(ctx context.Context, s *config.Settings, parts Parts, opened *backend.S
 	h.closers = append(h.closers, keeper.Close)
 	h.Collector = gc.New(h.Images, h.collectOptions(parts, keeper))
 	h.Tokens.PauseCleanupWhile(h.Collector.Clock().IsPaused)
+	h.PullRules = h.newPullRules(parts.Trust)
 	served, err := h.openMirror(s, parts, opened, log)
 	if err != nil {
 		return nil, err
 	}
-	h.PullRules = newPullRules(s, parts.Trust, h.Images, served, h.withholds)
 	h.closers = append(h.closers, h.Collector.Start())
 	if !options.ReadOnly(s.Config) {
 		h.closers = append(h.closers, storecheck.StartBackfill(h.Records), storecheck.StartRebalancing(h.Records))
@@ -199,7 +199,7 @@ func (h *Registry) apiOptions(s *config.Settings, parts Parts, log *slog.Logger)
 		Followable:        h.Images,
 		Deltas:            c.HTTP.Deltas,
 		CheckUpload:       h.checkUpload,
-		CheckPull:         checkPull(h.PullRules, h.Authorizer, log),
+		CheckPull:         h.checkPull(log),
 		CheckDeletion:     h.checkDeletion,
 		Host:              parts.publicURL,
 		Unavailable:       unavailable,

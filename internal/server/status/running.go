@@ -40,7 +40,6 @@ func (m *Monitor) runningProblems(ctx context.Context) ([]problem.Problem, error
 	if err != nil {
 		return nil, err
 	}
-	// Pull rules do not refuse mirrored images.
-	refused, err := m.registry.PullRules.RunningProblems(ctx, pushed)
+	refused, err := m.registry.PullRules.RunningProblems(ctx, slices.Concat(pushed, mirrored))
 	return slices.Concat(list, missing, unavailable, refused), err
 }

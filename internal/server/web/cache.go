@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -24,7 +25,9 @@ type CacheOptions struct {
 	Upstreams   []config.MirroredRegistry
 	Only        bool // see config.Mirror.Only
 	Counters    func() mirror.Stats
-	Losses      func(ctx context.Context, isVisible func(repository string) bool) (_ []mirror.Loss, isFull bool, _ error)
+	Losses      func(ctx context.Context, isVisible func(repository string) bool) (_ []mirror.LossReport, isFull bool, _ error)
+	Held        func(context.Context) ([]mirror.HeldTag, error)
+	Outage      func(ctx context.Context, upstream string) string
 	Measure     func(context.Context) (mirrorcache.Stats, error)
 	IsEncrypted func(*http.Request) bool // reports whether clients reach the registry over TLS
 }
@@ -34,19 +37,24 @@ type CachePage struct {
 	Upstreams []CacheUpstream  `json:"upstreams"`
 	Usage     *CacheUsage      `json:"usage,omitempty"` // nil unless the viewer is an administrator
 	Clients   []ClientSettings `json:"clients"`
-	Withdrawn []WithdrawnImage `json:"withdrawn"`
-	// MoreWithdrawn is true if Withdrawn may lack images that were noticed earlier.
+	// StrictClients holds the settings with which clients never fall back to upstream.
+	StrictClients []ClientSettings `json:"strict_clients"`
+	Held          []mirror.HeldTag `json:"held"`
+	Withdrawn     []WithdrawnImage `json:"withdrawn"`
+	// MoreWithdrawn is true if Withdrawn may lack images that were noticed later.
 	MoreWithdrawn bool `json:"more_withdrawn"`
 
 	Example     string `json:"-"` // an image to pull
+	Refuses     bool   `json:"-"` // a rule is enforced in the cache, or a block exists
 	IsPlainHTTP bool   `json:"-"`
 	IsLoopback  bool   `json:"-"` // the address in the settings is useless on other machines
 }
 
 // CacheUpstream is an upstream from which the viewer may pull.
 type CacheUpstream struct {
-	Name  string     `json:"name"`
-	Limit *PullLimit `json:"pull_limit,omitempty"` // nil if unknown, or if CachePage.Usage is nil
+	Name   string     `json:"name"`
+	Limit  *PullLimit `json:"pull_limit,omitempty"` // nil if unknown, or if CachePage.Usage is nil
+	Outage string     `json:"outage,omitempty"`     // why it fails; "" if CachePage.Usage is nil
 }
 
 // WithdrawnImage is a cached tag that has vanished upstream, or an image that the cache has removed
@@ -56,6 +64,9 @@ type WithdrawnImage struct {
 	Tag             string        `json:"tag,omitempty"`
 	Digest          digest.Digest `json:"digest"`
 	RestorableUntil time.Time     `json:"restorable_until,omitzero"` // zero unless the image is removed
+	// Platforms and Protection describe a vanished tag, as in mirror.LossReport.
+	Platforms  []string               `json:"platforms,omitempty"`
+	Protection mirrorcache.Protection `json:"protection,omitempty"`
 }
 
 // PullLimit is the rate limit that an upstream has last reported.
@@ -108,9 +119,46 @@ func (h *Handler) cache(r *route.Request) (*route.Page, error) {
 		}
 		v.Upstreams = append(v.Upstreams, upstream)
 	}
+	if r.Viewer.Admin {
+		h.testUpstreams(r.Context(), v.Upstreams)
+	}
 	v.Clients = clientSettings(address, names)
+	v.StrictClients = strictSettings(address, names)
+	v.Refuses = h.cacheRefuses(r.Context(), names)
+	v.Held = h.heldTags(r.Context(), r.Viewer)
 	v.Withdrawn, v.MoreWithdrawn = h.withdrawnImages(r.Context(), r.Viewer)
 	return &route.Page{Title: "Cache", Section: "cache", Template: "cache.html", View: v}, nil
+}
+
+func (h *Handler) testUpstreams(ctx context.Context, upstreams []CacheUpstream) {
+	var tests sync.WaitGroup
+	for i := range upstreams {
+		tests.Go(func() { upstreams[i].Outage = h.opt.CachePage.Outage(ctx, upstreams[i].Name) })
+	}
+	tests.Wait()
+}
+
+// cacheRefuses reports whether a rule is enforced for one of the upstreams, or a block may exist.
+func (h *Handler) cacheRefuses(ctx context.Context, upstreams []string) bool {
+	if h.hasPullRules() && slices.ContainsFunc(upstreams, h.opt.PullRules.HasGateWithin) {
+		return true
+	}
+	blocks, err := h.blocksIn(ctx, "")
+	if err != nil {
+		h.opt.Logger.Warn("cannot list the blocked images", "error", err)
+		return true
+	}
+	return len(blocks) > 0
+}
+
+// heldTags is empty if the storage fails, like the size in cacheUsage.
+func (h *Handler) heldTags(ctx context.Context, v *access.Viewer) []mirror.HeldTag {
+	held, err := h.opt.CachePage.Held(ctx)
+	if err != nil {
+		h.opt.Logger.Warn("cannot list the tags that pull rules hold", "error", err)
+		return []mirror.HeldTag{}
+	}
+	return slices.DeleteFunc(held, func(t mirror.HeldTag) bool { return !v.MayPull(t.Repository) })
 }
 
 // cacheUsage omits the size if the storage fails, because the cache still relays pulls then.
@@ -137,7 +185,10 @@ func (h *Handler) withdrawnImages(ctx context.Context, v *access.Viewer) (list [
 	}
 	list = make([]WithdrawnImage, 0, len(losses))
 	for _, l := range losses {
-		list = append(list, WithdrawnImage{Repository: l.Image.Repository, Tag: l.Image.Tag, Digest: l.Image.Digest, RestorableUntil: l.RestorableUntil})
+		list = append(list, WithdrawnImage{
+			Repository: l.Image.Repository, Tag: l.Image.Tag, Digest: l.Image.Digest, RestorableUntil: l.RestorableUntil,
+			Platforms: l.Platforms, Protection: l.Protection,
+		})
 	}
 	return list, isFull && len(list) > 0
 }

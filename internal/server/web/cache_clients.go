@@ -16,6 +16,34 @@ type ClientSettings struct {
 	Advice  string `json:"-"` // what else the client needs
 }
 
+const (
+	podmanFile   = "/etc/containers/registries.conf.d/cache.conf"
+	podmanAdvice = "Buildah, skopeo, and CRI-O read the same file."
+)
+
+// strictSettings is like clientSettings, for clients that must not fall back to upstream. A file in
+// containerd's _default would send it the pulls for all other registries too.
+func strictSettings(cache url.URL, upstreams []string) []ClientSettings {
+	list := []ClientSettings{}
+	var sections []string
+	for _, name := range upstreams {
+		list = append(list, ClientSettings{
+			Name: "containerd, for " + name, File: "/etc/containerd/certs.d/" + name + "/hosts.toml",
+			Content: fmt.Sprintf("server = %q\ncapabilities = [\"pull\", \"resolve\"]\n", cache.String()),
+			Advice:  `The file must name no other host. In /etc/containerd/config.toml, config_path must be "/etc/containerd/certs.d".`,
+		})
+		section := fmt.Sprintf("[[registry]]\nprefix = %q\nlocation = %q\n", name, cache.Host+"/"+name)
+		if cache.Scheme == "http" {
+			section += "insecure = true\n"
+		}
+		sections = append(sections, section)
+	}
+	if len(sections) == 0 {
+		return list
+	}
+	return append(list, ClientSettings{Name: "Podman", File: podmanFile, Content: strings.Join(sections, "\n"), Advice: "Remove other sections for these upstreams. " + podmanAdvice})
+}
+
 // clientSettings returns the settings for a cache of the upstreams at an address without a path.
 func clientSettings(cache url.URL, upstreams []string) []ClientSettings {
 	list := []ClientSettings{}
@@ -40,8 +68,8 @@ func clientSettings(cache url.URL, upstreams []string) []ClientSettings {
 		Name: "k3s", File: "/etc/rancher/k3s/registries.yaml", Content: k3sSettings(cache, upstreams),
 		Advice: "Then restart k3s. RKE2 reads /etc/rancher/rke2/registries.yaml.",
 	}, {
-		Name: "Podman", File: "/etc/containers/registries.conf.d/cache.conf", Content: podmanSettings(cache, upstreams),
-		Advice: "Buildah, skopeo, and CRI-O read the same file.",
+		Name: "Podman", File: podmanFile, Content: podmanSettings(cache, upstreams),
+		Advice: podmanAdvice,
 	}, {
 		Name: "BuildKit", File: "/etc/buildkit/buildkitd.toml", Content: buildKitSettings(cache, upstreams),
 		Advice: `Then restart buildkitd, or pass the file to "docker buildx create --config".`,

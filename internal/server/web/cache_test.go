@@ -31,13 +31,24 @@ func cacheOf(upstreams ...string) CacheOptions {
 		Measure: func(context.Context) (mirrorcache.Stats, error) {
 			return mirrorcache.Stats{Bytes: 6 << 20, Space: 1 << 30}, nil
 		},
-		Losses: func(_ context.Context, isVisible func(string) bool) ([]mirror.Loss, bool, error) {
+		Losses: func(_ context.Context, isVisible func(string) bool) ([]mirror.LossReport, bool, error) {
 			d := digest.FromString("withdrawn")
-			all := []mirror.Loss{
-				{Image: images.ImageRef{Repository: upstreams[0] + "/team/vanished", Tag: "1", Digest: d}},
-				{Image: images.ImageRef{Repository: upstreams[0] + "/team/refused", Digest: d}, IsRemoved: true, RestorableUntil: time.Now().Add(time.Hour)},
+			all := []mirror.LossReport{
+				{
+					Loss:      mirror.Loss{Image: images.ImageRef{Repository: upstreams[0] + "/team/vanished", Tag: "1", Digest: d}},
+					Platforms: []string{"linux/amd64"}, Protection: mirrorcache.EvictedLast,
+				},
+				{Loss: mirror.Loss{Image: images.ImageRef{Repository: upstreams[0] + "/team/refused", Tag: "1", Digest: d}}},
+				{Loss: mirror.Loss{Image: images.ImageRef{Repository: upstreams[0] + "/team/refused", Digest: d}, IsRemoved: true, RestorableUntil: time.Now().Add(time.Hour)}},
 			}
-			return slices.DeleteFunc(all, func(l mirror.Loss) bool { return !isVisible(l.Image.Repository) }), false, nil
+			return slices.DeleteFunc(all, func(l mirror.LossReport) bool { return !isVisible(l.Image.Repository) }), false, nil
+		},
+		Held: func(context.Context) ([]mirror.HeldTag, error) {
+			held := mirror.HeldTag{Repository: upstreams[0] + "/team/refused", Tag: "2", Served: digest.FromString("old"), Digest: digest.FromString("new"), Reason: "unsigned"}
+			return []mirror.HeldTag{held}, nil
+		},
+		Outage: func(_ context.Context, upstream string) string {
+			return map[string]string{upstreams[0]: "it cannot be reached"}[upstream]
 		},
 		IsEncrypted: func(*http.Request) bool { return false },
 	}
@@ -51,7 +62,7 @@ func cacheOf(upstreams ...string) CacheOptions {
 
 func TestCachePageShowsFiguresOnlyToAdministrators(t *testing.T) {
 	s := newSite(t, func(o *Options) { o.CachePage = cacheOf("docker.io", "ghcr.io") })
-	figures := []string{"1,234", "7.0 MiB", "6.0 MiB", "1.0 GiB", "76 of 100 left"}
+	figures := []string{"1,234", "7.0 MiB", "6.0 MiB", "1.0 GiB", "76 of 100 left", "it cannot be reached"}
 	_, html := s.get("/ui/cache")
 	for _, figure := range figures {
 		require.Contains(t, html, figure)
@@ -117,13 +128,44 @@ func TestCachePageHidesOtherUpstreams(t *testing.T) {
 func TestCachePageListsTheWithdrawnImagesThatTheViewerMayPull(t *testing.T) {
 	s := newSite(t, func(o *Options) { o.CachePage = cacheOf("docker.io") })
 	_, html := s.get("/ui/cache")
-	require.Contains(t, html, "vanished:1</a>")
-	require.Contains(t, html, "<code>undelete</code> works until")
+	for _, text := range []string{"vanished:1</a>", "cached for linux/amd64<small>Evicted last", "cannot be pulled", "<code>undelete</code> works until", "refused:2</a>"} {
+		require.Contains(t, html, text)
+	}
 
 	s.people.viewer = access.Viewer{Users: true, May: func(_, repository string) bool { return !strings.HasSuffix(repository, "/refused") }}
 	var v CachePage
 	s.view("/ui/cache", &v)
-	require.Equal(t, []WithdrawnImage{{Repository: "docker.io/team/vanished", Tag: "1", Digest: digest.FromString("withdrawn")}}, v.Withdrawn)
+	require.Len(t, v.Withdrawn, 1)
+	require.Equal(t, "docker.io/team/vanished", v.Withdrawn[0].Repository)
+	require.Empty(t, v.Held)
+}
+
+func TestPagesShowBlocks(t *testing.T) {
+	s := newSite(t, hub{}.configure)
+	isStrictFirst := func() bool {
+		html := s.expect(http.StatusOK, "/ui/cache")
+		return strings.Index(html, "Settings without a fallback") < strings.Index(html, "Settings with a fallback")
+	}
+	require.False(t, isStrictFirst())
+	d := s.image(mirroredApp, "", amd64, nil, nil, "1").Digest
+	image := mirroredApp + "@" + string(d)
+	s.submit("/ui/mirror/block", url.Values{"image": {image}, "reason": {"hijacked"}})
+	require.True(t, isStrictFirst())
+	for _, reference := range []string{image, mirroredApp + ":1"} {
+		html := s.expect(http.StatusNotFound, "/ui/image/"+reference)
+		require.Contains(t, html, "hijacked")
+		require.Contains(t, html, "unblock it")
+		require.NotContains(t, html, "/ui/undelete")
+	}
+	require.Contains(t, s.submit("/ui/mirror/unblock", url.Values{"image": {image}}), "Its cached copy is restored.")
+	s.expect(http.StatusOK, "/ui/image/"+mirroredApp+":1")
+
+	s.submit("/ui/mirror/block", url.Values{"image": {mirroredApp + "@" + string(waitingDigest)}})
+	html := s.expect(http.StatusOK, "/ui/waiting")
+	require.Contains(t, html, ">blocked</a>")
+	require.NotContains(t, html, "Release image")
+
+	require.Contains(t, s.submit("/ui/mirror/block", url.Values{"image": {"docker.io/bitnami"}}), "nothing was cached under the name docker.io/bitnami")
 }
 
 func TestCachePageWording(t *testing.T) {
@@ -132,7 +174,7 @@ func TestCachePageWording(t *testing.T) {
 		o.CachePage.Counters = func() mirror.Stats { return mirror.Stats{Hits: 1, Misses: 2, Stale: 1} }
 	})
 	_, html := s.get("/ui/cache")
-	for _, text := range []string{">hit<", ">misses<", ">tag served", `?in=docker.io/">Cached images`} {
+	for _, text := range []string{">hit<", ">misses<", ">request for a tag", `?in=docker.io/">Cached images`} {
 		require.Contains(t, html, text)
 	}
 	beforeSettings, _, _ := strings.Cut(html, "daemon.json")
@@ -145,7 +187,7 @@ func TestSettingsWithTLSAllowNothingInsecure(t *testing.T) {
 	cache := url.URL{Scheme: "https", Host: "cache.example.org"}
 	list := clientSettings(cache, []string{"docker.io"})
 	require.Len(t, list, 5)
-	for _, client := range list {
+	for _, client := range append(list, strictSettings(cache, []string{"docker.io"})...) {
 		require.Contains(t, client.Content, "cache.example.org", client.Name)
 		require.NotRegexp(t, `insecure|http\b`, client.Content, client.Name)
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/mirroradmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
@@ -17,13 +18,25 @@ import (
 // to restore images see it.
 type Gone struct {
 	route.Problem
-	Deleted    DeletedImage `json:"deleted"`
-	MayRestore bool         `json:"may_restore"` // the tag or image can still be restored
+	Deleted    DeletedImage  `json:"deleted"`
+	MayRestore bool          `json:"may_restore"` // the tag or image can still be restored
+	Block      *images.Block `json:"-"`           // the block that prevents a restore, or nil
 }
 
-func gonePage(title string, deleted *DeletedImage, mayRestore bool) *route.Page {
-	v := &Gone{Problem: *route.NotFound(title + " was deleted."), Deleted: *deleted, MayRestore: mayRestore}
+func gonePage(title string, deleted *DeletedImage, mayRestore bool, block *images.Block) *route.Page {
+	v := &Gone{Problem: *route.NotFound(title + " was deleted."), Deleted: *deleted, MayRestore: mayRestore && block == nil, Block: block}
 	return &route.Page{Title: title, Section: "repositories", Template: "gone.html", View: v, Status: http.StatusNotFound}
+}
+
+// blockOf returns the block of a cached image, or nil. A block of its digest in a repository that
+// the viewer may not pull is returned without its name and reason.
+func (h *Handler) blockOf(r *route.Request, repository, tag string, d digest.Digest) (*images.Block, error) {
+	blocks, err := h.blocksIn(r.Context(), repository)
+	block := images.BlockOf(blocks, repository, tag, d, true)
+	if block != nil && !r.Viewer.Admin && !r.Viewer.MayPull(mirroradmin.BlockEntry{Image: block.Image}.Repository()) {
+		block = new(images.Block)
+	}
+	return block, err
 }
 
 // goneTag returns the page that says when a tag was deleted. If the tag never existed, it returns
@@ -46,13 +59,25 @@ func (h *Handler) goneTag(r *route.Request, repository, tag string, errUnknown e
 			deleted.Images = 1
 		}
 	}
-	return gonePage(repository+":"+tag, deleted, mayRestore), nil
+	block, err := h.blockOf(r, repository, tag, deleted.Digest)
+	if err != nil {
+		return nil, err
+	}
+	return gonePage(repository+":"+tag, deleted, mayRestore, block), nil
 }
 
 // goneImage returns the page that says when an image was deleted. If no deletion of the image is
 // known, it returns the argument errUnknown, which is the caller's "not found" error.
 func (h *Handler) goneImage(r *route.Request, repository string, d digest.Digest, errUnknown error) (*route.Page, error) {
 	deleted := &DeletedImage{Repository: repository, Digest: d, Images: 1}
+	title := repository + "@" + display.Short(d)
+	block, err := h.blockOf(r, repository, "", d)
+	if err != nil {
+		return nil, err
+	}
+	if block != nil {
+		return gonePage(title, deleted, false, block), nil
+	}
 	plan, err := h.opt.Images.Undelete(r.Context(), images.Undelete{Repository: repository, Digest: d, DryRun: true})
 	tooLate := errors.Is(err, images.ErrTooLate)
 	if err != nil && !tooLate {
@@ -78,5 +103,5 @@ func (h *Handler) goneImage(r *route.Request, repository string, d digest.Digest
 			deleted.Deleted, deleted.By = list[i].Deleted, list[i].By
 		}
 	}
-	return gonePage(repository+"@"+display.Short(d), deleted, !tooLate), nil
+	return gonePage(title, deleted, !tooLate, nil), nil
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
 // This file has the routes that block, unblock, and release the images of the pull-through cache.
@@ -48,6 +49,14 @@ func (h *Handler) blocked(r *route.Request) (*route.Page, error) {
 	}
 	list.Blocked = slices.DeleteFunc(list.Blocked, func(e mirroradmin.BlockEntry) bool { return !r.Viewer.Admin && !r.Viewer.MayPull(e.Repository()) })
 	return &route.Page{Title: "Blocked images", Section: "blocked", Template: "blocked.html", View: &BlockedImages{*list, r.Query("image")}}, nil
+}
+
+// blocksIn returns the blocks that can apply to a repository, or to any if it is "".
+func (h *Handler) blocksIn(ctx context.Context, repository string) ([]images.Block, error) {
+	if repository != "" && !isCached(h.opt.Mirror.Cache, repository) {
+		return nil, nil
+	}
+	return h.opt.Mirror.Store.Blocks(store.IgnoreGaps(ctx))
 }
 
 // MayBlock reports whether the viewer may block the images of a repository.
@@ -128,7 +137,11 @@ func (h *Handler) unblock(r *route.Request, request ops.MirroredImage) (*route.R
 	if err != nil {
 		return nil, explainMirrorError(r, err)
 	}
-	return confirm(h, r, "blocked", "Unblocked "+done.Image+".", done), nil
+	message := "Unblocked " + done.Image + "."
+	if done.Restored {
+		message += " Its cached copy is restored."
+	}
+	return confirm(h, r, "blocked", message, done), nil
 }
 
 func (h *Handler) releaseWaiting(r *route.Request, request ops.MirroredImage) (*route.Reply[*mirroradmin.ReleasedImage], error) {

@@ -122,11 +122,6 @@ func (h *Handler) findFaults(ctx context.Context, v *EnvironmentList) {
 // if it can.
 func (h *Handler) pullFault(ctx context.Context, reference string) (string, error) {
 	repository, tag, d := inspect.SplitReference(reference)
-	if cache := h.opt.Mirror.Cache; cache != nil {
-		if _, err := cache.Mirrored(repository); err == nil {
-			return "", nil // The cache fetches a missing image, and enforces no pull rule.
-		}
-	}
 	pull := pullrules.Pull{Repository: repository, Tag: tag}
 	var err error
 	if tag != "" {
@@ -136,6 +131,9 @@ func (h *Handler) pullFault(ctx context.Context, reference string) (string, erro
 	}
 	switch {
 	case errors.Is(err, images.ErrTagUnknown), errors.Is(err, images.ErrManifestUnknown):
+		if isCached(h.opt.Mirror.Cache, repository) {
+			return "", nil // The cache fetches a missing image.
+		}
 		return "not in this registry", nil
 	case err != nil:
 		return "", err

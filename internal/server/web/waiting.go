@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/apicode"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/delay"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
@@ -15,6 +16,13 @@ import (
 type WaitingImages struct {
 	Images  []delay.Image   `json:"images"`
 	Notices display.Notices `json:"notices,omitempty"`
+
+	blocks []images.Block
+}
+
+// IsBlocked reports whether a waiting image will never be served, because it is blocked.
+func (v WaitingImages) IsBlocked(i delay.Image) bool {
+	return images.BlockOf(v.blocks, i.Repository, i.Tag, i.Digest, true) != nil
 }
 
 func (h *Handler) waiting(r *route.Request) (*route.Page, error) {
@@ -42,6 +50,9 @@ func (h *Handler) waitingIn(r *route.Request, repository string) (v WaitingImage
 	v.Images = slices.DeleteFunc(all, func(i delay.Image) bool { return !r.Viewer.MayPull(i.Repository) })
 	if hidden := len(all) - len(v.Images); hidden > 0 && r.Viewer.Admin {
 		v.Notices.Add("The list omits %s that you may not pull.", many(hidden, "waiting image"))
+	}
+	if v.blocks, err = h.blocksIn(r.Context(), repository); err != nil {
+		return v, err
 	}
 	undelayed, err := h.opt.Mirror.Undelayed(r.Context(), v.Images)
 	v.Notices.Merge(undelayed)

@@ -124,6 +124,11 @@ var table = []*List{
 		Loss:   "cached content whose entry is lost may not count towards the limit",
 	},
 	{
+		Prefix: "withdrawn:", Tolerated: true,
+		Effect: "some images that have vanished upstream may be unreported, and evicted early",
+		Loss:   "a vanished image whose entry is lost is not protected until its next pull",
+	},
+	{
 		Prefix: "absent:", Scope: Repository, Tolerated: true,
 		Effect: "the cache may repeat requests for signatures",
 		Loss:   "the cache repeats some requests for signatures",

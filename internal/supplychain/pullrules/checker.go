@@ -14,6 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/signatures"
 )
@@ -35,9 +36,10 @@ const (
 // Options configure a Checker.
 type Options struct {
 	// Mirrored reports whether a repository is a cache of another registry. In such a repository,
-	// violations are reported but not enforced, because containerd would pull a refused image from
-	// upstream instead. If Mirrored is nil, no repository is mirrored.
+	// only gates are enforced. If Mirrored is nil, no repository is mirrored.
 	Mirrored func(repository string) bool
+	// IsProxy means that the registry caches a single upstream, so every enforced rule is a gate.
+	IsProxy bool
 	// Withheld reports whether a newer copy of the registry has withdrawn the approved exception
 	// with the given ID. It may be nil.
 	Withheld func(id string) bool
@@ -154,6 +156,8 @@ type Violation struct {
 	HasApprovers bool `json:"-"`
 	// Excepted is true if an exception tolerates the image until From.
 	Excepted bool `json:"-"`
+	// LacksSignature is true if a further signature could end the violation.
+	LacksSignature bool `json:"-"`
 	// Err is the storage error that prevented a decision, or nil. It is only for the log.
 	Err error `json:"-"`
 }
@@ -180,6 +184,9 @@ type Pull struct {
 	MayPush bool
 	// MayScan is true if the client has the scan permission, which exempts it from all rules.
 	MayScan bool
+	// ByPlatform makes a gate judge an index without the scans of its platforms, because the
+	// client's next request is judged too. The cache knows only the platforms that were requested.
+	ByPlatform bool
 	// Within, if positive, makes Check also return the violations that will begin within this
 	// period from now.
 	Within time.Duration
@@ -196,14 +203,19 @@ func (c *Checker) Check(ctx context.Context, p Pull) (list []Violation) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+	if unstored := c.checkStored(ctx, rules, p); unstored != nil {
+		return unstored
+	}
 	now := c.opt.Now()
 	var failures []failure
 	for _, rule := range rules {
-		k := &check{Checker: c, repository: p.Repository, rule: rule, now: now, horizon: now.Add(p.Within)}
+		k := &check{Checker: c, repository: p.Repository, rule: c.applied(rule, p.Repository), now: now, horizon: now.Add(p.Within)}
+		k.inGate = c.isGate(rule, p.Repository)
 		if len(rule.Signers) > 0 {
 			failures = append(failures, k.signature(ctx, config.signers[rule], p.Manifest.Digest)...)
 		}
-		if rule.LimitsSeverity() {
+		isLeftToPlatforms := k.inGate && p.ByPlatform && db.IsIndex(p.Manifest.MediaType)
+		if rule.LimitsSeverity() && !isLeftToPlatforms {
 			failures = append(failures, k.severity(ctx, p.Manifest)...)
 		}
 	}
@@ -218,7 +230,7 @@ func (c *Checker) Check(ctx context.Context, p Pull) (list []Violation) {
 		if err != nil {
 			f.err = err
 		}
-		list = append(list, f.violation(now, f.rule.Enforce && !c.opt.Mirrored(p.Repository)))
+		list = append(list, f.violation(now))
 	}
 	slices.SortStableFunc(list, bySeverity)
 	return list
@@ -229,6 +241,7 @@ type check struct {
 	*Checker
 	repository string
 	rule       *policy.PullRule
+	inGate     bool // the rule is a gate in this repository
 	// now is the time of the check. Failures that will begin after horizon are ignored.
 	now, horizon time.Time
 	// complete and completeErr hold the result of completeRule.
@@ -243,7 +256,8 @@ type failure struct {
 	reason string
 	err    error // the error that prevented checking the requirement, or nil
 
-	excepted bool // from is the expiry of an exception
+	excepted       bool // from is the expiry of an exception
+	lacksSignature bool
 
 	// If the failure is due to vulnerabilities, these fields list the affected platforms of an
 	// index, and the IDs of the vulnerabilities.
@@ -308,8 +322,8 @@ func (k *check) imageException(ctx context.Context, d digest.Digest) (longest po
 	return longest, readErr
 }
 
-func (f *failure) violation(now time.Time, enforced bool) Violation {
-	v := Violation{Rule: f.rule.Name, Status: Refused, Reason: f.reason, HasApprovers: f.rule.HasApprovers()}
+func (f *failure) violation(now time.Time) Violation {
+	v := Violation{Rule: f.rule.Name, Status: Refused, Reason: f.reason, HasApprovers: f.rule.HasApprovers(), LacksSignature: f.lacksSignature}
 	if f.err == nil {
 		v.Platforms = f.platforms
 		v.Vulnerabilities = f.vulnerabilities
@@ -327,7 +341,7 @@ func (f *failure) violation(now time.Time, enforced bool) Violation {
 		v.Status, v.From = Upcoming, f.from.UTC()
 		v.Excepted = f.excepted
 	}
-	if !enforced {
+	if !f.rule.Enforce {
 		v.Status = Reported
 	}
 	return v

@@ -56,11 +56,11 @@ func TestEveryMatchingRuleApplies(t *testing.T) {
 		{Name: "other", Repositories: policy.Patterns{"dev/*"}, Signers: []string{"release"}, Enforce: true},
 	}}, f.trust)
 	pull := Pull{Repository: repository, Manifest: f.image()}
-	trial := Violation{Rule: "trial", Status: Reported, Reason: "it is not signed by staging"}
-	require.Equal(t, []Violation{{Rule: "production", Status: Refused, Reason: "it is not signed by release"}, trial}, f.Check(t.Context(), pull))
+	trial := Violation{Rule: "trial", Status: Reported, Reason: "it is not signed by staging", LacksSignature: true}
+	require.Equal(t, []Violation{{Rule: "production", Status: Refused, Reason: "it is not signed by release", LacksSignature: true}, trial}, f.Check(t.Context(), pull))
 
 	f.opt.Mirrored = func(name string) bool { return name == repository }
-	require.False(t, slices.ContainsFunc(f.Check(t.Context(), pull), Violation.Blocks), "in a mirrored repository")
+	require.True(t, slices.ContainsFunc(f.Check(t.Context(), pull), Violation.Blocks), "the pattern names the upstream prod")
 	pull.User.Name = "robot:signer"
 	require.Equal(t, []Violation{trial}, f.Check(t.Context(), pull))
 }
@@ -78,7 +78,7 @@ func TestExceptionCoversAnIndexAndItsPlatformsUntilItEnds(t *testing.T) {
 	require.Empty(t, f.verdict(platform))
 	require.Equal(t, unsigned, f.verdict(other))
 	require.Equal(t, unsigned, f.verdict(f.index(platform)))
-	require.Equal(t, []Violation{{Rule: "production", Status: Upcoming, From: until, Reason: "it is not signed by release", Excepted: true}},
+	require.Equal(t, []Violation{{Rule: "production", Status: Upcoming, From: until, Reason: "it is not signed by release", Excepted: true, LacksSignature: true}},
 		f.Check(t.Context(), Pull{Repository: repository, Manifest: platform, Within: Notice}))
 	f.ahead = 3 * day
 	require.Equal(t, unsigned, f.verdict(platform))

@@ -13,5 +13,9 @@
 // time. They come from the configuration file, and from package exceptions if the rule names
 // approvers. If the approved exceptions cannot be trusted, a check proceeds without them.
 //
+// A gate is a rule that is enforced in a mirrored repository (gate.go). Its pattern must name the
+// upstream, because it has an effect only on clients that cannot fall back to upstream. A gate
+// accepts only stored manifests, and always requires a scan if it limits the severity.
+//
 // Package images defines the fingerprint of a repository.
 package pullrules

@@ -26,10 +26,9 @@ func describe(rule *policy.PullRule, e policy.Exception) Exception {
 	return Exception{Rule: rule.Name, Until: e.Until.UTC(), By: e.By, Reason: e.Reason}
 }
 
-// Rules returns the rules for a repository, as they are configured. The caller must not change
-// them.
+// Rules returns the rules for a repository, as they work there. The caller must not change them.
 func (c *Checker) Rules(repository string) []*policy.PullRule {
-	return c.config.Load().rules.PullRules(repository)
+	return c.allApplied(c.config.Load().rules.PullRules(repository), repository)
 }
 
 // Rule returns the rule with the given name, or nil. The caller must not change it.
@@ -102,8 +101,9 @@ func (k *check) completeRule(ctx context.Context) (*policy.PullRule, error) {
 
 // Effective holds the rules with all of their exceptions, as of the time at which it was read.
 type Effective struct {
-	rules policy.Rules
-	now   time.Time
+	checker *Checker
+	rules   policy.Rules
+	now     time.Time
 }
 
 // Effective returns the rules with the configured and the approved exceptions. It reads the storage
@@ -113,11 +113,13 @@ func (c *Checker) Effective(ctx context.Context) (*Effective, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Effective{policy.Rules{Pull: rules}, c.opt.Now()}, nil
+	return &Effective{c, policy.Rules{Pull: rules}, c.opt.Now()}, nil
 }
 
 // Rules returns the rules for a repository.
-func (e *Effective) Rules(repository string) []*policy.PullRule { return e.rules.PullRules(repository) }
+func (e *Effective) Rules(repository string) []*policy.PullRule {
+	return e.checker.allApplied(e.rules.PullRules(repository), repository)
+}
 
 // VulnerabilityExceptions returns each rule's longest current exception for a vulnerability in a
 // repository, under any of its names.

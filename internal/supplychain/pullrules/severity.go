@@ -145,7 +145,7 @@ func (c *Checker) platforms(ctx context.Context, repository string, m *images.Ma
 // checkResult compares the scan result of one image with the rule.
 func (k *check) checkResult(ctx context.Context, p platform, result scans.Result) (f failure, failed bool) {
 	if result.IsDamaged {
-		return needsScan(p, result, "must be scanned again, because its result is damaged"), true
+		return k.needsScan(p, result, "must be scanned again, because its result is damaged"), true
 	}
 	if result.Summary == nil {
 		switch began, err := k.scans.Began(ctx); {
@@ -154,7 +154,7 @@ func (k *check) checkResult(ctx context.Context, p platform, result scans.Result
 		case predatesScans(p.pushed, began) && !k.rule.RequireScan:
 			return failure{}, false
 		}
-		return needsScan(p, result, "has not been scanned yet"), true
+		return k.needsScan(p, result, "has not been scanned yet"), true
 	}
 	f, failed = k.checkFindings(ctx, p, result)
 	isOverdue := failed && !f.from.After(k.now)
@@ -163,19 +163,24 @@ func (k *check) checkResult(ctx context.Context, p platform, result scans.Result
 	// because a rescan normally replaces it in time.
 	scanned := result.Summary.Scanned
 	if !isOverdue && k.rule.MaxScanAge != 0 && k.now.Sub(scanned) > k.rule.MaxScanAge {
-		return needsScan(p, result, "has not been scanned since "+scanned.UTC().Format("2 January 2006")), true
+		return k.needsScan(p, result, "has not been scanned since "+scanned.UTC().Format("2 January 2006")), true
 	}
 	return f, failed
 }
 
 // needsScan returns the failure for an image that has no usable scan result. If the last scan
 // attempt has failed, the image is refused. Otherwise the check is undecided until a result
-// arrives, and state supplies the explanation, such as "has not been scanned yet".
-func needsScan(p platform, result scans.Result, state string) failure {
-	if result.Failure != nil {
-		return failure{reason: p.noun() + " could not be scanned: " + result.Failure.Reason}
+// arrives, and state supplies the explanation, such as "has not been scanned yet". A gate stays
+// undecided after a failed scan, whose cause may be an outage of upstream.
+func (k *check) needsScan(p platform, result scans.Result, state string) failure {
+	if result.Failure == nil {
+		return failure{err: undecided(p.noun() + " " + state)}
 	}
-	return failure{err: undecided(p.noun() + " " + state)}
+	reason := p.noun() + " could not be scanned: " + result.Failure.Reason
+	if k.inGate {
+		return failure{err: undecided(reason)}
+	}
+	return failure{reason: reason}
 }
 
 // checkFindings compares the findings of a successful scan with the rule.
@@ -196,7 +201,9 @@ func (k *check) checkFindings(ctx context.Context, p platform, result scans.Resu
 		if v.severity < k.rule.Severity {
 			continue
 		}
-		due := slices.MaxFunc([]time.Time{k.now, v.fixSeen.Add(k.rule.Grace), rule.ExceptedUntil(k.repository, v.names...)}, time.Time.Compare)
+		// The fix was dated by a clock that may be ahead, which must not create a grace period.
+		fixSeen := slices.MinFunc([]time.Time{k.now, v.fixSeen}, time.Time.Compare)
+		due := slices.MaxFunc([]time.Time{k.now, fixSeen.Add(k.rule.Grace), rule.ExceptedUntil(k.repository, v.names...)}, time.Time.Compare)
 		switch {
 		case len(ids) == 0 || due.Before(f.from):
 			f.from, ids = due, []string{v.names[0]}

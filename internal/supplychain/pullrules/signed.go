@@ -56,7 +56,7 @@ func (k *check) signature(ctx context.Context, signers *signature.TrustStore, d 
 		problem, incomplete = cmp.Or(problem, found.Problem), cmp.Or(incomplete, explainIncomplete(found.Incomplete))
 	}
 	names := strings.Join(k.rule.Signers, " or ")
-	f := failure{from: expires, reason: "it is not signed by " + names, err: incomplete}
+	f := failure{from: expires, reason: "it is not signed by " + names, err: incomplete, lacksSignature: true}
 	switch {
 	case !expires.IsZero():
 		f.reason = "its signature by " + names + " expires"

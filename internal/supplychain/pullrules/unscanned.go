@@ -41,7 +41,7 @@ func mayAcceptUnscanned(r *policy.PullRule) bool { return r.LimitsSeverity() && 
 // the image has no scan result. It omits a rule that has an exception for the image, because that
 // rule accepts the image on purpose.
 func (c *Checker) AcceptedUnscanned(ctx context.Context, p Pull) (names []string, err error) {
-	rules := slices.DeleteFunc(c.config.Load().rulesFor(p), func(r *policy.PullRule) bool { return !mayAcceptUnscanned(r) })
+	rules := slices.DeleteFunc(c.allApplied(c.config.Load().rulesFor(p), p.Repository), func(r *policy.PullRule) bool { return !mayAcceptUnscanned(r) })
 	if len(rules) == 0 {
 		return nil, nil
 	}
@@ -123,11 +123,10 @@ func enforcesSeverity(r *policy.PullRule) bool { return r.Enforce && r.LimitsSev
 // findUnscanned returns up to limit names of the form REPOSITORY@DIGEST. It calls selects for each
 // unscanned image, and each enforced rule that limits its severity and has no exception for it.
 func (c *Checker) findUnscanned(ctx context.Context, names []string, limit int, selects func(unscannedImage, *policy.PullRule) bool) (list []string, _ error) {
-	config := c.config.Load().rules
 	rulesOf := func(name string) []*policy.PullRule {
-		return slices.DeleteFunc(config.PullRules(name), func(r *policy.PullRule) bool { return !enforcesSeverity(r) })
+		return slices.DeleteFunc(c.Rules(name), func(r *policy.PullRule) bool { return !enforcesSeverity(r) })
 	}
-	names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return len(rulesOf(name)) == 0 || c.opt.Mirrored(name) })
+	names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return len(rulesOf(name)) == 0 })
 	repositories, err := c.images.Fingerprints(ctx, names)
 	if err != nil {
 		return nil, err

@@ -44,6 +44,10 @@ type Fake struct {
 	Content http.Handler
 	Public  bool          // everybody may pull every repository
 	Latency time.Duration // the delay of each response
+	// Private holds the names of the repositories that nobody may pull, despite Public.
+	Private sync.Map
+	// Vulnerable holds the digests of the manifests that Harbor's policy refuses.
+	Vulnerable sync.Map
 	// RedirectLifetime is how long the target of a redirect to a blob is valid; 0 means forever.
 	RedirectLifetime time.Duration
 	// Passwords counts the requests with a password, each of which Harbor hashes.
@@ -88,6 +92,8 @@ func (f *Fake) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.NotFound(w, r)
 	case f.Harbor && !strings.Contains(parts[1], "/"):
 		refuseWith(w, http.StatusBadRequest, "BAD_REQUEST", "bad request: invalid repository name: "+parts[1])
+	case f.RefusesTokens && f.isPrivate(parts[1]) && tokenOf(r).User != "":
+		refuse(w, http.StatusForbidden, "DENIED")
 	case !f.mayPull(r, parts[1]):
 		f.challenge(w, r, pullScope(parts[1]))
 	case f.Limit.PullsOnly && parts[2] == "manifests" && !f.admit(w, r):
@@ -118,11 +124,24 @@ func (f *Fake) serveContent(w http.ResponseWriter, r *http.Request, repository, 
 		f.tags(w, r, repository)
 	case kind == "referrers" && f.Harbor:
 		f.harborReferrers(w, r, repository, digest.Digest(reference))
+	case kind == "manifests" && f.Harbor && f.isVulnerable(r.Context(), repository, reference):
+		refuse(w, http.StatusPreconditionFailed, "PROJECTPOLICYVIOLATION")
 	case kind == "manifests" && f.MissingTag != "" && f.lacks(r.Context(), repository, reference):
 		refuse(w, http.StatusNotFound, f.MissingTag)
 	default:
 		f.Content.ServeHTTP(w, r)
 	}
+}
+
+// isVulnerable reports whether Harbor's policy refuses a manifest. It never refuses an index for
+// its platforms.
+func (f *Fake) isVulnerable(ctx context.Context, repository, reference string) bool {
+	d := digest.Digest(reference)
+	if tag, err := f.Store.Tag(ctx, repository, reference); err == nil {
+		d = tag.Digest
+	}
+	_, isRefused := f.Vulnerable.Load(d)
+	return isRefused
 }
 
 // admit applies the rate limit, and reports whether the request may proceed. If not, admit has

@@ -50,7 +50,18 @@ func hasPassword(r *http.Request) bool {
 func (f *Fake) issueToken(w http.ResponseWriter, r *http.Request) {
 	user, _, hasLogin := r.BasicAuth()
 	scopes := r.URL.Query()["scope"]
+	var repository string
+	if len(scopes) > 0 && strings.HasPrefix(scopes[0], "repository:") {
+		repository = strings.Split(scopes[0], ":")[1]
+	}
+	checksRepository := f.RefusesTokens && f.Public && !hasLogin && repository != ""
 	switch {
+	case checksRepository && f.isPrivate(repository):
+		refuse(w, http.StatusUnauthorized, "UNAUTHORIZED")
+		return
+	case checksRepository && !f.exists(r, repository):
+		refuse(w, http.StatusForbidden, "DENIED")
+		return
 	case hasPassword(r), f.Public && !hasLogin:
 	case !f.Harbor:
 		refuse(w, http.StatusUnauthorized, "UNAUTHORIZED")
@@ -65,11 +76,21 @@ func (f *Fake) issueToken(w http.ResponseWriter, r *http.Request) {
 	send(w, map[string]string{"token": base64.RawURLEncoding.EncodeToString(content)})
 }
 
+func (f *Fake) isPrivate(repository string) bool {
+	_, isPrivate := f.Private.Load(repository)
+	return isPrivate
+}
+
+func (f *Fake) exists(r *http.Request, repository string) bool {
+	isListed, err := f.Store.Listed(r.Context())
+	return err == nil && isListed(repository)
+}
+
 func pullScope(repository string) string { return "repository:" + repository + ":pull" }
 
 func (f *Fake) mayPull(r *http.Request, repository string) bool {
 	isVisible := f.Public || strings.HasPrefix(repository+"/", Project+"/")
-	return isVisible && f.isAuthorized(r, pullScope(repository))
+	return isVisible && !f.isPrivate(repository) && f.isAuthorized(r, pullScope(repository))
 }
 
 // isAuthorized reports whether a request has a valid login for a scope, which may be empty.
@@ -98,7 +119,11 @@ func (f *Fake) challenge(w http.ResponseWriter, r *http.Request, scope string) {
 		if r.TLS != nil {
 			scheme = "https"
 		}
-		w.Header().Set("WWW-Authenticate", fmt.Sprintf(`Bearer realm="%s://%s/token",service="fake",scope=%q`, scheme, r.Host, cmp.Or(f.Scope, scope)))
+		service := "fake"
+		if f.Harbor {
+			service = "harbor-registry"
+		}
+		w.Header().Set("WWW-Authenticate", fmt.Sprintf(`Bearer realm="%s://%s/token",service=%q,scope=%q`, scheme, r.Host, service, cmp.Or(f.Scope, scope)))
 	}
 	refuse(w, http.StatusUnauthorized, "UNAUTHORIZED")
 }

@@ -49,7 +49,10 @@ type Product struct {
 	// Harbor means that the product behaves like Harbor: it uses the code NOT_FOUND for everything
 	// that is missing, refuses names without a project, and does what harbor.go describes.
 	Harbor bool
-	Limit  Limit
+	// RefusesTokens means that anonymous clients get no token for a repository that is private
+	// (401) or missing (403), and that a login gets 403 for a private repository.
+	RefusesTokens bool
+	Limit         Limit
 }
 
 // Limit is a rate limit with a fixed window.
@@ -105,7 +108,7 @@ var Products = []Product{
 		Unverified: "NoReferrers",
 	},
 	{
-		Name: "GHCR", CatalogStatus: http.StatusForbidden, PageSize: 100, MaxPageSize: 1000, NoReferrers: true,
+		Name: "GHCR", RefusesTokens: true, CatalogStatus: http.StatusForbidden, PageSize: 100, MaxPageSize: 1000, NoReferrers: true,
 		ExpiredStatus: http.StatusForbidden, Redirects: []string{"blobs"}, Limit: Limit{Requests: 44_000, Window: time.Minute},
 		Sources: []string{
 			"https://github.com/argoproj-labs/argocd-image-updater/issues/1660",

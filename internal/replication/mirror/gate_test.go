@@ -1,0 +1,304 @@
+package mirror_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirrorcache"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
+)
+
+// gated is a cache in a synctest bubble whose rule requires a signature and a clean scan.
+type gated struct {
+	*testMirror
+	origin     *origin
+	publisher  registrytest.Client
+	signer     *signaturetest.Signer
+	store      *images.Store
+	options    mirror.Options
+	registries *mirror.Registries
+	builds     int
+}
+
+func newGated(t *testing.T, pattern string) *gated {
+	g := &gated{signer: signaturetest.NewSigner(t)}
+	g.origin, g.options = virtualOrigin(t)
+	g.publisher = registrytest.New(t, g.origin.url).Via(virtualClient(t, nil, g.origin.registry).client)
+	g.store, _ = newStore(t, images.Options{})
+	trust, err := signature.New([]signature.Source{{Name: "release", File: g.signer.KeyFile}})
+	require.NoError(t, err)
+	g.options.Name = "upstream.example"
+	g.options.CheckInterval = 50 * time.Second
+	g.options.Rules = pullrules.New(g.store, pullrules.Options{Mirrored: func(string) bool { return true }})
+	rule := policy.PullRule{Name: "gate", Repositories: policy.Patterns{pattern}, Signers: []string{"release"}, Severity: scan.High, Enforce: true}
+	g.options.Rules.Configure(&policy.Rules{Access: &policy.Access{}, Pull: []policy.PullRule{rule}}, trust)
+	g.restart(t)
+	return g
+}
+
+func (g *gated) restart(t *testing.T) {
+	if g.registries != nil {
+		g.registries.Close()
+	}
+	r, err := mirror.NewRegistries(g.store, []mirror.Registry{{Options: g.options}})
+	require.NoError(t, err)
+	t.Cleanup(r.Close)
+	check := func(request *http.Request, p api.Pull) error {
+		_, list := r.CheckPull(request.Context(), pullrules.Pull{Repository: p.Repository, Tag: p.Tag, Manifest: p.Manifest})
+		switch {
+		case len(list) == 0, !list[0].Blocks():
+			return nil
+		case list[0].Status == pullrules.Undecided:
+			return api.Unavailable(list[0].Reason, nil)
+		}
+		return api.Denied(list[0].Reason)
+	}
+	g.registries = r
+	g.testMirror = virtualClient(t, r.Mirrors()[0], api.New(r, api.Options{CheckPull: check}))
+}
+
+// release moves app:1 to a new index with two platforms.
+func (g *gated) release() registrytest.Manifest {
+	g.builds++
+	layer := func(name string) registrytest.Blob { return registrytest.Layer(fmt.Sprint(name, g.builds)) }
+	return g.publisher.Push("app", registrytest.Index(registrytest.ImageFor("amd64", layer("a")), registrytest.ImageFor("arm64", layer("b"))), "1")
+}
+
+func (g *gated) sign(image registrytest.Manifest) {
+	const bundle = string(signaturetest.Bundle)
+	g.publisher.Push("app", registrytest.Referrer(image, bundle, registrytest.NewBlob(bundle, g.signer.Bundle(image.Descriptor))))
+}
+
+// scan stores a result for an image if the cache has its manifest, and reports whether it has.
+func (g *gated) scan(d digest.Digest, isVulnerable bool) bool {
+	if _, err := g.store.Manifest(g.t.Context(), lostApp, d); err != nil {
+		return false
+	}
+	report := &scan.Report{Scanner: "grype"}
+	if isVulnerable {
+		report.Findings = []scan.Finding{{ID: "CVE-2026-1", Severity: scan.Critical, Package: "zlib", Fix: "2"}}
+	}
+	_, err := scans.New(g.store).Put(g.t.Context(), lostApp, d, report)
+	require.NoError(g.t, err)
+	return true
+}
+
+// tryPull pulls a platform of app:1. It returns the platform's digest, or the status of a refusal.
+func (g *gated) tryPull(platform int) (digest.Digest, int) {
+	a := g.do("GET", lostApp+"/manifests/1", "Accept", v1.MediaTypeImageIndex)
+	if a.StatusCode != http.StatusOK {
+		return "", a.StatusCode
+	}
+	d := registrytest.Decode[v1.Index](g.t, a.body).Manifests[platform].Digest
+	if a = g.do("GET", lostApp+"/manifests/"+string(d)); a.StatusCode != http.StatusOK {
+		return "", a.StatusCode
+	}
+	g.pullImage(lostApp, string(d))
+	synctest.Wait()
+	return d, http.StatusOK
+}
+
+func (g *gated) requirePull(want int) digest.Digest {
+	g.t.Helper()
+	d, status := g.tryPull(0)
+	require.Equal(g.t, want, status)
+	return d
+}
+
+// admit releases an image, and lets it pass for its first platform.
+func (g *gated) admit() registrytest.Manifest {
+	image := g.release()
+	g.sign(image)
+	g.requirePull(http.StatusServiceUnavailable)
+	g.scan(image.Children[0].Digest, false)
+	g.requirePull(http.StatusOK)
+	return image
+}
+
+func TestGateFetchesSignaturesOncePerInterval(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGated(t, "upstream.example/**")
+		image := g.release()
+		g.requirePull(http.StatusForbidden)
+		synctest.Wait()
+		g.sign(image)
+		g.origin.takeRequests()
+		g.requirePull(http.StatusForbidden)
+		require.Empty(t, g.origin.takeRequests())
+
+		time.Sleep(time.Minute)
+		g.origin.setFault(on("/referrers/", respondsWith(http.StatusInternalServerError)))
+		require.Contains(t, string(g.refused(lostApp+"/manifests/1", http.StatusServiceUnavailable, "UNAVAILABLE").body), "cannot fetch")
+		g.origin.setFault(nil)
+		time.Sleep(time.Minute)
+		platform := image.Children[0]
+		byDigest := lostApp + "/manifests/" + string(platform.Digest)
+		require.Contains(t, string(g.do("GET", byDigest).body), "not been scanned", "the index's signature is fetched for a platform")
+		require.NoError(t, scans.New(g.store).Fail(t.Context(), lostApp, platform.Digest, "no space"))
+		g.requirePull(http.StatusServiceUnavailable)
+		require.NotContains(t, fmt.Sprint(g.origin.takeRequests()), platform.Blobs[1].Digest.String(), "only the scanner fetches layers")
+
+		g.scan(platform.Digest, false)
+		_, status := g.tryPull(1)
+		require.Equal(t, http.StatusServiceUnavailable, status)
+		g.scan(image.Children[1].Digest, true)
+		_, status = g.tryPull(1)
+		require.Equal(t, http.StatusForbidden, status)
+		g.requirePull(http.StatusOK)
+	})
+}
+
+func TestGateServesAttachments(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGated(t, "upstream.example/**")
+		sbom := registrytest.NewManifest(registrytest.Config("{}"), registrytest.NewBlob("text/spdx+json", `{"spdxVersion":"SPDX-2.3"}`))
+		tag := images.DigestTag(g.release().Digest) + ".sbom"
+		g.publisher.Push("app", sbom, tag)
+		g.gets(lostApp+"/manifests/"+tag, sbom.Content)
+
+		disguised := registrytest.NewManifest(registrytest.Config("{}"), registrytest.NewBlob("text/spdx+json", registrytest.Tar("app", "")))
+		g.publisher.Push("app", disguised)
+		g.refused(lostApp+"/manifests/"+string(disguised.Digest), http.StatusForbidden, "DENIED")
+	})
+}
+
+func TestOnlyARuleThatNamesTheUpstreamIsAGate(t *testing.T) {
+	for _, pattern := range []string{"**", "*/app", "{upstream.example,a}/**"} {
+		synctest.Test(t, func(t *testing.T) {
+			g := newGated(t, pattern)
+			for range 2 {
+				image := g.release()
+				time.Sleep(time.Minute)
+				require.Equal(t, image.Children[0].Digest, g.requirePull(http.StatusOK))
+			}
+		})
+	}
+}
+
+func TestGateNeverFailsOpen(t *testing.T) {
+	for name, change := range map[string]func(*gated){
+		"read-only": func(g *gated) { g.options.ReadOnly = true },
+		"full":      func(g *gated) { g.options.Space = mirrorcache.New(g.store, mirrorcache.Options{Space: 1}) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				g := newGated(t, "upstream.example/**")
+				old := g.admit()
+				change(g)
+				g.restart(t)
+				next := g.release()
+				g.sign(next)
+				for _, d := range []digest.Digest{next.Digest, next.Children[0].Digest} {
+					require.Contains(t, string(g.refused(lostApp+"/manifests/"+string(d), http.StatusServiceUnavailable, "UNAVAILABLE").body), "cannot store")
+				}
+				require.Equal(t, old.Children[0].Digest, g.requirePull(http.StatusOK))
+			})
+		})
+	}
+}
+
+func TestHeldTag(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGated(t, "upstream.example/**")
+		old := g.admit()
+		next := g.release()
+		requireHeld := func(reason string) {
+			t.Helper()
+			time.Sleep(time.Minute)
+			require.Equal(t, old.Children[0].Digest, g.requirePull(http.StatusOK))
+			held, err := g.registries.HeldTags(t.Context())
+			require.NoError(t, err)
+			require.Len(t, held, 1)
+			require.Equal(t, next.Digest, held[0].Digest)
+			require.Contains(t, held[0].Reason, reason)
+		}
+		requireHeld("not signed")
+		g.sign(next)
+		requireHeld("not been scanned")
+		require.False(t, g.scan(next.Children[1].Digest, false), "nobody uses this platform")
+		g.scan(next.Children[0].Digest, true)
+		requireHeld("CVE-2026-1")
+
+		g.scan(old.Children[0].Digest, true)
+		next = g.release()
+		g.sign(next)
+		time.Sleep(time.Minute)
+		g.requirePull(http.StatusServiceUnavailable) // The previous image is no use.
+		g.scan(next.Children[0].Digest, false)
+		require.Equal(t, next.Children[0].Digest, g.requirePull(http.StatusOK))
+		held, err := g.registries.HeldTags(t.Context())
+		require.NoError(t, err)
+		require.Empty(t, held)
+	})
+}
+
+// Whatever upstream publishes, a node gets only signed and clean images, always gets one, and
+// finally gets the newest.
+func TestGateModel(t *testing.T) {
+	for seed := range uint64(6) {
+		synctest.Test(t, func(t *testing.T) {
+			random := rand.New(rand.NewPCG(seed, 0))
+			g := newGated(t, "upstream.example/**")
+			if seed%2 == 1 {
+				g.options.Delay = 2 * time.Minute
+				g.restart(t)
+			}
+			newest := g.admit()
+			isSigned := map[digest.Digest]bool{newest.Children[0].Digest: true}
+			isClean := map[digest.Digest]bool{newest.Children[0].Digest: true}
+			var steps []string
+			for range 40 {
+				platform := newest.Children[0].Digest
+				step := []string{"release", "sign", "sign", "scan", "scan", "outage", "restart", "wait"}[random.IntN(8)]
+				steps = append(steps, step)
+				g.origin.setFault(nil)
+				switch _, isScanned := isClean[platform]; {
+				case step == "release":
+					newest = g.release()
+				case step == "sign":
+					g.sign(newest)
+					isSigned[platform] = true
+				case step == "scan" && !isScanned:
+					isVulnerable := random.IntN(3) == 0
+					if g.scan(platform, isVulnerable) {
+						isClean[platform] = !isVulnerable
+					}
+				case step == "outage":
+					g.origin.setFault(dropsConnection)
+				case step == "restart":
+					g.restart(t)
+				}
+				time.Sleep(time.Duration(random.IntN(120)) * time.Second)
+				d, status := g.tryPull(0)
+				require.True(t, isSigned[d] && isClean[d], "seed %d: status %d after %s", seed, status, strings.Join(steps, " "))
+			}
+			g.origin.setFault(nil)
+			newest = g.release()
+			g.sign(newest)
+			for range 3 {
+				time.Sleep(3 * time.Minute)
+				g.requirePull(http.StatusOK)
+				g.scan(newest.Children[0].Digest, false)
+			}
+			require.Equal(t, newest.Children[0].Digest, g.requirePull(http.StatusOK))
+		})
+	}
+}
