@@ -40,7 +40,7 @@ type cluster struct {
 	names, urls []string
 }
 
-func (c *cluster) config(member int) string {
+func (c *cluster) configOf(member int) string {
 	return filepath.Join(c.dir, fmt.Sprintf("member-%d.yml", member))
 }
 
@@ -64,10 +64,10 @@ func (c *cluster) start(ctx context.Context, members int) error {
 	for i, addr := range addresses[members:] {
 		storage := fmt.Sprintf("elliptics:\n    embedded: %s\n    cluster: [%s]\n    clusterlisten: %s\n    secret: %s\n",
 			filepath.Join(c.dir, fmt.Sprint("data-", i)), strings.Join(c.names, ", "), c.names[i], file)
-		if err := os.WriteFile(c.config(i), c.configuration(addr, storage), 0o600); err != nil {
+		if err := os.WriteFile(c.configOf(i), c.configuration(addr, storage+c.rules), 0o600); err != nil {
 			return err
 		}
-		p, err := startProcess(c.dir, fmt.Sprint("member-", i), c.cert.trustEnv(), c.binary, "serve", "--config", c.config(i))
+		p, err := startProcess(c.dir, fmt.Sprint("member-", i), c.cert.trustEnv(), c.binary, "serve", "--config", c.configOf(i))
 		if err != nil {
 			return err
 		}
@@ -94,7 +94,7 @@ type member struct {
 }
 
 func (c *cluster) members(ctx context.Context) ([]member, error) {
-	text, err := exec.CommandContext(ctx, c.binary, "cluster", "status", "--json", "--config", c.config(0)).Output()
+	text, err := exec.CommandContext(ctx, c.binary, "cluster", "status", "--json", "--config", c.configOf(0)).Output()
 	if err != nil {
 		return nil, fmt.Errorf("cluster status: %w", err)
 	}
@@ -124,6 +124,7 @@ func (c *cluster) choose(ctx context.Context, wantLeader bool) error {
 	for _, m := range members {
 		if i := slices.Index(c.names, m.Name); i >= 0 && m.Leads == wantLeader {
 			c.url = c.urls[i]
+			c.config = c.configOf(i)
 			return nil
 		}
 	}

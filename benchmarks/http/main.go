@@ -44,7 +44,7 @@ func main() {
 type options struct {
 	ours, old, distribution, fixture               string // absolute paths of programs
 	rows, servers, dir, json, store, cache, bucket string
-	cgroup, builds                                 string
+	cgroup, builds, shape                          string
 	rounds, groups, cluster                        int
 	pushes, images, nodes, slow, teams             int
 	sizes                                          []int
@@ -90,6 +90,7 @@ func (o *options) allFlags() *flag.FlagSet {
 	f.StringVar(&o.bucket, "bucket", "", "`URL` of a bucket, such as http://127.0.0.1:9000/BUCKET; needs the AWS_* variables")
 	f.StringVar(&o.cgroup, "cgroup", "", "runs the registry in the control group with this `directory`, to limit its memory")
 	f.StringVar(&o.builds, "builds", "", "`directory` of layers that builds.sh has filled")
+	f.StringVar(&o.shape, "shape", "builds", "content of the repository: builds (one tag and four layers each), or releases (two tags and two platforms each)")
 	f.IntVar(&o.images, "images", 10000, "`number` of images")
 	f.DurationVar(&o.period, "period", 0, "also measures the backup's lag; each observation of the backup lasts this `time`")
 	f.DurationVar(&o.settle, "settle", 10*time.Second, "`time` to wait before memory is measured")
@@ -99,7 +100,7 @@ func (o *options) allFlags() *flag.FlagSet {
 	f.IntVar(&o.slow, "slow", 0, "`number` of further clients that read 10 kB/s")
 	f.BoolVar(&o.nat, "nat", false, "all nodes share one address, instead of each having its own on loopback")
 	f.BoolVar(&o.login, "login", false, "the registries require a password")
-	f.IntVar(&o.teams, "teams", 100, "`number` of teams, each with ten users, an access rule, and a quota")
+	f.IntVar(&o.teams, "teams", 100, "`number` of teams; for lived-in, each has ten users, an access rule, and a quota")
 	f.Func("sizes", "ascending `numbers` of images at which to measure (default 1000,10000)", func(text string) (err error) {
 		o.sizes, err = parseSizes(text)
 		return err
@@ -112,7 +113,7 @@ func parse(args []string) (cmd command, o options, err error) {
 	i := slices.IndexFunc(commands, func(c command) bool { return len(args) > 0 && c.name == args[0] })
 	if i < 0 {
 		for _, c := range commands {
-			say("  %-9s %s", c.name, c.summary)
+			say("  %-10s %s", c.name, c.summary)
 		}
 		return cmd, o, errors.New(`name one of these commands; "COMMAND -h" lists its flags`)
 	}

@@ -57,6 +57,7 @@ type setup struct {
 type server struct {
 	url       string
 	program   string                                // the executable if the function ours has started the registry, and otherwise ""
+	config    string                                // the configuration file of the process that serves url
 	processes []*process                            // empty if this program has not started the registry
 	term      func(context.Context) (uint64, error) // returns the Raft term; nil without a cluster
 	// shared is true if several measurements reuse the processes, so that the method stop leaves
@@ -248,11 +249,11 @@ storage:
 // of that file.
 func (s *server) serve(ctx context.Context, with setup, storage string, env []string, binary string, args ...string) error {
 	return s.listen(ctx, with.cert, func(addr string) (*process, error) {
-		config := filepath.Join(with.dir, "config.yml")
-		if err := os.WriteFile(config, with.configuration(addr, storage), 0o600); err != nil {
+		s.config = filepath.Join(with.dir, "config.yml")
+		if err := os.WriteFile(s.config, with.configuration(addr, storage), 0o600); err != nil {
 			return nil, err
 		}
-		return startProcess(with.dir, "registry", append(env, cmp.Or(with.upstreamCert, with.cert).trustEnv()...), binary, append(args, config)...)
+		return startProcess(with.dir, "registry", append(env, cmp.Or(with.upstreamCert, with.cert).trustEnv()...), binary, append(args, s.config)...)
 	})
 }
 
