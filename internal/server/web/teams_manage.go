@@ -11,7 +11,6 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
@@ -117,9 +116,8 @@ func (h *Handler) requireUnused(ctx context.Context, namespace string) error {
 	if err != nil {
 		return err
 	}
-	deleted, err := h.opt.Usage.Deleted(ctx, math.MaxInt)
-	hasDeleted := slices.ContainsFunc(deleted, func(d usage.DeletedImage) bool { return future.Has(d.Repository) })
-	if hasDeleted || slices.ContainsFunc(repositories, future.Has) {
+	deleted, err := h.opt.Usage.DeletedIn(ctx, future.Has)
+	if len(deleted) > 0 || slices.ContainsFunc(repositories, future.Has) {
 		const text = "%s already has images, possibly deleted ones. To give them to the new team, select “Adopt existing images”, or add --adopt."
 		return route.InField("adopt", route.NewProblem(http.StatusConflict, fmt.Sprintf(text, namespace)))
 	}
@@ -165,12 +163,16 @@ func (h *Handler) findMember(r *route.Request, team, name string, role policy.Ro
 	case strings.Contains(name, ":"):
 		return user, route.BadRequest("Write a robot as robot:NAME, and others as ISSUER:NAME or group:ISSUER:NAME. The issuers are %q.", h.opt.Issuers)
 	}
+	found, exists, err := h.peopleReader().LocalUser(r.Context(), name)
+	if err != nil {
+		return user, err
+	}
+	if exists {
+		return found, nil
+	}
 	local, err := h.localUsers(r.Context())
 	if err != nil {
-		return local[name], err
-	}
-	if user, ok := local[name]; ok {
-		return user, nil
+		return user, err
 	}
 	message := withWarnings("There is no user with this name", accounts.CaseWarnings(name, local))
 	if issuers := h.signInIssuers(r); len(issuers) > 0 {

@@ -71,15 +71,35 @@ func (i Issuers) CheckUser(name string) error {
 
 // LocalUsers returns the users of the password file and the accounts, by name.
 func (o Operator) LocalUsers(ctx context.Context) (map[string]policy.User, error) {
-	inFile, err := o.FileUsers()
-	current := new(accounts.Snapshot)
-	if err == nil && o.Rules.Access.HasAccounts() {
-		current, err = o.Accounts.Read(ctx)
-	}
+	inFile, current, err := o.readLocalUsers(ctx)
 	if err != nil {
 		return nil, err
 	}
 	return current.UsersWith(inFile), nil
+}
+
+// LocalUser is like LocalUsers, but decodes only one account.
+func (o Operator) LocalUser(ctx context.Context, name string) (_ policy.User, exists bool, _ error) {
+	inFile, current, err := o.readLocalUsers(ctx)
+	if err != nil {
+		return policy.User{}, false, err
+	}
+	if slices.Contains(inFile, name) {
+		return policy.User{Name: name}, true, nil
+	}
+	if a := current.Find(name); a != nil {
+		return a.User(), true, nil
+	}
+	return policy.User{}, false, nil
+}
+
+func (o Operator) readLocalUsers(ctx context.Context) (inFile []string, current *accounts.Snapshot, err error) {
+	inFile, err = o.FileUsers()
+	current = new(accounts.Snapshot)
+	if err == nil && o.Rules.Access.HasAccounts() {
+		current, err = o.Accounts.Read(ctx)
+	}
+	return inFile, current, err
 }
 
 // IssuerUsers returns the sorted names of the users of issuers who have a token, or who are direct

@@ -1,7 +1,6 @@
 package teams
 
 import (
-	"encoding/json"
 	"maps"
 	"path"
 	"slices"
@@ -9,7 +8,6 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
-	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
 // Team is the state of a team at the time when it was read. It must not be changed.
@@ -20,6 +18,8 @@ type Team struct {
 	bindings map[string]binding // by the member's name
 	// rivals are the trees of concurrent creations with the same name, of which the oldest counts.
 	rivals []entry
+	// hasForeignRobot means that a change of another team can change the members.
+	hasForeignRobot bool
 }
 
 // ID distinguishes the team from others that have had its name.
@@ -45,69 +45,27 @@ func (t *Team) entriesOf(member string) (entries []entry) {
 // Snapshot holds the teams as of the time at which they were read, including suspended ones. It
 // implements policy.TeamSource. The zero value has no teams.
 type Snapshot struct {
-	ids      []string // of the entries that have not ended, in the order of the list
 	byName   map[string]*Team
 	policies map[string]*policy.Team
 	saved    func() ([][]byte, error)
 	byMember func() map[string][]*policy.Team
 }
 
-// newSnapshot decodes the entries with the given IDs, unless they are in an earlier snapshot.
-func newSnapshot(ids []string, list *store.List, earlier *Snapshot) *Snapshot {
-	known := earlier.entriesByID()
-	entries := make([]entry, 0, len(ids))
-	for _, id := range ids {
-		if e := known[id]; e != nil {
-			entries = append(entries, *e)
-			continue
-		}
-		listed, _ := list.Get(id)
-		var e entry
-		if json.Unmarshal(listed.Value, &e) == nil && e.ID == id {
-			entries = append(entries, e)
-		}
-	}
-	s := snapshotOf(entries)
-	s.ids = ids
+// newSnapshot returns an empty snapshot with room for a number of teams.
+func newSnapshot(teams int) *Snapshot {
+	s := &Snapshot{byName: make(map[string]*Team, teams), policies: make(map[string]*policy.Team, teams)}
+	s.saved = sync.OnceValues(s.encode)
+	s.byMember = sync.OnceValue(s.indexMembers)
 	return s
 }
 
 // snapshotOf returns the teams that the entries form.
 func snapshotOf(entries []entry) *Snapshot {
-	s := &Snapshot{byName: make(map[string]*Team), policies: make(map[string]*policy.Team)}
-	s.saved = sync.OnceValues(s.encode)
-	s.byMember = sync.OnceValue(s.indexMembers)
-	children := make(map[string][]entry)
+	f := newForest()
 	for _, e := range entries {
-		children[e.Parent] = append(children[e.Parent], e)
+		f.add(e)
 	}
-	for _, siblings := range children {
-		slices.SortStableFunc(siblings, func(a, b entry) int { return a.Created.Compare(b.Created) })
-	}
-	for _, root := range children[""] {
-		tree := []entry{root}
-		for i := 0; i < len(tree); i++ {
-			tree = append(tree, children[tree[i].ID]...)
-		}
-		s.addTeam(tree)
-	}
-	for _, t := range s.byName {
-		// A robot's removal from its own team also ends its memberships in the others.
-		maps.DeleteFunc(t.Members, func(name string, _ policy.Member) bool {
-			return s.Robot(name).Robot != t.bindings[name].Robot
-		})
-	}
-	return s
-}
-
-func (s *Snapshot) entriesByID() map[string]*entry {
-	entries := make(map[string]*entry, len(s.ids))
-	for _, t := range s.byName {
-		for i := range t.entries {
-			entries[t.entries[i].ID] = &t.entries[i]
-		}
-	}
-	return entries
+	return f.snapshot()
 }
 
 func (s *Snapshot) addTeam(tree []entry) {
@@ -124,9 +82,16 @@ func (s *Snapshot) addTeam(tree []entry) {
 			t.Members[e.Member] = policy.Member{Role: e.Role, Account: e.Account}
 			t.bindings[e.Member] = e.binding
 		}
+		if _, owner, isRobot := policy.ParseTeamRobot(e.Member); isRobot && owner != name {
+			t.hasForeignRobot = true
+		}
 	}
-	s.byName[name] = t
-	s.policies[name] = t.Team
+	s.set(t)
+}
+
+func (s *Snapshot) set(t *Team) {
+	s.byName[t.Name] = t
+	s.policies[t.Name] = t.Team
 }
 
 // Find returns the team with a name, or nil.

@@ -41,7 +41,8 @@ type Store struct {
 	changed  atomic.Pointer[time.Time] // when this Store last wrote
 
 	decoding sync.Mutex
-	decoded  *Snapshot
+	decoded  *forest
+	ids      []string // sorted; of the entries that decoded was last given, including invalid ones
 }
 
 // reading is the result of a successful read.
@@ -52,7 +53,7 @@ type reading struct {
 
 // New returns a Store. It does no I/O.
 func New(records *store.Records) *Store {
-	s := &Store{records: records, withheld: func(string) bool { return false }, decoded: newSnapshot(nil, nil, new(Snapshot))}
+	s := &Store{records: records, withheld: func(string) bool { return false }, decoded: newForest()}
 	s.cached.Store(new(reading))
 	s.changed.Store(new(time.Time))
 	return s
@@ -94,10 +95,34 @@ func (s *Store) read(ctx context.Context, readList func(context.Context, string)
 	s.decoding.Lock()
 	defer s.decoding.Unlock()
 	// Entries never change, so the same IDs mean the same teams.
-	if !slices.Equal(ids, s.decoded.ids) {
-		s.decoded = newSnapshot(ids, entries, s.decoded)
+	if slices.Equal(ids, s.ids) {
+		return s.decoded.last, nil
 	}
-	return s.decoded, nil
+	s.decode(ids, entries)
+	return s.decoded.snapshot(), nil
+}
+
+// decode makes s.decoded hold the entries with the given sorted IDs. It decodes only the new ones.
+func (s *Store) decode(ids []string, list *store.List) {
+	known := s.ids
+	for _, id := range ids {
+		for ; len(known) > 0 && known[0] < id; known = known[1:] {
+			s.decoded.remove(known[0])
+		}
+		if len(known) > 0 && known[0] == id {
+			known = known[1:]
+			continue
+		}
+		listed, _ := list.Get(id)
+		var e entry
+		if json.Unmarshal(listed.Value, &e) == nil && e.ID == id {
+			s.decoded.add(e)
+		}
+	}
+	for _, id := range known {
+		s.decoded.remove(id)
+	}
+	s.ids = ids
 }
 
 // Recent is like Read, but may lack the changes that other Stores made in the last five seconds.

@@ -12,6 +12,7 @@ import (
 // Usage is the part of usage.Reporter that the pages use.
 type Usage interface {
 	Deleted(ctx context.Context, limit int) ([]usage.DeletedImage, error)
+	DeletedIn(ctx context.Context, isSelected func(repository string) bool) ([]usage.DeletedImage, error)
 	Shares(ctx context.Context) (*usage.Shares, error)
 	Quotas(ctx context.Context, within string) ([]usage.QuotaUsage, error)
 	QuotasOf(ctx context.Context, repository string) ([]usage.QuotaUsage, error)
