@@ -45,7 +45,7 @@ const (
     - {name: operators, admin: [benchmark]}
     - {name: all, repositories: ["**"], pull: [benchmark], push: [benchmark], delete: [benchmark]}
 `
-	proposedRules = repositoryRules + `  retention: [{name: few, repositories: ["**"], newest: 10}]` + "\n"
+	proposedRules = repositoryRules + `  retention: [{name: few, repositories: ["**"], tags: ["*"], newest: 10}]` + "\n"
 
 	// teamRequests is the number of requests in each row about teams.
 	teamRequests = 100

@@ -34,11 +34,22 @@ func (s *Store) Tag(ctx context.Context, repository, tag string) (db.Tag, error)
 // LastPush returns the time by which retention ranks a tag. Unlike t.Set, it advances when the same
 // image is pushed again, and an import, a follower, or an undelete keeps it.
 func (s *Store) LastPush(ctx context.Context, repository string, t *db.Tag) (time.Time, error) {
-	pushed, err := s.db.LastPush(ctx, repository, t.Name, t.TagChange)
-	if pushed.IsZero() {
-		pushed = t.Set
+	pushed, err := s.LastPushes(ctx, repository, []*db.Tag{t})
+	return pushed[0], err
+}
+
+// LastPushes is like LastPush for several tags, with one batch of reads.
+func (s *Store) LastPushes(ctx context.Context, repository string, tags []*db.Tag) ([]time.Time, error) {
+	lists := make([]string, len(tags))
+	for i, t := range tags {
+		lists[i] = db.BackrefList(repository, t.Digest)
 	}
-	return t.RankOf(t.Digest, pushed), err
+	times := make([]time.Time, len(tags))
+	return times, s.records.EachList(store.IgnoreGaps(ctx), lists, func(i int, backrefs *store.List) error {
+		t := tags[i]
+		times[i] = t.RankOf(t.Digest, orDefault(db.LastPushIn(backrefs, t.Name, t.TagChange), t.Set))
+		return nil
+	})
 }
 
 // DeleteTag deletes a tag, but not its manifest. The actor is "" if the user is unknown. If any

@@ -181,6 +181,13 @@ func (s *Store) eachPartOf(
 	if err != nil {
 		return nil, err
 	}
+	return s.eachPartIn(ctx, repository, d, rec, doc, manifests, f)
+}
+
+// eachPartIn is like eachPartOf, for an existing manifest that is already parsed.
+func (s *Store) eachPartIn(
+	ctx context.Context, repository string, d digest.Digest, rec *format.Record, doc *db.Document, manifests *store.List, f func(Part) error,
+) ([]digest.Digest, error) {
 	if err := f(Part{Digest: d, Size: rec.Size(), IsManifest: true}); err != nil {
 		return nil, err
 	}
@@ -208,28 +215,53 @@ func (s *Store) eachPartOf(
 	return children, nil
 }
 
-// ImageSize returns the total size of a manifest and of everything that it refers to, directly or
-// indirectly. Each manifest or blob is counted once, and only if the repository has it. The result
-// is 0 if the manifest does not exist.
-func (s *Store) ImageSize(ctx context.Context, repository string, d digest.Digest) (int64, error) {
+// EachImage calls f for each of the given manifests that exists, in order. size is the total of
+// the manifest and of everything that it refers to, directly or indirectly. Each manifest or blob
+// is counted once, and only if the repository has it. The manifests are read in batches.
+func (s *Store) EachImage(ctx context.Context, repository string, digests []digest.Digest, f func(i int, doc *db.Document, size int64)) error {
 	manifests, err := s.records.List(ctx, db.ManifestsList(repository))
 	if err != nil {
-		return 0, err
+		return err
 	}
-	sizes := make(partSizes)
-	for queue := []digest.Digest{d}; len(queue) > 0; queue = queue[1:] {
-		if _, counted := sizes[queue[0]]; counted {
-			continue
+	eachDocument := func(digests []digest.Digest, visit func(i int, rec *format.Record, doc *db.Document) error) error {
+		keys := make([]string, len(digests))
+		for i, d := range digests {
+			keys[i] = db.ManifestKey(repository, d)
 		}
-		rec, err := s.records.Read(ctx, db.ManifestKey(repository, queue[0]))
-		if err != nil {
-			return 0, err
-		}
-		children, err := s.eachPartOf(ctx, repository, queue[0], rec, manifests, sizes.add)
-		if err != nil {
-			return 0, err
-		}
-		queue = append(queue, children...)
+		return s.records.EachRecord(ctx, keys, func(i int, rec *format.Record) error {
+			if !db.Visible(rec) {
+				return nil
+			}
+			doc, err := s.db.Document(ctx, digests[i], rec)
+			if err != nil {
+				return err
+			}
+			return visit(i, rec, doc)
+		})
 	}
-	return sizes.total(), nil
+	return eachDocument(digests, func(i int, rec *format.Record, doc *db.Document) error {
+		sizes := make(partSizes)
+		queued := map[digest.Digest]bool{digests[i]: true}
+		var next []digest.Digest
+		count := func(d digest.Digest, rec *format.Record, doc *db.Document) error {
+			children, err := s.eachPartIn(ctx, repository, d, rec, doc, manifests, sizes.add)
+			for _, child := range children {
+				if !queued[child] {
+					queued[child] = true
+					next = append(next, child)
+				}
+			}
+			return err
+		}
+		err := count(digests[i], rec, doc)
+		for err == nil && len(next) > 0 {
+			level := next
+			next = nil
+			err = eachDocument(level, func(j int, rec *format.Record, doc *db.Document) error { return count(level[j], rec, doc) })
+		}
+		if err == nil {
+			f(i, doc, sizes.total())
+		}
+		return err
+	})
 }

@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/label"
 )
 
@@ -96,67 +98,56 @@ func (o Operator) listRepositories(ctx context.Context, prefix, after string) (*
 }
 
 func (o Operator) listTags(ctx context.Context, within images.ImageRef, after string) (page *ListPage, err error) {
-	page = &ListPage{ImageList: ImageList{Repository: within.Repository, Tags: []ListedTag{}}}
-	tags := make([]images.Tag, 1)
+	page = &ListPage{ImageList: ImageList{Repository: within.Repository}}
+	tags := []*images.Tag{new(images.Tag)}
 	if within.Tag != "" {
-		tags[0], err = o.Store.Tag(ctx, within.Repository, within.Tag)
+		*tags[0], err = o.Store.Tag(ctx, within.Repository, within.Tag)
 	} else {
 		tags, page.Next, err = o.readTags(ctx, within.Repository, after)
 	}
 	if err != nil {
 		return nil, err
 	}
-	for _, t := range tags {
-		row, err := describeTag(ctx, o.Store, within.Repository, t)
-		if err != nil {
-			return nil, err
-		}
-		page.Tags = append(page.Tags, row)
+	page.Tags, err = describeTags(ctx, o.Store, within.Repository, tags)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", within, err)
 	}
 	return page, nil
 }
 
 // readTags returns a page of tags, and the value of ListPage.Next.
-func (o Operator) readTags(ctx context.Context, repository, after string) (tags []images.Tag, next string, err error) {
+func (o Operator) readTags(ctx context.Context, repository, after string) (tags []*images.Tag, next string, err error) {
 	names, more, err := o.Store.Tags(ctx, repository, after, tagsPerPage)
 	if err != nil {
 		return nil, "", err
 	}
-	for _, name := range names {
-		if more {
-			next = name
-		}
-		t, err := o.Store.Tag(ctx, repository, name)
-		if errors.Is(err, images.ErrTagUnknown) {
-			continue // The tag was deleted after it was listed.
-		}
-		if err != nil {
-			return nil, "", err
-		}
-		tags = append(tags, t)
+	if more {
+		next = names[len(names)-1]
 	}
-	return tags, next, nil
+	tags, err = o.Store.ReadTags(ctx, repository, names)
+	if err != nil {
+		return nil, "", err
+	}
+	// A tag may have been deleted after it was listed.
+	return slices.DeleteFunc(tags, func(t *images.Tag) bool { return t.Digest == "" }), next, nil
 }
 
-// describeTag returns the entry that "ls" lists for a tag, including the size of the tag's image.
-func describeTag(ctx context.Context, store *images.Store, repository string, t images.Tag) (ListedTag, error) {
-	pushed, err := store.LastPush(ctx, repository, &t)
+// describeTags returns the entries that "ls" lists for tags. It also lists a tag whose manifest is
+// missing, and leaves the diagnosis to "fsck".
+func describeTags(ctx context.Context, store *images.Store, repository string, tags []*images.Tag) ([]ListedTag, error) {
+	pushed, err := store.LastPushes(ctx, repository, tags)
 	if err != nil {
-		return ListedTag{}, fmt.Errorf("%s:%s: %w", repository, t.Name, err)
+		return nil, err
 	}
-	row := ListedTag{Name: t.Name, Digest: t.Digest, Set: t.Set.UTC(), By: t.By, Pushed: pushed.UTC()}
-	m, err := store.Manifest(ctx, repository, t.Digest)
-	if errors.Is(err, images.ErrManifestUnknown) {
-		// The tag's manifest is missing. List the tag anyway, and leave the diagnosis to "fsck".
-		return row, nil
+	rows := make([]ListedTag, len(tags))
+	digests := make([]digest.Digest, len(tags))
+	for i, t := range tags {
+		rows[i] = ListedTag{Name: t.Name, Digest: t.Digest, Set: t.Set.UTC(), By: t.By, Pushed: pushed[i].UTC()}
+		digests[i] = t.Digest
 	}
-	if err == nil {
-		row.MediaType = m.MediaType
-		row.Kind = label.Of(m.Document())
-		row.Size, err = store.ImageSize(ctx, repository, t.Digest)
-	}
-	if err != nil {
-		return row, fmt.Errorf("%s:%s: %w", repository, t.Name, err)
-	}
-	return row, nil
+	return rows, store.EachImage(ctx, repository, digests, func(i int, doc *db.Document, size int64) {
+		rows[i].MediaType = doc.MediaType
+		rows[i].Kind = label.Of(doc)
+		rows[i].Size = size
+	})
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
@@ -36,8 +37,7 @@ func TestSizesAgree(t *testing.T) {
 	}
 	kept, child := imagestest.PutImage(t, a.Store, "r", 1, "kept"), imagestest.PutImage(t, a.Store, "r", 2)
 	index := imagestest.PutIndex(t, a.Store, "r", "index", kept, child)
-	size, err := a.ImageSize(t.Context(), "r", index.Digest)
-	require.NoError(t, err)
+	size := imageSize(t, a.Store, index.Digest)
 	used, _ := measure(2, 3)
 	require.Equal(t, size, used)
 
@@ -48,8 +48,7 @@ func TestSizesAgree(t *testing.T) {
 
 	require.NoError(t, a.DeleteManifest(t.Context(), "r", index.Digest, ""))
 	used, unused := measure(1, 1)
-	size, err = a.ImageSize(t.Context(), "r", kept.Digest)
-	require.NoError(t, err)
+	size = imageSize(t, a.Store, kept.Digest)
 	require.Equal(t, size, used)
 	require.Equal(t, before-used-index.Size, unused)
 	for _, most := range []int{2, 1000} {
@@ -76,8 +75,7 @@ func TestPartialIndex(t *testing.T) {
 	index, err := a.PutManifest(t.Context(), "r", images.PutManifest{Content: imagestest.Index(t, imagestest.PointTo(child), absent), Tags: []string{"1"}, Imported: true})
 	require.NoError(t, err)
 	require.Empty(t, a.Fsck(false))
-	size, err := a.ImageSize(t.Context(), "r", index.Digest)
-	require.NoError(t, err)
+	size := imageSize(t, a.Store, index.Digest)
 	require.Equal(t, index.Size+child.Size+1100, size)
 
 	require.NoError(t, a.DeleteManifest(t.Context(), "r", index.Digest, ""))
@@ -107,4 +105,9 @@ func TestEmptiedTrashHasNoSize(t *testing.T) {
 	_, err = c.EmptyTrashNow(t.Context())
 	require.NoError(t, err)
 	require.Zero(t, trash())
+}
+
+func imageSize(t *testing.T, s *images.Store, d digest.Digest) (size int64) {
+	require.NoError(t, s.EachImage(t.Context(), "r", []digest.Digest{d}, func(_ int, _ *db.Document, total int64) { size = total }))
+	return size
 }
