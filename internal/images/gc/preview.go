@@ -3,13 +3,16 @@ package gc
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
@@ -73,6 +76,23 @@ func (r *retainer) reportExpiredTags(ctx context.Context) error {
 	return nil
 }
 
+// canOmitDeletion reports whether a preview's result is the same if it does not try to delete a
+// manifest. That is true if the manifest keeps no other one, as a child or as an attachment.
+func (r *retainer) canOmitDeletion(ctx context.Context, d digest.Digest, rec *format.Record) (bool, error) {
+	if !r.onlyReports || slices.ContainsFunc(images.AttachedTags(d), r.tagList.Has) {
+		return false, nil
+	}
+	m, err := db.DescribeManifest(d, rec)
+	if err != nil {
+		return false, err
+	}
+	if db.IsIndex(m.MediaType) {
+		return false, nil
+	}
+	referrers, err := r.records.SalvageList(ctx, db.ReferrersList(r.repository, d))
+	return err == nil && referrers.Empty(), err
+}
+
 // each calls apply for the repositories that have rules, and collects what it reports or defers.
 func (p *Preview) each(ctx context.Context, repositories []string, apply func(*retainer, context.Context) error) (expired []Expired, err error) {
 	c := p.collector
@@ -85,9 +105,11 @@ func (p *Preview) each(ctx context.Context, repositories []string, apply func(*r
 			later.Now = func() time.Time { return p.At }
 			scratch.opt = &later
 		}
+		hasBudget := p.rules != nil && slices.ContainsFunc(p.rules.Retention, func(rule policy.Retention) bool { return rule.HasBudget() })
 		var skips store.Skips
 		for _, name := range repositories {
 			r := &retainer{Collector: scratch, repository: name, rules: p.rules.Retained(name), budgets: p.budgets, now: scratch.opt.Now()}
+			r.onlyReports = !hasBudget
 			r.report = func(e Expired) { expired = append(expired, e) }
 			if len(r.rules) == 0 {
 				continue

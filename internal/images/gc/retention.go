@@ -184,6 +184,8 @@ type retainer struct {
 	pulled     *store.List
 	tags       map[string]*candidate // the candidates, by tag name
 	running    running.Guard
+	// onlyReports means that nothing reads the repository after this dry run, not even a budget.
+	onlyReports bool
 }
 
 // candidate is a tag that a retention rule applies to. It records the tag's state at the time when
@@ -482,6 +484,12 @@ func (r *retainer) expire(ctx context.Context, d digest.Digest, tags []Expired) 
 		case repushed < db.PendingUseTimeout:
 			return nil
 		default:
+			if withManifest, err = r.canOmitDeletion(ctx, d, rec); err != nil {
+				return err
+			}
+			if withManifest {
+				break
+			}
 			if withManifest, err = r.deleteUnlessUsed(ctx, d, rec, tags[0].User(), expiring); err != nil {
 				return err
 			}
