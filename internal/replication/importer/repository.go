@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -206,14 +207,18 @@ func (r *repositoryImport) setTags(ctx context.Context) error {
 			ordinary = append(ordinary, t)
 		}
 	}
-	early := max(0, len(ordinary)-tagsInOrder)
-	began := r.target.Now()
+	early := slices.IndexFunc(ordinary, tag.isUndated)
+	if early < 0 {
+		early = len(ordinary)
+	}
+	early = max(early, len(ordinary)-tagsInOrder)
+	began := r.target.Now().Truncate(time.Microsecond) // Some nanoseconds would mean format.IsRepaired.
 	for i := range ordinary[:early] {
-		ordinary[i].pushed = began.Add(time.Duration(i - early))
+		ordinary[i].pushed = began.Add(time.Duration(i-early) * time.Microsecond)
 	}
 	for _, unordered := range [][]tag{attached, returning, ordinary[:early]} {
 		g, gctx := errgroup.WithContext(ctx)
-		g.SetLimit(r.atOnce)
+		g.SetLimit(max(r.atOnce, tagsAtOnce))
 		for _, t := range unordered {
 			g.Go(func() error { return r.setTag(gctx, t) })
 		}

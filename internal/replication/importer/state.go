@@ -140,7 +140,7 @@ func (im *Importer) noteRollbacks(ctx context.Context) {
 // immutable tags, blocked images, and tokens.
 func (im *Importer) restoreState(ctx context.Context) error {
 	g, gctx := errgroup.WithContext(ctx)
-	g.SetLimit(im.atOnce)
+	g.SetLimit(max(im.atOnce, tagsAtOnce))
 	err := statefile.Read(gctx, im.source, func(l statefile.Line) error {
 		if t := l.Tag; t != nil && transfer.Within(t.Repository, im.opt.Repositories) && !im.opt.NoTags {
 			g.Go(func() error { return im.tagState(gctx, t) })
