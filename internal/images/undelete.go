@@ -60,6 +60,9 @@ type undeletion struct {
 	removal *db.Removal // the last removal of the repository, or nil
 	blocks  []Block
 	seen    map[digest.Digest]bool
+	// restored and tagged hold the manifests and the tags of result.
+	restored map[digest.Digest]bool
+	tagged   map[string]bool
 }
 
 // restoration holds the extra state that makes a put restore a deleted manifest instead of pushing
@@ -133,7 +136,7 @@ func (s *Store) Undelete(ctx context.Context, request Undelete) (Undeleted, erro
 
 func (s *Store) undelete(ctx context.Context, request Undelete) (Undeleted, error) {
 	request.By = cmp.Or(request.By, db.ByUndelete)
-	u := &undeletion{Store: s, request: request, seen: make(map[digest.Digest]bool)}
+	u := &undeletion{Store: s, request: request, seen: make(map[digest.Digest]bool), restored: make(map[digest.Digest]bool), tagged: make(map[string]bool)}
 	var err error
 	if u.removal, err = s.db.ReadRemoval(ctx, u.request.Repository); err != nil {
 		return Undeleted{}, err
@@ -346,7 +349,8 @@ func (u *undeletion) restoreOnce(ctx context.Context, d digest.Digest, set []*db
 	} else if err := u.push(ctx, p, set); err != nil {
 		return err
 	}
-	if !db.Visible(rec) && !slices.Contains(u.result.Manifests, d) {
+	if !db.Visible(rec) && !u.restored[d] {
+		u.restored[d] = true
 		u.result.Manifests = append(u.result.Manifests, d)
 	}
 	return nil
@@ -378,7 +382,8 @@ func (u *undeletion) push(ctx context.Context, p *put, set []*db.Tag) error {
 		return err
 	}
 	for _, tag := range p.Tags {
-		if p.set[tag] && !slices.Contains(u.result.Tags, tag) {
+		if p.set[tag] && !u.tagged[tag] {
+			u.tagged[tag] = true
 			u.result.Tags = append(u.result.Tags, tag)
 		}
 	}
@@ -483,11 +488,11 @@ func (u *undeletion) restoreAttached(ctx context.Context, d digest.Digest, subje
 			return err
 		}
 	}
-	for _, name := range AttachedTags(d) {
-		t, err := u.db.ReadTag(ctx, u.request.Repository, name)
-		if err != nil {
-			return err
-		}
+	attached, err := u.ReadTags(ctx, u.request.Repository, AttachedTags(d))
+	if err != nil {
+		return err
+	}
+	for _, t := range attached {
 		// Skip a tag that pointed to d itself. The caller restores such tags later, together with
 		// d.
 		if before, ok := t.DeletedWith(d, subject); ok && before != d {
@@ -549,6 +554,9 @@ func (s *Store) DeletedTags(ctx context.Context, repository string, d digest.Dig
 	return slices.Compact(names), nil
 }
 
+// restoresPerSync is how many manifests of a repository are restored with one sync.
+const restoresPerSync = 64
+
 // restoreRepository restores everything that the last removal of the repository deleted.
 func (u *undeletion) restoreRepository(ctx context.Context) error {
 	if u.removal == nil {
@@ -560,28 +568,64 @@ func (u *undeletion) restoreRepository(ctx context.Context) error {
 	}
 	var late error
 	lost := 0
-	for e := range list.ByAge() {
-		d, err := db.UnpackDigest(e.Name)
-		if err != nil {
-			continue // skip an entry that only a newer release can decode
-		}
-		switch err := u.restoreManifest(ctx, d); {
-		case errors.Is(err, ErrTooLate):
-			lost++
-			if late == nil {
-				late = err
+	restore := func(ctx context.Context, batch []format.ListEntry) error {
+		for _, e := range batch {
+			d, err := db.UnpackDigest(e.Name)
+			if err != nil {
+				continue // skip an entry that only a newer release can decode
 			}
-		case err != nil:
+			err = u.restoreManifest(ctx, d)
+			if err == nil && !u.restored[d] {
+				err = u.restoreRemainingTags(ctx, d)
+			}
+			switch {
+			case errors.Is(err, ErrTooLate):
+				lost++
+				late = cmp.Or(late, err)
+			case err != nil:
+				return err
+			}
+		}
+		return nil
+	}
+	for batch := range slices.Chunk(slices.Collect(list.ByAge()), restoresPerSync) {
+		if err := u.records.ShareSync(ctx, func(ctx context.Context) error { return restore(ctx, batch) }); err != nil {
 			return err
 		}
 	}
 	switch {
 	case late != nil:
 		return fmt.Errorf("%d manifests of %s cannot be restored; the first is %w", lost, u.request.Repository, late)
-	case len(u.result.Manifests) == 0:
+	case len(u.result.Manifests)+len(u.result.Tags) == 0:
 		return fmt.Errorf("%s: %w: all of its images still exist", u.request.Repository, ErrNotDeleted)
 	}
 	return nil
+}
+
+// restoreRemainingTags restores the tags that the removal has deleted with a manifest that exists
+// again. An undelete that is interrupted between a manifest and its tags leaves that state.
+func (u *undeletion) restoreRemainingTags(ctx context.Context, d digest.Digest) error {
+	repository := u.request.Repository
+	rec, err := u.records.Read(ctx, db.ManifestKey(repository, d))
+	if err != nil {
+		return err
+	}
+	if !db.Visible(rec) {
+		return nil
+	}
+	names, err := u.db.TagsEverSet(ctx, repository, d)
+	if err != nil {
+		return err
+	}
+	tags, err := u.ReadTags(ctx, repository, names)
+	if err != nil {
+		return err
+	}
+	remaining := slices.DeleteFunc(tags, func(t *db.Tag) bool {
+		wentWithIt := t.Digest == "" && t.With == d && len(t.History) > 0 && t.History[0].Digest == d
+		return !wentWithIt || !u.removal.Includes(t.Record)
+	})
+	return u.restoreManifest(ctx, d, remaining...)
 }
 
 func tooLateError(name string, gone *format.Record) error {

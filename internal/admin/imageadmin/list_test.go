@@ -1,7 +1,9 @@
 package imageadmin
 
 import (
+	"fmt"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -43,4 +45,30 @@ func TestPagesListEachVisibleNameOnce(t *testing.T) {
 		require.Equal(t, []string{"team/a", "team/x"}, list("team"))
 		require.Equal(t, []string{"1", "2", "3", "4"}, list("team/a"))
 	}
+}
+
+func TestListReadsEachManifestOnce(t *testing.T) {
+	groups := imagestest.NewMemStore(1)
+	s := imagestest.NewRegistry(t, groups).Store
+	const plain = 5
+	for i := range uint64(plain) {
+		imagestest.PutImage(t, s, "app", i, fmt.Sprint("v", i))
+	}
+	child := imagestest.PutImage(t, s, "app", plain)
+	index := imagestest.PutIndex(t, s, "app", "index", child, child)
+	var mu sync.Mutex
+	reads := make(map[string]int)
+	groups.Count = func(_, key string) {
+		mu.Lock()
+		defer mu.Unlock()
+		kind, _, _ := strings.Cut(key, ":")
+		reads[kind]++
+	}
+	page, err := Operator{Store: s}.List(t.Context(), images.ImageRef{Repository: "app"}, "")
+	require.NoError(t, err)
+	require.Len(t, page.Tags, plain+1)
+	require.Equal(t, index.Size+page.Tags[1].Size, page.Tags[0].Size, "all images have the same size")
+	require.Equal(t, index.MediaType, page.Tags[0].MediaType)
+	require.Equal(t, plain+2, reads["manifest"])
+	require.Equal(t, 1, reads["manifests"])
 }

@@ -27,6 +27,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // maxURL limits the length of the request line. It leaves room for more than a hundred tags in the
@@ -422,7 +423,14 @@ func (c *call) event(e Event) {
 	e.User = c.grant.User
 	e.Rule = c.grant.Rule
 	e.Follower = c.fromFollower()
-	c.h.opt.Event(c.r, e)
+	c.whenDurable(func(r *http.Request) { c.h.opt.Event(r, e) })
+}
+
+// whenDurable calls report at once, unless the request is a step of a copy. Those share one sync,
+// which their reports must follow.
+func (c *call) whenDurable(report func(*http.Request)) {
+	r := c.r
+	kv.WhenDurable(r.Context(), func() { report(r) })
 }
 
 // reportRefusal calls Options.Refused if err is a policy violation.
@@ -441,7 +449,7 @@ func (c *call) reportRefusal(err error) {
 	if c.route.kind == kindManifest && c.digest == "" {
 		e.Tags = []string{c.route.ref}
 	}
-	c.h.opt.Refused(c.r, e, rule.Message)
+	c.whenDurable(func(r *http.Request) { c.h.opt.Refused(r, e, rule.Message) })
 }
 
 // empty sends a response without a body.

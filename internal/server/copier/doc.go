@@ -1,9 +1,9 @@
 // Package copier copies an image to another repository of the same registry.
 //
 // A copy is the caller's own pull and push, without the transfer. The package reads every manifest,
-// mounts every blob, and writes every manifest with a request to the registry API within the
-// process. Permissions, pull rules, quotas, the audit log, and webhooks therefore apply as they do
-// to any client. The package reads from the store only to plan and to check the copy, and only
+// mounts every missing blob, and writes every manifest with a request to the registry API within
+// the process. Permissions, pull rules, quotas, the audit log, and webhooks therefore apply as they
+// do to any client. The package reads from the store only to plan and to check the copy, and only
 // after the API has admitted the caller to the repository.
 //
 // A copy first reads everything into a plan, so that a refused manifest stops it before its first

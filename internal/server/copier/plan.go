@@ -296,28 +296,40 @@ func (p *plan) target(ctx context.Context, repository, tag string) (digest.Diges
 	return t.Digest, err
 }
 
-// execute performs planned pushes.
+// execute performs planned pushes. On a single server, they share one sync.
 func (p *plan) execute(ctx context.Context, pushes []push) error {
-	mounted := make(map[digest.Digest]bool)
-	for _, next := range pushes {
-		for _, blob := range next.blobs {
-			if mounted[blob.Digest] {
-				continue
+	return p.store.Records().ShareSync(ctx, func(ctx context.Context) error {
+		mounted := make(map[digest.Digest]bool)
+		for _, next := range pushes {
+			for _, blob := range next.blobs {
+				if mounted[blob.Digest] {
+					continue
+				}
+				exists, err := p.mount(ctx, blob.Digest)
+				if err != nil {
+					return err
+				}
+				if !exists && !blob.Optional {
+					return errorf(http.StatusNotFound, "%s@%s is missing or damaged; push the image to the source again", p.Source.Repository, blob.Digest)
+				}
+				mounted[blob.Digest] = exists
 			}
-			exists, err := p.api.mount(ctx, p.Destination.Repository, p.Source.Repository, blob.Digest)
-			if err != nil {
+			if err := p.write(ctx, next); err != nil {
 				return err
 			}
-			if !exists && !blob.Optional {
-				return errorf(http.StatusNotFound, "%s@%s is missing or damaged; push the image to the source again", p.Source.Repository, blob.Digest)
-			}
-			mounted[blob.Digest] = exists
 		}
-		if err := p.write(ctx, next); err != nil {
-			return err
-		}
+		return nil
+	})
+}
+
+// mount reports whether the destination now has a blob. Like any client, it mounts only a blob that
+// the destination lacks.
+func (p *plan) mount(ctx context.Context, d digest.Digest) (bool, error) {
+	_, err := p.store.Blob(ctx, p.Destination.Repository, d)
+	if errors.Is(err, images.ErrBlobUnknown) {
+		return p.api.mount(ctx, p.Destination.Repository, p.Source.Repository, d)
 	}
-	return nil
+	return err == nil, err
 }
 
 // write pushes a manifest. Under IfAccepted, it skips one that the destination has and that gets no

@@ -54,8 +54,9 @@ func StaleReadsOf(ctx context.Context) *StaleReads {
 }
 
 // ForCredentials returns the context for reads that authenticate a client. They may be stale only
-// if StaleReads.Credentials is set.
+// if StaleReads.Credentials is set. They see only durable data, because their results are cached.
 func ForCredentials(ctx context.Context) context.Context {
+	ctx = WithDeferral(ctx, nil)
 	if s := StaleReadsOf(ctx); s != nil && !s.Credentials {
 		return WithStaleReads(ctx, nil)
 	}
