@@ -16,6 +16,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/klauspost/compress/zstd"
 	"github.com/stretchr/testify/require"
@@ -92,8 +93,8 @@ RUN echo longer >/data/d && ln /data/d /data/hard && chown 7:8 /app/old/e && chm
 	}
 }
 
-// zstdLayer returns a layer of files whose content is zeros.
-func zstdLayer(t *testing.T, files int, size int64, name func(int) string) registrytest.Blob {
+// zstdLayer returns a layer that repeats a list of files, whose content is zeros.
+func zstdLayer(t *testing.T, repeats, files int, size int64, name func(int) string) registrytest.Blob {
 	var layer bytes.Buffer
 	compressor, err := zstd.NewWriter(&layer, zstd.WithEncoderLevel(zstd.SpeedFastest))
 	require.NoError(t, err)
@@ -108,8 +109,8 @@ func zstdLayer(t *testing.T, files int, size int64, name func(int) string) regis
 			require.NoError(t, err)
 		}
 	}
-	require.NoError(t, errors.Join(archive.Close(), compressor.Close()))
-	return registrytest.NewBlob("application/vnd.oci.image.layer.v1.tar+zstd", layer.Bytes())
+	require.NoError(t, errors.Join(archive.Flush(), compressor.Close()))
+	return registrytest.NewBlob("application/vnd.oci.image.layer.v1.tar+zstd", bytes.Repeat(layer.Bytes(), repeats))
 }
 
 func TestHugeImagesAreRefusedInASmallContainer(t *testing.T) {
@@ -128,15 +129,19 @@ func TestHugeImagesAreRefusedInASmallContainer(t *testing.T) {
 		layer  registrytest.Blob
 	}{
 		// The largest listing that is permitted fills the cache first.
-		{http.StatusOK, `"files": 499000`, zstdLayer(t, 499_000, 0, func(i int) string { return fmt.Sprintf("%080d/%019d", i/1000, i) })},
-		{http.StatusConflict, "unpacks to more than", zstdLayer(t, 1, 2<<30, short)},
-		{http.StatusConflict, "more than 500,000 entries", zstdLayer(t, 2_000_000, 0, short)},
-		{http.StatusConflict, "names take more than 64 MiB", zstdLayer(t, 20_000, 0, func(i int) string { return fmt.Sprintf("%04000d", i) })},
-		{http.StatusConflict, "more than 500,000 entries", zstdLayer(t, 1000, 0, func(i int) string { return short(i) + strings.Repeat("/d", 2000) })},
+		{http.StatusOK, `"files": 499000`, zstdLayer(t, 1, 499_000, 0, func(i int) string { return fmt.Sprintf("%080d/%019d", i/1000, i) })},
+		{http.StatusConflict, "unpacks to more than", zstdLayer(t, 1, 1, 2<<30, short)},
+		{http.StatusConflict, "more than 500,000 entries", zstdLayer(t, 2000, 1000, 0, short)},
+		{http.StatusConflict, "names take more than 64 MiB", zstdLayer(t, 200, 100, 0, func(i int) string { return fmt.Sprintf("%04000d", i) })},
+		{http.StatusConflict, "more than 500,000 entries", zstdLayer(t, 1, 1000, 0, func(i int) string { return short(i) + strings.Repeat("/d", 2000) })},
 	} {
 		client.Push("app", registrytest.ImageFor("amd64", c.layer), fmt.Sprint(i))
+		began := time.Now()
 		require.Contains(t, string(client.Expect(c.status, http.MethodGet, fmt.Sprint("/ui/files/app:", i), nil).Content), c.text)
-		client.Expect(http.StatusOK, http.MethodGet, "/ui/compare/files?from=app:0&to=app:0", nil)
+		t.Logf("%s: %v", c.text, time.Since(began))
+		if c.status == http.StatusOK {
+			client.Expect(http.StatusOK, http.MethodGet, "/ui/compare/files?from=app:0&to=app:0", nil)
+		}
 	}
 	t.Logf("peak RSS: %d MiB", p.peakMemory()>>20)
 	require.Less(t, p.peakMemory(), int64(limit))

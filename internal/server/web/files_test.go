@@ -1,6 +1,7 @@
 package web
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -151,6 +152,37 @@ func TestUnlistedFilesAreExplained(t *testing.T) {
 	}
 	s.chart("chart", "1.0.0", nil)
 	require.Contains(t, s.expect(http.StatusConflict, "/ui/files/chart:1.0.0"), "not a container image")
+}
+
+// heldBlobs delays the reads of one layer until release is closed.
+type heldBlobs struct {
+	Images
+	layer   digest.Digest
+	release chan struct{}
+}
+
+func (h *heldBlobs) Blob(ctx context.Context, repository string, d digest.Digest) (*images.Blob, error) {
+	blob, err := h.Images.Blob(ctx, repository, d)
+	if d != h.layer {
+		return blob, err
+	}
+	return images.NewBlob(d, blob.Size, func(ctx context.Context, _ images.RangeRequest) images.BlobReader {
+		<-h.release
+		return blob.Reader(ctx, 0, -1)
+	}), err
+}
+
+func TestFilesPageShowsTheProgress(t *testing.T) {
+	t.Parallel()
+	layer := registrytest.Tar("slow", "")
+	storage := &heldBlobs{layer: digest.FromBytes(layer), release: make(chan struct{})}
+	s := newSite(t, func(o *Options) { storage.Images, o.Images = o.Images, storage })
+	s.layered("app", "1", nil, layer)
+	w := registrytest.Record(s.handler, http.MethodGet, "/ui/files/app:1", nil, "Accept", "text/html")
+	close(storage.release)
+	require.Contains(t, w.Body.String(), `<progress max="1536" value="0"`)
+	require.Equal(t, "1", w.Header().Get("Refresh"))
+	require.Contains(t, s.expect(http.StatusOK, "/ui/files/app:1", "Accept", "application/json"), "/slow")
 }
 
 func TestBases(t *testing.T) {
