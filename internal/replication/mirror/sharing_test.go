@@ -416,7 +416,11 @@ func TestModelsFindPlantedBugs(t *testing.T) {
 	program := sources.Build(t)
 	for _, bug := range bugs {
 		t.Run(bug.name, func(t *testing.T) {
-			require.Contains(t, program.Run(t, bug.name, "-test.run=^Test(Sharing|Privacy|WholeImages)Model$", "-seeds=200"), bug.symptom)
+			models := "Sharing|Privacy"
+			if bug.file == "completion.go" || bug.file == "pullorder.go" {
+				models = "WholeImages"
+			}
+			require.Contains(t, program.Run(t, bug.name, "-test.run=^Test("+models+")Model$", "-seeds=200"), bug.symptom)
 		})
 	}
 }
