@@ -1,13 +1,13 @@
 package server
 
 import (
-	"log/slog"
 	"net"
 	"net/http"
 	"net/url"
 	"strconv"
 	"strings"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/serverlog"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
@@ -28,7 +28,7 @@ func (s *Server) listenForRedirects() error {
 		ReadTimeout:       headerTimeout,
 		WriteTimeout:      headerTimeout,
 		IdleTimeout:       headerTimeout,
-		ErrorLog:          slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),
+		ErrorLog:          serverlog.New(s.log),
 	}
 	go func() { s.failed <- s.redirects.Serve(ln) }()
 	return nil

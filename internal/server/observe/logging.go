@@ -12,6 +12,7 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/serverlog"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distlog"
 )
@@ -78,14 +79,14 @@ func (s stdout) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// ServerLog returns the log of an http.Server. Most of its messages are about clients' mistakes,
-// and serve only for debugging. It calls onBadCertificate when a certificate fails a TLS handshake.
+// ServerLog is like serverlog.New, but also calls onBadCertificate when a certificate fails a TLS
+// handshake.
 func ServerLog(to *slog.Logger, onBadCertificate func()) *log.Logger {
-	return log.New(serverMessages{to, onBadCertificate}, "", 0)
+	return log.New(serverMessages{serverlog.New(to), onBadCertificate}, "", 0)
 }
 
 type serverMessages struct {
-	log              *slog.Logger
+	log              *log.Logger
 	onBadCertificate func()
 }
 
@@ -94,12 +95,7 @@ func (m serverMessages) Write(p []byte) (int, error) {
 	if strings.HasPrefix(message, "http: TLS handshake error") && strings.Contains(message, "certificate") {
 		m.onBadCertificate()
 	}
-	if cause, ok := strings.CutPrefix(message, "http: Accept error: "); ok {
-		m.log.Error("cannot accept connections; check the limit of open files", "error", cause)
-	} else {
-		m.log.Debug(message)
-	}
-	return len(p), nil
+	return m.log.Writer().Write(p)
 }
 
 // fieldsHook adds log.fields to every entry.

@@ -12,6 +12,8 @@ import (
 	"strconv"
 	"sync"
 	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/serverlog"
 )
 
 const (
@@ -57,7 +59,7 @@ func (s *Server) init() {
 		MaxHeaderBytes:    maxHeader,
 		ConnState:         s.conns.track,
 		BaseContext:       func(net.Listener) context.Context { return s.ctx },
-		ErrorLog:          slog.NewLogLogger(s.Log.Handler(), slog.LevelDebug),
+		ErrorLog:          serverlog.New(s.Log),
 	}
 }
 
