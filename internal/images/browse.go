@@ -9,18 +9,36 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
 // Overview is a summary of a repository. It is computed from the repository's lists of tags and
-// manifests, without reading any manifest.
+// manifests. It reads a manifest only after a restore.
 type Overview struct {
 	Tags, Manifests int
 	Newest          string    // the tag that was set most recently; "" if there is none
-	Pushed          time.Time // when a tag was last set or a manifest pushed
+	Pushed          time.Time // when a tag or a manifest was last pushed; restoring a tag does not count
 	// Pulled is the time of the last pull, or zero if that is unknown. It may be up to a day too
 	// early, because only one pull a day is recorded.
 	Pulled time.Time
+}
+
+// lastManifestPush returns when the newest of the listed manifests was pushed. A restore renews a
+// manifest's entry, so that only its record has the time of the push.
+func (s *Store) lastManifestPush(ctx context.Context, repository string, manifests *store.List, mayBeRestored bool) time.Time {
+	var newest format.ListEntry
+	for e := range manifests.All() {
+		if e.Timestamp > newest.Timestamp {
+			newest = e
+		}
+	}
+	if d, err := db.UnpackDigest(newest.Name); err == nil && mayBeRestored {
+		if m, err := s.Manifest(ctx, repository, d); err == nil { // Otherwise, the entry's time will do.
+			return m.Pushed
+		}
+	}
+	return newest.Timestamp.Time()
 }
 
 // Overview returns the overview of a repository. It fails with ErrNameUnknown if the repository
@@ -40,17 +58,25 @@ func (s *Store) Overview(ctx context.Context, repository string) (o Overview, er
 		return o, err
 	}
 	var newest format.Timestamp
+	isNewestRestored := false
 	for e := range tags.All() {
 		// The entry of a conditional push has a timestamp far in the past.
-		set := max(e.Timestamp, timestampOf(db.TagSet(e)))
-		if set > newest && AttachedTo(e.Name) == "" {
+		pushed := db.TagSet(e)
+		set := max(e.Timestamp, timestampOf(pushed))
+		if AttachedTo(e.Name) != "" {
+			continue
+		}
+		if set > newest {
 			newest, o.Newest = set, e.Name
+			isNewestRestored = pushed.Before(e.Timestamp.Time())
+		}
+		if pushed.After(o.Pushed) {
+			o.Pushed = pushed
 		}
 	}
-	for e := range manifests.All() {
-		newest = max(newest, e.Timestamp)
+	if pushed := s.lastManifestPush(ctx, repository, manifests, isNewestRestored); pushed.After(o.Pushed) {
+		o.Pushed = pushed
 	}
-	o.Pushed = newest.Time()
 	var last format.Timestamp
 	for e := range pulled.All() {
 		last = max(last, e.Timestamp)

@@ -3,6 +3,7 @@ package imageadmin
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/opencontainers/go-digest"
 
@@ -104,7 +105,8 @@ func (o Operator) auditEach(action, repository string, changed []digest.Digest, 
 }
 
 // FreeQuotas makes all deletions in the repositories permanent, so that they no longer count.
-func (o Operator) FreeQuotas(ctx context.Context, repositories ...string) (gc.Result, error) {
+// Unless before is zero, it spares the deletions after that time.
+func (o Operator) FreeQuotas(ctx context.Context, before time.Time, repositories ...string) (gc.Result, error) {
 	if o.Freeing != nil {
 		if err := o.Freeing.LockContext(ctx); err != nil {
 			return gc.Result{}, err
@@ -114,7 +116,7 @@ func (o Operator) FreeQuotas(ctx context.Context, repositories ...string) (gc.Re
 	if o.Collector == nil {
 		o.Collector = gc.New(o.Store, gc.Options{})
 	}
-	done, err := o.Collector.FreeQuota(ctx, repositories)
+	done, err := o.Collector.FreeQuota(ctx, repositories, before)
 	if err == nil && done.Erased+done.Links+done.Blobs == 0 {
 		return done, nil
 	}

@@ -2,6 +2,7 @@ package imageadmin
 
 import (
 	"context"
+	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/untagged"
@@ -42,7 +43,7 @@ type FreedQuota struct {
 
 // Free calls FreeQuotas for one repository, and reports what still counts.
 func (o Operator) Free(ctx context.Context, repository string) (FreedQuota, error) {
-	done, err := o.FreeQuotas(ctx, repository)
+	done, err := o.FreeQuotas(ctx, time.Time{}, repository)
 	if err != nil {
 		return FreedQuota{}, err
 	}

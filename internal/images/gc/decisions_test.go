@@ -223,7 +223,7 @@ func (c *decisionCase) decide(way string) string {
 	case "now", "now+expired":
 		_, err = collector.Run(ctx, gc.RunOptions{Now: true, IncludeExpired: way == "now+expired"})
 	case "quota":
-		_, err = collector.FreeQuota(ctx, []string{"r"})
+		_, err = collector.FreeQuota(ctx, []string{"r"}, time.Time{})
 	case "purge":
 		_, err = collector.Purge(ctx, gc.Purge{Repository: "r", Digest: c.target, By: images.ByPurge})
 	case "evict", "evict now":

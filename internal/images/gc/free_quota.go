@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
@@ -14,9 +15,11 @@ import (
 // retention rules deleted, so that their layers no longer count towards quotas. Deleted images of
 // other repositories remain restorable. Content that no other repository needs goes to the trash.
 // FreeQuota fails with *db.PolicyError unless each repository has a quota that limits bytes. Every
-// group must be reachable. The call can be repeated after an interruption.
-func (c *Collector) FreeQuota(ctx context.Context, repositories []string) (Result, error) {
+// group must be reachable. The call can be repeated after an interruption. Unless before is
+// zero, images that were deleted after that time remain restorable too.
+func (c *Collector) FreeQuota(ctx context.Context, repositories []string, before time.Time) (Result, error) {
 	r := c.newCollection(freeingQuota)
+	r.before = before
 	r.repositories = make(map[string]bool)
 	for _, repository := range repositories {
 		if !slices.ContainsFunc(c.db.Rules().Scopes(repository), limitsBytes) {

@@ -303,7 +303,7 @@ func (h *holdsHistory) step() {
 	case 17:
 		t.Log("free space")
 		h.Advance(2 * time.Hour)
-		_, err := h.collector.FreeQuota(ctx, []string{"r"})
+		_, err := h.collector.FreeQuota(ctx, []string{"r"}, time.Time{})
 		require.NoError(t, err)
 		m.removeOrphans()
 		h.requireSameState()

@@ -109,9 +109,10 @@ func (r *collection) spared(ctx context.Context, repository string, d digest.Dig
 }
 
 // deletedMeanwhile reports whether another request has deleted the manifest rec, or has begun to
-// delete it, after this run started its immediate collection (collectNow).
+// delete it, after this run started its immediate collection (collectNow), or after r.before.
 func (r *collection) deletedMeanwhile(rec *format.Record) bool {
-	if !r.mode.isImmediate() || rec.Mtime <= r.start || r.removedManifests[rec.Name] {
+	isLater := rec.Mtime > r.start || (!r.before.IsZero() && rec.Mtime.Time().After(r.before))
+	if !r.mode.isImmediate() || !isLater || r.removedManifests[rec.Name] {
 		return false
 	}
 	return rec.State == format.StateDeleted || rec.State == format.StateDeleting

@@ -69,9 +69,9 @@ func TestFreeQuota(t *testing.T) {
 		require.ErrorContains(t, push(), "Free space")
 		require.Greater(t, used(), int64(2200), "although the repository has left the catalog")
 
-		_, err = c.FreeQuota(t.Context(), []string{"team/app", "other"})
+		_, err = c.FreeQuota(t.Context(), []string{"team/app", "other"}, time.Time{})
 		require.ErrorContains(t, err, "other has no quota")
-		_, err = c.FreeQuota(t.Context(), []string{"team/app"})
+		_, err = c.FreeQuota(t.Context(), []string{"team/app"}, time.Time{})
 		require.NoError(t, err)
 		require.Zero(t, used())
 		require.NoError(t, push())
@@ -95,7 +95,7 @@ func TestAdviceAfterRefusedPush(t *testing.T) {
 		return err
 	}
 	free := func() gc.Result {
-		done, err := gc.New(a.Store, gc.Options{}).FreeQuota(t.Context(), []string{"team/big", "team/kept"})
+		done, err := gc.New(a.Store, gc.Options{}).FreeQuota(t.Context(), []string{"team/big", "team/kept"}, time.Time{})
 		require.NoError(t, err)
 		return done
 	}

@@ -94,8 +94,9 @@ type collection struct {
 	mode mode
 	// finalMode differs from mode while an immediate run executes the due reviews as scheduled.
 	finalMode mode
-	// repositories limits the mode freeingQuota.
+	// repositories and before limit the mode freeingQuota.
 	repositories map[string]bool
+	before       time.Time
 	rate         *rate.Limiter // limits the reviews per second; nil means unlimited
 	report       func(Decision)
 	seen         map[string]bool // reviews that were executed in this run

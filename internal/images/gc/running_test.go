@@ -265,7 +265,7 @@ func TestFreeingSpaceLeavesARunningImageRestorable(t *testing.T) {
 		require.NoError(t, a.DeleteManifest(t.Context(), "r", m.Digest, "anna"))
 	}
 	c := gc.New(a.Store, gc.Options{})
-	_, err := c.FreeQuota(t.Context(), []string{"r"})
+	_, err := c.FreeQuota(t.Context(), []string{"r"}, time.Time{})
 	require.NoError(t, err)
 	_, err = c.Purge(t.Context(), gc.Purge{Repository: "r", Digest: leaked.Digest})
 	require.NoError(t, err)

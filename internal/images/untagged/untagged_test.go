@@ -196,7 +196,7 @@ func TestCleanupIsUndoneAsAWholeOrFreesItsQuota(t *testing.T) {
 	freed := r.clean(untagged.Request{}).Bytes
 	full, err := reporter.QuotasOf(t.Context(), app)
 	require.NoError(t, err)
-	_, err = gc.New(r.Store, gc.Options{}).FreeQuota(t.Context(), []string{app})
+	_, err = gc.New(r.Store, gc.Options{}).FreeQuota(t.Context(), []string{app}, time.Time{})
 	require.NoError(t, err)
 	after, err := reporter.QuotasOf(t.Context(), app)
 	require.NoError(t, err)

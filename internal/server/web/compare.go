@@ -100,7 +100,7 @@ func (h *Handler) comparedTargets(r *route.Request) (from, to *inspect.Target, e
 		r.Origin = route.Origin{Page: link("image/", r.Query("to")) + "?platform=" + url.QueryEscape(r.Query("platform")), Form: "compare"}
 	}
 	resolve := func(field, platform string) (*inspect.Target, error) {
-		t, err := h.target(r, completed(r, r.Query(field)), platform)
+		t, err := h.target(r, h.completed(r, r.Query(field)), platform)
 		if errors.Is(err, images.ErrTagUnknown) || errors.Is(err, images.ErrManifestUnknown) {
 			err = route.NotFound("There is no image " + r.Query(field) + " to compare with.")
 		}
@@ -203,21 +203,6 @@ func (v *Comparison) compareSteps(from, to []inspect.Layer) (areSame bool) {
 	v.Steps = display.FirstRows(steps, maxRows, "build steps", &v.Notices)
 	v.New = missingBytes(from, to)
 	return areSame
-}
-
-// completed turns a bare tag or digest into a full reference, by prefixing it with the query
-// parameter "repository". It returns any other reference as it is.
-func completed(r *route.Request, reference string) string {
-	reference = strings.TrimSpace(reference)
-	switch repository := r.Query("repository"); {
-	case repository == "" || reference == "":
-		return reference
-	case digest.Digest(reference).Validate() == nil:
-		return repository + "@" + reference
-	case !strings.ContainsAny(reference, ":@"):
-		return repository + ":" + reference
-	}
-	return reference
 }
 
 // readSide reads the steps, configuration, and packages of one of the two compared images. For

@@ -8,6 +8,8 @@ import (
 	"net/url"
 	"strings"
 
+	"github.com/opencontainers/go-digest"
+
 	"github.com/elliptics-registry/elliptics-registry/internal/base/shell"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/download"
@@ -41,7 +43,11 @@ func (h *Handler) downloadImage(r *route.Request) (*route.Page, error) {
 	ctx, cancel := context.WithTimeout(r.Untimed, route.Timeout)
 	defer cancel()
 	request := download.Request{Image: image, Platform: r.Query("platform"), Host: h.host(r.Request), Identity: r.Viewer.Identity}
+	request.Shown = digest.Digest(r.Query("digest"))
 	file, err := h.opt.Downloader.Prepare(ctx, r.Request, request)
+	if errors.Is(err, download.ErrMoved) {
+		r.Origin = route.Origin{Page: imagePath(image.Repository, image.Tag, image.Digest) + "?platform=" + url.QueryEscape(request.Platform), Form: "download"}
+	}
 	refusal, isRefusal := errors.AsType[*route.Problem](err)
 	if isRefusal && refusal.Status == http.StatusForbidden && !r.Viewer.MayPull(image.Repository) {
 		return nil, route.ErrHidden

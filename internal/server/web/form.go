@@ -70,8 +70,13 @@ func (f *frame) Form(path string, keys ...string) *form {
 	return begun
 }
 
-// FormPage returns the page, relative to /ui/, from which the viewer has come with a form.
-func (f *frame) FormPage() string { return f.formPage }
+// returnPath returns the path to open after signing in. The path of a posted form has no page.
+func (h *Handler) returnPath(r *route.Request) string {
+	if r.Method == http.MethodPost {
+		return h.Base(r.Request) + r.Origin.Page
+	}
+	return h.opt.PublicPath(r.Request) + r.URL.RequestURI()
+}
 
 // Showing names the displayed values on which the form acts. If they have changed when the form is
 // submitted, or if the page no longer has the form, the router shows the page again instead.

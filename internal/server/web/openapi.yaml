@@ -302,6 +302,7 @@ paths:
       parameters:
         - {name: reference, in: path, required: true, schema: {type: string}, description: "NAME:TAG, or NAME@DIGEST for an image without a name."}
         - {name: platform, in: query, schema: {type: string}, description: "A platform of an index, such as linux/arm64, or its digest. The default is linux/amd64, or else the first. A platform that the image lacks gets 404."}
+        - {name: digest, in: query, schema: {type: string}, description: "The digest that the tag must have. Otherwise, the request gets 409."}
       responses:
         "200":
           description: An OCI layout with Docker's manifest.json.
@@ -1350,6 +1351,7 @@ components:
       required: [repository]
       properties:
         repository: {$ref: "#/components/schemas/Strings", description: Up to 100 repositories.}
+        before: {type: string, format: date-time, description: Images that were deleted after this time stay restorable. Send the field read of the preview.}
     DeleteRequest:
       type: object
       additionalProperties: false
@@ -1365,7 +1367,7 @@ components:
       required: [repository]
       properties:
         repository: {type: string, minLength: 1, description: The repository.}
-        tag: {$ref: "#/components/schemas/Strings", description: Deleted tags to restore with their images.}
+        tag: {$ref: "#/components/schemas/Strings", description: "Deleted tags to restore with their images. TAG@DIGEST selects the image from the tag's history."}
         digest: {$ref: "#/components/schemas/Strings", description: Deleted images to restore with their tags.}
         version: {type: string, minLength: 1, description: Moves one tag to this digest from its history.}
         now: {type: string, minLength: 1, description: "With version, the digest that the tag must have now."}
@@ -2825,6 +2827,7 @@ components:
         scope: {type: string}
         repositories: {type: [array, "null"], items: {$ref: "#/components/schemas/FreeRepository"}}
         more: {type: integer, description: The number of repositories that are not listed.}
+        read: {type: string, format: date-time, description: When the deletions were counted.}
     FreeRepository:
       description: A repository with deleted images.
       type: object

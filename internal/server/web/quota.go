@@ -21,6 +21,8 @@ type FreePlan struct {
 	Scope        string           `json:"scope"`
 	Repositories []FreeRepository `json:"repositories"`   // sorted by number of deletions, highest first
 	More         int              `json:"more,omitempty"` // the number of further repositories that the page omits
+	// Read is when the deletions were counted, for the parameter "before" of the removal.
+	Read time.Time `json:"read,omitzero"`
 }
 
 // FreeRepository is a row of a FreePlan.
@@ -89,6 +91,7 @@ func (h *Handler) confirmFree(r *route.Request) (*route.Page, error) {
 	if at < 0 {
 		return nil, unknown
 	}
+	v.Read = report.Read
 	only := r.Query("repository")
 	for _, name := range report.Quotas[at].Repositories {
 		if r.Viewer.MayFree(name) && (only == "" || name == only) {
@@ -105,6 +108,10 @@ func (h *Handler) confirmFree(r *route.Request) (*route.Page, error) {
 // free permanently removes the deleted images of the selected repositories.
 func (h *Handler) free(r *route.Request) (*route.Page, error) {
 	repositories := r.PostForm["repository"]
+	before, err := time.Parse(time.RFC3339, r.PostForm.Get("before"))
+	if err != nil && r.PostForm.Has("before") {
+		return nil, route.BadRequest(`The parameter "before" must be a time such as 2026-12-01T10:00:00Z.`)
+	}
 	if len(repositories) == 0 || len(repositories) > maxSelected {
 		return nil, route.NewProblem(http.StatusBadRequest, "Select between 1 and "+strconv.Itoa(maxSelected)+" repositories.")
 	}
@@ -116,7 +123,7 @@ func (h *Handler) free(r *route.Request) (*route.Page, error) {
 	if !r.WantsJSON() { // A script repeats the request after route.Timeout, but a browser waits.
 		r.ExtendTimeout(cleanupTimeout)
 	}
-	done, err := h.operator(r).FreeQuotas(r.Context(), repositories...)
+	done, err := h.operator(r).FreeQuotas(r.Context(), before, repositories...)
 	v := &Freed{Manifests: done.Erased, Blobs: done.Links, UnfinishedPushes: done.Awaited}
 	if err != nil && r.Context().Err() != nil {
 		return nil, route.NewProblem(http.StatusServiceUnavailable, "The time for one request did not suffice. Repeat it to continue.")
@@ -129,5 +136,5 @@ func (h *Handler) free(r *route.Request) (*route.Page, error) {
 			return name == strings.TrimSuffix(q.Scope, "/") || strings.HasSuffix(q.Scope, "/") && strings.HasPrefix(name, q.Scope)
 		})
 	})
-	return &route.Page{Title: "Free space", Section: "space", Template: "freed.html", View: v}, nil
+	return &route.Page{Title: "Free space", Section: "space", Template: "freed.html", View: v, IsReloadable: true}, nil
 }

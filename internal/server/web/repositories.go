@@ -126,7 +126,7 @@ func (r Repository) RunningScan() *inspect.ScanStatus {
 }
 
 func (h *Handler) repositories(r *route.Request) (*route.Page, error) {
-	v := &Repositories{Search: strings.ToLower(strings.TrimSpace(r.Query("q"))), Namespace: r.Query("in")}
+	v := &Repositories{Search: strings.ToLower(repositoryOf(h.pasted(r, r.Query("q")))), Namespace: r.Query("in")}
 	v.Rows = r.Rows(pageSize, largePage)
 	names, err := h.reports.Catalog.All(r.Context()) // list the current names, not cached ones
 	if err != nil {
@@ -155,6 +155,9 @@ func (h *Handler) listRepositories(r *route.Request, v *Repositories, names []st
 	v.Incomplete = h.reports.Catalog.Names.Get(r.Context(), 50*time.Millisecond).At.IsZero()
 	v.Total = len(names)
 	v.Repositories = []Repository{}
+	if err := h.reports.Catalog.Update(r.Context(), names); err != nil {
+		return err
+	}
 	h.sort(names, v.Sort)
 	if v.Reverse {
 		slices.Reverse(names)
@@ -254,6 +257,9 @@ func (h *Handler) sort(names []string, order string) {
 // letter is the character after that prefix. rows is the number of names per page.
 func letters(query url.Values, names []string, prefixLength, rows int) (list []Letter) {
 	for i, name := range names {
+		if len(name) == prefixLength {
+			continue
+		}
 		letter := name[prefixLength : prefixLength+1]
 		if len(list) > 0 && list[len(list)-1].Letter == letter {
 			continue

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -116,7 +117,7 @@ func (h *Handler) repository(r *route.Request) (*route.Page, error) {
 	if err := checkPull(r, name); err != nil {
 		return nil, err
 	}
-	v := &RepositoryPage{Name: name, Search: strings.TrimSpace(r.Query("q")), Images: []TagLine{}, MayDelete: r.Viewer.MayDelete(name)}
+	v := &RepositoryPage{Name: name, Search: h.tagFilter(r, name, r.Query("q")), Images: []TagLine{}, MayDelete: r.Viewer.MayDelete(name)}
 	v.Public = h.isPublic(r.Viewer, name)
 	v.Internal = h.accessRules().IsOpenToLogins(r.Viewer.User.TeamSource, name)
 	v.Order = requestedOrder(r, "pushed", "version")
@@ -128,9 +129,9 @@ func (h *Handler) repository(r *route.Request) (*route.Page, error) {
 	tags = slices.DeleteFunc(tags, func(t images.TagEntry) bool { return images.AttachedTo(t.Name) != "" })
 	v.Tags = len(tags)
 	if v.Search != "" {
-		tags = slices.DeleteFunc(tags, func(t images.TagEntry) bool {
-			return !strings.Contains(strings.ToLower(t.Name), strings.ToLower(v.Search))
-		})
+		if tags, err = h.filterTags(r, name, tags, v.Search); err != nil {
+			return nil, err
+		}
 	}
 	v.Matches = len(tags)
 	from := r.PageIndex() * pageSize
@@ -157,7 +158,15 @@ func (h *Handler) repository(r *route.Request) (*route.Page, error) {
 		v.Bytes, v.Partial = &lines[0].Bytes, lines[0].Partial
 	}
 	if len(v.Images) > 0 {
-		newest := representative(v.Images)
+		candidates := v.Images // preceded by the tag that the filter names, or else by "latest"
+		if i := slices.IndexFunc(tags, func(t images.TagEntry) bool { return t.Name == cmp.Or(v.Search, "latest") }); i >= 0 {
+			preferred, err := h.tagLines(r.Context(), r.Viewer, name, tags[i:i+1], signatures)
+			if err != nil {
+				return nil, err
+			}
+			candidates = slices.Concat(preferred, v.Images)
+		}
+		newest := representative(candidates)
 		v.Blocked = newest.Blocked()
 		// If the image cannot be read, for example because it has just been deleted, the page shows
 		// no pull command.

@@ -3,7 +3,6 @@ package web
 import (
 	"context"
 	"errors"
-	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
@@ -32,7 +31,7 @@ type SearchHit struct {
 }
 
 func (h *Handler) search(r *route.Request) (*route.Page, error) {
-	v := &SearchPage{Search: strings.TrimSpace(r.Query("q"))}
+	v := &SearchPage{Search: h.pasted(r, r.Query("q"))}
 	p := &route.Page{Title: "Search", Section: "search", Template: "search.html", View: v}
 	if v.Search == "" && !r.WantsJSON() {
 		return p, nil

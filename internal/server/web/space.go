@@ -17,7 +17,7 @@ import (
 // SpacePage is the page that shows how much storage space the repositories use. Sizes are per
 // replica.
 type SpacePage struct {
-	// Read is when the sizes were computed. It is zero while they are being computed.
+	// Read is when the oldest of the figures was computed. It is zero until the sizes are known.
 	Read time.Time `json:"read,omitzero"`
 	// Total is the usage of the entire registry. Data that several repositories share is counted
 	// once. Only administrators see this field.
@@ -94,6 +94,8 @@ func (h *Handler) spacePage(r *route.Request) (*route.Page, error) {
 			return &route.Page{Redirect: "space"}, nil
 		}
 	}
+	h.reports.Quotas.Renew()
+	h.reports.Space.Renew()
 	quotas := h.reports.Quotas.Get(r.Context(), maxWait(r, listWait))
 	if quotas.Err != nil && quotas.At.IsZero() {
 		return nil, quotas.Err
@@ -103,6 +105,12 @@ func (h *Handler) spacePage(r *route.Request) (*route.Page, error) {
 		return nil, now.Err
 	}
 	v := &SpacePage{Read: now.At, Namespaces: []SpaceLine{}, Repositories: []SpaceLine{}}
+	if !quotas.At.IsZero() && quotas.At.Before(v.Read) {
+		v.Read = quotas.At
+	}
+	if cmp.Or(now.Err, quotas.Err) != nil {
+		v.Notices.Add("The figures could not be refreshed, so recent changes may be missing.")
+	}
 	v.Refreshing = now.Old || quotas.Old || quotas.At.IsZero()
 	v.Quotas = reports.VisibleQuotas(quotas.Value, r.Viewer)
 	if len(v.Quotas) > shownSpace {

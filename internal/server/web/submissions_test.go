@@ -15,6 +15,7 @@ import (
 	"golang.org/x/net/html"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
@@ -41,9 +42,9 @@ var sampleSubmissions = []sampleSubmission{
 	{template: "password.html", form: "accounts/password", page: pageAt("access?view=password"), input: fields{"current": "long s3cr3t", "password": "new s3cr3t", "repeated": "new s3cr3t"}},
 	{template: "password.html", form: "invitation", page: invitationWithCode, input: fields{"password": "new s3cr3t", "repeated": "new s3cr3t"}},
 	{template: "people.html", form: "accounts/invite", page: pageAt("people"), input: fields{"name": "dan"}, change: does("accounts/invite", "name=dan")},
-	{template: "people.html", form: "accounts/invite/carol", page: pageAt("people")},
-	{template: "people.html", form: "accounts/groups/carol", page: pageAt("people")},
-	{template: "people.html", form: "accounts/remove/carol", page: pageAt("people")},
+	{template: "people.html", form: "accounts/invite/carol", page: pageAt("people"), change: does("accounts/invite", "name=carol&reset=true")},
+	{template: "people.html", form: "accounts/groups/carol", page: pageAt("people"), change: does("accounts/groups", "name=carol&groups=developers")},
+	{template: "people.html", form: "accounts/remove/carol", page: pageAt("people"), change: inTurn(does("accounts/remove", "name=carol"), does("accounts/invite", "name=carol"))},
 	{template: "teams.html", form: "teams/create", page: pageAt("teams"), input: fields{"team": "bank"}, change: does("teams/create", "team=bank")},
 	{template: "team_members.html", form: "teams/add", page: pageAt("team/shop/members"), input: fields{"member": "carol"}, change: carolIs("lead")},
 	{template: "team_members.html", form: "teams/add/carol", page: pageAt("team/shop/members", carolIs("reader")), change: does("teams/remove-member", "team=shop&member=carol")},
@@ -66,7 +67,7 @@ var sampleSubmissions = []sampleSubmission{
 	{template: "deleted.html", form: "undelete/app", page: pageAt("deleted", discards("a")), change: discards("b"), check: tagHas("a")},
 	{template: "gone.html", form: "undelete", page: pageAt("image/app:1", discards("a")), change: discards("b"), check: tagHas("a")},
 	{template: "frame.html", form: "undelete/undo", page: undoOfDeletion, change: discards("b"), check: tagHas("a")},
-	{template: "free.html", form: "free", page: pageAt("free?scope=app/", limitApp, discards("a"))},
+	{template: "free.html", form: "free", page: pageAt("free?scope=app/", limitApp, discards("a")), change: discards("b"), check: onlyRestorable("b")},
 	{template: "untagged.html", form: "untagged/delete", page: pageAt("untagged/app", pushes("a"), pushes("b")), change: inTurn(pushes("c"), pushes("d")), check: stillHas("c")},
 	{template: "copy.html", form: "copy", page: pageAt("copy?repository=app&tag=1", pushes("a")), input: fields{"destination": "copy"}, change: pushes("b"), check: copyHas("a")},
 	{template: "copy_confirm.html", form: "copy/next", page: copyOverTag, change: func(s *formSite) { s.versions["c"] = s.pushVersion("copy", "c", "1") }, check: copyHas("c")},
@@ -76,7 +77,7 @@ var sampleSubmissions = []sampleSubmission{
 var unsampledForms = []string{
 	"copy_result.html copy", "progress.html untagged/delete", "deleted.html untagged/restore",
 	// These templates only name the path of a form that changes no data.
-	"login.html login", "team_retention.html teams/retention/preview", "image.html compare",
+	"login.html login", "team_retention.html teams/retention/preview", "team_retention_preview.html teams/retention/preview", "image.html compare",
 }
 
 // TestEveryFormIsGuardedAndSampled makes TestEveryFormActsOnceOnWhatItShowed cover a new form.
@@ -137,13 +138,17 @@ func TestEveryFormActsOnceOnWhatItShowed(t *testing.T) {
 	}
 }
 
-func TestDeletionAsksAgainAfterATagHasMoved(t *testing.T) {
+func TestDownloadAndDeletionAskAgainAfterATagHasMoved(t *testing.T) {
 	s := newFormSite(t)
-	inTurn(pushes("a"), pushes("b"))(s)
-	question := pageAt("delete?repository=app&tag=1@" + string(s.versions["a"]))(s)
+	page := pageAt("image/app:1", pushes("a"))(s)
+	pushes("b")(s)
+	status, body := s.press(page, "Download")
+	require.Equal(t, http.StatusConflict, status)
+	require.Contains(t, body, s.versions["b"], "the image's page is shown again")
+	_, question := s.press(page, "Delete")
 	require.Contains(t, question, "The tag has moved from "+s.versions["a"].Encoded()[:12])
 	pushes("c")(s)
-	status, question := s.press(question, "Delete")
+	status, question = s.press(question, "Delete")
 	require.Equal(t, http.StatusConflict, status)
 	require.Contains(t, question, s.versions["c"].Encoded()[:12])
 	tagHas("c")(s)
@@ -302,6 +307,15 @@ func tagHas(content string) func(*formSite) {
 func copyHas(content string) func(*formSite) {
 	return func(s *formSite) {
 		s.requireTag("copy", "1", s.versions[content])
+	}
+}
+
+func onlyRestorable(content string) func(*formSite) {
+	return func(s *formSite) {
+		for name, d := range s.versions {
+			_, err := s.images.Undelete(s.t.Context(), images.Undelete{Repository: "app", Digest: d})
+			require.Equal(s.t, name == content, err == nil, "%s: %v", name, err)
+		}
 	}
 }
 

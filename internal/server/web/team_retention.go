@@ -28,9 +28,20 @@ type teamRetentionPage struct {
 	Edited  string     `json:"-"` // the name of the rule whose dialog the address opens, or ""
 }
 
-// Editable returns the contents of the dialogs: each rule, and a zero value for a new one.
-func (p *teamRetentionPage) Editable() []ops.RetentionRule {
-	return slices.Concat(p.Rules, []ops.RetentionRule{{}})
+// ruleDialog is the view of the dialog that edits a retention rule.
+type ruleDialog struct {
+	ops.RetentionRule
+	Header TeamHeader
+	Key    string // the name of the saved rule, or "" for a new one
+	IsOpen bool
+}
+
+// Editable returns a dialog for each rule, and one for a new rule.
+func (p *teamRetentionPage) Editable() (dialogs []ruleDialog) {
+	for _, rule := range p.Rules {
+		dialogs = append(dialogs, ruleDialog{RetentionRule: rule, Header: p.Header, Key: rule.Name, IsOpen: rule.Name == p.Edited})
+	}
+	return append(dialogs, ruleDialog{Header: p.Header})
 }
 
 // HasStarted reports whether the day after the last save has passed.
@@ -39,7 +50,8 @@ func (p *teamRetentionPage) HasStarted() bool { return time.Now().After(p.Starts
 // retentionPreviewPage asks for the confirmation of a change.
 type retentionPreviewPage struct {
 	ops.RetentionPreview
-	Header TeamHeader `json:"-"`
+	Header TeamHeader  `json:"-"`
+	Draft  *ruleDialog `json:"-"` // keeps the input for further edits; nil after a removal
 }
 
 func (h *Handler) addTeamRetentionRoutes() {
@@ -187,6 +199,12 @@ func (h *Handler) previewRetention(r *route.Request, request ops.PreviewRetentio
 		result.Warnings = saved.Rules[i].Widenings(rules[i])
 	}
 	v := &retentionPreviewPage{RetentionPreview: result, Header: h.teamHeader(r, t, "retention")}
+	if !request.Remove {
+		v.Draft = &ruleDialog{RetentionRule: result.Rules[indexOfEdited(rules, request)], Header: v.Header}
+		if result.Replaced != nil {
+			v.Draft.Key = result.Replaced.Name
+		}
+	}
 	page := &route.Page{Title: "Team " + t.Name + ": preview", Section: "teams", Template: "team_retention_preview.html", View: v}
 	return &route.Reply[ops.RetentionPreview]{Result: result, Page: page}, nil
 }

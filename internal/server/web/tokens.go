@@ -49,9 +49,29 @@ func (h *Handler) createToken(r *route.Request, request ops.CreateTokenRequest) 
 			return ops.NewToken{}, route.InField("robot", ownerErr)
 		}
 		request.For = owner
+		if !r.WantsJSON() {
+			request.Repositories = h.withinTeam(r, owner, request.Repositories)
+		}
 		request.Name = strings.TrimSpace(request.Name)
 		return h.peopleOperator(r).CreateToken(r.Context(), request, h.authorizeToken(r))
 	})
+}
+
+// withinTeam completes the short names of repositories, such as "app", for the token of a team's
+// robot. It keeps a name that the robot may pull as it is written.
+func (h *Handler) withinTeam(r *route.Request, owner string, patterns []string) []string {
+	_, team, isOfTeam := policy.ParseTeamRobot(owner)
+	if !isOfTeam || !h.accessRules().HasTeams() {
+		return patterns
+	}
+	robot := policy.User{Name: owner, TeamSource: h.opt.Teams.Lookup(r.Context())}
+	for i, pattern := range patterns {
+		_, isPullable := h.accessRules().Allows(robot, pattern, policy.Pull)
+		if !isPullable && !strings.Contains(pattern, "/") && !strings.Contains(pattern, "**") {
+			patterns[i] = h.accessRules().NamespaceOf(team) + "/" + pattern
+		}
+	}
+	return patterns
 }
 
 func (h *Handler) rotateToken(r *route.Request, request ops.TokenRequest) (*route.Reply[ops.NewToken], error) {

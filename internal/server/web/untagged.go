@@ -44,7 +44,7 @@ type CleanupResult struct {
 
 // progress returns the reply whose page shows the progress, and starts the next step.
 func (v *CleanupResult) progress(title string) *route.Reply[untagged.Result] {
-	page := &route.Page{Title: title, Section: "repositories", Template: "progress.html", View: v}
+	page := &route.Page{Title: title, Section: "repositories", Template: "progress.html", View: v, IsReloadable: true}
 	return &route.Reply[untagged.Result]{Result: v.Result, Page: page}
 }
 

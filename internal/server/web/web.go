@@ -255,7 +255,7 @@ func New(opt Options) *Handler {
 	h.router.Page("GET /ui/cache", h.cache)
 	h.router.Page("GET /ui/space", h.spacePage)
 	h.router.Page("GET /ui/free", h.confirmFree)
-	h.router.Action("/ui/free", route.Parameters{"repository": route.ListField}, h.free)
+	h.router.Action("/ui/free", route.Parameters{"repository": route.ListField, "before": route.TextField}, h.free)
 	h.router.Page("GET /ui/cluster", h.cluster)
 	h.router.Page(ops.Status.Pattern(), h.status)
 	h.router.Page("GET /ui/delete", h.confirmDelete)
@@ -320,6 +320,7 @@ type frame struct {
 	Version     string
 	Viewer      *access.Viewer
 	Path        string          // this page's path, to return to after signing in
+	Sender      string          // the page, relative to /ui/, whose form the viewer has submitted, or ""
 	SignIn      bool            // offer to sign in, because the viewer is anonymous and the registry has authentication
 	DockerLogin string          // the page on which a user of single sign-on gets a personal token; "" for other viewers
 	Condition   string          // the storage's condition, such as "degraded"; empty if Status is set
@@ -346,7 +347,7 @@ func (h *Handler) render(w io.Writer, r *route.Request, p *route.Page) error {
 func (h *Handler) frame(r *route.Request, p *route.Page) *frame {
 	f := &frame{
 		Page: p, View: p.View, Base: h.Base(r.Request), Host: h.host(r.Request), Version: h.opt.Version,
-		Viewer: r.Viewer, Path: h.opt.PublicPath(r.Request) + r.URL.RequestURI(), SignIn: h.canSignIn(r), Assets: assetsVersion(),
+		Viewer: r.Viewer, Path: h.returnPath(r), Sender: r.Origin.Page, SignIn: h.canSignIn(r), Assets: assetsVersion(),
 		Menu: h.menu(r.Viewer, p.Section), Mirror: h.opt.Mirror.Cache, OnlyCache: h.opt.CachePage.Only, formPage: formPage(r, p),
 	}
 	if r.Viewer.BySignIn {

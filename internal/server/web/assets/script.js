@@ -25,6 +25,11 @@ function searchLive(form) {
       const next = page.getElementById("results");
       if (!answer.ok || !now || !next) throw new Error(String(answer.status));
       now.replaceWith(next);
+      const command = page.getElementById("command"); // the pull command follows the filter
+      if (command) {
+        document.getElementById("command")?.replaceWith(command);
+        prepare(command);
+      }
       form.querySelector(".mistake")?.remove();
       form.querySelector("[aria-invalid]")?.removeAttribute("aria-invalid");
       const count = document.querySelector("main > .sub");
@@ -123,10 +128,15 @@ async function showInvitedName(code) {
   const name = /** @type {HTMLInputElement} */ (document.getElementById("invited"));
   if (!code.value || !name.parentElement) return;
   const request = { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify({ code: code.value }) };
-  // Submitting the form explains any failure.
+  // Submitting the form explains any other failure than a refusal of the code.
   const invited = await fetch(`${code.form?.action}/name`, request).then((answer) => answer.json()).catch(() => ({}));
   name.value = invited.name ?? "";
   name.parentElement.hidden = !name.value;
+  const refusal = document.getElementById("refused");
+  if (refusal) {
+    refusal.textContent = invited.code === "forbidden" && !code.hasAttribute("aria-invalid") ? invited.error : "";
+    refusal.hidden = !refusal.textContent;
+  }
 }
 
 // The link of an invitation has the code in its fragment, which never reaches a server's log.

@@ -51,7 +51,8 @@ type Request struct {
 	Image images.ImageRef // a valid repository, and either a valid tag or a valid digest
 	// Platform selects an image of an index by name or digest. The default is that of the pages.
 	Platform string
-	Host     string // the registry's part of the image's name
+	Host     string        // the registry's part of the image's name
+	Shown    digest.Digest // if not empty, the digest that the tag must have
 	Identity access.Identity
 }
 
@@ -86,6 +87,9 @@ func (d *Downloader) Prepare(ctx context.Context, caller *http.Request, request 
 	return &file{client: c, archive: a, name: FileName(request.Image, platform)}, nil
 }
 
+// ErrMoved refuses a download whose tag no longer has the digest in Request.Shown.
+var ErrMoved = route.NewProblem(http.StatusConflict, "Nothing was downloaded, because the tag has moved to another image. Check that image, and then try again.")
+
 // pullImage pulls the requested manifest and, if that is an index, the manifest of one platform.
 func (c client) pullImage(ctx context.Context, request Request) (m *images.Manifest, platform string, err error) {
 	reference := request.Image.Tag
@@ -95,6 +99,9 @@ func (c client) pullImage(ctx context.Context, request Request) (m *images.Manif
 	m, err = c.pullManifest(ctx, reference)
 	if err != nil {
 		return nil, "", err
+	}
+	if request.Shown != "" && request.Shown != m.Digest {
+		return nil, "", ErrMoved
 	}
 	if !db.IsIndex(m.MediaType) {
 		return m, "", nil

@@ -149,6 +149,20 @@ func (c *Catalog) Line(name string) (Line, bool) {
 	return Line{Bytes: -1}, false
 }
 
+// Update reads the outdated rows among the given repositories, so that they can be sorted. It
+// leaves those beyond maxUpdated to the next call, or to the next refresh.
+func (c *Catalog) Update(ctx context.Context, names []string) error {
+	const maxUpdated = 200
+	var outdated []string
+	for _, name := range names {
+		if l, _ := c.Line(name); l.changed && len(outdated) < maxUpdated {
+			outdated = append(outdated, name)
+		}
+	}
+	_, err := c.Current(ctx, outdated)
+	return err
+}
+
 // Current returns the rows of the given repositories. It first reads the rows that are missing from
 // the cache or outdated, so it is meant for only a few repositories at a time.
 func (c *Catalog) Current(ctx context.Context, names []string) ([]Line, error) {

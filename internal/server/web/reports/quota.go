@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
@@ -40,11 +41,13 @@ func VisibleQuotas(all []usage.QuotaUsage, viewer *access.Viewer) (list []Quota)
 type FreeReport struct {
 	Quotas    []usage.QuotaUsage
 	Deletions map[string]int // the number of restorable deletions of images, by repository
+	Read      time.Time      // when the count began
 }
 
 // ReadFreeReport reads the quotas for the given repository or name prefix. It also counts the
 // deletions of images that can still be restored, for every repository of the registry.
 func (c *Cache) ReadFreeReport(ctx context.Context, within string) (report FreeReport, err error) {
+	report.Read = c.opt.Now().UTC()
 	if report.Quotas, err = c.opt.Usage.Quotas(ctx, within); err != nil {
 		return report, err
 	}

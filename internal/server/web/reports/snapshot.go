@@ -140,15 +140,21 @@ func (s *Snapshot[T]) close() {
 	s.wg.Wait()
 }
 
+// Renew invalidates the cached value, unless computing it again would take over a tenth of the
+// time. A cheap value thus shows every change, even one that another process has made.
+func (s *Snapshot[T]) Renew() { s.invalidateAfter(10) }
+
 // Refresh invalidates the cached value, so that the next call of get computes it again. Any viewer
 // can request a refresh, so refreshes are rate-limited: refresh does nothing while the value is
 // being computed, and during a cooldown afterwards. The cooldown lasts as long as the computation
 // took.
-func (s *Snapshot[T]) Refresh() {
+func (s *Snapshot[T]) Refresh() { s.invalidateAfter(2) }
+
+// invalidateAfter invalidates a value whose age is at least factor times its computation's length.
+func (s *Snapshot[T]) invalidateAfter(factor time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// The computation began at s.at. It lasted s.took, and so does the cooldown.
-	if s.Reading == nil && s.now().Sub(s.at) >= 2*s.took {
+	if s.Reading == nil && s.now().Sub(s.at) >= factor*s.took {
 		s.changes++
 	}
 }

@@ -45,7 +45,21 @@ var ErrNoLogin = NewProblem(http.StatusUnauthorized, "This route requires a logi
 
 // Explain converts an error into a message for the viewer, and logs unexpected errors.
 func (r *Request) Explain(err error) *Problem {
-	return r.router.markTemporary(r.Request, r.router.explain(r.Request, err))
+	return r.router.markTemporary(r.Request, r.router.explain(r.Request, r.forPeople(err)))
+}
+
+// forPeople replaces the terse error of a conflict with a sentence, unless the client wants JSON.
+func (r *Request) forPeople(err error) error {
+	switch {
+	case r.WantsJSON():
+	case errors.Is(err, images.ErrPrecondition):
+		return ErrChanged
+	case errors.Is(err, images.ErrNotDeleted):
+		return NewProblem(http.StatusConflict, "There is nothing to restore. It has been restored or pushed again since you opened the page.")
+	case errors.Is(err, images.ErrTooLate):
+		return NewProblem(http.StatusConflict, "This image has been removed permanently, so it can no longer be restored. Push it again.")
+	}
+	return err
 }
 
 func (rt *Router) explain(r *http.Request, err error) *Problem {

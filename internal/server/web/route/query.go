@@ -64,6 +64,36 @@ func (r *Request) PageIndex() int {
 	return max(n-1, 0)
 }
 
+// PagedView is a view that shows one page of a list.
+type PagedView interface {
+	// Position returns the number of the page, and the number of pages.
+	Position() (page, pages int)
+}
+
+// withinList wraps a handler so that a browser gets the last page of a list instead of a later one,
+// which would look like an empty list.
+func withinList(serve func(*Request) (*Page, error)) func(*Request) (*Page, error) {
+	return func(r *Request) (*Page, error) {
+		p, err := serve(r)
+		if err != nil {
+			return nil, err
+		}
+		view, isPaged := p.View.(PagedView)
+		if !isPaged || r.WantsJSON() {
+			return p, nil
+		}
+		page, pages := view.Position()
+		if page <= pages {
+			return p, nil
+		}
+		query := r.URL.Query()
+		query.Set("page", strconv.Itoa(pages))
+		r.Request = r.Clone(r.Context())
+		r.URL.RawQuery = query.Encode()
+		return serve(r)
+	}
+}
+
 // QueryLists returns all values of each of the named query parameters. It is for parameters that
 // may be repeated.
 func (r *Request) QueryLists(names ...string) url.Values {

@@ -76,6 +76,7 @@ func (rt *Router) Static(pattern string, serve http.HandlerFunc) { rt.mux.Handle
 // Page registers a handler that returns a page or an error.
 func (rt *Router) Page(pattern string, serve func(*Request) (*Page, error)) {
 	rt.Routes[pattern] = nil
+	serve = withinList(serve)
 	rt.mux.Handle(pattern, rt.handler(serve))
 	if strings.HasPrefix(pattern, http.MethodGet) {
 		rt.pages.HandleFunc(pattern, func(w http.ResponseWriter, _ *http.Request) { w.(*pageMatch).serve = serve })
@@ -138,7 +139,7 @@ func (rt *Router) handler(serve func(*Request) (*Page, error)) http.Handler {
 			err = cmp.Or(q.Viewer.User.TeamsErr(), err)
 		}
 		if err != nil {
-			failed := rt.markTemporary(r, rt.explain(r, err))
+			failed := rt.markTemporary(r, rt.explain(r, q.forPeople(err)))
 			if rt.showFormAgain(q, err, failed) {
 				return
 			}
