@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -57,6 +58,9 @@ func (h *Handler) createToken(r *route.Request, request ops.CreateTokenRequest) 
 	})
 }
 
+// shortName matches a repository's name without a slash, which can have one wildcard.
+var shortName = regexp.MustCompile(`^[a-z0-9._-]*\*?[a-z0-9._-]*$`)
+
 // withinTeam completes the short names of repositories, such as "app", for the token of a team's
 // robot. It keeps a name that the robot may pull as it is written.
 func (h *Handler) withinTeam(r *route.Request, owner string, patterns []string) []string {
@@ -67,7 +71,7 @@ func (h *Handler) withinTeam(r *route.Request, owner string, patterns []string) 
 	robot := policy.User{Name: owner, TeamSource: h.opt.Teams.Lookup(r.Context())}
 	for i, pattern := range patterns {
 		_, isPullable := h.accessRules().Allows(robot, pattern, policy.Pull)
-		if !isPullable && !strings.Contains(pattern, "/") && !strings.Contains(pattern, "**") {
+		if !isPullable && shortName.MatchString(pattern) {
 			patterns[i] = h.accessRules().NamespaceOf(team) + "/" + pattern
 		}
 	}
