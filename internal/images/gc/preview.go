@@ -109,7 +109,7 @@ func (p *Preview) each(ctx context.Context, repositories []string, apply func(*r
 		var skips store.Skips
 		for _, name := range repositories {
 			r := &retainer{Collector: scratch, repository: name, rules: p.rules.Retained(name), budgets: p.budgets, now: scratch.opt.Now()}
-			r.onlyReports = !hasBudget
+			r.onlyReports = !hasBudget && policy.Untagged(r.rules) == nil
 			r.report = func(e Expired) { expired = append(expired, e) }
 			if len(r.rules) == 0 {
 				continue

@@ -184,7 +184,8 @@ type retainer struct {
 	pulled     *store.List
 	tags       map[string]*candidate // the candidates, by tag name
 	running    running.Guard
-	// onlyReports means that nothing reads the repository after this dry run, not even a budget.
+	// onlyReports means that this is a preview in which neither a budget nor a rule for untagged
+	// manifests reads what the deletions of tags have changed.
 	onlyReports bool
 }
 

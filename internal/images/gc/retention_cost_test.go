@@ -38,7 +38,7 @@ func TestUntaggedRuleReadsNoTaggedImage(t *testing.T) {
 func TestPreviewTriesNoDeletionOfAPlainImage(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	rules := &policy.Rules{Retention: []policy.Retention{
-		{Name: "old", Repositories: policy.Patterns{"*"}, Tags: policy.Patterns{"*"}, Pushed: imagestest.Day, Untagged: imagestest.Day},
+		{Name: "old", Repositories: policy.Patterns{"*"}, Tags: policy.Patterns{"*"}, Pushed: imagestest.Day},
 	}}
 	for _, repository := range []string{"plain", "mixed"} {
 		imagestest.PutImage(t, a.Store, repository, 1, "a", "b")
