@@ -10,6 +10,7 @@ import (
 	"runtime"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
@@ -41,7 +42,7 @@ func nodeWith(t *testing.T, env []string, files clientFiles) map[string]func(ima
 			return err
 		},
 		"podman": func(image string) error {
-			_, err := command(t, env, "podman", append(store, "pull", "--retry", "0", image)...)
+			_, err := command(t, env, "podman", append(store, "pull", image)...)
 			return err
 		},
 	}
@@ -89,9 +90,9 @@ func TestGate(t *testing.T) {
 		t.Helper()
 		for client, pull := range node {
 			if err := pull("docker.io/library/" + name + ":1"); failure == "" {
-				require.NoError(t, err, client)
+				assert.NoError(t, err, client)
 			} else {
-				require.Regexp(t, failure, fmt.Sprint(err), client)
+				assert.Regexp(t, failure, fmt.Sprint(err), client)
 			}
 		}
 	}

@@ -72,7 +72,7 @@ func TestMirror(t *testing.T) {
 	for _, check := range []string{"fsck", "scrub"} {
 		run(check)
 	}
-	require.Equal(t, "unblocked docker.io/library/app:1.0\n", run("mirror unblock docker.io/app:1.0"))
+	require.Equal(t, "unblocked docker.io/library/app:1.0\nrestored its cached copy\n", run("mirror unblock docker.io/app:1.0"))
 	run("mirror pull docker.io/app:1.0")
 	list := registrytest.Decode[mirroradmin.BlockList](t, run("mirror blocked --json"))
 	require.Len(t, list.Blocked, 2)

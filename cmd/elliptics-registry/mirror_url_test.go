@@ -75,7 +75,7 @@ func TestHijackedImageManual(t *testing.T) {
 	}
 	require.Contains(t, s.Mirror("narrow", "blocked").Out, blocked)
 	require.JSONEq(t, `{"blocked": []}`, s.Mirror("outsider", "blocked", "--json").Out)
-	require.Equal(t, clitest.Result{Out: "unblocked " + blocked + "\n"}, s.Mirror("root", "unblock", "docker.io/alpine@"+string(hijacked)))
+	require.Equal(t, clitest.Result{Out: "unblocked " + blocked + "\nrestored its cached copy\n"}, s.Mirror("root", "unblock", "docker.io/alpine@"+string(hijacked)))
 
 	s.RestartWith("storage: {", "storage: {maintenance: {readonly: {enabled: true}}, ")
 	require.Contains(t, s.Mirror("root", "block", blocked).Message(t), "This registry is read-only; ")

@@ -29,7 +29,8 @@ func strictSettings(cache url.URL, upstreams []string) []ClientSettings {
 	for _, name := range upstreams {
 		list = append(list, ClientSettings{
 			Name: "containerd, for " + name, File: "/etc/containerd/certs.d/" + name + "/hosts.toml",
-			Content: fmt.Sprintf("server = %q\ncapabilities = [\"pull\", \"resolve\"]\n", cache.String()),
+			// The key server replaces the fallback. containerd 1.6 ignores a file without a host.
+			Content: fmt.Sprintf("server = %q\n\n%s", cache.String(), containerdSettings(cache)),
 			Advice:  `The file must name no other host. In /etc/containerd/config.toml, config_path must be "/etc/containerd/certs.d".`,
 		})
 		section := fmt.Sprintf("[[registry]]\nprefix = %q\nlocation = %q\n", name, cache.Host+"/"+name)
