@@ -2085,7 +2085,7 @@ components:
         image: {type: string, minLength: 1, description: "The image of a block, or REPOSITORY:TAG or REPOSITORY:TAG@DIGEST for a release."}
     CachePage:
       type: object
-      required: [upstreams, clients, withdrawn, more_withdrawn]
+      required: [upstreams, clients, strict_clients, held, withdrawn, more_withdrawn]
       properties:
         upstreams:
           type: array
@@ -2094,6 +2094,7 @@ components:
             required: [name]
             properties:
               name: {type: string}
+              outage: {type: string, description: Why the upstream fails. Only for administrators.}
               pull_limit:
                 description: The limit that the upstream has last reported.
                 type: object
@@ -2108,7 +2109,7 @@ components:
           properties:
             hits: {type: integer, description: Manifests and blobs that were served from the cache.}
             misses: {type: integer, description: Manifests and blobs that were fetched from upstream.}
-            stale: {type: integer, description: Cached tags that were served because upstream failed.}
+            stale: {type: integer, description: Requests for a tag that got the cached image because upstream failed.}
             received_bytes: {type: integer}
             cached_bytes: {type: integer, description: Absent if the size is unknown.}
             max_bytes: {type: integer, description: "The limit mirror.space, if there is one."}
@@ -2121,8 +2122,30 @@ components:
               name: {type: string}
               file: {type: string}
               content: {type: string}
+        strict_clients:
+          description: The settings with which clients never fall back to upstream.
+          type: array
+          items:
+            type: object
+            required: [name, file, content]
+            properties:
+              name: {type: string}
+              file: {type: string}
+              content: {type: string}
+        held:
+          description: The tags that the machine that answers keeps at their previous image, because of a pull rule.
+          type: array
+          items:
+            type: object
+            required: [repository, tag, served, digest, reason]
+            properties:
+              repository: {type: string}
+              tag: {type: string}
+              served: {type: string}
+              digest: {type: string, description: The new image.}
+              reason: {type: string}
         withdrawn:
-          description: The vanished tags and the refused images that the machine that answers has noticed.
+          description: The vanished tags and the refused images.
           type: array
           items:
             type: object
@@ -2132,7 +2155,9 @@ components:
               tag: {type: string}
               digest: {type: string}
               restorable_until: {type: string, format: date-time, description: Present if a refusal has removed the image.}
-        more_withdrawn: {type: boolean, description: Whether the list may lack images that were noticed earlier.}
+              platforms: {type: array, items: {type: string}, description: The platforms of a vanished tag that are cached completely.}
+              protection: {type: string, enum: [listed, evicted-last], description: Absent if eviction treats the image like any other.}
+        more_withdrawn: {type: boolean, description: Whether the list may lack images that were noticed later.}
     BlockedImages:
       type: object
       required: [blocked]
@@ -2149,6 +2174,7 @@ components:
         by: {type: string}
         since: {type: string, format: date-time, description: Only in the list of blocks.}
         removed: {type: boolean, description: Whether the request has removed the cached image.}
+        restored: {type: boolean, description: Whether an unblock has restored the cached image.}
         needed_by: {type: string, description: "A manifest that refers to the blocked content, which therefore stays but is not served."}
     BlockResult:
       description: The outcome of a block.
@@ -2161,6 +2187,7 @@ components:
         by: {type: string}
         since: {type: string, format: date-time, description: Only in the list of blocks.}
         removed: {type: boolean, description: Whether the request has removed the cached image.}
+        restored: {type: boolean, description: Whether an unblock has restored the cached image.}
         needed_by: {type: string, description: "A manifest that refers to the blocked content, which therefore stays but is not served."}
         running: {type: array, items: {type: string}, description: The environments that run the image.}
         notices: {type: array, items: {type: string}}
