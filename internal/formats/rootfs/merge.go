@@ -64,6 +64,7 @@ type tree struct {
 	root   *node
 	byName map[childKey]*node
 	nodes  []*node // in the order of creation, including removed nodes
+	recent *node   // the last result of makeDirectories, because archives list siblings together
 	hidden []Hidden
 	layer  int // the index of the layer that is being applied
 }
@@ -158,6 +159,9 @@ func isSlash(c rune) bool { return c == '/' }
 
 // makeDirectories returns the directory with a path, and replaces any file that is in its way.
 func (t *tree) makeDirectories(directory string) *node {
+	if n := t.recent; n != nil && n.inode != nil && n.path == strings.TrimSuffix(directory, "/") {
+		return n
+	}
 	parent := t.root
 	for name := range strings.FieldsFuncSeq(directory, isSlash) {
 		n := t.child(parent, name)
@@ -166,6 +170,7 @@ func (t *tree) makeDirectories(directory string) *node {
 		}
 		parent = n
 	}
+	t.recent = parent
 	return parent
 }
 
