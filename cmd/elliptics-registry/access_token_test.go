@@ -69,7 +69,7 @@ func TestToken(t *testing.T) {
 		{"token create --for shop-ci", cli.StatusUsage, `there is no user "shop-ci" in ` + users + "; for a robot, give robot:shop-ci"},
 		{"token create --for robot:a --expires 90", cli.StatusUsage, "such as 90d"},
 		{"token create --for robot:a --expires 0d", cli.StatusUsage, "such as 90d"},
-		{"token create --for robot:a --actions write", cli.StatusUsage, "[pull push delete admin scan report]"},
+		{"token create --for robot:a --actions write", cli.StatusUsage, "[pull push delete admin scan report audit]"},
 		{"token create --for robot:a --actions pull --repositories Shop/*", cli.StatusUsage, "lower case"},
 		{"token create --for robot:a --repositories=", cli.StatusUsage, "--repositories is empty"},
 		{"token create --for robot:a --actions=", cli.StatusUsage, "--actions is empty"},

@@ -43,7 +43,7 @@ func TestLastUseAndTrailAfterFailover(t *testing.T) {
 	require.Equal(t, http.StatusOK, hq.login("token", robot.Secret).Status("GET", "/v2/teams/shop/app/manifests/v1"))
 	clitest.Await(t, "the last use", func() bool { return !hq.profile("bob").Used.IsZero() })
 	require.Contains(t, hq.API().Via(hq.Client).As("root", clitest.WorldPassword).Do("GET", "/ui/people", nil, "Accept", "text/html").Text(), hq.profile("bob").Used.Format(time.DateOnly))
-	hq.Run(0, "rm teams/bank/app:v1")
+	hq.Run(0, "token create --for robot:local --actions pull")
 	hq.Run(0, "bucket sync")
 	hq.ShutDown()
 
@@ -67,7 +67,7 @@ func TestLastUseAndTrailAfterFailover(t *testing.T) {
 	require.Len(t, found.Audit, 1)
 	require.Equal(t, robot.ID, found.Audit[0].Token)
 	require.Empty(t, found.AuditNotices)
-	require.Len(t, search("delete+teams/bank/app:v1").Audit, 1, "a local command's record")
+	require.Len(t, search("create+robot:local").Audit, 1, "a local command's record")
 	require.True(t, slices.ContainsFunc(found.Tokens, func(token ops.Token) bool { return token.ID == robot.ID && !token.Used.IsZero() }))
 
 	dr.manage(http.StatusOK, "remove", `{"name": "bob"}`)

@@ -87,14 +87,17 @@ func BenchmarkPulledBy(b *testing.B) {
 	b.ReportMetric(float64(size)*365/30/(1<<20), "MiB/year")
 }
 
-// BenchmarkSearchOfYear looks for one user's rare changes in a year of 5,000 changes a day.
+// BenchmarkSearchOfYear looks for one host's pushes of one tag in a year of 5,000 changes a day.
 func BenchmarkSearchOfYear(b *testing.B) {
 	s, _ := fill(b, access.Push, 365, 5000)
 	for b.Loop() {
-		found, err := s.Search(b.Context(), Query{Words: []string{repositoryOf(1999) + ":1.1999", "10.0.4.199"}, Limit: 100})
-		require.NoError(b, err)
-		require.Empty(b, found.Gaps)
-		require.Zero(b, found.Coverage.Next)
+		q := Query{Words: []string{repositoryOf(1999) + ":1.1999", "10.0.4.199"}, Limit: 100}
+		for more := true; more; more = !q.Before.IsZero() { // A slow machine needs several requests.
+			found, err := s.Search(b.Context(), q)
+			require.NoError(b, err)
+			require.Empty(b, found.Gaps)
+			q.Before = found.Coverage.Next
+		}
 	}
 }
 
