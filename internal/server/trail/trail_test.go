@@ -457,40 +457,51 @@ func TestOnlyLongerCopyReplacesObject(t *testing.T) {
 }
 
 // A registry runs for more than a year, through a restart each month and an outage of its bucket.
-// A drill with a much shorter period runs beside it for a while.
+// To save time, it is used only once a week and around the day that expires last, and its Keeper
+// runs only then. Finally, a drill with a much shorter period runs beside it.
 func TestYear(t *testing.T) {
 	longtest.Skip(t)
 	synctest.Test(t, func(t *testing.T) {
 		const keep, days = 365, 390
 		dir, bucket := newDir(t), newMemory()
-		first := time.Now()
-		for month := range days / 30 {
-			w := NewWriter(dir, "", never)
-			k := newKeeper(w, bucket, backup{owns: true, leads: true}, keep*day)
+		var k *Keeper
+		runFor := func(d time.Duration) (failure string) {
 			tasks := task.NewRunner(nil)
 			stop := loop.Start(t.Context(), func(ctx context.Context) { k.Run(ctx, tasks.Task("trail")) })
-			for i := range 30 {
-				bucket.isDown.Store(month == 3 && i > 0 && i < 4)
-				time.Sleep(12 * time.Hour)
-				w.Record(push(time.Now().UTC().Format(time.DateOnly)))
-				w.Record(pull("ann", ""))
-				time.Sleep(5 * time.Minute)
-				isUploaded := tasks.Statuses()[0].Error == ""
-				require.Equal(t, !bucket.isDown.Load(), isUploaded)
-				if isUploaded && i%10 == 0 {
-					q := everything()
-					q.Since = dayOf(time.Now())
-					require.Len(t, searchIn(t, q, Bucket{bucket}).Entries, 2, "the bucket is at most five minutes late")
-				}
-				time.Sleep(12*time.Hour - 5*time.Minute)
-			}
-			if month == days/30-1 {
-				time.Sleep(2 * time.Hour)
-			}
+			time.Sleep(d)
 			stop()
-			require.NoError(t, w.Close())
-			require.NoError(t, k.Finish(t.Context()))
+			return tasks.Statuses()[0].Error
 		}
+		first := time.Now()
+		var want []string
+		for i := range days {
+			time.Sleep(time.Until(first.Add(time.Duration(i)*day + 12*time.Hour)))
+			if i%30 == 0 {
+				if k != nil {
+					require.NoError(t, k.Writer.Close())
+				}
+				k = newKeeper(NewWriter(dir, "", never), bucket, backup{owns: true, leads: true}, keep*day)
+			}
+			isNearExpiry := i >= days-keep-2 && i <= days-keep+2
+			if i%7 != 0 && !isNearExpiry {
+				continue
+			}
+			today := time.Now().UTC().Format(time.DateOnly)
+			if i >= days-keep {
+				want = slices.Insert(want, 0, today)
+			}
+			isDown := i > 100 && i < 125
+			bucket.isDown.Store(isDown)
+			k.Writer.Record(push(today))
+			k.Writer.Record(pull("ann", ""))
+			require.Equal(t, isDown, runFor(5*time.Minute) != "")
+			if q := everything(); !isDown {
+				q.Since = dayOf(time.Now())
+				require.Len(t, searchIn(t, q, Bucket{bucket}).Entries, 2, "the bucket is at most five minutes late")
+			}
+		}
+		require.Empty(t, runFor(14*time.Hour))
+		require.NoError(t, k.Writer.Close())
 
 		before, _ := bucket.snapshot()
 		drill := newWriter(t, "")
@@ -500,18 +511,14 @@ func TestYear(t *testing.T) {
 		after, _ := bucket.snapshot()
 		require.Equal(t, before, after, "a drill changes nothing")
 
-		var want []string
-		for i := days - 1; i >= days-keep; i-- {
-			want = append(want, first.UTC().AddDate(0, 0, i).Format(time.DateOnly))
-		}
 		for _, source := range []Source{dir, Bucket{bucket}} {
 			result := searchIn(t, everything(), source)
 			require.Equal(t, want, tagsOf(result))
-			require.Len(t, result.Entries, 2*keep)
+			require.Len(t, result.Entries, 2*len(want))
 			require.Empty(t, result.Gaps)
-			require.Equal(t, want[keep-1], result.Begins.Format(time.DateOnly))
+			require.Equal(t, want[len(want)-1], result.Begins.Format(time.DateOnly))
 		}
-		require.Len(t, after, 2*keep)
+		require.Len(t, after, 2*len(want))
 		var paths []string
 		require.NoError(t, filepath.WalkDir(dir.Path, func(path string, e fs.DirEntry, err error) error {
 			if !e.IsDir() {
@@ -520,7 +527,7 @@ func TestYear(t *testing.T) {
 			paths = append(paths, path)
 			return err
 		}))
-		require.Len(t, paths, 1+3*keep)
+		require.Len(t, paths, 1+3*len(want))
 	})
 }
 

@@ -104,13 +104,10 @@ func (s *Store) removeExpired(ctx context.Context) error {
 	if err := s.removeExpiredRevocations(ctx); err != nil {
 		return err
 	}
-	if err := s.uses.Prune(ctx, list.Has, now.Add(-cleanupInterval)); err != nil {
-		return err
+	if users := s.opt.Users; users != nil && users.Rules().HasAccounts() {
+		_ = users.Accounts.PruneUses(ctx, now.Add(-cleanupInterval)) // Obsolete entries are harmless.
 	}
-	if s.opt.Users == nil || !s.opt.Users.Rules().HasAccounts() {
-		return nil
-	}
-	return s.opt.Users.Accounts.PruneUses(ctx, now.Add(-cleanupInterval))
+	return s.uses.Prune(ctx, list.Has, now.Add(-cleanupInterval))
 }
 
 // unlistMissing drops the list entry of a token whose creation or revocation was interrupted.
