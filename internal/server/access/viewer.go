@@ -53,7 +53,7 @@ type Viewer struct {
 	Admin bool
 	// Auditor is true if the viewer has the audit permission.
 	Auditor bool
-	// Maintains reports whether the viewer has the permissions pull and delete in a repository, even
+	// Maintains reports whether the viewer has pull and delete in a repository, even
 	// while the registry refuses deletions. It may be nil.
 	Maintains func(repository string) bool
 	// Manages lists the rules in policy.robots that let the viewer manage the tokens of robots.

@@ -59,7 +59,7 @@ type Result struct {
 }
 
 // Search searches the longest copy of each file, day by day, until it has enough entries, or a few
-// seconds have passed. Of equal copies, it reads that of the first place. It fails only if ctx ends.
+// seconds have passed. Of equal copies, it reads that of the first place. Only ctx can fail it.
 func Search(ctx context.Context, places []Place, q Query) (Result, error) {
 	deadline := time.Now().Add(searchTime)
 	s := newSearch(q)

@@ -14,7 +14,7 @@ type search struct {
 	Query
 	hints  [][][]byte // Hints, folded
 	result Result
-	// floor is the time of the last entry within the limit. isCut says that older ones have matched.
+	// floor is the time of the last entry within the limit. If isCut, older ones have matched.
 	floor     time.Time
 	isCut     bool
 	trimAbove int             // the number of entries beyond which they are trimmed

@@ -17,8 +17,8 @@ import (
 const (
 	// syncDelay is how long changes wait for their sync, and pulls for their write.
 	syncDelay = time.Second
-	// batchSize is the length in bytes at which waiting pulls are written at once. maxBatches limits
-	// the pulls that wait for a slow disk.
+	// batchSize is the length in bytes at which waiting pulls are written at once. maxBatches
+	// limits the pulls that wait for a slow disk.
 	batchSize  = 64 << 10
 	maxBatches = 64
 	// gapDelay is how long dropped records are counted before their gap record is written.

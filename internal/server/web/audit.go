@@ -33,8 +33,8 @@ func (h *Handler) addAuditRoutes() {
 	h.router.Page("GET /ui/pulled/{reference...}", h.pulledBy)
 }
 
-// submitAuditSearch redirects to the results. The page posts a search with a token's secret, so that
-// the secret reaches no URL, and thus no proxy's log.
+// submitAuditSearch redirects to the results. The page posts a search with a token's secret, so
+// that the secret reaches no URL, and thus no proxy's log.
 func submitAuditSearch(r *route.Request) (*route.Page, error) {
 	s := AuditSearch{Search: auditsearch.WithoutSecrets(r.PostForm.Get("q")), Since: r.PostForm.Get("since"), Until: r.PostForm.Get("until")}
 	query := s.URLQuery()
