@@ -27,7 +27,7 @@ policy:
 
 type clientFiles []struct{ Name, File, Content string }
 
-// nodeWith returns pulls by a new containerd and a new Podman that have the files of the page Cache.
+// nodeWith returns pulls by a new containerd and Podman that have the files of the page Cache.
 func nodeWith(t *testing.T, env []string, files clientFiles) map[string]func(image string) error {
 	root := t.TempDir()
 	for _, f := range files {
