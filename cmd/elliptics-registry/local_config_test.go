@@ -69,6 +69,25 @@ func TestCommandsFindTheFileOfInit(t *testing.T) {
 	}
 }
 
+// Before its first start with logins, a store has no marker that could refuse an open registry.
+func TestServeRefusesToForgetTheFileOfInit(t *testing.T) {
+	settings, _ := clitest.Initialize(t, "127.0.0.1:5443", "--tls", "proxy")
+	t.Chdir(filepath.Dir(settings.File))
+	check := func(data string) error {
+		flags := local.Flags{Data: data, Given: func(flag string) bool { return flag == "data" }}
+		settings, err := flags.Load()
+		require.NoError(t, err)
+		return local.CheckForgottenConfig(settings)
+	}
+	require.Error(t, check("registry-data"))
+	require.NoError(t, check("other"))
+	clitest.Run(t, "serve", "--listen", "0").ExpectError(t, cli.StatusUsage, "add --config config.yml")
+	require.NoDirExists(t, "registry-data")
+
+	t.Setenv("REGISTRY_AUTH", "none")
+	require.NoError(t, check("registry-data"))
+}
+
 // "serve --listen" ignores the file of init, and so has no TLS.
 func TestHealthWithListenIgnoresTheFileOfInit(t *testing.T) {
 	longtest.Skip(t)

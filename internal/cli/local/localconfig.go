@@ -68,6 +68,22 @@ func SuggestConfigFile(p config.Parameters) string {
 	return "for the registry of ./" + ConfigFile + ", add --config " + ConfigFile
 }
 
+// CheckForgottenConfig refuses to serve a data directory without a file and without logins, if
+// ConfigFile has logins for it. The store's marker misses this until the first start with that
+// file, as after an import, or after the loss of the directory.
+func CheckForgottenConfig(s *config.Settings) error {
+	// DirectoryVariable would make every file match.
+	if s.File != "" || s.HasLogins() || s.AuthNone.InVariable || os.Getenv(DirectoryVariable) != "" {
+		return nil
+	}
+	found, err := LoadConfig(ConfigFile)
+	isForgotten := err == nil && found.HasLogins() && isSameDirectory(found.Storage.Embedded, s.Storage.Embedded)
+	if !isForgotten {
+		return nil
+	}
+	return cli.Usagef("./%s has logins for %s, but is not in use; add --config %[1]s, or open the store to everyone with REGISTRY_AUTH=none", ConfigFile, s.Storage.Embedded)
+}
+
 // announce prints a line to standard error, unless the command runs with --quiet.
 func (f *Flags) announce(line string) {
 	if quiet, _ := f.LookupFor.Flags().GetBool("quiet"); !quiet {

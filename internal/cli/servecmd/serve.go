@@ -105,6 +105,9 @@ Exit status: 0 stopped by a signal, 1 failed, 2 wrong usage or a bad configurati
 			if err := local.SetListen(settings, listen); err != nil {
 				return err
 			}
+			if err := local.CheckForgottenConfig(settings); err != nil {
+				return err
+			}
 			if known == "" {
 				known = defaultMarker(settings)
 			}
