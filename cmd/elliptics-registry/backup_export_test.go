@@ -66,6 +66,7 @@ func TestExportsOfANewStoreKeepTheLastGoodExport(t *testing.T) {
 	restarted := clitest.Serving(t, func(p *clitest.Pusher) { p.Image("probe", "latest", "probe", "a probe", nil) })
 	r := clitest.RunIn(t, restarted, "export", backups, "--snapshot", "--keep", "1", "--quiet").Expect(t, 0)
 	require.Contains(t, r.ErrOut, good+" is never pruned")
+	require.Contains(t, r.ErrOut, "and then delete it", "an import does not end the warning")
 	clitest.RunIn(t, restarted, "import", backups).ExpectError(t, cli.StatusUsage, good+" has 3 manifests")
 	clitest.RunIn(t, restarted, "import", backups, "--logins-only").ExpectError(t, cli.StatusUsage, good+" has 3 manifests")
 	clitest.RunIn(t, restarted, "import", good).Expect(t, 0)

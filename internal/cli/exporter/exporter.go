@@ -128,7 +128,7 @@ func (f *Flags) runExport(cmd *cobra.Command, ex *export.Exporter, destination s
 		printExported(f.Report.Text(cmd.OutOrStdout()), report, f.Report.Quiet)
 	}
 	for _, name := range report.Kept {
-		cmd.PrintErrf("warning: %s is never pruned, because the next export is from another store and lacks most of its images; import it, or delete it\n",
+		cmd.PrintErrf("warning: %s is never pruned, because the next export is from another store and lacks most of its images; import it if you need them, and then delete it\n",
 			filepath.Join(destination, name))
 	}
 	if err := f.Report.Write(cmd.OutOrStdout(), report); err != nil {
