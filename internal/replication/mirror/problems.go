@@ -90,7 +90,7 @@ func (m *Mirror) LossNotices(ctx context.Context) ([]problem.Problem, error) {
 func (r *Registries) LossNotices(ctx context.Context) ([]problem.Problem, error) {
 	list, _, err := r.mirrors[0].storedLosses(ctx)
 	return lossNotices(list, `see on the page Cache whether it is complete and protected from eviction, which mirror.images ensures after a restart. To make it a local image with the same digest, `+
-		`run "export DIRECTORY REPOSITORY", and then "import DIRECTORY/REPOSITORY NEW-NAME".`), err
+		`run "export DIRECTORY REPOSITORY", and then "import DIRECTORY/REPOSITORY NEW-NAME" in a registry that accepts pushes.`), err
 }
 
 // lossNotices describes losses. howToKeep completes a sentence about a vanished image.
