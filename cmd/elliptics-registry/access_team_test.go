@@ -205,6 +205,9 @@ func TestInitWithTeamsGivesUsersNothing(t *testing.T) {
 	require.Empty(t, settings.AccessRisks())
 	require.Empty(t, settings.Policy.Retention)
 	require.True(t, settings.Policy.Access.HasTeams())
+	require.True(t, settings.Policy.TeamRetention)
+	require.True(t, settings.Policy.TeamImmutable)
+	require.Empty(t, settings.Policy.TeamWebhooks)
 	require.Empty(t, settings.Policy.PermissionsOf(policy.AnyAccount()))
 	require.Contains(t, fmt.Sprint(settings.Policy.PermissionsOf(policy.User{Name: "admin"})), "pull, push, delete in **")
 }
@@ -213,7 +216,7 @@ func TestInitOffersRulesWithWhichTeamsPublishAndFreeze(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "config.yml")
 	clitest.Run(t, "init", "localhost", "--tls", "proxy", "--teams", "--config", file).Expect(t, 0)
 	require.Empty(t, servertest.Load(t, file).Policy.Immutable)
-	offered := regexp.MustCompile(`#(immutable:| *- \{name: \w+ by teams)`)
+	offered := regexp.MustCompile(`#(immutable:|webhooks:| *- \{name: \w+ by teams)`)
 	filetest.Write(t, file, offered.ReplaceAllString(filetest.Read(t, file), "$1"))
 	rules := servertest.Load(t, file).Policy
 	for _, repository := range []string{"teams/shop/public/app", "teams/shop/release/app", "teams/shop/app"} {
@@ -221,6 +224,7 @@ func TestInitOffersRulesWithWhichTeamsPublishAndFreeze(t *testing.T) {
 		require.Equal(t, strings.Contains(repository, "public"), isPublic, repository)
 		require.Equal(t, strings.Contains(repository, "release"), rules.ImmutableTag(repository, "latest") != nil, repository)
 	}
+	require.True(t, rules.TeamWebhooks.Allow("https://ci.example.com/hooks/payments"))
 	require.Empty(t, rules.Access.RulesExposing("teams/shop"))
 }
 

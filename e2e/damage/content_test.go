@@ -19,6 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/teamlist"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
@@ -174,6 +175,10 @@ func (o *original) grant(s *images.Store) (revoke func()) {
 	retention := teamretention.New(s, memberships, nil)
 	_, err = retention.Save(ctx, team, "", []teamretention.Rule{{Name: "all", Tags: []string{"*"}, Pushed: "1h"}}, "leaver")
 	require.NoError(t, err)
+	for _, list := range teamlist.All {
+		_, err = list.Add(ctx, s.Records(), team.Namespace, policy.Selection{Name: "releases", Tags: []string{"v*"}}, "leaver")
+		require.NoError(t, err)
+	}
 	_, code, err = people.Invite(ctx, stayer, "root", nil, false)
 	require.NoError(t, err)
 	_, err = people.Accept(ctx, code, password+stayer)

@@ -26,7 +26,7 @@ restore images, and manage the members and robots.
 Only administrators create and remove teams. Every change needs a password, not a token.` + cli.ExitHelp,
 		Args: cobra.NoArgs,
 	}
-	cmd.AddCommand(teamCreateCommand(), teamListCommand(), teamAddCommand(), teamRmMemberCommand(), teamRmCommand(), teamRetentionCommand())
+	cmd.AddCommand(teamCreateCommand(), teamListCommand(), teamAddCommand(), teamRmMemberCommand(), teamRmCommand(), teamRetentionCommand(), teamImmutableCommand(), teamWebhookCommand())
 	return cmd
 }
 

@@ -37,7 +37,10 @@ func TestCheckOrigin(t *testing.T) {
 	for _, pattern := range testOrigins {
 		require.NoError(t, CheckOrigin(pattern))
 	}
-	for _, pattern := range []string{"", "*", "ci.test", "https://*", "https://*.", "https://a.*.test", "https://*.*.test", "http://*.0.0.1", "http://*.127.0.0.1", "https://a.test/b", "https://a.test?b", "https://u@a.test"} {
+	for _, pattern := range []string{
+		"", "*", "ci.test", "https://*", "https://*.", "https://a.*.test", "https://*.*.test", "http://*.0.0.1", "http://*.127.0.0.1",
+		"https://a.test/b", "https://a.test?b", "https://u@a.test",
+	} {
 		require.Error(t, CheckOrigin(pattern), pattern)
 	}
 }

@@ -225,7 +225,10 @@ func (r *retainer) readOwner(ctx context.Context) error {
 	if owner.IsDamaged() { // The promotion may have just happened.
 		r.promoted = r.now
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return r.images.RequireTeamRules(ctx, r.repository, owner.Followed())
 }
 
 func (r *retainer) run(ctx context.Context) error {

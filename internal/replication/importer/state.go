@@ -148,6 +148,12 @@ func (im *Importer) restoreState(ctx context.Context) error {
 		if b := l.Blocked; b != nil && transfer.Within(b.Repository(), im.opt.Repositories) {
 			return transfer.RetryStorage(gctx, func() error { return im.block(gctx, b) })
 		}
+		if l.OfTeam != nil && im.opt.Tokens != nil {
+			return transfer.RetryStorage(gctx, func() error {
+				_, err := l.OfTeam.Restore(gctx, im.target.Records())
+				return err
+			})
+		}
 		if l.Token == nil || im.opt.Tokens == nil {
 			return nil
 		}

@@ -37,6 +37,7 @@ func (s *site) withAccounts() (code string) {
 	withTokens(&s.handler.opt)
 	s.handler.opt.Teams = s.handler.opt.Tokens.Teams()
 	s.handler.opt.TeamRetention = teamretention.New(s.images, s.handler.opt.Teams, func(policy.Action) string { return "" })
+	s.withTeamHooks()
 	s.handler.opt.Issuers = []string{"company"}
 	shop, err := s.handler.opt.Teams.Create(s.t.Context(), "teams/shop")
 	require.NoError(s.t, err)

@@ -24,7 +24,7 @@ var boundedLists = map[string][]string{
 	"cache.html":                  {".Upstreams", ".Withdrawn", ".Clients"},
 	"new_token.html":              {".Warnings"},
 	"people.html":                 {".", "$groups", "$groups"}, // Only administrators add teams.
-	"team.html":                   {".Rules", ".Repositories", ".", ".Tabs"},
+	"team.html":                   {".Rules", ".Repositories", ".", ".", ".Tabs"},
 	"team_members.html":           {".Issuers", "."},
 	"team_robots.html":            {".Robots", ".Warnings"},
 	"team_activity.html":          {"."},
@@ -56,6 +56,9 @@ var boundedLists = map[string][]string{
 	"vulnerabilities.html":        {".Levels", ".Vulnerabilities", ".Exceptions"},
 	"untagged.html":               {".Quotas", ".Images"},
 	"waiting.html":                {".Images"},
+	"team_immutable.html":         {".Rules"},
+	"team_immutable_preview.html": {"."},
+	"team_webhooks.html":          {".Webhooks", "."},
 	"team_retention.html":         {".Rules", ".Editable"},
 	"team_retention_preview.html": {".Warnings", ".Rules", "."},
 	"image.html": {

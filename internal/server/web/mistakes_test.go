@@ -77,6 +77,16 @@ var sampleMistakes = []sampleMistake{
 	mistakeInRule("newest", "-1"),
 	mistakeInRule("pushed", "14"),
 	mistakeInRule("pulled", marker),
+	mistakeInImmutable("name"),
+	mistakeInImmutable("repositories"),
+	mistakeInImmutable("tags"),
+	mistakeInImmutable("except"),
+	mistakeInWebhook("name", hostile),
+	mistakeInWebhook("url", hostile),
+	mistakeInWebhook("repositories", hostile),
+	mistakeInWebhook("tags", hostile),
+	mistakeInWebhook("header", hostile),
+	mistakeInWebhook("header_value", ""),
 	{"copy.html", "copy?repository=prod/shop&tag=1", "copy", "destination", 400, fields{"destination": hostile}},
 	{"copy.html", "copy?repository=prod/shop" + strings.Repeat("&tag=%201%20", maxBatch), "copy", "destination", 400, fields{"destination": "shop:" + marker}},
 	{"image.html", "image/prod/shop:1", "", "from", 404, fields{"from": marker}},
@@ -98,6 +108,18 @@ func mistakeInRule(field, value string) sampleMistake {
 	return sampleMistake{"team_retention.html", "team/shop/retention", "teams/retention/preview/", field, 400, input}
 }
 
+func mistakeInImmutable(field string) sampleMistake {
+	input := fields{"name": marker, "tags": "v*"}
+	input[field] = hostile
+	return sampleMistake{"team_immutable.html", "team/shop/immutable", "teams/immutable/preview", field, 400, input}
+}
+
+func mistakeInWebhook(field, value string) sampleMistake {
+	input := fields{"name": marker, "url": "https://" + marker + ".test", "header": "Authorization", "header_value": "s3cr3t"}
+	input[field] = value
+	return sampleMistake{"team_webhooks.html", "team/shop/webhooks", "teams/webhooks/add", field, 400, input}
+}
+
 // faultlessFields are the typed fields that no error names, mostly because they accept any text.
 var faultlessFields = map[string][]string{
 	"frame.html":         {"q"}, // The page search.html shows its mistakes.
@@ -112,7 +134,7 @@ var faultlessFields = map[string][]string{
 }
 
 // secretFields are the fields whose input never comes back.
-var secretFields = []string{"password", "repeated", "current", "code"}
+var secretFields = []string{"password", "repeated", "current", "code", "header_value"}
 
 func TestEveryTypedFieldHasASampleMistake(t *testing.T) {
 	typed := regexp.MustCompile(`<(?:input|textarea)\b[^>]*?(?:\bname=|\.(?:Input|Secret|Blank) )"([^"]+)"[^>]*>`)
@@ -160,6 +182,7 @@ func newSiteWithAllForms(t *testing.T, change ...func(*Options)) *site {
 	s := newSite(t, append(change, withRules(t, signaturetest.NewSigner(t), rule), hub{}.configure)...)
 	s.storeFindings("prod/shop", s.image("prod/shop", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("layer")}, "1").Digest, lodash)
 	s.withAccounts()
+	s.withTeamSettings()
 	s.handler.opt.Accounts.Logins = wrongPassword{}
 	teams, err := s.handler.opt.Teams.Read(t.Context())
 	require.NoError(t, err)

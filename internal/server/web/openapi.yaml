@@ -1023,6 +1023,136 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/TeamRetention"}}}
         default: {$ref: "#/components/responses/Error"}
 
+  /ui/team/{name}/immutable:
+    get:
+      operationId: getTeamImmutable
+      summary: Show a team's own immutability rules
+      description: >-
+        It requires the admin permission, or a member with a password or a sign-in.
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/TeamImmutable"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/teams/immutable/preview:
+    post:
+      operationId: previewTeamImmutable
+      summary: List the tags that a new immutability rule would cover
+      description: >-
+        It requires a lead of the team or an administrator, with a password or a sign-in instead of a token.
+        It changes nothing.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/ImmutableRequest"}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/ImmutablePreview"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/teams/immutable/add:
+    post:
+      operationId: addTeamImmutable
+      summary: Add an immutability rule to a team
+      description: >-
+        It requires a lead of the team or an administrator, with a password or a sign-in instead of a token.
+        It succeeds if the team already has the same rule.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/ImmutableRequest"}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/TeamImmutable"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/teams/immutable/remove:
+    post:
+      operationId: removeTeamImmutable
+      summary: Remove an immutability rule of a team
+      description: >-
+        It requires a lead of the team or an administrator, with a password or a sign-in instead of a token.
+        It also works while policy.teams.immutable is off.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/TeamItemRequest"}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/TeamImmutable"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/team/{name}/webhooks:
+    get:
+      operationId: getTeamWebhooks
+      summary: Show a team's webhooks, and this machine's latest deliveries
+      description: >-
+        It requires a lead of the team or an administrator, with a password or a sign-in instead of a token.
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/TeamWebhooks"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/teams/webhooks/add:
+    post:
+      operationId: addTeamWebhook
+      summary: Add a webhook to a team
+      description: >-
+        It requires a lead of the team or an administrator, with a password or a sign-in instead of a token.
+        Only this response has the secret.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/AddWebhookRequest"}}
+      responses:
+        "201":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/NewWebhook"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/teams/webhooks/remove:
+    post:
+      operationId: removeTeamWebhook
+      summary: Remove a webhook of a team
+      description: >-
+        It requires a lead of the team or an administrator, with a password or a sign-in instead of a token.
+        The events that wait for it are dropped.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/TeamItemRequest"}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/TeamWebhooks"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/teams/webhooks/test:
+    post:
+      operationId: testTeamWebhook
+      summary: Send an event with the action "test" to a webhook of a team
+      description: >-
+        It requires a lead of the team or an administrator, with a password or a sign-in instead of a token.
+        It also succeeds if the receiver refuses the event.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/TeamItemRequest"}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Delivery"}}}
+        default: {$ref: "#/components/responses/Error"}
+
   /ui/invitation/name:
     post:
       operationId: getInvitedName
@@ -1451,6 +1581,37 @@ components:
         newest: {type: integer}
         pushed: {type: string, minLength: 1, description: "A period, such as 30d."}
         pulled: {type: string, minLength: 1}
+    TeamItemRequest:
+      type: object
+      additionalProperties: false
+      required: [team, name]
+      properties:
+        team: {type: string, minLength: 1}
+        name: {type: string, minLength: 1, description: The name or the ID.}
+    ImmutableRequest:
+      type: object
+      additionalProperties: false
+      required: [team, name]
+      properties:
+        team: {type: string, minLength: 1}
+        name: {type: string, minLength: 1}
+        repositories: {$ref: "#/components/schemas/Strings", description: "Patterns relative to the team's namespace. The default is all."}
+        tags: {$ref: "#/components/schemas/Strings"}
+        except: {$ref: "#/components/schemas/Strings"}
+    AddWebhookRequest:
+      type: object
+      additionalProperties: false
+      required: [team, name, url]
+      properties:
+        team: {type: string, minLength: 1}
+        name: {type: string, minLength: 1}
+        url: {type: string, minLength: 1}
+        format: {type: string, minLength: 1, description: "distribution, which is the default, or cloudevents."}
+        actions: {$ref: "#/components/schemas/Strings", description: "One or more of push, delete, and vulnerability."}
+        repositories: {$ref: "#/components/schemas/Strings", description: "Patterns relative to the team's namespace. The default is all."}
+        tags: {$ref: "#/components/schemas/Strings"}
+        header: {type: string, minLength: 1}
+        header_value: {type: string, minLength: 1}
     SaveRetentionRequest:
       type: object
       additionalProperties: false
@@ -3551,6 +3712,104 @@ components:
         by: {type: string, description: The user who saved the rules.}
         starts: {type: string, format: date-time}
         stopped: {type: string, description: Why the team's rules delete nothing.}
+    TeamImmutable:
+      description: A team's own immutability rules.
+      type: object
+      required: [team, rules]
+      properties:
+        team: {type: string}
+        rules: {type: array, items: {$ref: "#/components/schemas/ImmutableRule"}}
+        closed: {type: string, description: Why the team cannot add rules.}
+    ImmutableRule:
+      description: A rule that keeps the matching tags from being moved or deleted.
+      type: object
+      required: [id, name, tags, by, added]
+      properties:
+        id: {type: string}
+        name: {type: string}
+        repositories: {type: array, items: {type: string}}
+        tags: {type: array, items: {type: string}}
+        except: {type: array, items: {type: string}}
+        by: {type: string}
+        added: {type: string, format: date-time}
+        unreadable: {type: boolean, description: "A later version has written the rule, so it protects all of the team's tags."}
+    ImmutablePreview:
+      description: The existing tags that a rule would cover.
+      type: object
+      required: [count, spared_count, tags]
+      properties:
+        count: {type: integer}
+        spared_count: {type: integer, description: How many of the tags retention could then no longer delete.}
+        tags: {type: array, items: {$ref: "#/components/schemas/CoveredTag"}, description: "Up to 1,000 spared tags, and up to 1,000 others."}
+        followed: {type: array, items: {type: string}, description: The repositories that the rule skips until a promotion.}
+    CoveredTag:
+      description: A tag that a rule would make immutable.
+      type: object
+      required: [repository, tag]
+      properties:
+        repository: {type: string}
+        tag: {type: string}
+        retention: {type: string, description: A retention rule that could then no longer delete the tag.}
+    TeamWebhooks:
+      description: A team's webhooks.
+      type: object
+      required: [team, webhooks, origins, deliveries]
+      properties:
+        team: {type: string}
+        webhooks: {type: array, items: {$ref: "#/components/schemas/Webhook"}}
+        origins: {type: array, items: {type: string}, description: The addresses that the configuration allows.}
+        closed: {type: string, description: Why the team cannot add webhooks.}
+        deliveries: {type: array, items: {$ref: "#/components/schemas/Delivery"}, description: "This machine's latest attempts, newest first."}
+        machine: {type: string}
+    Webhook:
+      description: A team's webhook without its secrets.
+      type: object
+      required: [id, name, origin, format, actions, by, added, waiting, lost]
+      properties:
+        id: {type: string}
+        name: {type: string}
+        origin: {type: string, description: The URL without its path and query.}
+        format: {type: string}
+        actions: {type: array, items: {type: string}}
+        repositories: {type: array, items: {type: string}}
+        tags: {type: array, items: {type: string}}
+        header: {type: string, description: The name of the header.}
+        by: {type: string}
+        added: {type: string, format: date-time}
+        stopped: {type: string, description: Why the webhook sends nothing.}
+        waiting: {type: integer, description: The events in this machine's queue.}
+        lost: {type: integer, description: The events that this machine has dropped.}
+    NewWebhook:
+      description: A team's new webhook.
+      type: object
+      required: [id, name, origin, format, actions, by, added, waiting, lost, secret]
+      properties:
+        id: {type: string}
+        name: {type: string}
+        origin: {type: string, description: The URL without its path and query.}
+        format: {type: string}
+        actions: {type: array, items: {type: string}}
+        repositories: {type: array, items: {type: string}}
+        tags: {type: array, items: {type: string}}
+        header: {type: string, description: The name of the header.}
+        by: {type: string}
+        added: {type: string, format: date-time}
+        stopped: {type: string, description: Why the webhook sends nothing.}
+        waiting: {type: integer, description: The events in this machine's queue.}
+        lost: {type: integer, description: The events that this machine has dropped.}
+        secret: {type: string, description: The key of the Standard Webhooks signature.}
+    Delivery:
+      description: An attempt to send an event.
+      type: object
+      required: [time, webhook, action, repository, accepted, outcome]
+      properties:
+        time: {type: string, format: date-time}
+        webhook: {type: string}
+        action: {type: string}
+        repository: {type: string}
+        tag: {type: string}
+        accepted: {type: boolean}
+        outcome: {type: string, description: "The HTTP status, or why there is none."}
     RetentionPreview:
       description: What a team's rules would delete when they start, if nothing changed until then.
       type: object

@@ -93,7 +93,15 @@ func TestAPIRefusesWhatOpenAPIForbids(t *testing.T) {
 		"/ui/teams/retention/preview": {
 			`{"team": "shop", "name": "a", "remove": false, "repositories": ["a"], "tags": ["*"], "except": ["v*"], "newest": 1, "pushed": "1d", "pulled": "9d"}`,
 		},
-		"/ui/teams/retention/save":   {`{"team": "shop", "rules": "[]", "version": "0123456789abcdef"}`},
+		"/ui/teams/retention/save":    {`{"team": "shop", "rules": "[]", "version": "0123456789abcdef"}`},
+		"/ui/teams/immutable/preview": {`{"team": "shop", "name": "a", "repositories": ["a"], "tags": ["*"], "except": ["v*"]}`},
+		"/ui/teams/immutable/add":     {`{"team": "shop", "name": "a", "repositories": ["a"], "tags": ["*"], "except": ["v*"]}`},
+		"/ui/teams/immutable/remove":  {`{"team": "shop", "name": "a"}`},
+		"/ui/teams/webhooks/add": {
+			`{"team": "shop", "name": "a", "url": "https://ci.test", "format": "cloudevents", "actions": ["push"], "repositories": ["a"], "tags": ["*"], "header": "A", "header_value": "b"}`,
+		},
+		"/ui/teams/webhooks/remove":  {`{"team": "shop", "name": "a"}`},
+		"/ui/teams/webhooks/test":    {`{"team": "shop", "name": "a"}`},
 		"/ui/teams/retention/remove": {`{"team": "shop"}`},
 
 		"/ui/copy": {`{"source": "team/app:1", "destination": "team/copy", "dry_run": true, "if_accepted": true, "replaces": "sha256:0"}`},

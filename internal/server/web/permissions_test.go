@@ -54,6 +54,12 @@ var changeRoutes = map[string]struct{ needs, body string }{
 	"teams/retention/preview": {"lead,admin password", `{"team": "shop", "name": "a", "tags": "*", "newest": 1}`},
 	"teams/retention/save":    {"lead,admin password", `{"team": "shop", "rules": "[]"}`},
 	"teams/retention/remove":  {"lead,admin password", `{"team": "shop"}`},
+	"teams/immutable/preview": {"lead,admin password", `{"team": "shop", "name": "a", "tags": "*"}`},
+	"teams/immutable/add":     {"lead,admin password", `{"team": "shop", "name": "a", "tags": "*"}`},
+	"teams/immutable/remove":  {"lead,admin password", `{"team": "shop", "name": "old"}`},
+	"teams/webhooks/add":      {"lead,admin password", `{"team": "shop", "name": "a", "url": "RECEIVER", "actions": "push"}`},
+	"teams/webhooks/remove":   {"lead,admin password", `{"team": "shop", "name": "old"}`},
+	"teams/webhooks/test":     {"lead,admin password", `{"team": "shop", "name": "old"}`},
 	"exceptions/add":          {"approve", `{"rule": "signed", "repository": "app", "target": "DIGEST", "reason": "urgent", "expires": "1d"}`},
 	"exceptions/withdraw":     {"approve,admin", `{"id": "EXCEPTION"}`}, // either suffices
 	"login":                   {"", `{"name": "alice", "password": "secret"}`},
@@ -97,7 +103,7 @@ func checkPermissions(t *testing.T, name string) {
 	s.run("production", "app:1")
 	e, err := exceptions.Approve(t.Context(), s.images, exceptions.Exception{Rule: "signed", Repository: "app", Target: d, Reason: "urgent", By: "bob"}, time.Hour)
 	require.NoError(t, err)
-	fill := strings.NewReplacer("{reference...}", "app@"+d, "DIGEST", d, "EXCEPTION", e.ID, "CODE", s.withAccounts(), "TOKEN", s.token("robot:ci")).Replace
+	fill := strings.NewReplacer("{reference...}", "app@"+d, "DIGEST", d, "EXCEPTION", e.ID, "CODE", s.withAccounts(), "TOKEN", s.token("robot:ci"), "RECEIVER", s.withTeamSettings()).Replace
 	change := changeRoutes[name]
 	post := func(viewer access.Viewer, header ...string) int {
 		s.people.viewer = viewer

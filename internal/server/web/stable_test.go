@@ -40,6 +40,10 @@ var documentTypes = map[string]any{
 
 	"/ui/copy": CopySelection{}, "POST /ui/copy": ops.Copied{}, "/ui/commands/deleted": imageadmin.DeletionList{},
 
+	"/ui/team/immutable": ops.TeamImmutable{}, "POST /ui/teams/immutable/preview": ops.ImmutablePreview{},
+
+	"/ui/team/webhooks": ops.TeamWebhooks{}, "POST /ui/teams/webhooks/add": ops.NewWebhook{},
+
 	"/ui/team/activity": TeamActivity{}, "/ui/pulled": PulledBy{},
 
 	"/ui/untagged": UntaggedPage{}, "POST /ui/untagged/delete": CleanupResult{},

@@ -49,12 +49,17 @@ var sampleSubmissions = []sampleSubmission{
 	{template: "team_members.html", form: "teams/add", page: pageAt("team/shop/members"), input: fields{"member": "carol"}, change: carolIs("lead")},
 	{template: "team_members.html", form: "teams/add/carol", page: pageAt("team/shop/members", carolIs("reader")), change: does("teams/remove-member", "team=shop&member=carol")},
 	{template: "team_members.html", form: "teams/remove-member/carol", page: pageAt("team/shop/members", carolIs("reader")), change: carolIs("lead")},
-	{template: "team_members.html", form: "teams/remove", page: pageAt("team/shop/members"), change: carolIs("lead")},
+	{template: "team_members.html", form: "teams/remove", page: pageAt("team/shop/members", does("teams/immutable/remove", "team=shop&name=old")), change: carolIs("lead")},
 	{template: "team_robots.html", form: "teams/add", page: pageAt("team/shop/robots"), input: fields{"robot": "cd"}, change: does("teams/add", "team=shop&robot=cd&role=reader")},
 	{template: "team_robots.html", form: "teams/remove-member/robot*", page: pageAt("team/shop/robots"), change: promoteRobot},
 	{template: "team_robots.html", form: robotTokenForm, page: pageAt("team/shop/robots"), change: promoteRobot},
 	{template: "team_retention_preview.html", form: "teams/retention/save", page: rulePreview("a"), change: saveRule("b")},
 	{template: "team_retention.html", form: "teams/retention/remove", page: pageAt("team/shop/retention", saveRule("a")), change: saveRule("b")},
+	{template: "team_immutable_preview.html", form: "teams/immutable/add", page: immutablePreview},
+	{template: "team_immutable.html", form: "teams/immutable/remove/*", page: pageAt("team/shop/immutable"), change: does("teams/immutable/remove", "team=shop&name=old")},
+	{template: "team_webhooks.html", form: "teams/webhooks/add", page: webhookForm},
+	{template: "team_webhooks.html", form: "teams/webhooks/test/*", page: pageAt("team/shop/webhooks")},
+	{template: "team_webhooks.html", form: "teams/webhooks/remove/*", page: pageAt("team/shop/webhooks"), change: does("teams/webhooks/remove", "team=shop&name=old")},
 	{template: "blocked.html", form: "mirror/block", page: pageAt("blocked?image=" + mirroredApp)},
 	{template: "blocked.html", form: "mirror/unblock/*", page: pageAt("blocked", blockFor("old")), change: inTurn(does("mirror/unblock", "image="+mirroredApp), blockFor("new"))},
 	{template: "waiting.html", form: "mirror/release/*", page: pageAt("waiting")},
@@ -77,7 +82,7 @@ var sampleSubmissions = []sampleSubmission{
 var unsampledForms = []string{
 	"copy_result.html copy", "progress.html untagged/delete", "deleted.html untagged/restore",
 	// These templates only name the path of a form that changes no data.
-	"login.html login", "team_retention.html teams/retention/preview", "team_retention_preview.html teams/retention/preview", "image.html compare",
+	"login.html login", "team_retention.html teams/retention/preview", "team_immutable.html teams/immutable/preview", "team_retention_preview.html teams/retention/preview", "image.html compare",
 }
 
 // TestEveryFormIsGuardedAndSampled makes TestEveryFormActsOnceOnWhatItShowed cover a new form.
@@ -250,6 +255,15 @@ func invitationWithCode(s *formSite) string {
 	require.NoError(s.t, err)
 	s.typed["code"] = code
 	return pageAt("invitation")(s)
+}
+
+func immutablePreview(s *formSite) string {
+	return s.script("teams/immutable/preview", "_form=team/shop/immutable%23teams/immutable/preview&team=shop&tags=*&name=a")
+}
+
+func webhookForm(s *formSite) string {
+	s.typed = fields{"name": "a", "url": s.images.Rules().TeamWebhooks[0]}
+	return pageAt("team/shop/webhooks")(s)
 }
 
 func rulePreview(name string) func(*formSite) string {

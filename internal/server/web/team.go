@@ -1,10 +1,12 @@
 package web
 
 import (
+	"context"
 	"slices"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/reports"
@@ -51,6 +53,10 @@ type TeamPage struct {
 	Rules      []TeamRule      `json:"rules,omitempty"`
 	// OwnRetention has the team's retention rules. In JSON, only the tab Retention has them.
 	OwnRetention ops.TeamRetention `json:"-"`
+	// OwnImmutable has the team's immutability rules. In JSON, only their tab has them.
+	OwnImmutable ops.TeamImmutable `json:"-"`
+	// KeysOff names the keys of the configuration that would let the team manage more.
+	KeysOff []string `json:"-"`
 	// OpenedBy names the rules that give users outside the teams access to their repositories.
 	OpenedBy []string `json:"opened_by,omitempty"`
 	// ExposedBy names those of OpenedBy that the page warns of.
@@ -63,13 +69,21 @@ type TeamPage struct {
 }
 
 // teamTabs returns the tabs of a team's pages. current is the last part of one path, or "".
-func (h *Handler) teamTabs(t TeamHeader, current string, hasRetention bool) []menuEntry {
+func (h *Handler) teamTabs(ctx context.Context, team *teams.Team, t TeamHeader, current string) []menuEntry {
+	// Rules and webhooks stay within reach after their keys were turned off. Their own pages report
+	// an error.
+	rules := h.opt.Running.Store.Rules()
+	immutable, _ := h.readImmutable(ctx, team)
+	hooks, _ := h.opt.TeamHooks.Read(ctx, team)
+	hasWebhooks := len(rules.TeamWebhooks) > 0 || len(hooks) > 0
 	home := "team/" + t.Name
 	return section("Team", current, []menuPage{
 		{"", "Overview", home, true},
 		{"members", "Members", home + "/members", true},
 		{"robots", "Robots", home + "/robots", true},
-		{"retention", "Retention", home + "/retention", hasRetention},
+		{"retention", "Retention", home + "/retention", h.hasRetentionTab(ctx, team)},
+		{"immutable", "Immutable tags", home + "/immutable", rules.TeamImmutable || len(immutable.Rules) > 0},
+		{"webhooks", "Webhooks", home + "/webhooks", t.MayManage && hasWebhooks},
 		{"activity", "Activity", home + "/activity", t.showsActivity()},
 	}).Tabs
 }
@@ -104,7 +118,7 @@ func (h *Handler) visibleTeam(r *route.Request, tab string) (*teams.Team, TeamHe
 
 func (h *Handler) teamHeader(r *route.Request, t *teams.Team, tab string) TeamHeader {
 	header := TeamHeader{Name: t.Name, Namespace: t.Namespace, Suspended: !h.accessRules().IsActive(t.Team), MayManage: r.Viewer.MayManageTeam(t.Team)}
-	header.Tabs = h.teamTabs(header, tab, h.hasRetentionTab(r.Context(), t))
+	header.Tabs = h.teamTabs(r.Context(), t, header, tab)
 	return header
 }
 
@@ -138,6 +152,19 @@ func (h *Handler) describeMembers(r *route.Request, t *teams.Team, header TeamHe
 	return v
 }
 
+func teamKeysOff(rules *policy.Rules) (keys []string) {
+	if !rules.TeamRetention {
+		keys = append(keys, "policy.teams.retention")
+	}
+	if !rules.TeamImmutable {
+		keys = append(keys, "policy.teams.immutable")
+	}
+	if len(rules.TeamWebhooks) == 0 {
+		keys = append(keys, "policy.teams.webhooks")
+	}
+	return keys
+}
+
 func (h *Handler) teamHome(r *route.Request) (*route.Page, error) {
 	t, header, err := h.visibleTeam(r, "")
 	if err != nil {
@@ -149,6 +176,9 @@ func (h *Handler) teamHome(r *route.Request) (*route.Page, error) {
 	v.Rules = rulesWithin(h.opt.Running.Store.Rules(), t.Namespace)
 	v.OwnRetention, err = h.readRetention(r.Context(), t)
 	h.noteUnread(&v.Notices, "The team's retention rules", err)
+	v.OwnImmutable, err = h.readImmutable(r.Context(), t)
+	h.noteUnread(&v.Notices, "The team's immutability rules", err)
+	v.KeysOff = teamKeysOff(h.opt.Running.Store.Rules())
 
 	all, err := h.reports.Catalog.All(r.Context())
 	if err != nil {

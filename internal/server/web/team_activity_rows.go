@@ -42,6 +42,11 @@ var activityPhrases = map[string]string{
 	access.ActionTeamRemoveMember:    "removed _ from the team",
 	access.ActionTeamRetentionSet:    "saved the team's _",
 	access.ActionTeamRetentionRemove: "removed the team's _",
+	access.ActionTeamImmutableAdd:    "added _",
+	access.ActionTeamImmutableRemove: "removed _",
+	access.ActionTeamWebhookAdd:      "added _",
+	access.ActionTeamWebhookRemove:   "removed _",
+	access.ActionTeamWebhookTest:     "tested _",
 }
 
 // describeActivity returns the rows for a team's events, which are ordered newest first.
@@ -90,6 +95,10 @@ func (e *TeamEvent) object(team string) (name, path string) {
 		return e.Member, tabOf(team, e.Member)
 	case e.Action == access.ActionTeamRetentionSet, e.Action == access.ActionTeamRetentionRemove:
 		return "retention rules", "team/" + team + "/retention"
+	case e.Action == access.ActionTeamImmutableAdd, e.Action == access.ActionTeamImmutableRemove:
+		return "an immutability rule", "team/" + team + "/immutable"
+	case e.Action == access.ActionTeamWebhookAdd, e.Action == access.ActionTeamWebhookRemove, e.Action == access.ActionTeamWebhookTest:
+		return "a webhook", "team/" + team + "/webhooks"
 	}
 	return "the team", "team/" + team
 }

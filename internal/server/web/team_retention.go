@@ -122,9 +122,6 @@ func explainRetentionError(err error) error {
 	if errors.Is(err, teamretention.ErrChanged) {
 		return route.NewProblem(http.StatusConflict, "Nothing was changed, because the team's rules have changed since the preview. Preview your change again.")
 	}
-	if invalid, ok := errors.AsType[teams.FieldError](err); ok {
-		return route.InField(invalid.Field, explainTeamError(err))
-	}
 	return explainTeamError(err)
 }
 

@@ -26,6 +26,7 @@ func (s *site) withTeams(users ...string) *policy.Rules {
 	withTokens(opt)
 	opt.Teams = opt.Tokens.Teams()
 	opt.TeamRetention = teamretention.New(s.images, opt.Teams, func(policy.Action) string { return "" })
+	s.withTeamHooks()
 	opt.Users = func() ([]string, error) { return users, nil }
 	opt.Issuers = []string{"company"}
 	s.people.issuer = "company"

@@ -43,6 +43,8 @@ func (h *Handler) addTeamRoutes() {
 	route.Handle(h.router, ops.AddMember, h.addMember)
 	route.Handle(h.router, ops.RemoveMember, h.removeMember)
 	h.addTeamRetentionRoutes()
+	h.addTeamImmutableRoutes()
+	h.addTeamWebhookRoutes()
 }
 
 // requireTeams fails unless teams are on, and the viewer has logged in.

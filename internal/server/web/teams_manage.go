@@ -15,6 +15,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/teamhooks"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/teamimmutable"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/teamretention"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
@@ -33,7 +35,7 @@ func (h *Handler) checkTeamChange(r *route.Request, action, team string) (*teams
 	if err := policy.CheckTeamName(record.Team); err != nil {
 		return nil, record, route.InField("team", route.BadRequest("This name cannot be used: %s.", err))
 	}
-	isRemoval := action == access.ActionTeamRemove || action == access.ActionTeamRemoveMember
+	isRemoval := action == access.ActionTeamRemove || action == access.ActionTeamRemoveMember || action == access.ActionTeamWebhookRemove
 	needsAdmin := action == access.ActionTeamRemove || action == access.ActionTeamCreate
 	// A registry that is read-only because of its backup can still lock people out.
 	isUrgent := isRemoval && !r.Viewer.ReadOnly
@@ -58,7 +60,14 @@ func (h *Handler) checkTeamChange(r *route.Request, action, team string) (*teams
 // explainTeamError converts the client's mistakes to a route.Problem.
 func explainTeamError(err error) error {
 	if invalid, ok := errors.AsType[teams.InvalidError](err); ok {
-		return route.BadRequest("Nothing was changed, because %s.", invalid)
+		refusal := route.BadRequest("Nothing was changed, because %s.", invalid)
+		if blamed, ok := errors.AsType[teams.FieldError](err); ok {
+			return route.InField(blamed.Field, refusal)
+		}
+		return refusal
+	}
+	if conflict, ok := errors.AsType[teams.ConflictError](err); ok {
+		return route.NewProblem(http.StatusConflict, fmt.Sprintf("Nothing was changed, because %s.", conflict))
 	}
 	switch {
 	case errors.Is(err, teams.ErrExists):
@@ -128,6 +137,9 @@ func (h *Handler) removeTeam(r *route.Request, request ops.TeamRequest) (*route.
 	t, record, err := h.checkTeamChange(r, access.ActionTeamRemove, request.Team)
 	if err != nil {
 		return nil, err
+	}
+	if err := teamimmutable.CheckRemovable(r.Context(), h.opt.Running.Store, t.Team); err != nil {
+		return nil, explainTeamError(err)
 	}
 	err = h.opt.Teams.Remove(r.Context(), t)
 	r.Audit(record.WithOutcome(err))
@@ -240,8 +252,8 @@ func (h *Handler) removeMember(r *route.Request, request ops.RemoveMemberRequest
 	return h.teamChanged(r, t, name, "Removed "+name+" from the team", h.leftByLead(r.Context(), t, name)...), nil
 }
 
-// leftByLead describes the retention rules and the robots' tokens that a former lead has created,
-// and warns if the team has no other lead.
+// leftByLead describes the retention rules, webhooks, and robots' tokens that a former lead has
+// created, and warns if the team has no other lead.
 func (h *Handler) leftByLead(ctx context.Context, t *teams.Team, member string) []string {
 	if t.Members[member].Role != policy.Lead {
 		return nil
@@ -252,6 +264,7 @@ func (h *Handler) leftByLead(ctx context.Context, t *teams.Team, member string) 
 		return user == member || (hasIssuer && strings.HasPrefix(member, "group:"+issuer+":"))
 	}
 	rules := teamretention.LeftBehind(ctx, h.opt.Teams.Records(), []*teams.Team{t}, isCreator)
+	hooks := teamhooks.LeftBehind(ctx, h.opt.Teams.Records(), []*teams.Team{t}, isCreator)
 	secrets := h.peopleReader().LeftTokens(ctx, isCreator, func(owner string) bool { return isRobotOf(t.Name, owner) })
-	return slices.Concat(h.peopleReader().LastLead(ctx, t.Team, member), rules, secrets)
+	return slices.Concat(h.peopleReader().LastLead(ctx, t.Team, member), rules, hooks, secrets)
 }

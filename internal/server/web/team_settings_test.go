@@ -1,0 +1,41 @@
+package web
+
+import (
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/teamhooks"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/teamimmutable"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/webhook"
+)
+
+// withTeamHooks must follow the setting of Options.Teams.
+func (s *site) withTeamHooks() {
+	notifier := webhook.New(new(config.Config), nil, s.images.Tasks(), slog.New(slog.DiscardHandler))
+	s.t.Cleanup(notifier.Close)
+	s.handler.opt.TeamHooks = teamhooks.New(s.handler.opt.Teams, s.images.Rules, notifier)
+}
+
+// withTeamSettings gives the team shop an immutability rule and a webhook, which are both named
+// "old". It returns the URL of the receiver.
+func (s *site) withTeamSettings() string {
+	receiver := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	s.t.Cleanup(receiver.Close)
+	rules := *s.images.Rules()
+	rules.TeamImmutable = true
+	rules.TeamWebhooks = policy.Origins{receiver.URL}
+	s.images.SetRules(&rules)
+	current, err := teams.New(s.images.Records()).Read(s.t.Context())
+	require.NoError(s.t, err)
+	shop := current.Find("shop")
+	require.NoError(s.t, teamimmutable.Add(s.t.Context(), s.images, shop.Team, policy.Selection{Name: "old", Tags: []string{"old-*"}}, "lea"))
+	_, err = s.handler.opt.TeamHooks.Add(s.t.Context(), shop, teamhooks.Definition{Name: "old", URL: receiver.URL, Format: "cloudevents", Actions: []string{"push"}}, "lea")
+	require.NoError(s.t, err)
+	return receiver.URL
+}
