@@ -80,7 +80,10 @@ func (m markerFile) Check(dir string) (previous string, err error) {
 		return "", fmt.Errorf("cannot read the marker file: %w", err)
 	}
 	previous = strings.TrimSpace(string(known))
-	if previous != local.Absolute(dir) {
+	// Only a store's start creates the file, and a crash or a full disk may leave it incomplete.
+	info, err := os.Stat(string(m))
+	isIncomplete := err == nil && info.Mode().IsRegular() && !strings.HasSuffix(string(known), "\n")
+	if previous != local.Absolute(dir) && !isIncomplete {
 		return previous, nil
 	}
 	return "", fmt.Errorf("%s held a store before, but is now empty: mount its disk or restore it; for a new, empty store, or to recover from a bucket, remove %s", dir, m)

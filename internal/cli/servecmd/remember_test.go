@@ -9,6 +9,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
 )
 
 func TestDefaultMarker(t *testing.T) {
@@ -37,4 +38,17 @@ func TestDefaultMarker(t *testing.T) {
 	}
 	t.Setenv("XDG_STATE_HOME", os.DevNull)
 	require.Empty(t, markerWith(func(*config.Settings) {}), "no writable state directory")
+}
+
+func TestIncompleteMarkerRefusesAnEmptyDirectory(t *testing.T) {
+	data := t.TempDir()
+	for _, text := range []string{"", data[:len(data)/2], "\x00\x00\x00"} {
+		_, err := markerFile(filetest.Temp(t, "known", text)).Check(data)
+		require.ErrorContains(t, err, "held a store before", "%q", text)
+	}
+	for marker, want := range map[string]string{filetest.Temp(t, "known", "/other\n"): "/other", filepath.Join(data, "missing"): "", os.DevNull: ""} {
+		previous, err := markerFile(marker).Check(data)
+		require.NoError(t, err, marker)
+		require.Equal(t, want, previous, marker)
+	}
 }
