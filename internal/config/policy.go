@@ -232,10 +232,14 @@ func (k *rulesChecker) rule(section string, i int, name string, repositories []s
 		k.bad(k.at+"name", name, "a name that no other rule in policy."+section+" has")
 	}
 	k.names[section+"."+name] = true
+	report := k.tolerate
+	if section == "pull" && k.config.Policy.Pull[i].Mode == "enforce" {
+		report = k.refuse // The images that the pattern was meant for would pass unchecked.
+	}
 	for j, pattern := range repositories {
 		if right := k.fullPattern(pattern); right != pattern {
 			k.item = k.lineOf(k.at+"repositories", j, len(repositories))
-			k.tolerate(k.at+"repositories", fmt.Sprintf("bad value %q: no repository here has this name; write %s", pattern, right))
+			report(k.at+"repositories", fmt.Sprintf("bad value %q: no repository here has this name; write %s", pattern, right))
 		}
 	}
 	k.item = 0

@@ -67,6 +67,9 @@ func (k *rulesChecker) pullRules(c *Config, access *policy.Access) (rules []poli
 		if upstream := unenforcedUpstream(c, t.Repositories); rule.Enforce && upstream != "" {
 			k.warn(k.at+"mode", "in mirrored repositories, the rule only reports; to enforce it there, add a pattern such as "+upstream+"/**")
 		}
+		if upstream := bareUpstream(c, &rule); rule.Enforce && upstream != "" {
+			k.refuse(k.at+"repositories", fmt.Sprintf("bad value %q: it matches no repository of that upstream; write %s/**", upstream, upstream))
+		}
 		for j, e := range t.Exceptions {
 			rule.Exceptions = append(rule.Exceptions, k.exception(fmt.Sprintf("%sexceptions[%d].", k.at, j), &rule, e))
 		}
@@ -127,6 +130,16 @@ func unenforcedUpstream(c *Config, patterns []string) string {
 		}
 		if slices.ContainsFunc(patterns, onlyReports) && !slices.Contains(patterns, r.Name+"/**") {
 			return r.Name
+		}
+	}
+	return ""
+}
+
+// bareUpstream returns an upstream whose name is a rule's only pattern for it, or "".
+func bareUpstream(c *Config, rule *policy.PullRule) string {
+	for _, name := range c.Mirror.Names() {
+		if slices.Contains(rule.Repositories, name) && len(rule.PatternsWithin(name)) == 0 {
+			return name
 		}
 	}
 	return ""

@@ -60,6 +60,23 @@ policy:
 	}
 }
 
+func TestEnforcedPatternsThatMatchNothing(t *testing.T) {
+	load := func(mode, patterns string) error {
+		_, err := config.Load(file(t, embedded+`
+mirror: {registries: [docker.io]}
+policy:
+  access: [{name: all, repositories: ["**"], pull: [anonymous], scan: ["robot:scanner"]}]
+  pull: [{name: gate, severity: high, grace: 0, mode: `+mode+`, repositories: [`+patterns+`]}]
+`))
+		return err
+	}
+	for pattern, want := range map[string]string{"docker.io": "docker.io/**", "docker.io/alpine": "docker.io/library/alpine", "docker.io/*": "docker.io/library/*"} {
+		assert.ErrorContains(t, load("enforce", pattern), "; write "+want, pattern)
+		assert.NoError(t, load("report", pattern), pattern)
+	}
+	assert.NoError(t, load("enforce", "docker.io, docker.io/**"))
+}
+
 // A mistake in a pull rule stops the start, because ignoring it could let any image be pulled.
 func TestBadPullRules(t *testing.T) {
 	const signed, limited = "signers: [release], mode: enforce, ", "severity: high, grace: 0, mode: enforce, "
