@@ -560,6 +560,8 @@ func expected(f field) string {
 		return "a duration, such as 30s"
 	case t == reflect.TypeFor[Size]():
 		return "bytes, such as 500GiB"
+	case t == reflect.TypeFor[Auth]():
+		return "none, or the keys " + strings.Join(sortedKeys(fieldsOf(t)), ", ")
 	}
 	switch t.Kind() {
 	case reflect.Bool:

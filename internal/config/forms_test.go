@@ -294,9 +294,11 @@ func TestDocuments(t *testing.T) {
 		}
 	}
 	for text, want := range map[string]string{
-		good + "---\nauth: {htpasswd: {realm: a, path: /b}}\n":                   ":6: a second YAML document begins here",
-		strings.Replace(good, "grün", "gr\xfcn", 1):                              ":3: the line is not valid UTF-8",
-		strings.Replace(wide(0, 8)[2:], "\xfc", "u", 1):                          "control characters are not allowed",
+		good + "---\nauth: {htpasswd: {realm: a, path: /b}}\n": ":6: a second YAML document begins here",
+		strings.Replace(good, "grün", "gr\xfcn", 1):            ":3: the line is not valid UTF-8",
+		strings.Replace(wide(0, 8)[2:], "\xfc", "u", 1):        ":1: the line has a zero byte; save the file as UTF-8",
+		good + "\x00\x00":                                                        ":5: the line has a zero byte",
+		good + "\x1b[0m\n":                                                       `:5: the line has the control character "\x1b"`,
 		"%YAML 1.2\n---\n" + good:                                                ":1: the directive %YAML 1.2 is not supported",
 		strings.Replace(good, "  secret", "\tsecret", 1):                         ":3: the line begins with a tab",
 		strings.Replace(good, "  secret", "\u00a0\u00a0secret", 1):               ":3: the key \"\\u00a0\\u00a0secret\" has a no-break space",

@@ -35,8 +35,8 @@ func TestAuthNone(t *testing.T) {
 		require.Equal(t, c.want, s.AuthNone, "%+v", c)
 		require.Equal(t, c.method, s.Config.Auth.Type(), "%+v", c)
 	}
-	for _, mistake := range []string{"auth: non", "auth: {none: false}"} {
+	for mistake, want := range map[string]string{"auth: non": "expected none, or the keys", "auth: false": "expected none, or the keys", "auth: {none: false}": "auth.none"} {
 		_, err := parse("config.yml", []byte(ownFile+mistake), nil, nil)
-		require.ErrorContains(t, err, "auth", mistake)
+		require.ErrorContains(t, err, want, mistake)
 	}
 }

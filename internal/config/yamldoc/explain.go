@@ -15,6 +15,8 @@ var (
 	badAnchor  = regexp.MustCompile(`^unknown anchor '(.*)' referenced`)
 	yamlKey    = regexp.MustCompile(`^(?:"[^"]*"|'[^']*'|[^\s"'#\[{][^#]*?)\s*:(?:\s|$)`)
 	blockText  = regexp.MustCompile(`(?:^|[:\s-])[|>][-+0-9]*\s*(?:#.*)?$`)
+
+	controlCharacter = regexp.MustCompile(`[^\P{Cc}\t\r\x85]`) // those that YAML forbids
 )
 
 // explain replaces a syntax error of the YAML parser with an error that names the likely cause and
@@ -24,6 +26,10 @@ func explain(text []byte, err error) error {
 	lines := strings.Split(string(text), "\n")
 	for i, line := range lines {
 		switch {
+		case strings.Contains(line, "\x00"):
+			return atLine(i+1, "the line has a zero byte; save the file as UTF-8, or restore it if it is damaged")
+		case controlCharacter.MatchString(line):
+			return atLine(i+1, "the line has the control character %q; remove it", controlCharacter.FindString(line))
 		case codeFence.MatchString(line):
 			return atLine(i+1, "%s is Markdown, not YAML; remove the line", strings.TrimSpace(line)[:3])
 		case strings.HasPrefix(line, "%YAML 1.2"):
