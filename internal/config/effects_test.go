@@ -70,7 +70,7 @@ func TestEveryKeyHasAnEffectOrIsReported(t *testing.T) {
 	// A key gets the first of these values that it accepts.
 	samples := []any{
 		true, certificate, 2, "72h", "16MiB", "robot:a", "a", "https://b.example", "127.0.0.1:1", "127.0.0.1", "22:00-06:00", "none", "never", "info", "mix_states", "pull", "a/b",
-		"TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256", map[string]any{"a": "a"}, "2999-01-01", "sha256:" + strings.Repeat("a", 64),
+		"TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256", map[string]any{"a": "a"}, "2999-01-01", "sha256:" + strings.Repeat("a", 64), "whsec_" + strings.Repeat("a", 32),
 	}
 	text, err := os.ReadFile("testdata/independent-keys.txt")
 	require.NoError(t, err)

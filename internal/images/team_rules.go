@@ -3,6 +3,7 @@ package images
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"reflect"
 	"slices"
@@ -132,12 +133,15 @@ func (s *Store) readProtections(ctx context.Context) (*policy.TeamProtections, e
 
 // mayHaveLostEntries reports whether even a list that looks intact may lack entries.
 func (s *Store) mayHaveLostEntries(ctx context.Context) (bool, error) {
-	loss, err := s.records.PendingLoss(ctx)
-	if err != nil {
+	var gaps store.Gaps // The caller's own would hide the loss.
+	if err := s.records.CheckComplete(gaps.Tolerate(ctx)); err != nil {
 		return false, err
 	}
-	hole, err := s.records.Suspension(ctx)
-	return !loss.IsZero() || !hole.IsZero(), err
+	err := s.records.CheckNotSuspended(ctx)
+	if errors.Is(err, store.ErrSuspended) {
+		return true, nil
+	}
+	return !gaps.LostAt().IsZero(), err
 }
 
 // teamNamespaces returns every namespace that a lost rule may have protected. It uses all sources,

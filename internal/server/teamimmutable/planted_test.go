@@ -27,7 +27,7 @@ func TestModelFindsPlantedBugs(t *testing.T) {
 		{"a promotion goes unnoticed", reader, "!= isFollowed", "OLD && (isFollowed || !BUG)", moves},
 		{"a team with rules is removable", "rules.go", "if len(rules) > 0", "OLD && !BUG", "is removable"},
 		{"damage is ignored", reader, "isDamaged || err != nil", "(OLD) && !BUG", moves},
-		{"a hole is ignored", reader, "!hole.IsZero()", "(OLD && !BUG)", moves},
+		{"a hole is ignored", reader, "return true, nil", "return !BUG, nil", moves},
 		{"the bucket lacks the rules", images + "kinds/copy.go", "e := format.Add(string(l.Entry.Name)", `if BUG && k.Name == "team-immutable" { return nil }; OLD`, moves},
 		{"an export lacks the rules", images + "teamlist/teamlist.go", "saved = append(saved,", "if BUG { continue }; OLD", moves},
 		{"a failover lacks the rules", images + "kinds/logins.go", "func HoldsLogins(name string) bool {", "OLD if BUG && name == teamRules.Name { return false }", moves},
