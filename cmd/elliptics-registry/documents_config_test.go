@@ -39,6 +39,7 @@ var examplePlaces = map[string]string{
 	"embedded stalereads":            "storage: {elliptics: {%s}}",
 	"secret":                         "storage: {elliptics: {cluster: [reg1, reg2, reg3], %s}}",
 	"pull":                           "policy: {access: [{name: example, repositories: [a], %s}]}",
+	"audit":                          "policy: {access: [{name: example, %s}]}",
 	"mode":                           "policy: {pull: [{name: example, repositories: [a], signers: [release], %s}]}",
 	"requirescan":                    "policy: {pull: [{name: example, repositories: [a], severity: high, grace: 1d, mode: report, %s}]}",
 	"id":                             "policy: {pull: [{name: example, repositories: [a], severity: high, grace: 1d, mode: report, exceptions: [{%s}]}]}",

@@ -83,7 +83,7 @@ func TestWebhookSamplesMatchRealEvents(t *testing.T) {
 	t.Parallel()
 	page, configs := manualBlocks(t, "reference/webhooks.md", "yaml")
 	_, samples := manualBlocks(t, "reference/webhooks.md", "json")
-	require.Len(t, configs, 2)
+	require.Len(t, configs, 3, "the last one configures the teams' webhooks")
 	require.Len(t, samples, 2)
 
 	got := deliveries(t, configs[0])

@@ -116,6 +116,7 @@ func TestMirrorOnlyRefusesEveryChange(t *testing.T) {
 		"repository": "app", "image": "app:1", "source": "app:1", "destination": "copy", "environment": "production", "images": "app:1",
 		"id": "backup-dropped:5f0c9a4e", "name": "alice", "team": "shop", "member": "alice", "role": "reader", "rules": "[]", "code": "code",
 		"current": "long s3cr3t", "password": "other s3cr3t", "rule": "signed", "target": r.image, "reason": "urgent", "expires": "1d",
+		"url": "https://ci.example.com", "tags": "v*",
 	}
 	special := map[string]string{
 		"/ui/scans/{reference}":   `{"failure": "no memory"}`,
@@ -128,7 +129,7 @@ func TestMirrorOnlyRefusesEveryChange(t *testing.T) {
 	for path, operations := range api.Paths {
 		r.fromAfar("GET", fill(path)+"?repository=app&tag=1&image=app:1", "")
 		post, ok := operations["post"]
-		if !ok || path == "/ui/plan" || path == "/ui/logout" { // These two store nothing.
+		if !ok || path == "/ui/plan" || path == "/ui/logout" || path == "/ui/audit/search" { // These store nothing.
 			continue
 		}
 		fields := make(map[string]string)

@@ -48,6 +48,7 @@ func webhookAddCommand() *cobra.Command {
 	cmd.Flags().StringSliceVar(&hook.Tags, "tags", nil, "`patterns` of the tags (default: all events, even those without a tag)")
 	headerFile := cmd.Flags().String("header-file", "", "`file` with one header for each request, such as \"Authorization: Bearer TOKEN\"")
 	cli.OfferValues(cmd, "format", "distribution", "cloudevents")
+	cli.OfferValues(cmd, "actions", "push", "delete", "vulnerability")
 	show := func(w io.Writer, added ops.NewWebhook) error {
 		fmt.Fprintf(cmd.ErrOrStderr(), "added the webhook %q to %s; its secret is shown only now\n", added.Name, added.Origin)
 		_, err := fmt.Fprintln(w, added.Secret)

@@ -71,8 +71,9 @@ func (l *Limits) Allow(repository string, action policy.Action) bool {
 	if l == nil {
 		return true
 	}
-	return (len(l.Actions) == 0 || slices.ContainsFunc(l.Actions, func(a policy.Action) bool { return a.Includes(action) })) &&
-		(len(l.Repositories) == 0 || !action.IsGlobal() && l.Repositories.Match(repository))
+	hasAction := len(l.Actions) == 0 || slices.ContainsFunc(l.Actions, func(a policy.Action) bool { return a.Includes(action) })
+	isListed := !action.IsGlobal() && l.Repositories.Match(repository)
+	return hasAction && (len(l.Repositories) == 0 || isListed)
 }
 
 var (

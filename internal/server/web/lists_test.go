@@ -21,7 +21,7 @@ import (
 // handler limits the list and says so, or only the configuration or the program can lengthen it.
 var boundedLists = map[string][]string{
 	"access.html":                 {".Warnings", ".Actions", ".DayChoices", ".Robots", ".Patterns", "$.Viewer.Groups"},
-	"cache.html":                  {".Upstreams", ".Withdrawn", ".Clients"},
+	"cache.html":                  {".Upstreams", ".Held", ".Withdrawn", ".", "."},
 	"new_token.html":              {".Warnings"},
 	"people.html":                 {".", "$groups", "$groups"}, // Only administrators add teams.
 	"team.html":                   {".Rules", ".Repositories", ".", ".", ".Tabs"},

@@ -68,7 +68,7 @@ func TestAPIRefusesWhatOpenAPIForbids(t *testing.T) {
 			"packages": [{"name": "zlib", "version": "1", "type": "deb"}],
 			"findings": [{"id": "CVE-1", "aliases": ["GHSA-1"], "severity": "critical", "package": "zlib", "version": "1", "fix": "2"}]}}`},
 		"/ui/plan":          {`{"configuration": "policy: {}", "files": ["signatures[0].file\nKEY"]}`},
-		"/ui/free":          {`{"repository": ["team/other"]}`},
+		"/ui/free":          {`{"repository": ["team/other"], "before": "2026-12-01T10:00:00Z"}`},
 		"/ui/delete":        {`{"repository": "team/other", "tag": ["a"], "untag": ["b"], "digest": ["DIGEST"]}`},
 		"/ui/undelete":      {`{"repository": "team/other", "tag": ["a"], "digest": ["DIGEST"]}`, `{"repository": "team/other", "tag": "a", "version": "DIGEST", "now": "DIGEST"}`},
 		"/ui/tokens/create": {`{"name": "ci", "robot": "ci", "repositories": ["a"], "actions": "pull", "days": 7}`, `{"for": "robot:ci", "expires": "12h", "actions": ["pull"]}`},
