@@ -127,6 +127,11 @@ func TestCosts(t *testing.T) {
 		atMost("GET manifest by tag", cost{2, 0, 0}, func() { _, err := s.Tagged(ctx, "r", "v1"); must(err) })
 		atMost("a page of tags", cost{1, 0, 0}, func() { _, _, err := s.Tags(ctx, "r", "", 2); must(err) })
 		atMost("a page of the catalog", cost{1, 0, 0}, func() { _, _, err := s.Repositories(ctx, "", 2); must(err) })
+		must(s.DeleteManifest(ctx, "r", digest.FromBytes(second.Content), ""))
+		atMost("undelete of a manifest with a tag", cost{61, 6, 13}, func() {
+			_, err := s.Undelete(ctx, images.Undelete{Repository: "r", Digest: digest.FromBytes(second.Content)})
+			must(err)
+		})
 		atMost("DELETE tag", cost{2, 3, 3}, func() { must(s.DeleteTag(ctx, "r", "v3", "")) })
 		tags := 2 // the tags that ever pointed to the image: v1 and v3
 		atMost("DELETE manifest", cost{5 + 2*tags, 7, 2*tags + 8}, func() { must(s.DeleteManifest(ctx, "r", digest.FromBytes(content), "")) })

@@ -108,7 +108,7 @@ func (p *put) tagger() string {
 // ErrTagUnknown if the target never existed.
 //
 // An image is restored completely or not at all; a repository is restored as far as possible. The
-// requested manifest or tag is written last, so that repeating an interrupted undelete completes
+// requested manifest and its tags are written last, and repeating an interrupted undelete completes
 // it.
 func (s *Store) Undelete(ctx context.Context, request Undelete) (Undeleted, error) {
 	if err := CheckRepository(request.Repository); err != nil {
@@ -157,7 +157,7 @@ func (s *Store) undelete(ctx context.Context, request Undelete) (Undeleted, erro
 		if err = CheckDigest(u.request.Digest); err == nil {
 			err = u.restoreManifest(ctx, u.request.Digest)
 		}
-		if err == nil && len(u.result.Manifests) == 0 {
+		if err == nil && len(u.result.Manifests)+len(u.result.Tags) == 0 {
 			err = fmt.Errorf("%s: %w: it still exists", &request, ErrNotDeleted)
 		}
 	default:
@@ -276,8 +276,8 @@ func (u *undeletion) documentOrEmpty(ctx context.Context, d digest.Digest) (*db.
 const maxRestorations = 10
 
 // restoreManifest restores a manifest, and points each of the given tags to it unless the tag has
-// changed since it was read. If the manifest exists, it only sets the tags. It retries if a
-// reference is deleted concurrently.
+// changed since it was read. If the manifest exists, it only sets those tags and its unfinished
+// ones. It retries if a reference is deleted concurrently.
 func (u *undeletion) restoreManifest(ctx context.Context, d digest.Digest, set ...*db.Tag) error {
 	if u.seen[d] && len(set) == 0 {
 		return nil
@@ -302,6 +302,11 @@ func (u *undeletion) restoreOnce(ctx context.Context, d digest.Digest, set []*db
 	if err != nil {
 		return err
 	}
+	unfinished, err := u.unfinishedTags(ctx, d, rec)
+	if err != nil {
+		return err
+	}
+	set = withTags(set, unfinished)
 	name := u.request.Repository + "@" + string(d)
 	switch {
 	case rec == nil, rec.Attrs[db.AttrRefused] != nil:
@@ -336,15 +341,11 @@ func (u *undeletion) restoreOnce(ctx context.Context, d digest.Digest, set []*db
 		if err != nil {
 			return err
 		}
-		for _, t := range gone {
-			if !slices.ContainsFunc(set, func(have *db.Tag) bool { return have.Name == t.Name }) {
-				set = append(set, t)
-			}
-		}
+		set = withTags(set, gone)
 	}
 	if u.request.DryRun {
 		for _, t := range set {
-			u.result.Tags = append(u.result.Tags, t.Name)
+			u.reportTag(t.Name)
 		}
 	} else if err := u.push(ctx, p, set); err != nil {
 		return err
@@ -382,12 +383,28 @@ func (u *undeletion) push(ctx context.Context, p *put, set []*db.Tag) error {
 		return err
 	}
 	for _, tag := range p.Tags {
-		if p.set[tag] && !u.tagged[tag] {
-			u.tagged[tag] = true
-			u.result.Tags = append(u.result.Tags, tag)
+		if p.set[tag] {
+			u.reportTag(tag)
 		}
 	}
 	return nil
+}
+
+func (u *undeletion) reportTag(name string) {
+	if !u.tagged[name] {
+		u.tagged[name] = true
+		u.result.Tags = append(u.result.Tags, name)
+	}
+}
+
+// withTags adds the tags of more whose names set lacks.
+func withTags(set, more []*db.Tag) []*db.Tag {
+	for _, t := range more {
+		if !slices.ContainsFunc(set, func(have *db.Tag) bool { return have.Name == t.Name }) {
+			set = append(set, t)
+		}
+	}
+	return set
 }
 
 // restoreReference restores one object that a deleted manifest refers to. A child manifest is
@@ -400,7 +417,7 @@ func (u *undeletion) restoreReference(ctx context.Context, name string, r db.Ref
 			return err
 		}
 		if db.Visible(rec) {
-			return nil
+			return u.finishTags(ctx, r.Digest, rec)
 		}
 		if db.Restorable(rec) {
 			return u.restoreManifest(ctx, r.Digest)
@@ -479,6 +496,9 @@ func (u *undeletion) restoreAttached(ctx context.Context, d digest.Digest, subje
 		}
 		rec, err := u.records.Read(ctx, db.ManifestKey(u.request.Repository, referrer))
 		if err != nil {
+			return err
+		}
+		if err := u.finishTags(ctx, referrer, rec); err != nil {
 			return err
 		}
 		if !db.Restorable(rec) || rec.Mtime < subject.Mtime && !u.removal.Includes(rec, subject) {
@@ -603,7 +623,7 @@ func (u *undeletion) restoreRepository(ctx context.Context) error {
 }
 
 // restoreRemainingTags restores the tags that the removal has deleted with a manifest that exists
-// again. An undelete that is interrupted between a manifest and its tags leaves that state.
+// again, whether an undelete or a push has brought it back.
 func (u *undeletion) restoreRemainingTags(ctx context.Context, d digest.Digest) error {
 	repository := u.request.Repository
 	rec, err := u.records.Read(ctx, db.ManifestKey(repository, d))
@@ -622,8 +642,7 @@ func (u *undeletion) restoreRemainingTags(ctx context.Context, d digest.Digest) 
 		return err
 	}
 	remaining := slices.DeleteFunc(tags, func(t *db.Tag) bool {
-		wentWithIt := t.Digest == "" && t.With == d && len(t.History) > 0 && t.History[0].Digest == d
-		return !wentWithIt || !u.removal.Includes(t.Record)
+		return !wentWith(t, d) || !u.removal.Includes(t.Record)
 	})
 	return u.restoreManifest(ctx, d, remaining...)
 }
