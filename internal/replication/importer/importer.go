@@ -278,12 +278,11 @@ func (im *Importer) checkWritable(ctx context.Context, name string) error {
 }
 
 // tagsInOrder is how many of a repository's newest tags are set one at a time, in the source's
-// order. The order matters to retention rules that keep the newest tags, unless the tags are dated.
+// order. The order matters to retention rules that keep the newest tags, and "ls" shows it.
 //
-// Any older tags are set concurrently, and so are the dated tags before the first undated one.
-// To preserve their order, the import gives them artificial push times just before the present. As
-// a side effect, retention spares these tags for one grace period, as it does with any tag that was
-// set later than its push time.
+// Any older tags are set concurrently. To preserve their order, the import gives them artificial
+// push times just before the present. As a side effect, retention spares these tags for one grace
+// period, as it does with any tag that was set later than its push time.
 const tagsInOrder = 1000
 
 // tagsAtOnce is how many tags of a repository are written concurrently, so that they share syncs.

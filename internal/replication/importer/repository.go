@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -207,11 +206,7 @@ func (r *repositoryImport) setTags(ctx context.Context) error {
 			ordinary = append(ordinary, t)
 		}
 	}
-	early := slices.IndexFunc(ordinary, tag.isUndated)
-	if early < 0 {
-		early = len(ordinary)
-	}
-	early = max(early, len(ordinary)-tagsInOrder)
+	early := max(0, len(ordinary)-tagsInOrder)
 	began := r.target.Now().Truncate(time.Microsecond) // Some nanoseconds would mean format.IsRepaired.
 	for i := range ordinary[:early] {
 		ordinary[i].pushed = began.Add(time.Duration(i-early) * time.Microsecond)
