@@ -187,10 +187,13 @@ func replaceByLink(srcPath, poolPath string) error {
 // is verified against d.
 func (w *Writer) Add(repository string, d digest.Digest, write func(io.Writer) error) (err error) {
 	pooled := blobIn(filepath.Join(w.dir, poolDir), d)
-	if err := os.MkdirAll(filepath.Dir(pooled), 0o755); err != nil {
-		return err
-	}
 	f, err := os.Create(pooled + ".part")
+	if errors.Is(err, fs.ErrNotExist) {
+		if err := os.MkdirAll(filepath.Dir(pooled), 0o755); err != nil {
+			return err
+		}
+		f, err = os.Create(pooled + ".part")
+	}
 	if err != nil {
 		return err
 	}
