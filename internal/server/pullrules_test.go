@@ -128,7 +128,7 @@ func TestRefusalInAPublicRepositoryChallengesTheClient(t *testing.T) {
 	url := r.url + "/v2/shop/app/manifests/v1"
 	resp := anonymous(t).Expect(http.StatusUnauthorized, "GET", url, nil)
 	require.Contains(t, resp.Header.Get("Www-Authenticate"), `scope="repository:shop/app:pull"`)
-	require.Contains(t, resp.Text(), "it is not signed by release")
+	require.Contains(t, resp.Text(), "only to exempt clients: it is not signed by release")
 	for user, want := range map[string]int{"": 403, "bob": 403, "signer": 200, "scanner": 200} {
 		resp = anonymous(t).Do("GET", url, nil, "Authorization", "Bearer "+tokenFor(t, r.url, user, "repository:shop/app:pull"))
 		require.Equal(t, want, resp.StatusCode, "user %q", user)
@@ -148,6 +148,7 @@ policy:
 	pushImage(t, r.url, "", "shop/app", "v1")
 	resp := anonymous(t).Expect(http.StatusUnauthorized, "GET", r.url+"/v2/shop/app/manifests/v1", nil)
 	require.Contains(t, resp.Header.Get("Www-Authenticate"), `realm="http://127.0.0.1:1/token",service="s",scope="repository:shop/app:pull"`)
+	require.Contains(t, resp.Text(), "does not accept this image: it is not signed", "the rule exempts nobody")
 }
 
 func TestReportedImagesAppearOnThePageAndInTheMetric(t *testing.T) {

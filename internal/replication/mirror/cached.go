@@ -20,6 +20,14 @@ import (
 // across successive versions of a tag. It is empty for an artifact that has no platform.
 type platformKey string
 
+// attestationOf begins the key of a BuildKit attestation.
+const attestationOf = "attestation of "
+
+// isPlatform reports whether the key belongs to an image, and not to an artifact or attestation.
+func (k platformKey) isPlatform() bool {
+	return k != "" && !strings.HasPrefix(string(k), attestationOf)
+}
+
 // keyOf returns the platformKey of a platform. The argument may be nil.
 func keyOf(p *v1.Platform) platformKey {
 	if p == nil || p.OS == "" {
@@ -59,7 +67,7 @@ func entriesOf(m *images.Manifest) []indexEntry {
 		}
 		key := keyOf(d.Platform)
 		if image, ok := d.Annotations[attestedBy]; ok {
-			key = "attestation of " + keys[image]
+			key = attestationOf + keys[image]
 		}
 		entries = append(entries, indexEntry{d.Digest, key, db.IsIndex(d.MediaType), digest.Digest(d.Annotations[attestedBy])})
 	}

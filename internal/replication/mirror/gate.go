@@ -42,6 +42,39 @@ func (r *Registries) CheckPull(ctx context.Context, p pullrules.Pull) (pullrules
 
 // check returns the violations of a pull. repository is the name upstream.
 func (g *gate) check(ctx context.Context, repository string, p pullrules.Pull) []pullrules.Violation {
+	violations := g.checkWithSignatures(ctx, repository, p)
+	// A fetched manifest can reveal that its own entries or blobs are missing.
+	for range maxNesting + 1 {
+		i := slices.IndexFunc(violations, func(v pullrules.Violation) bool { return len(v.Missing.Manifests)+len(v.Missing.Blobs) > 0 })
+		if i < 0 || violations[0].Status != pullrules.Undecided {
+			break
+		}
+		missing := violations[i].Missing
+		key := "parts of " + repository + "@" + string(p.Manifest.Digest) + " from " + string(slices.Concat(missing.Manifests, missing.Blobs)[0])
+		if g.fetch(ctx, key, func(ctx context.Context) error { return g.fetchMissing(ctx, repository, missing) }) != nil {
+			break
+		}
+		violations = g.checkWithSignatures(ctx, repository, p)
+	}
+	return violations
+}
+
+func (g *gate) fetchMissing(ctx context.Context, repository string, missing pullrules.Missing) error {
+	for _, d := range missing.Manifests {
+		if _, err := g.m.manifest(ctx, repository, d); err != nil {
+			return err
+		}
+	}
+	for _, d := range missing.Blobs {
+		if err := g.m.fetchBlob(ctx, repository, d, func(int64) {}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkWithSignatures applies the rules, and fetches signatures if the stored ones do not suffice.
+func (g *gate) checkWithSignatures(ctx context.Context, repository string, p pullrules.Pull) []pullrules.Violation {
 	rules := g.m.opt.Rules
 	violations := rules.Check(ctx, p)
 	var failure error

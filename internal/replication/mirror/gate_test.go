@@ -38,7 +38,9 @@ type gated struct {
 	builds     int
 }
 
-func newGated(t *testing.T, pattern string) *gated {
+func newGated(t *testing.T, pattern string) *gated { return newGatedBy(t, pattern, "release") }
+
+func newGatedBy(t *testing.T, pattern string, signers ...string) *gated {
 	g := &gated{signer: signaturetest.NewSigner(t)}
 	g.origin, g.options = virtualOrigin(t)
 	g.publisher = registrytest.New(t, g.origin.url).Via(virtualClient(t, nil, g.origin.registry).client)
@@ -48,7 +50,7 @@ func newGated(t *testing.T, pattern string) *gated {
 	g.options.Name = "upstream.example"
 	g.options.CheckInterval = 50 * time.Second
 	g.options.Rules = pullrules.New(g.store, pullrules.Options{Mirrored: func(string) bool { return true }})
-	rule := policy.PullRule{Name: "gate", Repositories: policy.Patterns{pattern}, Signers: []string{"release"}, Severity: scan.High, Enforce: true}
+	rule := policy.PullRule{Name: "gate", Repositories: policy.Patterns{pattern}, Signers: signers, Severity: scan.High, Enforce: true}
 	g.options.Rules.Configure(&policy.Rules{Access: &policy.Access{}, Pull: []policy.PullRule{rule}}, trust)
 	g.restart(t)
 	return g
@@ -177,6 +179,84 @@ func TestGateServesAttachments(t *testing.T) {
 		disguised := registrytest.NewManifest(registrytest.Config("{}"), registrytest.NewBlob("text/spdx+json", registrytest.Tar("app", "")))
 		g.publisher.Push("app", disguised)
 		g.refused(lostApp+"/manifests/"+string(disguised.Digest), http.StatusForbidden, "DENIED")
+	})
+}
+
+func TestGateReadsTheLayersOfASupposedAttestation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGatedBy(t, "upstream.example/**")
+		publish := func(tag string, layer []byte) registrytest.Manifest {
+			return g.publisher.Push("app", registrytest.ImageFor("amd64", registrytest.NewBlob("application/vnd.in-toto+json", layer)), tag)
+		}
+		publish("disguised", registrytest.Tar("app", ""))
+		require.Contains(t, string(g.refused(lostApp+"/manifests/disguised", http.StatusForbidden, "DENIED").body), "content of an image")
+
+		attestation := publish("real", []byte(`{"_type":"https://in-toto.io/Statement/v1"}`))
+		g.origin.setFault(on("/blobs/", respondsWith(http.StatusNotFound)))
+		g.refused(lostApp+"/manifests/real", http.StatusServiceUnavailable, "UNAVAILABLE")
+		g.origin.setFault(nil)
+		time.Sleep(time.Hour)
+		g.gets(lostApp+"/manifests/real", attestation.Content)
+	})
+}
+
+func TestGateJudgesAnEmbeddedPlatformWithItsIndex(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGatedBy(t, "upstream.example/**")
+		platform := registrytest.Image("app")
+		platform.Data = platform.Content
+		g.publisher.Push("app", registrytest.Index(platform, registrytest.ImageFor("arm64", registrytest.Layer("b"))), "1")
+		status := func() int { return g.do("GET", lostApp+"/manifests/1", "Accept", v1.MediaTypeImageIndex).StatusCode }
+		require.Equal(t, http.StatusServiceUnavailable, status())
+		require.True(t, g.scan(platform.Digest, true), "the platform is stored for the scanner")
+		require.Equal(t, http.StatusForbidden, status())
+		time.Sleep(time.Second)
+		g.scan(platform.Digest, false)
+		require.Equal(t, http.StatusOK, status())
+	})
+}
+
+func TestTagIsHeldIfACachedPlatformIsDropped(t *testing.T) {
+	arm := registrytest.ImageFor("arm64", registrytest.Layer("arm"))
+	for name, next := range map[string]registrytest.Manifest{"index": registrytest.Index(arm), "image": arm, "empty index": registrytest.EmptyIndex("a")} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				g := newGatedBy(t, "upstream.example/**")
+				old := g.admit()
+				g.publisher.Push("app", next, "1")
+				for range 2 {
+					time.Sleep(time.Minute)
+					require.Equal(t, old.Children[0].Digest, g.requirePull(http.StatusOK))
+					g.scan(arm.Digest, false)
+				}
+				held, err := g.registries.HeldTags(t.Context())
+				require.NoError(t, err)
+				require.Len(t, held, 1)
+				require.Equal(t, "it lacks the cached platform linux/amd64/v1", held[0].Reason)
+			})
+		})
+	}
+}
+
+func TestDroppedPlatformDoesNotKeepOthersOnARefusedImage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGatedBy(t, "upstream.example/**")
+		old := g.admit()
+		g.tryPull(1)
+		g.scan(old.Children[1].Digest, false)
+		_, status := g.tryPull(1)
+		require.Equal(t, http.StatusOK, status)
+		fixed := registrytest.Image("fixed")
+		g.publisher.Push("app", registrytest.Index(fixed), "1")
+		time.Sleep(time.Minute)
+		g.requirePull(http.StatusOK)
+		g.scan(fixed.Digest, false)
+		time.Sleep(time.Minute)
+		require.Equal(t, old.Children[0].Digest, g.requirePull(http.StatusOK))
+
+		g.scan(old.Children[0].Digest, true)
+		time.Sleep(time.Minute)
+		require.Equal(t, fixed.Digest, g.requirePull(http.StatusOK))
 	})
 }
 

@@ -88,7 +88,20 @@ func (h *heldTags) whyHeld(ctx context.Context, repository, tag string, previous
 		}
 	}
 	if reason == "" {
-		return "", nil
+		dropped, err := h.dropped(ctx, repository, manifests, platforms)
+		if err != nil {
+			return "", err
+		}
+		if len(dropped) == 0 {
+			return "", nil
+		}
+		reason = "it lacks the cached platform " + string(slices.Min(dropped))
+		// A dropped platform must not keep the others on an image that is refused for them.
+		offered := maps.Clone(platforms)
+		maps.DeleteFunc(offered, func(key platformKey, _ bool) bool { return !key.isPlatform() || slices.Contains(dropped, key) })
+		if len(offered) > 0 {
+			platforms = offered
+		}
 	}
 	// Without a previous image to serve, clients are better off with the verdict on the new one.
 	isRefused, err := h.isRefused(ctx, repository, tag, previous, platforms)
@@ -96,6 +109,28 @@ func (h *heldTags) whyHeld(ctx context.Context, repository, tag string, previous
 		return "", nil
 	}
 	return reason, err
+}
+
+// dropped returns the cached platforms that a new image lacks. manifests is from manifestsFor.
+func (h *heldTags) dropped(ctx context.Context, repository string, manifests []*images.Manifest, cached map[platformKey]bool) (dropped []platformKey, _ error) {
+	offered := make(map[platformKey]bool)
+	for _, one := range manifests {
+		for _, e := range entriesOf(one) {
+			offered[e.key.withoutVariant()] = true
+		}
+	}
+	if config := manifests[0].Document().Config; config != nil && len(cached) > 0 {
+		if err := h.m.fetchBlob(ctx, repository, config.Digest, func(int64) {}); err != nil {
+			return nil, err
+		}
+		offered[h.m.configuredPlatform(ctx, repository, manifests[0]).withoutVariant()] = true
+	}
+	for key := range cached {
+		if key.isPlatform() && !offered[key.withoutVariant()] {
+			dropped = append(dropped, key)
+		}
+	}
+	return dropped, nil
 }
 
 // isRefused reports whether the rules refuse a tag's image for all of the given platforms.

@@ -92,7 +92,10 @@ func (h *Registry) checkPull(log *slog.Logger) func(*http.Request, api.Pull) err
 		// repository normally triggers no challenge. Without this step, the registry would never
 		// recognize scanners and other clients that are exempt from the rule.
 		if challenge := h.Authorizer.Challenge(r, p.Repository); challenge != nil && p.MayChallenge && v.Blocks() {
-			message := fmt.Sprintf("the pull rule %q serves this image only to exempt clients: %s", v.Rule, v.Reason)
+			message := fmt.Sprintf("the pull rule %q does not accept this image: %s", v.Rule, v.Reason)
+			if v.HasExempt {
+				message = fmt.Sprintf("the pull rule %q serves this image only to exempt clients: %s", v.Rule, v.Reason)
+			}
 			return &api.Refusal{Status: http.StatusUnauthorized, Header: challenge, Message: message}
 		}
 		checker.Record(pull, violations)

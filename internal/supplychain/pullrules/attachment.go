@@ -1,7 +1,6 @@
 package pullrules
 
 import (
-	"archive/tar"
 	"bytes"
 	"context"
 	"errors"
@@ -174,17 +173,11 @@ func isDocumentType(mediaType string) bool {
 // compressed file begins with any of them.
 var textPrefixes = []string{"{", "[", "<", "#", "SPDX"}
 
-const tarHeaderSize = 512
-
 // isText reports whether a layer begins like a text document, and cannot be unpacked as a file
 // system.
 func (w *attachmentWalk) isText(ctx context.Context, layer v1.Descriptor) (bool, error) {
-	for name := range layer.Annotations {
-		// These annotations point to a table of contents inside the layer. A runtime that uses the
-		// table skips the beginning of the layer, so a text prefix would prove nothing.
-		if strings.Contains(name, "zstd-chunked") || strings.Contains(name, "stargz") {
-			return false, nil
-		}
+	if hasTableOfContents(layer) {
+		return false, nil
 	}
 	if w.texts[layer.Digest] {
 		return true, nil
@@ -194,9 +187,7 @@ func (w *attachmentWalk) isText(ctx context.Context, layer v1.Descriptor) (bool,
 		return false, err
 	}
 	text := string(bytes.TrimLeft(head, " \t\r\n\ufeff"))
-	_, tarErr := tar.NewReader(bytes.NewReader(head)).Next()
-	isArchive := len(head) == tarHeaderSize && !errors.Is(tarErr, tar.ErrHeader)
-	w.texts[layer.Digest] = !isArchive && slices.ContainsFunc(textPrefixes, func(prefix string) bool { return strings.HasPrefix(text, prefix) })
+	w.texts[layer.Digest] = !isTar(head) && slices.ContainsFunc(textPrefixes, func(prefix string) bool { return strings.HasPrefix(text, prefix) })
 	return w.texts[layer.Digest], nil
 }
 

@@ -14,7 +14,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/signatures"
 )
@@ -62,6 +61,8 @@ type Checker struct {
 	// entries caches whether a given index lists a given manifest.
 	entries memo.Cache[indexEntry, bool]
 	fixable memo.Cache[scanKey, []vulnerability]
+	// undisguised holds the manifests in which disguiseOf has found nothing.
+	undisguised memo.Cache[digest.Digest, struct{}]
 	// scanned holds the repositories without unscanned images. It maps each name to the
 	// repository's fingerprint when it was examined.
 	scanned  memo.Cache[string, string]
@@ -104,6 +105,7 @@ func New(store *images.Store, opt Options) *Checker {
 	c.signedIndexes.Capacity = 30_000
 	c.entries.Capacity = 30_000
 	c.fixable.Capacity = 200_000
+	c.undisguised.Capacity = 30_000
 	c.scanned.Capacity = 200_000
 	c.Configure(&policy.Rules{}, nil)
 	return c
@@ -154,10 +156,14 @@ type Violation struct {
 	Vulnerabilities []string `json:"-"`
 	// HasApprovers is true if the rule's approvers can add an exception.
 	HasApprovers bool `json:"-"`
+	// HasExempt is true if the rule exempts some clients.
+	HasExempt bool `json:"-"`
 	// Excepted is true if an exception tolerates the image until From.
 	Excepted bool `json:"-"`
 	// LacksSignature is true if a further signature could end the violation.
 	LacksSignature bool `json:"-"`
+	// Missing is the content without which a gate cannot decide.
+	Missing Missing `json:"-"`
 	// Err is the storage error that prevented a decision, or nil. It is only for the log.
 	Err error `json:"-"`
 }
@@ -186,6 +192,7 @@ type Pull struct {
 	MayScan bool
 	// ByPlatform makes a gate judge an index without the scans of its platforms, because the
 	// client's next request is judged too. The cache knows only the platforms that were requested.
+	// A platform that the index embeds needs no request, so it is judged with the index.
 	ByPlatform bool
 	// Within, if positive, makes Check also return the violations that will begin within this
 	// period from now.
@@ -214,9 +221,8 @@ func (c *Checker) Check(ctx context.Context, p Pull) (list []Violation) {
 		if len(rule.Signers) > 0 {
 			failures = append(failures, k.signature(ctx, config.signers[rule], p.Manifest.Digest)...)
 		}
-		isLeftToPlatforms := k.inGate && p.ByPlatform && db.IsIndex(p.Manifest.MediaType)
-		if rule.LimitsSeverity() && !isLeftToPlatforms {
-			failures = append(failures, k.severity(ctx, p.Manifest)...)
+		if rule.LimitsSeverity() {
+			failures = append(failures, k.severity(ctx, p.Manifest, k.inGate && p.ByPlatform)...)
 		}
 	}
 	if len(failures) == 0 {
@@ -258,6 +264,7 @@ type failure struct {
 
 	excepted       bool // from is the expiry of an exception
 	lacksSignature bool
+	missing        Missing
 
 	// If the failure is due to vulnerabilities, these fields list the affected platforms of an
 	// index, and the IDs of the vulnerabilities.
@@ -324,6 +331,8 @@ func (k *check) imageException(ctx context.Context, d digest.Digest) (longest po
 
 func (f *failure) violation(now time.Time) Violation {
 	v := Violation{Rule: f.rule.Name, Status: Refused, Reason: f.reason, HasApprovers: f.rule.HasApprovers(), LacksSignature: f.lacksSignature}
+	v.HasExempt = len(f.rule.Exempt) > 0
+	v.Missing = f.missing
 	if f.err == nil {
 		v.Platforms = f.platforms
 		v.Vulnerabilities = f.vulnerabilities

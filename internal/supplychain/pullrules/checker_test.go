@@ -57,7 +57,7 @@ func TestEveryMatchingRuleApplies(t *testing.T) {
 	}}, f.trust)
 	pull := Pull{Repository: repository, Manifest: f.image()}
 	trial := Violation{Rule: "trial", Status: Reported, Reason: "it is not signed by staging", LacksSignature: true}
-	require.Equal(t, []Violation{{Rule: "production", Status: Refused, Reason: "it is not signed by release", LacksSignature: true}, trial}, f.Check(t.Context(), pull))
+	require.Equal(t, []Violation{{Rule: "production", HasExempt: true, Status: Refused, Reason: "it is not signed by release", LacksSignature: true}, trial}, f.Check(t.Context(), pull))
 
 	f.opt.Mirrored = func(name string) bool { return name == repository }
 	require.True(t, slices.ContainsFunc(f.Check(t.Context(), pull), Violation.Blocks), "the pattern names the upstream prod")

@@ -36,13 +36,22 @@ type scanKey struct {
 
 // severity checks the manifest m against the rule's limit on severity. If m is an index, it checks
 // each image that m lists. An image fails if it has a fixable vulnerability of at least that
-// severity, and the grace period for applying the fix has ended.
+// severity, and the grace period for applying the fix has ended. onlyEmbedded skips the entries
+// of an index that a client must request.
 //
 // severity returns at most one failure. If several images fail, it prefers a definite failure,
 // which is already in effect and was not caused by an error. If there is none, it returns the
 // failure that begins first.
-func (k *check) severity(ctx context.Context, m *images.Manifest) []failure {
-	platforms, err := k.platforms(ctx, k.repository, m)
+func (k *check) severity(ctx context.Context, m *images.Manifest, onlyEmbedded bool) []failure {
+	var platforms []platform
+	var failures []failure
+	err := k.walk(ctx, k.repository, m, onlyEmbedded, func(p platform, m *images.Manifest) {
+		if f, failed := k.checkDisguise(ctx, p, m); failed {
+			failures = append(failures, k.fail(ctx, p.digest, f)...)
+		} else if isImage(m) {
+			platforms = append(platforms, p)
+		}
+	})
 	if err != nil {
 		return k.fail(ctx, m.Digest, failure{err: err})
 	}
@@ -54,7 +63,6 @@ func (k *check) severity(ctx context.Context, m *images.Manifest) []failure {
 	if err != nil {
 		return k.fail(ctx, m.Digest, failure{err: err})
 	}
-	var failures []failure
 	for i, p := range platforms {
 		if f, failed := k.checkResult(ctx, p, results[i]); failed {
 			failures = append(failures, k.fail(ctx, p.digest, f)...)
@@ -68,7 +76,10 @@ func (k *check) severity(ctx context.Context, m *images.Manifest) []failure {
 		worst = failures[i]
 	}
 	worst.platforms = nil
+	worst.missing = Missing{}
 	for _, f := range failures {
+		worst.missing.Manifests = append(worst.missing.Manifests, f.missing.Manifests...)
+		worst.missing.Blobs = append(worst.missing.Blobs, f.missing.Blobs...)
 		if slices.Equal(f.vulnerabilities, worst.vulnerabilities) {
 			worst.platforms = append(worst.platforms, f.platforms...)
 		}
@@ -106,40 +117,60 @@ func entryName(entry v1.Descriptor) string {
 // an index, the images that it lists. Artifacts that are never scanned, such as attestations, are
 // left out.
 func (c *Checker) platforms(ctx context.Context, repository string, m *images.Manifest) (list []platform, err error) {
-	seen := make(map[digest.Digest]bool)
+	err = c.walk(ctx, repository, m, false, func(p platform, m *images.Manifest) {
+		if isImage(m) {
+			list = append(list, p)
+		}
+	})
+	return list, err
+}
+
+func isImage(m *images.Manifest) bool {
+	return m != nil && !db.IsIndex(m.MediaType) && scans.Scannable(m.Document())
+}
+
+// walk calls f for m, and for the manifests that it lists, directly or not. A missing manifest
+// cannot be pulled, and is skipped, unless its index embeds it. Then f gets a nil manifest.
+func (c *Checker) walk(ctx context.Context, repository string, m *images.Manifest, onlyEmbedded bool, f func(platform, *images.Manifest)) error {
+	type listing struct {
+		digest     digest.Digest
+		isEmbedded bool
+	}
+	seen := make(map[listing]bool)
 	var visit func(m *images.Manifest, name string, depth int) error
 	visit = func(m *images.Manifest, name string, depth int) error {
-		doc := m.Document()
+		f(platform{m.Digest, m.Pushed, name}, m)
 		if !db.IsIndex(m.MediaType) {
-			if scans.Scannable(doc) {
-				list = append(list, platform{m.Digest, m.Pushed, name})
-			}
 			return nil
 		}
 		if depth == maxDepth {
 			return errTooDeep
 		}
-		for _, entry := range doc.Manifests {
-			if seen[entry.Digest] {
+		for _, entry := range m.Document().Manifests {
+			l := listing{entry.Digest, isEmbedded(entry)}
+			isLeftOut := onlyEmbedded && !l.isEmbedded
+			if isLeftOut || seen[l] {
 				continue
 			}
-			seen[entry.Digest] = true
+			seen[l] = true
 			if len(seen) > maxReads {
 				return undecided(fmt.Sprintf("it lists more than %d manifests, which is too many to check", maxReads))
 			}
 			child, err := c.images.Manifest(ctx, repository, entry.Digest)
-			if err == nil {
-				err = visit(child, entryName(entry), depth+1)
-			}
-			// A missing child cannot be pulled, so it needs no scan.
-			if err != nil && !errors.Is(err, images.ErrManifestUnknown) {
+			switch {
+			case err == nil:
+				if err := visit(child, entryName(entry), depth+1); err != nil {
+					return err
+				}
+			case !errors.Is(err, images.ErrManifestUnknown):
 				return err
+			case l.isEmbedded:
+				f(platform{digest: entry.Digest, name: entryName(entry)}, nil)
 			}
 		}
 		return nil
 	}
-	err = visit(m, "", 0)
-	return list, err
+	return visit(m, "", 0)
 }
 
 // checkResult compares the scan result of one image with the rule.
