@@ -87,7 +87,10 @@ func CheckRepositories(pattern string) error {
 	switch {
 	case strings.Contains(host, ":") && rest != "":
 		if name, isURL := strings.CutPrefix(rest, "/"); isURL {
-			_, rest, _ = strings.Cut(name, "/")
+			host, rest, _ = strings.Cut(name, "/")
+			if rest != "" && !strings.Contains(host, ":") { // An upstream's name has no port.
+				return fmt.Errorf("a pattern is not a URL; write %s for the cache of %s, or %s if that is this registry's address", name, host, rest)
+			}
 		}
 		return fmt.Errorf("omit the registry's address; write %s", rest)
 	case strings.Trim(pattern, "/") != pattern || strings.Contains(pattern, "//"):

@@ -8,6 +8,11 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
+func TestAdviceForAURLKeepsTheUpstream(t *testing.T) {
+	require.ErrorContains(t, CheckRepositories("https://docker.io/**"), "write docker.io/** for the cache of docker.io, or ** if")
+	require.ErrorContains(t, CheckRepositories("https://localhost:5000/team/*"), "address; write team/*")
+}
+
 // A pattern with ** is reported unless it matches across slashes, and the suggested pattern does.
 func TestDoubleStarMatchesSlashesOrIsReported(t *testing.T) {
 	suggestion := regexp.MustCompile(`write (\S+) to match`)
