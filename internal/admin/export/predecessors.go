@@ -19,6 +19,7 @@ import (
 type predecessor struct {
 	name      string
 	manifests int
+	isDamaged bool // it may have more manifests, which cannot be read
 }
 
 // predecessors returns the predecessors among the dated exports with the given names, which are
@@ -40,7 +41,7 @@ func (d *destination) predecessors(ctx context.Context, names []string) (found [
 		}
 		isUnreadable := errBefore != nil || errAfter != nil
 		if isUnreadable || 2*lacking > len(before) {
-			found = append(found, predecessor{names[i-1], len(before)})
+			found = append(found, predecessor{names[i-1], len(before), errBefore != nil})
 		}
 	}
 	return found
@@ -65,7 +66,8 @@ func manifestsIn(ctx context.Context, dir string) (map[string]bool, error) {
 }
 
 // ToRestore is like Newest, but fails if the newest export has under half as many manifests as a
-// predecessor, which is then more likely the export that the user wants.
+// predecessor, which is then more likely the export that the user wants. It also fails if a
+// predecessor cannot be counted.
 func ToRestore(ctx context.Context, name string) (string, error) {
 	d := &destination{dir: name}
 	all, _ := d.list() // If name is not a readable directory, Open reports the cause.
@@ -79,6 +81,10 @@ func ToRestore(ctx context.Context, name string) (string, error) {
 		if 2*len(manifests) < p.manifests {
 			return "", fmt.Errorf("the newest export may be from a registry that has started empty; name the export to import: %s has %d manifests, and %s has %d",
 				filepath.Join(name, p.name), p.manifests, newest, len(manifests))
+		}
+		if p.isDamaged {
+			return "", fmt.Errorf("the newest export may be from a registry that has started empty; name the export to import: %s is damaged, and %s has %d manifests",
+				filepath.Join(name, p.name), newest, len(manifests))
 		}
 	}
 	return newest, nil

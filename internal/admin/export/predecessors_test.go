@@ -59,8 +59,13 @@ func TestWhichExportsArePruned(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, os.WriteFile(name, regexp.MustCompile(`,"store":"\w+"`).ReplaceAll(state, nil), 0o600))
 	}
-	damageIndex := func(t *testing.T, export string) {
-		require.NoError(t, os.WriteFile(filepath.Join(export, "app", "index.json"), []byte("{"), 0o600))
+	index := func(content string) func(*testing.T, string) {
+		return func(t *testing.T, export string) {
+			require.NoError(t, os.WriteFile(filepath.Join(export, "app", "index.json"), []byte(content), 0o600))
+		}
+	}
+	removeIndex := func(t *testing.T, export string) {
+		require.NoError(t, os.Remove(filepath.Join(export, "app", "index.json")))
 	}
 	for name, c := range map[string]struct {
 		isSameStore      bool
@@ -73,7 +78,11 @@ func TestWhichExportsArePruned(t *testing.T) {
 		"another store lacks most":       {remaining: 1, isKept: true, isAsking: true},
 		"no ID, and nothing is lacking":  {isSameStore: true, remaining: 4, change: removeID},
 		"no ID, and most is lacking":     {isSameStore: true, remaining: 1, change: removeID, isKept: true, isAsking: true},
-		"the exports cannot be compared": {remaining: 4, change: damageIndex, isKept: true},
+		"the exports cannot be compared": {remaining: 4, change: index("{"), isKept: true, isAsking: true},
+		"the index is empty":             {change: index(""), isKept: true, isAsking: true},
+		"the index is null":              {change: index("null"), isKept: true, isAsking: true},
+		"the index has no fields":        {change: index("{}"), isKept: true, isAsking: true},
+		"the index is missing":           {change: removeIndex, isKept: true, isAsking: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir, s := t.TempDir(), registryWith(t, 0, 4)

@@ -176,10 +176,17 @@ func (r *Reader) entries(ctx context.Context, repository string, f func(*entry) 
 	if size > maxIndex {
 		return fmt.Errorf("%s has %d bytes, but the limit is %d", name, size, maxIndex)
 	}
-	var index struct{ Manifests []entry }
+	var index struct {
+		SchemaVersion int
+		Manifests     []entry
+	}
 	text := transform.NewReader(io.LimitReader(file, maxIndex), unicode.BOMOverride(transform.Nop))
 	if err := json.NewDecoder(text).Decode(&index); err != nil {
 		return fmt.Errorf("%s: %w", name, err)
+	}
+	// Some tools write an empty list as null, but they still write the version.
+	if index.Manifests == nil && index.SchemaVersion == 0 {
+		return fmt.Errorf("%s is damaged: it has no list of manifests", name)
 	}
 	for i := range index.Manifests {
 		if ctx.Err() != nil {
