@@ -47,6 +47,8 @@ func EventOf(r trail.Entry) Event {
 	case r.Exception != nil:
 		e.What = fmt.Sprintf("%s in %s: %s", r.Exception.Target, r.Repository, r.Exception.Reason)
 		e.Rule = r.Exception.Rule
+	case len(r.Changes) > 0 && r.Team != "":
+		e.What = strings.Join(r.Changes, ", ") + ", team " + r.Team
 	case len(r.Changes) > 0:
 		e.What = strings.Join(r.Changes, ", ")
 	case r.Role != "":
@@ -67,6 +69,15 @@ func EventOf(r trail.Entry) Event {
 		e.What = cmp.Or(r.Environment, r.Source, r.Problem)
 	}
 	return e
+}
+
+// Actor names who has acted. An event without a user or a client, such as a reload, is the
+// registry's own.
+func (e Event) Actor() string {
+	if e.Client == "" && e.Request == "" {
+		return cmp.Or(e.User, "registry")
+	}
+	return cmp.Or(e.User, "anonymous")
 }
 
 // CredentialToken returns the ID of the token in Credential, or "" if that is not a token.

@@ -55,7 +55,7 @@ func parseWords(texts []string) (list words) {
 }
 
 // vocabulary has the words that the text of an event can have although its record does not.
-const vocabulary = "anonymous failed copied from as in on"
+const vocabulary = "anonymous registry failed copied from as in on"
 
 // hints returns texts that the JSON of every matching record has.
 func (list words) hints() (hints [][]string) {
@@ -88,7 +88,7 @@ func (list words) match(e trail.Entry) bool {
 // textOf returns what a row prints, and the record's other names, without the IDs.
 func textOf(entry trail.Entry) string {
 	e := EventOf(entry)
-	parts := []string{cmp.Or(e.User, "anonymous"), e.Client, e.Action, e.What, e.Rule, e.Reason}
+	parts := []string{e.Actor(), e.Client, e.Action, e.What, e.Rule, e.Reason}
 	parts = append(parts, entry.Repository, entry.For, entry.Team, entry.Source, entry.Environment, entry.Problem)
 	for _, tag := range entry.Tags {
 		parts = append(parts, entry.Repository+":"+tag)

@@ -39,7 +39,7 @@ var lastEvent = time.Date(2026, 12, 10, 12, 0, 0, 0, time.UTC)
 func sampleTrail() *fakeTrail {
 	log := []access.Record{
 		{User: "alice", Action: "push", Repository: "shop/app", Token: "0123456789abcdef"},
-		{Action: "pull", Repository: "shop/app", Denied: true},
+		{Action: "pull", Repository: "shop/app", Denied: true, Client: "192.0.2.9"},
 		{User: "bob", Action: "token revoke", For: "robot:web", Credential: "token:0123456789abcdef"},
 	}
 	for range 200 {

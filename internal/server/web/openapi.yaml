@@ -3659,6 +3659,7 @@ components:
         digest: {type: string}
         from: {type: string, description: "The repository from which a push was copied, if the user may pull there."}
         member: {type: string, description: The affected member or robot.}
+        name: {type: string, description: The affected immutability rule or webhook.}
         role: {type: string}
     TeamPage:
       description: A team with its repositories.

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -36,6 +37,8 @@ type TeamEvent struct {
 	Digest     digest.Digest `json:"digest,omitempty"`
 	Member     string        `json:"member,omitempty"`
 	Role       policy.Role   `json:"role,omitempty"`
+	// Name is that of the affected immutability rule or webhook.
+	Name string `json:"name,omitempty"`
 	// From is the repository from which a push was copied, if the viewer may pull there.
 	From string `json:"from,omitempty"`
 }
@@ -90,6 +93,24 @@ func isActivityOf(t *teams.Team, r access.Record) bool {
 	return isRobotOf(t.Name, r.For)
 }
 
+// changedName returns the name of the immutability rule or the webhook that a record is about.
+func changedName(r access.Record) string {
+	hasName := isAboutImmutability(r.Action) || isAboutWebhook(r.Action)
+	if !hasName || len(r.Changes) == 0 {
+		return ""
+	}
+	name, _, _ := strings.Cut(r.Changes[0], ": ") // A name has no colon.
+	return name
+}
+
+func isAboutImmutability(action string) bool {
+	return action == access.ActionTeamImmutableAdd || action == access.ActionTeamImmutableRemove
+}
+
+func isAboutWebhook(action string) bool {
+	return action == access.ActionTeamWebhookAdd || action == access.ActionTeamWebhookRemove || action == access.ActionTeamWebhookTest
+}
+
 // cacheTag matches the tags under which Kaniko and Buildah push each cached layer.
 var cacheTag = regexp.MustCompile(`^[0-9a-f]{64}$`)
 
@@ -123,7 +144,7 @@ func (h *Handler) readActivity(r *route.Request, t *teams.Team, q activityQuery)
 	eventOf := func(record access.Record) TeamEvent {
 		e := TeamEvent{
 			Time: record.Time, Action: record.Action, User: record.User, Repository: record.Repository,
-			Tags: record.Tags, Digest: record.Digest, Member: record.For, Role: record.Role,
+			Tags: record.Tags, Digest: record.Digest, Member: record.For, Role: record.Role, Name: changedName(record),
 		}
 		if record.From != "" && r.Viewer.MayPull(record.From) {
 			e.From = record.From

@@ -95,10 +95,10 @@ func (e *TeamEvent) object(team string) (name, path string) {
 		return e.Member, tabOf(team, e.Member)
 	case e.Action == access.ActionTeamRetentionSet, e.Action == access.ActionTeamRetentionRemove:
 		return "retention rules", "team/" + team + "/retention"
-	case e.Action == access.ActionTeamImmutableAdd, e.Action == access.ActionTeamImmutableRemove:
-		return "an immutability rule", "team/" + team + "/immutable"
-	case e.Action == access.ActionTeamWebhookAdd, e.Action == access.ActionTeamWebhookRemove, e.Action == access.ActionTeamWebhookTest:
-		return "a webhook", "team/" + team + "/webhooks"
+	case isAboutImmutability(e.Action):
+		return "the immutability rule “" + e.Name + "”", "team/" + team + "/immutable"
+	case isAboutWebhook(e.Action):
+		return "the webhook “" + e.Name + "”", "team/" + team + "/webhooks"
 	}
 	return "the team", "team/" + team
 }
