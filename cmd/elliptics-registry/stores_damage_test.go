@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
@@ -125,9 +126,7 @@ func TestRebuildOfEarlierVersion(t *testing.T) {
 	requireAnswers(t, address, want.Answers)
 	moved := storeClient(t, address).Expect(http.StatusOK, http.MethodGet, want.Truncation.Path, nil, "Accept", clitest.OciImage)
 	require.Equal(t, want.Truncation.Earlier, moved.Header.Get("Docker-Content-Digest"))
-	current, err := os.Stat(losses)
-	require.NoError(t, err)
-	require.WithinDuration(t, archived.ModTime(), current.ModTime(), time.Second)
+	require.WithinDuration(t, archived.ModTime(), engine.LossTime(filepath.Dir(losses)), time.Second)
 	isPending, isSuspended := lossOf(t, dir)
 	require.True(t, isPending)
 	require.True(t, isSuspended)
