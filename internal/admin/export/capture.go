@@ -40,8 +40,9 @@ type capture struct {
 	state   *statefile.Writer
 
 	mu       sync.Mutex
-	names    []string        // the names of the repositories that are not empty
-	mirrored map[string]bool // set of mirrored manifests, as REPOSITORY@DIGEST
+	names    []string                     // the names of the repositories that are not empty
+	mirrored map[string]bool              // set of mirrored manifests, as REPOSITORY@DIGEST
+	tagged   map[string][]ocilayout.Entry // the tags of each repository
 	// omitted lists the blobs that were left out because an earlier export has them; see
 	// ExportOptions.Since.
 	omitted map[digest.Digest]bool
@@ -93,7 +94,7 @@ func (ex *Exporter) retry(ctx context.Context, try func() error) error {
 }
 
 func (ex *Exporter) captureOnce(ctx context.Context, dir string, earlier []string, busy []images.BusyTagError) (_ *capture, err error) {
-	c := &capture{Exporter: ex, mirrored: make(map[string]bool), omitted: make(map[digest.Digest]bool)}
+	c := &capture{Exporter: ex, mirrored: make(map[string]bool), tagged: make(map[string][]ocilayout.Entry), omitted: make(map[digest.Digest]bool)}
 	var gaps store.Gaps
 	if c.moment, err = ex.store.Snapshot(gaps.Tolerate(ctx), busy...); err != nil {
 		return nil, err
@@ -234,6 +235,7 @@ func (c *capture) repository(ctx context.Context, name string) error {
 			}
 		}
 	}
+	firstTag := len(entries)
 	for _, t := range tags {
 		// Add the tags from oldest to newest, because an import expects that order.
 		if e := r.found[t.Digest]; e != nil {
@@ -247,6 +249,7 @@ func (c *capture) repository(ctx context.Context, name string) error {
 	}
 	c.mu.Lock()
 	c.names = append(c.names, name)
+	c.tagged[name] = entries[firstTag:]
 	c.mu.Unlock()
 	c.count(func(n *ExportCounts) { n.Tags += len(tags); n.Manifests += manifests })
 	return c.layouts.Index(name, entries)
@@ -348,6 +351,7 @@ func (c *capture) blobs(ctx context.Context, name string, f func(ctx context.Con
 	}
 	seen := make(map[digest.Digest]bool)
 	var mu sync.Mutex
+	missing := make(map[digest.Digest]bool)    // the blobs that were never pulled
 	incomplete := make(map[digest.Digest]bool) // mirrored manifests with layers that were never pulled
 	defer func() {
 		c.Exporter.mu.Lock()
@@ -397,6 +401,7 @@ func (c *capture) blobs(ctx context.Context, name string, f func(ctx context.Con
 						mu.Lock()
 						defer mu.Unlock()
 						incomplete[d] = true
+						missing[ref.Digest] = true
 					default:
 						c.problem(Problem{Repository: name, Digest: d, Reason: fmt.Sprintf("the referenced blob %s is lost", ref.Digest)})
 					}
@@ -413,7 +418,10 @@ func (c *capture) blobs(ctx context.Context, name string, f func(ctx context.Con
 			break
 		}
 	}
-	return g.Wait()
+	if err := g.Wait(); err != nil {
+		return err
+	}
+	return c.checkCachedTags(name, manifests, missing, incomplete)
 }
 
 // copyBlob writes a blob to the OCI layout of the named repository. If a file with that blob has
