@@ -39,6 +39,9 @@ func (d *decoder) check(c *Config, root *yaml.Node) {
 	if n := c.Metrics.Repositories; n < 0 || n > maxRepositories {
 		d.bad("metrics.repositories", n, fmt.Sprintf("a number up to %d", maxRepositories))
 	}
+	if keep := c.Log.Keep; keep > 0 && keep < 24*time.Hour { // A user who writes 12m may mean months.
+		d.bad("log.keep", d.places["log.keep"].value, "a time of at least 1d, as in 365d, or 0 to stop recording")
+	}
 	d.checkMiddleware(yamldoc.Get(root, "middleware"))
 	if enabledEntries(yamldoc.Get(yamldoc.Get(root, "log"), "hooks")) {
 		d.warn("log.hooks", "ignored: this registry does not send mail; see deploy/monitoring for alerts")
