@@ -41,7 +41,7 @@ func submitAuditSearch(r *route.Request) (*route.Page, error) {
 	if n := r.PostForm.Get("n"); n != "" {
 		query.Set("n", n)
 	}
-	return &route.Page{Redirect: "access?" + query.Encode(), View: &s}, nil
+	return &route.Page{Redirect: "access?" + query.Encode(), View: &s, IsQuestion: true}, nil
 }
 
 // AuditSearch is a search of the audit log.
@@ -102,7 +102,9 @@ func continuationOf(r *route.Request) (time.Time, error) {
 		return time.Time{}, nil
 	}
 	before, err := time.Parse(time.RFC3339Nano, text)
-	if err != nil {
+	before = before.UTC()
+	isValid := err == nil && before.After(time.Time{})
+	if !isValid {
 		return before, route.BadRequest("Write the parameter before in the form 2026-12-01T08:00:00Z.")
 	}
 	return before, nil

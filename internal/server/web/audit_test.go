@@ -140,3 +140,11 @@ func TestActivityHasAFilterAndHidesBuildCaches(t *testing.T) {
 	require.Contains(t, s.expect(http.StatusOK, "/ui/team/shop/activity?caches=1"), "shop/app/cache")
 	require.NotContains(t, s.expect(http.StatusOK, "/ui/team/shop/activity"), "shop/app/cache")
 }
+
+func TestCursorMayHaveAnyTimeZone(t *testing.T) {
+	s := newSite(t, withTokens)
+	var v Access
+	s.view("/ui/access?before="+url.QueryEscape("2001-01-02T00:00:00+24:00"), &v)
+	require.Equal(t, "2001-01-01T00:00:00Z", v.AuditCoverage.Before.Format(time.RFC3339))
+	s.expect(http.StatusBadRequest, "/ui/access?view=audit&before="+url.QueryEscape("0000-01-01T00:00:00+01:00"))
+}

@@ -19,17 +19,21 @@ const (
 	// doubleClickTime is how long a duplicate still counts as concurrent. A browser discards the
 	// response that is on its way when the second click comes.
 	doubleClickTime = 2 * time.Second
-	// maxSubmissions limits the memory. Further submissions run, but are not remembered.
-	maxSubmissions = 10_000
+	// maxSubmissions limits the memory. Further submissions run, but are not remembered. A user gets
+	// only a share, and so do all anonymous clients together, so that a flood affects nobody else.
+	maxSubmissions       = 10_000
+	maxSubmissionsOfUser = 1000
 )
 
 // submissions holds the running and the recent submissions, by their fingerprints.
 type submissions struct {
-	mu    sync.Mutex
-	known map[string]*submission
+	mu     sync.Mutex
+	known  map[string]*submission
+	counts map[string]int // by user
 }
 
 type submission struct {
+	user    string
 	session string        // the fingerprint of the sender's credentials
 	done    chan struct{} // closed once first is set
 	first   outcome
@@ -48,9 +52,13 @@ func (s *submissions) once(r *Request, serve func(*Request) (*Page, error)) (*Pa
 		return serve(r)
 	}
 	key := fingerprint(r.URL.Path, r.nonce, r.PostForm.Encode())
-	own := &submission{session: fingerprint(r.Header["Cookie"], r.Header["Authorization"]), done: make(chan struct{})}
-	if earlier := s.add(key, own); earlier != nil {
+	own := &submission{user: r.Viewer.Name, session: fingerprint(r.Header["Cookie"], r.Header["Authorization"]), done: make(chan struct{})}
+	earlier, isAdded := s.add(key, own)
+	if earlier != nil {
 		return earlier.repeat(r, own.session)
+	}
+	if !isAdded {
+		return serve(r)
 	}
 	own.first.err = NewProblem(http.StatusInternalServerError, "The request has failed. The registry's log has the reason.") // stays after a panic
 	defer s.finish(key, own)
@@ -68,15 +76,17 @@ func (s *submissions) once(r *Request, serve func(*Request) (*Page, error)) (*Pa
 	return p, nil
 }
 
-// add remembers a submission, unless it returns an earlier one with the same key.
-func (s *submissions) add(key string, own *submission) (earlier *submission) {
+// add remembers a submission, unless an earlier one has the same key, or a limit is reached.
+func (s *submissions) add(key string, own *submission) (earlier *submission, isAdded bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	earlier = s.known[key]
-	if earlier == nil && len(s.known) < maxSubmissions {
-		s.known[key] = own
+	if earlier != nil || len(s.known) >= maxSubmissions || s.counts[own.user] >= maxSubmissionsOfUser {
+		return earlier, false
 	}
-	return earlier
+	s.known[key] = own
+	s.counts[own.user]++
+	return nil, true
 }
 
 // finish releases the concurrent duplicates. It forgets a failure at once, so that the user can
@@ -88,7 +98,7 @@ func (s *submissions) finish(key string, own *submission) {
 		s.replace(key, own, nil)
 		return
 	}
-	later := &submission{session: own.session, done: own.done, first: outcome{page: own.first.page}}
+	later := &submission{user: own.user, session: own.session, done: own.done, first: outcome{page: own.first.page}}
 	if p := own.first.page; p.Template != "" && !p.IsReloadable {
 		later.first.page = alreadySubmitted
 	}
@@ -104,6 +114,10 @@ func (s *submissions) replace(key string, old, successor *submission) {
 	case s.known[key] != old:
 	case successor == nil:
 		delete(s.known, key)
+		s.counts[old.user]--
+		if s.counts[old.user] == 0 {
+			delete(s.counts, old.user)
+		}
 	default:
 		s.known[key] = successor
 	}

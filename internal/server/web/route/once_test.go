@@ -26,7 +26,7 @@ type secretMaker struct {
 
 func newSecretMaker() *secretMaker {
 	m := &secretMaker{Router: New(Options{
-		Viewer: func(*http.Request) *access.Viewer { return new(access.Viewer) },
+		Viewer: func(r *http.Request) *access.Viewer { return &access.Viewer{Name: r.Header.Get("Cookie")} },
 		Render: func(w io.Writer, _ *Request, p *Page) error {
 			_, err := io.WriteString(w, p.Title)
 			return err
@@ -85,5 +85,25 @@ func TestOtherSubmissionsRun(t *testing.T) {
 		for i, form := range []string{"_once=1", "_once=2", "_once=2&name=edited", "name=script", "name=script"} {
 			require.Contains(t, m.submit(t.Context(), form, "a"), fmt.Sprint("s3cr3t", i+2), form)
 		}
+	})
+}
+
+func TestFloodAffectsNoOtherUser(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newSecretMaker()
+		post := httptest.NewRequest(http.MethodPost, "/ui/make", nil)
+		post.Header.Set("Content-Type", FormType)
+		for i := range maxSubmissions {
+			r := &Request{Request: post, Writer: httptest.NewRecorder(), Viewer: new(access.Viewer), Untimed: t.Context(), nonce: fmt.Sprint("flood", i)}
+			_, err := m.recent.once(r, func(*Request) (*Page, error) { return new(Page), nil })
+			require.NoError(t, err)
+		}
+		require.Len(t, m.recent.known, maxSubmissionsOfUser)
+		m.submit(t.Context(), "_once=1", "a")
+		m.submit(t.Context(), "_once=1", "a")
+		require.Equal(t, 1, m.runs)
+		time.Sleep(submissionLifetime + time.Second)
+		synctest.Wait()
+		require.Empty(t, m.recent.counts)
 	})
 }

@@ -68,7 +68,8 @@ type Page struct {
 	Nonce string
 	// IsReloadable lets a reload show this response to a form again, because it has no secret.
 	IsReloadable bool
-	// IsQuestion marks a response that only asks for confirmation, so that its form may run again.
+	// IsQuestion marks the response to a form that has changed nothing, such as a request for
+	// confirmation. The form may run again.
 	IsQuestion bool
 
 	states map[string]string // if not nil, it receives the results of Shows, by the form's ID

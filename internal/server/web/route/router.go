@@ -60,6 +60,7 @@ type Router struct {
 func New(opt Options) *Router {
 	rt := &Router{Routes: make(map[string]Parameters), opt: opt, mux: http.NewServeMux(), pages: http.NewServeMux()}
 	rt.recent.known = make(map[string]*submission)
+	rt.recent.counts = make(map[string]int)
 	rt.mux.Handle("/ui/", rt.failure(ErrUnknownRoute))
 	// Protect changes, sign-in, and sign-out from cross-site request forgery.
 	protection := http.NewCrossOriginProtection()
