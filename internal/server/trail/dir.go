@@ -149,7 +149,7 @@ func (d Dir) filesOf(days ...time.Time) (files []File, _ error) {
 	var firstErr error
 	for _, date := range days {
 		name := date.Format(time.DateOnly)
-		entries, err := fs.ReadDir(root.FS(), name)
+		entries, err := readDir(root, name)
 		firstErr = cmp.Or(firstErr, ignore(err, fs.ErrNotExist))
 		for _, e := range entries {
 			f, ok := parsePath(name + "/" + e.Name())
@@ -164,6 +164,18 @@ func (d Dir) filesOf(days ...time.Time) (files []File, _ error) {
 	}
 	slices.SortFunc(files, newestFirst)
 	return files, firstErr
+}
+
+// readDir checks the type first, because opening a named pipe would block.
+func readDir(root *os.Root, name string) ([]fs.DirEntry, error) {
+	info, err := root.Stat(name)
+	if err != nil {
+		return nil, err
+	}
+	if !info.IsDir() {
+		return nil, fmt.Errorf("%s is not a directory; move it elsewhere", filepath.Join(root.Name(), name))
+	}
+	return fs.ReadDir(root.FS(), name)
 }
 
 // filesSince is like filesOf for all days from first on.

@@ -172,9 +172,12 @@ func Line(r access.Record) []byte {
 // splitLine returns the time of a line, and the rest after the time, without decoding that rest.
 func splitLine(line []byte) (at time.Time, rest []byte, ok bool) {
 	rest, ok = bytes.CutPrefix(line, []byte(`{"time":"`))
+	if !ok {
+		return time.Time{}, nil, false
+	}
 	text, rest, _ := bytes.Cut(rest, []byte(`"`))
 	err := at.UnmarshalText(text)
-	return at, rest, ok && err == nil && bytes.HasSuffix(rest, []byte("}\n"))
+	return at, rest, err == nil && bytes.HasSuffix(rest, []byte("}\n"))
 }
 
 // hasAction reports whether the rest from splitLine belongs to a record with the given action.

@@ -2,6 +2,7 @@ package trail
 
 import (
 	"io/fs"
+	"os"
 	"time"
 )
 
@@ -28,12 +29,12 @@ func (w *Writer) EndPause(keep time.Duration) error {
 		return ignore(err, fs.ErrNotExist)
 	}
 	defer root.Close()
-	text, err := root.ReadFile(pauseFile)
+	info, err := root.Lstat(pauseFile)
 	if err != nil {
 		return ignore(err, fs.ErrNotExist)
 	}
 	at := time.Now().Add(-keep)
-	if paused, err := time.Parse(time.RFC3339, string(text)); err == nil && paused.After(at) {
+	if paused := pausedAt(root, info); paused.After(at) {
 		at = paused
 	}
 	w.mu.Lock()
@@ -44,4 +45,17 @@ func (w *Writer) EndPause(keep time.Duration) error {
 	w.mu.Unlock()
 	w.writeGaps()
 	return root.Remove(pauseFile)
+}
+
+// pausedAt returns the time in pauseFile, or its modification time if the file is damaged.
+func pausedAt(root *os.Root, info fs.FileInfo) time.Time {
+	if !info.Mode().IsRegular() || info.Size() > int64(len(time.RFC3339)) {
+		return info.ModTime()
+	}
+	text, _ := root.ReadFile(pauseFile) // Parse then fails too.
+	paused, err := time.Parse(time.RFC3339, string(text))
+	if err != nil {
+		return info.ModTime()
+	}
+	return paused
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
+	"iter"
 	"slices"
 	"time"
 )
@@ -46,7 +47,7 @@ func (s *search) scan(c fileCopy, lines []byte, isShortened bool) {
 	isDamaged := bytes.IndexByte(lines, 0) >= 0
 	isClosed := false
 	last := c.began
-	for _, line := range slices.Backward(slices.Collect(bytes.Lines(lines))) {
+	for line := range linesBackward(lines) {
 		at, rest, ok := splitLine(line)
 		if ok && at.After(last) {
 			last = at
@@ -69,6 +70,19 @@ func (s *search) scan(c fileCopy, lines []byte, isShortened bool) {
 	}
 	if isWhole := isClosed || c.IsOpen || c.isCommand; isShortened || !isWhole {
 		s.addGap("Records after %s UTC%s may be missing, because their process has crashed, or has not uploaded them.", last.Format(time.DateTime), onMachine(c.machine))
+	}
+}
+
+// linesBackward is like bytes.Lines, but begins with the last line.
+func linesBackward(text []byte) iter.Seq[[]byte] {
+	return func(yield func([]byte) bool) {
+		for end := len(text); end > 0; {
+			start := bytes.LastIndexByte(text[:end-1], '\n') + 1
+			if !yield(text[start:end]) {
+				return
+			}
+			end = start
+		}
 	}
 }
 
