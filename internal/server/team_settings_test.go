@@ -23,6 +23,8 @@ func TestALeadWithSingleSignOnProtectsAndWires(t *testing.T) {
 	require.Contains(t, c.sam.submit(http.StatusConflict, "/ui/teams/webhooks/add", hook), "lists no address")
 
 	c.reloadWith("teams: {prefix: teams}", fmt.Sprintf("teams: {prefix: teams, immutable: true, webhooks: [%q]}", receiver.url))
+	spaced := url.Values{"team": {"shop"}, "name": {"deploy"}, "url": {receiver.url + "?job=a b"}, "actions": {"push"}}
+	require.Contains(t, c.sam.submit(http.StatusBadRequest, "/ui/teams/webhooks/add", spaced), "write %20")
 	secret := regexp.MustCompile(`whsec_\w*`).FindString(c.sam.submit(http.StatusOK, "/ui/teams/webhooks/add", hook))
 	require.NotEmpty(t, secret)
 	push := func(status int, content string) {

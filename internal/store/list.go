@@ -293,12 +293,12 @@ func (s *Records) markUnnamed(list string) {
 	}
 }
 
-// maxListName bounds a name in a list, in bytes.
-const maxListName = 2048
+// MaxListName bounds a name in a list, in bytes.
+const MaxListName = 2048
 
 func checkListName(name string) error {
-	if len(name) > maxListName {
-		return fmt.Errorf("the name has %d bytes, but the limit is %d", len(name), maxListName)
+	if len(name) > MaxListName {
+		return fmt.Errorf("the name has %d bytes, but the limit is %d", len(name), MaxListName)
 	}
 	return nil
 }

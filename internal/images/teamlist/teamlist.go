@@ -38,11 +38,8 @@ const (
 // All holds every List.
 var All = []List{Immutable, Webhooks}
 
-// maxData limits the JSON of an entry in bytes, so that it fits into the entry's name.
-const maxData = 3000
-
 // ErrTooLong means that a value does not fit into an entry.
-var ErrTooLong = fmt.Errorf("it needs more than %d bytes of JSON", maxData)
+var ErrTooLong = fmt.Errorf("it needs more than %d bytes", store.MaxListName)
 
 // Entry is a rule or a webhook.
 type Entry struct {
@@ -109,12 +106,13 @@ func (l List) Add(ctx context.Context, records *store.Records, owner string, val
 	if err != nil {
 		return Entry{}, err
 	}
-	if len(data) > maxData {
+	name := fmt.Sprintf("%s %s %s", NewID(), owner, data)
+	if len(name) > store.MaxListName {
 		return Entry{}, ErrTooLong
 	}
 	ctx, cancel := records.Detach(ctx)
 	defer cancel()
-	listed := format.Add(fmt.Sprintf("%s %s %s", NewID(), owner, data), records.Now())
+	listed := format.Add(name, records.Now())
 	listed.Value = []byte(by)
 	return Parse(listed), records.Append(ctx, string(l), listed)
 }

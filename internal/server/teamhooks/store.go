@@ -110,6 +110,9 @@ func (s *Store) Add(ctx context.Context, t *teams.Team, d Definition, by string)
 	if allowed := s.rules().TeamWebhooks; !allowed.Allow(d.URL) {
 		return nil, teams.InvalidField("url", "the URL must have no login, and begin with an address that policy.teams.webhooks lists: %s", strings.Join(allowed, ", "))
 	}
+	if strings.Contains(d.URL, " ") { // In a query, net/http would send it as it is.
+		return nil, teams.InvalidField("url", "the URL has a space; write %%20 instead")
+	}
 	hooks, err := s.Read(ctx, t)
 	switch {
 	case err != nil:

@@ -393,7 +393,7 @@ func TestInvalidRulesAreRefused(t *testing.T) {
 		"braces":             {Name: "b", Tags: []string{"{a,b}"}},
 		"bad pattern":        {Name: "b", Tags: all, Repositories: []string{"../bank/**"}},
 		"empty list":         {Name: "b", Tags: all, Repositories: []string{}},
-		"too many patterns":  {Name: "b", Tags: slices.Repeat(all, 1000)},
+		"too many patterns":  {Name: "b", Tags: slices.Repeat(all, store.MaxListName/len(`"*",`))},
 	} {
 		require.ErrorContains(t, add(rule), want)
 	}
