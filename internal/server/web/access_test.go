@@ -66,6 +66,7 @@ func TestSearchAuditLog(t *testing.T) {
 	_, body := s.get("/ui/access?q=carol")
 	require.Contains(t, body, "Nothing matches")
 	s.expect(http.StatusBadRequest, "/ui/access?since=yesterday")
+	s.expect(http.StatusBadRequest, "/ui/access?since=2026-12-10&until=2026-12-09")
 }
 
 func TestTokenLinksToItsEvents(t *testing.T) {

@@ -86,6 +86,9 @@ func (s *AuditSearch) query(r *route.Request) (q auditsearch.Query, err error) {
 		if err != nil {
 			return q, route.InField("until", route.BadRequest(wrongDate))
 		}
+		if last.Before(q.Since) {
+			return q, route.InField("until", route.BadRequest("The last day is before the first one."))
+		}
 		if end := last.AddDate(0, 0, 1); q.Before.IsZero() || end.Before(q.Before) {
 			q.Before = end
 		}
