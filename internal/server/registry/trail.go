@@ -85,7 +85,21 @@ func (h *Registry) keepTrail(b *layout.Bucket) {
 		h.keeper.Backup = h.Backup
 	}
 	run := func(ctx context.Context) { h.keeper.Run(ctx, h.Records.Tasks().Task("audit trail")) }
-	h.closers = append(h.closers, loop.Start(context.Background(), run))
+	stop := loop.Start(context.Background(), run)
+	h.closers = append(h.closers, func() { waitAtMost(finalUploadTimeout, stop) })
+}
+
+// waitAtMost calls f, but abandons it after the timeout, because a hung disk ignores contexts.
+func waitAtMost(timeout time.Duration, f func()) {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		f()
+	}()
+	select {
+	case <-done:
+	case <-time.After(timeout):
+	}
 }
 
 func (h *Registry) closeTrail() {
@@ -100,7 +114,9 @@ func (h *Registry) closeTrail() {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), finalUploadTimeout)
 	defer cancel()
-	if err := h.keeper.Finish(ctx); err != nil {
-		h.log.Warn("the bucket lacks the end of the audit trail until the next start", "error", err)
-	}
+	waitAtMost(finalUploadTimeout+time.Second, func() {
+		if err := h.keeper.Finish(ctx); err != nil {
+			h.log.Warn("the bucket lacks the end of the audit trail until the next start", "error", err)
+		}
+	})
 }
