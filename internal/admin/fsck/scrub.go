@@ -10,6 +10,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/integrity"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 // Scrub moves records to the nodes that own them, like Merge. It then reads every replica in every
@@ -80,7 +81,9 @@ func (r *run) catchUpStep() step {
 			return r.opt.DryRun || lacksGroup || len(r.records.Groups().IDs) == 1
 		},
 		walk: func(ctx context.Context) error {
-			if err := check.CatchUp(ctx, r.records, r.throttle); err != nil && ctx.Err() == nil {
+			err := check.CatchUp(ctx, r.records, r.throttle)
+			awaitsBackfill := errors.Is(err, quorum.ErrBackfilling) // A registry does both by itself.
+			if err != nil && ctx.Err() == nil && !awaitsBackfill {
 				r.report(check.Finding{Problem: "missed writes", Detail: "catching up has failed: " + err.Error(), Remedy: remedyCatchUp})
 			}
 			return ctx.Err()
