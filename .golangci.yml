@@ -25,6 +25,7 @@ linters:
         - (*github.com/elliptics-registry/elliptics-registry/internal/store.Reader).Close
         - (*github.com/elliptics-registry/elliptics-registry/v1.Reader).Close
         - (*os.File).Close
+        - (*os.Root).Close
         - fmt.Fprintf
         - fmt.Fprintln
     lll:

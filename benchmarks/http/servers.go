@@ -357,7 +357,8 @@ func startProcess(dir, name string, env []string, binary string, args ...string)
 	}
 	defer log.Close()
 	p.cmd.Stdout, p.cmd.Stderr = log, log
-	// Without a state directory, a registry leaves no marker that would refuse a later, empty store.
+	// Without a state directory, a registry leaves no marker that would refuse a later, empty
+	// store.
 	p.cmd.Env = append(append(os.Environ(), "XDG_STATE_HOME="+os.DevNull), env...)
 	// Give the child its own process group, so that Ctrl-C does not reach it. This program stops
 	// the child itself.

@@ -216,7 +216,7 @@ func TestImportOfLoginsReadsNoImages(t *testing.T) {
 	for _, request := range requests {
 		require.Regexp(t, `^GET /images/(\?production/snapshots/|production/[^/]+\?|production/(snapshots|indexes)/.*)$`, request)
 		for _, p := range snapshot.Parts {
-			require.True(t, kinds.HoldsLogins(p.Kind) || !strings.Contains(request, p.Key), "a part of the kind %q was read", p.Kind)
+			require.True(t, kinds.HoldsLogins(p.Kind) || kinds.HoldsUses(p.Kind) || !strings.Contains(request, p.Key), "a part of the kind %q was read", p.Kind)
 		}
 	}
 }

@@ -45,7 +45,7 @@ func TestDeletedDataFilesAreAProblem(t *testing.T) {
 	m.Await("/v2/app/manifests/latest")
 }
 
-// An older version on another path cannot be refused, and announces itself in node.json.
+// A process on another machine can replace the claim of a suspended owner.
 func TestTakenOverDirectoryIsAProblem(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -60,7 +60,7 @@ func TestTakenOverDirectoryIsAProblem(t *testing.T) {
 		return paths
 	}
 
-	require.NoError(t, os.WriteFile(filepath.Join(m.Data, "node.json"), []byte(`{"remote":"unix:node.sock","pid":1}`), 0o600))
+	require.NoError(t, os.WriteFile(filepath.Join(m.Data, "node.owner"), []byte(`{"token":"other","host":"nas","released":true}`), 0o600))
 	m.Status().Rehearse(t, "storage-taken-over", func(problem.Problem) {
 		require.Contains(t, m.API().Expect(http.StatusServiceUnavailable, "GET", "/readyz", nil).Text(), "taken over")
 		before := files()

@@ -430,7 +430,8 @@ func (w way) check(r *ruled) {
 	}
 }
 
-// A recovery forgets which tags have expired, so only their push times keep them from ranking first.
+// A recovery forgets which tags have expired, so only their push times keep them from ranking
+// first.
 func TestImportAfterRecoveryCostsNoRelease(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()

@@ -20,7 +20,8 @@ import (
 
 const bobPassword = password + " of bob"
 
-// teamSite has the team "shop", with the account "bob" as its lead and the file's user "ci" as a reader.
+// teamSite has the team "shop", with the account "bob" as its lead and the file's user "ci" as a
+// reader.
 type teamSite struct {
 	*site
 	token string // bob's

@@ -310,8 +310,8 @@ func (s *DB) findLosses(list map[uint64]listEntry, from position, indexUsable bo
 	for id, g := range s.segments {
 		want := max(list[id].size, indexed[id])
 		g.synced = min(want, g.end)
-		// A segment that the index covers is durable. Its listed length is still preferable, because
-		// the file may end with a torn write, which a rebuild would then take for a loss.
+		// A segment that the index covers is durable. Its listed length is still preferable,
+		// because the file may end with a torn write, which a rebuild would then take for a loss.
 		if isListOutdated && id < from.segment {
 			g.synced = g.end
 		}

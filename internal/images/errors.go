@@ -29,7 +29,8 @@ var (
 	ErrTooLate = errors.New("too late to restore")
 	// ErrNotDeleted means that there is nothing to undelete.
 	ErrNotDeleted = errors.New("nothing to restore")
-	// ErrBeingDeleted means that the deletion of a pushed index's child is slow, or was interrupted.
+	// ErrBeingDeleted means that the deletion of a pushed index's child is slow, or was
+	// interrupted.
 	ErrBeingDeleted = errors.New("is being deleted")
 	// ErrTooLarge means that a manifest is larger than Options.MaxManifest.
 	ErrTooLarge = errors.New("manifest is too large")

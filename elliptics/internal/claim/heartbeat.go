@@ -9,8 +9,8 @@ import (
 )
 
 // The heartbeat alternates the last byte of ownerFile, which is padding, between a space and a
-// newline. It needs no disk space, and an owner that is paused in the middle of a beat cannot damage
-// the claim of its successor.
+// newline. It needs no disk space, and an owner that is paused in the middle of a beat cannot
+// damage the claim of its successor.
 
 // beat changes ownerFile if it describes o. After an error, only the challenge finds this owner.
 func (o Owner) beat() {

@@ -244,7 +244,7 @@ type writerStore struct {
 }
 
 func (s writerStore) Write(ctx context.Context, group uint32, key string, w kv.Write) error {
-	s.healing.delay(group, key, 3*time.Second)
+	s.delay(group, key, 3*time.Second)
 	isMissed := group == 1+uint32(s.seed%3) && crc32.ChecksumIEEE(w.Data[0])%2 == 0
 	if key == s.key && isMissed {
 		return kvtest.ErrDown
@@ -259,7 +259,7 @@ type healerStore struct {
 }
 
 func (s healerStore) Read(ctx context.Context, group uint32, key string, offset, size uint64) (kv.Value, error) {
-	s.healing.delay(group, key, 300*time.Millisecond)
+	s.delay(group, key, 300*time.Millisecond)
 	v, err := s.Mem.Read(ctx, group, key, offset, size)
 	if s.bug == trustsTornLogs && key == s.key && group == 1+s.victim%3 && err == nil && format.IsLog(s.flags) {
 		// The entries of the torn log pass for those of an intact replica.
@@ -273,7 +273,7 @@ func (s healerStore) Read(ctx context.Context, group uint32, key string, offset,
 
 func (s healerStore) Write(ctx context.Context, group uint32, key string, w kv.Write) error {
 	defer s.checkMajorities()
-	s.healing.delay(group, key, 300*time.Millisecond)
+	s.delay(group, key, 300*time.Millisecond)
 	if s.bug == dropsOwnEntries && w.IfSum != nil {
 		others := []byte(s.Snapshot(1+group%3, key)[key] + s.Snapshot(1+(group+1)%3, key)[key])
 		w.Data = slices.DeleteFunc(slices.Clone(w.Data), func(frame []byte) bool { return !bytes.Contains(others, frame) })
@@ -286,6 +286,6 @@ func (s healerStore) Write(ctx context.Context, group uint32, key string, w kv.W
 
 func (s healerStore) Remove(ctx context.Context, group uint32, key string) error {
 	defer s.checkMajorities()
-	s.healing.delay(group, key, 300*time.Millisecond)
+	s.delay(group, key, 300*time.Millisecond)
 	return s.Mem.Remove(ctx, group, key)
 }

@@ -19,8 +19,8 @@ type Report struct {
 	Tokens       int                `json:"tokens,omitempty"` // number of restored tokens
 	// Notes describes limitations of the source that did not make the import fail.
 	Notes []string `json:"notes,omitempty"`
-	// Displaced lists the protected tags, as REPOSITORY:TAG, that retention would delete now or later
-	// because of the undated tags. With Options.Displace, only a dry run fills it.
+	// Displaced lists the protected tags, as REPOSITORY:TAG, that retention would delete now or
+	// later because of the undated tags. With Options.Displace, only a dry run fills it.
 	Displaced []string `json:"displaced,omitempty"`
 	// Kept lists the tags that were left unchanged because a client had pushed them to the target.
 	Kept []Problem `json:"kept,omitempty"`

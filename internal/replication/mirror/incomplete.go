@@ -95,6 +95,6 @@ func (m *Mirror) isIncomplete(ctx context.Context, t delay.Stored) bool {
 		return false
 	}
 	_, manifestErr := m.Store.Manifest(ctx, t.Repository, missing)
-	_, blobErr := m.Store.Blob(ctx, t.Repository, missing)
+	_, blobErr := m.Blob(ctx, t.Repository, missing)
 	return manifestErr != nil && blobErr != nil
 }

@@ -80,7 +80,7 @@ func (m *Mirror) legacyBlob(ctx context.Context, repository string, d digest.Dig
 	if !ok {
 		return nil
 	}
-	have, err := m.Store.Blob(ctx, repository, d)
+	have, err := m.Blob(ctx, repository, d)
 	if err != nil || !have.Pushed.Before(f.Until) {
 		return nil
 	}

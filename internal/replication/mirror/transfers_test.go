@@ -109,7 +109,7 @@ func transfer(t *testing.T, seed uint64) {
 		a := m.do("GET", "app/blobs/"+d.String())
 		return a.err == nil && a.StatusCode == http.StatusOK && bytes.Equal(a.body, content)
 	}, 20*time.Second, 10*time.Millisecond)
-	b, err := m.Store.Blob(t.Context(), "app", d)
+	b, err := m.Blob(t.Context(), "app", d)
 	require.NoError(t, err)
 	require.Equal(t, int64(len(content)), b.Size)
 }

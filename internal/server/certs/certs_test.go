@@ -90,10 +90,6 @@ func put(t *testing.T, dir, file string, cert *tls.Certificate) {
 	require.NoError(t, (&authority{cache: autocert.DirCache(dir)}).store(t.Context(), file, cert))
 }
 
-func rsaOnlyClient() *tls.Config {
-	return &tls.Config{ServerName: name, MaxVersion: tls.VersionTLS12, CipherSuites: []uint16{tls.TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256}}
-}
-
 // Earlier versions used autocert, which writes ECDSA keys in the format of SEC 1.
 func TestCacheOfEarlierVersionsIsUsed(t *testing.T) {
 	url, requests := refusingAuthority(t, http.StatusForbidden, "unauthorized", "no")

@@ -198,7 +198,8 @@ func (h *Handler) checkOwner(r *route.Request, owner string) error {
 	case owner != r.Viewer.Name && !strings.HasPrefix(owner, "robot:"):
 		return route.NewProblem(http.StatusForbidden, "A token for another user can be created only on the server. For a robot, write robot:NAME.")
 	case owner != r.Viewer.Name && r.Viewer.NoRules:
-		const message = "Without policy.access, a robot's token can be created or rotated only on the server, because it would outlive your login. Run the command there, or add policy.access with an administrator."
+		const message = "Without policy.access, a robot's token can be created or rotated only on the server, because it would outlive your login. " +
+			"Run the command there, or add policy.access with an administrator."
 		return route.NewProblem(http.StatusForbidden, message)
 	case policy.IsTeamRobot(owner) && !r.Viewer.MayManage(owner):
 		return errNotLead

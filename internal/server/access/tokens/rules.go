@@ -24,8 +24,8 @@ func (t *Token) LimitLifetime(rules *policy.Access, now time.Time) error {
 	return nil
 }
 
-// CheckActions fails with ErrInvalid if a new token of a robot would get permissions that nobody has
-// named for that robot.
+// CheckActions fails with ErrInvalid if a new token of a robot would get permissions that nobody
+// has named for that robot.
 func (r Request) CheckActions(rules *policy.Access) error {
 	const text = "%w: %s, so name the actions of a token for %s, such as pull or push (--actions)"
 	switch {

@@ -19,8 +19,9 @@ const (
 	// doubleClickTime is how long a duplicate still counts as concurrent. A browser discards the
 	// response that is on its way when the second click comes.
 	doubleClickTime = 2 * time.Second
-	// maxSubmissions limits the memory. Further submissions run, but are not remembered. A user gets
-	// only a share, and so do all anonymous clients together, so that a flood affects nobody else.
+	// maxSubmissions limits the memory. Further submissions run, but are not remembered. A user
+	// gets only a share, and so do all anonymous clients together, so that a flood affects nobody
+	// else.
 	maxSubmissions       = 10_000
 	maxSubmissionsOfUser = 1000
 )
