@@ -52,7 +52,8 @@ func TestReportNamesLostTags(t *testing.T) {
 	longtest.Skip(t)
 	victim := registrytest.Image("victim")
 	lostWithEntry := []string{db.TagKey("app", "2"), db.TagsList("app")}
-	lostWithBackref := append([]string{db.BackrefList("app", victim.Digest)}, lostWithEntry...)
+	backrefs := db.BackrefList("app", victim.Digest) // Its last write only releases the push's pin.
+	lostWithBackref := append([]string{backrefs, backrefs}, lostWithEntry...)
 	for name, test := range map[string]struct {
 		keys                      []string
 		losesIndex                bool

@@ -24,6 +24,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
@@ -240,6 +242,7 @@ func (r *run) followRunbook() (cost int) {
 	if err := r.bringBack(report); err != nil {
 		require.Contains(r.t, report.Problems, check.Problem("unreadable ballot"), "only an immutable tag may have to wait: %v", err)
 	}
+	r.repeatLostPurge(report)
 	if report.Left > 0 {
 		r.hasConsented = true
 		accepted := r.repair(fsck.Options{Consent: check.DiscardUnreadable})
@@ -252,6 +255,16 @@ func (r *run) followRunbook() (cost int) {
 	}
 	require.NoError(r.t, r.bringBack(report))
 	return cost
+}
+
+// repeatLostPurge removes the purged manifest if the report names it for its missing layer. It can
+// return only if both the index and its tombstone are lost.
+func (r *run) repeatLostPurge(report *fsck.Report) {
+	isPurged := func(i fsck.Image) bool { return i.Name == purged.repository+"@"+string(purged.Digest) }
+	if r.losesIndex && slices.ContainsFunc(report.Images, isPurged) {
+		_, err := gc.New(r.images(), gc.Options{}).Purge(r.t.Context(), gc.Purge{Repository: purged.repository, Digest: purged.Digest, By: images.ByPurge})
+		require.NoError(r.t, err)
+	}
 }
 
 // bringBack runs the advised imports if there is a bucket, and otherwise pushes the broken images.
