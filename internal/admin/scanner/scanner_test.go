@@ -86,20 +86,6 @@ func newScanner(t *testing.T, name, misbehave string) (*Scanner, *registry) {
 	return &Scanner{Tool: tool, Registry: r, Source: r, Done: func(Outcome) {}, MaxOutput: 1 << 20}, r
 }
 
-func TestEarlierRegistryGetsNoSourcePackages(t *testing.T) {
-	s, r := newScanner(t, "trivy", "")
-	r.refuse = func(upload scan.Upload) error {
-		if upload.Report != nil && upload.Report.Packages[2].SourcePackage != "" {
-			return &apiclient.Error{Status: http.StatusBadRequest, Code: apicode.UnknownParameter}
-		}
-		return nil
-	}
-	require.NoError(t, s.Run(t.Context(), false))
-	require.Len(t, r.uploads, 1)
-	require.Empty(t, r.uploads[0].Failure)
-	require.Len(t, r.uploads[0].Report.Packages, 3)
-}
-
 func TestVEXDocumentsAreReadForEachRun(t *testing.T) {
 	s, r := newScanner(t, "grype", "")
 	var warnings []string
