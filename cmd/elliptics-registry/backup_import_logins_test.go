@@ -214,7 +214,7 @@ func TestImportOfLoginsReadsNoImages(t *testing.T) {
 	t.Logf("%d images and %d accounts with a token: %d requests in %v", *loginsImages, people, len(requests), time.Since(start))
 	require.NotEmpty(t, requests)
 	for _, request := range requests {
-		require.Regexp(t, `^GET /images/(\?production/snapshots/|production/[^/]+\?|production/(snapshots|indexes)/.*)$`, request)
+		require.Regexp(t, `^GET /images/(\?production/(snapshots|audit)/|production/[^/]+\?|production/(snapshots|indexes|audit)/.*)$`, request)
 		for _, p := range snapshot.Parts {
 			require.True(t, kinds.HoldsLogins(p.Kind) || kinds.HoldsUses(p.Kind) || !strings.Contains(request, p.Key), "a part of the kind %q was read", p.Kind)
 		}
