@@ -50,8 +50,8 @@ func (m *auditedMachine) run(args string) string {
 }
 
 func (m *auditedMachine) createToken(robot string) (secret string) {
-	out := m.run("token create --for robot:" + robot)
-	return strings.Fields(out[strings.Index(out, "ellreg_"):])[0]
+	_, rest, _ := strings.Cut(m.run("token create --for robot:"+robot), "ellreg_")
+	return "ellreg_" + strings.Fields(rest)[0]
 }
 
 // use pushes and pulls a tag with a token, and returns the events that this causes.

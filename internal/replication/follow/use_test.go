@@ -46,8 +46,8 @@ func (s *site) countPulls() (takePulls func() []digest.Digest) {
 	}
 }
 
-func (s *site) lastPull(repository string, m *images.Manifest) time.Time {
-	at, err := s.LastPull(s.t.Context(), repository, m.Digest)
+func (s *site) lastPull(m *images.Manifest) time.Time {
+	at, err := s.LastPull(s.t.Context(), "app", m.Digest)
 	require.NoError(s.t, err)
 	return at
 }
@@ -65,13 +65,13 @@ func TestFollowerReportsTheFirstPullOfEachDay(t *testing.T) {
 		local.pull("hq/app", deleted)
 		pass(t, f)
 		require.ElementsMatch(t, []digest.Digest{used.Digest, deleted.Digest}, takePulls())
-		require.NotZero(t, source.lastPull("app", used))
+		require.NotZero(t, source.lastPull(used))
 		local.pull("hq/app", used)
 		pass(t, f)
 		require.Empty(t, takePulls())
 		local.clock.advance(imagestest.Day)
 	}
-	require.Zero(t, source.lastPull("app", unused))
+	require.Zero(t, source.lastPull(unused))
 }
 
 func TestFailedReportOfAPullIsRetriedEvenAfterARestart(t *testing.T) {
@@ -97,7 +97,7 @@ func TestFailedReportOfAPullIsRetriedEvenAfterARestart(t *testing.T) {
 		registry.ServeHTTP(w, r)
 	})
 	runOnePass()
-	require.Zero(t, source.lastPull("app", used))
+	require.Zero(t, source.lastPull(used))
 	local.clock.advance(3 * imagestest.Day)
 	takePulls := source.countPulls()
 	runOnePass()
@@ -135,7 +135,7 @@ func TestUntaggedImagesStayWhileTheSourceHasThem(t *testing.T) {
 	retain()
 	require.False(t, local.has("app", deleted.Digest))
 	require.True(t, local.has("app", pinned.Digest))
-	require.Zero(t, source.lastPull("app", pinned))
+	require.Zero(t, source.lastPull(pinned))
 
 	imagestest.SetPromoted(t, local.Store, "app", true)
 	retain()

@@ -48,7 +48,7 @@ func loader(t *testing.T) func(parts string, more ...string) *config.Settings {
 	file := filepath.Join(t.TempDir(), "config.yml")
 	return func(parts string, more ...string) *config.Settings {
 		names := strings.Fields(parts)
-		lines := append(more, "version: 0.1", "storage: {elliptics: {embedded: data}}")
+		lines := append([]string{"version: 0.1", "storage: {elliptics: {embedded: data}}"}, more...)
 		for _, name := range names {
 			lines = append(lines, sections[name])
 		}

@@ -130,7 +130,7 @@ func New(ctx context.Context, s *config.Settings, parts Parts, opened *backend.S
 		return nil, err
 	}
 	h.closers = append(h.closers, keeper.Close)
-	h.Collector = gc.New(h.Images, h.collectOptions(parts, keeper))
+	h.Collector = gc.New(h.Images, h.collectOptions(keeper))
 	h.Tokens.PauseCleanupWhile(h.Collector.Clock().IsPaused)
 	h.PullRules = h.newPullRules(parts.Trust)
 	served, err := h.openMirror(s, parts, opened, log)
@@ -317,7 +317,7 @@ func (h *Registry) teamRules(ctx context.Context) ([]*gc.TeamRules, error) {
 	}
 }
 
-func (h *Registry) collectOptions(parts Parts, keeper *follow.Keeper) gc.Options {
+func (h *Registry) collectOptions(keeper *follow.Keeper) gc.Options {
 	s, opened := h.Settings, h.Storage
 	opt := gc.Options{
 		Rate: s.Storage.ReviewRate, Refused: opened.LastRefusal, Refusals: opened.Single().Refusals, AwaitPulls: true,

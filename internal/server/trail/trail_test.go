@@ -149,10 +149,9 @@ func newKeeper(w *Writer, m *memory, b backup, keep time.Duration) *Keeper {
 	return &Keeper{Writer: w, Keep: keep, IsPaused: func(context.Context) bool { return false }, Bucket: Bucket{m}, Backup: b, Logger: quiet}
 }
 
-func run(t *testing.T, k *Keeper) *task.Runner {
+func run(t *testing.T, k *Keeper) {
 	tasks := task.NewRunner(nil)
 	t.Cleanup(loop.Start(context.Background(), func(ctx context.Context) { k.Run(ctx, tasks.Task("trail")) }))
-	return tasks
 }
 
 func TestEachPullIsRecordedOnceADay(t *testing.T) {

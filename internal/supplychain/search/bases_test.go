@@ -43,9 +43,9 @@ func (f *fixture) build(repository, steps string, tags ...string) *db.Manifest {
 	return imagestest.Put(f.t, f.images, repository, imagestest.Image(f.t, config, nil, layers...), tags...)
 }
 
-func (f *fixture) base(repository string, m *db.Manifest, steps string, visible func(string) bool) *Base {
+func (f *fixture) base(m *db.Manifest, steps string, visible func(string) bool) *Base {
 	f.t.Helper()
-	base, isKnown := f.Base(f.t.Context(), images.ImageRef{Repository: repository, Digest: m.Digest}, diffIDs(steps), visible, time.Minute)
+	base, isKnown := f.Base(f.t.Context(), images.ImageRef{Repository: "app", Digest: m.Digest}, diffIDs(steps), visible, time.Minute)
 	require.True(f.t, isKnown)
 	return base
 }
@@ -58,18 +58,18 @@ func TestBaseIsTheLongestVisiblePrefix(t *testing.T) {
 	f.build("reordered", "BAC", "1")
 	f.build("same", "ABCD", "1")
 	app := f.build("app", "ABCD", "1")
-	require.Equal(t, &Base{Repository: "python", Digest: python.Digest, Tag: "3", Layers: 2}, f.base("app", app, "ABCD", everything))
+	require.Equal(t, &Base{Repository: "python", Digest: python.Digest, Tag: "3", Layers: 2}, f.base(app, "ABCD", everything))
 	onlyDebian := func(name string) bool { return name == "debian" }
-	require.Equal(t, &Base{Repository: "debian", Digest: debian.Digest, Tag: "12", Layers: 1}, f.base("app", app, "ABCD", onlyDebian))
+	require.Equal(t, &Base{Repository: "debian", Digest: debian.Digest, Tag: "12", Layers: 1}, f.base(app, "ABCD", onlyDebian))
 
 	reads := f.failReads("manifest:", nil)
 	updates := f.updates
-	f.base("app", app, "ABCD", everything)
+	f.base(app, "ABCD", everything)
 	require.Zero(t, reads.Load())
 	require.Equal(t, updates, f.updates, "an image's page starts no update")
 
 	require.NoError(t, f.images.DeleteManifest(t.Context(), "debian", debian.Digest, ""))
-	require.Nil(t, f.base("app", app, "ABCD", onlyDebian))
+	require.Nil(t, f.base(app, "ABCD", onlyDebian))
 }
 
 func TestBaseIsOutdatedOnlyByNewerLayers(t *testing.T) {
@@ -78,7 +78,7 @@ func TestBaseIsOutdatedOnlyByNewerLayers(t *testing.T) {
 	used := f.build("debian", "A")
 	imagestest.PutIndex(t, f.images, "debian", "12", used)
 	app := f.build("app", "AB", "1")
-	lostTag := func() string { return f.base("app", app, "AB", everything).LostTag }
+	lostTag := func() string { return f.base(app, "AB", everything).LostTag }
 	require.Empty(t, lostTag())
 
 	imagestest.PutIndex(t, f.images, "debian", "12", used, f.build("debian", "X"))
@@ -99,10 +99,10 @@ func TestLateConfigurationIsIndexed(t *testing.T) {
 	_, err := f.images.PutManifest(t.Context(), "cached", images.PutManifest{Content: manifest, Origin: "docker.io"})
 	require.NoError(t, err)
 	app := f.build("app", "AB", "1")
-	require.Nil(t, f.base("app", app, "AB", everything))
+	require.Nil(t, f.base(app, "AB", everything))
 	imagestest.PutBlob(t, f.images, "cached", configOf("A"))
 	f.advance(2 * recheckInterval)
-	require.Eventually(t, func() bool { return f.base("app", app, "AB", everything) != nil }, time.Minute, time.Millisecond)
+	require.Eventually(t, func() bool { return f.base(app, "AB", everything) != nil }, time.Minute, time.Millisecond)
 }
 
 func TestDerivedImages(t *testing.T) {

@@ -191,14 +191,14 @@ func TestRemovedMemberStaysOutAlthoughBothSitesAddedIt(t *testing.T) {
 	require.NotContains(t, dr.teams().Find("shop").Members, "carol")
 }
 
-func (s *site) setGroups(name string, groups ...string) {
-	require.NoError(s.t, s.accounts.SetGroups(s.t.Context(), name, groups))
+func (s *site) setGroupsOfBob(groups ...string) {
+	require.NoError(s.t, s.accounts.SetGroups(s.t.Context(), "bob", groups))
 }
 
 // In each case, hq has a grant whose ID the removal on dr does not revoke.
 func TestRemovalsSurviveAFailback(t *testing.T) {
-	addToOps := func(s *site) { s.setGroups("bob", "ops") }
-	removeFromOps := func(s *site) { s.setGroups("bob") }
+	addToOps := func(s *site) { s.setGroupsOfBob("ops") }
+	removeFromOps := func(s *site) { s.setGroupsOfBob() }
 	promote := func(s *site) { s.addMember("shop", "bob", policy.Lead) }
 	for name, c := range map[string]struct {
 		give, remove func(*site)
@@ -243,10 +243,10 @@ func TestRemovalsSurviveAFailback(t *testing.T) {
 func TestFailbackRemovesAGroupBesideANewOne(t *testing.T) {
 	hq, dr := newSite(t), newSite(t)
 	hq.join("bob")
-	hq.setGroups("bob", "ops")
+	hq.setGroupsOfBob("ops")
 	dr.load(hq.backup())
-	hq.setGroups("bob", "dev", "ops")
-	dr.setGroups("bob")
+	hq.setGroupsOfBob("dev", "ops")
+	dr.setGroupsOfBob()
 	hq.load(dr.backup())
 	require.Empty(t, dr.load(hq.backup()).Skipped)
 	require.Equal(t, []string{"dev"}, hq.account("bob").Groups())
@@ -257,14 +257,14 @@ func TestInterruptedImportReturnsNoRemovedGroup(t *testing.T) {
 	longtest.Skip(t)
 	hq := newSite(t)
 	hq.join("bob")
-	hq.setGroups("bob", "dev", "ops")
+	hq.setGroupsOfBob("dev", "ops")
 	earlier := hq.backup()
 	hq.join("bob")
 	backup := hq.backup()
 	for operations, isDone := int64(1), false; !isDone; operations++ {
 		dr := newSite(t)
 		dr.load(earlier)
-		dr.setGroups("bob", "dev")
+		dr.setGroupsOfBob("dev")
 		groups := imagestest.NewInterrupted(dr.groups)
 		killed := imagestest.Open(t, groups, store.Options{}, db.Options{})
 		groups.Interrupt(operations, nil)
