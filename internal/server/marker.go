@@ -70,9 +70,11 @@ func (s *Server) updateMarker(ctx context.Context) (stop func()) {
 	}
 	first, cancel := context.WithTimeout(context.WithoutCancel(ctx), markerTimeout)
 	defer cancel()
-	if s.updateMarkerRecord(first) == nil {
+	err := s.updateMarkerRecord(first)
+	if err == nil {
 		return func() {}
 	}
+	s.log.Warn("cannot compare the logins with the store's record of them; will try again", "error", err)
 	return loop.Start(ctx, s.retryMarkerRecord)
 }
 
