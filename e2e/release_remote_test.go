@@ -36,9 +36,15 @@ func TestReleasesCallEachOther(t *testing.T) {
 		}
 		return b
 	}
+	var intended []string
+	for _, line := range intendedDifferences(t) {
+		if difference, ok := strings.CutPrefix(line, "remote: "); ok {
+			intended = append(intended, difference)
+		}
+	}
 	before := observe(earlier, earlier)
 	require.Equal(t, "exit status 0", before["rm URL shop/app:a --json --token-file admin"])
-	assert.Empty(t, before.differences(observe(later, earlier)), "the later program")
+	assert.ElementsMatch(t, intended, before.differences(observe(later, earlier)), "the later program")
 	assert.Empty(t, before.differences(observe(earlier, later)), "the later registry")
-	assert.Empty(t, before.differences(observe(later, later)), "both")
+	assert.ElementsMatch(t, intended, before.differences(observe(later, later)), "both")
 }
