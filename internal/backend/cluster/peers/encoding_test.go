@@ -63,7 +63,9 @@ func TestRecordLargerThanAMessage(t *testing.T) {
 	defer n.Close()
 	n.SetAddress(2, to.address)
 	key, record := consensus.Key{1}, consensus.Record{Index: 5, Data: make([]byte, 65<<20)}
-	require.NoError(t, n.SendSnapshotPart(t.Context(), 2, consensus.SnapshotPart{Last: true, Index: 5, Keys: []consensus.Key{key}, Records: []consensus.Record{record}}))
+	part := consensus.SnapshotPart{Last: true, Index: 5, Keys: []consensus.Key{key}, Records: []consensus.Record{record}}
+	part.Context = make([]byte, 10) // All its numbers are zero, like a new member's leader and term.
+	require.NoError(t, n.SendSnapshotPart(t.Context(), 2, part))
 	got, err := to.records.Get(key)
 	require.NoError(t, err)
 	require.Equal(t, len(record.Data), len(got.Data))
