@@ -222,7 +222,10 @@ echo '# mine' >> /etc/elliptics-registry/config.yml`)
 
 func TestDebianPackagePassesLintian(t *testing.T) {
 	t.Parallel()
-	must(t, nil, "lintian", "--allow-root", "--fail-on", "error", distFile(t, "*_"+runtime.GOARCH+".deb"))
+	deb := distFile(t, "*_"+runtime.GOARCH+".deb")
+	// It renders every man page, which takes minutes beside the other tests.
+	out, err := commandWithin(t, 5*commandTimeout, nil, "lintian", "--allow-root", "--fail-on", "error", deb)
+	require.NoError(t, err, out)
 }
 
 // rpmArch maps Go's architecture names to RPM's.
