@@ -65,15 +65,25 @@ func inOwnProcess(t *testing.T, env ...string) bool {
 
 var sink []byte
 
-// churn allocates garbage, and returns the number of cycles that this caused.
+func finishedCycles() int64 { return sum("/gc/cycles/total:gc-cycles") }
+
+// churn allocates garbage, and returns the number of cycles that finished meanwhile.
 func churn(bytes int) int64 {
 	const size = 32 << 10
-	before := sum("/gc/cycles/total:gc-cycles")
+	before := finishedCycles()
 	for range bytes / size {
 		sink = make([]byte, size)
 		runtime.Gosched() // With one processor, the tuner would otherwise wait for preemption.
 	}
-	return sum("/gc/cycles/total:gc-cycles") - before
+	return finishedCycles() - before
+}
+
+// requireCollected checks that allocating garbage starts a cycle, which may finish only later.
+func requireCollected(t *testing.T, bytes int) {
+	t.Helper()
+	before := finishedCycles()
+	churn(bytes)
+	require.Eventually(t, func() bool { return finishedCycles() > before }, time.Minute, time.Millisecond)
 }
 
 func TestCollectorPausesWhenTheHeapExceedsTheContainer(t *testing.T) {
@@ -105,7 +115,7 @@ func TestEnvironmentTakesPrecedence(t *testing.T) {
 	}
 	readLimit = func() (int64, bool) { return 64 << 20, true }
 	TuneCollector()
-	require.Positive(t, churn(50<<20))
+	requireCollected(t, 50<<20)
 	require.EqualValues(t, 333<<20, debug.SetMemoryLimit(-1))
 	require.Equal(t, 77, debug.SetGCPercent(100))
 }
@@ -116,7 +126,7 @@ func TestGarbageIsCollectedWithGOGCOff(t *testing.T) {
 	}
 	readLimit = func() (int64, bool) { return unlimited, true }
 	TuneCollector()
-	require.Positive(t, churn(containerWithGOGC))
+	requireCollected(t, containerWithGOGC)
 }
 
 func TestCollectorFollowsAResizedContainer(t *testing.T) {
