@@ -165,8 +165,11 @@ func (c *catchUp) copyValue(ctx context.Context, s *Copies) error {
 		c.logUnrepaired(c.CheckRecordOnDisk(ctx, s))
 	}
 	n, err := c.name(ctx, s)
-	if err == nil {
+	switch {
+	case err == nil:
 		err = c.copyNamed(ctx, s, n)
+	case errors.Is(err, format.ErrDamaged): // No replica is intact enough to show its key.
+		err = &unhealableError{c.holders(s)}
 	}
 	if errors.Is(err, store.ErrForeign) {
 		return nil
