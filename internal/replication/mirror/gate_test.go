@@ -200,6 +200,20 @@ func TestGateReadsTheLayersOfASupposedAttestation(t *testing.T) {
 	})
 }
 
+func TestGateReadsAManifestWithOnlyArtifactTypes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGatedBy(t, "upstream.example/**")
+		publish := func(tag string, content []byte) registrytest.Manifest {
+			layer := registrytest.NewBlob("application/vnd.docker.ai.gguf.v3", content)
+			config := registrytest.JSON("application/vnd.docker.ai.model.config.v0.1+json", v1.Image{RootFS: v1.RootFS{DiffIDs: []digest.Digest{layer.Digest}}})
+			return g.publisher.Push("app", registrytest.NewManifest(config, layer), tag)
+		}
+		publish("disguised", registrytest.Tar("app", "\x7fELF"))
+		require.Contains(t, string(g.refused(lostApp+"/manifests/disguised", http.StatusForbidden, "DENIED").body), "content of an image")
+		g.gets(lostApp+"/manifests/real", publish("real", []byte("GGUF")).Content)
+	})
+}
+
 func TestGateJudgesAnEmbeddedPlatformWithItsIndex(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGatedBy(t, "upstream.example/**")

@@ -61,8 +61,8 @@ type Checker struct {
 	// entries caches whether a given index lists a given manifest.
 	entries memo.Cache[indexEntry, bool]
 	fixable memo.Cache[scanKey, []vulnerability]
-	// undisguised holds the manifests in which disguiseOf has found nothing.
-	undisguised memo.Cache[digest.Digest, struct{}]
+	// disguises holds the results of disguiseOf that depend only on the content.
+	disguises memo.Cache[digest.Digest, disguise]
 	// scanned holds the repositories without unscanned images. It maps each name to the
 	// repository's fingerprint when it was examined.
 	scanned  memo.Cache[string, string]
@@ -105,7 +105,7 @@ func New(store *images.Store, opt Options) *Checker {
 	c.signedIndexes.Capacity = 30_000
 	c.entries.Capacity = 30_000
 	c.fixable.Capacity = 200_000
-	c.undisguised.Capacity = 30_000
+	c.disguises.Capacity = 30_000
 	c.scanned.Capacity = 200_000
 	c.Configure(&policy.Rules{}, nil)
 	return c

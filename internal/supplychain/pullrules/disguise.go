@@ -3,9 +3,11 @@ package pullrules
 import (
 	"archive/tar"
 	"bytes"
+	"compress/gzip"
 	"context"
 	"encoding/json"
 	"errors"
+	"io"
 	"reflect"
 	"slices"
 	"strings"
@@ -36,6 +38,9 @@ const (
 	maxManifestValues = 200_000
 	// maxArtifactConfig limits the bytes of an artifact's configuration, such as a build cache's.
 	maxArtifactConfig = 4 << 20
+	// These limit the bytes of an archive that is searched for programs.
+	maxArtifactArchive = 16 << 20
+	maxUnpackedArchive = 64 << 20
 )
 
 // Missing lists what a cache must fetch before a gate can decide.
@@ -64,33 +69,27 @@ func (k *check) checkDisguise(ctx context.Context, p platform, m *images.Manifes
 
 // disguiseOf examines a manifest. If it lacks blobs for that, it lists them.
 func (k *check) disguiseOf(ctx context.Context, m *images.Manifest) (found disguise, missing []digest.Digest, _ error) {
-	if _, ok := k.undisguised.Get(m.Digest); ok {
-		return "", nil, nil
+	if known, ok := k.disguises.Get(m.Digest); ok {
+		return known, nil, nil
 	}
 	doc := m.Document()
 	if isAmbiguous(m.Content, doc) {
 		return ambiguous, nil, nil
 	}
-	w := &attachmentWalk{images: k.images, repository: k.repository}
-	blobs, limit, revealsImage := evidence(m, doc)
-	for _, blob := range blobs {
-		content, err := w.readBlob(ctx, blob.Digest, limit)
-		switch {
-		case errors.Is(err, images.ErrBlobUnknown):
-			missing = append(missing, blob.Digest)
-			if isEmbedded(blob) {
-				found = external
-			}
-		case err != nil:
-			return "", nil, err
-		case hasTableOfContents(blob) || revealsImage(content):
-			return mislabelled, nil, nil
-		}
+	e := &examination{walk: attachmentWalk{images: k.images, repository: k.repository}}
+	isRunnable := e.isRunnable(ctx, m, doc)
+	switch {
+	case e.err != nil:
+		return "", nil, e.err
+	case isRunnable:
+		found = mislabelled
+	case e.isExternal:
+		return external, e.missing, nil
+	case len(e.missing) > 0:
+		return "", e.missing, nil
 	}
-	if len(missing) == 0 {
-		k.undisguised.Put(m.Digest, struct{}{}, 1)
-	}
-	return found, missing, nil
+	k.disguises.Put(m.Digest, found, 1)
+	return found, nil, nil
 }
 
 // isAmbiguous reports whether Go clients, which ignore the case of keys, find other descriptors in
@@ -111,32 +110,118 @@ func isAmbiguous(content []byte, doc *db.Document) bool {
 // imageConfigTypes are the media types with which runtimes take a configuration for an image's.
 var imageConfigTypes = []string{v1.MediaTypeImageConfig, "application/vnd.docker.container.image.v1+json", "application/octet-stream", ""}
 
-// evidence returns the blobs that show whether a supposed artifact is an image, how many of their
-// bytes to read, and the test for those bytes.
-func evidence(m *images.Manifest, doc *db.Document) (_ []v1.Descriptor, limit int64, revealsImage func([]byte) bool) {
-	isImageLayer := func(layer v1.Descriptor) bool {
-		return strings.HasPrefix(layer.MediaType, "application/vnd.oci.image.layer.") || strings.HasPrefix(layer.MediaType, "application/vnd.docker.image.rootfs.")
-	}
-	switch {
-	case doc.Config == nil || scans.Scannable(doc):
-	case m.MediaType != v1.MediaTypeImageManifest || slices.Contains(imageConfigTypes, doc.Config.MediaType):
-		// Podman unpacks layers of any media type.
-		return doc.Layers, tarHeaderSize, func(head []byte) bool { return isTar(head) || isCompressed(head) }
-	case doc.Config.Digest != v1.DescriptorEmptyJSON.Digest && slices.ContainsFunc(doc.Layers, isImageLayer):
-		// containerd ignores the media type of a configuration that lists a file system.
-		return []v1.Descriptor{*doc.Config}, maxArtifactConfig + 1, mayListFileSystem
-	}
-	return nil, 0, nil
+// An examination reads the blobs of a supposed artifact.
+type examination struct {
+	walk       attachmentWalk
+	missing    []digest.Digest
+	isExternal bool  // a client can get one of the missing blobs elsewhere
+	err        error // the first failure of the storage
 }
 
-func mayListFileSystem(config []byte) bool {
+// read returns the beginning of a blob. If it cannot, it records why, and reports false.
+func (e *examination) read(ctx context.Context, blob v1.Descriptor, limit int64) (content []byte, ok bool) {
+	if e.err != nil {
+		return nil, false
+	}
+	content, err := e.walk.readBlob(ctx, blob.Digest, limit)
+	if errors.Is(err, images.ErrBlobUnknown) {
+		e.missing = append(e.missing, blob.Digest)
+		e.isExternal = e.isExternal || isEmbedded(blob)
+		return nil, false
+	}
+	e.err = err
+	return content, err == nil
+}
+
+// isRunnable reports whether a runtime might run a manifest that gets no scan.
+func (e *examination) isRunnable(ctx context.Context, m *images.Manifest, doc *db.Document) bool {
+	switch {
+	case doc.Config == nil || len(doc.Layers) == 0 || scans.Scannable(doc):
+		return false
+	case m.MediaType != v1.MediaTypeImageManifest || slices.Contains(imageConfigTypes, doc.Config.MediaType):
+		// Podman unpacks layers of any media type.
+		return slices.ContainsFunc(doc.Layers, func(layer v1.Descriptor) bool {
+			head, ok := e.read(ctx, layer, tarHeaderSize)
+			return ok && isArchive(layer, head)
+		})
+	case doc.Config.Digest == v1.DescriptorEmptyJSON.Digest:
+		return false
+	}
+	// If a configuration lists a file system, containerd ignores its media type, and Docker 20.10
+	// also ignores those of the layers.
+	config, ok := e.read(ctx, *doc.Config, maxArtifactConfig+1)
+	if !ok {
+		return false
+	}
+	if len(config) > maxArtifactConfig {
+		return true
+	}
+	base := firstDiffID(config)
+	if base == "" {
+		return false
+	}
+	return slices.ContainsFunc(doc.Layers, isImageLayer) || e.mayHoldProgram(ctx, doc.Layers, base)
+}
+
+// mayHoldProgram examines the layers of a listed file system, because two real artifacts have one.
+// Docker's models begin with a layer that cannot be unpacked, and Flux's artifacts are one archive
+// of source files. In both, base must be the first layer's true ID, because a runtime that already
+// has a layer with that ID uses it instead.
+func (e *examination) mayHoldProgram(ctx context.Context, layers []v1.Descriptor, base digest.Digest) bool {
+	first := layers[0]
+	head, ok := e.read(ctx, first, tarHeaderSize)
+	switch {
+	case !ok:
+		return false
+	case len(head) > 0 && !isArchive(first, head): // An empty blob is an empty archive.
+		return first.Digest != base
+	case len(layers) > 1 || hasTableOfContents(first):
+		return true
+	}
+	archive, ok := e.read(ctx, first, maxArtifactArchive+1)
+	return ok && (len(archive) > maxArtifactArchive || !isSourceArchive(archive, base))
+}
+
+// isSourceArchive reports whether a blob is a gzipped tar archive that has the given ID, and no ELF
+// file. A script cannot run without its interpreter, which is such a file.
+func isSourceArchive(blob []byte, diffID digest.Digest) bool {
+	unpacked, err := gzip.NewReader(bytes.NewReader(blob))
+	if err != nil {
+		return false
+	}
+	digester := digest.Canonical.Digester()
+	limited := &io.LimitedReader{R: unpacked, N: maxUnpackedArchive}
+	stream := io.TeeReader(limited, digester.Hash())
+	archive := tar.NewReader(stream)
+	for _, err = archive.Next(); err == nil; _, err = archive.Next() {
+		var magic [4]byte
+		_, _ = io.ReadFull(archive, magic[:]) // A file may be shorter, and Next repeats other errors.
+		if string(magic[:]) == "\x7fELF" {
+			return false
+		}
+	}
+	_, _ = io.Copy(io.Discard, stream) // The ID also covers the padding.
+	return errors.Is(err, io.EOF) && limited.N > 0 && digester.Digest() == diffID
+}
+
+// firstDiffID returns the ID of the first layer that a configuration lists, or "".
+func firstDiffID(config []byte) digest.Digest {
 	var image struct {
 		RootFS struct {
-			DiffIDs [1]string `json:"diff_ids"`
+			DiffIDs [1]digest.Digest `json:"diff_ids"`
 		}
 	}
 	_ = json.Unmarshal(config, &image) // An artifact's configuration need not be JSON.
-	return len(config) > maxArtifactConfig || image.RootFS.DiffIDs[0] != ""
+	return image.RootFS.DiffIDs[0]
+}
+
+func isImageLayer(layer v1.Descriptor) bool {
+	return strings.HasPrefix(layer.MediaType, "application/vnd.oci.image.layer.") || strings.HasPrefix(layer.MediaType, "application/vnd.docker.image.rootfs.")
+}
+
+// isArchive reports whether a runtime might unpack a layer that begins with head.
+func isArchive(layer v1.Descriptor, head []byte) bool {
+	return isTar(head) || isCompressed(head) || hasTableOfContents(layer)
 }
 
 // isEmbedded reports whether a client can get the content of a descriptor without requesting it.
