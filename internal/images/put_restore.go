@@ -3,10 +3,49 @@ package images
 import (
 	"context"
 	"errors"
+	"time"
+
+	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
+
+// restoration holds the extra state that makes a put restore a deleted manifest instead of pushing
+// a new one.
+type restoration struct {
+	by     string                 // the user name to record in tag histories
+	pushed time.Time              // when the manifest was first pushed
+	wanted func(now *db.Tag) bool // reports whether to set a tag, given its current state
+	// tagPushed holds the time of each tag's last push. An undelete keeps these times, so that the
+	// restored tags do not count as newly pushed.
+	tagPushed map[string]time.Time
+	// requested is true if a user has asked for an undelete. It is false if a push or a pull
+	// restores the manifest because it raced with a deletion.
+	//
+	// A requested undelete gives the manifest's record a new timestamp, as a push does. The record
+	// must not be older than the back-references that the undelete adds; put.nextVersion explains
+	// why.
+	requested bool
+}
+
+// listedTime returns the time for the list entry of the deleted tag t, which is restored with the
+// manifest d. A copied or returning tag was set after its last push, and ranks by that push.
+func (r *restoration) listedTime(t *db.Tag, d digest.Digest) time.Time {
+	set := t.SetBefore(d)
+	if pushed := r.tagPushed[t.Name]; !pushed.IsZero() && pushed.Before(set) {
+		return pushed
+	}
+	return set
+}
+
+// tagger returns the user name that the histories of the request's tags record for this change.
+func (p *put) tagger() string {
+	if p.restore != nil {
+		return p.restore.by
+	}
+	return p.By
+}
 
 // restoreIfDeleted makes sure that the manifest still exists after its tags were set. A deletion
 // can miss the new tags if this request has no pin, or if it comes from an earlier release, which
