@@ -19,6 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/trail"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/clocktest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
@@ -89,6 +90,7 @@ func awaitUpload(t *testing.T, fake *s3test.Server, count int) {
 
 func TestTrailSurvivesASite(t *testing.T) {
 	t.Parallel()
+	clocktest.AvoidMidnight() // A server closes its files then, so its crash would leave no gap.
 	fake := s3test.NewServer(t)
 	hq := beginAudited(t, fake.Options, "", "")
 	require.NoError(t, hq.await())

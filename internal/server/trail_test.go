@@ -17,6 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/auditsearch"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/clocktest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
@@ -48,6 +49,7 @@ func (r *running) trailDir() string { return filepath.Join(r.Storage().Parameter
 
 func TestPulledBy(t *testing.T) {
 	t.Parallel()
+	clocktest.AvoidMidnight()
 	file := trailConfig(t)
 	file.audit = true
 	r := file.start(t)
@@ -146,6 +148,7 @@ func TestRefusedPushIsRecordedAsPush(t *testing.T) {
 func TestUnwritableTrailFailsNoRequest(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
+	clocktest.AvoidMidnight() // The notice of a gap ends then.
 	r := trailConfig(t).start(t)
 	filetest.Write(t, r.trailDir(), "")
 	r.pushAs("lea", "app", "1", http.StatusCreated)
