@@ -122,10 +122,10 @@ func TestTeamImmutableAndWebhookCommands(t *testing.T) {
 	require.Regexp(t, `^whsec_\S{44}\n$`, s.byURL(0, hook+" --header-file "+filetest.Temp(t, "header", "Authorization: s3cr3t\n")).Out)
 	s.byURL(cli.StatusUsage, hook)
 	require.Equal(t, "sent a test: 200 OK\n", s.byURL(0, "team webhook test URL shop deploy").Out)
-	receiver.awaitEvent(t, s.As("dev"), "latest")
-	list := s.byURL(0, "team webhook list URL shop").Out
-	require.Contains(t, list, "deploy: test teams/shop: 200 OK")
-	require.NotContains(t, list, "s3cr3t")
+	const list = "team webhook list URL shop"
+	require.Contains(t, s.byURL(0, list).Out, "deploy: test teams/shop: 200 OK")
+	receiver.awaitEvent(t, s.As("dev"), "latest") // Its pushes can displace the test from the list.
+	require.NotContains(t, s.byURL(0, list).Out, "s3cr3t")
 
 	s.post(http.StatusCreated, "lea", "teams/webhooks/add", `{"team": "shop", "name": "mine", "actions": "push", "url": "`+receiver.URL+`"}`)
 	require.Contains(t, s.byURL(0, "team rm-member URL shop lea").ErrOut, `keeps the webhook "mine"`)

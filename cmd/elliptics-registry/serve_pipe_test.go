@@ -3,6 +3,7 @@
 package main
 
 import (
+	"errors"
 	"io"
 	"os"
 	"path/filepath"
@@ -26,7 +27,7 @@ func TestServeStopsInOrderWithoutAReaderOfItsLog(t *testing.T) {
 	m.Process.Stdout = writer
 	m.Process.Stderr = writer
 	require.NoError(t, m.Process.Start())
-	require.NoError(t, writer.Close())
+	defer writer.Close()
 	go func() { _, _ = io.Copy(io.Discard, reader) }()
 	m.Await("/readyz")
 
@@ -34,6 +35,11 @@ func TestServeStopsInOrderWithoutAReaderOfItsLog(t *testing.T) {
 	clitest.PushTestImage(t, []*clitest.Member{m})
 
 	require.NoError(t, reader.Close())
+	// A child that another test has forked keeps the reader open until its exec.
+	clitest.Await(t, "the broken pipe", func() bool {
+		_, err := writer.WriteString("\n")
+		return errors.Is(err, syscall.EPIPE)
+	})
 	require.NoError(t, m.Process.Process.Signal(syscall.SIGHUP)) // A reload writes to the log.
 	require.NoError(t, m.Process.Wait())
 	require.NoFileExists(t, filepath.Join(m.Data, "node.json"))

@@ -117,7 +117,7 @@ func TestFilesRevealOnlyWhatTheViewerMayPull(t *testing.T) {
 	layer := registrytest.Tar("s3cr3t-name", "")
 	s.layered("private", "1", nil, layer)
 	s.layered("app", "1", nil, registrytest.Tar("public", ""))
-	require.Contains(t, s.expect(http.StatusOK, "/ui/files/private:1"), "s3cr3t-name")
+	require.Contains(t, s.expect(http.StatusOK, "/ui/files/private:1", "Accept", "application/json"), "s3cr3t-name")
 	s.putIncomplete("stolen", s.manifestWith("{}", imagestest.Describe(layer, v1.MediaTypeImageLayer)))
 
 	s.people.viewer = access.Viewer{Name: "bob", Users: true, May: func(_, repository string) bool { return repository == "app" }}
@@ -144,7 +144,8 @@ func TestUnlistedFilesAreExplained(t *testing.T) {
 		"is missing":   imagestest.Describe([]byte("missing"), v1.MediaTypeImageLayer),
 	} {
 		s.putIncomplete("1", s.manifestWith("{}", good, layer))
-		for _, accept := range []string{"text/html", "application/json"} {
+		// JSON comes first, because a browser waits only briefly for the layers.
+		for _, accept := range []string{"application/json", "text/html"} {
 			body := s.expect(http.StatusConflict, "/ui/files/app:1", "Accept", accept)
 			require.Contains(t, body, reason)
 			require.NotContains(t, body, "readable")
@@ -190,12 +191,14 @@ func TestBases(t *testing.T) {
 	old := s.layered("debian", "12", nil, []byte("old"))
 	s.layered("app", "1", nil, []byte("old"), []byte("app"))
 	var v Image
+	awaitIndex := func() { s.view("/ui/search?q=app", new(SearchPage)) } // An image's page waits only briefly.
+	awaitIndex()
 	s.view("/ui/image/app:1", &v)
 	require.Equal(t, "12", v.Base.Tag)
 	require.NotContains(t, s.expect(http.StatusOK, "/ui/image/app:1"), "outdated")
 
 	s.layered("debian", "12", nil, []byte("new"))
-	s.view("/ui/image/app:1", &v)
+	awaitIndex()
 	require.Contains(t, s.expect(http.StatusOK, "/ui/image/app:1"), "/ui/compare?from=debian@sha256%3a"+old.Digest.Encoded()+"&to=debian:12")
 	require.Contains(t, s.expect(http.StatusOK, "/ui/derived/debian@"+string(old.Digest)+"?wait=1"), `href="/ui/image/app:1"`)
 	require.Contains(t, s.expect(http.StatusOK, "/ui/derived/debian:12?wait=1"), "No tagged image")
