@@ -165,7 +165,7 @@ func (r *Registries) source(ctx context.Context, repository string, unknown erro
 		return m, name, nil
 	}
 	name = r.FullName(ctx, repository)
-	if r.marks.has(ctx, name) {
+	if r.Withholds(ctx, name) {
 		return nil, "", fmt.Errorf("%s: %w here: it may be private, and is no longer mirrored", repository, unknown)
 	}
 	return nil, name, nil

@@ -14,7 +14,8 @@ const snapshotTTL = 3 * time.Second
 // snapshot caches a stored list that every request needs. The zero value is ready to use.
 type snapshot[T any] struct {
 	reading sync.Mutex
-	last    atomic.Pointer[dated[T]] // nil until the first read
+	value   T                        // the result of the last read, guarded by reading
+	last    atomic.Pointer[dated[T]] // nil until the first read, and after forget
 }
 
 type dated[T any] struct {
@@ -33,18 +34,14 @@ func (s *snapshot[T]) get(ctx context.Context, read func(ctx context.Context, ol
 		s.reading.Lock()
 	}
 	defer s.reading.Unlock()
-	var old T
-	if now := s.last.Load(); now != nil {
-		if now != last {
-			return now.value
-		}
-		old = now.value
+	if now := s.last.Load(); now != nil && now != last {
+		return now.value
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), knownTagTimeout)
 	defer cancel()
-	value := read(ctx, old)
-	s.last.Store(&dated[T]{value, time.Now()})
-	return value
+	s.value = read(ctx, s.value)
+	s.last.Store(&dated[T]{s.value, time.Now()})
+	return s.value
 }
 
 // forget makes the next call of get wait for a new read.

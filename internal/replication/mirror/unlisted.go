@@ -119,8 +119,11 @@ func (m *Mirror) Withholds(ctx context.Context, name string) bool {
 // checked, so it stays hidden.
 func (r *Registries) Withholds(ctx context.Context, name string) bool {
 	m, repository := r.find(context.Background(), name)
-	if m == nil || !m.has(repository) {
+	switch {
+	case m == nil: // Unreadable marks must not hide the pushed repositories.
 		return r.marks.has(ctx, name)
+	case !m.has(repository):
+		return r.marks.mayHave(ctx, name)
 	}
 	return m.isUnlisted(ctx, m.up.Name(repository), name)
 }

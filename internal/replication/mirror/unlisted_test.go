@@ -84,3 +84,24 @@ func TestProxyMarksItsRepositoriesOnce(t *testing.T) {
 		cache.pullImage("upstream.example/public", "1")
 	})
 }
+
+func TestDamagedMarksWithholdRepositoryThatIsNoLongerMirrored(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newLoginWorld(t, 0)
+		w.restart(t, true)
+		w.upstream.image(t, "app:1", []byte("private"))
+		w.cache.pullImage(loginRepository, "1")
+		synctest.Wait()
+		w.cache.Close()
+
+		w.cache.groups.Damage(1, db.PrivateList)
+		s := imagestest.Open(t, w.cache.groups, store.Options{}, images.Options{})
+		r, err := mirror.NewRegistries(s, []mirror.Registry{{Options: w.options, Has: listsNothing}})
+		require.NoError(t, err)
+		t.Cleanup(r.Close)
+		_, err = r.Tagged(t.Context(), loginRepository, "1")
+		require.ErrorIs(t, err, images.ErrManifestUnknown)
+		require.True(t, r.Withholds(t.Context(), loginRepository))
+		require.False(t, r.Withholds(t.Context(), "pushed"))
+	})
+}
