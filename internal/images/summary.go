@@ -7,7 +7,6 @@ import (
 	"encoding/hex"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -258,7 +257,7 @@ func (s *Store) TagState(ctx context.Context, repository, tag string) (TagState,
 	if e, ok := tags.Get(tag); ok && !e.Dropped() && t.Digest != "" {
 		return TagState{Name: tag, Digest: t.Digest, Changed: db.TagSet(e), Rank: t.ImportedRank()}, nil
 	}
-	automatic := t.IsCleanup() || strings.HasPrefix(t.By, followActorPrefix)
+	automatic := t.IsCleanup() || IsFollowActor(t.By)
 	return TagState{Name: tag, Digest: t.Digest, Changed: t.Set, Expired: t.Digest == "" && automatic}, err
 }
 

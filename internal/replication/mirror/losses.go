@@ -206,7 +206,7 @@ func (m *Mirror) wholePlatforms(ctx context.Context, repository string, d digest
 	}
 	platforms, err := m.cachedPlatforms(ctx, repository, image)
 	for _, key := range slices.Sorted(maps.Keys(platforms)) {
-		if !strings.HasPrefix(string(key), "attestation of ") {
+		if !strings.HasPrefix(string(key), attestationOf) {
 			names = append(names, string(key))
 		}
 	}

@@ -180,13 +180,18 @@ func (e *eviction) addImage(ctx context.Context, to Sizes, manifest db.QuotaItem
 		return nil
 	}
 	parts, err := e.parts(ctx, manifest.Repository, top)
+	e.addParts(to, manifest.Repository, parts)
+	return err
+}
+
+// addParts calls addCached for each manifest and blob of an image.
+func (e *eviction) addParts(to Sizes, repository string, parts []part) {
 	for _, p := range parts {
-		e.addCached(to, db.QuotaItem{Kind: db.ItemManifest, Repository: manifest.Repository, Digest: p.digest})
+		e.addCached(to, db.QuotaItem{Kind: db.ItemManifest, Repository: repository, Digest: p.digest})
 		for _, d := range p.blobs {
-			e.addCached(to, db.QuotaItem{Kind: db.ItemBlob, Repository: manifest.Repository, Digest: d})
+			e.addCached(to, db.QuotaItem{Kind: db.ItemBlob, Repository: repository, Digest: d})
 		}
 	}
-	return err
 }
 
 // addCached adds a manifest or blob if it is in the list of cached content.

@@ -97,7 +97,7 @@ func (v *vanished) choose(ctx context.Context) error {
 	}
 	v.protections = make(map[images.ImageRef]Protection)
 	v.manifests = make(map[string]bool)
-	counted := make(map[digest.Digest]bool) // the protected manifests and blobs
+	counted := Sizes{} // the protected manifests and blobs
 	var count, bytes int64
 	for _, mark := range marks {
 		image := mark.Image
@@ -126,38 +126,21 @@ func (v *vanished) choose(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		added, size := v.uncounted(image.Repository, parts, counted)
+		content := Sizes{}
+		v.e.addParts(content, image.Repository, parts)
+		size := content.without(counted)
 		if space := v.e.limits.Space; space > 0 && bytes+size > space/protectedShare {
 			continue
 		}
 		count++
 		bytes += size
-		maps.Copy(counted, added)
+		maps.Copy(counted, content)
 		for _, p := range parts {
 			v.manifests[manifestEntry(image.Repository, p.digest)] = true
 		}
 		v.protections[image] = EvictedLast
 	}
 	return nil
-}
-
-// uncounted returns the cached manifests and blobs of an image that counted lacks, and their size.
-func (v *vanished) uncounted(repository string, parts []part, counted map[digest.Digest]bool) (added map[digest.Digest]bool, size int64) {
-	added = make(map[digest.Digest]bool)
-	add := func(item db.QuotaItem) {
-		entry, ok := v.e.list.Get(item.Entry())
-		if ok && !entry.Dropped() && !counted[item.Digest] && !added[item.Digest] {
-			added[item.Digest] = true
-			size += int64(entry.Size)
-		}
-	}
-	for _, p := range parts {
-		add(db.QuotaItem{Kind: db.ItemManifest, Repository: repository, Digest: p.digest})
-		for _, d := range p.blobs {
-			add(db.QuotaItem{Kind: db.ItemBlob, Repository: repository, Digest: d})
-		}
-	}
-	return added, size
 }
 
 func manifestEntry(repository string, d digest.Digest) string {
