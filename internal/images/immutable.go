@@ -24,6 +24,9 @@ func (p *put) checkImmutable(ctx context.Context, tags []*db.Tag) error {
 		}
 		rule := p.store.db.Rules().ImmutableTag(p.repository, t.Name)
 		if rule == nil {
+			if err := p.checkKeepsSignatures(ctx, t); err != nil {
+				return err
+			}
 			continue
 		}
 		if t.Digest == "" {

@@ -51,6 +51,9 @@ type PutManifest struct {
 	// Origin is the upstream registry from which the manifest was mirrored, or "" if a client
 	// pushes the manifest. The references of a mirrored manifest may be missing.
 	Origin string
+	// KeepsSignatures refuses to drop an entry from the signature tag (sha256-HEX.sig) of an image
+	// that has an immutable tag. It is set for clients without the admin permission.
+	KeepsSignatures bool
 	// Unreported hides the request from the Store's watcher, and thus from webhooks.
 	Unreported bool
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
 
-func TestSignatureOfAnImmutableTagNeedsAdmin(t *testing.T) {
-	t.Parallel()
+// startWithReleases starts a registry whose tags v* are immutable. Only root is an administrator.
+func startWithReleases(t *testing.T) (root, lead registrytest.Client) {
 	r := configFile{elliptics: oneGroup(t), more: loginsOf(t, "root", "lead") + `
 policy:
   access:
@@ -25,7 +25,12 @@ policy:
 		token := r.changeToken(http.StatusCreated, user, "create", `{}`)
 		return registrytest.New(t, r.url).With("Authorization", "Bearer "+token.Secret)
 	}
-	root, lead := login("root"), login("lead")
+	return login("root"), login("lead")
+}
+
+func TestSignatureOfAnImmutableTagNeedsAdmin(t *testing.T) {
+	t.Parallel()
+	root, lead := startWithReleases(t)
 	platform := registrytest.Image("released")
 	release := lead.Push("app", registrytest.Index(platform), "v1")
 	nightly := lead.Push("app", registrytest.Image("nightly"), "nightly")
@@ -52,5 +57,38 @@ policy:
 	}
 	for _, reference := range []string{attach(nightly, signatures.TypeNotation), attach(release, "application/spdx+json")} {
 		lead.Expect(http.StatusAccepted, "DELETE", manifests+reference, nil)
+	}
+}
+
+func TestOverwritingSignaturesOfAnImmutableTagNeedsAdmin(t *testing.T) {
+	t.Parallel()
+	root, lead := startWithReleases(t)
+	first, second := registrytest.Layer("first signature"), registrytest.Layer("second signature")
+	onlyFirst := registrytest.ImageFor("amd64", first)
+	both := registrytest.ImageFor("amd64", first, second)
+	onlySecond := lead.Push("app", registrytest.ImageFor("amd64", second))
+	platform := registrytest.Image("released")
+	release := lead.Push("app", registrytest.Index(platform), "v1")
+
+	const manifests = "/v2/app/manifests/"
+	for _, signed := range []registrytest.Manifest{release, platform} {
+		tag := images.DigestTag(signed.Digest) + ".sig"
+		lead.Push("app", onlyFirst, tag)
+		lead.Push("app", both, tag) // This is how cosign adds a signature.
+		for _, reference := range []string{tag, onlySecond.Digest.String() + "?tag=" + tag} {
+			refusal := lead.Expect(http.StatusForbidden, "PUT", manifests+reference, onlySecond.Content, "Content-Type", manifestType)
+			require.Contains(t, refusal.Text(), "immutable tag v1")
+		}
+		moveBack := fmt.Sprintf(`{"repository": "app", "tag": [%q], "version": %q}`, tag, onlyFirst.Digest)
+		require.Contains(t, lead.PostJSON(http.StatusConflict, "/ui/undelete", moveBack).Text(), "immutable tag v1")
+		lead.Pull("app", tag, both)
+		root.PostJSON(http.StatusOK, "/ui/undelete", moveBack)
+		root.Push("app", onlySecond, tag)
+	}
+
+	nightly := lead.Push("app", registrytest.Image("nightly"), "nightly")
+	for _, unprotected := range []string{images.DigestTag(nightly.Digest) + ".sig", images.DigestTag(release.Digest) + ".sbom"} {
+		lead.Push("app", onlyFirst, unprotected)
+		lead.Push("app", onlySecond, unprotected)
 	}
 }

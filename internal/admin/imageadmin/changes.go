@@ -70,11 +70,19 @@ func (o Operator) untag(ctx context.Context, image images.ImageRef) (images.Remo
 // Restore restores a tag, an image, or a repository, or moves a tag back. It sets request.By.
 func (o Operator) Restore(ctx context.Context, request images.Undelete) (images.Undeleted, error) {
 	request.By = o.By
+	image := images.ImageRef{Repository: request.Repository, Tag: request.Tag, Digest: request.Digest}
+	mayMoveTag := request.Tag != "" && !request.IfDeleted
+	if o.KeepsSignatures && mayMoveTag {
+		if err := signatures.CheckDeletion(ctx, o.Store, images.ImageRef{Repository: request.Repository, Tag: request.Tag}); err != nil {
+			o.audit(ActionUndelete, image, err)
+			return images.Undeleted{}, err
+		}
+	}
 	done, err := o.Store.Undelete(ctx, request)
 	skipped := request.IfDeleted && errors.Is(err, images.ErrNotDeleted)
 	isUnchanged := err == nil && len(done.Manifests)+len(done.Tags) == 0
 	if !skipped && !isUnchanged {
-		o.audit(ActionUndelete, images.ImageRef{Repository: request.Repository, Tag: request.Tag, Digest: request.Digest}, err)
+		o.audit(ActionUndelete, image, err)
 	}
 	return done, err
 }

@@ -31,7 +31,7 @@ type Operator struct {
 	// MirrorSpace is the size limit of the pull-through cache in bytes, or 0.
 	MirrorSpace int64
 	By          string // the actor in the histories of tags
-	// KeepsSignatures refuses to remove the signatures of images with an immutable tag.
+	// KeepsSignatures refuses to remove or replace the signatures of images with an immutable tag.
 	KeepsSignatures bool
 	// Audit is called after each attempted change, with its error. It may be nil.
 	Audit func(action string, image images.ImageRef, err error)

@@ -221,7 +221,7 @@ type Grant struct {
 	// manifests during a push, and Pusher lets Options.CheckPull exempt those reads from pull
 	// rules.
 	Pusher bool
-	// Admin is true if the user has the admin permission. It is set only for DELETE requests.
+	// Admin is true if the user has the admin permission. It is set only for PUT and DELETE.
 	Admin bool
 	// Groups lists the user's groups at an OIDC issuer.
 	Groups []string

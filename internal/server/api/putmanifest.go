@@ -36,7 +36,7 @@ const (
 
 // putManifest stores a manifest and sets its tags ("Pushing Manifests").
 func (c *call) putManifest() error {
-	put := images.PutManifest{MediaType: requestType(c.r), Digest: c.digest, By: c.grant.author()}
+	put := images.PutManifest{MediaType: requestType(c.r), Digest: c.digest, By: c.grant.author(), KeepsSignatures: !c.grant.Admin}
 	extra := c.query["tag"]
 	if len(extra) > maxTags {
 		return newProblem(http.StatusRequestURITooLong, codeUnsupported, fmt.Sprintf("%d tags, maximum %d", len(extra), maxTags), c.detail())

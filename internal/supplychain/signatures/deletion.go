@@ -30,7 +30,7 @@ func CheckDeletion(ctx context.Context, store *images.Store, ref images.ImageRef
 			return err
 		}
 		if rule := store.Rules().ImmutableTag(ref.Repository, tag); tag != "" && rule != nil {
-			const text = "rule %q: %s is a signature of the immutable tag %s, so deleting it requires the admin permission"
+			const text = "rule %q: %s is a signature of the immutable tag %s, so deleting or replacing it requires the admin permission"
 			return &images.PolicyError{Rule: rule.Name, Kept: true, Message: fmt.Sprintf(text, rule.Name, ref, tag)}
 		}
 	}
