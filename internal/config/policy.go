@@ -120,6 +120,14 @@ func (k *rulesChecker) checkLocalUsers(c *Config) {
 	}
 }
 
+const issuersKey = "auth.oidc"
+
+func (d *decoder) checkIssuersHaveRules(c *Config) {
+	if len(c.Auth.OIDC) > 0 && !d.has("policy.access") {
+		d.refuse(issuersKey, "requires policy.access; without it, every login of an issuer has every permission")
+	}
+}
+
 // access validates and converts policy.access. It returns nil if the key is missing, and callers
 // then apply no access rules. If the key is present but empty, for example because its rules are
 // commented out, the result denies all access.
@@ -135,15 +143,13 @@ func (k *rulesChecker) access(c *Config) *policy.Access {
 			}
 		}
 	}
+	k.checkIssuersHaveRules(c)
 	if !k.has("policy.access") {
 		if len(p.Robots) > 0 {
 			k.refuse("policy.robots", "requires policy.access; without it, every user manages all tokens")
 		}
 		if p.Teams != nil {
 			k.refuse(teamsKey, "requires policy.access; without it, every user has every permission")
-		}
-		if len(c.Auth.OIDC) > 0 {
-			k.refuse("auth.oidc", "requires policy.access; without it, every login of an issuer has every permission")
 		}
 		return nil
 	}

@@ -34,8 +34,8 @@ type Proposal struct {
 }
 
 // ReadProposal reads a configuration file without the environment or any other file. It fails for
-// unknown keys, and for malformed values in the proposal. The other checks depend on the registry's
-// settings, so they are left to Settings.Propose.
+// unknown keys, for malformed values in the proposal, and for issuers without access rules. The
+// other checks depend on the registry's settings, so they are left to Settings.Propose.
 func ReadProposal(path string) (*Proposal, error) {
 	text, err := yamldoc.ReadFile(path)
 	if err != nil {
@@ -49,9 +49,10 @@ func ReadProposal(path string) (*Proposal, error) {
 	d := &decoder{places: make(places)}
 	d.section(root, reflect.ValueOf(&c).Elem(), field{typ: reflect.TypeFor[Config]()}, "")
 	// An unknown key anywhere may be a misspelled or misplaced part of the policy.
-	wrong := slices.DeleteFunc(d.wrong, func(m mistake) bool { return !isProposed(m.key) && !strings.HasPrefix(m.text, "unknown key") })
-	if len(wrong) > 0 {
-		return nil, inFile(path, wrong)
+	d.wrong = slices.DeleteFunc(d.wrong, func(m mistake) bool { return !isProposed(m.key) && !strings.HasPrefix(m.text, "unknown key") })
+	d.checkIssuersHaveRules(&c) // The registry does not get the file's issuers.
+	if len(d.wrong) > 0 {
+		return nil, inFile(path, d.wrong)
 	}
 	sections := &yaml.Node{Kind: yaml.MappingNode}
 	if c.Auth.Accounts != nil {
@@ -134,8 +135,9 @@ func (s *Settings) Propose(text string) (*Proposed, error) {
 	rules := d.rules(&c)
 	d.addCacheRules(&c, rules)
 	s.ProtectPrivate(rules)
-	// The complete file may differ from these settings in other sections, such as http.host.
-	isElsewhere := func(m mistake) bool { return m.key != "" && !isProposed(m.key) }
+	// The complete file may differ from these settings in other sections, such as http.host. The
+	// issuers always count, because a reload keeps them.
+	isElsewhere := func(m mistake) bool { return m.key != "" && m.key != issuersKey && !isProposed(m.key) }
 	if wrong := slices.DeleteFunc(d.wrong, isElsewhere); len(wrong) > 0 {
 		return nil, wrong.withoutLines()
 	}

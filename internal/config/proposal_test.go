@@ -86,3 +86,23 @@ func TestManyUnknownNamesAreRefusedCheaply(t *testing.T) {
 		require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(60<<20))
 	}
 }
+
+func TestProposalNeedsAccessRulesForAnIssuer(t *testing.T) {
+	const (
+		base = "version: 0.1\nstorage: {elliptics: {embedded: /data}}\nhttp: {host: 'https://r.example'}\n" +
+			"auth: {oidc: [{name: a, issuer: 'https://i.example', audience: r}]}\n"
+		rules = "policy: {access: []}"
+		want  = "auth.oidc: requires policy.access"
+	)
+	_, err := config.ReadProposal(file(t, base))
+	require.ErrorContains(t, err, ":4: "+want, "the file has the issuer")
+
+	settings := mustLoad(t, base+rules)
+	_, err = settings.Propose("policy: {}")
+	require.ErrorContains(t, err, want, "the registry has the issuer")
+
+	proposal, err := config.ReadProposal(file(t, base+rules))
+	require.NoError(t, err)
+	_, err = settings.Propose(proposal.Text)
+	require.NoError(t, err)
+}
