@@ -17,11 +17,11 @@ import (
 )
 
 // This file compares the configuration with the store's marker (see package exposure). The marker
-// of a data directory is read first of all. Groups may be unreachable at the start, so requests are
-// refused until their marker has been read, and a late refusal stops the server.
+// of a data directory is read first of all. Groups and clusters may be unreachable at the start, so
+// requests are refused until their marker has been read, and a late refusal stops the server.
 
 const (
-	// markerTimeout limits how long unreachable groups delay the start.
+	// markerTimeout limits how long unreachable storage delays the start.
 	markerTimeout = 2 * time.Second
 	markerRetry   = time.Second
 )
@@ -37,9 +37,10 @@ func (s *Server) checkMarkerFile(habits *traffic.Habits) (err error) {
 	return s.markerFile.Check(s.settings)
 }
 
-// checkMarkerRecord does the same for groups. It returns nil if they do not answer.
+// checkMarkerRecord does the same for groups, and for a cluster, whose new members have no file. It
+// returns nil if the storage does not answer.
 func (s *Server) checkMarkerRecord(ctx context.Context) error {
-	if s.settings.Storage.Embedded != "" {
+	if s.settings.Storage.Embedded != "" && s.storage.Cluster == nil {
 		return nil
 	}
 	s.markerRecord = exposure.NewRecord(s.settings, s.storage.Store())
@@ -58,14 +59,14 @@ func refusalOf(ctx context.Context, check func(context.Context) error) error {
 
 func isRefusal(err error) bool { return errors.As(err, new(exposure.Refusal)) }
 
-// updateMarker records the logins of this start. On groups, it keeps trying in the background.
+// updateMarker records the logins of this start. It retries the record in the background.
 func (s *Server) updateMarker(ctx context.Context) (stop func()) {
-	if s.markerRecord == nil {
-		if s.storage.OwnsDirectory() {
-			if err := s.markerFile.Update(s.settings); err != nil {
-				s.log.Warn("cannot record the logins in the data directory, so a start without them may not be refused", "error", err)
-			}
+	if s.settings.Storage.Embedded != "" && s.storage.OwnsDirectory() {
+		if err := s.markerFile.Update(s.settings); err != nil {
+			s.log.Warn("cannot record the logins in the data directory, so a start without them may not be refused", "error", err)
 		}
+	}
+	if s.markerRecord == nil {
 		return func() {}
 	}
 	first, cancel := context.WithTimeout(context.WithoutCancel(ctx), markerTimeout)

@@ -67,17 +67,45 @@ func TestLostLoginsOnGroupsThatAnswerLate(t *testing.T) {
 	s := servertest.New(t, configFile{elliptics: onCluster(groups)}.load(t), slog.New(slog.DiscardHandler))
 	ended := make(chan error, 1)
 	go func() { ended <- s.Run(t.Context()) }()
-	url := "http://" + s.Addr().String()
-	anonymous(t).Expect(http.StatusServiceUnavailable, "GET", url+"/v2/", nil)
+	anonymous(t).Expect(http.StatusServiceUnavailable, "GET", "http://"+s.Addr().String()+"/v2/", nil)
 	groups.Restart(0)
+	require.ErrorContains(t, requireClosedUntilExit(t, s, ended), "has had logins")
+}
+
+// The emptied member has no file that remembers the logins.
+func TestLostLoginsOnAnEmptiedMember(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	c := configFile{more: loginsOf(t, "alice")}.startCluster(t, 3)
+	pushImage(t, c.machines[0].url, "alice", "secret/app", "1")
+	requireSoon(t, func() bool {
+		marker, _ := c.machines[0].Storage().Store().Load(t.Context(), "elliptics-registry:logins")
+		return len(marker) > 0
+	}, "the cluster has no marker")
+	c.machines[2].stop()
+	open := configFile{}.load(t)
+	open.Storage = c.settings[2].Storage
+	require.NoError(t, os.RemoveAll(open.Storage.Embedded))
+
+	s, err := server.New(t.Context(), open, slog.New(slog.DiscardHandler))
+	if err == nil { // The member could not yet read the marker.
+		ended := make(chan error, 1)
+		go func() { ended <- s.Run(t.Context()) }()
+		err = requireClosedUntilExit(t, s, ended)
+	}
+	require.ErrorContains(t, err, "has had logins")
+}
+
+// requireClosedUntilExit requires 503 from a server as long as it runs, and returns its error.
+func requireClosedUntilExit(t *testing.T, s *server.Server, ended <-chan error) error {
 	for len(ended) == 0 {
 		for _, path := range []string{"/v2/_catalog", "/ui/"} {
-			if answer, err := anonymous(t).Try("GET", url+path, nil); err == nil {
-				require.Equal(t, http.StatusServiceUnavailable, answer.StatusCode)
+			if answer, err := anonymous(t).Try("GET", "http://"+s.Addr().String()+path, nil); err == nil {
+				require.Equal(t, http.StatusServiceUnavailable, answer.StatusCode, answer.Text())
 			}
 		}
 	}
-	require.ErrorContains(t, <-ended, "has had logins")
+	return <-ended
 }
 
 func TestPagesInPlaceOfDistribution(t *testing.T) {

@@ -47,7 +47,7 @@ type Server struct {
 	pages    *web.Handler
 
 	markerFile   exposure.File    // used only with a data directory
-	markerRecord *exposure.Record // nil with a data directory
+	markerRecord *exposure.Record // nil on a single server
 	publicCache  *exposure.Cache
 	refuseCache  sync.Once // stops the server if its store is read only after the start
 

@@ -6,11 +6,12 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 const markerKey = "elliptics-registry:logins"
 
-// Record is the marker of a store on Elliptics groups, which may be unreachable at the start.
+// Record is the marker of a cluster or of Elliptics groups, which may be unreachable at the start.
 type Record struct {
 	settings  *config.Settings
 	records   *store.Records
@@ -26,7 +27,7 @@ func NewRecord(s *config.Settings, records *store.Records) *Record {
 }
 
 // Check is like Marker.Check, but also fails if it needs the marker and cannot read it. Once it has
-// succeeded, it does no more I/O.
+// succeeded with a quorum, it does no more I/O.
 func (r *Record) Check(ctx context.Context) error {
 	if r.hasPassed.Load() {
 		return nil
@@ -38,7 +39,9 @@ func (r *Record) Check(ctx context.Context) error {
 	if err := m.Check(r.settings); err != nil {
 		return err
 	}
-	r.hasPassed.Store(true)
+	if kv.StaleReadsOf(ctx).Used() == nil { // The member may not have received the marker yet.
+		r.hasPassed.Store(true)
+	}
 	return nil
 }
 
