@@ -22,6 +22,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
@@ -98,6 +99,15 @@ func TestStrangersAtShippedConfigurations(t *testing.T) {
 		"init bucket":            {fromInit("--tls proxy --bucket s3://images/production"), getNothing},
 		"docker-registry's file": {fromText("storage: elliptics\nelliptics_nodes: [db1:1025:2]\n"), getNoListener},
 
+		"init package":               {fromInstalledInit(inPackage, ""), getNothing},
+		"init package self-signed":   {fromInstalledInit(inPackage, "--tls self-signed"), getNothing},
+		"init package proxy":         {fromInstalledInit(inPackage, "--tls proxy"), getNothing},
+		"init container":             {fromInstalledInit(inContainer, ""), getNothing},
+		"init container self-signed": {fromInstalledInit(inContainer, "--tls self-signed"), getNothing},
+		"init container proxy":       {fromInstalledInit(inContainer, "--tls proxy"), getNothing},
+		"init compose":               {withCompose("compose.yaml", fromInstalledInit(inCompose, "")), getNothing},
+		"init compose proxy":         {withCompose("compose.yaml", fromInstalledInit(inCompose, "--tls proxy")), getNothing},
+
 		"chart":                 {fromChart("--set url=https://registry.example.com"), getNothing},
 		"chart cluster":         {fromChart("--set url=https://registry.example.com,cluster.replicas=3"), getNothing},
 		"chart nodes":           {fromChart("--set url=https://registry.example.com,nodes=3"), getNothing},
@@ -147,7 +157,7 @@ func fromText(text string) shippedFile {
 	return func(t *testing.T, dir string) string {
 		writeKeys(t, dir)
 		data := filepath.Join(dir, "data")
-		here := strings.NewReplacer("/etc/elliptics-registry", dir, "/var/lib/elliptics-registry", data, config.DistributionRoot, dir)
+		here := strings.NewReplacer("/etc/elliptics-registry", dir, local.InstalledData, data, local.InstalledLogs, dir, config.DistributionRoot, dir)
 		return filetest.Write(t, filepath.Join(dir, "config.yml"), here.Replace(text))
 	}
 }
@@ -163,6 +173,40 @@ func fromInit(flags string) shippedFile {
 		args := strings.Fields(strings.ReplaceAll(flags, "KEYS", keys))
 		clitest.MustRun(t, slices.Concat([]string{"init", "registry.example.com", "--config", file}, args)...)
 		return file
+	}
+}
+
+// installation is an environment that init recognizes.
+type installation struct {
+	config  string // the shipped configuration that init replaces
+	prepare string // the shell commands that create the rest of the environment
+	start   string // a part of the start command that init prints only there
+}
+
+var (
+	inPackage   = installation{"deploy/packages/config.yml", "install -D /dev/null " + local.InstalledUnit + "; mkdir /etc/default " + local.InstalledLogs, "systemctl restart elliptics"}
+	inContainer = installation{"deploy/container/config.yml", "touch /run/.containerenv", "run the image"}
+	inCompose   = installation{inContainer.config, inContainer.prepare + "; export ELLIPTICS_REGISTRY_COMPOSE_PORT=5000", "docker compose up"}
+)
+
+// fromInstalledInit runs init in a mount namespace, in which the system's directories are empty.
+func fromInstalledInit(in installation, flags string) shippedFile {
+	const emptySystem = `for dir in /etc /run /var/log /usr/lib/systemd; do mount -n -t tmpfs none $dir; done`
+	return func(t *testing.T, dir string) string {
+		inNamespace := func(script string) ([]byte, error) {
+			program, err := os.Executable()
+			require.NoError(t, err)
+			shell := exec.CommandContext(t.Context(), "unshare", "--mount", "sh", "-ec", emptySystem+"\n"+script, program, repositoryRoot+in.config, local.InstalledConfig, dir)
+			shell.Env = clitest.Environment(dir)
+			return shell.CombinedOutput()
+		}
+		if out, err := inNamespace(""); err != nil {
+			t.Skipf("cannot mount in a namespace: %v: %s", err, out)
+		}
+		out, err := inNamespace(in.prepare + `; install -D "$1" "$2"; "$0" init registry.example.com ` + flags + `; cp "$2" "$3/written.yml"`)
+		require.NoError(t, err, "%s", out)
+		require.Contains(t, string(out), in.start)
+		return fromText(filetest.Read(t, filepath.Join(dir, "written.yml")))(t, dir)
 	}
 }
 
