@@ -102,6 +102,14 @@ func (s *Store) Tasks() *task.Runner { return s.records.Tasks() }
 // Rules returns the current policies.
 func (s *Store) Rules() *policy.Rules { return s.db.Rules() }
 
+// Admit applies Options.Admit. Imports and undeletes call it before their first write.
+func (s *Store) Admit(repository string) error {
+	if s.opt.Admit == nil {
+		return nil
+	}
+	return s.opt.Admit(repository)
+}
+
 // PreloadLedgers counts the usage of large quotas until ctx ends; see db.DB.PreloadLedgers.
 func (s *Store) PreloadLedgers(ctx context.Context, mayWrite func() bool) {
 	s.db.PreloadLedgers(ctx, mayWrite)

@@ -75,6 +75,9 @@ func (s *Store) Undelete(ctx context.Context, request Undelete) (Undeleted, erro
 	if err := CheckRepository(request.Repository); err != nil {
 		return Undeleted{}, err
 	}
+	if err := s.Admit(request.Repository); err != nil {
+		return Undeleted{}, err
+	}
 	if request.Tag != "" || request.Digest != "" {
 		rehearsal := request
 		rehearsal.DryRun = true

@@ -73,6 +73,12 @@ func (im *Importer) Plan(ctx context.Context, selected []Selection) (*Plan, erro
 			return nil, err
 		}
 	}
+	for _, t := range p.Report.Tags {
+		repository, _, _ := strings.Cut(t.To, ":")
+		if err := im.target.store.Admit(repository); err != nil {
+			return nil, err
+		}
+	}
 	im.progress.tags.Store(int64(len(p.Report.Tags)))
 	var mu sync.Mutex
 	g, gctx := errgroup.WithContext(ctx)

@@ -70,6 +70,8 @@ type Options struct {
 	Tokens func(ctx context.Context, stored []byte) (restored bool, err error)
 	// RefuseLogins makes Run fail before it changes anything if the backup has logins.
 	RefuseLogins bool
+	// Admit, if not nil, can refuse a repository. Run then fails before it changes anything.
+	Admit func(repository string) error
 	// KeepTokens, if not nil, revokes all tokens except the given ones. It is called only when an
 	// interrupted restore is continued. The first attempt may have loaded a token that has been
 	// revoked in the meantime.
@@ -142,6 +144,9 @@ func (r *Restore) Run(ctx context.Context) (_ *Report, err error) {
 	if err := r.checkRoom(source); err != nil {
 		return nil, err
 	}
+	if err := r.admit(ctx, source); err != nil {
+		return nil, err
+	}
 	if r.opt.RefuseLogins {
 		if err := source.checkNoLogins(ctx); err != nil {
 			return nil, err
@@ -165,6 +170,22 @@ func (r *Restore) Run(ctx context.Context) (_ *Report, err error) {
 		report.Superseded, err = r.backup.FinishRestore(ctx, r.opt.Claim)
 	}
 	return r.complete(ctx, report, err)
+}
+
+func (r *Restore) admit(ctx context.Context, source *Source) error {
+	if r.opt.Admit == nil {
+		return nil
+	}
+	names, err := source.Repositories(ctx)
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		if err := r.opt.Admit(name); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // startOver is the remedy for an interrupted restore that cannot continue.

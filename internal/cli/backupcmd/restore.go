@@ -111,6 +111,7 @@ func (f *restoreFlags) run(cmd *cobra.Command, args []string) error {
 		f.options.CopyUpTo = evict.MaxResident
 	}
 	f.options.Quotas = settings.Policy
+	f.options.Admit = local.Admission(settings)
 	f.options.RefuseLogins = f.options.Claim && !cmd.Flags().Changed("tokens")
 	// Restore into a single server even if the configuration describes a cluster. Also disable the
 	// policies, because they could refuse images that the original registry had accepted.

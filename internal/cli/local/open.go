@@ -116,6 +116,9 @@ func OpenImages(ctx context.Context, settings *config.Settings, records *store.R
 	if err != nil {
 		return nil, cli.UsageError{Err: err}
 	}
+	if settings.Policy != nil { // A restore removes the policies.
+		opt.Admit = Admission(settings)
+	}
 	all, err := images.New(records, opt)
 	if err == nil {
 		// Ignore a failure to attach the bucket, because the store needs the bucket only to read
@@ -123,6 +126,17 @@ func OpenImages(ctx context.Context, settings *config.Settings, records *store.R
 		_, _ = AttachBucket(settings, all)
 	}
 	return all, err
+}
+
+// Admission returns the check that keeps a command from adding local images to a public cache.
+func Admission(settings *config.Settings) func(repository string) error {
+	public := registry.PublicUpstreams(settings)
+	return func(repository string) error {
+		if err := public.Admit(repository); err != nil {
+			return cli.UsageError{Err: err}
+		}
+		return nil
+	}
 }
 
 // WithStorage opens the storage of a registry, passes it to tool, and closes it afterwards. The

@@ -48,6 +48,8 @@ type Options struct {
 	Validation Validation
 	// Rules are the operator's policies. SetRules replaces them.
 	Rules *policy.Rules
+	// Admit, if not nil, returns an error for a repository that a command must not add images to.
+	Admit func(repository string) error
 	// Timeout is the time limit for a write operation that keeps running even if its caller
 	// disconnects (see DB.Detach). Default: 1 minute.
 	Timeout time.Duration

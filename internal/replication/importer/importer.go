@@ -211,6 +211,11 @@ func (im *Importer) Run(ctx context.Context) (*Report, error) {
 	if len(selected) == 0 && len(im.opt.Repositories) > 0 {
 		return &im.report, fmt.Errorf("%w %s", ErrNoRepository, strings.Join(im.opt.Repositories, ", "))
 	}
+	for _, name := range selected {
+		if err := im.target.Admit(im.targetName(name)); err != nil {
+			return &im.report, err
+		}
+	}
 	if err := im.readState(ctx, names); err != nil {
 		return &im.report, err
 	}

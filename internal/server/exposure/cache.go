@@ -13,18 +13,47 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// Cache checks the store of a registry that may listen beyond loopback only because it is a public
-// cache. The same store may have accepted pushes before.
+// Upstreams names the upstreams of a registry that may listen beyond loopback only because it is a
+// public cache. It is empty for any other registry.
+type Upstreams []string
+
+// PublicUpstreams returns the Upstreams of a registry that listens on an address.
+func PublicUpstreams(s *config.Settings, network, address string) (names Upstreams) {
+	if !s.Config.Mirror.Only || mayListenWithAnyContent(s, network, address) {
+		return nil
+	}
+	for _, r := range s.Config.Mirror.Registries {
+		names = append(names, r.Name)
+	}
+	return names
+}
+
+func (u Upstreams) excludes(repository string) bool {
+	isItsUpstream := func(name string) bool { return strings.HasPrefix(repository, name+"/") }
+	return len(u) > 0 && !slices.ContainsFunc(u, isItsUpstream)
+}
+
+const wouldPublish = "without logins, this cache would publish %q, which belongs to none of its upstreams; "
+
+// Admit returns a Refusal if a command must not add images to a repository.
+func (u Upstreams) Admit(repository string) error {
+	if !u.excludes(repository) {
+		return nil
+	}
+	return Refusal(fmt.Sprintf(wouldPublish+`use another registry, or first start this one with logins or "auth: none"`, repository))
+}
+
+// Cache checks the store of a public cache, which may have accepted pushes before.
 type Cache struct {
-	upstreams []config.MirroredRegistry
+	upstreams Upstreams
 	images    *images.Store
 	hasPassed atomic.Bool
 }
 
 // NewCache returns the check for a registry that listens on addr. It does no I/O.
 func NewCache(s *config.Settings, addr net.Addr, store *images.Store) *Cache {
-	c := &Cache{upstreams: s.Config.Mirror.Registries, images: store}
-	c.hasPassed.Store(!s.Config.Mirror.Only || mayListenWithAnyContent(s, addr.Network(), addr.String()))
+	c := &Cache{upstreams: PublicUpstreams(s, addr.Network(), addr.String()), images: store}
+	c.hasPassed.Store(len(c.upstreams) == 0)
 	return c
 }
 
@@ -38,12 +67,8 @@ func (c *Cache) Check(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, name := range names {
-		isItsUpstream := func(r config.MirroredRegistry) bool { return strings.HasPrefix(name, r.Name+"/") }
-		if !slices.ContainsFunc(c.upstreams, isItsUpstream) {
-			return Refusal(fmt.Sprintf("without logins, this cache would publish %q, which belongs to none of its upstreams; "+
-				"use another data directory, remove that repository, or set REGISTRY_AUTH=none", name))
-		}
+	if i := slices.IndexFunc(names, c.upstreams.excludes); i >= 0 {
+		return Refusal(fmt.Sprintf(wouldPublish+"use another data directory, remove that repository, or set REGISTRY_AUTH=none", names[i]))
 	}
 	c.hasPassed.Store(true)
 	return nil

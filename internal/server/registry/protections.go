@@ -14,6 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/atomicfile"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/exposure"
 )
 
 // protectionsFile is the file in the data directory that holds the protections of the registry that
@@ -28,6 +29,8 @@ type protections struct {
 	KeepDeleted time.Duration      `json:"keepdeleted,omitempty"`
 	// Retention is only previewed, because "garbage-collect --data" must delete no images.
 	Retention []policy.Retention `json:"retention,omitempty"`
+	// PublicCache can result from the flags of "serve", so it also binds commands that have a file.
+	PublicCache exposure.Upstreams `json:"publiccache,omitempty"`
 }
 
 // ApplyProtections adds the immutable rules, the quotas, and keepdeleted that the registry has
@@ -60,11 +63,28 @@ func RecordedRetention(s *config.Settings) ([]policy.Retention, error) {
 	return recorded.Retention, err
 }
 
-func readProtections(s *config.Settings) (recorded protections, _ error) {
-	if s.File != "" || s.Storage.Embedded == "" {
+// PublicUpstreams returns the upstreams of the public cache that last ran in the data directory, or
+// else of the one that the settings describe.
+func PublicUpstreams(s *config.Settings) exposure.Upstreams {
+	// ApplyProtections reports an unreadable file, and its remedy is to rely on the configuration.
+	if recorded, _ := protectionsIn(s.Storage.Embedded); len(recorded.PublicCache) > 0 {
+		return recorded.PublicCache
+	}
+	return exposure.PublicUpstreams(s, s.Config.HTTP.Net, s.Config.HTTP.Addr)
+}
+
+func readProtections(s *config.Settings) (protections, error) {
+	if s.File != "" {
+		return protections{}, nil
+	}
+	return protectionsIn(s.Storage.Embedded)
+}
+
+func protectionsIn(dir string) (recorded protections, _ error) {
+	if dir == "" {
 		return recorded, nil
 	}
-	name := filepath.Join(s.Storage.Embedded, protectionsFile)
+	name := filepath.Join(dir, protectionsFile)
 	text, err := os.ReadFile(name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return recorded, nil
