@@ -98,8 +98,8 @@ func (s *Store) Read(ctx context.Context, t *teams.Team) ([]*Hook, error) {
 	return decode(t, entries), err
 }
 
-// Add adds a webhook with a new secret. It fails with a teams.InvalidError or
-// a teams.ConflictError.
+// Add adds a webhook with a new secret. It fails with a teams.InvalidError or a
+// teams.ConflictError.
 func (s *Store) Add(ctx context.Context, t *teams.Team, d Definition, by string) (*Hook, error) {
 	if why := s.WhyClosed(t.Team); why != "" {
 		return nil, teams.ConflictError(why)
@@ -154,12 +154,32 @@ func (s *Store) Remove(ctx context.Context, t *teams.Team, nameOrID string) ([]*
 	if err != nil {
 		return nil, err
 	}
-	for _, h := range hooks {
-		if err := teamlist.Webhooks.End(ctx, s.teams.Records(), h.Entry, kinds.TeamWebhookRemoved.Of(t.Name+" "+h.ID)); err != nil {
-			return nil, err
-		}
+	if err := s.end(ctx, t, hooks); err != nil {
+		return nil, err
 	}
 	return hooks, s.Sync(ctx)
+}
+
+// RemoveAll removes the webhooks of a removed team, whose secrets would otherwise stay in every
+// export.
+func (s *Store) RemoveAll(ctx context.Context, t *teams.Team) error {
+	hooks, err := s.Read(ctx, t)
+	if err != nil {
+		return err
+	}
+	if err := s.end(ctx, t, hooks); err != nil {
+		return err
+	}
+	return s.Sync(ctx)
+}
+
+func (s *Store) end(ctx context.Context, t *teams.Team, hooks []*Hook) error {
+	for _, h := range hooks {
+		if err := teamlist.Webhooks.End(ctx, s.teams.Records(), h.Entry, kinds.TeamWebhookRemoved.Of(t.Name+" "+h.ID)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Test sends a test event. It fails with ErrUnknown or a teams.ConflictError.

@@ -147,6 +147,9 @@ func (h *Handler) removeTeam(r *route.Request, request ops.TeamRequest) (*route.
 		return nil, err
 	}
 	h.revokeEnded(r, func(owner string) bool { return isRobotOf(t.Name, owner) })
+	if err := h.opt.TeamHooks.RemoveAll(r.Context(), t); err != nil { // They send nothing without their team.
+		h.opt.Logger.Warn("cannot remove the webhooks of a removed team", "team", t.Name, "error", err)
+	}
 	return h.teamChanged(r, t, "", "Removed the team "+t.Name+". Its images stay in "+t.Namespace), nil
 }
 
