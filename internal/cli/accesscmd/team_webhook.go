@@ -65,6 +65,7 @@ func webhookAddCommand() *cobra.Command {
 		}
 		hook.Team = args[0]
 		hook.Name = args[1]
+		cli.RestrictOutput(cmd.OutOrStdout(), 0o077)
 		return apiclient.Do(ctx, client, ops.AddWebhook, hook)
 	})
 	return cmd
