@@ -18,8 +18,9 @@ immutable tags. Layers that are only in the bucket are downloaded, so the export
 the bucket is unavailable.
 
 An export of the whole registry also contains the running images, the password hashes of
-accounts, and the hashes of tokens. Select repositories if you hand the export to others.
-Only its owner can read a new directory or archive.
+accounts, the hashes of tokens, and the URLs, headers, and secrets of teams' webhooks.
+Select repositories if you hand the export to others. Only its owner can read a new
+directory or archive.
 
 For backups, use --snapshot. Each run then creates a dated export: a new directory in
 DESTINATION, in which unchanged blobs are hard links to the previous one. Only new blobs
