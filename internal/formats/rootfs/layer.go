@@ -196,7 +196,7 @@ func (r *checkedReader) Read(p []byte) (int, error) {
 	}
 	n, err := r.from.Read(p)
 	r.left -= int64(n)
-	if err != nil && !errors.Is(err, io.EOF) {
+	if err != nil && err != io.EOF { // A failure may wrap io.EOF, as for a closed connection.
 		r.err = err
 	}
 	return n, err

@@ -287,12 +287,14 @@ func TestSparseFileEqualsItsZeros(t *testing.T) {
 
 // A failure of the storage is not a Refusal, which callers would remember.
 func TestFailuresAreNotRefusals(t *testing.T) {
-	failure := fmt.Errorf("a chunk is missing: %w", io.ErrUnexpectedEOF)
+	failures := []error{fmt.Errorf("a chunk is missing: %w", io.ErrUnexpectedEOF), fmt.Errorf("the connection was closed: %w", io.EOF)}
 	plain := archive(t, file("a", "content"))
 	for _, blob := range [][]byte{plain, gzipped(t, plain), zstdCompressed(t, plain, 1<<10)} {
 		for end := range min(len(blob), 600) {
-			_, err := ReadLayer(t.Context(), io.MultiReader(bytes.NewReader(blob[:end]), iotest.ErrReader(failure)), int64(len(blob)), testLimits, unlimited)
-			require.Equal(t, failure, err, end)
+			for _, failure := range failures {
+				_, err := ReadLayer(t.Context(), io.MultiReader(bytes.NewReader(blob[:end]), iotest.ErrReader(failure)), int64(len(blob)), testLimits, unlimited)
+				require.Equal(t, failure, err, end)
+			}
 		}
 	}
 	ctx, cancel := context.WithCancel(t.Context())
