@@ -170,6 +170,9 @@ func (h *Handler) downloadAudit(r *route.Request) (*route.Page, error) {
 		w.Header().Set("Content-Type", "application/jsonl")
 		w.Header().Set("Content-Disposition", `attachment; filename="audit.jsonl"`)
 		if err := h.writeAudit(ctx, w, q); err != nil {
+			if r.Context().Err() == nil { // Otherwise, the client is gone.
+				h.opt.Logger.Warn("a download of the audit log has failed", "path", r.URL.Path, "error", err)
+			}
 			panic(http.ErrAbortHandler) // An incomplete download must not look complete.
 		}
 	})}, nil
