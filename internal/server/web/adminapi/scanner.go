@@ -11,6 +11,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/apicode"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/jsonlimit"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
@@ -36,7 +37,7 @@ type Scanner struct {
 // Register adds the routes.
 func (s *Scanner) Register(router *route.Router) {
 	s.uploads = semaphore.NewWeighted(2)
-	s.addDueRoute(router)
+	router.Page(ops.DueScans.Pattern(), s.dueImages)
 	router.Upload(StoreScanRoute, route.Parameters{"report": {}, "failure": {}}, s.storeScan)
 }
 
