@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"maps"
 	"net/http"
 	"net/url"
@@ -15,6 +16,7 @@ import (
 	"golang.org/x/net/html"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
@@ -33,6 +35,8 @@ type sampleSubmission struct {
 	// check verifies that the form has acted on what it showed. If it is nil, the form must be
 	// refused after the change.
 	check func(*formSite)
+	// changesNothing is true for a form that changes no data, and may therefore be Repeatable.
+	changesNothing bool
 }
 
 var sampleSubmissions = []sampleSubmission{
@@ -76,18 +80,21 @@ var sampleSubmissions = []sampleSubmission{
 	{template: "untagged.html", form: "untagged/delete", page: pageAt("untagged/app", pushes("a"), pushes("b")), change: inTurn(pushes("c"), pushes("d")), check: stillHas("c")},
 	{template: "copy.html", form: "copy", page: pageAt("copy?repository=app&tag=1", pushes("a")), input: fields{"destination": "copy"}, change: pushes("b"), check: copyHas("a")},
 	{template: "copy_confirm.html", form: "copy/next", page: copyOverTag, change: func(s *formSite) { s.versions["c"] = s.pushVersion("copy", "c", "1") }, check: copyHas("c")},
-}
+	{template: "copy_result.html", form: "copy/next", page: copyOfTwoTags, change: takesTag("2"), check: keepsTakenTag("2")},
+	{template: "copy_result.html", form: "copy/next", page: heldCopy, input: fields{"choice": "move"}, change: takesTag("1"), check: keepsTakenTag("1")},
+	{template: "progress.html", form: "untagged/delete/next", page: cleanupInSteps, change: inTurn(pushes("d"), pushes("e")), check: stillHas("d")},
+	{template: "deleted.html", form: "untagged/restore", page: pageAt("deleted", pushes("a"), pushes("b"), cleansUp), change: inTurn(pushes("c"), cleansUp), check: onlyRestored("a", "b")},
 
-// unsampledForms are the forms that continue a sampled one, or whose path another sample has.
-var unsampledForms = []string{
-	"copy_result.html copy", "progress.html untagged/delete", "deleted.html untagged/restore",
-	// These templates only name the path of a form that changes no data.
-	"login.html login", "team_retention.html teams/retention/preview", "team_immutable.html teams/immutable/preview", "team_retention_preview.html teams/retention/preview", "image.html compare",
+	{template: "login.html", form: "login", page: loginForm, input: fields{"name": "alice", "password": "secret"}, changesNothing: true},
+	{template: "team_immutable.html", form: "teams/immutable/preview", page: pageAt("team/shop/immutable"), input: fields{"name": "a", "tags": "*"}, changesNothing: true},
+	{template: "team_retention.html", form: "teams/retention/preview/", page: pageAt("team/shop/retention"), input: fields{"name": "a", "tags": "*", "newest": "1"}, changesNothing: true},
+	{template: "team_retention.html", form: "teams/retention/preview/a/remove", page: pageAt("team/shop/retention", saveRule("a")), input: fields{"name": "a"}, changesNothing: true},
+	{template: "team_retention_preview.html", form: "teams/retention/preview/*", page: rulePreview("a"), changesNothing: true},
 }
 
 // TestEveryFormIsGuardedAndSampled makes TestEveryFormActsOnceOnWhatItShowed cover a new form.
 func TestEveryFormIsGuardedAndSampled(t *testing.T) {
-	begun := regexp.MustCompile(`\.Form "([^"]+)"`)
+	begun := regexp.MustCompile(`\.Form "([^"]+)"(}}<form[^>]*>)?`)
 	entries, err := files.ReadDir("templates")
 	require.NoError(t, err)
 	for _, e := range entries {
@@ -102,8 +109,8 @@ func TestEveryFormIsGuardedAndSampled(t *testing.T) {
 			isSampled := slices.ContainsFunc(sampleSubmissions, func(s sampleSubmission) bool {
 				return s.template == e.Name() && strings.HasPrefix(s.form+"/", m[1]+"/")
 			})
-			isExempt := m[1] == route.SearchForm || slices.Contains(unsampledForms, e.Name()+" "+m[1])
-			assert.True(t, isSampled || isExempt, "%s: add the form %s to sampleSubmissions", e.Name(), m[1])
+			usesGet := m[2] != "" && !strings.Contains(m[2], "method=")
+			assert.True(t, isSampled || usesGet, "%s: add the form %s to sampleSubmissions", e.Name(), m[1])
 		}
 	}
 }
@@ -116,7 +123,7 @@ func TestEveryFormActsOnceOnWhatItShowed(t *testing.T) {
 			action, values := s.open(sample)
 			status, location, body := s.post(action, values)
 			require.Less(t, status, http.StatusBadRequest, body)
-			require.Positive(t, s.changes, "the form must have an effect")
+			require.Equal(t, sample.changesNothing, s.changes == 0, "changes: %d", s.changes)
 			s.changes = 0
 			statusAgain, locationAgain, body := s.post(action, values)
 			require.Less(t, statusAgain, http.StatusBadRequest, body)
@@ -168,6 +175,7 @@ type formSite struct {
 	changes  int                      // counts pushes, and the audit records of successful actions
 	versions map[string]digest.Digest // the images of app:1, by their content
 	typed    fields                   // input that is known only at run time
+	address  string                   // the URL of the page, if it has a form without an action
 }
 
 func newFormSite(t *testing.T) *formSite {
@@ -200,7 +208,7 @@ func (s *formSite) open(sample sampleSubmission) (action string, values url.Valu
 		values.Set(name, value)
 	}
 	s.changes = 0
-	return attribute(forms[0], "action"), values
+	return cmp.Or(attribute(forms[0], "action"), s.address), values
 }
 
 // script posts a form without the router's fields, and returns the next page.
@@ -312,6 +320,54 @@ func moveBack(s *formSite) string {
 func copyOverTag(s *formSite) string {
 	s.pushVersion("copy", "b", "1")
 	return s.submitCopy(http.StatusOK, pageAt("copy?repository=app&tag=1", pushes("a"))(s), "copy")
+}
+
+func copyOfTwoTags(s *formSite) string {
+	s.pushVersion("app", "a", "1", "2")
+	return s.submitCopy(http.StatusOK, pageAt("copy?repository=app&tag=1,2")(s), "copy")
+}
+
+// heldCopy returns the page of a copy that waits for a scan.
+func heldCopy(s *formSite) string {
+	rules := &policy.Rules{Pull: []policy.PullRule{{Name: "scanned", Repositories: policy.Patterns{"copy"}, Severity: scan.Critical, RequireScan: true, Enforce: true}}}
+	s.images.SetRules(rules)
+	s.handler.opt.Copier.PullRules.Configure(rules, nil)
+	page := s.submitCopy(http.StatusOK, copyOverTag(s), "")
+	require.Contains(s.t, page, "Move the tag anyway")
+	return page
+}
+
+func takesTag(tag string) func(*formSite) {
+	return func(s *formSite) { s.versions["taken"] = s.pushVersion("copy", "taken", tag) }
+}
+
+func keepsTakenTag(tag string) func(*formSite) {
+	return func(s *formSite) { s.requireTag("copy", tag, s.versions["taken"]) }
+}
+
+var cleansUp = does("untagged/delete", "repository=app")
+
+// cleanupInSteps returns the page after the first of two images is deleted.
+func cleanupInSteps(s *formSite) string {
+	inTurn(pushes("a"), pushes("b"), pushes("c"))(s)
+	s.handler.cleanupStep = 1
+	page := s.script("untagged/delete", "repository=app")
+	s.handler.cleanupStep = cleanupStep
+	s.address = "/ui/untagged/delete"
+	return page
+}
+
+func onlyRestored(restored, stillDeleted string) func(*formSite) {
+	return func(s *formSite) {
+		stillHas(restored)(s)
+		_, err := s.images.Manifest(s.t.Context(), "app", s.versions[stillDeleted])
+		require.ErrorIs(s.t, err, images.ErrManifestUnknown)
+	}
+}
+
+func loginForm(s *formSite) string {
+	s.people.viewer = access.Viewer{Users: true, May: func(string, string) bool { return false }}
+	return pageAt("login")(s)
 }
 
 func tagHas(content string) func(*formSite) {

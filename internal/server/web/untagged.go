@@ -138,7 +138,7 @@ func (h *Handler) restoreUntagged(r *route.Request, request ops.CleanupRequest) 
 func (h *Handler) runCleanupStep(
 	r *route.Request, sent ops.CleanupRequest, action string, step func(context.Context, untagged.Request) (untagged.Result, error),
 ) (*CleanupResult, error) {
-	request := untagged.Request{Repository: sent.Repository, Cleanup: sent.Cleanup, Limit: cleanupStep}
+	request := untagged.Request{Repository: sent.Repository, Cleanup: sent.Cleanup, Limit: h.cleanupStep}
 	if err := r.CheckChange(action, request.Repository); err != nil {
 		return nil, err
 	}

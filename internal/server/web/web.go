@@ -178,6 +178,8 @@ type Handler struct {
 	readers   readers
 	copies    *semaphore.Weighted
 	versions  memo.Cache[versionKey, string]
+	// cleanupStep is the constant of that name, except in tests.
+	cleanupStep int
 	// seenScans is set once the registry is known to have stored a vulnerability scan. The menu
 	// uses it to decide whether to link to the vulnerabilities, without reading the storage.
 	seenScans atomic.Bool
@@ -215,7 +217,7 @@ func New(opt Options) *Handler {
 		opt.PublicPath = func(*http.Request) string { return "" }
 	}
 	opt.Commands.Freeing = new(ctxlock.New())
-	h := &Handler{opt: opt, readers: newReaders(), copies: semaphore.NewWeighted(maxConcurrentCopies)}
+	h := &Handler{opt: opt, readers: newReaders(), copies: semaphore.NewWeighted(maxConcurrentCopies), cleanupStep: cleanupStep}
 	h.versions.Capacity = maxVersions
 	h.listings = listings.New(rootfs.DefaultLimits())
 	h.router = route.New(route.Options{
