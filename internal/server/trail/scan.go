@@ -46,6 +46,7 @@ func (s *search) scan(c fileCopy, lines []byte, isShortened bool) {
 	}
 	isDamaged := bytes.IndexByte(lines, 0) >= 0
 	isClosed := false
+	date := dayOf(c.began)
 	last := c.began
 	for line := range linesBackward(lines) {
 		at, rest, ok := splitLine(line)
@@ -56,12 +57,14 @@ func (s *search) scan(c fileCopy, lines []byte, isShortened bool) {
 		case !ok:
 		case hasAction(rest, actionClose):
 			isClosed = true
+		case !dayOf(at).Equal(date): // As Result.Next, such a time would skip or repeat days.
+			ok = false
 		case hasAction(rest, ActionGap):
 			e := Entry{Machine: c.machine}
 			ok = json.Unmarshal(line, &e.Record) == nil
 			s.dropped = append(s.dropped, e)
 		case s.wants(at) && s.hasHints(line, hints):
-			ok = s.consider(line, c.machine)
+			ok = s.consider(line, at, c.machine)
 		}
 		isDamaged = isDamaged || !ok
 	}
@@ -118,16 +121,21 @@ func fold(buffer, text []byte) []byte {
 }
 
 // consider adds a line to the result if it matches, and reports whether it is valid.
-func (s *search) consider(line []byte, machine string) bool {
+func (s *search) consider(line []byte, at time.Time, machine string) bool {
 	e := Entry{Machine: machine}
 	if json.Unmarshal(line, &e.Record) != nil {
 		return false
 	}
-	if s.Match(e) {
-		s.result.Entries = append(s.result.Entries, e)
-		if len(s.result.Entries) > s.trimAbove {
-			s.trim()
-		}
+	e.Time = at.UTC() // A damaged line can have a second time.
+	if !s.Match(e) {
+		return true
+	}
+	if _, err := json.Marshal(e); err != nil { // Go parses times that it cannot encode.
+		return false
+	}
+	s.result.Entries = append(s.result.Entries, e)
+	if len(s.result.Entries) > s.trimAbove {
+		s.trim()
 	}
 	return true
 }

@@ -1,12 +1,16 @@
 package web
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"html"
+	"maps"
 	"net/http"
 	"net/url"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -24,7 +28,8 @@ import (
 // fakeTrail is a trail in memory, with one file of changes for each day.
 type fakeTrail struct {
 	records []access.Record
-	err     error // of each listing
+	raw     map[string][]byte // further files, by name
+	err     error             // of each listing
 }
 
 func (f *fakeTrail) searcher() *auditsearch.Searcher {
@@ -40,6 +45,7 @@ func (f *fakeTrail) add(r access.Record) {
 
 func (f *fakeTrail) files() map[string][]byte {
 	files := make(map[string][]byte)
+	maps.Copy(files, f.raw)
 	for _, r := range f.records {
 		name := r.Time.UTC().Format(time.DateOnly) + "/changes-000000-0123456789abcdef-command"
 		files[name] = append(files[name], trail.Line(r)...)
@@ -147,4 +153,40 @@ func TestCursorMayHaveAnyTimeZone(t *testing.T) {
 	s.view("/ui/access?before="+url.QueryEscape("2001-01-02T00:00:00+24:00"), &v)
 	require.Equal(t, "2001-01-01T00:00:00Z", v.AuditCoverage.Before.Format(time.RFC3339))
 	s.expect(http.StatusBadRequest, "/ui/access?view=audit&before="+url.QueryEscape("0000-01-01T00:00:00+01:00"))
+}
+
+// Each field of a record gets each odd value in turn, on every page that reads the trail.
+func TestNoRecordFailsAPage(t *testing.T) {
+	s := newSite(t)
+	s.withTeams()
+	s.createTeam("shop", nil)
+	s.people.viewer.ByPassword = true
+	image := s.pushVersion("shop/app", "a", "1")
+	now := time.Now().UTC()
+	replacements := []string{`"time":%s`, `"exception":{"approved":%s}`, `"exception":{"until":%s}`, `"exception":%s`, `"tags":[%s]`, `"changes":[%s]`}
+	for field := range reflect.TypeFor[access.Record]().Fields() {
+		name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
+		replacements = append(replacements, `"`+name+`":%s`)
+	}
+	for _, value := range []string{
+		now.Add(24 * time.Hour).Format(`"2006-01-02T15:04:05.999999999+24:00"`), `"0000-01-01T00:00:00+01:00"`, `"9999-12-31T23:59:59-01:00"`,
+		`""`, `"sha256:"`, `"sha256-.sig"`, `"../%zz:@\u0000\ud800"`, `null`, `[]`, `{}`, `-1`, `true`,
+	} {
+		s.trail().raw = make(map[string][]byte)
+		for kind, action := range map[trail.Kind]string{trail.Changes: access.Push, trail.Pulls: access.Pull} {
+			record := trail.Line(access.Record{Time: now, Action: action, User: "zoe", Repository: "shop/app", Tags: []string{"1"}, Digest: image})
+			lines := bytes.Replace(record, []byte(now.Format(`"`+time.RFC3339Nano+`"`)), []byte(value), 1)
+			for _, replacement := range replacements { // The last value of a repeated field wins.
+				lines = fmt.Appendf(lines, "%s,"+replacement+"}\n", bytes.TrimSuffix(record, []byte("}\n")), value)
+			}
+			s.trail().raw[fmt.Sprintf("%s/%s-000000-0123456789abcdef-command", now.Format(time.DateOnly), kind)] = append(lines, record...)
+		}
+		for _, path := range []string{"access?view=audit&q=shop", "audit/download?q=shop", "team/shop/activity", "pulled/shop/app:1"} {
+			for _, accept := range []string{"text/html", "application/json"} {
+				status, body := s.get("/ui/"+path, "Accept", accept)
+				require.Equal(t, http.StatusOK, status, "%s with %s: %s", path, value, s.log)
+				require.Contains(t, body, "zoe", "%s with %s must show the intact records", path, value)
+			}
+		}
+	}
 }
