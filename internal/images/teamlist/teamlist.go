@@ -100,15 +100,24 @@ func (l List) read(ctx context.Context, readList func(context.Context, string) (
 	return entries, list.Damaged(), nil
 }
 
-// Add stores a value, or fails with ErrTooLong.
-func (l List) Add(ctx context.Context, records *store.Records, owner string, value any, by string) (Entry, error) {
+// Encode returns the text of a new entry, or fails with ErrTooLong.
+func Encode(owner string, value any) (string, error) {
 	data, err := json.Marshal(value)
 	if err != nil {
-		return Entry{}, err
+		return "", err
 	}
 	name := fmt.Sprintf("%s %s %s", NewID(), owner, data)
 	if len(name) > store.MaxListName {
-		return Entry{}, ErrTooLong
+		return "", ErrTooLong
+	}
+	return name, nil
+}
+
+// Add stores a value, or fails with ErrTooLong.
+func (l List) Add(ctx context.Context, records *store.Records, owner string, value any, by string) (Entry, error) {
+	name, err := Encode(owner, value)
+	if err != nil {
+		return Entry{}, err
 	}
 	ctx, cancel := records.Detach(ctx)
 	defer cancel()

@@ -156,7 +156,7 @@ func (h *history) add() {
 			h.rules[written.Name] = r
 		}
 		adding.Go(func() {
-			err := teamimmutable.Add(h.T.Context(), m, shop, written, "lea")
+			_, err := teamimmutable.Add(h.T.Context(), m, shop, written, "lea")
 			assert.Equal(h.T, h.isOpen(), err == nil, "%v", err)
 		})
 	}
@@ -381,7 +381,8 @@ func TestModel(t *testing.T) {
 func TestInvalidRulesAreRefused(t *testing.T) {
 	h := newHistory(t, 1)
 	add := func(rule policy.Selection) error {
-		return teamimmutable.Add(t.Context(), h.machines[0], shop, rule, "lea")
+		_, err := teamimmutable.Add(t.Context(), h.machines[0], shop, rule, "lea")
+		return err
 	}
 	all := []string{"*"}
 	require.NoError(t, add(policy.Selection{Name: "a", Tags: all}))
@@ -395,8 +396,12 @@ func TestInvalidRulesAreRefused(t *testing.T) {
 		"empty list":         {Name: "b", Tags: all, Repositories: []string{}},
 		"too many patterns":  {Name: "b", Tags: slices.Repeat(all, store.MaxListName/len(`"*",`))},
 	} {
+		_, err := teamimmutable.NewPreview(t.Context(), h.machines[0], shop, rule)
+		require.ErrorContains(t, err, want)
 		require.ErrorContains(t, add(rule), want)
 	}
+	_, err := teamimmutable.NewPreview(t.Context(), h.machines[0], shop, policy.Selection{Name: "a", Tags: all, Except: []string{}})
+	require.NoError(t, err)
 	for i := range 9 {
 		require.NoError(t, add(policy.Selection{Name: fmt.Sprint(i), Tags: all}))
 	}

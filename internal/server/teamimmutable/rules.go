@@ -68,6 +68,12 @@ func check(ctx context.Context, s *images.Store, t *policy.Team, rule policy.Sel
 	if len(rule.Tags) == 0 {
 		return false, teams.InvalidField("tags", "the rule %q names no tags; * matches all", rule.Name)
 	}
+	if _, err := teamlist.Encode(t.Namespace, rule); errors.Is(err, teamlist.ErrTooLong) {
+		return false, teams.InvalidError("the rule has too many patterns; split it")
+	}
+	if len(rule.Except) == 0 {
+		rule.Except = nil // as it is stored
+	}
 	rules, err := Read(ctx, s, t)
 	switch {
 	case err != nil:
@@ -82,26 +88,19 @@ func check(ctx context.Context, s *images.Store, t *policy.Team, rule policy.Sel
 	return false, nil
 }
 
-// Add adds a rule, unless the team has exactly that rule. It fails with a teams.InvalidError or
-// a teams.ConflictError.
-func Add(ctx context.Context, s *images.Store, t *policy.Team, rule policy.Selection, by string) error {
-	if len(rule.Except) == 0 {
-		rule.Except = nil // as it is stored
-	}
-	exists, err := check(ctx, s, t, rule)
+// Add adds a rule, unless the team already has exactly that rule. It fails with
+// a teams.InvalidError or a teams.ConflictError.
+func Add(ctx context.Context, s *images.Store, t *policy.Team, rule policy.Selection, by string) (existed bool, _ error) {
+	existed, err := check(ctx, s, t, rule)
 	if err != nil {
-		return err
+		return false, err
 	}
-	if !exists {
-		_, err = teamlist.Immutable.Add(ctx, s.Records(), t.Namespace, rule, by)
+	if !existed {
+		if _, err := teamlist.Immutable.Add(ctx, s.Records(), t.Namespace, rule, by); err != nil {
+			return false, err
+		}
 	}
-	if errors.Is(err, teamlist.ErrTooLong) {
-		return teams.InvalidError("the rule has too many patterns; split it")
-	}
-	if err != nil {
-		return err
-	}
-	return s.ReadTeamRules(ctx)
+	return existed, s.ReadTeamRules(ctx)
 }
 
 // Remove removes the rule with an ID, or all rules with a name, and returns them. It fails with

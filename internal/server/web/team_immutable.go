@@ -98,16 +98,20 @@ func (h *Handler) addImmutable(r *route.Request, request ops.ImmutableRequest) (
 		return nil, err
 	}
 	rule := selectionOf(request)
-	err = teamimmutable.Add(r.Context(), h.opt.Running.Store, t.Team, rule, r.Viewer.Name)
+	existed, err := teamimmutable.Add(r.Context(), h.opt.Running.Store, t.Team, rule, r.Viewer.Name)
 	if teams.IsRefusal(err) {
 		return nil, explainTeamError(err)
 	}
-	record.Changes = []string{describeSelection(t, rule)}
-	r.Audit(record.WithOutcome(err))
+	message := "The team already has this rule."
+	if !existed {
+		message = "Added the rule. It applies on every machine within ten seconds."
+		record.Changes = []string{describeSelection(t, rule)}
+		r.Audit(record.WithOutcome(err))
+	}
 	if err != nil {
 		return nil, err
 	}
-	return h.immutableChanged(r, t, "Added the rule. It applies on every machine within ten seconds.")
+	return h.immutableChanged(r, t, message)
 }
 
 func (h *Handler) removeImmutable(r *route.Request, request ops.TeamItemRequest) (*route.Reply[ops.TeamImmutable], error) {

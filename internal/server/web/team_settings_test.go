@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"testing"
 
 	"github.com/stretchr/testify/require"
 
@@ -34,8 +35,17 @@ func (s *site) withTeamSettings() string {
 	current, err := teams.New(s.images.Records()).Read(s.t.Context())
 	require.NoError(s.t, err)
 	shop := current.Find("shop")
-	require.NoError(s.t, teamimmutable.Add(s.t.Context(), s.images, shop.Team, policy.Selection{Name: "old", Tags: []string{"old-*"}}, "lea"))
+	_, err = teamimmutable.Add(s.t.Context(), s.images, shop.Team, policy.Selection{Name: "old", Tags: []string{"old-*"}}, "lea")
+	require.NoError(s.t, err)
 	_, err = s.handler.opt.TeamHooks.Add(s.t.Context(), shop, teamhooks.Definition{Name: "old", URL: receiver.URL, Format: "cloudevents", Actions: []string{"push"}}, "lea")
 	require.NoError(s.t, err)
 	return receiver.URL
+}
+
+func TestRepeatedImmutabilityRuleIsRecordedOnce(t *testing.T) {
+	s := newFormSite(t)
+	for range 2 {
+		s.script("teams/immutable/add", "team=shop&name=a&tags=*")
+	}
+	require.Equal(t, 1, s.changes)
 }
