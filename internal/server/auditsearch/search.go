@@ -37,6 +37,8 @@ type Coverage struct {
 	// Next is set if the search has stopped early. As the parameter "before", it continues there.
 	Next  time.Time `json:"next,omitzero"`
 	Scope string    `json:"scope,omitempty"`
+	// Joined is a date after Since before which one of the machines has no records, or "".
+	Joined string `json:"joined,omitempty"`
 }
 
 // Cursor returns Next as the value of the parameter "before".
@@ -79,6 +81,10 @@ func (s *Searcher) Find(ctx context.Context, q trail.Query) (Found, error) {
 	}
 	if !q.Before.IsZero() && q.Before.Before(now) {
 		c.Before = q.Before
+	}
+	// This is not a gap, because a machine that is new or was idle looks like one that had no trail.
+	if joined := result.LastJoined.Truncate(24 * time.Hour); joined.After(c.Since) {
+		c.Joined = joined.Format(time.DateOnly)
 	}
 	found := Found{Entries: result.Entries, Coverage: c, Gaps: result.Gaps}
 	if s.IsOff {

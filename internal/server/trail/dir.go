@@ -15,6 +15,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
@@ -88,6 +89,17 @@ func (d Dir) create(name string) (*os.File, error) {
 	return f, nil
 }
 
+// namesPrefix begins the name of a directory that has an empty file for each file of a day, so that
+// a search notices deleted files. It is hidden from the patterns of a shell.
+const namesPrefix = ".names-"
+
+// remember notes the name of a new file. A failure only means that its deletion goes unnoticed.
+func (d Dir) remember(name string) {
+	if f, err := d.create(namesPrefix + name); err == nil {
+		_ = f.Close()
+	}
+}
+
 // reopen opens a file for appending, unless somebody else has changed its length.
 func (d Dir) reopen(name string, length int64) (*os.File, error) {
 	root, err := d.open()
@@ -131,15 +143,16 @@ func (d Dir) days() (days []time.Time, _ error) {
 	defer root.Close()
 	entries, err := fs.ReadDir(root.FS(), ".")
 	for _, e := range entries {
-		if date, err := time.Parse(time.DateOnly, e.Name()); err == nil {
+		if date, err := time.Parse(time.DateOnly, strings.TrimPrefix(e.Name(), namesPrefix)); err == nil {
 			days = append(days, date)
 		}
 	}
-	return days, err
+	slices.SortFunc(days, time.Time.Compare)
+	return slices.Compact(days), err
 }
 
-// filesOf lists the files of some days, newest first. Even after an error, it returns the files
-// that it has found.
+// filesOf lists the files of some days, newest first. A deleted file has the length zero. Even
+// after an error, it returns the files that it has found.
 func (d Dir) filesOf(days ...time.Time) (files []File, _ error) {
 	root, err := d.open()
 	if err != nil {
@@ -149,6 +162,8 @@ func (d Dir) filesOf(days ...time.Time) (files []File, _ error) {
 	var firstErr error
 	for _, date := range days {
 		name := date.Format(time.DateOnly)
+		remembered, _ := readDir(root, namesPrefix+name) // See remember.
+		found := make(map[string]bool)
 		entries, err := readDir(root, name)
 		firstErr = cmp.Or(firstErr, ignore(err, fs.ErrNotExist))
 		for _, e := range entries {
@@ -160,6 +175,12 @@ func (d Dir) filesOf(days ...time.Time) (files []File, _ error) {
 				f.Length = info.Size()
 			}
 			files = append(files, f)
+			found[f.Name] = true
+		}
+		for _, e := range remembered {
+			if f, ok := parsePath(name + "/" + e.Name()); ok && !found[f.Name] {
+				files = append(files, f)
+			}
 		}
 	}
 	slices.SortFunc(files, newestFirst)
@@ -201,7 +222,7 @@ func (d Dir) Read(_ context.Context, f File) ([]byte, error) {
 		return nil, err
 	}
 	defer root.Close()
-	file, err := root.Open(f.path())
+	file, err := root.OpenFile(f.path(), os.O_RDONLY|syscall.O_NONBLOCK, 0) // It may be a named pipe.
 	if err != nil {
 		return nil, err
 	}
@@ -210,7 +231,7 @@ func (d Dir) Read(_ context.Context, f File) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if info.Size() > maxSize {
+	if info.Size() > maxSize || !info.Mode().IsRegular() {
 		return nil, errDamaged
 	}
 	stored := make([]byte, info.Size())
@@ -262,7 +283,8 @@ func (d Dir) expire(first time.Time) error {
 	defer root.Close()
 	for _, date := range days {
 		if date.Before(first) {
-			err = cmp.Or(err, root.RemoveAll(date.Format(time.DateOnly)))
+			name := date.Format(time.DateOnly)
+			err = cmp.Or(err, root.RemoveAll(namesPrefix+name), root.RemoveAll(name))
 		}
 	}
 	return err

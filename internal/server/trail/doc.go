@@ -22,5 +22,8 @@
 // record, whose absence reveals a crash or an outdated copy. A command syncs each record before it
 // continues, so its files need no closing record.
 //
+// A machine's directory also has an empty file .names-DAY/KIND-PROCESS for each of its files, which
+// reveals a deletion, and the files of pause.go, which reveal the time without a recording server.
+//
 // A Writer records, a Keeper compresses, uploads, and expires, and a Reader searches.
 package trail

@@ -38,6 +38,17 @@ func TestPipeHidesNoOtherDay(t *testing.T) {
 	require.Contains(t, result.Gaps[0], "is not a directory")
 }
 
+func TestPipeInPlaceOfAFileIsAGap(t *testing.T) {
+	dir := newDir(t)
+	NewCommand(dir, quiet).Record(push("1"))
+	files, err := dir.filesSince(time.Time{})
+	require.NoError(t, err)
+	path := filepath.Join(dir.Path, files[0].Name)
+	require.NoError(t, os.Remove(path))
+	require.NoError(t, unix.Mkfifo(path, 0o600))
+	require.Contains(t, searchIn(t, everything(), dir).Gaps[0], errDamaged.Error())
+}
+
 func TestLinesBackward(t *testing.T) {
 	for _, text := range []string{"", "\n", "a", "a\n", "\n\na\n\nb"} {
 		lines := slices.Collect(linesBackward([]byte(text)))

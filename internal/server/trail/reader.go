@@ -51,6 +51,8 @@ type Result struct {
 	Entries []Entry // newest first
 	// Begins is the time of the oldest file, or zero if there is none.
 	Begins time.Time
+	// LastJoined is the latest time at which the files of one of the places' machines begin, or zero.
+	LastJoined time.Time
 	// Next is zero if the search has covered the whole period. Otherwise, it has covered the period
 	// from Next on, and continues with Next as Query.Before.
 	Next time.Time
@@ -110,6 +112,7 @@ func (s *search) list(ctx context.Context, places []Place) map[time.Time]*dayCon
 		}
 		return days[date]
 	}
+	begins := make(map[string]time.Time) // by machine
 	waits := make([]func() (Listing, error), len(places))
 	for i, p := range places {
 		waits[i] = start(ctx, p.List)
@@ -126,16 +129,31 @@ func (s *search) list(ctx context.Context, places []Place) map[time.Time]*dayCon
 		}
 		for _, f := range listing.Files {
 			o, ok := parseName(f.Name)
-			if ok && (s.result.Begins.IsZero() || o.began.Before(s.result.Begins)) {
-				s.result.Begins = o.began
+			if !ok {
+				continue
 			}
-			if ok && slices.Contains(s.Kinds, o.kind) {
+			s.result.Begins = earlier(s.result.Begins, o.began)
+			begins[o.machine] = earlier(begins[o.machine], o.began)
+			if slices.Contains(s.Kinds, o.kind) {
 				content := contentOf(o.began)
 				content.files[f.Name] = append(content.files[f.Name], fileCopy{f, o, p})
 			}
 		}
 	}
+	for _, p := range places {
+		if p.Machine != "" && begins[p.Machine].After(s.result.LastJoined) {
+			s.result.LastJoined = begins[p.Machine]
+		}
+	}
 	return days
+}
+
+// earlier returns the earlier time. known may be zero, which means none.
+func earlier(known, other time.Time) time.Time {
+	if known.IsZero() || other.Before(known) {
+		return other
+	}
+	return known
 }
 
 func (q *Query) overlaps(date time.Time) bool {

@@ -45,6 +45,7 @@ func (s *stream) append(lines []byte) error {
 		if err != nil {
 			return err
 		}
+		s.dir.remember(name)
 		if s.name != "" {
 			lines = append(Line(access.Record{Time: at, Action: ActionGap, Reason: "a file was removed or changed while it was written"}), lines...)
 		}

@@ -312,6 +312,58 @@ func TestPausedRecordingIsAGapOnEachDay(t *testing.T) {
 	})
 }
 
+func TestDeletedFileIsAGapUnlessItHasACopy(t *testing.T) {
+	for _, pattern := range []string{"2000-01-02/changes-*", "2000-01-02", "2000-01-0[12]", "2*"} {
+		synctest.Test(t, func(t *testing.T) {
+			w, bucket := newWriter(t, ""), newMemory()
+			k := newKeeper(w, bucket, backup{owns: true, leads: true}, 30*day)
+			for i := range 3 {
+				w.Record(push(fmt.Sprint(i)))
+				time.Sleep(day)
+			}
+			require.NoError(t, k.Tidy(t.Context()))
+			require.NoError(t, k.Finish(t.Context()))
+			paths, err := filepath.Glob(filepath.Join(w.dir.Path, pattern))
+			require.NoError(t, err)
+			for _, path := range paths {
+				require.NoError(t, os.RemoveAll(path))
+			}
+			result := searchIn(t, everything(), w)
+			require.Len(t, result.Gaps, len(paths))
+			require.Contains(t, fmt.Sprint(result.Gaps), "Records of 2000-01-02 are missing")
+			result = searchIn(t, everything(), w, Bucket{bucket})
+			require.Len(t, result.Entries, 3)
+			require.Empty(t, result.Gaps)
+
+			time.Sleep(31 * day)
+			require.NoError(t, k.Tidy(t.Context()))
+			require.Zero(t, searchIn(t, everything(), w, Bucket{bucket}), "expiry is not a gap")
+		})
+	}
+}
+
+func TestUseOfAStoppedServersDirectoryIsAGapOnEachDay(t *testing.T) {
+	for usedAfter, gaps := range map[time.Duration]int{time.Second: 0, time.Hour: 3} {
+		synctest.Test(t, func(t *testing.T) {
+			dir := newDir(t)
+			data := filepath.Dir(dir.Path)
+			NewCommand(dir, quiet).Record(push("1"))
+			require.NoError(t, dir.NoteStop())
+			require.NoError(t, os.Chtimes(filepath.Join(dir.Path, stopFile), time.Time{}, time.Now()))
+			require.NoError(t, os.Chtimes(data, time.Time{}, time.Now().Add(usedAfter)))
+			for range 2 { // The second start adds nothing.
+				time.Sleep(2 * day)
+				require.NoError(t, dir.CheckStop(data))
+				w := NewWriter(dir, "", never)
+				require.NoError(t, w.EndPause(365*day))
+				require.NoError(t, w.Close())
+				require.Len(t, searchIn(t, everything(), dir).Gaps, gaps)
+				require.NoFileExists(t, filepath.Join(dir.Path, stopFile))
+			}
+		})
+	}
+}
+
 func TestCommandCreatesNoDataDirectory(t *testing.T) {
 	data := filepath.Join(t.TempDir(), "data")
 	NewCommand(Dir{Path: filepath.Join(data, "audit")}, quiet).Record(push("1"))
@@ -520,13 +572,13 @@ func TestYear(t *testing.T) {
 		require.Len(t, after, 2*len(want))
 		var paths []string
 		require.NoError(t, filepath.WalkDir(dir.Path, func(path string, e fs.DirEntry, err error) error {
-			if !e.IsDir() {
+			if !e.IsDir() && !strings.Contains(path, namesPrefix) {
 				require.Equal(t, ".zst", filepath.Ext(path))
 			}
 			paths = append(paths, path)
 			return err
 		}))
-		require.Len(t, paths, 1+3*len(want))
+		require.Len(t, paths, 1+6*len(want))
 	})
 }
 

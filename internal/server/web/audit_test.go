@@ -81,6 +81,22 @@ func TestAuditLogSaysWhatItLacks(t *testing.T) {
 	s.requireNotice("/ui/access?view=audit", "could not be searched: I/O error")
 }
 
+func TestAuditLogSaysThatAMachineHasJoinedLater(t *testing.T) {
+	s := newSite(t, withTokens)
+	files := &fakeTrail{raw: map[string][]byte{
+		"2026-12-01/changes-080000-0123456789abcdef-on-reg1": nil,
+		"2026-12-05/changes-080000-0123456789abcdef-on-reg2": nil,
+		"2026-12-09/changes-080000-0123456789abcdef-on-reg2": nil,
+	}}
+	s.handler.opt.AuditSearch.Places = func() []trail.Place {
+		return []trail.Place{{Source: files, Machine: "reg1"}, {Source: new(fakeTrail), Machine: "reg2"}}
+	}
+	for _, path := range []string{"/ui/access?view=audit"} {
+		require.Contains(t, s.expect(http.StatusOK, path), "One of the machines has no records before 2026-12-05.")
+		require.NotContains(t, s.expect(http.StatusOK, path+"&since=2026-12-05"), "One of the machines")
+	}
+}
+
 func TestAuditSearchContinues(t *testing.T) {
 	s := newSite(t, withTokens)
 	var rows []int

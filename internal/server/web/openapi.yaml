@@ -3950,6 +3950,7 @@ components:
         before: {type: string, format: date-time}
         next: {type: string, format: date-time, description: Present if the search has stopped early. Pass it as the parameter before to continue.}
         scope: {type: string, description: Says which records no search of this registry can find.}
+        joined: {type: string, format: date, description: Present if one of the machines has no records before this day of the period.}
     PulledBy:
       description: The clients that have recently pulled an image or one of its platforms.
       type: object
