@@ -78,7 +78,9 @@ type Registry struct {
 	Audit       *access.Audit
 	Trail       *trail.Writer // nil without logins, and if log.keep is 0
 	AuditSearch *auditsearch.Searcher
-	keeper      *trail.Keeper // nil without Trail
+	trailDir    trail.Dir
+	// finishTrail stops the trail's maintenance, and uploads the rest. It is nil without Trail.
+	finishTrail func(context.Context) error
 
 	hooks    Hooks
 	unlinked unlinked

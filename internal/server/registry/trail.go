@@ -3,13 +3,16 @@ package registry
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"maps"
 	"os"
 	"slices"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/auditsearch"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/trail"
@@ -18,9 +21,21 @@ import (
 // finalUploadTimeout limits how long a stopping server uploads the end of its audit trail.
 const finalUploadTimeout = 3 * time.Second
 
+// CheckTrail notices if the data directory was used without the audit trail. It must be called
+// before the storage is opened.
+func CheckTrail(s *config.Settings, log *slog.Logger) {
+	if s.Storage.Embedded == "" {
+		return
+	}
+	if err := trail.DirOf(s).CheckStop(s.Storage.Embedded); err != nil {
+		log.Warn("the audit trail cannot tell whether its data directory was used without it", "error", err)
+	}
+}
+
 // openTrail starts recording the audit trail, and sets up its search. b may be nil.
 func (h *Registry) openTrail(b *layout.Bucket) {
 	dir := trail.DirOf(h.Settings)
+	h.trailDir = dir
 	own := trail.Place{Source: dir, Title: "this machine"}
 	switch {
 	case h.Storage.Cluster != nil:
@@ -79,26 +94,19 @@ func (h *Registry) keepTrail(b *layout.Bucket) {
 	if h.Trail == nil {
 		return
 	}
-	h.keeper = &trail.Keeper{Writer: h.Trail, Keep: h.Settings.Config.Log.Keep, IsPaused: h.Collector.Clock().IsPaused, Logger: h.log}
+	keeper := &trail.Keeper{Writer: h.Trail, Keep: h.Settings.Config.Log.Keep, IsPaused: h.Collector.Clock().IsPaused, Logger: h.log}
 	if b != nil && !options.ReadOnly(h.Settings.Config) {
-		h.keeper.Bucket = trail.Bucket{Client: b}
-		h.keeper.Backup = h.Backup
+		keeper.Bucket = trail.Bucket{Client: b}
+		keeper.Backup = h.Backup
 	}
-	run := func(ctx context.Context) { h.keeper.Run(ctx, h.Records.Tasks().Task("audit trail")) }
-	stop := loop.Start(context.Background(), run)
-	h.closers = append(h.closers, func() { waitAtMost(finalUploadTimeout, stop) })
+	h.startKeeper(keeper, h.Records.Tasks().Task("audit trail"))
 }
 
-// waitAtMost calls f, but abandons it after the timeout, because a hung disk ignores contexts.
-func waitAtMost(timeout time.Duration, f func()) {
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		f()
-	}()
-	select {
-	case <-done:
-	case <-time.After(timeout):
+func (h *Registry) startKeeper(keeper *trail.Keeper, passes *task.Task) {
+	stop := loop.Start(context.Background(), func(ctx context.Context) { keeper.Run(ctx, passes) })
+	h.finishTrail = func(ctx context.Context) error {
+		stop()
+		return keeper.Finish(ctx)
 	}
 }
 
@@ -109,14 +117,24 @@ func (h *Registry) closeTrail() {
 	if err := h.Trail.Close(); err != nil {
 		h.log.Error("records of the audit trail are lost", "error", err)
 	}
-	if h.keeper == nil {
-		return
-	}
 	ctx, cancel := context.WithTimeout(context.Background(), finalUploadTimeout)
 	defer cancel()
-	waitAtMost(finalUploadTimeout+time.Second, func() {
-		if err := h.keeper.Finish(ctx); err != nil {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		if err := h.trailDir.NoteStop(); err != nil {
+			h.log.Warn("the audit trail cannot record when the server has stopped", "error", err)
+		}
+		if h.finishTrail == nil {
+			return
+		}
+		if err := h.finishTrail(ctx); err != nil {
 			h.log.Warn("the bucket lacks the end of the audit trail until the next start", "error", err)
 		}
-	})
+	}()
+	select {
+	case <-done:
+	case <-time.After(finalUploadTimeout + time.Second): // A hung disk ignores contexts.
+		h.log.Warn("the disk of the audit trail does not answer; the server stops without waiting for it")
+	}
 }
