@@ -2,7 +2,6 @@ package images
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -19,10 +18,19 @@ const (
 	maxTag        = 128
 )
 
-// tagPattern comes from "Pulling manifests" in the OCI distribution specification. It omits the
-// limit on a tag's length, because a counted repetition such as {0,127} makes a pattern slow.
-// CheckTag checks the length instead.
-var tagPattern = regexp.MustCompile(`^[a-zA-Z0-9_][a-zA-Z0-9._-]*$`)
+// isTagName is equivalent to the pattern under "Pulling manifests" in the OCI distribution
+// specification. Each deletion checks five long attached tags, for which that pattern is slow.
+func isTagName(tag string) bool {
+	for i, c := range []byte(tag) {
+		switch {
+		case 'a' <= c && c <= 'z', 'A' <= c && c <= 'Z', '0' <= c && c <= '9', c == '_':
+		case i > 0 && (c == '.' || c == '-'):
+		default:
+			return false
+		}
+	}
+	return tag != "" && len(tag) <= maxTag
+}
 
 // isRepositoryName is equivalent to the specification's pattern, which is slow because it needs
 // backtracking.
@@ -54,7 +62,7 @@ func CheckRepository(name string) error {
 
 // CheckTag returns ErrTagInvalid for a tag that the specification does not allow.
 func CheckTag(tag string) error {
-	if len(tag) > maxTag || !tagPattern.MatchString(tag) {
+	if !isTagName(tag) {
 		return fmt.Errorf("%w: %q", ErrTagInvalid, clip.Text(tag, maxTag))
 	}
 	return nil

@@ -19,6 +19,16 @@ func TestCheckTag(t *testing.T) {
 	}
 }
 
+func TestTagsFollowTheSpecification(t *testing.T) {
+	specified := regexp.MustCompile(`^[a-zA-Z0-9_][a-zA-Z0-9._-]{0,127}$`)
+	for b := range 256 {
+		other := string([]byte{byte(b)})
+		for _, tag := range []string{other, other + "a", "a" + other, "a" + other + "a"} {
+			require.Equal(t, specified.MatchString(tag), images.CheckTag(tag) == nil, "%q", tag)
+		}
+	}
+}
+
 func TestRepositoryNamesFollowTheSpecification(t *testing.T) {
 	specified := regexp.MustCompile(`^[a-z0-9]+((\.|_|__|-+)[a-z0-9]+)*(/[a-z0-9]+((\.|_|__|-+)[a-z0-9]+)*)*$`)
 	var extend func(name string)
