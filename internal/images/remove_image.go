@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -99,23 +100,17 @@ func (s *Store) RemoveImage(ctx context.Context, request RemoveImage) (done Remo
 // planRemoval works out the effect of a request without changing anything. It stores the tags to
 // remove in done.Tags. If another tag or an index keeps the image, it stores that name in
 // done.User.
-func (s *Store) planRemoval(ctx context.Context, request *RemoveImage, done *RemovedImage) error {
-	if request.Tag == "" {
-		if _, err := s.Manifest(ctx, request.Repository, done.Digest); err != nil {
-			return err
-		}
+func (s *Store) planRemoval(ctx context.Context, request *RemoveImage, done *RemovedImage) (err error) {
+	tags := []string{request.Tag}
+	if request.Tag != "" {
+		done.User, err = s.keepingTag(ctx, request.Repository, done.Digest, request.Tag)
+	} else if _, err = s.Manifest(ctx, request.Repository, done.Digest); err == nil {
+		tags, err = s.db.CurrentTags(ctx, request.Repository, done.Digest)
 	}
-	tags, err := s.db.CurrentTags(ctx, request.Repository, done.Digest)
 	if err != nil {
 		return err
 	}
 	for _, tag := range tags {
-		if request.Tag != "" && tag != request.Tag {
-			if !s.GoesWithImage(request.Repository, tag, done.Digest) {
-				done.User = tag
-			}
-			continue
-		}
 		if err := s.db.CheckDeletable(request.Repository, tag); err != nil {
 			return err
 		}
@@ -131,4 +126,36 @@ func (s *Store) planRemoval(ctx context.Context, request *RemoveImage, done *Rem
 		done.User = u.Current
 	}
 	return nil
+}
+
+// keepingTag returns a tag that keeps the image d after the removal of the tag removed, or "". It
+// reads only listed tags, and stops at the first match, so that removing all tags of an image takes
+// a linear number of reads. If it overlooks a tag, the deletion of the image is refused.
+func (s *Store) keepingTag(ctx context.Context, repository string, d digest.Digest, removed string) (string, error) {
+	names, err := s.db.TagsEverSet(ctx, repository, d)
+	if err != nil {
+		return "", err
+	}
+	names = slices.DeleteFunc(names, func(name string) bool { return name == removed || s.GoesWithImage(repository, name, d) })
+	if len(names) == 0 {
+		return "", nil
+	}
+	listed, err := s.records.SalvageList(ctx, db.TagsList(repository))
+	if err != nil {
+		return "", err
+	}
+	slices.Sort(names)
+	for _, name := range slices.Backward(names) {
+		if !listed.Has(name) && !listed.Damaged() {
+			continue
+		}
+		t, err := s.db.ReadTag(ctx, repository, name)
+		if err != nil {
+			return "", err
+		}
+		if t.Digest == d {
+			return name, nil
+		}
+	}
+	return "", nil
 }

@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -260,11 +262,8 @@ func (r *remover) removeManifest(ctx context.Context, e format.ListEntry, indexe
 	if indexes && !db.IsIndex(m.MediaType) {
 		return nil
 	}
-	tags, err := r.tagsOf(ctx, d)
-	if err != nil {
-		return err
-	}
-	switch err := r.DeleteManifest(ctx, r.Repository, d, r.By); {
+	tags, err := r.deleteWithTags(ctx, d)
+	switch {
 	case errors.Is(err, ErrManifestUnknown): // deleted by another request
 		return nil
 	case err != nil:
@@ -291,16 +290,28 @@ func (r *remover) removeManifest(ctx context.Context, e format.ListEntry, indexe
 	return nil
 }
 
-// tagsOf lists the tags that are deleted with a manifest: the tags that point to it, and its
-// attached tags.
-func (r *remover) tagsOf(ctx context.Context, d digest.Digest) (tags []RemovedItem, err error) {
-	names, err := r.db.CurrentTags(ctx, r.Repository, d)
+// deleteWithTags deletes a manifest, and returns the tags that pointed to it and its attached tags.
+func (r *remover) deleteWithTags(ctx context.Context, d digest.Digest) (tags []RemovedItem, err error) {
+	attached, err := r.attachedTags(ctx, d)
 	if err != nil {
 		return nil, err
 	}
-	for _, name := range names {
+	if err := r.CheckWriter(ctx, r.Repository, r.By); err != nil {
+		return nil, err
+	}
+	own := make(map[string]bool) // A retry passes the same tags again.
+	err = r.deleteManifestWith(ctx, r.Repository, d, r.By, func(tag string) error {
+		own[tag] = true
+		return r.db.CheckDeletable(r.Repository, tag)
+	})
+	for _, name := range slices.Sorted(maps.Keys(own)) {
 		tags = append(tags, RemovedItem{Tag: name, Digest: d})
 	}
+	return append(tags, attached...), err
+}
+
+// attachedTags returns the existing tags that are attached to a manifest.
+func (r *remover) attachedTags(ctx context.Context, d digest.Digest) (tags []RemovedItem, err error) {
 	for _, name := range AttachedTags(d) {
 		if !r.listed.Has(name) {
 			continue
