@@ -20,7 +20,8 @@ type forest struct {
 }
 
 func newForest() *forest {
-	return &forest{entries: make(map[string]entry), children: make(map[string][]string), changed: make(map[string]bool), last: newSnapshot(0)}
+	empty := newSnapshot(make(map[string]*Team), make(map[string]*policy.Team))
+	return &forest{entries: make(map[string]entry), children: make(map[string][]string), changed: make(map[string]bool), last: empty}
 }
 
 // rootsKey returns the parent key that the roots of a team's trees share. No ID looks like it.
@@ -77,15 +78,15 @@ func (f *forest) childrenOf(key string) (children []entry) {
 
 // snapshot returns the teams that the entries form.
 func (f *forest) snapshot() *Snapshot {
-	s := newSnapshot(len(f.last.byName))
 	for name, t := range f.last.byName {
-		if t.hasForeignRobot || f.changed[name] {
+		if t.hasForeignRobot {
 			f.changed[name] = true
-		} else {
-			s.set(t)
 		}
 	}
+	s := newSnapshot(maps.Clone(f.last.byName), maps.Clone(f.last.policies))
 	for name := range f.changed {
+		delete(s.byName, name)
+		delete(s.policies, name)
 		for _, root := range f.childrenOf(rootsKey(name)) {
 			tree := []entry{root}
 			for i := 0; i < len(tree); i++ {

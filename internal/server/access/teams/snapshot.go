@@ -51,9 +51,8 @@ type Snapshot struct {
 	byMember func() map[string][]*policy.Team
 }
 
-// newSnapshot returns an empty snapshot with room for a number of teams.
-func newSnapshot(teams int) *Snapshot {
-	s := &Snapshot{byName: make(map[string]*Team, teams), policies: make(map[string]*policy.Team, teams)}
+func newSnapshot(byName map[string]*Team, policies map[string]*policy.Team) *Snapshot {
+	s := &Snapshot{byName: byName, policies: policies}
 	s.saved = sync.OnceValues(s.encode)
 	s.byMember = sync.OnceValue(s.indexMembers)
 	return s
@@ -86,12 +85,8 @@ func (s *Snapshot) addTeam(tree []entry) {
 			t.hasForeignRobot = true
 		}
 	}
-	s.set(t)
-}
-
-func (s *Snapshot) set(t *Team) {
-	s.byName[t.Name] = t
-	s.policies[t.Name] = t.Team
+	s.byName[name] = t
+	s.policies[name] = t.Team
 }
 
 // Find returns the team with a name, or nil.

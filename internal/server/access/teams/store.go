@@ -43,6 +43,7 @@ type Store struct {
 	decoding sync.Mutex
 	decoded  *forest
 	ids      []string // sorted; of the entries that decoded was last given, including invalid ones
+	live     liveIDs
 }
 
 // reading is the result of a successful read.
@@ -86,14 +87,12 @@ func (s *Store) read(ctx context.Context, readList func(context.Context, string)
 	if err != nil {
 		return nil, err
 	}
-	ids := make([]string, 0, entries.Len())
-	for e := range entries.All() {
-		if !revoked.Has(e.Name) && !s.withheld(e.Name) {
-			ids = append(ids, e.Name)
-		}
-	}
 	s.decoding.Lock()
 	defer s.decoding.Unlock()
+	ids := s.live.update(entries, revoked)
+	if slices.ContainsFunc(ids, s.withheld) { // This can change while the lists stay the same.
+		ids = slices.DeleteFunc(slices.Clone(ids), s.withheld)
+	}
 	// Entries never change, so the same IDs mean the same teams.
 	if slices.Equal(ids, s.ids) {
 		return s.decoded.last, nil
