@@ -17,11 +17,11 @@ func (u *undeletion) tagsDeletedWith(ctx context.Context, d digest.Digest, rec *
 	if err != nil {
 		return nil, err
 	}
-	for _, name := range names {
-		t, err := u.db.ReadTag(ctx, u.request.Repository, name)
-		if err != nil {
-			return nil, err
-		}
+	ever, err := u.ReadTags(ctx, u.request.Repository, names)
+	if err != nil {
+		return nil, err
+	}
+	for _, t := range ever {
 		if before, ok := t.DeletedWith(d, rec); ok && before == d {
 			tags = append(tags, t)
 		}

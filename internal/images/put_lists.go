@@ -50,9 +50,9 @@ func (p *put) write(ctx context.Context, rec, old *format.Record, tags []*db.Tag
 		}
 	}
 	for _, t := range tags {
-		isRewritten := slices.ContainsFunc(changes, func(c tagChange) bool { return c.tag == t })
 		switch {
-		case t.Digest != p.Digest || isRewritten:
+		case t.Digest != p.Digest:
+		case slices.ContainsFunc(changes, func(c tagChange) bool { return c.tag == t }): // rewritten above
 		case p.fromClient():
 			// The client has pushed an unchanged tag again, so only the tag's push time changes.
 			// Renew the tag's list entry so that the backup picks up the new time. The backup

@@ -103,10 +103,10 @@ func (u *undeletion) restoreOnce(ctx context.Context, d digest.Digest, set []*db
 // manifest, unless the tag has changed since it was read.
 func (u *undeletion) push(ctx context.Context, p *put, set []*db.Tag) error {
 	p.restore.requested = true
+	read := tagsByName(set)
 	p.restore.wanted = func(now *db.Tag) bool {
-		return slices.ContainsFunc(set, func(t *db.Tag) bool {
-			return t.Name == now.Name && t.Digest == now.Digest && t.Set.Equal(now.Set)
-		})
+		t := read[now.Name]
+		return t != nil && t.Digest == now.Digest && t.Set.Equal(now.Set)
 	}
 	backrefs, err := u.records.List(ctx, db.BackrefList(p.repository, p.Digest))
 	if err != nil {
@@ -141,12 +141,21 @@ func (u *undeletion) reportTag(name string) {
 
 // withTags adds the tags of more whose names set lacks.
 func withTags(set, more []*db.Tag) []*db.Tag {
+	have := tagsByName(set)
 	for _, t := range more {
-		if !slices.ContainsFunc(set, func(have *db.Tag) bool { return have.Name == t.Name }) {
+		if have[t.Name] == nil {
 			set = append(set, t)
 		}
 	}
 	return set
+}
+
+func tagsByName(tags []*db.Tag) map[string]*db.Tag {
+	byName := make(map[string]*db.Tag, len(tags))
+	for _, t := range tags {
+		byName[t.Name] = t
+	}
+	return byName
 }
 
 func tooLateError(name string, gone *format.Record) error {

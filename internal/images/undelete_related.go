@@ -30,6 +30,9 @@ func (u *undeletion) restoreReference(ctx context.Context, name string, r db.Ref
 	if err != nil {
 		return err
 	}
+	if db.Visible(old) && db.Visible(blob) { // The push then need not read them for its precheck.
+		u.links.set(db.LinkKey(u.request.Repository, r.Digest), true)
+	}
 	there := func(rec *format.Record) bool { return db.Visible(rec) || db.Revivable(rec) }
 	available := there(blob) && (there(old) || wasInRepository(r, old, manifestDeletedAt))
 	switch {

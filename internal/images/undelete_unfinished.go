@@ -38,8 +38,13 @@ func (u *undeletion) unfinishedTags(ctx context.Context, d digest.Digest, rec *f
 	return tags, nil
 }
 
-// finishTags sets the unfinished tags of a child or a referrer.
+// finishTags sets the unfinished tags of a child or a referrer. It examines each manifest once,
+// because thousands of indexes can share a child with as many tags.
 func (u *undeletion) finishTags(ctx context.Context, d digest.Digest, rec *format.Record) error {
+	if u.seen[d] || !db.Visible(rec) {
+		return nil
+	}
+	u.seen[d] = true
 	tags, err := u.unfinishedTags(ctx, d, rec)
 	if err != nil {
 		return err
