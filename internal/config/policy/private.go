@@ -42,6 +42,21 @@ func (p *Private) excludesAnonymous(patterns Patterns, repository string) bool {
 	return false
 }
 
+// NamesAnonymous reports whether any rule applies to clients without a login.
+func (a *Access) NamesAnonymous() bool {
+	return a != nil && slices.ContainsFunc(a.Rules, func(r AccessRule) bool { return a.names(r.Clients(), User{}) })
+}
+
+// OpensByWildcard reports whether "anonymous" may pull a repository, although no rule for it
+// has its exact name.
+func (a *Access) OpensByWildcard(repository string) bool {
+	exact := *a
+	exact.Private = Private{Upstreams: []PrivateUpstream{{Repositories: Patterns{repository}}}}
+	_, isOpen := a.Allows(User{}, repository, Pull)
+	_, isNamed := exact.Allows(User{}, repository, Pull)
+	return isOpen && !isNamed
+}
+
 // variantsMatching expands the braces in patterns, and returns the results that match a name.
 func variantsMatching(patterns Patterns, name string) (variants []string) {
 	for _, pattern := range patterns {

@@ -10,7 +10,9 @@ import (
 	"sync/atomic"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
 
 // Upstreams names the upstreams of a registry that may listen beyond loopback only because it is a
@@ -43,9 +45,11 @@ func (u Upstreams) Admit(repository string) error {
 	return Refusal(fmt.Sprintf(wouldPublish+`use another registry, or first start this one with logins or "auth: none"`, repository))
 }
 
-// Cache checks the store of a public cache, which may have accepted pushes before.
+// Cache checks the content of a store whose role may have changed. A public cache may have accepted
+// pushes before, and a registry without upstreams may have cached private repositories.
 type Cache struct {
 	upstreams Upstreams
+	access    *policy.Access // nil if the registry is a cache, or replaces Distribution
 	images    *images.Store
 	hasPassed atomic.Bool
 }
@@ -53,16 +57,33 @@ type Cache struct {
 // NewCache returns the check for a registry that listens on addr. It does no I/O.
 func NewCache(s *config.Settings, addr net.Addr, store *images.Store) *Cache {
 	c := &Cache{upstreams: PublicUpstreams(s, addr.Network(), addr.String()), images: store}
-	c.hasPassed.Store(len(c.upstreams) == 0)
+	isCache := s.Config.Proxy.RemoteURL != "" || len(s.Config.Mirror.Registries) > 0
+	if !isCache && s.DistributionRoot == "" {
+		c.access = s.Policy.Access
+	}
+	c.hasPassed.Store(len(c.upstreams) == 0 && !c.access.NamesAnonymous())
 	return c
 }
 
-// Check returns a Refusal if the store has a repository that belongs to no upstream. Once it has
-// succeeded, it does no more I/O.
+// Check returns a Refusal if the registry would publish a repository that may be private. Once it
+// has succeeded, it does no more I/O.
 func (c *Cache) Check(ctx context.Context) error {
 	if c.hasPassed.Load() {
 		return nil
 	}
+	check := c.checkPushed
+	if c.access != nil {
+		check = c.checkCached
+	}
+	if err := check(ctx); err != nil {
+		return err
+	}
+	c.hasPassed.Store(true)
+	return nil
+}
+
+// checkPushed refuses a repository that belongs to no upstream.
+func (c *Cache) checkPushed(ctx context.Context) error {
 	names, _, err := c.images.Repositories(ctx, "", math.MaxInt)
 	if err != nil {
 		return err
@@ -70,6 +91,28 @@ func (c *Cache) Check(ctx context.Context) error {
 	if i := slices.IndexFunc(names, c.upstreams.excludes); i >= 0 {
 		return Refusal(fmt.Sprintf(wouldPublish+"use another data directory, remove that repository, or set REGISTRY_AUTH=none", names[i]))
 	}
-	c.hasPassed.Store(true)
+	return nil
+}
+
+// checkCached refuses a repository that was cached as private, if a wildcard opens it to everyone.
+// It reads what is left of damaged lists, because damage must not stop the whole registry.
+func (c *Cache) checkCached(ctx context.Context) error {
+	marks, err := c.images.Records().SalvageList(ctx, db.PrivateList)
+	if err != nil {
+		return err
+	}
+	if marks.Empty() {
+		return nil
+	}
+	catalog, err := c.images.Records().SalvageList(ctx, db.CatalogList)
+	if err != nil {
+		return err
+	}
+	for mark := range marks.All() {
+		if catalog.Has(mark.Name) && c.access.OpensByWildcard(mark.Name) {
+			return Refusal(fmt.Sprintf(`without its upstream, "anonymous" could pull %q, which was cached as private; `+
+				"remove that repository, narrow the rule, or add the exact name to the rule", mark.Name))
+		}
+	}
 	return nil
 }
