@@ -95,7 +95,7 @@ func TestTeamImmutableAndWebhookCommands(t *testing.T) {
 	require.Equal(t, "no immutability rules\n", s.byURL(0, "team immutable list URL shop").Out)
 	s.byURL(0, add+" --yes")
 	require.Equal(t, http.StatusForbidden, pushRelease(s.As("root"), "r1", "second"))
-	require.Contains(t, s.Run(cli.StatusProblems, "rm teams/shop/app:r1"), `rule "releases of team shop"`, "a local command obeys the rule")
+	require.Contains(t, s.Run(cli.StatusProblems, "rm teams/shop/app:r1"), `rule "releases of team shop"`, "a local command enforces the rule")
 	require.Contains(t, s.post(http.StatusConflict, "root", "teams/remove", `{"team": "shop"}`), "remove them first")
 	require.NotContains(t, s.post(http.StatusOK, "root", "plan", `{"configuration": "policy: {}"}`), "shop/app:r1", "no configuration ends the rule")
 	for _, user := range []string{"dev", "other"} {

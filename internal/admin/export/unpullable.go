@@ -14,7 +14,7 @@ import (
 // their manifests to incomplete. missing holds the blobs that were never pulled.
 //
 // Such tags are normal in a cache, so they must not fail its backup. They are a problem only for
-// somebody who has asked for this very repository, in order to keep its images.
+// a user who has named this repository explicitly, in order to keep its images.
 func (c *capture) checkCachedTags(name string, manifests []digest.Digest, missing, incomplete map[digest.Digest]bool) error {
 	isRequested := slices.Contains(c.opt.Repositories, name) && !c.opt.Snapshots
 	exported := make(map[digest.Digest]bool)

@@ -157,7 +157,7 @@ func (f *restoreFlags) restore(t *bucketTool, b *layout.Bucket) error {
 	groups.AwaitEveryGroup()
 	report, err := runRestore(t, restore.New(t.store, b, f.options))
 	if errors.Is(err, restore.ErrHasLogins) {
-		return cli.Usagef("%v; add --tokens to restore them, or --tokens=false to discard them if somebody could have modified the backup", restore.ErrHasLogins)
+		return cli.Usagef("%v; add --tokens to restore them, or --tokens=false to discard them if the backup may have been tampered with", restore.ErrHasLogins)
 	}
 	if report == nil {
 		return err

@@ -100,7 +100,7 @@ func (d Dir) remember(name string) {
 	}
 }
 
-// reopen opens a file for appending, unless somebody else has changed its length.
+// reopen opens a file for appending, unless another writer has changed its length.
 func (d Dir) reopen(name string, length int64) (*os.File, error) {
 	root, err := d.open()
 	if err != nil {

@@ -29,7 +29,7 @@ type sampleSubmission struct {
 	form     string                 // the form's ID
 	page     func(*formSite) string // prepares the site, and returns the HTML with the form
 	input    fields
-	// change is what somebody else does while the page is open. It is nil only if the form acts on
+	// change is what another user does while the page is open. It is nil only if the form acts on
 	// nothing but its input, or on an object that cannot change.
 	change func(*formSite)
 	// check verifies that the form has acted on what it showed. If it is nil, the form must be
