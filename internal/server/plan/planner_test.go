@@ -167,7 +167,7 @@ func TestUnreadableRecordsLeaveAGap(t *testing.T) {
 	}
 	w.Advance(imagestest.Day)
 	store := imagestest.NewStore(t, badDisk{w.Groups, db.TagKey("a", "1")}, db.Options{Now: w.Store.Now, Rules: w.Rules()})
-	w.planner = plan.New(plan.Options{Settings: w.apply(""), Images: store, PullRules: w.checker, Tokens: w.tokens})
+	w.startPlanners(store)
 	p := w.plan(w.request("policy: {retention: [{name: r, repositories: ['*'], tags: ['*'], newest: 1}]}"))
 	require.False(t, p.Complete)
 	require.Equal(t, []string{`retention: rule "r" deletes b:1 (1 newer tag, 1 is kept)`}, summaries(p))

@@ -33,6 +33,8 @@ type world struct {
 	tokens  *tokens.Store
 	planner *plan.Planner
 	serial  int
+
+	withIssuer *plan.Planner // for proposals with access rules, which an issuer needs
 }
 
 func newWorld(t *testing.T) *world {
@@ -47,10 +49,16 @@ func newWorld(t *testing.T) *world {
 		lines += fmt.Sprintf("%s:%s\n", user, hash)
 	}
 	w.write("users", lines)
-	withIssuer := w.apply("policy: {access: []}")
-	w.apply("")
-	w.planner = plan.New(plan.Options{Settings: withIssuer, Images: w.Store, PullRules: w.checker, Tokens: w.tokens})
+	w.startPlanners(w.Store)
 	return w
+}
+
+// startPlanners lets the plans read a store, and leaves the world without rules.
+func (w *world) startPlanners(store *images.Store) {
+	opt := plan.Options{Settings: w.apply("policy: {access: []}"), Images: store, PullRules: w.checker, Tokens: w.tokens}
+	w.withIssuer = plan.New(opt)
+	opt.Settings = w.apply("")
+	w.planner = plan.New(opt)
 }
 
 func (w *world) write(name, text string) string {
@@ -96,7 +104,11 @@ func (w *world) request(sections string) plan.Request {
 
 func (w *world) plan(r plan.Request) *plan.Plan {
 	w.T.Helper()
-	p, err := w.planner.Plan(w.T.Context(), r)
+	planner := w.planner
+	if strings.Contains(r.Proposal, `"access":`) {
+		planner = w.withIssuer
+	}
+	p, err := planner.Plan(w.T.Context(), r)
 	require.NoError(w.T, err, r.Proposal)
 	return p
 }
