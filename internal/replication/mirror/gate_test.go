@@ -2,9 +2,7 @@ package mirror_test
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"net/http"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -332,67 +330,21 @@ func TestHeldTag(t *testing.T) {
 		requireHeld("CVE-2026-1")
 
 		g.scan(old.Children[0].Digest, true)
+		time.Sleep(time.Minute)
+		g.requirePull(http.StatusForbidden)
+		g.scan(old.Children[0].Digest, false) // An exception would do the same.
+		requireHeld("CVE-2026-1")
+
+		g.scan(old.Children[0].Digest, true)
 		next = g.release()
 		g.sign(next)
 		time.Sleep(time.Minute)
-		g.requirePull(http.StatusServiceUnavailable) // The previous image is no use.
+		g.requirePull(http.StatusForbidden)
 		g.scan(next.Children[0].Digest, false)
+		time.Sleep(time.Minute)
 		require.Equal(t, next.Children[0].Digest, g.requirePull(http.StatusOK))
 		held, err := g.registries.HeldTags(t.Context())
 		require.NoError(t, err)
 		require.Empty(t, held)
 	})
-}
-
-// Whatever upstream publishes, a node gets only signed and clean images, always gets one, and
-// finally gets the newest.
-func TestGateModel(t *testing.T) {
-	for seed := range uint64(6) {
-		synctest.Test(t, func(t *testing.T) {
-			random := rand.New(rand.NewPCG(seed, 0))
-			g := newGated(t, "upstream.example/**")
-			if seed%2 == 1 {
-				g.options.Delay = 2 * time.Minute
-				g.restart(t)
-			}
-			newest := g.admit()
-			isSigned := map[digest.Digest]bool{newest.Children[0].Digest: true}
-			isClean := map[digest.Digest]bool{newest.Children[0].Digest: true}
-			var steps []string
-			for range 40 {
-				platform := newest.Children[0].Digest
-				step := []string{"release", "sign", "sign", "scan", "scan", "outage", "restart", "wait"}[random.IntN(8)]
-				steps = append(steps, step)
-				g.origin.setFault(nil)
-				switch _, isScanned := isClean[platform]; {
-				case step == "release":
-					newest = g.release()
-				case step == "sign":
-					g.sign(newest)
-					isSigned[platform] = true
-				case step == "scan" && !isScanned:
-					isVulnerable := random.IntN(3) == 0
-					if g.scan(platform, isVulnerable) {
-						isClean[platform] = !isVulnerable
-					}
-				case step == "outage":
-					g.origin.setFault(dropsConnection)
-				case step == "restart":
-					g.restart(t)
-				}
-				time.Sleep(time.Duration(random.IntN(120)) * time.Second)
-				d, status := g.tryPull(0)
-				require.True(t, isSigned[d] && isClean[d], "seed %d: status %d after %s", seed, status, strings.Join(steps, " "))
-			}
-			g.origin.setFault(nil)
-			newest = g.release()
-			g.sign(newest)
-			for range 3 {
-				time.Sleep(3 * time.Minute)
-				g.requirePull(http.StatusOK)
-				g.scan(newest.Children[0].Digest, false)
-			}
-			require.Equal(t, newest.Children[0].Digest, g.requirePull(http.StatusOK))
-		})
-	}
 }

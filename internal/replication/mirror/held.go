@@ -87,28 +87,28 @@ func (h *heldTags) whyHeld(ctx context.Context, repository, tag string, previous
 			reason = fmt.Sprintf("the pull rule %q does not accept it: %s", v.Rule, v.Reason)
 		}
 	}
-	if reason == "" {
-		dropped, err := h.dropped(ctx, repository, manifests, platforms)
-		if err != nil {
-			return "", err
-		}
-		if len(dropped) == 0 {
-			return "", nil
-		}
-		reason = "it lacks the cached platform " + string(slices.Min(dropped))
-		// A dropped platform must not keep the others on an image that is refused for them.
-		offered := maps.Clone(platforms)
-		maps.DeleteFunc(offered, func(key platformKey, _ bool) bool { return !key.isPlatform() || slices.Contains(dropped, key) })
-		if len(offered) > 0 {
-			platforms = offered
-		}
+	// The tag also stays on a refused image, because an exception may yet let that image pass.
+	if reason != "" {
+		return reason, nil
 	}
-	// Without a previous image to serve, clients are better off with the verdict on the new one.
+	dropped, err := h.dropped(ctx, repository, manifests, platforms)
+	if err != nil {
+		return "", err
+	}
+	if len(dropped) == 0 {
+		return "", nil
+	}
+	// A dropped platform never passes, and must not keep the others on a refused image.
+	offered := maps.Clone(platforms)
+	maps.DeleteFunc(offered, func(key platformKey, _ bool) bool { return !key.isPlatform() || slices.Contains(dropped, key) })
+	if len(offered) > 0 {
+		platforms = offered
+	}
 	isRefused, err := h.isRefused(ctx, repository, tag, previous, platforms)
 	if isRefused {
 		return "", nil
 	}
-	return reason, err
+	return "it lacks the cached platform " + string(slices.Min(dropped)), err
 }
 
 // dropped returns the cached platforms that a new image lacks. manifests is from manifestsFor.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -404,6 +405,14 @@ func TestModelsFindPlantedBugs(t *testing.T) {
 		{"a configuration downloads the layers", "completion.go", "c.links.add(repository, image.Digest)", "OLD; if BUG { c.downloads.add(repository, image.Digest) }", "that no node needs"},
 		{"the newest manifest counts as pulled", "pullorder.go", "served, _ := o.last.Get(blobKey(repository, manifest))", "OLD; if BUG { served = 0 }", "TestWholeImagesModel/seed"},
 		{"a private repository counts as deleted", "private.go", "Err: errTurnedPrivate}", "Err: map[bool]error{false: errTurnedPrivate, true: remote.ErrNotFound}[BUG]}", "a cached tag was lost"},
+		{"a tag moves without a verdict", "held.go", "if isGated &&", "OLD !BUG &&", "a node has an outage"},
+		{"a tag moves before the scan", "held.go", "v.Blocks()", "OLD && !(BUG && v.Status == pullrules.Undecided)", "a node has an outage"},
+		{"a platform is not judged", "held.go", "h.m.cache.pulled(repository, one.Digest)", "if BUG && one == manifests[len(manifests)-1] { break }; OLD", "a node has an outage"},
+		{"a tag leaves a refused image", "held.go", "return reason, nil",
+			`if isRefused, _ := h.isRefused(ctx, repository, tag, previous, platforms); isRefused && BUG { return "", nil }; OLD`, "a node has an outage"},
+		{"unknown signatures pass", "gate.go", "if failure != nil {", "if failure != nil && BUG { return nil }; OLD", "was served"},
+		{"signatures are fetched once", "gate.go", "g.fetched.Put(key, err, pause)", "if BUG { pause *= 10_000 }; OLD", "the newest image never arrives"},
+		{"a gate needs no scan", "../../supplychain/pullrules/gate.go", "cached.RequireScan = true", "OLD && !BUG", "without a clean scan was served"},
 	}
 	sources := plantedtest.Sources{}
 	for _, bug := range bugs {
@@ -417,8 +426,11 @@ func TestModelsFindPlantedBugs(t *testing.T) {
 	for _, bug := range bugs {
 		t.Run(bug.name, func(t *testing.T) {
 			models := "Sharing|Privacy"
-			if bug.file == "completion.go" || bug.file == "pullorder.go" {
+			switch path.Base(bug.file) {
+			case "completion.go", "pullorder.go":
 				models = "WholeImages"
+			case "gate.go", "held.go":
+				models = "Gate"
 			}
 			require.Contains(t, program.Run(t, bug.name, "-test.run=^Test("+models+")Model$", "-seeds=200"), bug.symptom)
 		})
