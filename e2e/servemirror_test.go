@@ -60,7 +60,8 @@ func TestServeMirror(t *testing.T) {
 	trust := []string{"SSL_CERT_FILE=" + serveAsPublicRegistries(t, upstream)}
 	const address = "cache.example.org:5000"
 	addDNSRecord(t, "cache.example.org", "192.0.2.2")
-	startWith(t, trust, registryLine, "serve", "--mirror", "docker.io,ghcr.io", "--listen", ":5000", "--data", t.TempDir())
+	data := t.TempDir()
+	startWith(t, trust, registryLine, "serve", "--mirror", "docker.io,ghcr.io", "--listen", ":5000", "--data", data)
 
 	var page struct {
 		Clients []struct{ Name, File, Content string }
@@ -103,6 +104,9 @@ func TestServeMirror(t *testing.T) {
 	out, err = command(t, nil, "podman", append(store, "pull", "--tls-verify=false", address+"/app:1")...)
 	require.Error(t, err)
 	require.Contains(t, out, "as in docker.io/app")
+	out, err = command(t, nil, "elliptics-registry", "import", "http://"+upstream.addr, "team/app", "--data", data)
+	require.Error(t, err)
+	require.Contains(t, out, `would publish "team/app"`)
 
 	readPage()
 	require.Positive(t, page.Usage.Hits)

@@ -12,6 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/exposure"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/login"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
@@ -30,6 +31,9 @@ type Parts struct {
 	prefetched []mirror.Pull
 	followed   []follow.Options
 	Bucket     *layout.Bucket // the S3 bucket for backups and eviction; nil if none is configured
+
+	// PublicCache is set by the caller, who knows the address on which the registry listens.
+	PublicCache exposure.Upstreams
 }
 
 // NewParts creates the registry's components that do not need the storage. It fails if the

@@ -100,12 +100,12 @@ func protectionsIn(dir string) (recorded protections, _ error) {
 
 // protectionsRecorder returns a function that stores the protections for ApplyProtections. Only the
 // rules can change while the registry runs.
-func protectionsRecorder(storage config.Parameters, ownsDirectory func() bool, log *slog.Logger) func(*policy.Rules) {
+func protectionsRecorder(storage config.Parameters, public exposure.Upstreams, ownsDirectory func() bool, log *slog.Logger) func(*policy.Rules) {
 	return func(rules *policy.Rules) {
 		if !ownsDirectory() {
 			return
 		}
-		p := protections{KeepDeleted: storage.KeepDeleted}
+		p := protections{KeepDeleted: storage.KeepDeleted, PublicCache: public}
 		if rules != nil {
 			p.Immutable = rules.Immutable
 			p.Quotas = rules.Quotas

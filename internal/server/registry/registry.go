@@ -156,7 +156,7 @@ func New(ctx context.Context, s *config.Settings, parts Parts, opened *backend.S
 	if err := h.checkCompatibility(checking); ready.IsIncompatible(err) {
 		return nil, err
 	}
-	h.recordProtections = protectionsRecorder(s.Storage, h.Storage.OwnsDirectory, log)
+	h.recordProtections = protectionsRecorder(s.Storage, parts.PublicCache, h.Storage.OwnsDirectory, log)
 	h.recordProtections(s.Policy)
 	ready.LogUnsetClock(log)
 	if err := h.newFollowers(parts.followed); err != nil {
