@@ -17,6 +17,11 @@ func (s *Store) CurrentTags(ctx context.Context, repository string, d digest.Dig
 	return s.db.CurrentTags(ctx, repository, d)
 }
 
+// SelectedTags is like CurrentTags, but reads only the tags whose names are selected.
+func (s *Store) SelectedTags(ctx context.Context, repository string, d digest.Digest, isSelected func(tag string) bool) ([]string, error) {
+	return s.db.SelectedTags(ctx, repository, d, isSelected)
+}
+
 // Tags returns up to n tags that sort after the given name, in byte order. The result more is true
 // if further tags follow. Tags fails with ErrNameUnknown if the repository has neither manifests
 // nor tags.

@@ -77,12 +77,20 @@ func (db *DB) TagsEverSet(ctx context.Context, repository string, d digest.Diges
 }
 
 // CurrentTags lists the tags that point to a manifest.
-func (db *DB) CurrentTags(ctx context.Context, repository string, d digest.Digest) (tags []string, err error) {
+func (db *DB) CurrentTags(ctx context.Context, repository string, d digest.Digest) ([]string, error) {
+	return db.SelectedTags(ctx, repository, d, func(string) bool { return true })
+}
+
+// SelectedTags is like CurrentTags, but reads only the tags whose names are selected.
+func (db *DB) SelectedTags(ctx context.Context, repository string, d digest.Digest, isSelected func(tag string) bool) (tags []string, err error) {
 	names, err := db.TagsEverSet(ctx, repository, d)
 	if err != nil {
 		return nil, err
 	}
 	for _, name := range names {
+		if !isSelected(name) {
+			continue
+		}
 		t, err := db.ReadTag(ctx, repository, name)
 		if err != nil {
 			return nil, err

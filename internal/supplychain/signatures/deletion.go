@@ -53,11 +53,10 @@ func signedBy(ctx context.Context, store *images.Store, ref images.ImageRef) (si
 	if m.Subject != "" && IsSignatureType(m.ArtifactType) {
 		signed = append(signed, m.Subject)
 	}
-	tags, err := store.CurrentTags(ctx, ref.Repository, ref.Digest)
+	isSignature := func(tag string) bool { return images.AttachedTo(tag) != "" && LocationOfTag(tag) == InSignatureTag }
+	tags, err := store.SelectedTags(ctx, ref.Repository, ref.Digest, isSignature)
 	for _, tag := range tags {
-		if image := images.AttachedTo(tag); image != "" && LocationOfTag(tag) == InSignatureTag {
-			signed = append(signed, image)
-		}
+		signed = append(signed, images.AttachedTo(tag))
 	}
 	return signed, err
 }
