@@ -210,6 +210,9 @@ func (h *Handler) writeAudit(ctx context.Context, w http.ResponseWriter, q audit
 	if begins := all.Coverage.Begins; begins.After(q.Since) {
 		all.Gaps.Add("The trail begins at %s.", begins.Format(time.RFC3339))
 	}
+	if joined := all.Coverage.Joined; joined != "" {
+		all.Gaps.Add("One of the machines has no records before %s.", joined)
+	}
 	var gaps []trail.Entry
 	for _, text := range all.Gaps {
 		gaps = append(gaps, trail.Entry{Record: access.Record{Time: all.Coverage.Since, Action: trail.ActionGap, Reason: text}})

@@ -91,7 +91,7 @@ func TestAuditLogSaysThatAMachineHasJoinedLater(t *testing.T) {
 	s.handler.opt.AuditSearch.Places = func() []trail.Place {
 		return []trail.Place{{Source: files, Machine: "reg1"}, {Source: new(fakeTrail), Machine: "reg2"}}
 	}
-	for _, path := range []string{"/ui/access?view=audit"} {
+	for _, path := range []string{"/ui/access?view=audit", "/ui/audit/download?q="} {
 		require.Contains(t, s.expect(http.StatusOK, path), "One of the machines has no records before 2026-12-05.")
 		require.NotContains(t, s.expect(http.StatusOK, path+"&since=2026-12-05"), "One of the machines")
 	}
