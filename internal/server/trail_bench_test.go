@@ -16,7 +16,7 @@ import (
 
 // BenchmarkTrail reports the speed of small pulls and pushes with a login, relative to a registry
 // that keeps no trail. It calls the handlers directly, and sends only the manifest, so that neither
-// the network nor the layers dilute the cost.
+// the network nor the layers dilute the cost. A registry records only 200,000 pulls of a user.
 func BenchmarkTrail(b *testing.B) {
 	type site struct {
 		*running
@@ -29,11 +29,13 @@ func BenchmarkTrail(b *testing.B) {
 		r.pushAs("lea", "app", "0", http.StatusCreated)
 		sites = append(sites, site{r, tokenFor(b, r.url, "lea", "repository:app:pull,push")})
 	}
+	hosts := 0 // keeps the addresses new with -count
 	for name, request := range map[string]func(i int) *http.Request{
 		"repeated pull": func(int) *http.Request { return httptest.NewRequest("GET", "/v2/app/manifests/0", nil) },
-		"first pull": func(i int) *http.Request {
+		"first pull": func(int) *http.Request {
+			hosts++
 			r := httptest.NewRequest("GET", "/v2/app/manifests/0", nil)
-			r.RemoteAddr = fmt.Sprintf("10.%d.%d.%d:1", i>>16&255, i>>8&255, i&255)
+			r.RemoteAddr = fmt.Sprintf("10.%d.%d.%d:1", hosts>>16&255, hosts>>8&255, hosts&255)
 			return r
 		},
 		"push": func(i int) *http.Request {

@@ -21,6 +21,8 @@ const (
 	// limits the pulls that wait for a slow disk.
 	batchSize  = 64 << 10
 	maxBatches = 64
+	// lineSize is more than the usual length of a pull in bytes.
+	lineSize = 1 << 10
 	// gapDelay is how long dropped records are counted before their gap record is written.
 	gapDelay = time.Minute
 	// closeTimeout limits how long Close waits for the disk.
@@ -43,7 +45,8 @@ type Writer struct {
 
 	mu        sync.Mutex
 	admission admission
-	waiting   [][]byte // batches of pulls, each from one day
+	waiting   [][]byte  // batches of pulls, each from one day
+	lastDay   time.Time // the day of the last batch
 	gaps      gaps
 	lastError error
 }
@@ -72,7 +75,7 @@ func (w *Writer) Record(r access.Record) {
 		return
 	}
 	if isLimited && c == pulls {
-		w.queue(r.Time, Line(r))
+		w.queue(&r)
 		return
 	}
 	_, _ = w.guard.Write(Line(r)) // The output counts its own failures.
@@ -92,27 +95,24 @@ func (w *Writer) admit(r *access.Record, c class) bool {
 	return ok
 }
 
-func (w *Writer) queue(at time.Time, line []byte) {
+func (w *Writer) queue(pull *access.Record) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	last := len(w.waiting) - 1
+	date := dayOf(pull.Time)
 	switch {
-	case last >= 0 && len(w.waiting[last]) < batchSize && isOfDay(w.waiting[last], at):
-		w.waiting[last] = append(w.waiting[last], line...)
+	case last >= 0 && len(w.waiting[last]) < batchSize && date.Equal(w.lastDay):
+		w.waiting[last] = appendPull(w.waiting[last], pull)
 	case len(w.waiting) < maxBatches:
-		w.waiting = append(w.waiting, line)
+		w.waiting = append(w.waiting, appendPull(make([]byte, 0, batchSize+lineSize), pull))
+		w.lastDay = date
 	default:
-		w.drop(Pulls, at, "pulls were dropped, because the disk was too slow", 1)
+		w.drop(Pulls, pull.Time, "pulls were dropped, because the disk was too slow", 1)
 	}
 	if len(w.waiting) > 1 {
 		signal(w.urgent)
 	}
 	signal(w.pending)
-}
-
-func isOfDay(lines []byte, t time.Time) bool {
-	at, _, _ := splitLine(lines)
-	return dayOf(at).Equal(dayOf(t))
 }
 
 // drop counts lost records. The caller holds w.mu.
