@@ -80,6 +80,8 @@ func (h *Handler) readFiles(r *route.Request, wait time.Duration, targets []*ins
 // only this lookup proves that the viewer may see a listing.
 func (h *Handler) layerBlobs(r *route.Request, t *inspect.Target) (blobs []*images.Blob, _ error) {
 	switch {
+	case t.Child == nil && len(t.Platforms) > 0:
+		return nil, unlisted("the image of %s for %s is not stored here. Choose another platform", t.Reference(), inspect.SelectedName(t.Platforms))
 	case !t.ImageWasRead():
 		return nil, unlisted("the manifest of %s for this platform is not stored, or cannot be read", t.Reference())
 	case !t.Image.HasFiles():
@@ -127,6 +129,8 @@ func explainUnlisted(err error) error {
 		return unlisted("the layer %s was refused: %s", display.Short(layer.Digest), refusal)
 	case isRefusal:
 		return unlisted("the image was refused: %s", refusal)
+	case isLayer && errors.Is(err, images.ErrBlobUnknown):
+		return unlisted("the layer %s is lost or damaged. Push the image again", display.Short(layer.Digest))
 	case errors.Is(err, listings.ErrFull):
 		return route.ErrBusy
 	case errors.Is(err, images.ErrBucketUnavailable):

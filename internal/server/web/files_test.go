@@ -155,6 +155,40 @@ func TestUnlistedFilesAreExplained(t *testing.T) {
 	require.Contains(t, s.expect(http.StatusConflict, "/ui/files/chart:1.0.0"), "not a container image")
 }
 
+// A cache stores an index with only the platforms that were pulled.
+func TestFilesNameAnAbsentPlatform(t *testing.T) {
+	s := newSite(t)
+	index := registrytest.Index(registrytest.ImageFor("amd64", registrytest.Layer("a")))
+	_, err := s.images.PutManifest(t.Context(), "app", images.PutManifest{Content: index.Content, Tags: []string{"1"}, Origin: "docker.io"})
+	require.NoError(t, err)
+	for _, accept := range []string{"application/json", "text/html"} {
+		require.Contains(t, s.expect(http.StatusConflict, "/ui/files/app:1", "Accept", accept), "for linux/amd64 is not stored here. Choose another platform")
+	}
+}
+
+// lostBlobs finds every layer, but not its content, as if the bucket had lost the object.
+type lostBlobs struct{ Images }
+
+type lostContent struct{ images.BlobReader }
+
+func (lostContent) Read([]byte) (int, error) { return 0, images.ErrBlobUnknown }
+
+func (l lostBlobs) Blob(ctx context.Context, repository string, d digest.Digest) (*images.Blob, error) {
+	blob, err := l.Images.Blob(ctx, repository, d)
+	if err != nil {
+		return nil, err
+	}
+	return images.NewBlob(d, blob.Size, func(ctx context.Context, r images.RangeRequest) images.BlobReader {
+		return lostContent{blob.Open(ctx, r)}
+	}), nil
+}
+
+func TestFilesExplainALossThatTheReadFinds(t *testing.T) {
+	s := newSite(t, func(o *Options) { o.Images = lostBlobs{o.Images} })
+	s.layered("app", "1", nil, registrytest.Tar("lost", ""))
+	require.Contains(t, s.expect(http.StatusConflict, "/ui/files/app:1", "Accept", "application/json"), "Push the image again")
+}
+
 // heldBlobs delays the reads of one layer until release is closed.
 type heldBlobs struct {
 	Images
