@@ -152,6 +152,7 @@ func newServer(ctx context.Context, settings *config.Settings, extension Extensi
 	}
 
 	ctx = context.WithoutCancel(ctx)
+	parts.PublicCache = exposure.PublicUpstreams(settings, s.listener.Addr().Network(), s.listener.Addr().String())
 	if s.registry, err = registry.New(ctx, settings, parts, s.storage, s.hooks(), log); err != nil {
 		return nil, err
 	}
