@@ -125,7 +125,7 @@ func (p *pass) copyLink(ctx context.Context, to *transfer.Repository, repository
 	if copyErr != nil { // A damaged image matters only if no later push has replaced it.
 		return copyErr
 	}
-	err = to.SetTag(ctx, l.Tag, l.Digest, current, l.Pushed, time.Time{})
+	err = to.SetTag(ctx, l.Tag, l.Digest, current, format.Foreign(l.Pushed), time.Time{})
 	if errors.Is(err, images.ErrPrecondition) { // A client has just changed the tag.
 		return nil
 	}

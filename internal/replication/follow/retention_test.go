@@ -69,3 +69,16 @@ func TestRetentionKeepsTheGuardAgainstClients(t *testing.T) {
 	pass(t, f)
 	require.Equal(t, source.tags(), local.tags())
 }
+
+// Retention gives a repaired time no place among the newest, so no estimate may look like one.
+func TestEstimatedPushTimesDoNotLookRepaired(t *testing.T) {
+	inVirtualTime(t, true, func(t *testing.T, source, local *site, f *follow.Follower) {
+		source.pushMany("app", 10)
+		pass(t, f)
+
+		local.SetRules(&policy.Rules{Retention: []policy.Retention{{Name: "nine", Repositories: []string{"**"}, Tags: []string{"*"}, Newest: 9}}})
+		local.clock.advance(25 * time.Hour)
+		require.NoError(t, gc.New(local.Store, gc.Options{}).ApplyRetention(t.Context(), false, func(gc.Expired) {}))
+		require.Len(t, local.tags(), 9)
+	})
+}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
 // syncTag brings one tag in step with the source. If the tag exists only at the source, syncTag
@@ -234,7 +235,7 @@ func (c *comparison) pushTime(theirs images.TagState) (pushed time.Time, isKnown
 	}
 	estimate := c.listed[theirs.Name].Changed
 	if estimate.IsZero() || estimate.After(now) {
-		return now, false, nil
+		return format.Foreign(now), false, nil
 	}
 	return estimate, false, nil
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
 // repositoryImport is the state of importing one repository.
@@ -207,7 +208,7 @@ func (r *repositoryImport) setTags(ctx context.Context) error {
 		}
 	}
 	early := max(0, len(ordinary)-tagsInOrder)
-	began := r.target.Now().Truncate(time.Microsecond) // Some nanoseconds would mean format.IsRepaired.
+	began := format.Foreign(r.target.Now())
 	for i := range ordinary[:early] {
 		ordinary[i].pushed = began.Add(time.Duration(i-early) * time.Microsecond)
 	}
