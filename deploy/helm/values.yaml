@@ -62,7 +62,8 @@ tls:
 
 # Keys of the registry's configuration that override those of the chart:
 # docs/reference/configuration.md. Do not put passwords here. Changes to policy,
-# signatures, and log.level take effect without a restart.
+# signatures, and log.level take effect without a restart, and so do changes to
+# notifications unless envFrom is set.
 config: {}
 configSecret: "" # an existing Secret with a complete config.yml to use instead, and other files for /etc/elliptics-registry
 # Environment variables for the registries and jobs, such as REGISTRY_HTTP_SECRET.

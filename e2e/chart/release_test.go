@@ -24,6 +24,7 @@ import (
 
 const (
 	configDir = "/etc/elliptics-registry/"
+	dataDir   = "/var/lib/elliptics-registry"
 	extraDir  = "/etc/extra/" // stands for a mount from extraVolumeMounts
 )
 
@@ -35,8 +36,22 @@ type object struct {
 	Metadata struct{ Name string }
 	Data     map[string]string
 	Spec     struct {
-		Template struct{ Spec struct{ Volumes []volume } }
+		VolumeClaimTemplates []object `yaml:"volumeClaimTemplates"`
+		Template             struct {
+			Metadata struct{ Annotations map[string]string }
+			Spec     struct {
+				Volumes    []volume
+				Containers []struct {
+					VolumeMounts []mount `yaml:"volumeMounts"`
+				}
+			}
+		}
 	}
+}
+
+type mount struct {
+	Name      string
+	MountPath string `yaml:"mountPath"`
 }
 
 type volume struct {
@@ -89,7 +104,7 @@ func (r release) settings(t *testing.T) *config.Settings {
 	signed := signaturetest.Cases()[0].Sign(t, registrytest.Config("{}").Descriptor)
 	text := strings.NewReplacer(
 		configDir, dir+"/",
-		"/var/lib/elliptics-registry", t.TempDir(),
+		dataDir, t.TempDir(),
 		extraDir+"cosign.pub", signaturetest.NewSigner(t).KeyFile,
 		extraDir+"company-ca.pem", signed.CA,
 		extraDir+"tsa.pem", signed.TSA,

@@ -233,6 +233,10 @@ func TestChartWarns(t *testing.T) {
 		"{nodes: 3, config: {http: {tls: {clientcas: [a]}}}}": "cannot pass their probes",
 		"{config: {http: {tls: {clientcas: [a]}}}}":           "",
 
+		"{url: 'https://a', nodes: 3}":                           "its own audit trail",
+		"{url: 'https://a', nodes: 3, bucket: {url: 's3://a'}}":  "",
+		"{url: 'https://a', nodes: 3, config: {log: {keep: 0}}}": "",
+
 		"{small: &s {cpu: 123m}, resources: {requests: *s}}":                                "small has no effect",
 		"config: {auth: {htpasswd: {path: /a}}}":                                            "Every user can delete images",
 		"{url: 'https://a', config: {auth: {oidc: [{}]}}}":                                  "Nobody can delete images",

@@ -102,6 +102,8 @@ and reloads the keys that are left out here.
 {{- $config := include "registry.config" . | fromYaml -}}
 {{- $_ := unset $config.storage.elliptics "cluster" -}}
 {{- $_ := unset ($config.log | default dict) "level" -}}
+{{- /* A new webhook may need a new variable from envFrom, such as its secret. */ -}}
+{{- if not .Values.envFrom -}}{{- $_ := unset $config "notifications" -}}{{- end -}}
 {{- list (omit $config "policy" "signatures") (empty ($config.policy).access) | toYaml | sha256sum -}}
 {{- end -}}
 

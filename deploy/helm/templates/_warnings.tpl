@@ -157,6 +157,9 @@ WARNING: {{ $path }} has no effect {{ $reason }}.
 {{- $previous := (lookup "v1" "ConfigMap" .Release.Namespace (include "registry.name" .)).data | default dict -}}
 {{- $previous = get $previous "config.yml" | fromYaml -}}
 {{- include "registry.accessWarnings" (list . $config $previous) -}}
+{{- if and $v.nodes (kindIs "map" $config.auth) (not ($config.bucket).url) (ne (toString ($config.log).keep) "0") }}
+WARNING: With nodes, each registry has its own audit trail, and loses it when its pod is replaced. Set bucket.url, or use cluster.replicas.
+{{- end -}}
 {{- $oldURL := ($previous.bucket).url | default "" | trimSuffix "/" -}}
 {{- $newURL := ($config.bucket).url | default "" | trimSuffix "/" -}}
 {{- if and (not $persistence.enabled) $oldURL (ne $oldURL $newURL) }}

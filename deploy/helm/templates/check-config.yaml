@@ -75,7 +75,7 @@ spec:
 {{- end }}
 {{- else if $v.configSecret }}
 {{- else if or $installed (not (include "registry.connected" .)) }}
-{{- if or ($v.config).policy ($v.config).signatures (($v.config).log).level (include "registry.choseAdmins" .) }}
+{{- if or ($v.config).policy ($v.config).signatures ($v.config).notifications (($v.config).log).level (include "registry.choseAdmins" .) }}
 {{- $job := dict "root" . "name" "check-config" "args" (list "check-config") "data" (dict "emptyDir" dict) "keep" true }}
 {{ include "registry.releaseJob" (set $job "input" (include "registry.config" .)) }}
 {{- end }}
