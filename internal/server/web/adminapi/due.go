@@ -8,6 +8,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
+func (s *Scanner) addDueRoute(router *route.Router) { router.Page(ops.DueScans.Pattern(), s.dueImages) }
+
 // maxDue limits the number of images in one response to a scanner that asks what to scan next.
 const maxDue = 100
 

@@ -11,7 +11,6 @@ import (
 	"github.com/opencontainers/go-digest"
 	"golang.org/x/sync/semaphore"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/apicode"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/jsonlimit"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
@@ -37,7 +36,7 @@ type Scanner struct {
 // Register adds the routes.
 func (s *Scanner) Register(router *route.Router) {
 	s.uploads = semaphore.NewWeighted(2)
-	router.Page(ops.DueScans.Pattern(), s.dueImages)
+	s.addDueRoute(router)
 	router.Upload(StoreScanRoute, route.Parameters{"report": {}, "failure": {}}, s.storeScan)
 }
 
