@@ -31,6 +31,9 @@ type Registries struct {
 	// SuggestPrefix makes the error for an unknown name without an upstream suggest one. It is for
 	// a registry that accepts no pushes, and must be set before the first request.
 	SuggestPrefix bool
+	// OnlyUpstreams hides the repositories that belong to no upstream, which another process may
+	// add to the storage of a public cache. It must be set before the first request.
+	OnlyUpstreams bool
 
 	mirrors []*mirrored
 	marks   *marks
@@ -163,6 +166,9 @@ func (r *Registries) source(ctx context.Context, repository string, unknown erro
 	m, name = r.find(ctx, repository)
 	if m != nil && m.has(name) {
 		return m, name, nil
+	}
+	if m == nil && r.OnlyUpstreams {
+		return nil, "", r.explain(ctx, repository, fmt.Errorf("%s: %w", repository, unknown))
 	}
 	name = r.FullName(ctx, repository)
 	if r.Withholds(ctx, name) {

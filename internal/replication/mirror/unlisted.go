@@ -121,7 +121,7 @@ func (r *Registries) Withholds(ctx context.Context, name string) bool {
 	m, repository := r.find(context.Background(), name)
 	switch {
 	case m == nil: // Unreadable marks must not hide the pushed repositories.
-		return r.marks.has(ctx, name)
+		return r.OnlyUpstreams || r.marks.has(ctx, name)
 	case !m.has(repository):
 		return r.marks.mayHave(ctx, name)
 	}

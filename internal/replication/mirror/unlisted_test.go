@@ -105,3 +105,21 @@ func TestDamagedMarksWithholdRepositoryThatIsNoLongerMirrored(t *testing.T) {
 		require.False(t, r.Withholds(t.Context(), "pushed"))
 	})
 }
+
+func TestPublicCacheHidesWhatAnotherProcessAdds(t *testing.T) {
+	s := imagestest.NewStore(t, imagestest.NewMemStore(1), images.Options{})
+	r, err := mirror.NewRegistries(s, nil)
+	require.NoError(t, err)
+	r.OnlyUpstreams = true
+	image := imagestest.PutImage(t, s, "shop/app", 1, "1")
+
+	_, err = r.Tagged(t.Context(), "shop/app", "1")
+	require.ErrorIs(t, err, images.ErrManifestUnknown)
+	_, err = r.Manifest(t.Context(), "shop/app", image.Digest)
+	require.ErrorIs(t, err, images.ErrManifestUnknown)
+	_, err = r.RequestBlob(t.Context(), images.BlobRequest{Repository: "shop/app", Digest: image.Document().Config.Digest})
+	require.ErrorIs(t, err, images.ErrBlobUnknown)
+	_, _, err = r.Tags(t.Context(), "shop/app", "", 10)
+	require.ErrorIs(t, err, images.ErrNameUnknown)
+	require.True(t, r.Withholds(t.Context(), "shop/app"))
+}
