@@ -57,6 +57,9 @@ func (d Dir) open() (*os.Root, error) {
 	if user, _, known := ownerOf(info); known && isSuspect && user != os.Geteuid() {
 		return nil, fmt.Errorf("%s belongs to another user", d.Path)
 	}
+	if target, err := os.Stat(d.Path); err == nil && !target.IsDir() { // A named pipe would block.
+		return nil, notDirectory(d.Path)
+	}
 	return os.OpenRoot(d.Path)
 }
 
@@ -194,9 +197,13 @@ func readDir(root *os.Root, name string) ([]fs.DirEntry, error) {
 		return nil, err
 	}
 	if !info.IsDir() {
-		return nil, fmt.Errorf("%s is not a directory; move it elsewhere", filepath.Join(root.Name(), name))
+		return nil, notDirectory(filepath.Join(root.Name(), name))
 	}
 	return fs.ReadDir(root.FS(), name)
+}
+
+func notDirectory(path string) error {
+	return fmt.Errorf("%s is not a directory; move it elsewhere", path)
 }
 
 // filesSince is like filesOf for all days from first on.

@@ -49,6 +49,14 @@ func TestPipeInPlaceOfAFileIsAGap(t *testing.T) {
 	require.Contains(t, searchIn(t, everything(), dir).Gaps[0], errDamaged.Error())
 }
 
+func TestPipeInPlaceOfTheDirectoryBlocksNothing(t *testing.T) {
+	dir := newDir(t)
+	require.NoError(t, unix.Mkfifo(dir.Path, 0o600))
+	const want = "is not a directory; move it elsewhere"
+	require.ErrorContains(t, dir.CheckStop(filepath.Dir(dir.Path)), want)
+	require.Contains(t, searchIn(t, everything(), dir).Gaps[0], want)
+}
+
 func TestLinesBackward(t *testing.T) {
 	for _, text := range []string{"", "\n", "a", "a\n", "\n\na\n\nb"} {
 		lines := slices.Collect(linesBackward([]byte(text)))
