@@ -39,7 +39,7 @@ func (p *put) checkImmutable(ctx context.Context, tags []*db.Tag) error {
 		if !appendOnly(t.Name, p.Digest, p.doc) {
 			return refusal
 		}
-		if extends, err := p.store.extends(ctx, p.repository, t.Name, t.Digest, p.doc); err != nil {
+		if extends, err := p.store.extends(ctx, p.repository, t.Name, t.Digest, p.Content, p.doc); err != nil {
 			return err
 		} else if !extends {
 			refusal.Message += `; signatures and attestations can be added, but to replace them the rule needs except: ["sha256-*"]`
@@ -106,7 +106,7 @@ func (s *Store) ExtendsAttachments(ctx context.Context, repository, tag string, 
 	if !appendOnly(tag, next.Digest, doc) {
 		return false, nil
 	}
-	return s.extends(ctx, repository, tag, current, doc)
+	return s.extends(ctx, repository, tag, current, next.Content, doc)
 }
 
 // extends reports whether doc only adds signatures or other attachments to a tag. That is the case
@@ -114,8 +114,12 @@ func (s *Store) ExtendsAttachments(ctx context.Context, repository, tag string, 
 //
 // The descriptors must match entirely, not only in their digests. Otherwise, a push could remove a
 // signature by changing the annotation in which cosign stores it, or hide an entry from verifiers
-// by changing its media type or artifact type.
-func (s *Store) extends(ctx context.Context, repository, tag string, current digest.Digest, doc *db.Document) (bool, error) {
+// by changing its media type or artifact type. Likewise, clients must find the same entries in
+// content as doc has.
+func (s *Store) extends(ctx context.Context, repository, tag string, current digest.Digest, content []byte, doc *db.Document) (bool, error) {
+	if db.IsAmbiguous(content, doc) {
+		return false, nil
+	}
 	m, err := s.Manifest(ctx, repository, current)
 	if errors.Is(err, ErrManifestUnknown) {
 		return false, nil

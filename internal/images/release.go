@@ -45,7 +45,7 @@ func (p *put) checkKeepsSignatures(ctx context.Context, t *db.Tag) error {
 	if release == "" || rule == nil {
 		return nil
 	}
-	extends, err := s.extends(ctx, p.repository, t.Name, t.Digest, p.doc)
+	extends, err := s.extends(ctx, p.repository, t.Name, t.Digest, p.Content, p.doc)
 	if err != nil {
 		return err
 	}

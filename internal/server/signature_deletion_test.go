@@ -3,6 +3,7 @@ package server_test
 import (
 	"fmt"
 	"net/http"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -79,6 +80,9 @@ func TestOverwritingSignaturesOfAnImmutableTagNeedsAdmin(t *testing.T) {
 			refusal := lead.Expect(http.StatusForbidden, "PUT", manifests+reference, onlySecond.Content, "Content-Type", manifestType)
 			require.Contains(t, refusal.Text(), "immutable tag v1")
 		}
+		// Go clients, such as cosign, would find no signature in this manifest.
+		hiding := strings.TrimSuffix(strings.TrimSpace(string(both.Content)), "}") + `, "Layers": []}`
+		lead.Expect(http.StatusForbidden, "PUT", manifests+tag, []byte(hiding), "Content-Type", manifestType)
 		moveBack := fmt.Sprintf(`{"repository": "app", "tag": [%q], "version": %q}`, tag, onlyFirst.Digest)
 		require.Contains(t, lead.PostJSON(http.StatusConflict, "/ui/undelete", moveBack).Text(), "immutable tag v1")
 		lead.Pull("app", tag, both)

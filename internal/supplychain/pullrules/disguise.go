@@ -8,14 +8,12 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
-	"reflect"
 	"slices"
 	"strings"
 
 	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/formats/jsonlimit"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
@@ -34,8 +32,6 @@ const (
 )
 
 const (
-	// maxManifestValues allows ten JSON values for each reference that a manifest may have.
-	maxManifestValues = 200_000
 	// maxArtifactConfig limits the bytes of an artifact's configuration, such as a build cache's.
 	maxArtifactConfig = 4 << 20
 	// These limit the bytes of an archive that is searched for programs.
@@ -73,7 +69,7 @@ func (k *check) disguiseOf(ctx context.Context, m *images.Manifest) (found disgu
 		return known, nil, nil
 	}
 	doc := m.Document()
-	if isAmbiguous(m.Content, doc) {
+	if db.IsAmbiguous(m.Content, doc) {
 		return ambiguous, nil, nil
 	}
 	e := &examination{walk: attachmentWalk{images: k.images, repository: k.repository}}
@@ -90,21 +86,6 @@ func (k *check) disguiseOf(ctx context.Context, m *images.Manifest) (found disgu
 	}
 	k.disguises.Put(m.Digest, found, 1)
 	return found, nil, nil
-}
-
-// isAmbiguous reports whether Go clients, which ignore the case of keys, find other descriptors in
-// a manifest than the registry does.
-func isAmbiguous(content []byte, doc *db.Document) bool {
-	var seen struct {
-		Config            *v1.Descriptor
-		Layers, Manifests []v1.Descriptor
-	}
-	if jsonlimit.Unmarshal(content, &seen, maxManifestValues) != nil {
-		return true
-	}
-	equal := func(a, b v1.Descriptor) bool { return reflect.DeepEqual(a, b) }
-	hasSameLayers := seen.Config == nil || slices.EqualFunc(seen.Layers, doc.Layers, equal)
-	return !reflect.DeepEqual(seen.Config, doc.Config) || !hasSameLayers || !slices.EqualFunc(seen.Manifests, doc.Manifests, equal)
 }
 
 // imageConfigTypes are the media types with which runtimes take a configuration for an image's.
