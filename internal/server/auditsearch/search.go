@@ -82,7 +82,7 @@ func (s *Searcher) Find(ctx context.Context, q trail.Query) (Found, error) {
 	if !q.Before.IsZero() && q.Before.Before(now) {
 		c.Before = q.Before
 	}
-	// This is not a gap, because a machine that is new or was idle looks like one that had no trail.
+	// This is not a gap, because a new or idle machine looks like one that had no trail.
 	if joined := result.LastJoined.Truncate(24 * time.Hour); joined.After(c.Since) {
 		c.Joined = joined.Format(time.DateOnly)
 	}

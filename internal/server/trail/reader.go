@@ -51,7 +51,7 @@ type Result struct {
 	Entries []Entry // newest first
 	// Begins is the time of the oldest file, or zero if there is none.
 	Begins time.Time
-	// LastJoined is the latest time at which the files of one of the places' machines begin, or zero.
+	// LastJoined is the latest time at which the files of one of the machines begin, or zero.
 	LastJoined time.Time
 	// Next is zero if the search has covered the whole period. Otherwise, it has covered the period
 	// from Next on, and continues with Next as Query.Before.
