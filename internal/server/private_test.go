@@ -52,3 +52,25 @@ policy: {access: [{name: cache, repositories: ["**"], pull: [anonymous, alice]}]
 		requireListed(false, "alice")
 	}
 }
+
+func TestReloadPublishesNoPrivateImageOfAFormerCache(t *testing.T) {
+	t.Parallel()
+	address, password := withPassword(t)
+	password.Store("s3cr3t")
+	mirror := "mirror: {registries: [{name: r.example, url: '" + address + "', username: u, password: s3cr3t, private: [app]}]}"
+	r := configFile{elliptics: oneGroup(t), http: fixedPort(t), more: fmt.Sprintf(`
+auth: {htpasswd: {realm: test, path: %s}}
+policy: {access: [{name: all, repositories: ["**"], pull: [alice]}, {name: open, repositories: [public], pull: [anonymous]}]}
+%s`, passwords(t, "alice"), mirror)}.start(t)
+	manifest := r.url + "/v2/r.example/app/manifests/v1"
+	as(t, "alice").Expect(http.StatusOK, "GET", manifest, nil)
+	servertest.Edit(t, r.file, mirror, "")
+	r.restart()
+
+	servertest.Edit(t, r.file, "[public]", `["r.example/**"]`)
+	require.ErrorContains(t, r.Reload(), `"r.example/app", which was cached as private`)
+	anonymous(t).Expect(http.StatusUnauthorized, "GET", manifest, nil)
+
+	r.reloadWith(`["r.example/**"]`, "[r.example/app]")
+	anonymous(t).Expect(http.StatusOK, "GET", manifest, nil)
+}

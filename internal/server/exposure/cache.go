@@ -52,13 +52,16 @@ type Cache struct {
 	access    *policy.Access // nil if the registry is a cache, or replaces Distribution
 	images    *images.Store
 	hasPassed atomic.Bool
+	// checksAccess is also true without access rules, because a reload can add them.
+	checksAccess bool
 }
 
 // NewCache returns the check for a registry that listens on addr. It does no I/O.
 func NewCache(s *config.Settings, addr net.Addr, store *images.Store) *Cache {
 	c := &Cache{upstreams: PublicUpstreams(s, addr.Network(), addr.String()), images: store}
 	isCache := s.Config.Proxy.RemoteURL != "" || len(s.Config.Mirror.Registries) > 0
-	if !isCache && s.DistributionRoot == "" {
+	c.checksAccess = !isCache && s.DistributionRoot == ""
+	if c.checksAccess {
 		c.access = s.Policy.Access
 	}
 	c.hasPassed.Store(len(c.upstreams) == 0 && !c.access.NamesAnonymous())
@@ -80,6 +83,15 @@ func (c *Cache) Check(ctx context.Context) error {
 	}
 	c.hasPassed.Store(true)
 	return nil
+}
+
+// CheckAccess returns a Refusal if reloaded access rules would publish a repository that was cached
+// as private. A reload does not change whether the registry is a cache.
+func (c *Cache) CheckAccess(ctx context.Context, reloaded *policy.Access) error {
+	if !c.checksAccess || !reloaded.NamesAnonymous() {
+		return nil
+	}
+	return (&Cache{access: reloaded, images: c.images}).checkCached(ctx)
 }
 
 // checkPushed refuses a repository that belongs to no upstream.
