@@ -103,7 +103,7 @@ func (s *Server) retryMarkerRecord(ctx context.Context) {
 
 // requireMarker refuses a request unless the store's marker and content permit this configuration.
 func (s *Server) requireMarker(r *http.Request) *api.Problem {
-	err := s.publicCache.Check(r.Context())
+	err := s.cacheCheck.Check(r.Context())
 	if isRefusal(err) {
 		s.refuseCache.Do(func() { s.failed <- err })
 	}

@@ -108,7 +108,7 @@ func (s *Server) setRules(reloaded *config.Settings, log *slog.Logger) error {
 	if err := exposure.CheckReload(s.settings, reloaded); err != nil {
 		return err
 	}
-	checkAccess := func(ctx context.Context) error { return s.publicCache.CheckAccess(ctx, reloaded.Policy.Access) }
+	checkAccess := func(ctx context.Context) error { return s.cacheCheck.CheckAccess(ctx, reloaded.Policy.Access) }
 	if err := refusalOf(context.Background(), checkAccess); err != nil { // Rules must be reloadable in an outage.
 		return err
 	}

@@ -48,7 +48,7 @@ type Server struct {
 
 	markerFile   exposure.File    // used only with a data directory
 	markerRecord *exposure.Record // nil on a single server
-	publicCache  *exposure.Cache
+	cacheCheck   *exposure.Cache
 	refuseCache  sync.Once // stops the server if its store is read only after the start
 
 	http      *http.Server
@@ -156,8 +156,8 @@ func newServer(ctx context.Context, settings *config.Settings, extension Extensi
 	if s.registry, err = registry.New(ctx, settings, parts, s.storage, s.hooks(), log); err != nil {
 		return nil, err
 	}
-	s.publicCache = exposure.NewCache(settings, s.listener.Addr(), s.registry.Images)
-	if err := refusalOf(ctx, s.publicCache.Check); err != nil {
+	s.cacheCheck = exposure.NewCache(settings, s.listener.Addr(), s.registry.Images)
+	if err := refusalOf(ctx, s.cacheCheck.Check); err != nil {
 		return nil, err
 	}
 	s.ready = ready.New(ctx, settings, s.storage, s.registry.Images, s.registry.WhyOutdated, log)

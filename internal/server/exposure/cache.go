@@ -49,23 +49,23 @@ func (u Upstreams) Admit(repository string) error {
 // pushes before, and a registry without upstreams may have cached private repositories.
 type Cache struct {
 	upstreams Upstreams
-	access    *policy.Access // nil if the registry is a cache, or replaces Distribution
-	images    *images.Store
-	hasPassed atomic.Bool
-	// checksAccess is also true without access rules, because a reload can add them.
-	checksAccess bool
+	access    *policy.Access // the rules at the start
+	// mayBeFormer is false for a cache, which withholds formerly private repositories itself, and
+	// in place of Distribution, whose users expect them to be served.
+	mayBeFormer bool
+	images      *images.Store
+	hasPassed   atomic.Bool
 }
 
 // NewCache returns the check for a registry that listens on addr. It does no I/O.
 func NewCache(s *config.Settings, addr net.Addr, store *images.Store) *Cache {
-	c := &Cache{upstreams: PublicUpstreams(s, addr.Network(), addr.String()), images: store}
 	isCache := s.Config.Proxy.RemoteURL != "" || len(s.Config.Mirror.Registries) > 0
-	c.checksAccess = !isCache && s.DistributionRoot == ""
-	if c.checksAccess {
-		c.access = s.Policy.Access
+	return &Cache{
+		upstreams:   PublicUpstreams(s, addr.Network(), addr.String()),
+		access:      s.Policy.Access,
+		mayBeFormer: !isCache && s.DistributionRoot == "",
+		images:      store,
 	}
-	c.hasPassed.Store(len(c.upstreams) == 0 && !c.access.NamesAnonymous())
-	return c
 }
 
 // Check returns a Refusal if the registry would publish a repository that may be private. Once it
@@ -74,28 +74,21 @@ func (c *Cache) Check(ctx context.Context) error {
 	if c.hasPassed.Load() {
 		return nil
 	}
-	check := c.checkPushed
-	if c.access != nil {
-		check = c.checkCached
+	if err := c.checkPushed(ctx); err != nil {
+		return err
 	}
-	if err := check(ctx); err != nil {
+	if err := c.CheckAccess(ctx, c.access); err != nil {
 		return err
 	}
 	c.hasPassed.Store(true)
 	return nil
 }
 
-// CheckAccess returns a Refusal if reloaded access rules would publish a repository that was cached
-// as private. A reload does not change whether the registry is a cache.
-func (c *Cache) CheckAccess(ctx context.Context, reloaded *policy.Access) error {
-	if !c.checksAccess || !reloaded.NamesAnonymous() {
-		return nil
-	}
-	return (&Cache{access: reloaded, images: c.images}).checkCached(ctx)
-}
-
 // checkPushed refuses a repository that belongs to no upstream.
 func (c *Cache) checkPushed(ctx context.Context) error {
+	if len(c.upstreams) == 0 {
+		return nil
+	}
 	names, _, err := c.images.Repositories(ctx, "", math.MaxInt)
 	if err != nil {
 		return err
@@ -106,9 +99,12 @@ func (c *Cache) checkPushed(ctx context.Context) error {
 	return nil
 }
 
-// checkCached refuses a repository that was cached as private, if a wildcard opens it to everyone.
+// CheckAccess refuses rules whose wildcard opens a formerly private repository to everyone.
 // It reads what is left of damaged lists, because damage must not stop the whole registry.
-func (c *Cache) checkCached(ctx context.Context) error {
+func (c *Cache) CheckAccess(ctx context.Context, access *policy.Access) error {
+	if !c.mayBeFormer || !access.NamesAnonymous() {
+		return nil
+	}
 	marks, err := c.images.Records().SalvageList(ctx, db.PrivateList)
 	if err != nil {
 		return err
@@ -121,7 +117,7 @@ func (c *Cache) checkCached(ctx context.Context) error {
 		return err
 	}
 	for mark := range marks.All() {
-		if catalog.Has(mark.Name) && c.access.OpensByWildcard(mark.Name) {
+		if catalog.Has(mark.Name) && access.OpensByWildcard(mark.Name) {
 			return Refusal(fmt.Sprintf(`without its upstream, "anonymous" could pull %q, which was cached as private; `+
 				"remove that repository, narrow the rule, or add the exact name to the rule", mark.Name))
 		}
