@@ -92,6 +92,21 @@ func newTarget(t *testing.T, s *backend.Storage) target {
 	return target{d, s}
 }
 
+// awaitInSync waits until the driver has marked the groups of a new store. A write that races with
+// this may leave a group out of the quorum until it has been backfilled.
+func (d target) awaitInSync(t *testing.T) {
+	t.Helper()
+	require.Eventually(t, func() bool {
+		states, err := d.storage.Store().Groups().RefreshSyncStates(t.Context())
+		for _, state := range states {
+			if !state.InSync || state.GroupCount == 0 {
+				return false
+			}
+		}
+		return err == nil
+	}, time.Minute, time.Millisecond)
+}
+
 // noTrash records that earlier days have no garbage and no trash, so that runs do not scan them.
 func (t target) noTrash(tt *testing.T) {
 	tt.Helper()
