@@ -3,13 +3,9 @@ package server
 import (
 	"encoding/json"
 	"net"
-	"os"
-	"path/filepath"
-)
 
-// listeningFile is the file in the embedded node's data directory that holds the address of the
-// running registry. A killed registry leaves the file behind, and the next start replaces the file.
-const listeningFile = "registry.json"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/datadir"
+)
 
 // Listening is the address on which a running registry actually listens. Commands read this address
 // from the data directory, because they may not know the registry's configuration and flags.
@@ -25,17 +21,16 @@ type Listening struct {
 // ReadListening returns the address of the registry that runs on a data directory. It fails if the
 // address file is missing or invalid.
 func ReadListening(dir string) (l Listening, err error) {
-	b, err := os.ReadFile(filepath.Join(dir, listeningFile))
+	b, err := datadir.Address.Read(dir)
 	if err != nil {
 		return l, err
 	}
 	return l, json.Unmarshal(b, &l)
 }
 
-// announce writes the address of the registry to the data directory, if the registry has a data
-// directory.
-func (s *Server) announce(dir string, addr net.Addr) {
-	if dir == "" {
+// announce writes the address of the registry to the data directory, if the registry has one.
+func (s *Server) announce(addr net.Addr) {
+	if s.dir.Path == "" {
 		return
 	}
 	c := s.config.HTTP
@@ -43,8 +38,8 @@ func (s *Server) announce(dir string, addr net.Addr) {
 	at.Local = s.listenLocally()
 	b, err := json.Marshal(at)
 	if err == nil {
-		s.announced = filepath.Join(dir, listeningFile)
-		err = os.WriteFile(s.announced, append(b, '\n'), 0o644)
+		_ = s.dir.Remove(datadir.Address) // A killed registry's address must not outlast a failed write.
+		err = s.dir.Write(datadir.Address, append(b, '\n'))
 	}
 	if err != nil { // This can happen on a full disk, for example.
 		s.log.Warn("cannot store the registry's address: health needs --listen", "error", err)

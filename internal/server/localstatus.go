@@ -8,32 +8,27 @@ import (
 	"encoding/json"
 	"net"
 	"net/http"
-	"os"
-	"path/filepath"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/atomicfile"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/datadir"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/status"
 )
 
-// statusKeyFile is the file in the data directory with the secret for LocalStatusPath. Each start
-// generates a new secret.
-const statusKeyFile = "status.key"
-
 // ReadStatusKey returns the password for LocalStatusPath, which the running registry has written to
 // its data directory dir.
 func ReadStatusKey(dir string) (string, error) {
-	key, err := os.ReadFile(filepath.Join(dir, statusKeyFile))
+	key, err := datadir.StatusKey.Read(dir)
 	return string(key), err
 }
 
-func (s *Server) writeStatusKey(dir string) {
-	if dir == "" {
+// writeStatusKey generates a new secret for LocalStatusPath.
+func (s *Server) writeStatusKey() {
+	if s.dir.Path == "" {
 		return
 	}
 	s.statusKey = rand.Text()
-	if err := atomicfile.Write(filepath.Join(dir, statusKeyFile), []byte(s.statusKey), 0o600); err != nil {
+	if err := s.dir.Write(datadir.StatusKey, []byte(s.statusKey)); err != nil {
 		s.log.Warn("cannot store a key in the data directory: status needs a URL and a login", "error", err)
 	}
 }

@@ -7,8 +7,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -21,6 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/boot"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/certs"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/datadir"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/exposure"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/pages"
@@ -40,6 +39,7 @@ type Server struct {
 	extension Extension
 
 	storage  *backend.Storage
+	dir      datadir.Dir // set once the storage is open
 	registry *registry.Registry
 	ready    *ready.Readiness
 	traffic  *traffic.Watcher
@@ -59,7 +59,6 @@ type Server struct {
 	failed    chan error      // errors of the HTTP servers, and a late refusal by the marker
 	debug     *debugServer    // serves health, metrics, and profiles; nil without http.debug.addr
 	statusKey string          // the secret for LocalStatusPath; "" without a data directory
-	announced string          // the file that holds the registry's address; "" if not written
 
 	tls          *certs.TLS   // the TLS configuration and certificates; nil without TLS
 	redirects    *http.Server // redirects plain HTTP to HTTPS; nil without http.tls.redirect
@@ -179,9 +178,9 @@ func (s *Server) openStorage(ctx context.Context, parts registry.Parts) (err err
 	if s.storage, err = loader.Open(ctx); err != nil {
 		return err
 	}
-	dir := s.settings.Storage.Embedded
-	s.writeStatusKey(dir) // A command that finds the address needs the key.
-	s.announce(dir, s.listener.Addr())
+	s.dir = datadir.Dir{Path: s.settings.Storage.Embedded, IsOwned: s.storage.OwnsDirectory}
+	s.writeStatusKey() // A command that finds the address needs the key.
+	s.announce(s.listener.Addr())
 	if s.tracing != nil {
 		s.tracing.TraceStorage(s.storage)
 	}
@@ -295,10 +294,8 @@ func (s *Server) close() error {
 	if s.local != nil {
 		errs = append(errs, s.local.Close())
 	}
-	if s.announced != "" && s.storage.OwnsDirectory() {
-		_ = os.Remove(s.announced) // If this fails, the next start replaces the file.
-		_ = os.Remove(filepath.Join(filepath.Dir(s.announced), statusKeyFile))
-	}
+	_ = s.dir.Remove(datadir.Address) // If this fails, the next start replaces the file.
+	_ = s.dir.Remove(datadir.StatusKey)
 	if s.debug != nil {
 		errs = append(errs, s.debug.close())
 	}

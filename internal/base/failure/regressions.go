@@ -16,8 +16,6 @@ const (
 	ways = 8
 	// habitDays is how many days after its last success a habit is forgotten.
 	habitDays = 7
-	// MaxSnapshot is the greatest size of a result of Regressions.Snapshot, in bytes.
-	MaxSnapshot = 8 * maxHabits
 )
 
 // A slot holds a Habit, the day of its last success, and three flags.

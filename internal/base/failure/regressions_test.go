@@ -83,7 +83,7 @@ func TestRegressions(t *testing.T) {
 
 // Neither a damaged snapshot nor concurrent traffic makes a habit fail that has never worked.
 func TestRegressionsNeedASuccess(t *testing.T) {
-	garbage := make([]byte, MaxSnapshot+3)
+	garbage := make([]byte, 8*maxHabits+3)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(garbage)
 	r := NewRegressions(Limits{Count: 1, Quiet: time.Hour}, garbage)
 	var clients sync.WaitGroup
@@ -98,7 +98,7 @@ func TestRegressionsNeedASuccess(t *testing.T) {
 	clients.Wait()
 	require.True(t, r.table.IsEmpty())
 	snapshot, _ := r.Snapshot()
-	require.LessOrEqual(t, len(snapshot), MaxSnapshot)
+	require.LessOrEqual(t, len(snapshot), 8*maxHabits)
 }
 
 func TestBusyRegistryKeepsMostHabits(t *testing.T) {

@@ -200,7 +200,7 @@ func TestDamagedMarkerStillRefuses(t *testing.T) {
 	load := loader(t)
 	for _, text := range []string{"", "\x00\x00", "{}", `{"logins":tru`} {
 		dir := t.TempDir()
-		filetest.Write(t, filepath.Join(dir, markerFile), text)
+		filetest.Write(t, filepath.Join(dir, "logins.json"), text)
 		require.ErrorContains(t, start(dir, load("")), "has had logins")
 		require.NoError(t, start(dir, load("passwords rules")))
 		require.ErrorContains(t, start(dir, load("passwords")), "has had access rules")

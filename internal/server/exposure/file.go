@@ -4,36 +4,31 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
-	"path/filepath"
-	"syscall"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/atomicfile"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/datadir"
 )
-
-const markerFile = "logins.json"
 
 // File is the marker in a data directory.
 type File struct {
 	Marker
-	path     string
-	isStored bool // whether the file has exactly this Marker
+	dir string
 }
 
 // ReadFile reads the marker of a data directory. It needs no open storage. If the file is missing
 // or damaged, it asks hadSection which sections of the configuration the directory has seen.
 func ReadFile(s *config.Settings, hadSection func(key string) bool) (File, error) {
-	f := File{path: filepath.Join(s.Storage.Embedded, markerFile)}
-	text, err := os.ReadFile(f.path)
+	f := File{dir: s.Storage.Embedded}
+	text, err := datadir.Logins.Read(f.dir)
+	isIntact := false
 	switch {
-	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ENOTDIR):
+	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
 		return f, fmt.Errorf("cannot tell whether this store has had logins: %w; let the registry's user read the data directory", err)
 	default:
-		f.Marker, f.isStored = parseMarker(text)
+		f.Marker, isIntact = parseMarker(text)
 	}
-	if !f.isStored {
+	if !isIntact {
 		// Client CAs that are still there may always have been optional.
 		lostClientCAs := hadSection("http.tls.clientcas") && len(s.Config.HTTP.TLS.ClientCAs) == 0
 		f.Rules = hadSection("policy.access")
@@ -42,13 +37,11 @@ func ReadFile(s *config.Settings, hadSection func(key string) bool) (File, error
 	return f, nil
 }
 
-// Update adds the logins of the settings to the file. It leaves an up-to-date file alone, so that a
-// start on a full disk needs no space for it.
+// Update adds the logins of the settings to the file. The caller must own the data directory.
 func (f File) Update(s *config.Settings) error {
 	next := f.after(s)
-	isUpToDate := f.isStored && next == f.Marker
-	if isUpToDate || !next.Logins {
+	if !next.Logins {
 		return nil
 	}
-	return atomicfile.Write(f.path, next.encode(), 0o644)
+	return datadir.Dir{Path: f.dir}.Write(datadir.Logins, next.encode())
 }

@@ -1,25 +1,19 @@
 package registry
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"time"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/atomicfile"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/datadir"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/exposure"
 )
-
-// protectionsFile is the file in the data directory that holds the protections of the registry that
-// last ran there. It is missing if that registry had none.
-const protectionsFile = "protections.json"
 
 // protections are the settings that commands enforce even without the registry's configuration.
 // A path to the configuration would not work across containers or in a copy.
@@ -81,11 +75,7 @@ func readProtections(s *config.Settings) (protections, error) {
 }
 
 func protectionsIn(dir string) (recorded protections, _ error) {
-	if dir == "" {
-		return recorded, nil
-	}
-	name := filepath.Join(dir, protectionsFile)
-	text, err := os.ReadFile(name)
+	text, err := datadir.Protections.Read(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return recorded, nil
 	}
@@ -93,6 +83,7 @@ func protectionsIn(dir string) (recorded protections, _ error) {
 		err = json.Unmarshal(text, &recorded)
 	}
 	if err != nil {
+		name := filepath.Join(dir, datadir.Protections.Name())
 		return recorded, fmt.Errorf("cannot read the registry's rules from %s: %w; give the registry's configuration with --config", name, err)
 	}
 	return recorded, nil
@@ -101,35 +92,27 @@ func protectionsIn(dir string) (recorded protections, _ error) {
 // protectionsRecorder returns a function that stores the protections for ApplyProtections. Only the
 // rules can change while the registry runs.
 func protectionsRecorder(storage config.Parameters, public exposure.Upstreams, ownsDirectory func() bool, log *slog.Logger) func(*policy.Rules) {
+	dir := datadir.Dir{Path: storage.Embedded, IsOwned: ownsDirectory}
 	return func(rules *policy.Rules) {
-		if !ownsDirectory() {
-			return
-		}
 		p := protections{KeepDeleted: storage.KeepDeleted, PublicCache: public}
 		if rules != nil {
 			p.Immutable = rules.Immutable
 			p.Quotas = rules.Quotas
 			p.Retention = rules.Retention
 		}
-		if err := p.write(filepath.Join(storage.Embedded, protectionsFile)); err != nil {
+		if err := p.write(dir); err != nil {
 			log.Warn("cannot store the rules in the data directory: commands need --config to obey them", "error", err)
 		}
 	}
 }
 
-// write leaves an up-to-date file alone, so that a start on a full disk needs no space for it.
-func (p protections) write(name string) error {
+func (p protections) write(dir datadir.Dir) error {
 	text, err := json.MarshalIndent(p, "", "  ")
 	if err != nil {
 		return err
 	}
-	old, err := os.ReadFile(name)
-	isEmpty := string(text) == "{}"
-	switch {
-	case bytes.Equal(old, text), isEmpty && errors.Is(err, fs.ErrNotExist):
-		return nil
-	case isEmpty:
-		return os.Remove(name)
+	if string(text) == "{}" {
+		return dir.Remove(datadir.Protections)
 	}
-	return atomicfile.Write(name, text, 0o644)
+	return dir.Write(datadir.Protections, text)
 }

@@ -4,47 +4,35 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/datadir"
 )
 
 var crashLoop = problem.Define("registry-crashing", problem.Critical)
 
 const (
-	// startsFile is the file in the data directory that lists the latest starts. An orderly stop
-	// removes it, so each start but the first has followed a crash.
-	startsFile = "starts"
 	// loopCrashes crashes within loopWindow are a crash loop. Kubernetes waits up to five minutes
 	// between two starts.
 	loopCrashes = 4
 	loopWindow  = 25 * time.Minute
 )
 
-// recordStart adds this start to startsFile, and returns a function that records an orderly stop.
-// Both ignore errors, because a failing disk is a problem of its own.
+// recordStart adds this start to datadir.Starts, and returns a function that records an orderly
+// stop. Both ignore errors, because a failing disk is a problem of its own.
 func (m *Monitor) recordStart(ownsDirectory func() bool) (recordStop func()) {
-	dir := m.settings.Storage.Embedded
-	if dir == "" {
-		return func() {}
-	}
-	file := filepath.Join(dir, startsFile)
+	dir := datadir.Dir{Path: m.settings.Storage.Embedded, IsOwned: ownsDirectory}
 	var starts []time.Time
-	content, _ := os.ReadFile(file)
+	content, _ := datadir.Starts.Read(dir.Path)
 	_ = json.Unmarshal(content, &starts)
 	starts = append(starts[max(len(starts)-loopCrashes, 0):], time.Now())
 	if len(starts) > loopCrashes {
 		m.crashingSince.Store(&starts[1])
 	}
 	content, _ = json.Marshal(starts)
-	_ = os.WriteFile(file, content, 0o600)
-	return func() {
-		if ownsDirectory() {
-			_ = os.Remove(file)
-		}
-	}
+	_ = dir.Write(datadir.Starts, content)
+	return func() { _ = dir.Remove(datadir.Starts) }
 }
 
 func (m *Monitor) crashProblems(context.Context) ([]problem.Problem, error) {

@@ -5,8 +5,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"os"
-	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -14,11 +12,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/datadir"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
 )
-
-// reachedFile is the file in the data directory that holds the last http.host that clients reached.
-const reachedFile = "reached-host"
 
 // These are the things that the registry asks of clients, and the causes in addresses.unanswered.
 const (
@@ -36,9 +32,9 @@ type addresses struct {
 	hasTokenServer            bool
 	unanswered                *failure.Table
 
-	file, former  string      // the path of reachedFile, or "", and its content at the start
-	ownsDirectory func() bool // reports whether file may be written
-	isReached     atomic.Bool // a client has ever arrived at public
+	dir       datadir.Dir // where datadir.ReachedHost is kept; zero unless takesLogins
+	former    string      // that file's content at the start
+	isReached atomic.Bool // a client has ever arrived at public
 
 	isTokenUsed   atomic.Bool  // a client has presented a bearer token
 	tokenAccepted atomic.Int64 // when one was last accepted, in Unix seconds
@@ -48,7 +44,7 @@ type addresses struct {
 }
 
 func newAddresses(s *config.Settings, public *url.URL, ownsDirectory func() bool) *addresses {
-	a := &addresses{public: public, ownsDirectory: ownsDirectory, hasTokenServer: s.Config.Auth.Token != nil, unanswered: failure.NewTable(failure.DefaultLimits)}
+	a := &addresses{public: public, hasTokenServer: s.Config.Auth.Token != nil, unanswered: failure.NewTable(failure.DefaultLimits)}
 	if public == nil {
 		return a
 	}
@@ -57,9 +53,9 @@ func newAddresses(s *config.Settings, public *url.URL, ownsDirectory func() bool
 	}
 	a.takesLogins = s.Policy.Access != nil && !a.hasTokenServer
 	a.takesUploads = !s.Config.HTTP.RelativeURLs
-	if dir := s.Storage.Embedded; dir != "" && a.takesLogins {
-		a.file = filepath.Join(dir, reachedFile)
-		former, _ := os.ReadFile(a.file) // The file is missing until the first login.
+	if a.takesLogins {
+		a.dir = datadir.Dir{Path: s.Storage.Embedded, IsOwned: ownsDirectory}
+		former, _ := datadir.ReachedHost.Read(a.dir.Path) // The file is missing until the first login.
 		a.former = string(former)
 	}
 	a.isReached.Store(a.former == public.Host)
@@ -91,9 +87,7 @@ func (a *addresses) Begun(x *observe.Exchange) {
 	a.answer(a.public.Host)
 	if !a.isReached.Load() {
 		a.isReached.Store(true)
-		if a.file != "" && a.ownsDirectory() {
-			_ = os.WriteFile(a.file, []byte(a.public.Host), 0o644) // Without it, the next start checks again.
-		}
+		_ = a.dir.Write(datadir.ReachedHost, []byte(a.public.Host)) // Without it, the next start checks again.
 	}
 }
 

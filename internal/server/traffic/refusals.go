@@ -7,30 +7,25 @@ import (
 	"fmt"
 	"hash/maphash"
 	"net/http"
-	"os"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/atomicfile"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/datadir"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/registry"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
 const (
-	// habitsFile is the file in the data directory that holds hashes of the requests that work.
-	habitsFile = "habits"
-	// HabitsInterval is the shortest time between two writes of habitsFile.
+	// HabitsInterval is the shortest time between two writes of datadir.Habits.
 	HabitsInterval = time.Minute
 	// deleterTimeout limits a call of refusals.deleterOf, which follows the response.
 	deleterTimeout = 2 * time.Second
@@ -39,7 +34,6 @@ const (
 // Habits remembers which requests work, even across restarts.
 type Habits struct {
 	regressions *failure.Regressions
-	file        string    // the path of habitsFile; "" if it is not written
 	saved       time.Time // when save last wrote the file
 }
 
@@ -79,29 +73,18 @@ func newRefusals(h *registry.Registry, known *Habits, former *formerSettings) *r
 
 // ReadHabits reads the habits from the data directory. It needs no open storage.
 func ReadHabits(s *config.Settings) *Habits {
-	h := new(Habits)
-	var snapshot []byte
-	if dir := s.Storage.Embedded; dir != "" {
-		file := filepath.Join(dir, habitsFile)
-		if info, err := os.Stat(file); err == nil && info.Mode().IsRegular() && info.Size() <= failure.MaxSnapshot {
-			snapshot, _ = os.ReadFile(file) // Without the file, the habits are learned again.
-		}
-		if !options.ReadOnly(s.Config) {
-			h.file = file
-		}
-	}
-	h.regressions = failure.NewRegressions(failure.DefaultLimits, snapshot)
-	return h
+	snapshot, _ := datadir.Habits.Read(s.Storage.Embedded) // Without the file, the habits are learned again.
+	return &Habits{regressions: failure.NewRegressions(failure.DefaultLimits, snapshot)}
 }
 
 // save writes the habits if they have changed, unless it has done so within the given interval.
-func (h *Habits) save(interval time.Duration) {
-	if h.file == "" || time.Since(h.saved) < interval {
+func (h *Habits) save(dir datadir.Dir, interval time.Duration) {
+	if dir.Path == "" || time.Since(h.saved) < interval {
 		return
 	}
 	if snapshot, hasChanged := h.regressions.Snapshot(); hasChanged {
 		h.saved = time.Now()
-		_ = atomicfile.Write(h.file, snapshot, 0o600) // A failing disk is a problem of its own.
+		_ = dir.Write(datadir.Habits, snapshot) // A failing disk is a problem of its own.
 	}
 }
 

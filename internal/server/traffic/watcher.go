@@ -6,7 +6,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/datadir"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/registry"
 )
 
@@ -66,8 +68,8 @@ func (w *Watcher) Reloaded(s *config.Settings) {
 func (w *Watcher) SaveHabits(interval time.Duration) {
 	w.former.renew()
 	w.lockout.renew()
-	if w.registry.Storage.OwnsDirectory() {
-		w.refusals.save(interval)
+	if s := w.registry.Settings; !options.ReadOnly(s.Config) {
+		w.refusals.save(datadir.Dir{Path: s.Storage.Embedded, IsOwned: w.registry.Storage.OwnsDirectory}, interval)
 	}
 }
 
