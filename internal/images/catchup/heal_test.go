@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/catchup"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
@@ -122,6 +123,34 @@ func TestTwoDamagedReplicasAreReportedAndNotOverwritten(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, []uint32{1, 2}, damaged)
 			require.Regexp(t, `groups \[1 2\].*run "repair"`, catchup.Obstacle(t.Context(), records))
+		})
+	}
+}
+
+// After a crash inside a write, dnet_ioserv rejects every request for a record until its next
+// restart, and may omit the record from its listing.
+func TestRejectedReplicaIsReportedEvenIfItIsNotListed(t *testing.T) {
+	for _, prefix := range prefixes {
+		synctest.Test(t, func(t *testing.T) {
+			groups, records := coldStore(t)
+			rejected := groups.Keys(3, prefix)[0]
+			require.NoError(t, groups.Remove(t.Context(), 3, rejected))
+			groups.SetFaults(func(group uint32, _, key string) (_, _ error) {
+				if group == 3 && key == rejected {
+					return wire.ErrInvalid, nil
+				}
+				return nil, nil
+			}, nil)
+			verifyAll(t, records)
+			damaged, err := records.DamagedGroups(t.Context())
+			require.NoError(t, err)
+			require.Equal(t, []uint32{3}, damaged, prefix)
+
+			groups.SetFaults(nil, nil)
+			verifyAll(t, records)
+			damaged, err = records.DamagedGroups(t.Context())
+			require.NoError(t, err)
+			require.Empty(t, damaged, prefix)
 		})
 	}
 }

@@ -56,7 +56,7 @@ func (c *catchUp) report(s *Copies, n store.Name) {
 	if n.Key == "" {
 		return
 	}
-	for _, g := range c.holders(s) {
+	for _, g := range c.groups.IDs { // A server can omit a rejected replica from its listing.
 		c.origin.SuspectReplica(quorum.Replica{Group: g, Flags: s.flags(), Key: n.Key})
 	}
 	if s.Kind() == format.RecordList {
