@@ -70,7 +70,8 @@ func (c *Cache) managesDisk() bool {
 // checkDisk fails with ErrNoSpace if the disk lacks space already, if a blob exceeds the disk's
 // free space plus half of the cache, or if it needs an eviction that is not possible yet.
 func (c *Cache) checkDisk(ctx context.Context, p Part) error {
-	if !c.lackingSince().IsZero() {
+	lackedSpace := !c.lackingSince().IsZero()
+	if lackedSpace && c.measureDisk().Lacks > 0 { // Space may have been freed since.
 		return fmt.Errorf("%w: the disk is nearly full", ErrNoSpace)
 	}
 	if p.Manifest || c.limits.Disk == nil {

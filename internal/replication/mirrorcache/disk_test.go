@@ -142,7 +142,7 @@ func TestCacheManagesTheDiskUnlessEvictionFails(t *testing.T) {
 		require.ErrorIs(t, d.Reserve(t.Context(), layerOf(100)), mirrorcache.ErrNoSpace)
 
 		d.other.Store(0)
-		time.Sleep(time.Minute)
+		require.NoError(t, d.Reserve(t.Context(), layerOf(100)), "the last measurement is out of date")
 		require.True(t, d.Stats().ManagesDisk)
 	})
 }
