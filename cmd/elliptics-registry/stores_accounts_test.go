@@ -12,6 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
 
 // storeAccounts describes the accounts in an archived store.
@@ -21,6 +22,7 @@ type storeAccounts struct {
 		Status             int
 	}
 	Invitation, Invited string
+	LastUse             time.Time `json:"last_use"` // of the account "dormant"
 }
 
 // requireAccounts checks the current and the ended logins of the running registry in dir, and uses
@@ -33,6 +35,12 @@ func requireAccounts(t *testing.T, dir, address string, want storeContents) {
 	client := storeClient(t, address)
 	for _, login := range want.Accounts.Logins {
 		require.Equal(t, login.Status, client.As(login.Name, login.Secret).Status(http.MethodGet, login.Path), login.Name)
+	}
+	if day := want.Accounts.LastUse; !day.IsZero() {
+		page := storeAdmin(t, address).Expect(http.StatusOK, http.MethodGet, "/ui/people?filter=dormant", nil)
+		people := registrytest.Decode[struct{ Users []struct{ Used time.Time } }](t, page.Text())
+		require.Len(t, people.Users, 1)
+		require.WithinDuration(t, day, people.Users[0].Used, 0)
 	}
 
 	store, closeStore := openArchivedStore(t, dir)

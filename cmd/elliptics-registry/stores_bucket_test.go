@@ -117,13 +117,15 @@ func TestBucketOfEarlierVersion(t *testing.T) {
 		{"b70114d6", ".", true}, {"b70114d6-cluster", "reg1", false},
 		{"8aadaea9", ".", false}, {"8aadaea9-cluster", "reg1", true},
 		{"d3e2b8b0", ".", true}, {"d3e2b8b0-cluster", "reg1", false},
+		{"d54f2d3a", ".", false}, {"d54f2d3a-cluster", "reg1", true},
 	} {
 		t.Run(c.archive, func(t *testing.T) {
 			t.Parallel()
 			archive, want := storeOf(t, c.archive)
 			dir := replacementOf(t, filepath.Join(archive, c.registry), c.evict)
 			clitest.InStore(t, dir, "restore", archivedBucket, "--claim", "--tokens")
-			address, stop := serveStore(t, dir)
+			receiver := startHookReceiver(t)
+			address, stop := serveStore(t, dir, receiver.variable)
 			defer stop()
 
 			requireAnswers(t, address, slices.DeleteFunc(slices.Clone(want.Answers), func(a storeAnswer) bool {
@@ -134,6 +136,10 @@ func TestBucketOfEarlierVersion(t *testing.T) {
 			requireTokens(t, address, want)
 			requireAccounts(t, dir, address, want)
 			requireTeams(t, dir, address, want)
+			requireTeamRules(t, address, want)
+			receiver.requireTestEvent(t, address, want)
+			requireTrail(t, address, want)
+			requireImportedRank(t, dir, want)
 			if want.Decisions != nil {
 				want.Decisions.requireExceptions(t, dir, address)
 			}
@@ -147,6 +153,18 @@ func TestBucketOfEarlierVersion(t *testing.T) {
 			clitest.InStore(t, dir, "fsck", "--digests", "--download")
 		})
 	}
+}
+
+// The bucket of a registry whose only logins were a password file restores too.
+func TestBucketWithoutAccountsOfEarlierVersion(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	archive, want := storeOf(t, "d54f2d3a-password")
+	dir := replacementOf(t, archive, false)
+	clitest.InStore(t, dir, "restore", archivedBucket, "--claim")
+	address, stop := serveStore(t, dir)
+	defer stop()
+	requireAnswers(t, address, want.Answers)
 }
 
 // An older snapshot in such a bucket restores too.

@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -23,7 +24,7 @@ import (
 func TestGroupOfEarlierVersion(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	for _, commit := range []string{"3e130906", "a5db688d", "ea152088", "b70114d6"} {
+	for _, commit := range []string{"3e130906", "a5db688d", "ea152088", "b70114d6", "d54f2d3a"} {
 		t.Run(commit, func(t *testing.T) {
 			dir, want := storeOf(t, commit+"-group")
 			startArchivedNodes(t, dir, "node1", "node2")
@@ -75,5 +76,23 @@ func TestKilledRegistryOfEarlierVersion(t *testing.T) {
 	address, stop := serveStore(t, dir)
 	defer stop()
 	requireAnswers(t, address, want.Answers)
+	clitest.InStore(t, dir, "fsck", "--digests")
+}
+
+// The pin of a push that an earlier version could not finish does not outlast its 70 minutes.
+func TestPinOfEarlierVersion(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	dir, want := storeOf(t, "d54f2d3a-pinned")
+	address, stop := serveStore(t, dir)
+	requireAnswers(t, address, want.Answers)
+	stop()
+
+	store, closeStore := openArchivedStore(t, dir)
+	store.DB().Options().Now = func() time.Time { return want.Archived.Add(70 * time.Minute) }
+	err := store.DeleteManifest(t.Context(), "library/pinned", want.Pinned, "anna")
+	closeStore()
+	require.NoError(t, err)
+	require.NotContains(t, clitest.RunIn(t, dir, "ls", "library/pinned", "--json").Out, want.Pinned.String())
 	clitest.InStore(t, dir, "fsck", "--digests")
 }

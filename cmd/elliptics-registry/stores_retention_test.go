@@ -10,6 +10,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
 
 // The copies of an earlier version are complete, and retention ranks them as pushes at the time of
@@ -62,6 +63,17 @@ func TestReturnedTagOfEarlierVersion(t *testing.T) {
 	requireAnswers(t, address, want.Answers)
 	require.JSONEq(t, string(want.Histories["app:returned"]), clitest.InStore(t, dir, "history", "--json", "app:returned"))
 	clitest.InStore(t, dir, "fsck", "--digests")
+}
+
+// requireImportedRank checks that an imported tag still has the time of its original push.
+func requireImportedRank(t *testing.T, dir string, want storeContents) {
+	t.Helper()
+	if want.OriginalPush == nil {
+		return
+	}
+	listing := registrytest.Decode[struct{ Tags []struct{ Pushed time.Time } }](t, clitest.InStore(t, dir, "ls", "library/imported", "--json"))
+	require.Len(t, listing.Tags, 1)
+	require.WithinRange(t, listing.Tags[0].Pushed, want.OriginalPush.From.Truncate(time.Second), want.OriginalPush.Until)
 }
 
 // expiredAt returns the tags that a rule would delete from the store in dir at the given time,

@@ -72,6 +72,12 @@ type storeContents struct {
 	Truncation  struct{ Path, Earlier string }
 	Promotion   struct{ From, Until time.Time }
 	Return      struct{ From, Until time.Time }
+
+	OriginalPush *struct{ From, Until time.Time } `json:"original_push"`
+	Trail        []storeSearch
+	Withheld     []storeAnswer
+	Pinned       digest.Digest
+	Remembered   string
 }
 
 // followCounts holds the numbers that "follow status" reports for a source.
@@ -139,20 +145,21 @@ func distantWindow() string {
 
 // serveStore runs "serve" in a directory, and returns the registry's address and a function that
 // stops the registry.
-func serveStore(t *testing.T, dir string) (address string, stop func()) {
+func serveStore(t *testing.T, dir string, env ...string) (address string, stop func()) {
 	t.Helper()
 	exe, err := os.Executable()
 	require.NoError(t, err)
-	return serveStoreWith(t, exe, dir)
+	return serveStoreWith(t, exe, dir, env...)
 }
 
 // serveStoreWith is like serveStore, but runs the test binary by the given path.
-func serveStoreWith(t *testing.T, exe, dir string) (address string, stop func()) {
+func serveStoreWith(t *testing.T, exe, dir string, env ...string) (address string, stop func()) {
 	t.Helper()
 	ctx, kill := context.WithCancel(t.Context())
 	t.Cleanup(kill)
 	cmd := exec.CommandContext(ctx, exe, "serve", "--config", "registry.yml")
-	cmd.Dir, cmd.Env = dir, clitest.Environment(dir)
+	cmd.Dir = dir
+	cmd.Env = append(clitest.Environment(dir), env...)
 	var errOut bytes.Buffer
 	cmd.Stderr = &errOut
 	out, err := cmd.StdoutPipe()
@@ -183,6 +190,11 @@ func serveStoreWith(t *testing.T, exe, dir string) (address string, stop func())
 // storeClient returns a client with the login that all archived stores have.
 func storeClient(t *testing.T, address string) registrytest.Client {
 	return registrytest.New(t, address).Via(&http.Client{Timeout: clitest.StoreTimeout}).As("anna", "secret")
+}
+
+// storeAdmin returns a client with the login of the administrator, which the later stores have.
+func storeAdmin(t *testing.T, address string) registrytest.Client {
+	return storeClient(t, address).As("boris", "secret")
 }
 
 // requireAnswers compares a registry's responses with the recorded ones.
@@ -222,7 +234,7 @@ func requireUpload(t *testing.T, address string, want storeContents) {
 // testdata/stores/README.md lists.
 func TestStoreOfEarlierVersion(t *testing.T) {
 	t.Parallel()
-	commits := []string{"ee2d9e7", "d687163", "fa26b40", "b4c51f11", "d4bd9191", "eddac052", "4b952b8a", "01183edb", "3e130906", "a5db688d", "ea152088", "b70114d6", "8aadaea9", "d3e2b8b0"}
+	commits := []string{"ee2d9e7", "d687163", "fa26b40", "b4c51f11", "d4bd9191", "eddac052", "4b952b8a", "01183edb", "3e130906", "a5db688d", "ea152088", "b70114d6", "8aadaea9", "d3e2b8b0", "d54f2d3a"}
 	newest := commits[len(commits)-2:]
 	for _, commit := range commits {
 		t.Run(commit, func(t *testing.T) {
@@ -263,7 +275,7 @@ func testEarlierVolume(t *testing.T, commit string) {
 
 // forEachArchivedCluster runs a test on the unpacked directory of each archived cluster.
 func forEachArchivedCluster(t *testing.T, test func(t *testing.T, dir string, want storeContents)) {
-	for _, commit := range []string{"fa26b40", "b4c51f11", "d4bd9191", "eddac052", "4b952b8a", "01183edb", "3e130906", "a5db688d", "ea152088", "b70114d6", "8aadaea9", "d3e2b8b0"} {
+	for _, commit := range []string{"fa26b40", "b4c51f11", "d4bd9191", "eddac052", "4b952b8a", "01183edb", "3e130906", "a5db688d", "ea152088", "b70114d6", "8aadaea9", "d3e2b8b0", "d54f2d3a"} {
 		t.Run(commit, func(t *testing.T) {
 			t.Parallel()
 			dir, want := storeOf(t, commit+"-cluster")
@@ -303,9 +315,10 @@ func testEarlierCluster(t *testing.T, dir string, want storeContents) {
 	for i, address := range addresses {
 		moveMember(t, filepath.Join(dir, fmt.Sprint("reg", i+1)), address, addresses)
 	}
+	receiver := startHookReceiver(t)
 	var registries []string
 	for i := range addresses {
-		address, stop := serveStore(t, filepath.Join(dir, fmt.Sprint("reg", i+1)))
+		address, stop := serveStore(t, filepath.Join(dir, fmt.Sprint("reg", i+1)), receiver.variable)
 		defer stop()
 		registries = append(registries, address)
 	}
@@ -319,7 +332,11 @@ func testEarlierCluster(t *testing.T, dir string, want storeContents) {
 	requireTeams(t, filepath.Join(dir, "reg3"), registries[2], want)
 	for _, address := range registries {
 		requireAnswers(t, address, want.Answers)
+		requireTrail(t, address, want)
 	}
+	requireImportedRank(t, filepath.Join(dir, "reg3"), want)
+	requireTeamRules(t, registries[2], want)
+	receiver.requireTestEvent(t, registries[2], want)
 	if want.Decisions != nil {
 		want.Decisions.requireExceptions(t, filepath.Join(dir, "reg3"), registries[2])
 		want.Decisions.requireDismissal(t, filepath.Join(dir, "reg3"))
@@ -343,7 +360,8 @@ func testEarlierStore(t *testing.T, dir, sourceDir string, want storeContents) {
 		file := filepath.Join(dir, "registry.yml")
 		servertest.Edit(t, file, `"http://127.0.0.1:2"`, source)
 	}
-	address, stop := serveStore(t, dir)
+	receiver := startHookReceiver(t)
+	address, stop := serveStore(t, dir, receiver.variable)
 	requirePages(t, address, slices.Concat(want.Pages, want.BackedUpPages)) // first, because pulls change the pages
 	requirePullCounts(t, dir, want)
 	requireAnswers(t, address, want.Answers)
@@ -354,6 +372,10 @@ func testEarlierStore(t *testing.T, dir, sourceDir string, want storeContents) {
 	requireTokens(t, address, want)
 	requireAccounts(t, dir, address, want)
 	requireTeams(t, dir, address, want)
+	requireTeamRules(t, address, want)
+	receiver.requireTestEvent(t, address, want)
+	requireTrail(t, address, want)
+	requireImportedRank(t, dir, want)
 	if want.Decisions != nil {
 		want.Decisions.requireExceptions(t, dir, address)
 		want.Decisions.requireDismissal(t, dir)

@@ -2,8 +2,10 @@ package main
 
 import (
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"strings"
+	"time"
 )
 
 // Accounts describes the accounts in a store.
@@ -12,6 +14,8 @@ type Accounts struct {
 	// Invitation is the unused code of the account Invited.
 	Invitation string `json:"invitation"`
 	Invited    string `json:"invited"`
+	// LastUse is the day on which the account "dormant" was used.
+	LastUse time.Time `json:"last_use"`
 }
 
 // Login is a password or a token, with the status that it gets for a path.
@@ -46,6 +50,22 @@ func (w *writer) manageAccounts(program, dir string) {
 	w.recordLogin(demoted.name, demoted.secret, http.StatusForbidden)
 	w.recordLogin(removed.name, removed.secret, http.StatusUnauthorized)
 	w.recordLogin(removed.name, endedToken, http.StatusUnauthorized)
+}
+
+// useAccountOnce creates the account "dormant", whose only request is a refused pull.
+func (w *writer) useAccountOnce() {
+	admin := &writer{base: w.base, name: administrator}
+	admin.createAccount("dormant").must(http.StatusForbidden, http.MethodGet, "/v2/"+auditedRepository+"/manifests/1.0", "", nil)
+	await(func() error {
+		body, _ := admin.must(http.StatusOK, http.MethodGet, "/ui/people?filter=dormant", "", nil)
+		var people struct{ Users []struct{ Used time.Time } }
+		check(json.Unmarshal(body, &people))
+		if len(people.Users) != 1 || people.Users[0].Used.IsZero() {
+			return fmt.Errorf("the account has no day of last use: %s", body)
+		}
+		w.found.Accounts.LastUse = people.Users[0].Used
+		return nil
+	})
 }
 
 // invite invites a developer, and returns the invitation's code.

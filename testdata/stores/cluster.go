@@ -51,9 +51,11 @@ func writeCluster(program, dir string) Contents {
 	}
 	members[0].fill(program, dirs[0], upstream, source, bucket)
 	stops[0]()
+	addOldTrail(program, dirs[0])
 	stops[0] = members[0].start(program, dirs[0])
 	waitUntilInSync(program, dirs[0])
 	members[0].recordPages()
+	members[0].recordTrail(dirs[0], 3)
 	waitUntilInSync(program, dirs[0])
 	for _, stop := range stops {
 		wg.Go(stop)

@@ -10,13 +10,26 @@ const (
 	// offeredTeam owns the namespace of the same name, outside the teams' prefix.
 	offeredTeam = "billing"
 	// teamsConfig is part of the section "policy".
-	teamsConfig = "  teams: {prefix: teams, namespaces: [" + offeredTeam + "], retention: true}\n"
+	teamsConfig = "  teams: {prefix: teams, namespaces: [" + offeredTeam + "], retention: true, immutable: true, webhooks: [\"" + hookOrigin + "\"]}\n"
+	// hookOrigin gets no event while the store is filled. A test receives its events as a proxy.
+	hookOrigin = "http://hooks.invalid"
 )
 
 // Teams describes what the teams in a store permit.
 type Teams struct {
 	Members []Permissions `json:"members"`
 	Robots  []RobotToken  `json:"robots"`
+	// Movable says, for each tag of teams/payments/released, whether the team's rules let it move.
+	Movable map[string]bool `json:"movable"`
+	Webhook Webhook         `json:"webhook"`
+}
+
+// Webhook describes the webhook "deploy" of the team "payments".
+type Webhook struct {
+	URL    string `json:"url"`
+	Header string `json:"header"`
+	Value  string `json:"value"`
+	Secret string `json:"secret"`
 }
 
 // Permissions says what an account may do in a repository.
@@ -97,6 +110,47 @@ func (w *writer) manageTeamRetention(program, dir string) {
 	client := &writer{base: w.base}
 	client.page("/ui/team/"+offeredTeam, "namespace")
 	client.page("/ui/team/"+offeredTeam+"/retention", "rules", "version", "by", "starts")
+	w.found.BackedUpPages = append(w.found.BackedUpPages, client.found.Pages...)
+}
+
+// manageTeamImmutability gives the team "payments" two rules, and removes one of them after it has
+// reached the bucket.
+func (w *writer) manageTeamImmutability(program, dir string) {
+	w.found.Teams.Movable = map[string]bool{"v1": false, "v1-rc": true, "stable": true}
+	for tag := range w.found.Teams.Movable {
+		w.image("teams/payments/released", tag, "released")
+	}
+	w.post(http.StatusOK, "/ui/teams/immutable/add", fields{
+		"team": "payments", "name": "releases", "repositories": []string{"released"}, "tags": []string{"v*"}, "except": []string{"*-rc"},
+	})
+	w.post(http.StatusOK, "/ui/teams/immutable/add", fields{"team": "payments", "name": "removed", "tags": []string{"stable"}})
+	syncBucket(program, dir)
+	w.post(http.StatusOK, "/ui/teams/immutable/remove", fields{"team": "payments", "name": "removed"})
+
+	client := &writer{base: w.base}
+	client.page("/ui/team/payments/immutable", "rules")
+	w.found.BackedUpPages = append(w.found.BackedUpPages, client.found.Pages...)
+}
+
+// manageTeamWebhooks does the same with two webhooks, whose patterns match no push.
+func (w *writer) manageTeamWebhooks(program, dir string) {
+	hook := Webhook{URL: hookOrigin + "/deploy?site=1", Header: "X-Deploy-Key", Value: "a stored value"}
+	add := func(name string) []byte {
+		return w.post(http.StatusCreated, "/ui/teams/webhooks/add", fields{
+			"team": "payments", "name": name, "url": hook.URL, "actions": []string{"push"}, "repositories": []string{"deployed"},
+			"tags": []string{"v*"}, "header": hook.Header, "header_value": hook.Value,
+		})
+	}
+	var added struct{ Secret string }
+	check(json.Unmarshal(add("deploy"), &added))
+	hook.Secret = added.Secret
+	w.found.Teams.Webhook = hook
+	add("removed")
+	syncBucket(program, dir)
+	w.post(http.StatusOK, "/ui/teams/webhooks/remove", fields{"team": "payments", "name": "removed"})
+
+	client := &writer{base: w.base}
+	client.page("/ui/team/payments/webhooks", "webhooks")
 	w.found.BackedUpPages = append(w.found.BackedUpPages, client.found.Pages...)
 }
 

@@ -69,6 +69,15 @@ type Contents struct {
 	Promotion *Period `json:"promotion,omitempty"`
 	// Return is when an import brought back the tag app:returned.
 	Return *Period `json:"return,omitempty"`
+	// OriginalPush is when library/imported:1.0 was pushed to the registry that exported it.
+	OriginalPush *Period  `json:"original_push,omitempty"`
+	Trail        []Search `json:"trail,omitempty"`
+	// Withheld holds the responses for a cached image from when "private" still listed it.
+	Withheld []Answer `json:"withheld,omitempty"`
+	// Pinned is the digest of the image in library/pinned that a killed push has pinned.
+	Pinned string `json:"pinned,omitempty"`
+	// Remembered is the path of the data directory in the marker of --remember.
+	Remembered string `json:"remembered,omitempty"`
 	// Archived is when the archive was written.
 	Archived time.Time `json:"archived"`
 }
@@ -99,7 +108,7 @@ const (
 	users          = user + ":" + hash + "\n" + administrator + ":" + hash + "\n"
 
 	common = `version: 0.1
-log: {level: error, accesslog: {disabled: true}}
+log: {level: error, keep: 36500d, accesslog: {disabled: true}}
 http: {addr: "127.0.0.1:0"}
 storage:
   delete: {enabled: true}
@@ -142,6 +151,9 @@ var writers = map[string]func(program, dir string) Contents{
 	"returned":  writeReturned,
 	"killed":    writeKilled,
 	"logins":    writeLogins,
+	"cache":     writeCache,
+	"password":  writePassword,
+	"pinned":    writePinned,
 }
 
 func main() {
@@ -159,6 +171,11 @@ func main() {
 	dir, err := os.MkdirTemp("", "store-")
 	check(err)
 	defer os.RemoveAll(dir)
+
+	state, err := os.MkdirTemp("", "state-")
+	check(err)
+	defer os.RemoveAll(state)
+	check(os.Setenv("XDG_STATE_HOME", state)) // for the default marker of --remember
 
 	contents := write(program, dir)
 	contents.Archived = time.Now().UTC()
@@ -193,8 +210,10 @@ func writeStandalone(program, dir string) Contents {
 	stop := w.start(program, dir)
 	w.fill(program, dir, upstream, source, bucket)
 	stop()
+	addOldTrail(program, dir)
 	stop = w.start(program, dir)
 	w.recordPages()
+	w.recordTrail(dir, 3)
 	stop()
 	bucket.save(dir)
 	configure(dir, config)
@@ -239,7 +258,11 @@ func (w *writer) fill(program, dir string, upstream *writer, s *source, b *bucke
 	w.cleanUp()
 	w.manageTeams(program, dir)
 	w.manageTeamRetention(program, dir)
+	w.manageTeamImmutability(program, dir)
+	w.manageTeamWebhooks(program, dir)
 	w.manageIssuerUsers(program, dir)
+	w.importTag(program, dir)
+	w.pushAndPull()
 	w.push()
 	w.recordHistories(program, dir)
 	w.token(program, dir, "robot:ci", "team/**", "/v2/team/app/manifests/v1", "/v2/library/hello/manifests/1.0")
@@ -247,6 +270,7 @@ func (w *writer) fill(program, dir string, upstream *writer, s *source, b *bucke
 	w.tokensWithCreators(program, dir)
 	w.revokedToken(program, dir)
 	w.manageAccounts(program, dir)
+	w.useAccountOnce()
 	w.awaitEviction(program, dir)
 }
 
