@@ -82,7 +82,9 @@ func TestCopyRepository(t *testing.T) {
 	var report imagecmd.CopyReport
 	clitest.DecodeStrictly(t, clitest.Run(t, "copy", s.Base, "old", "new", "--json").Expect(t, cli.StatusProblems).Out, &report)
 	require.Len(t, report.Copied, 2)
+	require.True(t, report.Copied[0].Unchanged)
 	require.Equal(t, "old:b", report.Failed[0].Source)
+	require.Equal(t, "already there: new:a (1 attachment)\n", clitest.MustRun(t, "copy", s.Base, "old:a", "new").Out)
 }
 
 func TestCopyWaitsForTheVerdict(t *testing.T) {

@@ -272,6 +272,7 @@ func (m *copyModel) trial(i int) {
 	request.DryRun = false
 	response := postCopy(t, login.pages, request)
 	after := m.contents(destination)
+	beforeLast := before // the destination before the last request
 
 	isPulled := pullsAll(login.api, source, reference, image, attached)
 	// Whoever may push can read a chart by digest, for "helm push". A copy must not use that.
@@ -313,6 +314,7 @@ func (m *copyModel) trial(i int) {
 		isVulnerable := m.r.IntN(3) == 0
 		m.scan(twin, image, isVulnerable)
 		m.scan(destination, image, isVulnerable)
+		beforeLast = after
 		response = postCopy(t, login.pages, request)
 		after = m.contents(destination)
 	}
@@ -333,12 +335,16 @@ func (m *copyModel) trial(i int) {
 	require.Equal(t, http.StatusOK, preview.StatusCode, what)
 	require.Equal(t, m.contents(twin), after, "the copy differs from the caller's own; %s", what)
 	copied := registrytest.Decode[ops.Copied](t, response.Content)
+	require.Equal(t, maps.Equal(beforeLast, after), copied.Unchanged, what)
 	require.Equal(t, kept, copied.Kept, what)
 	isServed := m.status(destination) == http.StatusOK
 	require.Equal(t, isServed, copied.Refused == "", what)
 	predicted := registrytest.Decode[ops.Copied](t, preview.Content)
+	require.Equal(t, maps.Equal(before, after), predicted.Unchanged, what)
 	predicted.DryRun, predicted.Refused = false, copied.Refused
+	predicted.Unchanged = copied.Unchanged
 	require.Equal(t, copied, predicted, what)
+	require.True(t, registrytest.Decode[ops.Copied](t, postCopy(t, login.pages, request).Content).Unchanged, "the repetition has written; %s", what)
 
 	m.seen["copied"]++
 	m.seen[login.name]++

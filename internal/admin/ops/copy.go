@@ -39,6 +39,9 @@ type Copied struct {
 	Digest      digest.Digest `json:"digest"`
 	Platforms   int           `json:"platforms"` // 0 unless the image is an index
 	Attachments int           `json:"attachments"`
+	// Unchanged means that the destination had the image, its tags, and its attachments already, so
+	// nothing is written.
+	Unchanged bool `json:"unchanged,omitempty"`
 	// Previous is the other image that the tag pointed to before the request, or "".
 	Previous digest.Digest `json:"previous,omitempty"`
 	// Kept lists the destination's attached tags that were not moved, because they have entries

@@ -145,6 +145,7 @@ func (c *copyRun) await(ctx context.Context, source images.ImageRef) (ops.Copied
 	request.Source = source.String()
 	// A later release can be accepted first, and must not be rolled back.
 	request.Replaces = string(cmp.Or(copied.Previous, copied.Digest))
+	wasUnchanged := copied.Unchanged // Later requests find what the first one has written.
 	for pause := firstPause; time.Now().Before(c.deadline); pause = min(2*pause, maxPause) {
 		if err := sleep.For(ctx, min(pause, time.Until(c.deadline))); err != nil {
 			return copied, err
@@ -153,6 +154,7 @@ func (c *copyRun) await(ctx context.Context, source images.ImageRef) (ops.Copied
 		status := apiclient.Status(err)
 		isOutage := err != nil && (status == 0 || status >= http.StatusInternalServerError)
 		if copied.Waiting == "" && !isOutage {
+			copied.Unchanged = copied.Unchanged && wasUnchanged
 			return copied, err
 		}
 	}
@@ -177,6 +179,9 @@ func (c *copyRun) copyImage(ctx context.Context, source images.ImageRef) error {
 	verb, moved := "copied", "moved"
 	if copied.DryRun {
 		verb, moved = "would copy", "would move"
+	}
+	if copied.Unchanged {
+		verb = "already there:"
 	}
 	fmt.Fprintf(c.out, "%s %s (%s)\n", verb, name, copied.Contents())
 	if copied.Previous != "" {

@@ -107,6 +107,9 @@ func (p *plan) run(ctx context.Context) error {
 	if err := p.prepare(ctx); err != nil {
 		return err
 	}
+	if p.result.Unchanged, err = p.changesNothing(ctx); err != nil {
+		return err
+	}
 	err = p.checkQuota(ctx)
 	if refusal, ok := errors.AsType[*images.PolicyError](err); ok && p.DryRun {
 		p.result.OverQuota = refusal.Message

@@ -8,7 +8,7 @@
 //
 // A copy first reads everything into a plan, so that a refused manifest stops it before its first
 // write. It sets the requested tag last, and never deletes anything, so a failed copy is finished
-// by repeating it.
+// by repeating it. If the destination has everything already, the copy writes nothing.
 //
 // An attachment is a referrer, the manifest of an attached tag (see package images), or a BuildKit
 // attestation.

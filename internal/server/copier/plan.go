@@ -298,6 +298,9 @@ func (p *plan) target(ctx context.Context, repository, tag string) (digest.Diges
 
 // execute performs planned pushes. On a single server, they share one sync.
 func (p *plan) execute(ctx context.Context, pushes []push) error {
+	if p.result.Unchanged {
+		return nil
+	}
 	return p.store.Records().ShareSync(ctx, func(ctx context.Context) error {
 		mounted := make(map[digest.Digest]bool)
 		for _, next := range pushes {

@@ -46,7 +46,7 @@ func (p *plan) addTo(ctx context.Context, items quotaItems) error {
 // checkQuota fails with an *images.PolicyError if the copy does not fit. Mounting its layers one by
 // one would leave those that fit, and they would block other pushes until they are collected.
 func (p *plan) checkQuota(ctx context.Context) error {
-	if len(p.store.Rules().Scopes(p.Destination.Repository)) == 0 {
+	if p.result.Unchanged || len(p.store.Rules().Scopes(p.Destination.Repository)) == 0 {
 		return nil
 	}
 	items := make(quotaItems)

@@ -51,8 +51,10 @@ type batchImage struct {
 	// Replaces is the other image that the destination's tag has. The viewer confirms its move.
 	Replaces digest.Digest `json:",omitempty"`
 	Status   copyStatus    `json:",omitempty"`
-	Contents string        `json:",omitempty"` // "" unless the image was copied
-	Problem  string        `json:",omitempty"` // why the copy is not finished, or its warnings
+	Contents string        `json:",omitempty"` // "" unless the destination has the image
+	// Unchanged means that the destination had everything already.
+	Unchanged bool   `json:",omitempty"`
+	Problem   string `json:",omitempty"` // why the copy is not finished, or its warnings
 }
 
 // copyStatus is the label of an image in the result. It is "" before the first attempt.
@@ -60,6 +62,7 @@ type copyStatus string
 
 const (
 	copyDone      copyStatus = "copied"
+	copyUnchanged copyStatus = "already there"
 	copyNotServed copyStatus = "not served" // the tag is set, but a pull rule blocks it
 	copyWaiting   copyStatus = "waiting"    // the pull rules cannot decide yet
 	copyRefused   copyStatus = "refused"    // the pull rules hold the tag back
@@ -79,7 +82,7 @@ func (b *copyBatch) State() (string, error) {
 // Copied returns the number of images that were copied.
 func (b *copyBatch) Copied() (n int) {
 	for _, image := range b.Images {
-		if image.Contents != "" {
+		if image.Contents != "" && !image.Unchanged {
 			n++
 		}
 	}
@@ -196,10 +199,14 @@ func (h *Handler) copyNext(r *route.Request, b *copyBatch, choice string) error 
 	case copied.Refused != "":
 		image.Status = copyNotServed
 		image.Contents = copied.Contents()
+	case copied.Unchanged:
+		image.Status = copyUnchanged
+		image.Contents = copied.Contents()
 	default:
 		image.Status = copyDone
 		image.Contents = copied.Contents()
 	}
+	image.Unchanged = copied.Unchanged
 	image.Problem = fmt.Sprintf("%.*s", maxOutcome, problem)
 	b.Notes = slices.Compact(slices.Sorted(slices.Values(slices.Concat(b.Notes, copied.Notes))))
 	if b.Held() == nil {

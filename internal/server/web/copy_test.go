@@ -66,6 +66,43 @@ func TestPageCopiesTheImageThatItShowed(t *testing.T) {
 	s.requireTag("release", "v1", shown)
 }
 
+func TestBackAndReloadRepeatNoConfirmedCopy(t *testing.T) {
+	s := newSite(t)
+	d := s.pushVersion("staging", "one", "1")
+	s.pushVersion("release", "older", "1")
+	form := s.expect(http.StatusOK, "/ui/copy?repository=staging&tag=1")
+	s.submitCopy(http.StatusOK, form, "release")
+	question := s.submitCopy(http.StatusOK, form, "release")
+	require.Contains(t, question, "Replace images in release?", "a reload before the confirmation asks again")
+	s.submitCopy(http.StatusOK, question, "")
+	s.requireTag("release", "1", d)
+
+	require.NoError(t, s.images.DeleteTag(t.Context(), "release", "1", ""))
+	require.Contains(t, s.submitCopy(http.StatusOK, form, "release"), "Already submitted")
+	s.submitCopy(http.StatusOK, question, "")
+	s.requireTag("release", "1", "")
+	require.Contains(t, s.submitCopy(http.StatusOK, form, "other"), "Copied to other", "an edited form runs")
+}
+
+func TestCopyThatChangesNothingSaysSoAndPushesNothing(t *testing.T) {
+	s := newFormSite(t)
+	d := s.pushVersion("app", "a", "1")
+	copyAgain := func() string {
+		s.changes = 0
+		return s.submitCopy(http.StatusOK, s.expect(http.StatusOK, "/ui/copy?repository=app&tag=1"), "copy")
+	}
+	require.Contains(t, copyAgain(), "Copied to copy")
+	require.Regexp(t, `(?s)Nothing was copied to copy.*>already there<`, copyAgain())
+	require.Zero(t, s.changes)
+
+	signature := s.pushVersion("app", "signature", "sha256-"+d.Encoded()+".sig")
+	require.Contains(t, copyAgain(), "Copied to copy")
+	s.requireTag("copy", "sha256-"+d.Encoded()+".sig", signature)
+	require.NoError(t, s.images.DeleteTag(t.Context(), "copy", "1", ""))
+	require.Contains(t, copyAgain(), "Copied to copy")
+	s.requireTag("copy", "1", d)
+}
+
 func TestPageCopiesSelectedTags(t *testing.T) {
 	s := newSite(t)
 	digests := make(map[string]digest.Digest)
@@ -116,6 +153,7 @@ func TestPageAsksBeforeACopyPublishesOrFreezes(t *testing.T) {
 		s.submitCopy(http.StatusOK, s.submitCopy(http.StatusOK, page, ""), "")
 		s.requireTag(destination, "latest", d)
 	}
+	form = s.expect(http.StatusOK, "/ui/copy?repository=staging&tag=1&tag=latest")
 	require.Contains(t, s.submitCopy(http.StatusOK, form, "release"), "Copying to", "the tags are immutable already")
 	form = s.expect(http.StatusOK, "/ui/copy?repository=public/old&tag=1")
 	require.Contains(t, s.submitCopy(http.StatusOK, form, "public/new"), "Copied to", "the image is public already")

@@ -3445,6 +3445,7 @@ components:
         digest: {type: string}
         platforms: {type: integer, description: 0 unless the image is an index.}
         attachments: {type: integer}
+        unchanged: {type: boolean, description: "The destination had the image, its tags, and its attachments already, so nothing is written."}
         previous: {type: string, description: The other image that the tag pointed to before the request.}
         kept: {type: array, items: {type: string}, description: "The destination's attached tags that were not moved, because they have entries that the source lacks."}
         refused: {type: string, description: Why a client without exemptions cannot pull the copy. A dry run omits it.}

@@ -3,6 +3,7 @@ package route
 import (
 	"context"
 	"net/http"
+	"strings"
 	"sync"
 	"time"
 )
@@ -12,6 +13,10 @@ import (
 
 // OnceField is the hidden field in which a form sends Page.Nonce. Handlers never see it.
 const OnceField = "_once"
+
+// answerPrefix begins the nonce of a question's forms. The rest is the key of the submission that
+// has led to the question.
+const answerPrefix = "answer:"
 
 const (
 	// submissionLifetime is how long a successful submission is remembered.
@@ -73,8 +78,27 @@ func (s *submissions) once(r *Request, serve func(*Request) (*Page, error)) (*Pa
 		return nil, err
 	}
 	p.Nonce = key // The forms of a page that is shown twice also act only once.
+	if p.IsQuestion {
+		p.Nonce = answerPrefix + key
+	}
 	own.first = outcome{page: *p, cookies: r.Writer.Header().Values("Set-Cookie")}
+	if question, isAnswer := strings.CutPrefix(r.nonce, answerPrefix); isAnswer && own.first.hasActed() {
+		s.closeQuestion(question, own)
+	}
 	return p, nil
+}
+
+func (o outcome) hasActed() bool {
+	return o.err == nil && o.page.Status < http.StatusBadRequest && !o.page.IsQuestion
+}
+
+// closeQuestion remembers the submission that has led to a confirmed question. Back and Reload send
+// it again, and it would act at once, because nothing is left to confirm.
+func (s *submissions) closeQuestion(key string, answer *submission) {
+	closed := &submission{user: answer.user, session: answer.session, done: answer.done, first: outcome{page: alreadySubmitted}}
+	if _, isAdded := s.add(key, closed); isAdded {
+		time.AfterFunc(submissionLifetime, func() { s.replace(key, closed, nil) })
+	}
 }
 
 // add remembers a submission, unless an earlier one has the same key, or a limit is reached.
@@ -94,8 +118,7 @@ func (s *submissions) add(key string, own *submission) (earlier *submission, isA
 // retry, and forgets secrets and cookies after doubleClickTime.
 func (s *submissions) finish(key string, own *submission) {
 	defer close(own.done)
-	hasFailed := own.first.err != nil || own.first.page.Status >= http.StatusBadRequest
-	if hasFailed || own.first.page.IsQuestion {
+	if !own.first.hasActed() {
 		s.replace(key, own, nil)
 		return
 	}

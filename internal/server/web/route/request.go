@@ -69,7 +69,7 @@ type Page struct {
 	// IsReloadable lets a reload show this response to a form again, because it has no secret.
 	IsReloadable bool
 	// IsQuestion marks the response to a form that has changed nothing, such as a request for
-	// confirmation. The form may run again.
+	// confirmation. The form may run again until a form of this page has succeeded.
 	IsQuestion bool
 
 	states map[string]string // if not nil, it receives the results of Shows, by the form's ID
