@@ -137,6 +137,7 @@ type entry struct {
 	Annotations struct {
 		Name     string `json:"org.opencontainers.image.ref.name"`
 		FullName string `json:"io.containerd.image.name"`
+		Kind     string `json:"kind"` // set by "cosign save"
 	} `json:"annotations"`
 }
 

@@ -23,6 +23,7 @@ import (
 // repositoryImport is the state of importing one repository.
 type repositoryImport struct {
 	*Importer
+	from    string // the repository's name in the source
 	name    string // the repository's name in the target
 	copy    *transfer.Repository
 	tags    []tag
@@ -51,11 +52,13 @@ type tag struct {
 	rank      time.Time // zero for an undated tag; see db.TagChange.Rank
 
 	isReturning bool
+	// onlyExtends lets the tag move only if it loses no entry, whoever has set it.
+	onlyExtends bool
 }
 
 func (im *Importer) newRepositoryImport(from string) *repositoryImport {
 	r := &repositoryImport{
-		Importer: im, name: im.targetName(from), refused: make(map[digest.Digest]string), deleted: make(map[digest.Digest]bool),
+		Importer: im, from: from, name: im.targetName(from), refused: make(map[digest.Digest]string), deleted: make(map[digest.Digest]bool),
 		tagged: make(map[string]digest.Digest), started: make(map[digest.Digest]bool),
 	}
 	r.copy = im.copier.Repository(from, r.name)
@@ -281,8 +284,7 @@ func (r *repositoryImport) reportRefused() {
 	}
 }
 
-// setTag sets a tag in the target. It keeps an existing tag that a client has pushed, unless
-// Options.Overwrite is set. It does nothing if the tag's manifest could not be imported.
+// setTag sets a tag in the target. It does nothing if the tag's manifest could not be imported.
 func (r *repositoryImport) setTag(ctx context.Context, t tag) error {
 	r.mu.Lock()
 	_, refused := r.refused[t.digest]
@@ -292,7 +294,7 @@ func (r *repositoryImport) setTag(ctx context.Context, t tag) error {
 	}
 	var now images.Tag
 	var err error
-	kept := false
+	var whyKept string
 	for attempt := 1; ; attempt++ {
 		if now, err = r.currentTag(ctx, t.name); err != nil {
 			return err
@@ -308,16 +310,18 @@ func (r *repositoryImport) setTag(ctx context.Context, t tag) error {
 			r.count(func(done *RepositoryReport) { done.Unchanged++ })
 			return nil
 		}
-		kept = now.Digest != "" && now.By != Actor && !r.opt.Overwrite
-		if kept || r.opt.DryRun {
+		if whyKept, err = r.whyKeep(ctx, t, now); err != nil {
+			break
+		}
+		if whyKept != "" || r.opt.DryRun {
 			break
 		}
 		if err = r.copy.SetTag(ctx, t.name, t.digest, now.Digest, t.pushed, t.rank); !errors.Is(err, images.ErrPrecondition) || attempt == tagAttempts {
 			break
 		}
 	}
-	if kept {
-		r.keep(Problem{Repository: r.name, Tag: t.name, Digest: now.Digest, Reason: "it was pushed to this registry"})
+	if whyKept != "" {
+		r.keep(Problem{Repository: r.name, Tag: t.name, Digest: now.Digest, Reason: whyKept})
 		return nil
 	}
 	if IsProblem(ctx, err) {
@@ -343,6 +347,24 @@ func (r *repositoryImport) setTag(ctx context.Context, t tag) error {
 		r.pulled = append(r.pulled, t.digest)
 	}
 	return nil
+}
+
+// whyKeep returns why the target's tag must not move to t, or "" if it may.
+func (r *repositoryImport) whyKeep(ctx context.Context, t tag, now images.Tag) (string, error) {
+	switch {
+	case now.Digest == "", r.opt.Overwrite:
+	case t.onlyExtends:
+		keeps, err := r.keepsEntries(ctx, t, now.Digest)
+		if err != nil {
+			return "", err
+		}
+		if !keeps {
+			return "it has signatures or attestations that the source lacks", nil
+		}
+	case now.By != Actor:
+		return "it was pushed to this registry", nil
+	}
+	return "", nil
 }
 
 // checkTag returns an error if the tag t must not be set. current is the tag's digest in the

@@ -51,6 +51,9 @@ func (im *Importer) listFiles(ctx context.Context, source Source, repository str
 		entries = append(entries, tag{name: name, digest: d, mediaType: mediaType, rank: times[name]})
 		return context.Cause(ctx)
 	})
+	if layout, ok := source.(*ocilayout.Reader); ok && err == nil {
+		err = tagCosignAttachments(ctx, layout, repository, entries)
+	}
 	return entries, err
 }
 
