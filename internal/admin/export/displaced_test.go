@@ -104,6 +104,19 @@ func randomSource(t *testing.T, seed uint64) importer.Source {
 	return openSource(t, dir)
 }
 
+// randomExport returns a source with dated tags, in a repository that randomHistory lacks.
+func randomExport(t *testing.T, seed uint64) importer.Source {
+	random := rand.New(rand.NewPCG(seed, 1))
+	r := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
+	p := pusher{t, r.Store, "c"}
+	for range 1 + random.IntN(4) {
+		tag, layer := randomRelease(random)
+		p.put(image(p.blob("{}"), p.blob(layer)), tag)
+		r.Advance(time.Minute)
+	}
+	return openSource(t, runExport(t, r.Store, t.TempDir(), ExportOptions{}).Path)
+}
+
 // deletedInAWeek applies the rules every six hours, as a registry does, until all periods are over.
 func deletedInAWeek(r *imagestest.Registry) (deleted []string) {
 	for range 7 * 4 {
@@ -115,9 +128,14 @@ func deletedInAWeek(r *imagestest.Registry) (deleted []string) {
 
 func TestImportCostsOnlyTheNamedTagsAndOnlyWithConsent(t *testing.T) {
 	longtest.Skip(t)
+	t.Run("undated", func(t *testing.T) { checkCostOfImports(t, randomSource, 11) })
+	t.Run("dated", func(t *testing.T) { checkCostOfImports(t, randomExport, 3) })
+}
+
+func checkCostOfImports(t *testing.T, newSource func(*testing.T, uint64) importer.Source, minCostly int) {
 	var costly, pessimistic int
 	for seed := range seedtest.Range(t, 0, 40) {
-		source := randomSource(t, seed)
+		source := newSource(t, seed)
 		with, existing := randomHistory(t, seed)
 		without, _ := randomHistory(t, seed)
 		opt := importer.Options{Retention: with.Rules(), Overwrite: seed%2 == 0, DryRun: true, Displace: true}
@@ -154,7 +172,7 @@ func TestImportCostsOnlyTheNamedTagsAndOnlyWithConsent(t *testing.T) {
 		}
 	}
 	if seedtest.IsDefault() {
-		require.Greater(t, costly, 10, "too few imports cost a tag")
+		require.GreaterOrEqual(t, costly, minCostly, "too few imports cost a tag")
 		require.Less(t, pessimistic, 3, "too many previews name tags that stay")
 	}
 }
@@ -210,6 +228,44 @@ func TestImportIntoANewRepositoryRespectsItsBudget(t *testing.T) {
 	report := runImport(t, sourceOf(t, "v1"), r.Store, importer.Options{Retention: r.Rules()})
 	require.Equal(t, []string{"other:1"}, report.Displaced)
 	require.Equal(t, "app", report.Problems[0].Repository)
+}
+
+func TestDatedTagsNeedConsentToEmptyASharedBudget(t *testing.T) {
+	r := newRetained(t, policy.Retention{Bytes: 25_000})
+	r.Rules().Retention[0].Repositories = policy.Patterns{"*"}
+	origin := r.successor()
+	origin.release("v1")
+	source := origin.exported()
+	other := pusher{t, r.Store, "other"}
+	for _, tag := range []string{"1", "2"} {
+		r.Advance(time.Hour)
+		other.image(fmt.Sprintf("%10000s", tag), nil, tag)
+	}
+	r.Advance(3 * imagestest.Day)
+
+	before := contentsOf(t, r.Store)
+	opt := importer.Options{Retention: r.Rules()}
+	report := runImport(t, source, r.Store, opt)
+	require.Equal(t, []string{"other:1"}, report.Displaced)
+	require.Contains(t, problems(report)["app"], "would exceed a shared budget, so retention would delete other:1")
+	require.Equal(t, before, contentsOf(t, r.Store))
+	opt.Displace = true
+	require.Empty(t, runImport(t, source, r.Store, opt).Problems)
+	require.Equal(t, []string{"other:1"}, deletedInAWeek(r.Registry))
+}
+
+func TestDatedTagsDisplaceTheirOwnOlderTagsWithoutConsent(t *testing.T) {
+	r := newRetained(t, policy.Retention{Newest: 1})
+	budget := policy.Retention{Name: "shared", Repositories: policy.Patterns{"*"}, Tags: policy.Patterns{"dev*"}, Bytes: 1 << 20}
+	r.Rules().Retention = append(r.Rules().Retention, budget)
+	r.release("v1")
+	origin := r.successor()
+	origin.release("v2")
+	pusher{t, origin.Store, "other"}.image("build", nil, "dev1")
+	r.Advance(time.Hour)
+	report := runImport(t, origin.exported(), r.Store, importer.Options{Retention: r.Rules()})
+	require.Empty(t, report.Problems)
+	require.Equal(t, []string{"app:v1"}, deletedInAWeek(r.Registry))
 }
 
 func TestRehearsalEndsAsIncompleteAtTheMemoryLimit(t *testing.T) {

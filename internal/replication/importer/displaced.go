@@ -20,8 +20,14 @@ import (
 // tagsByRepository holds names of tags, by the name of their repository in the target.
 type tagsByRepository map[string][]string
 
-// skipDisplacing fills im.skipped with the repositories whose undated tags would make retention
-// delete a protected tag, now or once its period ends.
+// loss is a protected tag that retention deletes only after the import.
+type loss struct {
+	repository, tag string
+	budgets         []*policy.Retention // the budgets that the tag counts toward
+}
+
+// skipDisplacing fills im.skipped with the repositories that would make retention delete a
+// protected tag, now or once its period ends.
 func (im *Importer) skipDisplacing(ctx context.Context, selected []string) error {
 	if im.opt.NoTags || (im.opt.Displace && !im.opt.DryRun) {
 		return nil
@@ -33,37 +39,66 @@ func (im *Importer) skipDisplacing(ctx context.Context, selected []string) error
 	if catalog.Len() == 0 {
 		return nil
 	}
-	undated, err := im.withUndatedTags(ctx, selected)
+	suspects, err := im.findSuspects(ctx, selected)
 	if err != nil {
 		return err
 	}
-	protected, err := im.protectedTags(ctx, catalog, undated)
+	protected, err := im.protectedTags(ctx, catalog, suspects)
 	if err != nil {
 		return err
 	}
 	rivals := slices.Collect(maps.Keys(protected))
-	undated = slices.DeleteFunc(undated, func(from string) bool { return !slices.ContainsFunc(rivals, im.competitors(from)) })
-	if len(undated) == 0 {
+	suspects = slices.DeleteFunc(suspects, func(from string) bool { return !slices.ContainsFunc(rivals, im.competitors(from)) })
+	if len(suspects) == 0 {
 		return nil
 	}
-	displacing, displaced, err := im.findDisplaced(ctx, undated, protected)
+	tagging, losses, err := im.findDisplaced(ctx, suspects, protected)
 	if isFatal(ctx, err) {
 		return cmp.Or(context.Cause(ctx), err)
 	}
 	if err != nil {
-		for _, from := range undated {
-			im.skipUnlessAccepted(from, fmt.Sprintf("its undated tags may displace tags that were pushed here, and the preview of retention has failed: %v", err))
+		for _, from := range suspects {
+			im.skipUnlessAccepted(from, fmt.Sprintf("its tags may displace tags that were pushed here, and the preview of retention has failed: %v", err))
 		}
 		return nil
 	}
-	for _, from := range displacing {
-		if names := displaced.names(im.competitors(from)); len(names) > 0 {
-			im.skipUnlessAccepted(from, "its undated tags would rank as the newest, so retention would delete "+listNames(names))
+	displaced := make(map[string]bool)
+	for _, from := range tagging {
+		names := im.displacedBy(from, losses)
+		if len(names) == 0 {
+			continue
+		}
+		cause := "its images would exceed a shared budget"
+		if im.hasUndatedTags(from) {
+			cause = "its undated tags would rank as the newest"
+		}
+		im.skipUnlessAccepted(from, cause+", so retention would delete "+listNames(names))
+		for _, name := range names {
+			displaced[name] = true
 		}
 	}
-	names := displaced.names(func(string) bool { return true })
+	names := slices.Sorted(maps.Keys(displaced))
 	im.report.Displaced = names[:min(len(names), maxListed)]
 	return nil
+}
+
+// displacedBy returns the losses for which a repository of the source needs consent, as
+// REPOSITORY:TAG, sorted.
+func (im *Importer) displacedBy(from string, losses []loss) (names []string) {
+	name := im.targetName(from)
+	isUndated := im.hasUndatedTags(from)
+	covers := func(budget *policy.Retention) bool { return budget.Repositories.Match(name) }
+	for _, l := range losses {
+		needsConsent := isUndated
+		if l.repository != name {
+			needsConsent = slices.ContainsFunc(l.budgets, covers)
+		}
+		if needsConsent {
+			names = append(names, l.repository+":"+l.tag)
+		}
+	}
+	slices.Sort(names)
+	return names
 }
 
 func (im *Importer) skipUnlessAccepted(from, reason string) {
@@ -88,9 +123,10 @@ func (im *Importer) ruleSets() (sets []*policy.Rules) {
 	return sets
 }
 
-// withUndatedTags returns those of the source's repositories that have undated tags, and in which
-// rules delete tags. It keeps their listings for the import.
-func (im *Importer) withUndatedTags(ctx context.Context, selected []string) ([]string, error) {
+// findSuspects returns those of the source's repositories that can displace a tag, because they
+// have a budget, or undated tags and a rule that deletes tags. It keeps their listings for the
+// import.
+func (im *Importer) findSuspects(ctx context.Context, selected []string) ([]string, error) {
 	sets := im.ruleSets()
 	var retained []string
 	for _, from := range selected {
@@ -119,40 +155,46 @@ func (im *Importer) withUndatedTags(ctx context.Context, selected []string) ([]s
 	for i, from := range retained {
 		im.listings[from] = listings[i]
 	}
-	return slices.DeleteFunc(retained, func(from string) bool { return !slices.ContainsFunc(im.listings[from].entries, tag.isUndated) }), nil
+	isHarmless := func(from string) bool {
+		return !im.hasUndatedTags(from) && len(budgetsOf(im.opt.Retention, im.targetName(from))) == 0
+	}
+	return slices.DeleteFunc(retained, isHarmless), nil
 }
 
-// competitors returns a function that reports whether the tags of the source's given repositories
-// can displace those of a repository in the target, which may share a budget with them.
+func (im *Importer) hasUndatedTags(from string) bool {
+	return slices.ContainsFunc(im.listings[from].entries, tag.isUndated)
+}
+
+func budgetsOf(rules *policy.Rules, repository string) (budgets []*policy.Retention) {
+	for _, rule := range rules.Retained(repository) {
+		if rule.HasBudget() {
+			budgets = append(budgets, rule)
+		}
+	}
+	return budgets
+}
+
+// competitors returns a function that reports whether the source's given repositories need consent
+// to displace the tags of a repository in the target.
 func (im *Importer) competitors(sources ...string) func(repository string) bool {
-	names := make(map[string]bool)
-	var budgets []*policy.Retention
+	undated := make(map[string]bool)
+	sharers := make(map[*policy.Retention][]string)
 	for _, from := range sources {
 		name := im.targetName(from)
-		names[name] = true
-		for _, rule := range im.opt.Retention.Retained(name) {
-			if rule.HasBudget() && !slices.Contains(budgets, rule) {
-				budgets = append(budgets, rule)
-			}
+		undated[name] = im.hasUndatedTags(from)
+		for _, budget := range budgetsOf(im.opt.Retention, name) {
+			sharers[budget] = append(sharers[budget], name)
 		}
 	}
 	return func(repository string) bool {
-		return names[repository] || slices.ContainsFunc(budgets, func(rule *policy.Retention) bool { return rule.Repositories.Match(repository) })
-	}
-}
-
-// names returns the tags of the selected repositories as REPOSITORY:TAG, sorted.
-func (tags tagsByRepository) names(isSelected func(repository string) bool) (names []string) {
-	for repository, list := range tags {
-		if !isSelected(repository) {
-			continue
+		isOther := func(name string) bool { return name != repository }
+		for budget, names := range sharers {
+			if budget.Repositories.Match(repository) && slices.ContainsFunc(names, isOther) {
+				return true
+			}
 		}
-		for _, tag := range list {
-			names = append(names, repository+":"+tag)
-		}
+		return undated[repository]
 	}
-	slices.Sort(names)
-	return names
 }
 
 // protectedTags returns the protected tags with which the source's given repositories compete.
@@ -190,42 +232,48 @@ func (im *Importer) isProtected(ctx context.Context, repository string, t *db.Ta
 
 // findDisplaced rehearses the import of the source's given repositories. It returns those that
 // would set tags, and the protected tags that retention deletes only after that import.
-func (im *Importer) findDisplaced(ctx context.Context, sources []string, protected tagsByRepository) (displacing []string, displaced tagsByRepository, err error) {
-	displaced = make(tagsByRepository)
+func (im *Importer) findDisplaced(ctx context.Context, sources []string, protected tagsByRepository) (tagging []string, losses []loss, err error) {
 	repositories := slices.Sorted(maps.Keys(protected))
 	err = im.target.WithLimitedScratch(maxRehearsalBytes(), func(scratch *images.Store) error {
 		h, err := im.rehearse(ctx, scratch, sources)
 		if err != nil {
 			return err
 		}
-		displacing = slices.DeleteFunc(slices.Clone(sources), func(from string) bool { return !h.tagged[im.targetName(from)] })
-		lost, lostAnyway := make(map[string]bool), make(map[string]bool)
+		tagging = slices.DeleteFunc(slices.Clone(sources), func(from string) bool { return !h.tagged[im.targetName(from)] })
+		lost, lostAnyway := make(expiredTags), make(expiredTags)
 		for _, rules := range im.ruleSets() {
-			if err := addExpired(ctx, lost, h.preview(rules), repositories); err != nil {
+			if err := lost.add(ctx, rules, h.preview(rules), repositories); err != nil {
 				return err
 			}
-			if err := addExpired(ctx, lostAnyway, gc.New(im.target, gc.Options{}).PreviewRetention(rules), repositories); err != nil {
+			if err := lostAnyway.add(ctx, rules, gc.New(im.target, gc.Options{}).PreviewRetention(rules), repositories); err != nil {
 				return err
 			}
 		}
 		for repository, tags := range protected {
 			for _, tag := range tags {
-				if name := repository + ":" + tag; lost[name] && !lostAnyway[name] {
-					displaced[repository] = append(displaced[repository], tag)
+				budgets, isLost := lost[repository+":"+tag]
+				_, isLostAnyway := lostAnyway[repository+":"+tag]
+				if isLost && !isLostAnyway {
+					losses = append(losses, loss{repository, tag, budgets})
 				}
 			}
 		}
 		return nil
 	})
-	return displacing, displaced, err
+	return tagging, losses, err
 }
 
-// addExpired adds the tags that a preview deletes once all periods have ended, as REPOSITORY:TAG.
-func addExpired(ctx context.Context, names map[string]bool, preview *gc.Preview, repositories []string) error {
+// expiredTags maps the tags that retention deletes, as REPOSITORY:TAG, to their budgets.
+type expiredTags map[string][]*policy.Retention
+
+// add adds the tags that a preview of the rules deletes once all periods have ended.
+func (tags expiredTags) add(ctx context.Context, rules *policy.Rules, preview *gc.Preview, repositories []string) error {
 	preview.At = preview.Horizon()
 	expired, err := preview.ExpiredTags(ctx, repositories)
 	for _, e := range expired {
-		names[e.Repository+":"+e.Tag] = true
+		budgets := slices.DeleteFunc(budgetsOf(rules, e.Repository), func(budget *policy.Retention) bool { return !budget.AppliesTo(e.Tag) })
+		name := e.Repository + ":" + e.Tag
+		tags[name] = append(tags[name], budgets...)
 	}
 	return err
 }

@@ -10,8 +10,9 @@
 //   - An incremental export lists all images, but omits the blobs that earlier exports contain.
 //   - A tag is dated if the source reveals when it was pushed. That time becomes its rank, by which
 //     retention orders tags. An undated tag ranks as pushed by the import.
-//   - A protected tag is any tag in the target except for the undated tags of imports. An undated
-//     tag displaces it only with the user's consent.
+//   - A protected tag is any tag in the target except for the undated tags of imports. An import
+//     needs the user's consent to displace it with an undated tag, or with the images of another
+//     repository that shares its budget.
 //   - A returning tag is one that a retention rule has deleted from the target, and that the import
 //     points to the same image again. If it is undated, it keeps its earlier rank.
 //

@@ -20,9 +20,10 @@ type Report struct {
 	// Notes describes limitations of the source that did not make the import fail.
 	Notes []string `json:"notes,omitempty"`
 	// Displaced lists the protected tags, as REPOSITORY:TAG, that retention would delete now or
-	// later because of the undated tags. With Options.Displace, only a dry run fills it.
+	// later because of the import. With Options.Displace, only a dry run fills it.
 	Displaced []string `json:"displaced,omitempty"`
-	// Kept lists the tags that were left unchanged because a client had pushed them to the target.
+	// Kept lists the tags that were left unchanged because a client had pushed them to the target,
+	// or because they would lose a signature.
 	Kept []Problem `json:"kept,omitempty"`
 	// Problems lists the repositories, manifests, and tags that could not be imported, with the
 	// reasons.
