@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -22,6 +23,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/logins"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
@@ -118,6 +120,37 @@ func TestImportOfLogins(t *testing.T) {
 	dr.manage(http.StatusOK, "remove", `{"name": "bob"}`)
 	require.Contains(t, dr.Run(cli.StatusProblems, importLogins+" --quiet"), `skipped: the account "bob", because this registry has removed it`)
 	require.Equal(t, http.StatusUnauthorized, dr.login("bob", firstPassword).Status("GET", "/v2/token"))
+}
+
+func TestImportRestoresTheDaysOfLastUse(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	fake := s3test.NewServer(t)
+	hq := newSiteWithTeams(t, fake)
+	hq.startWithTeams()
+	hq.join("bob")
+	created := hq.login("bob", firstPassword).PostJSON(http.StatusCreated, "/ui/tokens/create", `{}`)
+	secret := regexp.MustCompile(access.SecretPrefix + `[\w-]+`).FindString(created.Text())
+	require.Equal(t, http.StatusOK, hq.login("bob", secret).Status("GET", "/v2/token"))
+	uses := func(s teamSite) (days []string) {
+		for _, command := range []string{"token list --json", "user list --json"} {
+			days = append(days, regexp.MustCompile(`"used": ?"[^"]+"`).FindAllString(s.Run(0, command), -1)...)
+		}
+		return days
+	}
+	clitest.Await(t, "the uses of the token and its account are stored", func() bool { return len(uses(hq)) >= 2 })
+	want := uses(hq)
+	hq.Run(0, "export "+hq.Dir+"/export")
+	hq.ShutDown()
+	hq.Run(0, "bucket sync")
+
+	for i, args := range []string{hq.Dir + "/export --logins-only", hq.Dir + "/export --tokens", "s3://images/production --tokens"} {
+		dr := newSiteWithTeams(t, fake)
+		dr.Configure("s3://images/production", fmt.Sprint("s3://images/second", i))
+		require.NoError(t, dr.Start())
+		dr.Run(0, "import "+args)
+		require.Equal(t, want, uses(dr), args)
+	}
 }
 
 func TestImportOfLoginsFromOneOfSeveralBranches(t *testing.T) {

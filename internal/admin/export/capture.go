@@ -19,6 +19,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/ocilayout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/teamlist"
@@ -468,7 +469,7 @@ func (c *capture) end(ctx context.Context) error {
 	var gaps store.Gaps
 	ctx = gaps.Tolerate(ctx)
 	if c.opt.Tokens != nil && len(c.opt.Repositories) == 0 {
-		err = errors.Join(c.tokens(ctx), c.teamEntries(ctx))
+		err = errors.Join(c.tokens(ctx), c.teamEntries(ctx), c.lastUses(ctx))
 	}
 	if err == nil && len(c.opt.Repositories) == 0 {
 		err = c.runningImages(ctx)
@@ -517,6 +518,29 @@ func (c *capture) teamEntries(ctx context.Context) error {
 		}
 	}
 	return err
+}
+
+// lastUses writes the days of last use of tokens and accounts to the state file. They decide
+// nothing, so their damage is not a problem of the export.
+func (c *capture) lastUses(ctx context.Context) error {
+	ctx = store.IgnoreGaps(ctx)
+	for _, name := range []string{db.TokenUsesList, db.AccountUsesList} {
+		var list *store.List
+		err := c.retry(ctx, func() (err error) {
+			list, err = c.store.Records().SalvageList(ctx, name)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		for e := range list.All() {
+			use := &statefile.Entry{List: name, Name: []byte(e.Name), Timestamp: e.Timestamp, Size: e.Size}
+			if err := c.state.Write(statefile.Line{Entry: use}); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // runningImages writes the list of running images to the state file.

@@ -135,7 +135,7 @@ func (s *Source) rememberMixed(key string, facts []*layout.Line) {
 }
 
 // PrepareImport builds the _registry.jsonl file, which an import then reads through File. The file
-// holds the tag histories, the blocked images, and the tokens.
+// holds the tag histories, the blocked images, the tokens, and their days of last use.
 //
 // The blocked images and the tokens come from the newest snapshot of the chosen branch. Later
 // branches are ignored, because their registries may have been restored without tokens.
@@ -159,6 +159,9 @@ func (s *Source) PrepareImport(ctx context.Context) error {
 				return err
 			})
 		}
+		if err == nil && h != nil && k == kinds.Tokens {
+			err = s.spoolUses(ctx, h.Parts)
+		}
 		if err != nil {
 			return err
 		}
@@ -173,4 +176,19 @@ func (s *Source) PrepareImport(ctx context.Context) error {
 	_, err := s.spool.appendLine(statefile.Line{End: &statefile.Counts{Repositories: len(s.repositories)}})
 	s.state = section{start, s.spool.size - start}
 	return err
+}
+
+// spoolUses appends the days of last use in a snapshot's parts to the state file.
+func (s *Source) spoolUses(ctx context.Context, parts []layout.Part) error {
+	for _, p := range parts {
+		if !kinds.HoldsUses(p.Kind) {
+			continue
+		}
+		for _, use := range readUses(ctx, s.bucket, p) {
+			if _, err := s.spool.appendLine(statefile.Line{Entry: use}); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }

@@ -23,8 +23,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/lastuse"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/registry"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/teamretention"
@@ -35,7 +37,7 @@ const importHelp = `Import images with their digests, tags, and referrers. SOURC
 
   - the URL of a running registry, such as Harbor, Distribution, or zot
   - a directory or a tar archive with one or more OCI image layouts, as written by
-    "export", zot, skopeo, or docker save
+    "export", zot, skopeo, docker save, or cosign save
   - a directory with dated exports from "export --snapshot", of which the newest is used,
     unless it seems to be from a registry that has lost its data
   - the rootdirectory of CNCF Distribution (registry:2 or registry:3) with the
@@ -66,8 +68,9 @@ pattern that selects nothing.
 
 Retention ranks imported tags by their original pushes. If the source does not reveal
 these times, as with an OCI layout, the tags rank as the newest. If a rule would then
-delete a tag that was pushed here, the command names that tag and skips the repository,
-unless --yes is given. A dry run checks neither quotas nor immutable tags.
+delete a tag that was pushed here, or if a shared budget would delete a tag of another
+repository, the command names that tag and skips the repository, unless --yes is given.
+A dry run checks neither quotas nor immutable tags.
 
 With --logins-only, the command restores no images, but the accounts, teams, and tokens
 from an export or from a bucket's newest snapshot, as a failover needs. From a bucket, it
@@ -135,7 +138,7 @@ func Import() *cobra.Command {
 	f.registry.add(cmd)
 	fs := cmd.Flags()
 	fs.BoolVar(&f.options.Overwrite, "overwrite", false, "also replace tags that were pushed to this registry")
-	fs.BoolVar(&f.options.Displace, "yes", false, "also import undated tags that make retention delete tags that were pushed to this registry")
+	fs.BoolVar(&f.options.Displace, "yes", false, "also import the repositories whose undated tags or shared budgets make retention delete existing tags")
 	fs.BoolVar(&f.options.IncludePurged, "include-purged", false, includePurgedUsage)
 	fs.BoolVar(&f.options.NoTags, "no-tags", false, "import the images without setting tags, as to restore the layers of an earlier export")
 	fs.BoolVarP(&f.options.DryRun, "dry-run", "d", false, "only list what would be imported")
@@ -222,6 +225,9 @@ func (f *importFlags) importInto(cmd *cobra.Command, newImporter func(*images.St
 		if f.tokens {
 			f.restored = tokens.NewTally(tokens.New(s.Store(), tokens.Options{}))
 			f.options.Tokens = f.restored.Restore
+			f.options.Uses = func(ctx context.Context, saved []*statefile.Entry) error {
+				return lastuse.Restore(ctx, s.Store(), saved)
+			}
 		}
 		if err := f.findRetention(cmd.Context(), store, settings); err != nil {
 			return err

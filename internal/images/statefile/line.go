@@ -37,14 +37,15 @@ type Line struct {
 	Token json.RawMessage `json:"token,omitempty"`
 	// OfTeam is an immutability rule or a webhook of a team, with its secrets.
 	OfTeam *teamlist.Saved `json:"of_team,omitempty"`
-	End    *Counts         `json:"end,omitempty"` // last line only; proves that the file is complete
+	// Entry is an entry of a list. An export has only the days of last use of tokens and accounts.
+	Entry *Entry  `json:"entry,omitempty"`
+	End   *Counts `json:"end,omitempty"` // last line only; proves that the file is complete
 
 	// The following kinds of lines occur only in a bucket, never in an export.
 	Manifest *Manifest           `json:"manifest,omitempty"`
 	Followed *Followed           `json:"followed,omitempty"`
 	Purged   *images.PurgeMarker `json:"purged,omitempty"`
 	Scan     *scans.Saved        `json:"scan,omitempty"`
-	Entry    *Entry              `json:"entry,omitempty"`
 	Record   *Record             `json:"record,omitempty"`
 }
 

@@ -56,11 +56,12 @@ type Options struct {
 	// Tokens restores one token from a backup, and reports whether it was new. If it is nil, tokens
 	// are skipped.
 	Tokens func(ctx context.Context, stored []byte) (restored bool, err error)
+	// Uses, if not nil, restores the days of last use among the list entries of a backup.
+	Uses func(ctx context.Context, saved []*statefile.Entry) error
 	// Retention holds the configured rules, and TeamRetention those of teams. Both may be nil.
 	Retention     *policy.Rules
 	TeamRetention []*gc.TeamRules
-	// Displace also imports the repositories whose undated tags would make these rules delete a
-	// protected tag.
+	// Displace also imports the repositories that would make these rules delete a protected tag.
 	Displace bool
 }
 

@@ -137,8 +137,9 @@ func (im *Importer) noteRollbacks(ctx context.Context) {
 }
 
 // restoreState restores the data that the backup's state file holds: tag histories, the digests of
-// immutable tags, blocked images, and tokens.
+// immutable tags, blocked images, tokens, and the days of last use.
 func (im *Importer) restoreState(ctx context.Context) error {
+	var uses []*statefile.Entry
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(max(im.atOnce, tagsAtOnce))
 	err := statefile.Read(gctx, im.source, func(l statefile.Line) error {
@@ -147,6 +148,9 @@ func (im *Importer) restoreState(ctx context.Context) error {
 		}
 		if b := l.Blocked; b != nil && transfer.Within(b.Repository(), im.opt.Repositories) {
 			return transfer.RetryStorage(gctx, func() error { return im.block(gctx, b) })
+		}
+		if l.Entry != nil && im.opt.Uses != nil {
+			uses = append(uses, l.Entry)
 		}
 		if l.OfTeam != nil && im.opt.Tokens != nil {
 			return transfer.RetryStorage(gctx, func() error {
@@ -171,6 +175,9 @@ func (im *Importer) restoreState(ctx context.Context) error {
 	})
 	if failed := g.Wait(); failed != nil {
 		return failed
+	}
+	if err == nil && len(uses) > 0 {
+		err = transfer.RetryStorage(ctx, func() error { return im.opt.Uses(ctx, uses) })
 	}
 	switch {
 	case err == nil || errors.Is(err, statefile.ErrMissing) || im.badState:

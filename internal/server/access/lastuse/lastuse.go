@@ -10,6 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
@@ -81,6 +83,22 @@ func (l *List) Advance(ctx context.Context, days map[string]uint64) error {
 		return nil
 	}
 	return l.records.Append(ctx, l.name, later...)
+}
+
+// Restore keeps the later of a backup's day and the stored day for each token and account.
+func Restore(ctx context.Context, records *store.Records, saved []*statefile.Entry) error {
+	for _, list := range []string{db.TokenUsesList, db.AccountUsesList} {
+		days := make(map[string]uint64)
+		for _, e := range saved {
+			if e.List == list {
+				days[string(e.Name)] = e.Size
+			}
+		}
+		if err := New(records, list).Advance(ctx, days); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Read returns a function that gives the start of an ID's last day of use in UTC, or zero.

@@ -89,20 +89,8 @@ type importer struct {
 	report   *Report
 }
 
-// restoreUses keeps the later of the two sites' days for each token and account.
 func (im *importer) restoreUses(ctx context.Context) error {
-	for _, list := range []string{db.TokenUsesList, db.AccountUsesList} {
-		days := make(map[string]uint64)
-		for _, e := range im.backup.Uses {
-			if e.List == list {
-				days[string(e.Name)] = e.Size
-			}
-		}
-		if err := lastuse.New(im.target.Records(), list).Advance(ctx, days); err != nil {
-			return err
-		}
-	}
-	return nil
+	return lastuse.Restore(ctx, im.target.Records(), im.backup.Uses)
 }
 
 // checkIntact fails if damage could hide a removal in this registry.
