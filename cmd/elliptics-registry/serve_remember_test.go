@@ -99,3 +99,35 @@ func TestRegistryWithLoginsRemembersItsStoreByDefault(t *testing.T) {
 	require.NoError(t, os.Remove(marker))
 	starts()
 }
+
+func TestMistypedPathAfterAMoveIsRefused(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	dir := t.TempDir()
+	old, moved, mistyped := filepath.Join(dir, "data"), filepath.Join(dir, "larger"), filepath.Join(dir, "lager")
+	users := filetest.Temp(t, "htpasswd", clitest.UsersWith(t, clitest.WorldPassword, "anna"))
+	file := clitest.ConfigOf(t, old, "auth: {htpasswd: {realm: r, path: "+users+"}}")
+	text := filetest.Read(t, file)
+	env, args := []string{"HOME=" + t.TempDir()}, []string{"serve", "--listen", "0", "--config", file}
+	use := func(data string) { filetest.Write(t, file, strings.Replace(text, old, data, 1)) }
+	starts := func(data string) {
+		use(data)
+		p := clitest.StartProgram(t, env, args...)
+		p.NextLine("push to")
+		p.Stop()
+	}
+	refused := func(previous string) (marker string) {
+		use(mistyped)
+		message := clitest.RunProgram(t, env, args...).Expect(t, cli.StatusProblems).Message(t)
+		require.Contains(t, message, "last used "+previous+":")
+		require.NoDirExists(t, mistyped)
+		_, marker, _ = strings.Cut(message, "remove ")
+		return marker
+	}
+	starts(old)
+	require.NoError(t, os.Rename(old, moved))
+	refused(old)
+	starts(moved)
+	require.NoError(t, os.Remove(refused(moved)))
+	starts(mistyped)
+}

@@ -29,28 +29,38 @@ func (m *markerFile) add(flags *pflag.FlagSet) {
 	cli.PathVar(flags, (*string)(m), "remember", "", "marker `file` on another disk; refuse to start if the data directory is unexpectedly empty, as when its disk is not mounted")
 }
 
-// defaultMarker returns a marker file in the user's state directory for a configured registry with
-// logins. It returns "" if that directory is not writable, or if an empty data directory is normal,
-// because a bucket, a cluster, or Distribution's files fill it.
-func defaultMarker(s *config.Settings) markerFile {
-	isRefilled := s.Config.Bucket.URL != "" || len(s.Storage.Cluster) > 0 || s.DistributionRoot != ""
-	if s.File == "" || s.Storage.Embedded == "" || !s.HasLogins() || isRefilled {
-		return ""
+// defaultMarkers returns two marker files in the user's state directory for a configured registry
+// with logins. One is named after the data directory, and the other after the configuration file.
+// Both are "" if the state directory is not writable, or if an empty data directory is normal.
+func defaultMarkers(s *config.Settings) (ofData, ofConfig markerFile) {
+	if s.File == "" || s.Storage.Embedded == "" || !s.HasLogins() || isRefilled(s) {
+		return "", ""
 	}
 	state := os.Getenv("XDG_STATE_HOME")
 	if state == "" {
 		home, err := os.UserHomeDir()
 		if err != nil {
-			return ""
+			return "", ""
 		}
 		state = filepath.Join(home, ".local", "state")
 	}
 	dir, data := local.Absolute(filepath.Join(state, "elliptics-registry")), local.Absolute(s.Storage.Embedded)
 	// A marker inside the data directory would vanish with it.
 	if strings.HasPrefix(dir, data+string(filepath.Separator)) || !isWritable(dir) {
-		return ""
+		return "", ""
 	}
-	return markerFile(filepath.Join(dir, "data-"+digest.FromString(data).Encoded()[:16]))
+	named := func(prefix, path string) markerFile {
+		return markerFile(filepath.Join(dir, prefix+digest.FromString(path).Encoded()[:16]))
+	}
+	return named("data-", data), named("config-", local.Absolute(s.File))
+}
+
+// isRefilled reports whether a bucket, a cluster, Distribution's files, or a cache's upstreams fill
+// an empty data directory. No upstream brings back pushed images, accounts, or teams.
+func isRefilled(s *config.Settings) bool {
+	c := s.Config
+	isOnlyCache := (c.Mirror.Only || c.Proxy.RemoteURL != "") && c.Auth.Accounts == nil && !s.Policy.Access.HasTeams()
+	return isOnlyCache || c.Bucket.URL != "" || len(s.Storage.Cluster) > 0 || s.DistributionRoot != ""
 }
 
 // isWritable creates a directory if necessary, and reports whether files can be created in it.
@@ -89,7 +99,18 @@ func (m markerFile) Check(dir string) (previous string, err error) {
 	return "", fmt.Errorf("%s held a store before, but is now empty: mount its disk or restore it; for a new, empty store, or to recover from a bucket, remove %s", dir, m)
 }
 
-// warnOfEmptyStart logs the directory that markerFile.check has returned, if there is one.
+// CheckMove returns an error if the data directory dir holds no store, and the marker file names
+// another directory. That usually means that the path was mistyped after a move.
+func (m markerFile) CheckMove(dir string) error {
+	// The directory's own marker file covers the other cases, so one removal permits a fresh start.
+	previous, _ := m.Check(dir)
+	if previous == "" {
+		return nil
+	}
+	return fmt.Errorf("%s holds no store, but this configuration last used %s: if you have moved the data, correct the path; for a new, empty store, remove %s", dir, previous, m)
+}
+
+// warnOfEmptyStart logs the directory that markerFile.Check has returned, if there is one.
 func warnOfEmptyStart(dir, previous string, log *slog.Logger) {
 	if previous != "" {
 		log.Warn("the data directory has a new path, and is empty; if you have moved the data, stop, and correct the path", "directory", dir, "previous", previous)

@@ -15,29 +15,52 @@ import (
 func TestDefaultMarker(t *testing.T) {
 	state := t.TempDir()
 	t.Setenv("XDG_STATE_HOME", state)
-	markerWith := func(change func(*config.Settings)) markerFile {
+	markersWith := func(change func(*config.Settings)) [2]markerFile {
 		s := &config.Settings{Config: new(config.Config), File: "registry.yml", Policy: &policy.Rules{Access: new(policy.Access)}}
 		s.Storage.Embedded = "data"
 		change(s)
-		return defaultMarker(s)
+		ofData, ofConfig := defaultMarkers(s)
+		return [2]markerFile{ofData, ofConfig}
 	}
-	marker := markerWith(func(*config.Settings) {})
-	require.Equal(t, filepath.Join(state, "elliptics-registry"), filepath.Dir(string(marker)))
-	require.NotEqual(t, marker, markerWith(func(s *config.Settings) { s.Storage.Embedded = "other" }))
+	markers := markersWith(func(*config.Settings) {})
+	for _, marker := range markers {
+		require.Equal(t, filepath.Join(state, "elliptics-registry"), filepath.Dir(string(marker)))
+	}
+	moved := markersWith(func(s *config.Settings) { s.Storage.Embedded = "other" })
+	require.NotEqual(t, markers[0], moved[0])
+	require.Equal(t, markers[1], moved[1])
+	renamed := markersWith(func(s *config.Settings) { s.File = "other.yml" })
+	require.Equal(t, markers[0], renamed[0])
+	require.NotEqual(t, markers[1], renamed[1])
 
+	for name, change := range map[string]func(*config.Settings){
+		"a cache that accepts pushes": func(s *config.Settings) { s.Config.Mirror.Registries = []config.MirroredRegistry{{Name: "docker.io"}} },
+		"a cache with accounts": func(s *config.Settings) {
+			s.Config.Mirror.Only = true
+			s.Config.Auth.Accounts = new(config.Accounts)
+		},
+		"a proxy with teams": func(s *config.Settings) {
+			s.Config.Proxy.RemoteURL = "https://hub.example"
+			s.Policy.Access.TeamPrefix = "teams"
+		},
+	} {
+		require.Equal(t, markers, markersWith(change), name)
+	}
 	for name, change := range map[string]func(*config.Settings){
 		"no configuration":         func(s *config.Settings) { s.File = "" },
 		"no logins":                func(s *config.Settings) { s.Policy.Access = nil },
 		"Elliptics groups":         func(s *config.Settings) { s.Storage.Embedded = "" },
 		"a bucket":                 func(s *config.Settings) { s.Config.Bucket.URL = "s3://images/production" },
+		"only a cache":             func(s *config.Settings) { s.Config.Mirror.Only = true },
+		"a proxy":                  func(s *config.Settings) { s.Config.Proxy.RemoteURL = "https://hub.example" },
 		"a cluster":                func(s *config.Settings) { s.Storage.Cluster = []string{"reg1"} },
 		"in place of Distribution": func(s *config.Settings) { s.DistributionRoot = config.DistributionRoot },
 		"state inside the data":    func(s *config.Settings) { s.Storage.Embedded = state },
 	} {
-		require.Empty(t, markerWith(change), name)
+		require.Zero(t, markersWith(change), name)
 	}
 	t.Setenv("XDG_STATE_HOME", os.DevNull)
-	require.Empty(t, markerWith(func(*config.Settings) {}), "no writable state directory")
+	require.Zero(t, markersWith(func(*config.Settings) {}), "no writable state directory")
 }
 
 func TestIncompleteMarkerRefusesAnEmptyDirectory(t *testing.T) {

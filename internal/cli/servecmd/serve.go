@@ -108,11 +108,15 @@ Exit status: 0 stopped by a signal, 1 failed, 2 wrong usage or a bad configurati
 			if err := local.CheckForgottenConfig(settings); err != nil {
 				return err
 			}
+			var ofConfig markerFile
 			if known == "" {
-				known = defaultMarker(settings)
+				known, ofConfig = defaultMarkers(settings)
 			}
 			settings.PreviousDirectory, err = known.Check(settings.Storage.Embedded)
 			if err != nil {
+				return err
+			}
+			if err := ofConfig.CheckMove(settings.Storage.Embedded); err != nil {
 				return err
 			}
 			if err := checkDistributionVolume(settings); err != nil {
@@ -143,6 +147,7 @@ Exit status: 0 stopped by a signal, 1 failed, 2 wrong usage or a bad configurati
 				return unlessStopped(ctx, err)
 			}
 			known.Write(settings.Storage.Embedded, log)
+			ofConfig.Write(settings.Storage.Embedded, log)
 			running.Store(server)
 			defer volume.onUpdate(volumePollInterval, func() { _ = server.Reload() })()
 			printWelcome(cmd.OutOrStdout(), settings, server)
@@ -194,7 +199,8 @@ func printWelcome(w io.Writer, s *config.Settings, server *server.Server) {
 	if upstreams := s.Config.Mirror.Names(); len(upstreams) > 0 {
 		fmt.Fprintf(w, "  cache of   %s\n", strings.Join(upstreams, ", "))
 	}
-	if _, ok := server.Addr().(*net.TCPAddr); ok {
+	if address, ok := server.Addr().(*net.TCPAddr); ok {
+		printOpenAddress(w, s, address)
 		here := server.PushAddress(&s.Config.HTTP)
 		if port := container.ComposePort(); port != "" && here == imageAddress {
 			here = net.JoinHostPort("localhost", port)
@@ -227,4 +233,12 @@ func printWelcome(w io.Writer, s *config.Settings, server *server.Server) {
 		fmt.Fprintf(w, "  listens on %s, a unix socket\n", server.Addr())
 	}
 	fmt.Fprintf(w, "  stop with  Ctrl-C\n")
+}
+
+// printOpenAddress prints the listener's address if other machines can use it without a login,
+// because the other lines may name only localhost.
+func printOpenAddress(w io.Writer, s *config.Settings, address *net.TCPAddr) {
+	if !s.HasLogins() && !address.IP.IsLoopback() {
+		fmt.Fprintf(w, "  open on    %s, without a login, to everyone who can reach it\n", address)
+	}
 }

@@ -4,12 +4,14 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"net"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 )
 
@@ -55,4 +57,17 @@ func TestGreetingNamesThePublicAddress(t *testing.T) {
 	lines := greeting(t, t.TempDir(), "tcp", "127.0.0.1:0", func(c *config.HTTP) { c.Host = "https://registry.test" })
 	require.Contains(t, lines[2], "docker push registry.test/hello:1")
 	require.Contains(t, lines[3], "https://registry.test/ui/")
+}
+
+func TestGreetingNamesAnOpenAddress(t *testing.T) {
+	line := func(access *policy.Access, ip string) string {
+		var out bytes.Buffer
+		s := &config.Settings{Config: new(config.Config), Policy: &policy.Rules{Access: access}}
+		printOpenAddress(&out, s, &net.TCPAddr{IP: net.ParseIP(ip), Port: 5000})
+		return out.String()
+	}
+	require.Contains(t, line(nil, "::"), "[::]:5000, without a login")
+	require.Contains(t, line(nil, "192.0.2.1"), "192.0.2.1:5000")
+	require.Empty(t, line(nil, "::1"))
+	require.Empty(t, line(new(policy.Access), "::"))
 }
