@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -18,6 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote/remotetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidctest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
 // "check-config --connect" finds problems that are not visible in the file alone.
@@ -262,4 +264,44 @@ policy: {access: [{name: ci, repositories: ["**"], pull: ["ci:app"]}]}`, issuer.
 	issuer.Handler = http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
 	filetest.Write(t, ca, string(issuer.PEM))
 	require.Regexp(t, "warning: .* did not answer in time", check("ca: "+ca, "--connect", "--timeout", "50ms"))
+}
+
+// The command and "serve" agree on whether a store has lost its logins or its access rules.
+func TestCheckConfigPredictsTheMarker(t *testing.T) {
+	longtest.Skip(t)
+	data := filepath.Join(t.TempDir(), "data")
+	logins := "auth: {htpasswd: {realm: r, path: " + filetest.Temp(t, "htpasswd", clitest.UsersWith(t, clitest.WorldPassword, "anna")) + "}}"
+	const rules = "policy: {access: [{name: all, repositories: ['**'], push: [anna], admin: [anna]}]}"
+	clitest.MustRun(t, "check-config", clitest.ConfigOf(t, data))
+	require.NoDirExists(t, data)
+
+	predicts := func(storage string, flags ...string) {
+		for sections, want := range map[string]string{"": "has had logins", logins: "has had access rules", logins + "\n" + rules: "", "auth: none": ""} {
+			file := clitest.ConfigWith(t, storage, sections)
+			r := clitest.Run(t, append([]string{"check-config", file}, flags...)...)
+			if want == "" {
+				r.Expect(t, 0)
+				continue
+			}
+			require.Contains(t, r.Failure(t), want)
+			require.Contains(t, clitest.RunProgram(t, nil, "serve", "--listen", "0", "--config", file).ErrOut, want)
+		}
+	}
+	embedded, groups := "embedded: "+data, clitest.NodesOf(ellipticstest.Start(t, 1))+", groups: [1]"
+	for _, storage := range []string{embedded, groups} {
+		p := clitest.StartProgram(t, nil, "serve", "--listen", "0", "--config", clitest.ConfigWith(t, storage, logins, rules))
+		p.NextLine("push to")
+		p.Stop()
+	}
+	predicts(groups, "--connect")
+	predicts(embedded)
+
+	// The directory of an earlier version has only its habits.
+	require.NoError(t, os.Remove(filepath.Join(data, "logins.json")))
+	before, err := os.ReadDir(data)
+	require.NoError(t, err)
+	predicts(embedded)
+	after, err := os.ReadDir(data)
+	require.NoError(t, err)
+	require.Equal(t, fmt.Sprint(before), fmt.Sprint(after))
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/registry"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/status"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/traffic"
 )
 
 // Check validates the settings without starting a registry. It opens no port and changes nothing.
@@ -55,6 +56,16 @@ func Check(s *config.Settings) error {
 		return s.InFile(fmt.Errorf("http.addr: %w", err))
 	}
 	return observe.CheckTracing()
+}
+
+// CheckMarker returns the error with which the marker in the data directory would refuse a start.
+// It changes nothing there.
+func CheckMarker(s *config.Settings) error {
+	marker, err := exposure.ReadFile(s, traffic.ReadHabits(s).HadSection)
+	if err != nil {
+		return err
+	}
+	return marker.Check(s)
 }
 
 // checkMachines returns an error if the configured list of cluster machines has an entry with port

@@ -20,6 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/exposure"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/login"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 )
@@ -33,16 +34,17 @@ cannot mean what they appear to. "serve" refuses such values in retention and im
 rules, and only logs the others. The command warns about questionable settings, such as
 those without an effect. With --strict, it fails for these too.
 
+It also fails if the data directory has had logins or access rules that the file lacks.
 It does not check whether an address or the data directory is in use, or whether other
 servers are reachable. It reads files with your permissions, so run it as the registry's
 user to check theirs.
 
 --connect also connects to the nodes and checks that each group of
-storage.elliptics.groups is on one of them. For an embedded node, it checks which
-groups the data directory has. With a bucket, it tries each operation that the backup
-needs, on temporary objects. It tries each login of a cache and each issuer of single
-sign-on, and only warns if one fails, even with --strict. To check a running cluster,
-use "cluster status".
+storage.elliptics.groups is on one of them, and that the file has their logins.
+For an embedded node, it checks which groups the data directory has. With a bucket, it
+tries each operation that the backup needs, on temporary objects. It tries each login of
+a cache and each issuer of single sign-on, and only warns if one fails, even with
+--strict. To check a running cluster, use "cluster status".
 
 Exit status: 0 the configuration is good, 1 it has errors, 2 wrong use of this
 command. "serve" exits with 2 for a bad configuration.`
@@ -133,6 +135,9 @@ func (f *checkConfigFlags) check(cmd *cobra.Command, s *config.Settings) (found 
 		if _, err := node.Groups(s.Storage.Embedded); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, fmt.Errorf("%s: %w", s.File, err)
 		}
+		if err := server.CheckMarker(s); err != nil {
+			return nil, fmt.Errorf("%s: %w", s.File, err)
+		}
 	}
 	if !f.connect {
 		return nil, nil
@@ -187,7 +192,8 @@ func configNotes(s *config.Settings) (notes []string) {
 }
 
 // checkStorage checks that the data directory or the Elliptics nodes have the configured groups,
-// and that all nodes are reachable. It returns a line that describes what it found.
+// that all nodes are reachable, and that their marker permits a start. It returns a line that
+// describes what it found.
 func checkStorage(ctx context.Context, cmd *cobra.Command, s *config.Settings) (string, error) {
 	if s.Storage.Embedded != "" {
 		groups, err := node.Groups(s.Storage.Embedded)
@@ -227,6 +233,10 @@ func checkStorage(ctx context.Context, cmd *cobra.Command, s *config.Settings) (
 	}
 	if len(unreachable) > 0 {
 		return "", fmt.Errorf("no connection to %s", strings.Join(unreachable, ", "))
+	}
+	// A marker that cannot be read now does not prevent a start.
+	if err := exposure.NewRecord(s, opened.Store()).Check(ctx); errors.As(err, new(exposure.Refusal)) {
+		return "", err
 	}
 	return fmt.Sprintf("every node is connected, and each group is on one: %v", s.Storage.Groups), nil
 }
