@@ -95,7 +95,8 @@ func (g *hostGuard) check(r *http.Request) *api.Problem {
 	case g == nil, g.onlyBrowsers && !isFromBrowser(r):
 		return nil
 	case !g.knows(r.Host):
-		return g.refuse(r, "unknown host "+clip.Text(hostName(r.Host), maxQuoted)+": use localhost or an IP address, or add the name to storage.elliptics.hosts")
+		return g.refuse(r, "unknown host "+clip.Text(hostName(r.Host), maxQuoted)+
+			": use localhost or an IP address, or add the name to storage.elliptics.hosts or REGISTRY_STORAGE_ELLIPTICS_HOSTS")
 	case !g.cors && sameOrigin.Check(r) != nil:
 		return g.refuse(r, "changes from "+clip.Text(cmp.Or(r.Header.Get("Origin"), "another origin"), maxQuoted)+" are not allowed: see Access-Control-Allow-Origin in http.headers")
 	}
