@@ -67,6 +67,9 @@ type Viewer struct {
 	// or is "". It differs from Why in a cache in proxy mode, which accepts these changes but no
 	// pushes.
 	WhyNoRelease string
+	// MayUndeleteFromAfar is true if Why only says that the viewer is on another machine, and an
+	// undelete is exempt from that.
+	MayUndeleteFromAfar bool
 	// ReadOnly is true if the configuration forbids every change. A registry that is read-only for
 	// another reason still lets users withdraw exceptions.
 	ReadOnly bool
@@ -135,6 +138,16 @@ func (v *Viewer) MayDelete(repository string) bool {
 // MayRestore reports whether the viewer may see and restore deleted images.
 func (v *Viewer) MayRestore(repository string) bool {
 	return v.Why == "" && v.May(Push, repository) && v.May(Delete, repository)
+}
+
+// ForUndelete returns the viewer whose permissions apply to an undelete, and to the list of what it
+// can restore.
+func (v *Viewer) ForUndelete() *Viewer {
+	exempt := *v
+	if v.MayUndeleteFromAfar {
+		exempt.Why = ""
+	}
+	return &exempt
 }
 
 // MayAdminister reports whether the viewer may change environments, blocks, and delayed tags.

@@ -33,12 +33,18 @@ type Sessions struct {
 	issuers    *oidc.Source       // the OIDC issuers to sign in with; nil if none is configured
 	host       *url.URL
 	log        *slog.Logger
+	// isOpenOnPurpose lets every client undelete, because every client can delete. In place of
+	// Distribution, a proxy may ask for a password only below /v2/.
+	isOpenOnPurpose bool
 }
 
 // NewSessions returns the sessions of a registry. authorizer is nil if there are no users, issuers
 // is nil without auth.oidc, and public is nil without http.host.
-func NewSessions(writes options.Writes, authorizer *access.Authorizer, issuers *oidc.Source, public *url.URL, log *slog.Logger) *Sessions {
-	return &Sessions{config: writes.Config, writes: writes, authorizer: authorizer, issuers: issuers, host: public, log: log}
+func NewSessions(s *config.Settings, writes options.Writes, authorizer *access.Authorizer, issuers *oidc.Source, public *url.URL, log *slog.Logger) *Sessions {
+	return &Sessions{
+		config: s.Config, writes: writes, authorizer: authorizer, issuers: issuers, host: public, log: log,
+		isOpenOnPurpose: s.AuthNone.IsSet() && !s.HasLogins() && s.DistributionRoot == "",
+	}
 }
 
 const sessionCookie = "elliptics-registry"
@@ -77,6 +83,7 @@ func (s *Sessions) Viewer(r *http.Request) *access.Viewer {
 		v.ByToken = id.Limits != nil || access.TokenID(id.Credential) != ""
 		v.Manages = s.authorizer.Manages(id)
 	case isStranger:
+		v.MayUndeleteFromAfar = s.isOpenOnPurpose && v.Why == ""
 		v.Why = cmp.Or(v.Why, whyOnlyLocal(r))
 		v.WhyNoRelease = cmp.Or(v.WhyNoRelease, whyOnlyLocal(r))
 	}

@@ -31,7 +31,7 @@ import (
 
 // New returns the handler of the web pages. gatedAPI serves /v2/ as it does for clients.
 func New(h *registry.Registry, gatedAPI http.Handler, state *ready.Readiness, m *status.Monitor, log *slog.Logger) *web.Handler {
-	logins := login.NewSessions(h.Writes, h.Authorizer, h.Logins.Issuers, h.PublicURL, log)
+	logins := login.NewSessions(h.Settings, h.Writes, h.Authorizer, h.Logins.Issuers, h.PublicURL, log)
 	opt := web.Options{
 		Images: h.Images, Collector: h.Collector, Usage: usage.New(h.Images), Sessions: logins,
 		Scans: scans.New(h.Images), Search: h.Search, Exceptions: h.Images, PullCounts: h.PullCounts,

@@ -166,8 +166,8 @@ func (c *Commands) listDeleted(ctx context.Context, r *route.Request, request op
 	if err := images.CheckRepository(request.Within); request.Within != "" && err != nil {
 		return nil, route.BadRequest("%v", err)
 	}
-	operator := c.Operator(r)
-	operator.Visible = func(repository string) bool { return r.Viewer.MayPull(repository) && r.Viewer.MayRestore(repository) }
+	operator, viewer := c.Operator(r), r.Viewer.ForUndelete()
+	operator.Visible = func(repository string) bool { return viewer.MayPull(repository) && viewer.MayRestore(repository) }
 	return operator.Deleted(ctx, request.Within)
 }
 

@@ -47,6 +47,9 @@ var ErrHidden = NotFound("There is no repository of this name, or you may not se
 // action is access.Delete, access.ActionUndelete, or access.ActionPurge.
 func (r *Request) CheckChange(action, repository string) error {
 	v := r.Viewer
+	if action == access.ActionUndelete {
+		v = v.ForUndelete()
+	}
 	record := access.Record{Action: action, Repository: repository}
 	switch {
 	case images.CheckRepository(repository) != nil:
