@@ -13,17 +13,22 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/exposure"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/ready"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/traffic"
 )
 
 // This file compares the configuration with the store's marker (see package exposure). The marker
 // of a data directory is read first of all. Groups and clusters may be unreachable at the start, so
-// requests are refused until their marker has been read, and a late refusal stops the server.
+// requests are refused until their marker has been read, and a late refusal stops the server. If
+// the marker appears only afterwards, the server refuses requests, but keeps running, because its
+// cluster may need it for a quorum.
 
 const (
 	// markerTimeout limits how long unreachable storage delays the start.
 	markerTimeout = 2 * time.Second
 	markerRetry   = time.Second
+	// markerInterval leaves time for a read within the five seconds that the manual promises.
+	markerInterval = 2 * time.Second
 )
 
 // checkMarkerFile refuses a data directory whose logins the configuration has lost.
@@ -59,7 +64,8 @@ func refusalOf(ctx context.Context, check func(context.Context) error) error {
 
 func isRefusal(err error) bool { return errors.As(err, new(exposure.Refusal)) }
 
-// updateMarker records the logins of this start. It retries the record in the background.
+// updateMarker records the logins of this start. It retries and watches the record in the
+// background.
 func (s *Server) updateMarker(ctx context.Context) (stop func()) {
 	if s.settings.Storage.Embedded != "" && s.storage.OwnsDirectory() {
 		if err := s.markerFile.Update(s.settings); err != nil {
@@ -73,7 +79,7 @@ func (s *Server) updateMarker(ctx context.Context) (stop func()) {
 	defer cancel()
 	err := s.updateMarkerRecord(first)
 	if err == nil {
-		return func() {}
+		return loop.Start(ctx, s.watchMarkerRecord)
 	}
 	s.log.Warn("cannot compare the logins with the store's record of them; will try again", "error", err)
 	return loop.Start(ctx, s.retryMarkerRecord)
@@ -94,8 +100,25 @@ func (s *Server) retryMarkerRecord(ctx context.Context) {
 		err := s.updateMarkerRecord(ctx) // Other checks report a failing storage.
 		if isRefusal(err) {
 			s.failed <- err
+			return
 		}
-		if err == nil || isRefusal(err) {
+		if err == nil {
+			s.watchMarkerRecord(ctx)
+			return
+		}
+	}
+}
+
+// watchMarkerRecord closes a registry without logins once another one has stored the marker.
+func (s *Server) watchMarkerRecord(ctx context.Context) {
+	if !s.markerRecord.NeedsWatching() {
+		return
+	}
+	for range loop.Every(ctx, markerInterval) {
+		// A member that serves pulls without a quorum must also obey its own copy of the marker.
+		if exists, err := s.markerRecord.Exists(ready.TolerateStale(ctx, &s.settings.Storage)); err == nil && exists {
+			s.ready.SetLacksLogins()
+			s.log.Error("another registry has added logins to this store, so this one refuses all requests; restart it with the same logins")
 			return
 		}
 	}

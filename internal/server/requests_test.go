@@ -16,7 +16,7 @@ import (
 func TestRequestsForABlob(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t)
-	r := configFile{elliptics: onCluster(c)}.start(t)
+	r := configFile{elliptics: onCluster(c), more: "auth: none"}.start(t) // It does not poll the marker.
 	registry := r.url
 	// Each new connection, and the first route list, makes the registry check the disks again.
 	requireSoon(t, func() bool { return r.Storage().Nodes()[0].Connections == 2 }, "a connection is missing")

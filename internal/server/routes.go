@@ -25,7 +25,7 @@ func (s *Server) routes() http.Handler {
 	prefix := strings.TrimRight(c.HTTP.Prefix, "/")
 	root := literal(prefix)
 	images := s.whenReady(h.API)
-	pages := ready.Gate(s.pages, known, s.requireLocalForPages, s.requireMarkerForPage)
+	pages := ready.Gate(s.pages, known, s.ready.RequireLogins, s.requireLocalForPages, s.requireMarkerForPage)
 
 	table := map[string]http.Handler{
 		"/":           images, // /v2/, and 404 for unknown paths
@@ -82,7 +82,7 @@ func (s *Server) routes() http.Handler {
 // whenReady returns a handler that calls next only while the registry can serve the request.
 func (s *Server) whenReady(next http.Handler) http.Handler {
 	known := newHostGuard(s.settings, s.listener.Addr(), s.log).check
-	checks := append([]ready.Check{known, s.ready.RequireHealthy, ready.RequireClock(time.Now), s.requireMarker}, s.registry.Checks()...)
+	checks := append([]ready.Check{known, s.ready.RequireLogins, s.ready.RequireHealthy, ready.RequireClock(time.Now), s.requireMarker}, s.registry.Checks()...)
 	return ready.WithStaleReads(ready.Gate(next, checks...), &s.settings.Storage)
 }
 

@@ -45,6 +45,16 @@ func (r *Record) Check(ctx context.Context) error {
 	return nil
 }
 
+// NeedsWatching reports whether the registry must close once another one stores the marker. Lost
+// access rules matter only at a start, so that a rolling restart can add them without an outage.
+func (r *Record) NeedsWatching() bool { return !r.settings.HasLogins() && !r.settings.AuthNone.IsSet() }
+
+// Exists reads the record anew, and reports whether the store has had logins.
+func (r *Record) Exists(ctx context.Context) (bool, error) {
+	m, err := r.load(ctx)
+	return m.Logins, err
+}
+
 // Update adds the logins of the settings to the record. Call it after Check has succeeded.
 func (r *Record) Update(ctx context.Context) error {
 	if !r.settings.HasLogins() {

@@ -71,6 +71,7 @@ type Condition struct {
 	DirectoryErr     error  `json:"-"` // why the data directory is unusable, such as ErrDeadMount
 	BackfillObstacle string `json:"-"` // why a needed backfill cannot proceed, or ""
 	HasWipedNode     bool   `json:"-"` // whether the only group refuses requests because a node was wiped
+	LacksLogins      bool   `json:"-"` // whether SetLacksLogins has closed the registry
 	// NoQuorum is true if this cluster member cannot reach a quorum to confirm that its data is up
 	// to date. The metrics then report the registry as not ready, even if it still serves pulls
 	// from its possibly outdated data.
@@ -110,7 +111,9 @@ type Readiness struct {
 	checks    *health.Registry // the checks from the configuration's health section
 	cluster   *cluster.Cluster // nil unless this is a cluster member
 	tasks     *task.Runner
-	stopping  atomic.Bool
+
+	stopping    atomic.Bool
+	lacksLogins atomic.Bool
 
 	stopChecks context.CancelFunc
 	outdated   func() string // returns why this copy of the registry is outdated, or ""
@@ -316,6 +319,11 @@ func (r *Readiness) Condition(ctx context.Context) Condition {
 	if r.cluster != nil && r.cluster.Self().Draining {
 		c.Status = StatusUnavailable
 		c.Reasons = append(c.Reasons, "this machine is leaving its cluster")
+	}
+	if r.lacksLogins.Load() {
+		c.Status = StatusUnavailable
+		c.LacksLogins = true
+		c.Reasons = append(c.Reasons, lacksLogins)
 	}
 	if r.stopping.Load() {
 		c.Status = StatusUnavailable

@@ -68,6 +68,9 @@ func (m *Monitor) storageProblems(ctx context.Context) (list []problem.Problem, 
 		if c.HasWipedNode {
 			remedy = "To restore service, " + kv.RemedyWiped + "."
 		}
+		if c.LacksLogins {
+			remedy = `Restart it with the logins of the other registries. To serve the store to everyone instead, restart it with "auth: none".`
+		}
 		list = append(list, Unavailable.New("The registry is unavailable: "+strings.Join(c.Reasons, "; "), remedy))
 	}
 	var unreachable []string
