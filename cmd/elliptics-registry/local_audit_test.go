@@ -3,6 +3,7 @@ package main
 import (
 	"encoding/json"
 	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -84,4 +85,27 @@ func TestRetentionIsAudited(t *testing.T) {
 	clitest.RunIn(t, dir, "garbage-collect")
 	r := registrytest.Decode[access.Record](t, filetest.Read(t, log))
 	require.Equal(t, "delete (rule newest) ci/app [1]", fmt.Sprint(r.Action, " ", r.User, " ", r.Repository, " ", r.Tags))
+}
+
+// With --data, a command lacks the server's configuration, and finds the trail in the directory.
+func TestCommandWithDataWritesToAnExistingTrail(t *testing.T) {
+	t.Parallel()
+	_, settings := clitest.Stopped(t, func(p *clitest.Pusher) {
+		p.Image("shop/app", "1", "anna", "the app", nil)
+		p.Image("shop/app", "2", "anna", "the next app", nil)
+	})
+	data := settings.Storage.Embedded
+	dir := filepath.Join(data, "audit")
+	clitest.Run(t, "rm", "shop/app:1", "--data", data).Expect(t, 0)
+	require.NoDirExists(t, dir)
+	require.NotContains(t, clitest.Run(t, "du", "--data", data).Expect(t, 0).Out, "audit trail")
+
+	require.NoError(t, os.Mkdir(dir, 0o750))
+	clitest.Run(t, "rm", "shop/app:2", "--data", data).Expect(t, 0)
+	files, err := filepath.Glob(filepath.Join(dir, "2*", "changes-*-command"))
+	require.NoError(t, err)
+	require.Len(t, files, 1)
+	line := filetest.Read(t, files[0])
+	require.Contains(t, line, `"repository":"shop/app","tags":["2"]`)
+	require.Contains(t, clitest.Run(t, "du", "--data", data).Expect(t, 0).Out, fmt.Sprintf("audit trail on the disk: %d B\n", len(line)))
 }

@@ -389,6 +389,7 @@ var mayDiffer = regexp.MustCompile(strings.Join([]string{
 	`"bytes": \d+,\s+"images": \d+`,                                   // the images that use a layer, including deleted images
 	`"not_before": "[^"]*"|expires after \S+`,                         // timers that the dry run itself starts
 	`"disk": \{[^}]*\}`,                                               // the machine's disk
+	`,\s+"audit_trail": \d+`,                                          // the machine's own files
 	`"with_packages": \d+`,                                            // lists of packages
 }, "|"))
 

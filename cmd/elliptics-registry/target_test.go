@@ -71,6 +71,7 @@ var incidental = regexp.MustCompile(`\d{4}-\d\d-\d\dT[\d:.]+Z|\((rm|undelete|rep
 func essence(r clitest.Result) string {
 	text := incidental.ReplaceAllString(fmt.Sprintf("%d\n%s\n%s", r.Status, r.Out, r.ErrOut), "X")
 	text = regexp.MustCompile(`elliptics-registry | (--config |http://)[^\s"]+`).ReplaceAllString(text, "") // in suggested commands
+	text = regexp.MustCompile(`audit trail on the disk: .*\n`).ReplaceAllString(text, "")                   // Only requests have addresses and logins.
 	return regexp.MustCompile(` +`).ReplaceAllString(text, " ")
 }
 

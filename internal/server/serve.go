@@ -145,7 +145,6 @@ func newServer(ctx context.Context, settings *config.Settings, extension Extensi
 	if s.tracing, err = observe.StartTracing(ctx, settings.Version); err != nil {
 		return nil, err
 	}
-	registry.CheckTrail(settings, log)
 	if err := s.openStorage(ctx, parts); err != nil {
 		return nil, err
 	}

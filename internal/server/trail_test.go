@@ -152,6 +152,7 @@ func TestUnwritableTrailFailsNoRequest(t *testing.T) {
 	r := trailConfig(t).start(t)
 	filetest.Write(t, r.trailDir(), "")
 	r.pushAs("lea", "app", "1", http.StatusCreated)
+	as(t, "eve").Expect(http.StatusForbidden, "GET", r.url+"/v2/app/manifests/1", nil)
 	r.statusFor("root").Rehearse(t, "audit-trail-failing", func(p problem.Problem) {
 		require.Contains(t, p.Remedy, r.trailDir())
 		require.NoError(t, os.Remove(r.trailDir()))
@@ -159,7 +160,7 @@ func TestUnwritableTrailFailsNoRequest(t *testing.T) {
 	})
 	require.Contains(t, fmt.Sprint(r.statusFor("root").Status(t).Notices), "audit-trail-gap")
 	r.restart()
-	require.Equal(t, []string{"push app:2"}, r.events("q=app"))
+	require.Equal(t, []string{"push app:1", "push app:2"}, r.events("q=app"), "only the refusal is lost")
 	require.Contains(t, fmt.Sprint(r.searchAudit("").AuditNotices), "records of changes could not be written")
 }
 
@@ -226,4 +227,8 @@ func TestTrailOnGroupsLiesBesideTheLog(t *testing.T) {
 	require.DirExists(t, r.audit+".trail")
 	require.Equal(t, []string{"push app:1"}, r.events("q=app"))
 	require.Contains(t, r.searchAudit("").AuditCoverage.Scope, "only the requests that this machine served")
+	machine, err := os.Hostname()
+	require.NoError(t, err)
+	download := as(t, "eve").Expect(http.StatusOK, "GET", r.url+"/ui/audit/download", nil).Text()
+	require.Contains(t, download, `"action":"gap","reason":"The records of all machines other than \"`+machine)
 }

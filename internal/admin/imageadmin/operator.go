@@ -30,7 +30,9 @@ type Operator struct {
 	Visible func(repository string) bool
 	// MirrorSpace is the size limit of the pull-through cache in bytes, or 0.
 	MirrorSpace int64
-	By          string // the actor in the histories of tags
+	// TrailSize returns the bytes of this machine's audit trail. It may be nil.
+	TrailSize func(context.Context) int64
+	By        string // the actor in the histories of tags
 	// KeepsSignatures refuses to remove or replace the signatures of images with an immutable tag.
 	KeepsSignatures bool
 	// Audit is called after each attempted change, with its error. It may be nil.

@@ -40,6 +40,9 @@ type SpaceReport struct {
 	// The figures come from the stored backup status, so they may be out of date. They always cover
 	// the whole registry, even if "du" is limited to some repositories.
 	Evicted *EvictedSpace `json:"evicted,omitempty"`
+	// AuditTrail is the size in bytes of this machine's audit trail, which no other size includes.
+	// It is absent if "du" is limited to some repositories.
+	AuditTrail int64 `json:"audit_trail,omitempty"`
 	// Quotas are the quotas that apply to the listed repositories, the fullest first.
 	Quotas []usage.QuotaUsage `json:"quotas,omitempty"`
 	// Incomplete is true if damage may hide images, which only SpaceQuery.Partial permits.
@@ -147,6 +150,9 @@ func (o Operator) measureRegistry(ctx context.Context, reporter *usage.Reporter,
 	}
 	r.Unfinished = uploads[:min(len(uploads), maxUnfinished)]
 	r.MoreUnfinished = len(uploads) - len(r.Unfinished)
+	if o.TrailSize != nil {
+		r.AuditTrail = o.TrailSize(ctx)
+	}
 	mirrored, err := mirrorcache.New(o.Store, mirrorcache.Options{}).Mirrored(ctx)
 	if mirrored > 0 {
 		r.Mirrored = &MirroredSpace{mirrored, o.MirrorSpace}

@@ -34,11 +34,12 @@ how much no other repository shares, which is what removing the repository would
 Layers of deleted images, and of images whose push is not finished, have a row of their own
 until they are removed; quotas count them as well. Without an argument, the space that
 deleted data still takes is shown with the time when it will be free, and so are unfinished
-uploads. The usage of each quota that applies comes last. TAGS does not count the tags of
-signatures and other attachments (sha256-...). Sizes and quotas include the layers that are
-only in the bucket, and the untagged images, whose share is shown below the table.` + target.URLHelp + `
-Without the admin permission, it omits deleted data, uploads, the mirror's total, and the
-bucket.` + cli.ExitHelp,
+uploads and the size of the audit trail. The usage of each quota that applies comes last.
+TAGS does not count the tags of signatures and other attachments (sha256-...). Sizes and
+quotas include the layers that are only in the bucket, and the untagged images, whose share
+is shown below the table.` + target.URLHelp + `
+Without the admin permission, it omits deleted data, uploads, the mirror's total, the
+audit trail, and the bucket.` + cli.ExitHelp,
 		Args:        cobra.MaximumNArgs(1),
 		Annotations: cli.ReadOnly(),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
@@ -119,6 +120,9 @@ func printSpace(w io.Writer, r *imageadmin.SpaceReport, unique bool, registry *t
 	}
 	if r.FreeBy != nil {
 		fmt.Fprintf(w, "the space of deleted images and unfinished pushes will be free by %s\n", r.FreeBy.Format(time.RFC3339))
+	}
+	if r.AuditTrail > 0 {
+		fmt.Fprintf(w, "audit trail on the disk: %s\n", cli.Size(r.AuditTrail))
 	}
 	local.PrintUnfinished(w, r.Unfinished)
 	printQuotas(w, r.Quotas)

@@ -36,8 +36,10 @@ func OpenAudit(settings *config.Settings) (log *access.Audit, err error) {
 	} else if log, err = access.OpenAudit(settings.Config.Log.Audit, slog.Default()); err != nil {
 		return nil, ExplainPermission(err)
 	}
-	if trail.IsKept(settings) {
-		log = log.WithTrail(trail.NewCommand(trail.DirOf(settings), slog.Default()))
+	// With --data, the settings lack the server's logins, so the directory decides.
+	dir := trail.DirOf(settings)
+	if trail.IsKept(settings) || (settings.Config.Log.Keep > 0 && dir.IsRecording()) {
+		log = log.WithTrail(trail.NewCommand(dir, slog.Default()))
 	}
 	return log, nil
 }

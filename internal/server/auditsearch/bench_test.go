@@ -101,6 +101,22 @@ func BenchmarkSearchOfYear(b *testing.B) {
 	}
 }
 
+// BenchmarkDownload shows that the time for each record does not grow with the records of a day.
+func BenchmarkDownload(b *testing.B) {
+	for _, records := range []int{40_000, 400_000} {
+		b.Run(fmt.Sprint(records), func(b *testing.B) {
+			s, _ := fill(b, access.Pull, 1, records)
+			search := func(q Query) (Found, error) { return s.Search(b.Context(), q) }
+			for b.Loop() {
+				lines := 0
+				count := func(entries []trail.Entry) error { lines += len(entries); return nil }
+				require.NoError(b, s.Download(Query{Words: []string{"robot"}}, search, count))
+				require.Greater(b, lines, records*9/10) // Repeated pulls are not recorded.
+			}
+		})
+	}
+}
+
 // BenchmarkStorm reports the largest live heap while 1,200 hosts each pull 100 manifests.
 func BenchmarkStorm(b *testing.B) {
 	liveHeap := func() float64 {

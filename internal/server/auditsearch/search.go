@@ -5,6 +5,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/dustin/go-humanize/english"
+
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/trail"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
@@ -16,6 +18,8 @@ type Searcher struct {
 	Places func() []trail.Place
 	// Scope is a sentence about the records that no search of this registry can find, or "".
 	Scope string
+	// Lacks is a sentence about the machines whose records a search may lack in any period, or "".
+	Lacks string
 	// IsOff is true if the configuration has stopped the recording.
 	IsOff bool
 }
@@ -27,6 +31,8 @@ type Query struct {
 	Before      time.Time // exclusive; zero means no limit
 	HideRoutine bool
 	Limit       int // the maximum number of events
+
+	spans trail.Spans
 }
 
 // Coverage says which period a search has covered.
@@ -39,6 +45,8 @@ type Coverage struct {
 	Scope string    `json:"scope,omitempty"`
 	// Joined is a date after Since before which one of the machines has no records, or "".
 	Joined string `json:"joined,omitempty"`
+	// Stops is a sentence about the latest periods in which a single server was stopped, or "".
+	Stops string `json:"stops,omitempty"`
 }
 
 // Cursor returns Next as the value of the parameter "before".
@@ -49,6 +57,8 @@ type Found struct {
 	Entries  []trail.Entry // newest first
 	Coverage Coverage
 	Gaps     display.Notices // only for auditors, because they name users, machines, and files
+
+	stops []string // as in trail.Result
 }
 
 // Search returns the newest records that match a query. Only a query with words finds pulls.
@@ -59,7 +69,7 @@ func (s *Searcher) Search(ctx context.Context, q Query) (Found, error) {
 		kinds = append(kinds, trail.Pulls)
 	}
 	return s.Find(ctx, trail.Query{
-		Since: q.Since, Before: q.Before, Limit: q.Limit, Kinds: kinds, Hints: words.hints(),
+		Since: q.Since, Before: q.Before, Limit: q.Limit, Kinds: kinds, Hints: words.hints(), Spans: q.spans,
 		Match: func(e trail.Entry) bool { return (!q.HideRoutine || !isRoutine(e.Record)) && words.match(e) },
 	})
 }
@@ -86,11 +96,26 @@ func (s *Searcher) Find(ctx context.Context, q trail.Query) (Found, error) {
 	if joined := result.LastJoined.Truncate(24 * time.Hour); joined.After(c.Since) {
 		c.Joined = joined.Format(time.DateOnly)
 	}
-	found := Found{Entries: result.Entries, Coverage: c, Gaps: result.Gaps}
+	c.Stops = describeStops(result.Stops)
+	found := Found{Entries: result.Entries, Coverage: c, Gaps: result.Gaps, stops: result.Stops}
 	if s.IsOff {
 		found.Gaps.Add("Nothing is being recorded, because log.keep is 0.")
 	}
 	return found, err
+}
+
+// maxStops limits the stops that a page lists.
+const maxStops = 3
+
+// describeStops returns a sentence about the first of some periods, or "" if there are none.
+func describeStops(periods []string) string {
+	if len(periods) == 0 {
+		return ""
+	}
+	if more := len(periods) - maxStops; more > 0 {
+		periods = append(periods[:maxStops:maxStops], "in "+english.Plural(more, "earlier period", ""))
+	}
+	return "The server was stopped " + english.OxfordWordSeries(periods, "and") + "."
 }
 
 // maxGaps limits the gaps that a page lists.

@@ -130,3 +130,7 @@ func TestPulledBy(t *testing.T) {
 	require.Len(t, pullers, 3)
 	require.Equal(t, Puller{User: "ann", Client: "a", Day: "2026-12-07", Tags: []string{"1.0"}}, pullers[2])
 }
+
+func TestPageNamesOnlyTheLatestStops(t *testing.T) {
+	require.Equal(t, "The server was stopped e, d, c, and in 2 earlier periods.", describeStops([]string{"e", "d", "c", "b", "a"}))
+}

@@ -13,6 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/teamretention"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/trail"
 )
 
 // Images returns the operator for stored images. cache is the open pull-through cache, or nil.
@@ -21,6 +22,7 @@ func Images(s *config.Settings, store *images.Store, cache mirror.Cache, unappli
 	return imageadmin.Operator{
 		Store:       store,
 		MirrorSpace: int64(s.Config.Mirror.Space),
+		TrailSize:   trail.DirOf(s).Size,
 		FullName: func(repository string) (string, bool) {
 			if cache == nil {
 				return options.FullName(s, repository)

@@ -3,7 +3,6 @@ package registry
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"maps"
 	"os"
 	"slices"
@@ -12,7 +11,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
-	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/auditsearch"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/trail"
@@ -20,17 +18,6 @@ import (
 
 // finalUploadTimeout limits how long a stopping server uploads the end of its audit trail.
 const finalUploadTimeout = 3 * time.Second
-
-// CheckTrail notices if the data directory was used without the audit trail. It must be called
-// before the storage is opened.
-func CheckTrail(s *config.Settings, log *slog.Logger) {
-	if s.Storage.Embedded == "" {
-		return
-	}
-	if err := trail.DirOf(s).CheckStop(s.Storage.Embedded); err != nil {
-		log.Warn("the audit trail cannot tell whether its data directory was used without it", "error", err)
-	}
-}
 
 // openTrail starts recording the audit trail, and sets up its search. b may be nil.
 func (h *Registry) openTrail(b *layout.Bucket) {
@@ -48,17 +35,18 @@ func (h *Registry) openTrail(b *layout.Bucket) {
 		h.Trail = trail.NewWriter(dir, own.Machine, func() bool { return time.Since(h.Storage.LastRefusal()) < refusedTime })
 		h.Audit = h.Audit.WithTrail(h.Trail)
 		own.Source = h.Trail
-		err = h.Trail.EndPause(h.Settings.Config.Log.Keep)
+		err = h.Trail.EndPause(h.Settings.Config.Log.Keep, h.Storage.Node != nil && h.Storage.Cluster == nil)
 	} else {
 		err = dir.NotePause()
 	}
 	if err != nil {
-		h.log.Warn("the audit trail cannot record when it was turned off", "error", err)
+		h.log.Warn("the audit trail cannot record when it was turned off or stopped", "error", err)
 	}
 	if c := h.Storage.Cluster; c != nil {
 		c.ServeTrail(func(ctx context.Context, request []byte) ([]byte, error) { return trail.Answer(ctx, own, request) })
 	}
-	h.AuditSearch = &auditsearch.Searcher{Places: func() []trail.Place { return h.trailPlaces(own, b) }, Scope: h.trailScope(b), IsOff: h.Trail == nil}
+	h.AuditSearch = &auditsearch.Searcher{Places: func() []trail.Place { return h.trailPlaces(own, b) }, IsOff: h.Trail == nil}
+	h.AuditSearch.Scope, h.AuditSearch.Lacks = h.trailScope(own.Machine, b)
 }
 
 // trailPlaces returns the places that hold parts of the trail, the nearest first.
@@ -76,17 +64,20 @@ func (h *Registry) trailPlaces(own trail.Place, b *layout.Bucket) []trail.Place 
 	return places
 }
 
-func (h *Registry) trailScope(b *layout.Bucket) string {
+// trailScope returns the sentences for auditsearch.Searcher.
+func (h *Registry) trailScope(machine string, b *layout.Bucket) (scope, lacks string) {
 	isOnGroups := h.Storage.Node == nil
 	switch {
 	case b != nil && isOnGroups:
-		return "The records of other machines appear up to five minutes late, and those of read-only machines never."
+		return "The records of other machines appear up to five minutes late, and those of read-only machines never.",
+			fmt.Sprintf("Of the machines other than %q, the last five minutes may be missing, and the read-only ones are missing entirely.", machine)
 	case b != nil:
-		return ""
+		return "", ""
 	case isOnGroups:
-		return "Without a bucket, the trail has only the requests that this machine served."
+		return "Without a bucket, the trail has only the requests that this machine served.",
+			fmt.Sprintf("The records of all machines other than %q are missing, because the registry has no bucket.", machine)
 	}
-	return "Without a bucket, a lost machine takes its records along."
+	return "Without a bucket, a lost machine takes its records along.", ""
 }
 
 // keepTrail maintains the trail in the background, until Close. b may be nil.

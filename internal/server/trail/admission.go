@@ -26,12 +26,14 @@ var (
 // recorded more than once a day.
 const maxSeen = 400_000
 
-// classOf returns the class of a record, and false for a change, which has no limit.
+// classOf returns the class of a record, and false for a change, which has no limit. A failed
+// action counts as a refusal, unless it is the registry's own, such as a partly successful reload.
 func classOf(r *access.Record) (_ class, isLimited bool) {
+	hasActor := r.User != "" || r.Client != "" || r.Request != ""
 	switch {
 	case r.Denied && r.Action == access.ActionLogin:
 		return refusedLogins, true
-	case r.Denied:
+	case r.Denied, r.Reason != "" && hasActor:
 		return refusals, true
 	}
 	return pulls, r.Action == access.Pull

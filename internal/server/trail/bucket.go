@@ -67,7 +67,8 @@ type copied struct {
 	unreadable   []error // one for each file that was left out
 }
 
-// copyLonger copies the files that are longer than their copies in has, and updates has.
+// copyLonger copies the files that are longer than their copies in has, and updates has. The files
+// must be in the order of newestFirst, so that an intact copy accompanies a longer, damaged one.
 func copyLonger(ctx context.Context, from Source, files []File, to Destination, has longest) (done copied, _ error) {
 	for _, f := range files {
 		if !has.lacks(f) {
@@ -77,8 +78,9 @@ func copyLonger(ctx context.Context, from Source, files []File, to Destination, 
 		if errors.Is(err, s3.ErrUnavailable) && !errors.Is(err, s3.ErrUnreadable) {
 			return done, err
 		}
+		var lines []byte
 		if err == nil {
-			f, stored, err = f.compress(stored)
+			f, stored, lines, err = f.compress(stored)
 		}
 		if err != nil {
 			done.unreadable = append(done.unreadable, fmt.Errorf("%s: %w", f.path(), err))
@@ -90,7 +92,7 @@ func copyLonger(ctx context.Context, from Source, files []File, to Destination, 
 		if err := to.put(ctx, f, stored); err != nil {
 			return done, err
 		}
-		if shorter, ok := has[f.Name]; ok {
+		if shorter, ok := has[f.Name]; ok && supersedes(ctx, lines, to, shorter) {
 			_ = to.remove(ctx, shorter) // Readers ignore it, and it expires with its day.
 		}
 		has[f.Name] = f

@@ -219,6 +219,25 @@ func (d Dir) List(context.Context) (Listing, error) {
 	return Listing{Files: files}, err
 }
 
+// Size returns the bytes of the directory's files. It leaves out what it cannot list in time.
+func (d Dir) Size(ctx context.Context) int64 {
+	size, _ := start(ctx, func(context.Context) (size int64, _ error) {
+		root, err := d.open()
+		if err != nil {
+			return 0, err
+		}
+		defer root.Close()
+		files, _ := d.filesSince(time.Time{})
+		for _, f := range files {
+			if info, err := root.Lstat(f.path()); err == nil {
+				size += info.Size()
+			}
+		}
+		return size, nil
+	})()
+	return size
+}
+
 // Read implements Source.
 func (d Dir) Read(_ context.Context, f File) ([]byte, error) {
 	if _, ok := parsePath(f.path()); !ok {

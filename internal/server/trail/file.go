@@ -126,7 +126,10 @@ func (f File) path() string {
 // isBefore reports whether the file belongs to an earlier day than t. Names begin with their date.
 func (f File) isBefore(t time.Time) bool { return f.Name < t.UTC().Format(time.DateOnly) }
 
-func newestFirst(a, b File) int { return cmp.Compare(b.Name, a.Name) }
+// newestFirst orders files by their age, and the copies of a file from the shortest to the longest.
+func newestFirst(a, b File) int {
+	return cmp.Or(cmp.Compare(b.Name, a.Name), cmp.Compare(a.Length, b.Length))
+}
 
 var errDamaged = errors.New("the file is damaged")
 
@@ -148,18 +151,18 @@ func (f File) decode(stored, buffer []byte) ([]byte, error) {
 	return lines, nil
 }
 
-// compress returns the compressed form of a stored copy. It verifies a copy that has that form, so
-// that damage never spreads.
-func (f File) compress(stored []byte) (File, []byte, error) {
+// compress returns the compressed form of a stored copy, and its lines. It verifies a copy that has
+// that form, so that damage never spreads.
+func (f File) compress(stored []byte) (_ File, compressed, lines []byte, _ error) {
 	if f.Compressed {
-		_, err := f.decode(stored, nil)
-		return f, stored, err
+		lines, err := f.decode(stored, nil)
+		return f, stored, lines, err
 	}
 	encoder, err := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(1<<20), zstd.WithLowerEncoderMem(true))
 	if err != nil {
-		return f, nil, err
+		return f, nil, nil, err
 	}
-	return File{Name: f.Name, Length: int64(len(stored)), Compressed: true}, encoder.EncodeAll(stored, nil), nil
+	return File{Name: f.Name, Length: int64(len(stored)), Compressed: true}, encoder.EncodeAll(stored, nil), stored, nil
 }
 
 // Line returns a record as a line of JSON.

@@ -23,7 +23,7 @@ func TestDamagedPauseFileIsAShortGap(t *testing.T) {
 		w := newWriter(t, "")
 		require.NoError(t, os.Mkdir(w.dir.Path, 0o700))
 		require.NoError(t, create(filepath.Join(w.dir.Path, pauseFile)))
-		require.NoError(t, w.EndPause(365*day))
+		require.NoError(t, w.EndPause(365*day, true))
 		require.Contains(t, []int{1, 2}, len(searchIn(t, everything(), w).Gaps), "%s: today, and yesterday at midnight", name)
 	}
 }
@@ -53,7 +53,7 @@ func TestPipeInPlaceOfTheDirectoryBlocksNothing(t *testing.T) {
 	dir := newDir(t)
 	require.NoError(t, unix.Mkfifo(dir.Path, 0o600))
 	const want = "is not a directory; move it elsewhere"
-	require.ErrorContains(t, dir.CheckStop(filepath.Dir(dir.Path)), want)
+	require.ErrorContains(t, dir.NoteStop(), want)
 	require.Contains(t, searchIn(t, everything(), dir).Gaps[0], want)
 }
 

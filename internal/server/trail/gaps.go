@@ -31,7 +31,13 @@ type gapKey struct {
 	reason string
 }
 
+// add counts records as missing, and reports that in the status.
 func (g *gaps) add(kind Kind, at time.Time, reason string, count int) {
+	g.last = g.note(kind, at, reason, count)
+}
+
+// note is like add, but leaves the status alone. It returns the gap record.
+func (g *gaps) note(kind Kind, at time.Time, reason string, count int) access.Record {
 	key := gapKey{kind, dayOf(at).Unix(), reason}
 	r, ok := g.unwritten[key]
 	if !ok {
@@ -42,7 +48,7 @@ func (g *gaps) add(kind Kind, at time.Time, reason string, count int) {
 		g.unwritten = make(map[gapKey]access.Record)
 	}
 	g.unwritten[key] = r
-	g.last = r
+	return r
 }
 
 // countGuardLosses adds the changes that did not fit into the guard's queue. The caller holds w.mu.
@@ -60,8 +66,12 @@ func (w *Writer) unwrittenGaps() []access.Record {
 	return slices.Collect(maps.Values(w.gaps.unwritten))
 }
 
-// writeGaps writes the gap records. Those that it cannot write stay for the next attempt.
+// writeGaps writes the backlog, whose first line may be torn, and then the gap records. Those that
+// it cannot write stay for the next attempt.
 func (w *Writer) writeGaps() {
+	if !w.writeBacklog() {
+		return
+	}
 	w.flushing.Lock()
 	defer w.flushing.Unlock()
 	w.mu.Lock()
@@ -119,7 +129,7 @@ func (w *Writer) Problems() []problem.Problem {
 		"To run without a trail, as on a read-only disk, set log.keep to 0."
 	switch {
 	case w.lastError != nil:
-		return []problem.Problem{trailFailing.New("Records of the audit trail are being lost: "+w.lastError.Error(), remedy)}
+		return []problem.Problem{trailFailing.New("The audit trail cannot be written: "+w.lastError.Error(), remedy)}
 	case w.guard.State().IsStalled:
 		return []problem.Problem{trailFailing.New("The disk of the audit trail does not answer.", "Repair the disk of "+w.dir.Path+".")}
 	case dayOf(w.gaps.last.Time).Equal(dayOf(time.Now())):

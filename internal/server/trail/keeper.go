@@ -111,6 +111,9 @@ func (k *Keeper) compressBefore(ctx context.Context, today time.Time) error {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
+		if lines, err := dir.Read(ctx, f); err == nil && hasInvalidLine(lines) {
+			continue // A search checks the lines of an uncompressed file.
+		}
 		done, err := copyLonger(ctx, dir, []File{f}, dir, make(longest))
 		if err == nil && done.files > 0 {
 			err = dir.remove(ctx, f)
@@ -164,6 +167,7 @@ func (k *Keeper) upload(ctx context.Context) (sent int, _ error) {
 	if isDaily {
 		files, listErr = k.Writer.dir.filesSince(k.firstKept())
 		k.uploaded = nil
+		k.listed = time.Time{} // The clock can return to that day before this pass has succeeded.
 	}
 	if !slices.ContainsFunc(files, k.uploaded.lacks) {
 		return 0, listErr

@@ -1,6 +1,9 @@
 package trail
 
 import (
+	"cmp"
+	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"time"
@@ -10,17 +13,26 @@ import (
 const (
 	pauseFile = "paused"  // recording is turned off
 	stopFile  = "stopped" // the server has stopped
-	// foreignFile is a stopFile after which another process has used the data directory.
-	foreignFile = "stopped-and-used"
+	// renamedStopFile is the name that earlier versions could give to a stopFile.
+	renamedStopFile = "stopped-and-used"
 )
 
-var pauseReasons = map[string]string{
-	pauseFile:   "recording was turned off with log.keep, or there were no logins",
-	foreignFile: "records may be missing, because another process used the data directory while the server was stopped",
-}
+const (
+	pauseReason = "recording was turned off with log.keep, or there were no logins"
+	// stopReason begins the reason of a stop's gap records, and the whole period follows it.
+	stopReason = "the server was stopped "
+)
 
-// stopTime is how long a stopping server may still change its data directory after NoteStop.
-const stopTime = time.Minute
+// IsRecording reports whether the directory has a trail that its last server did not turn off.
+func (d Dir) IsRecording() bool {
+	root, err := d.open()
+	if err != nil {
+		return !errors.Is(err, fs.ErrNotExist) // The attempt to record explains the error.
+	}
+	defer root.Close()
+	_, isPaused := notedTime(root, pauseFile)
+	return !isPaused
+}
 
 // NotePause remembers that recording is turned off, unless there is no trail yet.
 func (d Dir) NotePause() error { return d.noteTime(pauseFile) }
@@ -40,71 +52,60 @@ func (d Dir) noteTime(name string) error {
 	return root.WriteFile(name, []byte(time.Now().UTC().Format(time.RFC3339)), 0o640)
 }
 
-// CheckStop turns the time since NoteStop into a pause if the data directory has changed since. A
-// version without a trail leaves no other sign. The caller must not have opened the storage yet.
-func (d Dir) CheckStop(data string) error {
-	root, err := d.open()
-	if err != nil {
-		return ignore(err, fs.ErrNotExist)
-	}
-	defer root.Close()
-	stopped, err := root.Lstat(stopFile)
-	if err != nil {
-		return ignore(err, fs.ErrNotExist)
-	}
-	used, err := os.Stat(data)
-	if err != nil {
-		return err
-	}
-	if used.ModTime().Sub(stopped.ModTime()) <= stopTime {
-		return nil
-	}
-	return root.Rename(stopFile, foreignFile)
-}
-
-// EndPause records a gap for each day of a pause that is not older than keep.
-func (w *Writer) EndPause(keep time.Duration) error {
+// EndPause records the time since NotePause as a gap on each day that is not older than keep. For a
+// single server, it also records the time since NoteStop, in which no other machine has recorded.
+func (w *Writer) EndPause(keep time.Duration, isSingleServer bool) error {
 	root, err := w.dir.open()
 	if err != nil {
 		return ignore(err, fs.ErrNotExist)
 	}
 	defer root.Close()
-	for name, reason := range pauseReasons {
-		if err := w.endPause(root, name, reason, keep); err != nil {
-			return err
+	now := time.Now().UTC()
+	eachDay := func(from, to time.Time, f func(Kind, time.Time)) {
+		if oldest := now.Add(-keep); from.Before(oldest) {
+			from = oldest
+		}
+		for at := from; !at.After(to); at = dayOf(at).Add(day) {
+			f(Changes, at)
+			f(Pulls, at)
 		}
 	}
-	return ignore(root.Remove(stopFile), fs.ErrNotExist)
+	started := now
+	if paused, ok := notedTime(root, pauseFile); ok {
+		started = earlier(now, paused)
+		w.mu.Lock()
+		eachDay(paused, now, func(kind Kind, at time.Time) { w.gaps.add(kind, at, pauseReason, 0) })
+		w.mu.Unlock()
+	}
+	for _, name := range []string{renamedStopFile, stopFile} {
+		if stopped, ok := notedTime(root, name); ok && isSingleServer {
+			reason := fmt.Sprintf("%sfrom %s to %s UTC", stopReason, stopped.Format(time.DateTime), started.Format(time.DateTime))
+			w.mu.Lock()
+			eachDay(stopped, started, func(kind Kind, at time.Time) { w.gaps.note(kind, at, reason, 0) })
+			w.mu.Unlock()
+		}
+	}
+	w.writeGaps()
+	signal(w.pending)
+	for _, name := range []string{pauseFile, renamedStopFile, stopFile} {
+		err = cmp.Or(err, ignore(root.Remove(name), fs.ErrNotExist))
+	}
+	return err
 }
 
-func (w *Writer) endPause(root *os.Root, name, reason string, keep time.Duration) error {
+// notedTime returns the time in a file, or its modification time if the file is damaged.
+func notedTime(root *os.Root, name string) (_ time.Time, exists bool) {
 	info, err := root.Lstat(name)
 	if err != nil {
-		return ignore(err, fs.ErrNotExist)
+		return time.Time{}, false
 	}
-	at := time.Now().Add(-keep)
-	if paused := pausedAt(root, info); paused.After(at) {
-		at = paused
-	}
-	w.mu.Lock()
-	for ; !at.After(time.Now()); at = dayOf(at).Add(day) {
-		w.drop(Changes, at, reason, 0)
-		w.drop(Pulls, at, reason, 0)
-	}
-	w.mu.Unlock()
-	w.writeGaps()
-	return root.Remove(name)
-}
-
-// pausedAt returns the time in a file, or its modification time if the file is damaged.
-func pausedAt(root *os.Root, info fs.FileInfo) time.Time {
 	if !info.Mode().IsRegular() || info.Size() > int64(len(time.RFC3339)) {
-		return info.ModTime()
+		return info.ModTime().UTC(), true
 	}
-	text, _ := root.ReadFile(info.Name()) // Parse then fails too.
-	paused, err := time.Parse(time.RFC3339, string(text))
+	text, _ := root.ReadFile(name) // Parse then fails too.
+	noted, err := time.Parse(time.RFC3339, string(text))
 	if err != nil {
-		return info.ModTime()
+		return info.ModTime().UTC(), true
 	}
-	return paused
+	return noted.UTC(), true
 }

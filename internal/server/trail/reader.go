@@ -38,7 +38,15 @@ type Query struct {
 	Match func(Entry) bool
 	// Limit is the maximum number of entries, except that entries of the same time stay together.
 	Limit int
+	// Spans may be nil. Searches that continue each other can share it, and then skip the files that
+	// have no records of their period. Only the first search that reads a file reports its gaps.
+	Spans Spans
 }
+
+// Spans holds the times of the oldest and the newest record of each file that was read, by name.
+type Spans map[string]span
+
+type span struct{ oldest, newest time.Time }
 
 // Entry is a record with the name of the machine that has written it, which may be "".
 type Entry struct {
@@ -58,6 +66,9 @@ type Result struct {
 	Next time.Time
 	// Gaps has a sentence for each gap in the covered period.
 	Gaps []string
+	// Stops has each period of the covered days in which a single server was stopped, newest first,
+	// as in "from 2026-12-01 08:00:00 to 2026-12-01 08:00:05 UTC".
+	Stops []string
 }
 
 // Search searches the longest copy of each file, day by day, until it has enough entries, or a few
@@ -84,6 +95,9 @@ func Search(ctx context.Context, places []Place, q Query) (Result, error) {
 	if s.isCut {
 		s.result.Next = s.floor
 	}
+	slices.Sort(s.result.Stops)
+	slices.Reverse(s.result.Stops)
+	s.result.Stops = slices.Compact(s.result.Stops)
 	return s.result, context.Cause(ctx)
 }
 
@@ -187,18 +201,29 @@ func start[T any](ctx context.Context, f func(context.Context) (T, error)) (wait
 	}
 }
 
-// read searches the longest readable copy of a file.
+// read searches the longest readable copy of a file, and the other copies if that one is damaged.
 func (s *search) read(ctx context.Context, copies []fileCopy) {
+	if known, ok := s.Spans[copies[0].Name]; ok && !s.wantsSome(known) {
+		return
+	}
 	slices.SortStableFunc(copies, func(a, b fileCopy) int { return cmp.Compare(b.Length, a.Length) })
 	var failure error
-	for _, c := range copies {
+	for i, c := range copies {
 		lines, err := s.load(ctx, c)
-		if err == nil {
-			// A shorter copy of a command's file has no other sign of its incompleteness.
-			s.scan(c, lines, int64(len(lines)) < copies[0].Length)
-			return
+		if err != nil {
+			failure = cmp.Or(failure, err)
+			continue
 		}
-		failure = cmp.Or(failure, err)
+		// A shorter copy of a command's file has no other sign of its incompleteness.
+		text := fileText{lines: lines, isShortened: int64(len(lines)) < copies[0].Length}
+		if c.IsOpen && !hasZeros(lines) {
+			text.lines = wholeLines(lines)
+		}
+		if others := copies[i+1:]; mayDiffer(c, others) {
+			text.lines, text.isDamaged = s.mend(ctx, text.lines, others)
+		}
+		s.scan(c, text)
+		return
 	}
 	c := copies[0]
 	s.addGap("Records of %s%s are missing, because a file in %s could not be read: %v.", c.began.Format(time.DateOnly), onMachine(c.machine), c.place.Title, failure)

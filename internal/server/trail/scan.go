@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -37,21 +38,28 @@ func newSearch(q Query) *search {
 	return s
 }
 
+// fileText is what a search could read of a file.
+type fileText struct {
+	lines       []byte
+	isShortened bool // a longer copy is unreadable
+	isDamaged   bool // invalid lines were left out
+}
+
 // scan searches the lines of a file from its end, and reports its gaps.
-func (s *search) scan(c fileCopy, lines []byte, isShortened bool) {
+func (s *search) scan(c fileCopy, text fileText) {
 	machine := fold(nil, []byte(c.machine))
 	hints := slices.DeleteFunc(slices.Clone(s.hints), func(hint [][]byte) bool { return containsAny(machine, hint) })
-	if c.IsOpen { // The last line may be in the middle of its write.
-		lines = lines[:bytes.LastIndexByte(lines, '\n')+1]
-	}
-	isDamaged := bytes.IndexByte(lines, 0) >= 0
+	isDamaged := text.isDamaged || hasZeros(text.lines)
 	isClosed := false
 	date := dayOf(c.began)
-	last := c.began
-	for line := range linesBackward(lines) {
+	times := span{c.began, c.began}
+	for line := range linesBackward(text.lines) {
 		at, rest, ok := splitLine(line)
-		if ok && at.After(last) {
-			last = at
+		if ok && at.After(times.newest) {
+			times.newest = at
+		}
+		if ok && at.Before(times.oldest) {
+			times.oldest = at
 		}
 		switch {
 		case !ok:
@@ -63,16 +71,19 @@ func (s *search) scan(c fileCopy, lines []byte, isShortened bool) {
 			e := Entry{Machine: c.machine}
 			ok = json.Unmarshal(line, &e.Record) == nil
 			s.dropped = append(s.dropped, e)
-		case s.wants(at) && s.hasHints(line, hints):
+		case s.wantsSome(span{at, at}) && s.hasHints(line, hints):
 			ok = s.consider(line, at, c.machine)
 		}
 		isDamaged = isDamaged || !ok
 	}
+	if s.Spans != nil {
+		s.Spans[c.Name] = times
+	}
 	if isDamaged {
 		s.addGap("Records of %s%s are missing, because the file %s is damaged.", c.began.Format(time.DateOnly), onMachine(c.machine), c.path())
 	}
-	if isWhole := isClosed || c.IsOpen || c.isCommand; isShortened || !isWhole {
-		s.addGap("Records after %s UTC%s may be missing, because their process has crashed, or has not uploaded them.", last.Format(time.DateTime), onMachine(c.machine))
+	if isWhole := isClosed || c.IsOpen || c.isCommand; text.isShortened || !isWhole {
+		s.addGap("Records after %s UTC%s may be missing, because their process has crashed, or has not uploaded them.", times.newest.Format(time.DateTime), onMachine(c.machine))
 	}
 }
 
@@ -89,9 +100,10 @@ func linesBackward(text []byte) iter.Seq[[]byte] {
 	}
 }
 
-func (s *search) wants(at time.Time) bool {
-	isBeyondLimit := s.isCut && at.Before(s.floor)
-	return !isBeyondLimit && !at.Before(s.Since) && (s.Before.IsZero() || at.Before(s.Before))
+// wantsSome reports whether a record between two times can still be part of the result.
+func (s *search) wantsSome(times span) bool {
+	isBeyondLimit := s.isCut && times.newest.Before(s.floor)
+	return !isBeyondLimit && !times.newest.Before(s.Since) && (s.Before.IsZero() || times.oldest.Before(s.Before))
 }
 
 func (s *search) hasHints(line []byte, hints [][][]byte) bool {
@@ -159,10 +171,15 @@ func (s *search) addGap(format string, args ...any) {
 	}
 }
 
-// describeDropped adds one gap for each machine and reason among the day's gap records.
+// describeDropped adds one gap for each machine and reason among the day's gap records, and
+// notes the stops.
 func (s *search) describeDropped() {
 	var sums []Entry
 	for _, e := range s.dropped {
+		if period, isStop := strings.CutPrefix(e.Reason, stopReason); isStop {
+			s.result.Stops = append(s.result.Stops, period)
+			continue
+		}
 		i := slices.IndexFunc(sums, func(sum Entry) bool { return sum.Machine == e.Machine && sum.Reason == e.Reason })
 		if i < 0 {
 			sums = append(sums, e)

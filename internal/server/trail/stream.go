@@ -1,6 +1,7 @@
 package trail
 
 import (
+	"bytes"
 	"errors"
 	"io/fs"
 	"os"
@@ -23,8 +24,8 @@ type stream struct {
 	file    *os.File // nil while the current file is synced
 	day     time.Time
 	length  int64
-	isNew   bool // the file's name is not durable yet
-	isTorn  bool // a failed write has left a part of a line
+	isNew   bool   // the file's name is not durable yet
+	torn    []byte // the part of a line that a failed write has left
 	isEnded bool
 }
 
@@ -54,7 +55,7 @@ func (s *stream) append(lines []byte) error {
 		s.day = dayOf(at)
 		s.length = 0
 		s.isNew = true
-		s.isTorn = false
+		s.torn = nil
 	}
 	return s.write(lines)
 }
@@ -68,15 +69,19 @@ func (s *stream) resume() bool {
 	return s.file != nil
 }
 
+// write completes a torn line if it gets that line again, and otherwise begins a new one.
 func (s *stream) write(lines []byte) error {
-	if s.isTorn {
-		lines = append([]byte("\n"), lines...)
+	rest, continues := bytes.CutPrefix(lines, s.torn)
+	if !continues {
+		rest = append([]byte("\n"), lines...)
 	}
-	n, err := s.file.Write(lines)
+	n, err := s.file.Write(rest)
 	s.length += int64(n)
-	if n > 0 {
-		s.isTorn = lines[n-1] != '\n'
+	complete := len(wholeLines(rest[:n]))
+	if complete > 0 {
+		s.torn = nil
 	}
+	s.torn = append(s.torn, rest[complete:n]...)
 	return err
 }
 

@@ -191,12 +191,13 @@ func TestRecordsReachTheDiskUnasked(t *testing.T) {
 
 		w.Record(push("1"))
 		w.Record(pull("ann", ""))
-		require.Len(t, searchIn(t, everything(), w.dir).Entries, 1)
+		w.Record(pull("bob", ""))
+		require.Len(t, searchIn(t, everything(), w.dir).Entries, 2, "the change and the day's first pull")
 		time.Sleep(2 * time.Second)
 		synctest.Wait()
 		require.Nil(t, w.streams[Changes].file, "the change is synced")
 		crashed := searchIn(t, everything(), w.dir)
-		require.Len(t, crashed.Entries, 2)
+		require.Len(t, crashed.Entries, 3)
 		require.Equal(t, []string{`Records after 2000-01-01 01:00:00 UTC on the machine "reg1" may be missing, because their process has crashed, or has not uploaded them.`}, crashed.Gaps)
 
 		time.Sleep(5 * time.Minute)
@@ -260,15 +261,18 @@ func TestUnwritableTrailIsAGap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWriter(t, "")
 		require.NoError(t, os.WriteFile(w.dir.Path, nil, 0o600))
-		w.Record(push("lost"))
+		w.Record(push("waits"))
+		w.Record(access.Record{Time: time.Now(), Action: access.Push, Denied: true})
 		w.Record(pull("ann", ""))
-		time.Sleep(time.Hour)
+		time.Sleep(10 * time.Minute)
 		require.Equal(t, trailFailing.Code, w.Problems()[0].Code)
 		want := []string{
 			"On 2000-01-01, records of changes could not be written. Missing records: 1.",
 			"On 2000-01-01, records of pulls could not be written. Missing records: 1.",
 		}
-		require.Subset(t, searchIn(t, everything(), w).Gaps, want)
+		gaps := searchIn(t, everything(), w).Gaps
+		require.Subset(t, gaps, want)
+		require.Contains(t, gaps, "On 2000-01-01, records of changes are only in memory, because they cannot be written. Missing records: 1.")
 
 		require.NoError(t, os.Remove(w.dir.Path))
 		time.Sleep(gapDelay + 2*syncDelay)
@@ -277,7 +281,8 @@ func TestUnwritableTrailIsAGap(t *testing.T) {
 		require.NoError(t, w.Close())
 		result := searchIn(t, everything(), w.dir)
 		require.ElementsMatch(t, want, result.Gaps)
-		require.Len(t, result.Entries, 1, "the lost pull does not count as recorded")
+		require.Len(t, result.Entries, 2, "the lost pull does not count as recorded")
+		require.Equal(t, []string{"waits"}, tagsOf(result))
 	})
 }
 
@@ -300,15 +305,21 @@ func TestPausedRecordingIsAGapOnEachDay(t *testing.T) {
 		dir := newDir(t)
 		require.NoError(t, dir.NotePause())
 		require.NoDirExists(t, dir.Path)
+		require.False(t, dir.IsRecording())
 		NewCommand(dir, quiet).Record(push("1"))
+		require.NoError(t, dir.NoteStop())
 		for range 3 {
 			time.Sleep(day)
 			require.NoError(t, dir.NotePause())
+			require.False(t, dir.IsRecording())
 		}
 		w := NewWriter(dir, "", never)
-		require.NoError(t, w.EndPause(365*day))
+		require.NoError(t, w.EndPause(365*day, true))
 		require.NoError(t, w.Close())
-		require.Len(t, searchIn(t, everything(), dir).Gaps, 3)
+		result := searchIn(t, everything(), dir)
+		require.Len(t, result.Gaps, 3)
+		require.Equal(t, []string{"from 2000-01-01 00:00:00 to 2000-01-02 00:00:00 UTC"}, result.Stops, "the server ran during the pause")
+		require.True(t, dir.IsRecording())
 	})
 }
 
@@ -342,26 +353,137 @@ func TestDeletedFileIsAGapUnlessItHasACopy(t *testing.T) {
 	}
 }
 
-func TestUseOfAStoppedServersDirectoryIsAGapOnEachDay(t *testing.T) {
-	for usedAfter, gaps := range map[time.Duration]int{time.Second: 0, time.Hour: 3} {
-		synctest.Test(t, func(t *testing.T) {
-			dir := newDir(t)
-			data := filepath.Dir(dir.Path)
-			NewCommand(dir, quiet).Record(push("1"))
-			require.NoError(t, dir.NoteStop())
-			require.NoError(t, os.Chtimes(filepath.Join(dir.Path, stopFile), time.Time{}, time.Now()))
-			require.NoError(t, os.Chtimes(data, time.Time{}, time.Now().Add(usedAfter)))
-			for range 2 { // The second start adds nothing.
-				time.Sleep(2 * day)
-				require.NoError(t, dir.CheckStop(data))
-				w := NewWriter(dir, "", never)
-				require.NoError(t, w.EndPause(365*day))
-				require.NoError(t, w.Close())
-				require.Len(t, searchIn(t, everything(), dir).Gaps, gaps)
-				require.NoFileExists(t, filepath.Join(dir.Path, stopFile))
-			}
-		})
+func TestStopOfASingleServerIsAFact(t *testing.T) {
+	for _, file := range []string{stopFile, renamedStopFile} {
+		for isSingle, want := range map[bool][]string{true: {"from 2000-01-01 01:00:00 to 2000-01-03 01:00:00 UTC"}, false: nil} {
+			synctest.Test(t, func(t *testing.T) {
+				dir := newDir(t)
+				NewCommand(dir, quiet).Record(push("1"))
+				time.Sleep(time.Hour)
+				require.NoError(t, dir.noteTime(file))
+				for range 2 { // The second start adds nothing.
+					time.Sleep(2 * day)
+					w := NewWriter(dir, "", never)
+					require.NoError(t, w.EndPause(365*day, isSingle))
+					require.Empty(t, w.Problems())
+					require.NoError(t, w.Close())
+				}
+				onlyPulls, middleDay, later := everything(), everything(), everything()
+				onlyPulls.Kinds = []Kind{Pulls}
+				middleDay.Since = time.Date(2000, 1, 2, 0, 0, 0, 0, time.UTC)
+				middleDay.Before = middleDay.Since.Add(day)
+				for _, q := range []Query{everything(), onlyPulls, middleDay} {
+					result := searchIn(t, q, dir)
+					require.Equal(t, want, result.Stops)
+					require.Empty(t, result.Gaps)
+				}
+				later.Since = middleDay.Since.Add(2 * day)
+				require.Empty(t, searchIn(t, later, dir).Stops)
+			})
+		}
 	}
+}
+
+func TestCrashAfterTheFirstPullsOfADayIsAGap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWriter(t, "")
+		for range 2 {
+			w.Record(pull("ann", ""))
+			w.Record(pull("bob", ""))
+			q := everything()
+			q.Since = dayOf(time.Now())
+			require.Contains(t, fmt.Sprint(searchIn(t, q, w.dir).Gaps), "their process has crashed")
+			time.Sleep(day)
+		}
+	})
+}
+
+func TestFailedActionCountsAsARefusal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWriter(t, "")
+		for range refusals.limit {
+			w.admit(&access.Record{Time: time.Now(), User: "ann"}, refusals)
+			w.admit(&access.Record{Time: time.Now()}, refusals)
+		}
+		w.Record(push("failed").WithOutcome(fs.ErrNotExist))
+		w.Record(push("pushed"))
+		w.Record(access.Record{Time: time.Now(), Action: "reload", Tags: []string{"own"}, Reason: "one part has failed"})
+		result := searchIn(t, everything(), w)
+		require.ElementsMatch(t, []string{"pushed", "own"}, tagsOf(result))
+		require.Equal(t, []string{"On 2000-01-01, refusals of ann exceeded the daily limit. Missing records: 1."}, result.Gaps)
+	})
+}
+
+func TestBacklogIsBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWriter(t, "")
+		require.NoError(t, os.WriteFile(w.dir.Path, nil, 0o600))
+		for i := range 5 {
+			r := push(fmt.Sprint(i))
+			r.Rule = strings.Repeat("x", maxBacklog/4)
+			w.Record(r)
+			time.Sleep(time.Second)
+		}
+		require.NoError(t, os.Remove(w.dir.Path))
+		time.Sleep(2 * syncDelay)
+		synctest.Wait()
+		require.Equal(t, []string{"2", "1", "0"}, tagsOf(searchIn(t, everything(), w.dir)))
+		require.Equal(t, []string{"On 2000-01-01, records of changes could not be written. Missing records: 2."}, searchIn(t, everything(), w).Gaps)
+	})
+}
+
+func TestUploadSurvivesAClockThatReturnsToYesterday(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, bucket := newWriter(t, ""), newMemory()
+		k := newKeeper(w, bucket, backup{owns: true}, 30*day)
+		w.Record(push("1"))
+		require.NoError(t, k.Finish(t.Context()))
+		k.listed = k.listed.Add(-day) // The simulated clock cannot go back, so the date moves instead.
+		bucket.isDown.Store(true)
+		require.Error(t, k.Finish(t.Context()))
+		k.listed = k.listed.Add(day)
+		bucket.isDown.Store(false)
+		w.Record(push("2"))
+		require.NoError(t, k.Finish(t.Context()))
+		require.Len(t, searchIn(t, everything(), Bucket{bucket}).Entries, 2)
+	})
+}
+
+// counted is a Source that counts its reads.
+type counted struct {
+	Source
+	reads *atomic.Int32
+}
+
+func (c counted) Read(ctx context.Context, f File) ([]byte, error) {
+	c.reads.Add(1)
+	return c.Source.Read(ctx, f)
+}
+
+func TestContinuedSearchesReadEachFileAFewTimes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const files, each = 30, 4
+		dir := newDir(t)
+		for range files {
+			c := NewCommand(dir, quiet)
+			for range each {
+				c.Record(push("1"))
+				time.Sleep(time.Second)
+			}
+		}
+		source := counted{dir, new(atomic.Int32)}
+		q := everything()
+		q.Limit = each
+		q.Spans = make(Spans)
+		found := 0
+		for more := true; more; more = !q.Before.IsZero() {
+			result := searchIn(t, q, source)
+			found += len(result.Entries)
+			q.Before = result.Next
+		}
+		require.Equal(t, files*each, found)
+		require.LessOrEqual(t, int(source.reads.Load()), 3*files)
+	})
 }
 
 func TestCommandCreatesNoDataDirectory(t *testing.T) {
@@ -441,7 +563,9 @@ func TestModel(t *testing.T) {
 					continue
 				case 2:
 					require.NoError(t, k.Writer.Close())
+					require.NoError(t, k.Writer.dir.NoteStop())
 					w := NewWriter(k.Writer.dir, fmt.Sprint("reg", i), never)
+					require.NoError(t, w.EndPause(365*day, i == 0))
 					t.Cleanup(func() { _ = w.Close() })
 					keepers[i] = newKeeper(w, bucket, backup{true, i == 0}, 365*day)
 					continue
@@ -459,6 +583,9 @@ func TestModel(t *testing.T) {
 			requireAll := func(sources ...Source) {
 				q := everything()
 				q.Limit = 1 + random.IntN(40)
+				if random.IntN(2) == 0 {
+					q.Spans = make(Spans)
+				}
 				var got []string
 				for {
 					result := searchIn(t, q, sources...)

@@ -42,11 +42,13 @@ type Writer struct {
 	stop    func()
 
 	flushing sync.Mutex // held while the waiting pulls are written
+	retrying sync.Mutex // held while the backlog is written
 
 	mu        sync.Mutex
 	admission admission
 	waiting   [][]byte  // batches of pulls, each from one day
 	lastDay   time.Time // the day of the last batch
+	backlog   []byte    // the lines of changes whose write has failed
 	gaps      gaps
 	lastError error
 }
@@ -75,7 +77,10 @@ func (w *Writer) Record(r access.Record) {
 		return
 	}
 	if isLimited && c == pulls {
-		w.queue(&r)
+		isFirst := w.queue(&r)
+		if isFirst {
+			w.awaitPulls()
+		}
 		return
 	}
 	_, _ = w.guard.Write(Line(r)) // The output counts its own failures.
@@ -84,6 +89,10 @@ func (w *Writer) Record(r access.Record) {
 func (w *Writer) admit(r *access.Record, c class) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if c != pulls && len(w.backlog) > 0 { // The backlog is for changes.
+		w.drop(Changes, r.Time, unwritable(Changes), 1)
+		return false
+	}
 	ok, reason := w.admission.admit(r, c, w.isFull)
 	switch {
 	case reason == "":
@@ -95,24 +104,41 @@ func (w *Writer) admit(r *access.Record, c class) bool {
 	return ok
 }
 
-func (w *Writer) queue(pull *access.Record) {
+// queue adds a pull to the waiting ones, and reports whether it is the first of its day.
+func (w *Writer) queue(pull *access.Record) (isFirst bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	last := len(w.waiting) - 1
 	date := dayOf(pull.Time)
+	isFirst = !date.Equal(w.lastDay)
 	switch {
-	case last >= 0 && len(w.waiting[last]) < batchSize && date.Equal(w.lastDay):
+	case last >= 0 && len(w.waiting[last]) < batchSize && !isFirst:
 		w.waiting[last] = appendPull(w.waiting[last], pull)
 	case len(w.waiting) < maxBatches:
 		w.waiting = append(w.waiting, appendPull(make([]byte, 0, batchSize+lineSize), pull))
 		w.lastDay = date
 	default:
 		w.drop(Pulls, pull.Time, "pulls were dropped, because the disk was too slow", 1)
+		isFirst = false
 	}
 	if len(w.waiting) > 1 {
 		signal(w.urgent)
 	}
 	signal(w.pending)
+	return isFirst
+}
+
+// awaitPulls writes the waiting pulls at once, because only an existing file can reveal a crash.
+func (w *Writer) awaitPulls() {
+	done := make(chan struct{})
+	go func() {
+		w.writePulls()
+		close(done)
+	}()
+	select {
+	case <-done:
+	case <-time.After(syncDelay):
+	}
 }
 
 // drop counts lost records. The caller holds w.mu.
@@ -121,28 +147,22 @@ func (w *Writer) drop(kind Kind, at time.Time, reason string, count int) {
 	signal(w.pending)
 }
 
-type changeOutput struct{ writer *Writer }
-
-func (o changeOutput) Write(line []byte) (int, error) {
-	o.writer.append(Changes, line)
-	return len(line), nil
+// dropLines counts lines of one day that could not be written. The caller holds w.mu.
+func (w *Writer) dropLines(kind Kind, lines []byte) {
+	at, _, _ := splitLine(lines)
+	w.drop(kind, at, unwritable(kind), bytes.Count(lines, []byte("\n")))
 }
 
-// append writes lines, or counts them as lost.
-func (w *Writer) append(kind Kind, lines []byte) {
+func unwritable(kind Kind) string { return "records of " + string(kind) + " could not be written" }
+
+// append writes lines, and schedules their sync, or the next attempt for the backlog.
+func (w *Writer) append(kind Kind, lines []byte) error {
 	err := w.streams[kind].append(lines)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.lastError = err
 	signal(w.pending)
-	if err == nil {
-		return
-	}
-	at, _, _ := splitLine(lines)
-	w.drop(kind, at, "records of "+string(kind)+" could not be written", bytes.Count(lines, []byte("\n")))
-	if kind == Pulls {
-		w.admission.forgetPulls()
-	}
+	return err
 }
 
 // run writes and syncs in the background. It sleeps while the registry is idle.
@@ -168,6 +188,7 @@ func (w *Writer) run(ctx context.Context) {
 		case <-syncDue:
 			pending = w.pending
 			w.writePulls()
+			w.writeBacklog()
 			w.finish((*stream).sync)
 			w.written.Notify()
 			if gapsDue == nil && len(w.unwrittenGaps()) > 0 {
@@ -185,7 +206,12 @@ func (w *Writer) writePulls() {
 	w.waiting = nil
 	w.mu.Unlock()
 	for _, lines := range batches {
-		w.append(Pulls, lines)
+		if w.append(Pulls, lines) != nil {
+			w.mu.Lock()
+			w.dropLines(Pulls, lines)
+			w.admission.forgetPulls()
+			w.mu.Unlock()
+		}
 	}
 }
 
@@ -201,9 +227,10 @@ func (w *Writer) finish(f func(*stream) error) {
 	}
 }
 
-// List implements Source. It first writes the waiting pulls.
+// List implements Source. It first writes the waiting records.
 func (w *Writer) List(ctx context.Context) (Listing, error) {
 	w.writePulls()
+	w.writeBacklog()
 	// A file can be opened or closed during the listing.
 	open := w.openFiles()
 	listing, err := w.dir.List(ctx)
@@ -211,7 +238,7 @@ func (w *Writer) List(ctx context.Context) (Listing, error) {
 	for i, f := range listing.Files {
 		listing.Files[i].IsOpen = slices.Contains(open, f.Name)
 	}
-	listing.Gaps = w.unwrittenGaps()
+	listing.Gaps = w.missing()
 	return listing, err
 }
 
@@ -235,7 +262,7 @@ func (w *Writer) Close() error {
 	case <-time.After(closeTimeout):
 		return errors.New("the disk does not answer")
 	}
-	if unwritten := w.unwrittenGaps(); len(unwritten) > 0 {
+	if unwritten := w.missing(); len(unwritten) > 0 {
 		return errors.New(describeGap(unwritten[0], ""))
 	}
 	return nil

@@ -10,21 +10,23 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/jsonescape"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/auditsearch"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/trail"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
 // shownEvents is the default number of audit events on the page, and moreEvents is the larger
-// number that the viewer can choose. A download reads downloadedEvents at a time.
+// number that the viewer can choose.
 const (
-	shownEvents      = 100
-	moreEvents       = 1000
-	downloadedEvents = 20_000
+	shownEvents = 100
+	moreEvents  = 1000
 )
 
-const auditDownloadTimeout = 30 * time.Minute
+// A paused download keeps its records in memory until auditDownloadTimeout has passed.
+const (
+	maxAuditDownloads    = 4
+	auditDownloadTimeout = 30 * time.Minute
+)
 
 func (h *Handler) addAuditRoutes() {
 	text := route.TextField.OrBlank()
@@ -160,8 +162,11 @@ func (h *Handler) downloadAudit(r *route.Request) (*route.Page, error) {
 	if err != nil {
 		return nil, err
 	}
-	q.Limit = downloadedEvents
-	return &route.Page{Stream: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	if !h.readers.auditDownloads.TryAcquire(1) {
+		return nil, route.NewProblem(http.StatusServiceUnavailable, "Too many downloads of the audit log are running. Try again when one has finished.")
+	}
+	release := func() { h.readers.auditDownloads.Release(1) }
+	return &route.Page{Release: release, Stream: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), auditDownloadTimeout)
 		defer cancel()
 		control := http.NewResponseController(w)
@@ -191,31 +196,6 @@ func (h *Handler) writeAudit(ctx context.Context, w http.ResponseWriter, q audit
 		}
 		return nil
 	}
-	var all auditsearch.Found
-	for {
-		found, err := h.searchAudit(ctx, q)
-		if err != nil {
-			return err
-		}
-		if err := write(found.Entries); err != nil {
-			return err
-		}
-		all.Gaps.Merge(found.Gaps)
-		all.Coverage = found.Coverage
-		q.Before = found.Coverage.Next
-		if q.Before.IsZero() {
-			break
-		}
-	}
-	if begins := all.Coverage.Begins; begins.After(q.Since) {
-		all.Gaps.Add("The trail begins at %s.", begins.Format(time.RFC3339))
-	}
-	if joined := all.Coverage.Joined; joined != "" {
-		all.Gaps.Add("One of the machines has no records before %s.", joined)
-	}
-	var gaps []trail.Entry
-	for _, text := range all.Gaps {
-		gaps = append(gaps, trail.Entry{Record: access.Record{Time: all.Coverage.Since, Action: trail.ActionGap, Reason: text}})
-	}
-	return write(gaps)
+	search := func(q auditsearch.Query) (auditsearch.Found, error) { return h.searchAudit(ctx, q) }
+	return h.opt.AuditSearch.Download(q, search, write)
 }

@@ -9,9 +9,11 @@ import (
 	"html"
 	"maps"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"reflect"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -205,4 +207,35 @@ func TestNoRecordFailsAPage(t *testing.T) {
 			}
 		}
 	}
+}
+
+// pausedClient blocks the first write of a response until resume is closed.
+type pausedClient struct {
+	*httptest.ResponseRecorder
+	began  func()
+	resume chan struct{}
+}
+
+func (c pausedClient) Write(p []byte) (int, error) {
+	c.began()
+	<-c.resume
+	return c.ResponseRecorder.Write(p)
+}
+
+func TestOnlyAFewDownloadsRunAtOnce(t *testing.T) {
+	s := newSite(t, withTokens)
+	const target = "/ui/audit/download"
+	resume := make(chan struct{})
+	var began, ended sync.WaitGroup
+	for range maxAuditDownloads {
+		began.Add(1)
+		client := pausedClient{httptest.NewRecorder(), sync.OnceFunc(began.Done), resume}
+		ended.Go(func() { s.handler.ServeHTTP(client, httptest.NewRequest(http.MethodGet, target, nil)) })
+	}
+	began.Wait()
+	s.expect(http.StatusServiceUnavailable, target)
+	s.expect(http.StatusOK, "/ui/access?view=audit")
+	close(resume)
+	ended.Wait()
+	s.expect(http.StatusOK, target)
 }

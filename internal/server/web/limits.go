@@ -21,6 +21,7 @@ type readers struct {
 	imagePages, sbomPages, searches *semaphore.Weighted
 	filePages                       *semaphore.Weighted // limits the requests that wait for layers
 	untaggedLists, cleanups         *semaphore.Weighted // limit the requests that hold all manifests of a repository
+	auditDownloads                  *semaphore.Weighted
 	trail                           *semaphore.Weighted // limits the searches of the audit trail
 	reportBytes                     *semaphore.Weighted // limits the bytes of reports of running images in memory
 }
@@ -29,7 +30,7 @@ func newReaders() readers {
 	return readers{
 		imagePages: semaphore.NewWeighted(16), sbomPages: semaphore.NewWeighted(4), searches: semaphore.NewWeighted(8),
 		filePages: semaphore.NewWeighted(32), untaggedLists: semaphore.NewWeighted(2), cleanups: semaphore.NewWeighted(2), reportBytes: semaphore.NewWeighted(2 * maxReportBytes),
-		trail: semaphore.NewWeighted(4),
+		auditDownloads: semaphore.NewWeighted(maxAuditDownloads), trail: semaphore.NewWeighted(4),
 	}
 }
 

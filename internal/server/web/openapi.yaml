@@ -774,7 +774,7 @@ paths:
     get:
       operationId: downloadAudit
       summary: Download all results of a search of the audit log
-      description: It requires the audit permission.
+      description: It requires the audit permission. A machine serves four downloads at once, and answers further ones with 503.
       parameters:
         - {name: q, in: query, schema: {type: string}, description: "The words, as for /ui/access."}
         - {name: since, in: query, schema: {type: string, format: date}, description: The first day.}
@@ -2118,6 +2118,7 @@ components:
         garbage: {$ref: "#/components/schemas/Garbage"}
         free_by: {type: string, format: date-time}
         more_unfinished_uploads: {type: integer, description: The number of uploads that the list omits.}
+        audit_trail: {type: integer, description: The bytes of the audit trail on the machine that answers.}
         unfinished_uploads: {type: array, items: {$ref: "#/components/schemas/UnfinishedUpload"}}
         mirrored: {$ref: "#/components/schemas/MirroredSpace"}
         evicted: {$ref: "#/components/schemas/EvictedSpace"}
@@ -2972,6 +2973,7 @@ components:
         free_by: {type: string, format: date-time, description: When garbage collection will have freed the unused bytes.}
         mirrored: {type: integer, description: The bytes in the pull-through cache.}
         mirror_space: {type: integer, description: The limit of the cache in bytes.}
+        audit_trail: {type: integer, description: The bytes of the audit trail on the machine that answers.}
         evicted: {type: integer, description: The approximate part of bytes that is only in the bucket.}
     SpaceLine:
       description: The size of a repository or a namespace.
@@ -3952,6 +3954,7 @@ components:
         next: {type: string, format: date-time, description: Present if the search has stopped early. Pass it as the parameter before to continue.}
         scope: {type: string, description: Says which records no search of this registry can find.}
         joined: {type: string, format: date, description: Present if one of the machines has no records before this day of the period.}
+        stops: {type: string, description: Names the latest periods in which a single server was stopped. A download lists all of them.}
     PulledBy:
       description: The clients that have recently pulled an image or one of its platforms.
       type: object

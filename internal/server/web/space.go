@@ -59,6 +59,8 @@ type SpaceTotal struct {
 	MirrorSpace int64 `json:"mirror_space,omitempty"`
 	// Evicted estimates how much of Bytes is stored only in the S3 bucket, and not on the disk.
 	Evicted int64 `json:"evicted,omitempty"`
+	// AuditTrail is the size in bytes of this machine's audit trail, which is not part of Bytes.
+	AuditTrail int64 `json:"audit_trail,omitempty"`
 }
 
 // OnDisk estimates how much of Bytes is on the disk, rather than only in the S3 bucket.
@@ -131,6 +133,9 @@ func (h *Handler) spacePage(r *route.Request) (*route.Page, error) {
 			}
 			if h.opt.Bucket != nil {
 				v.Total.Evicted = h.opt.Bucket().EvictedBytes
+			}
+			if size := h.opt.Commands.TrailSize; size != nil {
+				v.Total.AuditTrail = size(r.Context())
 			}
 			v.Disk = divideDisk(v.Total, shares.Trash, h.ownDisk(r.Context()))
 			if h.opt.Cache != nil {

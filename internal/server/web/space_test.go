@@ -2,6 +2,8 @@ package web
 
 import (
 	"bytes"
+	"context"
+	"net/http"
 	"strconv"
 	"strings"
 	"testing"
@@ -67,4 +69,16 @@ func TestSharingOmitsDeletedRepositories(t *testing.T) {
 	var v Image
 	s.view("/ui/image/app:1", &v)
 	require.Equal(t, []string{"kept"}, v.Layers[0].Repositories)
+}
+
+func TestSpaceShowsTheAuditTrailToAdministrators(t *testing.T) {
+	s := newSite(t)
+	s.handler.opt.Commands.TrailSize = func(context.Context) int64 { return 3 << 20 }
+	s.people.viewer.Admin = true
+	var v SpacePage
+	s.view("/ui/space", &v)
+	require.EqualValues(t, 3<<20, v.Total.AuditTrail)
+	require.Contains(t, s.expect(http.StatusOK, "/ui/space"), "audit trail")
+	s.people.viewer.Admin = false
+	require.NotContains(t, s.expect(http.StatusOK, "/ui/space"), "audit trail")
 }

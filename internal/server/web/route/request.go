@@ -57,6 +57,7 @@ type Page struct {
 	Status     int          // default: 200
 	File       *images.Blob // if not nil, the response is a download of this file
 	Stream     http.Handler // if not nil, it sends the response, without Timeout
+	Release    func()       // if not nil, it is called when the page has been sent or discarded
 	Redirect   string       // the path to redirect to, relative to /ui/
 	// Path is where the page's forms are shown again, relative to /ui/. It is needed if the page is
 	// the response to another page's form, or if its query is long and essential.

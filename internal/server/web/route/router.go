@@ -134,6 +134,9 @@ func (rt *Router) handler(serve func(*Request) (*Page, error)) http.Handler {
 		} else {
 			p, err = serve(q)
 		}
+		if p != nil && p.Release != nil {
+			defer p.Release()
+		}
 		// A refusal or a listing may be wrong if it needed teams that could not be read.
 		isSuccessfulChange := err == nil && r.Method == http.MethodPost
 		if !isSuccessfulChange {
