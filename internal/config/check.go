@@ -267,6 +267,9 @@ func (d *decoder) checkEndpoints(c *Config) {
 		if e.Secret != "" && e.Secret.Key() == nil {
 			d.refuse(key+"secret", `bad value; expected whsec_ and 24 to 64 bytes in Base64, as from: echo "whsec_$(openssl rand -base64 32)"`)
 		}
+		if e.Secret == "" && d.has(key+"secret") {
+			d.warn(key+"secret", "the value is empty, so the events are not signed; give a secret, or remove the key")
+		}
 		d.checkIgnored(key, &e)
 	}
 	if u := c.Proxy.RemoteURL; u != "" && !isURL(u) {
@@ -290,6 +293,8 @@ func (d *decoder) checkEndpoints(c *Config) {
 	d.checkLogin("proxy.", &c.Proxy.Login)
 	if c.Proxy.RemoteURL != "" {
 		d.warnOfPartialLogin("proxy.", &c.Proxy.Login)
+		d.warnOfBoolean("proxy.private")
+		d.warnOfUpstreamHost(&c.Proxy)
 	}
 	d.checkConnections("proxy.", c.Proxy.Connections)
 	d.checkMirror(c)
@@ -357,6 +362,7 @@ func (d *decoder) checkMirror(c *Config) {
 		d.checkConnections(key, r.Connections)
 		d.checkUpstreamNames(key+"repositories", r.Name, r.Repositories)
 		d.checkUpstreamNames(key+"private", r.Name, r.Private)
+		d.warnOfBoolean(key + "private")
 	}
 }
 

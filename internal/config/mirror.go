@@ -68,6 +68,31 @@ func (d *decoder) warnOfHubAlias(section, name string, m *Mirror) {
 	}
 }
 
+// warnOfBoolean warns if a list of private repositories is written like a switch.
+func (d *decoder) warnOfBoolean(key string) {
+	text, _ := yamldoc.Text(d.places[key].value)
+	if _, isBool := yamldoc.ParseBool(text); isBool {
+		d.warn(key, fmt.Sprintf(`this names a repository called %s; list the private repositories, such as ["acme/**"], or ["**"] for all`, text))
+	}
+}
+
+// warnOfUpstreamHost warns of patterns in proxy.private that begin with a host name of upstream.
+func (d *decoder) warnOfUpstreamHost(p *Proxy) {
+	u, err := url.Parse(p.RemoteURL)
+	if err != nil {
+		return // checkEndpoints reports it.
+	}
+	hosts := append([]string{u.Hostname()}, p.Aliases...)
+	if slices.Contains(hubAliases, u.Hostname()) {
+		hosts = append(hosts, "docker.io")
+	}
+	for _, pattern := range p.Private {
+		if host, rest, ok := strings.Cut(pattern, "/"); ok && slices.Contains(hosts, host) {
+			d.warn("proxy.private", fmt.Sprintf("upstream's repository names do not begin with %s/; write %s", host, rest))
+		}
+	}
+}
+
 // warnOfPartialLogin warns of an upstream's username without a password, or the reverse.
 func (d *decoder) warnOfPartialLogin(section string, l *Login) {
 	hasPassword := l.Password != "" || l.PasswordFile != ""

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -13,6 +14,10 @@ func (s *Settings) AccessRisks() (risks []string) {
 	if s.Policy.Access != nil && !s.hasAdministrator() {
 		risks = append(risks, "no rule in policy.access gives admin to anyone who can log in, so nobody can see the status or manage all tokens remotely; "+
 			"add a rule such as {name: operators, admin: [alice]}")
+	}
+	for _, pattern := range s.Policy.Access.PrivateLockouts() {
+		risks = append(risks, fmt.Sprintf(`%s is private, so logged-in users and robots cannot pull it through a wider rule for "anonymous"; `+
+			`say who may, with a rule such as {name: private, repositories: [%[1]q], pull: [users]}`, pattern))
 	}
 	return slices.Concat(risks, privilegedGroupRisks(s.Policy), s.teamRisks(), teamRobotRisks(s.Policy), quotaRisks(s.Policy))
 }

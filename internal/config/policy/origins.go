@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -48,8 +49,13 @@ func parseOrigin(pattern string) (_ origin, hasWildcard, ok bool) {
 
 // CheckOrigin checks one pattern of Origins.
 func CheckOrigin(pattern string) error {
-	if _, _, ok := parseOrigin(pattern); !ok {
+	o, _, ok := parseOrigin(pattern)
+	if !ok {
 		return errors.New("write a scheme, a host, and perhaps a port, as in https://ci.example.com or https://*.example.com:8443")
+	}
+	// Ports are compared as text.
+	if _, err := strconv.ParseUint(o.port, 10, 16); err != nil || strings.HasPrefix(o.port, "0") {
+		return Caveat("write a port from 1 to 65535, without leading zeros")
 	}
 	return nil
 }
