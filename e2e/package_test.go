@@ -146,7 +146,17 @@ cat > /usr/local/bin/systemctl <<'END'
 #!/bin/sh
 [ "$1" != list-units ] || printf 'elliptics-registry-node@%s.service loaded active running A node\n' 1 2
 echo "$*" >> /restarted
-[ "$1" != reload ] || exec sh -ec "$(sed -n 's/^ExecReload=\(.*check-config\)/\1/p' /usr/lib/systemd/system/$2)"
+unit=/usr/lib/systemd/system/$2
+case "$1 $3" in
+"reload ")
+	set -a
+	for file in $(sed -n 's/^EnvironmentFile=-//p' $unit); do [ ! -e $file ] || . $file; done
+	exec sh -ec "$(sed -n 's/^ExecReload=\(.*check-config\)/\1/p' $unit)" ;;
+"show Listen") echo "Listen=$(cat /socket) (Stream)" ;;
+"is-active "*.socket) exec test -e /socket ;;
+"is-active "*) exec test ! -e "/failed-$3" ;;
+"try-restart ") [ ! -e "/broken-$2" ] || { touch "/failed-$2"; exit 1; } ;;
+esac
 case "$*" in *is-enabled*.socket | *is-enabled*-scan.service | *is-enabled*-scrub.timer | *is-enabled*-backup.timer | *is-enabled*-probe.timer) exit 1 ;; esac
 END
 chmod +x /usr/local/bin/systemctl`)
@@ -157,10 +167,31 @@ chmod +x /usr/local/bin/systemctl`)
 
 	// An upgrade fails, and restarts nothing, if the new version refuses the configuration.
 	h.run("sh", "-ec", `rm /restarted; echo 'policy: {immutable: [{name: a, repositories: [a], tags: [b], except: }]}' >> /etc/elliptics-registry/config.yml`)
-	require.Contains(t, h.run(append([]string{"sh", "-c", `! "$@" 2>&1`, "sh"}, install...)...), "except: has no value")
+	failInstall := func() string { return h.run(append([]string{"sh", "-c", `! "$@" 2>&1`, "sh"}, install...)...) }
+	require.Contains(t, failInstall(), "except: has no value")
 	require.NotContains(t, h.run("cat", "/restarted"), "try-restart")
 	h.run("sed", "-i", "$d", "/etc/elliptics-registry/config.yml")
 	h.run(install...)
+
+	// The address of an active socket unit counts instead of http.addr.
+	h.run("sh", "-ec", `rm /restarted; echo '[::]:5000' > /socket`)
+	require.Contains(t, failInstall(), "listens only on loopback, not on [::]:5000")
+	require.NotContains(t, h.run("cat", "/restarted"), "try-restart")
+	h.run("test", "!", "-e", "/run/elliptics-registry-socket.env")
+	h.run("sh", "-ec", "echo REGISTRY_AUTH=none > /etc/default/elliptics-registry")
+	h.run(install...)
+	h.run("rm", "/etc/default/elliptics-registry")
+	for _, address := range []string{"127.0.0.1:5000", "[::1]:5000", "/run/registry.sock"} {
+		h.run("sh", "-ec", `echo "$0" > /socket`, address)
+		h.run(install...)
+	}
+
+	// An upgrade names a service that its restart has stopped, but none that was stopped before.
+	h.run("touch", "/broken-elliptics-registry.service", "/failed-elliptics-registry-scan.service")
+	said := h.run(append([]string{"sh", "-c", `"$@" 2>&1`, "sh"}, install...)...)
+	require.Contains(t, said, "elliptics-registry.service is not running after its restart")
+	require.Equal(t, 1, strings.Count(said, "is not running"), said)
+	h.run("sh", "-ec", "rm /socket /broken-* /failed-*")
 
 	// A reinstallation enables the units that were enabled, and starts them unless policy-rc.d
 	// forbids it.

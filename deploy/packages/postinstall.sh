@@ -5,6 +5,7 @@ set -e
 user=elliptics-registry
 config=/etc/elliptics-registry/config.yml
 removed=/var/lib/elliptics-registry.removed # the units that preremove.sh has disabled
+socket_env=/run/elliptics-registry-socket.env # an EnvironmentFile of the service
 
 # permits ACTION UNIT fails if the local policy forbids the action (Debian Policy 9.3.3).
 permits() {
@@ -21,16 +22,32 @@ activate() {
 
 restart() {
 	permits restart "$1" || return 0
+	systemctl is-active --quiet "$1" && was_active=true || was_active=false
 	systemctl try-restart "$1" || :
+	if "$was_active" && ! systemctl is-active --quiet "$1"; then
+		echo "$1 is not running after its restart: see systemctl status $1" >&2
+	fi
+}
+
+# socket_address prints the TCP address of an active socket unit, which replaces http.addr.
+socket_address() {
+	systemctl is-active --quiet "$1" || return 0
+	systemctl show --property Listen "$1" | sed -n 's|^Listen=\([^/@].*\) (Stream)$|\1|p' | head -n 1
 }
 
 # check_running fails if the new program refuses the configuration of the running registry, which
 # a restart would take down. A reload runs check-config with the service's user and environment.
 check_running() {
 	permits restart "$1" && systemctl is-active --quiet "$1" || return 0
-	systemctl reload "$1" && return 0
+	socket=${1%.service}.socket
+	address=$(socket_address "$socket")
+	[ -z "$address" ] || printf 'REGISTRY_HTTP_NET=tcp\nREGISTRY_HTTP_ADDR="%s"\n' "$address" >"$socket_env"
+	systemctl reload "$1" && has_passed=true || has_passed=false
+	rm -f "$socket_env"
+	"$has_passed" && return 0
 	journalctl --unit "$1" --lines 20 --no-pager >&2 || :
 	echo "$config fails the check of the new version, so the previous version keeps running." >&2
+	[ -z "$address" ] || echo "The check used the address of $socket, $address, in place of http.addr." >&2
 	echo "Correct the file, and install the package again." >&2
 	return 1
 }
