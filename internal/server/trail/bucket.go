@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 	"strings"
 
@@ -61,6 +62,25 @@ func longestOf(files []File) longest {
 
 func (l longest) lacks(f File) bool { return f.Length > l[f.Name].Length }
 
+// readListed reads a copy that a listing has named, and returns it with its content. Since the
+// listing, its writer may have replaced it with a longer or a compressed copy, which is then read.
+func readListed(ctx context.Context, from Source, f File) (File, []byte, error) {
+	stored, readErr := from.Read(ctx, f)
+	if !errors.Is(readErr, fs.ErrNotExist) {
+		return f, stored, readErr
+	}
+	listing, err := from.List(ctx)
+	if err != nil {
+		return f, nil, err
+	}
+	successor, ok := longestOf(listing.Files)[f.Name]
+	if !ok || successor.Length < f.Length {
+		return f, nil, readErr
+	}
+	stored, err = from.Read(ctx, successor)
+	return successor, stored, err
+}
+
 // copied is the result of copyLonger.
 type copied struct {
 	files, bytes int
@@ -74,7 +94,7 @@ func copyLonger(ctx context.Context, from Source, files []File, to Destination, 
 		if !has.lacks(f) {
 			continue
 		}
-		stored, err := from.Read(ctx, f)
+		f, stored, err := readListed(ctx, from, f)
 		if errors.Is(err, s3.ErrUnavailable) && !errors.Is(err, s3.ErrUnreadable) {
 			return done, err
 		}

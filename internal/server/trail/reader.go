@@ -234,13 +234,17 @@ func (s *search) load(ctx context.Context, c fileCopy) ([]byte, error) {
 		return nil, errTimeout
 	}
 	began := time.Now()
-	stored, err := start(ctx, func(ctx context.Context) ([]byte, error) { return c.place.Read(ctx, c.File) })()
+	var current File
+	stored, err := start(ctx, func(ctx context.Context) (stored []byte, err error) {
+		current, stored, err = readListed(ctx, c.place, c.File)
+		return stored, err
+	})()
 	if err != nil {
 		s.silent[c.place] = time.Since(began) > sourceTimeout/4
 		return nil, err
 	}
-	lines, err := c.decode(stored, s.buffer)
-	if c.Compressed && err == nil {
+	lines, err := current.decode(stored, s.buffer)
+	if current.Compressed && err == nil {
 		s.buffer = lines
 	}
 	return lines, err
