@@ -48,6 +48,15 @@ type Spans map[string]span
 
 type span struct{ oldest, newest time.Time }
 
+func (s *span) include(at time.Time) {
+	if at.Before(s.oldest) {
+		s.oldest = at
+	}
+	if at.After(s.newest) {
+		s.newest = at
+	}
+}
+
 // Entry is a record with the name of the machine that has written it, which may be "".
 type Entry struct {
 	access.Record

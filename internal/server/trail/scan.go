@@ -55,15 +55,13 @@ func (s *search) scan(c fileCopy, text fileText) {
 	times := span{c.began, c.began}
 	for line := range linesBackward(text.lines) {
 		at, rest, ok := splitLine(line)
-		if ok && at.After(times.newest) {
-			times.newest = at
-		}
-		if ok && at.Before(times.oldest) {
-			times.oldest = at
+		isClosing := hasAction(rest, actionClose) // It can be much later than the other records.
+		if ok && !isClosing {
+			times.include(at)
 		}
 		switch {
 		case !ok:
-		case hasAction(rest, actionClose):
+		case isClosing:
 			isClosed = true
 		case !dayOf(at).Equal(date): // As Result.Next, such a time would skip or repeat days.
 			ok = false

@@ -464,12 +464,17 @@ func TestContinuedSearchesReadEachFileAFewTimes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const files, each = 30, 4
 		dir := newDir(t)
+		var writers []*Writer
 		for range files {
-			c := NewCommand(dir, quiet)
+			w := NewWriter(dir, "", never)
+			writers = append(writers, w)
 			for range each {
-				c.Record(push("1"))
+				w.Record(push("1"))
 				time.Sleep(time.Second)
 			}
+		}
+		for _, w := range writers {
+			require.NoError(t, w.Close())
 		}
 		source := counted{dir, new(atomic.Int32)}
 		q := everything()
