@@ -22,6 +22,9 @@ func (p *put) checkImmutable(ctx context.Context, tags []*db.Tag) error {
 		if t.Digest == p.Digest {
 			continue
 		}
+		if err := p.checkSignatureCount(ctx, t.Name); err != nil {
+			return err
+		}
 		rule := p.store.db.Rules().ImmutableTag(p.repository, t.Name)
 		if rule == nil {
 			if err := p.checkKeepsSignatures(ctx, t); err != nil {

@@ -30,22 +30,58 @@ func (s *Store) ImmutableTagOf(ctx context.Context, repository string, d digest.
 	return "", nil
 }
 
-// checkKeepsSignatures enforces PutManifest.KeepsSignatures for a tag that the request moves.
-func (p *put) checkKeepsSignatures(ctx context.Context, t *db.Tag) error {
-	s, image := p.store, AttachedTo(t.Name)
-	replacesSignatures := t.Digest != "" && image != "" && strings.HasSuffix(t.Name, ".sig")
-	if !p.KeepsSignatures || !replacesSignatures || !s.Rules().MayHaveImmutable(p.repository) {
-		return nil
+// MaxSignatures is how many signatures of one manifest, such as cosign's sha256-HEX.sig, are
+// verified. The newest ones count.
+const MaxSignatures = 32
+
+// signedRelease returns an immutable tag of the image whose signatures the tag holds, and the name
+// of its rule. It returns "" if there is none.
+func (p *put) signedRelease(ctx context.Context, tag string) (release, ruleName string, err error) {
+	s, image := p.store, AttachedTo(tag)
+	if image == "" || !strings.HasSuffix(tag, ".sig") || !s.Rules().MayHaveImmutable(p.repository) {
+		return "", "", nil
 	}
-	release, err := s.ImmutableTagOf(ctx, p.repository, image)
+	release, err = s.ImmutableTagOf(ctx, p.repository, image)
 	if err != nil {
-		return err
+		return "", "", err
 	}
 	rule := s.Rules().ImmutableTag(p.repository, release)
 	if release == "" || rule == nil {
+		return "", "", nil
+	}
+	return release, rule.Name, nil
+}
+
+// checkSignatureCount keeps a client from hiding the signature of a release behind newer ones,
+// after which a pull rule would refuse the release.
+func (p *put) checkSignatureCount(ctx context.Context, tag string) error {
+	if !p.fromClient() || len(p.doc.Layers) <= MaxSignatures {
 		return nil
 	}
-	extends, err := s.extends(ctx, p.repository, t.Name, t.Digest, p.Content, p.doc)
+	release, rule, err := p.signedRelease(ctx, tag)
+	if err != nil {
+		return err
+	}
+	if release == "" {
+		return nil
+	}
+	const text = "rule %q: %s:%s would hold %d signatures of the immutable tag %s, but only %d are verified; sign with referrers, or have an administrator remove signatures"
+	return &db.PolicyError{Rule: rule, Message: fmt.Sprintf(text, rule, p.repository, tag, len(p.doc.Layers), release, MaxSignatures)}
+}
+
+// checkKeepsSignatures enforces PutManifest.KeepsSignatures for a tag that the request moves.
+func (p *put) checkKeepsSignatures(ctx context.Context, t *db.Tag) error {
+	if !p.KeepsSignatures || t.Digest == "" {
+		return nil
+	}
+	release, rule, err := p.signedRelease(ctx, t.Name)
+	if err != nil {
+		return err
+	}
+	if release == "" {
+		return nil
+	}
+	extends, err := p.store.extends(ctx, p.repository, t.Name, t.Digest, p.Content, p.doc)
 	if err != nil {
 		return err
 	}
@@ -53,5 +89,5 @@ func (p *put) checkKeepsSignatures(ctx context.Context, t *db.Tag) error {
 		return nil
 	}
 	const text = "rule %q: %s:%s holds signatures of the immutable tag %s; signatures can be added, but replacing them requires the admin permission"
-	return &db.PolicyError{Rule: rule.Name, Message: fmt.Sprintf(text, rule.Name, p.repository, t.Name, release)}
+	return &db.PolicyError{Rule: rule, Message: fmt.Sprintf(text, rule, p.repository, t.Name, release)}
 }

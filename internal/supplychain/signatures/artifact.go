@@ -33,7 +33,7 @@ const (
 const (
 	// MaxPerArtifact limits how many signatures are read from one artifact. An artifact can have
 	// many, because cosign's legacy format keeps all signatures of an image together.
-	MaxPerArtifact = 32
+	MaxPerArtifact = images.MaxSignatures
 	// maxBytes limits the size of a signature.
 	maxBytes = 4 << 20
 	// maxMemory limits the total size of the signatures that are being verified at the same time,
