@@ -15,10 +15,13 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"strings"
 	"syscall"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"go.yaml.in/yaml/v3"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/certtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
@@ -106,9 +109,57 @@ func TestServeMirror(t *testing.T) {
 	require.Contains(t, out, "as in docker.io/app")
 	out, err = command(t, nil, "elliptics-registry", "import", "http://"+upstream.addr, "team/app", "--data", data)
 	require.Error(t, err)
-	require.Contains(t, out, `would publish "team/app"`)
+	require.Contains(t, out, `would hide "team/app"`)
 
 	readPage()
 	require.Positive(t, page.Usage.Hits)
 	require.Positive(t, page.Usage.Misses)
+}
+
+// The store has accepted pushes on loopback, and then becomes a cache that strangers can reach.
+func TestPublicCacheShowsStrangersNoPushedImage(t *testing.T) {
+	if !isolated(t) {
+		return
+	}
+	upstream := serve(t, "--data", t.TempDir())
+	public := upstream.api(t).Push("team/app", registrytest.Image("public"), "1")
+	trust := []string{"SSL_CERT_FILE=" + serveAsPublicRegistries(t, upstream)}
+	data := t.TempDir()
+	local := serve(t, "--data", data)
+	names := []string{"shop/local-name", "ghcr.io/team/local-name"}
+	var private registrytest.Manifest
+	for _, name := range names {
+		private = local.api(t).Push(name, registrytest.Image("private"), "local-tag")
+		local.api(t).Push(name, registrytest.Image("deleted"), "local-deleted")
+		local.api(t).PostJSON(http.StatusOK, "/ui/commands/rm", `{"image": "`+name+`:local-deleted"}`)
+	}
+	local.stop()
+
+	startWith(t, trust, registryLine, "serve", "--mirror", "ghcr.io", "--listen", ":5000", "--data", data)
+	stranger, operator := registrytest.New(t, "http://192.0.2.2:5000"), registrytest.New(t, "http://127.0.0.1:5000")
+	stranger.Pull("ghcr.io/team/app", "1", public)
+	require.Contains(t, stranger.Expect(http.StatusOK, "GET", "/ui/", nil).Text(), "team/app")
+	require.Contains(t, operator.Expect(http.StatusOK, "GET", "/ui/space", nil).Text(), "local-name")
+
+	var api struct{ Paths map[string]any }
+	require.NoError(t, yaml.Unmarshal(stranger.Expect(http.StatusOK, "GET", "/ui/openapi.yaml", nil).Content, &api))
+	require.Greater(t, len(api.Paths), 60)
+	for _, name := range names {
+		image := name + ":local-tag"
+		fill := strings.NewReplacer("{reference}", image, "{name}", name).Replace
+		for _, accept := range []string{"application/json", "text/html"} {
+			get := func(path string) string { return stranger.Do("GET", path, nil, "Accept", accept).Text() }
+			require.NotContains(t, get("/v2/_catalog"), "local-")
+			require.NotContains(t, get("/v2/"+name+"/tags/list"), "local-tag")
+			require.Error(t, stranger.TryPull(name, "local-tag", private))
+			for path := range api.Paths {
+				for _, query := range []string{"image=" + image, "repository=" + name, "q=" + name, "from=" + image + "&to=" + image} {
+					assert.NotContains(t, get(fill(path)+"?"+query), private.Digest.Encoded()[:12], path)
+				}
+				if !strings.Contains(path, "{") {
+					assert.NotContains(t, get(path), "local-", path)
+				}
+			}
+		}
+	}
 }

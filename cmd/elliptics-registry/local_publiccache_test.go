@@ -15,7 +15,7 @@ import (
 // No server runs with the public address, which only the commands read.
 func TestCommandsAddNoLocalImageToAPublicCache(t *testing.T) {
 	t.Parallel()
-	const refusal = `would publish "shop/app"`
+	const refusal = `would hide "shop/app"`
 	const onlyCache = "mirror: {only: true, registries: [docker.io]}\n"
 	source := clitest.NewBucketSite(t, s3test.NewServer(t))
 	pusher := source.Serve()

@@ -78,7 +78,8 @@ type Settings struct {
 	tolerated mistakes
 	warnings  mistakes
 
-	flagUpstreams []string // the upstreams of LoadCache, which Reread must keep
+	flagUpstreams []string           // the upstreams of LoadCache, which Reread must keep
+	formerCache   policy.FormerCache // see ProtectFormerCache
 }
 
 // InFile prefixes err with the name of the configuration file. If the error text begins with a key,

@@ -38,12 +38,24 @@ func (s *Settings) ProxyPrivate() policy.Patterns {
 	return s.Config.Proxy.Private
 }
 
+// ProtectFormerCache tells the current and all later access rules which repositories were cached as
+// private. It does nothing in a cache, which withholds them itself, and in place of Distribution,
+// whose users expect them to be served.
+func (s *Settings) ProtectFormerCache(former policy.FormerCache) {
+	isCache := s.Config.Proxy.RemoteURL != "" || len(s.Config.Mirror.Registries) > 0
+	if isCache || s.DistributionRoot != "" {
+		return
+	}
+	s.formerCache = former
+	s.ProtectPrivate(s.Policy)
+}
+
 // ProtectPrivate tells the access rules, if any, which private repositories the cache serves.
 func (s *Settings) ProtectPrivate(rules *policy.Rules) {
 	if rules.Access == nil {
 		return
 	}
-	private := policy.Private{AllowsWholeUpstream: s.DistributionRoot != ""}
+	private := policy.Private{AllowsWholeUpstream: s.DistributionRoot != "", Former: s.formerCache}
 	add := func(prefix string, repositories policy.Patterns) {
 		if len(repositories) > 0 {
 			private.Upstreams = append(private.Upstreams, policy.PrivateUpstream{Prefix: prefix, Repositories: repositories})

@@ -124,16 +124,12 @@ func (s *Server) watchMarkerRecord(ctx context.Context) {
 	}
 }
 
-// requireMarker refuses a request unless the store's marker and content permit this configuration.
+// requireMarker refuses a request unless the store's marker permits this configuration.
 func (s *Server) requireMarker(r *http.Request) *api.Problem {
-	err := s.cacheCheck.Check(r.Context())
-	if isRefusal(err) {
-		s.refuseCache.Do(func() { s.failed <- err })
+	if s.markerRecord == nil {
+		return nil
 	}
-	if err == nil && s.markerRecord != nil {
-		err = s.markerRecord.Check(r.Context())
-	}
-	if err != nil {
+	if err := s.markerRecord.Check(r.Context()); err != nil {
 		return api.Unavailable(cmp.Or(backend.Reason(err), "the registry cannot serve this storage: see its log"), nil)
 	}
 	return nil

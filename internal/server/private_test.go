@@ -9,6 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
 
 func TestCacheKeepsPrivateImagesFromAnonymousClients(t *testing.T) {
@@ -53,24 +55,63 @@ policy: {access: [{name: cache, repositories: ["**"], pull: [anonymous, alice]}]
 	}
 }
 
-func TestReloadPublishesNoPrivateImageOfAFormerCache(t *testing.T) {
+func TestWildcardOpensNoPrivateImageOfAFormerCache(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
-	address, password := withPassword(t)
-	password.Store("s3cr3t")
-	mirror := "mirror: {registries: [{name: r.example, url: '" + address + "', username: u, password: s3cr3t, private: [app]}]}"
-	r := configFile{elliptics: oneGroup(t), http: fixedPort(t), more: fmt.Sprintf(`
+	const name = "r.example/hidden-name"
+	upstream := configFile{}.start(t)
+	image := registrytest.New(t, upstream.url).Push("hidden-name", registrytest.Image("layer"), "v1")
+	layer := digestOf([]byte("layer"))
+	mirror := "mirror: {registries: [{name: r.example, url: '" + upstream.url + "', username: u, password: s3cr3t, private: [hidden-name]}]}"
+	r := configFile{more: fmt.Sprintf(`
 auth: {htpasswd: {realm: test, path: %s}}
-policy: {access: [{name: all, repositories: ["**"], pull: [alice]}, {name: open, repositories: [public], pull: [anonymous]}]}
+policy:
+  groups: {all: [anonymous]}
+  access:
+    - {name: all, repositories: ["**"], push: [alice], delete: [alice], admin: [alice]}
+    - {name: open, repositories: ["**"], pull: [anonymous], push: ["group:all"], delete: [anonymous]}
 %s`, passwords(t, "alice"), mirror)}.start(t)
-	manifest := r.url + "/v2/r.example/app/manifests/v1"
-	as(t, "alice").Expect(http.StatusOK, "GET", manifest, nil)
-	servertest.Edit(t, r.file, mirror, "")
-	r.restart()
+	clientAs(t, r.url, "alice").Pull(name, "v1", image)
+	requireSoon(t, func() bool {
+		return strings.Contains(clientAs(t, r.url, "alice").Do("GET", "/ui/image/"+name+":v1", nil, "Accept", "application/json").Text(), layer)
+	}, "the image is not cached")
+	r.restartWith(mirror, "")
+	alice, visitor := clientAs(t, r.url, "alice"), registrytest.New(t, r.url)
+	visitor.Pull("r.example/pushed", "1", visitor.Push("r.example/pushed", registrytest.Image("public"), "1"))
 
-	servertest.Edit(t, r.file, "[public]", `["r.example/**"]`)
-	require.ErrorContains(t, r.Reload(), `"r.example/app", which was cached as private`)
-	anonymous(t).Expect(http.StatusUnauthorized, "GET", manifest, nil)
+	reads := []string{
+		"/v2/" + name + "/manifests/v1", "/v2/" + name + "/blobs/" + layer, "/v2/" + name + "/tags/list", "/ui/repository/" + name,
+		"/ui/image/" + name + ":v1", "/ui/download/" + name + ":v1", "/ui/commands/history?image=" + name + ":v1",
+	}
+	requireClosed := func() {
+		t.Helper()
+		for _, path := range reads {
+			require.Contains(t, []int{401, 403, 404}, visitor.Status("GET", path, "Accept", "application/json"), path)
+		}
+		for _, path := range []string{"/v2/_catalog", "/ui/", "/ui/search?q=hidden", "/ui/deleted", "/ui/space", "/ui/commands/ls", "/ui/commands/deleted"} {
+			require.NotContains(t, visitor.Do("GET", path, nil, "Accept", "application/json").Text(), "hidden-name", path)
+		}
+		for _, source := range []string{"", "&from=" + name} {
+			require.NotEqual(t, http.StatusCreated, visitor.Status("POST", "/v2/mine/blobs/uploads/?mount="+layer+source))
+		}
+		visitor.Do("POST", "/ui/copy", []byte(`{"source": "`+name+`:v1", "destination": "mine"}`), "Content-Type", "application/json")
+		require.Equal(t, http.StatusNotFound, visitor.Status("GET", "/v2/mine/blobs/"+layer))
+	}
+	requireClosed()
+	alice.Pull(name, "v1", image)
 
-	r.reloadWith(`["r.example/**"]`, "[r.example/app]")
-	anonymous(t).Expect(http.StatusOK, "GET", manifest, nil)
+	alice.PostJSON(http.StatusOK, "/ui/commands/rm", `{"image": "`+name+`:v1"}`)
+	requireClosed()
+	alice.PostJSON(http.StatusOK, "/ui/commands/undelete", `{"image": "`+name+`:v1"}`)
+	requireClosed()
+
+	r.reloadWith(`open, repositories: ["**"]`, `open, repositories: ["**", "r.example/hidden-*"]`)
+	requireClosed()
+	proposal := `policy: {access: [{name: all, repositories: ["**"], push: [alice], admin: [alice]}, {name: open, repositories: [` + name + `], pull: [anonymous]}]}`
+	require.Contains(t, alice.PostJSON(http.StatusOK, "/ui/plan", fmt.Sprintf(`{"configuration": %q}`, proposal)).Text(), name)
+
+	r.reloadWith(`"r.example/hidden-*"`, name)
+	for _, path := range reads {
+		require.Equal(t, http.StatusOK, visitor.Status("GET", path), path)
+	}
 }

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -106,10 +105,6 @@ func (s *Server) changesSince(rules *policy.Rules, trust *signature.TrustStore) 
 // SetRules applies the policies and the trusted keys of a reloaded configuration.
 func (s *Server) setRules(reloaded *config.Settings, log *slog.Logger) error {
 	if err := exposure.CheckReload(s.settings, reloaded); err != nil {
-		return err
-	}
-	checkAccess := func(ctx context.Context) error { return s.cacheCheck.CheckAccess(ctx, reloaded.Policy.Access) }
-	if err := refusalOf(context.Background(), checkAccess); err != nil { // Rules must be reloadable in an outage.
 		return err
 	}
 	if err := s.registry.SetRules(reloaded, log); err != nil {

@@ -48,8 +48,6 @@ type Server struct {
 
 	markerFile   exposure.File    // used only with a data directory
 	markerRecord *exposure.Record // nil on a single server
-	cacheCheck   *exposure.Cache
-	refuseCache  sync.Once // stops the server if its store is read only after the start
 
 	http      *http.Server
 	listener  net.Listener
@@ -152,10 +150,6 @@ func newServer(ctx context.Context, settings *config.Settings, extension Extensi
 	ctx = context.WithoutCancel(ctx)
 	parts.PublicCache = exposure.PublicUpstreams(settings, s.listener.Addr().Network(), s.listener.Addr().String())
 	if s.registry, err = registry.New(ctx, settings, parts, s.storage, s.hooks(), log); err != nil {
-		return nil, err
-	}
-	s.cacheCheck = exposure.NewCache(settings, s.listener.Addr(), s.registry.Images)
-	if err := refusalOf(ctx, s.cacheCheck.Check); err != nil {
 		return nil, err
 	}
 	s.ready = ready.New(ctx, settings, s.storage, s.registry.Images, s.registry.WhyOutdated, log)

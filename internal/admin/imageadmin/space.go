@@ -49,6 +49,12 @@ type SpaceReport struct {
 	Incomplete bool `json:"incomplete,omitempty"`
 }
 
+// Omit removes repositories and their uploads from the lists. The totals still include them.
+func (r *SpaceReport) Omit(isHidden func(repository string) bool) {
+	r.Repositories = slices.DeleteFunc(r.Repositories, func(s usage.Space) bool { return isHidden(s.Repository) })
+	r.Unfinished = slices.DeleteFunc(r.Unfinished, func(u gc.UnfinishedUpload) bool { return isHidden(u.Repository) })
+}
+
 // EvictedSpace describes the blobs that are only in the bucket.
 type EvictedSpace struct {
 	Blobs int   `json:"blobs"`

@@ -110,6 +110,7 @@ a pull is refused, or will be within 14 days. That needs access to the storage.`
 				}
 			}
 			user.TeamSource = readTeams(cmd, settings)
+			settings.ProtectFormerCache(&storedMarks{cmd: cmd, settings: settings, answers: make(map[string]bool)})
 			list := permissions(settings, user, repository)
 			if refusal != "" {
 				fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s cannot log in, and has only anonymous access: %s\n", cli.Printable(user.Name), cli.Printable(refusal))

@@ -14,6 +14,15 @@ type Private struct {
 	Upstreams []PrivateUpstream
 	// AllowsWholeUpstream lets a pattern for all repositories of an upstream count too.
 	AllowsWholeUpstream bool
+	// Former is nil while the registry has an upstream. "anonymous" applies to a repository that it
+	// reports only through the repository's exact name.
+	Former FormerCache
+}
+
+// FormerCache knows what a registry without upstreams has cached earlier.
+type FormerCache interface {
+	// MayBePrivate may read the storage.
+	MayBePrivate(repository string) bool
 }
 
 // PrivateUpstream holds the patterns of one upstream's private repositories.
@@ -42,19 +51,22 @@ func (p *Private) excludesAnonymous(patterns Patterns, repository string) bool {
 	return false
 }
 
-// NamesAnonymous reports whether any rule applies to clients without a login.
-func (a *Access) NamesAnonymous() bool {
-	return a != nil && slices.ContainsFunc(a.Rules, func(r AccessRule) bool { return a.names(r.Clients(), User{}) })
+// hidesFormer is like Private.excludesAnonymous, for Private.Former. It reads the storage only if
+// the answer can change a decision.
+func (a *Access) hidesFormer(r *AccessRule, repository string) bool {
+	if a.Private.Former == nil || repository == "" {
+		return false
+	}
+	namesAnonymous := slices.ContainsFunc(r.repositoryClients(), func(clients *[]string) bool { return a.names(*clients, User{}) })
+	if !namesAnonymous || slices.Contains(variantsMatching(r.Repositories, repository), repository) {
+		return false
+	}
+	return a.Private.Former.MayBePrivate(repository)
 }
 
-// OpensByWildcard reports whether "anonymous" may pull a repository, although no rule for it
-// has its exact name.
-func (a *Access) OpensByWildcard(repository string) bool {
-	exact := *a
-	exact.Private = Private{Upstreams: []PrivateUpstream{{Repositories: Patterns{repository}}}}
-	_, isOpen := a.Allows(User{}, repository, Pull)
-	_, isNamed := exact.Allows(User{}, repository, Pull)
-	return isOpen && !isNamed
+// repositoryClients returns the rule's lists for the actions that concern a repository.
+func (r *AccessRule) repositoryClients() []*[]string {
+	return []*[]string{&r.Pull, &r.Push, &r.Delete, &r.Scan, &r.Report}
 }
 
 // variantsMatching expands the braces in patterns, and returns the results that match a name.
@@ -88,11 +100,11 @@ func includesComponent(outer, inner string) bool {
 
 // ruleIn returns a rule as it applies in a repository.
 func (a *Access) ruleIn(repository string, r *AccessRule) *AccessRule {
-	if !a.Private.excludesAnonymous(r.Repositories, repository) {
+	if !a.Private.excludesAnonymous(r.Repositories, repository) && !a.hidesFormer(r, repository) {
 		return r
 	}
 	closed := *r
-	for _, clients := range []*[]string{&closed.Pull, &closed.Push, &closed.Delete, &closed.Scan, &closed.Report} {
+	for _, clients := range closed.repositoryClients() {
 		*clients = a.withoutAnonymous(*clients)
 	}
 	return &closed

@@ -82,15 +82,15 @@ func (d *download) watch(ctx context.Context, grown func(*images.Blob)) error {
 
 // parentManifest returns a stored manifest of the repository that refers to a blob. It returns nil
 // if there is none, or if the storage fails.
-func (m *Mirror) parentManifest(ctx context.Context, repository string, d digest.Digest) *images.Manifest {
-	parent, err := m.Parent(ctx, m.cache.name(repository), d)
+func (s cache) parentManifest(ctx context.Context, repository string, d digest.Digest) *images.Manifest {
+	parent, err := s.store.Parent(ctx, s.name(repository), d)
 	if err != nil {
 		return nil
 	}
 	if parent == "" {
 		return nil
 	}
-	image, err := m.cache.manifest(ctx, repository, parent)
+	image, err := s.manifest(ctx, repository, parent)
 	if err != nil {
 		return nil
 	}
@@ -99,7 +99,7 @@ func (m *Mirror) parentManifest(ctx context.Context, repository string, d digest
 
 // listedSize returns the size that a cached manifest of the repository states for a blob.
 func (m *Mirror) listedSize(ctx context.Context, repository string, d digest.Digest) (size int64, isListed bool) {
-	image := m.parentManifest(ctx, repository, d)
+	image := m.cache.parentManifest(ctx, repository, d)
 	if image == nil {
 		return 0, false
 	}

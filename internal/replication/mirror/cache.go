@@ -24,6 +24,8 @@ type cache struct {
 
 	marks   *marks
 	private func(repository string) bool // Options.Private
+	// hidesPushed makes the view omit what did not come from upstream (see pushed.go).
+	hidesPushed bool
 }
 
 func (s cache) name(repository string) string {
@@ -52,11 +54,11 @@ func (s cache) check(ctx context.Context) error {
 }
 
 func (s cache) manifest(ctx context.Context, repository string, d digest.Digest) (*images.Manifest, error) {
-	return s.store.Manifest(ctx, s.name(repository), d)
+	return s.unlessHidden(s.store.Manifest(ctx, s.name(repository), d))
 }
 
 func (s cache) tagged(ctx context.Context, repository, tag string) (*images.Manifest, error) {
-	return s.store.Tagged(ctx, s.name(repository), tag)
+	return s.unlessHidden(s.store.Tagged(ctx, s.name(repository), tag))
 }
 
 func (s cache) deleteTag(ctx context.Context, repository, tag string) error {
@@ -64,11 +66,18 @@ func (s cache) deleteTag(ctx context.Context, repository, tag string) error {
 }
 
 func (s cache) tags(ctx context.Context, repository, after string, n int) ([]string, bool, error) {
+	if s.hidesLists(ctx, repository) {
+		return nil, false, images.ErrNameUnknown
+	}
 	return s.store.Tags(ctx, s.name(repository), after, n)
 }
 
 func (s cache) referrers(ctx context.Context, repository string, d digest.Digest, artifactType string, after digest.Digest, n int) ([]v1.Descriptor, bool, error) {
-	return s.store.Referrers(ctx, s.name(repository), d, artifactType, after, n)
+	page, more, err := s.store.Referrers(ctx, s.name(repository), d, artifactType, after, n)
+	if len(page) > 0 && s.hidesLists(ctx, repository) {
+		return nil, false, nil
+	}
+	return page, more, err
 }
 
 func (s cache) pulled(repository string, d digest.Digest) {
@@ -77,7 +86,14 @@ func (s cache) pulled(repository string, d digest.Digest) {
 }
 
 func (s cache) blob(ctx context.Context, repository string, d digest.Digest) (*images.Blob, error) {
-	return s.store.Blob(ctx, s.name(repository), d)
+	b, err := s.store.Blob(ctx, s.name(repository), d)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.checkFetched(ctx, s.name(repository), d); err != nil {
+		return nil, err
+	}
+	return b, nil
 }
 
 // mount links a blob into a repository from another cached repository of the same upstream
@@ -85,12 +101,13 @@ func (s cache) blob(ctx context.Context, repository string, d digest.Digest) (*i
 // upstream could expose such a blob by claiming to have its digest.
 //
 // A repository counts as cached if its name begins with the upstream registry's name. That includes
-// a repository that was pushed under such a name before the mirror was configured.
+// a repository that was pushed under such a name before the mirror was configured, unless the
+// view hides pushed content.
 func (s cache) mount(ctx context.Context, repository string, d digest.Digest) (*images.Blob, error) {
 	if err := s.markIfListed(ctx, repository); err != nil {
 		return nil, err
 	}
-	b, err := s.store.MountAny(ctx, s.name(repository), s.mountSources(), d, "")
+	b, err := s.store.MountAny(ctx, s.name(repository), s.mountSources(ctx, d), d, "")
 	if err == nil {
 		s.space.Keep(ctx, s.part(repository, d, b.Size))
 	}
@@ -98,11 +115,13 @@ func (s cache) mount(ctx context.Context, repository string, d digest.Digest) (*
 }
 
 // mountSources selects the repositories that mount may use. It is nil if that is all of them.
-func (s cache) mountSources() func(string) bool {
+func (s cache) mountSources(ctx context.Context, d digest.Digest) func(string) bool {
 	if s.origin == "" {
 		return nil
 	}
-	return func(name string) bool { return strings.HasPrefix(name, s.origin+"/") }
+	return func(name string) bool {
+		return strings.HasPrefix(name, s.origin+"/") && s.checkFetched(ctx, name, d) == nil
+	}
 }
 
 func (s cache) uploaded(ctx context.Context, repository, id string) (*images.Blob, error) {

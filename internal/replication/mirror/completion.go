@@ -89,7 +89,7 @@ func (c *completion) link(ctx context.Context, repository string, d digest.Diges
 		return err
 	}
 	for _, b := range missing {
-		source, err := c.m.MountSource(ctx, c.m.cache.mountSources(), b.Digest)
+		source, err := c.m.MountSource(ctx, c.m.cache.mountSources(ctx, b.Digest), b.Digest)
 		if err != nil {
 			return err
 		}

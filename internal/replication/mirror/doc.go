@@ -43,7 +43,11 @@
 // or that an anonymous request has recently shown to be public (private.go). A repository that
 // Options.Private lists gets a stored mark before its content is cached (marks.go). A marked
 // repository that is no longer listed is unlisted. Its content is withheld until an anonymous
-// request has shown it to be public, which clears the mark (unlisted.go).
+// request has shown it to be public, which clears the mark (unlisted.go). In a registry without
+// upstreams, the access rules consult the marks (former.go).
+//
+// A public cache has no logins, and listens beyond loopback. It treats pushed content as missing
+// (pushed.go), and withholds a repository with such content from readers that bypass the Mirror.
 //
 // If several repositories download the same blob, the first download is the leader. Each other one
 // confirms the blob under its own name, and then is a joiner: it relays the leader's data to its

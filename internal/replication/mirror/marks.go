@@ -18,7 +18,10 @@ const proxyMarked = "*"
 type marks struct {
 	images *images.Store
 	recent snapshot[*store.List]
+	census *census
 }
+
+func newMarks(store *images.Store) *marks { return &marks{images: store, census: newCensus(store)} }
 
 // current returns the marks of a few seconds ago, or nil if they could never be read.
 func (k *marks) current(ctx context.Context) *store.List {
@@ -35,6 +38,12 @@ func (k *marks) current(ctx context.Context) *store.List {
 func (k *marks) mayHave(ctx context.Context, name string) bool {
 	list := k.current(ctx)
 	return list == nil || list.Damaged() || list.Has(name)
+}
+
+// mayHaveUnlessPushed is like mayHave, for a repository that belongs to no upstream. If its mark
+// may be unreadable, it counts as marked only if it holds cached images.
+func (k *marks) mayHaveUnlessPushed(ctx context.Context, name string) bool {
+	return k.mayHave(ctx, name) && (k.has(ctx, name) || k.census.mayHaveCached(ctx, name))
 }
 
 // has reports whether a repository is known to be marked.

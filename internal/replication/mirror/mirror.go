@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -130,6 +131,7 @@ type Mirror struct {
 	attachments   attachments
 	blocks        *blocks
 	doubt         doubt
+	unchecked     unchecked
 	losses        losses
 	gate          gate
 	held          heldTags
@@ -178,7 +180,7 @@ func New(store *images.Store, opt Options) (*Mirror, error) {
 	}
 	m := &Mirror{
 		Store: store, blocks: &blocks{store: store, log: opt.Logger}, opt: opt,
-		cache: cache{store: store, origin: opt.Name, space: opt.Space, marks: &marks{images: store}, private: opt.Private},
+		cache: cache{store: store, origin: opt.Name, space: opt.Space, marks: newMarks(store), private: opt.Private},
 		up:    &upstream{Endpoint: up}, knownTagTimeout: knownTagTimeout, resumeTimeout: resumeTimeout, mismatchTTL: mismatchTTL,
 		partWait: maxPartWait, readSlots: semaphore.NewWeighted(maxConcurrentReads),
 		downloadSlots: semaphore.NewWeighted(maxDownloads), downloads: make(map[string]*download),
@@ -332,6 +334,10 @@ func (m *Mirror) storeManifest(ctx context.Context, repository string, received,
 	if m.opt.ReadOnly || m.cache.check(ctx) != nil {
 		return received
 	}
+	if m.cache.collidesWithHidden(ctx, repository, received.Digest, tags) {
+		m.warnDaily("a pushed image has the tag or digest of an upstream image, which is therefore not cached; delete the pushed image", repository, strings.Join(tags, ","))
+		return received
+	}
 	put := images.PutManifest{Content: received.Content, Digest: received.Digest, Tags: tags}
 	if m.cache.origin != "" && len(tags) > 0 {
 		// Set the tags conditionally, so that a concurrent push is not overwritten.
@@ -459,7 +465,7 @@ func (m *Mirror) mustDownload(ctx context.Context, repository string, d digest.D
 	if isProxied || m.opt.ReadOnly || m.cache.check(ctx) != nil {
 		return false
 	}
-	source, err := m.MountSource(ctx, m.cache.mountSources(), d)
+	source, err := m.MountSource(ctx, m.cache.mountSources(ctx, d), d)
 	return err == nil && source == ""
 }
 

@@ -27,12 +27,12 @@ var (
 	runningUnavailable = problem.Define("running-image-unavailable", problem.Critical)
 )
 
-// UpstreamProblems reports an upstream registry that has served no tag for the period grace, and
-// still fails when it is tested.
+// UpstreamProblems reports an upstream registry that has served no tag, or has answered no
+// anonymous check, for the period grace, and still fails when it is tested.
 func (m *Mirror) UpstreamProblems(ctx context.Context, grace time.Duration) []problem.Problem {
 	err := m.outage(ctx, grace)
 	if err == nil {
-		return nil
+		return m.anonymousProblems(ctx, grace)
 	}
 	failed, isFailure := errors.AsType[*remote.Error](err)
 	remedy := "Check that registry, the network, and the mirror's url and login."
@@ -44,6 +44,16 @@ func (m *Mirror) UpstreamProblems(ctx context.Context, grace time.Duration) []pr
 		p = p.Dismissible(m.up.URL.Host) // The failure may concern only the tested images.
 	}
 	return []problem.Problem{p}
+}
+
+func (m *Mirror) anonymousProblems(ctx context.Context, grace time.Duration) []problem.Problem {
+	err := m.anonymousOutage(ctx, grace)
+	if err == nil {
+		return nil
+	}
+	return []problem.Problem{upstreamFailing.New(
+		"The cache cannot check without its login which repositories are public, so it refuses their new images and serves outdated tags: "+m.describeOutage(err),
+		`Check that registry and its limits for anonymous clients. The repositories that "private" lists need no such check.`)}
 }
 
 // describeOutage explains the result of outage. The error itself can name a repository that a

@@ -31,13 +31,11 @@ type Registries struct {
 	// SuggestPrefix makes the error for an unknown name without an upstream suggest one. It is for
 	// a registry that accepts no pushes, and must be set before the first request.
 	SuggestPrefix bool
-	// OnlyUpstreams hides the repositories that belong to no upstream, which another process may
-	// add to the storage of a public cache. It must be set before the first request.
-	OnlyUpstreams bool
 
-	mirrors []*mirrored
-	marks   *marks
-	own     []string // the host names of this registry
+	mirrors     []*mirrored
+	marks       *marks
+	own         []string // the host names of this registry
+	hidesPushed bool     // see HidePushed
 }
 
 type mirrored struct {
@@ -55,7 +53,7 @@ func (m *mirrored) has(repository string) bool {
 // NewRegistries returns a Store that caches the listed registries. ownHosts are the host names of
 // this registry itself.
 func NewRegistries(store *images.Store, list []Registry, ownHosts ...string) (*Registries, error) {
-	r := &Registries{Store: store, marks: &marks{images: store}}
+	r := &Registries{Store: store, marks: newMarks(store)}
 	shared := &blocks{store: store, log: slog.New(slog.DiscardHandler)}
 	for _, name := range ownHosts {
 		r.own = append(r.own, remote.HostName(name, "https"))
@@ -157,7 +155,7 @@ func (r *Registries) find(ctx context.Context, repository string) (*mirrored, st
 // name in the storage.
 //
 // source fails if the client's ns query parameter named a registry that is not mirrored, or if a
-// marked repository is no longer mirrored. The caller passes a suitable "not found" error as
+// repository that is not mirrored is withheld. The caller passes a suitable "not found" error as
 // unknown, and source wraps that error.
 func (r *Registries) source(ctx context.Context, repository string, unknown error) (m *mirrored, name string, err error) {
 	if err := r.CheckNamespace(ctx, repository, false, unknown); err != nil {
@@ -167,7 +165,7 @@ func (r *Registries) source(ctx context.Context, repository string, unknown erro
 	if m != nil && m.has(name) {
 		return m, name, nil
 	}
-	if m == nil && r.OnlyUpstreams {
+	if m == nil && r.hidesPushed {
 		return nil, "", r.explain(ctx, repository, fmt.Errorf("%s: %w", repository, unknown))
 	}
 	name = r.FullName(ctx, repository)
@@ -245,10 +243,15 @@ func (r *Registries) RequestBlob(ctx context.Context, request images.BlobRequest
 		return nil, err
 	}
 	request.Repository = name
-	if m == nil {
-		return r.Store.RequestBlob(ctx, request)
+	if m != nil {
+		return m.RequestBlob(ctx, request)
 	}
-	return m.RequestBlob(ctx, request)
+	if excluding, _ := r.find(context.Background(), name); excluding != nil {
+		if err := excluding.cache.checkFetched(ctx, name, request.Digest); err != nil {
+			return nil, err
+		}
+	}
+	return r.Store.RequestBlob(ctx, request)
 }
 
 // Tags lists the tags of a repository. See Mirror.Tags.

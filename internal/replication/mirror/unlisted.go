@@ -8,10 +8,16 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
 )
 
-// markRetry is the pause after the marks could not be stored at the start.
-const markRetry = 5 * time.Second
+const (
+	// markRetry is the pause after the marks could not be stored at the start.
+	markRetry = 5 * time.Second
+	// clearRetry is the pause after a proxy could not check all of its unlisted repositories.
+	clearRetry = time.Minute
+)
 
 // markIfListed must succeed before any content of a repository is stored.
 func (s cache) markIfListed(ctx context.Context, repository string) error {
@@ -22,7 +28,8 @@ func (s cache) markIfListed(ctx context.Context, repository string) error {
 }
 
 // StartMarking marks the cached repositories that may be private, because an earlier version or an
-// import has stored them without a mark. It works in the background until it succeeds.
+// import has stored them without a mark. It works in the background until it succeeds. A proxy
+// marks even its public repositories, so it then clears their marks.
 func (m *Mirror) StartMarking() {
 	if m.opt.Private == nil || m.opt.ReadOnly {
 		return
@@ -31,11 +38,44 @@ func (m *Mirror) StartMarking() {
 		for range loop.NowAndEvery(ctx, markRetry) {
 			err := m.markCached(ctx)
 			if err == nil || errors.Is(err, context.Canceled) {
-				return
+				break
 			}
 			m.opt.Logger.Warn("cannot mark the private repositories in the cache; will try again", "error", err)
 		}
+		if m.opt.Name != "" {
+			return
+		}
+		private := make(map[string]bool)
+		for range loop.NowAndEvery(ctx, clearRetry) {
+			if m.clearPublicMarks(ctx, private) {
+				return
+			}
+		}
 	})
+}
+
+// clearPublicMarks checks the unlisted repositories of a proxy, so that an outage finds the public
+// ones open. It skips those in private, and adds those that upstream denies. It reports whether no
+// repository is left to check.
+func (m *Mirror) clearPublicMarks(ctx context.Context, private map[string]bool) (isDone bool) {
+	list := m.cache.marks.current(ctx)
+	isDone = list != nil
+	for mark := range list.All() {
+		if mark.Name == proxyMarked || private[mark.Name] || m.opt.Private(mark.Name) {
+			continue
+		}
+		err := m.checkMark(ctx, mark.Name, images.ErrNameUnknown)
+		failed, isFailure := errors.AsType[*remote.Error](err)
+		switch {
+		case errors.Is(err, images.ErrNameUnknown):
+			private[mark.Name] = true
+		case ctx.Err() != nil, isFailure && failed.IsUnavailable():
+			return false // The other checks would fail too.
+		case m.cache.marks.has(ctx, mark.Name):
+			isDone = false
+		}
+	}
+	return isDone
 }
 
 // StartMarking calls Mirror.StartMarking for all upstream registries.
@@ -116,12 +156,14 @@ func (m *Mirror) Withholds(ctx context.Context, name string) bool {
 }
 
 // Withholds is like Mirror.Withholds. A marked repository that is no longer mirrored cannot be
-// checked, so it stays hidden.
+// checked, so it stays hidden. After HidePushed, so does a repository with a pushed image.
 func (r *Registries) Withholds(ctx context.Context, name string) bool {
 	m, repository := r.find(context.Background(), name)
 	switch {
-	case m == nil: // Unreadable marks must not hide the pushed repositories.
-		return r.OnlyUpstreams || r.marks.has(ctx, name)
+	case m == nil:
+		return r.hidesPushed || r.marks.mayHaveUnlessPushed(ctx, name)
+	case m.cache.hidesLists(ctx, repository):
+		return true
 	case !m.has(repository):
 		return r.marks.mayHave(ctx, name)
 	}

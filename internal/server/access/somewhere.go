@@ -26,6 +26,7 @@ func inEveryRepository(rules *policy.Access) *policy.Access {
 		return nil
 	}
 	widened := *rules
+	widened.Private = policy.Private{}
 	widened.Rules = slices.Clone(rules.Rules)
 	for i := range widened.Rules {
 		widened.Rules[i].Repositories = policy.Patterns{"**"}

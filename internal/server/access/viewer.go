@@ -83,6 +83,12 @@ type Viewer struct {
 // MayPull reports whether the viewer may see a repository.
 func (v *Viewer) MayPull(repository string) bool { return v.May(Pull, repository) }
 
+// MayList reports whether the viewer may see a repository's name and size. Without logins, even a
+// stranger is an administrator, but must not learn what a cache withholds.
+func (v *Viewer) MayList(repository string) bool {
+	return v.MayAdminister() || (v.Admin && v.Users) || v.MayPull(repository)
+}
+
 // MayAudit reports whether the viewer may read the audit trail, and the lists of people and tokens.
 func (v *Viewer) MayAudit() bool { return v.Admin || v.Auditor }
 

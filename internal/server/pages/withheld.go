@@ -3,6 +3,7 @@ package pages
 import (
 	"context"
 	"net/http"
+	"sync"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/login"
@@ -17,10 +18,19 @@ type cacheSessions struct {
 
 func (s cacheSessions) Viewer(r *http.Request) *access.Viewer {
 	v := s.Sessions.Viewer(r)
-	if may := v.May; !v.MayAdminister() {
-		v.May = func(action, repository string) bool {
-			return may(action, repository) && !s.withholds(r.Context(), repository)
-		}
+	if v.MayAdminister() {
+		return v
 	}
+	var answers sync.Map // A page asks many times, and each answer can cost a read.
+	withholds := func(repository string) bool {
+		answer, ok := answers.Load(repository)
+		if !ok {
+			answer = s.withholds(r.Context(), repository)
+			answers.Store(repository, answer)
+		}
+		return answer.(bool)
+	}
+	may := v.May
+	v.May = func(action, repository string) bool { return may(action, repository) && !withholds(repository) }
 	return v
 }

@@ -68,7 +68,9 @@ func (h *Registry) openMirror(s *config.Settings, parts Parts, opened *backend.S
 		return nil, fmt.Errorf("mirror.registries: %w", err)
 	}
 	m.SuggestPrefix = c.Mirror.Only
-	m.OnlyUpstreams = len(parts.PublicCache) > 0
+	if len(parts.PublicCache) > 0 {
+		m.HidePushed()
+	}
 	m.StartMarking()
 	h.Mirrors = m
 	h.HidesCached = m.Withholds

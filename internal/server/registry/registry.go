@@ -61,8 +61,8 @@ type Registry struct {
 	// mirror section. It is nil if that section lists none.
 	Mirrors *mirror.Registries
 	Proxy   *mirror.Mirror // the pull-through cache of the proxy section; nil without one
-	// HidesCached reports whether the cache withholds a repository that may be private. It is nil
-	// without a cache.
+	// HidesCached reports whether the cache withholds a repository that may be private, or that
+	// has pushed images in a public cache. It is nil without a cache.
 	HidesCached func(ctx context.Context, repository string) bool
 	Challenges  WithheldChallenges
 	// Cache limits the disk space that mirrored images use. It is nil if the configuration's mirror
@@ -114,6 +114,7 @@ func New(ctx context.Context, s *config.Settings, parts Parts, opened *backend.S
 	if h.Images, err = images.New(h.Records, parts.images); err != nil {
 		return nil, err
 	}
+	s.ProtectFormerCache(mirror.NewFormer(h.Images, func() context.Context { return ready.TolerateStale(context.Background(), &s.Storage) }))
 	if err := h.attachBucket(s, parts.Bucket, opened); err != nil {
 		return nil, err
 	}

@@ -184,7 +184,7 @@ func spaceLines(shares *usage.Shares, viewer *access.Viewer, notices *display.No
 	for i, s := range shares.List {
 		folderOf[i] = -1
 		repositoryOf[i] = -1
-		if !viewer.Admin && !viewer.MayPull(s.Repository) {
+		if !viewer.MayList(s.Repository) {
 			continue
 		}
 		repositoryOf[i] = len(repositories)

@@ -190,7 +190,12 @@ func (c *Commands) measureSpace(ctx context.Context, r *route.Request, request o
 		return nil, route.BadRequest("%v", err)
 	}
 	if r.Viewer.Admin {
-		return c.Operator(r).Space(ctx, q)
+		report, err := c.Operator(r).Space(ctx, q)
+		if err != nil {
+			return nil, err
+		}
+		report.Omit(func(repository string) bool { return !r.Viewer.MayList(repository) })
+		return report, nil
 	}
 	return q.Measure(ctx, c.Operator(r).Store.Records(), func(ctx context.Context) (*imageadmin.SpaceReport, error) {
 		return c.measureVisibleSpace(ctx, r, q)
