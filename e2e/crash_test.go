@@ -6,11 +6,18 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
+	"errors"
+	"fmt"
 	"io"
+	"net/http"
+	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
 
 // The process is killed in the middle of a large layer. Acknowledged data survives, and pushing
@@ -90,3 +97,59 @@ func requireNoFinding(t *testing.T, p *process) {
 type readerFunc func([]byte) (int, error)
 
 func (f readerFunc) Read(b []byte) (int, error) { return f(b) }
+
+// A single server is killed 20 times while clients push and delete indexes. After each restart,
+// every image can be deleted at the first attempt, by a client or by a command.
+func TestKillsDelayNoDeletion(t *testing.T) {
+	t.Parallel()
+	const kills, clients = 20, 24
+	data := t.TempDir()
+	p := serve(t, "--data", data)
+	for round := range kills {
+		c := p.api(t)
+		repository := fmt.Sprint("round", round)
+		var platforms, indexes [clients]registrytest.Manifest
+		var requests atomic.Int64
+		var load sync.WaitGroup
+		for i := range clients {
+			tag := fmt.Sprint("client", i)
+			platforms[i] = c.Push(repository, registrytest.Image(tag), tag)
+			indexes[i] = registrytest.Index(platforms[i])
+		}
+		for i := range clients {
+			load.Go(func() {
+				for {
+					err := errors.Join(
+						c.TryPutManifest(repository, fmt.Sprint("client", i), platforms[i].Blob),
+						c.TryPutManifest(repository, fmt.Sprint("index", i), indexes[i].Blob))
+					if err == nil {
+						_, err = c.TryExpect(http.StatusAccepted, "DELETE", "/v2/"+repository+"/manifests/"+indexes[i].Digest.String(), nil)
+					}
+					if err != nil {
+						return
+					}
+					requests.Add(1)
+				}
+			})
+		}
+		require.Eventually(t, func() bool { return requests.Load() > clients }, time.Minute, 20*time.Millisecond)
+		p.kill()
+		load.Wait()
+
+		p = serve(t, "--data", data)
+		c = p.api(t)
+		if round%4 == 0 {
+			must(t, nil, "elliptics-registry", "repository", "rm", "--data", data, repository)
+		}
+		for _, m := range append(indexes[:], platforms[:]...) {
+			path := "/v2/" + repository + "/manifests/" + m.Digest.String()
+			if c.Status("HEAD", path) == http.StatusOK {
+				require.NotZero(t, round%4, "the command has left an image")
+				c.Expect(http.StatusAccepted, "DELETE", path, nil)
+			}
+			require.Equal(t, http.StatusNotFound, c.Status("HEAD", path))
+		}
+	}
+	requireNoDamage(t, p, "--data", data)
+	p.stop()
+}

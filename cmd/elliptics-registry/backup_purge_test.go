@@ -3,6 +3,7 @@ package main
 import (
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
@@ -10,6 +11,9 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
 
@@ -56,4 +60,31 @@ func TestImportSkipsPurgedContent(t *testing.T) {
 
 	run(0, "import", backup, "--include-purged")
 	require.Contains(t, run(0, "ls", "app"), "1.1")
+}
+
+// Beside a running server, a pin from after the server's start keeps an image from "rm", but not
+// from "purge". An older pin keeps nothing.
+func TestPurgeOutwaitsAPin(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	var pinned string
+	dir := clitest.Serving(t, func(p *clitest.Pusher) {
+		push := func(repository string, began time.Time) string {
+			d := p.Image(repository, "1", "anna", repository, nil).Digest
+			pin := p.Store.DB().NewPin(db.PushPin, db.Object{Repository: repository, Digest: d}, format.Timestamp(began.UnixNano()))
+			require.NoError(t, p.Store.Records().AppendAll(t.Context(), pin.Hold()))
+			return repository + "@" + string(d)
+		}
+		push("before", time.Now())
+		pinned = push("after", time.Now().Add(format.MaxAhead-time.Minute))
+	})
+	r := clitest.RunIn(t, dir, "rm", "before:1")
+	require.Zero(t, r.Status, r)
+	require.Contains(t, r.Text(), "removed image")
+	clitest.RunIn(t, dir, "rm", "after:1").ExpectError(t, cli.StatusProblems, "is being pushed")
+
+	r = clitest.RunIn(t, dir, "purge", "--yes", pinned)
+	require.Zero(t, r.Status, r)
+	require.Contains(t, r.Text(), "purged tag 1")
+	require.Contains(t, r.ErrOut, "may bring the image back")
 }

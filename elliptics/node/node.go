@@ -43,7 +43,7 @@ type Node struct {
 
 	onCorrupt  atomic.Pointer[func(wire.ID)]
 	classifier atomic.Pointer[engine.Classifier] // nil if all data counts as content
-	volatile   atomic.Pointer[volatileRecord]
+	volatile   volatileRecords
 	writes     loop.Signal // shared by the stores of all backends
 
 	internal, external *budgets // payload memory for in-process clients and for external clients

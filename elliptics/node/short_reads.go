@@ -30,7 +30,7 @@ func (c *conn) answerAtOnce(r *request) bool {
 		return false
 	}
 	io := &r.io
-	if io.Decode(r.attr[:]) != nil || io.Flags&^wire.IONoChecksum != 0 || c.node.volatile.Load().hasID(io.ID) {
+	if io.Decode(r.attr[:]) != nil || io.Flags&^wire.IONoChecksum != 0 || c.node.volatile.get(io.ID) != nil {
 		return false
 	}
 	snap, known := r.store.Recent(engine.Key(io.ID))

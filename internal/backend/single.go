@@ -12,8 +12,8 @@ type Single struct {
 	Writes *loop.Signal
 	// Refusals reports each change of Storage.LastRefusal.
 	Refusals *loop.Signal
-	// SetVolatile replaces the storage's one value that exists only in this process's memory. Other
-	// processes read it with kv.Store.Read.
+	// SetVolatile sets a value that exists only in this process's memory. Other processes read it
+	// with kv.Store.Read.
 	SetVolatile func(key string, value []byte)
 }
 

@@ -43,6 +43,7 @@ type Storage struct {
 	store  *store.Records
 	// finishMarking is the result of startMarkingGaps, or nil with a single group.
 	finishMarking func()
+	nodeStart     func(context.Context) time.Time // see store.Options.NodeStart
 
 	// localReader reads the local state of a cluster member that has no quorum. It is nil unless
 	// ReadOnly has fallen back to that state.
@@ -175,6 +176,7 @@ func (s *Storage) connect(cfg elliptics.Config) error {
 		// because they may be replicas on separate disks.
 		s.groups = local.New(s.Node, p.Groups[0], s.localOptions())
 	}
+	s.nodeStart = s.publishStart()
 	if s.store, err = store.New(s.groups, s.options()); err != nil {
 		return errors.Join(fmt.Errorf("storage.%s: %w", config.Name, err), s.Close())
 	}
@@ -207,7 +209,7 @@ func (s *Storage) options() store.Options {
 	return store.Options{
 		ChunkSize: p.ChunkSize, TrashGrace: p.TrashGrace, ReadOrder: p.ReadOrder(), Logger: s.logger,
 		WriteMemory: s.Parameters.WriteMemory, ReadMemory: s.Parameters.ReadMemory, Tasks: s.tasks,
-		LastLoss: s.ofOnlyReplica(engine.LossTime), LastHole: s.ofOnlyReplica(s.holeTime),
+		LastLoss: s.ofOnlyReplica(engine.LossTime), LastHole: s.ofOnlyReplica(s.holeTime), NodeStart: s.nodeStart,
 	}
 }
 

@@ -346,7 +346,7 @@ func (s *Store) deleteBlob(ctx context.Context, repository string, d digest.Dige
 	unused := func() error {
 		u, err := s.db.ManifestUses(ctx, repository, d)
 		if user := cmp.Or(u.Current, u.Pending); err == nil && user != "" {
-			err = &InUseError{Digest: d, User: user}
+			err = &InUseError{Digest: d, User: user, Pending: u.Current == ""}
 		}
 		return err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
@@ -29,19 +30,29 @@ func (s *Store) DeleteManifest(ctx context.Context, repository string, d digest.
 	if err := s.CheckWriter(ctx, repository, actor); err != nil {
 		return err
 	}
-	return s.DeleteManifestForPurge(ctx, repository, d, actor)
+	return s.deleteManifestWith(ctx, repository, d, actor, usePins, s.checkDeletable(repository))
 }
 
 // DeleteManifestForPurge is like DeleteManifest, but also works in a repository that follows
-// another registry.
-func (s *Store) DeleteManifestForPurge(ctx context.Context, repository string, d digest.Digest, actor string) error {
-	return s.deleteManifestWith(ctx, repository, d, actor, func(tag string) error { return s.db.CheckDeletable(repository, tag) })
+// another registry, and goes on if a push of the manifest does not end in time. It reports whether
+// that was the case, because a push that is still running may then store the manifest again.
+func (s *Store) DeleteManifestForPurge(ctx context.Context, repository string, d digest.Digest, actor string) (wasPinned bool, err error) {
+	err = s.deleteManifestWith(ctx, repository, d, actor, usePins, s.checkDeletable(repository))
+	if used, ok := errors.AsType[*InUseError](err); !ok || used.User != UnfinishedPush {
+		return false, err
+	}
+	return true, s.deleteManifestWith(ctx, repository, d, actor, ignorePins, s.checkDeletable(repository))
+}
+
+// checkDeletable returns a checkTag function that refuses only immutable tags.
+func (s *Store) checkDeletable(repository string) func(tag string) error {
+	return func(tag string) error { return s.db.CheckDeletable(repository, tag) }
 }
 
 // deleteManifestWith deletes a manifest. The caller must have checked that the digest is valid and
 // that the actor may change the repository. checkTag is called for each tag that points to the
 // manifest, and returns an error to prevent the deletion.
-func (s *Store) deleteManifestWith(ctx context.Context, repository string, d digest.Digest, actor string, checkTag func(tag string) error) error {
+func (s *Store) deleteManifestWith(ctx context.Context, repository string, d digest.Digest, actor string, pins pinMode, checkTag func(tag string) error) error {
 	client := ctx
 	ctx, cancel := s.db.DetachFreeing(ctx)
 	defer cancel()
@@ -69,7 +80,9 @@ func (s *Store) deleteManifestWith(ctx context.Context, repository string, d dig
 		if client.Err() != nil {
 			return context.Cause(client)
 		}
-		return s.DeleteUnless(ctx, repository, d, rec, actor, checkTag)
+		return s.records.ShareSync(ctx, func(ctx context.Context) error {
+			return s.markAndDelete(ctx, db.Object{Repository: repository, Digest: d}, rec, actor, pins, checkTag)
+		})
 	})
 }
 
@@ -77,7 +90,7 @@ func (s *Store) deleteManifestWith(ctx context.Context, repository string, d dig
 // version. It fails with *PolicyError if a tag is immutable, and with db.ErrConflict if the
 // manifest was pushed again.
 func (s *Store) DeleteVersion(ctx context.Context, repository string, d digest.Digest, rec *format.Record, actor string) error {
-	return s.DeleteUnless(ctx, repository, d, rec, actor, func(tag string) error { return s.db.CheckDeletable(repository, tag) })
+	return s.DeleteUnless(ctx, repository, d, rec, actor, s.checkDeletable(repository))
 }
 
 // DeleteUntagged deletes the version rec of an untagged manifest. It fails with *InUseError if a
@@ -110,9 +123,7 @@ func (s *Store) DeleteIfUntagged(ctx context.Context, repository string, d diges
 	if !confirmed {
 		return false, nil
 	}
-	ctx, cancel := s.db.DetachFreeing(ctx)
-	defer cancel()
-	err = s.DeleteUntagged(ctx, repository, d, rec, actor)
+	err = s.DeleteUntagged(kv.UseReserve(ctx), repository, d, rec, actor)
 	return err == nil, err
 }
 
@@ -129,18 +140,30 @@ func (s *Store) DeleteIfUntagged(ctx context.Context, repository string, d diges
 //
 // If the deletion is refused, the manifest stays marked as being deleted, but is still served. The
 // mark is not cleared, because a concurrent deletion may rely on it.
+//
+// Canceling ctx does not interrupt the deletion, which would leave its pin behind.
 func (s *Store) DeleteUnless(ctx context.Context, repository string, d digest.Digest, rec *format.Record, actor string, checkTag func(tag string) error) error {
-	return s.records.ShareSync(ctx, func(ctx context.Context) error { return s.markAndDelete(ctx, repository, d, rec, actor, checkTag) })
+	ctx, cancel := s.db.Detach(ctx)
+	defer cancel()
+	return s.records.ShareSync(ctx, func(ctx context.Context) error {
+		return s.markAndDelete(ctx, db.Object{Repository: repository, Digest: d}, rec, actor, usePins, checkTag)
+	})
 }
 
 // markAndDelete performs the steps of DeleteUnless.
-func (s *Store) markAndDelete(ctx context.Context, repository string, d digest.Digest, rec *format.Record, actor string, checkTag func(tag string) error) error {
-	manifest := db.Object{Repository: repository, Digest: d}
-	if _, err := s.awaitPushes(ctx, manifest); err != nil {
+func (s *Store) markAndDelete(ctx context.Context, manifest db.Object, rec *format.Record, actor string, pins pinMode, checkTag func(tag string) error) error {
+	if _, err := s.awaitPushes(ctx, manifest, pins); err != nil {
 		return err
 	}
-	pin := s.db.NewPin(db.DeletionPin, manifest, s.records.Now())
+	began := s.records.Now()
+	var pin *db.Pin
+	if pins == usePins {
+		pin = s.db.NewPin(db.DeletionPin, manifest, began)
+	}
 	marked, tags, err := s.mark(ctx, manifest, rec, pin, checkTag)
+	if err == nil {
+		err = s.db.CheckRunning(ctx, began)
+	}
 	if err != nil {
 		unpin(ctx, pin, false, err)
 		return err
@@ -151,13 +174,17 @@ func (s *Store) markAndDelete(ctx context.Context, repository string, d digest.D
 }
 
 // mark takes the pin, and marks the version rec of a manifest as being deleted. If the deletion may
-// proceed, it returns the marked record and the manifest's tags.
+// proceed, it returns the marked record and the manifest's tags. pin is nil for ignorePins.
 func (s *Store) mark(
 	ctx context.Context, manifest db.Object, rec *format.Record, pin *db.Pin, checkTag func(tag string) error,
 ) (marked *format.Record, tags []*db.Tag, err error) {
 	repository, d := manifest.Repository, manifest.Digest
 	review := s.db.ReviewEntries(s.records.Now(), db.Review{Kind: db.ReviewManifest, Repository: repository, Digest: d})
-	steps := []store.Step{{Appends: []store.Entries{review, pin.Hold()}}}
+	announcement, pins := []store.Entries{review}, ignorePins
+	if pin != nil {
+		announcement, pins = append(announcement, pin.Hold()), usePins
+	}
+	steps := []store.Step{{Appends: announcement}}
 	resumed := isMarked(rec)
 	if !resumed {
 		rec = s.db.WithState(rec, format.StateDeleting, db.StepDeleting)
@@ -166,7 +193,7 @@ func (s *Store) mark(
 	if err := s.records.WriteSteps(ctx, steps...); err != nil {
 		return nil, nil, err
 	}
-	names, err := s.awaitPushes(ctx, manifest)
+	names, err := s.awaitPushes(ctx, manifest, pins)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -57,8 +57,12 @@
 // tag. A request that has waited for two seconds fails, and pulls never wait.
 //
 // After a crash, or a failed write that the storage may still execute, a pin stays until
-// db.PendingUseTimeout has passed. Earlier releases ignore pins, so a push still undoes a deletion
-// that has overlooked it (put_restore.go, put.findChild).
+// db.PendingUseTimeout has passed. On a single server, the pins and the announcements of manifests
+// also end when the embedded node restarts, because no earlier write can arrive then. A command
+// that has outlived the node starts its request over (db.DB.CheckRunning).
+//
+// Earlier releases ignore pins, and so does a purge after its wait. A push therefore still undoes a
+// deletion that has overlooked it (put_restore.go, put.findChild).
 //
 // # Operations
 //

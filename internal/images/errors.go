@@ -62,8 +62,8 @@ func (e *MissingError) Error() string {
 type InUseError struct {
 	Digest digest.Digest // the blob or manifest to be deleted
 	User   string        // the tag, or the digest of the manifest or index, that refers to Digest, or UnfinishedPush
-	// Pending is true if the manifest named by User does not exist yet, but a push that may still
-	// be in progress has added a back-reference for it.
+	// Pending is true if only a push that may still be in progress uses Digest. User then names
+	// nothing that exists, so it must not be shown.
 	Pending bool
 }
 
@@ -75,8 +75,8 @@ func (e *InUseError) Error() string {
 		return fmt.Sprintf("%s is being pushed: try again later; an interrupted push expires after %.0f minutes", e.Digest, db.PendingUseTimeout.Minutes())
 	}
 	if e.Pending {
-		return fmt.Sprintf("%s is used by manifest %s, whose push may be in progress: try again later; an abandoned push expires after %.0f minutes",
-			e.Digest, e.User, db.PendingUseTimeout.Minutes())
+		return fmt.Sprintf("%s is listed by a manifest whose push may be in progress: try again later; an interrupted push expires after %.0f minutes",
+			e.Digest, db.PendingUseTimeout.Minutes())
 	}
 	return fmt.Sprintf("%s is used by manifest %s: delete that first", e.Digest, e.User)
 }

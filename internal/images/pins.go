@@ -20,6 +20,16 @@ import (
 // thus gives up after two seconds.
 const maxPinPause = 1024 * time.Millisecond
 
+// pinMode says how a deletion treats pins.
+type pinMode int
+
+const (
+	usePins pinMode = iota
+	// ignorePins neither waits for a push nor takes a pin. A push that saw a pin would trust the
+	// deletion to have seen its tags, and would not restore the manifest for them.
+	ignorePins
+)
+
 // awaitRelease calls isPinned until it returns false, and reports whether that happened in time.
 func awaitRelease(ctx context.Context, isPinned func(context.Context) (bool, error)) (bool, error) {
 	for pause := time.Millisecond; ; pause *= 2 {
@@ -75,7 +85,7 @@ func isMarked(rec *format.Record) bool { return rec != nil && rec.State == forma
 func (p *put) awaitDeletions(ctx context.Context, child digest.Digest) (*format.Record, error) {
 	released, err := awaitRelease(ctx, func(ctx context.Context) (bool, error) {
 		users, err := p.store.db.Users(ctx, db.Majority, db.Object{Repository: p.repository, Digest: child})
-		return users.IsPinned(db.DeletionPin), err
+		return users.IsPinned(ctx, db.DeletionPin), err
 	})
 	if err != nil {
 		return nil, err
@@ -88,12 +98,12 @@ func (p *put) awaitDeletions(ctx context.Context, child digest.Digest) (*format.
 		return nil, fmt.Errorf("%s %w: push it again, or try again later; an interrupted deletion expires after %.0f minutes",
 			child, ErrBeingDeleted, db.PendingUseTimeout.Minutes())
 	}
-	return rec, nil
+	return rec, p.store.db.CheckRunning(ctx, p.pin.Timestamp()) // The caller may clear the child's mark.
 }
 
 // awaitPushes waits until no push holds a pin on a manifest, and returns the tags in its
 // back-references. It fails with *InUseError if a pin stays, or if an index refers to the manifest.
-func (s *Store) awaitPushes(ctx context.Context, o db.Object) (tags []string, err error) {
+func (s *Store) awaitPushes(ctx context.Context, o db.Object, pins pinMode) (tags []string, err error) {
 	released, err := awaitRelease(ctx, func(ctx context.Context) (bool, error) {
 		users, err := s.db.Users(ctx, db.Majority, o)
 		if err != nil {
@@ -107,10 +117,10 @@ func (s *Store) awaitPushes(ctx context.Context, o db.Object) (tags []string, er
 			return false, &InUseError{Digest: o.Digest, User: user, Pending: u.Current == ""}
 		}
 		tags = users.Names(db.TagUser)
-		return users.IsPinned(db.PushPin), nil
+		return pins == usePins && users.IsPinned(ctx, db.PushPin), nil
 	})
 	if err == nil && !released {
-		err = &InUseError{Digest: o.Digest, User: UnfinishedPush}
+		err = &InUseError{Digest: o.Digest, User: UnfinishedPush, Pending: true}
 	}
 	return tags, err
 }

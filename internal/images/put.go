@@ -199,6 +199,9 @@ func (p *put) attempt(ctx context.Context, ts format.Timestamp) (*format.Record,
 	if err != nil {
 		return nil, err
 	}
+	if err := p.store.db.CheckRunning(ctx, ts); err != nil {
+		return nil, err
+	}
 	if err := p.writeManifest(ctx, w); err != nil { // step 2, usually in one batch with step 3
 		return nil, err
 	}

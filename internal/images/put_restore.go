@@ -80,7 +80,7 @@ func (p *put) restoreUnlessBeingDeleted(ctx context.Context, manifest db.Object,
 	if err != nil {
 		return err
 	}
-	if users.IsPinned(db.DeletionPin) {
+	if users.IsPinned(ctx, db.DeletionPin) {
 		return nil
 	}
 	return p.restoreForTags(ctx, changes)

@@ -37,7 +37,8 @@ type RemovedImage struct {
 
 // RemoveImage removes a tag with its image, or a manifest with its tags. It can fail with
 // ErrTagUnknown, ErrManifestUnknown, or ErrPrecondition. It fails with *InUseError if an index
-// refers to the manifest, and with *PolicyError if a tag is immutable.
+// refers to the manifest or if an unfinished push keeps the image, and with *PolicyError if a tag
+// is immutable.
 func (s *Store) RemoveImage(ctx context.Context, request RemoveImage) (done RemovedImage, err error) {
 	if request.DryRun {
 		request.DryRun = false
@@ -80,7 +81,7 @@ func (s *Store) RemoveImage(ctx context.Context, request RemoveImage) (done Remo
 		return done, s.DeleteManifest(ctx, request.Repository, done.Digest, request.By)
 	}
 	if done.User == "" {
-		err = s.deleteManifestWith(ctx, request.Repository, done.Digest, request.By, func(tag string) error {
+		err = s.deleteManifestWith(ctx, request.Repository, done.Digest, request.By, usePins, func(tag string) error {
 			if tag != request.Tag && !s.GoesWithImage(request.Repository, tag, done.Digest) {
 				return &InUseError{Digest: done.Digest, User: tag}
 			}
@@ -88,6 +89,9 @@ func (s *Store) RemoveImage(ctx context.Context, request RemoveImage) (done Remo
 		})
 		var used *InUseError
 		if !errors.As(err, &used) && !errors.Is(err, ErrManifestUnknown) {
+			return done, err
+		}
+		if used != nil && used.Pending { // Without the tag, the request could not be repeated.
 			return done, err
 		}
 		if used != nil { // the image was tagged concurrently

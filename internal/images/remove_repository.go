@@ -300,7 +300,7 @@ func (r *remover) deleteWithTags(ctx context.Context, d digest.Digest) (tags []R
 		return nil, err
 	}
 	own := make(map[string]bool) // A retry passes the same tags again.
-	err = r.deleteManifestWith(ctx, r.Repository, d, r.By, func(tag string) error {
+	err = r.deleteManifestWith(ctx, r.Repository, d, r.By, usePins, func(tag string) error {
 		own[tag] = true
 		return r.db.CheckDeletable(r.Repository, tag)
 	})

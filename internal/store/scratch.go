@@ -25,6 +25,7 @@ func (s *Records) WithLimitedScratch(maxBytes int64, f func(scratch *Records) er
 	scratch, err := New(overlay, Options{
 		ChunkSize: s.opt.ChunkSize, TrashGrace: s.opt.TrashGrace, Timeout: s.opt.Timeout, AllGroups: s.opt.AllGroups,
 		ListMemory: s.opt.ListMemory, Now: s.opt.Now, Clock: s.clock, LastLoss: s.opt.LastLoss, LastHole: s.opt.LastHole,
+		NodeStart: s.opt.NodeStart,
 	})
 	if err != nil {
 		return err

@@ -67,6 +67,9 @@ type Options struct {
 	LastLoss func() time.Time
 	// LastHole is like LastLoss, but counts only the losses that make no read fail. See Suspension.
 	LastHole func() time.Time
+	// NodeStart returns when the node through which every write passes was started, or zero if that
+	// is unknown. It is nil unless the store is that of a single server. See PredatesNode.
+	NodeStart func(context.Context) time.Time
 	// Now is the wall clock; default time.Now.
 	Now func() time.Time
 	// Clock issues timestamps. The default is a clock based on Now. Set it to make tests
@@ -212,6 +215,23 @@ func (s *Records) Check(ctx context.Context) error {
 // so that a client that disconnects cannot leave a write half done.
 func (s *Records) Detach(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.WithoutCancel(ctx), s.opt.Timeout)
+}
+
+// PredatesNode reports whether ts is older than the start of a single server's node. The writes
+// that were sent to an earlier node can no longer arrive.
+//
+// It advances the clock past the start, so that a new timestamp does not predate the node even if
+// the wall clock has gone back. A start that is from the future counts as unknown.
+func (s *Records) PredatesNode(ctx context.Context, ts format.Timestamp) bool {
+	if s.opt.NodeStart == nil {
+		return false
+	}
+	started := s.opt.NodeStart(ctx)
+	if started.IsZero() {
+		return false
+	}
+	start := format.Timestamp(started.UnixNano())
+	return s.clock.Observe(start) && ts < start
 }
 
 // maxAttempts limits the retries of a write that conflicts with other writers. With exponential

@@ -38,6 +38,8 @@ type PurgeReport struct {
 	Gone      []digest.Digest `json:"gone"`     // the entries of Blobs whose content was also removed from the storage
 	Bytes     int64           `json:"bytes"`    // the total size of the objects in Gone
 	Shared    []sharedBlob    `json:"shared"`   // blobs that were kept, because other images or repositories use them
+	// UnfinishedPush means that a push of the manifest had not ended, and may store it again.
+	UnfinishedPush bool `json:"unfinished_push,omitempty"`
 	// Attachments lists the manifest's signatures, attestations, and SBOMs. They are not removed.
 	Attachments []digest.Digest `json:"attachments,omitempty"`
 	// Evicted lists the blobs in Gone that had been evicted, so that their only copy was in the
@@ -137,6 +139,9 @@ func runPurge(t *bucketTool, request gc.Purge, backups bool) (err error) {
 	opt := purge.Options{Removed: func(done gc.Purged) {
 		report = newPurgeReport(request, done)
 		printPurged(t.text(), &report)
+		if done.UnfinishedPush {
+			cli.PrintWarning(t.cmd, "a push of this manifest has not ended; if it is still running, it may bring the image back, so check in a minute that the image is gone")
+		}
 		if done.Manifest || len(done.Gone) > 0 {
 			printBytesOnDisk(t)
 		}
@@ -182,7 +187,7 @@ func newPurgeReport(request gc.Purge, done gc.Purged) PurgeReport {
 		DryRun: request.DryRun, Reference: request.Repository + "@" + string(request.Digest),
 		Manifest: done.Manifest, Tags: append([]string{}, done.Tags...), Bytes: done.Bytes, Evicted: done.Evicted, Shared: []sharedBlob{},
 		Children: append([]digest.Digest{}, done.Children...), Blobs: append([]digest.Digest{}, done.Blobs...), Gone: append([]digest.Digest{}, done.Gone...),
-		Attachments: done.Attachments,
+		Attachments: done.Attachments, UnfinishedPush: done.UnfinishedPush,
 	}
 	for _, s := range done.Shared {
 		report.Shared = append(report.Shared, sharedBlob(s))

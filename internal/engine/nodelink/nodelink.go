@@ -28,8 +28,8 @@ type Node interface {
 	Revision(group uint32, id wire.ID) uint64
 	// Writes reports the changes of all records, including those by the node's external clients.
 	Writes() *loop.Signal
-	// SetVolatile replaces the node's volatile record, which exists only in memory. READ finds it
-	// in any group, and all other commands ignore it. data must be short, and must never change.
+	// SetVolatile sets a volatile record, which exists only in memory. READ finds it in any group,
+	// and all other commands ignore it. data must be short, and must never change.
 	SetVolatile(id wire.ID, data []byte)
 	// Unlinked returns the results of engine.DB.Unlinked for all open stores.
 	Unlinked() []string

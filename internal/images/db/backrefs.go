@@ -28,6 +28,30 @@ const PendingUseTimeout = 7 * timescale.Hour / 6
 // IsPending reports whether a push that added a back-reference at ts may still be in progress.
 func (db *DB) IsPending(ts format.Timestamp) bool { return db.pendingUntil(ts).After(db.opt.Now()) }
 
+// mayBeRunning reports whether the push or deletion of a manifest that has announced itself at ts
+// may still change records. On a single server, a restart ends all such requests; see CheckRunning.
+func (db *DB) mayBeRunning(ctx context.Context, ts format.Timestamp) bool {
+	return db.IsPending(ts) && !db.records.PredatesNode(ctx, ts)
+}
+
+// CheckRunning fails with ErrConflict if other requests regard the announcement at ts as that of a
+// dead request. A command can outlive the node, and a clock can go back, so the push or deletion of
+// a manifest calls CheckRunning just before it changes the manifest or a tag.
+func (db *DB) CheckRunning(ctx context.Context, ts format.Timestamp) error {
+	if db.records.PredatesNode(ctx, ts) {
+		return ErrConflict
+	}
+	return nil
+}
+
+// IsBeingPushed reports whether a push may still write the record of a user.
+func (db *DB) IsBeingPushed(ctx context.Context, user User) bool {
+	if user.Kind == LinkUser { // An upload does not call CheckRunning.
+		return db.IsPending(user.Announced())
+	}
+	return db.mayBeRunning(ctx, user.Announced())
+}
+
 // MayArrive reports whether a push that added a back-reference or list entry at ts may still write
 // its record. It allows the push a whole grace period (Options.Grace), which is a more cautious
 // limit than PendingUseTimeout.
@@ -59,7 +83,7 @@ func (us Users) Uses(ctx context.Context, ignored map[digest.Digest]bool) (Uses,
 		case user.Kind == TagUser:
 		case Visible(user.Record), user.Kind == UnknownUser, user.Kind == ManifestUser && Damaged(user.Record):
 			return Uses{Current: user.Name}, nil
-		case user.Keeps(), us.db.IsPending(user.Announced()):
+		case user.Keeps(), us.db.IsBeingPushed(ctx, user):
 			u.Pending = cmp.Or(u.Pending, user.Name)
 		}
 	}

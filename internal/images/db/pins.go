@@ -12,7 +12,8 @@ import (
 )
 
 // A Pin shows other requests that a push or a deletion of a manifest is in progress. The request
-// releases its pin when it ends. After a crash, the pin expires within PendingUseTimeout.
+// releases its pin when it ends. After a crash, the pin expires within PendingUseTimeout, or when
+// a single server restarts.
 //
 // A pin is stored in the manifest's back-references as a tombstone, whose timestamp offset says
 // whether the pin is held. All other readers skip tombstones, also in earlier releases, so a pin
@@ -111,10 +112,10 @@ func (p *Pin) Release(ctx context.Context) {
 func (p *Pin) ReleaseLater() { p.db.records.Groups().Tasks.Start(p.db.opt.Timeout, p.Release) }
 
 // IsPinned reports whether a request holds a pin of the given kind on the manifest.
-func (us Users) IsPinned(kind PinKind) bool {
+func (us Users) IsPinned(ctx context.Context, kind PinKind) bool {
 	for e := range us.Backrefs.WithTombstones() {
 		isHeld := strings.HasPrefix(e.Name, string(kind)) && e.Timestamp == e.Timestamp.Step(stepHeld)
-		if isHeld && us.db.IsPending(e.Timestamp) && !us.db.records.FromTheFuture(e.Timestamp) {
+		if isHeld && us.db.mayBeRunning(ctx, e.Timestamp) && !us.db.records.FromTheFuture(e.Timestamp) {
 			return true
 		}
 	}

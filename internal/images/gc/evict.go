@@ -43,8 +43,6 @@ func (c *Collector) Evict(ctx context.Context, e Eviction) error {
 
 // deleteMirrored deletes a mirrored manifest with its tags, even if rules protect them.
 func (p *purge) deleteMirrored(ctx context.Context, d digest.Digest) error {
-	ctx, cancel := p.db.Detach(ctx)
-	defer cancel()
 	return p.db.Retry(ctx, "delete manifest "+p.repository+"@"+string(d), func(format.Timestamp) error {
 		rec, err := p.records.Read(ctx, db.ManifestKey(p.repository, d))
 		if err != nil {

@@ -26,6 +26,9 @@ type Purge struct {
 type Purged struct {
 	Manifest bool
 	Tags     []string // tags that were deleted with the manifest
+	// UnfinishedPush means that a push of the manifest did not end in time. If that push is still
+	// running, it may store the manifest again.
+	UnfinishedPush bool
 	// Children lists the manifests that the purged index refers to. They are not purged with it.
 	Children []digest.Digest
 	// Attachments lists the manifest's referrers, and the manifests of its attached tags. They are
@@ -186,7 +189,9 @@ func (p *purge) eraseManifest(ctx context.Context, d digest.Digest, rec *format.
 	case p.mode.evicts():
 		err = p.deleteMirrored(ctx, d)
 	default:
-		err = p.images.DeleteManifestForPurge(ctx, p.repository, d, p.by)
+		var wasPinned bool
+		wasPinned, err = p.images.DeleteManifestForPurge(ctx, p.repository, d, p.by)
+		p.result.UnfinishedPush = p.result.UnfinishedPush || wasPinned
 	}
 	if err != nil && !errors.Is(err, images.ErrManifestUnknown) {
 		return err

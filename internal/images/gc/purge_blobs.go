@@ -165,8 +165,8 @@ func (p *purge) findKeeper(ctx context.Context, target db.Review) (string, error
 		}
 	}
 	u, err := p.findUses(ctx, objectOf(target))
-	if err == nil && u.keeper == "" && p.db.IsPending(u.pushed.Announced()) {
-		err = fmt.Errorf("%s: %w (announced by %s); try again later", recordKey(target), ErrPushInProgress, u.pushed.Name)
+	if err == nil && u.keeper == "" && p.db.IsBeingPushed(ctx, u.pushed) {
+		err = fmt.Errorf("%s: %w; try again later", recordKey(target), ErrPushInProgress)
 	}
 	return u.keeper, err
 }

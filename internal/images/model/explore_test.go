@@ -31,6 +31,7 @@ type scenario struct {
 
 	indexes     bool  // m2 is an index of m1, and the operations are those of pins_test.go
 	crashes     bool  // with indexes: client 0 may crash, and its pins may then expire
+	restarts    bool  // with indexes: client 0 is a single server, and the others are commands
 	withoutPins uint8 // with indexes: bit set of the clients that run an earlier version
 }
 
@@ -182,7 +183,7 @@ func (m *model) explain(moves []move, wrong string) error {
 	w := m.first
 	for _, e := range moves {
 		if e.late <= loss {
-			events := map[int8]string{loss: fmt.Sprintf("%c loses its disk", 'A'+e.replica), crash: "client 0 crashes", expiry: "the pins expire"}
+			events := map[int8]string{loss: fmt.Sprintf("%c loses its disk", 'A'+e.replica), crash: "client 0 crashes", expiry: "the pins expire", restart: "the node restarts"}
 			b.WriteString("\n  " + events[e.late])
 			m.apply(&w, e)
 			continue

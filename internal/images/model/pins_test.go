@@ -15,6 +15,10 @@ const (
 	firstPin     = 4 // two for each operation
 	firstRelease = firstPin + 2*maxPinners
 	maxPinners   = 6
+
+	// restarted holds the bit set of the operations that began before the node's start. It takes
+	// the key of the link, which no scenario with an index has.
+	restarted = link
 )
 
 // isOlder reports whether the client is a registry of an earlier version, which ignores pins.
@@ -41,8 +45,10 @@ func (c *client) mustGiveWay(list record, is func(op) bool) bool {
 	return false
 }
 
-func (o op) pushes() bool  { return o.do == "push" || o.do == "retag" || o.do == "push if" }
-func (o op) deletes() bool { return o.do == "delete" || o.do == "collect" || o.do == "complete" }
+func (o op) pushes() bool { return o.do == "push" || o.do == "retag" || o.do == "push if" }
+func (o op) deletes() bool {
+	return o.do == "delete" || o.do == "collect" || o.do == "complete" || o.do == "force"
+}
 
 // push models a PUT of the manifest o.val, with the tag o.tag unless that is 0. The variant retag
 // expects a live manifest, and neither rewrites it nor announces its references. The variant
@@ -80,16 +86,29 @@ func push(c *client, o op) int8 {
 func (c *client) storeManifest(o op, at int16) int8 {
 	d := manifest(o.val)
 	if o.do == "retag" {
-		if c.read(d).state != alive {
+		if c.read(d).state != alive || !c.checkRunning() {
 			return busy
 		}
 		return done
 	}
 	m, result := c.announce(o.val, at)
-	if result == done {
-		c.write(d, record{at: max(at, m.at), state: alive})
+	if result != done {
+		return result
 	}
-	return result
+	if !c.planted("a push outlives the node") && !c.checkRunning() {
+		return busy
+	}
+	c.write(d, record{at: max(at, m.at), state: alive})
+	return done
+}
+
+// checkRunning reports whether the operation's pin and announcements still count.
+func (c *client) checkRunning() bool {
+	if !c.restarts {
+		return true
+	}
+	c.isChecked = c.read(restarted).set>>c.op&1 == 0
+	return c.isChecked
 }
 
 // announce reads the manifest d. For the index, it first adds a back-reference to the platform, and
@@ -114,8 +133,13 @@ func (c *client) announce(d int8, at int16) (m record, result int8) {
 		if !c.planted("the platform is not read again") {
 			child = c.read(p)
 		}
+		if !c.checkRunning() {
+			return m, busy
+		}
 	}
-	return m, yes(c.revive(child))
+	exists := c.revive(child)
+	c.isChecked = false
+	return m, yes(exists)
 }
 
 // revive clears the platform's mark, which defeats a deletion without a pin. It reports whether the
@@ -191,12 +215,30 @@ func deleteManifest(c *client, o op) int8 {
 		return refused
 	}
 	c.pin(o.val, 0)
-	result := c.deletePinned(o, m.becomes(deleting))
+	result := c.markAndDelete(o, m.becomes(deleting), true)
 	c.unpin(o.val)
 	return result
 }
 
-func (c *client) deletePinned(o op, marked record) int8 {
+// force models the deletion by a purge. If it has to give way, it tries again without any pins.
+func force(c *client, o op) int8 {
+	if result := deleteManifest(c, o); result != busy {
+		return result
+	}
+	m := c.read(manifest(o.val))
+	if !m.isVisible() {
+		return refused
+	}
+	c.pinNumber++
+	if c.planted("a purge that ignores pins takes one") {
+		c.pin(o.val, 0)
+	}
+	result := c.markAndDelete(o, m.becomes(deleting), false)
+	c.unpin(o.val)
+	return result
+}
+
+func (c *client) markAndDelete(o op, marked record, usesPins bool) int8 {
 	d := manifest(o.val)
 	c.write(d, marked)
 	list := c.read(users(d))
@@ -205,7 +247,7 @@ func (c *client) deletePinned(o op, marked record) int8 {
 			return refused // the index exists, or is being pushed
 		}
 	}
-	if c.mustGiveWay(list, op.pushes) && !c.planted("a deletion ignores pins") {
+	if usesPins && c.mustGiveWay(list, op.pushes) && !c.planted("a deletion ignores pins") {
 		return busy
 	}
 	var tagged [tags + 1]record
@@ -227,6 +269,9 @@ func (c *client) deletePinned(o op, marked record) int8 {
 	if readsAgain && c.read(d).at > marked.becomes(deleted).at {
 		return busy
 	}
+	if !c.planted("a deletion outlives the node") && !c.checkRunning() {
+		return busy
+	}
 	for n, t := range tagged {
 		if t.state == alive {
 			t = t.becomes(deleted)
@@ -238,9 +283,9 @@ func (c *client) deletePinned(o op, marked record) int8 {
 	return done
 }
 
-// crash stops client 0. Its current request may still reach the replicas that have not answered.
-func (m *model) crash(w *world) {
-	c := &w.clients[0]
+// crash stops a client. Its current request may still reach the replicas that have not answered.
+func (m *model) crash(w *world, client int) {
+	c := &w.clients[client]
 	n := m.nodes[c.knows].next
 	w.delay(n.ask, c.got.from)
 	w.ops[n.op].status = died
@@ -265,10 +310,35 @@ func (m *model) expire(w *world) {
 			list := &w.store[r][users(manifest(n))]
 			list.at = 0
 			for i, o := range w.ops {
-				if o.status == died {
+				if o.status == died || o.status == running {
 					list.set |= 0b11 << (firstRelease + 2*i)
 				}
 			}
 		}
+	}
+}
+
+// restart kills a single server with its node, and ends all pins and announcements at once. A
+// command survives between two requests. The model assumes that it does not pause for a whole
+// restart after checkRunning, so its next request then fails.
+func (m *model) restart(w *world) {
+	if m.planted("a command takes its own start for that of the node") {
+		m.expire(w)
+		return
+	}
+	var survivors uint32
+	for i := range w.clients {
+		n := m.nodes[w.clients[i].knows].next
+		switch {
+		case n.ask == nil || w.ops[n.op].status != running:
+		case i == 0 || w.clients[i].got.from != 0 || n.isChecked:
+			m.crash(w, i)
+		default:
+			survivors |= 1 << n.op
+		}
+	}
+	m.expire(w)
+	for r := range w.store {
+		w.store[r][restarted] = record{at: 1, set: survivors}
 	}
 }

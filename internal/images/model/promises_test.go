@@ -17,6 +17,7 @@ var operations = map[string]func(*client, op) int8{
 	"put blob": putBlob, "purge": purge, "rewrite": rewrite, "fill": fill, "undelete": undelete, "refused put": refusedPut,
 	"mount": mount, "put new blob": putNewBlob, "put unused blob": putUnusedBlob,
 	"push": push, "retag": push, "push if": push, "push other": pushOther, "delete": deleteManifest, "collect": deleteManifest, "complete": deleteManifest,
+	"force": force,
 }
 
 // These are the results of operations. The operation get returns a manifest's number instead.

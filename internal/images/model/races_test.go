@@ -56,6 +56,15 @@ func TestPins(t *testing.T) {
 			[]string{"only a tagged manifest is read again"}},
 		{scenario{start: withIndex, crashes: true, ops: moveTag}, []string{"a pin expires before the writes of its request"}},
 		{scenario{start: withoutIndex, crashes: true, ops: []op{{0, "delete", 0, platform}, {1, "push", 1, index}, {2, "complete", 0, platform}}}, nil},
+		{scenario{start: withIndex, restarts: true, ops: moveTag}, []string{
+			"a pin expires before the writes of its request", "a command takes its own start for that of the node",
+		}},
+		{scenario{start: withoutIndex, restarts: true, ops: pushIndex}, nil},
+		{scenario{start: withoutIndex, restarts: true, ops: []op{{1, "push", 1, index}, {0, "delete", 0, platform}}}, []string{"a push outlives the node"}},
+		{scenario{start: withoutIndex, restarts: true, ops: []op{{1, "delete", 0, platform}, {0, "push", 1, index}}}, []string{"a deletion outlives the node"}},
+		{scenario{start: withIndex, ops: []op{{0, "retag", 1, index}, {1, "force", 0, index}, {1, "force", 0, platform}}},
+			[]string{"a purge that ignores pins takes one"}},
+		{scenario{start: withoutIndex, ops: []op{{0, "push", 1, index}, {1, "force", 0, index}, {1, "force", 0, platform}}}, nil},
 		{scenario{start: withIndex, withoutPins: 1 << 0, ops: moveTag}, nil},
 		{scenario{start: withIndex, withoutPins: 1 << 1, ops: moveTag}, []string{"a push relies on its pin alone"}},
 		{scenario{start: withoutIndex, withoutPins: 1 << 0, ops: pushIndex}, nil},
@@ -83,9 +92,9 @@ func TestPinsInRandomScenarios(t *testing.T) {
 	longtest.Skip(t)
 	racetest.SkipSequential(t)
 	do := []string{"push", "push", "retag", "push if", "push other", "delete", "delete", "delete", "collect", "complete"}
-	for seed := range seedtest.Range(t, 0, 150) {
+	for seed := range seedtest.Range(t, 0, 210) {
 		rng := rand.New(rand.NewPCG(seed, 3))
-		s := scenario{indexes: true, crashes: seed%3 == 0, start: []func(*world){withIndex, withoutIndex}[seed%2]}
+		s := scenario{indexes: true, crashes: seed%3 == 0, restarts: seed%3 == 1, start: []func(*world){withIndex, withoutIndex}[seed%2]}
 		for range 3 + rng.IntN(maxPinners-2) {
 			o := op{rng.IntN(clients), do[rng.IntN(len(do))], 1 + int8(rng.IntN(tags)), 1 + int8(rng.IntN(manifests))}
 			switch {

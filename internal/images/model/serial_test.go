@@ -1,6 +1,9 @@
 package model
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
 
 // This file checks the invariants of the scenarios with an index. They concern several records at
 // once: a refused request changes nothing, and the other requests are serializable.
@@ -36,8 +39,8 @@ func (s outcome) danglingReference() string {
 	return ""
 }
 
-// wrongOutcome is model.wrong for a scenario with an index. Beside an earlier version, it demands
-// only what that version ensures: no reference dangles after all requests have ended.
+// wrongOutcome is model.wrong for a scenario with an index. Beside an earlier version or a purge,
+// which ignore pins, it demands only that no reference dangles after all requests have ended.
 func (m *model) wrongOutcome(w *world) string {
 	var left uint8
 	hasEnded := true
@@ -49,14 +52,15 @@ func (m *model) wrongOutcome(w *world) string {
 			left |= 1 << i
 		}
 	}
-	if m.withoutPins != 0 && !hasEnded {
+	ignoresPins := m.withoutPins != 0 || slices.ContainsFunc(m.ops, func(o op) bool { return o.do == "force" })
+	if ignoresPins && !hasEnded {
 		return ""
 	}
 	now := w.outcome()
 	if wrong := now.danglingReference(); wrong != "" {
 		return wrong
 	}
-	if !hasEnded || m.withoutPins != 0 || m.leadsTo(now, &w.ops, m.first.outcome(), left, [maxOps]int8{}) {
+	if !hasEnded || ignoresPins || m.leadsTo(now, &w.ops, m.first.outcome(), left, [maxOps]int8{}) {
 		return ""
 	}
 	return fmt.Sprintf("no order explains %+v", now)

@@ -202,9 +202,10 @@ type move struct{ client, replica, late int8 }
 
 // These are values of move.late.
 const (
-	loss   = -2 // a replica loses its disk
-	crash  = -3 // client 0 crashes
-	expiry = -4 // its pins expire
+	loss    = -2 // a replica loses its disk
+	crash   = -3 // client 0 crashes
+	expiry  = -4 // its pins expire
+	restart = -5 // the node of a single server restarts
 )
 
 // canAnswer reports whether a replica takes part in a request. A wiped replica accepts only writes.
@@ -251,6 +252,9 @@ func (m *model) moves(w *world, to []move) []move {
 			to = append(to, move{-1, late.to - 1, int8(l)})
 		}
 	}
+	if m.restarts && w.ops.has(running) && !w.expired {
+		to = append(to, move{-1, 0, restart})
+	}
 	if !m.crashes {
 		return to
 	}
@@ -265,7 +269,11 @@ func (m *model) moves(w *world, to []move) []move {
 
 func (m *model) apply(w *world, e move) {
 	if e.late == crash {
-		m.crash(w)
+		m.crash(w, 0)
+		return
+	}
+	if e.late == restart {
+		m.restart(w)
 		return
 	}
 	if e.late == expiry {
@@ -364,6 +372,7 @@ type node struct {
 type next struct {
 	op, result int8
 	ask        *request
+	isChecked  bool // see client.isChecked
 }
 
 const dead = 0 // the node of a crashed or finished client
@@ -405,6 +414,7 @@ func (m *model) run(n node) (then next) {
 		if o.by == n.client {
 			c.op = int8(i)
 			c.pinNumber = 2 * c.op
+			c.isChecked = false
 			c.wait(next{op: c.op, result: operations[o.do](c, o)})
 		}
 	}
@@ -419,6 +429,7 @@ type client struct {
 	seen int16     // the newest timestamp seen
 
 	pinNumber int8 // identifies the operation's current pin
+	isChecked bool // the operation relies on the result of checkRunning
 }
 
 // wait returns the client's next recorded reply, or aborts the replay if there is none.
@@ -433,7 +444,9 @@ func (c *client) wait(n next) summary {
 	return got
 }
 
-func (c *client) ask(q request) summary { return c.wait(next{op: c.op, ask: &q}) }
+func (c *client) ask(q request) summary {
+	return c.wait(next{op: c.op, ask: &q, isChecked: c.isChecked})
+}
 
 // now returns a timestamp that is newer than any timestamp the client has seen. To model clock
 // skew, each client's clock is ahead of the clocks of lower-numbered clients.

@@ -68,7 +68,7 @@ func BlockImage(ctx context.Context, store *images.Store, request BlockRequest) 
 	}
 	var used *images.InUseError
 	switch {
-	case errors.As(err, &used):
+	case errors.As(err, &used) && !used.Pending:
 		done.NeededBy = used.User
 		return done, nil
 	case errors.Is(err, images.ErrBlobUnknown), errors.Is(err, images.ErrNameUnknown):

@@ -133,6 +133,11 @@ func (c *call) problem(err error) *Problem {
 		return p
 	case errors.Is(err, images.ErrBeingDeleted), errors.As(err, &used) && used.User == images.UnfinishedPush:
 		return Unavailable(sentence(err), c.detail())
+	case errors.As(err, &used) && used.Pending:
+		if c.route.kind == kindManifest {
+			return Unavailable(sentence(err), c.detail())
+		}
+		return respond(http.StatusMethodNotAllowed, codeUnsupported).with("Allow", c.allowed(http.MethodDelete))
 	case errors.As(err, &used):
 		message := used.Error()
 		if c.route.kind == kindManifest {

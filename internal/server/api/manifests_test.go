@@ -17,7 +17,10 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
@@ -367,6 +370,24 @@ func TestDeletionOfAPartOfAnIndexSaysWhatToDo(t *testing.T) {
 	require.Equal(t, http.StatusOK, g.do("GET", "/v2/a/manifests/v", nil).StatusCode, "nothing was deleted")
 	require.Equal(t, http.StatusAccepted, g.do("DELETE", "/v2/a/manifests/v", nil).StatusCode)
 	require.Equal(t, http.StatusOK, g.do("GET", "/v2/a/manifests/"+child.String(), nil).StatusCode)
+}
+
+// An interrupted push delays a deletion, whose error must not name the manifest that never arrived.
+func TestRefusalNamesNoMissingManifest(t *testing.T) {
+	g := newRegistry(t)
+	records, missing := g.store.ImageStore.(*images.Store).Records(), digest.FromString("never written")
+	refuses := func(kind string, d digest.Digest, status int) {
+		announcement := format.Add(db.ManifestBackref(missing), records.Now())
+		require.NoError(t, records.Append(t.Context(), db.BackrefList("a", d), announcement))
+		a := g.do("DELETE", "/v2/a/"+kind+"/"+d.String(), nil)
+		require.Equal(t, status, a.StatusCode)
+		require.Contains(t, a.Text(), "try again later")
+		require.NotContains(t, a.Text(), missing.String())
+	}
+	refuses("manifests", g.push("a", "v", g.image("a"), v1.MediaTypeImageManifest), http.StatusServiceUnavailable)
+	layer := digest.FromString("unused")
+	require.Equal(t, http.StatusCreated, g.do("POST", "/v2/a/blobs/uploads/?digest="+layer.String(), strings.NewReader("unused")).StatusCode)
+	refuses("blobs", layer, http.StatusMethodNotAllowed)
 }
 
 func TestInUseErrorNamesReferrer(t *testing.T) {
