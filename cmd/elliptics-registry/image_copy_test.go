@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"net/http"
 	"strings"
 	"testing"
 
@@ -59,6 +60,45 @@ func TestCopyCommand(t *testing.T) {
 		require.Equal(t, step.status, r.Status, "%s: %s", step.line, r.Text())
 		require.Contains(t, r.Text(), step.want, step.line)
 	}
+}
+
+// An image whose only name is its digest tag is shown, renamed, and kept like a tagged one.
+func TestDigestTagAsOnlyName(t *testing.T) {
+	longtest.Skip(t)
+	s := clitest.NewSite(t, "")
+	servertest.Edit(t, s.File(), "storage: {", "storage: {delete: {enabled: true}, ")
+	s.Serve()
+	push := func(content string, tags ...string) string {
+		name := images.DigestTag(registrytest.Image(content).Digest)
+		for _, tag := range append(tags, name) {
+			s.API().Push("old", registrytest.Image(content), tag)
+		}
+		return name
+	}
+	run := func(command string, args ...string) string {
+		return clitest.Run(t, append([]string{command, s.Base}, args...)...).Expect(t, 0).Out
+	}
+	mirrored, overwritten, current := push("mirrored"), push("one", "latest"), push("two", "latest")
+
+	page := s.API().Expect(http.StatusOK, http.MethodGet, "/ui/repository/old", nil, "Accept", "application/json").Text()
+	require.Regexp(t, `"tags": ?3`, page)
+	require.Contains(t, page, mirrored)
+	require.Contains(t, page, overwritten)
+	require.NotContains(t, page, current)
+	require.Regexp(t, `"tags": ?3`, run("du", "old", "--json"))
+	require.Equal(t, fmt.Sprintf("copied new:%s (no attachments)\ncopied new:%s (no attachments)\ncopied new:latest (no attachments)\n", mirrored, overwritten),
+		run("copy", "old", "new"))
+	require.Contains(t, run("ls", "new"), current)
+	clitest.Run(t, "copy", s.Base, "old:latest", "new:"+mirrored).Expect(t, 2)
+
+	require.Contains(t, run("rm", "old:latest", "--dry-run"), "would remove tag "+current)
+	require.Contains(t, run("rm", "old", "--untagged"), "removed 0 untagged images")
+	require.Contains(t, run("rm", "old", "--untagged", "--digest-tagged", "--dry-run"), "would remove tag "+overwritten)
+	require.Contains(t, run("rm", "old", "--untagged", "--digest-tagged"), "removed 1 untagged image")
+	require.Contains(t, run("ls", "old"), mirrored)
+	run("rm", "old:"+mirrored)
+	require.Contains(t, run("ls", "old", "--deleted", "--json"), mirrored)
+	clitest.Run(t, "rm", s.Base, "old:latest", "--digest-tagged").Expect(t, 2)
 }
 
 // A repository is copied in the order of its last pushes, and a refused tag does not stop the

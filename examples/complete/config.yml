@@ -227,6 +227,7 @@ policy:
   #  pulled: 30d
   #  bytes: 200GiB
   #  untagged: 7d
+  #  digesttagged: false  # untagged includes the images that have lost all tags but sha256-HEX
   #repository:            # Distribution's key, ignored
   #  classes: [image]
 

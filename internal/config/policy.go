@@ -30,7 +30,7 @@ func cacheRules(ttl time.Duration) *policy.Rules {
 		return &policy.Rules{}
 	}
 	all := policy.Patterns{"**"}
-	return &policy.Rules{Retention: []policy.Retention{{Name: "proxy.ttl", Repositories: all, Tags: all, Pushed: ttl, Pulled: ttl, Untagged: ttl}}}
+	return &policy.Rules{Retention: []policy.Retention{{Name: "proxy.ttl", Repositories: all, Tags: all, Pushed: ttl, Pulled: ttl, Untagged: ttl, DigestTagged: true}}}
 }
 
 // minPulled is the shortest period that the "pulled" key of a retention rule may give. A shorter
@@ -65,7 +65,9 @@ func (d *decoder) rules(c *Config) *policy.Rules {
 		r := policy.Retention{
 			Name: t.Name, Repositories: t.Repositories, Tags: t.Tags, Except: t.Except, Newest: t.Newest, NewestImages: t.NewestImages, Bytes: int64(t.Bytes),
 			Pushed: k.age("pushed", t.Pushed, time.Hour), Pulled: k.age("pulled", t.Pulled, minPulled), Untagged: k.age("untagged", t.Untagged, time.Hour),
+			DigestTagged: t.DigestTagged,
 		}
+		d.noEffect(r.Untagged == 0, "without untagged", k.at, "digesttagged")
 		// A budget without its unit would delete nearly everything, so it must stop the start.
 		lacksUnit := slices.ContainsFunc(d.tolerated, func(m mistake) bool { return m.key == k.at+"bytes" })
 		switch {

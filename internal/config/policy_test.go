@@ -1,6 +1,7 @@
 package config_test
 
 import (
+	"encoding/json"
 	"strings"
 	"testing"
 	"time"
@@ -20,7 +21,7 @@ policy:
     - {name: each, repositories: ["**"], tags: 1000}
     - {name: team, prefix: team, bytes: 500GiB}
   retention:
-    - {name: nightly, repositories: ["ci/**"], tags: ["nightly-*"], newest: 10, newestimages: 3, pushed: 30d, pulled: 720h, untagged: 7d, bytes: 2GiB}
+    - {name: nightly, repositories: ["ci/**"], tags: ["nightly-*"], newest: 10, newestimages: 3, pushed: 30d, pulled: 720h, untagged: 7d, digesttagged: true, bytes: 2GiB}
 `))
 	require.NoError(t, err)
 	require.Equal(t, &policy.Rules{
@@ -31,10 +32,22 @@ policy:
 		},
 		Retention: []policy.Retention{{
 			Name: "nightly", Repositories: policy.Patterns{"ci/**"}, Tags: policy.Patterns{"nightly-*"}, Newest: 10, NewestImages: 3, Bytes: 2 << 30,
-			Pushed: 30 * 24 * time.Hour, Pulled: 30 * 24 * time.Hour, Untagged: 7 * 24 * time.Hour,
+			Pushed: 30 * 24 * time.Hour, Pulled: 30 * 24 * time.Hour, Untagged: 7 * 24 * time.Hour, DigestTagged: true,
 		}},
 	}, s.Policy)
 	require.NotEmpty(t, s.File)
+}
+
+// The members of a cluster compare their policies as JSON, also with those of earlier versions.
+func TestUnsetDigestTaggedLeavesThePolicyUnchanged(t *testing.T) {
+	const earlier = `[{"Name":"a","Repositories":["a"],"Tags":null,"Except":null,"Newest":0,"Pushed":0,"Pulled":0,"Untagged":3600000000000}]`
+	for keys, isSame := range map[string]bool{"": true, ", digesttagged: false": true, ", digesttagged: true": false} {
+		s, err := config.Load(file(t, withStorage("policy: {retention: [{name: a, repositories: [a], untagged: 1h"+keys+"}]}")))
+		require.NoError(t, err)
+		text, err := json.Marshal(s.Config.Policy.Retention)
+		require.NoError(t, err)
+		require.Equal(t, isSame, string(text) == earlier, "%s", text)
+	}
 }
 
 func TestMistakenBudgetIsRefused(t *testing.T) {

@@ -448,6 +448,7 @@ type Policy struct {
 		Pushed       time.Duration `is:"age"`
 		Pulled       time.Duration `is:"age"`
 		Untagged     time.Duration `is:"age"`
+		DigestTagged bool          `json:",omitempty"`
 		Bytes        Size          `json:",omitempty"`
 	}
 }

@@ -17,11 +17,14 @@ import (
 //   - sha256-HEX.sig, .att, and .sbom hold cosign's signatures, attestations, and SBOMs in the
 //     format that predates referrers.
 //   - sha256-HEX holds an index of the image's referrers, if the image was copied from a registry
-//     without the referrers API. After "cosign copy", this tag points to the image itself instead.
+//     without the referrers API.
 //
 // Attached tags are deleted and restored with their image. Retention rules and tag counts ignore
 // them. The manifests that they point to are treated like referrers: they are removed once the
 // image can no longer be restored and nothing else needs them.
+//
+// A digest tag is a tag sha256-HEX that points to the image itself. oc-mirror sets it as an image's
+// only name (see OnlyNames), and "cosign copy" as a by-product. holds.go says what it keeps.
 
 var cosignSuffixes = []string{".sig", ".att", ".sbom"}
 
@@ -62,21 +65,10 @@ func AttachedTo(tag string) digest.Digest {
 	return ""
 }
 
-// GoesWithImage reports whether a tag is just the digest tag (sha256-HEX) of the manifest d that it
-// points to. Such a tag does not keep the image when the image's other tags are deleted; it is
-// deleted along with the image. The result is false for an immutable tag.
+// GoesWithImage reports whether a tag that points to the manifest d is its mutable digest tag. Such
+// a tag does not prevent the deletion of the image with its last other tag.
 func (s *Store) GoesWithImage(repository, tag string, d digest.Digest) bool {
 	return tag == DigestTag(d) && s.db.CheckDeletable(repository, tag) == nil
-}
-
-// CountTags returns the number of tags in the tag list of a repository, not counting attached tags.
-func CountTags(tags *store.List) (n int) {
-	for e := range tags.All() {
-		if AttachedTo(e.Name) == "" {
-			n++
-		}
-	}
-	return n
 }
 
 // UntagAttached deletes the attached tags of the deleted manifest d. rec is the manifest's record,

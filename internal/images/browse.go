@@ -14,7 +14,7 @@ import (
 )
 
 // Overview is a summary of a repository. It is computed from the repository's lists of tags and
-// manifests. It reads a manifest only after a restore.
+// manifests. It reads more only after a restore, and for digest tags.
 type Overview struct {
 	Tags, Manifests int
 	Newest          string    // the tag that was set most recently; "" if there is none
@@ -48,7 +48,11 @@ func (s *Store) Overview(ctx context.Context, repository string) (o Overview, er
 	if err != nil {
 		return o, err
 	}
-	o.Tags = CountTags(tags)
+	only, err := s.onlyNamesIn(ctx, repository, tags)
+	if err != nil {
+		return o, err
+	}
+	o.Tags = only.countShown(tags)
 	o.Manifests = manifests.Len()
 	if tags.Len()+manifests.Len() == 0 {
 		return o, fmt.Errorf("%s: %w", repository, ErrNameUnknown)
@@ -63,7 +67,7 @@ func (s *Store) Overview(ctx context.Context, repository string) (o Overview, er
 		// The entry of a conditional push has a timestamp far in the past.
 		pushed := db.TagSet(e)
 		set := max(e.Timestamp, timestampOf(pushed))
-		if AttachedTo(e.Name) != "" {
+		if !only.Shows(e.Name) {
 			continue
 		}
 		if set > newest {

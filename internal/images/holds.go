@@ -2,6 +2,7 @@ package images
 
 import (
 	"context"
+	"slices"
 
 	"github.com/opencontainers/go-digest"
 
@@ -19,9 +20,10 @@ import (
 //
 // A damaged tag, index, or subject counts as existing.
 //
-// The exception is a tag that is named after the manifest's own digest (sha256-HEX; see
-// GoesWithImage). Such a tag holds the manifest only if the tag is immutable, or if no other tag or
-// index has ever referred to the manifest.
+// A mutable digest tag (see attached.go) is a weaker holder, because "cosign copy" gives one to an
+// index and to each of its platforms. It does not hold the platform of a deleted index that had a
+// digest tag too. Callers also disregard it when they delete the manifest's last other tag, or are
+// asked to delete leftovers.
 //
 // A manifest without a holder is an orphan if it belonged to an index or an image that was deleted.
 // Garbage collection removes orphans. Other manifests stay until a user or a retention rule deletes
@@ -45,6 +47,12 @@ type Holds struct {
 	// Holder is a tag, or the digest of an index or subject, that keeps the manifest; "" if there
 	// is none.
 	Holder string
+	// DigestTag is the manifest's mutable digest tag if nothing else keeps the manifest, but another
+	// tag or an index has referred to it. Holder is then this tag or "", and no field is partial.
+	DigestTag string
+	// Leftover reports whether Holder is DigestTag, and the manifest would be an untagged image
+	// without that tag, rather than an orphan.
+	Leftover bool
 	// Orphaned reports whether the manifest has no holder, and belonged to a deleted index or
 	// image.
 	Orphaned bool
@@ -64,6 +72,12 @@ type Holds struct {
 	// NewestBackref is the time of the last change to the manifest's back-references.
 	NewestBackref format.Timestamp
 }
+
+// IsUnheld reports whether nothing keeps the manifest. With leftovers, that includes a Leftover.
+func (h Holds) IsUnheld(leftovers bool) bool { return h.Holder == "" || leftovers && h.Leftover }
+
+// GoesWithLastTag reports whether the deletion of HoldQuery.IgnoredTags deletes the manifest too.
+func (h Holds) GoesWithLastTag() bool { return h.Holder == "" || h.Holder == h.DigestTag }
 
 // Parent is a deleted index that listed a manifest, or a deleted image that the manifest was
 // attached to.
@@ -117,11 +131,13 @@ func pushTime(rec *format.Record) format.Timestamp { return min(rec.Mtime, rec.T
 type holdFinder struct {
 	HoldQuery
 	Holds
-	store *Store
+	store         *Store
+	formerIndexes []digest.Digest // the indexes among Parents
 }
 
 // find searches for a tag or manifest that keeps the queried manifest, and stores the first match
-// in f.Holder. It examines the back-references, newest first, and then the manifest's subject.
+// in f.Holder. It examines the back-references, newest first, then the manifest's subject, and
+// finally its digest tag.
 func (f *holdFinder) find(ctx context.Context, users db.Users) error {
 	for user, err := range users.Read(ctx, nil) {
 		switch {
@@ -147,16 +163,40 @@ func (f *holdFinder) find(ctx context.Context, users db.Users) error {
 	}
 	if m.Subject != "" {
 		exists, err := f.addImage(ctx, m.Subject)
+		if err != nil {
+			return err
+		}
 		if exists {
 			f.Holder = string(m.Subject)
-		}
-		return err
-	}
-	if users.Backrefs.Len() == 1 && len(f.OtherTags) == 1 {
-		if t := f.OtherTags[0]; t.Digest == f.Digest && t.Name == DigestTag(f.Digest) {
-			f.Holder = t.Name
+			return nil
 		}
 	}
+	return f.addDigestTag(ctx, users.Backrefs.Len() > 1)
+}
+
+// addDigestTag decides whether a mutable digest tag keeps a manifest that has no other holder.
+func (f *holdFinder) addDigestTag(ctx context.Context, hadOtherUsers bool) error {
+	name := DigestTag(f.Digest)
+	if !slices.ContainsFunc(f.OtherTags, func(t *db.Tag) bool { return t.Name == name && t.Digest == f.Digest }) {
+		return nil
+	}
+	if hadOtherUsers {
+		f.DigestTag = name
+	}
+	if f.Orphaned && db.WasMirrored(f.Record) { // Upstream can provide it again.
+		return nil
+	}
+	for _, index := range f.formerIndexes {
+		t, err := f.store.db.ReadTag(ctx, f.Repository, DigestTag(index))
+		if err != nil {
+			return err
+		}
+		if t.Digest == index || slices.ContainsFunc(t.History, func(c db.TagChange) bool { return c.Digest == index }) {
+			return nil
+		}
+	}
+	f.Holder = name
+	f.Leftover = hadOtherUsers && !f.Orphaned
 	return nil
 }
 
@@ -195,6 +235,7 @@ func (f *holdFinder) addFormerIndex(index db.User) {
 	f.Orphaned = true
 	if rec != nil {
 		f.Parents = append(f.Parents, Parent{digest.Digest(index.Name), rec})
+		f.formerIndexes = append(f.formerIndexes, digest.Digest(index.Name))
 	}
 }
 

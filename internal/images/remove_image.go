@@ -81,12 +81,17 @@ func (s *Store) RemoveImage(ctx context.Context, request RemoveImage) (done Remo
 		return done, s.DeleteManifest(ctx, request.Repository, done.Digest, request.By)
 	}
 	if done.User == "" {
+		withDigestTag := false
 		err = s.deleteManifestWith(ctx, request.Repository, done.Digest, request.By, usePins, func(tag string) error {
 			if tag != request.Tag && !s.GoesWithImage(request.Repository, tag, done.Digest) {
 				return &InUseError{Digest: done.Digest, User: tag}
 			}
+			withDigestTag = withDigestTag || tag != request.Tag
 			return s.db.CheckDeletable(request.Repository, tag)
 		})
+		if err == nil && withDigestTag {
+			done.Tags = append(done.Tags, DigestTag(done.Digest))
+		}
 		var used *InUseError
 		if !errors.As(err, &used) && !errors.Is(err, ErrManifestUnknown) {
 			return done, err

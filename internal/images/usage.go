@@ -127,7 +127,11 @@ func (w *partWalker) add(ctx context.Context, r *walkedRepository, tags *store.L
 	if r.orphans, err = w.findOrphans(ctx, r.name, r.manifests, tags, maxManifests); err != nil {
 		return u, err
 	}
-	u = Usage{Tags: CountTags(tags), Manifests: max(r.manifests.Len()-len(r.orphans), 0), Partial: r.manifests.Len() > maxManifests}
+	only, err := w.onlyNamesIn(ctx, r.name, tags)
+	if err != nil {
+		return u, err
+	}
+	u = Usage{Tags: only.countShown(tags), Manifests: max(r.manifests.Len()-len(r.orphans), 0), Partial: r.manifests.Len() > maxManifests}
 	queued := 0
 	for e := range r.manifests.All() {
 		d, err := db.UnpackDigest(e.Name)

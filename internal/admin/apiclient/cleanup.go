@@ -19,7 +19,12 @@ import (
 )
 
 // Untagged lists the untagged images of a repository. With onlyTotals, it omits Listing.Images.
-func (c Commands) Untagged(ctx context.Context, repository string, onlyTotals bool) (*untagged.Listing, error) {
+func (c Commands) Untagged(ctx context.Context, selection untagged.Selection, onlyTotals bool) (*untagged.Listing, error) {
+	repository := selection.Repository
+	query := url.Values{"n": {"1000"}}
+	if selection.DigestTagged {
+		query.Set("digest_tagged", "true")
+	}
 	all := []untagged.Image{}
 	seen := make(map[digest.Digest]bool) // A concurrent push moves images to the next page.
 	for n := 1; ; n++ {
@@ -28,7 +33,8 @@ func (c Commands) Untagged(ctx context.Context, repository string, onlyTotals bo
 			Pages     int  `json:"pages"`
 			MayDelete bool `json:"may_delete"`
 		}
-		err := c.client.call(ctx, "untagged/"+repository, url.Values{"n": {"1000"}, "page": {strconv.Itoa(n)}}, nil, &page)
+		query.Set("page", strconv.Itoa(n))
+		err := c.client.call(ctx, "untagged/"+repository, query, nil, &page)
 		if Code(err) == apicode.NotFound {
 			return nil, fmt.Errorf("%s: %w", repository, images.ErrNameUnknown)
 		}
@@ -53,7 +59,8 @@ func (c Commands) Untagged(ctx context.Context, repository string, onlyTotals bo
 
 // RemoveUntagged deletes the images that a listing has found deletable.
 func (c Commands) RemoveUntagged(ctx context.Context, preview *untagged.Listing, progress imageadmin.Progress) (untagged.Result, error) {
-	return c.runSteps(ctx, ops.RemoveUntagged, ops.CleanupRequest{Repository: preview.Repository, Cleanup: preview.Cleanup}, progress)
+	request := ops.CleanupRequest{Repository: preview.Repository, DigestTagged: preview.DigestTagged, Cleanup: preview.Cleanup}
+	return c.runSteps(ctx, ops.RemoveUntagged, request, progress)
 }
 
 // RestoreUntagged undoes a cleanup, or the latest one for "". It supports no dry run.

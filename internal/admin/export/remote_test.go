@@ -51,7 +51,7 @@ const untaggedPath = "/ui/untagged/"
 
 // listUntagged imitates the web API, with one image on each page.
 func (r *sourceRegistry) listUntagged(w http.ResponseWriter, req *http.Request) {
-	list, err := untagged.List(req.Context(), r.Store, strings.TrimPrefix(req.URL.Path, untaggedPath))
+	list, err := untagged.List(req.Context(), r.Store, untagged.Selection{Repository: strings.TrimPrefix(req.URL.Path, untaggedPath)})
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusNotFound)
 		return

@@ -10,8 +10,8 @@ import (
 )
 
 // Untagged lists the untagged images of a repository. With onlyTotals, it omits Listing.Images.
-func (o Operator) Untagged(ctx context.Context, repository string, onlyTotals bool) (*untagged.Listing, error) {
-	listing, err := untagged.List(ctx, o.Store, repository)
+func (o Operator) Untagged(ctx context.Context, selection untagged.Selection, onlyTotals bool) (*untagged.Listing, error) {
+	listing, err := untagged.List(ctx, o.Store, selection)
 	if err == nil && onlyTotals {
 		listing.Images = nil
 	}
@@ -20,7 +20,7 @@ func (o Operator) Untagged(ctx context.Context, repository string, onlyTotals bo
 
 // RemoveUntagged deletes the images that a listing has found deletable.
 func (o Operator) RemoveUntagged(ctx context.Context, preview *untagged.Listing, progress Progress) (untagged.Result, error) {
-	return o.CleanUp(ctx, untagged.Request{Repository: preview.Repository, Cleanup: preview.Cleanup, Progress: progress})
+	return o.CleanUp(ctx, untagged.Request{Repository: preview.Repository, DigestTagged: preview.DigestTagged, Cleanup: preview.Cleanup, Progress: progress})
 }
 
 // RestoreUntagged undoes a cleanup, by default the latest one.

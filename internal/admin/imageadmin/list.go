@@ -34,6 +34,8 @@ type ListedTag struct {
 	By        string        `json:"by,omitempty"`
 	// Pushed is the last push, by which retention ranks the tag. Older registries omit it.
 	Pushed time.Time `json:"pushed,omitzero"`
+	// OnlyName is true for a tag sha256-HEX that is its image's only name; see images.OnlyNames.
+	OnlyName bool `json:"only_name,omitempty"`
 }
 
 // ListPage is a part of an ImageList.
@@ -139,10 +141,18 @@ func describeTags(ctx context.Context, store *images.Store, repository string, t
 	if err != nil {
 		return nil, err
 	}
+	names := make([]string, len(tags))
+	for i, t := range tags {
+		names[i] = t.Name
+	}
+	only, err := store.OnlyNames(ctx, repository, names)
+	if err != nil {
+		return nil, err
+	}
 	rows := make([]ListedTag, len(tags))
 	digests := make([]digest.Digest, len(tags))
 	for i, t := range tags {
-		rows[i] = ListedTag{Name: t.Name, Digest: t.Digest, Set: t.Set.UTC(), By: t.By, Pushed: pushed[i].UTC()}
+		rows[i] = ListedTag{Name: t.Name, Digest: t.Digest, Set: t.Set.UTC(), By: t.By, Pushed: pushed[i].UTC(), OnlyName: only[t.Name]}
 		digests[i] = t.Digest
 	}
 	return rows, store.EachImage(ctx, repository, digests, func(i int, doc *db.Document, size int64) {

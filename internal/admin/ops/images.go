@@ -76,6 +76,8 @@ type FreeRequest struct {
 type CleanupRequest struct {
 	Repository string `json:"repository" param:"required"`
 	Cleanup    string `json:"cleanup,omitempty"` // the cleanup's ID
+	// DigestTagged is as in untagged.Request.
+	DigestTagged bool `json:"digest_tagged,omitempty"`
 	// Done is the number of images in the earlier steps, for the page's progress bar.
 	Done string `json:"-" form:"done"`
 }

@@ -213,14 +213,14 @@ func (c *copyRun) copyImage(ctx context.Context, source images.ImageRef) error {
 	return nil
 }
 
-// copyRepository copies the ordinary tags in the order of their last pushes, so that retention
-// ranks them alike. It continues after the failure of one image.
+// copyRepository copies the tags in the order of their last pushes, so that retention ranks them
+// alike. Attached tags travel with their image. It continues after the failure of one image.
 func (c *copyRun) copyRepository(ctx context.Context, source images.ImageRef) error {
 	list, err := target.ListImages(ctx, c.commands, source)
 	if err != nil {
 		return err
 	}
-	tags := slices.DeleteFunc(list.Tags, func(t imageadmin.ListedTag) bool { return images.AttachedTo(t.Name) != "" })
+	tags := slices.DeleteFunc(list.Tags, func(t imageadmin.ListedTag) bool { return images.AttachedTo(t.Name) != "" && !t.OnlyName })
 	if len(tags) == 0 {
 		return cli.ProblemsError{Err: fmt.Errorf("%s is not a repository with tags; copy one repository at a time", source)}
 	}

@@ -22,6 +22,7 @@ type rmFlags struct {
 	target                   target.Registry
 	report                   cli.ReportFlags
 	dry, untagged, free, yes bool
+	digestTagged             bool
 }
 
 // Rm returns the command "rm".
@@ -57,6 +58,7 @@ Registries can run meanwhile.` + target.URLHelp + cli.ExitHelp,
 	f.report.AddFlags(cmd, "print nothing")
 	cmd.Flags().BoolVarP(&f.dry, "dry-run", "d", false, "only list what would be removed")
 	cmd.Flags().BoolVar(&f.untagged, "untagged", false, "remove the untagged images of each REPOSITORY")
+	cmd.Flags().BoolVar(&f.digestTagged, "digest-tagged", false, "with --untagged, also remove the images that have lost all tags but sha256-HEX")
 	cmd.Flags().BoolVar(&f.free, "free", false, "then make all deletions in these repositories permanent, to free their quota")
 	cmd.Flags().BoolVar(&f.yes, "yes", false, "with --free, do not ask for confirmation on a terminal")
 	return cmd
@@ -84,6 +86,9 @@ func (f *rmFlags) run(cmd *cobra.Command, args []string) error {
 func (f *rmFlags) parse(args []string) (wanted []images.ImageRef, err error) {
 	if f.yes && !f.free {
 		return nil, cli.Usagef("--yes has no effect without --free")
+	}
+	if f.digestTagged && !f.untagged {
+		return nil, cli.Usagef("--digest-tagged has no effect without --untagged")
 	}
 	for _, arg := range args {
 		image, err := target.ParseReference(arg)

@@ -28,7 +28,7 @@ type UntaggedList struct {
 }
 
 func listUntagged(cmd *cobra.Command, operator target.ImageOperator, repository string, asJSON bool, table *cli.DigestTable) error {
-	l, err := operator.Untagged(cmd.Context(), repository, false)
+	l, err := operator.Untagged(cmd.Context(), untagged.Selection{Repository: repository}, false)
 	if err != nil {
 		return err
 	}
@@ -65,7 +65,7 @@ func (r *rmRun) removeUntagged(repository string) error {
 	show := cli.StartProgress(r.cmd, r.report.Quiet)
 	defer show.End()
 	progress := target.ShowStage(show, "untagged images", "images")
-	l, err := r.operator.Untagged(r.cmd.Context(), repository, !r.dry)
+	l, err := r.operator.Untagged(r.cmd.Context(), untagged.Selection{Repository: repository, DigestTagged: r.digestTagged}, !r.dry)
 	if r.free && errors.Is(err, images.ErrNameUnknown) {
 		// This is no error, because an earlier run may have emptied the repository without freeing
 		// its quota.

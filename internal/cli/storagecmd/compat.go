@@ -90,7 +90,7 @@ type untaggedSweep struct {
 }
 
 func (s untaggedSweep) run(ctx context.Context, store *images.Store, repository string) error {
-	listing, err := untagged.List(ctx, store, repository)
+	listing, err := untagged.List(ctx, store, untagged.Selection{Repository: repository})
 	if err != nil {
 		return err
 	}

@@ -27,7 +27,7 @@ type ImageOperator interface {
 	Remove(ctx context.Context, wanted []images.ImageRef, dryRun bool) (*imageadmin.Removals, error)
 	RemoveRepository(ctx context.Context, repository string, dryRun bool, progress imageadmin.Progress) (*imageadmin.RemovedRepository, error)
 	Undelete(ctx context.Context, image images.ImageRef, dryRun bool) (*imageadmin.Restoration, error)
-	Untagged(ctx context.Context, repository string, onlyTotals bool) (*untagged.Listing, error)
+	Untagged(ctx context.Context, selection untagged.Selection, onlyTotals bool) (*untagged.Listing, error)
 	RemoveUntagged(ctx context.Context, preview *untagged.Listing, progress imageadmin.Progress) (untagged.Result, error)
 	RestoreUntagged(ctx context.Context, repository, cleanup string, dryRun bool, progress imageadmin.Progress) (untagged.Result, error)
 	Free(ctx context.Context, repository string) (imageadmin.FreedQuota, error)

@@ -148,6 +148,11 @@ func Untagged(rules []*Retention) (rule *Retention) {
 	return rule
 }
 
+// DigestTagged reports whether any rule sets DigestTagged. The period is still that of Untagged.
+func DigestTagged(rules []*Retention) bool {
+	return slices.ContainsFunc(rules, func(r *Retention) bool { return r.DigestTagged && r.Untagged > 0 })
+}
+
 // Days formats a duration in days, hours or smaller units, depending on its length.
 func Days(d time.Duration) string {
 	switch days := d / (24 * time.Hour); {

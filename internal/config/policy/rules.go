@@ -56,6 +56,8 @@ type Retention struct {
 	// signature), and is not listed in an index. Zero means that the rule does not apply to such
 	// manifests.
 	Untagged time.Duration
+	// DigestTagged extends Untagged to the images that have lost all tags but sha256-HEX.
+	DigestTagged bool `json:",omitempty"`
 	// Bytes is the budget of all of the rule's repositories together, or 0. It keeps the most
 	// recently used images that fit. Untagged images take part only if Untagged is set.
 	Bytes int64

@@ -41,6 +41,9 @@ type sizedManifest struct {
 	traits                label.Traits
 	isProtected           bool // it stays regardless of its last use
 	isCounted             bool
+	// isExcluded marks an image that only its digest tag keeps. It uses none of the budget, but can
+	// be its repository's last push, in whose place no other image must be protected.
+	isExcluded bool
 }
 
 func (m *sizedManifest) hasMatchingTag() bool { return len(m.matchingTags) > 0 }
@@ -103,7 +106,7 @@ func (s *budgetScan) run(ctx context.Context) (matched []*sizedManifest, _ error
 				return nil, err
 			}
 		}
-		matched = append(matched, r.matched...)
+		matched = append(matched, slices.DeleteFunc(r.matched, func(m *sizedManifest) bool { return m.isExcluded })...)
 	}
 	return matched, nil
 }
@@ -262,6 +265,7 @@ func (r *repositoryScan) readTags(ctx context.Context) error {
 // selectImages finds the images that the rule matches. Orphans belong to deleted images, so they
 // use none of the budget.
 func (r *repositoryScan) selectImages(ctx context.Context) error {
+	leftovers := policy.DigestTagged(r.db.Rules().Retained(r.repository))
 	for _, d := range slices.Sorted(maps.Keys(r.headers)) {
 		m := r.manifests[d]
 		if m.hasMatchingTag() {
@@ -274,7 +278,8 @@ func (r *repositoryScan) selectImages(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if h.Holder == "" && !h.Orphaned {
+		if h.IsUnheld(true) && !h.Orphaned {
+			m.isExcluded = !h.IsUnheld(leftovers)
 			m.pushed = untaggedRank(d, r.headers[d])
 			r.matched = append(r.matched, m)
 		}

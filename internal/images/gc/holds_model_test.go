@@ -28,7 +28,7 @@ import (
 
 // TestHoldsModel compares garbage collection, retention, "Free space", and the size measurement
 // with an independent model of what keeps a manifest. It also checks that every dry run changes
-// nothing, and reports exactly what the real run then does.
+// nothing, and reports exactly what the real run then does, and that no digest tag causes a loss.
 func TestHoldsModel(t *testing.T) {
 	runs := longtest.Seeds(40)
 	if testing.Short() {
@@ -55,6 +55,21 @@ type holdsModel struct {
 	pushOrder map[string]int // for each tag, the step of its last push
 	changedIn map[string]int // for each tag, the era of its last change
 	era       int
+	// hadDigestTag has the manifests to which their own digest tag has ever pointed.
+	hadDigestTag map[digest.Digest]bool
+	// ignoresDigestTags makes a digest tag keep only a manifest to which nothing else has referred.
+	ignoresDigestTags bool
+}
+
+func (m *holdsModel) clone() *holdsModel {
+	c := *m
+	c.tags = maps.Clone(m.tags)
+	c.changedIn = maps.Clone(m.changedIn)
+	c.manifests = make(map[digest.Digest]*modelManifest)
+	for d, x := range m.manifests {
+		c.manifests[d] = new(*x)
+	}
+	return &c
 }
 
 type modelManifest struct {
@@ -65,7 +80,9 @@ type modelManifest struct {
 	// The eras of the last push, of the last pull, and of a push by digest that no tag or index has
 	// followed.
 	pushed, pulled, repushed int
-	foundUntagged            int // the era in which retention first found it untagged, or 0
+	foundUntagged            int    // the era in which retention first found it untagged, or 0
+	lastTag                  string // the tag that the last push has moved, or ""
+	hadFallbackTag           bool
 }
 
 // imageOf returns the image that a tag is attached to, or "".
@@ -78,22 +95,53 @@ func imageOf(tag string) digest.Digest {
 
 func (m *holdsModel) exists(d digest.Digest) bool { return m.manifests[d] != nil }
 
-func (m *holdsModel) isHeld(x *modelManifest) bool {
+func (m *holdsModel) hasOtherTag(x *modelManifest) bool {
 	for tag, d := range m.tags {
-		pins := len(x.everTags) == 1 && len(x.indexes) == 0 && x.Subject == ""
-		if d == x.Digest && (imageOf(tag) != d || pins) {
+		if d == x.Digest && tag != images.DigestTag(d) {
 			return true
 		}
 	}
-	return m.exists(x.Subject) || slices.ContainsFunc(x.indexes, m.exists)
+	return false
 }
 
-func (m *holdsModel) isOrphan(x *modelManifest) bool {
+func (m *holdsModel) hasOtherHolder(x *modelManifest) bool {
+	return m.hasOtherTag(x) || m.exists(x.Subject) || slices.ContainsFunc(x.indexes, m.exists)
+}
+
+func (x *modelManifest) hadOnlyOneUser() bool { return len(x.everTags)+len(x.indexes) == 1 }
+
+// digestTagKeeps reports whether a digest tag keeps x once its indexes are deleted.
+func (m *holdsModel) digestTagKeeps(x *modelManifest) bool {
+	switch {
+	case m.tags[images.DigestTag(x.Digest)] != x.Digest:
+		return false
+	case m.ignoresDigestTags:
+		return x.hadOnlyOneUser() && x.Subject == ""
+	}
+	return !slices.ContainsFunc(x.indexes, func(index digest.Digest) bool { return m.hadDigestTag[index] })
+}
+
+func (m *holdsModel) isHeld(x *modelManifest) bool { return m.hasOtherHolder(x) || m.digestTagKeeps(x) }
+
+func (m *holdsModel) isUntagged(x *modelManifest, rule *policy.Retention) bool {
+	isLeftover := !m.hasOtherHolder(x) && !x.hadOnlyOneUser() && !m.hasLostParent(x)
+	return !m.isHeld(x) || rule.DigestTagged && isLeftover
+}
+
+func (m *holdsModel) isInTaggedIndex(x *modelManifest) bool {
+	return slices.ContainsFunc(x.indexes, func(d digest.Digest) bool {
+		return m.exists(d) && (slices.Contains(slices.Collect(maps.Values(m.tags)), d) || m.isInTaggedIndex(m.manifests[d]))
+	})
+}
+
+func (m *holdsModel) isOrphan(x *modelManifest) bool { return m.hasLostParent(x) && !m.isHeld(x) }
+
+func (m *holdsModel) hasLostParent(x *modelManifest) bool {
 	lostParent := x.Subject != "" || len(x.indexes) > 0
 	for tag := range x.everTags {
 		lostParent = lostParent || imageOf(tag) != "" && !m.exists(imageOf(tag))
 	}
-	return lostParent && !m.isHeld(x)
+	return lostParent
 }
 
 func (m *holdsModel) untag(tag string) {
@@ -131,7 +179,7 @@ func (m *holdsModel) retain(rule *policy.Retention) {
 	tags := slices.DeleteFunc(slices.Collect(maps.Keys(m.tags)), func(tag string) bool { return tag[0] != 't' })
 	slices.SortFunc(tags, func(a, b string) int { return m.pushOrder[b] - m.pushOrder[a] })
 	var newestImages []digest.Digest
-	expired := make(map[digest.Digest]*modelManifest)
+	expired := make(map[digest.Digest][]string) // newest first
 	for rank, tag := range tags {
 		x := m.manifests[m.tags[tag]]
 		if len(newestImages) < rule.NewestImages && !slices.Contains(newestImages, x.Digest) {
@@ -139,24 +187,33 @@ func (m *holdsModel) retain(rule *policy.Retention) {
 		}
 		used := m.pushOrder[tag]/stepsPerEra == m.era || x.repushed == m.era || m.wasPulled(x.Digest)
 		if rank >= rule.Newest && !slices.Contains(newestImages, x.Digest) && (rule.Pulled == 0 || !used) {
-			m.untag(tag)
-			expired[x.Digest] = x
+			expired[x.Digest] = append(expired[x.Digest], tag)
 		}
 	}
-	for d, x := range expired {
-		if !m.isHeld(x) && (rule.Untagged == 0 || x.repushed != m.era) {
-			m.remove(d)
+	// The order decides whether a platform loses its last tag while its index still keeps it.
+	for _, tag := range slices.Backward(tags) {
+		x := m.manifests[m.tags[tag]]
+		if x == nil || !slices.Contains(expired[x.Digest], tag) {
+			continue
+		}
+		for _, name := range expired[x.Digest] {
+			m.untag(name)
+		}
+		if !m.hasOtherHolder(x) && (rule.Untagged == 0 || x.repushed != m.era) {
+			m.remove(x.Digest)
 		}
 	}
 	for d, x := range m.manifests {
-		if x.foundUntagged == 0 && !m.isHeld(x) {
+		// Retention does not examine a recent manifest while the tag of its last push exists.
+		isSkipped := x.pushed == m.era && m.tags[x.lastTag] == d
+		if x.foundUntagged == 0 && m.isUntagged(x, rule) && !isSkipped {
 			x.foundUntagged = m.era
 		}
 		recent := x.pushed == m.era || m.wasPulled(d)
 		for tag := range x.everTags {
 			recent = recent || min(m.changedIn[tag], x.foundUntagged) == m.era
 		}
-		if rule.Untagged > 0 && !recent && !m.isHeld(x) {
+		if rule.Untagged > 0 && !recent && m.isUntagged(x, rule) {
 			m.remove(d)
 		}
 	}
@@ -182,12 +239,12 @@ func newHoldsHistory(t *testing.T, seed uint64) *holdsHistory {
 	h.collector = gc.New(h.Store, gc.Options{})
 	h.model = holdsModel{
 		manifests: make(map[digest.Digest]*modelManifest), tags: make(map[string]digest.Digest),
-		pushOrder: make(map[string]int), changedIn: make(map[string]int), era: 1,
+		pushOrder: make(map[string]int), changedIn: make(map[string]int), era: 1, hadDigestTag: make(map[digest.Digest]bool),
 	}
 	h.rule = policy.Retention{
 		Name: "rule", Repositories: policy.Patterns{"r"}, Tags: policy.Patterns{"t*"},
 		Newest: 1 + h.random.IntN(2), NewestImages: h.random.IntN(3),
-		Pulled: time.Duration(seed%2) * holdsPeriod, Untagged: time.Duration(seed/2%2) * holdsPeriod,
+		Pulled: time.Duration(seed%2) * holdsPeriod, Untagged: time.Duration(seed/2%2) * holdsPeriod, DigestTagged: seed/4%2 == 0,
 	}
 	h.SetRules(&policy.Rules{Retention: []policy.Retention{h.rule}, Quotas: []policy.Quota{{Name: "quota", Prefix: "r", Bytes: 1 << 30}}})
 	return h
@@ -238,12 +295,15 @@ func (h *holdsHistory) push(content []byte, tag string) *modelManifest {
 		m.manifests[d], h.all = x, append(h.all, x)
 	}
 	x.Manifest, x.pushed, x.repushed = pushed, m.era, 0
+	x.foundUntagged = 0
+	x.lastTag = ""
 	if tag != "" {
 		if m.tags[tag] != d {
 			m.changedIn[tag] = m.era
+			x.lastTag = tag
 		}
 		m.tags[tag], m.pushOrder[tag], x.everTags[tag] = d, m.era*stepsPerEra+h.steps, true
-		x.foundUntagged = 0
+		m.hadDigestTag[d] = m.hadDigestTag[d] || tag == images.DigestTag(d)
 	} else if len(x.everTags)+len(x.indexes) > 0 {
 		x.repushed = m.era
 	}
@@ -259,12 +319,20 @@ func (h *holdsHistory) push(content []byte, tag string) *modelManifest {
 	return x
 }
 
+// pushDigestTag spares a fallback tag. The deletion of x would schedule no review of the index that
+// the tag has left, so that this orphan would outlast a collection.
+func (h *holdsHistory) pushDigestTag(x *modelManifest) {
+	if !x.hadFallbackTag {
+		h.push(x.Content, images.DigestTag(x.Digest))
+	}
+}
+
 func (h *holdsHistory) step() {
 	t, ctx, m := h.T, h.T.Context(), &h.model
 	h.steps++
 	h.Advance(10 * time.Minute)
 	x := h.pick()
-	switch h.random.IntN(19) {
+	switch h.random.IntN(22) {
 	case 0, 1, 2:
 		h.push(h.image(nil), h.tag())
 	case 3, 4:
@@ -275,8 +343,15 @@ func (h *holdsHistory) step() {
 		h.push(h.image(nil), images.DigestTag(x.Digest)+".sig")
 	case 8: // the fallback tag of the referrers API
 		h.pushIndex(images.DigestTag(x.Digest), h.push(h.image(x), ""))
-	case 9: // as "cosign copy" does
-		h.push(x.Content, images.DigestTag(x.Digest))
+		x.hadFallbackTag = true
+	case 9, 19: // as oc-mirror does
+		h.pushDigestTag(x)
+	case 20: // as "cosign copy" does
+		for _, d := range append(slices.Clone(x.children), x.Digest) {
+			h.pushDigestTag(m.manifests[d])
+		}
+	case 21:
+		h.requireOnlyNames()
 	case 10:
 		h.push(x.Content, h.tag())
 	case 11:
@@ -326,9 +401,28 @@ func (h *holdsHistory) removeTag() {
 	require.NoError(h.T, err)
 	require.Equal(h.T, dry, done)
 	h.T.Logf("rm %.20s: %+v", request.Tag, done)
-	if h.model.untag(request.Tag); done.User == "" {
+	h.model.untag(request.Tag)
+	named := []string{request.Tag}
+	if done.User == "" {
+		if tag := images.DigestTag(done.Digest); h.model.tags[tag] == done.Digest {
+			named = append(named, tag)
+		}
 		h.model.remove(done.Digest)
 	}
+	require.Equal(h.T, named, done.Tags)
+}
+
+func (h *holdsHistory) requireOnlyNames() {
+	m := &h.model
+	var want []string
+	for d, x := range m.manifests {
+		if m.digestTagKeeps(x) && !m.hasOtherTag(x) && !m.isInTaggedIndex(x) {
+			want = append(want, images.DigestTag(d))
+		}
+	}
+	only, err := h.OnlyNames(h.T.Context(), "r", slices.Collect(maps.Keys(m.tags)))
+	require.NoError(h.T, err)
+	require.ElementsMatch(h.T, want, slices.Collect(maps.Keys(only)))
 }
 
 // collectEverything applies the rule, and removes all garbage. The model predicts the exact result.
@@ -336,9 +430,15 @@ func (h *holdsHistory) collectEverything() {
 	h.T.Log("collect everything")
 	h.Advance(2 * time.Hour) // no push can be in progress any more
 	h.collect(gc.RunOptions{Now: true, IncludeExpired: true})
-	h.model.retain(&h.rule)
-	h.model.removeOrphans()
+	weaker := h.model.clone()
+	weaker.ignoresDigestTags = true
+	for _, m := range []*holdsModel{&h.model, weaker} {
+		m.retain(&h.rule)
+		m.removeOrphans()
+	}
 	h.requireSameState()
+	require.Subset(h.T, slices.Collect(maps.Keys(h.model.manifests)), slices.Collect(maps.Keys(weaker.manifests)))
+	require.Subset(h.T, slices.Collect(maps.Keys(h.model.tags)), slices.Collect(maps.Keys(weaker.tags)))
 	for _, x := range h.model.manifests {
 		imagestest.RequireComplete(h.T, h.Store, "r", x.Manifest)
 	}
@@ -352,8 +452,7 @@ func (h *holdsHistory) collectSomething() {
 	rules := h.DB().Rules()
 	h.SetRules(&policy.Rules{Quotas: rules.Quotas})
 	defer h.SetRules(rules)
-	final := h.model
-	final.manifests, final.tags, final.changedIn = maps.Clone(final.manifests), maps.Clone(final.tags), maps.Clone(final.changedIn)
+	final := h.model.clone()
 	final.removeOrphans()
 	orphans, err := h.Orphans(h.T.Context(), "r")
 	require.NoError(h.T, err)
@@ -411,4 +510,5 @@ func (h *holdsHistory) requireSameState() {
 	}
 	tags, _, _ := h.Tags(h.T.Context(), "r", "", 1000) // an empty repository is unknown
 	require.ElementsMatch(h.T, slices.Collect(maps.Keys(h.model.tags)), tags)
+	h.requireOnlyNames()
 }

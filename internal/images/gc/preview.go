@@ -76,6 +76,38 @@ func (r *retainer) reportExpiredTags(ctx context.Context) error {
 	return nil
 }
 
+// digestTagNote returns the text to append to the reason for the deletion of a manifest.
+func digestTagNote(h images.Holds) string {
+	if h.DigestTag == "" {
+		return ""
+	}
+	return "; the tag " + h.DigestTag + " goes with the image"
+}
+
+// noteDigestTags applies digestTagNote to the deletions of tags that a preview does not try. It
+// assumes that the tags in others are deleted too.
+func (r *retainer) noteDigestTags(ctx context.Context, expired []Expired, others ...Expired) error {
+	expiring := tagsOf(expired, others)
+	for i, e := range expired {
+		if !r.tagList.Has(images.DigestTag(e.Digest)) {
+			continue
+		}
+		rec, err := r.records.Read(ctx, db.ManifestKey(r.repository, e.Digest))
+		if err != nil {
+			return err
+		}
+		if !db.Visible(rec) {
+			continue
+		}
+		h, err := r.images.Holds(ctx, images.HoldQuery{Repository: r.repository, Digest: e.Digest, Record: rec, IgnoredTags: expiring})
+		if err != nil {
+			return err
+		}
+		expired[i].Why += digestTagNote(h)
+	}
+	return nil
+}
+
 // canOmitDeletion reports whether a preview's result is the same if it does not try to delete a
 // manifest. That is true if the manifest keeps no other one, as a child or as an attachment.
 func (r *retainer) canOmitDeletion(ctx context.Context, d digest.Digest, rec *format.Record) (bool, error) {

@@ -256,6 +256,9 @@ func (r *retainer) run(ctx context.Context) error {
 			return err
 		}
 	}
+	if err := r.noteDigestTags(ctx, r.deferred); err != nil {
+		return err
+	}
 	return r.deleteUntagged(ctx)
 }
 
@@ -473,16 +476,18 @@ func (r *retainer) expire(ctx context.Context, d digest.Digest, tags []Expired) 
 		return err
 	}
 	withManifest := false
+	var note string
 	if db.Visible(rec) {
 		h, err := r.images.Holds(ctx, images.HoldQuery{Repository: r.repository, Digest: d, Record: rec, IgnoredTags: expiring})
 		if err != nil {
 			return err
 		}
+		note = digestTagNote(h)
 		// Do not delete a manifest that was recently pushed by digest. Such a push counts as a use
 		// of the image, and the client may be about to push an index that lists the manifest.
 		repushed, untagged := r.now.Sub(h.Repushed.Time()), policy.Untagged(r.rules)
 		switch {
-		case h.Holder != "":
+		case !h.GoesWithLastTag():
 		case untagged != nil && repushed < untagged.Untagged:
 			// Delete only the tags. The rule for untagged manifests deletes the manifest later.
 		case repushed < db.PendingUseTimeout:
@@ -500,11 +505,14 @@ func (r *retainer) expire(ctx context.Context, d digest.Digest, tags []Expired) 
 		}
 	}
 	for _, e := range tags {
-		deleted := withManifest
-		if !withManifest {
-			if deleted, err = r.untag(ctx, e); err != nil {
-				return err
-			}
+		if withManifest {
+			e.Why += note
+			r.report(e)
+			continue
+		}
+		deleted, err := r.untag(ctx, e)
+		if err != nil {
+			return err
 		}
 		if deleted {
 			r.report(e)

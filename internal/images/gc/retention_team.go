@@ -186,6 +186,9 @@ func (r *retainer) previewTeam(ctx context.Context, report func(e Expired, isKep
 	if err != nil {
 		return err
 	}
+	if err := r.noteDigestTags(ctx, ofTeam, configured...); err != nil {
+		return err
+	}
 	expiresAnyway := tagsOf(configured, r.deferred)
 	for _, e := range ofTeam {
 		runs, err := r.running.Protects(ctx, r.images, r.repository, e.Digest)

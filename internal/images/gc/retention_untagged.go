@@ -141,7 +141,7 @@ func (p *untaggedPass) examine(ctx context.Context, d digest.Digest) error {
 	if err != nil {
 		return err
 	}
-	if h.Holder != "" || slices.ContainsFunc(h.Parents, isLeftToCollector) {
+	if !h.IsUnheld(policy.DigestTagged(p.rules)) || slices.ContainsFunc(h.Parents, isLeftToCollector) {
 		return nil
 	}
 	clock := p.clock.Cached()
@@ -180,10 +180,11 @@ func (p *untaggedPass) examine(ctx context.Context, d digest.Digest) error {
 		waitsUntil = latest(waitsUntil, m.Pushed.Add(recentUse))
 	}
 	if p.unusedFor(lostTag) < period || p.now.Before(waitsUntil) {
-		e.Why = "untagged, limit " + policy.Days(period) + overBudget
+		e.Why = "untagged, limit " + policy.Days(period) + overBudget + digestTagNote(h)
 		return p.deferUntil(ctx, latest(lostTag.Add(period), waitsUntil), e)
 	}
-	e.Why = fmt.Sprintf("untagged for %s, limit %s", policy.Days(p.now.Sub(latest(pushed, pulled, lostTag))), policy.Days(period)) + overBudget
+	e.Why = fmt.Sprintf("untagged for %s, limit %s", policy.Days(p.now.Sub(latest(pushed, pulled, lostTag))), policy.Days(period))
+	e.Why += overBudget + digestTagNote(h)
 	return p.deleteUnlessRunning(ctx, e, rec)
 }
 

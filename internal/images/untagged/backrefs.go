@@ -83,7 +83,7 @@ func (g *graph) dropOrphans(ctx context.Context, owners formerParts) error {
 			case db.Restorable(owner):
 				n.isPart = true
 			case !n.isPart && owner != nil && owner.State == format.StateTombstone:
-				h, err := g.holds(ctx, n.Digest)
+				h, err := g.holds(ctx, n.Digest, nil)
 				if err != nil {
 					return err
 				}

@@ -26,6 +26,8 @@ import (
 // Request is the argument of Delete and Restore.
 type Request struct {
 	Repository string
+	// DigestTagged makes Delete include the leftovers.
+	DigestTagged bool
 	// Cleanup is the ID from a Listing or a Result. By default, Delete starts a new cleanup, and
 	// Restore undoes the latest one.
 	Cleanup string
@@ -78,7 +80,7 @@ func CleanupOf(rec *format.Record) (id, by string) {
 // were pushed or lost a tag after the preview. It works on a full disk, and can be repeated after
 // an interruption. It fails with *images.PolicyError in a followed repository.
 func Delete(ctx context.Context, s *images.Store, request Request) (Result, error) {
-	l, g, err := list(ctx, s, request.Repository)
+	l, g, err := list(ctx, s, Selection{request.Repository, request.DigestTagged})
 	if err != nil {
 		return Result{}, err
 	}
@@ -130,7 +132,11 @@ func (c *cleanup) delete(ctx context.Context, d digest.Digest) (deleted bool, er
 	if !db.Visible(rec) || rec.Timestamp.Step(0) != c.nodes[d].record.Timestamp.Step(0) {
 		return false, nil
 	}
-	needed, err := c.isNeeded(ctx, d, rec)
+	h, err := c.store.Holds(ctx, images.HoldQuery{Repository: c.repository, Digest: d, Record: rec})
+	if err != nil {
+		return false, err
+	}
+	needed, err := c.isNeeded(ctx, d, h)
 	if err != nil {
 		return false, err
 	}
@@ -140,7 +146,13 @@ func (c *cleanup) delete(ctx context.Context, d digest.Digest) (deleted bool, er
 	marked := *rec
 	marked.Attrs = maps.Clone(rec.Attrs)
 	marked.Attrs[attrCleanup] = []byte(c.Cleanup + " " + c.By)
-	err = c.store.DeleteUntagged(ctx, c.repository, d, &marked, c.By)
+	err = c.store.DeleteUnless(ctx, c.repository, d, &marked, c.By, func(tag string) error {
+		// A digest tag that a client has set since the check keeps the image too.
+		if tag == h.DigestTag && c.store.GoesWithImage(c.repository, tag, d) {
+			return nil
+		}
+		return &images.InUseError{Digest: d, User: tag}
+	})
 	var used *images.InUseError
 	if errors.As(err, &used) || errors.Is(err, db.ErrConflict) {
 		return false, nil
@@ -148,13 +160,9 @@ func (c *cleanup) delete(ctx context.Context, d digest.Digest) (deleted bool, er
 	return err == nil, err
 }
 
-func (c *cleanup) isNeeded(ctx context.Context, d digest.Digest, rec *format.Record) (bool, error) {
-	h, err := c.store.Holds(ctx, images.HoldQuery{Repository: c.repository, Digest: d, Record: rec})
-	if err != nil {
-		return false, err
-	}
+func (c *cleanup) isNeeded(ctx context.Context, d digest.Digest, h images.Holds) (bool, error) {
 	hadTag := slices.ContainsFunc(h.OtherTags, func(t *db.Tag) bool { return leftAt(t, d).After(c.previewed) })
-	if h.Holder != "" || hadTag {
+	if !h.IsUnheld(c.DigestTagged) || hadTag {
 		return true, nil
 	}
 	c.mu.Lock()

@@ -21,6 +21,7 @@ import (
 type graph struct {
 	store            *images.Store
 	repository       string
+	leftovers        bool // whether they count as untagged
 	nodes            map[digest.Digest]*node
 	tagged, untagged []*node
 }
@@ -47,8 +48,8 @@ type edge struct {
 
 // readGraph reads the listed manifests of a repository. If each of them has a tag, it reads nothing
 // and returns an empty graph.
-func readGraph(ctx context.Context, s *images.Store, repository string, manifests *store.List, tags []*db.Tag) (*graph, error) {
-	g := &graph{store: s, repository: repository, nodes: make(map[digest.Digest]*node)}
+func readGraph(ctx context.Context, s *images.Store, repository string, manifests *store.List, tags []*db.Tag, leftovers bool) (*graph, error) {
+	g := &graph{store: s, repository: repository, leftovers: leftovers, nodes: make(map[digest.Digest]*node)}
 	hasTag := make(map[digest.Digest]bool)
 	for _, t := range tags {
 		if images.AttachedTo(t.Name) == "" {
@@ -63,8 +64,12 @@ func readGraph(ctx context.Context, s *images.Store, repository string, manifest
 	if err != nil {
 		return nil, err
 	}
+	all := make(map[digest.Digest]bool, len(g.nodes))
+	for d := range g.nodes {
+		all[d] = true
+	}
 	for _, t := range tags {
-		holds, err := g.linkTag(ctx, t)
+		holds, err := g.linkTag(ctx, t, all)
 		if err != nil {
 			return nil, err
 		}
@@ -133,19 +138,33 @@ func (g *graph) add(ctx context.Context, d digest.Digest, rec *format.Record) er
 }
 
 // linkTag makes the manifest of an attached tag a part of its image. It reports whether the tag
-// instead keeps its manifest, as an ordinary tag does.
-func (g *graph) linkTag(ctx context.Context, t *db.Tag) (holds bool, err error) {
+// instead keeps its manifest, as an ordinary tag does. all has the digests of g.nodes.
+func (g *graph) linkTag(ctx context.Context, t *db.Tag, all map[digest.Digest]bool) (holds bool, err error) {
 	image := g.nodes[images.AttachedTo(t.Name)]
 	if image == nil || t.Digest == "" {
 		return true, nil
 	}
 	image.attachedTags = append(image.attachedTags, t.Name)
 	if image.Digest == t.Digest {
-		h, err := g.holds(ctx, t.Digest)
-		return h.Holder == t.Name, err
+		return g.digestTagHolds(ctx, t, all)
 	}
 	image.parts = append(image.parts, edge{to: t.Digest})
 	return false, nil
+}
+
+// digestTagHolds reports whether a digest tag would keep its manifest without all other manifests.
+func (g *graph) digestTagHolds(ctx context.Context, t *db.Tag, all map[digest.Digest]bool) (bool, error) {
+	if g.leftovers {
+		h, err := g.holds(ctx, t.Digest, nil)
+		if err != nil {
+			return false, err
+		}
+		if h.Leftover {
+			return false, nil
+		}
+	}
+	h, err := g.holds(ctx, t.Digest, all)
+	return h.Holder == t.Name, err
 }
 
 // linkParts links each referrer to its subject, and marks all parts.
@@ -256,7 +275,7 @@ func (g *graph) amount(selected func(digest.Digest) bool) Amount {
 
 func (g *graph) total() Amount { return g.amount(func(digest.Digest) bool { return true }) }
 
-func (g *graph) holds(ctx context.Context, d digest.Digest) (images.Holds, error) {
+func (g *graph) holds(ctx context.Context, d digest.Digest, ignored map[digest.Digest]bool) (images.Holds, error) {
 	rec, err := g.store.DB().Records().Read(ctx, db.ManifestKey(g.repository, d))
 	if err != nil {
 		return images.Holds{}, err
@@ -264,7 +283,7 @@ func (g *graph) holds(ctx context.Context, d digest.Digest) (images.Holds, error
 	if !db.Visible(rec) {
 		return images.Holds{}, nil
 	}
-	return g.store.Holds(ctx, images.HoldQuery{Repository: g.repository, Digest: d, Record: rec})
+	return g.store.Holds(ctx, images.HoldQuery{Repository: g.repository, Digest: d, Record: rec, IgnoredManifests: ignored})
 }
 
 // digestsOf decodes a list of manifests, except for entries that only a newer release can read.

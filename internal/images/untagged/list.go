@@ -14,12 +14,19 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 )
 
+// Selection says which images to list.
+type Selection struct {
+	Repository string `json:"repository"`
+	// DigestTagged includes the leftovers.
+	DigestTagged bool `json:"digest_tagged,omitempty"`
+}
+
 // Listing holds the untagged images of a repository. It is also the preview of a cleanup.
 type Listing struct {
-	Repository string  `json:"repository"`
-	Images     []Image `json:"images"` // newest first
-	Total      Amount  `json:"total"`
-	Deletable  Amount  `json:"deletable"` // the images that are not spared
+	Selection
+	Images    []Image `json:"images"` // newest first
+	Total     Amount  `json:"total"`
+	Deletable Amount  `json:"deletable"` // the images that are not spared
 	// Cleanup is the value for Request.Cleanup that limits a cleanup to this preview.
 	Cleanup string `json:"cleanup"`
 	// Refused says why the repository allows no cleanup, or is "".
@@ -80,12 +87,12 @@ func (r Reason) Explain() string {
 
 // List returns all untagged images of a repository. It reads the repository's tags and manifests,
 // and fails with images.ErrNameUnknown if there are none.
-func List(ctx context.Context, s *images.Store, repository string) (*Listing, error) {
-	l, _, err := list(ctx, s, repository)
+func List(ctx context.Context, s *images.Store, selection Selection) (*Listing, error) {
+	l, _, err := list(ctx, s, selection)
 	if err != nil {
 		return nil, err
 	}
-	err = s.CheckWriter(ctx, repository, "")
+	err = s.CheckWriter(ctx, selection.Repository, "")
 	if refusal, ok := errors.AsType[*images.PolicyError](err); ok {
 		l.Refused = refusal.Error()
 		return l, nil
@@ -93,7 +100,8 @@ func List(ctx context.Context, s *images.Store, repository string) (*Listing, er
 	return l, err
 }
 
-func list(ctx context.Context, s *images.Store, repository string) (*Listing, *graph, error) {
+func list(ctx context.Context, s *images.Store, selection Selection) (*Listing, *graph, error) {
+	repository := selection.Repository
 	if err := images.CheckRepository(repository); err != nil {
 		return nil, nil, err
 	}
@@ -104,13 +112,13 @@ func list(ctx context.Context, s *images.Store, repository string) (*Listing, *g
 	if manifests.Len()+tagList.Len() == 0 {
 		return nil, nil, fmt.Errorf("%s: %w", repository, images.ErrNameUnknown)
 	}
-	l := &Listing{Repository: repository, Images: []Image{}, Cleanup: formatID(s.DB().Records().Now())}
+	l := &Listing{Selection: selection, Images: []Image{}, Cleanup: formatID(s.DB().Records().Now())}
 	names, _ := tagList.Names("", tagList.Len())
 	tags, err := s.ReadTags(ctx, repository, names)
 	if err != nil {
 		return nil, nil, err
 	}
-	g, err := readGraph(ctx, s, repository, manifests, tags)
+	g, err := readGraph(ctx, s, repository, manifests, tags, selection.DigestTagged)
 	if err != nil {
 		return nil, nil, err
 	}

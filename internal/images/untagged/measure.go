@@ -42,7 +42,7 @@ func Measure(ctx context.Context, s *images.Store, repositories ...string) (amou
 			return nil, err
 		}
 		for i, name := range batch {
-			g, err := readGraph(ctx, s, name, lists[2*i], tags[name])
+			g, err := readGraph(ctx, s, name, lists[2*i], tags[name], false)
 			if err != nil {
 				return nil, err
 			}

@@ -24,7 +24,8 @@ const app = "team/app"
 
 type registry struct {
 	*imagestest.Registry
-	seed uint64
+	seed         uint64
+	digestTagged bool // for lists and cleanups
 }
 
 func newRegistry(t *testing.T, groups ...uint32) *registry {
@@ -40,7 +41,7 @@ func (r *registry) push(tags ...string) *db.Manifest {
 }
 
 func (r *registry) list() *untagged.Listing {
-	l, err := untagged.List(r.T.Context(), r.Store, app)
+	l, err := untagged.List(r.T.Context(), r.Store, untagged.Selection{Repository: app, DigestTagged: r.digestTagged})
 	require.NoError(r.T, err)
 	return l
 }
@@ -55,6 +56,7 @@ func (r *registry) reasons() map[digest.Digest]untagged.Reason {
 
 func (r *registry) clean(request untagged.Request) untagged.Result {
 	request.Repository = app
+	request.DigestTagged = r.digestTagged
 	result, err := untagged.Delete(r.T.Context(), r.Store, request)
 	require.NoError(r.T, err)
 	return result
@@ -106,6 +108,7 @@ func TestCleanupSparesWhatIsNeeded(t *testing.T) {
 
 func TestPreviewNamesEveryTagThatGoes(t *testing.T) {
 	r := newRegistry(t, 1)
+	r.digestTagged = true
 	pinned := r.push("latest")
 	r.Put(app, pinned.Content, images.DigestTag(pinned.Digest))
 	shared, own := r.push(), r.push()
@@ -125,6 +128,30 @@ func TestPreviewNamesEveryTagThatGoes(t *testing.T) {
 	after := imagestest.TagsOf(t, r.Store, app)
 	require.Len(t, named, 3)
 	require.ElementsMatch(t, before, append(after, named...))
+}
+
+func TestDigestTagKeepsItsImageFromACleanup(t *testing.T) {
+	r := newRegistry(t, 1)
+	withDigestTag := func(m *db.Manifest) *db.Manifest { return r.Put(app, m.Content, images.DigestTag(m.Digest)) }
+	mirrored := withDigestTag(r.push())
+	immutable := withDigestTag(r.push("latest"))
+	r.SetRules(&policy.Rules{Immutable: []policy.Immutable{{Repositories: policy.Patterns{app}, Tags: policy.Patterns{images.DigestTag(immutable.Digest)}}}})
+	platform, copiedPlatform := withDigestTag(r.push()), withDigestTag(r.push())
+	index := imagestest.PutIndex(t, r.Store, app, "latest", platform)
+	copied := withDigestTag(imagestest.PutIndex(t, r.Store, app, "latest", copiedPlatform))
+	r.push("latest")
+	r.Advance(2 * time.Hour)
+
+	preview := r.list()
+	require.Empty(t, preview.Images[0].Tags)
+	require.Equal(t, index.Size, preview.Deletable.Bytes)
+	require.Equal(t, []digest.Digest{index.Digest}, r.clean(untagged.Request{}).Digests)
+	r.Pass(16)
+	r.digestTagged = true
+	require.Equal(t, []digest.Digest{copied.Digest}, r.clean(untagged.Request{}).Digests)
+	r.Pass(16)
+	require.ElementsMatch(t, imagestest.TagsOf(t, r.Store, app),
+		[]string{"latest", images.DigestTag(mirrored.Digest), images.DigestTag(immutable.Digest), images.DigestTag(platform.Digest)})
 }
 
 func TestEveryPushByDigestIsSparedForItsIndex(t *testing.T) {
@@ -212,6 +239,7 @@ func TestListAgreesWithHoldsAndSpace(t *testing.T) {
 	for seed := range uint64(20) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		r := newRegistry(t, 1)
+		r.digestTagged = seed%2 == 0
 		all := []*db.Manifest{r.push("kept")}
 		for step := range 20 {
 			tag := fmt.Sprint(random.IntN(3))
@@ -238,8 +266,9 @@ func TestListAgreesWithHoldsAndSpace(t *testing.T) {
 			h, err := r.Holds(t.Context(), images.HoldQuery{Repository: app, Digest: m.Digest, Record: rec})
 			require.NoError(t, err)
 			_, isListed := listed[m.Digest]
-			require.Equal(t, h.Holder == "", isListed, "seed %d", seed)
+			require.Equal(t, h.IsUnheld(r.digestTagged), isListed, "seed %d", seed)
 		}
+		r.digestTagged = false // Space has no such choice.
 		space := func() usage.Space {
 			list, _, err := usage.New(r.Store).WithUntagged().Space(t.Context(), app, false)
 			require.NoError(t, err)
@@ -259,6 +288,10 @@ func TestConcurrentPushWins(t *testing.T) {
 	for name, push := range map[string]func(*images.Store, *db.Manifest) error{
 		"tag": func(s *images.Store, m *db.Manifest) error {
 			_, err := s.PutManifest(t.Context(), app, images.PutManifest{Content: m.Content, Tags: []string{"stable"}})
+			return err
+		},
+		"digest tag": func(s *images.Store, m *db.Manifest) error {
+			_, err := s.PutManifest(t.Context(), app, images.PutManifest{Content: m.Content, Tags: []string{images.DigestTag(m.Digest)}})
 			return err
 		},
 		"digest": func(s *images.Store, m *db.Manifest) error {

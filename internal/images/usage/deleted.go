@@ -186,6 +186,7 @@ func (f *deletedFinder) checkManifest(ctx context.Context, repository string, d 
 	if one.Tags, err = f.images.DeletedTags(ctx, repository, d); err != nil {
 		return err
 	}
+	hadDigestTag := slices.Contains(one.Tags, images.DigestTag(d))
 	one.Tags = slices.DeleteFunc(one.Tags, func(tag string) bool { return images.AttachedTo(tag) != "" })
 	if len(one.Tags) > 0 {
 		t, err := f.db.ReadTag(ctx, repository, one.Tags[0])
@@ -199,6 +200,16 @@ func (f *deletedFinder) checkManifest(ctx context.Context, repository string, d 
 	}
 	if len(one.Tags) == 0 {
 		one.Cleanup, one.By = untagged.CleanupOf(rec)
+	}
+	if hadDigestTag && len(one.Tags) == 0 && one.Cleanup == "" {
+		t, err := f.db.ReadTag(ctx, repository, images.DigestTag(d))
+		if err != nil {
+			return err
+		}
+		if before, _ := t.DeletedWith(d, rec); before == d { // It was the image's only name.
+			one.Tags = []string{t.Name}
+			one.By = t.By
+		}
 	}
 	parts, err := f.related(ctx, repository, d, rec)
 	if err != nil {

@@ -173,6 +173,9 @@ func (p *plan) addReferrers(ctx context.Context, subject digest.Digest) error {
 // addAttachedTag plans the push of an attached tag, if the source has it, and if the destination
 // loses nothing by it.
 func (p *plan) addAttachedTag(ctx context.Context, tag string) error {
+	if tag == p.Destination.Tag { // A requested digest tag is set last, like any other.
+		return nil
+	}
 	// The API would answer 404 for a damaged manifest too, and the copy would silently lack it.
 	d, err := p.target(ctx, p.Source.Repository, tag)
 	if err != nil {

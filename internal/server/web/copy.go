@@ -135,8 +135,6 @@ func (h *Handler) copyImage(r *route.Request, request copier.Request) (_ ops.Cop
 	switch {
 	case from.Tag == "" && from.Digest == "":
 		return ops.Copied{}, route.BadRequest("The source needs a tag or a digest.")
-	case images.AttachedTo(to.Tag) != "":
-		return ops.Copied{}, route.BadRequest("%s is an attached tag. Copy the image that it belongs to.", to.Tag)
 	case from.Repository == to.Repository && from.Tag == to.Tag:
 		return ops.Copied{}, errCopyToSource
 	}
@@ -146,6 +144,11 @@ func (h *Handler) copyImage(r *route.Request, request copier.Request) (_ ops.Cop
 	}
 	if err != nil {
 		return ops.Copied{}, err
+	}
+	if images.AttachedTo(to.Tag) != "" {
+		if from.Digest, err = h.imageForDigestTag(r, *from, to.Tag); err != nil {
+			return ops.Copied{}, err
+		}
 	}
 	copied, err := route.WithSemaphore(r.Context(), h.copies, 1, func() (ops.Copied, error) { return h.opt.Copier.Copy(asCaller(r), request) })
 	if refusal, ok := errors.AsType[*images.PolicyError](err); ok && !request.DryRun {
@@ -160,6 +163,27 @@ func (h *Handler) copyImage(r *route.Request, request copier.Request) (_ ops.Cop
 		copied.Notes = append(copied.Notes, warning)
 	}
 	return copied, nil
+}
+
+// imageForDigestTag returns the source's digest. It fails unless the attached tag that the copy is
+// to get is the digest tag of that image.
+func (h *Handler) imageForDigestTag(r *route.Request, source images.ImageRef, tag string) (digest.Digest, error) {
+	named := images.AttachedTo(tag)
+	refusal := route.BadRequest("%s is an attached tag. Copy the image that it belongs to.", tag)
+	if tag != images.DigestTag(named) {
+		return "", refusal
+	}
+	if source.Digest == "" {
+		t, err := h.opt.Images.Tag(r.Context(), source.Repository, source.Tag)
+		if err != nil {
+			return "", err
+		}
+		source.Digest = t.Digest
+	}
+	if source.Digest != named {
+		return "", refusal
+	}
+	return named, nil
 }
 
 // asCaller returns the request as package copier needs it.

@@ -63,6 +63,7 @@ paths:
         - {name: name, in: path, required: true, schema: {type: string}, description: The repository.}
         - {name: page, in: query, schema: {type: integer}, description: "The page number, from 1."}
         - {name: "n", in: query, schema: {type: integer, enum: [50, 1000]}, description: The number of images on a page.}
+        - {name: digest_tagged, in: query, schema: {type: string, enum: ["false", "true"]}, description: Includes the images that have lost all tags but sha256-HEX.}
       responses:
         "200":
           description: Success.
@@ -1786,6 +1787,7 @@ components:
       required: [repository, images, total, deletable, cleanup, page, pages, may_delete]
       properties:
         repository: {type: string}
+        digest_tagged: {type: boolean, description: Repeats the parameter.}
         images: {type: array, items: {$ref: "#/components/schemas/UntaggedImage"}}
         total: {$ref: "#/components/schemas/UntaggedAmount"}
         deletable: {$ref: "#/components/schemas/UntaggedAmount"}
@@ -1834,6 +1836,7 @@ components:
       properties:
         repository: {type: string, minLength: 1, description: The repository.}
         cleanup: {type: string, minLength: 1, description: "The ID from the list or from an earlier response. By default, a deletion starts a new cleanup, and a restore undoes the latest."}
+        digest_tagged: {type: boolean, description: A deletion includes the images that have lost all tags but sha256-HEX.}
     CleanupResult:
       description: The images that one request has deleted or restored.
       type: object
@@ -2086,6 +2089,7 @@ components:
         set: {type: string, format: date-time}
         pushed: {type: string, format: date-time, description: "The last push, by which retention ranks the tag."}
         by: {type: string}
+        only_name: {type: boolean, description: "The tag is sha256-HEX and keeps the image with that digest, which no other tag or tagged index does."}
     DeletionList:
       type: object
       required: [deletions, more]

@@ -106,8 +106,8 @@ func TestAPIRefusesWhatOpenAPIForbids(t *testing.T) {
 
 		"/ui/copy": {`{"source": "team/app:1", "destination": "team/copy", "dry_run": true, "if_accepted": true, "replaces": "sha256:0"}`},
 
-		"/ui/untagged/delete":  {`{"repository": "team/app", "cleanup": "0123456789abcdef"}`},
-		"/ui/untagged/restore": {`{"repository": "team/app", "cleanup": "0123456789abcdef"}`},
+		"/ui/untagged/delete":  {`{"repository": "team/app", "cleanup": "0123456789abcdef", "digest_tagged": true}`},
+		"/ui/untagged/restore": {`{"repository": "team/app", "cleanup": "0123456789abcdef", "digest_tagged": false}`},
 
 		"/ui/commands/rm":            {`{"image": ["team/app:1"], "dry_run": true}`},
 		"/ui/commands/repository-rm": {`{"repository": "team/app", "dry_run": true}`},

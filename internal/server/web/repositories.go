@@ -363,7 +363,9 @@ func (h *Handler) findNewestImage(ctx context.Context, row *Repository) (err err
 	if err != nil {
 		return err
 	}
-	tags = slices.DeleteFunc(tags, func(t images.TagEntry) bool { return images.AttachedTo(t.Name) != "" })
+	if tags, err = h.shownTags(ctx, row.Name, tags); err != nil {
+		return err
+	}
 	first(tags, maxAuxiliaryTags, func(a, b images.TagEntry) int { return b.Set.Compare(a.Set) })
 	for _, tag := range tags[:min(len(tags), maxAuxiliaryTags)] {
 		about, err := h.aboutTag(ctx, row.Name, tag.Name)

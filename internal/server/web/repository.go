@@ -126,7 +126,9 @@ func (h *Handler) repository(r *route.Request) (*route.Page, error) {
 		return nil, err
 	}
 	signatures := signatureTags(tags)
-	tags = slices.DeleteFunc(tags, func(t images.TagEntry) bool { return images.AttachedTo(t.Name) != "" })
+	if tags, err = h.shownTags(r.Context(), name, tags); err != nil {
+		return nil, err
+	}
 	v.Tags = len(tags)
 	if v.Search != "" {
 		if tags, err = h.filterTags(r, name, tags, v.Search); err != nil {
@@ -194,6 +196,16 @@ func (h *Handler) repository(r *route.Request) (*route.Page, error) {
 	}
 	v.Paging = pages(r.URL.Query(), from, len(tags), pageSize)
 	return &route.Page{Title: name, Section: "repositories", Template: "repository.html", View: v}, nil
+}
+
+// shownTags removes the attached tags, except for those that are an image's only name.
+func (h *Handler) shownTags(ctx context.Context, repository string, tags []images.TagEntry) ([]images.TagEntry, error) {
+	names := make([]string, len(tags))
+	for i, t := range tags {
+		names[i] = t.Name
+	}
+	only, err := h.opt.Images.OnlyNames(ctx, repository, names)
+	return slices.DeleteFunc(tags, func(t images.TagEntry) bool { return !only.Shows(t.Name) }), err
 }
 
 func (h *Handler) addReadme(ctx context.Context, v *RepositoryPage, tag TagLine) {

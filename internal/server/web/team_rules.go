@@ -79,6 +79,9 @@ func retentionEffect(r *policy.Retention) string {
 	}
 	if r.Untagged > 0 {
 		sentences = append(sentences, fmt.Sprintf("Deletes untagged images after %s.", policy.Days(r.Untagged)))
+		if r.DigestTagged {
+			sentences = append(sentences, "That includes images that have lost all tags but sha256-HEX.")
+		}
 	}
 	return strings.Join(sentences, " ")
 }

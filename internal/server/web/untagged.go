@@ -79,8 +79,10 @@ func (h *Handler) untaggedImages(r *route.Request) (*route.Page, error) {
 }
 
 func (h *Handler) readUntagged(r *route.Request, repository string) (*UntaggedPage, error) {
+	// The page's form cannot delete these images, so only JSON lists them.
+	selection := untagged.Selection{Repository: repository, DigestTagged: r.WantsJSON() && r.Choice("digest_tagged", "false", "true") == "true"}
 	l, err := route.WithSemaphore(r.Context(), h.readers.untaggedLists, 1, func() (*untagged.Listing, error) {
-		return untagged.List(r.Context(), h.opt.Running.Store, repository)
+		return untagged.List(r.Context(), h.opt.Running.Store, selection)
 	})
 	if err != nil {
 		return nil, err
@@ -138,7 +140,7 @@ func (h *Handler) restoreUntagged(r *route.Request, request ops.CleanupRequest) 
 func (h *Handler) runCleanupStep(
 	r *route.Request, sent ops.CleanupRequest, action string, step func(context.Context, untagged.Request) (untagged.Result, error),
 ) (*CleanupResult, error) {
-	request := untagged.Request{Repository: sent.Repository, Cleanup: sent.Cleanup, Limit: h.cleanupStep}
+	request := untagged.Request{Repository: sent.Repository, DigestTagged: sent.DigestTagged, Cleanup: sent.Cleanup, Limit: h.cleanupStep}
 	if err := r.CheckChange(action, request.Repository); err != nil {
 		return nil, err
 	}

@@ -62,6 +62,7 @@ type Images interface {
 	reports.Images
 	inspect.Images
 	TagList(ctx context.Context, repository string) ([]images.TagEntry, error)
+	OnlyNames(ctx context.Context, repository string, tags []string) (images.OnlyNames, error)
 	TagsOf(ctx context.Context, repository string, limit int, manifests ...digest.Digest) (map[digest.Digest]images.TagNames, error)
 	Immutable(repository, tag string) bool
 	LastPush(ctx context.Context, repository string, t *db.Tag) (time.Time, error)

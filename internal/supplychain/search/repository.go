@@ -152,14 +152,18 @@ func (r *repository) link() {
 			m.sboms = append(m.sboms, artifact.sbom)
 		}
 	}
+	digestTags := make(map[*manifest]*tag)
 	for i := range r.tags {
 		t := &r.tags[i]
 		if m := r.find(t.digest); m != nil {
 			t.digest = m.digest // Use the manifest's copy of the string to save memory.
-			if subject := images.AttachedTo(t.name); subject != "" {
-				attach(m, subject)
-			} else {
+			switch subject := images.AttachedTo(t.name); {
+			case subject == "":
 				m.tags = append(m.tags, t)
+			case t.name == images.DigestTag(m.digest):
+				digestTags[m] = t
+			default:
+				attach(m, subject)
 			}
 		}
 	}
@@ -173,6 +177,11 @@ func (r *repository) link() {
 				listed.parents = append(listed.parents, m)
 				attach(listed, c.subject)
 			}
+		}
+	}
+	for m, t := range digestTags { // Such a tag is shown only if it is the image's only name.
+		if len(m.allTags()) == 0 && !slices.ContainsFunc(m.parents, func(index *manifest) bool { return digestTags[index] != nil }) {
+			m.tags = append(m.tags, t)
 		}
 	}
 }

@@ -132,6 +132,15 @@ func TestQueries(t *testing.T) {
 	require.Contains(t, results.Coverage.String(), "Searched the packages of 2 of 3 images; 1 has no package list. Searched 2 vulnerability scans")
 }
 
+func TestDigestTagIsShownAsOnlyName(t *testing.T) {
+	f := newFixture(t, Options{})
+	mirrored, copied := f.push("app"), f.push("app", "v1")
+	for m, want := range map[*db.Manifest]string{mirrored: images.DigestTag(mirrored.Digest), copied: "v1"} {
+		imagestest.Put(t, f.images, "app", m.Content, images.DigestTag(m.Digest))
+		require.Equal(t, []string{want}, f.search(string(m.Digest)).Hits[0].Tags)
+	}
+}
+
 func TestSBOMsAreFoundWhereverToolsAttachThem(t *testing.T) {
 	f := newFixture(t, Options{})
 	referred, cosigned, built, listed := f.push("app"), f.push("app"), f.push("app"), f.push("app")

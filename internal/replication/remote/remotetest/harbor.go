@@ -124,7 +124,7 @@ func (f *Fake) harborArtifacts(ctx context.Context, repository string) (items []
 	for _, d := range slices.Sorted(maps.Keys(tags)) {
 		items = append(items, map[string]any{"digest": d, "tags": tags[d]})
 	}
-	if list, err := untagged.List(ctx, f.Store, repository); err == nil {
+	if list, err := untagged.List(ctx, f.Store, untagged.Selection{Repository: repository}); err == nil {
 		for _, image := range list.Images {
 			items = append(items, map[string]any{"digest": image.Digest, "tags": nil})
 		}
