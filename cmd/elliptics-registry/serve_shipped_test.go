@@ -124,6 +124,7 @@ func TestStrangersAtShippedConfigurations(t *testing.T) {
 			visitAsStranger(t, c.write(t, dir), filepath.Join(dir, "data"), c.want)
 		})
 	}
+	t.Run("recovery", visitAfterRecoveries)
 	require.Subset(t, covered, shippedConfigurations(t), "add each new configuration to the table")
 }
 

@@ -23,6 +23,10 @@ type Options struct {
 	// History is how far back in time a restore can go. If it is 0, no snapshot expires, and unused
 	// objects are not deleted.
 	History time.Duration
+	// HistoryIsDefault means that the configuration does not set History. A registry that was
+	// restored without a configuration file then lets no snapshot expire, because the lost
+	// configuration may have kept them for longer.
+	HistoryIsDefault bool
 	// Local is the disk budget, in bytes, for the blobs that are large enough to be evicted (larger
 	// than evict.MaxResident). Blobs beyond the budget are evicted: they are kept only in the
 	// bucket. If Local is 0, nothing is evicted, and blobs that were evicted earlier are copied
@@ -41,6 +45,11 @@ type Options struct {
 	// Tokens calls f with the stored form of each access token. If Tokens is nil, the backup omits
 	// the tokens.
 	Tokens func(ctx context.Context, f func(stored []byte) error) error
+	// Marker returns the store's marker, for each new snapshot. If it is nil, snapshots have none.
+	Marker func(context.Context) (layout.Marker, error)
+	// InheritMarker gets the backup's marker before each claim of the bucket, and must store it. Its
+	// error prevents the claim. It may be nil.
+	InheritMarker func(context.Context, layout.Marker) error
 	// Exclusive means that no other process uses the registry's storage. This process can then take
 	// the backup's lease at once, without waiting for the lease of a crashed process to expire.
 	Exclusive bool

@@ -117,6 +117,9 @@ func (b *Backup) claim(ctx context.Context, s *state.State, takeOver bool) (*lay
 	if err != nil {
 		return nil, err
 	}
+	if err := b.inheritMarker(ctx, h, s.Origin); err != nil {
+		return nil, err
+	}
 	// Supersede the registry's previous branch explicitly. Its first snapshot may still be in
 	// flight, in which case the listing does not show that branch yet.
 	s.Supersedes = h.ToSupersede(append(s.Supersedes, s.Branch)...)

@@ -104,6 +104,9 @@
 // keeps crashing never supersedes a working registry. If another registry has added to the backup
 // during the load, the loaded data is erased, and the load is repeated.
 //
+// Each snapshot carries the store's marker, which says whether the registry has had logins. Every
+// claim first adds the backup's marker to the store's own (marker.go).
+//
 // # Tests
 //
 // TestSimulation runs several registries against a bucket that loses, delays, and repeats requests,

@@ -22,6 +22,7 @@ var (
 	registryOutdated   = problem.Define("registry-outdated", problem.Critical)
 	blobsReturning     = problem.Define("recovery-blobs-returning", problem.Warning)
 	recoveryIncomplete = problem.Define("recovery-incomplete", problem.Warning)
+	historyUnknown     = problem.Define("recovery-history-unknown", problem.Warning)
 	recoveryLossy      = problem.Define("recovery-after-crash", problem.Notice)
 )
 
@@ -167,14 +168,19 @@ func describeDifferences(s Status) string {
 }
 
 // RecoveryProblems reports what is still missing after the registry was restored from the bucket:
-// blobs that have not been copied back to the disk yet, changes that may be lost, and images that
-// could not be restored.
+// blobs that have not been copied back to the disk yet, the setting bucket.history, changes that
+// may be lost, and images that could not be restored.
 func (b *Backup) RecoveryProblems(ctx context.Context) (problems []problem.Problem, err error) {
 	status := b.Status()
 	if n := status.ReturningBlobs; n > 0 {
 		problems = append(problems, blobsReturning.New(
 			fmt.Sprintf("%d blobs have not returned from the bucket to the disk yet, so their pulls depend on the bucket", n),
 			`keep the bucket available, and wait; "bucket status" shows the progress`))
+	}
+	if status.historyUnknown && b.opt.HistoryIsDefault && status.ReadOnly == "" {
+		problems = append(problems, historyUnknown.New(
+			"The registry was recovered without a configuration file, so no snapshot expires, and the bucket keeps growing.",
+			"Set bucket.history or REGISTRY_BUCKET_HISTORY to the period that the old registry kept, by default 7d, and restart the registry."))
 	}
 	r := status.Recovery
 	if r == nil {

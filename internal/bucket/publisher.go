@@ -407,6 +407,13 @@ func (p *publisher) publish(ctx context.Context, parts []*contents.Part) (err er
 	snapshot.Manifests, snapshot.Tags = p.contents.Count()
 	snapshot.Attended = p.opt.Server
 	noteRecovery(snapshot, s.Recovery)
+	if p.opt.Marker != nil {
+		marker, err := p.opt.Marker(ctx)
+		if err != nil {
+			return err
+		}
+		snapshot.Marker = &marker
+	}
 	if snapshot.Parts, err = p.writeParts(ctx, parts); errors.Is(err, contents.ErrChanged) {
 		return errContentChanged
 	} else if err != nil {
@@ -511,6 +518,15 @@ func (p *publisher) expire(ctx context.Context) error {
 	p.sweepDue = false
 	if p.opt.History == 0 || len(p.history.Open()) != 1 || s.Synced.Snapshot.IsZero() {
 		return nil
+	}
+	if s.HistoryUnknown {
+		if p.opt.HistoryIsDefault {
+			return nil
+		}
+		s.HistoryUnknown = false
+		if err := p.save(ctx); err != nil {
+			return err
+		}
 	}
 	for _, name := range p.history.Expired(s.Branch, p.opt.History, s.Synced.Snapshot, s.Complete) {
 		// Remove the snapshot from p.waiting first, so that it can never be reported as backed up.

@@ -130,6 +130,7 @@ func (b *Backup) BeginRestore(ctx context.Context, mark state.Restore, evicts bo
 	_, err := state.Update(ctx, b.store, func(s *state.State) error {
 		s.URL = b.bucket.String()
 		s.Restore = &mark
+		s.HistoryUnknown = mark.WithoutConfig
 		s.Evicts = s.Evicts || evicts
 		return nil
 	})

@@ -101,6 +101,8 @@ type Status struct {
 	// ReadOnly is the reason why the registry must refuse changes, or "".
 	ReadOnly string `json:"read_only,omitempty"`
 
+	historyUnknown bool // state.State.HistoryUnknown
+
 	sync, stop progress
 	withheld   state.Withheld
 	owner      presence
@@ -226,6 +228,7 @@ func readStatusWith(ctx context.Context, store *images.Store, now time.Time, has
 	s.isClaimed = st.SupersededBy != ""
 	s.Differences = r.Differences
 	s.Recovery = st.Recovery
+	s.historyUnknown = st.HistoryUnknown
 	s.Evicts = st.Evicts
 	s.EvictionError = r.EvictionError
 	if st.Evicts {

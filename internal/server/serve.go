@@ -146,6 +146,9 @@ func newServer(ctx context.Context, settings *config.Settings, extension Extensi
 	if err := s.openStorage(ctx, parts); err != nil {
 		return nil, err
 	}
+	if err := s.checkMarkerFile(habits); err != nil { // A recovery may have changed the file.
+		return nil, err
+	}
 
 	ctx = context.WithoutCancel(ctx)
 	parts.PublicCache = exposure.PublicUpstreams(settings, s.listener.Addr().Network(), s.listener.Addr().String())

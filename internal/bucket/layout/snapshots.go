@@ -124,6 +124,9 @@ type Snapshot struct {
 	// Attended means that the writer is a server that answers roll calls and marks its orderly
 	// stop. Commands and older versions of the program do neither.
 	Attended bool `json:"attended,omitempty"`
+	// Marker says whether the registry has had logins. It is nil in snapshots that were written by
+	// older versions of the program.
+	Marker *Marker `json:"marker,omitempty"`
 	// Unrecovered lists what the writer's recovery at the time Recovered could not restore, so that
 	// the next recovery can repeat the warning.
 	Unrecovered []images.Problem `json:"unrecovered,omitempty"`

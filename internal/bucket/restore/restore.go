@@ -47,6 +47,11 @@ type Options struct {
 	// bucket become read-only. If Claim is false, the restored registry is read-only, and nothing
 	// is written to the bucket.
 	Claim bool
+	// InheritMarker is bucket.Options.InheritMarker. It applies only with Claim.
+	InheritMarker func(context.Context, layout.Marker) error
+	// WithoutConfig means that the caller has no configuration file; see
+	// bucket.Options.HistoryIsDefault.
+	WithoutConfig bool
 	// AskOwner, if it is not 0, makes Recover wait this long for an answer from the owner of the
 	// bucket before it loads anything; see bucket.Backup.AskOwner. It applies only with Claim.
 	AskOwner time.Duration
@@ -111,7 +116,7 @@ type Restore struct {
 // New returns a Restore. The store must have been opened without policies, because a policy could
 // refuse an image that is being restored.
 func New(store *images.Store, b *layout.Bucket, opt Options) *Restore {
-	return &Restore{store: store, bucket: b, backup: bucket.New(store, b, bucket.Options{}), opt: opt}
+	return &Restore{store: store, bucket: b, backup: bucket.New(store, b, bucket.Options{InheritMarker: opt.InheritMarker}), opt: opt}
 }
 
 // Progress returns how much has been copied, and the total number of bytes to copy. Both results
@@ -234,6 +239,7 @@ func (r *Restore) leaveLarge(source *Source) selector {
 // restore. The store cannot be served while that mark exists.
 func (r *Restore) load(ctx context.Context, source *Source, mark state.Restore, leave selector) (_ *Report, err error) {
 	gc.New(r.store, gc.Options{}).InitCursors(ctx)
+	mark.WithoutConfig = r.opt.WithoutConfig
 	if err := r.backup.BeginRestore(ctx, mark, leave != nil); err != nil {
 		return nil, err
 	}

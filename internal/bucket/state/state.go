@@ -76,6 +76,9 @@ type State struct {
 
 	// Drill marks a restored copy that must never write to the bucket.
 	Drill bool `json:"drill,omitempty"`
+	// HistoryUnknown marks a registry that was restored without a configuration file, and has not
+	// run with bucket.history since.
+	HistoryUnknown bool `json:"history_unknown,omitempty"`
 	// AnsweredFrom is the URL of a bucket whose owner has answered this registry's roll call.
 	AnsweredFrom string `json:"answered_from,omitempty"`
 	// Restore is set while a restore into this store is running or has been interrupted.
@@ -90,6 +93,8 @@ type Restore struct {
 	// MustErase means that the restore cannot be resumed. The store must be erased before the
 	// restore starts again.
 	MustErase bool `json:"must_erase,omitempty"`
+	// WithoutConfig means that the restore runs without a configuration file.
+	WithoutConfig bool `json:"without_config,omitempty"`
 }
 
 // Recovery describes a restore from the bucket that a registry ran by itself when it started empty.

@@ -23,7 +23,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/exposure"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/traffic"
 )
 
 // Bucket returns the command "bucket".
@@ -119,10 +121,23 @@ func (t *bucketTool) backup() (*bucket.Backup, error) {
 		return nil, err
 	}
 	evict.Attach(t.store, b, nil)
+	marker := t.marker()
 	return bucket.New(t.store, b, bucket.Options{
-		KeepInPlace: true, Command: true,
+		KeepInPlace: true, Command: true, Marker: marker.Read, InheritMarker: marker.Inherit,
 		Tokens: tokens.New(t.storage.Store(), tokens.Options{}).Save, Exclusive: t.isAlone(), Logger: slog.Default(),
 	}), nil
+}
+
+// marker returns the store's record of its past logins.
+func (t *bucketTool) marker() exposure.Stored {
+	return exposure.Stored{Settings: t.settings, Records: t.storage.Store(), HadSection: traffic.ReadHabits(t.settings).HadSection}
+}
+
+// remindOfLogins tells an operator who works without the configuration that the server needs it.
+func (t *bucketTool) remindOfLogins() {
+	if m, err := t.marker().Read(t.cmd.Context()); err == nil && m.Logins && t.settings.File == "" {
+		fmt.Fprintln(t.text(), "this registry has had logins, so it needs a configuration with them at its next start")
+	}
 }
 
 // sync waits until the backup is up to date. If no running registry is uploading to the bucket,
@@ -308,6 +323,7 @@ registry was started on an older disk, the command applies all but the tags by i
 		} else if err != nil {
 			return err
 		}
+		t.remindOfLogins()
 		return t.finishSync(t.sync(defaultSyncTimeout))
 	})
 	cmd.Flags().BoolVar(&takeOver, "take-over", false, "also claim the bucket of an unrelated registry, or one that lacks the evicted layers, which are then lost")

@@ -30,8 +30,8 @@ which can then grow into a cluster. With a --config that names Elliptics groups,
 fills those empty groups instead. To add images to an existing registry, use "import".
 
 With --claim, the result replaces the registry that wrote the backup, and that registry
-becomes read-only if it still runs. With --drill, the result is read-only, and nothing
-is written to the bucket.
+becomes read-only if it still runs. If it has had logins, so must the result. With --drill,
+the result is read-only, and nothing is written to the bucket.
 
 If the backup has tokens, accounts, or teams, --claim needs --tokens to restore them, or
 --tokens=false to discard them, which also removes them from later snapshots.
@@ -61,7 +61,7 @@ func Restore() *cobra.Command {
 		Use:   "restore s3://BUCKET/PREFIX",
 		Short: "Recover a registry from its bucket",
 		Long:  restoreHelp,
-		Example: `  elliptics-registry restore s3://images/production --data /new/disk --claim --tokens
+		Example: `  elliptics-registry restore s3://images/production --config config.yml --claim --tokens
   elliptics-registry restore s3://images/production --data /tmp/drill --drill --at 2026-12-20T09:00`,
 		Args: cobra.ExactArgs(1),
 		RunE: cli.WithExitStatus(f.run),
@@ -130,6 +130,8 @@ func (f *restoreFlags) restore(t *bucketTool, b *layout.Bucket) error {
 		return cli.Usagef("a registry is running on %s; restore into an empty directory that no registry uses", t.settings.Storage.Embedded)
 	}
 	f.options.Erase = t.storage.Erase
+	f.options.InheritMarker = t.marker().Inherit
+	f.options.WithoutConfig = t.settings.File == ""
 	// Detach the bucket, so that the image store accepts manifests whose blobs stay in the bucket.
 	// With a bucket attached, the store would first insist on verifying that the bucket has those
 	// blobs. That verification cannot succeed until the registry has written its own snapshot,
@@ -175,6 +177,7 @@ func (f *restoreFlags) restore(t *bucketTool, b *layout.Bucket) error {
 		return err
 	}
 	f.printNextStep(t, b, report)
+	t.remindOfLogins()
 	if f.tokens && f.options.Choice != (restore.Choice{}) {
 		warnOfLaterTokens(t.cmd, tokenStore, report.Time)
 		warnOfLaterTeams(t.cmd, tokenStore.Teams(), report.Time)

@@ -19,6 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/exposure"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -207,6 +208,23 @@ func (l *Loader) recoverFrom(ctx context.Context, b *layout.Bucket, storage *bac
 	opt := restore.Options{
 		Claim: !options.ReadOnly(l.settings.Config), Jobs: restore.DefaultJobs, Room: storage.Free, Erase: storage.Erase,
 		Tokens: tokens.New(records, tokens.Options{}).Restore, TempDir: l.settings.Storage.Embedded, Quotas: l.settings.Policy,
+		WithoutConfig: l.settings.File == "",
+	}
+	if opt.Claim {
+		// The claim checks the marker again. This check only spares the operator a long wait.
+		marker, err := bucket.ReadMarker(ctx, b)
+		if err != nil {
+			return err
+		}
+		if err := l.checkMarker(b, marker); err != nil {
+			return err
+		}
+	}
+	opt.InheritMarker = func(ctx context.Context, marker layout.Marker) error {
+		if err := l.checkMarker(b, marker); err != nil {
+			return err
+		}
+		return exposure.Stored{Settings: l.settings, Records: records}.Inherit(ctx, marker)
 	}
 	if l.settings.Config.Bucket.Local > 0 {
 		opt.CopyUpTo = evict.MaxResident
@@ -236,6 +254,14 @@ func (l *Loader) recoverFrom(ctx context.Context, b *layout.Bucket, storage *bac
 	l.log.Info("recovered from the bucket", "snapshot", report.Snapshot.String(), "taken", report.Time.Format(time.RFC3339),
 		"repositories", len(report.Repositories), "manifests", report.Total.Manifests, "tags", report.Total.Tags, "problems", report.ProblemCount,
 		"in_bucket", humanize.IBytes(uint64(report.EvictedBytes)), "took", time.Since(began).Round(time.Millisecond).String())
+	return nil
+}
+
+// checkMarker refuses a configuration that lacks the logins of the backup in the bucket b.
+func (l *Loader) checkMarker(b *layout.Bucket, marker layout.Marker) error {
+	if err := exposure.Marker(marker).Check(l.settings); err != nil {
+		return fmt.Errorf("cannot recover from %s: %w", b, err)
+	}
 	return nil
 }
 

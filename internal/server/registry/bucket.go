@@ -18,6 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/delay"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/exposure"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/ready"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
@@ -88,7 +89,8 @@ func (h *Registry) newBackup(ctx context.Context, b *layout.Bucket) error {
 		Local: resident, Shortage: h.Storage.Shortage, Free: h.Storage.Free,
 		History: options.BucketHistory(h.Settings.Config), Tokens: h.Tokens.Save, Exclusive: standalone, Member: h.Storage.Cluster != nil, KeepInPlace: h.Storage.Node == nil,
 		HasPeers: h.hasPeers, Server: !options.ReadOnly(h.Settings.Config), Tasks: h.Records.Tasks(), Logger: h.log,
-		Writes: single.Writes, SetVolatile: single.SetVolatile,
+		Writes: single.Writes, SetVolatile: single.SetVolatile, HistoryIsDefault: h.Settings.Config.Bucket.History == 0,
+		Marker: exposure.Stored{Settings: h.Settings, Records: h.Storage.Store()}.ReadServed,
 	})
 	h.Tokens.Withhold(h.Backup.Withholds)
 	if users := h.Logins.Users; users != nil {
