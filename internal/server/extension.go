@@ -8,6 +8,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/boot"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // Extension is work that a command adds to a server. Each field may be nil.
@@ -17,6 +18,8 @@ type Extension struct {
 	Run func(context.Context, *backend.Storage, *images.Store)
 	// Problems returns an additional check for the status.
 	Problems func(*images.Store) problem.Source
+	// Tracer sees each call to the storage, unless OpenTelemetry tracing is enabled.
+	Tracer kv.Tracer
 }
 
 func (e Extension) problemSources(store *images.Store) []problem.Source {

@@ -179,6 +179,8 @@ func (s *Server) openStorage(ctx context.Context, parts registry.Parts) (err err
 	s.announce(s.listener.Addr())
 	if s.tracing != nil {
 		s.tracing.TraceStorage(s.storage)
+	} else if s.extension.Tracer != nil {
+		s.storage.Trace(s.extension.Tracer)
 	}
 	if err := loader.Load(ctx, s.storage, s.checkMarkerRecord); err != nil {
 		return err
