@@ -45,6 +45,7 @@ var examplePlaces = map[string]string{
 	"id":                             "policy: {pull: [{name: example, repositories: [a], severity: high, grace: 1d, mode: report, exceptions: [{%s}]}]}",
 	"pushed except":                  "policy: {retention: [{name: example, repositories: [a], tags: ['*'], newest: 1, %s}]}",
 	"prefix":                         "policy: {quotas: [{name: example, bytes: 1GiB, %s}]}",
+	"digesttagged":                   "policy: {retention: [{name: example, repositories: [a], untagged: 2d, %s}]}",
 	"ca tokens":                      "follow: [{name: hq, url: 'https://hq.example.com', repositories: [a], username: a, passwordfile: hq.token, %s}]",
 	"url check":                      "mirror: {registries: [{name: docker.io, %s}]}",
 	"ttl":                            "proxy: {remoteurl: 'https://registry.example.com', %s}",

@@ -322,7 +322,11 @@ func (h *holdsHistory) push(content []byte, tag string) *modelManifest {
 // pushDigestTag spares a fallback tag. The deletion of x would schedule no review of the index that
 // the tag has left, so that this orphan would outlast a collection.
 func (h *holdsHistory) pushDigestTag(x *modelManifest) {
-	if !x.hadFallbackTag {
+	// If the rule deletes the image of a former attachment, the order within that pass decides
+	// whether the attachment is still a leftover, or already an orphan that its digest tag keeps.
+	wasAttached := slices.ContainsFunc(slices.Collect(maps.Keys(x.everTags)), func(tag string) bool { return imageOf(tag) != "" && imageOf(tag) != x.Digest })
+	dependsOnOrder := wasAttached && h.rule.DigestTagged && h.rule.Untagged > 0
+	if !x.hadFallbackTag && !dependsOnOrder {
 		h.push(x.Content, images.DigestTag(x.Digest))
 	}
 }
