@@ -182,7 +182,7 @@ func writeRandomHistory(t *testing.T, site *clitest.Site, seed int) (questions [
 		require.NoError(t, err)
 		_, err = teamretention.New(s, nil, nil).Save(t.Context(), team, "", []teamretention.Rule{{Name: "all", Tags: []string{"*"}, Newest: 1}}, "anna")
 		require.NoError(t, err)
-		for _, list := range teamlist.All {
+		for _, list := range []teamlist.List{teamlist.Immutable, teamlist.Webhooks} {
 			_, err = list.Add(t.Context(), records, team.Namespace, map[string]any{"name": "releases", "tags": []string{"v*"}}, "anna")
 			require.NoError(t, err)
 		}

@@ -175,7 +175,7 @@ func (o *original) grant(s *images.Store) (revoke func()) {
 	retention := teamretention.New(s, memberships, nil)
 	_, err = retention.Save(ctx, team, "", []teamretention.Rule{{Name: "all", Tags: []string{"*"}, Pushed: "1h"}}, "leaver")
 	require.NoError(t, err)
-	for _, list := range teamlist.All {
+	for _, list := range []teamlist.List{teamlist.Immutable, teamlist.Webhooks} {
 		_, err = list.Add(ctx, s.Records(), team.Namespace, policy.Selection{Name: "releases", Tags: []string{"v*"}}, "leaver")
 		require.NoError(t, err)
 	}

@@ -2,8 +2,6 @@ package exceptions
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"slices"
@@ -12,6 +10,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/revocable"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
@@ -105,9 +104,7 @@ func Approve(ctx context.Context, s *images.Store, e Exception, lifetime time.Du
 	if err := stored.makeRoom(ctx, s); err != nil {
 		return Exception{}, err
 	}
-	var id [8]byte
-	_, _ = rand.Read(id[:]) // It never fails.
-	e.ID = hex.EncodeToString(id[:])
+	e.ID = revocable.NewID()
 	e.By = strings.ReplaceAll(strings.ToValidUTF8(e.By[:min(len(e.By), maxBy)], ""), "\n", " ")
 	e.Until = s.Now().Add(lifetime)
 	records := s.DB().Records()

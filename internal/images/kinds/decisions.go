@@ -30,25 +30,18 @@ type Decision interface {
 type Revoke func(ctx context.Context, id string) error
 
 // HoldsDecisions reports whether the facts of the named kind are decisions.
-func HoldsDecisions(name string) bool {
-	return name == Purges.Name || name == Blocks.Name || name == Revocations.Name || name == withdrawals.Name || name == Findings.Name || name == teamRules.Name
-}
+func HoldsDecisions(name string) bool { return named(name).Decision != nil }
 
 // DecisionOf returns the decision in a line of a backup, or nil if the line holds no valid one.
 func DecisionOf(l *statefile.Line) Decision {
-	switch {
-	case l.Entry != nil && l.Entry.List == db.RevocationsList:
-		return revocation{l}
-	case l.Entry != nil && l.Entry.List == db.WithdrawalsList:
-		return withdrawal{id: string(l.Entry.Name), until: time.Unix(int64(l.Entry.Size), 0)}
-	case l.Entry != nil && l.Entry.List == db.TeamImmutableList:
-		return teamRule{TeamEntryOf(l)}
-	case l.Purged != nil && images.CheckRepository(l.Purged.Repository) == nil && images.CheckDigest(l.Purged.Digest) == nil:
-		return purge{l}
-	case l.Blocked != nil && images.CheckRepository(l.Blocked.Repository()) == nil:
-		return block{l}
-	case l.Scan != nil && l.Scan.Summary != nil && images.CheckRepository(l.Scan.Repository) == nil && images.CheckDigest(l.Scan.Digest) == nil:
-		return findings{l}
+	for _, k := range table {
+		isOfOtherList := l.Entry != nil && !k.has(l.Entry.List)
+		if k.Decision == nil || isOfOtherList {
+			continue
+		}
+		if d := k.Decision(l); d != nil {
+			return d
+		}
 	}
 	return nil
 }
@@ -63,6 +56,13 @@ func loadOne(ctx context.Context, store *images.Store, k *Kind, l *statefile.Lin
 }
 
 type revocation struct{ *statefile.Line }
+
+func revocationOf(l *statefile.Line) Decision {
+	if l.Entry == nil {
+		return nil
+	}
+	return revocation{l}
+}
 
 func (r revocation) String() string {
 	if change, user, ok := ParseAccountChange(r.Entry.Value); ok {
@@ -92,6 +92,13 @@ type withdrawal struct {
 	until time.Time // the expiry of the exception
 }
 
+func withdrawalOf(l *statefile.Line) Decision {
+	if l.Entry == nil {
+		return nil
+	}
+	return withdrawal{id: string(l.Entry.Name), until: time.Unix(int64(l.Entry.Size), 0)}
+}
+
 func (w withdrawal) String() string { return "the withdrawal of the exception " + w.id }
 
 func (w withdrawal) IsLacking(ctx context.Context, store *images.Store) (bool, error) {
@@ -104,6 +111,13 @@ func (w withdrawal) Apply(ctx context.Context, store *images.Store, _ Revoke) er
 }
 
 type purge struct{ *statefile.Line }
+
+func purgeOf(l *statefile.Line) Decision {
+	if l.Purged == nil || images.CheckRepository(l.Purged.Repository) != nil || images.CheckDigest(l.Purged.Digest) != nil {
+		return nil
+	}
+	return purge{l}
+}
 
 func (p purge) String() string {
 	return "the purge of " + images.Name(p.Purged.Repository, "", p.Purged.Digest)
@@ -126,6 +140,13 @@ func (p purge) Apply(ctx context.Context, store *images.Store, _ Revoke) error {
 
 type block struct{ *statefile.Line }
 
+func blockOf(l *statefile.Line) Decision {
+	if l.Blocked == nil || images.CheckRepository(l.Blocked.Repository()) != nil {
+		return nil
+	}
+	return block{l}
+}
+
 func (b block) String() string { return "the block of " + b.Blocked.Image }
 
 func (b block) IsLacking(ctx context.Context, store *images.Store) (bool, error) {
@@ -142,6 +163,13 @@ func (b block) Apply(ctx context.Context, store *images.Store, _ Revoke) error {
 }
 
 type findings struct{ *statefile.Line }
+
+func findingsOf(l *statefile.Line) Decision {
+	if l.Scan == nil || l.Scan.Summary == nil || images.CheckRepository(l.Scan.Repository) != nil || images.CheckDigest(l.Scan.Digest) != nil {
+		return nil
+	}
+	return findings{l}
+}
 
 func (f findings) String() string {
 	return "the findings of " + images.Name(f.Scan.Repository, "", f.Scan.Digest)

@@ -10,7 +10,8 @@
 //
 // A new kind needs one entry in table.go. To back it up, give it a Name and a Codec, such as
 // copyLists or copyRecords, and use it in randomHistory, which tests restores. If users can notice
-// that a kind is not backed up, say so in the manual.
+// that a kind is not backed up, say so in the manual. A list whose entries a revocation ends
+// belongs in the table of package revocable instead.
 package kinds
 
 import (
@@ -65,6 +66,15 @@ type Kind struct {
 	// OnlyNewest makes a restore omit these facts if the newest snapshot is unreadable or lacks the
 	// kind. It is set for permissions that may have been withdrawn since an earlier snapshot.
 	OnlyNewest bool
+	// InLogins is set if an import of logins needs these facts intact.
+	InLogins bool
+	// IsLastUse is set for the days of last use. An import of logins carries them too, but
+	// tolerates their damage, because they decide nothing.
+	IsLastUse bool
+	// Decision is set if the facts are decisions. It returns nil for a line that holds no valid one.
+	Decision func(*statefile.Line) Decision
+	// ListsProhibitions is set if Keys names one list, in which a lost entry would permit something.
+	ListsProhibitions bool
 	// InMixedParts reports whether a line of an old-format snapshot belongs to this kind. A restore
 	// needs this test because the old format mixes images and all kinds of facts in the same
 	// objects. InMixedParts is nil if the old format does not include this kind.
@@ -127,6 +137,16 @@ func Of(name string) *Kind {
 		}
 	}
 	return nil
+}
+
+// named returns the kind of fact with a name, or a zero Kind.
+func named(name string) *Kind {
+	for _, k := range table {
+		if k.Name == name {
+			return k
+		}
+	}
+	return new(Kind)
 }
 
 func (k *Kind) has(name string) bool {

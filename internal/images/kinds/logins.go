@@ -1,7 +1,6 @@
 package kinds
 
 import (
-	"slices"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
@@ -25,13 +24,11 @@ type Logins struct {
 }
 
 // HoldsLogins reports whether the facts of the named kind belong in Logins.
-func HoldsLogins(name string) bool {
-	return slices.Contains([]string{Tokens.Name, Revocations.Name, Exceptions.Name, withdrawals.Name, teamRules.Name, teamWebhooks.Name}, name)
-}
+func HoldsLogins(name string) bool { return named(name).InLogins }
 
 // HoldsUses reports whether the facts of the named kind belong in Logins.Uses. They decide nothing,
 // so their damage is tolerated.
-func HoldsUses(name string) bool { return name == tokenUses.Name || name == accountUses.Name }
+func HoldsUses(name string) bool { return named(name).IsLastUse }
 
 // Add adds a line of the backup, and reports whether that line belongs in Logins.
 func (l *Logins) Add(line *statefile.Line) bool {

@@ -87,8 +87,11 @@ func (s *Saved) Merge(ctx context.Context, records *store.Records, name string) 
 
 // MergeProhibitions calls Merge for the lists in which a lost entry would permit something.
 func (s *Saved) MergeProhibitions(ctx context.Context, records *store.Records) error {
-	for _, name := range []string{db.BlocksList, db.RevocationsList, db.WithdrawalsList, db.TeamImmutableList} {
-		if err := s.Merge(ctx, records, name); err != nil {
+	for _, k := range table {
+		if !k.ListsProhibitions {
+			continue
+		}
+		if err := s.Merge(ctx, records, k.Keys[0]); err != nil {
 			return err
 		}
 	}

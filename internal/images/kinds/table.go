@@ -1,43 +1,36 @@
 package kinds
 
 import (
+	"slices"
+
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 )
 
 // These kinds are exported because a restore or an import needs to refer to them individually.
 var (
-	Purges = &Kind{Keys: []string{db.PurgedList}, Treatment: AsFacts, Name: "purges", Codec: purgeCodec, FromNewest: true}
+	Purges = &Kind{Keys: []string{db.PurgedList}, Treatment: AsFacts, Name: "purges", Codec: purgeCodec, FromNewest: true, Decision: purgeOf}
 	Pulls  = &Kind{Keys: []string{"pulled:"}, Treatment: AsFacts, Name: "pulls", Codec: copyRepositoryLists(db.PulledList), Hourly: true}
 	Blocks = &Kind{
-		Keys: []string{db.BlocksList}, Treatment: AsFacts, Name: "blocks", Codec: blockCodec, FromNewest: true,
+		Keys: []string{db.BlocksList}, Treatment: AsFacts, Name: "blocks", Codec: blockCodec, FromNewest: true, Decision: blockOf, ListsProhibitions: true,
 		InMixedParts: func(l *statefile.Line) bool { return l.Blocked != nil },
 	}
 	Tokens = &Kind{
-		Keys: []string{"token:", db.TokensList, db.AccountsList, db.TeamsList}, Treatment: AsFacts, Name: "tokens", Codec: tokenCodec, FromNewest: true,
+		Keys: []string{"token:", db.TokensList, db.AccountsList, db.TeamsList}, Treatment: AsFacts, Name: "tokens", Codec: tokenCodec, FromNewest: true, InLogins: true,
 		InMixedParts: func(l *statefile.Line) bool { return l.Token != nil },
 	}
-	Revocations = &Kind{Keys: []string{db.RevocationsList}, Treatment: AsFacts, Name: "token-revocations", Codec: copyLists(once), FromNewest: true}
-	Exceptions  = &Kind{Keys: []string{db.ExceptionsList}, Treatment: AsFacts, Name: "exceptions", Codec: copyLists(once), FromNewest: true, OnlyNewest: true}
-	Findings    = &Kind{Keys: []string{"scan:", "scans:"}, Treatment: AsFacts, Name: "findings", Codec: findingCodec, Hourly: true, OfScans: true, FromNewest: true}
+	Revocations = &Kind{
+		Keys: []string{db.RevocationsList}, Treatment: AsFacts, Name: "token-revocations", Codec: copyLists(once), FromNewest: true,
+		InLogins: true, Decision: revocationOf, ListsProhibitions: true,
+	}
+	Exceptions = &Kind{Keys: []string{db.ExceptionsList}, Treatment: AsFacts, Name: "exceptions", Codec: copyLists(once), FromNewest: true, OnlyNewest: true, InLogins: true}
+	Findings   = &Kind{Keys: []string{"scan:", "scans:"}, Treatment: AsFacts, Name: "findings", Codec: findingCodec, Hourly: true, OfScans: true, FromNewest: true, Decision: findingsOf}
 )
 
 var listings = &Kind{Keys: []string{db.CatalogList, "manifests:", "tags:"}, Treatment: Derived}
 
-var withdrawals = &Kind{Keys: []string{db.WithdrawalsList}, Treatment: AsFacts, Name: "exception-withdrawals", Codec: copyLists(once), FromNewest: true}
-
-var (
-	tokenUses   = &Kind{Keys: []string{db.TokenUsesList}, Treatment: AsFacts, Name: "token-uses", Codec: copyLists(once), Hourly: true}
-	accountUses = &Kind{Keys: []string{db.AccountUsesList}, Treatment: AsFacts, Name: "account-uses", Codec: copyLists(once), Hourly: true}
-)
-
-var (
-	teamRules    = &Kind{Keys: []string{db.TeamImmutableList}, Treatment: AsFacts, Name: "team-immutable", Codec: copyLists(once), FromNewest: true}
-	teamWebhooks = &Kind{Keys: []string{db.TeamWebhooksList}, Treatment: AsFacts, Name: "team-webhooks", Codec: copyLists(once), FromNewest: true, OnlyNewest: true}
-)
-
 // table classifies every record and list that a registry stores, by the prefix of its name.
-var table = []*Kind{
+var table = slices.Concat([]*Kind{
 	{Keys: []string{"blob:", "member:", "manifest:", "tag:", "ballot:", "vote:"}, Treatment: WithImages},
 
 	Purges,
@@ -45,8 +38,8 @@ var table = []*Kind{
 	{Keys: []string{db.DelayedList}, Treatment: AsFacts, Name: "delayed-tags", Codec: copyLists(once), FromNewest: true},
 	Revocations,
 	Tokens,
-	tokenUses,
-	accountUses,
+	{Keys: []string{db.TokenUsesList}, Treatment: AsFacts, Name: "token-uses", Codec: copyLists(once), Hourly: true, IsLastUse: true},
+	{Keys: []string{db.AccountUsesList}, Treatment: AsFacts, Name: "account-uses", Codec: copyLists(once), Hourly: true, IsLastUse: true},
 	{
 		Keys: []string{"source:", db.FollowedList}, Treatment: AsFacts, Name: "followed", Codec: followedCodec,
 		InMixedParts: func(l *statefile.Line) bool { return l.Followed != nil },
@@ -54,9 +47,7 @@ var table = []*Kind{
 	{Keys: []string{"changes:", "differences:"}, Treatment: AsFacts, Name: "follow-decisions", Codec: copyLists(perSource), Hourly: true},
 	{Keys: []string{db.ImportedList}, Treatment: AsFacts, Name: "imports", Codec: copyLists(once)},
 	{Keys: []string{db.RetentionPauseKey}, Treatment: AsFacts, Name: "retention-pause", Codec: copyRecords(once)},
-	{Keys: []string{db.TeamRetentionList}, Treatment: AsFacts, Name: "team-retention", Codec: copyLists(once), FromNewest: true, OnlyNewest: true},
-	teamRules,
-	teamWebhooks,
+}, teamSettings(), []*Kind{
 	{Keys: []string{db.RunningList}, Treatment: AsFacts, Name: "running", Codec: copyLists(once)},
 	Pulls,
 	{Keys: []string{"untagged:"}, Treatment: AsFacts, Name: "untagged-times", Codec: copyRepositoryLists(db.UntaggedList), Hourly: true},
@@ -69,7 +60,10 @@ var table = []*Kind{
 	// The withdrawals are saved second. A snapshot that is taken during a withdrawal then cannot
 	// lack both the exception and its withdrawal.
 	Exceptions,
-	withdrawals,
+	{
+		Keys: []string{db.WithdrawalsList}, Treatment: AsFacts, Name: "exception-withdrawals", Codec: copyLists(once), FromNewest: true,
+		InLogins: true, Decision: withdrawalOf, ListsProhibitions: true,
+	},
 
 	// The lists that index the records, the ledgers of quotas, and the schedule of garbage
 	// collection.
@@ -93,4 +87,4 @@ var table = []*Kind{
 	{Keys: []string{"pull-counts:"}, Treatment: Omitted},
 	// The records of repository deletions, and the lists of what each deletion removed.
 	{Keys: []string{"removal:", "removed:"}, Treatment: Omitted},
-}
+})

@@ -248,7 +248,7 @@ func (s *Store) readRunning(ctx context.Context) (running []webhook.TeamHook, _ 
 		for _, h := range decode(t, byTeam[t.ID()]) {
 			// A reload can stop the webhook before the next round.
 			maySend := func() bool { return s.WhyStopped(t.Team, h) == "" }
-			if maySend() {
+			if maySend() && !s.teams.IsWithheld(h.ID) {
 				running = append(running, h.running(t.Namespace, maySend))
 			}
 		}

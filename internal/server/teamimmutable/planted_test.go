@@ -29,8 +29,8 @@ func TestModelFindsPlantedBugs(t *testing.T) {
 		{"damage is ignored", reader, "isDamaged || err != nil", "(OLD) && !BUG", moves},
 		{"a hole is ignored", reader, "return true, nil", "return !BUG, nil", moves},
 		{"the bucket lacks the rules", images + "kinds/copy.go", "e := format.Add(string(l.Entry.Name)", `if BUG && k.Name == "team-immutable" { return nil }; OLD`, moves},
-		{"an export lacks the rules", images + "teamlist/teamlist.go", "saved = append(saved,", "if BUG { continue }; OLD", moves},
-		{"a failover lacks the rules", images + "kinds/logins.go", "func HoldsLogins(name string) bool {", "OLD if BUG && name == teamRules.Name { return false }", moves},
+		{"an export lacks the rules", images + "teamlist/saved.go", "saved = append(saved,", "if BUG { continue }; OLD", moves},
+		{"a failover lacks the rules", images + "kinds/logins.go", "func HoldsLogins(name string) bool {", "OLD if BUG && name == \"team-immutable\" { return false };", moves},
 	}
 	sources := plantedtest.Sources{}
 	for _, bug := range bugs {

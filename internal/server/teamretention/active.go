@@ -66,7 +66,7 @@ func (s *Store) Active(ctx context.Context) (active []*gc.TeamRules, _ error) {
 
 func (s *Store) applies(t *teams.Team, saved Saved) bool {
 	hasStarted := !s.images.Now().Before(saved.Starts)
-	return len(saved.Rules) > 0 && hasStarted && s.WhyStopped(t.Team) == ""
+	return len(saved.Rules) > 0 && hasStarted && !s.teams.IsWithheld(saved.Version) && s.WhyStopped(t.Team) == ""
 }
 
 func (s *Store) isCurrent(ctx context.Context, team, version string) (bool, error) {

@@ -18,7 +18,7 @@ func TestModelFindsPlantedBugs(t *testing.T) {
 		{"a suspended team deletes", "active.go", "!s.images.Rules().Access.IsActive(t):", "!BUG && OLD", "is lost"},
 		{"suspended access is ignored", "active.go", "err = s.records.CheckNotSuspended(ctx)", "if !BUG { OLD }", "is lost"},
 		{"damaged lists are trusted", "store.go", "ctx = kv.AsOf(ctx, time.Now())", "OLD; if BUG { ctx = store.IgnoreGaps(ctx) }", "is lost"},
-		{"an old backup revives rules", "store.go", "!revoked.Has(id)", "OLD || BUG", "is lost"},
+		{"an old backup revives rules", "../../images/revocable/revocable.go", "return v.Revoked.Has(", "if BUG { return false }; OLD", "is lost"},
 		{"a contested value applies", "store.go", "len(values) > 1", "OLD && !BUG", "is lost"},
 		{"unknown fields are ignored", "rule.go", "decoder.DisallowUnknownFields()", "if !BUG { OLD }", "is lost"},
 		{"followed repositories expire", gc + "retention_team.go", "if r.owner.Followed() {", "if r.owner.Followed() && !BUG {", "copy"},

@@ -13,7 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/teamlist"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/revocable"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -63,24 +63,15 @@ type value struct {
 // readValues returns the values by the team's ID. It fails if a list is damaged.
 func readValues(ctx context.Context, records *store.Records) (map[string][]value, error) {
 	ctx = kv.AsOf(ctx, time.Now())
-	entries, err := records.List(ctx, db.TeamRetentionList)
-	if err != nil {
-		return nil, err
-	}
-	if entries.Len() == 0 {
-		return nil, nil
-	}
-	revoked, err := records.List(ctx, db.RevocationsList)
+	view, err := revocable.TeamRetention.Read(ctx, records.List)
 	if err != nil {
 		return nil, err
 	}
 	values := make(map[string][]value)
-	for e := range entries.All() {
+	for _, e := range view.Current() {
 		team, rest, _ := strings.Cut(e.Name, " ")
 		id, rules, _ := strings.Cut(rest, " ")
-		if !revoked.Has(id) {
-			values[team] = append(values[team], value{e, id, rules})
-		}
+		values[team] = append(values[team], value{e, id, rules})
 	}
 	return values, nil
 }
@@ -144,7 +135,7 @@ func (s *Store) Save(ctx context.Context, t *teams.Team, version string, rules [
 	if len(rules) == 0 {
 		return Saved{}, nil
 	}
-	entry := format.Add(fmt.Sprintf("%s %s %s", t.ID(), teamlist.NewID(), Encode(rules)), s.records.Now())
+	entry := format.Add(fmt.Sprintf("%s %s %s", t.ID(), revocable.NewID(), Encode(rules)), s.records.Now())
 	entry.Value = []byte(by)
 	if err := s.records.Append(ctx, db.TeamRetentionList, entry); err != nil {
 		return Saved{}, err
@@ -154,8 +145,6 @@ func (s *Store) Save(ctx context.Context, t *teams.Team, version string, rules [
 
 // Remove removes all rules of a team, even on a full disk.
 func (s *Store) Remove(ctx context.Context, t *teams.Team) error {
-	ctx, cancel := s.records.Detach(kv.UseReserve(ctx))
-	defer cancel()
 	values, err := readValues(ctx, s.records)
 	if err != nil {
 		return err
@@ -163,20 +152,12 @@ func (s *Store) Remove(ctx context.Context, t *teams.Team) error {
 	return s.end(ctx, t, values[t.ID()])
 }
 
-// end also drops the values from their list, so that they stay ended if damage destroys a
-// revocation.
 func (s *Store) end(ctx context.Context, t *teams.Team, values []value) error {
+	var names []string
 	for _, v := range values {
-		revocation := format.Add(v.id, s.records.Now())
-		revocation.Value = kinds.TeamRetentionChanged.Of(t.Name)
-		if err := s.records.Append(ctx, db.RevocationsList, revocation); err != nil {
-			return err
-		}
-		if err := s.records.Append(ctx, db.TeamRetentionList, format.Drop(v.Name, max(s.records.Now(), v.Timestamp))); err != nil {
-			return err
-		}
+		names = append(names, v.Name)
 	}
-	return nil
+	return revocable.TeamRetention.End(ctx, s.records, kinds.TeamRetentionChanged.Of(t.Name), names...)
 }
 
 // LeftBehind describes the rules that a leaver has saved for some teams. They are not removed,

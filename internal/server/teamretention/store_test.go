@@ -109,6 +109,21 @@ func TestSaveNeedsTheCurrentVersion(t *testing.T) {
 	require.Zero(t, f.mustSave())
 }
 
+func TestRulesThatANewerCopyHasChangedDoNotApply(t *testing.T) {
+	f := newFixture(t, imagestest.NewMemStore(1))
+	changed := ""
+	f.teams.Withhold(func(id string) bool { return id == changed })
+	saved := f.mustSave(weekly)
+	f.Advance(2 * imagestest.Day)
+	active, err := f.retention.Active(t.Context())
+	require.NoError(t, err)
+	require.Len(t, active, 1)
+	changed = saved.Version
+	active, err = f.retention.Active(t.Context())
+	require.NoError(t, err)
+	require.Empty(t, active)
+}
+
 func TestInvalidRulesAreRefused(t *testing.T) {
 	f := newFixture(t, imagestest.NewMemStore(1))
 	saved := f.mustSave(weekly)

@@ -3,10 +3,6 @@ package accounts
 import (
 	"context"
 	"slices"
-	"strings"
-
-	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
 // ID identifies the account until its next reset. The revocation of this ID ends the account.
@@ -43,29 +39,4 @@ func (a *Account) Without(isRevoked func(id string) bool) *Account {
 // Merge is like Restore, for a result of Decode.
 func (s *Store) Merge(ctx context.Context, a *Account) (restored bool, err error) {
 	return s.restore(ctx, a.Name, a.entries())
-}
-
-// DropEnded drops the entries that another registry's revocations have ended, so that they stay
-// ended if damage destroys a revocation.
-func (s *Store) DropEnded(ctx context.Context) error {
-	snapshot, err := s.readWith(ctx, s.records.List)
-	if err != nil {
-		return err
-	}
-	ts := s.records.Now()
-	var drops []format.ListEntry
-	previous := ""
-	for listed := range snapshot.entries.All() {
-		user, _, _ := strings.Cut(listed.Name, " ")
-		if user == previous {
-			continue
-		}
-		previous = user
-		for _, e := range snapshot.entriesOf(user) {
-			if snapshot.hasEnded(e.ID) || snapshot.hasEnded(e.Account) {
-				drops = append(drops, format.Drop(e.key(user), ts))
-			}
-		}
-	}
-	return s.write(ctx, db.AccountsList, drops)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/revocable"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/lastuse"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -71,13 +72,10 @@ func (s *Store) Read(ctx context.Context) (*Snapshot, error) {
 	return snapshot, nil
 }
 
-func (s *Store) readWith(ctx context.Context, readList func(context.Context, string) (*store.List, error)) (snapshot *Snapshot, err error) {
-	snapshot = &Snapshot{withheld: s.withheld, read: time.Now()}
-	snapshot.entries, err = readList(ctx, db.AccountsList)
-	if err == nil && snapshot.entries.Len() > 0 {
-		snapshot.revoked, err = readList(ctx, db.RevocationsList)
-	}
-	return snapshot, err
+func (s *Store) readWith(ctx context.Context, readList revocable.ReadList) (*Snapshot, error) {
+	began := time.Now()
+	view, err := revocable.Accounts.Read(ctx, readList)
+	return &Snapshot{entries: view.Entries, revoked: view.Revoked, withheld: s.withheld, read: began}, err
 }
 
 // Recent is like Read, but may lack the changes that other Stores made in the last five seconds.
@@ -107,19 +105,13 @@ func (s *Store) RecentForLogin(ctx context.Context) (*Snapshot, error) {
 // Last returns the result of the last successful Read, however old it is.
 func (s *Store) Last() *Snapshot { return s.cached.Load() }
 
-func (s *Store) write(ctx context.Context, list string, entries []format.ListEntry) error {
-	if len(entries) == 0 {
-		return nil
-	}
-	ctx, cancel := s.records.Detach(ctx)
-	defer cancel()
-	err := s.records.Append(ctx, list, entries...)
-	s.changed.Store(new(time.Now()))
-	return err
-}
+func (s *Store) noteChange() { s.changed.Store(new(time.Now())) }
 
 // add stores entries of a user in one write.
 func (s *Store) add(ctx context.Context, user string, entries ...entry) error {
+	if len(entries) == 0 {
+		return nil
+	}
 	ts := s.records.Now()
 	var additions []format.ListEntry
 	for _, e := range entries {
@@ -129,30 +121,18 @@ func (s *Store) add(ctx context.Context, user string, entries ...entry) error {
 		}
 		additions = append(additions, encoded)
 	}
-	return s.write(ctx, db.AccountsList, additions)
+	ctx, cancel := s.records.Detach(ctx)
+	defer cancel()
+	defer s.noteChange()
+	return s.records.Append(ctx, db.AccountsList, additions...)
 }
 
-// end ends entries of a user permanently, even on a full disk. It also drops them from their list,
-// so that old hashes disappear, and so that they stay ended if damage destroys a revocation.
+// end ends entries of a user permanently. The end of an invitation covers the whole account.
 func (s *Store) end(ctx context.Context, why kinds.AccountChange, user string, entries ...entry) error {
-	ctx = kv.UseReserve(ctx)
-	ts := s.records.Now()
-	isEnding := make(map[string]bool)
+	var names []string
 	for _, e := range entries {
-		isEnding[e.ID] = true
+		names = append(names, e.key(user))
 	}
-	var revocations, drops []format.ListEntry
-	for _, e := range entries {
-		drops = append(drops, format.Drop(e.key(user), ts))
-		// The end of an invitation covers the whole account.
-		if e.Kind == invitationEntry || !isEnding[e.Account] {
-			revocation := format.Add(e.ID, ts)
-			revocation.Value = why.Of(user)
-			revocations = append(revocations, revocation)
-		}
-	}
-	if err := s.write(ctx, db.RevocationsList, revocations); err != nil {
-		return err
-	}
-	return s.write(ctx, db.AccountsList, drops)
+	defer s.noteChange()
+	return revocable.Accounts.End(ctx, s.records, why.Of(user), names...)
 }

@@ -2,14 +2,13 @@ package logins
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/teamlist"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/revocable"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/lastuse"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
@@ -99,7 +98,10 @@ func (im *importer) checkIntact(ctx context.Context) error {
 	if err := records.CheckNotSuspended(ctx); err != nil {
 		return err
 	}
-	if _, err := records.ListAll(ctx, db.TokensList, db.AccountsList, db.TeamsList, db.TeamImmutableList, db.TeamWebhooksList, db.RevocationsList); err != nil {
+	if _, err := records.List(ctx, db.TokensList); err != nil {
+		return err
+	}
+	if err := revocable.CheckIntact(ctx, records); err != nil {
 		return err
 	}
 	approved, err := exceptions.Read(ctx, im.target)
@@ -121,7 +123,7 @@ func (im *importer) applyRevocations(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(im.accounts.DropEnded(ctx), im.tokens.Teams().DropEnded(ctx), teamlist.DropEnded(ctx, im.target.Records())); err != nil {
+	if err := revocable.DropEnded(ctx, im.target.Records()); err != nil {
 		return err
 	}
 	im.revoked, err = im.target.Records().List(ctx, db.RevocationsList)

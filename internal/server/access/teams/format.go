@@ -1,8 +1,6 @@
 package teams
 
 import (
-	"crypto/rand"
-	"encoding/hex"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
@@ -29,12 +27,6 @@ type binding struct {
 
 // idLength is the number of hexadecimal digits in an ID, as for tokens.
 const idLength = 16
-
-func newID() string {
-	var id [idLength / 2]byte
-	_, _ = rand.Read(id[:]) // It never fails.
-	return hex.EncodeToString(id[:])
-}
 
 // RobotID distinguishes a team's robot from others that have had its name. Tokens store it.
 type RobotID struct {

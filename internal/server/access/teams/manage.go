@@ -14,6 +14,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/revocable"
 )
 
 const (
@@ -34,7 +35,7 @@ func (s *Store) Create(ctx context.Context, namespace string) (*Team, error) {
 	if before.Find(name) != nil {
 		return nil, ErrExists
 	}
-	root := entry{ID: newID(), Created: time.Now().UTC(), Namespace: namespace}
+	root := entry{ID: revocable.NewID(), Created: time.Now().UTC(), Namespace: namespace}
 	if err := s.add(ctx, []entry{root}); err != nil {
 		return nil, err
 	}
@@ -105,7 +106,7 @@ func (s *Store) SetRole(ctx context.Context, t *Team, user policy.User, role pol
 	}
 	for _, next := range policy.Roles {
 		if next.Exceeds(top.Role) && !next.Exceeds(role) {
-			top = entry{ID: newID(), Parent: top.ID, Created: time.Now().UTC(), Member: user.Name, Role: next, binding: bound}
+			top = entry{ID: revocable.NewID(), Parent: top.ID, Created: time.Now().UTC(), Member: user.Name, Role: next, binding: bound}
 			added = append(added, top)
 		}
 	}
@@ -121,7 +122,7 @@ func (s *Store) bind(ctx context.Context, t *Team, user policy.User) (binding, e
 		return binding{Account: user.Account}, nil
 	}
 	if owner == t.Name {
-		return binding{Robot: cmp.Or(t.bindings[user.Name].Robot, newID())}, nil
+		return binding{Robot: cmp.Or(t.bindings[user.Name].Robot, revocable.NewID())}, nil
 	}
 	current, err := s.Read(ctx)
 	if err != nil {

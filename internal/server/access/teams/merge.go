@@ -3,9 +3,6 @@ package teams
 import (
 	"context"
 	"slices"
-
-	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
 // Decode returns the teams in all lines that Save has encoded, or fails with an InvalidError.
@@ -40,22 +37,4 @@ func (s *Snapshot) Without(isRevoked func(id string) bool) *Snapshot {
 func (s *Store) Merge(ctx context.Context, t *Team, without []string) (restored bool, err error) {
 	entries := slices.DeleteFunc(slices.Clone(t.entries), func(e entry) bool { return slices.Contains(without, e.Member) })
 	return s.restore(ctx, saved{Entries: entries})
-}
-
-// DropEnded drops the entries that another registry's revocations have ended, so that they stay
-// ended if damage destroys a revocation.
-func (s *Store) DropEnded(ctx context.Context) error {
-	lists, err := s.records.ListAll(ctx, db.TeamsList, db.RevocationsList)
-	if err != nil {
-		return err
-	}
-	existing, revoked := lists[0], lists[1]
-	ts := s.records.Now()
-	var drops []format.ListEntry
-	for e := range existing.All() {
-		if revoked.Has(e.Name) {
-			drops = append(drops, format.Drop(e.Name, ts))
-		}
-	}
-	return s.write(ctx, db.TeamsList, drops)
 }

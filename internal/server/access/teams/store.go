@@ -12,6 +12,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/revocable"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -67,6 +68,9 @@ func (s *Store) Records() *store.Records { return s.records }
 // registry has ended it. It must be called before the first read.
 func (s *Store) Withhold(hasEnded func(id string) bool) { s.withheld = hasEnded }
 
+// IsWithheld reports whether a newer copy of the registry has ended the team's setting with an ID.
+func (s *Store) IsWithheld(id string) bool { return s.withheld(id) }
+
 // Read returns the current teams. It costs two reads of cached lists, and fails if one is damaged.
 func (s *Store) Read(ctx context.Context) (*Snapshot, error) {
 	began := time.Now()
@@ -78,18 +82,14 @@ func (s *Store) Read(ctx context.Context) (*Snapshot, error) {
 	return snapshot, nil
 }
 
-func (s *Store) read(ctx context.Context, readList func(context.Context, string) (*store.List, error)) (*Snapshot, error) {
-	var revoked *store.List
-	entries, err := readList(ctx, db.TeamsList)
-	if err == nil && entries.Len() > 0 {
-		revoked, err = readList(ctx, db.RevocationsList)
-	}
+func (s *Store) read(ctx context.Context, readList revocable.ReadList) (*Snapshot, error) {
+	view, err := revocable.Teams.Read(ctx, readList)
 	if err != nil {
 		return nil, err
 	}
 	s.decoding.Lock()
 	defer s.decoding.Unlock()
-	ids := s.live.update(entries, revoked)
+	ids := s.live.update(view.Entries, view.Revoked)
 	if slices.ContainsFunc(ids, s.withheld) { // This can change while the lists stay the same.
 		ids = slices.DeleteFunc(slices.Clone(ids), s.withheld)
 	}
@@ -97,7 +97,7 @@ func (s *Store) read(ctx context.Context, readList func(context.Context, string)
 	if slices.Equal(ids, s.ids) {
 		return s.decoded.last, nil
 	}
-	s.decode(ids, entries)
+	s.decode(ids, view.Entries)
 	return s.decoded.snapshot(), nil
 }
 
@@ -132,19 +132,13 @@ func (s *Store) Recent(ctx context.Context) (*Snapshot, error) {
 	return s.Read(ctx)
 }
 
-func (s *Store) write(ctx context.Context, list string, entries []format.ListEntry) error {
-	if len(entries) == 0 {
-		return nil
-	}
-	ctx, cancel := s.records.Detach(ctx)
-	defer cancel()
-	err := s.records.Append(ctx, list, entries...)
-	s.changed.Store(new(time.Now()))
-	return err
-}
+func (s *Store) noteChange() { s.changed.Store(new(time.Now())) }
 
 // add stores entries in one write.
 func (s *Store) add(ctx context.Context, entries []entry) error {
+	if len(entries) == 0 {
+		return nil
+	}
 	ts := s.records.Now()
 	var additions []format.ListEntry
 	for _, e := range entries {
@@ -156,27 +150,18 @@ func (s *Store) add(ctx context.Context, entries []entry) error {
 		addition.Value = value
 		additions = append(additions, addition)
 	}
-	return s.write(ctx, db.TeamsList, additions)
+	ctx, cancel := s.records.Detach(ctx)
+	defer cancel()
+	defer s.noteChange()
+	return s.records.Append(ctx, db.TeamsList, additions...)
 }
 
-// end ends entries permanently, even on a full disk. Parents must precede their children. It also
-// drops the entries from their list, so that they stay ended if damage destroys a revocation.
+// end ends entries permanently.
 func (s *Store) end(ctx context.Context, why kinds.AccountChange, subject string, entries []entry) error {
-	ctx = kv.UseReserve(ctx)
-	ts := s.records.Now()
-	isEnding := make(map[string]bool)
-	var revocations, drops []format.ListEntry
+	var ids []string
 	for _, e := range entries {
-		isEnding[e.ID] = true
-		drops = append(drops, format.Drop(e.ID, ts))
-		if !isEnding[e.Parent] {
-			revocation := format.Add(e.ID, ts)
-			revocation.Value = why.Of(subject)
-			revocations = append(revocations, revocation)
-		}
+		ids = append(ids, e.ID)
 	}
-	if err := s.write(ctx, db.RevocationsList, revocations); err != nil {
-		return err
-	}
-	return s.write(ctx, db.TeamsList, drops)
+	defer s.noteChange()
+	return revocable.Teams.End(ctx, s.records, why.Of(subject), ids...)
 }

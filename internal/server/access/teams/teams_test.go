@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/revocable"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
@@ -162,9 +163,9 @@ func BenchmarkTeams(b *testing.B) {
 	for _, n := range []int{1, 1000} {
 		m := newMachine(b, kvtest.NewMem(1), 0)
 		for i := range n {
-			tree := []entry{{ID: newID(), Namespace: fmt.Sprint("teams/t", i)}}
+			tree := []entry{{ID: revocable.NewID(), Namespace: fmt.Sprint("teams/t", i)}}
 			for j := range 10 {
-				tree = append(tree, entry{ID: newID(), Parent: tree[0].ID, Member: fmt.Sprint("user", j), Role: policy.Reader})
+				tree = append(tree, entry{ID: revocable.NewID(), Parent: tree[0].ID, Member: fmt.Sprint("user", j), Role: policy.Reader})
 			}
 			require.NoError(b, m.add(b.Context(), tree))
 		}

@@ -1,0 +1,6 @@
+package revocable
+
+// Example is a kind that only the table knows.
+var Example = &Kind{List: "team-example:", Name: "team-example", ID: firstWord, InExports: true}
+
+func init() { table = append(table, Example) }

@@ -1,0 +1,191 @@
+package revocable_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/export"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/restore"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/integrity"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/revocable"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
+	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/logins"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/schema"
+)
+
+func TestMain(m *testing.M) { imagestest.Main(m) }
+
+func newStore(t *testing.T) *images.Store {
+	return imagestest.NewStore(t, kvtest.NewMem(1), db.Options{})
+}
+
+// add stores an entry whose name is valid for every kind, and returns that name.
+func add(t *testing.T, records *store.Records, k *revocable.Kind, ts format.Timestamp) string {
+	name := revocable.NewID() + " " + revocable.NewID() + " {}"
+	require.NoError(t, records.Append(t.Context(), k.List, format.Add(name, ts)))
+	return name
+}
+
+func current(t *testing.T, records *store.Records, k *revocable.Kind) (names []string) {
+	view, err := k.Read(t.Context(), records.List)
+	require.NoError(t, err)
+	for _, e := range view.Current() {
+		names = append(names, e.Name)
+	}
+	return names
+}
+
+func isListed(t *testing.T, records *store.Records, k *revocable.Kind, name string) bool {
+	list, err := records.List(t.Context(), k.List)
+	require.NoError(t, err)
+	return list.Has(name)
+}
+
+func TestNewKindNeedsOnlyTheTable(t *testing.T) {
+	ctx, k, source := t.Context(), revocable.Example, newStore(t)
+	imagestest.PutImage(t, source, "app", 1, "1")
+	kept := add(t, source.Records(), k, source.Records().Now())
+	ended := add(t, source.Records(), k, source.Records().Now())
+	saveTokens := tokens.New(source.Records(), tokens.Options{}).Save
+	b := layout.New(s3test.NewServer(t).Client(t))
+	backUp := func() *kinds.Logins {
+		_, err := bucket.New(source, b, bucket.Options{Tokens: saveTokens}).Finish(ctx, time.Minute)
+		require.NoError(t, err)
+		backup, err := restore.ReadLogins(ctx, b, "")
+		require.NoError(t, err)
+		return backup
+	}
+	earlier := backUp()
+	exported, err := export.NewExporter(source, export.ExportOptions{Tokens: saveTokens, NoSync: true}).Run(ctx, t.TempDir())
+	require.NoError(t, err)
+	require.NoError(t, k.End(ctx, source.Records(), []byte("a test"), ended))
+	require.NotEqual(t, earlier.Snapshot, backUp().Snapshot)
+
+	for name, load := range map[string]func(*images.Store) error{
+		"import": func(s *images.Store) error {
+			from, err := export.Open(ctx, exported.Path)
+			require.NoError(t, err)
+			defer from.Close()
+			_, err = importer.New(from, s, importer.Options{Tokens: tokens.New(s.Records(), tokens.Options{}).Restore}).Run(ctx)
+			return err
+		},
+		"import of logins": func(s *images.Store) error {
+			_, err := logins.Import(ctx, s, earlier)
+			return err
+		},
+	} {
+		empty := newStore(t)
+		require.NoError(t, load(empty), name)
+		require.ElementsMatch(t, []string{kept, ended}, current(t, empty.Records(), k), name)
+		require.NoError(t, load(source), name)
+		require.Equal(t, []string{kept}, current(t, source.Records(), k), name)
+	}
+	for _, snapshot := range []string{"", earlier.Snapshot} {
+		restored := newStore(t)
+		opt := restore.Options{Choice: restore.Choice{Snapshot: snapshot}, TempDir: t.TempDir(), Tokens: func(context.Context, []byte) (bool, error) { return true, nil }}
+		_, err := restore.New(restored, b, opt).Run(ctx)
+		require.NoError(t, err)
+		require.Equal(t, []string{kept}, current(t, restored.Records(), k), "snapshot %q", snapshot)
+	}
+}
+
+func TestEndDropsEntryFromAClockThatIsAhead(t *testing.T) {
+	for k := range revocable.All() {
+		records := newStore(t).Records()
+		name := add(t, records, k, records.Now()+format.Timestamp(time.Hour))
+		require.NoError(t, k.End(t.Context(), records, nil, name))
+		require.False(t, isListed(t, records, k, name), k.List)
+	}
+}
+
+func TestImportOfLoginsDropsWhatItsRevocationsEnd(t *testing.T) {
+	for k := range revocable.All() {
+		s := newStore(t)
+		records := s.Records()
+		kept, ended := add(t, records, k, records.Now()), add(t, records, k, records.Now())
+		require.NoError(t, records.Append(t.Context(), db.RevocationsList, format.Add(k.ID(ended), records.Now())))
+		_, err := logins.Import(t.Context(), s, new(kinds.Logins))
+		require.NoError(t, err)
+		require.True(t, isListed(t, records, k, kept), k.List)
+		require.False(t, isListed(t, records, k, ended), k.List)
+	}
+}
+
+func TestImportOfLoginsNeedsEveryListIntact(t *testing.T) {
+	for k := range revocable.All() {
+		r := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
+		add(t, r.Records(), k, r.Records().Now())
+		r.Groups.FlipLastBit(k.List)
+		_, err := logins.Import(t.Context(), r.Another(r.Groups), new(kinds.Logins))
+		require.ErrorIs(t, err, store.ErrListDamaged, k.List)
+	}
+}
+
+// acceptLoss damages a kind's list together with the revocations, and repairs both.
+func acceptLoss(t *testing.T, r *imagestest.Registry, k *revocable.Kind) {
+	for _, list := range []string{k.List, db.RevocationsList} {
+		require.NoError(t, r.Records().Append(t.Context(), list, format.Add("lost", r.Records().Now())))
+		r.Groups.FlipLastBit(list)
+	}
+	r.Store = r.Another(r.Groups)
+	r.Fsck(true, func(opt *integrity.Options) { opt.Consent = check.DiscardUnreadable })
+	require.Empty(t, r.Fsck(false))
+}
+
+func TestAcceptedLossKeepsOnlyRestrictions(t *testing.T) {
+	for k := range revocable.All() {
+		if k == revocable.Example {
+			continue
+		}
+		restricts := k.Restriction != ""
+		require.Equal(t, restricts, schema.Of(k.List).RevokedBy == "", "%s needs RevokedBy in package schema, unless it restricts", k.List)
+		if k == revocable.Accounts || k == revocable.Teams {
+			continue // See the next test.
+		}
+		r := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
+		name := add(t, r.Records(), k, r.Records().Now())
+		acceptLoss(t, r, k)
+		require.Equal(t, k == revocable.TeamImmutable, isListed(t, r.Records(), k, name), k.List)
+	}
+}
+
+func TestAcceptedLossLocksAccountsAndEndsRoles(t *testing.T) {
+	for _, k := range []*revocable.Kind{revocable.Accounts, revocable.Teams} {
+		ctx, r := t.Context(), imagestest.NewRegistry(t, imagestest.NewMemStore(1))
+		_, code, err := accounts.New(r.Records()).Invite(ctx, "ann", "root", nil, false)
+		require.NoError(t, err)
+		_, err = accounts.New(r.Records()).Accept(ctx, code, "a long s3cr3t")
+		require.NoError(t, err)
+		shop, err := teams.New(r.Records()).Create(ctx, "teams/shop")
+		require.NoError(t, err)
+		require.NoError(t, teams.New(r.Records()).SetRole(ctx, shop, policy.User{Name: "bob"}, policy.Lead))
+
+		acceptLoss(t, r, k)
+		people, err := accounts.New(r.Records()).Read(ctx)
+		require.NoError(t, err)
+		require.NotNil(t, people.Find("ann"), k.List)
+		require.Equal(t, k == revocable.Accounts, people.Find("ann").Credential() == "", k.List)
+		all, err := teams.New(r.Records()).Read(ctx)
+		require.NoError(t, err)
+		shop = all.Find("shop")
+		require.Equal(t, k == revocable.Teams, shop == nil || len(shop.Members) == 0, k.List)
+	}
+}
