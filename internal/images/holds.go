@@ -74,7 +74,7 @@ type Holds struct {
 }
 
 // IsUnheld reports whether nothing keeps the manifest. With leftovers, that includes a Leftover.
-func (h Holds) IsUnheld(leftovers bool) bool { return h.Holder == "" || leftovers && h.Leftover }
+func (h Holds) IsUnheld(leftovers bool) bool { return h.Holder == "" || (leftovers && h.Leftover) }
 
 // GoesWithLastTag reports whether the deletion of HoldQuery.IgnoredTags deletes the manifest too.
 func (h Holds) GoesWithLastTag() bool { return h.Holder == "" || h.Holder == h.DigestTag }

@@ -87,9 +87,6 @@ func (f *rmFlags) parse(args []string) (wanted []images.ImageRef, err error) {
 	if f.yes && !f.free {
 		return nil, cli.Usagef("--yes has no effect without --free")
 	}
-	if f.digestTagged && !f.untagged {
-		return nil, cli.Usagef("--digest-tagged has no effect without --untagged")
-	}
 	for _, arg := range args {
 		image, err := target.ParseReference(arg)
 		switch {

@@ -33,6 +33,7 @@ var flagConditions = []unusedFlags{
 	{Command: "import", Flags: []string{"jobs", "overwrite", "rate", "tokens", "verify"}, withoutArgs: true},
 	{Command: "mirror check", Flags: []string{"containerd-config"}, With: "hosts-dir"},
 	{Command: "node", Flags: []string{"allow-remote"}, Without: "listen"},
+	{Command: "rm", Flags: []string{"digest-tagged"}, Without: "untagged"},
 	{Command: "elliptics backends", Flags: []string{"checker", "id", "namespace"}},
 	{Command: "elliptics iterate", Flags: []string{"checker", "id", "namespace"}},
 	{Command: "elliptics routes", Flags: []string{"id", "namespace"}, withoutArgs: true},

@@ -14,7 +14,7 @@ type CosignAttachments struct {
 	Suffixes map[digest.Digest]string // the end of each manifest's tag: ".sig" or ".att"
 }
 
-var errNoSubject = errors.New(`the layout has cosign's signatures or attestations, but not exactly one image that they belong to; run "cosign save" with an empty directory`)
+var errNoSubject = errors.New(`the layout has cosign's signatures or attestations, but not exactly one image that they belong to; give "cosign save" an empty directory`)
 
 // CosignAttachments returns no suffixes if another program has written the layout.
 func (r *Reader) CosignAttachments(ctx context.Context, repository string) (CosignAttachments, error) {

@@ -125,7 +125,7 @@ func (m *holdsModel) isHeld(x *modelManifest) bool { return m.hasOtherHolder(x) 
 
 func (m *holdsModel) isUntagged(x *modelManifest, rule *policy.Retention) bool {
 	isLeftover := !m.hasOtherHolder(x) && !x.hadOnlyOneUser() && !m.hasLostParent(x)
-	return !m.isHeld(x) || rule.DigestTagged && isLeftover
+	return !m.isHeld(x) || (rule.DigestTagged && isLeftover)
 }
 
 func (m *holdsModel) isInTaggedIndex(x *modelManifest) bool {

@@ -46,6 +46,15 @@ func (k *marks) mayHaveUnlessPushed(ctx context.Context, name string) bool {
 	return k.mayHave(ctx, name) && (k.has(ctx, name) || k.census.mayHaveCached(ctx, name))
 }
 
+// checkKnown fails if a repository may count as marked only because the storage is failing.
+func (k *marks) checkKnown(ctx context.Context, name string) error {
+	if k.has(ctx, name) {
+		return nil
+	}
+	_, err := k.census.holdings(ctx, name)
+	return err
+}
+
 // has reports whether a repository is known to be marked.
 func (k *marks) has(ctx context.Context, name string) bool {
 	list := k.current(ctx)

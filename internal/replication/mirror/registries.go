@@ -170,6 +170,9 @@ func (r *Registries) source(ctx context.Context, repository string, unknown erro
 	}
 	name = r.FullName(ctx, repository)
 	if r.Withholds(ctx, name) {
+		if err := r.marks.checkKnown(ctx, name); err != nil {
+			return nil, "", err // An outage must not look like a deletion.
+		}
 		return nil, "", fmt.Errorf("%s: %w here: it may be private, and is no longer mirrored", repository, unknown)
 	}
 	return nil, name, nil
