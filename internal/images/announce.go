@@ -62,7 +62,7 @@ func (p *put) announcement(ts format.Timestamp, references []db.Reference) store
 	own := store.Entries{List: db.BackrefList(p.repository, p.Digest)}
 	for _, name := range p.Tags {
 		e := format.Add(db.TagBackref(name), ts)
-		e.Value = db.TagEntryValue(p.Pushed)
+		e.Value = db.TagEntryValue(p.pushedElsewhere())
 		if p.restore != nil {
 			// Keep the time of the tag's last real push, so that an undelete does not count as a
 			// push in db.DB.LastPush.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
@@ -130,7 +131,7 @@ func (p *put) entry(c tagChange) format.ListEntry {
 	case p.restore != nil && c.tag.Digest == "":
 		e.Value = db.TagEntryValue(p.restore.listedTime(c.tag, p.Digest))
 	case !p.Pushed.IsZero():
-		e.Value = db.TagEntryValue(p.Pushed)
+		e.Value = db.TagEntryValue(p.pushedElsewhere())
 	case p.conditional():
 		e.Value = db.TagEntryValue(c.rec.Mtime.Time())
 	}
@@ -188,3 +189,12 @@ func (p *put) addToCatalog(ctx context.Context, wroteTags bool) error {
 // entry prove that it is safely stored. With several groups, the entry may come from a refused
 // request that reached only one group, and would disappear with that group.
 func (p *put) hasOneGroup() bool { return len(p.store.records.Groups().IDs) == 1 }
+
+// pushedElsewhere returns the time to store for PutManifest.Pushed. The nanoseconds of a foreign
+// time could look like the mark of a repair (see format.IsRepaired).
+func (p *put) pushedElsewhere() time.Time {
+	if p.IsPushedExact {
+		return p.Pushed
+	}
+	return p.Pushed.Truncate(time.Microsecond)
+}

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/opencontainers/go-digest"
 	"golang.org/x/sync/errgroup"
@@ -125,7 +124,7 @@ func (p *pass) copyLink(ctx context.Context, to *transfer.Repository, repository
 	if copyErr != nil { // A damaged image matters only if no later push has replaced it.
 		return copyErr
 	}
-	err = to.SetTag(ctx, l.Tag, l.Digest, current, format.Foreign(l.Pushed), time.Time{})
+	err = to.SetTag(ctx, l.Tag, l.Digest, current, transfer.TagTimes{Pushed: l.Pushed})
 	if errors.Is(err, images.ErrPrecondition) { // A client has just changed the tag.
 		return nil
 	}

@@ -17,6 +17,8 @@ import (
 type change struct {
 	local *db.Tag         // the local tag, which was read before the source's tag
 	to    images.TagState // the source's tag; its Digest is "" if the source lacks the tag
+	// hasExactTime means that the source's clock has issued to.Changed.
+	hasExactTime bool
 	// signature is the digest of a signature that the source has revoked. If signature is set, the
 	// fields local and to are unset.
 	signature digest.Digest
@@ -226,7 +228,7 @@ func (f *Follower) setTag(ctx context.Context, r *repository, c *change) error {
 		r.tagged.Store(true)
 		_, err := f.store.PutManifest(ctx, r.name, images.PutManifest{
 			Content: m.Content, MediaType: m.MediaType, Digest: m.Digest, Imported: true,
-			Tags: []string{c.local.Name}, IfUnchanged: c.local, Pushed: c.to.Changed, Rank: c.to.Rank, By: f.actor,
+			Tags: []string{c.local.Name}, IfUnchanged: c.local, Pushed: c.to.Changed, IsPushedExact: c.hasExactTime, Rank: c.to.Rank, By: f.actor,
 			Unreported: c.isOld,
 		})
 		return err

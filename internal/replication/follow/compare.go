@@ -20,7 +20,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
 const (
@@ -442,7 +441,7 @@ func (c *comparison) readLocal(ctx context.Context, inventory images.Inventory) 
 		} else if _, seen := c.listed[t.Name]; !seen {
 			// If the source does not reveal when tags were pushed, assume that they were pushed in
 			// the order of the list.
-			t.Changed = cmp.Or(t.Changed, format.Foreign(c.start).Add(time.Duration(i-len(inventory.Tags))*time.Microsecond))
+			t.Changed = cmp.Or(t.Changed, c.start.Add(time.Duration(i-len(inventory.Tags))*time.Microsecond))
 			names, c.listed[t.Name] = append(names, t.Name), t
 		}
 	}

@@ -91,7 +91,7 @@ func (c *comparison) catchUp(ctx context.Context, newest *change) (*change, erro
 			c.pending[name] = oldest
 		}
 	})
-	return &change{local: oldest.local, to: oldest.to, isOld: oldest.isOld}, err
+	return &change{local: oldest.local, to: oldest.to, hasExactTime: oldest.hasExactTime, isOld: oldest.isOld}, err
 }
 
 // startDownload returns the download of an image, and starts it if necessary. It returns nil if too

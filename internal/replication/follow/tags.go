@@ -11,7 +11,6 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
 // syncTag brings one tag in step with the source. If the tag exists only at the source, syncTag
@@ -100,7 +99,7 @@ func (c *comparison) queryAndSync(ctx context.Context, local *db.Tag, isNeeded b
 		return nil
 	case theirs.Digest == "":
 		c.noteVerified(theirs)
-		return c.submit(ctx, &change{local: local, to: theirs})
+		return c.submit(ctx, &change{local: local, to: theirs, hasExactTime: c.source.extended})
 	}
 	return c.copyAndSubmit(ctx, local, theirs)
 }
@@ -113,7 +112,7 @@ func (c *comparison) copyAndSubmit(ctx context.Context, local *db.Tag, theirs im
 		return err
 	}
 	theirs.Changed = pushed
-	newest := &change{local: local, to: theirs}
+	newest := &change{local: local, to: theirs, hasExactTime: c.source.extended && isKnown}
 	// A rollback or an undelete at the source is news, although the tag's push time may be old.
 	isFirstCopy := local.Set.IsZero()
 	newest.isOld = isFirstCopy && c.predatesFollowing(pushed, isKnown)
@@ -235,7 +234,7 @@ func (c *comparison) pushTime(theirs images.TagState) (pushed time.Time, isKnown
 	}
 	estimate := c.listed[theirs.Name].Changed
 	if estimate.IsZero() || estimate.After(now) {
-		return format.Foreign(now), false, nil
+		return now, false, nil
 	}
 	return estimate, false, nil
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
 // listing is what the source lists in one repository. With an error, it may be incomplete.
@@ -36,7 +35,7 @@ func (im *Importer) listingOf(ctx context.Context, from string) listing {
 		// The order can be more exact than the times: Last-Modified has whole seconds, and older
 		// exports do not date the repeated push of an image.
 		if !im.hasExactTimes && !t.rank.After(previous) {
-			t.rank = format.Foreign(previous).Add(time.Microsecond)
+			t.rank = previous.Truncate(time.Microsecond).Add(time.Microsecond)
 		}
 		previous = t.rank
 	}

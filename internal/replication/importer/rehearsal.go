@@ -64,7 +64,9 @@ func (h *rehearsal) addManifest(ctx context.Context, repository string, m images
 func (h *rehearsal) setTag(ctx context.Context, repository string, t tag) {
 	m, err := h.scratch.Manifest(ctx, repository, t.digest)
 	if err == nil {
-		err = h.put(ctx, repository, images.PutManifest{Content: m.Content, MediaType: m.MediaType, Digest: t.digest, Tags: []string{t.name}, Pushed: t.pushed, Rank: t.rank})
+		err = h.put(ctx, repository, images.PutManifest{
+			Content: m.Content, MediaType: m.MediaType, Digest: t.digest, Tags: []string{t.name}, Pushed: t.pushed, IsPushedExact: t.isPushedExact, Rank: t.rank,
+		})
 	}
 	h.fail(err)
 	h.mu.Lock()

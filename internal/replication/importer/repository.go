@@ -17,7 +17,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
 // repositoryImport is the state of importing one repository.
@@ -51,7 +50,8 @@ type tag struct {
 	pushed    time.Time // the push time to record; if zero, the time at which the tag is set
 	rank      time.Time // zero for an undated tag; see db.TagChange.Rank
 
-	isReturning bool
+	isPushedExact bool // pushed is the time that the target has stored earlier
+	isReturning   bool
 	// onlyExtends lets the tag move only if it loses no entry, whoever has set it.
 	onlyExtends bool
 }
@@ -211,7 +211,7 @@ func (r *repositoryImport) setTags(ctx context.Context) error {
 		}
 	}
 	early := max(0, len(ordinary)-tagsInOrder)
-	began := format.Foreign(r.target.Now())
+	began := r.target.Now()
 	for i := range ordinary[:early] {
 		ordinary[i].pushed = began.Add(time.Duration(i-early) * time.Microsecond)
 	}
@@ -316,7 +316,7 @@ func (r *repositoryImport) setTag(ctx context.Context, t tag) error {
 		if whyKept != "" || r.opt.DryRun {
 			break
 		}
-		if err = r.copy.SetTag(ctx, t.name, t.digest, now.Digest, t.pushed, t.rank); !errors.Is(err, images.ErrPrecondition) || attempt == tagAttempts {
+		if err = r.copy.SetTag(ctx, t.name, t.digest, now.Digest, transfer.TagTimes{Pushed: t.pushed, IsPushedExact: t.isPushedExact, Rank: t.rank}); !errors.Is(err, images.ErrPrecondition) || attempt == tagAttempts {
 			break
 		}
 	}

@@ -12,34 +12,26 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
-// markReturning finds the returning tags in r.tags, and gives them their earlier push times. It
-// must run before any tag is set, because that overwrites the time.
+// An import must not make a tag that retention has deleted look new, because the rule would then
+// delete a newer tag in its place. This file therefore gives each returning tag (see the package
+// comment) the two times that it had before: its last push, from which the periods of rules count,
+// and its rank, by which rules order tags.
+
+// markReturning finds the returning tags in r.tags, and dates them. It must run before any tag is
+// set, because that overwrites the stored times.
 func (r *repositoryImport) markReturning(ctx context.Context, tagList *store.List) error {
-	var forgotten []*tag
 	for batch := range slices.Chunk(r.tags, store.BulkReads) {
-		err := transfer.RetryStorage(ctx, func() error { return r.readEarlierPushes(ctx, batch) })
+		err := transfer.RetryStorage(ctx, func() error { return r.readEarlierTimes(ctx, batch) })
 		if err != nil {
 			return err
 		}
-		for i := range batch {
-			if batch[i].isReturning && batch[i].pushed.IsZero() {
-				forgotten = append(forgotten, &batch[i])
-			}
-		}
 	}
-	if len(forgotten) == 0 {
-		return nil
-	}
-	// Whole milliseconds cannot be mistaken for repaired times (see format.IsRepaired).
-	oldest := r.oldestPush(tagList).Truncate(time.Millisecond)
-	for i, t := range forgotten {
-		t.pushed = oldest.Add(time.Duration(i-len(forgotten)) * time.Millisecond)
-	}
+	r.dateForgotten(tagList)
 	return nil
 }
 
-// readEarlierPushes sets isReturning for the given tags, and pushed if that time is still known.
-func (r *repositoryImport) readEarlierPushes(ctx context.Context, tags []tag) error {
+// readEarlierTimes marks the returning tags, and gives them the times that the target still knows.
+func (r *repositoryImport) readEarlierTimes(ctx context.Context, tags []tag) error {
 	names := make([]string, len(tags))
 	for i, t := range tags {
 		names[i] = t.name
@@ -48,20 +40,41 @@ func (r *repositoryImport) readEarlierPushes(ctx context.Context, tags []tag) er
 	if err != nil {
 		return err
 	}
-	for i, old := range stored {
+	for i, deleted := range stored {
 		t := &tags[i]
-		t.isReturning = old.HasExpiredFrom(t.digest)
+		t.isReturning = deleted.HasExpiredFrom(t.digest)
 		if !t.isReturning {
 			continue
 		}
-		if t.pushed, err = r.target.PushBeforeExpiry(ctx, r.name, old); err != nil {
+		t.pushed, err = r.target.PushBeforeExpiry(ctx, r.name, deleted)
+		if err != nil {
 			return err
 		}
-		if earlier := old.RankOf(t.digest, t.pushed); !earlier.Equal(t.pushed) {
-			t.rank = cmp.Or(t.rank, earlier)
+		t.isPushedExact = !t.pushed.IsZero()
+		// Only an earlier import has given the tag a rank apart from its push. The source's wins.
+		if rank := deleted.RankOf(t.digest, t.pushed); !rank.Equal(t.pushed) {
+			t.rank = cmp.Or(t.rank, rank)
 		}
 	}
 	return nil
+}
+
+// dateForgotten dates the returning tags whose last push is no longer known. They precede all other
+// tags, and keep their order.
+func (r *repositoryImport) dateForgotten(tagList *store.List) {
+	var forgotten []*tag
+	for i, t := range r.tags {
+		if t.isReturning && t.pushed.IsZero() {
+			forgotten = append(forgotten, &r.tags[i])
+		}
+	}
+	if len(forgotten) == 0 {
+		return
+	}
+	oldest := r.oldestPush(tagList)
+	for i, t := range forgotten {
+		t.pushed = oldest.Add(time.Duration(i-len(forgotten)) * time.Millisecond)
+	}
 }
 
 func (r *repositoryImport) noteReturned() {

@@ -212,12 +212,17 @@ func (r *Repository) CheckTag(tag string, d digest.Digest) error {
 	return err
 }
 
+// TagTimes holds the fields of images.PutManifest that date a copied tag. Each may be zero.
+type TagTimes struct {
+	Pushed, Rank  time.Time
+	IsPushedExact bool
+}
+
 // SetTag points a tag to the stored manifest d, as a compare-and-swap. It fails with
 // images.ErrPrecondition unless the tag currently points to expected. An empty expected means that
-// the tag must not exist yet. pushed is when the tag was pushed to the source; zero means now.
-// rank may be zero too; see images.PutManifest.
-func (r *Repository) SetTag(ctx context.Context, tag string, d, expected digest.Digest, pushed, rank time.Time) error {
-	p := images.PutManifest{Digest: d, Tags: []string{tag}, Pushed: pushed, Rank: rank}
+// the tag must not exist yet.
+func (r *Repository) SetTag(ctx context.Context, tag string, d, expected digest.Digest, times TagTimes) error {
+	p := images.PutManifest{Digest: d, Tags: []string{tag}, Pushed: times.Pushed, IsPushedExact: times.IsPushedExact, Rank: times.Rank}
 	if expected == "" {
 		p.IfNoneMatch = []digest.Digest{"*"}
 	} else {

@@ -77,10 +77,6 @@ const RepairedSlot = 2 * Processes * Stamps
 // happened at an unknown, earlier time.
 func IsRepaired(t time.Time) bool { return t.Nanosecond()%Tags == RepairedSlot }
 
-// Foreign prepares a time that no Clock has issued, such as a file's time or an estimate, for use
-// as a push time. It drops the nanoseconds, which could look like the mark of a repair.
-func Foreign(t time.Time) time.Time { return t.Truncate(time.Microsecond) }
-
 // Spread returns a pseudorandom duration below limit, derived from t, for use as retry jitter.
 // limit must be positive.
 func (t Timestamp) Spread(limit time.Duration) time.Duration {
