@@ -28,12 +28,12 @@ type item struct {
 	version format.Timestamp // as in the line
 	*details
 
-	// stamp is a hash of the item's list entry. If that entry has not changed, the item's record
-	// has not changed either. A stamp of 0 makes the next scan read the record again.
-	stamp  uint64
-	sum    checksum // of the encoded line
-	place  uint32   // see Table.placeOf
-	weight uint16   // how many entries the line counts as (see bytesPerEntry), or 0 without a line
+	// entryHash is a hash of the item's list entry. If that entry has not changed, the item's record
+	// has not changed either.
+	entryHash uint64
+	sum       checksum // of the encoded line
+	place     uint32   // see Table.placeOf
+	weight    uint16   // how many entries the line counts as (see bytesPerEntry), or 0 without a line
 	flags
 }
 
@@ -52,7 +52,7 @@ type flags uint8
 
 const (
 	isTag        flags = 1 << iota
-	isPinned           // an immutability rule has pinned the tag to its target
+	isImmutable        // an immutability rule has fixed the tag to its target
 	isCached           // the item belongs to the pull-through cache, and is not backed up
 	isIncluded         // see ageOrder.include
 	awaitsReread       // the item was read before the last Table.Reread
@@ -148,7 +148,7 @@ func (c *Table) setTag(it *item, t *statefile.Tag) error {
 	}
 	it.version = t.Version
 	it.set(isTag, true)
-	it.set(isPinned, t.Immutable != "")
+	it.set(isImmutable, t.Immutable != "")
 	if !reflect.DeepEqual(t, it.plainTag()) {
 		it.details = &details{line: line}
 	}
@@ -160,7 +160,7 @@ func (it *item) plainTag() *statefile.Tag {
 	state := images.TagChange{Digest: digestOf(it.target), Set: time.Unix(0, it.changed).UTC(), By: it.origin.Value().user}
 	t := &statefile.Tag{Repository: it.repository(), Name: it.name, States: []images.TagChange{state}}
 	t.Version = it.version
-	if it.has(isPinned) {
+	if it.has(isImmutable) {
 		t.Immutable = state.Digest
 	}
 	return t

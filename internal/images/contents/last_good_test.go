@@ -18,7 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// site is a registry whose snapshot has an index with a pinned tag, and a tagged image.
+// site is a registry whose snapshot has an index with an immutable tag, and a tagged image.
 type site struct {
 	*images.Store
 	t                   *testing.T

@@ -38,7 +38,7 @@ func (s *repositoryScan) fillManifest(ctx context.Context, it *item, e *format.L
 		return s.keepManifest(ctx, it)
 	}
 	if e != nil {
-		it.stamp = stamp(e, rec)
+		it.entryHash = settledHash(e, rec)
 	}
 	if line == nil {
 		it.set(isCached, isMirrored(d, rec))
@@ -63,7 +63,7 @@ func (s *repositoryScan) needBlobs(ctx context.Context, it *item, blobs []digest
 				remedy = `copy the object back, and run "bucket sync"; if there is no copy, push the image again, or delete it`
 			}
 			s.report(images.Problem{Digest: digestOf(it.name), Reason: fmt.Sprintf("its blob %s is %v; %s", blob, err, remedy)})
-			it.stamp = 0
+			it.entryHash = mustReread
 		} else if err != nil {
 			return err
 		}

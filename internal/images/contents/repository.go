@@ -12,19 +12,28 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
+// This file brings the table's copy of one repository up to date, and reads only the records that
+// have changed. A record changes only together with its entry in the list of tags or manifests, so
+// a scan compares those lists with the ones that it saw last:
+//
+//   - If both lists are unchanged, Table.Scan skips the repository.
+//   - If a list still knows its recent changes, the scan visits only their names.
+//   - Otherwise, it compares the hash of each entry with that of its item.
+
 // repository holds the manifests and tags of one repository, as of the last scan.
 type repository struct {
-	name string
-	// fingerprint identifies the state of the repository's lists of manifests and tags at the time
-	// when the items were read. It is empty if any item has to be read again.
-	fingerprint     string
-	tags, manifests []*item // ordered by name
+	name            string
+	tags, manifests []*item      // ordered by name
+	scanned         scannedLists // zero if any item has to be read again
 	problems        []images.Problem
-	awaitsReread    bool         // some items may have that flag
-	versions        listVersions // of the last scan; valid only with a fingerprint
+	awaitsReread    bool // some items may have that flag
 }
 
-type listVersions struct{ tags, manifests store.ListVersion }
+// scannedLists identifies the lists from which a repository's items were read.
+type scannedLists struct {
+	fingerprint     string // of both lists
+	tags, manifests store.ListVersion
+}
 
 func (r *repository) items() []*item { return slices.Concat(r.manifests, r.tags) }
 
@@ -41,18 +50,19 @@ func find(items []*item, name string) *item {
 	return nil
 }
 
-// stamp returns the value for item.stamp, which is a hash of the list entry e. The next scan skips
-// the entry's record if the hash is unchanged.
-//
-// A push writes the list entry before the record, so the record that this scan has read (rec) may
-// be nil or outdated. In that case, stamp returns 0, which makes the next scan read it again.
-func stamp(e *format.ListEntry, rec *format.Record) uint64 {
+// mustReread is the item.entryHash that matches no entry, so that the next scan reads the record.
+const mustReread = 0
+
+// settledHash returns the item.entryHash for a list entry and its record. A push writes the entry
+// first, so the record may still be nil or outdated.
+func settledHash(e *format.ListEntry, rec *format.Record) uint64 {
 	if db.Pending(e, rec) {
-		return 0
+		return mustReread
 	}
 	return hashEntry(e)
 }
 
+// hashEntry never returns mustReread.
 func hashEntry(e *format.ListEntry) uint64 { return store.HashEntry(e) | 1 }
 
 // repositoryScan is the state of scanning one repository.
@@ -77,18 +87,16 @@ type unread struct {
 // each list only once, so it ends even if pushes keep arriving.
 func (c *Table) scanRepository(ctx context.Context, r *repository) error {
 	s := repositoryScan{Table: c, name: r.name, reported: make(map[images.Problem]bool)}
-	if r.fingerprint == "" {
-		r.versions = listVersions{}
-	}
-	r.fingerprint = ""
+	previous := r.scanned
+	r.scanned = scannedLists{}
 	records := c.store.DB().Records()
 	tags, err := records.List(ctx, db.TagsList(r.name))
 	if err != nil {
 		return err
 	}
-	// Include deleted tags, because an immutability rule may still pin them to a digest.
+	// Include deleted tags, because an immutability rule may still fix them to a digest.
 	var changed []unread
-	s.tags, changed = s.compare(r.tags, tags, r.versions.tags, func(format.ListEntry) bool { return true })
+	s.tags, changed = s.compare(r.tags, tags, previous.tags, func(format.ListEntry) bool { return true })
 	if err := c.inBatches(ctx, changed, s.readTags); err != nil {
 		return err
 	}
@@ -96,7 +104,7 @@ func (c *Table) scanRepository(ctx context.Context, r *repository) error {
 	if err != nil {
 		return err
 	}
-	s.manifests, changed = s.compare(r.manifests, manifests, r.versions.manifests, isManifest)
+	s.manifests, changed = s.compare(r.manifests, manifests, previous.manifests, isManifest)
 	if err := c.inBatches(ctx, changed, s.readManifests); err != nil {
 		return err
 	}
@@ -108,9 +116,9 @@ func (c *Table) scanRepository(ctx context.Context, r *repository) error {
 		return err
 	}
 	s.commit(r)
-	if len(r.problems) == 0 && !slices.ContainsFunc(s.affected, func(it *item) bool { return it.stamp == 0 }) {
-		r.fingerprint = images.LocalFingerprint(manifests, tags)
-		r.versions = listVersions{tags.Version(), manifests.Version()}
+	isUnsettled := func(it *item) bool { return it.entryHash == mustReread }
+	if len(r.problems) == 0 && !slices.ContainsFunc(s.affected, isUnsettled) {
+		r.scanned = scannedLists{images.LocalFingerprint(manifests, tags), tags.Version(), manifests.Version()}
 	}
 	return nil
 }
@@ -158,7 +166,7 @@ func (s *repositoryScan) compare(old []*item, list *store.List, since store.List
 		for len(old) > 0 && old[0].name < e.Name {
 			discard()
 		}
-		if len(old) > 0 && old[0].name == e.Name && old[0].stamp == hashEntry(&e) {
+		if len(old) > 0 && old[0].name == e.Name && old[0].entryHash == hashEntry(&e) {
 			all = append(all, old[0])
 			old = old[1:]
 		} else {
@@ -201,7 +209,7 @@ func (s *repositoryScan) addUnlisted(ctx context.Context) (err error) {
 			needed := find(s.manifests, name)
 			if needed == nil || needed.isMissing() {
 				needed = unlisted[name]
-				it.stamp = 0
+				it.entryHash = mustReread
 			}
 			if needed == nil {
 				needed, err = s.readUnlisted(ctx, name)

@@ -53,6 +53,6 @@ func (c *Table) invalidateShare() {
 func (c *Table) invalidate(r *repository, it *item) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	it.stamp = 0
-	r.fingerprint = ""
+	it.entryHash = mustReread
+	r.scanned = scannedLists{}
 }

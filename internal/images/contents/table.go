@@ -95,7 +95,7 @@ func New(registry *images.Store, opt Options) *Table {
 //
 // Scan detects changes through the repositories' lists of tags and manifests. Three rare changes do
 // not modify these lists, so only a new Table or Reread finds them: the import of a tag's history,
-// the pinning of an existing tag by an immutability rule, and damage to an existing record.
+// an immutability rule that fixes an existing tag, and damage to an existing record.
 func (c *Table) Scan(ctx context.Context) error {
 	if c.IsRereading() {
 		c.invalidateShare()
@@ -142,7 +142,7 @@ func (c *Table) setRepositories(summaries []images.RepositorySummary) (changed [
 		}
 		delete(previous, s.Name)
 		c.repositories[s.Name] = r
-		if r.fingerprint != s.Fingerprint {
+		if r.scanned.fingerprint != s.Fingerprint {
 			changed = append(changed, r)
 		}
 	}

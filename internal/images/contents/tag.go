@@ -15,9 +15,9 @@ import (
 // storedTag holds the data from which a tag's line is built.
 type storedTag struct {
 	*db.Tag
-	times        images.TagTimes
-	pin          digest.Digest // the digest that an immutability rule has pinned the tag to, or ""
-	isPinDamaged bool
+	times            images.TagTimes
+	fixedTo          digest.Digest // the digest that an immutability rule has fixed the tag to, or ""
+	isFixedToDamaged bool
 }
 
 func (s *repositoryScan) readTags(ctx context.Context, batch []unread) error {
@@ -50,19 +50,19 @@ func (s *repositoryScan) readPins(ctx context.Context, tags []storedTag) error {
 	for i, t := range tags {
 		keys[i] = db.BallotKey(s.name, t.Name)
 	}
-	if pins, err := records.Groups().DecidedAll(ctx, keys); err == nil {
-		for i, pin := range pins {
-			tags[i].pin = digest.Digest(pin)
+	if decisions, err := records.Groups().DecidedAll(ctx, keys); err == nil {
+		for i, decision := range decisions {
+			tags[i].fixedTo = digest.Digest(decision)
 		}
 		return nil
 	}
 	for i, key := range keys { // Find out which ballots are damaged.
-		pin, err := records.Decided(ctx, key)
+		decision, err := records.Decided(ctx, key)
 		if err != nil && !isLost(err) {
 			return err
 		}
-		tags[i].pin = digest.Digest(pin)
-		tags[i].isPinDamaged = err != nil
+		tags[i].fixedTo = digest.Digest(decision)
+		tags[i].isFixedToDamaged = err != nil
 	}
 	return nil
 }
@@ -86,7 +86,7 @@ func (s *repositoryScan) readTimes(ctx context.Context, batch []unread, tags []s
 
 // fillTag fills a new item. e is the tag's entry in the repository's list of tags.
 func (s *repositoryScan) fillTag(ctx context.Context, it *item, e *format.ListEntry, tag *storedTag) (err error) {
-	line := &statefile.Tag{Repository: s.name, Name: e.Name, Immutable: tag.pin}
+	line := &statefile.Tag{Repository: s.name, Name: e.Name, Immutable: tag.fixedTo}
 	states := append([]images.TagChange{tag.TagChange}, tag.History...)
 	switch {
 	case tag.Digest == "":
@@ -101,13 +101,13 @@ func (s *repositoryScan) fillTag(ctx context.Context, it *item, e *format.ListEn
 		line.States = states
 		line.TagTimes = tag.times
 	}
-	if s.isDamaged(e, tag.Record) || tag.isPinDamaged {
+	if s.isDamaged(e, tag.Record) || tag.isFixedToDamaged {
 		s.report(images.Problem{Tag: e.Name, Reason: "the tag is damaged; run repair, and push the tag again if it stays lost"})
 		if err := s.keepTag(ctx, line, e, tag); err != nil {
 			return err
 		}
 	} else {
-		it.stamp = stamp(e, tag.Record)
+		it.entryHash = settledHash(e, tag.Record)
 	}
 	return s.setTag(it, line)
 }

@@ -255,12 +255,12 @@ var errUnverified = fmt.Errorf("the quota must be counted again: %w", store.ErrL
 // checkQuota reads the ledger of a scope, to which the claim has already been added. It returns a
 // refusal if the claim exceeds one of the scope's quotas, and nil if the claim fits.
 func (c *Claim) checkQuota(ctx context.Context, scope *policy.Scope, ledger *cachedLedger) (refused *refusal, err error) {
-	var isComplete bool
+	var wasVerified bool
 	err = c.db.ledgers.refresh(ctx, ledger, func(t *totals) {
-		isComplete = c.db.isComplete(t)
+		wasVerified = c.db.wasVerified(t)
 		refused = c.refusalBy(scope, t)
 	})
-	if err == nil && !isComplete {
+	if err == nil && !wasVerified {
 		return nil, errUnverified
 	}
 	return refused, err

@@ -45,8 +45,8 @@ func (v verification) holds(now verification, maxAge time.Duration) bool {
 // isFresh reports whether a ledger needs no verification.
 func (db *DB) isFresh(t *totals) bool { return t.verified.holds(db.verificationNow(), verifyInterval) }
 
-// isComplete reports whether a ledger was verified under the current quotas, however long ago.
-func (db *DB) isComplete(t *totals) bool {
+// wasVerified reports whether a ledger was verified under the current quotas, however long ago.
+func (db *DB) wasVerified(t *totals) bool {
 	return !t.verified.at.IsZero() && t.verified.quotaChanges == db.quotaChanges.Load()
 }
 

@@ -312,7 +312,7 @@ func (h *holdsHistory) push(content []byte, tag string) *modelManifest {
 		rec, err := h.DB().Records().Read(h.T.Context(), db.ManifestKey("r", index))
 		require.NoError(h.T, err)
 		if rec.State == format.StateTombstone {
-			x.everTags["(index)"] = true // its digest tag does not pin it
+			x.everTags["(index)"] = true // its digest tag does not keep it
 		}
 		return rec.State == format.StateTombstone
 	})

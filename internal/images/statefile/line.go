@@ -95,7 +95,7 @@ type Tag struct {
 	// exists.
 	Deleted []images.TagChange `json:"deleted,omitempty"`
 	images.TagTimes
-	// Immutable is the digest that an immutability rule has pinned the tag to.
+	// Immutable is the digest that an immutability rule has fixed the tag to.
 	Immutable digest.Digest `json:"immutable,omitempty"`
 }
 
