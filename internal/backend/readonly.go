@@ -26,8 +26,7 @@ func (s *Storage) ReadOnly(ctx context.Context) (*store.Records, error) {
 		reader, reason, err := cluster.OpenLocalReader(ctx, dir, s.Parameters.WithDefaults().Groups[0])
 		switch {
 		case err != nil:
-			// The member may run an older release, which cannot say whether it has a quorum.
-			// Continue with the ordinary reads below, which work if it has one.
+			// The ordinary reads below still work if the member has a quorum.
 			s.logger.Debug("cannot ask the registry whether it has a quorum", "error", err)
 		case reader != nil:
 			s.logger.Warn("reading only the data of this machine, which may be out of date", "reason", reason)

@@ -251,7 +251,7 @@ func (p *put) checkOwner(ctx context.Context, rec *format.Record) error {
 //
 // announced says whether the caller has already added the index to the child's back-references. If
 // so, findChild waits for the child's deletions. It then clears a remaining mark, which defeats a
-// deletion by an earlier release that takes no pins.
+// deletion that has no pin, such as a purge after its wait.
 func (p *put) findChild(ctx context.Context, r db.Reference, rec *format.Record, announced bool) (_ bool, err error) {
 	s := p.store
 	if announced && p.pin != nil && isMarked(rec) {

@@ -61,8 +61,8 @@
 // also end when the embedded node restarts, because no earlier write can arrive then. A command
 // that has outlived the node starts its request over (db.DB.CheckRunning).
 //
-// Earlier releases ignore pins, and so does a purge after its wait. A push therefore still undoes a
-// deletion that has overlooked it (put_restore.go, put.findChild).
+// A pin can expire before its request ends, and a purge ignores pins after its wait. A push
+// therefore still undoes a deletion that has overlooked it (put_restore.go, put.findChild).
 //
 // # Operations
 //

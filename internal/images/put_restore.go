@@ -48,8 +48,8 @@ func (p *put) tagger() string {
 }
 
 // restoreIfDeleted makes sure that the manifest still exists after its tags were set. A deletion
-// can miss the new tags if this request has no pin, or if it comes from an earlier release, which
-// ignores pins.
+// can miss the new tags if this request has no pin, if the pin has expired, or if the deletion is a
+// purge that has stopped waiting for it.
 func (p *put) restoreIfDeleted(ctx context.Context, rec *format.Record, changes []tagChange) (*format.Record, error) {
 	if len(changes) == 0 || p.outlivedTags {
 		return rec, nil

@@ -71,7 +71,7 @@ config gets rules only if the values ask for them, because it may have no user n
 
 {{/*
 The variable that lets a registry start without logins, as a JSON list that is empty if the pods do
-not need it. It is not in config.yml, which the pods of an earlier version share and could not read.
+not need it. It is not a key of config.yml, because the two differ for a store that has had logins.
 */}}
 {{- define "registry.openVariable" -}}
 {{- $isSet := toJson .Values.env | contains `"name":"REGISTRY_AUTH"` -}}

@@ -32,7 +32,7 @@ type ListedTag struct {
 	Size      int64         `json:"size"`           // the size of the image's manifests and their blobs, in bytes
 	Set       time.Time     `json:"set"`
 	By        string        `json:"by,omitempty"`
-	// Pushed is the last push, by which retention ranks the tag. Older registries omit it.
+	// Pushed is the last push, by which retention ranks the tag.
 	Pushed time.Time `json:"pushed,omitzero"`
 	// OnlyName is true for a tag sha256-HEX that is its image's only name; see images.OnlyNames.
 	OnlyName bool `json:"only_name,omitempty"`

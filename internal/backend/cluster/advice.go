@@ -40,8 +40,6 @@ type Step struct {
 
 // Advice says in one line how many failures the cluster tolerates, and what to do next.
 func (s *Status) Advice() string {
-	// Compute the step instead of reading s.Next, because a status from an older release lacks that
-	// field.
 	next := s.nextStep()
 	if s.Removed || s.Clone || !s.Formed {
 		return next.Text

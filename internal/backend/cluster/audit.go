@@ -4,12 +4,9 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
-
-	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
 )
 
 const (
@@ -17,8 +14,6 @@ const (
 	// maxTrailAnswer limits a member's answer, which is a file or a listing, in bytes.
 	maxTrailAnswer = 32 << 20
 )
-
-var errNoTrail = errors.New("it runs an earlier version, which shows its records only on its own page")
 
 // TrailFunc answers a request for a member's audit trail. The cluster requires only that the
 // request is JSON.
@@ -44,9 +39,6 @@ func (c *Cluster) askForTrail(ctx context.Context, id ID, request []byte) (answe
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	response, err := c.network.Call(ctx, uint64(id), trailPath, bytes.NewReader(request))
-	if refusal, ok := errors.AsType[*peers.ResponseError](err); ok && refusal.Status == http.StatusNotFound {
-		return nil, errNoTrail
-	}
 	if err == nil {
 		defer response.Body.Close()
 		answer, err = io.ReadAll(io.LimitReader(response.Body, maxTrailAnswer))

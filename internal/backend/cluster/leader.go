@@ -252,9 +252,8 @@ func (l *leadership) proveChunks(ctx context.Context, voters []ID, members []can
 			l.proof.requested[m.id] = l.store.RequestBackfill(ctx, uint64(m.id)) == nil
 			proven = false
 		// Check whether the member has compared its chunks since the announcement. ComparedIndex
-		// shows this even if steady pushes keep the member from ever being in sync (Complete). An
-		// older release reports no ComparedIndex, so accept Complete as well. That is safe, because
-		// RequestBackfill clears Complete until a new comparison has finished.
+		// shows this even if steady pushes keep the member from ever being in sync (Complete). That
+		// state proves it too, because RequestBackfill clears it until a new comparison has finished.
 		case s.ComparedIndex >= l.proof.index || s.Complete:
 			proofs = append(proofs, m.id)
 		default:

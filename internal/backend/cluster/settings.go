@@ -39,7 +39,7 @@ func (s *Status) copyAdvice() string {
 	if !usersDiffer {
 		return strings.TrimSpace(advice)
 	}
-	// A machine with an older version does not report the time, and may have the newest file.
+	// An unreachable member reports no time, and may have the newest file.
 	isUnknown := func(m State) bool { return m.UsersChanged.IsZero() }
 	if !slices.ContainsFunc(s.Machines, isUnknown) {
 		newest := slices.MaxFunc(s.Machines, func(a, b State) int { return a.UsersChanged.Compare(b.UsersChanged) })
@@ -69,7 +69,7 @@ func compareSettings(machines []State) {
 
 // compareDigests finds the most common digest of each setting. For each member with a different
 // digest, it adds the setting's name, followed by suffix, to the member's State.Differs. It skips
-// the members that report no digests, such as members that run an earlier version.
+// the members that report no digests, such as unreachable ones.
 func compareDigests(machines []State, suffix string, digestsOf func(*State) map[string]string) {
 	var names []string
 	for i := range machines {

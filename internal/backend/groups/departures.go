@@ -34,13 +34,11 @@ import (
 //     records.
 //   - A node that returns after FinishLeave announces ids that were dropped, so it is treated as a
 //     new node.
-//   - An older release that does not read the shared log reports the node as missing until
-//     KV.MarkLost is called.
 
 // recordShared appends entries to the log that all namespaces share. It also appends them to this
-// namespace's topology log, because older releases read only that log. The append must succeed on
-// every node, because a registry may later be able to reach only one of the nodes. Called with
-// p.lock held.
+// namespace's topology log, which is then complete by itself. The append must succeed on every
+// node, because a registry may later be able to reach only one of the nodes. Called with p.lock
+// held.
 func (p *placement) recordShared(ctx context.Context, v *view, entries ...format.ListEntry) (*view, error) {
 	if err := errors.Join(p.append(ctx, v.backends, p.sharedLogKey, departuresKey, entries)...); err != nil {
 		return v, fmt.Errorf("could not update all nodes of the group; run the command again: %w", err)

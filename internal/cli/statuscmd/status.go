@@ -169,8 +169,8 @@ func statusKey(settings *config.Settings) (string, error) {
 		remedy := cmp.Or(local.SuggestConfigFile(settings.Storage), "start it, or give its URL, --config, or --data")
 		return "", fmt.Errorf("no registry is running on %s; %s", dir, remedy)
 	}
-	// Ignore other errors from ReadStatusKey. The key is missing if the registry is still starting
-	// or runs an earlier version, and the caller then uses a login instead.
+	// Ignore other errors from ReadStatusKey. The key is missing if the registry is still starting,
+	// and the caller then uses a login instead.
 	return key, nil
 }
 
@@ -203,7 +203,7 @@ func completeStatus(ctx context.Context, client *apiclient.Client, status proble
 		p = serverstatus.Unavailable.New("The registry cannot check the login: "+cmp.Or(strings.Join(reasons, "; "), "its storage, password file, or issuer fails"), remedy)
 	case readyErr == nil && ready && apiclient.Status(err) == http.StatusNotFound:
 		p = problem.Incomplete.New("The registry has no status at this URL. Its health check reports: "+cmp.Or(strings.Join(reasons, "; "), "ok"),
-			"If it runs an earlier version, upgrade it. If it has an http.prefix, add that to the URL.")
+			"If it has an http.prefix, add that to the URL.")
 	default:
 		return status, err
 	}

@@ -22,7 +22,7 @@ func (s *Store) LockOut(ctx context.Context, user string) error {
 	cutoff := s.opt.Now().Add(access.SessionLifetime).UTC()
 	removal := kinds.AccountRemoved.Of(user)
 	removal = removal[:min(len(removal), format.MaxEntryValue)] // The value only serves messages.
-	// Only the revocation is backed up, whereas earlier versions read only the sign-outs.
+	// Only the revocation is backed up. The sign-outs stay in effect if it is lost.
 	if err := s.appendRevocation(ctx, LockOutID(user), uint64(cutoff.Unix()), removal); err != nil {
 		return err
 	}
