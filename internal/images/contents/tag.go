@@ -15,9 +15,9 @@ import (
 // storedTag holds the data from which a tag's line is built.
 type storedTag struct {
 	*db.Tag
-	times            images.TagTimes
-	fixedTo          digest.Digest // the digest that an immutability rule has fixed the tag to, or ""
-	isFixedToDamaged bool
+	times           images.TagTimes
+	fixedTo         digest.Digest // the digest that an immutability rule has fixed the tag to, or ""
+	isBallotDamaged bool
 }
 
 func (s *repositoryScan) readTags(ctx context.Context, batch []unread) error {
@@ -62,7 +62,7 @@ func (s *repositoryScan) readPins(ctx context.Context, tags []storedTag) error {
 			return err
 		}
 		tags[i].fixedTo = digest.Digest(decision)
-		tags[i].isFixedToDamaged = err != nil
+		tags[i].isBallotDamaged = err != nil
 	}
 	return nil
 }
@@ -101,7 +101,7 @@ func (s *repositoryScan) fillTag(ctx context.Context, it *item, e *format.ListEn
 		line.States = states
 		line.TagTimes = tag.times
 	}
-	if s.isDamaged(e, tag.Record) || tag.isFixedToDamaged {
+	if s.isDamaged(e, tag.Record) || tag.isBallotDamaged {
 		s.report(images.Problem{Tag: e.Name, Reason: "the tag is damaged; run repair, and push the tag again if it stays lost"})
 		if err := s.keepTag(ctx, line, e, tag); err != nil {
 			return err

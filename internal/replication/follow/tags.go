@@ -99,7 +99,7 @@ func (c *comparison) queryAndSync(ctx context.Context, local *db.Tag, isNeeded b
 		return nil
 	case theirs.Digest == "":
 		c.noteVerified(theirs)
-		return c.submit(ctx, &change{local: local, to: theirs, hasExactTime: c.source.extended})
+		return c.submit(ctx, &change{local: local, to: theirs})
 	}
 	return c.copyAndSubmit(ctx, local, theirs)
 }
