@@ -2,6 +2,7 @@ package revocable_test
 
 import (
 	"context"
+	"sync"
 	"testing"
 	"time"
 
@@ -66,8 +67,13 @@ func TestNewKindNeedsOnlyTheTable(t *testing.T) {
 	ended := add(t, source.Records(), k, source.Records().Now())
 	saveTokens := tokens.New(source.Records(), tokens.Options{}).Save
 	b := layout.New(s3test.NewServer(t).Client(t))
+	running, stop := context.WithCancel(ctx)
+	var backups sync.WaitGroup
+	backups.Go(func() { bucket.New(source, b, bucket.Options{Tokens: saveTokens}).Run(running) })
+	defer backups.Wait()
+	defer stop()
 	backUp := func() *kinds.Logins {
-		_, err := bucket.New(source, b, bucket.Options{Tokens: saveTokens}).Finish(ctx, time.Minute)
+		_, err := bucket.Sync(ctx, source, func(bucket.Status) {})
 		require.NoError(t, err)
 		backup, err := restore.ReadLogins(ctx, b, "")
 		require.NoError(t, err)
