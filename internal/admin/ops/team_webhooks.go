@@ -15,7 +15,7 @@ type AddWebhookRequest struct {
 	Name    string   `json:"name" param:"required"`
 	URL     string   `json:"url" param:"required"`
 	Format  string   `json:"format,omitempty"` // default: distribution
-	Actions []string `json:"actions,omitzero"`
+	Actions []string `json:"actions,omitzero"` // default: push
 	// Repositories are relative to the team's namespace. Default: the whole namespace.
 	Repositories []string `json:"repositories,omitzero" param:"blank"`
 	Tags         []string `json:"tags,omitzero" param:"blank"`

@@ -1608,7 +1608,7 @@ components:
         name: {type: string, minLength: 1}
         url: {type: string, minLength: 1}
         format: {type: string, minLength: 1, description: "distribution, which is the default, or cloudevents."}
-        actions: {$ref: "#/components/schemas/Strings", description: "One or more of push, delete, and vulnerability."}
+        actions: {$ref: "#/components/schemas/Strings", description: "One or more of push, delete, and vulnerability. The default is push."}
         repositories: {$ref: "#/components/schemas/Strings", description: "Patterns relative to the team's namespace. The default is all."}
         tags: {$ref: "#/components/schemas/Strings"}
         header: {type: string, minLength: 1}

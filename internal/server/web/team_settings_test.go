@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -40,6 +41,19 @@ func (s *site) withTeamSettings() string {
 	_, err = s.handler.opt.TeamHooks.Add(s.t.Context(), shop, teamhooks.Definition{Name: "old", URL: receiver.URL, Format: "cloudevents", Actions: []string{"push"}}, "lea")
 	require.NoError(s.t, err)
 	return receiver.URL
+}
+
+func TestOnlyJSONGetsTheDefaultActionOfAWebhook(t *testing.T) {
+	s := newFormSite(t)
+	receiver := s.images.Rules().TeamWebhooks[0]
+	status, _, body := s.post("/ui/teams/webhooks/add", url.Values{"team": {"shop"}, "name": {"deploy"}, "url": {receiver}})
+	require.Equal(t, http.StatusBadRequest, status, body)
+	require.Equal(t, http.StatusCreated, s.status(http.MethodPost, "/ui/teams/webhooks/add", map[string]string{"team": "shop", "name": "deploy", "url": receiver}))
+	current, err := s.handler.opt.Teams.Read(t.Context())
+	require.NoError(t, err)
+	hooks, err := s.handler.opt.TeamHooks.Read(t.Context(), current.Find("shop"))
+	require.NoError(t, err)
+	require.Equal(t, []string{"push"}, hooks[len(hooks)-1].Actions)
 }
 
 func TestRepeatedImmutabilityRuleIsRecordedOnce(t *testing.T) {

@@ -82,6 +82,9 @@ func (h *Handler) addWebhook(r *route.Request, request ops.AddWebhookRequest) (*
 	if err != nil {
 		return nil, err
 	}
+	if r.SentJSON() && len(request.Actions) == 0 { // In a form, the user has unchecked them all.
+		request.Actions = []string{"push"}
+	}
 	d := teamhooks.Definition{
 		Name: strings.TrimSpace(request.Name), URL: strings.TrimSpace(request.URL), Format: cmp.Or(request.Format, "distribution"), Actions: request.Actions,
 		Repositories: request.Repositories, Tags: request.Tags, Header: strings.TrimSpace(request.Header), HeaderValue: strings.TrimSpace(request.HeaderValue),
