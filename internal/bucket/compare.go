@@ -28,11 +28,13 @@ const (
 	rereadAfter = 10 * time.Minute
 )
 
-// Difference says what a registry lacks of a snapshot that another copy of it has written.
+// Difference describes the tags and the decisions (revocations, purges, blocks, withdrawals, and
+// findings) that another copy of the registry has backed up, and that this registry lacks. own_tags
+// are the tags that this registry can no longer back up, and repeat holds the commands that repeat
+// its own decisions after a recovery.
 type Difference struct {
-	Branch string `json:"branch"`
-	// LeftBehind means that this registry has superseded the branch with "bucket claim".
-	LeftBehind bool `json:"left_behind,omitempty"`
+	Branch     string `json:"branch"`
+	LeftBehind bool   `json:"left_behind,omitempty"` // whether this registry has superseded the branch with a claim
 	// Tags are the tags that this registry lacks, or that point to an outdated image here. They
 	// include the lacking images that none of these tags leads to, as REPOSITORY@DIGEST.
 	Tags Sample `json:"tags"`
@@ -42,15 +44,14 @@ type Difference struct {
 	// OwnTags are the tags that this registry has set since it was last backed up. They are listed
 	// only if the registry can no longer back them up.
 	OwnTags Sample `json:"own_tags"`
-	// Repeat holds the commands that repeat this registry's revocations, purges, blocks, and
-	// withdrawals, which a recovery from the branch would undo. Like OwnTags, it is listed only if
-	// the registry can no longer back them up.
+	// The commands that repeat this registry's revocations, purges, blocks, and withdrawals, which
+	// a recovery from the branch would undo. They are listed only if the registry can no longer
+	// back them up.
 	Repeat Sample `json:"repeat"`
-	// Error is the reason why the branch cannot be compared.
-	Error string `json:"error,omitempty"`
+	Error  string `json:"error,omitempty"` // why the branch cannot be compared
 }
 
-// Sample is the size of a set, with its first few names.
+// Sample describes the size of a set, with its first few names.
 type Sample struct {
 	Count int      `json:"count"`
 	Names []string `json:"names,omitempty"`

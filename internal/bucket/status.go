@@ -42,64 +42,74 @@ var States = []State{StateInSync, StateCatchingUp, StateAttention, StateFailing,
 // maxLag is the greatest age of Status.Synced at which the backup still counts as in sync.
 const maxLag = 2 * time.Minute
 
-// Status describes a backup.
+// Status describes the continuous backup to an S3 bucket.
 type Status struct {
-	URL    string `json:"url"` // empty if the registry has never had a bucket
+	URL string `json:"url"` // empty if the registry has never had a bucket
+	// One of in sync, catching up, needs attention, failing, stopped, superseded, and drill.
 	State  State  `json:"state"`
 	Branch string `json:"branch,omitempty"`
-	// Standing says whether another copy of the registry is ahead of this one.
+	// Whether another copy of the registry is ahead. One of current, diverged, superseded, behind,
+	// empty, and unfinished.
 	Standing Standing `json:"standing"`
 	// Differences says what the snapshots of other copies have that this registry lacks.
 	Differences []Difference `json:"differences,omitempty"`
-	// Running reports whether a process is running the backup. If it is false, the counts of blobs
-	// and bytes are outdated.
+	// Whether a process is backing up the registry. Otherwise, the counts are outdated.
 	Running bool `json:"running"`
+	// The time up to which all changes can be restored.
+	//
 	// Synced is the time up to which the registry is backed up. All changes that were acknowledged
 	// before that time, except for the data listed in Problems, can be restored from Snapshot or a
 	// later snapshot. Synced is zero until the first snapshot is complete.
 	Synced   time.Time `json:"synced,omitzero"`
-	Snapshot string    `json:"snapshot,omitempty"`
+	Snapshot string    `json:"snapshot,omitempty"` // the snapshot that contains those changes
+	// Whether the bucket has been listed. Otherwise, the next four counts are unknown.
+	//
 	// Counted reports whether Blobs, Bytes, PendingBlobs, and PendingBytes are known. They are
 	// unknown until the bucket has been listed, which happens again after each start and each Sync.
 	Counted bool `json:"counted"`
-	// Blobs and Bytes count the bucket's blobs, including those that only old snapshots need.
+	// The number of the bucket's blobs, including those that only old snapshots need.
 	Blobs        int   `json:"blobs"`
 	Bytes        int64 `json:"bytes"`
 	PendingBlobs int   `json:"pending_blobs"`
 	PendingBytes int64 `json:"pending_bytes"`
+	// Whether some blobs may be only in the bucket.
+	//
 	// Evicts reports whether some blobs may be only in the bucket. While it is true, the registry
 	// needs its bucket, and must not be downgraded to a version without eviction.
 	Evicts bool `json:"evicts"`
+	// The number of blobs that are only in the bucket. It can include blobs that were removed or
+	// pushed again during the last day.
+	//
 	// EvictedBlobs and EvictedBytes count the blobs that are only in the bucket. The counts can be
 	// too high, because a blob that was removed or pushed again may still be counted for up to a
 	// day.
-	EvictedBlobs int   `json:"evicted_blobs"`
-	EvictedBytes int64 `json:"evicted_bytes"`
-	// ReturningBlobs is how many evicted blobs are being copied back to the disk.
-	ReturningBlobs int `json:"returning_blobs,omitempty"`
-	// Recovery is set if the registry has recovered from the bucket by itself.
-	Recovery *state.Recovery `json:"recovery,omitempty"`
-	// EvictionError is the reason why blobs do not leave the disk, or do not return to it.
-	EvictionError string `json:"eviction_error,omitempty"`
-	// Error is the reason why the backup makes no progress.
-	Error string `json:"error,omitempty"`
-	// CleanupError is the reason why old snapshots and objects are not deleted.
-	CleanupError string `json:"cleanup_error,omitempty"`
+	EvictedBlobs   int             `json:"evicted_blobs"`
+	EvictedBytes   int64           `json:"evicted_bytes"`
+	ReturningBlobs int             `json:"returning_blobs,omitempty"` // how many of the evicted blobs are being copied back to the disk
+	Recovery       *state.Recovery `json:"recovery,omitempty"`        // present if the registry has recovered from the bucket by itself
+	EvictionError  string          `json:"eviction_error,omitempty"`  // why blobs do not leave the disk, or do not return to it
+	Error          string          `json:"error,omitempty"`           // why the backup makes no progress
+	CleanupError   string          `json:"cleanup_error,omitempty"`   // why old snapshots and objects are not deleted
+	// Which objects have disappeared from the bucket, and have not been uploaded again.
+	//
 	// MissingObjects describes objects that have disappeared from the bucket, and have not been
 	// uploaded again. Unless it is "", Snapshot may be incomplete.
 	MissingObjects string `json:"missing_objects,omitempty"`
+	// The first items that cannot be backed up.
+	//
 	// Problems lists the first few manifests, tags, or other data that cannot be backed up.
 	// ProblemCount is the total number of such problems.
 	Problems     []images.Problem `json:"problems,omitempty"`
-	ProblemCount int              `json:"problem_count"`
+	ProblemCount int              `json:"problem_count"` // the number of all such items, which can exceed the length of problems
+	// The branches of other copies of the registry.
+	//
 	// OpenBranches lists the branches of snapshots that other copies of the registry have written
 	// to the bucket, and that have not been superseded.
 	OpenBranches []string `json:"open_branches,omitempty"`
 	// SupersededBranches lists the superseded branches that have snapshots outside this registry's
 	// own history. The newest snapshots of such a branch stay until an operator drops them.
 	SupersededBranches []string `json:"superseded_branches,omitempty"`
-	// ReadOnly is the reason why the registry must refuse changes, or "".
-	ReadOnly string `json:"read_only,omitempty"`
+	ReadOnly           string   `json:"read_only,omitempty"` // why the registry refuses changes
 
 	historyUnknown bool // state.State.HistoryUnknown
 

@@ -10,7 +10,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/schema"
 )
 
-// Problem describes a repository, tag, or manifest that an import, an export, or a conversion has
+// Problem describes an item that cannot be backed up.
+//
+// It describes a repository, tag, or manifest that an import, an export, or a conversion has
 // skipped, and why. If Tag and Digest are empty, an entire repository was skipped. If Repository is
 // empty, the problem concerns the entire input or registry.
 type Problem struct {

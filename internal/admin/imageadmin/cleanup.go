@@ -32,7 +32,7 @@ func (o Operator) RestoreUntagged(ctx context.Context, repository, cleanup strin
 	return result, err
 }
 
-// FreedQuota is the result of Free.
+// FreedQuota describes the outcome of freeing a quota.
 type FreedQuota struct {
 	Quotas []usage.QuotaUsage `json:"quotas,omitempty"` // the repository's quotas afterwards
 	// UnfinishedPushes describes the layers that stay, because their manifest may still arrive.

@@ -12,21 +12,24 @@ import (
 
 // DeletionList is the JSON output of "ls --deleted".
 type DeletionList struct {
-	Deletions []ListedDeletion `json:"deletions"` // newest first
+	Deletions []ListedDeletion `json:"deletions"` // up to 10,000, newest first
 	More      bool             `json:"more"`      // older deletions are not listed
 }
 
-// ListedDeletion is a deletion that can be undone: of an image with its tags, of a tag alone, of a
-// whole repository, or of a repository's untagged images.
+// ListedDeletion describes a deleted image or repository.
+//
+// It is a deletion that can be undone: of an image with its tags, of a tag alone, of a whole
+// repository, or of a repository's untagged images.
 type ListedDeletion struct {
-	Repository string        `json:"repository"`
-	Tags       []string      `json:"tags,omitempty"`
-	Digest     digest.Digest `json:"digest,omitempty"`  // "" for a repository, and for a cleanup
-	Cleanup    string        `json:"cleanup,omitempty"` // the ID of a cleanup of untagged images
-	Images     int           `json:"images"`            // 0 if only a tag was deleted
-	Deleted    time.Time     `json:"deleted"`
-	By         string        `json:"by,omitempty"`
-	Until      time.Time     `json:"until"`
+	Repository string   `json:"repository"`
+	Tags       []string `json:"tags,omitempty"`
+	// Absent for a whole repository, and for a cleanup.
+	Digest  digest.Digest `json:"digest,omitempty"`  // "" for a repository, and for a cleanup
+	Cleanup string        `json:"cleanup,omitempty"` // the ID of a cleanup of untagged images, for /ui/untagged/restore
+	Images  int           `json:"images"`            // the number of deleted manifests
+	Deleted time.Time     `json:"deleted"`
+	By      string        `json:"by,omitempty"`
+	Until   time.Time     `json:"until"` // the end of the restore period
 }
 
 // maxDeletions limits a DeletionList. Tests lower it.

@@ -12,17 +12,17 @@ import (
 
 // History lists the changes of a tag, newest first.
 type History struct {
-	Changes []HistoryEntry `json:"changes"`
+	Changes []HistoryEntry `json:"changes"` // newest first
 }
 
 // HistoryEntry is the JSON output of "history" for one version of a tag.
 type HistoryEntry struct {
 	Time   time.Time     `json:"time"`
-	Digest digest.Digest `json:"digest,omitempty"` // the tag's target; empty if this version deleted the tag
+	Digest digest.Digest `json:"digest,omitempty"` // absent if the change deleted the tag
 	By     string        `json:"by,omitempty"`
-	With   digest.Digest `json:"with,omitempty"` // the manifest whose deletion also deleted the tag
-	State  string        `json:"state,omitempty"`
-	Until  *time.Time    `json:"until,omitempty"` // the deadline for restoring the image, if it is deleted
+	With   digest.Digest `json:"with,omitempty"`  // the image that was deleted with the tag
+	State  string        `json:"state,omitempty"` // the state of the image: there, deleted, or gone
+	Until  *time.Time    `json:"until,omitempty"` // the end of the restore period
 }
 
 // These are the values of HistoryEntry.State in JSON. They say whether the image that the tag

@@ -28,20 +28,21 @@ type ListedTag struct {
 	Name      string        `json:"name"`
 	Digest    digest.Digest `json:"digest"`
 	MediaType string        `json:"media_type"`
-	Kind      string        `json:"kind,omitempty"` // such as "image" or "build cache"; see package label
-	Size      int64         `json:"size"`           // the size of the image's manifests and their blobs, in bytes
-	Set       time.Time     `json:"set"`
-	By        string        `json:"by,omitempty"`
-	// Pushed is the last push, by which retention ranks the tag.
-	Pushed time.Time `json:"pushed,omitzero"`
-	// OnlyName is true for a tag sha256-HEX that is its image's only name; see images.OnlyNames.
+	Kind      string        `json:"kind,omitempty"` // what the manifest declares itself to be, such as image or build cache
+	// The bytes of all platforms.
+	Size   int64     `json:"size"` // the size of the image's manifests and their blobs, in bytes
+	Set    time.Time `json:"set"`
+	By     string    `json:"by,omitempty"`
+	Pushed time.Time `json:"pushed,omitzero"` // the last push, by which retention ranks the tag
+	// The tag is sha256-HEX and keeps the image with that digest, which no other tag or tagged
+	// index does.
 	OnlyName bool `json:"only_name,omitempty"`
 }
 
-// ListPage is a part of an ImageList.
+// ListPage describes one page of a listing of repositories or tags.
 type ListPage struct {
 	ImageList
-	Next string `json:"next,omitempty"` // the value of "after" for the next page; "" on the last one
+	Next string `json:"next,omitempty"` // absent on the last page
 }
 
 // Tests lower these limits.

@@ -60,9 +60,8 @@ type Progress func(done, total int)
 type ResolvedName struct {
 	Repository string `json:"repository"` // the name that the other methods expect
 	Mirrored   bool   `json:"mirrored"`
-	HasQuota   bool   `json:"has_quota"` // a quota limits its bytes, as Free requires
-	// FreeDenied is set by a registry if the login may not call Free, and says why.
-	FreeDenied string `json:"free_denied,omitempty"`
+	HasQuota   bool   `json:"has_quota"`             // a quota limits its bytes
+	FreeDenied string `json:"free_denied,omitempty"` // why this login may not free the space of deleted images, if it may not
 }
 
 // Resolve returns the stored name of a repository.

@@ -15,19 +15,22 @@ import (
 
 // ImageRemoval is what "rm" reports in JSON for each image.
 type ImageRemoval struct {
-	DryRun     bool          `json:"dry_run"`
-	Reference  string        `json:"reference"`
-	Complete   bool          `json:"complete"`
-	Digest     digest.Digest `json:"digest"`              // the image's digest
-	Removed    bool          `json:"removed"`             // whether the image itself was removed, not just a tag
-	NeededBy   string        `json:"needed_by,omitempty"` // the tag or index that still uses the image
-	Tags       []string      `json:"tags"`                // removed tags
-	Until      *time.Time    `json:"until,omitempty"`     // the deadline for restoring the image
-	Running    []string      `json:"running,omitempty"`   // environments, such as Kubernetes clusters, that still run the removed tag or image
-	RunningErr error         `json:"-"`                   // why Running is unknown, or nil
+	DryRun    bool          `json:"dry_run"`
+	Reference string        `json:"reference"`
+	Complete  bool          `json:"complete"`
+	Digest    digest.Digest `json:"digest"` // the image's digest
+	// The image itself was removed, not only a tag.
+	Removed  bool     `json:"removed"`             // whether the image itself was removed, not just a tag
+	NeededBy string   `json:"needed_by,omitempty"` // the tag or index that keeps the image
+	Tags     []string `json:"tags"`                // removed tags
+	// The end of the restore period.
+	Until *time.Time `json:"until,omitempty"` // the deadline for restoring the image
+	// The environments that run it.
+	Running    []string `json:"running,omitempty"` // environments, such as Kubernetes clusters, that still run the removed tag or image
+	RunningErr error    `json:"-"`                 // why Running is unknown, or nil
 }
 
-// Removals is the result of Remove.
+// Removals describes the outcome of removing images.
 type Removals struct {
 	// Images has the requested images in order, up to the error that has stopped the removal.
 	Images         []ImageRemoval `json:"images"`
@@ -98,10 +101,10 @@ type RepositoryRemoval struct {
 	Complete   bool       `json:"complete"`
 	Manifests  int        `json:"manifests"`
 	Tags       int        `json:"tags"`
-	Until      *time.Time `json:"until,omitempty"` // the deadline for restoring the repository
+	Until      *time.Time `json:"until,omitempty"` // the end of the restore period
 }
 
-// RemovedRepository is the result of RemoveRepository.
+// RemovedRepository describes the outcome of removing a repository.
 type RemovedRepository struct {
 	RepositoryRemoval
 	Items          []RemovedItem `json:"items,omitempty"`           // only in a dry run
@@ -111,7 +114,7 @@ type RemovedRepository struct {
 
 // RemovedItem is a tag or a manifest of a removed repository.
 type RemovedItem struct {
-	Tag       string        `json:"tag,omitempty"` // "" for a manifest
+	Tag       string        `json:"tag,omitempty"` // absent for a manifest
 	Digest    digest.Digest `json:"digest"`
 	MediaType string        `json:"media_type,omitempty"`
 	Subject   digest.Digest `json:"subject,omitempty"`

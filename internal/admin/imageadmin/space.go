@@ -18,7 +18,7 @@ import (
 type SpaceReport struct {
 	Repositories []usage.Space `json:"repositories"`
 	Total        usage.Space   `json:"total"`
-	// Estimated is true if the total includes an estimate, which SpaceQuery.Exact rules out.
+	// Whether the total includes an estimate, which an exact query rules out.
 	Estimated bool `json:"estimated,omitempty"`
 	// Garbage describes the data that will be removed. It is absent if "du" is limited to some
 	// repositories.
@@ -28,9 +28,8 @@ type SpaceReport struct {
 	FreeBy *time.Time `json:"free_by,omitempty"`
 	// Unfinished lists the uploads that clients can still continue, oldest first. It is absent if
 	// "du" is limited to some repositories.
-	Unfinished []gc.UnfinishedUpload `json:"unfinished_uploads,omitempty"`
-	// MoreUnfinished is the number of further uploads that Unfinished omits.
-	MoreUnfinished int `json:"more_unfinished_uploads,omitempty"`
+	Unfinished     []gc.UnfinishedUpload `json:"unfinished_uploads,omitempty"`
+	MoreUnfinished int                   `json:"more_unfinished_uploads,omitempty"` // the number of uploads that the list omits
 	// Mirrored describes the images that are cached from other registries. It is absent if there
 	// are no such images, or if "du" is limited to some repositories.
 	Mirrored *MirroredSpace `json:"mirrored,omitempty"`
@@ -40,12 +39,14 @@ type SpaceReport struct {
 	// The figures come from the stored backup status, so they may be out of date. They always cover
 	// the whole registry, even if "du" is limited to some repositories.
 	Evicted *EvictedSpace `json:"evicted,omitempty"`
+	// The bytes of the audit trail on the machine that answers.
+	//
 	// AuditTrail is the size in bytes of this machine's audit trail, which no other size includes.
 	// It is absent if "du" is limited to some repositories.
 	AuditTrail int64 `json:"audit_trail,omitempty"`
 	// Quotas are the quotas that apply to the listed repositories, the fullest first.
 	Quotas []usage.QuotaUsage `json:"quotas,omitempty"`
-	// Incomplete is true if damage may hide images, which only SpaceQuery.Partial permits.
+	// Damage may hide images. It is set only with the parameter partial.
 	Incomplete bool `json:"incomplete,omitempty"`
 }
 
@@ -63,8 +64,11 @@ type EvictedSpace struct {
 
 // MirroredSpace describes the pull-through cache.
 type MirroredSpace struct {
-	Bytes int64 `json:"bytes"`           // the size of the cached images, counting shared layers once
-	Space int64 `json:"space,omitempty"` // the cache's size limit (mirror.space); absent if there is none
+	Bytes int64 `json:"bytes"` // the size of the cached images, counting shared layers once
+	// The limit in bytes.
+	//
+	// The cache's size limit (mirror.space); absent if there is none.
+	Space int64 `json:"space,omitempty"`
 }
 
 // SpaceQuery selects what Space measures.

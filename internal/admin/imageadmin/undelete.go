@@ -15,15 +15,15 @@ import (
 type Restoration struct {
 	DryRun    bool            `json:"dry_run"`
 	Reference string          `json:"reference"`
-	Manifests []digest.Digest `json:"manifests"`          // restored manifests, including children and referrers
-	Tags      []string        `json:"tags"`               // restored tags
-	Digest    digest.Digest   `json:"digest,omitempty"`   // the manifest that the requested tag now points to
-	Previous  digest.Digest   `json:"previous,omitempty"` // the manifest from which that tag has moved back
+	Manifests []digest.Digest `json:"manifests"` // restored manifests, including children and referrers
+	Tags      []string        `json:"tags"`      // restored tags
+	// The image that the tag now points to.
+	Digest   digest.Digest `json:"digest,omitempty"`   // the manifest that the requested tag now points to
+	Previous digest.Digest `json:"previous,omitempty"` // the image from which the tag has moved back
 	// Until is the time at which the first of the restored manifests would have become impossible
 	// to restore, had it stayed deleted.
-	Until *time.Time `json:"until"`
-	// MayExpire lists the restored tags that a retention rule may delete again.
-	MayExpire []string `json:"may_expire,omitempty"`
+	Until     *time.Time `json:"until" jsonschema:"nullable"`
+	MayExpire []string   `json:"may_expire,omitempty"` // the restored tags that a retention rule matches
 }
 
 // Undelete calls Restore, and describes the result. The digest may be abbreviated.

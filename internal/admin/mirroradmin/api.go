@@ -12,18 +12,19 @@ import (
 
 // This file has the JSON documents that the server and the commands share.
 
-// BlockEntry describes a block.
+// BlockEntry describes a block of a mirrored image.
 type BlockEntry struct {
-	Image string `json:"image"`
-	// Digest is set if a tag was blocked. It identifies the cached image that the tag pointed to,
-	// which is blocked along with the tag.
-	Digest   digest.Digest `json:"digest,omitempty"`
-	Reason   string        `json:"reason,omitempty"`
-	By       string        `json:"by,omitempty"`
-	Since    time.Time     `json:"since,omitzero"`
-	Removed  bool          `json:"removed,omitempty"`   // Operator.Block has removed the cached image
-	Restored bool          `json:"restored,omitempty"`  // Operator.Unblock has restored the cached image
-	NeededBy string        `json:"needed_by,omitempty"` // a manifest that still refers to the blocked content
+	Image  string        `json:"image"`            // REPOSITORY, REPOSITORY:TAG, or REPOSITORY@DIGEST
+	Digest digest.Digest `json:"digest,omitempty"` // the cached image of a blocked tag, which is blocked too
+	Reason string        `json:"reason,omitempty"`
+	By     string        `json:"by,omitempty"`
+	Since  time.Time     `json:"since,omitzero"` // only in the list of blocks
+	// Whether the request has removed the cached image.
+	Removed bool `json:"removed,omitempty"` // Operator.Block has removed the cached image
+	// Whether an unblock has restored the cached image.
+	Restored bool `json:"restored,omitempty"` // Operator.Unblock has restored the cached image
+	// A manifest that refers to the blocked content, which therefore stays but is not served.
+	NeededBy string `json:"needed_by,omitempty"`
 }
 
 func entryOf(b images.Block) BlockEntry {
@@ -37,7 +38,7 @@ func (e BlockEntry) Repository() string {
 	return name
 }
 
-// BlockResult is the result of Operator.Block.
+// BlockResult describes the outcome of a block.
 type BlockResult struct {
 	BlockEntry
 	Running []string `json:"running,omitempty"` // the environments that run the image
@@ -55,12 +56,11 @@ type WaitingList struct {
 	Notices []string      `json:"notices,omitempty"` // names the tags that skip their delay, and counts the hidden images
 }
 
-// ReleasedImage is the result of Operator.Release.
+// ReleasedImage describes an image whose delay was ended.
 type ReleasedImage struct {
-	Image  string        `json:"image"` // REPOSITORY:TAG
-	Digest digest.Digest `json:"digest"`
-	// Downloading means that the image is released, but that its download has not finished yet.
-	Downloading bool `json:"downloading,omitempty"`
+	Image       string        `json:"image"` // REPOSITORY:TAG
+	Digest      digest.Digest `json:"digest"`
+	Downloading bool          `json:"downloading,omitempty"` // the image is released, but its download has not finished yet
 }
 
 // String describes the result in words.

@@ -18,39 +18,41 @@ var (
 
 // InviteRequest creates an account, or resets an existing one.
 type InviteRequest struct {
-	Name   string   `json:"name" param:"required"`
+	Name string `json:"name" param:"required"` // the name of the account
+	// Groups from auth.accounts.groups. By default, a reset keeps the groups.
 	Groups []string `json:"groups,omitempty"`
-	Reset  bool     `json:"reset,omitempty"`
-	Team   string   `json:"team,omitempty" param:"blank"`
-	Role   string   `json:"role,omitempty"`
+	Reset  bool     `json:"reset,omitempty"`              // end the password, sessions, and tokens of an existing account
+	Team   string   `json:"team,omitempty" param:"blank"` // a team that the account joins
+	Role   string   `json:"role,omitempty"`               // the role in that team: reader (the default), developer, or lead
 }
 
 // SetGroupsRequest replaces the groups of an account.
 type SetGroupsRequest struct {
-	Name   string   `json:"name" param:"required"`
+	Name string `json:"name" param:"required"` // the name of the account
+	// Groups from auth.accounts.groups. The default is none.
 	Groups []string `json:"groups,omitempty"`
 }
 
 // RemoveUserRequest names an account, or a user of an issuer as ISSUER:NAME.
 type RemoveUserRequest struct {
-	Name string `json:"name" param:"required"`
+	Name string `json:"name" param:"required"` // the name of an account, or ISSUER:NAME
 }
 
 // NewPassword is the password that an account chooses.
 type NewPassword struct {
-	Password string  `json:"password" param:"required,blank"`
+	Password string  `json:"password" param:"required,blank"` // the new password, with at least 8 characters and at most 72 bytes
 	Repeated *string `json:"-" form:"repeated"`
 }
 
 // ChangePasswordRequest replaces the password of the login's own account.
 type ChangePasswordRequest struct {
-	Current string `json:"current" param:"required,blank"`
+	Current string `json:"current" param:"required,blank"` // the current password
 	NewPassword
 }
 
 // AcceptInvitationRequest sets the first password of an account.
 type AcceptInvitationRequest struct {
-	Code string `json:"code" param:"required,blank"` // the invitation's link, or its fragment
+	Code string `json:"code" param:"required,blank"` // the link of the invitation, or its fragment
 	NewPassword
 }
 
@@ -59,19 +61,23 @@ type FindInvitationRequest struct {
 	Code string `json:"code" param:"required,blank"`
 }
 
-// Invitation is the secret link with which a user chooses a password.
+// Invitation describes a new invitation.
+//
+// It is the secret link with which a user chooses a password.
 type Invitation struct {
 	Name    string    `json:"name"`
 	Groups  []string  `json:"groups,omitempty"`
-	URL     string    `json:"url"` // ends with the secret code
+	URL     string    `json:"url"` // the secret link, which cannot be shown again
 	Expires time.Time `json:"expires"`
+	// The rules and the home that come with the name.
+	//
 	// Warnings say what the user gets because of the name alone.
 	Warnings []string `json:"warnings,omitempty"`
 	// Permissions lists everything that the user will be allowed.
 	Permissions []policy.Permission `json:"permissions,omitempty"`
 }
 
-// ChangedAccount is the result of any other operation on an account.
+// ChangedAccount describes the account that a request has changed.
 type ChangedAccount struct {
 	Name     string   `json:"name"`
 	Warnings []string `json:"warnings,omitempty"`

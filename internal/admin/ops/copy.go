@@ -13,16 +13,19 @@ var Copy = Op[CopyRequest, Copied]{"copy"}
 
 // CopyRequest names one image, and its copy.
 type CopyRequest struct {
-	// Source is REPOSITORY[:TAG][@DIGEST], with a tag or a digest. A digest selects the image.
+	// REPOSITORY[:TAG][@DIGEST], with a tag or a digest. A digest selects the image.
 	Source string `json:"source" param:"required"`
-	// Destination is REPOSITORY[:TAG]. The default tag is that of the source, if it has one.
+	// REPOSITORY[:TAG]. The default tag is that of the source, if it has one.
 	Destination string `json:"destination" param:"required"`
-	DryRun      bool   `json:"dry_run,omitempty"`
+	DryRun      bool   `json:"dry_run,omitempty"` // read everything, but write nothing
+	// Write everything but the tag, and set that only if the destination's enforced pull rules
+	// accept the copy for a client without exemptions. A refusal gets 409, and an open verdict 202.
+	//
 	// IfAccepted writes everything but the tag, and sets that only if the destination's enforced
 	// pull rules accept the copy for a client without exemptions. See Copied.Waiting.
 	IfAccepted bool `json:"if_accepted,omitempty"`
-	// Replaces is a digest. If it is set, the copy fails if the tag has an image other than that
-	// one, or the copy itself.
+	// A digest. The request gets 409 if the tag has an image other than this one, or the copy
+	// itself.
 	Replaces string `json:"replaces,omitempty"`
 	// Batch holds the images that the page copies, in JSON. Source is then their repository.
 	Batch *string `json:"-" form:"batch"`
@@ -34,37 +37,37 @@ type CopyRequest struct {
 
 // Copied describes the copy of an image.
 type Copied struct {
-	Repository  string        `json:"repository"`
-	Tag         string        `json:"tag,omitempty"`
-	Digest      digest.Digest `json:"digest"`
-	Platforms   int           `json:"platforms"` // 0 unless the image is an index
-	Attachments int           `json:"attachments"`
-	// Unchanged means that the destination had the image, its tags, and its attachments already, so
-	// nothing is written.
-	Unchanged bool `json:"unchanged,omitempty"`
-	// Previous is the other image that the tag pointed to before the request, or "".
-	Previous digest.Digest `json:"previous,omitempty"`
-	// Kept lists the destination's attached tags that were not moved, because they have entries
-	// that the source lacks.
+	Repository string        `json:"repository"`
+	Tag        string        `json:"tag,omitempty"`
+	Digest     digest.Digest `json:"digest"`
+	// 0 unless the image is an index.
+	Platforms   int `json:"platforms"`
+	Attachments int `json:"attachments"`
+	// The destination had the image, its tags, and its attachments already, so nothing is written.
+	Unchanged bool          `json:"unchanged,omitempty"`
+	Previous  digest.Digest `json:"previous,omitempty"` // the other image that the tag pointed to before the request
+	// The destination's attached tags that were not moved, because they have entries that the
+	// source lacks.
 	Kept []string `json:"kept,omitempty"`
-	// Refused says why a client without exemptions cannot pull the copy. A dry run leaves it empty.
+	// Why a client without exemptions cannot pull the copy. A dry run omits it.
 	Refused string `json:"refused,omitempty"`
+	// Why the pull rules cannot decide yet. Only the status 202 has it.
+	//
 	// Waiting says why the rules cannot decide yet under IfAccepted. The tag is then unchanged, and
 	// the caller repeats the request, with Digest in its source, and Previous or Digest as
 	// Replaces.
-	Waiting string `json:"waiting,omitempty"`
-	// Upcoming says when and why a pull rule will begin to refuse the copy.
-	Upcoming string `json:"upcoming,omitempty"`
-	// PullRules names the destination's enforced pull rules.
-	PullRules []string `json:"pull_rules,omitempty"`
-	// OverQuota says why a quota would refuse the copy. Only a dry run sets it.
+	Waiting   string   `json:"waiting,omitempty"`
+	Upcoming  string   `json:"upcoming,omitempty"`   // when and why a pull rule will begin to refuse the copy
+	PullRules []string `json:"pull_rules,omitempty"` // the destination's enforced pull rules
+	// Why a quota would refuse the copy. Only a dry run has it.
 	OverQuota string `json:"over_quota,omitempty"`
+	// Further warnings for people.
+	//
 	// Notes are further warnings, whose wording is the same for all images of a repository.
-	Notes []string `json:"notes,omitempty"`
-	// Published means that the copy can be pulled without a login, unlike its source.
-	Published bool `json:"published,omitempty"`
-	Immutable bool `json:"immutable,omitempty"` // a rule makes the tag immutable
-	DryRun    bool `json:"dry_run,omitempty"`
+	Notes     []string `json:"notes,omitempty"`
+	Published bool     `json:"published,omitempty"` // the copy can be pulled without a login, unlike its source
+	Immutable bool     `json:"immutable,omitempty"` // a rule makes the tag immutable
+	DryRun    bool     `json:"dry_run,omitempty"`
 }
 
 // Contents returns a text such as "2 platforms, 3 attachments".

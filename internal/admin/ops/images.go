@@ -51,7 +51,7 @@ type SpaceRequest struct {
 
 // RemoveRequest names images, each with a tag or a digest.
 type RemoveRequest struct {
-	Images []string `json:"image" param:"required,verbatim"`
+	Images []string `json:"image" param:"required,verbatim"` // REPOSITORY:TAG or REPOSITORY@DIGEST
 	DryRun bool     `json:"dry_run,omitempty"`
 }
 
@@ -63,7 +63,7 @@ type RemoveRepositoryRequest struct {
 
 // UndeleteRequest names a deleted tag, image, or repository.
 type UndeleteRequest struct {
-	Image  string `json:"image" param:"required"`
+	Image  string `json:"image" param:"required"` // REPOSITORY[:TAG][@DIGEST]
 	DryRun bool   `json:"dry_run,omitempty"`
 }
 
@@ -74,10 +74,11 @@ type FreeRequest struct {
 
 // CleanupRequest is one step of a cleanup of untagged images, or of its undo.
 type CleanupRequest struct {
-	Repository string `json:"repository" param:"required"`
-	Cleanup    string `json:"cleanup,omitempty"` // the cleanup's ID
-	// DigestTagged is as in untagged.Request.
-	DigestTagged bool `json:"digest_tagged,omitempty"`
+	Repository string `json:"repository" param:"required"` // the repository
+	// The ID from the list or from an earlier response. By default, a deletion starts a new
+	// cleanup, and a restore undoes the latest.
+	Cleanup      string `json:"cleanup,omitempty"`
+	DigestTagged bool   `json:"digest_tagged,omitempty"` // a deletion includes the images that have lost all tags but sha256-HEX
 	// Done is the number of images in the earlier steps, for the page's progress bar.
 	Done string `json:"-" form:"done"`
 }

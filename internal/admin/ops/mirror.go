@@ -15,11 +15,12 @@ var (
 
 // MirroredImage names a repository, tag, or digest of an upstream registry.
 type MirroredImage struct {
+	// The image of a block, or REPOSITORY:TAG or REPOSITORY:TAG@DIGEST for a release.
 	Image string `json:"image" param:"required"`
 }
 
 // BlockRequest describes a new block.
 type BlockRequest struct {
-	Image  string `json:"image" param:"required"`
-	Reason string `json:"reason,omitempty" param:"blank"`
+	Image  string `json:"image" param:"required"`                                    // REPOSITORY, REPOSITORY:TAG, or REPOSITORY@DIGEST
+	Reason string `json:"reason,omitempty" param:"blank" jsonschema:"maxLength=200"` // up to 200 bytes of text for clients that ask for the image
 }

@@ -16,11 +16,11 @@ var (
 
 // DismissRequest dismisses a problem, or undoes that.
 type DismissRequest struct {
-	ID   string `json:"id" param:"required"`
-	Undo bool   `json:"undo,omitempty"`
+	ID   string `json:"id" param:"required"` // the ID from the problem's remedy
+	Undo bool   `json:"undo,omitempty"`      // makes it a problem again
 }
 
-// Dismissal is the result of Dismiss.
+// Dismissal describes the outcome of dismissing a problem.
 type Dismissal struct {
 	Changed bool `json:"changed"` // false if the problem was already in the requested state
 }
@@ -33,7 +33,7 @@ type CheckAccessRequest struct {
 	Repository string   `query:"repository"`
 }
 
-// AccessCheck is what a user may do in a repository.
+// AccessCheck describes what a user may do in a repository.
 type AccessCheck struct {
 	Decisions []policy.Decision `json:"decisions"`
 	Warnings  []string          `json:"warnings,omitempty"`
@@ -41,7 +41,8 @@ type AccessCheck struct {
 
 // PlanRequest holds a proposed configuration.
 type PlanRequest struct {
-	Configuration string `json:"configuration" param:"required"`
-	// Files holds the public keys. Each has its configuration key in its first line.
+	Configuration string `json:"configuration" param:"required"` // a YAML document with only the sections policy and signatures
+	// The public keys and certificates that the registry has not loaded. The first line of each
+	// entry is a configuration key, such as signatures[0].file, and the rest is the file's content.
 	Files []string `json:"files,omitempty" param:"verbatim"`
 }

@@ -16,13 +16,16 @@ var (
 
 // RunningReport replaces the list of the images that run in an environment.
 type RunningReport struct {
-	Environment string   `json:"environment" param:"required"`
-	Images      []string `json:"images" param:"required,verbatim"`
-	Hosts       []string `json:"hosts,omitempty" param:"verbatim"` // names of this registry in Images
-	Coverage    string   `json:"coverage,omitempty"`               // "complete", the default, or "partial"
+	// Letters, digits, and the characters . _ : @ / -
+	Environment string   `json:"environment" param:"required" jsonschema:"maxLength=100"`
+	Images      []string `json:"images" param:"required,verbatim"` // up to 20,000 references, such as registry.example.com/shop/app:1.4
+	Hosts       []string `json:"hosts,omitempty" param:"verbatim"` // up to 100 further host names of this registry
+	// The default is complete. The images that a partial report omits are kept until a
+	// confirmation.
+	Coverage string `json:"coverage,omitempty" jsonschema:"enum=complete,enum=partial"`
 }
 
 // EnvironmentRequest names an environment.
 type EnvironmentRequest struct {
-	Environment string `json:"environment" param:"required"`
+	Environment string `json:"environment" param:"required" jsonschema:"maxLength=100"`
 }

@@ -21,15 +21,15 @@ type DueScansRequest struct {
 
 // AddExceptionRequest describes a new exceptions.Exception.
 type AddExceptionRequest struct {
-	Rule       string `json:"rule" param:"required"`
-	Repository string `json:"repository" param:"required"`
-	Target     string `json:"target" param:"required"`
-	Reason     string `json:"reason" param:"required"`
-	Expires    string `json:"expires" param:"required"` // a period, such as 7d
-	Image      string `json:"-" form:"image"`           // the image to whose page the browser returns
+	Rule       string `json:"rule" param:"required"`       // the name of the pull rule
+	Repository string `json:"repository" param:"required"` // a name, or ** for all repositories of the rule
+	Target     string `json:"target" param:"required"`     // the ID of a vulnerability, or the digest of an image
+	Reason     string `json:"reason" param:"required"`     // one line of up to 300 bytes
+	Expires    string `json:"expires" param:"required"`    // the lifetime, from 1m to 90d, such as 12h or 7d
+	Image      string `json:"-" form:"image"`              // the image to whose page the browser returns
 }
 
 // WithdrawExceptionRequest names an exception.
 type WithdrawExceptionRequest struct {
-	ID string `json:"id" param:"required"`
+	ID string `json:"id" param:"required"` // the ID of the exception
 }

@@ -17,14 +17,16 @@ var (
 
 // PreviewRetentionRequest adds, replaces, or removes the rule with a name.
 type PreviewRetentionRequest struct {
-	Team         string      `json:"team" param:"required"`
-	Name         string      `json:"name" param:"required"`
-	Remove       bool        `json:"remove,omitempty"` // the remaining fields are then ignored
+	Team string `json:"team" param:"required"`
+	Name string `json:"name" param:"required"` // the name of the rule
+	// Removes the rule. The remaining fields are then ignored.
+	Remove bool `json:"remove,omitempty"`
+	// Patterns relative to the team's namespace. The default is all.
 	Repositories []string    `json:"repositories,omitzero" param:"blank"`
 	Tags         []string    `json:"tags,omitzero"`
 	Except       []string    `json:"except,omitzero" param:"blank"`
 	Newest       json.Number `json:"newest,omitempty" param:"blank"`
-	Pushed       string      `json:"pushed,omitempty" param:"blank"`
+	Pushed       string      `json:"pushed,omitempty" param:"blank"` // a period, such as 30d
 	Pulled       string      `json:"pulled,omitempty" param:"blank"`
 }
 
@@ -32,14 +34,17 @@ type PreviewRetentionRequest struct {
 type SaveRetentionRequest struct {
 	Team  string `json:"team" param:"required"`
 	Rules string `json:"rules" param:"required"` // a JSON array of RetentionRule
+	// The version of the current rules, if there are any. Another version gets 409.
+	//
 	// Version identifies the rules that are replaced. It is empty if the team has none.
 	Version string `json:"version,omitempty" param:"blank"`
 }
 
-// RetentionRule deletes the matching tags, unless Newest, Pushed, or Pulled keeps them.
+// RetentionRule describes a team's rule, which deletes the matching tags unless newest, pushed, or
+// pulled keeps them.
 type RetentionRule struct {
 	Name string `json:"name"`
-	// Repositories are relative to the team's namespace. Default: the whole namespace.
+	// Patterns relative to the team's namespace. The default is all.
 	Repositories []string `json:"repositories,omitempty"`
 	Tags         []string `json:"tags"`
 	Except       []string `json:"except,omitempty"`
@@ -63,42 +68,37 @@ func (r RetentionRule) Keeps() string {
 	return strings.Join(kept, ", and ")
 }
 
-// TeamRetention holds a team's own retention rules.
+// TeamRetention describes a team's own retention rules.
 type TeamRetention struct {
 	Team    string          `json:"team"`
 	Rules   []RetentionRule `json:"rules"`
 	Version string          `json:"version,omitempty"`
 	By      string          `json:"by,omitempty"` // the user who saved the rules
 	Starts  time.Time       `json:"starts,omitzero"`
-	// Stopped is a clause that says why the team's rules delete nothing, or "".
-	Stopped string `json:"stopped,omitempty"`
+	Stopped string          `json:"stopped,omitempty"` // why the team's rules delete nothing
 }
 
 // IsStopped reports whether the team has stored rules that currently delete nothing.
 func (r TeamRetention) IsStopped() bool { return r.Version != "" && r.Stopped != "" }
 
-// RetentionPreview says what rules would delete when they start, if nothing changed until then.
+// RetentionPreview describes what a team's rules would delete when they start, if nothing changed
+// until then.
 type RetentionPreview struct {
-	Rules  []RetentionRule `json:"rules"`
-	Starts time.Time       `json:"starts"`
-	Count  int             `json:"count"` // the number of tags that would be deleted
-	// KeptCount is how many of these a rule of the configuration applies to, and would keep.
-	KeptCount int `json:"kept_count"`
-	// Tags lists up to 1,000 of the tags with Kept, and then up to 1,000 of the others.
-	Tags []ExpiringTag        `json:"tags"`
-	Save SaveRetentionRequest `json:"save"` // saves these rules
-	// Followed lists the repositories that the rules match, but skip until a promotion.
-	Followed []string `json:"followed,omitempty"`
-	// Replaced is the saved rule that has the name of the new one, or nil.
-	Replaced *RetentionRule `json:"replaced,omitempty"`
-	// Warnings describe the repositories and exceptions that Replaced has, and the new rule lacks.
-	Warnings []string `json:"warnings,omitempty"`
+	Rules     []RetentionRule      `json:"rules"`
+	Starts    time.Time            `json:"starts"`
+	Count     int                  `json:"count"`              // the number of tags that would be deleted
+	KeptCount int                  `json:"kept_count"`         // how many of these a rule of the configuration applies to, and would keep
+	Tags      []ExpiringTag        `json:"tags"`               // up to 1,000 tags with kept, and then up to 1,000 others
+	Save      SaveRetentionRequest `json:"save"`               // saves these rules
+	Followed  []string             `json:"followed,omitempty"` // the repositories that the rules match, but skip until a promotion
+	Replaced  *RetentionRule       `json:"replaced,omitempty"` // the saved rule that has the name of the new one, if any
+	Warnings  []string             `json:"warnings,omitempty"` // the limits that the replaced rule has, and the new one lacks
 }
 
-// ExpiringTag is a tag that a team's rules would delete.
+// ExpiringTag describes a tag that a team's rules would delete.
 type ExpiringTag struct {
 	Repository string `json:"repository"`
 	Tag        string `json:"tag"`
 	Why        string `json:"why"`
-	Kept       bool   `json:"kept,omitempty"` // see RetentionPreview.KeptCount
+	Kept       bool   `json:"kept,omitempty"` // a rule of the configuration would keep the tag
 }

@@ -11,19 +11,21 @@ var (
 
 // AddWebhookRequest describes a new webhook.
 type AddWebhookRequest struct {
-	Team    string   `json:"team" param:"required"`
-	Name    string   `json:"name" param:"required"`
-	URL     string   `json:"url" param:"required"`
-	Format  string   `json:"format,omitempty"` // default: distribution
-	Actions []string `json:"actions,omitzero"` // default: push
-	// Repositories are relative to the team's namespace. Default: the whole namespace.
+	Team string `json:"team" param:"required"`
+	Name string `json:"name" param:"required"`
+	URL  string `json:"url" param:"required"`
+	// distribution, which is the default, or cloudevents.
+	Format string `json:"format,omitempty"`
+	// One or more of push, delete, and vulnerability. The default is push.
+	Actions []string `json:"actions,omitzero"`
+	// Patterns relative to the team's namespace. The default is all.
 	Repositories []string `json:"repositories,omitzero" param:"blank"`
 	Tags         []string `json:"tags,omitzero" param:"blank"`
 	Header       string   `json:"header,omitempty" param:"blank"`
 	HeaderValue  string   `json:"header_value,omitempty" param:"blank"`
 }
 
-// Webhook is a team's webhook without its secrets.
+// Webhook describes a team's webhook without its secrets.
 type Webhook struct {
 	ID           string    `json:"id"`
 	Name         string    `json:"name"`
@@ -32,35 +34,31 @@ type Webhook struct {
 	Actions      []string  `json:"actions"`
 	Repositories []string  `json:"repositories,omitempty"`
 	Tags         []string  `json:"tags,omitempty"`
-	Header       string    `json:"header,omitempty"` // only the name
+	Header       string    `json:"header,omitempty"` // the name of the header
 	By           string    `json:"by"`
 	Added        time.Time `json:"added"`
-	// Stopped is a clause that says why the webhook sends nothing, or "".
-	Stopped string `json:"stopped,omitempty"`
-	// Waiting and Lost count events on the machine that has responded.
-	Waiting int `json:"waiting"`
-	Lost    int `json:"lost"`
+	Stopped      string    `json:"stopped,omitempty"` // why the webhook sends nothing
+	Waiting      int       `json:"waiting"`           // the events in this machine's queue
+	Lost         int       `json:"lost"`              // the events that this machine has dropped
 }
 
-// NewWebhook is the only response that has a webhook's secret.
+// NewWebhook describes a team's new webhook.
 type NewWebhook struct {
 	Webhook
-	Secret string `json:"secret"`
+	Secret string `json:"secret"` // the key of the Standard Webhooks signature
 }
 
-// TeamWebhooks holds a team's webhooks.
+// TeamWebhooks describes a team's webhooks.
 type TeamWebhooks struct {
-	Team     string    `json:"team"`
-	Webhooks []Webhook `json:"webhooks"`
-	Origins  []string  `json:"origins"` // the addresses that the configuration allows
-	// Closed is a clause that says why the team cannot add webhooks, or "".
-	Closed string `json:"closed,omitempty"`
-	// Deliveries are the latest attempts of Machine, newest first.
-	Deliveries []Delivery `json:"deliveries"`
+	Team       string     `json:"team"`
+	Webhooks   []Webhook  `json:"webhooks"`
+	Origins    []string   `json:"origins"`          // the addresses that the configuration allows
+	Closed     string     `json:"closed,omitempty"` // why the team cannot add webhooks
+	Deliveries []Delivery `json:"deliveries"`       // this machine's latest attempts, newest first
 	Machine    string     `json:"machine,omitempty"`
 }
 
-// Delivery is an attempt to send an event.
+// Delivery describes an attempt to send an event.
 type Delivery struct {
 	Time       time.Time `json:"time"`
 	Webhook    string    `json:"webhook"`

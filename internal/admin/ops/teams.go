@@ -18,16 +18,17 @@ type TeamRequest struct {
 // CreateTeamRequest describes a new team.
 type CreateTeamRequest struct {
 	Team  string `json:"team" param:"required"`
-	Lead  string `json:"lead,omitempty" param:"blank"`
-	Adopt bool   `json:"adopt,omitempty"` // the team may get existing images
+	Lead  string `json:"lead,omitempty" param:"blank"` // the first lead
+	Adopt bool   `json:"adopt,omitempty"`              // give the team the images that its namespace already has
 }
 
 // AddMemberRequest adds a member or a robot to a team, or changes its role.
 type AddMemberRequest struct {
-	Team   string  `json:"team" param:"required"`
+	Team string `json:"team" param:"required"`
+	// One exact name, as in rules. robot:NAME@TEAM creates a robot of the team.
 	Member string  `json:"member,omitempty" param:"required"`
-	Robot  *string `json:"-" form:"robot"` // instead of Member, the short name of the team's own robot
-	Role   string  `json:"role,omitempty" param:"required"`
+	Robot  *string `json:"-" form:"robot"`                  // instead of Member, the short name of the team's own robot
+	Role   string  `json:"role,omitempty" param:"required"` // one of reader, developer, and lead
 	// OnlyNew refuses a name that the team already has.
 	OnlyNew bool `json:"-" form:"only_new"`
 }
@@ -38,31 +39,29 @@ type RemoveMemberRequest struct {
 	Member string `json:"member,omitempty" param:"required"`
 }
 
-// ChangedTeam is the result of a change of a team.
+// ChangedTeam describes the team that a request has changed.
 type ChangedTeam struct {
 	Name      string   `json:"name"`
 	Namespace string   `json:"namespace"`
 	Warnings  []string `json:"warnings,omitempty"`
 }
 
-// Team is a team with its members.
+// Team describes a team with its members and its own robots.
 type Team struct {
-	Name      string `json:"name"`
-	Namespace string `json:"namespace"`
-	// Suspended is true if the team grants nothing, because policy.teams has changed.
-	Suspended bool         `json:"suspended,omitempty"`
+	Name      string       `json:"name"`
+	Namespace string       `json:"namespace"`
+	Suspended bool         `json:"suspended,omitempty"` // the team grants nothing, because policy.teams has changed
 	Members   []TeamMember `json:"members"`
 	Robots    []TeamMember `json:"robots"` // only the team's own robots
-	// Bytes is the size of the team's repositories as last calculated, or nil if it is unknown.
+	// The size of the team's repositories as last calculated. Absent while it is unknown.
 	Bytes *int64 `json:"bytes,omitempty"`
 }
 
-// TeamMember is a member or a robot of a team.
+// TeamMember describes a member or a robot of a team.
 type TeamMember struct {
-	Name string      `json:"name"`
-	Role policy.Role `json:"role"`
-	// Inactive explains why the member's role grants nothing, or is "".
-	Inactive string `json:"inactive,omitempty"`
+	Name     string      `json:"name"`
+	Role     policy.Role `json:"role" jsonschema:"enum=reader,enum=developer,enum=lead"`
+	Inactive string      `json:"inactive,omitempty"` // why the role grants nothing
 }
 
 // Leads returns the names of the members who manage the team.

@@ -17,33 +17,43 @@ var (
 // CreateTokenRequest describes a new token. By default, the token belongs to the login, has no
 // restrictions, and lasts as long as the rules allow.
 type CreateTokenRequest struct {
-	For          string      `json:"for,omitempty"`
-	Robot        string      `json:"robot,omitempty" param:"blank"` // instead of For, without "robot:"
-	Name         string      `json:"name,omitempty" param:"blank"`
-	Expires      string      `json:"expires,omitempty"`            // a duration, such as 90d
-	Days         json.Number `json:"days,omitempty" param:"blank"` // instead of Expires
-	Repositories []string    `json:"repositories,omitzero" param:"blank"`
-	Actions      []string    `json:"actions,omitzero" param:"blank"`
+	For string `json:"for,omitempty"` // instead of robot: robot:NAME, or the user's own name
+	// The robot that owns the token. By default, the user owns it.
+	Robot string `json:"robot,omitempty" param:"blank"`
+	Name  string `json:"name,omitempty" param:"blank"` // a label, such as laptop
+	// Instead of days: a duration, such as 12h or 90d.
+	Expires string `json:"expires,omitempty"` // a duration, such as 90d
+	// The lifetime. The default is the maximum in policy.robots, or else no expiry.
+	Days         json.Number `json:"days,omitempty" param:"blank" jsonschema:"minimum=1,maximum=3650"`
+	Repositories []string    `json:"repositories,omitzero" param:"blank"` // restricts the token to these patterns, such as shop/**
+	// Restricts the token to some of pull, push, delete, admin, scan, report, and audit.
+	Actions []string `json:"actions,omitzero" param:"blank"`
 }
 
 // TokenRequest names a token.
 type TokenRequest struct {
+	// The ID of the token. In a rotation, that is the old token.
 	ID string `json:"id" param:"required"`
 }
 
-// Token describes a password that the registry has generated.
+// Token describes a token, without its secret.
+//
+// It describes a password that the registry has generated.
 type Token struct {
 	ID           string    `json:"id"`
-	Name         string    `json:"name,omitempty"` // such as "laptop"
-	For          string    `json:"for"`
-	Repositories []string  `json:"repositories,omitempty"` // empty means no restriction
-	Actions      []string  `json:"actions,omitempty"`      // empty means no restriction
+	Name         string    `json:"name,omitempty"`         // such as "laptop"
+	For          string    `json:"for"`                    // the user or robot that owns it
+	Repositories []string  `json:"repositories,omitempty"` // absent if there is no restriction
+	Actions      []string  `json:"actions,omitempty"`      // absent if there is no restriction
 	Created      time.Time `json:"created,omitzero"`
-	By           string    `json:"by,omitempty"` // the creator
+	By           string    `json:"by,omitempty"` // the user who created it
 	Expires      time.Time `json:"expires,omitzero"`
 	Used         time.Time `json:"used,omitzero"` // the day of its last use
-	Ended        bool      `json:"ended,omitempty"`
-	ExpiresSoon  bool      `json:"expires_soon,omitempty"` // the token expires within 14 days
+	// It is no longer valid. It is absent from a new token.
+	Ended       bool `json:"ended,omitempty"`
+	ExpiresSoon bool `json:"expires_soon,omitempty"` // it expires within 14 days
+	// Says where it does not agree with the access rules.
+	//
 	// Warnings describe mismatches between the token and the access rules, such as a permission
 	// that no rule gives to the token's owner.
 	Warnings []string `json:"warnings,omitempty"`
@@ -54,13 +64,16 @@ func (t Token) IsUnrestricted() bool {
 	return len(t.Actions)+len(t.Repositories) == 0 && !policy.IsTeamRobot(t.For)
 }
 
-// NewToken is a token with its secret, which cannot be retrieved later.
+// NewToken describes a new token.
+//
+// It is a token with its secret, which cannot be retrieved later.
 type NewToken struct {
 	Token
+	// The password. It cannot be retrieved later.
 	Secret string `json:"secret"`
 }
 
-// RevokedToken is the result of RevokeToken.
+// RevokedToken describes a revoked token.
 type RevokedToken struct {
 	ID string `json:"id"`
 }

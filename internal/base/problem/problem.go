@@ -70,14 +70,17 @@ func sentence(text string) string {
 
 // Problem is something that an operator should fix.
 type Problem struct {
+	// A stable name. Later versions add codes.
 	Code     string   `json:"code"`
-	Severity Severity `json:"severity"`
+	Severity Severity `json:"severity"` // either warning or critical, or notice in the list of notices
+	// The machines of a cluster that have reported the problem.
+	//
 	// Machines names the members of a cluster that have reported the problem. It is empty for a
 	// problem of the whole registry.
 	Machines []string `json:"machines,omitempty"`
 	Cause    string   `json:"cause"`
 	Remedy   string   `json:"remedy"`
-	// ID is set if an operator can dismiss the problem; see Dismissible.
+	// The argument for the command dismiss. It is absent if the problem cannot be dismissed.
 	ID string `json:"id,omitempty"`
 	// NeedsIntactStore hides the problem while the store may be damaged.
 	NeedsIntactStore bool `json:"-"`
@@ -105,18 +108,20 @@ func SplitNotices(list []Problem) (problems, notices []Problem) {
 	return problems, notices
 }
 
-// Machine identifies one of the registry processes whose problems a Status includes.
+// Machine describes a machine that the status covers.
+//
+// It identifies one of the registry processes whose problems a Status includes.
 type Machine struct {
+	// It is absent without a cluster.
 	Name    string `json:"name,omitempty"`    // the cluster member's name; empty outside a cluster
-	Version string `json:"version,omitempty"` // empty if the machine has not reported its version
+	Version string `json:"version,omitempty"` // it is absent if the machine has not reported its version
 }
 
-// Status is the state of a registry.
+// Status describes the problems of the registry.
 type Status struct {
-	// Verdict is "ok", or the highest severity of the problems.
-	Verdict  string    `json:"verdict"`
+	Verdict  string    `json:"verdict"` // one of ok, warning, and critical
 	Problems []Problem `json:"problems"`
-	// Notices do not affect the Verdict.
+	// Conditions that may be deliberate or transient. They do not affect the verdict.
 	Notices  []Problem `json:"notices"`
 	Machines []Machine `json:"machines"`
 }

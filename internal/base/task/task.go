@@ -71,17 +71,20 @@ func (r *Runner) Statuses() []Status {
 	return list
 }
 
-// Status describes the attempts of a task since the process started.
+// Status describes the attempts of a background task since the responding process started.
 type Status struct {
 	Name        string    `json:"name"`
-	Target      string    `json:"target,omitempty"`
+	Target      string    `json:"target,omitempty"` // the endpoint or source, if the task runs once for each
 	Successes   uint64    `json:"successes"`
 	Failures    uint64    `json:"failures"`
 	LastSuccess time.Time `json:"last_success,omitzero"`
+	// Absent unless the task is failing.
+	//
 	// FailingSince is the time of the first failure after LastSuccess, and Error is the cause of
 	// the latest failure. Both are zero unless the task is failing.
 	FailingSince time.Time `json:"failing_since,omitzero"`
-	Error        string    `json:"error,omitempty"`
+	// The cause of the latest failure. Absent unless the task is failing.
+	Error string `json:"error,omitempty"`
 }
 
 // FailingFor returns how long the task has failed without a success, or 0 if it is not failing.

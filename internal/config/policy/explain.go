@@ -7,16 +7,18 @@ import (
 	"time"
 )
 
-// Decision says whether a user may perform one action, and which rules or teams permit it.
+// Decision describes whether an action is allowed, and by which rules or teams.
+//
+// It says whether a user may perform one action, and which rules or teams permit it.
 type Decision struct {
 	Action  Action   `json:"action"`
 	Allowed bool     `json:"allowed"`
 	Rules   []string `json:"rules"`
 }
 
-// Permission is what one rule or one role in a team allows a client.
+// Permission describes what one rule or one role in a team allows a client.
 type Permission struct {
-	Client       string   `json:"client"` // as in AccessRule.Pull
+	Client       string   `json:"client"` // a client, as an access rule names it
 	Actions      []string `json:"actions"`
 	Repositories []string `json:"repositories,omitempty"`
 	Reason       string   `json:"reason"`
@@ -131,22 +133,20 @@ func (r *AccessRule) patternsFor(user string) (patterns []string) {
 	return patterns
 }
 
-// Profile lists the local groups and the teams of a user with a password.
+// Profile describes the local groups and the teams of a user.
 type Profile struct {
-	Name      string       `json:"name"`
-	IsAccount bool         `json:"account"`
-	Groups    []string     `json:"groups"`
-	Teams     []Membership `json:"teams"`
-	// Used is the day on which an account, or one of its tokens, was last used.
-	Used time.Time `json:"used,omitzero"`
-	// InvitedUntil is set while an account has a valid invitation instead of a password.
-	InvitedUntil time.Time `json:"invited_until,omitzero"`
+	Name         string       `json:"name"`
+	IsAccount    bool         `json:"account"`
+	Groups       []string     `json:"groups"`
+	Teams        []Membership `json:"teams"`
+	Used         time.Time    `json:"used,omitzero"`          // the day on which an account or one of its tokens was last used
+	InvitedUntil time.Time    `json:"invited_until,omitzero"` // present while an account has a valid invitation
 }
 
-// Membership is a user's role in a team.
+// Membership describes a user's role in a team.
 type Membership struct {
 	Team string `json:"team"`
-	Role Role   `json:"role"`
+	Role Role   `json:"role" jsonschema:"enum=reader,enum=developer,enum=lead"`
 }
 
 func (m Membership) String() string { return m.Team + " (" + string(m.Role) + ")" }

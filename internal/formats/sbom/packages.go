@@ -6,11 +6,11 @@ import (
 	"strings"
 )
 
-// Package is a software package in an image.
+// Package describes a software package.
 type Package struct {
 	Name    string `json:"name"`
 	Version string `json:"version,omitempty"`
-	Type    string `json:"type,omitempty"` // the type of its package URL, such as "deb" or "npm"
+	Type    string `json:"type,omitempty"` // the type of its package URL, such as deb
 	License string `json:"license,omitempty"`
 	// SourcePackage and SourceVersion name the source package of a distribution's binary package,
 	// such as xz-utils for liblzma5. They are "" if the SBOM does not give them.

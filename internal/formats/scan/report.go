@@ -10,29 +10,36 @@ import (
 	"unicode"
 )
 
-// Report is the result of a successful scan of one single-platform image.
+// Report describes the result of a scan. Texts are truncated to 500 bytes.
+//
+// It is the result of a successful scan of one single-platform image.
 type Report struct {
-	Scanner string `json:"scanner"` // the scanner's name and version, such as "grype 0.110.0"
-	// Database is the time at which the scanner's database was built, or zero if that is unknown.
-	Database time.Time `json:"database,omitzero"`
-	// Packages lists all packages that the scanner recognized, including those without findings.
-	Packages []Package `json:"packages"`
-	Findings []Finding `json:"findings"`
+	// The scanner's name and version.
+	//
+	// The scanner's name and version, such as "grype 0.110.0".
+	Scanner  string    `json:"scanner" jsonschema:"minLength=1"`
+	Database time.Time `json:"database,omitzero"`                    // when the scanner's database was built
+	Packages []Package `json:"packages" jsonschema:"maxItems=50000"` // all packages, including those without findings
+	Findings []Finding `json:"findings" jsonschema:"maxItems=50000"`
+	// A fingerprint of the VEX documents that the scanner has applied.
+	//
 	// VEX is a fingerprint of the VEX documents that the scanner has applied, or "" if there were
 	// none. Suppressed is the number of findings that they have removed from the report.
-	VEX        string `json:"vex,omitempty"`
-	Suppressed int    `json:"suppressed,omitempty"`
+	VEX        string `json:"vex,omitempty" jsonschema:"maxLength=100"`
+	Suppressed int    `json:"suppressed,omitempty" jsonschema:"minimum=0,maximum=50000"` // the number of findings that those documents have removed
 }
 
-// Package is a software package in an image.
+// Package describes a package that a scanner has recognized.
 type Package struct {
-	Name    string `json:"name"`
+	Name    string `json:"name" jsonschema:"minLength=1"`
 	Version string `json:"version,omitempty"`
-	Type    string `json:"type,omitempty"` // the type of its package URL, such as "deb" or "npm"
+	Type    string `json:"type,omitempty"` // the type of its package URL, such as deb or npm
+	// The source package from which a distribution has built it.
+	//
 	// SourcePackage and SourceVersion name the source package of a distribution's binary package,
 	// such as xz-utils for liblzma5. Advisories of distributions name source packages.
 	SourcePackage string `json:"source_package,omitempty"`
-	SourceVersion string `json:"source_version,omitempty"`
+	SourceVersion string `json:"source_version,omitempty"` // the version of the source package
 }
 
 // Clean returns the package with CleanText applied to each field. It omits a source package that is
@@ -50,15 +57,17 @@ func (p Package) Clean() Package {
 	return p
 }
 
-// Finding is a vulnerability in one version of one package.
+// Finding describes a Finding as a scanner sends it.
+//
+// It is a vulnerability in one version of one package.
 type Finding struct {
-	ID string `json:"id"` // the vulnerability's CVE if it has exactly one, or else the advisory's name
+	ID string `json:"id" jsonschema:"minLength=1,maxLength=100"` // the vulnerability's CVE if it has exactly one, or else the advisory's name
 	// Aliases are the other names of the vulnerability, such as GHSA-jfh8-c2jp-5v3q.
-	Aliases  []string `json:"aliases,omitempty"`
-	Severity Severity `json:"severity"`
-	Package  string   `json:"package"`
+	Aliases  []string `json:"aliases,omitempty" jsonschema:"minLength=1,maxLength=100,maxItems=1000"`
+	Severity Severity `json:"severity" jsonschema:"enum=critical,enum=high,enum=medium,enum=low,enum=unknown"`
+	Package  string   `json:"package" jsonschema:"minLength=1"`
 	Version  string   `json:"version,omitempty"`
-	Fix      string   `json:"fix,omitempty"` // the versions that fix the vulnerability; "" if there are none
+	Fix      string   `json:"fix,omitempty"` // the versions that fix the vulnerability
 }
 
 // Names returns the ID and the aliases.

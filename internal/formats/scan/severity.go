@@ -40,7 +40,7 @@ func (s *Severity) UnmarshalText(text []byte) (err error) {
 	return err
 }
 
-// Counts holds the number of findings at each level.
+// Counts describes the number of findings at each level.
 type Counts struct {
 	Critical int `json:"critical"`
 	High     int `json:"high"`

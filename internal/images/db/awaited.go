@@ -13,11 +13,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// AwaitedBlobs describes the blobs of unfinished pushes. Even a garbage collection that ignores
-// grace periods keeps such blobs for a while, because their manifest may still arrive.
+// AwaitedBlobs describes the layers of unfinished pushes, which stay because their manifests may
+// still arrive.
+//
+// Even a garbage collection that ignores grace periods keeps such blobs for a while, because their
+// manifest may still arrive.
 type AwaitedBlobs struct {
 	Bytes int64     `json:"bytes"`
-	Until time.Time `json:"until"` // when the last of the blobs can be removed
+	Until time.Time `json:"until"` // when all of them can be removed
 }
 
 // Add counts one more blob, which has the given size in bytes and is kept until the given time.

@@ -27,17 +27,18 @@ const (
 	maxBy = format.MaxEntryValue - MaxReason - 1
 )
 
-// Exception makes a pull rule tolerate one image or one vulnerability.
+// Exception describes an approved exception to a pull rule.
+//
+// It makes a pull rule tolerate one image or one vulnerability.
 type Exception struct {
-	ID         string `json:"id"`
-	Rule       string `json:"rule"`
-	Repository string `json:"repository"` // a name, or AllRepositories
-	// Target is the digest of a manifest, or the ID of a vulnerability.
-	Target   string    `json:"target"`
-	Reason   string    `json:"reason"`
-	By       string    `json:"by"` // the approver
-	Approved time.Time `json:"approved"`
-	Until    time.Time `json:"until"`
+	ID         string    `json:"id"`
+	Rule       string    `json:"rule"`
+	Repository string    `json:"repository"` // a name, or ** for all repositories of the rule
+	Target     string    `json:"target"`     // the ID of a vulnerability, or the digest of an image
+	Reason     string    `json:"reason"`
+	By         string    `json:"by"` // the approver
+	Approved   time.Time `json:"approved"`
+	Until      time.Time `json:"until"`
 }
 
 // Overlaps reports whether two different exceptions have the same effect in some repository.

@@ -20,17 +20,16 @@ import (
 // recentUse is how long a push or pull keeps an image, even if the image exceeds its budget.
 const recentUse = 48 * time.Hour
 
-// A Budget is a measurement of the images under a retention rule with the key "bytes". Sizes count
-// each manifest and blob once.
+// Budget describes the images under a retention rule with the key `bytes`.
+//
+// Sizes count each manifest and blob once.
 type Budget struct {
-	Rule  string `json:"rule"`
-	Limit int64  `json:"limit"`
-	Bytes int64  `json:"bytes"` // of all images that the rule matches
-	// Protected is the size of the images that stay regardless of the limit.
-	Protected int64 `json:"protected"`
-	// OldestUse is the last use of the least recently used image that the budget keeps, or zero.
-	OldestUse time.Time `json:"oldest_use,omitzero"`
-	// Incomplete says what is damaged, or is "". Such a budget has no sizes, and keeps everything.
+	Rule      string    `json:"rule"`
+	Limit     int64     `json:"limit"`               // the budget in bytes
+	Bytes     int64     `json:"bytes"`               // the size of all images that the rule matches
+	Protected int64     `json:"protected"`           // the size of the images that stay regardless of the limit
+	OldestUse time.Time `json:"oldest_use,omitzero"` // the last use of the least recently used image that the budget keeps
+	// Says what is damaged. The sizes are then 0, and the rule keeps everything.
 	Incomplete string `json:"incomplete,omitempty"`
 
 	// excess holds the images that do not fit. None of them had been used after cutoff.

@@ -21,15 +21,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Expired is a tag, or an untagged manifest, that a retention rule deletes.
+// Expired describes a tag or an untagged image that a retention rule deletes.
 type Expired struct {
 	Repository string        `json:"repository"`
 	Tag        string        `json:"tag,omitempty"`
 	Digest     digest.Digest `json:"digest"`
 	Rule       string        `json:"rule"`
 	Why        string        `json:"why"`
-	// NotBefore is the earliest time of a deferred deletion, and otherwise zero.
-	NotBefore time.Time `json:"not_before,omitzero"`
+	NotBefore  time.Time     `json:"not_before,omitzero"` // the earliest time of a deletion that only waits for a timer
 
 	isOfTeam bool // only a team's rules expire the tag
 }

@@ -89,9 +89,9 @@ func (c *Counter) Add(repository string) {
 	}
 }
 
-// Day is the number of pulls on one day.
+// Day describes the approximate number of pulls of a repository on one day.
 type Day struct {
-	Date  string `json:"date"` // in UTC, such as "2027-01-31"
+	Date  string `json:"date"` // the date in UTC, such as 2027-01-31
 	Pulls int    `json:"pulls"`
 }
 

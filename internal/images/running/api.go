@@ -2,18 +2,19 @@ package running
 
 // This file has the documents of the JSON API that the server and the commands share.
 
-// Receipt is the response to a report. In its counts, a tag and a digest are two references, even
-// if they name the same image.
+// Receipt describes the outcome of a report.
+//
+// In its counts, a tag and a digest are two references, even if they name the same image.
 type Receipt struct {
 	Environment Environment `json:"environment"`
+	// The number of references of other registries.
+	//
 	// Others is the number of reported references that belong to other registries. OtherHosts lists
 	// the host names of those registries.
-	Others     int      `json:"others"`
-	OtherHosts []string `json:"other_hosts"`
-	// Denied lists the references that were ignored, because the reporter lacks the "report"
-	// permission for their repositories.
-	Denied  []string  `json:"denied"`
-	Missing []Missing `json:"missing"`
+	Others     int       `json:"others"`
+	OtherHosts []string  `json:"other_hosts"`
+	Denied     []string  `json:"denied"` // the references for which the reporter lacks the permission
+	Missing    []Missing `json:"missing"`
 }
 
 // EnvironmentList lists environments.

@@ -189,19 +189,25 @@ func (l *List) Repositories() (names []string) {
 	return slices.Compact(names)
 }
 
-// Environment summarizes the running images of one place, such as a Kubernetes cluster. In its
-// counts, a tag and a digest are two references, even if they name the same image.
+// Environment describes a named list of running images. Tags and digests are counted separately.
+//
+// It summarizes the running images of one place, such as a Kubernetes cluster. In its counts, a tag
+// and a digest are two references, even if they name the same image.
 type Environment struct {
-	Name     string    `json:"name"`
-	Reporter string    `json:"reporter"` // "" without authentication
+	Name string `json:"name"`
+	// The user who owns the list. It is empty without authentication.
+	Reporter string    `json:"reporter"`
 	Reported time.Time `json:"reported"` // the time of the last report
-	Stale    bool      `json:"stale"`    // the last report is older than StaleAfter
-	// Images is the number of references in the last report.
-	Images int `json:"images"`
+	Stale    bool      `json:"stale"`    // whether the last report is older than two days
+	Images   int       `json:"images"`   // the references in the last report
+	// The references that are kept until an administrator confirms the list.
+	//
 	// Unconfirmed is the number of references that a report has omitted, but that may still run. An
 	// omission is in doubt if the report was suspicious, or if the reporter had lost the permission
 	// for the repository. These references count as running until Confirm is called.
 	Unconfirmed int `json:"unconfirmed"`
+	// The references that are kept for a rollback.
+	//
 	// Departed is the number of references that no longer run, but stay protected for
 	// RollbackPeriod in case the deployment is rolled back.
 	Departed int `json:"departed"`
@@ -245,8 +251,8 @@ func (l *List) Environments() []Environment {
 // EnvironmentImage is a tag or a digest that an environment protects.
 type EnvironmentImage struct {
 	Repository string `json:"repository"`
-	Image      string `json:"image"` // REPOSITORY:TAG or REPOSITORY@DIGEST
-	State      string `json:"state"` // "running", "unconfirmed", or "departed"
+	Image      string `json:"image"`                                                          // REPOSITORY:TAG or REPOSITORY@DIGEST
+	State      string `json:"state" jsonschema:"enum=running,enum=unconfirmed,enum=departed"` // "running", "unconfirmed", or "departed"
 }
 
 // ImagesOf returns the tags and digests of an environment, sorted by repository. It does no I/O.

@@ -26,15 +26,17 @@ func (l *List) running(prefix string) (all []Image) {
 	return slices.Compact(all)
 }
 
-// Missing is an image that runs, but cannot be pulled because this registry lacks it.
+// Missing describes a running image that this registry lacks.
+//
+// It is an image that runs, but cannot be pulled because this registry lacks it.
 type Missing struct {
-	Image string `json:"image"` // REPOSITORY:TAG or REPOSITORY@DIGEST
-	// Digest is the image to which a missing tag last pointed, if that is known.
-	Digest digest.Digest `json:"digest,omitempty"`
-	// Deleted is when the image was deleted, or zero if that is unknown.
-	Deleted time.Time `json:"deleted,omitzero"`
-	// Until is the time until which "undelete" works, or zero if the image cannot be restored.
-	// Each report that lists the image extends it.
+	Image   string        `json:"image"`            // REPOSITORY:TAG or REPOSITORY@DIGEST
+	Digest  digest.Digest `json:"digest,omitempty"` // the image to which a missing tag last pointed
+	Deleted time.Time     `json:"deleted,omitzero"` // when the image was deleted, if that is known
+	// The end of the restore period. It is absent if that has passed.
+	//
+	// Until is the time until which "undelete" works, or zero if the image cannot be restored. Each
+	// report that lists the image extends it.
 	Until time.Time `json:"until,omitzero"`
 	// Existed is true if the registry is known to have had the image.
 	Existed bool `json:"-"`

@@ -42,11 +42,13 @@ type Result struct {
 	Repository string          `json:"repository"`
 	Cleanup    string          `json:"cleanup"`
 	Digests    []digest.Digest `json:"digests"` // the deleted or restored images, without their parts
-	Left       int             `json:"left"`    // the number of images beyond Request.Limit
+	Left       int             `json:"left"`    // the number of images for further requests
+	// The bytes that only the deleted images use.
+	//
 	// Bytes is the size of the data that only the deleted images use in the repository, and Until
 	// is the end of their restore period. Restore sets neither.
 	Bytes int64     `json:"bytes"`
-	Until time.Time `json:"until,omitzero"`
+	Until time.Time `json:"until,omitzero"` // the end of the restore period
 }
 
 // ErrInvalidID is the error for a malformed Request.Cleanup.

@@ -16,9 +16,8 @@ import (
 
 // Selection says which images to list.
 type Selection struct {
-	Repository string `json:"repository"`
-	// DigestTagged includes the leftovers.
-	DigestTagged bool `json:"digest_tagged,omitempty"`
+	Repository   string `json:"repository"`
+	DigestTagged bool   `json:"digest_tagged,omitempty"` // repeats the parameter
 }
 
 // Listing holds the untagged images of a repository. It is also the preview of a cleanup.
@@ -26,33 +25,30 @@ type Listing struct {
 	Selection
 	Images    []Image `json:"images"` // newest first
 	Total     Amount  `json:"total"`
-	Deletable Amount  `json:"deletable"` // the images that are not spared
-	// Cleanup is the value for Request.Cleanup that limits a cleanup to this preview.
-	Cleanup string `json:"cleanup"`
-	// Refused says why the repository allows no cleanup, or is "".
-	Refused string `json:"refused,omitempty"`
+	Deletable Amount  `json:"deletable"`         // the images that are not spared
+	Cleanup   string  `json:"cleanup"`           // the ID that limits a cleanup to the images that are untagged now
+	Refused   string  `json:"refused,omitempty"` // why the repository allows no cleanup
 }
 
-// Image is an untagged image.
+// Image describes a manifest that has no tag, and is not a part of another.
 type Image struct {
 	Digest       digest.Digest `json:"digest"`
 	MediaType    string        `json:"media_type"`
 	ArtifactType string        `json:"artifact_type,omitempty"`
-	Bytes        int64         `json:"bytes"` // includes the parts, and layers that other images share
+	Bytes        int64         `json:"bytes"` // includes the parts and shared layers
 	Pushed       time.Time     `json:"pushed"`
 	PushedBy     string        `json:"pushed_by,omitempty"`
 	FormerTag    string        `json:"former_tag,omitempty"` // the tag with which it was last pushed, if known
-	Spared       Reason        `json:"spared,omitempty"`
+	Spared       Reason        `json:"spared,omitempty"`     // why a cleanup keeps the image: running, recent, or referrer
 	Parts        []Part        `json:"parts,omitempty"`
-	// Tags lists the attached tags, such as sha256-HEX, that a cleanup deletes with the image.
-	Tags []string `json:"tags,omitempty"`
+	Tags         []string      `json:"tags,omitempty"` // the attached tags that a cleanup deletes with the image
 }
 
-// Part is a platform or an attachment of an untagged image.
+// Part describes a platform or a referrer of an untagged image.
 type Part struct {
 	Digest digest.Digest `json:"digest"`
-	Kind   string        `json:"kind"`           // KindPlatform or KindReferrer
-	Name   string        `json:"name,omitempty"` // the platform, or the artifact type of a referrer
+	Kind   string        `json:"kind"`           // either platform or referrer
+	Name   string        `json:"name,omitempty"` // the platform or the artifact type
 	Bytes  int64         `json:"bytes"`
 }
 

@@ -9,11 +9,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
-// Amount counts untagged images.
+// Amount describes the number and size of untagged images, on all pages.
 type Amount struct {
-	Images int `json:"images"`
-	// Bytes is the size of the data that no other image of the repository uses.
-	Bytes int64 `json:"bytes"`
+	Images int   `json:"images"`
+	Bytes  int64 `json:"bytes"` // the bytes that no other image of the repository uses
 }
 
 // repositoryBatch limits how many repositories have their lists in memory at once.

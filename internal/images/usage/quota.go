@@ -18,11 +18,11 @@ type QuotaUsage struct {
 	Rule     string `json:"rule"`
 	Scope    string `json:"scope"` // a repository, or a prefix with a trailing slash
 	Bytes    int64  `json:"bytes"`
-	MaxBytes int64  `json:"max_bytes,omitempty"` // 0 means no limit
+	MaxBytes int64  `json:"max_bytes,omitempty"` // absent if there is no limit
 	// Tags is the number of tags, including those for signatures and other attachments, such as
 	// sha256-HEX.sig.
 	Tags    int64 `json:"tags"`
-	MaxTags int64 `json:"max_tags,omitempty"` // 0 means no limit
+	MaxTags int64 `json:"max_tags,omitempty"` // absent if there is no limit
 	// Repositories lists the repositories that count towards the quota, sorted by name. It includes
 	// those that have only deleted images.
 	Repositories []string `json:"-"`

@@ -23,16 +23,22 @@ import (
 // Space is the size of a repository, or the total of several, according to their manifests. Data is
 // counted once, however many replicas it has.
 type Space struct {
-	Repository string `json:"repository,omitempty"` // "" for a total
+	Repository string `json:"repository,omitempty"` // empty for a total
 	Tags       int    `json:"tags"`
 	Manifests  int    `json:"manifests"`
 	// Bytes is the size of the manifests and the blobs that they refer to, each counted once.
 	Bytes int64 `json:"bytes"`
+	// It is -1 unless it was requested.
+	//
 	// Unique is the part of Bytes that no other repository shares; -1 if not requested.
 	Unique int64 `json:"unique"`
+	// The bytes of deleted images and unfinished pushes.
+	//
 	// Unused is the part of Bytes that belongs only to deleted images and unfinished pushes. It is
 	// set only in a total, not for a single repository.
 	Unused int64 `json:"unused,omitempty"`
+	// The bytes that only untagged images use.
+	//
 	// Untagged is the part of Bytes that only the UntaggedImages use. A total is the sum of its
 	// repositories. Both fields need Reporter.WithUntagged.
 	Untagged       int64 `json:"untagged,omitempty"`

@@ -33,26 +33,35 @@ const (
 	StateInSync    State = "in sync"
 )
 
-// Status describes how well this registry is keeping up with a source.
+// Status describes how far this registry has followed a source.
+//
+// It describes how well this registry is keeping up with a source.
 type Status struct {
-	Name  string `json:"name"`
-	URL   string `json:"url"`
-	State State  `json:"state"`
+	Name string `json:"name"`
+	URL  string `json:"url"`
+	// One of in sync, catching up, promoted, needs attention, waiting for confirmation, failing,
+	// and not running.
+	State State `json:"state"`
+	// The time since synced, or since started before the first complete pass.
+	//
 	// Lag is the number of seconds since Synced. Before the first complete pass, it counts from
 	// Started instead.
 	Lag      float64   `json:"lag_seconds"`
 	Interval float64   `json:"interval_seconds"`
 	Started  time.Time `json:"started,omitzero"` // when the source was first followed
-	Renewed  time.Time `json:"renewed,omitzero"` // when the lease was last renewed
+	Renewed  time.Time `json:"renewed,omitzero"` // when the following process last renewed its lease
+	// The start of the last pass in which nothing failed and nothing was held.
+	//
 	// Synced is the start of the last pass in which everything was copied and no change was held
 	// back.
-	Synced time.Time `json:"synced,omitzero"`
-	// FirstCopied is the end of the first pass that copied tags and left no download running.
-	FirstCopied time.Time `json:"first_copied,omitzero"`
-	Bytes       int64     `json:"received_bytes"`       // bytes downloaded since the process that holds the lease started
-	SavedBytes  int64     `json:"saved_bytes,omitzero"` // bytes that deltas have saved in that time
-	Error       string    `json:"error,omitempty"`      // why the last pass failed as a whole
-	// WholeLayers says why deltas have not helped with some layers, in the same time as Bytes.
+	Synced      time.Time `json:"synced,omitzero"`
+	FirstCopied time.Time `json:"first_copied,omitzero"` // the end of the first pass that copied tags and left no download running
+	// Since the following process started.
+	Bytes      int64 `json:"received_bytes"`       // bytes downloaded since the process that holds the lease started
+	SavedBytes int64 `json:"saved_bytes,omitzero"` // by deltas since the following process started
+	// Why the last pass failed as a whole.
+	Error string `json:"error,omitempty"` // why the last pass failed as a whole
+	// Why deltas have not helped with some layers, in the same period as the counts of bytes.
 	WholeLayers transfer.WholeLayers `json:"whole_layers,omitzero"`
 	Report
 
@@ -63,27 +72,31 @@ type Status struct {
 type Report struct {
 	Repositories int `json:"repositories"`
 	Tags         int `json:"tags"`
-	Kept         int `json:"kept"`     // local tags that remain although the source lacks them, or they are not selected
-	Paused       int `json:"paused"`   // tags that the follower leaves alone because they were changed locally
-	Held         int `json:"held"`     // changes that wait for confirmation
-	Problems     int `json:"problems"` // repositories with errors, plus configured patterns that match nothing
+	// Tags that the source no longer has, or that are not selected.
+	Kept int `json:"kept"` // local tags that remain although the source lacks them, or they are not selected
+	// Tags that were changed locally.
+	Paused   int `json:"paused"`   // tags that the follower leaves alone because they were changed locally
+	Held     int `json:"held"`     // changes that wait for confirmation
+	Problems int `json:"problems"` // incompletely followed repositories, and patterns that match nothing
+	// Repositories that need a login only at the source.
+	//
 	// Public counts the repositories that require a login at the source, but that anyone can pull
 	// from this registry.
-	Public   int `json:"public"`
+	Public int `json:"public"`
+	// Repositories with downloads that have outlasted a pass.
 	Copying  int `json:"copying"`  // repositories whose downloads were still running when the pass ended
 	Promoted int `json:"promoted"` // selected repositories that a failover has detached from the source
-	Missing  int `json:"missing"`  // tags that the source serves, but that were deleted locally
-	// HasSourceAddress means that all repositories are promoted, and that the source's URL leads to
-	// this registry. No source remains from which they could differ.
-	HasSourceAddress bool `json:"has_source_address,omitempty"`
-	// Acknowledged counts the differences that an operator has accepted. No other field counts
-	// them.
-	Acknowledged int `json:"acknowledged"`
-	// UnusedTagPatterns lists the tag patterns that match no tag at the source. It is set only if
-	// some other tag pattern does match.
-	UnusedTagPatterns []string `json:"unused_tag_patterns,omitempty"`
-	// Deltas is DeltasOffered or DeltasNotOffered, or "" if the follower has not turned them on.
+	// Tags that the source serves, but that were deleted locally.
+	Missing int `json:"missing"` // tags that the source serves, but that were deleted locally
+	// All repositories are promoted, and the source's URL leads to this registry.
+	HasSourceAddress  bool     `json:"has_source_address,omitempty"`
+	Acknowledged      int      `json:"acknowledged"`                  // differences that an operator has accepted
+	UnusedTagPatterns []string `json:"unused_tag_patterns,omitempty"` // patterns that match no tag at the source, while other patterns do
+	// Either offered or not offered by the source. It is absent if the follower has not turned
+	// deltas on.
 	Deltas string `json:"deltas,omitempty"`
+	// Up to 10 examples for each of problems, copying, held, and paused.
+	//
 	// Details gives up to maxDetails examples, each with an explanation, for every counter of the
 	// report except Kept and Public.
 	Details []Detail `json:"details,omitempty"`
@@ -97,7 +110,7 @@ func (r *Report) Differences() int {
 	return r.Held + r.Problems + r.Missing + r.Paused + r.Promoted
 }
 
-// Detail explains why a repository or tag is not in step with the source.
+// Detail describes why a repository or tag is not in step with its source.
 type Detail struct {
 	Name    string `json:"name"` // REPOSITORY or REPOSITORY:TAG
 	Message string `json:"message"`

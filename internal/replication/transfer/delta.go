@@ -30,12 +30,15 @@ type DeltaCounts struct {
 	Whole      WholeLayers
 }
 
-// WholeLayers counts the layers that were large enough for a delta but came whole, by the reason.
+// WholeLayers describes the layers of at least 1 MiB that deltas have not helped with since the
+// following process started, by the reason.
+//
+// It counts the layers that were large enough for a delta but came whole, by the reason.
 type WholeLayers struct {
-	NotGzip    int `json:"not_gzip"`
-	NoBase     int `json:"no_base"`
-	Dissimilar int `json:"dissimilar"` // the delta has saved less than 1%
-	Failed     int `json:"failed"`     // the delta has failed, was declined, or got no turn
+	NotGzip    int `json:"not_gzip"`   // in another format, such as zstd
+	NoBase     int `json:"no_base"`    // the follower had no similar layer
+	Dissimilar int `json:"dissimilar"` // the delta saved less than 1%
+	Failed     int `json:"failed"`     // the delta failed, was declined, or got no turn
 }
 
 // DeltaCounts returns the counts since the Copier was created.

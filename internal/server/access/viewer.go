@@ -183,7 +183,7 @@ func (v *Viewer) MayFree(repository string) bool {
 	return v.MayPull(repository) && v.MayRestore(repository)
 }
 
-// Provider is an OIDC issuer with the URL that starts a sign-in.
+// Provider describes an OpenID Connect issuer, with the URL that starts a sign-in.
 type Provider struct {
 	Name string `json:"name"`
 	URL  string `json:"url"`

@@ -12,7 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/trail"
 )
 
-// Event is a record of the audit log, as the pages show it.
+// Event describes an entry in the audit log.
 type Event struct {
 	Time   time.Time `json:"time"`
 	User   string    `json:"user,omitempty"`
@@ -20,17 +20,24 @@ type Event struct {
 	Action string    `json:"action"`
 	Denied bool      `json:"denied,omitempty"`
 	Failed bool      `json:"failed,omitempty"` // the action was not denied, but ended with an error
-	What   string    `json:"what,omitempty"`   // the affected repository or image, or the owner of the affected token
-	From   string    `json:"from,omitempty"`   // the repository from which a push was copied
-	Rule   string    `json:"rule,omitempty"`
-	Reason string    `json:"reason,omitempty"` // why the action was denied
-	// These fields are those of access.Record.
-	Tags       []string      `json:"tags,omitempty"`
-	Digest     digest.Digest `json:"digest,omitempty"`
-	Request    string        `json:"request,omitempty"`
-	Token      string        `json:"token,omitempty"`
-	Credential string        `json:"credential,omitempty"`
-	Machine    string        `json:"machine,omitempty"` // the machine that recorded the event; "" for a single server
+	// The image or the owner of the token.
+	What string `json:"what,omitempty"` // the affected repository or image, or the owner of the affected token
+	// The repository from which a push was copied.
+	From   string `json:"from,omitempty"` // the repository from which a push was copied
+	Rule   string `json:"rule,omitempty"`
+	Reason string `json:"reason,omitempty"` // why the action was denied
+	// The tags of the event.
+	//
+	// The following fields are those of access.Record too.
+	Tags    []string      `json:"tags,omitempty"`
+	Digest  digest.Digest `json:"digest,omitempty"`
+	Request string        `json:"request,omitempty"` // the ID of the request in the access log
+	Token   string        `json:"token,omitempty"`   // the ID of the token that the client has used
+	// The password or token of a login or a denial, or the token that was created or revoked, as in
+	// token:ID.
+	Credential string `json:"credential,omitempty"`
+	// The machine that has recorded the event. A single server has no name.
+	Machine string `json:"machine,omitempty"`
 }
 
 // EventOf returns the event of a record.

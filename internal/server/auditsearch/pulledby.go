@@ -15,13 +15,13 @@ import (
 // maxPullers limits the memory of PulledBy.
 const maxPullers = 10_000
 
-// Puller is a client that has pulled an image.
+// Puller describes a client that has pulled an image. Only auditors get its address and its token.
 type Puller struct {
-	User   string   `json:"user,omitempty"` // omitted for anonymous clients
+	User   string   `json:"user,omitempty"` // missing for anonymous clients
 	Client string   `json:"client,omitempty"`
 	Token  string   `json:"token,omitempty"`
-	Day    string   `json:"day"`            // the UTC date of the last pull
-	Tags   []string `json:"tags,omitempty"` // omitted if it has pulled only by digest
+	Day    string   `json:"day" jsonschema:"format=date"` // the day of the last pull in UTC
+	Tags   []string `json:"tags,omitempty"`               // missing if the client has pulled only by digest
 }
 
 // PullQuery selects the pulls of an image.

@@ -35,17 +35,18 @@ type Query struct {
 	spans trail.Spans
 }
 
-// Coverage says which period a search has covered.
+// Coverage describes the period that a search of the audit trail has covered.
 type Coverage struct {
-	Begins time.Time `json:"begins,omitzero"` // the start of the trail; zero if it is empty
+	// The start of the trail. It is missing if the trail is empty.
+	Begins time.Time `json:"begins,omitzero"`
 	Since  time.Time `json:"since,omitzero"`
 	Before time.Time `json:"before"`
-	// Next is set if the search has stopped early. As the parameter "before", it continues there.
+	// Present if the search has stopped early. Pass it as the parameter before to continue.
 	Next  time.Time `json:"next,omitzero"`
-	Scope string    `json:"scope,omitempty"`
-	// Joined is a date after Since before which one of the machines has no records, or "".
-	Joined string `json:"joined,omitempty"`
-	// Stops is a sentence about the latest periods in which a single server was stopped, or "".
+	Scope string    `json:"scope,omitempty"` // says which records no search of this registry can find
+	// Present if one of the machines has no records before this day of the period.
+	Joined string `json:"joined,omitempty" jsonschema:"format=date"`
+	// Names the latest periods in which a single server was stopped. A download lists all of them.
 	Stops string `json:"stops,omitempty"`
 }
 

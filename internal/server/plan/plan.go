@@ -11,16 +11,16 @@ import (
 
 // Plan lists what a proposed policy would change.
 type Plan struct {
-	// Changes has the losses first. It is limited to maxChanges entries.
-	Changes []Change `json:"changes"`
-	// Losses is the number of changes that are losses, including omitted ones.
-	Losses int `json:"losses"`
-	// Omitted is the number of changes that exceed the limit.
-	Omitted int `json:"omitted"`
+	Changes []Change `json:"changes"` // the losses come first
+	Losses  int      `json:"losses"`  // the number of changes that are losses
+	Omitted int      `json:"omitted"` // the number of changes beyond the limit of 5,000
+	// What else the policy may affect.
+	//
 	// NotChecked describes what the policy may affect beyond Changes, in noun phrases.
 	NotChecked []string `json:"not_checked"`
-	// Complete is false if a missing key or an unreadable record has left a gap in the plan.
-	Complete bool `json:"complete"`
+	Complete   bool     `json:"complete"` // it is false if a missing key or an unreadable record has left a gap
+	// Questionable settings in the policy.
+	//
 	// Warnings are questionable settings in the proposal. Most begin with their key.
 	Warnings []string `json:"warnings"`
 }
@@ -28,30 +28,40 @@ type Plan struct {
 // Change is one effect of a rule, or one effect on a client, with everything that it affects.
 type Change struct {
 	Subject
-	Kind    string `json:"kind"` // the kind of rule, such as "access" or "pull"
-	Loss    bool   `json:"loss"`
-	Summary string `json:"summary"` // one line for people
+	// It is access, retention, pull, quota, immutable, robots, group, namespace, or signatures.
+	Kind string `json:"kind"`
+	Loss bool   `json:"loss"`
+	// One line for people. Its wording can change.
+	Summary string `json:"summary"`
+	// The number of affected units.
+	//
 	// Count is the number of affected units. Hidden of them are in repositories that the caller may
 	// not pull. Items names the others, up to a limit.
 	Count  int    `json:"count"`
-	Hidden int    `json:"hidden"`
-	Items  []Item `json:"items"`
+	Hidden int    `json:"hidden"` // how many of them are in repositories that you may not pull
+	Items  []Item `json:"items"`  // the other units, up to a limit
+	// The IDs of the client's affected tokens.
+	//
 	// Tokens lists the IDs of the client's affected tokens. TokenUsed is the last day, in UTC, on
 	// which one of them was used.
 	Tokens    []string  `json:"tokens,omitempty"`
-	TokenUsed time.Time `json:"token_used,omitzero"`
+	TokenUsed time.Time `json:"token_used,omitzero"` // the last day on which one of these tokens was used
 }
 
 // Subject identifies a Change.
 type Subject struct {
+	// The losses are denies, deletes, will-delete, refuses, will-refuse, fills, unlocks, locks, and
+	// removes. The other effects are grants, keeps, reports, accepts, frees, and edits.
 	Effect Effect `json:"effect"`
 	Rule   string `json:"rule,omitempty"`
-	// Client is a user, a robot, or "anonymous". A change of a pull rule without a client concerns
-	// all clients that are not exempt.
+	// A user, a robot, or anonymous. Without it, a pull rule's change concerns all clients that are
+	// not exempt.
 	Client  string `json:"client,omitempty"`
-	Action  string `json:"action,omitempty"`  // the permission, in a change of access
-	Running bool   `json:"running,omitempty"` // the images run in an environment
-	Unit    Unit   `json:"unit"`
+	Action  string `json:"action,omitempty"`  // the permission that the client loses or gains
+	Running bool   `json:"running,omitempty"` // whether the images run in an environment
+	// It is registry, prefix, repository, tag, manifest, or image. It is entry for removes and
+	// edits, whose items are phrases.
+	Unit Unit `json:"unit"`
 
 	kind string // set only for the effects that any kind of rule can have
 }

@@ -13,8 +13,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
-// Access is the view model of the page that manages tokens. For administrators, it also has the
-// users, the rules, and the audit log. A browser gets each of these as a separate page.
+// Access describes the tokens of the user and of the robots that the user manages. Administrators
+// and auditors get all tokens and the audit log.
+//
+// For administrators, it also has the users, the rules, and the audit log. A browser gets each of
+// these as a separate page.
 type Access struct {
 	// Tokens are the tokens of the viewer and of the robots that the viewer manages. An
 	// administrator or an auditor gets all tokens.
@@ -22,30 +25,32 @@ type Access struct {
 	// Filter selects the tokens that contain all of its words.
 	Filter string `json:"filter,omitempty"`
 	// Robots are the robots that the viewer manages.
-	Robots    []ManagedRobots `json:"robots,omitempty"`
-	Directory *Directory      `json:"directory,omitempty"`
-	// Notices holds a message for the viewer if some tokens could not be read.
-	Notices display.Notices     `json:"notices,omitempty"`
-	Audit   []auditsearch.Event `json:"audit,omitempty"` // the audit log's events, newest first
+	Robots    []ManagedRobots     `json:"robots,omitempty"`
+	Directory *Directory          `json:"directory,omitempty"`
+	Notices   display.Notices     `json:"notices,omitempty"` // says that some tokens could not be read
+	Audit     []auditsearch.Event `json:"audit,omitempty"`   // newest first
 	AuditSearch
-	// AuditCoverage says which period Audit covers.
-	AuditCoverage *auditsearch.Coverage `json:"audit_coverage,omitempty"`
-	// AuditNotices explain which events are missing from Audit.
-	AuditNotices display.Notices `json:"audit_notices,omitempty"`
+	AuditCoverage *auditsearch.Coverage `json:"audit_coverage,omitempty"` // the period that the audit events cover
+	AuditNotices  display.Notices       `json:"audit_notices,omitempty"`  // says what was cut or could not be read
 	// MayCreate reports whether the viewer may create at least one kind of token: a personal token,
 	// or a token for a robot.
-	MayCreate bool       `json:"may_create"`
-	Secret    string     `json:"secret,omitempty"` // a new token's secret, which is shown only once
-	For       string     `json:"for,omitempty"`    // the owner of the new token
-	Created   ShownToken `json:"-"`
+	MayCreate bool `json:"may_create"`
+	// The secret of a token that a form has just created.
+	//
+	// A new token's secret, which is shown only once.
+	Secret  string     `json:"secret,omitempty"`
+	For     string     `json:"for,omitempty"` // the owner of that token
+	Created ShownToken `json:"-"`
 }
 
-// ManagedRobots describes a rule in the setting policy.robots, which lets the viewer manage the
-// tokens of the robot accounts whose names match Patterns.
+// ManagedRobots describes a rule in policy.robots that names the user as a manager.
+//
+// It describes a rule in the setting policy.robots, which lets the viewer manage the tokens of the
+// robot accounts whose names match Patterns.
 type ManagedRobots struct {
 	Rule     string   `json:"rule"`
-	Patterns []string `json:"patterns"`
-	// MaxSeconds is the maximum lifetime of a token. Zero means no limit.
+	Patterns []string `json:"patterns"` // the names of the robots
+	// The maximum lifetime of a token. Absent if there is no limit.
 	MaxSeconds int64 `json:"max_seconds,omitempty"`
 }
 

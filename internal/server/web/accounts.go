@@ -32,13 +32,13 @@ type AccountLogins interface {
 	SignIn(r *http.Request, user, password string) (id access.Identity, session string, err error)
 }
 
-// Account is a user whose password is stored in the registry.
+// Account describes a user whose password is stored in the registry.
 type Account struct {
 	Name         string    `json:"name"`
 	Groups       []string  `json:"groups,omitempty"` // the stored groups that count
 	Admin        bool      `json:"admin,omitempty"`
 	HasPassword  bool      `json:"has_password"`
-	InvitedUntil time.Time `json:"invited_until,omitzero"` // set while an invitation is valid
+	InvitedUntil time.Time `json:"invited_until,omitzero"` // it is present while an invitation is valid
 	ID           string    `json:"-"`                      // changes with each invitation
 }
 

@@ -21,57 +21,66 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
-// Deletion is the confirmation page for a deletion.
+// Deletion describes the effect that a deletion would have.
 type Deletion struct {
 	Repository string         `json:"repository"`
 	Images     []DeletedEntry `json:"images"`
+	// The end of the restore period.
+	//
 	// Until is the time until which the images could be restored if they were deleted now.
 	Until time.Time `json:"until"`
 }
 
-// DeletedEntry describes what a deletion would do to one selected tag or image.
+// DeletedEntry describes a selected tag or image.
+//
+// It describes what a deletion would do to one selected tag or image.
 type DeletedEntry struct {
 	Tag    string        `json:"tag,omitempty"`
 	Digest digest.Digest `json:"digest"`
 	// MovedFrom is the tag's image on the page from which a browser has come, if that is another.
 	MovedFrom digest.Digest `json:"-"`
-	// Tags are all tags that will be deleted.
-	Tags []string `json:"tags,omitempty"`
+	Tags      []string      `json:"tags,omitempty"` // all tags that would be deleted
+	// The tag or index that would keep the image.
+	//
 	// Stays names another tag or an index that still refers to the image, and so keeps the image
 	// from being deleted. It is "" if nothing keeps the image.
 	Stays string `json:"stays,omitempty"`
+	// Whether the tag was selected with untag, so that its image stays.
+	//
 	// TagOnly is true if the request asks to delete only the tag, and to keep the image.
-	TagOnly bool `json:"tag_only,omitempty"`
-	// Refused is the reason why the tag or image cannot be deleted, or "".
-	Refused string `json:"refused,omitempty"`
-	// Running lists the environments in which the tag or image is running.
-	Running []string `json:"running,omitempty"`
+	TagOnly bool     `json:"tag_only,omitempty"`
+	Refused string   `json:"refused,omitempty"` // why it cannot be deleted
+	Running []string `json:"running,omitempty"` // the environments that run what would be deleted
 }
 
-// DeleteResult is the response to a deletion.
+// DeleteResult describes the outcome of a deletion.
 type DeleteResult struct {
 	Repository string `json:"repository"`
+	// The selected tags that were deleted.
+	//
 	// Tags and Digests are the selected tags and images that were deleted. Missing lists the
 	// selected ones that did not exist.
 	Tags    []string `json:"tags"`
-	Digests []string `json:"digests"`
-	Missing []string `json:"missing,omitempty"`
+	Digests []string `json:"digests"`           // the selected digests that were deleted
+	Missing []string `json:"missing,omitempty"` // the selected tags and digests that did not exist
+	// Set if the deletion stopped early, or if nothing existed.
+	//
 	// Error is set if the deletion stopped early, or if none of the selected tags and images
 	// existed. Left is the number of selected tags and images that remain after an early stop.
-	Error string       `json:"error,omitempty"`
-	Code  apicode.Code `json:"code,omitempty"`
-	Left  int          `json:"left,omitempty"`
-	// Running lists the environments in which the deleted tags and images are running.
-	Running []string `json:"running,omitempty"`
+	Error   string       `json:"error,omitempty"`
+	Code    apicode.Code `json:"code,omitempty"`
+	Left    int          `json:"left,omitempty"`    // the number of selected entries that remain because the deletion stopped
+	Running []string     `json:"running,omitempty"` // the environments that run a deleted tag or image
 }
 
-// RestoreResult is the response to an undelete.
+// RestoreResult describes the outcome of an undelete.
 type RestoreResult struct {
 	Repository string          `json:"repository"`
 	Tags       []string        `json:"tags"`
-	Digests    []digest.Digest `json:"digests"` // all restored manifests, including referrers and the children of indexes
-	// Skipped are the selected tags that were not restored, because a tag of that name exists.
-	Skipped []string `json:"skipped,omitempty"`
+	Digests    []digest.Digest `json:"digests"`           // the restored manifests, including platforms and attachments
+	Skipped    []string        `json:"skipped,omitempty"` // the selected tags that were not restored, because they exist
+	// The image that a moved tag pointed to before.
+	//
 	// Previous is set if the request has moved a tag back to an earlier image. It is the digest
 	// that the tag pointed to before the request.
 	Previous digest.Digest `json:"previous,omitempty"`

@@ -21,25 +21,30 @@ import (
 // verdictAccepted is the value of Assessment.Verdict for an image that violates no pull rule.
 const verdictAccepted = "accepted"
 
-// Assessment says whether an image is signed, whether it has vulnerabilities, whether a pull rule
-// refuses it, and where it is running. All pages compute it with assessor.assess, so that they
-// agree.
+// Assessment describes whether an image is signed, vulnerable, refused, and running. The fields
+// mean the same as in TagLine. It is absent in a registry without scans, pull rules, trusted keys,
+// and environments.
+//
+// All pages compute it with assessor.assess, so that they agree.
 type Assessment struct {
+	// A signature is attached. It may be invalid.
 	Signed   bool `json:"signed,omitempty"`   // a signature is attached, from any signer
-	Verified bool `json:"verified,omitempty"` // a signature is from a trusted signer
-	// Unchecked is true if no trusted signature was found, but some signatures were not checked.
+	Verified bool `json:"verified,omitempty"` // a trusted key or CA verifies a signature
+	// No signature is verified, but some were not checked, for example because there are too many.
 	Unchecked bool `json:"unchecked,omitempty"`
-	// Scan is the combined vulnerability scan status of all platforms of the image. It is nil for
-	// an artifact. It is also nil if the registry has never scanned any image.
+	// The combined scan status of all platforms of the image. It is absent for an artifact, and if
+	// the registry has never scanned any image.
 	Scan *inspect.ScanStatus `json:"scan,omitempty"`
+	// The status of the first violation. Absent if the repository has no pull rules.
+	//
 	// Verdict summarizes the result of the pull rules. It is "accepted" if the image violates no
 	// rule, and otherwise the status of the first entry in Violations. It is "" if the repository
 	// has no pull rules.
-	Verdict string `json:"verdict,omitempty"`
+	Verdict string `json:"verdict,omitempty" jsonschema:"enum=accepted,enum=refused,enum=undecided,enum=upcoming,enum=reported"`
 	// Violations lists the pull rules that the image violates now or will violate soon. It is
 	// computed for a client that is not exempt from the rules.
 	Violations   []pullrules.Violation `json:"violations,omitempty"`
-	Environments []string              `json:"environments,omitempty"` // where the image runs
+	Environments []string              `json:"environments,omitempty"` // the environments in which the image runs
 }
 
 // Blocked reports whether a pull rule refuses the image to clients that are not exempt.

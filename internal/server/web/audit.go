@@ -29,8 +29,7 @@ const (
 )
 
 func (h *Handler) addAuditRoutes() {
-	text := route.TextField.OrBlank()
-	h.router.Action("/ui/audit/search", route.Parameters{"view": text, "q": text, "since": text, "until": text, "n": text}, submitAuditSearch)
+	h.router.Action("/ui/audit/search", route.ParametersOf[AuditSearchRequest](), submitAuditSearch)
 	h.router.Page("GET /ui/audit/download", h.downloadAudit)
 	h.router.Page("GET /ui/pulled/{reference...}", h.pulledBy)
 }
@@ -46,15 +45,13 @@ func submitAuditSearch(r *route.Request) (*route.Page, error) {
 	return &route.Page{Redirect: "access?" + query.Encode(), View: &s, IsQuestion: true}, nil
 }
 
-// AuditSearch is a search of the audit log.
+// AuditSearch describes a search of the audit log, without secrets.
 type AuditSearch struct {
 	// Search selects the audit events that contain all of its words.
 	Search string `json:"search,omitempty"`
-	// Since and Until limit the audit events by date, such as 2026-12-01. Rows is the maximum
-	// number of events.
-	Since string `json:"since,omitempty"`
-	Until string `json:"until,omitempty"`
-	Rows  int    `json:"-"`
+	Since  string `json:"since,omitempty"` // the first day of the audit events, such as 2026-12-01
+	Until  string `json:"until,omitempty"`
+	Rows   int    `json:"-"`
 }
 
 func auditSearchOf(r *route.Request) AuditSearch {

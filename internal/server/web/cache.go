@@ -34,15 +34,14 @@ type CacheOptions struct {
 
 // CachePage shows whether the pull-through cache works, and how clients use it.
 type CachePage struct {
-	Upstreams []CacheUpstream  `json:"upstreams"`
-	Usage     *CacheUsage      `json:"usage,omitempty"` // nil unless the viewer is an administrator
-	Clients   []ClientSettings `json:"clients"`
-	// StrictClients holds the settings with which clients never fall back to upstream.
-	StrictClients []ClientSettings `json:"strict_clients"`
+	Upstreams     []CacheUpstream  `json:"upstreams"`
+	Usage         *CacheUsage      `json:"usage,omitempty"` // the counters of the machine that answers, since its start
+	Clients       []ClientSettings `json:"clients"`
+	StrictClients []ClientSettings `json:"strict_clients"` // the settings with which clients never fall back to upstream
+	// The tags that the machine that answers keeps at their previous image, because of a pull rule.
 	Held          []mirror.HeldTag `json:"held"`
-	Withdrawn     []WithdrawnImage `json:"withdrawn"`
-	// MoreWithdrawn is true if Withdrawn may lack images that were noticed later.
-	MoreWithdrawn bool `json:"more_withdrawn"`
+	Withdrawn     []WithdrawnImage `json:"withdrawn"`      // the vanished tags and the refused images
+	MoreWithdrawn bool             `json:"more_withdrawn"` // whether the list may lack images that were noticed later
 
 	Example     string `json:"-"` // an image to pull
 	Refuses     bool   `json:"-"` // a rule is enforced in the cache, or a block exists
@@ -52,9 +51,10 @@ type CachePage struct {
 
 // CacheUpstream is an upstream from which the viewer may pull.
 type CacheUpstream struct {
-	Name   string     `json:"name"`
-	Limit  *PullLimit `json:"pull_limit,omitempty"` // nil if unknown, or if CachePage.Usage is nil
-	Outage string     `json:"outage,omitempty"`     // why it fails; "" if CachePage.Usage is nil
+	Name  string     `json:"name"`
+	Limit *PullLimit `json:"pull_limit,omitempty"` // the limit that the upstream has last reported
+	// Why the upstream fails. Only for administrators.
+	Outage string `json:"outage,omitempty"` // why it fails; "" if CachePage.Usage is nil
 }
 
 // WithdrawnImage is a cached tag that has vanished upstream, or an image that the cache has removed
@@ -63,10 +63,13 @@ type WithdrawnImage struct {
 	Repository      string        `json:"repository"`
 	Tag             string        `json:"tag,omitempty"`
 	Digest          digest.Digest `json:"digest"`
-	RestorableUntil time.Time     `json:"restorable_until,omitzero"` // zero unless the image is removed
+	RestorableUntil time.Time     `json:"restorable_until,omitzero"` // present if a refusal has removed the image
+	// The platforms of a vanished tag that are cached completely.
+	//
 	// Platforms and Protection describe a vanished tag, as in mirror.LossReport.
-	Platforms  []string               `json:"platforms,omitempty"`
-	Protection mirrorcache.Protection `json:"protection,omitempty"`
+	Platforms []string `json:"platforms,omitempty"`
+	// Absent if eviction treats the image like any other.
+	Protection mirrorcache.Protection `json:"protection,omitempty" jsonschema:"enum=listed,enum=evicted-last"`
 }
 
 // PullLimit is the rate limit that an upstream has last reported.
@@ -77,12 +80,12 @@ type PullLimit struct {
 
 // CacheUsage holds the counters of mirror.Stats, and the size of the cache.
 type CacheUsage struct {
-	Hits          int    `json:"hits"`
-	Misses        int    `json:"misses"`
-	Stale         int    `json:"stale"`
+	Hits          int    `json:"hits"`   // manifests and blobs that were served from the cache
+	Misses        int    `json:"misses"` // manifests and blobs that were fetched from upstream
+	Stale         int    `json:"stale"`  // requests for a tag that got the cached image because upstream failed
 	ReceivedBytes int64  `json:"received_bytes"`
-	CachedBytes   *int64 `json:"cached_bytes,omitempty"` // nil if unknown
-	MaxBytes      int64  `json:"max_bytes,omitempty"`
+	CachedBytes   *int64 `json:"cached_bytes,omitempty"` // absent if the size is unknown
+	MaxBytes      int64  `json:"max_bytes,omitempty"`    // the limit mirror.space, if there is one
 }
 
 // cache shows the page Cache. Its figures need the same permission as the status.

@@ -11,46 +11,53 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
-// Cluster is the state of the storage. It has its own address, and is also a part of Status.
+// Cluster describes the state of the storage.
+//
+// It has its own address, and is also a part of Status.
 type Cluster struct {
-	Status    string    `json:"status"`             // ok, degraded or unavailable
-	Reasons   []string  `json:"reasons,omitempty"`  // why Status is not ok
+	Status  string   `json:"status"`            // one of ok, degraded, and unavailable
+	Reasons []string `json:"reasons,omitempty"` // why the status is not ok
+	// The number of replicas that must respond.
 	Needed    int       `json:"replicas_needed"`    // the quorum: how many replicas must be reachable
 	Machines  []Machine `json:"machines,omitempty"` // the members of a cluster, each with a replica
 	Advice    string    `json:"advice,omitempty"`   // the cluster's fault tolerance, and what to do next
-	Replicas  []Replica `json:"replicas"`
+	Replicas  []Replica `json:"replicas" jsonschema:"nullable"`
 	Nodes     []Node    `json:"nodes"`
 	Disks     []Disk    `json:"disks,omitempty"` // the disks of the nodes in this process
 	Checks    []Check   `json:"checks,omitempty"`
-	Collected time.Time `json:"collected,omitzero"` // when this registry last ran garbage collection
-	Upstream  []string  `json:"upstream,omitempty"` // registries that this one mirrors
+	Collected time.Time `json:"collected,omitzero"` // the time of the last garbage collection
+	Upstream  []string  `json:"upstream,omitempty"` // the registries that this one mirrors
 
 	Bucket    *bucket.Status  `json:"bucket,omitempty"`    // the status of the backup to the bucket
-	Following []follow.Status `json:"following,omitempty"` // registries that this one follows
+	Following []follow.Status `json:"following,omitempty"` // the registries that this one follows
 	Tasks     []task.Status   `json:"tasks,omitempty"`     // the background tasks of this process
 }
 
-// Machine is a member of a cluster, as the command "cluster status" shows it.
+// Machine describes a member of a cluster.
 type Machine struct {
-	Name     string    `json:"name"`
-	Role     string    `json:"role"` // leader, voter, or learner
-	Votes    bool      `json:"votes"`
-	Up       bool      `json:"up"`
-	Complete bool      `json:"complete"`            // the member is in sync
-	State    string    `json:"state"`               // a human-readable description of the member's state
-	Lag      uint64    `json:"lag"`                 // how many Raft log entries the member lags behind the most advanced one; valid only if Up
-	DiskFree int64     `json:"disk_free,omitempty"` // the free disk space in bytes
-	DiskSize int64     `json:"disk_size,omitempty"` // the disk's capacity in bytes; 0 if it is unknown
-	Compared time.Time `json:"compared,omitzero"`   // when the member last compared its data with the other members
+	Name     string `json:"name"`
+	Role     string `json:"role"` // one of leader, voter, and learner
+	Votes    bool   `json:"votes"`
+	Up       bool   `json:"up"`
+	Complete bool   `json:"complete"` // it is in sync
+	State    string `json:"state"`    // a human-readable description of the member's state
+	// The number of log entries that it is behind.
+	Lag      uint64 `json:"lag"`                 // how many Raft log entries the member lags behind the most advanced one; valid only if Up
+	DiskFree int64  `json:"disk_free,omitempty"` // the free disk space in bytes
+	DiskSize int64  `json:"disk_size,omitempty"` // the disk's capacity in bytes; 0 if it is unknown
+	// When it last compared its data with the other members.
+	Compared time.Time `json:"compared,omitzero"` // when the member last compared its data with the other members
 }
 
-// Replica is a group of nodes that stores one complete copy of the registry's data.
+// Replica describes a group of nodes that holds one copy of all data.
+//
+// It is a group of nodes that stores one complete copy of the registry's data.
 type Replica struct {
 	Group uint32 `json:"group"`
 	State string `json:"state"` // as in /readyz: up, backfilling, partial, full, read-only, or away
 }
 
-// Node is an Elliptics storage server.
+// Node describes an Elliptics node.
 type Node struct {
 	Address string   `json:"address"`
 	Up      bool     `json:"up"`
@@ -58,7 +65,7 @@ type Node struct {
 	Error   string   `json:"error,omitempty"` // why the node is unreachable
 }
 
-// Disk is the disk of a node.
+// Disk describes the disk of an embedded node, in bytes.
 type Disk struct {
 	Group uint32 `json:"group"`
 	Used  int64  `json:"used"` // bytes that the registry uses
@@ -66,12 +73,12 @@ type Disk struct {
 	Size  int64  `json:"size"` // the capacity in bytes
 }
 
-// Check is the result of the last run of a command that checks the storage.
+// Check describes the last run of a command such as fsck.
 type Check struct {
 	Command  string    `json:"command"` // such as "fsck"
 	Ended    time.Time `json:"ended"`
 	Repaired int64     `json:"repaired"`
-	Left     int64     `json:"left"` // problems that the command could not repair
+	Left     int64     `json:"left"` // the number of problems that it could not repair
 }
 
 // up returns the number of replicas that are reachable and have all of the data.

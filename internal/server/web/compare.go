@@ -21,32 +21,29 @@ import (
 
 // ComparedPair describes the two images of a comparison.
 type ComparedPair struct {
-	From Compared `json:"from"`
-	To   Compared `json:"to"`
-	// Platforms lists the platforms of To, if To is an index.
-	Platforms []inspect.Platform `json:"platforms,omitempty"`
-	HasFiles  bool               `json:"-"` // both are container images
-	Requested string             `json:"-"` // the query parameter "platform"
+	From      Compared           `json:"from"`
+	To        Compared           `json:"to"`
+	Platforms []inspect.Platform `json:"platforms,omitempty"` // the platforms of the second image, if it is an index
+	HasFiles  bool               `json:"-"`                   // both are container images
+	Requested string             `json:"-"`                   // the query parameter "platform"
 }
 
-// Comparison is the page with the differences between two images.
+// Comparison describes the differences between two images. An empty list means no differences only
+// if its flag, such as layers_compared, is true.
 type Comparison struct {
 	ComparedPair
-	// New is the number of bytes that a client must download to pull the image To if it already has
-	// the image From.
-	New int64 `json:"new"`
+	New int64 `json:"new"` // the bytes that a client with the first image must pull to get the second
 	// SameLayers is the number of layers that both images have, wherever they lie. Layers lists the
 	// remaining layers in pairs.
 	SameLayers int          `json:"same_layers"`
-	Layers     []LayerPair  `json:"layers"`
-	Steps      []Step       `json:"steps"` // all steps of both builds
+	Layers     []LayerPair  `json:"layers"` // the layers that only one image has
+	Steps      []Step       `json:"steps"`  // all steps of both builds
 	Packages   []Difference `json:"packages"`
 	Config     []Difference `json:"config"` // the differences in the configurations, labels, and annotations
-	// Other says where the images' JSON differs, if their digests differ but their steps and Config
-	// do not.
+	// Where the images' JSON differs, if their digests differ but their steps and config do not.
 	Other []Difference `json:"other,omitempty"`
-	// Findings holds the differences between the vulnerabilities of the two images. It is nil if
-	// either side is an artifact, or if the registry has never scanned any image.
+	// The differences between the vulnerabilities of the two images. They are absent if either side
+	// is an artifact, or if the registry has never scanned any image.
 	Findings *FindingChanges `json:"findings,omitempty"`
 	// These flags tell whether the layers, the packages, and the configurations were compared. A
 	// flag is false if that data could not be read completely for one of the images. If a flag is
@@ -54,10 +51,10 @@ type Comparison struct {
 	LayersCompared   bool            `json:"layers_compared"`
 	PackagesCompared bool            `json:"packages_compared"`
 	ConfigCompared   bool            `json:"config_compared"`
-	Notices          display.Notices `json:"notices,omitempty"`
+	Notices          display.Notices `json:"notices,omitempty"` // says what was cut or could not be read
 }
 
-// Compared is one image of a comparison.
+// Compared describes one side of a comparison.
 type Compared struct {
 	Repository string        `json:"repository"`
 	Tag        string        `json:"tag,omitempty"`
@@ -65,7 +62,7 @@ type Compared struct {
 	Platform   string        `json:"platform,omitempty"`
 	Bytes      int64         `json:"bytes"`
 	Pushed     time.Time     `json:"pushed"`
-	SBOM       digest.Digest `json:"sbom,omitempty"` // "" if no SBOM was read completely
+	SBOM       digest.Digest `json:"sbom,omitempty"` // empty if no SBOM was read completely
 	Packages   int           `json:"-"`              // the number of packages that the image's SBOM lists
 }
 
@@ -74,8 +71,9 @@ func (c Compared) Reference() string {
 	return (&inspect.Target{Repository: c.Repository, Tag: c.Tag, Digest: c.Digest}).Reference()
 }
 
-// LayerPair contains the layers that the two compared images have in the same place. Either layer
-// may be nil.
+// LayerPair describes the layers that the two images have in the same place.
+//
+// Either layer may be nil.
 type LayerPair struct {
 	From *inspect.Layer `json:"from,omitempty"`
 	To   *inspect.Layer `json:"to,omitempty"`

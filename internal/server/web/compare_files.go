@@ -12,34 +12,33 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
-// FileComparison is the page with the differences between two images below one directory.
+// FileComparison describes the paths below a directory that differ between two images. The counts
+// include directories.
 type FileComparison struct {
 	ComparedPair
 	Location
-	Added   int   `json:"added"`
-	Removed int   `json:"removed"`
-	Changed int   `json:"changed"`
-	Growth  int64 `json:"growth"` // in bytes; negative if To is smaller
-	// Directories are the subdirectories with the largest differences in size.
-	Directories []DirectoryChange `json:"directories"`
-	// Changes is one page of the changes, with the largest difference in size first.
-	Changes []FileChange    `json:"changes"`
-	Notices display.Notices `json:"notices,omitempty"`
+	Added       int               `json:"added"`
+	Removed     int               `json:"removed"`
+	Changed     int               `json:"changed"`
+	Growth      int64             `json:"growth"`            // the difference in bytes, which is negative if the second image is smaller
+	Directories []DirectoryChange `json:"directories"`       // the 10 subdirectories with the largest differences
+	Changes     []FileChange      `json:"changes"`           // one page of the changes, the largest difference first
+	Notices     display.Notices   `json:"notices,omitempty"` // says what was cut or could not be read
 	Paging
 	Reading
 }
 
-// DirectoryChange is the difference in size of everything below a directory.
+// DirectoryChange describes the difference in size of everything below a directory.
 type DirectoryChange struct {
 	Path   string `json:"path"`
 	Growth int64  `json:"growth"`
 }
 
-// FileChange is a rootfs.Change.
+// FileChange describes a path that was added (without from), removed (without to), or changed.
 type FileChange struct {
 	Path    string   `json:"path"`
 	Growth  int64    `json:"growth"`
-	Aspects []string `json:"aspects,omitempty"`
+	Aspects []string `json:"aspects,omitempty"` // what has changed: type, or any of content, link, mode, and owner
 	From    *File    `json:"from,omitempty"`
 	To      *File    `json:"to,omitempty"`
 }

@@ -4,9 +4,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
 )
 
-// Step is a row in the comparison of two builds. A step without a layer has no digest.
+// Step describes a build step of one or both images. A step without a layer has an empty digest.
 type Step struct {
 	LayerPair
+	// same, moved, changed, added, or removed.
+	//
 	// Change is "same", "moved" (the same layer, but in another order), "changed", "added", or
 	// "removed".
 	Change string `json:"change"`

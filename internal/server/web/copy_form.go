@@ -24,7 +24,7 @@ import (
 
 // CopySelection is the JSON of the page that asks for a destination.
 type CopySelection struct {
-	Sources []string `json:"sources"` // for ops.CopyRequest, oldest first
+	Sources []string `json:"sources"` // the selected images with their digests, oldest first
 }
 
 // copySuggestion is a destination that the form offers.

@@ -10,28 +10,36 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
-// Deleted is the page with the deleted images that the viewer can restore.
+// Deleted describes the deletions that the user can undo.
+//
+// It is the page with the deleted images that the viewer can restore.
 type Deleted struct {
 	Images []DeletedImage `json:"images"`
-	// More is true if older deletions are not listed.
-	More bool `json:"more,omitempty"`
+	More   bool           `json:"more,omitempty"` // older deletions are not listed
+	// When the list was read. Absent while it is still being read.
+	//
 	// Read is when the list was read from the storage, or zero if it is still being read. The list
 	// lacks any deletions that other machines have performed since then.
 	Read    time.Time       `json:"read,omitzero"`
-	Notices display.Notices `json:"notices,omitempty"`
-	Reading bool            `json:"-"` // a refresh is in progress
+	Notices display.Notices `json:"notices,omitempty"` // says what was cut or could not be read
+	Reading bool            `json:"-"`                 // a refresh is in progress
 }
 
-// DeletedImage describes one deletion: of an image with its tags, of a whole repository, or of a
-// repository's untagged images.
+// DeletedImage describes a deleted image or repository.
+//
+// It describes one deletion: of an image with its tags, of a whole repository, or of a repository's
+// untagged images.
 type DeletedImage struct {
-	Repository string        `json:"repository"`
-	Tags       []string      `json:"tags,omitempty"`
-	Digest     digest.Digest `json:"digest,omitempty"`  // empty for a repository, and for a cleanup
-	Cleanup    string        `json:"cleanup,omitempty"` // the ID of a cleanup of untagged images
-	Images     int           `json:"images"`
-	Deleted    time.Time     `json:"deleted,omitzero"`
-	By         string        `json:"by,omitempty"`
+	Repository string   `json:"repository"`
+	Tags       []string `json:"tags,omitempty"`
+	// Absent for a whole repository, and for a cleanup.
+	Digest  digest.Digest `json:"digest,omitempty"`  // empty for a repository, and for a cleanup
+	Cleanup string        `json:"cleanup,omitempty"` // the ID of a cleanup of untagged images, for /ui/untagged/restore
+	Images  int           `json:"images"`            // the number of deleted manifests
+	Deleted time.Time     `json:"deleted,omitzero"`
+	By      string        `json:"by,omitempty"`
+	// The end of the restore period.
+	//
 	// Until is the end of the restore period. It is zero if only a tag was deleted, because the tag
 	// can be restored for as long as its image exists. It is also zero if the image has been
 	// removed permanently.

@@ -9,7 +9,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
 )
 
-// DerivedPage lists the tagged images that are built on an image.
+// DerivedPage describes a page of the tagged images that are built on an image, from the
+// repositories that the user may pull.
 type DerivedPage struct {
 	ShownImage
 	search.DerivedImages

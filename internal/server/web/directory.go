@@ -8,32 +8,30 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 )
 
-// Directory shows an administrator the users, groups, and access rules that are in effect.
+// Directory describes the users, groups, and access rules in effect. Only administrators get it.
 type Directory struct {
-	Users  []LocalUser  `json:"users,omitempty"`
-	Groups []LocalGroup `json:"groups,omitempty"`
-	Rules  []AccessRule `json:"rules,omitempty"`
-	// HasAccounts is true if accounts are on. They can be given the AssignableGroups.
-	HasAccounts      bool      `json:"has_accounts,omitempty"`
-	Accounts         []Account `json:"accounts,omitempty"`
-	AssignableGroups []string  `json:"assignable_groups,omitempty"`
-	// Unrestricted is true without policy.access, in which case every user may do everything.
-	Unrestricted bool `json:"unrestricted,omitempty"`
+	Users            []LocalUser  `json:"users,omitempty"`
+	Groups           []LocalGroup `json:"groups,omitempty"`
+	Rules            []AccessRule `json:"rules,omitempty"`
+	HasAccounts      bool         `json:"has_accounts,omitempty"` // accounts are on
+	Accounts         []Account    `json:"accounts,omitempty"`
+	AssignableGroups []string     `json:"assignable_groups,omitempty"`
+	Unrestricted     bool         `json:"unrestricted,omitempty"` // there is no policy.access, so every user may do everything
 }
 
-// LocalUser is a user of the htpasswd file.
+// LocalUser describes a user of the htpasswd file.
 type LocalUser struct {
 	Name  string `json:"name"`
 	Admin bool   `json:"admin,omitempty"`
 }
 
-// LocalGroup is an entry of policy.groups.
+// LocalGroup describes an entry of policy.groups.
 type LocalGroup struct {
 	Name    string   `json:"name"`
 	Members []string `json:"members,omitempty"`
 }
 
-// AccessRule is an entry of policy.access.
+// AccessRule describes an entry of policy.access.
 type AccessRule struct {
 	Name         string   `json:"name"`
 	Repositories []string `json:"repositories,omitempty"`
@@ -41,7 +39,7 @@ type AccessRule struct {
 	Grants       []Grant  `json:"grants,omitempty"`
 }
 
-// Grant names the clients to which a rule permits an action.
+// Grant describes the clients to which a rule permits an action.
 type Grant struct {
 	Action  policy.Action `json:"action"`
 	Clients []string      `json:"clients"`

@@ -5,13 +5,15 @@ import (
 	"fmt"
 )
 
-// DiskUsage divides this machine's disk into parts that add up to Size. All fields are bytes. On
-// Elliptics groups, which have many disks, Other, Free, and Size are zero.
+// DiskUsage describes the parts of this machine's disk in bytes, which add up to size. On Elliptics
+// groups, other, free, and size are 0. Only administrators get it.
+//
+// All fields are bytes. On Elliptics groups, which have many disks, Other, Free, and Size are zero.
 type DiskUsage struct {
-	Images  int64 `json:"images"`
-	Deleted int64 `json:"deleted"` // deleted images and unfinished pushes
-	Trash   int64 `json:"trash"`
-	Other   int64 `json:"other"` // metadata, space that awaits compaction, and the files of other programs
+	Images  int64 `json:"images"`  // excludes evicted layers
+	Deleted int64 `json:"deleted"` // the deleted images and unfinished pushes
+	Trash   int64 `json:"trash"`   // removed layers and duplicate uploads
+	Other   int64 `json:"other"`   // metadata, space that awaits compaction, and the files of other programs
 	Free    int64 `json:"free"`
 	Size    int64 `json:"size"`
 }

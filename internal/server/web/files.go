@@ -16,13 +16,14 @@ import (
 
 // ShownImage names the image that a page is about.
 type ShownImage struct {
-	Repository string             `json:"repository"`
-	Tag        string             `json:"tag,omitempty"`
-	Digest     digest.Digest      `json:"digest"`             // for an index, the digest of the selected platform's image
-	Platform   string             `json:"platform,omitempty"` // the selected platform of an index, or ""
-	Platforms  []inspect.Platform `json:"platforms,omitempty"`
-	Notices    display.Notices    `json:"notices,omitempty"`
-	Reference  string             `json:"-"`
+	Repository string `json:"repository"`
+	Tag        string `json:"tag,omitempty"`
+	// For an index, the digest of the selected platform.
+	Digest    digest.Digest      `json:"digest"`             // for an index, the digest of the selected platform's image
+	Platform  string             `json:"platform,omitempty"` // the selected platform of an index
+	Platforms []inspect.Platform `json:"platforms,omitempty"`
+	Notices   display.Notices    `json:"notices,omitempty"` // says what was cut or could not be read
+	Reference string             `json:"-"`
 }
 
 func shownImage(t *inspect.Target) ShownImage {
@@ -32,44 +33,52 @@ func shownImage(t *inspect.Target) ShownImage {
 	}
 }
 
-// FilesPage is the page of one directory of an image. Its totals include all subdirectories.
+// FilesPage describes a directory of an image. The totals and the largest files include all
+// subdirectories.
 type FilesPage struct {
 	ShownImage
 	Location
 	Layers []inspect.Layer `json:"layers"`
 	Bytes  int64           `json:"bytes"`
-	Files  int             `json:"files"` // without directories
-	// Entries is one page of the directory's entries, the largest first.
-	Entries []File `json:"entries"`
-	Largest []File `json:"largest"`
-	// Hidden lists the largest of the files that later layers have deleted or replaced.
-	Hidden      []HiddenFile `json:"hidden"`
+	Files  int             `json:"files"` // the number of paths that are not directories
+	// One page of the entries, the largest first. A directory has the size of its content.
+	Entries     []File       `json:"entries"`
+	Largest     []File       `json:"largest"` // the 10 largest files
+	Hidden      []HiddenFile `json:"hidden"`  // the 10 largest files that later layers have deleted or replaced
 	HiddenBytes int64        `json:"hidden_bytes"`
 	HiddenFiles int          `json:"hidden_files"`
 	Paging
 	Reading
 }
 
-// File is a file or a directory in an image.
+// File describes a path in an image. Names have the escapes of a Go string for quotes, backslashes,
+// unprintable characters, and invalid UTF-8.
 type File struct {
-	Path     string `json:"path"`
-	Type     string `json:"type"`
-	Bytes    int64  `json:"bytes"` // see rootfs.File; in a list of entries, a directory has the size of its content
-	Mode     string `json:"mode"`
-	Owner    string `json:"owner"`
-	Link     string `json:"link,omitempty"`
-	HardLink string `json:"hard_link,omitempty"`
-	Layer    int    `json:"layer"` // an index into the image's layers
+	Path string `json:"path"`
+	// file, directory, symlink, character device, block device, or fifo.
+	Type string `json:"type"`
+	// It is 0 if hard_link is set.
+	//
+	// See rootfs.File; in a list of entries, a directory has the size of its content.
+	Bytes    int64  `json:"bytes"`
+	Mode     string `json:"mode"`                // four octal digits
+	Owner    string `json:"owner"`               // UID:GID
+	Link     string `json:"link,omitempty"`      // the target of a symbolic link
+	HardLink string `json:"hard_link,omitempty"` // the oldest name of the same file, which has its size
+	// The position of the layer that has written the path, from 0.
+	//
+	// An index into the image's layers.
+	Layer int `json:"layer"`
 }
 
-// HiddenFile is a rootfs.Hidden.
+// HiddenFile describes a file that a pull transfers, although a later layer has deleted or replaced
+// it.
 type HiddenFile struct {
-	Path  string `json:"path"`
-	Bytes int64  `json:"bytes"`
-	Layer int    `json:"layer"`
-	By    int    `json:"by"`
-	// Replaced is false if the final file system lacks the path.
-	Replaced bool `json:"replaced"`
+	Path     string `json:"path"`
+	Bytes    int64  `json:"bytes"`
+	Layer    int    `json:"layer"`    // the position of the layer that has the file, from 0
+	By       int    `json:"by"`       // the position of the layer that hides it
+	Replaced bool   `json:"replaced"` // the final file system has the path
 }
 
 // maxLargest limits the lists of the largest files and directories.

@@ -27,10 +27,14 @@ func (h *Handler) scanningBegan(ctx context.Context) (bool, error) {
 	return !began.IsZero(), err
 }
 
-// Finding is a vulnerability that a scan has found, with the additional data that the pages show.
+// Finding describes a vulnerability in one version of one package.
+//
+// It is a vulnerability that a scan has found, with the additional data that the pages show.
 type Finding struct {
 	scan.Finding
 	Advisory string `json:"advisory,omitempty"` // the URL of a public description
+	// The exceptions for the vulnerability, and for the whole image.
+	//
 	// Exceptions lists the exceptions to pull rules that apply to this finding. An exception either
 	// tolerates this vulnerability, or exempts the whole image from a rule.
 	Exceptions []pullrules.Exception `json:"exceptions,omitempty"`
@@ -80,19 +84,20 @@ func (h *Handler) addFindings(ctx context.Context, v *Image, t *inspect.Target) 
 	return err
 }
 
-// FindingsPage lists the vulnerabilities of one image. For an index, that is the image of the
-// selected platform.
+// FindingsPage describes the findings of one platform image, with the most severe first.
+//
+// For an index, that is the image of the selected platform.
 type FindingsPage struct {
 	Repository string              `json:"repository"`
 	Tag        string              `json:"tag,omitempty"`
-	Digest     digest.Digest       `json:"digest"` // for an index, the digest of the selected platform's image
+	Digest     digest.Digest       `json:"digest"` // the digest of the platform image
 	Platform   string              `json:"platform,omitempty"`
 	Platforms  []inspect.Platform  `json:"platforms,omitempty"`
 	Scan       *inspect.ScanStatus `json:"scan,omitempty"` // nil for an artifact, which is not scanned
 	Search     string              `json:"search,omitempty"`
-	// Findings are the findings that match Search, with the most severe first.
+	// The findings that match the search, with the most severe first.
 	Findings []Finding       `json:"findings"`
-	Notices  display.Notices `json:"notices,omitempty"`
+	Notices  display.Notices `json:"notices,omitempty"` // says what was cut or could not be read
 }
 
 // Reference returns the image's name for use in links.
@@ -133,12 +138,12 @@ func (h *Handler) findings(r *route.Request) (*route.Page, error) {
 	return &route.Page{Title: "Vulnerabilities of " + t.Reference(), Section: "repositories", Template: "findings.html", View: v}, nil
 }
 
-// FindingChanges are the differences between the vulnerabilities that scans have found in two
-// images.
+// FindingChanges describes the findings that only one of two images has. It is absent for
+// artifacts, and before the registry's first scan.
+//
+// It are the differences between the vulnerabilities that scans have found in two images.
 type FindingChanges struct {
-	// Compared is true if the scanner recognized packages in both images. If it is false, Added and
-	// Fixed are empty.
-	Compared bool      `json:"compared"`
+	Compared bool      `json:"compared"` // false unless scans have recognized packages in both images
 	Added    []Finding `json:"added"`
 	Fixed    []Finding `json:"fixed"`
 }

@@ -14,13 +14,17 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
-// Gone is the page that replaces the page of a deleted tag or image. Only viewers with permission
-// to restore images see it.
+// Gone describes a deleted tag or image. Only users who may restore it get this document.
+//
+// Only viewers with permission to restore images see it.
 type Gone struct {
 	route.Problem
-	Deleted    DeletedImage  `json:"deleted"`
-	MayRestore bool          `json:"may_restore"` // the tag or image can still be restored
-	Block      *images.Block `json:"-"`           // the block that prevents a restore, or nil
+	Deleted DeletedImage `json:"deleted"`
+	// The restore period has not ended.
+	//
+	// The tag or image can still be restored.
+	MayRestore bool          `json:"may_restore"`
+	Block      *images.Block `json:"-"` // the block that prevents a restore, or nil
 }
 
 func gonePage(title string, deleted *DeletedImage, mayRestore bool, block *images.Block) *route.Page {

@@ -21,62 +21,72 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/signatures"
 )
 
-// Image is the page of one image or artifact.
+// Image describes an image or an artifact. For an index, the details are those of the selected
+// platform.
 type Image struct {
 	Repository string        `json:"repository"`
 	Tag        string        `json:"tag,omitempty"`
-	Digest     digest.Digest `json:"digest"` // the digest of the image, or of the index that the tag points to
+	Digest     digest.Digest `json:"digest"` // for a multi-platform image, the digest of the index
 	MediaType  string        `json:"media_type"`
 	Kind       string        `json:"kind"` // such as "image", "Helm chart", or "SBOM"
 	// ArtifactType is the artifact type that the manifest declares, or "" for a container image.
-	ArtifactType string                `json:"artifact_type,omitempty"`
-	Subject      digest.Digest         `json:"subject,omitempty"` // the manifest that this artifact is attached to
-	Pushed       time.Time             `json:"pushed"`
-	By           string                `json:"by,omitempty"`
-	Pulled       time.Time             `json:"pulled,omitzero"` // the time of the last pull; zero if none is recorded
-	Command      string                `json:"command"`         // the most commonly used pull command: the first entry of Commands
-	Commands     []inspect.PullCommand `json:"commands"`
+	ArtifactType string        `json:"artifact_type,omitempty"`
+	Subject      digest.Digest `json:"subject,omitempty"` // the manifest that this artifact is attached to
+	Pushed       time.Time     `json:"pushed"`
+	By           string        `json:"by,omitempty"`
+	// The last pull of the image or of one of its platforms, up to a day too early. Absent if no
+	// pull was recorded.
+	Pulled time.Time `json:"pulled,omitzero"`
+	// The first entry of commands.
+	Command  string                `json:"command"` // the most commonly used pull command: the first entry of Commands
+	Commands []inspect.PullCommand `json:"commands" jsonschema:"nullable"`
 	// Platform is the platform of the displayed image, such as "linux/arm64", or "" if it is
 	// unknown.
 	Platform string `json:"platform,omitempty"`
 	// Platforms are the images of an index. The page shows the selected one.
 	Platforms []inspect.Platform `json:"platforms,omitempty"`
-	Bytes     int64              `json:"bytes"` // the bytes that a pull of the image transfers
-	Layers    []inspect.Layer    `json:"layers"`
+	Bytes     int64              `json:"bytes"` // the size of a pull
+	Layers    []inspect.Layer    `json:"layers" jsonschema:"nullable"`
 	Config    []inspect.Field    `json:"config,omitempty"`
-	// Base is the image that this image is built on, or nil. BasePending is true if that is not
-	// known yet, because the search index is being updated.
+	// The image that this image is built on, if any.
+	//
+	// BasePending is true if that is not known yet, because the search index is being updated.
 	Base        *search.Base `json:"base,omitempty"`
-	BasePending bool         `json:"base_pending,omitempty"`
-	HasFiles    bool         `json:"-"` // the page shows a container image
+	BasePending bool         `json:"base_pending,omitempty"` // the base is not known yet, because the search index is being updated
+	HasFiles    bool         `json:"-"`                      // the page shows a container image
 	// Annotations holds the annotations of the index and of the image, and the image's labels.
 	Annotations []inspect.Field     `json:"annotations,omitempty"`
 	Attached    []inspect.Attached  `json:"attached,omitempty"`
 	Provenance  *inspect.Provenance `json:"provenance,omitempty"`
+	// The verdicts for digest. For a signature or an attestation, its own verdicts for subject.
+	//
 	// Signatures are the results of verifying the signatures that are attached to the page's
 	// manifest (the field Digest). If the page's manifest is itself a signature or an attestation,
 	// the results instead say whether it validly signs its subject (the field Subject).
 	Signatures []inspect.Signature `json:"signatures,omitempty"`
+	// The verdicts for the selected platform. They do not cover the index.
+	//
 	// PlatformSignatures are the results of verifying the signatures on the selected image of an
 	// index. They say nothing about the index or its other images.
 	PlatformSignatures []inspect.Signature `json:"platform_signatures,omitempty"`
 	History            []TagVersion        `json:"history,omitempty"`
-	Notices            display.Notices     `json:"notices,omitempty"`
-	// Scan is the vulnerability scan status of the displayed image, and Findings are the image's 10
-	// most severe vulnerabilities. Scan is nil if the page shows an artifact, or if the registry
-	// has never scanned any image.
+	Notices            display.Notices     `json:"notices,omitempty"` // says what was cut or could not be read
+	// The scan status of the displayed image. It is absent for an artifact, and if the registry has
+	// never scanned any image.
+	//
+	// Findings are the image's 10 most severe vulnerabilities.
 	Scan     *inspect.ScanStatus `json:"scan,omitempty"`
-	Findings []Finding           `json:"findings,omitempty"`
-	// Assessment summarizes the signatures, scans, and pull rule violations of the page's manifest.
-	// For an index, it covers all platforms. It is nil if the registry has no scans, pull rules,
-	// trusted keys, or reports of running images.
+	Findings []Finding           `json:"findings,omitempty"` // the 10 most severe findings
+	// The signatures, scans, and pull rule violations of the page's manifest. For an index, it
+	// covers all platforms. It is absent if the registry has no scans, pull rules, trusted keys, or
+	// reports of running images.
 	Assessment *Assessment `json:"assessment,omitempty"`
 	// Rules names the pull rules that cover the repository. Exceptions lists the exceptions to
 	// these rules that apply to this image.
 	Rules      []string              `json:"-"`
-	Exceptions []pullrules.Exception `json:"exceptions,omitempty"`
+	Exceptions []pullrules.Exception `json:"exceptions,omitempty"` // the exceptions for the whole image
 	Remedies   []Remedy              `json:"-"`
-	// Violations is a copy of Assessment.Violations, for compatibility with existing JSON clients.
+	// A copy of the assessment's violations, for existing clients.
 	Violations []pullrules.Violation `json:"violations,omitempty"`
 	// Manifests holds the page's manifest and, for an index, that of the selected platform.
 	Manifests []rawManifest `json:"-"`
@@ -87,7 +97,10 @@ type Image struct {
 	// Subject).
 	SignsSubject bool `json:"-"`
 
-	Immutable  bool `json:"immutable,omitempty"` // a policy rule forbids changing or deleting the tag
+	// A rule protects the tag.
+	//
+	// A policy rule forbids changing or deleting the tag.
+	Immutable  bool `json:"immutable,omitempty"`
 	MayDelete  bool `json:"may_delete"`
 	MayRestore bool `json:"may_restore"`
 
@@ -111,12 +124,12 @@ func (v *Image) HasPackages() bool {
 	return v.Kind == label.SBOM || slices.ContainsFunc(v.Attached, func(a inspect.Attached) bool { return slices.ContainsFunc(a.Documents, isSBOM) })
 }
 
-// TagVersion is an entry in the history of a tag.
+// TagVersion describes an entry in the history of a tag.
 type TagVersion struct {
-	Digest     digest.Digest `json:"digest,omitempty"` // empty if the tag was deleted
+	Digest     digest.Digest `json:"digest,omitempty"` // absent if the tag was deleted
 	Set        time.Time     `json:"set"`
 	By         string        `json:"by,omitempty"`
-	Until      *time.Time    `json:"until,omitempty"` // if the image was deleted, the end of its restore period
+	Until      *time.Time    `json:"until,omitempty"` // the end of the restore period
 	Current    bool          `json:"current,omitempty"`
 	Restorable bool          `json:"restorable,omitempty"`
 	There      bool          `json:"-"` // the image still exists, and is not the tag's current image

@@ -22,14 +22,14 @@ type Sessions interface {
 	Logout(w http.ResponseWriter, r *http.Request) error
 }
 
-// Login is the sign-in form.
+// Login describes the ways to sign in.
 type Login struct {
 	Next      string            `json:"-"` // the page to return to, below /ui/
 	Providers []access.Provider `json:"providers,omitempty"`
-	Error     string            `json:"error,omitempty"`
+	Error     string            `json:"error,omitempty"` // why a form was refused
 }
 
-// Session is the response to signing in or out.
+// Session describes the state of the session cookie.
 type Session struct {
 	SignedIn bool `json:"signed_in"`
 }

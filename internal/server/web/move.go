@@ -13,7 +13,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
-// Move is the confirmation page for moving a tag back to an earlier image.
+// Move describes the current image of a tag, and the earlier image that it would point to.
+//
+// It is the confirmation page for moving a tag back to an earlier image.
 type Move struct {
 	Repository string     `json:"repository"`
 	Tag        string     `json:"tag"`

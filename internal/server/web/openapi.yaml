@@ -1476,206 +1476,6 @@ components:
       oneOf:
         - {type: string, minLength: 1}
         - {type: array, minItems: 1, items: {type: string, minLength: 1}}
-    FreeSpaceRequest:
-      type: object
-      additionalProperties: false
-      required: [repository]
-      properties:
-        repository: {$ref: "#/components/schemas/Strings", description: Up to 100 repositories.}
-        before: {type: string, format: date-time, description: Images that were deleted after this time stay restorable. Send the field read of the preview.}
-    DeleteRequest:
-      type: object
-      additionalProperties: false
-      required: [repository]
-      properties:
-        repository: {type: string, minLength: 1, description: The repository.}
-        tag: {$ref: "#/components/schemas/Strings", description: "Tags to delete with their images, unless another tag or an index needs the image. TAG@DIGEST requires the tag to have that digest."}
-        untag: {$ref: "#/components/schemas/Strings", description: "Tags to delete without their images, as TAG or TAG@DIGEST."}
-        digest: {$ref: "#/components/schemas/Strings", description: Images to delete with all their tags.}
-    UndeleteRequest:
-      type: object
-      additionalProperties: false
-      required: [repository]
-      properties:
-        repository: {type: string, minLength: 1, description: The repository.}
-        tag: {$ref: "#/components/schemas/Strings", description: "Deleted tags to restore with their images. TAG@DIGEST selects the image from the tag's history."}
-        digest: {$ref: "#/components/schemas/Strings", description: Deleted images to restore with their tags.}
-        version: {type: string, minLength: 1, description: Moves one tag to this digest from its history.}
-        now: {type: string, minLength: 1, description: "With version, the digest that the tag must have now."}
-    CreateTokenRequest:
-      type: object
-      additionalProperties: false
-      properties:
-        name: {type: string, minLength: 1, description: "A label, such as laptop."}
-        robot: {type: string, minLength: 1, description: "The robot that owns the token. By default, the user owns it."}
-        repositories: {$ref: "#/components/schemas/Strings", description: "Restricts the token to these patterns, such as shop/**."}
-        actions: {$ref: "#/components/schemas/Strings", description: "Restricts the token to some of pull, push, delete, admin, scan, report, and audit."}
-        for: {type: string, minLength: 1, description: "Instead of robot: robot:NAME, or the user's own name."}
-        expires: {type: string, minLength: 1, description: "Instead of days: a duration, such as 12h or 90d."}
-        days: {type: integer, minimum: 1, maximum: 3650, description: "The lifetime. The default is the maximum in policy.robots, or else no expiry."}
-    AddExceptionRequest:
-      type: object
-      additionalProperties: false
-      required: [rule, repository, target, reason, expires]
-      properties:
-        rule: {type: string, minLength: 1, description: The name of the pull rule.}
-        repository: {type: string, minLength: 1, description: "A name, or ** for all repositories of the rule."}
-        target: {type: string, minLength: 1, description: "The ID of a vulnerability, or the digest of an image."}
-        reason: {type: string, minLength: 1, description: "One line of up to 300 bytes."}
-        expires: {type: string, minLength: 1, description: "The lifetime, from 1m to 90d, such as 12h or 7d."}
-    WithdrawExceptionRequest:
-      type: object
-      additionalProperties: false
-      required: [id]
-      properties:
-        id: {type: string, minLength: 1, description: The ID of the exception.}
-    InviteUserRequest:
-      type: object
-      additionalProperties: false
-      required: [name]
-      properties:
-        name: {type: string, minLength: 1, description: The name of the account.}
-        groups: {$ref: "#/components/schemas/Strings", description: "Groups from auth.accounts.groups. By default, a reset keeps the groups."}
-        reset: {type: boolean, description: "End the password, sessions, and tokens of an existing account."}
-        team: {type: string, minLength: 1, description: "A team that the account joins."}
-        role: {type: string, minLength: 1, description: "The role in that team: reader (the default), developer, or lead."}
-    CreateTeamRequest:
-      type: object
-      additionalProperties: false
-      required: [team]
-      properties:
-        team: {type: string, minLength: 1}
-        lead: {type: string, minLength: 1, description: "The first lead."}
-        adopt: {type: boolean, description: "Give the team the images that its namespace already has."}
-    RemoveTeamRequest:
-      type: object
-      additionalProperties: false
-      required: [team]
-      properties:
-        team: {type: string, minLength: 1}
-    AddMemberRequest:
-      type: object
-      additionalProperties: false
-      required: [team, member, role]
-      properties:
-        team: {type: string, minLength: 1}
-        member: {type: string, minLength: 1, description: "One exact name, as in rules. robot:NAME@TEAM creates a robot of the team."}
-        role: {type: string, minLength: 1, description: "One of reader, developer, and lead."}
-    RemoveMemberRequest:
-      type: object
-      additionalProperties: false
-      required: [team, member]
-      properties:
-        team: {type: string, minLength: 1}
-        member: {type: string, minLength: 1}
-    PreviewRetentionRequest:
-      type: object
-      additionalProperties: false
-      required: [team, name]
-      properties:
-        team: {type: string, minLength: 1}
-        name: {type: string, minLength: 1, description: The name of the rule.}
-        remove: {type: boolean, description: Removes the rule. The remaining fields are then ignored.}
-        repositories: {$ref: "#/components/schemas/Strings", description: "Patterns relative to the team's namespace. The default is all."}
-        tags: {$ref: "#/components/schemas/Strings"}
-        except: {$ref: "#/components/schemas/Strings"}
-        newest: {type: integer}
-        pushed: {type: string, minLength: 1, description: "A period, such as 30d."}
-        pulled: {type: string, minLength: 1}
-    TeamItemRequest:
-      type: object
-      additionalProperties: false
-      required: [team, name]
-      properties:
-        team: {type: string, minLength: 1}
-        name: {type: string, minLength: 1, description: The name or the ID.}
-    ImmutableRequest:
-      type: object
-      additionalProperties: false
-      required: [team, name]
-      properties:
-        team: {type: string, minLength: 1}
-        name: {type: string, minLength: 1}
-        repositories: {$ref: "#/components/schemas/Strings", description: "Patterns relative to the team's namespace. The default is all."}
-        tags: {$ref: "#/components/schemas/Strings"}
-        except: {$ref: "#/components/schemas/Strings"}
-    AddWebhookRequest:
-      type: object
-      additionalProperties: false
-      required: [team, name, url]
-      properties:
-        team: {type: string, minLength: 1}
-        name: {type: string, minLength: 1}
-        url: {type: string, minLength: 1}
-        format: {type: string, minLength: 1, description: "distribution, which is the default, or cloudevents."}
-        actions: {$ref: "#/components/schemas/Strings", description: "One or more of push, delete, and vulnerability. The default is push."}
-        repositories: {$ref: "#/components/schemas/Strings", description: "Patterns relative to the team's namespace. The default is all."}
-        tags: {$ref: "#/components/schemas/Strings"}
-        header: {type: string, minLength: 1}
-        header_value: {type: string, minLength: 1}
-    SaveRetentionRequest:
-      type: object
-      additionalProperties: false
-      required: [team, rules]
-      properties:
-        team: {type: string, minLength: 1}
-        rules: {type: string, minLength: 1, description: A JSON array of RetentionRule.}
-        version: {type: string, minLength: 1, description: "The version of the current rules, if there are any. Another version gets 409."}
-    InvitedNameRequest:
-      type: object
-      additionalProperties: false
-      required: [code]
-      properties:
-        code: {type: string, minLength: 1}
-    SetGroupsRequest:
-      type: object
-      additionalProperties: false
-      required: [name]
-      properties:
-        name: {type: string, minLength: 1, description: The name of the account.}
-        groups: {$ref: "#/components/schemas/Strings", description: "Groups from auth.accounts.groups. The default is none."}
-    RemoveAccountRequest:
-      type: object
-      additionalProperties: false
-      required: [name]
-      properties:
-        name: {type: string, minLength: 1, description: "The name of an account, or ISSUER:NAME."}
-    ChangePasswordRequest:
-      type: object
-      additionalProperties: false
-      required: [current, password]
-      properties:
-        current: {type: string, minLength: 1, description: The current password.}
-        password: {type: string, minLength: 1, description: "The new password, with at least 8 characters and at most 72 bytes."}
-    AcceptInvitationRequest:
-      type: object
-      additionalProperties: false
-      required: [code, password]
-      properties:
-        code: {type: string, minLength: 1, description: "The link of the invitation, or its fragment."}
-        password: {type: string, minLength: 1, description: "The new password, with at least 8 characters and at most 72 bytes."}
-    RotateTokenRequest:
-      type: object
-      additionalProperties: false
-      required: [id]
-      properties:
-        id: {type: string, minLength: 1, description: The ID of the old token.}
-    RevokeTokenRequest:
-      type: object
-      additionalProperties: false
-      required: [id]
-      properties:
-        id: {type: string, minLength: 1, description: The ID of the token.}
-    SignInRequest:
-      type: object
-      additionalProperties: false
-      required: [name, password]
-      properties:
-        name: {type: string, minLength: 1, description: The user.}
-        password: {type: string, minLength: 1, description: The password.}
-    SignOutRequest:
-      type: object
-      additionalProperties: false
     ErrorCode:
       description: |
         The cause of an error. Existing codes never change, but later versions may add more.
@@ -1691,331 +1491,6 @@ components:
         | any other 5xx | `internal` | |
       type: string
       examples: [invalid, unknown_parameter, unauthorized, login_unchecked, forbidden, no_login, not_found, unknown_route, no_delay, conflict, unavailable, internal]
-    Problem:
-      description: An error.
-      type: object
-      required: [error]
-      properties:
-        error: {type: string, description: A sentence for people. Its wording can change.}
-        code: {$ref: "#/components/schemas/ErrorCode"}
-    Gone:
-      description: A deleted tag or image. Only users who may restore it get this document.
-      type: object
-      required: [error, deleted, may_restore]
-      properties:
-        error: {type: string}
-        code: {$ref: "#/components/schemas/ErrorCode"}
-        deleted: {$ref: "#/components/schemas/DeletedImage"}
-        may_restore: {type: boolean, description: The restore period has not ended.}
-    Repositories:
-      description: A page of the repositories that the user may pull.
-      type: object
-      required: [sort, total, repositories, page, pages]
-      properties:
-        search: {type: string}
-        namespace: {type: string}
-        sort: {type: string}
-        total: {type: integer, description: The number of matching repositories on all pages.}
-        namespaces: {type: array, items: {$ref: "#/components/schemas/Namespace"}}
-        repositories: {type: array, items: {$ref: "#/components/schemas/Repository"}}
-        page: {type: integer}
-        pages: {type: integer}
-        previous: {type: string, description: The query string of the previous page.}
-        next: {type: string, description: The query string of the next page.}
-        incomplete: {type: boolean, description: "Some repositories have not been read yet, so sizes are missing and the order can be wrong."}
-        notices: {type: array, items: {type: string}}
-        reverse: {type: boolean}
-    Namespace:
-      description: A common prefix of repository names.
-      type: object
-      required: [name, repositories]
-      properties:
-        name: {type: string}
-        repositories: {type: integer}
-    Repository:
-      description: A repository in a list.
-      type: object
-      required: [name, tags, bytes, pushed]
-      properties:
-        name: {type: string}
-        tags: {type: integer, description: The number of tags.}
-        public: {type: boolean, description: Clients can pull without a login.}
-        newest: {type: string, description: The tag that was set last.}
-        bytes: {type: [integer, "null"], description: Null if it has not been calculated yet.}
-        partial: {type: boolean, description: The size is a lower bound.}
-        pushed: {type: string, format: date-time}
-        pulled: {type: string, format: date-time, description: The day of the last pull.}
-        assessment: {$ref: "#/components/schemas/Assessment", description: That of the newest tag.}
-        environments: {type: array, items: {type: string}, description: "The environments in which any image of the repository runs."}
-        running:
-          description: The worst results among the images that run in these environments.
-          type: object
-          properties:
-            scan: {$ref: "#/components/schemas/ScanStatus"}
-            verdict: {type: string, description: Set if an image violates a pull rule.}
-            unknown: {type: integer, description: "The number of tags and digests that are missing or unreadable, or come after the first 50."}
-    RepositoryPage:
-      description: A repository with a page of its tags.
-      type: object
-      required: [name, tags, bytes, pushed, sort, matches, images, page, pages, may_delete]
-      properties:
-        name: {type: string}
-        tags: {type: integer, description: The number of tags. The tags themselves are in images.}
-        bytes: {type: [integer, "null"], description: Null if it has not been calculated yet.}
-        partial: {type: boolean, description: The size is a lower bound.}
-        pushed: {type: string, format: date-time}
-        search: {type: string}
-        sort: {type: string}
-        matches: {type: integer, description: The number of tags that match the search.}
-        images: {type: array, items: {$ref: "#/components/schemas/TagLine"}}
-        page: {type: integer}
-        pages: {type: integer}
-        previous: {type: string, description: The query string of the previous page.}
-        next: {type: string, description: The query string of the next page.}
-        may_delete: {type: boolean}
-        command: {type: string}
-        description: {type: string}
-        source: {type: string, description: "The annotation or label org.opencontainers.image.source, which can be any text."}
-        public: {type: boolean, description: Clients can pull without a login.}
-        reverse: {type: boolean}
-        pulls: {type: array, items: {$ref: "#/components/schemas/Day"}, description: "The last 90 days, oldest first."}
-        notices: {type: array, items: {type: string}, description: Says what could not be read.}
-        access: {$ref: "#/components/schemas/RepositoryAccess"}
-    UntaggedPage:
-      description: A page of a repository's untagged images, newest first.
-      type: object
-      required: [repository, images, total, deletable, cleanup, page, pages, may_delete]
-      properties:
-        repository: {type: string}
-        digest_tagged: {type: boolean, description: Repeats the parameter.}
-        images: {type: array, items: {$ref: "#/components/schemas/UntaggedImage"}}
-        total: {$ref: "#/components/schemas/UntaggedAmount"}
-        deletable: {$ref: "#/components/schemas/UntaggedAmount"}
-        cleanup: {type: string, description: The ID that limits a cleanup to the images that are untagged now.}
-        refused: {type: string, description: Why the repository allows no cleanup.}
-        page: {type: integer}
-        pages: {type: integer}
-        previous: {type: string, description: The query string of the previous page.}
-        next: {type: string, description: The query string of the next page.}
-        may_delete: {type: boolean}
-    UntaggedAmount:
-      description: The number and size of untagged images, on all pages.
-      type: object
-      required: [images, bytes]
-      properties:
-        images: {type: integer}
-        bytes: {type: integer, description: The bytes that no other image of the repository uses.}
-    UntaggedImage:
-      description: A manifest that has no tag, and is not a part of another.
-      type: object
-      required: [digest, media_type, bytes, pushed]
-      properties:
-        digest: {type: string}
-        media_type: {type: string}
-        artifact_type: {type: string}
-        bytes: {type: integer, description: Includes the parts and shared layers.}
-        pushed: {type: string, format: date-time}
-        pushed_by: {type: string}
-        former_tag: {type: string}
-        tags: {type: array, items: {type: string}, description: The attached tags that a cleanup deletes with the image.}
-        spared: {type: string, description: "Why a cleanup keeps the image: running, recent, or referrer."}
-        parts: {type: array, items: {$ref: "#/components/schemas/UntaggedPart"}}
-    UntaggedPart:
-      description: A platform or a referrer of an untagged image.
-      type: object
-      required: [digest, kind, bytes]
-      properties:
-        digest: {type: string}
-        kind: {type: string, description: Either platform or referrer.}
-        name: {type: string, description: The platform or the artifact type.}
-        bytes: {type: integer}
-    CleanupRequest:
-      type: object
-      additionalProperties: false
-      required: [repository]
-      properties:
-        repository: {type: string, minLength: 1, description: The repository.}
-        cleanup: {type: string, minLength: 1, description: "The ID from the list or from an earlier response. By default, a deletion starts a new cleanup, and a restore undoes the latest."}
-        digest_tagged: {type: boolean, description: A deletion includes the images that have lost all tags but sha256-HEX.}
-    CleanupResult:
-      description: The images that one request has deleted or restored.
-      type: object
-      required: [repository, cleanup, digests, left, bytes]
-      properties:
-        repository: {type: string}
-        cleanup: {type: string}
-        digests: {type: array, items: {type: string}}
-        left: {type: integer, description: The number of images for further requests.}
-        bytes: {type: integer, description: The bytes that only the deleted images use.}
-        until: {type: string, format: date-time, description: The end of the restore period.}
-    Day:
-      description: The approximate number of pulls of a repository on one day.
-      type: object
-      required: [date, pulls]
-      properties:
-        date: {type: string, description: "The date in UTC, such as 2027-01-31."}
-        pulls: {type: integer}
-    TagLine:
-      description: A tag in a list.
-      type: object
-      required: [tag, digest, kind, bytes, set, pushed]
-      properties:
-        tag: {type: string}
-        digest: {type: string}
-        kind: {type: string}
-        platforms: {type: array, items: {type: string}}
-        bytes: {type: integer}
-        signed: {type: boolean, description: A signature is attached. It may be invalid.}
-        verified: {type: boolean, description: A trusted key or CA verifies a signature.}
-        unchecked: {type: boolean, description: "No signature is verified, but some were not checked, for example because there are too many."}
-        immutable: {type: boolean, description: A rule protects the tag.}
-        set: {type: string, format: date-time, description: When the tag was set.}
-        partial: {type: boolean, description: The platforms and the size cover only the first 32 entries of the index.}
-        by: {type: string}
-        pushed: {type: string, format: date-time, description: "When the tag was set, ignoring any restore after a deletion."}
-        pushed_by: {type: string}
-        scan: {$ref: "#/components/schemas/ScanStatus"}
-        verdict: {type: string, enum: [accepted, refused, undecided, upcoming, reported], description: The status of the first violation. Absent if the repository has no pull rules.}
-        violations: {type: array, items: {$ref: "#/components/schemas/Violation"}}
-        environments: {type: array, items: {type: string}, description: "The environments in which the image runs."}
-        pulled: {type: string, format: date-time, description: "The last pull of the image or of one of its platforms, up to a day too early. Absent if no pull was recorded."}
-    Image:
-      description: An image or an artifact. For an index, the details are those of the selected platform.
-      type: object
-      required: [repository, digest, media_type, kind, pushed, command, commands, bytes, layers, may_delete, may_restore]
-      properties:
-        repository: {type: string}
-        tag: {type: string}
-        digest: {type: string, description: "For a multi-platform image, the digest of the index."}
-        media_type: {type: string}
-        kind: {type: string}
-        artifact_type: {type: string}
-        subject: {type: string, description: The manifest that this artifact is attached to.}
-        pushed: {type: string, format: date-time}
-        pulled: {type: string, format: date-time, description: "The last pull of the image or of one of its platforms, up to a day too early. Absent if no pull was recorded."}
-        by: {type: string}
-        command: {type: string, description: The first entry of commands.}
-        commands: {type: [array, "null"], items: {$ref: "#/components/schemas/PullCommand"}}
-        platform: {type: string}
-        platforms: {type: array, items: {$ref: "#/components/schemas/Platform"}}
-        bytes: {type: integer, description: The size of a pull.}
-        layers: {type: [array, "null"], items: {$ref: "#/components/schemas/Layer"}}
-        config: {type: array, items: {$ref: "#/components/schemas/Field"}}
-        base: {$ref: "#/components/schemas/Base"}
-        base_pending: {type: boolean, description: "The base is not known yet, because the search index is being updated."}
-        annotations: {type: array, items: {$ref: "#/components/schemas/Field"}}
-        attached: {type: array, items: {$ref: "#/components/schemas/Attached"}}
-        provenance: {$ref: "#/components/schemas/Provenance"}
-        signatures: {type: array, items: {$ref: "#/components/schemas/Signature"}, description: "The verdicts for digest. For a signature or an attestation, its own verdicts for subject."}
-        violations: {type: array, items: {$ref: "#/components/schemas/Violation"}}
-        platform_signatures: {type: array, items: {$ref: "#/components/schemas/Signature"}, description: The verdicts for the selected platform. They do not cover the index.}
-        scan: {$ref: "#/components/schemas/ScanStatus"}
-        findings: {type: array, items: {$ref: "#/components/schemas/Finding"}, description: The 10 most severe findings.}
-        history: {type: array, items: {$ref: "#/components/schemas/TagVersion"}}
-        notices: {type: array, items: {type: string}, description: Says what was cut or could not be read.}
-        immutable: {type: boolean, description: A rule protects the tag.}
-        may_delete: {type: boolean}
-        may_restore: {type: boolean}
-        assessment: {$ref: "#/components/schemas/Assessment"}
-        exceptions: {type: array, items: {$ref: "#/components/schemas/RuleException"}, description: "The exceptions for the whole image."}
-        other_tags: {type: array, items: {type: string}, description: "The other tags of the image, versions first."}
-        more_tags: {type: boolean, description: The image may have further tags.}
-    PullCommand:
-      description: A shell command that downloads an image.
-      type: object
-      required: [client, by, command]
-      properties:
-        client: {type: string}
-        by: {type: string, description: Either tag or digest.}
-        command: {type: string}
-    Platform:
-      description: An image in an index.
-      type: object
-      required: [name, digest]
-      properties:
-        name: {type: string}
-        digest: {type: string}
-        missing: {type: boolean, description: The image was never pushed.}
-        selected: {type: boolean}
-    Layer:
-      description: A layer of an image, or a file of an artifact.
-      type: object
-      required: [digest, bytes, images]
-      properties:
-        digest: {type: string}
-        media_type: {type: string}
-        bytes: {type: integer}
-        command: {type: string, description: "The build command, or the file name."}
-        images: {type: integer, description: The number of other images in this repository that have the layer.}
-        repositories: {type: array, items: {type: string}, description: Other repositories that have the layer.}
-        more: {type: boolean, description: More images or repositories may have the layer than are counted and listed.}
-    Field:
-      description: A name with a value.
-      type: object
-      required: [name, value]
-      properties:
-        name: {type: string}
-        value: {type: string}
-    Attached:
-      description: A signature, an SBOM, or another artifact that refers to an image.
-      type: object
-      required: [digest, subject, kind, bytes]
-      properties:
-        digest: {type: string}
-        subject: {type: string}
-        kind: {type: string}
-        artifact_type: {type: string}
-        bytes: {type: integer}
-        created: {type: string, description: The unchecked value of its annotation.}
-        documents: {type: array, items: {$ref: "#/components/schemas/Document"}}
-        signatures: {type: array, items: {$ref: "#/components/schemas/Signature"}}
-    Document:
-      description: A file with an SBOM or with provenance.
-      type: object
-      required: [kind, digest, bytes]
-      properties:
-        kind: {type: string}
-        digest: {type: string}
-        bytes: {type: integer}
-        format: {type: string}
-    Refusals:
-      description: The images that were pulled in the last 30 days, and violate a pull rule now or within 14 days.
-      type: object
-      required: [images]
-      properties:
-        images: {type: array, items: {$ref: "#/components/schemas/RefusedImage"}}
-        read: {type: string, format: date-time, description: When the images were checked.}
-        notices: {type: array, items: {type: string}}
-    RefusedImage:
-      description: An image with its violations, the most severe first.
-      type: object
-      required: [repository, digest, pulled, violations]
-      properties:
-        repository: {type: string}
-        digest: {type: string}
-        tags: {type: array, items: {type: string}}
-        pulled: {type: string, format: date-time, description: "The last pull, refused or not. It may be recorded up to a day too early."}
-        violations: {type: array, items: {$ref: "#/components/schemas/Violation"}}
-        environments: {type: array, items: {type: string}, description: "The environments in which the image runs."}
-    WaitingImages:
-      description: The waiting images in the repositories that the client may pull. Those of a tag are adjacent, the oldest first.
-      type: object
-      required: [images]
-      properties:
-        images: {type: array, items: {$ref: "#/components/schemas/WaitingImage"}}
-        notices: {type: array, items: {type: string}}
-    WaitingImage:
-      description: An image to which a delayed tag has moved upstream.
-      type: object
-      required: [repository, tag, digest, served, since, until]
-      properties:
-        repository: {type: string}
-        tag: {type: string}
-        digest: {type: string}
-        served: {type: string, description: The digest that clients get meanwhile.}
-        since: {type: string, format: date-time, description: When this registry first saw the tag with this digest.}
-        until: {type: string, format: date-time, description: When the delay ends. The image waits longer if upstream cannot confirm it then.}
-        skipped: {type: boolean, description: "Upstream has replaced the image within minlifetime, so it will not be served when the delay ends."}
     CommandFailure:
       type: object
       required: [error]
@@ -2023,613 +1498,6 @@ components:
         error: {type: string}
         code: {$ref: "#/components/schemas/ErrorCode"}
         result: {type: [object, "null"], description: "The finished part of the work, in the format of a successful response."}
-    RemoveImagesRequest:
-      type: object
-      additionalProperties: false
-      required: [image]
-      properties:
-        image: {$ref: "#/components/schemas/Strings", description: "REPOSITORY:TAG or REPOSITORY@DIGEST."}
-        dry_run: {type: boolean}
-    RemoveRepositoryRequest:
-      type: object
-      additionalProperties: false
-      required: [repository]
-      properties:
-        repository: {type: string, minLength: 1}
-        dry_run: {type: boolean}
-    RestoreImageRequest:
-      type: object
-      additionalProperties: false
-      required: [image]
-      properties:
-        image: {type: string, minLength: 1, description: "REPOSITORY[:TAG][@DIGEST]."}
-        dry_run: {type: boolean}
-    FreeRepositoryRequest:
-      type: object
-      additionalProperties: false
-      required: [repository]
-      properties:
-        repository: {type: string, minLength: 1}
-    DismissRequest:
-      type: object
-      additionalProperties: false
-      required: [id]
-      properties:
-        id: {type: string, minLength: 1, description: "The ID from the problem's remedy."}
-        undo: {type: boolean, description: "Makes it a problem again."}
-    Dismissal:
-      type: object
-      required: [changed]
-      properties:
-        changed: {type: boolean}
-    ResolvedName:
-      type: object
-      required: [repository, mirrored, has_quota]
-      properties:
-        repository: {type: string}
-        mirrored: {type: boolean}
-        has_quota: {type: boolean, description: "A quota limits its bytes."}
-        free_denied: {type: string, description: "Why this login may not free the space of deleted images, if it may not."}
-    ListPage:
-      type: object
-      properties:
-        repositories: {type: array, items: {type: string}}
-        repository: {type: string}
-        tags: {type: array, items: {$ref: "#/components/schemas/ListedTag"}}
-        next: {type: string, description: "Absent on the last page."}
-    ListedTag:
-      type: object
-      required: [name, digest, media_type, size, set]
-      properties:
-        name: {type: string}
-        digest: {type: string}
-        media_type: {type: string}
-        kind: {type: string, description: "What the manifest declares itself to be, such as image or build cache."}
-        size: {type: integer, description: "The bytes of all platforms."}
-        set: {type: string, format: date-time}
-        pushed: {type: string, format: date-time, description: "The last push, by which retention ranks the tag."}
-        by: {type: string}
-        only_name: {type: boolean, description: "The tag is sha256-HEX and keeps the image with that digest, which no other tag or tagged index does."}
-    DeletionList:
-      type: object
-      required: [deletions, more]
-      properties:
-        deletions: {type: array, items: {$ref: "#/components/schemas/DeletedImage"}, description: "Up to 10,000, newest first."}
-        more: {type: boolean, description: Older deletions are not listed.}
-    History:
-      type: object
-      required: [changes]
-      properties:
-        changes: {type: array, items: {$ref: "#/components/schemas/HistoryEntry"}, description: "Newest first."}
-    HistoryEntry:
-      type: object
-      required: [time]
-      properties:
-        time: {type: string, format: date-time}
-        digest: {type: string, description: "Absent if the change deleted the tag."}
-        by: {type: string}
-        with: {type: string, description: "The image that was deleted with the tag."}
-        state: {type: string, description: "The state of the image: there, deleted, or gone."}
-        until: {type: string, format: date-time, description: "The end of the restore period."}
-    SpaceReport:
-      type: object
-      required: [repositories, total]
-      properties:
-        repositories: {type: array, items: {$ref: "#/components/schemas/MeasuredSpace"}}
-        total: {$ref: "#/components/schemas/MeasuredSpace"}
-        estimated: {type: boolean}
-        incomplete: {type: boolean, description: Damage may hide images. It is set only with the parameter partial.}
-        garbage: {$ref: "#/components/schemas/Garbage"}
-        free_by: {type: string, format: date-time}
-        more_unfinished_uploads: {type: integer, description: The number of uploads that the list omits.}
-        audit_trail: {type: integer, description: The bytes of the audit trail on the machine that answers.}
-        unfinished_uploads: {type: array, items: {$ref: "#/components/schemas/UnfinishedUpload"}}
-        mirrored: {$ref: "#/components/schemas/MirroredSpace"}
-        evicted: {$ref: "#/components/schemas/EvictedSpace"}
-        quotas: {type: array, items: {$ref: "#/components/schemas/QuotaUsage"}}
-    MeasuredSpace:
-      type: object
-      required: [tags, manifests, bytes, unique]
-      properties:
-        repository: {type: string}
-        tags: {type: integer}
-        manifests: {type: integer}
-        bytes: {type: integer}
-        unique: {type: integer, description: "It is -1 unless it was requested."}
-        unused: {type: integer, description: "The bytes of deleted images and unfinished pushes."}
-        untagged: {type: integer, description: "The bytes that only untagged images use."}
-        untagged_images: {type: integer}
-    Garbage:
-      type: object
-      required: [blobs, bytes, trash]
-      properties:
-        blobs: {type: integer}
-        bytes: {type: integer}
-        trash: {type: integer, description: "In bytes."}
-    UnfinishedUpload:
-      type: object
-      required: [repository, id, bytes, changed, expires]
-      properties:
-        repository: {type: string}
-        id: {type: string}
-        bytes: {type: integer}
-        changed: {type: string, format: date-time}
-        expires: {type: string, format: date-time}
-    MirroredSpace:
-      type: object
-      required: [bytes]
-      properties:
-        bytes: {type: integer}
-        space: {type: integer, description: "The limit in bytes."}
-    EvictedSpace:
-      type: object
-      required: [blobs, bytes]
-      properties:
-        blobs: {type: integer}
-        bytes: {type: integer}
-    QuotaUsage:
-      type: object
-      required: [rule, scope, bytes, tags]
-      properties:
-        rule: {type: string}
-        scope: {type: string}
-        bytes: {type: integer}
-        max_bytes: {type: integer}
-        tags: {type: integer}
-        max_tags: {type: integer}
-    Removals:
-      type: object
-      required: [images]
-      properties:
-        images: {type: array, items: {$ref: "#/components/schemas/ImageRemoval"}}
-        running_unknown: {type: boolean, description: "The lists of running images are unreadable."}
-    ImageRemoval:
-      type: object
-      required: [dry_run, reference, complete, digest, removed, tags]
-      properties:
-        dry_run: {type: boolean}
-        reference: {type: string}
-        complete: {type: boolean}
-        digest: {type: string}
-        removed: {type: boolean, description: "The image itself was removed, not only a tag."}
-        needed_by: {type: string, description: "The tag or index that keeps the image."}
-        tags: {type: array, items: {type: string}}
-        until: {type: string, format: date-time, description: "The end of the restore period."}
-        running: {type: array, items: {type: string}, description: "The environments that run it."}
-    RemovedRepository:
-      type: object
-      required: [dry_run, repository, complete, manifests, tags]
-      properties:
-        dry_run: {type: boolean}
-        repository: {type: string}
-        complete: {type: boolean}
-        manifests: {type: integer}
-        tags: {type: integer}
-        until: {type: string, format: date-time, description: "The end of the restore period."}
-        items: {type: array, items: {$ref: "#/components/schemas/RemovedItem"}, description: "Only in a dry run."}
-        running: {type: array, items: {type: string}}
-        running_unknown: {type: boolean, description: "The lists of running images are unreadable."}
-    RemovedItem:
-      type: object
-      required: [digest]
-      properties:
-        tag: {type: string, description: "Absent for a manifest."}
-        digest: {type: string}
-        media_type: {type: string}
-        subject: {type: string}
-        size: {type: integer}
-    Restoration:
-      type: object
-      required: [dry_run, reference, manifests, tags, until]
-      properties:
-        dry_run: {type: boolean}
-        reference: {type: string}
-        manifests: {type: array, items: {type: string}}
-        tags: {type: array, items: {type: string}}
-        digest: {type: string, description: "The image that the tag now points to."}
-        previous: {type: string, description: "The image from which the tag has moved back."}
-        until: {type: [string, "null"], format: date-time}
-        may_expire: {type: array, items: {type: string}, description: The restored tags that a retention rule matches.}
-    FreedQuota:
-      type: object
-      properties:
-        untagged: {$ref: "#/components/schemas/UntaggedAmount"}
-        quotas: {type: array, items: {$ref: "#/components/schemas/QuotaUsage"}}
-        unfinished_pushes: {$ref: "#/components/schemas/AwaitedBlobs"}
-    BlockRequest:
-      type: object
-      additionalProperties: false
-      required: [image]
-      properties:
-        image: {type: string, minLength: 1, description: "REPOSITORY, REPOSITORY:TAG, or REPOSITORY@DIGEST."}
-        reason: {type: string, minLength: 1, maxLength: 200, description: Up to 200 bytes of text for clients that ask for the image.}
-    MirroredImageRequest:
-      type: object
-      additionalProperties: false
-      required: [image]
-      properties:
-        image: {type: string, minLength: 1, description: "The image of a block, or REPOSITORY:TAG or REPOSITORY:TAG@DIGEST for a release."}
-    CachePage:
-      type: object
-      required: [upstreams, clients, strict_clients, held, withdrawn, more_withdrawn]
-      properties:
-        upstreams:
-          type: array
-          items:
-            type: object
-            required: [name]
-            properties:
-              name: {type: string}
-              outage: {type: string, description: Why the upstream fails. Only for administrators.}
-              pull_limit:
-                description: The limit that the upstream has last reported.
-                type: object
-                required: [total, remaining]
-                properties:
-                  total: {type: integer}
-                  remaining: {type: integer}
-        usage:
-          description: The counters of the machine that answers, since its start.
-          type: object
-          required: [hits, misses, stale, received_bytes]
-          properties:
-            hits: {type: integer, description: Manifests and blobs that were served from the cache.}
-            misses: {type: integer, description: Manifests and blobs that were fetched from upstream.}
-            stale: {type: integer, description: Requests for a tag that got the cached image because upstream failed.}
-            received_bytes: {type: integer}
-            cached_bytes: {type: integer, description: Absent if the size is unknown.}
-            max_bytes: {type: integer, description: "The limit mirror.space, if there is one."}
-        clients:
-          type: array
-          items:
-            type: object
-            required: [name, file, content]
-            properties:
-              name: {type: string}
-              file: {type: string}
-              content: {type: string}
-        strict_clients:
-          description: The settings with which clients never fall back to upstream.
-          type: array
-          items:
-            type: object
-            required: [name, file, content]
-            properties:
-              name: {type: string}
-              file: {type: string}
-              content: {type: string}
-        held:
-          description: The tags that the machine that answers keeps at their previous image, because of a pull rule.
-          type: array
-          items:
-            type: object
-            required: [repository, tag, served, digest, reason]
-            properties:
-              repository: {type: string}
-              tag: {type: string}
-              served: {type: string}
-              digest: {type: string, description: The new image.}
-              reason: {type: string}
-        withdrawn:
-          description: The vanished tags and the refused images.
-          type: array
-          items:
-            type: object
-            required: [repository, digest]
-            properties:
-              repository: {type: string}
-              tag: {type: string}
-              digest: {type: string}
-              restorable_until: {type: string, format: date-time, description: Present if a refusal has removed the image.}
-              platforms: {type: array, items: {type: string}, description: The platforms of a vanished tag that are cached completely.}
-              protection: {type: string, enum: [listed, evicted-last], description: Absent if eviction treats the image like any other.}
-        more_withdrawn: {type: boolean, description: Whether the list may lack images that were noticed later.}
-    BlockedImages:
-      type: object
-      required: [blocked]
-      properties:
-        blocked: {type: array, items: {$ref: "#/components/schemas/BlockEntry"}}
-    BlockEntry:
-      description: A block of a mirrored image.
-      type: object
-      required: [image]
-      properties:
-        image: {type: string, description: "REPOSITORY, REPOSITORY:TAG, or REPOSITORY@DIGEST."}
-        digest: {type: string, description: "The cached image of a blocked tag, which is blocked too."}
-        reason: {type: string}
-        by: {type: string}
-        since: {type: string, format: date-time, description: Only in the list of blocks.}
-        removed: {type: boolean, description: Whether the request has removed the cached image.}
-        restored: {type: boolean, description: Whether an unblock has restored the cached image.}
-        needed_by: {type: string, description: "A manifest that refers to the blocked content, which therefore stays but is not served."}
-    BlockResult:
-      description: The outcome of a block.
-      type: object
-      required: [image]
-      properties:
-        image: {type: string, description: "REPOSITORY, REPOSITORY:TAG, or REPOSITORY@DIGEST."}
-        digest: {type: string, description: "The cached image of a blocked tag, which is blocked too."}
-        reason: {type: string}
-        by: {type: string}
-        since: {type: string, format: date-time, description: Only in the list of blocks.}
-        removed: {type: boolean, description: Whether the request has removed the cached image.}
-        restored: {type: boolean, description: Whether an unblock has restored the cached image.}
-        needed_by: {type: string, description: "A manifest that refers to the blocked content, which therefore stays but is not served."}
-        running: {type: array, items: {type: string}, description: The environments that run the image.}
-        notices: {type: array, items: {type: string}}
-    ReleasedImage:
-      type: object
-      required: [image, digest]
-      properties:
-        image: {type: string, description: "REPOSITORY:TAG."}
-        digest: {type: string}
-        downloading: {type: boolean, description: "The image is released, but its download has not finished yet."}
-    Violation:
-      description: A reason why an image does not satisfy a pull rule, for a client that is not exempt.
-      type: object
-      required: [rule, status, reason]
-      properties:
-        rule: {type: string}
-        status: {type: string, enum: [refused, undecided, upcoming, reported], description: "Pulls get 403 if it is refused, and 503 if it is undecided. Otherwise they still succeed."}
-        from: {type: string, format: date-time, description: When the violation will begin. Absent if it has begun.}
-        reason: {type: string}
-    Signature:
-      description: The verdict on a signature.
-      type: object
-      properties:
-        identity: {type: string}
-        issuer: {type: string}
-        verified: {type: string, description: The file of the key or CA that verified it. Absent if it is not verified.}
-        problem: {type: string, description: Why it is not verified.}
-        signer: {type: string, description: The name that pull rules use for that file.}
-    Provenance:
-      description: The origin of an image as it was pushed. It is not verified.
-      type: object
-      properties:
-        source: {type: string}
-        commit: {type: string}
-        builder: {type: string}
-    TagVersion:
-      description: An entry in the history of a tag.
-      type: object
-      required: [set]
-      properties:
-        digest: {type: string, description: Absent if the tag was deleted.}
-        set: {type: string, format: date-time}
-        by: {type: string}
-        until: {type: string, format: date-time, description: The end of the restore period.}
-        current: {type: boolean}
-        restorable: {type: boolean}
-        other_tags: {type: array, items: {type: string}, description: "The other tags of the image, versions first."}
-        more_tags: {type: boolean, description: The image may have further tags.}
-    Packages:
-      description: The packages in an SBOM or, without one, in the last scan.
-      type: object
-      required: [repository, digest, sboms, packages]
-      properties:
-        repository: {type: string}
-        tag: {type: string}
-        digest: {type: string}
-        platform: {type: string}
-        platforms: {type: array, items: {$ref: "#/components/schemas/Platform"}}
-        sboms: {type: array, items: {$ref: "#/components/schemas/Document"}}
-        selected: {type: string, description: The digest of the SBOM that is listed.}
-        scanner: {type: string, description: Set if the packages come from a scan.}
-        format: {type: string}
-        search: {type: string}
-        packages: {type: array, items: {$ref: "#/components/schemas/Package"}}
-        problem: {type: string, description: Why the SBOM could not be read.}
-        incomplete: {type: string, description: Why only a part of the SBOM was read.}
-        notices: {type: array, items: {type: string}, description: Says what was cut or could not be read.}
-    Package:
-      description: A software package.
-      type: object
-      required: [name]
-      properties:
-        name: {type: string}
-        version: {type: string}
-        type: {type: string, description: "The type of its package URL, such as deb."}
-        license: {type: string}
-    Comparison:
-      description: The differences between two images. An empty list means no differences only if its flag, such as layers_compared, is true.
-      type: object
-      required: [from, to, new, same_layers, layers, steps, packages, config, layers_compared, packages_compared, config_compared]
-      properties:
-        from: {$ref: "#/components/schemas/Compared"}
-        to: {$ref: "#/components/schemas/Compared"}
-        platforms: {type: array, items: {$ref: "#/components/schemas/Platform"}}
-        new: {type: integer, description: The bytes that a client with the first image must pull to get the second.}
-        same_layers: {type: integer}
-        layers: {type: array, items: {$ref: "#/components/schemas/LayerPair"}, description: The layers that only one image has.}
-        steps: {type: array, items: {$ref: "#/components/schemas/Step"}, description: All steps of both builds.}
-        other: {type: array, items: {$ref: "#/components/schemas/Difference"}, description: "Where the images' JSON differs, if their digests differ but their steps and config do not."}
-        packages: {type: array, items: {$ref: "#/components/schemas/Difference"}}
-        config: {type: array, items: {$ref: "#/components/schemas/Difference"}}
-        findings: {$ref: "#/components/schemas/FindingChanges"}
-        layers_compared: {type: boolean}
-        packages_compared: {type: boolean}
-        config_compared: {type: boolean}
-        notices: {type: array, items: {type: string}, description: Says what was cut or could not be read.}
-    FindingChanges:
-      description: The findings that only one of two images has. It is absent for artifacts, and before the registry's first scan.
-      type: object
-      required: [compared, added, fixed]
-      properties:
-        compared: {type: boolean, description: False unless scans have recognized packages in both images.}
-        added: {type: array, items: {$ref: "#/components/schemas/Finding"}}
-        fixed: {type: array, items: {$ref: "#/components/schemas/Finding"}}
-    Finding:
-      description: A vulnerability in one version of one package.
-      type: object
-      required: [id, severity, package]
-      properties:
-        id: {type: string, minLength: 1, maxLength: 100}
-        aliases: {type: array, items: {type: string, minLength: 1, maxLength: 100}}
-        severity: {type: string, enum: [critical, high, medium, low, unknown]}
-        package: {type: string, minLength: 1}
-        version: {type: string}
-        fix: {type: string, description: The versions that fix the vulnerability.}
-        advisory: {type: string, description: The URL of a public description.}
-        exceptions: {type: array, items: {$ref: "#/components/schemas/RuleException"}, description: "The exceptions for the vulnerability, and for the whole image."}
-    Assessment:
-      description: >-
-        Whether an image is signed, vulnerable, refused, and running. The fields mean the same as in TagLine.
-        It is absent in a registry without scans, pull rules, trusted keys, and environments.
-      type: object
-      properties:
-        signed: {type: boolean}
-        verified: {type: boolean}
-        unchecked: {type: boolean}
-        scan: {$ref: "#/components/schemas/ScanStatus"}
-        verdict: {type: string, enum: [accepted, refused, undecided, upcoming, reported], description: The status of the first violation. Absent if the repository has no pull rules.}
-        violations: {type: array, items: {$ref: "#/components/schemas/Violation"}}
-        environments: {type: array, items: {type: string}, description: "The environments in which the image runs."}
-    RuleException:
-      description: A current exception of a pull rule. Other rules may still refuse the image.
-      type: object
-      required: [rule, until]
-      properties:
-        rule: {type: string}
-        until: {type: string, format: date-time}
-        by: {type: string, description: The approver. Absent for an exception in the configuration file.}
-        reason: {type: string, description: The approver's reason.}
-    Exception:
-      description: An approved exception to a pull rule.
-      type: object
-      required: [id, rule, repository, target, reason, by, approved, until]
-      properties:
-        id: {type: string}
-        rule: {type: string}
-        repository: {type: string, description: "A name, or ** for all repositories of the rule."}
-        target: {type: string, description: "The ID of a vulnerability, or the digest of an image."}
-        reason: {type: string}
-        by: {type: string, description: The approver.}
-        approved: {type: string, format: date-time}
-        until: {type: string, format: date-time}
-    ExceptionList:
-      description: The approved exceptions that have neither expired nor been withdrawn, sorted by their expiry.
-      type: object
-      required: [exceptions]
-      properties:
-        exceptions: {type: array, items: {$ref: "#/components/schemas/ListedException"}}
-    ListedException:
-      description: An Exception with its current state.
-      type: object
-      required: [id, rule, repository, target, reason, by, approved, until, may_withdraw]
-      properties:
-        id: {type: string}
-        rule: {type: string}
-        repository: {type: string, description: "A name, or ** for all repositories of the rule."}
-        target: {type: string, description: "The ID of a vulnerability, or the digest of an image."}
-        reason: {type: string}
-        by: {type: string, description: The approver.}
-        approved: {type: string, format: date-time}
-        until: {type: string, format: date-time}
-        ignored: {type: string, description: Why the exception does not apply at the moment. Absent if it applies.}
-        may_withdraw: {type: boolean}
-    VulnerabilitiesPage:
-      description: >-
-        A page of the vulnerabilities in the repositories that the user may pull. Those of running images come first.
-        Each part is sorted by severity, and then by whether a fix exists and by the number of images.
-      type: object
-      required: [counts, total, vulnerabilities, coverage, running, running_unscanned, page, pages]
-      properties:
-        notices: {type: array, items: {type: string}, description: Says if the counts of running images are 0 only because the caller has no login.}
-        severity: {type: string}
-        counts: {$ref: "#/components/schemas/FindingCounts", description: "The number of vulnerabilities at each level, regardless of the parameter severity."}
-        total: {type: integer, description: The number of vulnerabilities on all pages.}
-        vulnerabilities: {type: array, items: {$ref: "#/components/schemas/Vulnerability"}}
-        coverage: {$ref: "#/components/schemas/SearchCoverage"}
-        running: {type: integer, description: The number of platform images that run in an environment.}
-        running_unscanned: {type: integer, description: The running images whose findings are unknown.}
-        page: {type: integer}
-        pages: {type: integer}
-        previous: {type: string, description: The query string of the previous page.}
-        next: {type: string, description: The query string of the next page.}
-    Vulnerability:
-      description: The findings with one ID and one severity. An ID appears more than once if scans rate it differently.
-      type: object
-      required: [id, severity, fixes, images, running, repositories, repository_count]
-      properties:
-        id: {type: string}
-        aliases: {type: array, items: {type: string}}
-        severity: {type: string, enum: [critical, high, medium, low, unknown]}
-        advisory: {type: string, description: The URL of a public description.}
-        fixes: {type: array, items: {$ref: "#/components/schemas/VulnerabilityFix"}, description: "Up to 10 packages, with those that have a fix first."}
-        more_fixes: {type: boolean}
-        images: {type: integer, description: The number of affected platform images.}
-        running: {type: integer, description: The number of those that run.}
-        environments: {type: array, items: {type: string}}
-        examples: {type: array, items: {$ref: "#/components/schemas/VulnerabilityExample"}, description: "Up to 10 running images."}
-        repositories: {type: array, items: {type: string}, description: "Up to 10 affected repositories."}
-        repository_count: {type: integer}
-        exceptions: {type: array, items: {$ref: "#/components/schemas/VulnerabilityException"}, description: "Exceptions for whole images are not listed."}
-    VulnerabilityFix:
-      description: An affected package.
-      type: object
-      required: [package]
-      properties:
-        package: {type: string}
-        fix: {type: string, description: The versions that fix the vulnerability.}
-    VulnerabilityExample:
-      description: A running platform image.
-      type: object
-      required: [repository, digest]
-      properties:
-        repository: {type: string}
-        tag: {type: string, description: A tag of the image or of its index.}
-        digest: {type: string}
-    VulnerabilityException:
-      description: A current exception of a pull rule, with the affected repositories that it covers.
-      type: object
-      required: [rule, until, repositories]
-      properties:
-        rule: {type: string}
-        until: {type: string, format: date-time}
-        by: {type: string, description: The approver. Absent for an exception in the configuration file.}
-        reason: {type: string, description: The approver's reason.}
-        repositories: {type: array, items: {type: string}}
-    FindingCounts:
-      description: The number of findings at each level.
-      type: object
-      required: [critical, high, medium, low, unknown]
-      properties:
-        critical: {type: integer}
-        high: {type: integer}
-        medium: {type: integer}
-        low: {type: integer}
-        unknown: {type: integer}
-    ScanStatus:
-      description: >-
-        The scan status of an image. It is absent for artifacts, and before the registry's first scan.
-        For several platforms, it has only the worst state and the highest count at each level.
-      type: object
-      required: [state, findings]
-      properties:
-        state: {type: string, enum: [no_findings, no_packages, findings, not_scanned, failed]}
-        findings: {$ref: "#/components/schemas/FindingCounts"}
-        scanned: {type: string, format: date-time, description: The time of the last successful scan. A failed scan keeps its results.}
-        scanner: {type: string}
-        database: {type: string, format: date-time, description: When the scanner's database was built.}
-        packages: {type: integer}
-        fixable: {type: integer}
-        suppressed: {type: integer, description: The number of findings that the operator's VEX documents have removed.}
-        failed: {type: string, format: date-time}
-        failure: {type: string, description: Why the last scan failed.}
-    FindingsPage:
-      description: The findings of one platform image, with the most severe first.
-      type: object
-      required: [repository, digest, findings]
-      properties:
-        repository: {type: string}
-        tag: {type: string}
-        digest: {type: string, description: The digest of the platform image.}
-        platform: {type: string}
-        platforms: {type: array, items: {$ref: "#/components/schemas/Platform"}}
-        scan: {$ref: "#/components/schemas/ScanStatus"}
-        search: {type: string}
-        findings: {type: array, items: {$ref: "#/components/schemas/Finding"}}
-        notices: {type: array, items: {type: string}, description: Says what was cut or could not be read.}
     StoreScanRequest:
       description: Either a report or a failure.
       type: object
@@ -2639,336 +1507,2104 @@ components:
       properties:
         report: {$ref: "#/components/schemas/ScanReport"}
         failure: {type: string, minLength: 1, description: Why the scan failed.}
-    ScanReport:
-      description: The result of a scan. Texts are truncated to 500 bytes.
-      type: object
+    # "make generate" writes the remaining schemas from the Go types and their comments.
+    AcceptInvitationRequest:
+      properties:
+        code: {type: string, minLength: 1, description: 'The link of the invitation, or its fragment.'}
+        password: {type: string, minLength: 1, description: 'The new password, with at least 8 characters and at most 72 bytes.'}
       additionalProperties: false
-      required: [scanner, packages, findings]
-      properties:
-        scanner: {type: string, minLength: 1, description: The scanner's name and version.}
-        database: {type: [string, "null"], format: date-time, description: When the scanner's database was built.}
-        packages: {type: array, maxItems: 50000, items: {$ref: "#/components/schemas/ScannedPackage"}, description: "All packages, including those without findings."}
-        findings: {type: array, maxItems: 50000, items: {$ref: "#/components/schemas/ScannedFinding"}}
-        vex: {type: [string, "null"], maxLength: 100, description: A fingerprint of the VEX documents that the scanner has applied.}
-        suppressed: {type: [integer, "null"], minimum: 0, maximum: 50000, description: The number of findings that those documents have removed.}
-    ScannedPackage:
-      description: A package that a scanner has recognized.
       type: object
-      additionalProperties: false
-      required: [name]
+      required: [code, password]
+    Access:
       properties:
-        name: {type: string, minLength: 1}
-        version: {type: [string, "null"]}
-        type: {type: [string, "null"], description: "The type of its package URL, such as deb or npm."}
-        source_package: {type: [string, "null"], description: The source package from which a distribution has built it.}
-        source_version: {type: [string, "null"], description: The version of the source package.}
-    ScannedFinding:
-      description: A Finding as a scanner sends it.
+        tokens: {items: {$ref: '#/components/schemas/Token'}, type: array, description: The tokens of the viewer and of the robots that the viewer manages. An administrator or an auditor gets all tokens.}
+        filter: {type: string, description: Selects the tokens that contain all of its words.}
+        robots: {items: {$ref: '#/components/schemas/ManagedRobots'}, type: array, description: The robots that the viewer manages.}
+        directory: {$ref: '#/components/schemas/Directory'}
+        notices: {items: {type: string}, type: array, description: Says that some tokens could not be read.}
+        audit: {items: {$ref: '#/components/schemas/Event'}, type: array, description: Newest first.}
+        search: {type: string, description: Selects the audit events that contain all of its words.}
+        since: {type: string, description: 'And Until limit the audit events by date, such as 2026-12-01. Rows is the maximum number of events.'}
+        until: {type: string}
+        audit_coverage: {$ref: '#/components/schemas/Coverage', description: Says which period Audit covers.}
+        audit_notices: {items: {type: string}, type: array, description: Says what was cut or could not be read.}
+        may_create: {type: boolean, description: 'Whether the viewer may create at least one kind of token: a personal token, or a token for a robot.'}
+        secret: {type: string, description: The secret of a token that a form has just created.}
+        for: {type: string, description: The owner of the new token // the owner of that token.}
       type: object
-      additionalProperties: false
-      required: [id, severity, package]
+      required: [tokens, may_create]
+      description: The tokens of the user and of the robots that the user manages. Administrators and auditors get all tokens and the audit log.
+    AccessCheck:
       properties:
-        id: {type: string, minLength: 1, maxLength: 100}
-        aliases: {type: [array, "null"], maxItems: 1000, items: {type: string, minLength: 1, maxLength: 100}}
-        severity: {type: string, enum: [critical, high, medium, low, unknown]}
-        package: {type: string, minLength: 1}
-        version: {type: [string, "null"]}
-        fix: {type: [string, "null"], description: The versions that fix the vulnerability.}
-    DueImages:
-      description: Up to 100 images that need a scan, with the most urgent first.
+        decisions: {items: {$ref: '#/components/schemas/Decision'}, type: array}
+        warnings: {items: {type: string}, type: array}
       type: object
-      required: [images, count, repositories, pending_repositories]
-      properties:
-        images: {type: array, items: {$ref: "#/components/schemas/DueImage"}}
-        count: {type: integer, description: The number of all due images.}
-        repositories: {type: integer, description: The number of repositories that the user may scan.}
-        pending_repositories: {type: integer, description: The number of those repositories that are not indexed yet.}
-    DueImage:
-      description: A platform image that needs a scan.
-      type: object
-      required: [repository, digest]
-      properties:
-        repository: {type: string}
-        digest: {type: string}
-    SearchPage:
-      description: A page of search results from the repositories that the user may pull.
-      type: object
-      required: [search, interpretation, repositories, repository_count, hits, hit_count, coverage, page, pages]
-      properties:
-        search: {type: string}
-        interpretation: {type: string, description: "How the text was read, for people. The wording can change."}
-        repositories: {type: array, items: {type: string}, description: Up to 100 repositories whose names match.}
-        repository_count: {type: integer}
-        hits: {type: array, items: {$ref: "#/components/schemas/SearchHit"}}
-        hit_count: {type: integer, description: The number of hits on all pages.}
-        coverage: {$ref: "#/components/schemas/SearchCoverage"}
-        page: {type: integer}
-        pages: {type: integer}
-        previous: {type: string, description: The query string of the previous page.}
-        next: {type: string, description: The query string of the next page.}
-        notices: {type: array, items: {type: string}}
-    SearchHit:
-      description: A manifest whose tag, digest, package, or finding matches.
-      type: object
-      required: [repository, digest, pushed]
-      properties:
-        repository: {type: string}
-        digest: {type: string}
-        tags: {type: array, items: {type: string}, description: Up to 10 tags of the manifest and of the indexes that list it.}
-        more_tags: {type: boolean}
-        platform: {type: string}
-        pushed: {type: string, format: date-time}
-        matches: {type: array, items: {$ref: "#/components/schemas/SearchMatch"}, description: Up to 10 packages and findings.}
-        more_matches: {type: boolean}
-        has_layer: {type: boolean, description: One of the image's layers matches a digest.}
-        assessment: {$ref: "#/components/schemas/Assessment", description: "That of the first tag, or else that of the digest."}
-    SearchMatch:
-      description: A package, or a vulnerability in a package.
-      type: object
-      required: [package, source]
-      properties:
-        package: {type: string}
-        version: {type: string}
-        type: {type: string}
-        vulnerability: {type: string}
-        severity: {type: string}
-        fix: {type: string}
-        source: {type: string, enum: [scan, sbom]}
-        source_package: {type: string, description: The source package from which a distribution has built the package.}
-    SearchCoverage:
-      description: How much was searched. The results are incomplete unless omitted and pending_repositories are 0.
-      type: object
-      required: [images, with_packages, scanned, omitted, pending_repositories]
-      properties:
-        images: {type: integer, description: The number of platform images.}
-        with_packages: {type: integer, description: The images with a complete package list.}
-        scanned: {type: integer, description: The images whose findings were searched.}
-        oldest_scan: {type: string, format: date-time}
-        omitted: {type: integer, description: The images that did not fit into the index.}
-        pending_repositories: {type: integer, description: The repositories that are not indexed yet.}
-    Compared:
-      description: One side of a comparison.
-      type: object
-      required: [repository, digest, bytes, pushed]
-      properties:
-        repository: {type: string}
-        tag: {type: string}
-        digest: {type: string}
-        platform: {type: string}
-        bytes: {type: integer}
-        pushed: {type: string, format: date-time}
-        sbom: {type: string}
-    Step:
-      description: A build step of one or both images. A step without a layer has an empty digest.
-      type: object
-      required: [change]
-      properties:
-        from: {$ref: "#/components/schemas/Layer"}
-        to: {$ref: "#/components/schemas/Layer"}
-        change: {type: string, description: "same, moved, changed, added, or removed."}
-    FilesPage:
-      description: A directory of an image. The totals and the largest files include all subdirectories.
-      type: object
-      required: [repository, digest, path, layers, bytes, files, entries, largest, hidden, hidden_bytes, hidden_files, page, pages]
-      properties:
-        repository: {type: string}
-        tag: {type: string}
-        digest: {type: string, description: "For an index, the digest of the selected platform."}
-        platform: {type: string}
-        platforms: {type: array, items: {$ref: "#/components/schemas/Platform"}}
-        path: {type: string}
-        layers: {type: array, items: {$ref: "#/components/schemas/Layer"}}
-        bytes: {type: integer}
-        files: {type: integer, description: The number of paths that are not directories.}
-        entries: {type: array, items: {$ref: "#/components/schemas/File"}, description: "One page of the entries, the largest first. A directory has the size of its content."}
-        largest: {type: array, items: {$ref: "#/components/schemas/File"}, description: The 10 largest files.}
-        hidden: {type: array, items: {$ref: "#/components/schemas/HiddenFile"}, description: The 10 largest files that later layers have deleted or replaced.}
-        hidden_bytes: {type: integer}
-        hidden_files: {type: integer}
-        page: {type: integer}
-        pages: {type: integer}
-        previous: {type: string, description: The query string of the previous page.}
-        next: {type: string, description: The query string of the next page.}
-        notices: {type: array, items: {type: string}, description: Says what was cut or could not be read.}
-    File:
-      description: A path in an image. Names have the escapes of a Go string for quotes, backslashes, unprintable characters, and invalid UTF-8.
-      type: object
-      required: [path, type, bytes, mode, owner, layer]
-      properties:
-        path: {type: string}
-        type: {type: string, description: "file, directory, symlink, character device, block device, or fifo."}
-        bytes: {type: integer, description: It is 0 if hard_link is set.}
-        mode: {type: string, description: Four octal digits.}
-        owner: {type: string, description: "UID:GID."}
-        link: {type: string, description: The target of a symbolic link.}
-        hard_link: {type: string, description: "The oldest name of the same file, which has its size."}
-        layer: {type: integer, description: "The position of the layer that has written the path, from 0."}
-    HiddenFile:
-      description: A file that a pull transfers, although a later layer has deleted or replaced it.
-      type: object
-      required: [path, bytes, layer, by, replaced]
-      properties:
-        path: {type: string}
-        bytes: {type: integer}
-        layer: {type: integer, description: "The position of the layer that has the file, from 0."}
-        by: {type: integer, description: The position of the layer that hides it.}
-        replaced: {type: boolean, description: The final file system has the path.}
-    FileComparison:
-      description: The paths below a directory that differ between two images. The counts include directories.
-      type: object
-      required: [from, to, path, added, removed, changed, growth, directories, changes, page, pages]
-      properties:
-        from: {$ref: "#/components/schemas/Compared"}
-        to: {$ref: "#/components/schemas/Compared"}
-        platforms: {type: array, items: {$ref: "#/components/schemas/Platform"}}
-        path: {type: string}
-        added: {type: integer}
-        removed: {type: integer}
-        changed: {type: integer}
-        growth: {type: integer, description: "The difference in bytes, which is negative if the second image is smaller."}
-        directories: {type: array, items: {$ref: "#/components/schemas/DirectoryChange"}, description: The 10 subdirectories with the largest differences.}
-        changes: {type: array, items: {$ref: "#/components/schemas/FileChange"}, description: "One page of the changes, the largest difference first."}
-        page: {type: integer}
-        pages: {type: integer}
-        previous: {type: string, description: The query string of the previous page.}
-        next: {type: string, description: The query string of the next page.}
-        notices: {type: array, items: {type: string}, description: Says what was cut or could not be read.}
-    DirectoryChange:
-      description: The difference in size of everything below a directory.
-      type: object
-      required: [path, growth]
-      properties:
-        path: {type: string}
-        growth: {type: integer}
-    FileChange:
-      description: A path that was added (without from), removed (without to), or changed.
-      type: object
-      required: [path, growth]
-      properties:
-        path: {type: string}
-        growth: {type: integer}
-        aspects: {type: array, items: {type: string}, description: "What has changed: type, or any of content, link, mode, and owner."}
-        from: {$ref: "#/components/schemas/File"}
-        to: {$ref: "#/components/schemas/File"}
-    Base:
-      description: The image with the most diff_ids that are a proper prefix of another image's, among those that the user may pull.
-      type: object
-      required: [repository, digest, layers]
-      properties:
-        repository: {type: string}
-        digest: {type: string}
-        tag: {type: string, description: A tag that still leads to the base.}
-        layers: {type: integer}
-        lost_tag: {type: string, description: "If the base is outdated, its former tag, which now points to a newer image with other layers."}
-    DerivedPage:
-      description: A page of the tagged images that are built on an image, from the repositories that the user may pull.
-      type: object
-      required: [repository, digest, images, count, repository_count, pending_repositories, page, pages]
-      properties:
-        repository: {type: string}
-        tag: {type: string}
-        digest: {type: string, description: "For an index, the digest of the selected platform."}
-        platform: {type: string}
-        platforms: {type: array, items: {$ref: "#/components/schemas/Platform"}}
-        images: {type: array, items: {$ref: "#/components/schemas/DerivedImage"}}
-        count: {type: integer, description: The number of tags on all pages.}
-        repository_count: {type: integer}
-        pending_repositories: {type: integer, description: "The number of repositories that are not indexed yet, and whose images may be missing."}
-        page: {type: integer}
-        pages: {type: integer}
-        previous: {type: string, description: The query string of the previous page.}
-        next: {type: string, description: The query string of the next page.}
-        notices: {type: array, items: {type: string}, description: Says what was cut or could not be read.}
-    DerivedImage:
-      description: A tag that leads to an image with all layers of a base, and further layers.
-      type: object
-      required: [repository, tag, digest, own_layers, pushed]
-      properties:
-        repository: {type: string}
-        tag: {type: string}
-        digest: {type: string, description: "For an index, the digest of the platform that is built on the base."}
-        platform: {type: string}
-        own_layers: {type: integer}
-        pushed: {type: string, format: date-time}
-    LayerPair:
-      description: The layers that the two images have in the same place.
-      type: object
-      properties:
-        from: {$ref: "#/components/schemas/Layer"}
-        to: {$ref: "#/components/schemas/Layer"}
-    Difference:
-      description: A name whose values differ. A value is absent if that image lacks the name.
-      type: object
-      required: [name]
+      required: [decisions]
+      description: What a user may do in a repository.
+    AccessRule:
       properties:
         name: {type: string}
-        from: {type: string}
-        to: {type: string}
-    Deleted:
-      description: The deletions that the user can undo.
+        repositories: {items: {type: string}, type: array}
+        user_from: {type: string, description: 'The issuer for whose users {user} stands.'}
+        grants: {items: {$ref: '#/components/schemas/Grant'}, type: array}
       type: object
-      required: [images]
+      required: [name]
+      description: An entry of policy.access.
+    Account:
       properties:
-        images: {type: array, items: {$ref: "#/components/schemas/DeletedImage"}}
-        more: {type: boolean, description: Older deletions are not listed.}
-        read: {type: string, format: date-time, description: When the list was read. Absent while it is still being read.}
-        notices: {type: array, items: {type: string}, description: Says what was cut or could not be read.}
-    DeletedImage:
-      description: A deleted image or repository.
+        name: {type: string}
+        groups: {items: {type: string}, type: array, description: The stored groups that count.}
+        admin: {type: boolean}
+        has_password: {type: boolean}
+        invited_until: {type: string, format: date-time, description: It is present while an invitation is valid.}
       type: object
-      required: [repository, images]
+      required: [name, has_password]
+      description: A user whose password is stored in the registry.
+    AddExceptionRequest:
+      properties:
+        rule: {type: string, minLength: 1, description: The name of the pull rule.}
+        repository: {type: string, minLength: 1, description: 'A name, or ** for all repositories of the rule.'}
+        target: {type: string, minLength: 1, description: 'The ID of a vulnerability, or the digest of an image.'}
+        reason: {type: string, minLength: 1, description: One line of up to 300 bytes.}
+        expires: {type: string, minLength: 1, description: 'The lifetime, from 1m to 90d, such as 12h or 7d.'}
+      additionalProperties: false
+      type: object
+      required: [expires, reason, repository, rule, target]
+    AddMemberRequest:
+      properties:
+        team: {type: string, minLength: 1}
+        member: {type: string, minLength: 1, description: 'One exact name, as in rules. robot:NAME@TEAM creates a robot of the team.'}
+        role: {type: string, minLength: 1, description: 'One of reader, developer, and lead.'}
+      additionalProperties: false
+      type: object
+      required: [member, role, team]
+    AddWebhookRequest:
+      properties:
+        team: {type: string, minLength: 1}
+        name: {type: string, minLength: 1}
+        url: {type: string, minLength: 1}
+        format: {type: string, minLength: 1, description: 'distribution, which is the default, or cloudevents.'}
+        actions: {$ref: '#/components/schemas/Strings', description: 'One or more of push, delete, and vulnerability. The default is push.'}
+        repositories: {$ref: '#/components/schemas/Strings', description: Patterns relative to the team's namespace. The default is all.}
+        tags: {$ref: '#/components/schemas/Strings'}
+        header: {type: string, minLength: 1}
+        header_value: {type: string, minLength: 1}
+      additionalProperties: false
+      type: object
+      required: [name, team, url]
+    Assessment:
+      properties:
+        signed: {type: boolean, description: A signature is attached. It may be invalid.}
+        verified: {type: boolean, description: A trusted key or CA verifies a signature.}
+        unchecked: {type: boolean, description: 'No signature is verified, but some were not checked, for example because there are too many.'}
+        scan: {$ref: '#/components/schemas/ScanStatus', description: The combined vulnerability scan status of all platforms of the image. It is nil for an artifact. It is also nil if the registry has never scanned any image.}
+        verdict: {type: string, enum: [accepted, refused, undecided, upcoming, reported], description: The status of the first violation. Absent if the repository has no pull rules.}
+        violations: {items: {$ref: '#/components/schemas/Violation'}, type: array, description: Lists the pull rules that the image violates now or will violate soon. It is computed for a client that is not exempt from the rules.}
+        environments: {items: {type: string}, type: array, description: The environments in which the image runs.}
+      type: object
+      description: Whether an image is signed, vulnerable, refused, and running. The fields mean the same as in TagLine. It is absent in a registry without scans, pull rules, trusted keys, and environments.
+    Attached:
+      properties:
+        digest: {type: string}
+        subject: {type: string, description: 'The manifest that this artifact is attached to. On the page of an index, that is either the index itself or the image of the selected platform.'}
+        kind: {type: string}
+        artifact_type: {type: string}
+        bytes: {type: integer}
+        created: {type: string, description: The unchecked value of its annotation.}
+        documents: {items: {$ref: '#/components/schemas/Document'}, type: array, description: The SBOMs and the provenance that this artifact contains.}
+        signatures: {items: {$ref: '#/components/schemas/Signature'}, type: array, description: The results of verifying this artifact against Subject. They are empty unless this artifact is a signature or an attestation.}
+      type: object
+      required: [digest, subject, kind, bytes]
+      description: A signature, an SBOM, or another artifact that refers to an image.
+    AuditSearch:
+      properties:
+        search: {type: string, description: Selects the audit events that contain all of its words.}
+        since: {type: string, description: 'And Until limit the audit events by date, such as 2026-12-01. Rows is the maximum number of events.'}
+        until: {type: string}
+      type: object
+      description: A search of the audit log, without secrets.
+    AuditSearchRequest:
+      properties:
+        view: {type: string, minLength: 1}
+        q: {type: string, minLength: 1}
+        since: {type: string, minLength: 1}
+        until: {type: string, minLength: 1}
+        n: {type: string, minLength: 1}
+      additionalProperties: false
+      type: object
+    AwaitedBlobs:
+      properties:
+        bytes: {type: integer}
+        until: {type: string, format: date-time, description: When all of them can be removed.}
+      type: object
+      required: [bytes, until]
+      description: The layers of unfinished pushes, which stay because their manifests may still arrive.
+    Base:
       properties:
         repository: {type: string}
-        tags: {type: array, items: {type: string}}
-        digest: {type: string, description: "Absent for a whole repository, and for a cleanup."}
-        cleanup: {type: string, description: "The ID of a cleanup of untagged images, for /ui/untagged/restore."}
-        images: {type: integer, description: The number of deleted manifests.}
-        deleted: {type: string, format: date-time}
-        by: {type: string}
-        until: {type: string, format: date-time, description: The end of the restore period.}
-    SpacePage:
-      description: Space and quota usage. Replicas count once.
+        digest: {type: string, description: Of one platform's image.}
+        tag: {type: string, description: A tag that still leads to the base.}
+        layers: {type: integer}
+        lost_tag: {type: string, description: 'If the base is outdated, its former tag, which now points to a newer image with other layers.'}
       type: object
-      required: [namespaces, repositories]
+      required: [repository, digest, layers]
+      description: The image with the most diff_ids that are a proper prefix of another image's, among those that the user may pull.
+    BlockEntry:
       properties:
-        read: {type: string, format: date-time, description: When the sizes were calculated. Absent while the first calculation runs.}
-        total: {$ref: "#/components/schemas/SpaceTotal"}
-        quotas: {type: array, items: {$ref: "#/components/schemas/Quota"}, description: "The quotas of the repositories that the user may push to, fullest first."}
-        more_quotas: {type: integer}
-        namespaces: {type: array, items: {$ref: "#/components/schemas/SpaceLine"}}
-        repositories: {type: array, items: {$ref: "#/components/schemas/SpaceLine"}, description: "The largest repositories, largest first."}
-        teams: {type: array, items: {$ref: "#/components/schemas/SpaceLine"}, description: "The largest teams that the user may see, largest first."}
-        budgets: {type: array, items: {$ref: "#/components/schemas/Budget"}, description: Only administrators get them.}
-        expiring: {type: array, items: {$ref: "#/components/schemas/Expired"}, description: The images that retention rules delete next.}
-        more_expiring: {type: integer}
-        notices: {type: array, items: {type: string}, description: Says what was cut or could not be read.}
-        disk: {$ref: "#/components/schemas/DiskUsage"}
-    Budget:
-      description: The images under a retention rule with the key `bytes`.
+        image: {type: string, description: 'REPOSITORY, REPOSITORY:TAG, or REPOSITORY@DIGEST.'}
+        digest: {type: string, description: 'The cached image of a blocked tag, which is blocked too.'}
+        reason: {type: string}
+        by: {type: string}
+        since: {type: string, format: date-time, description: Only in the list of blocks.}
+        removed: {type: boolean, description: Whether the request has removed the cached image.}
+        restored: {type: boolean, description: Whether an unblock has restored the cached image.}
+        needed_by: {type: string, description: 'A manifest that refers to the blocked content, which therefore stays but is not served.'}
       type: object
-      required: [rule, limit, bytes, protected]
+      required: [image]
+      description: A block of a mirrored image.
+    BlockRequest:
+      properties:
+        image: {type: string, minLength: 1, description: 'REPOSITORY, REPOSITORY:TAG, or REPOSITORY@DIGEST.'}
+        reason: {type: string, maxLength: 200, minLength: 1, description: Up to 200 bytes of text for clients that ask for the image.}
+      additionalProperties: false
+      type: object
+      required: [image]
+    BlockResult:
+      properties:
+        image: {type: string, description: 'REPOSITORY, REPOSITORY:TAG, or REPOSITORY@DIGEST.'}
+        digest: {type: string, description: 'The cached image of a blocked tag, which is blocked too.'}
+        reason: {type: string}
+        by: {type: string}
+        since: {type: string, format: date-time, description: Only in the list of blocks.}
+        removed: {type: boolean, description: Whether the request has removed the cached image.}
+        restored: {type: boolean, description: Whether an unblock has restored the cached image.}
+        needed_by: {type: string, description: 'A manifest that refers to the blocked content, which therefore stays but is not served.'}
+        running: {items: {type: string}, type: array, description: The environments that run the image.}
+        notices: {items: {type: string}, type: array, description: 'Names the tags that now skip their delay, and the failed checks.'}
+      type: object
+      required: [image]
+      description: The outcome of a block.
+    BlockedImages:
+      properties:
+        blocked: {items: {$ref: '#/components/schemas/BlockEntry'}, type: array}
+      type: object
+      required: [blocked]
+      description: The page that lists the blocks.
+    Bucket:
+      properties:
+        url: {type: string, description: Empty if the registry has never had a bucket.}
+        state: {type: string, description: 'One of in sync, catching up, needs attention, failing, stopped, superseded, and drill.'}
+        branch: {type: string}
+        standing: {type: string, description: 'Whether another copy of the registry is ahead. One of current, diverged, superseded, behind, empty, and unfinished.'}
+        differences: {items: {$ref: '#/components/schemas/BucketDifference'}, type: array, description: Says what the snapshots of other copies have that this registry lacks.}
+        running: {type: boolean, description: 'Whether a process is backing up the registry. Otherwise, the counts are outdated.'}
+        synced: {type: string, format: date-time, description: The time up to which all changes can be restored.}
+        snapshot: {type: string, description: The snapshot that contains those changes.}
+        counted: {type: boolean, description: 'Whether the bucket has been listed. Otherwise, the next four counts are unknown.'}
+        blobs: {type: integer, description: 'And Bytes count the bucket''s blobs, including those that only old snapshots need.'}
+        bytes: {type: integer}
+        pending_blobs: {type: integer}
+        pending_bytes: {type: integer}
+        evicts: {type: boolean, description: Whether some blobs may be only in the bucket.}
+        evicted_blobs: {type: integer, description: The number of blobs that are only in the bucket. It can include blobs that were removed or pushed again during the last day.}
+        evicted_bytes: {type: integer}
+        returning_blobs: {type: integer, description: How many of the evicted blobs are being copied back to the disk.}
+        recovery: {$ref: '#/components/schemas/Recovery', description: Present if the registry has recovered from the bucket by itself.}
+        eviction_error: {type: string, description: 'Why blobs do not leave the disk, or do not return to it.'}
+        error: {type: string, description: Why the backup makes no progress.}
+        cleanup_error: {type: string, description: Why old snapshots and objects are not deleted.}
+        missing_objects: {type: string, description: 'Which objects have disappeared from the bucket, and have not been uploaded again.'}
+        problems: {items: {$ref: '#/components/schemas/BucketProblem'}, type: array, description: The first items that cannot be backed up.}
+        problem_count: {type: integer, description: 'The number of all such items, which can exceed the length of problems.'}
+        open_branches: {items: {type: string}, type: array, description: The branches of other copies of the registry.}
+        superseded_branches: {items: {type: string}, type: array, description: Lists the superseded branches that have snapshots outside this registry's own history. The newest snapshots of such a branch stay until an operator drops them.}
+        read_only: {type: string, description: Why the registry refuses changes.}
+      type: object
+      required: [url, state, standing, running, counted, blobs, bytes, pending_blobs, pending_bytes, evicts, evicted_blobs, evicted_bytes, problem_count]
+      description: The continuous backup to an S3 bucket.
+    BucketDifference:
+      properties:
+        branch: {type: string}
+        left_behind: {type: boolean, description: Whether this registry has superseded the branch with a claim.}
+        tags: {$ref: '#/components/schemas/BucketSample', description: 'The tags that this registry lacks, or that point to an outdated image here. They include the lacking images that none of these tags leads to, as REPOSITORY@DIGEST.'}
+        decisions: {$ref: '#/components/schemas/BucketSample', description: 'The revocations, purges, blocks, withdrawals, and findings that this registry lacks.'}
+        own_tags: {$ref: '#/components/schemas/BucketSample', description: The tags that this registry has set since it was last backed up. They are listed only if the registry can no longer back them up.}
+        repeat: {$ref: '#/components/schemas/BucketSample', description: 'The commands that repeat this registry''s revocations, purges, blocks, and withdrawals, which a recovery from the branch would undo. Like OwnTags, it is listed only if the registry can no longer back them up.'}
+        error: {type: string, description: Why the branch cannot be compared.}
+      type: object
+      required: [branch, tags, decisions, own_tags, repeat]
+      description: The tags and the decisions (revocations, purges, blocks, withdrawals, and findings) that another copy of the registry has backed up, and that this registry lacks. own_tags are the tags that this registry can no longer back up, and repeat holds the commands that repeat its own decisions after a recovery.
+    BucketProblem:
+      properties:
+        repository: {type: string}
+        tag: {type: string}
+        digest: {type: string}
+        reason: {type: string}
+      type: object
+      required: [repository, reason]
+      description: An item that cannot be backed up.
+    BucketSample:
+      properties:
+        count: {type: integer}
+        names: {items: {type: string}, type: array}
+      type: object
+      required: [count]
+      description: The size of a set, with its first few names.
+    Budget:
       properties:
         rule: {type: string}
         limit: {type: integer, description: The budget in bytes.}
         bytes: {type: integer, description: The size of all images that the rule matches.}
         protected: {type: integer, description: The size of the images that stay regardless of the limit.}
         oldest_use: {type: string, format: date-time, description: The last use of the least recently used image that the budget keeps.}
-        incomplete: {type: string, description: "Says what is damaged. The sizes are then 0, and the rule keeps everything."}
-    DiskUsage:
-      description: The parts of this machine's disk in bytes, which add up to size. On Elliptics groups, other, free, and size are 0. Only administrators get it.
+        incomplete: {type: string, description: 'Says what is damaged. The sizes are then 0, and the rule keeps everything.'}
       type: object
-      required: [images, deleted, trash, other, free, size]
+      required: [rule, limit, bytes, protected]
+      description: The images under a retention rule with the key `bytes`.
+    CachePage:
+      properties:
+        upstreams: {items: {$ref: '#/components/schemas/CacheUpstream'}, type: array}
+        usage: {$ref: '#/components/schemas/CacheUsage', description: 'The counters of the machine that answers, since its start.'}
+        clients: {items: {$ref: '#/components/schemas/ClientSettings'}, type: array}
+        strict_clients: {items: {$ref: '#/components/schemas/ClientSettings'}, type: array, description: The settings with which clients never fall back to upstream.}
+        held: {items: {$ref: '#/components/schemas/HeldTag'}, type: array, description: 'The tags that the machine that answers keeps at their previous image, because of a pull rule.'}
+        withdrawn: {items: {$ref: '#/components/schemas/WithdrawnImage'}, type: array, description: The vanished tags and the refused images.}
+        more_withdrawn: {type: boolean, description: Whether the list may lack images that were noticed later.}
+      type: object
+      required: [upstreams, clients, strict_clients, held, withdrawn, more_withdrawn]
+      description: Shows whether the pull-through cache works, and how clients use it.
+    CacheUpstream:
+      properties:
+        name: {type: string}
+        pull_limit: {$ref: '#/components/schemas/PullLimit', description: The limit that the upstream has last reported.}
+        outage: {type: string, description: Why the upstream fails. Only for administrators.}
+      type: object
+      required: [name]
+      description: An upstream from which the viewer may pull.
+    CacheUsage:
+      properties:
+        hits: {type: integer, description: Manifests and blobs that were served from the cache.}
+        misses: {type: integer, description: Manifests and blobs that were fetched from upstream.}
+        stale: {type: integer, description: Requests for a tag that got the cached image because upstream failed.}
+        received_bytes: {type: integer}
+        cached_bytes: {type: integer, description: Absent if the size is unknown.}
+        max_bytes: {type: integer, description: 'The limit mirror.space, if there is one.'}
+      type: object
+      required: [hits, misses, stale, received_bytes]
+      description: The counters of mirror.Stats, and the size of the cache.
+    ChangePasswordRequest:
+      properties:
+        current: {type: string, minLength: 1, description: The current password.}
+        password: {type: string, minLength: 1, description: 'The new password, with at least 8 characters and at most 72 bytes.'}
+      additionalProperties: false
+      type: object
+      required: [current, password]
+    ChangedAccount:
+      properties:
+        name: {type: string}
+        warnings: {items: {type: string}, type: array}
+      type: object
+      required: [name]
+      description: The account that a request has changed.
+    ChangedTeam:
+      properties:
+        name: {type: string}
+        namespace: {type: string}
+        warnings: {items: {type: string}, type: array}
+      type: object
+      required: [name, namespace]
+      description: The team that a request has changed.
+    Check:
+      properties:
+        command: {type: string, description: Such as "fsck".}
+        ended: {type: string, format: date-time}
+        repaired: {type: integer}
+        left: {type: integer, description: The number of problems that it could not repair.}
+      type: object
+      required: [command, ended, repaired, left]
+      description: The last run of a command such as fsck.
+    CleanupRequest:
+      properties:
+        repository: {type: string, minLength: 1, description: The repository.}
+        cleanup: {type: string, minLength: 1, description: 'The ID from the list or from an earlier response. By default, a deletion starts a new cleanup, and a restore undoes the latest.'}
+        digest_tagged: {type: boolean, description: A deletion includes the images that have lost all tags but sha256-HEX.}
+      additionalProperties: false
+      type: object
+      required: [repository]
+    CleanupResult:
+      properties:
+        repository: {type: string}
+        cleanup: {type: string}
+        digests: {items: {type: string}, type: array, description: 'The deleted or restored images, without their parts.'}
+        left: {type: integer, description: The number of images beyond Request.Limit // the number of images for further requests.}
+        bytes: {type: integer, description: The bytes that only the deleted images use.}
+        until: {type: string, format: date-time, description: The end of the restore period.}
+      type: object
+      required: [repository, cleanup, digests, left, bytes]
+      description: The images that one request has deleted or restored.
+    ClientSettings:
+      properties:
+        name: {type: string}
+        file: {type: string}
+        content: {type: string}
+      type: object
+      required: [name, file, content]
+      description: The file that makes a container client pull through the cache.
+    Cluster:
+      properties:
+        status: {type: string, description: 'Ok, degraded or unavailable // one of ok, degraded, and unavailable.'}
+        reasons: {items: {type: string}, type: array, description: Why Status is not ok.}
+        replicas_needed: {type: integer, description: The number of replicas that must respond.}
+        machines: {items: {$ref: '#/components/schemas/Machine'}, type: array, description: 'The members of a cluster, each with a replica.'}
+        advice: {type: string, description: 'The cluster''s fault tolerance, and what to do next.'}
+        replicas: {items: {$ref: '#/components/schemas/Replica'}, type: array}
+        nodes: {items: {$ref: '#/components/schemas/Node'}, type: array}
+        disks: {items: {$ref: '#/components/schemas/Disk'}, type: array, description: The disks of the nodes in this process.}
+        checks: {items: {$ref: '#/components/schemas/Check'}, type: array}
+        collected: {type: string, format: date-time, description: The time of the last garbage collection.}
+        upstream: {items: {type: string}, type: array, description: The registries that this one mirrors.}
+        bucket: {$ref: '#/components/schemas/Bucket', description: The status of the backup to the bucket.}
+        following: {items: {$ref: '#/components/schemas/Following'}, type: array, description: The registries that this one follows.}
+        tasks: {items: {$ref: '#/components/schemas/Task'}, type: array, description: The background tasks of this process.}
+      type: object
+      required: [status, replicas_needed, replicas, nodes]
+      description: The state of the storage.
+    Compared:
+      properties:
+        repository: {type: string}
+        tag: {type: string}
+        digest: {type: string}
+        platform: {type: string}
+        bytes: {type: integer}
+        pushed: {type: string, format: date-time}
+        sbom: {type: string, description: '"" if no SBOM was read completely.'}
+      type: object
+      required: [repository, digest, bytes, pushed]
+      description: One side of a comparison.
+    Comparison:
+      properties:
+        from: {$ref: '#/components/schemas/Compared'}
+        to: {$ref: '#/components/schemas/Compared'}
+        platforms: {items: {$ref: '#/components/schemas/Platform'}, type: array, description: 'Lists the platforms of To, if To is an index.'}
+        new: {type: integer, description: The bytes that a client with the first image must pull to get the second.}
+        same_layers: {type: integer, description: 'The number of layers that both images have, wherever they lie. Layers lists the remaining layers in pairs.'}
+        layers: {items: {$ref: '#/components/schemas/LayerPair'}, type: array, description: The layers that only one image has.}
+        steps: {items: {$ref: '#/components/schemas/Step'}, type: array, description: All steps of both builds.}
+        packages: {items: {$ref: '#/components/schemas/Difference'}, type: array}
+        config: {items: {$ref: '#/components/schemas/Difference'}, type: array, description: 'The differences in the configurations, labels, and annotations.'}
+        other: {items: {$ref: '#/components/schemas/Difference'}, type: array, description: 'Where the images'' JSON differs, if their digests differ but their steps and config do not.'}
+        findings: {$ref: '#/components/schemas/FindingChanges', description: 'The differences between the vulnerabilities of the two images. It is nil if either side is an artifact, or if the registry has never scanned any image.'}
+        layers_compared: {type: boolean, description: 'These flags tell whether the layers, the packages, and the configurations were compared. A flag is false if that data could not be read completely for one of the images. If a flag is false, an empty list of differences does not mean that the images are equal.'}
+        packages_compared: {type: boolean}
+        config_compared: {type: boolean}
+        notices: {items: {type: string}, type: array, description: Says what was cut or could not be read.}
+      type: object
+      required: [from, to, new, same_layers, layers, steps, packages, config, layers_compared, packages_compared, config_compared]
+      description: The differences between two images. An empty list means no differences only if its flag, such as layers_compared, is true.
+    Copied:
+      properties:
+        repository: {type: string}
+        tag: {type: string}
+        digest: {type: string}
+        platforms: {type: integer, description: 0 unless the image is an index.}
+        attachments: {type: integer}
+        unchanged: {type: boolean, description: 'The destination had the image, its tags, and its attachments already, so nothing is written.'}
+        previous: {type: string, description: The other image that the tag pointed to before the request.}
+        kept: {items: {type: string}, type: array, description: 'The destination''s attached tags that were not moved, because they have entries that the source lacks.'}
+        refused: {type: string, description: Why a client without exemptions cannot pull the copy. A dry run omits it.}
+        waiting: {type: string, description: Why the pull rules cannot decide yet. Only the status 202 has it.}
+        upcoming: {type: string, description: When and why a pull rule will begin to refuse the copy.}
+        pull_rules: {items: {type: string}, type: array, description: The destination's enforced pull rules.}
+        over_quota: {type: string, description: Why a quota would refuse the copy. Only a dry run has it.}
+        notes: {items: {type: string}, type: array, description: Further warnings for people.}
+        published: {type: boolean, description: 'The copy can be pulled without a login, unlike its source.'}
+        immutable: {type: boolean, description: A rule makes the tag immutable.}
+        dry_run: {type: boolean}
+      type: object
+      required: [repository, digest, platforms, attachments]
+      description: The copy of an image.
+    CopyRequest:
+      properties:
+        source: {type: string, minLength: 1, description: 'REPOSITORY[:TAG][@DIGEST], with a tag or a digest. A digest selects the image.'}
+        destination: {type: string, minLength: 1, description: 'REPOSITORY[:TAG]. The default tag is that of the source, if it has one.'}
+        dry_run: {type: boolean, description: 'Read everything, but write nothing.'}
+        if_accepted: {type: boolean, description: 'Write everything but the tag, and set that only if the destination''s enforced pull rules accept the copy for a client without exemptions. A refusal gets 409, and an open verdict 202.'}
+        replaces: {type: string, minLength: 1, description: 'A digest. The request gets 409 if the tag has an image other than this one, or the copy itself.'}
+      additionalProperties: false
+      type: object
+      required: [destination, source]
+    CopySelection:
+      properties:
+        sources: {items: {type: string}, type: array, description: 'The selected images with their digests, oldest first.'}
+      type: object
+      required: [sources]
+      description: The JSON of the page that asks for a destination.
+    Coverage:
+      properties:
+        begins: {type: string, format: date-time, description: The start of the trail. It is missing if the trail is empty.}
+        since: {type: string, format: date-time}
+        before: {type: string, format: date-time}
+        next: {type: string, format: date-time, description: Present if the search has stopped early. Pass it as the parameter before to continue.}
+        scope: {type: string, description: Says which records no search of this registry can find.}
+        joined: {type: string, description: Present if one of the machines has no records before this day of the period.}
+        stops: {type: string, description: Names the latest periods in which a single server was stopped. A download lists all of them.}
+      type: object
+      required: [before]
+      description: The period that a search of the audit trail has covered.
+    CoveredTag:
+      properties:
+        repository: {type: string}
+        tag: {type: string}
+        retention: {type: string, description: A retention rule that could then no longer delete the tag.}
+      type: object
+      required: [repository, tag]
+      description: A tag that a rule would make immutable.
+    CreateTeamRequest:
+      properties:
+        team: {type: string, minLength: 1}
+        lead: {type: string, minLength: 1, description: The first lead.}
+        adopt: {type: boolean, description: Give the team the images that its namespace already has.}
+      additionalProperties: false
+      type: object
+      required: [team]
+    CreateTokenRequest:
+      properties:
+        for: {type: string, minLength: 1, description: 'Instead of robot: robot:NAME, or the user''s own name.'}
+        robot: {type: string, minLength: 1, description: 'The robot that owns the token. By default, the user owns it.'}
+        name: {type: string, minLength: 1, description: 'A label, such as laptop.'}
+        expires: {type: string, minLength: 1, description: 'Instead of days: a duration, such as 12h or 90d.'}
+        days: {type: integer, maximum: 3650, minimum: 1, description: 'The lifetime. The default is the maximum in policy.robots, or else no expiry.'}
+        repositories: {$ref: '#/components/schemas/Strings', description: 'Restricts the token to these patterns, such as shop/**.'}
+        actions: {$ref: '#/components/schemas/Strings', description: 'Restricts the token to some of pull, push, delete, admin, scan, report, and audit.'}
+      additionalProperties: false
+      type: object
+    Day:
+      properties:
+        date: {type: string, description: 'The date in UTC, such as 2027-01-31.'}
+        pulls: {type: integer}
+      type: object
+      required: [date, pulls]
+      description: The approximate number of pulls of a repository on one day.
+    Decision:
+      properties:
+        action: {type: string}
+        allowed: {type: boolean}
+        rules: {items: {type: string}, type: array}
+      type: object
+      required: [action, allowed, rules]
+      description: Whether an action is allowed, and by which rules or teams.
+    DeleteRequest:
+      properties:
+        repository: {type: string, minLength: 1, description: The repository.}
+        tag: {$ref: '#/components/schemas/Strings', description: 'Tags to delete with their images, unless another tag or an index needs the image. TAG@DIGEST requires the tag to have that digest.'}
+        untag: {$ref: '#/components/schemas/Strings', description: 'Tags to delete without their images, as TAG or TAG@DIGEST.'}
+        digest: {$ref: '#/components/schemas/Strings', description: Images to delete with all their tags.}
+      additionalProperties: false
+      type: object
+      required: [repository]
+    DeleteResult:
+      properties:
+        repository: {type: string}
+        tags: {items: {type: string}, type: array, description: The selected tags that were deleted.}
+        digests: {items: {type: string}, type: array, description: The selected digests that were deleted.}
+        missing: {items: {type: string}, type: array, description: The selected tags and digests that did not exist.}
+        error: {type: string, description: 'Set if the deletion stopped early, or if nothing existed.'}
+        code: {$ref: '#/components/schemas/ErrorCode'}
+        left: {type: integer, description: The number of selected entries that remain because the deletion stopped.}
+        running: {items: {type: string}, type: array, description: The environments that run a deleted tag or image.}
+      type: object
+      required: [repository, tags, digests]
+      description: The outcome of a deletion.
+    Deleted:
+      properties:
+        images: {items: {$ref: '#/components/schemas/DeletedImage'}, type: array}
+        more: {type: boolean, description: Older deletions are not listed.}
+        read: {type: string, format: date-time, description: When the list was read. Absent while it is still being read.}
+        notices: {items: {type: string}, type: array, description: Says what was cut or could not be read.}
+      type: object
+      required: [images]
+      description: The deletions that the user can undo.
+    DeletedEntry:
+      properties:
+        tag: {type: string}
+        digest: {type: string}
+        tags: {items: {type: string}, type: array, description: All tags that would be deleted.}
+        stays: {type: string, description: The tag or index that would keep the image.}
+        tag_only: {type: boolean, description: 'Whether the tag was selected with untag, so that its image stays.'}
+        refused: {type: string, description: Why it cannot be deleted.}
+        running: {items: {type: string}, type: array, description: The environments that run what would be deleted.}
+      type: object
+      required: [digest]
+      description: A selected tag or image.
+    DeletedImage:
+      properties:
+        repository: {type: string}
+        tags: {items: {type: string}, type: array}
+        digest: {type: string, description: 'Absent for a whole repository, and for a cleanup.'}
+        cleanup: {type: string, description: 'The ID of a cleanup of untagged images, for /ui/untagged/restore.'}
+        images: {type: integer, description: The number of deleted manifests.}
+        deleted: {type: string, format: date-time}
+        by: {type: string}
+        until: {type: string, format: date-time, description: The end of the restore period.}
+      type: object
+      required: [repository, images]
+      description: A deleted image or repository.
+    Deletion:
+      properties:
+        repository: {type: string}
+        images: {items: {$ref: '#/components/schemas/DeletedEntry'}, type: array}
+        until: {type: string, format: date-time, description: The end of the restore period.}
+      type: object
+      required: [repository, images, until]
+      description: The effect that a deletion would have.
+    DeletionList:
+      properties:
+        deletions: {items: {$ref: '#/components/schemas/ListedDeletion'}, type: array, description: 'Up to 10,000, newest first.'}
+        more: {type: boolean, description: Older deletions are not listed // older deletions are not listed.}
+      type: object
+      required: [deletions, more]
+      description: The JSON output of "ls --deleted".
+    Delivery:
+      properties:
+        time: {type: string, format: date-time}
+        webhook: {type: string}
+        action: {type: string}
+        repository: {type: string}
+        tag: {type: string}
+        accepted: {type: boolean}
+        outcome: {type: string, description: 'The HTTP status, or why there is none.'}
+      type: object
+      required: [time, webhook, action, repository, accepted, outcome]
+      description: An attempt to send an event.
+    DerivedImage:
+      properties:
+        repository: {type: string}
+        tag: {type: string}
+        digest: {type: string, description: 'Of one platform''s image // for an index, the digest of the platform that is built on the base.'}
+        platform: {type: string, description: '"" unless the tag points to an image index.'}
+        own_layers: {type: integer}
+        pushed: {type: string, format: date-time}
+      type: object
+      required: [repository, tag, digest, own_layers, pushed]
+      description: A tag that leads to an image with all layers of a base, and further layers.
+    DerivedPage:
+      properties:
+        repository: {type: string}
+        tag: {type: string}
+        digest: {type: string, description: 'For an index, the digest of the selected platform.'}
+        platform: {type: string, description: 'The selected platform of an index, or "".'}
+        platforms: {items: {$ref: '#/components/schemas/Platform'}, type: array}
+        notices: {items: {type: string}, type: array, description: Says what was cut or could not be read.}
+        images: {items: {$ref: '#/components/schemas/DerivedImage'}, type: array, description: Sorted by repository and tag.}
+        count: {type: integer, description: The number of tags on all pages.}
+        repository_count: {type: integer}
+        pending_repositories: {type: integer, description: 'The number of repositories that are not indexed yet, and whose images may be missing.'}
+        page: {type: integer, description: The first page is 1.}
+        pages: {type: integer}
+        previous: {type: string, description: The query string of the previous page.}
+        next: {type: string, description: The query string of the next page.}
+      type: object
+      required: [repository, digest, images, count, repository_count, pending_repositories, page, pages]
+      description: A page of the tagged images that are built on an image, from the repositories that the user may pull.
+    Difference:
+      properties:
+        name: {type: string}
+        from: {type: string}
+        to: {type: string}
+      type: object
+      required: [name]
+      description: A name whose values differ. A value is absent if that image lacks the name.
+    Directory:
+      properties:
+        users: {items: {$ref: '#/components/schemas/LocalUser'}, type: array}
+        groups: {items: {$ref: '#/components/schemas/LocalGroup'}, type: array}
+        rules: {items: {$ref: '#/components/schemas/AccessRule'}, type: array}
+        has_accounts: {type: boolean, description: Accounts are on.}
+        accounts: {items: {$ref: '#/components/schemas/Account'}, type: array}
+        assignable_groups: {items: {type: string}, type: array}
+        unrestricted: {type: boolean, description: 'There is no policy.access, so every user may do everything.'}
+      type: object
+      description: The users, groups, and access rules in effect. Only administrators get it.
+    DirectoryChange:
+      properties:
+        path: {type: string}
+        growth: {type: integer}
+      type: object
+      required: [path, growth]
+      description: The difference in size of everything below a directory.
+    Disk:
+      properties:
+        group: {type: integer}
+        used: {type: integer, description: Bytes that the registry uses.}
+        free: {type: integer, description: The free space in bytes.}
+        size: {type: integer, description: The capacity in bytes.}
+      type: object
+      required: [group, used, free, size]
+      description: The disk of an embedded node, in bytes.
+    DiskUsage:
       properties:
         images: {type: integer, description: Excludes evicted layers.}
-        deleted: {type: integer, description: Deleted images and unfinished pushes.}
+        deleted: {type: integer, description: Images and unfinished pushes.}
         trash: {type: integer, description: Removed layers and duplicate uploads.}
-        other: {type: integer, description: "Metadata, space that awaits compaction, and the files of other programs."}
+        other: {type: integer, description: 'Metadata, space that awaits compaction, and the files of other programs.'}
         free: {type: integer}
         size: {type: integer}
-    SpaceTotal:
-      description: The size of the whole registry. Only administrators get it.
       type: object
-      required: [bytes, unused, free_by]
+      required: [images, deleted, trash, other, free, size]
+      description: The parts of this machine's disk in bytes, which add up to size. On Elliptics groups, other, free, and size are 0. Only administrators get it.
+    DismissRequest:
+      properties:
+        id: {type: string, minLength: 1, description: The ID from the problem's remedy.}
+        undo: {type: boolean, description: Makes it a problem again.}
+      additionalProperties: false
+      type: object
+      required: [id]
+    Dismissal:
+      properties:
+        changed: {type: boolean, description: False if the problem was already in the requested state.}
+      type: object
+      required: [changed]
+      description: The result of Dismiss.
+    Document:
+      properties:
+        kind: {type: string, description: '"SBOM" or "provenance".'}
+        digest: {type: string, description: The file's digest.}
+        bytes: {type: integer}
+        format: {type: string, description: '"SPDX" or "CycloneDX", if the media types declare it.'}
+      type: object
+      required: [kind, digest, bytes]
+      description: A file with an SBOM or with provenance.
+    DueImage:
+      properties:
+        repository: {type: string}
+        digest: {type: string}
+      type: object
+      required: [repository, digest]
+      description: A platform image that needs a scan.
+    DueImages:
+      properties:
+        images: {items: {$ref: '#/components/schemas/DueImage'}, type: array}
+        count: {type: integer, description: The number of all due images.}
+        repositories: {type: integer, description: The number of repositories that the user may scan.}
+        pending_repositories: {type: integer, description: The number of those repositories that are not indexed yet.}
+      type: object
+      required: [images, count, repositories, pending_repositories]
+      description: The next images that a scanner should scan.
+    Environment:
+      properties:
+        name: {type: string}
+        reporter: {type: string, description: The user who owns the list. It is empty without authentication.}
+        reported: {type: string, format: date-time, description: The time of the last report.}
+        stale: {type: boolean, description: The last report is older than StaleAfter // whether the last report is older than two days.}
+        images: {type: integer, description: The references in the last report.}
+        unconfirmed: {type: integer, description: The references that are kept until an administrator confirms the list.}
+        departed: {type: integer, description: The references that are kept for a rollback.}
+      type: object
+      required: [name, reporter, reported, stale, images, unconfirmed, departed]
+      description: A named list of running images. Tags and digests are counted separately.
+    EnvironmentImage:
+      properties:
+        repository: {type: string}
+        image: {type: string, description: 'REPOSITORY:TAG or REPOSITORY@DIGEST.'}
+        state: {type: string, enum: [running, unconfirmed, departed], description: '"running", "unconfirmed", or "departed".'}
+      type: object
+      required: [repository, image, state]
+      description: A tag or a digest that an environment protects.
+    EnvironmentList:
+      properties:
+        environments: {items: {$ref: '#/components/schemas/Environment'}, type: array}
+        images: {items: {$ref: '#/components/schemas/EnvironmentImage'}, type: array, description: The images of the selected environment that the client may pull.}
+        notices: {items: {type: string}, type: array}
+      type: object
+      required: [environments]
+      description: The page of environments.
+    EnvironmentRequest:
+      properties:
+        environment: {type: string, maxLength: 100, minLength: 1}
+      additionalProperties: false
+      type: object
+      required: [environment]
+    Event:
+      properties:
+        time: {type: string, format: date-time}
+        user: {type: string}
+        client: {type: string}
+        action: {type: string}
+        denied: {type: boolean}
+        failed: {type: boolean, description: 'The action was not denied, but ended with an error.'}
+        what: {type: string, description: The image or the owner of the token.}
+        from: {type: string, description: The repository from which a push was copied.}
+        rule: {type: string}
+        reason: {type: string, description: Why the action was denied.}
+        tags: {items: {type: string}, type: array, description: These fields are those of access.Record.}
+        digest: {type: string}
+        request: {type: string, description: The ID of the request in the access log.}
+        token: {type: string, description: The ID of the token that the client has used.}
+        credential: {type: string, description: 'The password or token of a login or a denial, or the token that was created or revoked, as in token:ID.'}
+        machine: {type: string, description: The machine that has recorded the event. A single server has no name.}
+      type: object
+      required: [time, action]
+      description: An entry in the audit log.
+    EvictedSpace:
+      properties:
+        blobs: {type: integer}
+        bytes: {type: integer}
+      type: object
+      required: [blobs, bytes]
+      description: The blobs that are only in the bucket.
+    Exception:
+      properties:
+        id: {type: string}
+        rule: {type: string}
+        repository: {type: string, description: 'A name, or ** for all repositories of the rule.'}
+        target: {type: string, description: 'The ID of a vulnerability, or the digest of an image.'}
+        reason: {type: string}
+        by: {type: string, description: The approver.}
+        approved: {type: string, format: date-time}
+        until: {type: string, format: date-time}
+      type: object
+      required: [id, rule, repository, target, reason, by, approved, until]
+      description: An approved exception to a pull rule.
+    ExceptionList:
+      properties:
+        exceptions: {items: {$ref: '#/components/schemas/ListedException'}, type: array}
+      type: object
+      required: [exceptions]
+      description: The approved exceptions that have neither expired nor been withdrawn, sorted by their expiry.
+    Expired:
+      properties:
+        repository: {type: string}
+        tag: {type: string}
+        digest: {type: string}
+        rule: {type: string}
+        why: {type: string}
+        not_before: {type: string, format: date-time, description: The earliest time of a deletion that only waits for a timer.}
+      type: object
+      required: [repository, digest, rule, why]
+      description: A tag or an untagged image that a retention rule deletes.
+    ExpiringTag:
+      properties:
+        repository: {type: string}
+        tag: {type: string}
+        why: {type: string}
+        kept: {type: boolean, description: A rule of the configuration would keep the tag.}
+      type: object
+      required: [repository, tag, why]
+      description: A tag that a team's rules would delete.
+    Field:
+      properties:
+        name: {type: string}
+        value: {type: string}
+      type: object
+      required: [name, value]
+      description: A name with a value.
+    File:
+      properties:
+        path: {type: string}
+        type: {type: string, description: 'file, directory, symlink, character device, block device, or fifo.'}
+        bytes: {type: integer, description: It is 0 if hard_link is set.}
+        mode: {type: string, description: Four octal digits.}
+        owner: {type: string, description: 'UID:GID.'}
+        link: {type: string, description: The target of a symbolic link.}
+        hard_link: {type: string, description: 'The oldest name of the same file, which has its size.'}
+        layer: {type: integer, description: 'The position of the layer that has written the path, from 0.'}
+      type: object
+      required: [path, type, bytes, mode, owner, layer]
+      description: A path in an image. Names have the escapes of a Go string for quotes, backslashes, unprintable characters, and invalid UTF-8.
+    FileChange:
+      properties:
+        path: {type: string}
+        growth: {type: integer}
+        aspects: {items: {type: string}, type: array, description: 'What has changed: type, or any of content, link, mode, and owner.'}
+        from: {$ref: '#/components/schemas/File'}
+        to: {$ref: '#/components/schemas/File'}
+      type: object
+      required: [path, growth]
+      description: A path that was added (without from), removed (without to), or changed.
+    FileComparison:
+      properties:
+        from: {$ref: '#/components/schemas/Compared'}
+        to: {$ref: '#/components/schemas/Compared'}
+        platforms: {items: {$ref: '#/components/schemas/Platform'}, type: array, description: 'Lists the platforms of To, if To is an index.'}
+        path: {type: string}
+        added: {type: integer}
+        removed: {type: integer}
+        changed: {type: integer}
+        growth: {type: integer, description: 'The difference in bytes, which is negative if the second image is smaller.'}
+        directories: {items: {$ref: '#/components/schemas/DirectoryChange'}, type: array, description: The 10 subdirectories with the largest differences.}
+        changes: {items: {$ref: '#/components/schemas/FileChange'}, type: array, description: 'One page of the changes, the largest difference first.'}
+        notices: {items: {type: string}, type: array, description: Says what was cut or could not be read.}
+        page: {type: integer, description: The first page is 1.}
+        pages: {type: integer}
+        previous: {type: string, description: The query string of the previous page.}
+        next: {type: string, description: The query string of the next page.}
+      type: object
+      required: [from, to, path, added, removed, changed, growth, directories, changes, page, pages]
+      description: The paths below a directory that differ between two images. The counts include directories.
+    FilesPage:
+      properties:
+        repository: {type: string}
+        tag: {type: string}
+        digest: {type: string, description: 'For an index, the digest of the selected platform.'}
+        platform: {type: string, description: 'The selected platform of an index, or "".'}
+        platforms: {items: {$ref: '#/components/schemas/Platform'}, type: array}
+        notices: {items: {type: string}, type: array, description: Says what was cut or could not be read.}
+        path: {type: string}
+        layers: {items: {$ref: '#/components/schemas/Layer'}, type: array}
+        bytes: {type: integer}
+        files: {type: integer, description: The number of paths that are not directories.}
+        entries: {items: {$ref: '#/components/schemas/File'}, type: array, description: 'One page of the entries, the largest first. A directory has the size of its content.'}
+        largest: {items: {$ref: '#/components/schemas/File'}, type: array, description: The 10 largest files.}
+        hidden: {items: {$ref: '#/components/schemas/HiddenFile'}, type: array, description: The 10 largest files that later layers have deleted or replaced.}
+        hidden_bytes: {type: integer}
+        hidden_files: {type: integer}
+        page: {type: integer, description: The first page is 1.}
+        pages: {type: integer}
+        previous: {type: string, description: The query string of the previous page.}
+        next: {type: string, description: The query string of the next page.}
+      type: object
+      required: [repository, digest, path, layers, bytes, files, entries, largest, hidden, hidden_bytes, hidden_files, page, pages]
+      description: A directory of an image. The totals and the largest files include all subdirectories.
+    Finding:
+      properties:
+        id: {type: string, maxLength: 100, minLength: 1, description: 'The vulnerability''s CVE if it has exactly one, or else the advisory''s name.'}
+        aliases: {items: {type: string, maxLength: 100, minLength: 1}, type: array, maxItems: 1000, description: 'The other names of the vulnerability, such as GHSA-jfh8-c2jp-5v3q.'}
+        severity: {type: string, enum: [critical, high, medium, low, unknown]}
+        package: {type: string, minLength: 1}
+        version: {type: string}
+        fix: {type: string, description: The versions that fix the vulnerability.}
+        advisory: {type: string, description: The URL of a public description.}
+        exceptions: {items: {$ref: '#/components/schemas/RuleException'}, type: array, description: 'The exceptions for the vulnerability, and for the whole image.'}
+      type: object
+      required: [id, severity, package]
+      description: A vulnerability in one version of one package.
+    FindingChanges:
+      properties:
+        compared: {type: boolean, description: False unless scans have recognized packages in both images.}
+        added: {items: {$ref: '#/components/schemas/Finding'}, type: array}
+        fixed: {items: {$ref: '#/components/schemas/Finding'}, type: array}
+      type: object
+      required: [compared, added, fixed]
+      description: The findings that only one of two images has. It is absent for artifacts, and before the registry's first scan.
+    FindingCounts:
+      properties:
+        critical: {type: integer}
+        high: {type: integer}
+        medium: {type: integer}
+        low: {type: integer}
+        unknown: {type: integer}
+      type: object
+      required: [critical, high, medium, low, unknown]
+      description: The number of findings at each level.
+    FindingsPage:
+      properties:
+        repository: {type: string}
+        tag: {type: string}
+        digest: {type: string, description: The digest of the platform image.}
+        platform: {type: string}
+        platforms: {items: {$ref: '#/components/schemas/Platform'}, type: array}
+        scan: {$ref: '#/components/schemas/ScanStatus', description: 'Nil for an artifact, which is not scanned.'}
+        search: {type: string}
+        findings: {items: {$ref: '#/components/schemas/Finding'}, type: array, description: 'The findings that match Search, with the most severe first.'}
+        notices: {items: {type: string}, type: array, description: Says what was cut or could not be read.}
+      type: object
+      required: [repository, digest, findings]
+      description: The findings of one platform image, with the most severe first.
+    Following:
+      properties:
+        name: {type: string}
+        url: {type: string}
+        state: {type: string, description: 'One of in sync, catching up, promoted, needs attention, waiting for confirmation, failing, and not running.'}
+        lag_seconds: {type: number, description: 'The time since synced, or since started before the first complete pass.'}
+        interval_seconds: {type: number}
+        started: {type: string, format: date-time, description: When the source was first followed.}
+        renewed: {type: string, format: date-time, description: When the following process last renewed its lease.}
+        synced: {type: string, format: date-time, description: The start of the last pass in which nothing failed and nothing was held.}
+        first_copied: {type: string, format: date-time, description: The end of the first pass that copied tags and left no download running.}
+        received_bytes: {type: integer, description: Since the following process started.}
+        saved_bytes: {type: integer, description: By deltas since the following process started.}
+        error: {type: string, description: Why the last pass failed as a whole.}
+        whole_layers: {$ref: '#/components/schemas/WholeLayers', description: 'Says why deltas have not helped with some layers, in the same time as Bytes.'}
+        repositories: {type: integer}
+        tags: {type: integer}
+        kept: {type: integer, description: 'Tags that the source no longer has, or that are not selected.'}
+        paused: {type: integer, description: Tags that were changed locally.}
+        held: {type: integer, description: Changes that wait for confirmation // changes that wait for confirmation.}
+        problems: {type: integer, description: 'Incompletely followed repositories, and patterns that match nothing.'}
+        public: {type: integer, description: Repositories that need a login only at the source.}
+        copying: {type: integer, description: Repositories with downloads that have outlasted a pass.}
+        promoted: {type: integer, description: Selected repositories that a failover has detached from the source.}
+        missing: {type: integer, description: 'Tags that the source serves, but that were deleted locally.'}
+        has_source_address: {type: boolean, description: 'All repositories are promoted, and the source''s URL leads to this registry.'}
+        acknowledged: {type: integer, description: Differences that an operator has accepted.}
+        unused_tag_patterns: {items: {type: string}, type: array, description: 'Patterns that match no tag at the source, while other patterns do.'}
+        deltas: {type: string, description: Either offered or not offered by the source. It is absent if the follower has not turned deltas on.}
+        details: {items: {$ref: '#/components/schemas/FollowingDetail'}, type: array, description: 'Up to 10 examples for each of problems, copying, held, and paused.'}
+      type: object
+      required: [name, url, state, lag_seconds, interval_seconds, received_bytes, repositories, tags, kept, paused, held, problems, public, copying, promoted, missing, acknowledged]
+      description: How far this registry has followed a source.
+    FollowingDetail:
+      properties:
+        name: {type: string, description: 'REPOSITORY or REPOSITORY:TAG.'}
+        message: {type: string}
+      type: object
+      required: [name, message]
+      description: Why a repository or tag is not in step with its source.
+    FreePlan:
+      properties:
+        scope: {type: string}
+        repositories: {items: {$ref: '#/components/schemas/FreeRepository'}, type: array, description: 'Sorted by number of deletions, highest first.'}
+        more: {type: integer, description: The number of repositories that are not listed.}
+        read: {type: string, format: date-time, description: When the deletions were counted.}
+      type: object
+      required: [scope, repositories]
+      description: The repositories of a quota in which the user can free space.
+    FreeRepository:
+      properties:
+        name: {type: string}
+        deleted: {type: integer, description: The number of deletions that would become permanent.}
+      type: object
+      required: [name, deleted]
+      description: A repository with deleted images.
+    FreeRepositoryRequest:
+      properties:
+        repository: {type: string, minLength: 1}
+      additionalProperties: false
+      type: object
+      required: [repository]
+    FreeSpaceRequest:
+      properties:
+        repository: {$ref: '#/components/schemas/Strings', description: Up to 100 repositories.}
+        before: {type: string, format: date-time, description: Images that were deleted after this time stay restorable. Send the field read of the preview.}
+      additionalProperties: false
+      type: object
+      required: [repository]
+    Freed:
+      properties:
+        manifests: {type: integer}
+        blobs: {type: integer}
+        quotas: {items: {$ref: '#/components/schemas/Quota'}, type: array, description: The quotas of the selected repositories after the operation.}
+        unfinished_pushes: {$ref: '#/components/schemas/AwaitedBlobs', description: 'The recently uploaded layers that no manifest refers to. They were not removed, because their manifest may still be pushed.'}
+      type: object
+      required: [manifests, blobs, quotas]
+      description: The numbers of removed manifests and blobs, and the quotas afterwards.
+    FreedQuota:
+      properties:
+        quotas: {items: {$ref: '#/components/schemas/QuotaUsage'}, type: array, description: The repository's quotas afterwards.}
+        unfinished_pushes: {$ref: '#/components/schemas/AwaitedBlobs', description: 'The layers that stay, because their manifest may still arrive.'}
+        untagged: {$ref: '#/components/schemas/UntaggedAmount', description: 'The repository''s remaining untagged images, which keep their layers.'}
+      type: object
+      description: The result of Free.
+    Garbage:
+      properties:
+        blobs: {type: integer, description: 'Counts the blobs of deleted images, and the blobs that still have no manifest an hour after their upload. Bytes is the size of these blobs plus the size of the deleted images'' manifests. All of this is removed after the grace period.'}
+        bytes: {type: integer}
+        trash: {type: integer, description: In bytes.}
+      type: object
+      required: [blobs, bytes, trash]
+      description: The size of unreferenced data that has not been removed yet. Data is counted once, however many replicas it has.
+    Gone:
+      properties:
+        error: {type: string, description: A sentence for people. Its wording can change.}
+        code: {$ref: '#/components/schemas/ErrorCode'}
+        deleted: {$ref: '#/components/schemas/DeletedImage'}
+        may_restore: {type: boolean, description: The restore period has not ended.}
+      type: object
+      required: [error, code, deleted, may_restore]
+      description: A deleted tag or image. Only users who may restore it get this document.
+    Grant:
+      properties:
+        action: {type: string}
+        clients: {items: {type: string}, type: array}
+      type: object
+      required: [action, clients]
+      description: The clients to which a rule permits an action.
+    HeldTag:
+      properties:
+        repository: {type: string}
+        tag: {type: string}
+        served: {type: string}
+        digest: {type: string, description: The new image.}
+        reason: {type: string}
+      type: object
+      required: [repository, tag, served, digest, reason]
+      description: A tag that keeps its previous image, because its new image has not passed a gate.
+    HiddenFile:
+      properties:
+        path: {type: string}
+        bytes: {type: integer}
+        layer: {type: integer, description: 'The position of the layer that has the file, from 0.'}
+        by: {type: integer, description: The position of the layer that hides it.}
+        replaced: {type: boolean, description: The final file system has the path.}
+      type: object
+      required: [path, bytes, layer, by, replaced]
+      description: A file that a pull transfers, although a later layer has deleted or replaced it.
+    History:
+      properties:
+        changes: {items: {$ref: '#/components/schemas/HistoryEntry'}, type: array, description: Newest first.}
+      type: object
+      required: [changes]
+      description: Lists the changes of a tag, newest first.
+    HistoryEntry:
+      properties:
+        time: {type: string, format: date-time}
+        digest: {type: string, description: Absent if the change deleted the tag.}
+        by: {type: string}
+        with: {type: string, description: The image that was deleted with the tag.}
+        state: {type: string, description: 'The state of the image: there, deleted, or gone.'}
+        until: {type: string, format: date-time, description: The end of the restore period.}
+      type: object
+      required: [time]
+      description: The JSON output of "history" for one version of a tag.
+    Hit:
+      properties:
+        repository: {type: string}
+        digest: {type: string}
+        tags: {items: {type: string}, type: array, description: Up to 10 tags of the manifest and of the indexes that list it.}
+        more_tags: {type: boolean}
+        platform: {type: string, description: '"" unless an image index lists the manifest.'}
+        pushed: {type: string, format: date-time}
+        has_layer: {type: boolean, description: One of the image's layers matches a digest.}
+        matches: {items: {$ref: '#/components/schemas/SearchMatch'}, type: array, description: Up to 10 packages and findings.}
+        more_matches: {type: boolean}
+      type: object
+      required: [repository, digest, pushed]
+      description: A manifest whose tag, digest, package, or finding matches a query.
+    Image:
+      properties:
+        repository: {type: string}
+        tag: {type: string}
+        digest: {type: string, description: 'For a multi-platform image, the digest of the index.'}
+        media_type: {type: string}
+        kind: {type: string, description: 'Such as "image", "Helm chart", or "SBOM".'}
+        artifact_type: {type: string, description: 'The artifact type that the manifest declares, or "" for a container image.'}
+        subject: {type: string, description: The manifest that this artifact is attached to.}
+        pushed: {type: string, format: date-time}
+        by: {type: string}
+        pulled: {type: string, format: date-time, description: 'The last pull of the image or of one of its platforms, up to a day too early. Absent if no pull was recorded.'}
+        command: {type: string, description: The first entry of commands.}
+        commands: {items: {$ref: '#/components/schemas/PullCommand'}, type: array}
+        platform: {type: string, description: 'The platform of the displayed image, such as "linux/arm64", or "" if it is unknown.'}
+        platforms: {items: {$ref: '#/components/schemas/Platform'}, type: array, description: The images of an index. The page shows the selected one.}
+        bytes: {type: integer, description: The size of a pull.}
+        layers: {items: {$ref: '#/components/schemas/Layer'}, type: array}
+        config: {items: {$ref: '#/components/schemas/Field'}, type: array}
+        base: {$ref: '#/components/schemas/Base', description: 'The image that this image is built on, or nil. BasePending is true if that is not known yet, because the search index is being updated.'}
+        base_pending: {type: boolean, description: 'The base is not known yet, because the search index is being updated.'}
+        annotations: {items: {$ref: '#/components/schemas/Field'}, type: array, description: 'The annotations of the index and of the image, and the image''s labels.'}
+        attached: {items: {$ref: '#/components/schemas/Attached'}, type: array}
+        provenance: {$ref: '#/components/schemas/Provenance'}
+        signatures: {items: {$ref: '#/components/schemas/Signature'}, type: array, description: 'The verdicts for digest. For a signature or an attestation, its own verdicts for subject.'}
+        platform_signatures: {items: {$ref: '#/components/schemas/Signature'}, type: array, description: The verdicts for the selected platform. They do not cover the index.}
+        history: {items: {$ref: '#/components/schemas/TagVersion'}, type: array}
+        notices: {items: {type: string}, type: array, description: Says what was cut or could not be read.}
+        scan: {$ref: '#/components/schemas/ScanStatus', description: 'The vulnerability scan status of the displayed image, and Findings are the image''s 10 most severe vulnerabilities. Scan is nil if the page shows an artifact, or if the registry has never scanned any image.'}
+        findings: {items: {$ref: '#/components/schemas/Finding'}, type: array, description: The 10 most severe findings.}
+        assessment: {$ref: '#/components/schemas/Assessment', description: 'Summarizes the signatures, scans, and pull rule violations of the page''s manifest. For an index, it covers all platforms. It is nil if the registry has no scans, pull rules, trusted keys, or reports of running images.'}
+        exceptions: {items: {$ref: '#/components/schemas/RuleException'}, type: array, description: The exceptions for the whole image.}
+        violations: {items: {$ref: '#/components/schemas/Violation'}, type: array, description: 'A copy of Assessment.Violations, for compatibility with existing JSON clients.'}
+        immutable: {type: boolean, description: A rule protects the tag.}
+        may_delete: {type: boolean}
+        may_restore: {type: boolean}
+        other_tags: {items: {type: string}, type: array, description: 'The other tags of the image, versions first.'}
+        more_tags: {type: boolean, description: The image may have further tags // the image may have further tags.}
+      type: object
+      required: [repository, digest, media_type, kind, pushed, command, commands, bytes, layers, may_delete, may_restore]
+      description: An image or an artifact. For an index, the details are those of the selected platform.
+    ImageRemoval:
+      properties:
+        dry_run: {type: boolean}
+        reference: {type: string}
+        complete: {type: boolean}
+        digest: {type: string, description: The image's digest.}
+        removed: {type: boolean, description: 'The image itself was removed, not only a tag.'}
+        needed_by: {type: string, description: The tag or index that keeps the image.}
+        tags: {items: {type: string}, type: array, description: Removed tags.}
+        until: {type: string, format: date-time, description: The end of the restore period.}
+        running: {items: {type: string}, type: array, description: The environments that run it.}
+      type: object
+      required: [dry_run, reference, complete, digest, removed, tags]
+      description: What "rm" reports in JSON for each image.
+    ImmutablePreview:
+      properties:
+        count: {type: integer}
+        spared_count: {type: integer, description: How many of the tags retention could then no longer delete.}
+        tags: {items: {$ref: '#/components/schemas/CoveredTag'}, type: array, description: 'Up to 1,000 spared tags, and up to 1,000 others.'}
+        followed: {items: {type: string}, type: array, description: The repositories that the rule skips until a promotion.}
+      type: object
+      required: [count, spared_count, tags]
+      description: The existing tags that a rule would cover.
+    ImmutableRequest:
+      properties:
+        team: {type: string, minLength: 1}
+        name: {type: string, minLength: 1}
+        repositories: {$ref: '#/components/schemas/Strings', description: Patterns relative to the team's namespace. The default is all.}
+        tags: {$ref: '#/components/schemas/Strings'}
+        except: {$ref: '#/components/schemas/Strings'}
+      additionalProperties: false
+      type: object
+      required: [name, team]
+    ImmutableRule:
+      properties:
+        id: {type: string}
+        name: {type: string}
+        repositories: {items: {type: string}, type: array}
+        tags: {items: {type: string}, type: array}
+        except: {items: {type: string}, type: array}
+        by: {type: string}
+        added: {type: string, format: date-time}
+        unreadable: {type: boolean, description: 'A later version has written the rule, so it protects all of the team''s tags.'}
+      type: object
+      required: [id, name, tags, by, added]
+      description: A rule that keeps the matching tags from being moved or deleted.
+    Invitation:
+      properties:
+        name: {type: string}
+        groups: {items: {type: string}, type: array}
+        url: {type: string, description: 'The secret link, which cannot be shown again.'}
+        expires: {type: string, format: date-time}
+        warnings: {items: {type: string}, type: array, description: The rules and the home that come with the name.}
+        permissions: {items: {$ref: '#/components/schemas/Permission'}, type: array, description: Lists everything that the user will be allowed.}
+      type: object
+      required: [name, url, expires]
+      description: A new invitation.
+    InviteUserRequest:
+      properties:
+        name: {type: string, minLength: 1, description: The name of the account.}
+        groups: {$ref: '#/components/schemas/Strings', description: 'From auth.accounts.groups. By default, a reset keeps the groups.'}
+        reset: {type: boolean, description: 'End the password, sessions, and tokens of an existing account.'}
+        team: {type: string, minLength: 1, description: A team that the account joins.}
+        role: {type: string, minLength: 1, description: 'The role in that team: reader (the default), developer, or lead.'}
+      additionalProperties: false
+      type: object
+      required: [name]
+    InvitedNameRequest:
+      properties:
+        code: {type: string, minLength: 1}
+      additionalProperties: false
+      type: object
+      required: [code]
+    Layer:
+      properties:
+        digest: {type: string}
+        media_type: {type: string}
+        bytes: {type: integer}
+        command: {type: string, description: 'The build command, or the file name.'}
+        images: {type: integer, description: The number of other images in this repository that have the layer.}
+        repositories: {items: {type: string}, type: array, description: Other repositories that have the layer.}
+        more: {type: boolean, description: Images or repositories may have the layer than are counted and listed.}
+      type: object
+      required: [digest, bytes, images]
+      description: A layer of an image, or a file of an artifact.
+    LayerPair:
+      properties:
+        from: {$ref: '#/components/schemas/Layer'}
+        to: {$ref: '#/components/schemas/Layer'}
+      type: object
+      description: The layers that the two images have in the same place.
+    ListPage:
+      properties:
+        repositories: {items: {type: string}, type: array}
+        repository: {type: string}
+        tags: {items: {$ref: '#/components/schemas/ListedTag'}, type: array}
+        next: {type: string, description: Absent on the last page.}
+      type: object
+      description: A part of an ImageList.
+    ListedDeletion:
+      properties:
+        repository: {type: string}
+        tags: {items: {type: string}, type: array}
+        digest: {type: string, description: 'Absent for a whole repository, and for a cleanup.'}
+        cleanup: {type: string, description: 'The ID of a cleanup of untagged images, for /ui/untagged/restore.'}
+        images: {type: integer, description: 0 if only a tag was deleted // the number of deleted manifests.}
+        deleted: {type: string, format: date-time}
+        by: {type: string}
+        until: {type: string, format: date-time, description: The end of the restore period.}
+      type: object
+      required: [repository, images, deleted, until]
+      description: A deleted image or repository.
+    ListedException:
+      properties:
+        id: {type: string}
+        rule: {type: string}
+        repository: {type: string, description: 'A name, or ** for all repositories of the rule.'}
+        target: {type: string, description: 'The ID of a vulnerability, or the digest of an image.'}
+        reason: {type: string}
+        by: {type: string, description: The approver.}
+        approved: {type: string, format: date-time}
+        until: {type: string, format: date-time}
+        ignored: {type: string, description: Why the exception does not apply at the moment. Absent if it applies.}
+        may_withdraw: {type: boolean}
+      type: object
+      required: [id, rule, repository, target, reason, by, approved, until, may_withdraw]
+      description: An Exception with its current state.
+    ListedTag:
+      properties:
+        name: {type: string}
+        digest: {type: string}
+        media_type: {type: string}
+        kind: {type: string, description: 'What the manifest declares itself to be, such as image or build cache.'}
+        size: {type: integer, description: The bytes of all platforms.}
+        set: {type: string, format: date-time}
+        by: {type: string}
+        pushed: {type: string, format: date-time, description: 'The last push, by which retention ranks the tag.'}
+        only_name: {type: boolean, description: 'The tag is sha256-HEX and keeps the image with that digest, which no other tag or tagged index does.'}
+      type: object
+      required: [name, digest, media_type, size, set]
+      description: A tag with its image.
+    LocalGroup:
+      properties:
+        name: {type: string}
+        members: {items: {type: string}, type: array}
+      type: object
+      required: [name]
+      description: An entry of policy.groups.
+    LocalUser:
+      properties:
+        name: {type: string}
+        admin: {type: boolean}
+      type: object
+      required: [name]
+      description: A user of the htpasswd file.
+    Login:
+      properties:
+        providers: {items: {$ref: '#/components/schemas/Provider'}, type: array}
+        error: {type: string, description: Why a form was refused.}
+      type: object
+      description: The ways to sign in.
+    Machine:
+      properties:
+        name: {type: string}
+        role: {type: string, description: 'One of leader, voter, and learner.'}
+        votes: {type: boolean}
+        up: {type: boolean}
+        complete: {type: boolean, description: The member is in sync // it is in sync.}
+        state: {type: string, description: A human-readable description of the member's state.}
+        lag: {type: integer, description: The number of log entries that it is behind.}
+        disk_free: {type: integer, description: The free disk space in bytes.}
+        disk_size: {type: integer, description: The disk's capacity in bytes; 0 if it is unknown.}
+        compared: {type: string, format: date-time, description: When it last compared its data with the other members.}
+      type: object
+      required: [name, role, votes, up, complete, state, lag]
+      description: A member of a cluster.
+    ManagedRobots:
+      properties:
+        rule: {type: string}
+        patterns: {items: {type: string}, type: array, description: The names of the robots.}
+        max_seconds: {type: integer, description: The maximum lifetime of a token. Absent if there is no limit.}
+      type: object
+      required: [rule, patterns]
+      description: A rule in policy.robots that names the user as a manager.
+    MeasuredSpace:
+      properties:
+        repository: {type: string, description: '"" for a total.'}
+        tags: {type: integer}
+        manifests: {type: integer}
+        bytes: {type: integer, description: 'The size of the manifests and the blobs that they refer to, each counted once.'}
+        unique: {type: integer, description: It is -1 unless it was requested.}
+        unused: {type: integer, description: The bytes of deleted images and unfinished pushes.}
+        untagged: {type: integer, description: The bytes that only untagged images use.}
+        untagged_images: {type: integer}
+      type: object
+      required: [tags, manifests, bytes, unique]
+      description: The size of a repository, or the total of several, according to their manifests. Data is counted once, however many replicas it has.
+    Membership:
+      properties:
+        team: {type: string}
+        role: {type: string, enum: [reader, developer, lead]}
+      type: object
+      required: [team, role]
+      description: A user's role in a team.
+    MirroredImageRequest:
+      properties:
+        image: {type: string, minLength: 1, description: 'The image of a block, or REPOSITORY:TAG or REPOSITORY:TAG@DIGEST for a release.'}
+      additionalProperties: false
+      type: object
+      required: [image]
+    MirroredSpace:
+      properties:
+        bytes: {type: integer, description: 'The size of the cached images, counting shared layers once.'}
+        space: {type: integer, description: The limit in bytes.}
+      type: object
+      required: [bytes]
+      description: The pull-through cache.
+    MissingImage:
+      properties:
+        image: {type: string, description: 'REPOSITORY:TAG or REPOSITORY@DIGEST.'}
+        digest: {type: string, description: The image to which a missing tag last pointed.}
+        deleted: {type: string, format: date-time, description: 'When the image was deleted, or zero if that is unknown.'}
+        until: {type: string, format: date-time, description: The end of the restore period. It is absent if that has passed.}
+      type: object
+      required: [image]
+      description: A running image that this registry lacks.
+    Move:
+      properties:
+        repository: {type: string}
+        tag: {type: string}
+        now: {$ref: '#/components/schemas/TagVersion'}
+        then: {$ref: '#/components/schemas/TagVersion'}
+      type: object
+      required: [repository, tag, now, then]
+      description: The current image of a tag, and the earlier image that it would point to.
+    Namespace:
+      properties:
+        name: {type: string}
+        repositories: {type: integer}
+      type: object
+      required: [name, repositories]
+      description: A common prefix of repository names.
+    NewToken:
+      properties:
+        id: {type: string}
+        name: {type: string, description: Such as "laptop".}
+        for: {type: string, description: The user or robot that owns it.}
+        repositories: {items: {type: string}, type: array, description: Absent if there is no restriction.}
+        actions: {items: {type: string}, type: array, description: Empty means no restriction // absent if there is no restriction.}
+        created: {type: string, format: date-time}
+        by: {type: string, description: The user who created it.}
+        expires: {type: string, format: date-time}
+        used: {type: string, format: date-time, description: The day of its last use.}
+        ended: {type: boolean, description: Absent from a new token.}
+        expires_soon: {type: boolean, description: It expires within 14 days.}
+        warnings: {items: {type: string}, type: array, description: Says where it does not agree with the access rules.}
+        secret: {type: string, description: The password. It cannot be retrieved later.}
+      type: object
+      required: [id, for, secret]
+      description: A new token.
+    NewWebhook:
+      properties:
+        id: {type: string}
+        name: {type: string}
+        origin: {type: string, description: The URL without its path and query.}
+        format: {type: string}
+        actions: {items: {type: string}, type: array}
+        repositories: {items: {type: string}, type: array}
+        tags: {items: {type: string}, type: array}
+        header: {type: string, description: The name of the header.}
+        by: {type: string}
+        added: {type: string, format: date-time}
+        stopped: {type: string, description: Why the webhook sends nothing.}
+        waiting: {type: integer, description: The events in this machine's queue.}
+        lost: {type: integer, description: The events that this machine has dropped.}
+        secret: {type: string, description: The key of the Standard Webhooks signature.}
+      type: object
+      required: [id, name, origin, format, actions, by, added, waiting, lost, secret]
+      description: A team's new webhook.
+    Node:
+      properties:
+        address: {type: string}
+        up: {type: boolean}
+        groups: {items: {type: integer}, type: array}
+        error: {type: string, description: Why the node is unreachable.}
+      type: object
+      required: [address, up, groups]
+      description: An Elliptics node.
+    Package:
+      properties:
+        name: {type: string}
+        version: {type: string}
+        type: {type: string, description: 'The type of its package URL, such as deb.'}
+        license: {type: string}
+      type: object
+      required: [name]
+      description: A software package.
+    Packages:
+      properties:
+        repository: {type: string}
+        tag: {type: string}
+        digest: {type: string, description: 'For an index, the digest of the selected platform''s image.'}
+        platform: {type: string, description: 'The selected platform of an index, or "".'}
+        platforms: {items: {$ref: '#/components/schemas/Platform'}, type: array}
+        sboms: {items: {$ref: '#/components/schemas/Document'}, type: array, description: 'All SBOMs of the image, and Selected is the one that is shown.'}
+        selected: {type: string, description: The digest of the SBOM that is listed.}
+        format: {type: string, description: Such as "SPDX 2.3"; "" if no SBOM was read.}
+        scanner: {type: string, description: Set if the packages come from a scan.}
+        search: {type: string}
+        packages: {items: {$ref: '#/components/schemas/Package'}, type: array, description: 'The packages that match Search, sorted by name.'}
+        problem: {type: string, description: Why the SBOM could not be read.}
+        incomplete: {type: string, description: Why only a part of the SBOM was read.}
+        notices: {items: {type: string}, type: array, description: Says what was cut or could not be read.}
+      type: object
+      required: [repository, digest, sboms, packages]
+      description: The packages in an SBOM or, without one, in the last scan.
+    PasswordForm:
+      properties:
+        error: {type: string, description: 'Always empty, and kept for compatibility.'}
+      type: object
+      description: The form for a new password.
+    People:
+      properties:
+        users: {items: {$ref: '#/components/schemas/Profile'}, type: array}
+        issuer_users: {items: {$ref: '#/components/schemas/Profile'}, type: array, description: 'The users of issuers who have a token, or who are direct members of a team.'}
+        filter: {type: string}
+        notices: {items: {type: string}, type: array}
+      type: object
+      required: [users]
+      description: The users of the password file, and the accounts.
+    Permission:
+      properties:
+        client: {type: string, description: As in AccessRule.Pull.}
+        actions: {items: {type: string}, type: array}
+        repositories: {items: {type: string}, type: array}
+        reason: {type: string}
+      type: object
+      required: [client, actions, reason]
+      description: What one rule or one role in a team allows a client.
+    Plan:
+      properties:
+        changes: {items: {$ref: '#/components/schemas/PlanChange'}, type: array, description: The losses come first.}
+        losses: {type: integer, description: The number of changes that are losses.}
+        omitted: {type: integer, description: 'The number of changes beyond the limit of 5,000.'}
+        not_checked: {items: {type: string}, type: array, description: What else the policy may affect.}
+        complete: {type: boolean, description: It is false if a missing key or an unreadable record has left a gap.}
+        warnings: {items: {type: string}, type: array, description: Questionable settings in the policy.}
+      type: object
+      required: [changes, losses, omitted, not_checked, complete, warnings]
+      description: Lists what a proposed policy would change.
+    PlanChange:
+      properties:
+        effect: {type: string, description: 'The losses are denies, deletes, will-delete, refuses, will-refuse, fills, unlocks, locks, and removes. The other effects are grants, keeps, reports, accepts, frees, and edits.'}
+        rule: {type: string}
+        client: {type: string, description: 'A user, a robot, or anonymous. Without it, a pull rule''s change concerns all clients that are not exempt.'}
+        action: {type: string, description: 'The permission, in a change of access // the permission that the client loses or gains.'}
+        running: {type: boolean, description: Whether the images run in an environment.}
+        unit: {type: string, description: 'It is registry, prefix, repository, tag, manifest, or image. It is entry for removes and edits, whose items are phrases.'}
+        kind: {type: string, description: 'It is access, retention, pull, quota, immutable, robots, group, namespace, or signatures.'}
+        loss: {type: boolean}
+        summary: {type: string, description: One line for people. Its wording can change.}
+        count: {type: integer, description: The number of affected units.}
+        hidden: {type: integer, description: How many of them are in repositories that you may not pull.}
+        items: {items: {$ref: '#/components/schemas/PlanItem'}, type: array, description: 'The other units, up to a limit.'}
+        tokens: {items: {type: string}, type: array, description: The IDs of the client's affected tokens.}
+        token_used: {type: string, format: date-time, description: The last day on which one of these tokens was used.}
+      type: object
+      required: [effect, unit, kind, loss, summary, count, hidden, items]
+      description: One effect of a rule, or one effect on a client, with everything that it affects.
+    PlanItem:
+      properties:
+        name: {type: string, description: 'Such as team/app, team/, or team/app:1.0.'}
+        digest: {type: string}
+        reason: {type: string}
+        environments: {items: {type: string}, type: array}
+      type: object
+      required: [name]
+      description: An affected repository, prefix, tag, or image. For the unit Entry, it is a phrase.
+    PlanRequest:
+      properties:
+        configuration: {type: string, minLength: 1, description: A YAML document with only the sections policy and signatures.}
+        files: {$ref: '#/components/schemas/Strings', description: 'The public keys and certificates that the registry has not loaded. The first line of each entry is a configuration key, such as signatures[0].file, and the rest is the file''s content.'}
+      additionalProperties: false
+      type: object
+      required: [configuration]
+    Platform:
+      properties:
+        name: {type: string}
+        digest: {type: string}
+        missing: {type: boolean, description: The image was never pushed.}
+        selected: {type: boolean}
+      type: object
+      required: [name, digest]
+      description: An image in an index.
+    PreviewRetentionRequest:
+      properties:
+        team: {type: string, minLength: 1}
+        name: {type: string, minLength: 1, description: The name of the rule.}
+        remove: {type: boolean, description: Removes the rule. The remaining fields are then ignored.}
+        repositories: {$ref: '#/components/schemas/Strings', description: Patterns relative to the team's namespace. The default is all.}
+        tags: {$ref: '#/components/schemas/Strings'}
+        except: {$ref: '#/components/schemas/Strings'}
+        newest: {type: integer}
+        pushed: {type: string, minLength: 1, description: 'A period, such as 30d.'}
+        pulled: {type: string, minLength: 1}
+      additionalProperties: false
+      type: object
+      required: [name, team]
+    Problem:
+      properties:
+        error: {type: string, description: A sentence for people. Its wording can change.}
+        code: {$ref: '#/components/schemas/ErrorCode'}
+      type: object
+      required: [error, code]
+      description: An error.
+    Profile:
+      properties:
+        name: {type: string}
+        account: {type: boolean}
+        groups: {items: {type: string}, type: array}
+        teams: {items: {$ref: '#/components/schemas/Membership'}, type: array}
+        used: {type: string, format: date-time, description: The day on which an account or one of its tokens was last used.}
+        invited_until: {type: string, format: date-time, description: Present while an account has a valid invitation.}
+      type: object
+      required: [name, account, groups, teams]
+      description: The local groups and the teams of a user.
+    Provenance:
+      properties:
+        source: {type: string, description: The URL of the source repository.}
+        commit: {type: string}
+        builder: {type: string, description: The URL of the build or of the build platform.}
+      type: object
+      description: The origin of an image as it was pushed. It is not verified.
+    Provider:
+      properties:
+        name: {type: string}
+        url: {type: string}
+      type: object
+      required: [name, url]
+      description: An OpenID Connect issuer, with the URL that starts a sign-in.
+    PullCommand:
+      properties:
+        client: {type: string, description: 'Docker, podman, helm, modctl, ollama, or oras.'}
+        by: {type: string, description: '"tag" or "digest" // either tag or digest.'}
+        command: {type: string}
+      type: object
+      required: [client, by, command]
+      description: A shell command that downloads an image.
+    PullLimit:
+      properties:
+        total: {type: integer}
+        remaining: {type: integer}
+      type: object
+      required: [total, remaining]
+      description: The rate limit that an upstream has last reported.
+    PulledBy:
+      properties:
+        repository: {type: string}
+        tag: {type: string}
+        digest: {type: string}
+        pullers: {items: {$ref: '#/components/schemas/Puller'}, type: array, description: The most recent first.}
+        coverage: {$ref: '#/components/schemas/Coverage'}
+        notices: {items: {type: string}, type: array}
+      type: object
+      required: [repository, digest, pullers, coverage]
+      description: The clients that have recently pulled an image or one of its platforms.
+    Puller:
+      properties:
+        user: {type: string, description: Missing for anonymous clients.}
+        client: {type: string}
+        token: {type: string}
+        day: {type: string, description: The UTC date of the last pull // the day of the last pull in UTC.}
+        tags: {items: {type: string}, type: array, description: Missing if the client has pulled only by digest.}
+      type: object
+      required: [day]
+      description: A client that has pulled an image. Only auditors get its address and its token.
+    Quota:
+      properties:
+        rule: {type: string}
+        scope: {type: string, description: 'A repository, or a prefix with a trailing slash.'}
+        bytes: {type: integer}
+        max_bytes: {type: integer, description: Absent if there is no limit.}
+        tags: {type: integer, description: 'The number of tags, including those for signatures and other attachments, such as sha256-HEX.sig.'}
+        max_tags: {type: integer, description: Absent if there is no limit.}
+        may_free: {type: boolean, description: Whether the viewer may permanently remove deleted images to make room.}
+      type: object
+      required: [rule, scope, bytes, tags, may_free]
+      description: The usage of a quota, including deleted images that can be restored.
+    QuotaUsage:
+      properties:
+        rule: {type: string}
+        scope: {type: string, description: 'A repository, or a prefix with a trailing slash.'}
+        bytes: {type: integer}
+        max_bytes: {type: integer, description: Absent if there is no limit.}
+        tags: {type: integer, description: 'The number of tags, including those for signatures and other attachments, such as sha256-HEX.sig.'}
+        max_tags: {type: integer, description: Absent if there is no limit.}
+      type: object
+      required: [rule, scope, bytes, tags]
+      description: The usage of a quota by one repository or prefix. It includes the layers of deleted images until they are garbage collected.
+    Receipt:
+      properties:
+        environment: {$ref: '#/components/schemas/Environment'}
+        others: {type: integer, description: The number of references of other registries.}
+        other_hosts: {items: {type: string}, type: array}
+        denied: {items: {type: string}, type: array, description: The references for which the reporter lacks the permission.}
+        missing: {items: {$ref: '#/components/schemas/MissingImage'}, type: array}
+      type: object
+      required: [environment, others, other_hosts, denied, missing]
+      description: The outcome of a report.
+    Recovery:
+      properties:
+        time: {type: string, format: date-time, description: When the recovery finished.}
+        snapshot: {type: string}
+        taken: {type: string, format: date-time, description: The time of the snapshot.}
+        problems: {items: {$ref: '#/components/schemas/BucketProblem'}, type: array, description: The first images that were left out.}
+        problem_count: {type: integer}
+        unclean: {type: boolean, description: Whether the previous registry is known not to have stopped in order.}
+      type: object
+      required: [time, snapshot, taken, problem_count]
+      description: A restore from the bucket that a registry ran by itself when it started empty.
+    Refusals:
+      properties:
+        images: {items: {$ref: '#/components/schemas/RefusedImage'}, type: array}
+        read: {type: string, format: date-time, description: When the images were checked.}
+        notices: {items: {type: string}, type: array}
+      type: object
+      required: [images]
+      description: The images that were pulled in the last 30 days, and violate a pull rule now or within 14 days.
+    RefusedImage:
+      properties:
+        repository: {type: string}
+        digest: {type: string}
+        tags: {items: {type: string}, type: array}
+        pulled: {type: string, format: date-time, description: 'The last pull, refused or not. It may be recorded up to a day too early.'}
+        violations: {items: {$ref: '#/components/schemas/Violation'}, type: array}
+        environments: {items: {type: string}, type: array, description: The environments in which the image runs.}
+      type: object
+      required: [repository, digest, pulled, violations]
+      description: An image with its violations, the most severe first.
+    Release:
+      properties:
+        environment: {type: string}
+        images: {type: integer, description: The number of affected tags and digests.}
+      type: object
+      required: [environment, images]
+      description: The response to a request that releases images from protection, either by confirming that they no longer run (Confirm) or by removing their environment (Remove).
+    ReleasedImage:
+      properties:
+        image: {type: string, description: 'REPOSITORY:TAG.'}
+        digest: {type: string}
+        downloading: {type: boolean, description: 'The image is released, but its download has not finished yet.'}
+      type: object
+      required: [image, digest]
+      description: The result of Operator.Release.
+    Removals:
+      properties:
+        images: {items: {$ref: '#/components/schemas/ImageRemoval'}, type: array, description: 'Has the requested images in order, up to the error that has stopped the removal.'}
+        running_unknown: {type: boolean, description: The lists of running images are unreadable.}
+      type: object
+      required: [images]
+      description: The result of Remove.
+    RemoveAccountRequest:
+      properties:
+        name: {type: string, minLength: 1, description: 'The name of an account, or ISSUER:NAME.'}
+      additionalProperties: false
+      type: object
+      required: [name]
+    RemoveImagesRequest:
+      properties:
+        image: {$ref: '#/components/schemas/Strings', description: 'REPOSITORY:TAG or REPOSITORY@DIGEST.'}
+        dry_run: {type: boolean}
+      additionalProperties: false
+      type: object
+      required: [image]
+    RemoveMemberRequest:
+      properties:
+        team: {type: string, minLength: 1}
+        member: {type: string, minLength: 1}
+      additionalProperties: false
+      type: object
+      required: [member, team]
+    RemoveRepositoryRequest:
+      properties:
+        repository: {type: string, minLength: 1}
+        dry_run: {type: boolean}
+      additionalProperties: false
+      type: object
+      required: [repository]
+    RemoveTeamRequest:
+      properties:
+        team: {type: string, minLength: 1}
+      additionalProperties: false
+      type: object
+      required: [team]
+    RemovedItem:
+      properties:
+        tag: {type: string, description: Absent for a manifest.}
+        digest: {type: string}
+        media_type: {type: string}
+        subject: {type: string}
+        size: {type: integer, description: 'The size of the manifest itself, in bytes.'}
+      type: object
+      required: [digest]
+      description: A tag or a manifest of a removed repository.
+    RemovedRepository:
+      properties:
+        dry_run: {type: boolean}
+        repository: {type: string}
+        complete: {type: boolean}
+        manifests: {type: integer}
+        tags: {type: integer}
+        until: {type: string, format: date-time, description: The end of the restore period.}
+        items: {items: {$ref: '#/components/schemas/RemovedItem'}, type: array, description: Only in a dry run // only in a dry run.}
+        running: {items: {type: string}, type: array, description: The environments that run any of its images.}
+        running_unknown: {type: boolean, description: The lists of running images are unreadable.}
+      type: object
+      required: [dry_run, repository, complete, manifests, tags]
+      description: The result of RemoveRepository.
+    Replica:
+      properties:
+        group: {type: integer}
+        state: {type: string, description: 'As in /readyz: up, backfilling, partial, full, read-only, or away.'}
+      type: object
+      required: [group, state]
+      description: A group of nodes that holds one copy of all data.
+    ReportRequest:
+      properties:
+        environment: {type: string, maxLength: 100, minLength: 1, description: 'Letters, digits, and the characters . _ : @ / -.'}
+        images: {$ref: '#/components/schemas/Strings', description: 'Up to 20,000 references, such as registry.example.com/shop/app:1.4.'}
+        hosts: {$ref: '#/components/schemas/Strings', description: Up to 100 further host names of this registry.}
+        coverage: {type: string, minLength: 1, description: The default is complete. The images that a partial report omits are kept until a confirmation.}
+      additionalProperties: false
+      type: object
+      required: [environment, images]
+    Repositories:
+      properties:
+        search: {type: string}
+        namespace: {type: string, description: 'The name prefix that the list is limited to, such as "team/"; "" for all.'}
+        sort: {type: string, description: 'Names the column. Names ascend, and all other columns descend.'}
+        reverse: {type: boolean}
+        total: {type: integer, description: The number of matching repositories on all pages.}
+        namespaces: {items: {$ref: '#/components/schemas/Namespace'}, type: array, description: 'The name prefixes one level below the prefix in the field Namespace, like the subdirectories of a directory.'}
+        repositories: {items: {$ref: '#/components/schemas/Repository'}, type: array}
+        page: {type: integer, description: The first page is 1.}
+        pages: {type: integer}
+        previous: {type: string, description: The query string of the previous page.}
+        next: {type: string, description: The query string of the next page.}
+        incomplete: {type: boolean, description: 'Some repositories have not been read yet, so sizes are missing and the order can be wrong.'}
+        notices: {items: {type: string}, type: array}
+      type: object
+      required: [sort, total, repositories, page, pages]
+      description: A page of the repositories that the user may pull.
+    Repository:
+      properties:
+        name: {type: string}
+        tags: {type: integer, description: The number of tags.}
+        newest: {type: string, description: The tag that was set last.}
+        bytes: {type: integer, description: Null if it has not been calculated yet.}
+        partial: {type: boolean, description: The size is a lower bound.}
+        pushed: {type: string, format: date-time}
+        pulled: {type: string, format: date-time, description: The day of the last pull.}
+        public: {type: boolean, description: Clients can pull without a login.}
+        assessment: {$ref: '#/components/schemas/Assessment', description: That of the newest tag.}
+        environments: {items: {type: string}, type: array, description: The environments in which any image of the repository runs.}
+        running: {$ref: '#/components/schemas/RunningSummary', description: The worst results among the images that run in these environments.}
+      type: object
+      required: [name, tags, bytes, pushed]
+      description: A repository in a list.
+    RepositoryAccess:
+      properties:
+        team: {type: string}
+        permissions: {items: {$ref: '#/components/schemas/Permission'}, type: array}
+        groups: {items: {$ref: '#/components/schemas/LocalGroup'}, type: array, description: Has the members of the local groups that Permissions name.}
+      type: object
+      required: [permissions]
+      description: Says who may pull, push, and delete in a repository.
+    RepositoryPage:
+      properties:
+        name: {type: string}
+        tags: {type: integer, description: The number of tags. The tags themselves are in images.}
+        bytes: {type: integer, description: Null if it has not been calculated yet.}
+        partial: {type: boolean, description: The size is a lower bound.}
+        pushed: {type: string, format: date-time}
+        search: {type: string}
+        matches: {type: integer, description: The number of tags that match the search.}
+        images: {items: {$ref: '#/components/schemas/TagLine'}, type: array}
+        sort: {type: string, description: 'Names the column. Names ascend, and all other columns descend.'}
+        reverse: {type: boolean}
+        page: {type: integer, description: The first page is 1.}
+        pages: {type: integer}
+        previous: {type: string, description: The query string of the previous page.}
+        next: {type: string, description: The query string of the next page.}
+        may_delete: {type: boolean}
+        command: {type: string}
+        description: {type: string, description: The description of the image that the pull command in Command refers to. It comes from the image's annotations or labels.}
+        source: {type: string, description: 'The annotation or label org.opencontainers.image.source, which can be any text.'}
+        public: {type: boolean, description: Clients can pull without a login.}
+        access: {$ref: '#/components/schemas/RepositoryAccess', description: 'Set for administrators, and for the leads of the repository''s team.'}
+        pulls: {items: {$ref: '#/components/schemas/Day'}, type: array, description: 'The last 90 days, oldest first.'}
+        notices: {items: {type: string}, type: array, description: Says what could not be read.}
+      type: object
+      required: [name, tags, bytes, pushed, matches, images, sort, page, pages, may_delete]
+      description: A repository with a page of its tags.
+    ResolvedName:
+      properties:
+        repository: {type: string, description: The name that the other methods expect.}
+        mirrored: {type: boolean}
+        has_quota: {type: boolean, description: A quota limits its bytes.}
+        free_denied: {type: string, description: 'Why this login may not free the space of deleted images, if it may not.'}
+      type: object
+      required: [repository, mirrored, has_quota]
+      description: How the configuration treats a repository, which need not exist.
+    Restoration:
+      properties:
+        dry_run: {type: boolean}
+        reference: {type: string}
+        manifests: {items: {type: string}, type: array, description: 'Restored manifests, including children and referrers.'}
+        tags: {items: {type: string}, type: array, description: Restored tags.}
+        digest: {type: string, description: The image that the tag now points to.}
+        previous: {type: string, description: The image from which the tag has moved back.}
+        until: {type: string, format: date-time, description: 'The time at which the first of the restored manifests would have become impossible to restore, had it stayed deleted.'}
+        may_expire: {items: {type: string}, type: array, description: The restored tags that a retention rule matches.}
+      type: object
+      required: [dry_run, reference, manifests, tags, until]
+      description: What "undelete" reports in JSON.
+    RestoreImageRequest:
+      properties:
+        image: {type: string, minLength: 1, description: 'REPOSITORY[:TAG][@DIGEST].'}
+        dry_run: {type: boolean}
+      additionalProperties: false
+      type: object
+      required: [image]
+    RestoreResult:
+      properties:
+        repository: {type: string}
+        tags: {items: {type: string}, type: array}
+        digests: {items: {type: string}, type: array, description: 'The restored manifests, including platforms and attachments.'}
+        skipped: {items: {type: string}, type: array, description: 'The selected tags that were not restored, because they exist.'}
+        previous: {type: string, description: The image that a moved tag pointed to before.}
+      type: object
+      required: [repository, tags, digests]
+      description: The outcome of an undelete.
+    RetentionPreview:
+      properties:
+        rules: {items: {$ref: '#/components/schemas/RetentionRule'}, type: array}
+        starts: {type: string, format: date-time}
+        count: {type: integer, description: The number of tags that would be deleted.}
+        kept_count: {type: integer, description: 'How many of these a rule of the configuration applies to, and would keep.'}
+        tags: {items: {$ref: '#/components/schemas/ExpiringTag'}, type: array, description: 'Up to 1,000 tags with kept, and then up to 1,000 others.'}
+        save: {$ref: '#/components/schemas/SaveRetentionRequest', description: Saves these rules.}
+        followed: {items: {type: string}, type: array, description: 'The repositories that the rules match, but skip until a promotion.'}
+        replaced: {$ref: '#/components/schemas/RetentionRule', description: 'The saved rule that has the name of the new one, or nil.'}
+        warnings: {items: {type: string}, type: array, description: 'The limits that the replaced rule has, and the new one lacks.'}
+      type: object
+      required: [rules, starts, count, kept_count, tags, save]
+      description: What a team's rules would delete when they start, if nothing changed until then.
+    RetentionRule:
+      properties:
+        name: {type: string}
+        repositories: {items: {type: string}, type: array, description: Patterns relative to the team's namespace. The default is all.}
+        tags: {items: {type: string}, type: array}
+        except: {items: {type: string}, type: array}
+        newest: {type: integer}
+        pushed: {type: string, description: 'A period, such as 30d.'}
+        pulled: {type: string}
+      type: object
+      required: [name, tags]
+      description: A team's rule, which deletes the matching tags unless newest, pushed, or pulled keeps them.
+    RevokeTokenRequest:
+      properties:
+        id: {type: string, minLength: 1, description: The ID of the old token.}
+      additionalProperties: false
+      type: object
+      required: [id]
+    RevokedToken:
+      properties:
+        id: {type: string}
+      type: object
+      required: [id]
+      description: A revoked token.
+    RotateTokenRequest:
+      properties:
+        id: {type: string, minLength: 1, description: The ID of the old token.}
+      additionalProperties: false
+      type: object
+      required: [id]
+    RuleException:
+      properties:
+        rule: {type: string}
+        until: {type: string, format: date-time}
+        by: {type: string, description: The approver. Absent for an exception in the configuration file.}
+        reason: {type: string, description: The approver's reason.}
+      type: object
+      required: [rule, until]
+      description: A current exception of a pull rule. Other rules may still refuse the image.
+    RunningSummary:
+      properties:
+        scan: {$ref: '#/components/schemas/ScanStatus', description: Combines the scans of the images like those of an index. It is nil if the registry has never scanned any image.}
+        verdict: {type: string, description: Set if an image violates a pull rule.}
+        unknown: {type: integer, description: 'The number of tags and digests that are missing or unreadable, or come after the first 50.'}
+      type: object
+      description: The worst of the running images of a repository.
+    SaveRetentionRequest:
+      properties:
+        team: {type: string, minLength: 1}
+        rules: {type: string, minLength: 1, description: A JSON array of RetentionRule.}
+        version: {type: string, minLength: 1, description: 'The version of the current rules, if there are any. Another version gets 409.'}
+      additionalProperties: false
+      type: object
+      required: [rules, team]
+    ScanReport:
+      properties:
+        scanner: {type: string, minLength: 1, description: The scanner's name and version.}
+        database: {format: date-time, description: When the scanner's database was built., type: [string, "null"]}
+        packages: {items: {$ref: '#/components/schemas/ScannedPackage'}, type: array, maxItems: 50000, description: 'All packages, including those without findings.'}
+        findings: {items: {$ref: '#/components/schemas/ScannedFinding'}, type: array, maxItems: 50000}
+        vex: {maxLength: 100, description: A fingerprint of the VEX documents that the scanner has applied., type: [string, "null"]}
+        suppressed: {maximum: 50000, minimum: 0, description: The number of findings that those documents have removed., type: [integer, "null"]}
+      additionalProperties: false
+      type: object
+      required: [scanner, packages, findings]
+      description: The result of a scan. Texts are truncated to 500 bytes.
+    ScanStatus:
+      properties:
+        state: {type: string, enum: [no_findings, no_packages, findings, not_scanned, failed]}
+        findings: {$ref: '#/components/schemas/FindingCounts', description: 'Counts the findings of the last successful scan by severity, even if a later scan failed. For an index, the count for each severity is the maximum over the index''s platforms.'}
+        scanned: {type: string, format: date-time, description: The time of the last successful scan. A failed scan keeps its results.}
+        scanner: {type: string}
+        database: {type: string, format: date-time, description: When the scanner's database was built.}
+        packages: {type: integer}
+        fixable: {type: integer}
+        suppressed: {type: integer, description: The number of findings that the operator's VEX documents have removed.}
+        failed: {type: string, format: date-time}
+        failure: {type: string, description: Why the last scan failed.}
+      type: object
+      required: [state, findings]
+      description: The scan status of an image. It is absent for artifacts, and before the registry's first scan. For several platforms, it has only the worst state and the highest count at each level.
+    ScannedFinding:
+      properties:
+        id: {type: string, maxLength: 100, minLength: 1, description: 'The vulnerability''s CVE if it has exactly one, or else the advisory''s name.'}
+        aliases: {items: {type: string, maxLength: 100, minLength: 1}, maxItems: 1000, description: 'The other names of the vulnerability, such as GHSA-jfh8-c2jp-5v3q.', type: [array, "null"]}
+        severity: {type: string, enum: [critical, high, medium, low, unknown]}
+        package: {type: string, minLength: 1}
+        version: {type: [string, "null"]}
+        fix: {description: The versions that fix the vulnerability., type: [string, "null"]}
+      additionalProperties: false
+      type: object
+      required: [id, severity, package]
+      description: A Finding as a scanner sends it.
+    ScannedPackage:
+      properties:
+        name: {type: string, minLength: 1}
+        version: {type: [string, "null"]}
+        type: {description: 'The type of its package URL, such as deb or npm.', type: [string, "null"]}
+        source_package: {description: The source package from which a distribution has built it., type: [string, "null"]}
+        source_version: {description: The version of the source package., type: [string, "null"]}
+      additionalProperties: false
+      type: object
+      required: [name]
+      description: A package that a scanner has recognized.
+    SearchCoverage:
+      properties:
+        images: {type: integer, description: The number of platform images.}
+        with_packages: {type: integer, description: The images with a complete package list.}
+        scanned: {type: integer, description: Images whose findings were searched // the images whose findings were searched.}
+        oldest_scan: {type: string, format: date-time, description: The time of the oldest result among the scanned images. That result cannot include vulnerabilities that were published later.}
+        omitted: {type: integer, description: The images that did not fit into the index.}
+        pending_repositories: {type: integer, description: The repositories that are not indexed yet.}
+      type: object
+      required: [images, with_packages, scanned, omitted, pending_repositories]
+      description: How much was searched. The results are incomplete unless omitted and pending_repositories are 0.
+    SearchHit:
+      properties:
+        repository: {type: string}
+        digest: {type: string}
+        tags: {items: {type: string}, type: array, description: Up to 10 tags of the manifest and of the indexes that list it.}
+        more_tags: {type: boolean}
+        platform: {type: string, description: '"" unless an image index lists the manifest.'}
+        pushed: {type: string, format: date-time}
+        has_layer: {type: boolean, description: One of the image's layers matches a digest.}
+        matches: {items: {$ref: '#/components/schemas/SearchMatch'}, type: array, description: Up to 10 packages and findings.}
+        more_matches: {type: boolean}
+        assessment: {$ref: '#/components/schemas/Assessment', description: 'That of the first tag, or else that of the digest.'}
+      type: object
+      required: [repository, digest, pushed]
+      description: A manifest whose tag, digest, package, or finding matches.
+    SearchMatch:
+      properties:
+        package: {type: string}
+        version: {type: string}
+        type: {type: string}
+        source_package: {type: string, description: The source package from which a distribution has built the package.}
+        vulnerability: {type: string}
+        severity: {type: string}
+        fix: {type: string}
+        source: {type: string, enum: [scan, sbom], description: SourceScan or SourceSBOM.}
+      type: object
+      required: [package, source]
+      description: A package, or a vulnerability in a package.
+    SearchPage:
+      properties:
+        search: {type: string}
+        interpretation: {type: string, description: 'How the text was read, for people. The wording can change.'}
+        repositories: {items: {type: string}, type: array, description: Up to 100 repositories whose names match.}
+        repository_count: {type: integer}
+        hits: {items: {$ref: '#/components/schemas/SearchHit'}, type: array, description: 'Shadows Results.Hits, and adds an assessment to each hit.'}
+        hit_count: {type: integer, description: The number of hits on all pages.}
+        coverage: {$ref: '#/components/schemas/SearchCoverage'}
+        notices: {items: {type: string}, type: array}
+        page: {type: integer, description: The first page is 1.}
+        pages: {type: integer}
+        previous: {type: string, description: The query string of the previous page.}
+        next: {type: string, description: The query string of the next page.}
+      type: object
+      required: [search, interpretation, repositories, repository_count, hits, hit_count, coverage, page, pages]
+      description: A page of search results from the repositories that the user may pull.
+    Session:
+      properties:
+        signed_in: {type: boolean}
+      type: object
+      required: [signed_in]
+      description: The state of the session cookie.
+    SetGroupsRequest:
+      properties:
+        name: {type: string, minLength: 1, description: The name of the account.}
+        groups: {$ref: '#/components/schemas/Strings', description: From auth.accounts.groups. The default is none.}
+      additionalProperties: false
+      type: object
+      required: [name]
+    SignInRequest:
+      properties:
+        name: {type: string, minLength: 1, description: The user.}
+        password: {type: string, minLength: 1, description: The password.}
+      additionalProperties: false
+      type: object
+      required: [name, password]
+    SignOutRequest:
+      additionalProperties: false
+      type: object
+    Signature:
+      properties:
+        identity: {type: string, description: 'The subject of the signing certificate, and Issuer is its OIDC issuer. Both are empty for a signature with a bare key.'}
+        issuer: {type: string}
+        verified: {type: string, description: The file of the key or CA that verified it. Absent if it is not verified.}
+        signer: {type: string, description: The name that pull rules use for that file.}
+        problem: {type: string, description: Why it is not verified.}
+      type: object
+      description: The verdict on a signature.
+    SpaceLine:
+      properties:
+        name: {type: string}
+        repositories: {type: integer, description: The number of repositories in a namespace.}
+        bytes: {type: integer}
+        untagged: {type: integer, description: The bytes that only untagged images use.}
+        untagged_images: {type: integer}
+        unique: {type: integer, description: 'The bytes that it shares with no other entry that the user may pull, or -1 if that is unknown.'}
+      type: object
+      required: [name, bytes, unique]
+      description: The size of a repository or a namespace.
+    SpacePage:
+      properties:
+        read: {type: string, format: date-time, description: When the sizes were calculated. Absent while the first calculation runs.}
+        total: {$ref: '#/components/schemas/SpaceTotal', description: The usage of the entire registry. Data that several repositories share is counted once. Only administrators see this field.}
+        disk: {$ref: '#/components/schemas/DiskUsage', description: Says what fills the disk. Only administrators see this field.}
+        quotas: {items: {$ref: '#/components/schemas/Quota'}, type: array, description: 'The quotas of the repositories that the user may push to, fullest first.'}
+        more_quotas: {type: integer}
+        namespaces: {items: {$ref: '#/components/schemas/SpaceLine'}, type: array, description: 'Lists the size of each namespace, largest first. A namespace is the first component of a repository name. Data that the repositories of a namespace share counts once.'}
+        repositories: {items: {$ref: '#/components/schemas/SpaceLine'}, type: array, description: 'The largest repositories, largest first.'}
+        teams: {items: {$ref: '#/components/schemas/SpaceLine'}, type: array, description: 'The largest teams that the user may see, largest first.'}
+        budgets: {items: {$ref: '#/components/schemas/Budget'}, type: array, description: Only administrators get them.}
+        expiring: {items: {$ref: '#/components/schemas/Expired'}, type: array, description: The images that retention rules delete next.}
+        more_expiring: {type: integer}
+        notices: {items: {type: string}, type: array, description: Says what was cut or could not be read.}
+      type: object
+      required: [namespaces, repositories]
+      description: The page that shows how much storage space the repositories use. Sizes are per replica.
+    SpaceReport:
+      properties:
+        repositories: {items: {$ref: '#/components/schemas/MeasuredSpace'}, type: array}
+        total: {$ref: '#/components/schemas/MeasuredSpace'}
+        estimated: {type: boolean, description: 'True if the total includes an estimate, which SpaceQuery.Exact rules out.'}
+        garbage: {$ref: '#/components/schemas/Garbage', description: The data that will be removed. It is absent if "du" is limited to some repositories.}
+        free_by: {type: string, format: date-time, description: The time by which the space of all deleted or unused data will be free. It is absent if there is no such data.}
+        unfinished_uploads: {items: {$ref: '#/components/schemas/UnfinishedUpload'}, type: array, description: 'Lists the uploads that clients can still continue, oldest first. It is absent if "du" is limited to some repositories.'}
+        more_unfinished_uploads: {type: integer, description: The number of uploads that the list omits.}
+        mirrored: {$ref: '#/components/schemas/MirroredSpace', description: 'The images that are cached from other registries. It is absent if there are no such images, or if "du" is limited to some repositories.'}
+        evicted: {$ref: '#/components/schemas/EvictedSpace', description: 'The blobs that are only in the bucket, and is absent if there are none. These blobs also count towards all other sizes in this report.'}
+        audit_trail: {type: integer, description: The bytes of the audit trail on the machine that answers.}
+        quotas: {items: {$ref: '#/components/schemas/QuotaUsage'}, type: array, description: 'The quotas that apply to the listed repositories, the fullest first.'}
+        incomplete: {type: boolean, description: Damage may hide images. It is set only with the parameter partial.}
+      type: object
+      required: [repositories, total]
+      description: The JSON output of "du".
+    SpaceTotal:
       properties:
         bytes: {type: integer}
         unused: {type: integer, description: The bytes that no image uses.}
@@ -2977,1046 +3613,442 @@ components:
         free_by: {type: string, format: date-time, description: When garbage collection will have freed the unused bytes.}
         mirrored: {type: integer, description: The bytes in the pull-through cache.}
         mirror_space: {type: integer, description: The limit of the cache in bytes.}
-        audit_trail: {type: integer, description: The bytes of the audit trail on the machine that answers.}
         evicted: {type: integer, description: The approximate part of bytes that is only in the bucket.}
-    SpaceLine:
-      description: The size of a repository or a namespace.
+        audit_trail: {type: integer, description: The bytes of the audit trail on the machine that answers.}
       type: object
-      required: [name, bytes, unique]
-      properties:
-        name: {type: string}
-        repositories: {type: integer}
-        bytes: {type: integer}
-        untagged: {type: integer, description: The bytes that only untagged images use.}
-        untagged_images: {type: integer}
-        unique: {type: integer, description: "The bytes that it shares with no other entry that the user may pull, or -1 if that is unknown."}
-    Quota:
-      description: The usage of a quota, including deleted images that can be restored.
-      type: object
-      required: [rule, scope, bytes, tags, may_free]
-      properties:
-        rule: {type: string}
-        scope: {type: string, description: "A repository, or a prefix with a trailing slash."}
-        bytes: {type: integer}
-        max_bytes: {type: integer, description: Absent if there is no limit.}
-        tags: {type: integer}
-        max_tags: {type: integer, description: Absent if there is no limit.}
-        may_free: {type: boolean}
-    Expired:
-      description: A tag or an untagged image that a retention rule deletes.
-      type: object
-      required: [repository, digest, rule, why]
-      properties:
-        repository: {type: string}
-        tag: {type: string}
-        digest: {type: string}
-        rule: {type: string}
-        why: {type: string}
-        not_before: {type: string, format: date-time, description: The earliest time of a deletion that only waits for a timer.}
-    FreePlan:
-      description: The repositories of a quota in which the user can free space.
-      type: object
-      required: [scope, repositories]
-      properties:
-        scope: {type: string}
-        repositories: {type: [array, "null"], items: {$ref: "#/components/schemas/FreeRepository"}}
-        more: {type: integer, description: The number of repositories that are not listed.}
-        read: {type: string, format: date-time, description: When the deletions were counted.}
-    FreeRepository:
-      description: A repository with deleted images.
-      type: object
-      required: [name, deleted]
-      properties:
-        name: {type: string}
-        deleted: {type: integer, description: The number of deletions that would become permanent.}
-    Freed:
-      description: The numbers of removed manifests and blobs, and the quotas afterwards.
-      type: object
-      required: [manifests, blobs, quotas]
-      properties:
-        manifests: {type: integer}
-        blobs: {type: integer}
-        quotas: {type: [array, "null"], items: {$ref: "#/components/schemas/Quota"}}
-        unfinished_pushes: {$ref: "#/components/schemas/AwaitedBlobs"}
-    AwaitedBlobs:
-      description: The layers of unfinished pushes, which stay because their manifests may still arrive.
-      type: object
-      required: [bytes, until]
-      properties:
-        bytes: {type: integer}
-        until: {type: string, format: date-time, description: When all of them can be removed.}
+      required: [bytes, unused, free_by]
+      description: The size of the whole registry. Only administrators get it.
     Status:
-      description: The problems of the registry.
+      properties:
+        verdict: {type: string, description: 'One of ok, warning, and critical.'}
+        problems: {items: {$ref: '#/components/schemas/StatusProblem'}, type: array}
+        notices: {items: {$ref: '#/components/schemas/StatusProblem'}, type: array, description: Conditions that may be deliberate or transient. They do not affect the verdict.}
+        machines: {items: {$ref: '#/components/schemas/StatusMachine'}, type: array}
       type: object
       required: [verdict, problems, notices, machines]
-      properties:
-        verdict: {type: string, description: "One of ok, warning, and critical."}
-        problems: {type: array, items: {$ref: "#/components/schemas/StatusProblem"}}
-        notices: {type: array, items: {$ref: "#/components/schemas/StatusProblem"}, description: Conditions that may be deliberate or transient. They do not affect the verdict.}
-        machines: {type: array, items: {$ref: "#/components/schemas/StatusMachine"}}
-    StatusProblem:
-      description: Something that an operator should fix.
-      type: object
-      required: [code, severity, cause, remedy]
-      properties:
-        code: {type: string, description: A stable name. Later versions add codes.}
-        severity: {type: string, description: "Either warning or critical, or notice in the list of notices."}
-        machines: {type: array, items: {type: string}, description: The machines of a cluster that have reported the problem.}
-        cause: {type: string}
-        remedy: {type: string}
-        id: {type: string, description: The argument for the command dismiss. It is absent if the problem cannot be dismissed.}
+      description: The problems of the registry.
     StatusMachine:
-      description: A machine that the status covers.
-      type: object
       properties:
         name: {type: string, description: It is absent without a cluster.}
         version: {type: string, description: It is absent if the machine has not reported its version.}
-    Cluster:
-      description: The state of the storage.
       type: object
-      required: [status, replicas_needed, replicas, nodes]
+      description: A machine that the status covers.
+    StatusProblem:
       properties:
-        status: {type: string, description: "One of ok, degraded, and unavailable."}
-        reasons: {type: array, items: {type: string}}
-        replicas_needed: {type: integer, description: The number of replicas that must respond.}
-        machines: {type: array, items: {$ref: "#/components/schemas/Machine"}}
-        advice: {type: string}
-        replicas: {type: [array, "null"], items: {$ref: "#/components/schemas/Replica"}}
-        nodes: {type: array, items: {$ref: "#/components/schemas/Node"}}
-        disks: {type: array, items: {$ref: "#/components/schemas/Disk"}}
-        checks: {type: array, items: {$ref: "#/components/schemas/Check"}}
-        collected: {type: string, format: date-time, description: The time of the last garbage collection.}
-        upstream: {type: array, items: {type: string}, description: The registries that this one mirrors.}
-        bucket: {$ref: "#/components/schemas/Bucket"}
-        following: {type: array, items: {$ref: "#/components/schemas/Following"}, description: The registries that this one follows.}
-        tasks: {type: array, items: {$ref: "#/components/schemas/Task"}}
-    Task:
-      description: The attempts of a background task since the responding process started.
+        code: {type: string, description: A stable name. Later versions add codes.}
+        severity: {type: string, description: 'Either warning or critical, or notice in the list of notices.'}
+        machines: {items: {type: string}, type: array, description: The machines of a cluster that have reported the problem.}
+        cause: {type: string}
+        remedy: {type: string}
+        id: {type: string, description: The argument for the command dismiss. It is absent if the problem cannot be dismissed.}
       type: object
-      required: [name, successes, failures]
+      required: [code, severity, cause, remedy]
+      description: Something that an operator should fix.
+    Step:
+      properties:
+        from: {$ref: '#/components/schemas/Layer'}
+        to: {$ref: '#/components/schemas/Layer'}
+        change: {type: string, description: 'same, moved, changed, added, or removed.'}
+      type: object
+      required: [change]
+      description: A build step of one or both images. A step without a layer has an empty digest.
+    TagLine:
+      properties:
+        tag: {type: string}
+        digest: {type: string}
+        kind: {type: string, description: 'Such as "image", "Helm chart", or "SBOM".'}
+        platforms: {items: {type: string}, type: array}
+        bytes: {type: integer}
+        immutable: {type: boolean, description: A rule protects the tag.}
+        partial: {type: boolean, description: The platforms and the size cover only the first 32 entries of the index.}
+        set: {type: string, format: date-time, description: When the tag was set.}
+        by: {type: string, description: Who set the tag.}
+        pushed: {type: string, format: date-time, description: 'When the tag was set, ignoring any restore after a deletion.'}
+        pushed_by: {type: string}
+        pulled: {type: string, format: date-time, description: 'The last pull of the image or of one of its platforms, up to a day too early. Absent if no pull was recorded.'}
+        signed: {type: boolean, description: A signature is attached. It may be invalid.}
+        verified: {type: boolean, description: A trusted key or CA verifies a signature.}
+        unchecked: {type: boolean, description: 'No signature is verified, but some were not checked, for example because there are too many.'}
+        scan: {$ref: '#/components/schemas/ScanStatus', description: The combined vulnerability scan status of all platforms of the image. It is nil for an artifact. It is also nil if the registry has never scanned any image.}
+        verdict: {type: string, enum: [accepted, refused, undecided, upcoming, reported], description: The status of the first violation. Absent if the repository has no pull rules.}
+        violations: {items: {$ref: '#/components/schemas/Violation'}, type: array, description: Lists the pull rules that the image violates now or will violate soon. It is computed for a client that is not exempt from the rules.}
+        environments: {items: {type: string}, type: array, description: The environments in which the image runs.}
+      type: object
+      required: [tag, digest, kind, bytes, set, pushed]
+      description: A tag in a list.
+    TagVersion:
+      properties:
+        digest: {type: string, description: Absent if the tag was deleted.}
+        set: {type: string, format: date-time}
+        by: {type: string}
+        until: {type: string, format: date-time, description: The end of the restore period.}
+        current: {type: boolean}
+        restorable: {type: boolean}
+        other_tags: {items: {type: string}, type: array, description: 'The other tags of the image, versions first.'}
+        more_tags: {type: boolean, description: The image may have further tags // the image may have further tags.}
+      type: object
+      required: [set]
+      description: An entry in the history of a tag.
+    Task:
       properties:
         name: {type: string}
-        target: {type: string, description: "The endpoint or source, if the task runs once for each."}
+        target: {type: string, description: 'The endpoint or source, if the task runs once for each.'}
         successes: {type: integer}
         failures: {type: integer}
         last_success: {type: string, format: date-time}
         failing_since: {type: string, format: date-time, description: Absent unless the task is failing.}
         error: {type: string, description: The cause of the latest failure. Absent unless the task is failing.}
-    Bucket:
-      description: The continuous backup to an S3 bucket.
       type: object
-      required: [url, state, running, counted, blobs, bytes, pending_blobs, pending_bytes, evicts, evicted_blobs, evicted_bytes, problem_count]
-      properties:
-        url: {type: string}
-        state: {type: string, description: "One of in sync, catching up, needs attention, failing, stopped, superseded, and drill."}
-        branch: {type: string}
-        standing: {type: string, description: "Whether another copy of the registry is ahead. One of current, diverged, superseded, behind, empty, and unfinished."}
-        differences: {type: array, items: {$ref: "#/components/schemas/BucketDifference"}}
-        running: {type: boolean, description: "Whether a process is backing up the registry. Otherwise, the counts are outdated."}
-        synced: {type: string, format: date-time, description: The time up to which all changes can be restored.}
-        snapshot: {type: string, description: The snapshot that contains those changes.}
-        counted: {type: boolean, description: "Whether the bucket has been listed. Otherwise, the next four counts are unknown."}
-        blobs: {type: integer}
-        bytes: {type: integer}
-        pending_blobs: {type: integer}
-        pending_bytes: {type: integer}
-        evicts: {type: boolean, description: Whether some blobs may be only in the bucket.}
-        evicted_blobs: {type: integer, description: "The number of blobs that are only in the bucket. It can include blobs that were removed or pushed again during the last day."}
-        evicted_bytes: {type: integer}
-        returning_blobs: {type: integer, description: How many of the evicted blobs are being copied back to the disk.}
-        recovery:
-          description: Present if the registry has recovered from the bucket by itself.
-          type: object
-          required: [time, snapshot, taken, problem_count]
-          properties:
-            time: {type: string, format: date-time, description: When the recovery finished.}
-            snapshot: {type: string}
-            taken: {type: string, format: date-time, description: The time of the snapshot.}
-            problems: {type: array, items: {$ref: "#/components/schemas/BucketProblem"}, description: The first images that were left out.}
-            unclean: {type: boolean, description: Whether the previous registry is known not to have stopped in order.}
-            problem_count: {type: integer}
-        missing_objects: {type: string, description: "Which objects have disappeared from the bucket, and have not been uploaded again."}
-        eviction_error: {type: string, description: "Why blobs do not leave the disk, or do not return to it."}
-        error: {type: string, description: Why the backup makes no progress.}
-        cleanup_error: {type: string, description: Why old snapshots and objects are not deleted.}
-        problems: {type: array, items: {$ref: "#/components/schemas/BucketProblem"}, description: The first items that cannot be backed up.}
-        problem_count: {type: integer, description: "The number of all such items, which can exceed the length of problems."}
-        open_branches: {type: array, items: {type: string}, description: The branches of other copies of the registry.}
-        superseded_branches: {type: array, items: {type: string}}
-        read_only: {type: string, description: Why the registry refuses changes.}
-    BucketDifference:
-      description: >-
-        The tags and the decisions (revocations, purges, blocks, withdrawals, and findings) that another copy of the registry has backed up,
-        and that this registry lacks. own_tags are the tags that this registry can no longer back up, and repeat holds
-        the commands that repeat its own decisions after a recovery.
-      type: object
-      required: [branch, tags, decisions, own_tags, repeat]
-      properties:
-        branch: {type: string}
-        left_behind: {type: boolean, description: Whether this registry has superseded the branch with a claim.}
-        tags: {$ref: "#/components/schemas/BucketSample"}
-        decisions: {$ref: "#/components/schemas/BucketSample"}
-        own_tags: {$ref: "#/components/schemas/BucketSample"}
-        repeat: {$ref: "#/components/schemas/BucketSample"}
-        error: {type: string, description: Why the branch cannot be compared.}
-    BucketSample:
-      description: The size of a set, with its first few names.
-      type: object
-      required: [count]
-      properties:
-        count: {type: integer}
-        names: {type: array, items: {type: string}}
-    BucketProblem:
-      description: An item that cannot be backed up.
-      type: object
-      required: [repository, reason]
-      properties:
-        repository: {type: string}
-        tag: {type: string}
-        digest: {type: string}
-        reason: {type: string}
-    Following:
-      description: How far this registry has followed a source.
-      type: object
-      required: [name, url, state, lag_seconds, interval_seconds, received_bytes, repositories, tags, kept, paused, held, problems, public, copying, promoted, missing, acknowledged]
-      properties:
-        name: {type: string}
-        url: {type: string}
-        state: {type: string, description: "One of in sync, catching up, promoted, needs attention, waiting for confirmation, failing, and not running."}
-        lag_seconds: {type: number, description: "The time since synced, or since started before the first complete pass."}
-        interval_seconds: {type: number}
-        started: {type: string, format: date-time, description: When the source was first followed.}
-        renewed: {type: string, format: date-time, description: When the following process last renewed its lease.}
-        synced: {type: string, format: date-time, description: The start of the last pass in which nothing failed and nothing was held.}
-        received_bytes: {type: integer, description: Since the following process started.}
-        saved_bytes: {type: integer, description: By deltas since the following process started.}
-        whole_layers: {$ref: "#/components/schemas/WholeLayers"}
-        deltas: {type: string, description: "Either offered or not offered by the source. It is absent if the follower has not turned deltas on."}
-        error: {type: string, description: Why the last pass failed as a whole.}
-        repositories: {type: integer}
-        tags: {type: integer}
-        kept: {type: integer, description: "Tags that the source no longer has, or that are not selected."}
-        paused: {type: integer, description: Tags that were changed locally.}
-        held: {type: integer, description: Changes that wait for confirmation.}
-        problems: {type: integer, description: "Incompletely followed repositories, and patterns that match nothing."}
-        public: {type: integer, description: Repositories that need a login only at the source.}
-        copying: {type: integer, description: Repositories with downloads that have outlasted a pass.}
-        promoted: {type: integer, description: Selected repositories that a failover has detached from the source.}
-        has_source_address: {type: boolean, description: "All repositories are promoted, and the source's URL leads to this registry."}
-        missing: {type: integer, description: "Tags that the source serves, but that were deleted locally."}
-        acknowledged: {type: integer, description: Differences that an operator has accepted.}
-        unused_tag_patterns: {type: array, items: {type: string}, description: "Patterns that match no tag at the source, while other patterns do."}
-        first_copied: {type: string, format: date-time, description: The end of the first pass that copied tags and left no download running.}
-        details: {type: array, items: {$ref: "#/components/schemas/FollowingDetail"}, description: "Up to 10 examples for each of problems, copying, held, and paused."}
-    WholeLayers:
-      description: The layers of at least 1 MiB that deltas have not helped with since the following process started, by the reason.
-      type: object
-      required: [not_gzip, no_base, dissimilar, failed]
-      properties:
-        not_gzip: {type: integer, description: "In another format, such as zstd."}
-        no_base: {type: integer, description: The follower had no similar layer.}
-        dissimilar: {type: integer, description: The delta saved less than 1%.}
-        failed: {type: integer, description: The delta failed or was declined.}
-    FollowingDetail:
-      description: Why a repository or tag is not in step with its source.
-      type: object
-      required: [name, message]
-      properties:
-        name: {type: string}
-        message: {type: string}
-    Machine:
-      description: A member of a cluster.
-      type: object
-      required: [name, role, votes, up, complete, state, lag]
-      properties:
-        name: {type: string}
-        role: {type: string, description: "One of leader, voter, and learner."}
-        votes: {type: boolean}
-        up: {type: boolean}
-        complete: {type: boolean, description: It is in sync.}
-        state: {type: string}
-        lag: {type: integer, description: The number of log entries that it is behind.}
-        disk_free: {type: integer}
-        disk_size: {type: integer}
-        compared: {type: string, format: date-time, description: When it last compared its data with the other members.}
-    Replica:
-      description: A group of nodes that holds one copy of all data.
-      type: object
-      required: [group, state]
-      properties:
-        group: {type: integer}
-        state: {type: string}
-    Node:
-      description: An Elliptics node.
-      type: object
-      required: [address, up, groups]
-      properties:
-        address: {type: string}
-        up: {type: boolean}
-        groups: {type: array, items: {type: integer}}
-        error: {type: string}
-    Disk:
-      description: The disk of an embedded node, in bytes.
-      type: object
-      required: [group, used, free, size]
-      properties:
-        group: {type: integer}
-        used: {type: integer}
-        free: {type: integer}
-        size: {type: integer}
-    Check:
-      description: The last run of a command such as fsck.
-      type: object
-      required: [command, ended, repaired, left]
-      properties:
-        command: {type: string}
-        ended: {type: string, format: date-time}
-        repaired: {type: integer}
-        left: {type: integer, description: The number of problems that it could not repair.}
-    Deletion:
-      description: The effect that a deletion would have.
-      type: object
-      required: [repository, images, until]
-      properties:
-        repository: {type: string}
-        images: {type: array, items: {$ref: "#/components/schemas/DeletedEntry"}}
-        until: {type: string, format: date-time, description: The end of the restore period.}
-    DeletedEntry:
-      description: A selected tag or image.
-      type: object
-      required: [digest]
-      properties:
-        tag: {type: string}
-        digest: {type: string}
-        tags: {type: array, items: {type: string}, description: All tags that would be deleted.}
-        stays: {type: string, description: The tag or index that would keep the image.}
-        tag_only: {type: boolean, description: "Whether the tag was selected with untag, so that its image stays."}
-        refused: {type: string, description: Why it cannot be deleted.}
-        running: {type: array, items: {type: string}, description: The environments that run what would be deleted.}
-    ReportRequest:
-      type: object
-      additionalProperties: false
-      required: [environment, images]
-      properties:
-        environment: {type: string, minLength: 1, maxLength: 100, description: "Letters, digits, and the characters . _ : @ / -"}
-        images: {$ref: "#/components/schemas/Strings", description: "Up to 20,000 references, such as registry.example.com/shop/app:1.4."}
-        hosts: {$ref: "#/components/schemas/Strings", description: Up to 100 further host names of this registry.}
-        coverage:
-          type: string
-          enum: [complete, partial]
-          description: The default is complete. The images that a partial report omits are kept until a confirmation.
-    PlanRequest:
-      type: object
-      additionalProperties: false
-      required: [configuration]
-      properties:
-        configuration: {type: string, minLength: 1, description: A YAML document with only the sections policy and signatures.}
-        files:
-          $ref: "#/components/schemas/Strings"
-          description: |
-            The public keys and certificates that the registry has not loaded. The first line of each
-            entry is a configuration key, such as signatures[0].file, and the rest is the file's content.
-    Plan:
-      type: object
-      required: [changes, losses, omitted, not_checked, complete, warnings]
-      properties:
-        changes: {type: array, items: {$ref: "#/components/schemas/PlanChange"}, description: The losses come first.}
-        losses: {type: integer, description: The number of changes that are losses.}
-        omitted: {type: integer, description: "The number of changes beyond the limit of 5,000."}
-        not_checked: {type: array, items: {type: string}, description: What else the policy may affect.}
-        complete: {type: boolean, description: It is false if a missing key or an unreadable record has left a gap.}
-        warnings: {type: array, items: {type: string}, description: Questionable settings in the policy.}
-    PlanChange:
-      type: object
-      required: [kind, effect, loss, summary, unit, count, hidden, items]
-      properties:
-        kind: {type: string, description: "It is access, retention, pull, quota, immutable, robots, group, namespace, or signatures."}
-        effect:
-          type: string
-          description: |
-            The losses are denies, deletes, will-delete, refuses, will-refuse, fills, unlocks, locks, and removes. The other
-            effects are grants, keeps, reports, accepts, frees, and edits.
-        loss: {type: boolean}
-        summary: {type: string, description: One line for people. Its wording can change.}
-        rule: {type: string}
-        client: {type: string, description: "A user, a robot, or anonymous. Without it, a pull rule's change concerns all clients that are not exempt."}
-        action: {type: string, description: The permission that the client loses or gains.}
-        running: {type: boolean, description: Whether the images run in an environment.}
-        unit: {type: string, description: "It is registry, prefix, repository, tag, manifest, or image. It is entry for removes and edits, whose items are phrases."}
-        count: {type: integer, description: The number of affected units.}
-        hidden: {type: integer, description: How many of them are in repositories that you may not pull.}
-        items: {type: array, items: {$ref: "#/components/schemas/PlanItem"}, description: "The other units, up to a limit."}
-        tokens: {type: array, items: {type: string}, description: The IDs of the client's affected tokens.}
-        token_used: {type: string, format: date-time, description: The last day on which one of these tokens was used.}
-    PlanItem:
-      type: object
-      required: [name]
-      properties:
-        name: {type: string}
-        digest: {type: string}
-        reason: {type: string}
-        environments: {type: array, items: {type: string}}
-    EnvironmentRequest:
-      type: object
-      additionalProperties: false
-      required: [environment]
-      properties:
-        environment: {type: string, minLength: 1, maxLength: 100}
-    Environment:
-      description: A named list of running images. Tags and digests are counted separately.
-      type: object
-      required: [name, reporter, reported, stale, images, unconfirmed, departed]
-      properties:
-        name: {type: string}
-        reporter: {type: string, description: The user who owns the list. It is empty without authentication.}
-        reported: {type: string, format: date-time}
-        stale: {type: boolean, description: Whether the last report is older than two days.}
-        images: {type: integer, description: The references in the last report.}
-        unconfirmed: {type: integer, description: The references that are kept until an administrator confirms the list.}
-        departed: {type: integer, description: The references that are kept for a rollback.}
-    EnvironmentList:
-      type: object
-      required: [environments]
-      properties:
-        environments: {type: array, items: {$ref: "#/components/schemas/Environment"}}
-        images: {type: array, items: {$ref: "#/components/schemas/EnvironmentImage"}, description: The images of the selected environment that the client may pull.}
-        notices: {type: array, items: {type: string}}
-    EnvironmentImage:
-      type: object
-      required: [repository, image, state]
-      properties:
-        repository: {type: string}
-        image: {type: string, description: "REPOSITORY:TAG or REPOSITORY@DIGEST."}
-        state: {type: string, enum: [running, unconfirmed, departed]}
-    Receipt:
-      description: The outcome of a report.
-      type: object
-      required: [environment, others, other_hosts, denied, missing]
-      properties:
-        environment: {$ref: "#/components/schemas/Environment"}
-        others: {type: integer, description: The number of references of other registries.}
-        other_hosts: {type: array, items: {type: string}}
-        denied: {type: array, items: {type: string}, description: The references for which the reporter lacks the permission.}
-        missing: {type: array, items: {$ref: "#/components/schemas/MissingImage"}}
-    MissingImage:
-      description: A running image that this registry lacks.
-      type: object
-      required: [image]
-      properties:
-        image: {type: string}
-        digest: {type: string, description: The image to which a missing tag last pointed.}
-        deleted: {type: string, format: date-time}
-        until: {type: string, format: date-time, description: The end of the restore period. It is absent if that has passed.}
-    Release:
-      type: object
-      required: [environment, images]
-      properties:
-        environment: {type: string}
-        images: {type: integer, description: The number of affected tags and digests.}
-    DeleteResult:
-      description: The outcome of a deletion.
-      type: object
-      required: [repository, tags, digests]
-      properties:
-        repository: {type: string}
-        tags: {type: array, items: {type: string}, description: The selected tags that were deleted.}
-        digests: {type: array, items: {type: string}, description: The selected digests that were deleted.}
-        missing: {type: array, items: {type: string}, description: The selected tags and digests that did not exist.}
-        error: {type: string, description: "Set if the deletion stopped early, or if nothing existed."}
-        code: {$ref: "#/components/schemas/ErrorCode"}
-        left: {type: integer, description: The number of selected entries that remain because the deletion stopped.}
-        running: {type: array, items: {type: string}, description: The environments that run a deleted tag or image.}
-    CopySelection:
-      type: object
-      required: [sources]
-      properties:
-        sources: {type: array, items: {type: string}, description: "The selected images with their digests, oldest first."}
-    CopyRequest:
-      type: object
-      additionalProperties: false
-      required: [source, destination]
-      properties:
-        source: {type: string, minLength: 1, description: "REPOSITORY[:TAG][@DIGEST], with a tag or a digest. A digest selects the image."}
-        destination: {type: string, minLength: 1, description: "REPOSITORY[:TAG]. The default tag is that of the source, if it has one."}
-        dry_run: {type: boolean, description: "Read everything, but write nothing."}
-        if_accepted: {type: boolean, description: "Write everything but the tag, and set that only if the destination's enforced pull rules accept the copy for a client without exemptions. A refusal gets 409, and an open verdict 202."}
-        replaces: {type: string, minLength: 1, description: "A digest. The request gets 409 if the tag has an image other than this one, or the copy itself."}
-    Copied:
-      description: The copy of an image.
-      type: object
-      required: [repository, digest, platforms, attachments]
-      properties:
-        repository: {type: string}
-        tag: {type: string}
-        digest: {type: string}
-        platforms: {type: integer, description: 0 unless the image is an index.}
-        attachments: {type: integer}
-        unchanged: {type: boolean, description: "The destination had the image, its tags, and its attachments already, so nothing is written."}
-        previous: {type: string, description: The other image that the tag pointed to before the request.}
-        kept: {type: array, items: {type: string}, description: "The destination's attached tags that were not moved, because they have entries that the source lacks."}
-        refused: {type: string, description: Why a client without exemptions cannot pull the copy. A dry run omits it.}
-        waiting: {type: string, description: Why the pull rules cannot decide yet. Only the status 202 has it.}
-        upcoming: {type: string, description: When and why a pull rule will begin to refuse the copy.}
-        pull_rules: {type: array, items: {type: string}, description: The destination's enforced pull rules.}
-        over_quota: {type: string, description: Why a quota would refuse the copy. Only a dry run has it.}
-        notes: {type: array, items: {type: string}, description: Further warnings for people.}
-        published: {type: boolean, description: "The copy can be pulled without a login, unlike its source."}
-        immutable: {type: boolean, description: A rule makes the tag immutable.}
-        dry_run: {type: boolean}
-    Move:
-      description: The current image of a tag, and the earlier image that it would point to.
-      type: object
-      required: [repository, tag, now, then]
-      properties:
-        repository: {type: string}
-        tag: {type: string}
-        now: {$ref: "#/components/schemas/TagVersion"}
-        then: {$ref: "#/components/schemas/TagVersion"}
-    RestoreResult:
-      description: The outcome of an undelete.
-      type: object
-      required: [repository, tags, digests]
-      properties:
-        repository: {type: string}
-        tags: {type: array, items: {type: string}}
-        digests: {type: array, items: {type: string}, description: "The restored manifests, including platforms and attachments."}
-        skipped: {type: array, items: {type: string}, description: "The selected tags that were not restored, because they exist."}
-        previous: {type: string, description: The image that a moved tag pointed to before.}
-    Access:
-      description: The tokens of the user and of the robots that the user manages. Administrators and auditors get all tokens and the audit log.
-      type: object
-      required: [tokens, may_create]
-      properties:
-        tokens: {type: array, items: {$ref: "#/components/schemas/Token"}}
-        robots: {type: array, items: {$ref: "#/components/schemas/ManagedRobots"}}
-        notices: {type: array, items: {type: string}, description: Says that some tokens could not be read.}
-        audit: {type: array, items: {$ref: "#/components/schemas/Event"}, description: Newest first.}
-        search: {type: string}
-        since: {type: string}
-        until: {type: string}
-        audit_coverage: {$ref: "#/components/schemas/Coverage"}
-        audit_notices: {type: array, items: {type: string}, description: Says what was cut or could not be read.}
-        directory: {$ref: "#/components/schemas/Directory"}
-        may_create: {type: boolean}
-        secret: {type: string, description: The secret of a token that a form has just created.}
-        for: {type: string, description: The owner of that token.}
-        filter: {type: string}
-    Directory:
-      description: The users, groups, and access rules in effect. Only administrators get it.
-      type: object
-      properties:
-        users: {type: array, items: {$ref: "#/components/schemas/LocalUser"}}
-        groups: {type: array, items: {$ref: "#/components/schemas/LocalGroup"}}
-        rules: {type: array, items: {$ref: "#/components/schemas/AccessRule"}}
-        unrestricted: {type: boolean, description: "There is no policy.access, so every user may do everything."}
-        has_accounts: {type: boolean, description: Accounts are on.}
-        accounts: {type: array, items: {$ref: "#/components/schemas/Account"}}
-        assignable_groups: {type: array, items: {type: string}}
-    Account:
-      description: A user whose password is stored in the registry.
-      type: object
-      required: [name, has_password]
-      properties:
-        name: {type: string}
-        groups: {type: array, items: {type: string}}
-        admin: {type: boolean}
-        has_password: {type: boolean}
-        invited_until: {type: string, format: date-time, description: It is present while an invitation is valid.}
-    Invitation:
-      description: A new invitation.
-      type: object
-      required: [name, url, expires]
-      properties:
-        name: {type: string}
-        groups: {type: array, items: {type: string}}
-        url: {type: string, description: "The secret link, which cannot be shown again."}
-        expires: {type: string, format: date-time}
-        warnings: {type: array, items: {type: string}, description: The rules and the home that come with the name.}
-        permissions: {type: array, items: {$ref: "#/components/schemas/Permission"}}
-    Permission:
-      description: What one rule or one role in a team allows a client.
-      type: object
-      required: [client, actions, reason]
-      properties:
-        client: {type: string}
-        actions: {type: array, items: {type: string}}
-        repositories: {type: array, items: {type: string}}
-        reason: {type: string}
-    RepositoryAccess:
-      description: Who may pull, push, and delete. Only administrators and the team's leads get it.
-      type: object
-      required: [permissions]
-      properties:
-        team: {type: string}
-        permissions: {type: array, items: {$ref: "#/components/schemas/Permission"}}
-        groups: {type: array, items: {$ref: "#/components/schemas/LocalGroup"}}
-    AccessCheck:
-      description: What a user may do in a repository.
-      type: object
-      required: [decisions]
-      properties:
-        decisions: {type: array, items: {$ref: "#/components/schemas/Decision"}}
-        warnings: {type: array, items: {type: string}}
-    Decision:
-      description: Whether an action is allowed, and by which rules or teams.
-      type: object
-      required: [action, allowed, rules]
-      properties:
-        action: {type: string}
-        allowed: {type: boolean}
-        rules: {type: array, items: {type: string}}
-    People:
-      description: The users of the password file, and the accounts.
-      type: object
-      required: [users]
-      properties:
-        users: {type: array, items: {$ref: "#/components/schemas/Profile"}}
-        issuer_users: {type: array, items: {$ref: "#/components/schemas/Profile"}, description: "The users of issuers who have a token, or who are direct members of a team."}
-        filter: {type: string}
-        notices: {type: array, items: {type: string}}
-    Profile:
-      description: The local groups and the teams of a user.
-      type: object
-      required: [name, account, groups, teams]
-      properties:
-        name: {type: string}
-        account: {type: boolean}
-        groups: {type: array, items: {type: string}}
-        teams: {type: array, items: {$ref: "#/components/schemas/Membership"}}
-        used: {type: string, format: date-time, description: The day on which an account or one of its tokens was last used.}
-        invited_until: {type: string, format: date-time, description: Present while an account has a valid invitation.}
-    Membership:
-      description: A user's role in a team.
-      type: object
-      required: [team, role]
-      properties:
-        team: {type: string}
-        role: {type: string, enum: [reader, developer, lead]}
-    TeamList:
-      description: The teams that the viewer may see.
-      type: object
-      required: [teams, prefix]
-      properties:
-        teams: {type: array, items: {$ref: "#/components/schemas/Team"}}
-        prefix: {type: string}
-        filter: {type: string}
-        offered: {type: array, items: {type: string}, description: "The namespaces outside the prefix that have no team yet. Only administrators get them."}
-        notices: {type: array, items: {type: string}}
+      required: [name, successes, failures]
+      description: The attempts of a background task since the responding process started.
     Team:
-      description: A team with its members and its own robots.
+      properties:
+        name: {type: string}
+        namespace: {type: string}
+        suspended: {type: boolean, description: 'The team grants nothing, because policy.teams has changed.'}
+        members: {items: {$ref: '#/components/schemas/TeamMember'}, type: array}
+        robots: {items: {$ref: '#/components/schemas/TeamMember'}, type: array, description: Only the team's own robots.}
+        bytes: {type: integer, description: The size of the team's repositories as last calculated. Absent while it is unknown.}
       type: object
       required: [name, namespace, members, robots]
-      properties:
-        name: {type: string}
-        namespace: {type: string}
-        suspended: {type: boolean, description: "The team grants nothing, because policy.teams has changed."}
-        members: {type: array, items: {$ref: "#/components/schemas/TeamMember"}}
-        robots: {type: array, items: {$ref: "#/components/schemas/TeamMember"}}
-        bytes: {type: integer, description: "The size of the team's repositories as last calculated. Absent while it is unknown."}
-    TeamMember:
-      description: A member or a robot of a team.
-      type: object
-      required: [name, role]
-      properties:
-        name: {type: string}
-        role: {type: string, enum: [reader, developer, lead]}
-        inactive: {type: string, description: "Why the role grants nothing."}
-    TeamMembers:
-      description: A team without its repositories and its size.
-      type: object
-      required: [name, namespace, members, robots, may_manage]
-      properties:
-        name: {type: string}
-        namespace: {type: string}
-        suspended: {type: boolean}
-        members: {type: array, items: {$ref: "#/components/schemas/TeamMember"}}
-        robots: {type: array, items: {$ref: "#/components/schemas/TeamMember"}}
-        bytes: {type: integer}
-        may_manage: {type: boolean}
-        tokens: {type: array, items: {$ref: "#/components/schemas/Token"}}
-        notices: {type: array, items: {type: string}}
-    TeamRule:
-      description: A rule of the configuration, as far as it applies to a team.
-      type: object
-      required: [kind, name, repositories, effect]
-      properties:
-        kind: {type: string, description: "It is immutable, retention, pull, or quota."}
-        name: {type: string}
-        repositories: {type: array, items: {type: string}, description: "Patterns within the team's namespace."}
-        effect: {type: string, description: Sentences for people.}
+      description: A team with its members and its own robots.
     TeamActivity:
-      description: Up to 100 successful actions in a team, except scans.
-      type: object
-      required: [machine, events]
       properties:
         machine: {type: string, description: The machine that has answered.}
-        coverage: {$ref: "#/components/schemas/Coverage"}
-        events: {type: array, items: {$ref: "#/components/schemas/TeamEvent"}, description: Newest first.}
-        notices: {type: array, items: {type: string}}
-    TeamEvent:
-      description: The part of an audit record that the leads of a team may see.
+        events: {items: {$ref: '#/components/schemas/TeamEvent'}, type: array, description: Newest first // newest first.}
+        notices: {items: {type: string}, type: array}
+        coverage: {$ref: '#/components/schemas/Coverage'}
       type: object
-      required: [time, action]
+      required: [machine, events, coverage]
+      description: The newest successful actions in a team.
+    TeamEvent:
       properties:
         time: {type: string, format: date-time}
         action: {type: string}
         user: {type: string}
         repository: {type: string}
-        tags: {type: array, items: {type: string}}
+        tags: {items: {type: string}, type: array}
         digest: {type: string}
-        from: {type: string, description: "The repository from which a push was copied, if the user may pull there."}
         member: {type: string, description: The affected member or robot.}
-        name: {type: string, description: The affected immutability rule or webhook.}
         role: {type: string}
-    TeamPage:
-      description: A team with its repositories.
+        name: {type: string, description: The affected immutability rule or webhook.}
+        from: {type: string, description: 'The repository from which a push was copied, if the user may pull there.'}
       type: object
-      required: [name, namespace, members, robots, repositories, may_manage]
-      properties:
-        name: {type: string}
-        namespace: {type: string}
-        suspended: {type: boolean, description: "The team grants nothing, because policy.teams has changed."}
-        members: {type: array, items: {$ref: "#/components/schemas/TeamMember"}}
-        robots: {type: array, items: {$ref: "#/components/schemas/TeamMember"}}
-        bytes: {type: integer, description: "The size of the team's repositories as last calculated. Absent while it is unknown."}
-        repositories: {type: array, items: {type: string}}
-        may_manage: {type: boolean}
-        tokens: {type: array, items: {$ref: "#/components/schemas/Token"}}
-        listing: {$ref: "#/components/schemas/Repositories"}
-        calculated: {type: string, format: date-time, description: When the field bytes was calculated.}
-        quotas: {type: array, items: {$ref: "#/components/schemas/Quota"}}
-        rules: {type: array, items: {$ref: "#/components/schemas/TeamRule"}}
-        activity: {$ref: "#/components/schemas/TeamActivity"}
-        opened_by: {type: array, items: {type: string}, description: "The rules that give access to users outside the team."}
-        notices: {type: array, items: {type: string}}
-    ChangedTeam:
-      description: The team that a request has changed.
-      type: object
-      required: [name, namespace]
-      properties:
-        name: {type: string}
-        namespace: {type: string}
-        warnings: {type: array, items: {type: string}}
-    RetentionRule:
-      description: A team's rule, which deletes the matching tags unless newest, pushed, or pulled keeps them.
-      type: object
-      required: [name, tags]
-      properties:
-        name: {type: string}
-        repositories: {type: array, items: {type: string}, description: "Patterns relative to the team's namespace. The default is all."}
-        tags: {type: array, items: {type: string}}
-        except: {type: array, items: {type: string}}
-        newest: {type: integer}
-        pushed: {type: string}
-        pulled: {type: string}
-    TeamRetention:
-      description: A team's own retention rules.
-      type: object
-      required: [team, rules]
+      required: [time, action]
+      description: The part of an audit record that the leads of a team may see.
+    TeamImmutable:
       properties:
         team: {type: string}
-        rules: {type: array, items: {$ref: "#/components/schemas/RetentionRule"}}
+        rules: {items: {$ref: '#/components/schemas/ImmutableRule'}, type: array}
+        closed: {type: string, description: Why the team cannot add rules.}
+      type: object
+      required: [team, rules]
+      description: A team's own immutability rules.
+    TeamItemRequest:
+      properties:
+        team: {type: string, minLength: 1}
+        name: {type: string, minLength: 1, description: The name or the ID.}
+      additionalProperties: false
+      type: object
+      required: [name, team]
+    TeamList:
+      properties:
+        teams: {items: {$ref: '#/components/schemas/Team'}, type: array}
+        prefix: {type: string}
+        filter: {type: string}
+        offered: {items: {type: string}, type: array, description: The namespaces outside the prefix that have no team yet. Only administrators get them.}
+        notices: {items: {type: string}, type: array}
+      type: object
+      required: [teams, prefix]
+      description: The teams that the viewer may see.
+    TeamMember:
+      properties:
+        name: {type: string}
+        role: {type: string, enum: [reader, developer, lead]}
+        inactive: {type: string, description: Why the role grants nothing.}
+      type: object
+      required: [name, role]
+      description: A member or a robot of a team.
+    TeamMembers:
+      properties:
+        name: {type: string}
+        namespace: {type: string}
+        suspended: {type: boolean, description: 'The team grants nothing, because policy.teams has changed.'}
+        members: {items: {$ref: '#/components/schemas/TeamMember'}, type: array}
+        robots: {items: {$ref: '#/components/schemas/TeamMember'}, type: array, description: Only the team's own robots.}
+        bytes: {type: integer, description: The size of the team's repositories as last calculated. Absent while it is unknown.}
+        may_manage: {type: boolean}
+        tokens: {items: {$ref: '#/components/schemas/Token'}, type: array, description: 'Those of the team''s robots, if the viewer may manage them.'}
+        notices: {items: {type: string}, type: array}
+      type: object
+      required: [name, namespace, members, robots, may_manage]
+      description: A team without its repositories and its size.
+    TeamPage:
+      properties:
+        name: {type: string}
+        namespace: {type: string}
+        suspended: {type: boolean, description: 'The team grants nothing, because policy.teams has changed.'}
+        members: {items: {$ref: '#/components/schemas/TeamMember'}, type: array}
+        robots: {items: {$ref: '#/components/schemas/TeamMember'}, type: array, description: Only the team's own robots.}
+        bytes: {type: integer, description: The size of the team's repositories as last calculated. Absent while it is unknown.}
+        may_manage: {type: boolean}
+        tokens: {items: {$ref: '#/components/schemas/Token'}, type: array, description: 'Those of the team''s robots, if the viewer may manage them.'}
+        notices: {items: {type: string}, type: array}
+        repositories: {items: {type: string}, type: array, description: Those that the viewer may pull.}
+        listing: {$ref: '#/components/schemas/Repositories', description: 'One page of Repositories, with their details.'}
+        calculated: {type: string, format: date-time, description: When the field bytes was calculated.}
+        quotas: {items: {$ref: '#/components/schemas/Quota'}, type: array}
+        rules: {items: {$ref: '#/components/schemas/TeamRule'}, type: array}
+        opened_by: {items: {type: string}, type: array, description: The rules that give access to users outside the team.}
+        activity: {$ref: '#/components/schemas/TeamActivity', description: 'Nil unless the team is active, and the viewer may manage it. It is only in the JSON, because a browser has a tab for it.'}
+      type: object
+      required: [name, namespace, members, robots, may_manage, repositories, listing]
+      description: A team with its repositories.
+    TeamRetention:
+      properties:
+        team: {type: string}
+        rules: {items: {$ref: '#/components/schemas/RetentionRule'}, type: array}
         version: {type: string}
         by: {type: string, description: The user who saved the rules.}
         starts: {type: string, format: date-time}
         stopped: {type: string, description: Why the team's rules delete nothing.}
-    TeamImmutable:
-      description: A team's own immutability rules.
       type: object
       required: [team, rules]
+      description: A team's own retention rules.
+    TeamRule:
+      properties:
+        kind: {type: string, description: 'It is immutable, retention, pull, or quota.'}
+        name: {type: string}
+        repositories: {items: {type: string}, type: array, description: Patterns within the team's namespace.}
+        effect: {type: string, description: Sentences for people.}
+      type: object
+      required: [kind, name, repositories, effect]
+      description: A rule of the configuration, as far as it applies to a team.
+    TeamWebhooks:
       properties:
         team: {type: string}
-        rules: {type: array, items: {$ref: "#/components/schemas/ImmutableRule"}}
-        closed: {type: string, description: Why the team cannot add rules.}
-    ImmutableRule:
-      description: A rule that keeps the matching tags from being moved or deleted.
-      type: object
-      required: [id, name, tags, by, added]
-      properties:
-        id: {type: string}
-        name: {type: string}
-        repositories: {type: array, items: {type: string}}
-        tags: {type: array, items: {type: string}}
-        except: {type: array, items: {type: string}}
-        by: {type: string}
-        added: {type: string, format: date-time}
-        unreadable: {type: boolean, description: "A later version has written the rule, so it protects all of the team's tags."}
-    ImmutablePreview:
-      description: The existing tags that a rule would cover.
-      type: object
-      required: [count, spared_count, tags]
-      properties:
-        count: {type: integer}
-        spared_count: {type: integer, description: How many of the tags retention could then no longer delete.}
-        tags: {type: array, items: {$ref: "#/components/schemas/CoveredTag"}, description: "Up to 1,000 spared tags, and up to 1,000 others."}
-        followed: {type: array, items: {type: string}, description: The repositories that the rule skips until a promotion.}
-    CoveredTag:
-      description: A tag that a rule would make immutable.
-      type: object
-      required: [repository, tag]
-      properties:
-        repository: {type: string}
-        tag: {type: string}
-        retention: {type: string, description: A retention rule that could then no longer delete the tag.}
-    TeamWebhooks:
-      description: A team's webhooks.
+        webhooks: {items: {$ref: '#/components/schemas/Webhook'}, type: array}
+        origins: {items: {type: string}, type: array, description: The addresses that the configuration allows.}
+        closed: {type: string, description: Why the team cannot add webhooks.}
+        deliveries: {items: {$ref: '#/components/schemas/Delivery'}, type: array, description: 'This machine''s latest attempts, newest first.'}
+        machine: {type: string}
       type: object
       required: [team, webhooks, origins, deliveries]
-      properties:
-        team: {type: string}
-        webhooks: {type: array, items: {$ref: "#/components/schemas/Webhook"}}
-        origins: {type: array, items: {type: string}, description: The addresses that the configuration allows.}
-        closed: {type: string, description: Why the team cannot add webhooks.}
-        deliveries: {type: array, items: {$ref: "#/components/schemas/Delivery"}, description: "This machine's latest attempts, newest first."}
-        machine: {type: string}
-    Webhook:
-      description: A team's webhook without its secrets.
-      type: object
-      required: [id, name, origin, format, actions, by, added, waiting, lost]
-      properties:
-        id: {type: string}
-        name: {type: string}
-        origin: {type: string, description: The URL without its path and query.}
-        format: {type: string}
-        actions: {type: array, items: {type: string}}
-        repositories: {type: array, items: {type: string}}
-        tags: {type: array, items: {type: string}}
-        header: {type: string, description: The name of the header.}
-        by: {type: string}
-        added: {type: string, format: date-time}
-        stopped: {type: string, description: Why the webhook sends nothing.}
-        waiting: {type: integer, description: The events in this machine's queue.}
-        lost: {type: integer, description: The events that this machine has dropped.}
-    NewWebhook:
-      description: A team's new webhook.
-      type: object
-      required: [id, name, origin, format, actions, by, added, waiting, lost, secret]
-      properties:
-        id: {type: string}
-        name: {type: string}
-        origin: {type: string, description: The URL without its path and query.}
-        format: {type: string}
-        actions: {type: array, items: {type: string}}
-        repositories: {type: array, items: {type: string}}
-        tags: {type: array, items: {type: string}}
-        header: {type: string, description: The name of the header.}
-        by: {type: string}
-        added: {type: string, format: date-time}
-        stopped: {type: string, description: Why the webhook sends nothing.}
-        waiting: {type: integer, description: The events in this machine's queue.}
-        lost: {type: integer, description: The events that this machine has dropped.}
-        secret: {type: string, description: The key of the Standard Webhooks signature.}
-    Delivery:
-      description: An attempt to send an event.
-      type: object
-      required: [time, webhook, action, repository, accepted, outcome]
-      properties:
-        time: {type: string, format: date-time}
-        webhook: {type: string}
-        action: {type: string}
-        repository: {type: string}
-        tag: {type: string}
-        accepted: {type: boolean}
-        outcome: {type: string, description: "The HTTP status, or why there is none."}
-    RetentionPreview:
-      description: What a team's rules would delete when they start, if nothing changed until then.
-      type: object
-      required: [rules, starts, count, kept_count, tags, save]
-      properties:
-        rules: {type: array, items: {$ref: "#/components/schemas/RetentionRule"}}
-        starts: {type: string, format: date-time}
-        count: {type: integer, description: The number of tags that would be deleted.}
-        kept_count: {type: integer, description: "How many of these a rule of the configuration applies to, and would keep."}
-        tags: {type: array, items: {$ref: "#/components/schemas/ExpiringTag"}, description: "Up to 1,000 tags with kept, and then up to 1,000 others."}
-        save: {$ref: "#/components/schemas/SaveRetentionRequest"}
-        followed: {type: array, items: {type: string}, description: "The repositories that the rules match, but skip until a promotion."}
-        replaced: {$ref: "#/components/schemas/RetentionRule"}
-        warnings: {type: array, items: {type: string}, description: "The limits that the replaced rule has, and the new one lacks."}
-    ExpiringTag:
-      description: A tag that a team's rules would delete.
-      type: object
-      required: [repository, tag, why]
-      properties:
-        repository: {type: string}
-        tag: {type: string}
-        why: {type: string}
-        kept: {type: boolean, description: A rule of the configuration would keep the tag.}
-    ChangedAccount:
-      description: The account that a request has changed.
-      type: object
-      required: [name]
-      properties:
-        name: {type: string}
-        warnings: {type: array, items: {type: string}}
-    PasswordForm:
-      description: The form for a new password.
-      type: object
-      properties:
-        error: {type: string}
-    LocalUser:
-      description: A user of the htpasswd file.
-      type: object
-      required: [name]
-      properties:
-        name: {type: string}
-        admin: {type: boolean}
-    LocalGroup:
-      description: An entry of policy.groups.
-      type: object
-      required: [name]
-      properties:
-        name: {type: string}
-        members: {type: array, items: {type: string}}
-    AccessRule:
-      description: An entry of policy.access.
-      type: object
-      required: [name]
-      properties:
-        name: {type: string}
-        repositories: {type: array, items: {type: string}}
-        user_from: {type: string}
-        grants: {type: array, items: {$ref: "#/components/schemas/Grant"}}
-    Grant:
-      description: The clients to which a rule permits an action.
-      type: object
-      required: [action, clients]
-      properties:
-        action: {type: string}
-        clients: {type: array, items: {type: string}}
-    ManagedRobots:
-      description: A rule in policy.robots that names the user as a manager.
-      type: object
-      required: [rule, patterns]
-      properties:
-        rule: {type: string}
-        patterns: {type: array, items: {type: string}, description: The names of the robots.}
-        max_seconds: {type: integer, description: The maximum lifetime of a token. Absent if there is no limit.}
+      description: A team's webhooks.
     Token:
-      description: A token, without its secret.
-      type: object
-      required: [id, for]
       properties:
         id: {type: string}
-        name: {type: string}
+        name: {type: string, description: Such as "laptop".}
         for: {type: string, description: The user or robot that owns it.}
-        repositories: {type: array, items: {type: string}, description: Absent if there is no restriction.}
-        actions: {type: array, items: {type: string}, description: Absent if there is no restriction.}
+        repositories: {items: {type: string}, type: array, description: Absent if there is no restriction.}
+        actions: {items: {type: string}, type: array, description: Empty means no restriction // absent if there is no restriction.}
         created: {type: string, format: date-time}
+        by: {type: string, description: The user who created it.}
         expires: {type: string, format: date-time}
         used: {type: string, format: date-time, description: The day of its last use.}
-        ended: {type: boolean, description: It is no longer valid.}
-        by: {type: string, description: The user who created it.}
-        expires_soon: {type: boolean, description: It expires within 14 days.}
-        warnings: {type: array, items: {type: string}, description: Says where it does not agree with the access rules.}
-    NewToken:
-      description: A new token.
-      type: object
-      required: [id, for, secret]
-      properties:
-        id: {type: string}
-        for: {type: string}
-        secret: {type: string, description: The password. It cannot be retrieved later.}
-        used: {type: string, format: date-time, description: Absent from a new token.}
         ended: {type: boolean, description: Absent from a new token.}
-        name: {type: string}
-        repositories: {type: array, items: {type: string}}
-        actions: {type: array, items: {type: string}}
-        created: {type: string, format: date-time}
-        by: {type: string}
-        expires_soon: {type: boolean}
-        expires: {type: string, format: date-time}
-        warnings: {type: array, items: {type: string}, description: Says where it does not agree with the access rules.}
-    RevokedToken:
-      description: A revoked token.
+        expires_soon: {type: boolean, description: It expires within 14 days.}
+        warnings: {items: {type: string}, type: array, description: Says where it does not agree with the access rules.}
       type: object
-      required: [id]
+      required: [id, for]
+      description: A token, without its secret.
+    UndeleteRequest:
+      properties:
+        repository: {type: string, minLength: 1, description: The repository.}
+        tag: {$ref: '#/components/schemas/Strings', description: Deleted tags to restore with their images. TAG@DIGEST selects the image from the tag's history.}
+        digest: {$ref: '#/components/schemas/Strings', description: Deleted images to restore with their tags.}
+        version: {type: string, minLength: 1, description: Moves one tag to this digest from its history.}
+        now: {type: string, minLength: 1, description: 'With version, the digest that the tag must have now.'}
+      additionalProperties: false
+      type: object
+      required: [repository]
+    UnfinishedUpload:
+      properties:
+        repository: {type: string}
+        id: {type: string}
+        bytes: {type: integer}
+        changed: {type: string, format: date-time, description: When it last received data.}
+        expires: {type: string, format: date-time, description: When the upload expires unless it receives more data.}
+      type: object
+      required: [repository, id, bytes, changed, expires]
+      description: An upload that a client can resume.
+    UntaggedAmount:
+      properties:
+        images: {type: integer}
+        bytes: {type: integer, description: The bytes that no other image of the repository uses.}
+      type: object
+      required: [images, bytes]
+      description: The number and size of untagged images, on all pages.
+    UntaggedImage:
+      properties:
+        digest: {type: string}
+        media_type: {type: string}
+        artifact_type: {type: string}
+        bytes: {type: integer, description: Includes the parts and shared layers.}
+        pushed: {type: string, format: date-time}
+        pushed_by: {type: string}
+        former_tag: {type: string, description: 'The tag with which it was last pushed, if known.'}
+        spared: {type: string, description: 'Why a cleanup keeps the image: running, recent, or referrer.'}
+        parts: {items: {$ref: '#/components/schemas/UntaggedPart'}, type: array}
+        tags: {items: {type: string}, type: array, description: The attached tags that a cleanup deletes with the image.}
+      type: object
+      required: [digest, media_type, bytes, pushed]
+      description: A manifest that has no tag, and is not a part of another.
+    UntaggedPage:
+      properties:
+        repository: {type: string}
+        digest_tagged: {type: boolean, description: Repeats the parameter.}
+        images: {items: {$ref: '#/components/schemas/UntaggedImage'}, type: array, description: Newest first.}
+        total: {$ref: '#/components/schemas/UntaggedAmount'}
+        deletable: {$ref: '#/components/schemas/UntaggedAmount', description: The images that are not spared.}
+        cleanup: {type: string, description: The ID that limits a cleanup to the images that are untagged now.}
+        refused: {type: string, description: Why the repository allows no cleanup.}
+        page: {type: integer, description: The first page is 1.}
+        pages: {type: integer}
+        previous: {type: string, description: The query string of the previous page.}
+        next: {type: string, description: The query string of the next page.}
+        may_delete: {type: boolean}
+      type: object
+      required: [repository, images, total, deletable, cleanup, page, pages, may_delete]
+      description: A page of a repository's untagged images, newest first.
+    UntaggedPart:
+      properties:
+        digest: {type: string}
+        kind: {type: string, description: KindPlatform or KindReferrer // either platform or referrer.}
+        name: {type: string, description: The platform or the artifact type.}
+        bytes: {type: integer}
+      type: object
+      required: [digest, kind, bytes]
+      description: A platform or a referrer of an untagged image.
+    Violation:
+      properties:
+        rule: {type: string}
+        status: {type: string, enum: [refused, undecided, upcoming, reported], description: 'Pulls get 403 if it is refused, and 503 if it is undecided. Otherwise they still succeed.'}
+        from: {type: string, format: date-time, description: When the violation will begin. Absent if it has begun.}
+        reason: {type: string, description: 'Explains the violation to users, in a clause such as "it is not signed by release", where "it" is the image and "release" is a signer.'}
+      type: object
+      required: [rule, status, reason]
+      description: A reason why an image does not satisfy a pull rule, for a client that is not exempt.
+    VulnerabilitiesPage:
+      properties:
+        severity: {type: string, description: 'The only severity in the list, or "" for all.'}
+        counts: {$ref: '#/components/schemas/FindingCounts', description: 'The number of vulnerabilities at each level, regardless of the parameter severity.'}
+        total: {type: integer, description: The number of vulnerabilities on all pages.}
+        vulnerabilities: {items: {$ref: '#/components/schemas/Vulnerability'}, type: array}
+        notices: {items: {type: string}, type: array, description: Says if the counts of running images are 0 only because the caller has no login.}
+        coverage: {$ref: '#/components/schemas/SearchCoverage'}
+        running: {type: integer, description: The number of platform images that run in an environment.}
+        running_unscanned: {type: integer, description: The running images whose findings are unknown.}
+        page: {type: integer, description: The first page is 1.}
+        pages: {type: integer}
+        previous: {type: string, description: The query string of the previous page.}
+        next: {type: string, description: The query string of the next page.}
+      type: object
+      required: [counts, total, vulnerabilities, coverage, running, running_unscanned, page, pages]
+      description: A page of the vulnerabilities in the repositories that the user may pull. Those of running images come first. Each part is sorted by severity, and then by whether a fix exists and by the number of images.
+    Vulnerability:
       properties:
         id: {type: string}
-    AuditSearchRequest:
+        aliases: {items: {type: string}, type: array}
+        severity: {type: string, enum: [critical, high, medium, low, unknown]}
+        fixes: {items: {$ref: '#/components/schemas/VulnerabilityFix'}, type: array, description: 'Up to 10 packages, with those that have a fix first.'}
+        more_fixes: {type: boolean}
+        images: {type: integer, description: The number of affected platform images.}
+        running: {type: integer, description: The number of those that run.}
+        environments: {items: {type: string}, type: array, description: 'Lists, in sorted order, the environments in which the affected images run.'}
+        examples: {items: {$ref: '#/components/schemas/VulnerabilityExample'}, type: array, description: Up to 10 running images.}
+        repositories: {items: {type: string}, type: array, description: Up to 10 affected repositories.}
+        advisory: {type: string, description: The URL of a public description.}
+        repository_count: {type: integer, description: 'The number of all affected repositories, whereas the list Repositories is cut off at maxRepositoriesPerRow.'}
+        exceptions: {items: {$ref: '#/components/schemas/VulnerabilityException'}, type: array, description: For whole images are not listed.}
       type: object
+      required: [id, severity, fixes, images, running, repositories, repository_count]
+      description: The findings with one ID and one severity. An ID appears more than once if scans rate it differently.
+    VulnerabilityExample:
       properties:
-        q: {type: string}
-        since: {type: string}
-        until: {type: string}
-        n: {type: string}
-        view: {type: string}
-    AuditSearch:
-      description: A search of the audit log, without secrets.
+        repository: {type: string}
+        tag: {type: string, description: A tag of the image or of its index.}
+        digest: {type: string}
       type: object
+      required: [repository, digest]
+      description: A running platform image.
+    VulnerabilityException:
       properties:
-        search: {type: string}
-        since: {type: string}
-        until: {type: string}
-    Coverage:
-      description: The period that a search of the audit trail has covered.
+        rule: {type: string}
+        until: {type: string, format: date-time}
+        by: {type: string, description: The approver. Absent for an exception in the configuration file.}
+        reason: {type: string, description: The approver's reason.}
+        repositories: {items: {type: string}, type: array}
       type: object
-      required: [before]
+      required: [rule, until, repositories]
+      description: A current exception of a pull rule, with the affected repositories that it covers.
+    VulnerabilityFix:
       properties:
-        begins: {type: string, format: date-time, description: The start of the trail. It is missing if the trail is empty.}
-        since: {type: string, format: date-time}
-        before: {type: string, format: date-time}
-        next: {type: string, format: date-time, description: Present if the search has stopped early. Pass it as the parameter before to continue.}
-        scope: {type: string, description: Says which records no search of this registry can find.}
-        joined: {type: string, format: date, description: Present if one of the machines has no records before this day of the period.}
-        stops: {type: string, description: Names the latest periods in which a single server was stopped. A download lists all of them.}
-    PulledBy:
-      description: The clients that have recently pulled an image or one of its platforms.
+        package: {type: string}
+        fix: {type: string, description: The versions that fix the vulnerability.}
       type: object
-      required: [repository, digest, pullers, coverage]
+      required: [package]
+      description: An affected package.
+    WaitingImage:
       properties:
         repository: {type: string}
         tag: {type: string}
         digest: {type: string}
-        pullers: {type: array, items: {$ref: "#/components/schemas/Puller"}, description: The most recent first.}
-        coverage: {$ref: "#/components/schemas/Coverage"}
-        notices: {type: array, items: {type: string}}
-    Puller:
-      description: A client that has pulled an image. Only auditors get its address and its token.
+        served: {type: string, description: The digest that clients get meanwhile.}
+        since: {type: string, format: date-time, description: When this registry first saw the tag with this digest.}
+        until: {type: string, format: date-time, description: When the delay ends. The image waits longer if upstream cannot confirm it then.}
+        skipped: {type: boolean, description: 'Upstream has replaced the image within minlifetime, so it will not be served when the delay ends.'}
       type: object
-      required: [day]
+      required: [repository, tag, digest, served, since, until]
+      description: An image to which a delayed tag has moved upstream.
+    WaitingImages:
       properties:
-        user: {type: string, description: Missing for anonymous clients.}
-        client: {type: string}
-        token: {type: string}
-        day: {type: string, format: date, description: The day of the last pull in UTC.}
-        tags: {type: array, items: {type: string}, description: Missing if the client has pulled only by digest.}
-    Event:
-      description: An entry in the audit log.
+        images: {items: {$ref: '#/components/schemas/WaitingImage'}, type: array}
+        notices: {items: {type: string}, type: array}
       type: object
-      required: [time, action]
+      required: [images]
+      description: The waiting images in the repositories that the client may pull. Those of a tag are adjacent, the oldest first.
+    Webhook:
       properties:
-        time: {type: string, format: date-time}
-        user: {type: string}
-        client: {type: string}
-        action: {type: string}
-        denied: {type: boolean}
-        failed: {type: boolean}
-        what: {type: string, description: The image or the owner of the token.}
-        from: {type: string, description: The repository from which a push was copied.}
-        reason: {type: string, description: Why the action was denied.}
-        token: {type: string, description: The ID of the token that the client has used.}
-        credential: {type: string, description: "The password or token of a login or a denial, or the token that was created or revoked, as in token:ID."}
-        machine: {type: string, description: The machine that has recorded the event. A single server has no name.}
-        tags: {type: array, items: {type: string}}
-        digest: {type: string}
-        request: {type: string, description: The ID of the request in the access log.}
-        rule: {type: string}
-    Login:
-      description: The ways to sign in.
-      type: object
-      properties:
-        providers: {type: array, items: {$ref: "#/components/schemas/Provider"}}
-        error: {type: string, description: Why a form was refused.}
-    Provider:
-      description: An OpenID Connect issuer, with the URL that starts a sign-in.
-      type: object
-      required: [name, url]
-      properties:
+        id: {type: string}
         name: {type: string}
-        url: {type: string}
-    Session:
-      description: The state of the session cookie.
+        origin: {type: string, description: The URL without its path and query.}
+        format: {type: string}
+        actions: {items: {type: string}, type: array}
+        repositories: {items: {type: string}, type: array}
+        tags: {items: {type: string}, type: array}
+        header: {type: string, description: The name of the header.}
+        by: {type: string}
+        added: {type: string, format: date-time}
+        stopped: {type: string, description: Why the webhook sends nothing.}
+        waiting: {type: integer, description: The events in this machine's queue.}
+        lost: {type: integer, description: The events that this machine has dropped.}
       type: object
-      required: [signed_in]
+      required: [id, name, origin, format, actions, by, added, waiting, lost]
+      description: A team's webhook without its secrets.
+    WholeLayers:
       properties:
-        signed_in: {type: boolean}
+        not_gzip: {type: integer, description: 'In another format, such as zstd.'}
+        no_base: {type: integer, description: The follower had no similar layer.}
+        dissimilar: {type: integer, description: The delta saved less than 1%.}
+        failed: {type: integer, description: 'The delta has failed, was declined, or got no turn // the delta failed or was declined.'}
+      type: object
+      required: [not_gzip, no_base, dissimilar, failed]
+      description: The layers of at least 1 MiB that deltas have not helped with since the following process started, by the reason.
+    WithdrawExceptionRequest:
+      properties:
+        id: {type: string, minLength: 1, description: The ID of the exception.}
+      additionalProperties: false
+      type: object
+      required: [id]
+    WithdrawnImage:
+      properties:
+        repository: {type: string}
+        tag: {type: string}
+        digest: {type: string}
+        restorable_until: {type: string, format: date-time, description: Present if a refusal has removed the image.}
+        platforms: {items: {type: string}, type: array, description: The platforms of a vanished tag that are cached completely.}
+        protection: {type: string, enum: [listed, evicted-last], description: Absent if eviction treats the image like any other.}
+      type: object
+      required: [repository, digest]
+      description: A cached tag that has vanished upstream, or an image that the cache has removed because upstream refuses it.

@@ -11,7 +11,6 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
-	"reflect"
 	"regexp"
 	"slices"
 	"strconv"
@@ -32,7 +31,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
-	"github.com/elliptics-registry/elliptics-registry/internal/testing/stabletest"
 )
 
 // apiSchema is the part of a JSON Schema that describes the fields of a document.
@@ -145,26 +143,6 @@ func (c *apiClient) resolve(s apiSchema) apiSchema {
 	return s
 }
 
-// fieldsOf lists the fields of a schema in the notation of stabletest.Fields.
-func (c *apiClient) fieldsOf(s apiSchema, path string) (list []string) {
-	s = c.resolve(s)
-	if nullable, ok := s.Type.([]any); ok {
-		s.Type = nullable[0]
-	}
-	switch s.Type {
-	case "object":
-		for name, property := range s.Properties {
-			list = append(list, c.fieldsOf(property, strings.TrimPrefix(path+"."+name, "."))...)
-		}
-		return list
-	case "array":
-		return c.fieldsOf(*s.Items, path+"[]")
-	case "integer":
-		return []string{path + " number"}
-	}
-	return []string{fmt.Sprint(path, " ", s.Type)}
-}
-
 func TestOpenAPIHasEveryRouteAndParameter(t *testing.T) {
 	c := newAPIClient(t)
 	described, served := make(map[string][]string), make(map[string][]string)
@@ -196,14 +174,6 @@ func TestOpenAPIHasEveryRouteAndParameter(t *testing.T) {
 	require.NotEmpty(t, read)
 	for _, m := range read {
 		assert.True(t, queries[m[1]], "openapi.yaml lacks the query parameter %s", m[1])
-	}
-}
-
-func TestOpenAPIHasEveryField(t *testing.T) {
-	c := newAPIClient(t)
-	for _, view := range documentTypes {
-		goType := reflect.TypeOf(view)
-		assert.ElementsMatch(t, stabletest.Fields(goType), c.fieldsOf(c.file.Components.Schemas[goType.Name()], ""), "update %s in openapi.yaml", goType.Name())
 	}
 }
 

@@ -14,7 +14,7 @@ const maxOtherTags = 20
 
 // OtherTags are the tags of an image, except for the tag that the page is about.
 type OtherTags struct {
-	Tags     []string `json:"other_tags,omitempty"` // versions first
+	Tags     []string `json:"other_tags,omitempty"` // the other tags of the image, versions first
 	MoreTags bool     `json:"more_tags,omitempty"`  // the image may have further tags
 }
 

@@ -14,26 +14,23 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
-// Packages is the page that lists the packages in an SBOM of an image or, without one, in its scan.
+// Packages describes the packages in an SBOM or, without one, in the last scan.
 type Packages struct {
 	Repository string             `json:"repository"`
 	Tag        string             `json:"tag,omitempty"`
 	Digest     digest.Digest      `json:"digest"`             // for an index, the digest of the selected platform's image
-	Platform   string             `json:"platform,omitempty"` // the selected platform of an index, or ""
+	Platform   string             `json:"platform,omitempty"` // the selected platform of an index
 	Platforms  []inspect.Platform `json:"platforms,omitempty"`
-	// SBOMs are all SBOMs of the image, and Selected is the one that is shown.
-	SBOMs    []inspect.Document `json:"sboms"`
-	Selected digest.Digest      `json:"selected,omitempty"`
-	Format   string             `json:"format,omitempty"`  // such as "SPDX 2.3"; "" if no SBOM was read
-	Scanner  string             `json:"scanner,omitempty"` // set if the packages come from a scan
-	Search   string             `json:"search,omitempty"`
-	// Packages are the packages that match Search, sorted by name.
-	Packages []sbom.Package `json:"packages"`
-	// Problem is the reason why the SBOM could not be read at all, and Incomplete is the reason why
-	// only a part of it was read.
-	Problem    string          `json:"problem,omitempty"`
-	Incomplete string          `json:"incomplete,omitempty"`
-	Notices    display.Notices `json:"notices,omitempty"`
+	SBOMs      []inspect.Document `json:"sboms"`              // all SBOMs of the image
+	Selected   digest.Digest      `json:"selected,omitempty"` // the digest of the SBOM that is listed
+	Format     string             `json:"format,omitempty"`   // such as "SPDX 2.3"; "" if no SBOM was read
+	Scanner    string             `json:"scanner,omitempty"`  // set if the packages come from a scan
+	Search     string             `json:"search,omitempty"`
+	// The packages that match the search, sorted by name.
+	Packages   []sbom.Package  `json:"packages"`
+	Problem    string          `json:"problem,omitempty"`    // why the SBOM could not be read
+	Incomplete string          `json:"incomplete,omitempty"` // why only a part of the SBOM was read
+	Notices    display.Notices `json:"notices,omitempty"`    // says what was cut or could not be read
 }
 
 // Reference returns the image's name for use in links.

@@ -11,7 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
-// PasswordForm is the form in which an account chooses a password.
+// PasswordForm describes the form for a new password.
 type PasswordForm struct {
 	IsChange bool   `json:"-"`               // the form asks for the current password instead of an invitation
 	Error    string `json:"error,omitempty"` // always empty, and kept for compatibility

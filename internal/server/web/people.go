@@ -15,9 +15,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
-// People is the administrators' page with the users.
+// People describes the users of the password file, and the accounts.
 type People struct {
 	Users []policy.Profile `json:"users"`
+	// The users of issuers who have a token, or who are direct members of a team.
+	//
 	// IssuerUsers are the users of issuers who have a token, or who are direct members of a team.
 	// Their profiles omit what their groups at the issuer give them.
 	IssuerUsers []policy.Profile `json:"issuer_users,omitempty"`

@@ -17,7 +17,7 @@ import (
 // pulledDays is the number of days before today that "Pulled by" covers.
 const pulledDays = 30
 
-// PulledBy lists the clients that have recently pulled an image or one of its platforms.
+// PulledBy describes the clients that have recently pulled an image or one of its platforms.
 type PulledBy struct {
 	Repository string               `json:"repository"`
 	Tag        string               `json:"tag,omitempty"`

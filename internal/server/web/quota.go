@@ -15,27 +15,30 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
-// FreePlan is the confirmation page for freeing space in a quota. It lists the repositories under
-// that quota whose deleted images the viewer may remove permanently.
+// FreePlan describes the repositories of a quota in which the user can free space.
+//
+// It lists the repositories under that quota whose deleted images the viewer may remove
+// permanently.
 type FreePlan struct {
 	Scope        string           `json:"scope"`
-	Repositories []FreeRepository `json:"repositories"`   // sorted by number of deletions, highest first
-	More         int              `json:"more,omitempty"` // the number of further repositories that the page omits
-	// Read is when the deletions were counted, for the parameter "before" of the removal.
-	Read time.Time `json:"read,omitzero"`
+	Repositories []FreeRepository `json:"repositories" jsonschema:"nullable"` // sorted by number of deletions, highest first
+	More         int              `json:"more,omitempty"`                     // the number of repositories that are not listed
+	Read         time.Time        `json:"read,omitzero"`                      // when the deletions were counted
 }
 
-// FreeRepository is a row of a FreePlan.
+// FreeRepository describes a repository with deleted images.
 type FreeRepository struct {
 	Name    string `json:"name"`
 	Deleted int    `json:"deleted"` // the number of deletions that would become permanent
 }
 
-// Freed is the result of permanently removing deleted images to reclaim space.
+// Freed describes the numbers of removed manifests and blobs, and the quotas afterwards.
+//
+// It is the result of permanently removing deleted images to reclaim space.
 type Freed struct {
 	Manifests int             `json:"manifests"`
 	Blobs     int             `json:"blobs"`
-	Quotas    []reports.Quota `json:"quotas"` // the quotas of the selected repositories after the operation
+	Quotas    []reports.Quota `json:"quotas" jsonschema:"nullable"` // the quotas of the selected repositories after the operation
 	// UnfinishedPushes describes the recently uploaded layers that no manifest refers to. They were
 	// not removed, because their manifest may still be pushed.
 	UnfinishedPushes db.AwaitedBlobs `json:"unfinished_pushes,omitzero"`

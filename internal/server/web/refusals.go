@@ -12,19 +12,23 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
 )
 
-// Refusals is the page with the recently pulled images that violate a pull rule, or soon will.
+// Refusals describes the images that were pulled in the last 30 days, and violate a pull rule now
+// or within 14 days.
+//
+// It is the page with the recently pulled images that violate a pull rule, or soon will.
 type Refusals struct {
-	Images []RefusedImage `json:"images"`
-	// Read is when the images were checked, or zero if they are still being checked.
-	Read    time.Time       `json:"read,omitzero"`
+	Images  []RefusedImage  `json:"images"`
+	Read    time.Time       `json:"read,omitzero"` // when the images were checked
 	Notices display.Notices `json:"notices,omitempty"`
 	Reading bool            `json:"-"` // a refresh is in progress
 }
 
-// RefusedImage is one image on the Refusals page, which lists the images that violate a pull rule.
+// RefusedImage describes an image with its violations, the most severe first.
+//
+// It is one image on the Refusals page, which lists the images that violate a pull rule.
 type RefusedImage struct {
 	pullrules.Image
-	Environments []string `json:"environments,omitempty"` // where the image runs
+	Environments []string `json:"environments,omitempty"` // the environments in which the image runs
 }
 
 // RulesChanged invalidates every cached report that depends on the policy or on the trusted keys.

@@ -29,14 +29,13 @@ const (
 	largePage = 500
 )
 
-// Repositories is the list of repositories that the viewer may pull.
+// Repositories describes a page of the repositories that the user may pull.
 type Repositories struct {
 	Search    string `json:"search,omitempty"`
 	Namespace string `json:"namespace,omitempty"` // the name prefix that the list is limited to, such as "team/"; "" for all
 	Order
-	Total int `json:"total"` // the number of matching repositories
-	// Namespaces are the name prefixes one level below the prefix in the field Namespace, like the
-	// subdirectories of a directory.
+	Total int `json:"total"` // the number of matching repositories on all pages
+	// The name prefixes one level below the namespace, like the subdirectories of a directory.
 	Namespaces   []Namespace  `json:"namespaces,omitempty"`
 	Repositories []Repository `json:"repositories"`
 	// Letters is an alphabetical index, with a link to the first repository name for each initial
@@ -44,8 +43,7 @@ type Repositories struct {
 	Letters []Letter `json:"-"`
 	Rows    int      `json:"-"` // rows per page
 	Paging
-	// Incomplete says that not all repositories have been read yet: some have no size, and the
-	// order by time or size may be wrong.
+	// Some repositories have not been read yet, so sizes are missing and the order can be wrong.
 	Incomplete bool            `json:"incomplete,omitempty"`
 	Notices    display.Notices `json:"notices,omitempty"`
 	// Teams are the viewer's own teams, for links to their pages.
@@ -71,8 +69,8 @@ func (v *Repositories) HasRunning() bool {
 type Paging struct {
 	Page     int    `json:"page"` // the first page is 1
 	Pages    int    `json:"pages"`
-	Previous string `json:"previous,omitempty"` // the query string of the previous page, or "" if there is none
-	Next     string `json:"next,omitempty"`
+	Previous string `json:"previous,omitempty"` // the query string of the previous page
+	Next     string `json:"next,omitempty"`     // the query string of the next page
 	Last     string `json:"-"`
 }
 
@@ -82,34 +80,40 @@ type Letter struct {
 	Query  string
 }
 
-// Namespace is a common prefix of repository names.
+// Namespace describes a common prefix of repository names.
 type Namespace struct {
 	Name         string `json:"name"`
 	Repositories int    `json:"repositories"`
 }
 
-// Repository is a row in the list of repositories.
+// Repository describes a repository in a list.
 type Repository struct {
-	Name   string `json:"name"`
-	Tags   int    `json:"tags"`
-	Newest string `json:"newest,omitempty"` // the tag that was set last; the HTML page skips build caches, and prefers a version
-	Bytes  *int64 `json:"bytes"`            // the repository's size; nil if it has not been computed yet
+	Name string `json:"name"`
+	Tags int    `json:"tags"` // the number of tags
+	// The tag that was set last.
+	//
+	// The tag that was set last; the HTML page skips build caches, and prefers a version.
+	Newest string `json:"newest,omitempty"`
+	// Null if it has not been calculated yet.
+	Bytes *int64 `json:"bytes" jsonschema:"nullable"` // the repository's size; nil if it has not been computed yet
+	// The size is a lower bound.
+	//
 	// Partial means that Bytes is a lower bound, because the repository has too many manifests to
 	// read.
-	Partial bool      `json:"partial,omitempty"`
-	Pushed  time.Time `json:"pushed"`
-	// Pulled is the day of the last pull.
-	Pulled *time.Time    `json:"pulled,omitempty"`
-	Share  int64         `json:"-"`                // Bytes as a percentage of the largest repository on the page
-	Public bool          `json:"public,omitempty"` // clients can pull without a login
-	About  inspect.About `json:"-"`
+	Partial bool          `json:"partial,omitempty"`
+	Pushed  time.Time     `json:"pushed"`
+	Pulled  *time.Time    `json:"pulled,omitempty"` // the day of the last pull
+	Share   int64         `json:"-"`                // Bytes as a percentage of the largest repository on the page
+	Public  bool          `json:"public,omitempty"` // clients can pull without a login
+	About   inspect.About `json:"-"`
+	// That of the newest tag.
+	//
 	// Assessment describes the image that the tag Newest points to. It is nil if that image cannot
 	// be read, or if the registry has no scans, pull rules, trusted keys, or reports of running
 	// images.
-	Assessment   *Assessment `json:"assessment,omitempty"`
-	Environments []string    `json:"environments,omitempty"` // where any image of the repository runs
-	// Running describes the images that run in Environments. It is nil if there are none.
-	Running *RunningSummary `json:"running,omitempty"`
+	Assessment   *Assessment     `json:"assessment,omitempty"`
+	Environments []string        `json:"environments,omitempty"` // the environments in which any image of the repository runs
+	Running      *RunningSummary `json:"running,omitempty"`      // the worst results among the images that run in these environments
 }
 
 // RunningScan returns the scan status of the running images, or nil if it would only repeat that of

@@ -22,15 +22,20 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
-// RepositoryPage shows one repository.
+// RepositoryPage describes a repository with a page of its tags.
 type RepositoryPage struct {
-	Name    string    `json:"name"`
-	Tags    int       `json:"tags"`
-	Bytes   *int64    `json:"bytes"`             // the repository's size; nil if it has not been computed yet
-	Partial bool      `json:"partial,omitempty"` // Bytes is a lower bound, because the repository has too many manifests to read
+	Name string `json:"name"`
+	// The number of tags. The tags themselves are in images.
+	Tags int `json:"tags"`
+	// Null if it has not been calculated yet.
+	Bytes *int64 `json:"bytes" jsonschema:"nullable"` // the repository's size; nil if it has not been computed yet
+	// The size is a lower bound.
+	//
+	// Bytes is a lower bound, because the repository has too many manifests to read.
+	Partial bool      `json:"partial,omitempty"`
 	Pushed  time.Time `json:"pushed"`
 	Search  string    `json:"search,omitempty"`
-	Matches int       `json:"matches"`
+	Matches int       `json:"matches"` // the number of tags that match the search
 	Images  []TagLine `json:"images"`
 
 	Order
@@ -42,13 +47,14 @@ type RepositoryPage struct {
 	Rules      []Rule `json:"-"`
 	MayDelete  bool   `json:"may_delete"`
 	Command    string `json:"command,omitempty"`
-	// Description is the description of the image that the pull command in Command refers to. It
-	// comes from the image's annotations or labels.
+	// The description of the image that the pull command refers to. It comes from the image's
+	// annotations or labels.
 	Description string `json:"description,omitempty"`
-	Source      string `json:"source,omitempty"` // the source code of that image; not necessarily a URL
-	Kind        string `json:"-"`
-	Public      bool   `json:"public,omitempty"` // clients can pull without a login
-	Internal    bool   `json:"-"`                // everybody with a login can pull
+	// The annotation or label org.opencontainers.image.source, which can be any text.
+	Source   string `json:"source,omitempty"`
+	Kind     string `json:"-"`
+	Public   bool   `json:"public,omitempty"` // clients can pull without a login
+	Internal bool   `json:"-"`                // everybody with a login can pull
 	// Access is set for administrators, and for the leads of the repository's team.
 	Access *RepositoryAccess `json:"access,omitempty"`
 	// Waiting lists the new upstream images of this repository that the pull-through cache does not
@@ -58,29 +64,33 @@ type RepositoryPage struct {
 	// Untagged takes the place of the tags if there are none.
 	Untagged *UntaggedPage `json:"-"`
 	// Readme belongs to the tag ReadmeOf, which Command pulls.
-	Readme   inspect.Readme `json:"-"`
-	ReadmeOf string         `json:"-"`
-	// Pulls has the approximate pulls on each of the last 90 days, oldest first.
-	Pulls   []pullcounts.Day `json:"pulls,omitempty"`
-	Notices display.Notices  `json:"notices,omitempty"`
+	Readme   inspect.Readme   `json:"-"`
+	ReadmeOf string           `json:"-"`
+	Pulls    []pullcounts.Day `json:"pulls,omitempty"`   // the last 90 days, oldest first
+	Notices  display.Notices  `json:"notices,omitempty"` // says what could not be read
 }
 
-// TagLine is a tag in a list.
+// TagLine describes a tag in a list.
 type TagLine struct {
 	Tag       string        `json:"tag"`
 	Digest    digest.Digest `json:"digest"`
 	Kind      string        `json:"kind"` // such as "image", "Helm chart", or "SBOM"
 	Platforms []string      `json:"platforms,omitempty"`
 	Bytes     int64         `json:"bytes"`
-	Immutable bool          `json:"immutable,omitempty"` // a rule forbids changing or deleting the tag
-	Partial   bool          `json:"partial,omitempty"`   // Platforms and Bytes cover only a part of a large index
-	Set       time.Time     `json:"set"`
-	By        string        `json:"by,omitempty"` // who set the tag
+	Immutable bool          `json:"immutable,omitempty"` // a rule protects the tag
+	// The platforms and the size cover only the first 32 entries of the index.
+	Partial bool      `json:"partial,omitempty"` // Platforms and Bytes cover only a part of a large index
+	Set     time.Time `json:"set"`               // when the tag was set
+	By      string    `json:"by,omitempty"`      // who set the tag
+	// When the tag was set, ignoring any restore after a deletion.
+	//
 	// Pushed and PushedBy say when and by whom the tag was pushed. Restoring a deleted tag updates
 	// only Set and By, not these two fields.
 	Pushed   time.Time `json:"pushed"`
 	PushedBy string    `json:"pushed_by,omitempty"`
-	Pulled   time.Time `json:"pulled,omitzero"` // the image's last pull, up to a day too early
+	// The last pull of the image or of one of its platforms, up to a day too early. Absent if no
+	// pull was recorded.
+	Pulled time.Time `json:"pulled,omitzero"`
 
 	Assessment
 

@@ -14,11 +14,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
-// RepositoryAccess says who may pull, push, and delete in a repository.
+// RepositoryAccess describes who may pull, push, and delete in a repository. Only administrators
+// and the team's leads get it.
 type RepositoryAccess struct {
 	Team        string              `json:"team,omitempty"`
 	Permissions []policy.Permission `json:"permissions"`
-	// Groups has the members of the local groups that Permissions name.
+	// The members of the local groups that the permissions name.
 	Groups []LocalGroup `json:"groups,omitempty"`
 }
 

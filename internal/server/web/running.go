@@ -56,7 +56,7 @@ type EnvironmentList struct {
 	Environments []running.Environment `json:"environments"`
 	// Selected is the environment that the request names, or nil. Images are its tags and digests.
 	Selected *running.Environment       `json:"-"`
-	Images   []running.EnvironmentImage `json:"images,omitempty"`
+	Images   []running.EnvironmentImage `json:"images,omitempty"` // the images of the selected environment that the client may pull
 	Notices  display.Notices            `json:"notices,omitempty"`
 	// Faults says, by image, why a pull would fail. It is filled in only for a browser.
 	Faults map[string]string `json:"-"`

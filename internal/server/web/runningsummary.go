@@ -15,10 +15,11 @@ const maxSummarized = 50
 type RunningSummary struct {
 	// Scan combines the scans of the images like those of an index. It is nil if the registry has
 	// never scanned any image.
-	Scan *inspect.ScanStatus `json:"scan,omitempty"`
-	// Verdict is the status of Violation, or "" if no assessed image violates a pull rule.
-	Verdict   string               `json:"verdict,omitempty"`
+	Scan      *inspect.ScanStatus  `json:"scan,omitempty"`
+	Verdict   string               `json:"verdict,omitempty"` // set if an image violates a pull rule
 	Violation *pullrules.Violation `json:"-"`
+	// The number of tags and digests that are missing or unreadable, or come after the first 50.
+	//
 	// Unknown is the number of tags and digests that are missing, unreadable, or beyond
 	// maxSummarized. The other fields say nothing about them.
 	Unknown int `json:"unknown,omitempty"`

@@ -10,19 +10,23 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
 )
 
-// SearchPage is the page that searches all repositories.
+// SearchPage describes a page of search results from the repositories that the user may pull.
 type SearchPage struct {
 	Search string `json:"search"`
 	search.Results
-	// Hits shadows Results.Hits, and adds an assessment to each hit.
+	// The hits, each with its assessment.
+	//
+	// The field shadows Results.Hits.
 	Hits    []SearchHit     `json:"hits"`
 	Notices display.Notices `json:"notices,omitempty"`
 	Paging
 }
 
-// SearchHit is a row of the search results.
+// SearchHit describes a manifest whose tag, digest, package, or finding matches.
 type SearchHit struct {
 	search.Hit
+	// That of the first tag, or else that of the digest.
+	//
 	// Assessment describes the image or index that the hit's first tag points to. If the hit has no
 	// tags, it describes the image with the hit's digest. It is nil if the image cannot be read, or
 	// if the registry has no scans, pull rules, trusted keys, or reports of running images.

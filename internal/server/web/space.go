@@ -17,63 +17,74 @@ import (
 // SpacePage is the page that shows how much storage space the repositories use. Sizes are per
 // replica.
 type SpacePage struct {
+	// When the sizes were calculated. Absent while the first calculation runs.
+	//
 	// Read is when the oldest of the figures was computed. It is zero until the sizes are known.
 	Read time.Time `json:"read,omitzero"`
 	// Total is the usage of the entire registry. Data that several repositories share is counted
 	// once. Only administrators see this field.
 	Total *SpaceTotal `json:"total,omitempty"`
 	// Disk says what fills the disk. Only administrators see this field.
-	Disk *DiskUsage `json:"disk,omitempty"`
-	// Quotas are the quotas of the repositories that the viewer may push to, the fullest first.
-	Quotas     []reports.Quota `json:"quotas,omitempty"`
+	Disk       *DiskUsage      `json:"disk,omitempty"`
+	Quotas     []reports.Quota `json:"quotas,omitempty"` // the quotas of the repositories that the user may push to, fullest first
 	MoreQuotas int             `json:"more_quotas,omitempty"`
 	Refreshing bool            `json:"-"` // newer numbers are being calculated
 	// Namespaces lists the size of each namespace, largest first. A namespace is the first
 	// component of a repository name. Data that the repositories of a namespace share counts once.
 	Namespaces   []SpaceLine `json:"namespaces"`
-	Repositories []SpaceLine `json:"repositories"`
+	Repositories []SpaceLine `json:"repositories"` // the largest repositories, largest first
+	// The largest teams that the user may see, largest first.
+	//
 	// Teams lists the size of each team that the viewer may see, largest first.
 	Teams []SpaceLine `json:"teams,omitempty"`
+	// Only administrators get them.
+	//
 	// Budgets can span any repositories, so only administrators see them.
-	Budgets []gc.Budget `json:"budgets,omitempty"`
-	// Expiring lists the images that the retention rules will remove next.
-	Expiring     []gc.Expired    `json:"expiring,omitempty"`
+	Budgets      []gc.Budget     `json:"budgets,omitempty"`
+	Expiring     []gc.Expired    `json:"expiring,omitempty"` // the images that retention rules delete next
 	MoreExpiring int             `json:"more_expiring,omitempty"`
-	Notices      display.Notices `json:"notices,omitempty"`
+	Notices      display.Notices `json:"notices,omitempty"` // says what was cut or could not be read
 }
 
-// SpaceTotal is the space usage of the entire registry.
+// SpaceTotal describes the size of the whole registry. Only administrators get it.
 type SpaceTotal struct {
 	Bytes int64 `json:"bytes"`
+	// The bytes that no image uses.
+	//
 	// Unused is the size in bytes of the data that belongs only to deleted images and unfinished
 	// pushes. Such data is removed automatically.
-	Unused int64 `json:"unused"`
-	// Untagged is the part of Bytes that only the UntaggedImages use.
-	Untagged       int64 `json:"untagged,omitempty"`
-	UntaggedImages int   `json:"untagged_images,omitempty"`
-	// FreeBy is when all currently unused space will have been freed.
-	FreeBy time.Time `json:"free_by"`
+	Unused         int64     `json:"unused"`
+	Untagged       int64     `json:"untagged,omitempty"` // the bytes that only untagged images use
+	UntaggedImages int       `json:"untagged_images,omitempty"`
+	FreeBy         time.Time `json:"free_by"` // when garbage collection will have freed the unused bytes
+	// The bytes in the pull-through cache.
+	//
 	// Mirrored is the size in bytes of the images in the pull-through cache. MirrorSpace is the
 	// limit on that size, or 0 if there is no limit.
 	Mirrored    int64 `json:"mirrored,omitempty"`
-	MirrorSpace int64 `json:"mirror_space,omitempty"`
+	MirrorSpace int64 `json:"mirror_space,omitempty"` // the limit of the cache in bytes
+	// The approximate part of bytes that is only in the bucket.
+	//
 	// Evicted estimates how much of Bytes is stored only in the S3 bucket, and not on the disk.
-	Evicted int64 `json:"evicted,omitempty"`
-	// AuditTrail is the size in bytes of this machine's audit trail, which is not part of Bytes.
-	AuditTrail int64 `json:"audit_trail,omitempty"`
+	Evicted    int64 `json:"evicted,omitempty"`
+	AuditTrail int64 `json:"audit_trail,omitempty"` // the bytes of the audit trail on the machine that answers
 }
 
 // OnDisk estimates how much of Bytes is on the disk, rather than only in the S3 bucket.
 func (t SpaceTotal) OnDisk() int64 { return max(0, t.Bytes-t.Evicted) }
 
-// SpaceLine is a table row with the storage usage of a repository or a namespace.
+// SpaceLine describes the size of a repository or a namespace.
+//
+// It is a table row with the storage usage of a repository or a namespace.
 type SpaceLine struct {
-	Name         string `json:"name"`
-	Repositories int    `json:"repositories,omitempty"` // the number of repositories in a namespace
-	Bytes        int64  `json:"bytes"`
-	// Untagged is the part of Bytes that only the UntaggedImages use. A namespace has neither.
-	Untagged       int64 `json:"untagged,omitempty"`
-	UntaggedImages int   `json:"untagged_images,omitempty"`
+	Name           string `json:"name"`
+	Repositories   int    `json:"repositories,omitempty"` // the number of repositories in a namespace
+	Bytes          int64  `json:"bytes"`
+	Untagged       int64  `json:"untagged,omitempty"` // the bytes that only untagged images use
+	UntaggedImages int    `json:"untagged_images,omitempty"`
+	// The bytes that it shares with no other entry that the user may pull, or -1 if that is
+	// unknown.
+	//
 	// Unique is the number of bytes that this repository or namespace does not share with any other
 	// repository that the viewer may pull. It is -1 if the number is unknown.
 	Unique int64 `json:"unique"`

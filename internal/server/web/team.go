@@ -26,7 +26,9 @@ type TeamHeader struct {
 
 func (t TeamHeader) showsActivity() bool { return t.MayManage && !t.Suspended }
 
-// TeamMembers is a team with what the tabs Members and Robots show.
+// TeamMembers describes a team without its repositories and its size.
+//
+// It is a team with what the tabs Members and Robots show.
 type TeamMembers struct {
 	ops.Team
 	Header    TeamHeader `json:"-"`
@@ -42,23 +44,21 @@ type TeamMembers struct {
 	Unseen map[string]bool `json:"-"`
 }
 
-// TeamPage is the home of a team, for its members and for administrators.
+// TeamPage describes a team with its repositories.
 type TeamPage struct {
 	TeamMembers
-	Repositories []string      `json:"repositories"` // those that the viewer may pull
-	Listing      *Repositories `json:"listing"`      // one page of Repositories, with their details
-	// Calculated is when Bytes was calculated.
-	Calculated time.Time       `json:"calculated,omitzero"`
-	Quotas     []reports.Quota `json:"quotas,omitempty"`
-	Rules      []TeamRule      `json:"rules,omitempty"`
+	Repositories []string        `json:"repositories"`        // those that the viewer may pull
+	Listing      *Repositories   `json:"listing"`             // one page of the repositories, with their details
+	Calculated   time.Time       `json:"calculated,omitzero"` // when the field bytes was calculated
+	Quotas       []reports.Quota `json:"quotas,omitempty"`
+	Rules        []TeamRule      `json:"rules,omitempty"`
 	// OwnRetention has the team's retention rules. In JSON, only the tab Retention has them.
 	OwnRetention ops.TeamRetention `json:"-"`
 	// OwnImmutable has the team's immutability rules. In JSON, only their tab has them.
 	OwnImmutable ops.TeamImmutable `json:"-"`
 	// KeysOff names the keys of the configuration that would let the team manage more.
-	KeysOff []string `json:"-"`
-	// OpenedBy names the rules that give users outside the teams access to their repositories.
-	OpenedBy []string `json:"opened_by,omitempty"`
+	KeysOff  []string `json:"-"`
+	OpenedBy []string `json:"opened_by,omitempty"` // the rules that give access to users outside the team
 	// ExposedBy names those of OpenedBy that the page warns of.
 	ExposedBy []string `json:"-"`
 	Public    int      `json:"-"` // the number of Repositories that need no login

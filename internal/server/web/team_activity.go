@@ -19,7 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
-// TeamActivity holds the newest successful actions in a team.
+// TeamActivity describes the newest successful actions in a team, up to 100, except for scans.
 type TeamActivity struct {
 	Machine  string               `json:"machine"` // the machine that has answered
 	Events   []TeamEvent          `json:"events"`  // newest first
@@ -27,7 +27,7 @@ type TeamActivity struct {
 	Coverage auditsearch.Coverage `json:"coverage"`
 }
 
-// TeamEvent is the part of an audit record that a team's leads may see.
+// TeamEvent describes the part of an audit record that the leads of a team may see.
 type TeamEvent struct {
 	Time       time.Time     `json:"time"`
 	Action     string        `json:"action"`
@@ -35,12 +35,10 @@ type TeamEvent struct {
 	Repository string        `json:"repository,omitempty"`
 	Tags       []string      `json:"tags,omitempty"`
 	Digest     digest.Digest `json:"digest,omitempty"`
-	Member     string        `json:"member,omitempty"`
+	Member     string        `json:"member,omitempty"` // the affected member or robot
 	Role       policy.Role   `json:"role,omitempty"`
-	// Name is that of the affected immutability rule or webhook.
-	Name string `json:"name,omitempty"`
-	// From is the repository from which a push was copied, if the viewer may pull there.
-	From string `json:"from,omitempty"`
+	Name       string        `json:"name,omitempty"` // the affected immutability rule or webhook
+	From       string        `json:"from,omitempty"` // the repository from which a push was copied, if the user may pull there
 }
 
 // teamActivityPage is the tab Activity.

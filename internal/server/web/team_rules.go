@@ -10,13 +10,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 )
 
-// TeamRule is a rule of the configuration file as far as it applies to a team. It names no client,
-// and no repository outside the team.
+// TeamRule describes a rule of the configuration, as far as it applies to a team.
+//
+// It names no client, and no repository outside the team.
 type TeamRule struct {
-	Kind         string   `json:"kind"` // immutable, retention, pull, or quota
+	Kind         string   `json:"kind"` // it is immutable, retention, pull, or quota
 	Name         string   `json:"name"`
-	Repositories []string `json:"repositories"`
-	Effect       string   `json:"effect"` // sentences for people
+	Repositories []string `json:"repositories"` // patterns within the team's namespace
+	Effect       string   `json:"effect"`       // sentences for people
 }
 
 // rulesWithin returns the rules that restrict repositories in a namespace.

@@ -16,12 +16,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
-// TeamList is the page with the viewer's teams. An administrator gets all teams.
+// TeamList describes the teams that the viewer may see.
+//
+// An administrator gets all teams.
 type TeamList struct {
 	Teams  []ops.Team `json:"teams"`
 	Prefix string     `json:"prefix"`
 	Filter string     `json:"filter,omitempty"`
-	// Offered lists the namespaces outside the prefix that have no team yet, for an administrator.
+	// The namespaces outside the prefix that have no team yet. Only administrators get them.
 	Offered []string        `json:"offered,omitempty"`
 	Notices display.Notices `json:"notices,omitempty"`
 	// Suggestions are the names that the form offers as a new team's lead.

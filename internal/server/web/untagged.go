@@ -15,7 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
-// UntaggedPage is one page of a repository's untagged images, and the preview of their cleanup.
+// UntaggedPage describes a page of a repository's untagged images, newest first.
 type UntaggedPage struct {
 	untagged.Listing
 	Paging
@@ -35,7 +35,7 @@ func (v *UntaggedPage) omitPreview() {
 	}
 }
 
-// CleanupResult is the response to one step of a cleanup, or of its undo.
+// CleanupResult describes the images that one request has deleted or restored.
 type CleanupResult struct {
 	untagged.Result
 	// Done and Total count the images of all steps, for the progress bar.

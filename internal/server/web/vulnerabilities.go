@@ -11,16 +11,17 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
 )
 
-// VulnerabilitiesPage lists the vulnerabilities of all images that the viewer may pull, with the
-// most urgent first.
+// VulnerabilitiesPage describes a page of the vulnerabilities in the repositories that the user may
+// pull. Those of running images come first. Each part is sorted by severity, and then by whether a
+// fix exists and by the number of images.
 type VulnerabilitiesPage struct {
 	Severity string `json:"severity,omitempty"` // the only severity in the list, or "" for all
-	// Counts has the number of vulnerabilities of each severity. It is not filtered by the field
-	// Severity.
+	// The number of vulnerabilities at each level, regardless of the parameter severity.
 	Counts          scan.Counts     `json:"counts"`
-	Total           int             `json:"total"` // the number of rows on all pages
+	Total           int             `json:"total"` // the number of vulnerabilities on all pages
 	Vulnerabilities []Vulnerability `json:"vulnerabilities"`
-	Notices         display.Notices `json:"notices,omitempty"`
+	// Says if the counts of running images are 0 only because the caller has no login.
+	Notices display.Notices `json:"notices,omitempty"`
 	search.Overview
 	Paging
 }
@@ -31,18 +32,19 @@ func (p *VulnerabilitiesPage) Levels() []scan.Severity {
 	return slices.DeleteFunc(all, func(s scan.Severity) bool { return p.Counts.At(s) == 0 })
 }
 
-// Vulnerability is a row of the VulnerabilitiesPage.
+// Vulnerability describes the findings with one ID and one severity. An ID appears more than once
+// if scans rate it differently.
 type Vulnerability struct {
 	search.Vulnerability
 	Advisory string `json:"advisory,omitempty"` // the URL of a public description
-	// RepositoryCount is the number of all affected repositories, whereas the list Repositories is
-	// cut off at maxRepositoriesPerRow.
-	RepositoryCount int                      `json:"repository_count"`
-	Exceptions      []VulnerabilityException `json:"exceptions,omitempty"`
+	// The number of all affected repositories, whereas their list is limited.
+	RepositoryCount int `json:"repository_count"`
+	// Exceptions for whole images are not listed.
+	Exceptions []VulnerabilityException `json:"exceptions,omitempty"`
 }
 
-// VulnerabilityException is an exception that makes a pull rule tolerate a vulnerability.
-// Repositories lists the affected repositories that the exception covers.
+// VulnerabilityException describes a current exception of a pull rule, with the affected
+// repositories that it covers.
 type VulnerabilityException struct {
 	pullrules.Exception
 	Repositories []string `json:"repositories"`

@@ -10,9 +10,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
-// WaitingImages lists new upstream images that the pull-through cache does not serve yet. An
-// upstream tag has moved to each of these images, but the cache follows such a move only after a
-// configured delay.
+// WaitingImages describes the waiting images in the repositories that the client may pull. Those of
+// a tag are adjacent, the oldest first.
+//
+// It lists new upstream images that the pull-through cache does not serve yet. An upstream tag has
+// moved to each of these images, but the cache follows such a move only after a configured delay.
 type WaitingImages struct {
 	Images  []delay.Image   `json:"images"`
 	Notices display.Notices `json:"notices,omitempty"`

@@ -140,11 +140,13 @@ const (
 // Statuses lists all values of Status, the most severe first.
 var Statuses = []Status{Refused, Undecided, Upcoming, Reported}
 
-// Violation is a reason why an image does not satisfy a rule.
+// Violation describes a reason why an image does not satisfy a pull rule, for a client that is not
+// exempt.
 type Violation struct {
-	Rule   string `json:"rule"`
-	Status Status `json:"status"`
-	// From is the future time at which the violation begins, or zero if it has begun.
+	Rule string `json:"rule"`
+	// Pulls get 403 if it is refused, and 503 if it is undecided. Otherwise they still succeed.
+	Status Status `json:"status" jsonschema:"enum=refused,enum=undecided,enum=upcoming,enum=reported"`
+	// When the violation will begin. Absent if it has begun.
 	From time.Time `json:"from,omitzero"`
 	// Reason explains the violation to users, in a clause such as "it is not signed by release",
 	// where "it" is the image and "release" is a signer.

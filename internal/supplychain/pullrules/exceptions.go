@@ -13,13 +13,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Exception says that a rule tolerates an image or a vulnerability.
+// Exception describes a current exception of a pull rule. Other rules may still refuse the image.
 type Exception struct {
 	Rule  string    `json:"rule"`
 	Until time.Time `json:"until"`
-	// By and Reason are empty for an exception in the configuration file.
+	// The approver. Absent for an exception in the configuration file.
 	By     string `json:"by,omitempty"`
-	Reason string `json:"reason,omitempty"`
+	Reason string `json:"reason,omitempty"` // the approver's reason
 }
 
 func describe(rule *policy.PullRule, e policy.Exception) Exception {

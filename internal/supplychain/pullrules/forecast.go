@@ -38,6 +38,8 @@ type Image struct {
 	Repository string        `json:"repository"`
 	Digest     digest.Digest `json:"digest"`
 	Tags       []string      `json:"tags,omitempty"`
+	// The last pull, refused or not. It may be recorded up to a day too early.
+	//
 	// Pulled is the recorded time of the last pull, whether or not that pull was refused. Pull
 	// times are recorded coarsely, so the image may actually have been pulled up to a day later.
 	Pulled     time.Time   `json:"pulled"`

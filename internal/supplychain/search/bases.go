@@ -13,14 +13,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// Base is the image that another image is built on.
+// Base describes the image with the most diff_ids that are a proper prefix of another image's,
+// among those that the user may pull.
 type Base struct {
 	Repository string        `json:"repository"`
 	Digest     digest.Digest `json:"digest"`        // of one platform's image
 	Tag        string        `json:"tag,omitempty"` // a tag that still leads to the base
 	Layers     int           `json:"layers"`
-	// LostTag is a former tag of the base that now points to a newer image with other layers. The
-	// base is then outdated.
+	// If the base is outdated, its former tag, which now points to a newer image with other layers.
 	LostTag string `json:"lost_tag,omitempty"`
 }
 
@@ -147,20 +147,20 @@ func (m *manifest) allTags() []*tag {
 
 // DerivedImages is one page of the tagged images that are built on a base.
 type DerivedImages struct {
-	Images []DerivedImage `json:"images"` // sorted by repository and tag
-	// Count is the number of tags on all pages, and RepositoryCount is that of their repositories.
-	Count           int `json:"count"`
-	RepositoryCount int `json:"repository_count"`
-	// PendingRepositories is as in Coverage.
+	Images          []DerivedImage `json:"images"` // sorted by repository and tag
+	Count           int            `json:"count"`  // the number of tags on all pages
+	RepositoryCount int            `json:"repository_count"`
+	// The number of repositories that are not indexed yet, and whose images may be missing.
 	PendingRepositories int `json:"pending_repositories"`
 }
 
-// DerivedImage is a tag that leads to an image with all layers of a base, and further layers.
+// DerivedImage describes a tag that leads to an image with all layers of a base, and further
+// layers.
 type DerivedImage struct {
 	Repository string        `json:"repository"`
 	Tag        string        `json:"tag"`
-	Digest     digest.Digest `json:"digest"`             // of one platform's image
-	Platform   string        `json:"platform,omitempty"` // "" unless the tag points to an image index
+	Digest     digest.Digest `json:"digest"`             // for an index, the digest of the platform that is built on the base
+	Platform   string        `json:"platform,omitempty"` // empty unless the tag points to an index
 	OwnLayers  int           `json:"own_layers"`
 	Pushed     time.Time     `json:"pushed"`
 }

@@ -7,18 +7,26 @@ import (
 	"github.com/dustin/go-humanize"
 )
 
-// Coverage states how many of the images that the caller may see were actually searched. Without
-// it, an empty answer could be mistaken for proof that no image has a package.
+// Coverage describes how much was searched. The results are incomplete unless omitted and
+// pending_repositories are 0.
+//
+// It states how many of the images that the caller may see were actually searched. Without it, an
+// empty answer could be mistaken for proof that no image has a package.
 type Coverage struct {
+	// The number of platform images.
 	Images       int `json:"images"`        // platform images, without image indexes and artifacts
-	WithPackages int `json:"with_packages"` // images with a complete package list from a scan or an SBOM
-	Scanned      int `json:"scanned"`       // images whose findings were searched
+	WithPackages int `json:"with_packages"` // the images with a complete package list
+	Scanned      int `json:"scanned"`       // the images whose findings were searched
 	// OldestScan is the time of the oldest result among the scanned images. That result cannot
 	// include vulnerabilities that were published later.
 	OldestScan time.Time `json:"oldest_scan,omitzero"`
+	// The images that did not fit into the index.
+	//
 	// Omitted is the number of images whose packages or findings were left out because the search
 	// index had reached its memory limit.
 	Omitted int `json:"omitted"`
+	// The repositories that are not indexed yet.
+	//
 	// PendingRepositories is the number of repositories that are not indexed yet, or could not be
 	// checked for changes. Their hits and counts may be missing.
 	PendingRepositories int `json:"pending_repositories"`

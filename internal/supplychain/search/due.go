@@ -24,18 +24,19 @@ const (
 	activePeriod = 30 * 24 * time.Hour
 )
 
-// DueImages are the next images that a scanner should scan.
+// DueImages describes up to 100 images that need a scan, with the most urgent first.
 type DueImages struct {
-	Images []DueImage `json:"images"`
-	Count  int        `json:"count"` // the number of all due images
-	// Repositories is the number of repositories that the caller may scan.
-	Repositories int `json:"repositories"`
+	Images       []DueImage `json:"images"`
+	Count        int        `json:"count"`        // the number of all due images
+	Repositories int        `json:"repositories"` // the number of repositories that the user may scan
+	// The number of those repositories that are not indexed yet.
+	//
 	// PendingRepositories is the number of repositories that are not indexed yet or could not be
 	// checked for changes. They may have further due images.
 	PendingRepositories int `json:"pending_repositories"`
 }
 
-// DueImage is a platform image that needs a scan.
+// DueImage describes a platform image that needs a scan.
 type DueImage struct {
 	Repository string        `json:"repository"`
 	Digest     digest.Digest `json:"digest"`

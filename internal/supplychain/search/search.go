@@ -15,47 +15,43 @@ import (
 
 // Results are one page of the answer to a query.
 type Results struct {
+	// How the text was read, for people. The wording can change.
+	//
 	// Interpretation describes how the query was understood, in a phrase that can follow "Searched
 	// for".
-	Interpretation string `json:"interpretation"`
-	// Repositories are the first 100 repositories whose names match, and RepositoryCount is the
-	// total number of matching repositories.
-	Repositories    []string `json:"repositories"`
+	Interpretation  string   `json:"interpretation"`
+	Repositories    []string `json:"repositories"` // up to 100 repositories whose names match
 	RepositoryCount int      `json:"repository_count"`
 	// Hits are sorted by repository, and within a repository the newest is first. HitCount is the
 	// number of hits on all pages.
 	Hits     []Hit    `json:"hits"`
-	HitCount int      `json:"hit_count"`
+	HitCount int      `json:"hit_count"` // the number of hits on all pages
 	Coverage Coverage `json:"coverage"`
 }
 
 // Hit is a manifest whose tag, digest, package, or finding matches a query.
 type Hit struct {
-	Repository string        `json:"repository"`
-	Digest     digest.Digest `json:"digest"`
-	// Tags are up to 10 tags of the manifest and of the image indexes that list it, with matching
-	// tags first.
-	Tags     []string  `json:"tags,omitempty"`
-	MoreTags bool      `json:"more_tags,omitempty"`
-	Platform string    `json:"platform,omitempty"` // "" unless an image index lists the manifest
-	Pushed   time.Time `json:"pushed"`
-	HasLayer bool      `json:"has_layer,omitempty"` // one of the image's layers matches a digest
-	// Matches are up to 10 matching packages and findings. MoreMatches is true if there are more.
-	Matches     []Match `json:"matches,omitempty"`
-	MoreMatches bool    `json:"more_matches,omitempty"`
+	Repository  string        `json:"repository"`
+	Digest      digest.Digest `json:"digest"`
+	Tags        []string      `json:"tags,omitempty"` // up to 10 tags of the manifest and of the indexes that list it
+	MoreTags    bool          `json:"more_tags,omitempty"`
+	Platform    string        `json:"platform,omitempty"` // empty unless an index lists the manifest
+	Pushed      time.Time     `json:"pushed"`
+	HasLayer    bool          `json:"has_layer,omitempty"` // one of the image's layers matches a digest
+	Matches     []Match       `json:"matches,omitempty"`   // up to 10 packages and findings
+	MoreMatches bool          `json:"more_matches,omitempty"`
 }
 
-// Match describes why an image matches a query: it has a matching package, or a matching
-// vulnerability in a package.
+// Match describes a package, or a vulnerability in a package.
 type Match struct {
 	Package       string `json:"package"`
 	Version       string `json:"version,omitempty"`
 	Type          string `json:"type,omitempty"`
-	SourcePackage string `json:"source_package,omitempty"` // set if the package was built from another
+	SourcePackage string `json:"source_package,omitempty"` // the source package from which a distribution has built the package
 	Vulnerability string `json:"vulnerability,omitempty"`
 	Severity      string `json:"severity,omitempty"`
 	Fix           string `json:"fix,omitempty"`
-	Source        string `json:"source"` // SourceScan or SourceSBOM
+	Source        string `json:"source" jsonschema:"enum=scan,enum=sbom"` // where the match was found
 }
 
 func (m Match) isSameAs(other Match) bool {

@@ -19,40 +19,46 @@ type Overview struct {
 	// images, and the number of all affected images.
 	List     []*Vulnerability `json:"-"`
 	Coverage Coverage         `json:"coverage"`
+	// The number of platform images that run in an environment.
+	//
 	// Running is the number of platform images that run in some environment. RunningUnscanned is
 	// the number of running images whose scan result is missing from the search index.
 	Running          int `json:"running"`
-	RunningUnscanned int `json:"running_unscanned"`
+	RunningUnscanned int `json:"running_unscanned"` // the running images whose findings are unknown
 }
 
 // Vulnerability summarizes the findings with one ID and one severity. Linux distributions can rate
 // the same vulnerability differently, so an ID may appear with several severities.
 type Vulnerability struct {
-	ID       string        `json:"id"`
-	Aliases  []string      `json:"aliases,omitempty"`
-	Severity scan.Severity `json:"severity"`
-	// Fixes lists up to 10 affected packages. Packages that have a fix come first.
-	Fixes     []Fix `json:"fixes"`
-	MoreFixes bool  `json:"more_fixes,omitempty"`
+	ID        string        `json:"id"`
+	Aliases   []string      `json:"aliases,omitempty"`
+	Severity  scan.Severity `json:"severity" jsonschema:"enum=critical,enum=high,enum=medium,enum=low,enum=unknown"`
+	Fixes     []Fix         `json:"fixes"` // up to 10 packages, with those that have a fix first
+	MoreFixes bool          `json:"more_fixes,omitempty"`
+	// The number of affected platform images.
+	//
 	// Images is the number of affected platform images, and Running is how many of them run.
 	Images  int `json:"images"`
-	Running int `json:"running"`
+	Running int `json:"running"` // the number of those that run
 	// Environments lists, in sorted order, the environments in which the affected images run.
 	Environments []string `json:"environments,omitempty"`
+	// Up to 10 running images.
+	//
 	// Examples are up to 10 of the affected images that are running. If several platforms of a
 	// multi-platform tag are affected, the tag appears only once.
-	Examples []Example `json:"examples,omitempty"`
-	// Repositories are the sorted repositories of the affected images.
-	Repositories []string `json:"repositories"`
+	Examples     []Example `json:"examples,omitempty"`
+	Repositories []string  `json:"repositories"` // up to 10 affected repositories
 
 	last *manifest // the last image that was counted, so that no image is counted twice
 }
 
-// Fix names a package that a vulnerability affects, and the package's versions that fix the
+// Fix describes an affected package.
+//
+// It names a package that a vulnerability affects, and the package's versions that fix the
 // vulnerability.
 type Fix struct {
 	Package string `json:"package"`
-	Fix     string `json:"fix,omitempty"` // "" if there is none
+	Fix     string `json:"fix,omitempty"` // the versions that fix the vulnerability
 }
 
 // HasMoreExamples reports whether Examples may omit running images.
@@ -60,10 +66,10 @@ func (v Vulnerability) HasMoreExamples() bool {
 	return len(v.Examples) == maxPerHit && v.Running > maxPerHit
 }
 
-// Example names a running image that a vulnerability affects.
+// Example describes a running platform image.
 type Example struct {
 	Repository string        `json:"repository"`
-	Tag        string        `json:"tag,omitempty"` // a tag of the image or of an image index that lists it
+	Tag        string        `json:"tag,omitempty"` // a tag of the image or of its index
 	Digest     digest.Digest `json:"digest"`
 }
 

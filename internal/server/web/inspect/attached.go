@@ -16,7 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/signatures"
 )
 
-// Attached is a signature, an SBOM, or another artifact that refers to an image.
+// Attached describes a signature, an SBOM, or another artifact that refers to an image.
 type Attached struct {
 	Digest digest.Digest `json:"digest"`
 	// Subject is the manifest that this artifact is attached to. On the page of an index, that is
@@ -25,12 +25,12 @@ type Attached struct {
 	Kind         string        `json:"kind"`
 	ArtifactType string        `json:"artifact_type,omitempty"`
 	Bytes        int64         `json:"bytes"`
-	Created      string        `json:"created,omitempty"` // the artifact's creation time annotation
+	Created      string        `json:"created,omitempty"` // the unchecked value of its annotation
 	At           time.Time     `json:"-"`                 // the field Created, parsed; zero if it is not a valid time
 	// Documents are the SBOMs and the provenance that this artifact contains.
 	Documents []Document `json:"documents,omitempty"`
-	// Signatures are the results of verifying this artifact against Subject. They are empty unless
-	// this artifact is a signature or an attestation.
+	// The results of verifying this artifact against its subject. They are empty unless this
+	// artifact is a signature or an attestation.
 	Signatures []Signature `json:"signatures,omitempty"`
 
 	location signatures.Location

@@ -16,24 +16,25 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/label"
 )
 
-// Layer is a layer of an image, or a file of an artifact.
+// Layer describes a layer of an image, or a file of an artifact.
 type Layer struct {
 	Digest    digest.Digest `json:"digest"`
 	MediaType string        `json:"media_type,omitempty"`
 	Bytes     int64         `json:"bytes"`
-	Command   string        `json:"command,omitempty"` // the layer's build command; in an artifact, the file name
+	Command   string        `json:"command,omitempty"` // the build command, or the file name
+	// The number of other images in this repository that have the layer.
+	//
 	// Images is the number of other images in this repository that have the layer. Repositories
 	// lists the other repositories with the layer, limited to those that the viewer may pull.
 	Images       int      `json:"images"`
-	Repositories []string `json:"repositories,omitempty"`
-	// More is true if the count in Images or the list in Repositories was truncated, so that
-	// further images or repositories may share the layer.
+	Repositories []string `json:"repositories,omitempty"` // other repositories that have the layer
+	// Further images or repositories may have the layer, beyond those counted and listed.
 	More   bool  `json:"more,omitempty"`
 	Share  int64 `json:"-"` // the layer's size as a percentage of the image's size
 	IsFile bool  `json:"-"` // the layer can be downloaded as a file
 }
 
-// Field is a name with a value.
+// Field describes a name with a value.
 type Field struct {
 	Name  string `json:"name"`
 	Value string `json:"value"`

@@ -12,8 +12,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// Difference describes a package or a field whose value differs between two images. From or To is
-// "" if the corresponding image lacks it.
+// Difference describes a name whose values differ. A value is absent if that image lacks the name.
+//
+// It describes a package or a field whose value differs between two images. From or To is "" if the
+// corresponding image lacks it.
 type Difference struct {
 	Name string `json:"name"`
 	From string `json:"from,omitempty"`

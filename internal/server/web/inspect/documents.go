@@ -21,7 +21,7 @@ import (
 // kindProvenance is a kind of document, but never of a whole manifest.
 const kindProvenance = "provenance"
 
-// Document is a file with an SBOM or with provenance.
+// Document describes a file with an SBOM or with provenance.
 type Document struct {
 	Kind   string        `json:"kind"`   // "SBOM" or "provenance"
 	Digest digest.Digest `json:"digest"` // the file's digest
@@ -82,8 +82,10 @@ func documentsIn(attached []Attached, kind string) []Document {
 	return list
 }
 
-// Provenance describes the origin of an image, according to a provenance document that a client has
-// pushed. The information is not verified.
+// Provenance describes the origin of an image as it was pushed. It is not verified.
+//
+// It describes the origin of an image, according to a provenance document that a client has pushed.
+// The information is not verified.
 type Provenance struct {
 	sbom.Provenance
 	// Link is true if the field Source is a web URL that the page can link to. BuilderLink says the

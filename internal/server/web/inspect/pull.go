@@ -12,10 +12,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/label"
 )
 
-// PullCommand is a shell command that downloads an image or an artifact.
+// PullCommand describes a shell command that downloads an image.
 type PullCommand struct {
 	Client  string `json:"client"` // docker, podman, helm, modctl, ollama, or oras
-	By      string `json:"by"`     // "tag" or "digest"
+	By      string `json:"by"`     // either tag or digest
 	Command string `json:"command"`
 }
 

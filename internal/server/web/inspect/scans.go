@@ -29,21 +29,26 @@ const (
 // have different states, the index gets the state that comes last in this list.
 var scanStates = []string{ScanNoFindings, ScanNoPackages, ScanFindings, ScanMissing, ScanFailed}
 
-// ScanStatus summarizes the scans of an image, or of all images of an index.
+// ScanStatus describes the scan status of an image. It is absent for artifacts, and before the
+// registry's first scan. For several platforms, it has only the worst state and the highest count
+// at each level.
 type ScanStatus struct {
-	State string `json:"state"`
+	State string `json:"state" jsonschema:"enum=no_findings,enum=no_packages,enum=findings,enum=not_scanned,enum=failed"`
 	// Findings counts the findings of the last successful scan by severity, even if a later scan
 	// failed. For an index, the count for each severity is the maximum over the index's platforms.
 	Findings scan.Counts `json:"findings"`
+	// The time of the last successful scan. A failed scan keeps its results.
+	//
 	// The remaining fields are set only for a single image, not for an index with several images.
-	Scanned    time.Time `json:"scanned,omitzero"` // the time of the last successful scan
+	// the time of the last successful scan
+	Scanned    time.Time `json:"scanned,omitzero"`
 	Scanner    string    `json:"scanner,omitempty"`
-	Database   time.Time `json:"database,omitzero"`
+	Database   time.Time `json:"database,omitzero"` // when the scanner's database was built
 	Packages   int       `json:"packages,omitempty"`
 	Fixable    int       `json:"fixable,omitempty"`
-	Suppressed int       `json:"suppressed,omitempty"` // the findings that VEX statements have removed
+	Suppressed int       `json:"suppressed,omitempty"` // the number of findings that the operator's VEX documents have removed
 	Failed     time.Time `json:"failed,omitzero"`
-	Failure    string    `json:"failure,omitempty"`
+	Failure    string    `json:"failure,omitempty"` // why the last scan failed
 }
 
 func statusOf(r scans.Result) *ScanStatus {

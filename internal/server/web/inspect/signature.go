@@ -14,17 +14,19 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/signatures"
 )
 
-// Signature is the result of verifying one signature.
+// Signature describes the verdict on a signature.
 type Signature struct {
-	// Identity is the subject of the signing certificate, and Issuer is its OIDC issuer. Both are
-	// empty for a signature with a bare key.
+	// The subject of the signing certificate. Like the issuer, it is empty for a signature with a
+	// bare key.
 	Identity string `json:"identity,omitempty"`
 	Issuer   string `json:"issuer,omitempty"`
+	// The file of the key or CA that verified it. Absent if it is not verified.
+	//
 	// Verified names the file with the trusted key or CA that has verified the signature. If
 	// Verified is empty, the verification has failed, and Problem has the reason.
 	Verified string `json:"verified,omitempty"`
-	Signer   string `json:"signer,omitempty"` // the name that pull rules use for the verifying key or CA
-	Problem  string `json:"problem,omitempty"`
+	Signer   string `json:"signer,omitempty"`  // the name that pull rules use for that file
+	Problem  string `json:"problem,omitempty"` // why it is not verified
 }
 
 // readSignatures verifies the signatures in a manifest, and stores the results in the artifact.

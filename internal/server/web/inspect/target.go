@@ -206,7 +206,9 @@ func SelectedName(list []Platform) string {
 	return ""
 }
 
-// Platform is an entry of an index: the image for one platform, such as linux/arm64.
+// Platform describes an image in an index.
+//
+// It is an entry of an index: the image for one platform, such as linux/arm64.
 type Platform struct {
 	Name     string        `json:"name"`
 	Digest   digest.Digest `json:"digest"`

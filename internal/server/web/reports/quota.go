@@ -11,7 +11,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
 
-// Quota is a storage quota with its current usage, as the pages show it.
+// Quota describes the usage of a quota, including deleted images that can be restored.
+//
+// It is a storage quota with its current usage, as the pages show it.
 type Quota struct {
 	usage.QuotaUsage
 	// MayFree reports whether the viewer may permanently remove deleted images to make room.

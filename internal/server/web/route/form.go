@@ -8,6 +8,7 @@ import (
 	"mime"
 	"net/http"
 	"net/url"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -39,6 +40,8 @@ type FieldType struct {
 	BlankInForm  bool // a form may leave the value empty, because browsers also submit empty inputs
 	FormOnly     bool
 	InEveryJSON  bool // a JSON body must have the field
+	// Request is the type that declares the parameter, from which openapi.yaml is generated.
+	Request reflect.Type
 }
 
 // These are the types of parameters.
@@ -47,22 +50,7 @@ var (
 	ListField   = FieldType{description: "a string or a list of strings, none of them empty", List: true}
 	NumberField = FieldType{description: "an integer", Number: true}
 	BoolField   = FieldType{description: "true or false", Boolean: true}
-	// PageField is the type of a form field that names the page to which the browser returns after
-	// the action.
-	PageField = FieldType{BlankInForm: true, FormOnly: true}
 )
-
-// OrBlank returns a copy of t that also accepts an empty value in a form, but not in JSON.
-func (t FieldType) OrBlank() FieldType {
-	t.BlankInForm = true
-	return t
-}
-
-// Required returns a copy of t for a parameter that every JSON body must contain.
-func (t FieldType) Required() FieldType {
-	t.InEveryJSON = true
-	return t
-}
 
 // Parameters describes the fields that a POST route accepts in its body, by name.
 type Parameters map[string]FieldType

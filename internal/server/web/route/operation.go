@@ -47,7 +47,7 @@ func HandleJSON[Req, Result any](rt *Router, op ops.Op[Req, Result], serve func(
 // HandleUpload is like HandleJSON, but reads the body only after the checks, and within a budget
 // of bytes.
 func HandleUpload[Req, Result any](rt *Router, op ops.Op[Req, Result], budget *semaphore.Weighted, serve func(*Request, Req) (Result, error)) {
-	accepted := parametersOf[Req]()
+	accepted := ParametersOf[Req]()
 	rt.Upload("POST /ui/"+op.Path, accepted, WithBodyBudget(budget, OnlyJSON(func(r *Request) (any, error) {
 		if err := r.ParseBody(accepted); err != nil {
 			return nil, err
@@ -59,7 +59,7 @@ func HandleUpload[Req, Result any](rt *Router, op ops.Op[Req, Result], budget *s
 // HandlePage is Handle for a function that builds the whole response, such as an error that has a
 // partial result.
 func HandlePage[Req, Result any](rt *Router, op ops.Op[Req, Result], serve func(*Request, Req) (*Page, error)) {
-	rt.Action("/ui/"+op.Path, parametersOf[Req](), func(r *Request) (*Page, error) { return serve(r, decodeBody[Req](r)) })
+	rt.Action("/ui/"+op.Path, ParametersOf[Req](), func(r *Request) (*Page, error) { return serve(r, decodeBody[Req](r)) })
 }
 
 // DecodeQuery returns the parameters of a query. An invalid value counts as absent.
@@ -93,10 +93,12 @@ func fieldsOf[Req any]() []reflect.StructField {
 	return slices.DeleteFunc(reflect.VisibleFields(reflect.TypeFor[Req]()), func(f reflect.StructField) bool { return f.Anonymous })
 }
 
-func parametersOf[Req any]() Parameters {
+// ParametersOf returns the parameters that the fields of a request's type declare.
+func ParametersOf[Req any]() Parameters {
 	accepted := make(Parameters)
 	for _, field := range fieldsOf[Req]() {
 		name, fieldType := parameterOf(field)
+		fieldType.Request = reflect.TypeFor[Req]()
 		accepted[name] = fieldType
 	}
 	return accepted

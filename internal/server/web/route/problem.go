@@ -10,9 +10,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Problem is an error whose message is shown to the viewer.
+// Problem describes an error.
+//
+// It is an error whose message is shown to the viewer.
 type Problem struct {
-	Status  int          `json:"-"`
+	Status int `json:"-"`
+	// A sentence for people. Its wording can change.
 	Message string       `json:"error"`
 	Code    apicode.Code `json:"code"`
 }
