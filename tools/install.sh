@@ -18,7 +18,7 @@ cosign                   3.0.4                cosign             github.com/sigs
 docker-compose           5.5.1                docker-compose     -
 etcd                     3.4.16               etcd               -
 garage                   2.2.0                garage             -
-golangci-lint            2.12.2               golangci-lint      github.com/golangci/golangci-lint/v2/cmd/golangci-lint
+golangci-lint            2.15.0               -                  github.com/golangci/golangci-lint/v2/cmd/golangci-lint
 govulncheck              1.11.0               -                  golang.org/x/vuln/cmd/govulncheck
 grype                    0.110.0              grype              -
 helm                     4.2.0                kubernetes-helm    -

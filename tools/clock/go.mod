@@ -1,3 +1,3 @@
 module github.com/elliptics-registry/elliptics-registry/tools/clock
 
-go 1.26.0
+go 1.27.0

@@ -87,7 +87,7 @@ func write(dir string) (string, error) {
 		return "", err
 	}
 	if strings.Count(string(source), reading) != 1 {
-		return "", fmt.Errorf("%s must read the clock in exactly one place, as it does in Go 1.26: adapt tools/clock", std)
+		return "", fmt.Errorf("%s must read the clock in exactly one place, as it does in Go 1.27: adapt tools/clock", std)
 	}
 	now := strings.Replace(string(source), reading, reading+"\tsec, nsec = shift(sec, nsec)\n", 1)
 	replace := make(map[string]string)

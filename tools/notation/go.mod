@@ -1,11 +1,11 @@
 module github.com/elliptics-registry/elliptics-registry/tools/notation
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/notaryproject/notation-core-go v1.3.0
 	github.com/notaryproject/notation-go v1.3.2
-	oras.land/oras-go/v2 v2.5.0
+	oras.land/oras-go/v2 v2.7.1
 )
 
 require (
@@ -23,5 +23,5 @@ require (
 	github.com/x448/float16 v0.8.4 // indirect
 	golang.org/x/crypto v0.37.0 // indirect
 	golang.org/x/mod v0.24.0 // indirect
-	golang.org/x/sync v0.10.0 // indirect
+	golang.org/x/sync v0.25.0 // indirect
 )

@@ -1,10 +1,9 @@
 package sbom
 
 import (
+	"encoding/json/jsontext"
 	"strings"
 	"unicode"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // decoder reads one JSON stream into a builder. Values of an unexpected type are skipped.

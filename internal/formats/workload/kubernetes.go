@@ -3,12 +3,11 @@ package workload
 import (
 	"cmp"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"io"
 	"strings"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // maxValue limits the input that the parser reads for one Kubernetes object, in bytes. Kubernetes

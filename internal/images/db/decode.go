@@ -2,11 +2,11 @@ package db
 
 import (
 	stdjson "encoding/json"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 
-	"github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 )
 

@@ -4,12 +4,12 @@ import (
 	"bytes"
 	"context"
 	stdjson "encoding/json" // encodes tags in the form that earlier releases can read
+	"encoding/json/v2"
 	"fmt"
 	"slices"
 	"strconv"
 	"time"
 
-	"github.com/go-json-experiment/json"
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store"

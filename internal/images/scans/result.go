@@ -4,12 +4,12 @@ import (
 	"bytes"
 	"compress/gzip"
 	"context"
+	"encoding/json/v2"
 	"fmt"
 	"io"
 	"sync"
 	"time"
 
-	"github.com/go-json-experiment/json"
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"

@@ -10,8 +10,8 @@ import (
 	"runtime"
 	"testing"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
@@ -38,7 +38,7 @@ func repositoryOf(image int) string {
 func sampleRecord(action string, at time.Time, host, image int) access.Record {
 	return access.Record{
 		Time: at, Action: action, User: fmt.Sprint("robot:cluster", host%20), Token: fmt.Sprintf("%016x", host%20+1<<60),
-		Client: fmt.Sprintf("10.0.%d.%d", host/250, host%250), Request: uuid.NewString(), Rule: "clusters",
+		Client: fmt.Sprintf("10.0.%d.%d", host/250, host%250), Request: uuid.NewV4().String(), Rule: "clusters",
 		Repository: repositoryOf(image), Tags: []string{fmt.Sprint("1.", image)}, Digest: sampleDigests[image],
 	}
 }

@@ -6,8 +6,7 @@ import (
 	"io"
 	"net/http"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
@@ -101,7 +100,7 @@ func Handler(next http.Handler, prefix string, proxies TrustedProxies, observers
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		x := &Exchange{Began: time.Now(), Client: proxies.client(r), ID: proxies.requestID(r)}
 		if x.ID == "" {
-			x.ID = uuid.NewString()
+			x.ID = uuid.NewV4().String()
 		}
 		x.Route, x.Repository = api.Classify(prefix, r.URL.Path)
 		if x.Route == "" {

@@ -12,9 +12,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+	"uuid"
 
 	"github.com/distribution/distribution/v3/notifications"
-	"github.com/google/uuid"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
@@ -51,7 +51,7 @@ func New(c *config.Config, public *url.URL, tasks *task.Runner, log *slog.Logger
 	} else if _, port, err := net.SplitHostPort(c.HTTP.Addr); err == nil {
 		host = net.JoinHostPort(host, port)
 	}
-	n.source = notifications.SourceRecord{Addr: host, InstanceID: uuid.NewString()}
+	n.source = notifications.SourceRecord{Addr: host, InstanceID: uuid.NewV4().String()}
 	return n
 }
 
@@ -75,7 +75,7 @@ func (n *Notifier) Notify(r *http.Request, e api.Event) {
 	out.Source = n.source
 	out.Actor.Name = e.User
 	if r != nil {
-		out.Request = notifications.NewRequestRecord(uuid.NewString(), r)
+		out.Request = notifications.NewRequestRecord(uuid.NewV4().String(), r)
 	} else {
 		r = &http.Request{Host: n.source.Addr, Header: http.Header{"X-Forwarded-Proto": {n.scheme}}}
 	}
@@ -100,7 +100,7 @@ func (n *Notifier) Notify(r *http.Request, e api.Event) {
 		tags = []string{""}
 	}
 	for _, tag := range tags {
-		out.ID = uuid.NewString()
+		out.ID = uuid.NewV4().String()
 		out.Timestamp = time.Now()
 		target.Tag = tag
 		for _, to := range n.endpoints {

@@ -14,9 +14,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+	"uuid"
 
 	"github.com/distribution/distribution/v3/notifications"
-	"github.com/google/uuid"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/ctxlock"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
@@ -243,7 +243,7 @@ func (n *Notifier) Test(r *http.Request, id, user string) (_ Delivery, wasSent b
 	}
 	defer e.testing.Unlock()
 	test := event{registry: api.PublicOrigin(r, n.public)}
-	test.ID = uuid.NewString()
+	test.ID = uuid.NewV4().String()
 	test.Timestamp = time.Now()
 	test.Action = ActionTest
 	test.Source = n.source
