@@ -1518,19 +1518,19 @@ components:
     Access:
       properties:
         tokens: {items: {$ref: '#/components/schemas/Token'}, type: array, description: The tokens of the viewer and of the robots that the viewer manages. An administrator or an auditor gets all tokens.}
-        filter: {type: string, description: Selects the tokens that contain all of its words.}
+        filter: {type: string, description: Filter selects the tokens that contain all of its words.}
         robots: {items: {$ref: '#/components/schemas/ManagedRobots'}, type: array, description: The robots that the viewer manages.}
         directory: {$ref: '#/components/schemas/Directory'}
         notices: {items: {type: string}, type: array, description: Says that some tokens could not be read.}
         audit: {items: {$ref: '#/components/schemas/Event'}, type: array, description: Newest first.}
-        search: {type: string, description: Selects the audit events that contain all of its words.}
-        since: {type: string, description: 'And Until limit the audit events by date, such as 2026-12-01. Rows is the maximum number of events.'}
+        search: {type: string, description: Search selects the audit events that contain all of its words.}
+        since: {type: string, description: 'The first day of the audit events, such as 2026-12-01.'}
         until: {type: string}
-        audit_coverage: {$ref: '#/components/schemas/Coverage', description: Says which period Audit covers.}
+        audit_coverage: {$ref: '#/components/schemas/Coverage', description: The period that the audit events cover.}
         audit_notices: {items: {type: string}, type: array, description: Says what was cut or could not be read.}
         may_create: {type: boolean, description: 'Whether the viewer may create at least one kind of token: a personal token, or a token for a robot.'}
         secret: {type: string, description: The secret of a token that a form has just created.}
-        for: {type: string, description: The owner of the new token // the owner of that token.}
+        for: {type: string, description: The owner of that token.}
       type: object
       required: [tokens, may_create]
       description: The tokens of the user and of the robots that the user manages. Administrators and auditors get all tokens and the audit log.
@@ -1597,9 +1597,9 @@ components:
         signed: {type: boolean, description: A signature is attached. It may be invalid.}
         verified: {type: boolean, description: A trusted key or CA verifies a signature.}
         unchecked: {type: boolean, description: 'No signature is verified, but some were not checked, for example because there are too many.'}
-        scan: {$ref: '#/components/schemas/ScanStatus', description: The combined vulnerability scan status of all platforms of the image. It is nil for an artifact. It is also nil if the registry has never scanned any image.}
+        scan: {$ref: '#/components/schemas/ScanStatus', description: 'The combined scan status of all platforms of the image. It is absent for an artifact, and if the registry has never scanned any image.'}
         verdict: {type: string, enum: [accepted, refused, undecided, upcoming, reported], description: The status of the first violation. Absent if the repository has no pull rules.}
-        violations: {items: {$ref: '#/components/schemas/Violation'}, type: array, description: Lists the pull rules that the image violates now or will violate soon. It is computed for a client that is not exempt from the rules.}
+        violations: {items: {$ref: '#/components/schemas/Violation'}, type: array, description: The pull rules that the image violates now or will violate soon. It is computed for a client that is not exempt from the rules.}
         environments: {items: {type: string}, type: array, description: The environments in which the image runs.}
       type: object
       description: Whether an image is signed, vulnerable, refused, and running. The fields mean the same as in TagLine. It is absent in a registry without scans, pull rules, trusted keys, and environments.
@@ -1612,14 +1612,14 @@ components:
         bytes: {type: integer}
         created: {type: string, description: The unchecked value of its annotation.}
         documents: {items: {$ref: '#/components/schemas/Document'}, type: array, description: The SBOMs and the provenance that this artifact contains.}
-        signatures: {items: {$ref: '#/components/schemas/Signature'}, type: array, description: The results of verifying this artifact against Subject. They are empty unless this artifact is a signature or an attestation.}
+        signatures: {items: {$ref: '#/components/schemas/Signature'}, type: array, description: The results of verifying this artifact against its subject. They are empty unless this artifact is a signature or an attestation.}
       type: object
       required: [digest, subject, kind, bytes]
       description: A signature, an SBOM, or another artifact that refers to an image.
     AuditSearch:
       properties:
-        search: {type: string, description: Selects the audit events that contain all of its words.}
-        since: {type: string, description: 'And Until limit the audit events by date, such as 2026-12-01. Rows is the maximum number of events.'}
+        search: {type: string, description: Search selects the audit events that contain all of its words.}
+        since: {type: string, description: 'The first day of the audit events, such as 2026-12-01.'}
         until: {type: string}
       type: object
       description: A search of the audit log, without secrets.
@@ -1696,12 +1696,12 @@ components:
         state: {type: string, description: 'One of in sync, catching up, needs attention, failing, stopped, superseded, and drill.'}
         branch: {type: string}
         standing: {type: string, description: 'Whether another copy of the registry is ahead. One of current, diverged, superseded, behind, empty, and unfinished.'}
-        differences: {items: {$ref: '#/components/schemas/BucketDifference'}, type: array, description: Says what the snapshots of other copies have that this registry lacks.}
+        differences: {items: {$ref: '#/components/schemas/BucketDifference'}, type: array, description: What the snapshots of other copies have that this registry lacks.}
         running: {type: boolean, description: 'Whether a process is backing up the registry. Otherwise, the counts are outdated.'}
         synced: {type: string, format: date-time, description: The time up to which all changes can be restored.}
         snapshot: {type: string, description: The snapshot that contains those changes.}
         counted: {type: boolean, description: 'Whether the bucket has been listed. Otherwise, the next four counts are unknown.'}
-        blobs: {type: integer, description: 'And Bytes count the bucket''s blobs, including those that only old snapshots need.'}
+        blobs: {type: integer, description: 'The number of the bucket''s blobs, including those that only old snapshots need.'}
         bytes: {type: integer}
         pending_blobs: {type: integer}
         pending_bytes: {type: integer}
@@ -1717,7 +1717,7 @@ components:
         problems: {items: {$ref: '#/components/schemas/BucketProblem'}, type: array, description: The first items that cannot be backed up.}
         problem_count: {type: integer, description: 'The number of all such items, which can exceed the length of problems.'}
         open_branches: {items: {type: string}, type: array, description: The branches of other copies of the registry.}
-        superseded_branches: {items: {type: string}, type: array, description: Lists the superseded branches that have snapshots outside this registry's own history. The newest snapshots of such a branch stay until an operator drops them.}
+        superseded_branches: {items: {type: string}, type: array, description: The superseded branches that have snapshots outside this registry's own history. The newest snapshots of such a branch stay until an operator drops them.}
         read_only: {type: string, description: Why the registry refuses changes.}
       type: object
       required: [url, state, standing, running, counted, blobs, bytes, pending_blobs, pending_bytes, evicts, evicted_blobs, evicted_bytes, problem_count]
@@ -1729,7 +1729,7 @@ components:
         tags: {$ref: '#/components/schemas/BucketSample', description: 'The tags that this registry lacks, or that point to an outdated image here. They include the lacking images that none of these tags leads to, as REPOSITORY@DIGEST.'}
         decisions: {$ref: '#/components/schemas/BucketSample', description: 'The revocations, purges, blocks, withdrawals, and findings that this registry lacks.'}
         own_tags: {$ref: '#/components/schemas/BucketSample', description: The tags that this registry has set since it was last backed up. They are listed only if the registry can no longer back them up.}
-        repeat: {$ref: '#/components/schemas/BucketSample', description: 'The commands that repeat this registry''s revocations, purges, blocks, and withdrawals, which a recovery from the branch would undo. Like OwnTags, it is listed only if the registry can no longer back them up.'}
+        repeat: {$ref: '#/components/schemas/BucketSample', description: 'The commands that repeat this registry''s revocations, purges, blocks, and withdrawals, which a recovery from the branch would undo. They are listed only if the registry can no longer back them up.'}
         error: {type: string, description: Why the branch cannot be compared.}
       type: object
       required: [branch, tags, decisions, own_tags, repeat]
@@ -1772,7 +1772,7 @@ components:
         more_withdrawn: {type: boolean, description: Whether the list may lack images that were noticed later.}
       type: object
       required: [upstreams, clients, strict_clients, held, withdrawn, more_withdrawn]
-      description: Shows whether the pull-through cache works, and how clients use it.
+      description: CachePage shows whether the pull-through cache works, and how clients use it.
     CacheUpstream:
       properties:
         name: {type: string}
@@ -1836,7 +1836,7 @@ components:
         repository: {type: string}
         cleanup: {type: string}
         digests: {items: {type: string}, type: array, description: 'The deleted or restored images, without their parts.'}
-        left: {type: integer, description: The number of images beyond Request.Limit // the number of images for further requests.}
+        left: {type: integer, description: The number of images for further requests.}
         bytes: {type: integer, description: The bytes that only the deleted images use.}
         until: {type: string, format: date-time, description: The end of the restore period.}
       type: object
@@ -1852,12 +1852,12 @@ components:
       description: The file that makes a container client pull through the cache.
     Cluster:
       properties:
-        status: {type: string, description: 'Ok, degraded or unavailable // one of ok, degraded, and unavailable.'}
-        reasons: {items: {type: string}, type: array, description: Why Status is not ok.}
+        status: {type: string, description: 'One of ok, degraded, and unavailable.'}
+        reasons: {items: {type: string}, type: array, description: Why the status is not ok.}
         replicas_needed: {type: integer, description: The number of replicas that must respond.}
         machines: {items: {$ref: '#/components/schemas/Machine'}, type: array, description: 'The members of a cluster, each with a replica.'}
         advice: {type: string, description: 'The cluster''s fault tolerance, and what to do next.'}
-        replicas: {items: {$ref: '#/components/schemas/Replica'}, type: array}
+        replicas: {items: {$ref: '#/components/schemas/Replica'}, type: [array, "null"]}
         nodes: {items: {$ref: '#/components/schemas/Node'}, type: array}
         disks: {items: {$ref: '#/components/schemas/Disk'}, type: array, description: The disks of the nodes in this process.}
         checks: {items: {$ref: '#/components/schemas/Check'}, type: array}
@@ -1877,7 +1877,7 @@ components:
         platform: {type: string}
         bytes: {type: integer}
         pushed: {type: string, format: date-time}
-        sbom: {type: string, description: '"" if no SBOM was read completely.'}
+        sbom: {type: string, description: Empty if no SBOM was read completely.}
       type: object
       required: [repository, digest, bytes, pushed]
       description: One side of a comparison.
@@ -1885,7 +1885,7 @@ components:
       properties:
         from: {$ref: '#/components/schemas/Compared'}
         to: {$ref: '#/components/schemas/Compared'}
-        platforms: {items: {$ref: '#/components/schemas/Platform'}, type: array, description: 'Lists the platforms of To, if To is an index.'}
+        platforms: {items: {$ref: '#/components/schemas/Platform'}, type: array, description: 'The platforms of the second image, if it is an index.'}
         new: {type: integer, description: The bytes that a client with the first image must pull to get the second.}
         same_layers: {type: integer, description: 'The number of layers that both images have, wherever they lie. Layers lists the remaining layers in pairs.'}
         layers: {items: {$ref: '#/components/schemas/LayerPair'}, type: array, description: The layers that only one image has.}
@@ -1893,7 +1893,7 @@ components:
         packages: {items: {$ref: '#/components/schemas/Difference'}, type: array}
         config: {items: {$ref: '#/components/schemas/Difference'}, type: array, description: 'The differences in the configurations, labels, and annotations.'}
         other: {items: {$ref: '#/components/schemas/Difference'}, type: array, description: 'Where the images'' JSON differs, if their digests differ but their steps and config do not.'}
-        findings: {$ref: '#/components/schemas/FindingChanges', description: 'The differences between the vulnerabilities of the two images. It is nil if either side is an artifact, or if the registry has never scanned any image.'}
+        findings: {$ref: '#/components/schemas/FindingChanges', description: 'The differences between the vulnerabilities of the two images. They are absent if either side is an artifact, or if the registry has never scanned any image.'}
         layers_compared: {type: boolean, description: 'These flags tell whether the layers, the packages, and the configurations were compared. A flag is false if that data could not be read completely for one of the images. If a flag is false, an empty list of differences does not mean that the images are equal.'}
         packages_compared: {type: boolean}
         config_compared: {type: boolean}
@@ -1946,7 +1946,7 @@ components:
         before: {type: string, format: date-time}
         next: {type: string, format: date-time, description: Present if the search has stopped early. Pass it as the parameter before to continue.}
         scope: {type: string, description: Says which records no search of this registry can find.}
-        joined: {type: string, description: Present if one of the machines has no records before this day of the period.}
+        joined: {type: string, format: date, description: Present if one of the machines has no records before this day of the period.}
         stops: {type: string, description: Names the latest periods in which a single server was stopped. A download lists all of them.}
       type: object
       required: [before]
@@ -2060,7 +2060,7 @@ components:
     DeletionList:
       properties:
         deletions: {items: {$ref: '#/components/schemas/ListedDeletion'}, type: array, description: 'Up to 10,000, newest first.'}
-        more: {type: boolean, description: Older deletions are not listed // older deletions are not listed.}
+        more: {type: boolean, description: Older deletions are not listed.}
       type: object
       required: [deletions, more]
       description: The JSON output of "ls --deleted".
@@ -2080,8 +2080,8 @@ components:
       properties:
         repository: {type: string}
         tag: {type: string}
-        digest: {type: string, description: 'Of one platform''s image // for an index, the digest of the platform that is built on the base.'}
-        platform: {type: string, description: '"" unless the tag points to an image index.'}
+        digest: {type: string, description: 'For an index, the digest of the platform that is built on the base.'}
+        platform: {type: string, description: Empty unless the tag points to an index.}
         own_layers: {type: integer}
         pushed: {type: string, format: date-time}
       type: object
@@ -2092,7 +2092,7 @@ components:
         repository: {type: string}
         tag: {type: string}
         digest: {type: string, description: 'For an index, the digest of the selected platform.'}
-        platform: {type: string, description: 'The selected platform of an index, or "".'}
+        platform: {type: string, description: The selected platform of an index.}
         platforms: {items: {$ref: '#/components/schemas/Platform'}, type: array}
         notices: {items: {type: string}, type: array, description: Says what was cut or could not be read.}
         images: {items: {$ref: '#/components/schemas/DerivedImage'}, type: array, description: Sorted by repository and tag.}
@@ -2144,7 +2144,7 @@ components:
     DiskUsage:
       properties:
         images: {type: integer, description: Excludes evicted layers.}
-        deleted: {type: integer, description: Images and unfinished pushes.}
+        deleted: {type: integer, description: The deleted images and unfinished pushes.}
         trash: {type: integer, description: Removed layers and duplicate uploads.}
         other: {type: integer, description: 'Metadata, space that awaits compaction, and the files of other programs.'}
         free: {type: integer}
@@ -2164,7 +2164,7 @@ components:
         changed: {type: boolean, description: False if the problem was already in the requested state.}
       type: object
       required: [changed]
-      description: The result of Dismiss.
+      description: The outcome of dismissing a problem.
     Document:
       properties:
         kind: {type: string, description: '"SBOM" or "provenance".'}
@@ -2189,13 +2189,13 @@ components:
         pending_repositories: {type: integer, description: The number of those repositories that are not indexed yet.}
       type: object
       required: [images, count, repositories, pending_repositories]
-      description: The next images that a scanner should scan.
+      description: Up to 100 images that need a scan, with the most urgent first.
     Environment:
       properties:
         name: {type: string}
         reporter: {type: string, description: The user who owns the list. It is empty without authentication.}
         reported: {type: string, format: date-time, description: The time of the last report.}
-        stale: {type: boolean, description: The last report is older than StaleAfter // whether the last report is older than two days.}
+        stale: {type: boolean, description: Whether the last report is older than two days.}
         images: {type: integer, description: The references in the last report.}
         unconfirmed: {type: integer, description: The references that are kept until an administrator confirms the list.}
         departed: {type: integer, description: The references that are kept for a rollback.}
@@ -2236,7 +2236,7 @@ components:
         from: {type: string, description: The repository from which a push was copied.}
         rule: {type: string}
         reason: {type: string, description: Why the action was denied.}
-        tags: {items: {type: string}, type: array, description: These fields are those of access.Record.}
+        tags: {items: {type: string}, type: array, description: The tags of the event.}
         digest: {type: string}
         request: {type: string, description: The ID of the request in the access log.}
         token: {type: string, description: The ID of the token that the client has used.}
@@ -2325,7 +2325,7 @@ components:
       properties:
         from: {$ref: '#/components/schemas/Compared'}
         to: {$ref: '#/components/schemas/Compared'}
-        platforms: {items: {$ref: '#/components/schemas/Platform'}, type: array, description: 'Lists the platforms of To, if To is an index.'}
+        platforms: {items: {$ref: '#/components/schemas/Platform'}, type: array, description: 'The platforms of the second image, if it is an index.'}
         path: {type: string}
         added: {type: integer}
         removed: {type: integer}
@@ -2346,7 +2346,7 @@ components:
         repository: {type: string}
         tag: {type: string}
         digest: {type: string, description: 'For an index, the digest of the selected platform.'}
-        platform: {type: string, description: 'The selected platform of an index, or "".'}
+        platform: {type: string, description: The selected platform of an index.}
         platforms: {items: {$ref: '#/components/schemas/Platform'}, type: array}
         notices: {items: {type: string}, type: array, description: Says what was cut or could not be read.}
         path: {type: string}
@@ -2405,7 +2405,7 @@ components:
         platforms: {items: {$ref: '#/components/schemas/Platform'}, type: array}
         scan: {$ref: '#/components/schemas/ScanStatus', description: 'Nil for an artifact, which is not scanned.'}
         search: {type: string}
-        findings: {items: {$ref: '#/components/schemas/Finding'}, type: array, description: 'The findings that match Search, with the most severe first.'}
+        findings: {items: {$ref: '#/components/schemas/Finding'}, type: array, description: 'The findings that match the search, with the most severe first.'}
         notices: {items: {type: string}, type: array, description: Says what was cut or could not be read.}
       type: object
       required: [repository, digest, findings]
@@ -2424,12 +2424,12 @@ components:
         received_bytes: {type: integer, description: Since the following process started.}
         saved_bytes: {type: integer, description: By deltas since the following process started.}
         error: {type: string, description: Why the last pass failed as a whole.}
-        whole_layers: {$ref: '#/components/schemas/WholeLayers', description: 'Says why deltas have not helped with some layers, in the same time as Bytes.'}
+        whole_layers: {$ref: '#/components/schemas/WholeLayers', description: 'Why deltas have not helped with some layers, in the same period as the counts of bytes.'}
         repositories: {type: integer}
         tags: {type: integer}
         kept: {type: integer, description: 'Tags that the source no longer has, or that are not selected.'}
         paused: {type: integer, description: Tags that were changed locally.}
-        held: {type: integer, description: Changes that wait for confirmation // changes that wait for confirmation.}
+        held: {type: integer, description: Changes that wait for confirmation.}
         problems: {type: integer, description: 'Incompletely followed repositories, and patterns that match nothing.'}
         public: {type: integer, description: Repositories that need a login only at the source.}
         copying: {type: integer, description: Repositories with downloads that have outlasted a pass.}
@@ -2453,7 +2453,7 @@ components:
     FreePlan:
       properties:
         scope: {type: string}
-        repositories: {items: {$ref: '#/components/schemas/FreeRepository'}, type: array, description: 'Sorted by number of deletions, highest first.'}
+        repositories: {items: {$ref: '#/components/schemas/FreeRepository'}, description: 'Sorted by number of deletions, highest first.', type: [array, "null"]}
         more: {type: integer, description: The number of repositories that are not listed.}
         read: {type: string, format: date-time, description: When the deletions were counted.}
       type: object
@@ -2483,7 +2483,7 @@ components:
       properties:
         manifests: {type: integer}
         blobs: {type: integer}
-        quotas: {items: {$ref: '#/components/schemas/Quota'}, type: array, description: The quotas of the selected repositories after the operation.}
+        quotas: {items: {$ref: '#/components/schemas/Quota'}, description: The quotas of the selected repositories after the operation., type: [array, "null"]}
         unfinished_pushes: {$ref: '#/components/schemas/AwaitedBlobs', description: 'The recently uploaded layers that no manifest refers to. They were not removed, because their manifest may still be pushed.'}
       type: object
       required: [manifests, blobs, quotas]
@@ -2494,10 +2494,10 @@ components:
         unfinished_pushes: {$ref: '#/components/schemas/AwaitedBlobs', description: 'The layers that stay, because their manifest may still arrive.'}
         untagged: {$ref: '#/components/schemas/UntaggedAmount', description: 'The repository''s remaining untagged images, which keep their layers.'}
       type: object
-      description: The result of Free.
+      description: The outcome of freeing a quota.
     Garbage:
       properties:
-        blobs: {type: integer, description: 'Counts the blobs of deleted images, and the blobs that still have no manifest an hour after their upload. Bytes is the size of these blobs plus the size of the deleted images'' manifests. All of this is removed after the grace period.'}
+        blobs: {type: integer, description: 'Blobs counts the blobs of deleted images, and the blobs that still have no manifest an hour after their upload. Bytes is the size of these blobs plus the size of the deleted images'' manifests. All of this is removed after the grace period.'}
         bytes: {type: integer}
         trash: {type: integer, description: In bytes.}
       type: object
@@ -2544,7 +2544,7 @@ components:
         changes: {items: {$ref: '#/components/schemas/HistoryEntry'}, type: array, description: Newest first.}
       type: object
       required: [changes]
-      description: Lists the changes of a tag, newest first.
+      description: The changes of a tag, newest first.
     HistoryEntry:
       properties:
         time: {type: string, format: date-time}
@@ -2562,7 +2562,7 @@ components:
         digest: {type: string}
         tags: {items: {type: string}, type: array, description: Up to 10 tags of the manifest and of the indexes that list it.}
         more_tags: {type: boolean}
-        platform: {type: string, description: '"" unless an image index lists the manifest.'}
+        platform: {type: string, description: Empty unless an index lists the manifest.}
         pushed: {type: string, format: date-time}
         has_layer: {type: boolean, description: One of the image's layers matches a digest.}
         matches: {items: {$ref: '#/components/schemas/SearchMatch'}, type: array, description: Up to 10 packages and findings.}
@@ -2583,13 +2583,13 @@ components:
         by: {type: string}
         pulled: {type: string, format: date-time, description: 'The last pull of the image or of one of its platforms, up to a day too early. Absent if no pull was recorded.'}
         command: {type: string, description: The first entry of commands.}
-        commands: {items: {$ref: '#/components/schemas/PullCommand'}, type: array}
+        commands: {items: {$ref: '#/components/schemas/PullCommand'}, type: [array, "null"]}
         platform: {type: string, description: 'The platform of the displayed image, such as "linux/arm64", or "" if it is unknown.'}
         platforms: {items: {$ref: '#/components/schemas/Platform'}, type: array, description: The images of an index. The page shows the selected one.}
         bytes: {type: integer, description: The size of a pull.}
-        layers: {items: {$ref: '#/components/schemas/Layer'}, type: array}
+        layers: {items: {$ref: '#/components/schemas/Layer'}, type: [array, "null"]}
         config: {items: {$ref: '#/components/schemas/Field'}, type: array}
-        base: {$ref: '#/components/schemas/Base', description: 'The image that this image is built on, or nil. BasePending is true if that is not known yet, because the search index is being updated.'}
+        base: {$ref: '#/components/schemas/Base', description: 'The image that this image is built on, if any.'}
         base_pending: {type: boolean, description: 'The base is not known yet, because the search index is being updated.'}
         annotations: {items: {$ref: '#/components/schemas/Field'}, type: array, description: 'The annotations of the index and of the image, and the image''s labels.'}
         attached: {items: {$ref: '#/components/schemas/Attached'}, type: array}
@@ -2598,16 +2598,16 @@ components:
         platform_signatures: {items: {$ref: '#/components/schemas/Signature'}, type: array, description: The verdicts for the selected platform. They do not cover the index.}
         history: {items: {$ref: '#/components/schemas/TagVersion'}, type: array}
         notices: {items: {type: string}, type: array, description: Says what was cut or could not be read.}
-        scan: {$ref: '#/components/schemas/ScanStatus', description: 'The vulnerability scan status of the displayed image, and Findings are the image''s 10 most severe vulnerabilities. Scan is nil if the page shows an artifact, or if the registry has never scanned any image.'}
+        scan: {$ref: '#/components/schemas/ScanStatus', description: 'The scan status of the displayed image. It is absent for an artifact, and if the registry has never scanned any image.'}
         findings: {items: {$ref: '#/components/schemas/Finding'}, type: array, description: The 10 most severe findings.}
-        assessment: {$ref: '#/components/schemas/Assessment', description: 'Summarizes the signatures, scans, and pull rule violations of the page''s manifest. For an index, it covers all platforms. It is nil if the registry has no scans, pull rules, trusted keys, or reports of running images.'}
+        assessment: {$ref: '#/components/schemas/Assessment', description: 'The signatures, scans, and pull rule violations of the page''s manifest. For an index, it covers all platforms. It is absent if the registry has no scans, pull rules, trusted keys, or reports of running images.'}
         exceptions: {items: {$ref: '#/components/schemas/RuleException'}, type: array, description: The exceptions for the whole image.}
-        violations: {items: {$ref: '#/components/schemas/Violation'}, type: array, description: 'A copy of Assessment.Violations, for compatibility with existing JSON clients.'}
+        violations: {items: {$ref: '#/components/schemas/Violation'}, type: array, description: 'A copy of the assessment''s violations, for existing clients.'}
         immutable: {type: boolean, description: A rule protects the tag.}
         may_delete: {type: boolean}
         may_restore: {type: boolean}
         other_tags: {items: {type: string}, type: array, description: 'The other tags of the image, versions first.'}
-        more_tags: {type: boolean, description: The image may have further tags // the image may have further tags.}
+        more_tags: {type: boolean, description: The image may have further tags.}
       type: object
       required: [repository, digest, media_type, kind, pushed, command, commands, bytes, layers, may_delete, may_restore]
       description: An image or an artifact. For an index, the details are those of the selected platform.
@@ -2664,14 +2664,14 @@ components:
         url: {type: string, description: 'The secret link, which cannot be shown again.'}
         expires: {type: string, format: date-time}
         warnings: {items: {type: string}, type: array, description: The rules and the home that come with the name.}
-        permissions: {items: {$ref: '#/components/schemas/Permission'}, type: array, description: Lists everything that the user will be allowed.}
+        permissions: {items: {$ref: '#/components/schemas/Permission'}, type: array, description: Everything that the user will be allowed.}
       type: object
       required: [name, url, expires]
       description: A new invitation.
     InviteUserRequest:
       properties:
         name: {type: string, minLength: 1, description: The name of the account.}
-        groups: {$ref: '#/components/schemas/Strings', description: 'From auth.accounts.groups. By default, a reset keeps the groups.'}
+        groups: {$ref: '#/components/schemas/Strings', description: 'Groups from auth.accounts.groups. By default, a reset keeps the groups.'}
         reset: {type: boolean, description: 'End the password, sessions, and tokens of an existing account.'}
         team: {type: string, minLength: 1, description: A team that the account joins.}
         role: {type: string, minLength: 1, description: 'The role in that team: reader (the default), developer, or lead.'}
@@ -2692,7 +2692,7 @@ components:
         command: {type: string, description: 'The build command, or the file name.'}
         images: {type: integer, description: The number of other images in this repository that have the layer.}
         repositories: {items: {type: string}, type: array, description: Other repositories that have the layer.}
-        more: {type: boolean, description: Images or repositories may have the layer than are counted and listed.}
+        more: {type: boolean, description: 'Further images or repositories may have the layer, beyond those counted and listed.'}
       type: object
       required: [digest, bytes, images]
       description: A layer of an image, or a file of an artifact.
@@ -2709,14 +2709,14 @@ components:
         tags: {items: {$ref: '#/components/schemas/ListedTag'}, type: array}
         next: {type: string, description: Absent on the last page.}
       type: object
-      description: A part of an ImageList.
+      description: One page of a listing of repositories or tags.
     ListedDeletion:
       properties:
         repository: {type: string}
         tags: {items: {type: string}, type: array}
         digest: {type: string, description: 'Absent for a whole repository, and for a cleanup.'}
         cleanup: {type: string, description: 'The ID of a cleanup of untagged images, for /ui/untagged/restore.'}
-        images: {type: integer, description: 0 if only a tag was deleted // the number of deleted manifests.}
+        images: {type: integer, description: The number of deleted manifests.}
         deleted: {type: string, format: date-time}
         by: {type: string}
         until: {type: string, format: date-time, description: The end of the restore period.}
@@ -2778,7 +2778,7 @@ components:
         role: {type: string, description: 'One of leader, voter, and learner.'}
         votes: {type: boolean}
         up: {type: boolean}
-        complete: {type: boolean, description: The member is in sync // it is in sync.}
+        complete: {type: boolean, description: It is in sync.}
         state: {type: string, description: A human-readable description of the member's state.}
         lag: {type: integer, description: The number of log entries that it is behind.}
         disk_free: {type: integer, description: The free disk space in bytes.}
@@ -2797,7 +2797,7 @@ components:
       description: A rule in policy.robots that names the user as a manager.
     MeasuredSpace:
       properties:
-        repository: {type: string, description: '"" for a total.'}
+        repository: {type: string, description: Empty for a total.}
         tags: {type: integer}
         manifests: {type: integer}
         bytes: {type: integer, description: 'The size of the manifests and the blobs that they refer to, each counted once.'}
@@ -2832,7 +2832,7 @@ components:
       properties:
         image: {type: string, description: 'REPOSITORY:TAG or REPOSITORY@DIGEST.'}
         digest: {type: string, description: The image to which a missing tag last pointed.}
-        deleted: {type: string, format: date-time, description: 'When the image was deleted, or zero if that is unknown.'}
+        deleted: {type: string, format: date-time, description: 'When the image was deleted, if that is known.'}
         until: {type: string, format: date-time, description: The end of the restore period. It is absent if that has passed.}
       type: object
       required: [image]
@@ -2859,12 +2859,12 @@ components:
         name: {type: string, description: Such as "laptop".}
         for: {type: string, description: The user or robot that owns it.}
         repositories: {items: {type: string}, type: array, description: Absent if there is no restriction.}
-        actions: {items: {type: string}, type: array, description: Empty means no restriction // absent if there is no restriction.}
+        actions: {items: {type: string}, type: array, description: Absent if there is no restriction.}
         created: {type: string, format: date-time}
         by: {type: string, description: The user who created it.}
         expires: {type: string, format: date-time}
         used: {type: string, format: date-time, description: The day of its last use.}
-        ended: {type: boolean, description: Absent from a new token.}
+        ended: {type: boolean, description: It is no longer valid. It is absent from a new token.}
         expires_soon: {type: boolean, description: It expires within 14 days.}
         warnings: {items: {type: string}, type: array, description: Says where it does not agree with the access rules.}
         secret: {type: string, description: The password. It cannot be retrieved later.}
@@ -2913,14 +2913,14 @@ components:
         repository: {type: string}
         tag: {type: string}
         digest: {type: string, description: 'For an index, the digest of the selected platform''s image.'}
-        platform: {type: string, description: 'The selected platform of an index, or "".'}
+        platform: {type: string, description: The selected platform of an index.}
         platforms: {items: {$ref: '#/components/schemas/Platform'}, type: array}
-        sboms: {items: {$ref: '#/components/schemas/Document'}, type: array, description: 'All SBOMs of the image, and Selected is the one that is shown.'}
+        sboms: {items: {$ref: '#/components/schemas/Document'}, type: array, description: All SBOMs of the image.}
         selected: {type: string, description: The digest of the SBOM that is listed.}
         format: {type: string, description: Such as "SPDX 2.3"; "" if no SBOM was read.}
         scanner: {type: string, description: Set if the packages come from a scan.}
         search: {type: string}
-        packages: {items: {$ref: '#/components/schemas/Package'}, type: array, description: 'The packages that match Search, sorted by name.'}
+        packages: {items: {$ref: '#/components/schemas/Package'}, type: array, description: 'The packages that match the search, sorted by name.'}
         problem: {type: string, description: Why the SBOM could not be read.}
         incomplete: {type: string, description: Why only a part of the SBOM was read.}
         notices: {items: {type: string}, type: array, description: Says what was cut or could not be read.}
@@ -2943,7 +2943,7 @@ components:
       description: The users of the password file, and the accounts.
     Permission:
       properties:
-        client: {type: string, description: As in AccessRule.Pull.}
+        client: {type: string, description: 'A client, as an access rule names it.'}
         actions: {items: {type: string}, type: array}
         repositories: {items: {type: string}, type: array}
         reason: {type: string}
@@ -2960,13 +2960,13 @@ components:
         warnings: {items: {type: string}, type: array, description: Questionable settings in the policy.}
       type: object
       required: [changes, losses, omitted, not_checked, complete, warnings]
-      description: Lists what a proposed policy would change.
+      description: What a proposed policy would change.
     PlanChange:
       properties:
         effect: {type: string, description: 'The losses are denies, deletes, will-delete, refuses, will-refuse, fills, unlocks, locks, and removes. The other effects are grants, keeps, reports, accepts, frees, and edits.'}
         rule: {type: string}
         client: {type: string, description: 'A user, a robot, or anonymous. Without it, a pull rule''s change concerns all clients that are not exempt.'}
-        action: {type: string, description: 'The permission, in a change of access // the permission that the client loses or gains.'}
+        action: {type: string, description: The permission that the client loses or gains.}
         running: {type: boolean, description: Whether the images run in an environment.}
         unit: {type: string, description: 'It is registry, prefix, repository, tag, manifest, or image. It is entry for removes and edits, whose items are phrases.'}
         kind: {type: string, description: 'It is access, retention, pull, quota, immutable, robots, group, namespace, or signatures.'}
@@ -3054,7 +3054,7 @@ components:
     PullCommand:
       properties:
         client: {type: string, description: 'Docker, podman, helm, modctl, ollama, or oras.'}
-        by: {type: string, description: '"tag" or "digest" // either tag or digest.'}
+        by: {type: string, description: Either tag or digest.}
         command: {type: string}
       type: object
       required: [client, by, command]
@@ -3082,7 +3082,7 @@ components:
         user: {type: string, description: Missing for anonymous clients.}
         client: {type: string}
         token: {type: string}
-        day: {type: string, description: The UTC date of the last pull // the day of the last pull in UTC.}
+        day: {type: string, format: date, description: The day of the last pull in UTC.}
         tags: {items: {type: string}, type: array, description: Missing if the client has pulled only by digest.}
       type: object
       required: [day]
@@ -3164,14 +3164,14 @@ components:
         downloading: {type: boolean, description: 'The image is released, but its download has not finished yet.'}
       type: object
       required: [image, digest]
-      description: The result of Operator.Release.
+      description: An image whose delay was ended.
     Removals:
       properties:
-        images: {items: {$ref: '#/components/schemas/ImageRemoval'}, type: array, description: 'Has the requested images in order, up to the error that has stopped the removal.'}
+        images: {items: {$ref: '#/components/schemas/ImageRemoval'}, type: array, description: 'The requested images in order, up to the error that has stopped the removal.'}
         running_unknown: {type: boolean, description: The lists of running images are unreadable.}
       type: object
       required: [images]
-      description: The result of Remove.
+      description: The outcome of removing images.
     RemoveAccountRequest:
       properties:
         name: {type: string, minLength: 1, description: 'The name of an account, or ISSUER:NAME.'}
@@ -3223,12 +3223,12 @@ components:
         manifests: {type: integer}
         tags: {type: integer}
         until: {type: string, format: date-time, description: The end of the restore period.}
-        items: {items: {$ref: '#/components/schemas/RemovedItem'}, type: array, description: Only in a dry run // only in a dry run.}
+        items: {items: {$ref: '#/components/schemas/RemovedItem'}, type: array, description: Only in a dry run.}
         running: {items: {type: string}, type: array, description: The environments that run any of its images.}
         running_unknown: {type: boolean, description: The lists of running images are unreadable.}
       type: object
       required: [dry_run, repository, complete, manifests, tags]
-      description: The result of RemoveRepository.
+      description: The outcome of removing a repository.
     Replica:
       properties:
         group: {type: integer}
@@ -3241,7 +3241,7 @@ components:
         environment: {type: string, maxLength: 100, minLength: 1, description: 'Letters, digits, and the characters . _ : @ / -.'}
         images: {$ref: '#/components/schemas/Strings', description: 'Up to 20,000 references, such as registry.example.com/shop/app:1.4.'}
         hosts: {$ref: '#/components/schemas/Strings', description: Up to 100 further host names of this registry.}
-        coverage: {type: string, minLength: 1, description: The default is complete. The images that a partial report omits are kept until a confirmation.}
+        coverage: {type: string, enum: [complete, partial], description: The default is complete. The images that a partial report omits are kept until a confirmation.}
       additionalProperties: false
       type: object
       required: [environment, images]
@@ -3249,10 +3249,10 @@ components:
       properties:
         search: {type: string}
         namespace: {type: string, description: 'The name prefix that the list is limited to, such as "team/"; "" for all.'}
-        sort: {type: string, description: 'Names the column. Names ascend, and all other columns descend.'}
+        sort: {type: string, description: 'Sort names the column. Names ascend, and all other columns descend.'}
         reverse: {type: boolean}
         total: {type: integer, description: The number of matching repositories on all pages.}
-        namespaces: {items: {$ref: '#/components/schemas/Namespace'}, type: array, description: 'The name prefixes one level below the prefix in the field Namespace, like the subdirectories of a directory.'}
+        namespaces: {items: {$ref: '#/components/schemas/Namespace'}, type: array, description: 'The name prefixes one level below the namespace, like the subdirectories of a directory.'}
         repositories: {items: {$ref: '#/components/schemas/Repository'}, type: array}
         page: {type: integer, description: The first page is 1.}
         pages: {type: integer}
@@ -3268,7 +3268,7 @@ components:
         name: {type: string}
         tags: {type: integer, description: The number of tags.}
         newest: {type: string, description: The tag that was set last.}
-        bytes: {type: integer, description: Null if it has not been calculated yet.}
+        bytes: {description: Null if it has not been calculated yet., type: [integer, "null"]}
         partial: {type: boolean, description: The size is a lower bound.}
         pushed: {type: string, format: date-time}
         pulled: {type: string, format: date-time, description: The day of the last pull.}
@@ -3283,21 +3283,21 @@ components:
       properties:
         team: {type: string}
         permissions: {items: {$ref: '#/components/schemas/Permission'}, type: array}
-        groups: {items: {$ref: '#/components/schemas/LocalGroup'}, type: array, description: Has the members of the local groups that Permissions name.}
+        groups: {items: {$ref: '#/components/schemas/LocalGroup'}, type: array, description: The members of the local groups that the permissions name.}
       type: object
       required: [permissions]
-      description: Says who may pull, push, and delete in a repository.
+      description: Who may pull, push, and delete in a repository. Only administrators and the team's leads get it.
     RepositoryPage:
       properties:
         name: {type: string}
         tags: {type: integer, description: The number of tags. The tags themselves are in images.}
-        bytes: {type: integer, description: Null if it has not been calculated yet.}
+        bytes: {description: Null if it has not been calculated yet., type: [integer, "null"]}
         partial: {type: boolean, description: The size is a lower bound.}
         pushed: {type: string, format: date-time}
         search: {type: string}
         matches: {type: integer, description: The number of tags that match the search.}
         images: {items: {$ref: '#/components/schemas/TagLine'}, type: array}
-        sort: {type: string, description: 'Names the column. Names ascend, and all other columns descend.'}
+        sort: {type: string, description: 'Sort names the column. Names ascend, and all other columns descend.'}
         reverse: {type: boolean}
         page: {type: integer, description: The first page is 1.}
         pages: {type: integer}
@@ -3305,7 +3305,7 @@ components:
         next: {type: string, description: The query string of the next page.}
         may_delete: {type: boolean}
         command: {type: string}
-        description: {type: string, description: The description of the image that the pull command in Command refers to. It comes from the image's annotations or labels.}
+        description: {type: string, description: The description of the image that the pull command refers to. It comes from the image's annotations or labels.}
         source: {type: string, description: 'The annotation or label org.opencontainers.image.source, which can be any text.'}
         public: {type: boolean, description: Clients can pull without a login.}
         access: {$ref: '#/components/schemas/RepositoryAccess', description: 'Set for administrators, and for the leads of the repository''s team.'}
@@ -3331,7 +3331,7 @@ components:
         tags: {items: {type: string}, type: array, description: Restored tags.}
         digest: {type: string, description: The image that the tag now points to.}
         previous: {type: string, description: The image from which the tag has moved back.}
-        until: {type: string, format: date-time, description: 'The time at which the first of the restored manifests would have become impossible to restore, had it stayed deleted.'}
+        until: {format: date-time, description: 'The time at which the first of the restored manifests would have become impossible to restore, had it stayed deleted.', type: [string, "null"]}
         may_expire: {items: {type: string}, type: array, description: The restored tags that a retention rule matches.}
       type: object
       required: [dry_run, reference, manifests, tags, until]
@@ -3362,7 +3362,7 @@ components:
         tags: {items: {$ref: '#/components/schemas/ExpiringTag'}, type: array, description: 'Up to 1,000 tags with kept, and then up to 1,000 others.'}
         save: {$ref: '#/components/schemas/SaveRetentionRequest', description: Saves these rules.}
         followed: {items: {type: string}, type: array, description: 'The repositories that the rules match, but skip until a promotion.'}
-        replaced: {$ref: '#/components/schemas/RetentionRule', description: 'The saved rule that has the name of the new one, or nil.'}
+        replaced: {$ref: '#/components/schemas/RetentionRule', description: 'The saved rule that has the name of the new one, if any.'}
         warnings: {items: {type: string}, type: array, description: 'The limits that the replaced rule has, and the new one lacks.'}
       type: object
       required: [rules, starts, count, kept_count, tags, save]
@@ -3381,7 +3381,7 @@ components:
       description: A team's rule, which deletes the matching tags unless newest, pushed, or pulled keeps them.
     RevokeTokenRequest:
       properties:
-        id: {type: string, minLength: 1, description: The ID of the old token.}
+        id: {type: string, minLength: 1, description: 'The ID of the token. In a rotation, that is the old token.'}
       additionalProperties: false
       type: object
       required: [id]
@@ -3393,7 +3393,7 @@ components:
       description: A revoked token.
     RotateTokenRequest:
       properties:
-        id: {type: string, minLength: 1, description: The ID of the old token.}
+        id: {type: string, minLength: 1, description: 'The ID of the token. In a rotation, that is the old token.'}
       additionalProperties: false
       type: object
       required: [id]
@@ -3408,7 +3408,7 @@ components:
       description: A current exception of a pull rule. Other rules may still refuse the image.
     RunningSummary:
       properties:
-        scan: {$ref: '#/components/schemas/ScanStatus', description: Combines the scans of the images like those of an index. It is nil if the registry has never scanned any image.}
+        scan: {$ref: '#/components/schemas/ScanStatus', description: Scan combines the scans of the images like those of an index. It is nil if the registry has never scanned any image.}
         verdict: {type: string, description: Set if an image violates a pull rule.}
         unknown: {type: integer, description: 'The number of tags and digests that are missing or unreadable, or come after the first 50.'}
       type: object
@@ -3436,7 +3436,7 @@ components:
     ScanStatus:
       properties:
         state: {type: string, enum: [no_findings, no_packages, findings, not_scanned, failed]}
-        findings: {$ref: '#/components/schemas/FindingCounts', description: 'Counts the findings of the last successful scan by severity, even if a later scan failed. For an index, the count for each severity is the maximum over the index''s platforms.'}
+        findings: {$ref: '#/components/schemas/FindingCounts', description: 'Findings counts the findings of the last successful scan by severity, even if a later scan failed. For an index, the count for each severity is the maximum over the index''s platforms.'}
         scanned: {type: string, format: date-time, description: The time of the last successful scan. A failed scan keeps its results.}
         scanner: {type: string}
         database: {type: string, format: date-time, description: When the scanner's database was built.}
@@ -3475,7 +3475,7 @@ components:
       properties:
         images: {type: integer, description: The number of platform images.}
         with_packages: {type: integer, description: The images with a complete package list.}
-        scanned: {type: integer, description: Images whose findings were searched // the images whose findings were searched.}
+        scanned: {type: integer, description: The images whose findings were searched.}
         oldest_scan: {type: string, format: date-time, description: The time of the oldest result among the scanned images. That result cannot include vulnerabilities that were published later.}
         omitted: {type: integer, description: The images that did not fit into the index.}
         pending_repositories: {type: integer, description: The repositories that are not indexed yet.}
@@ -3488,7 +3488,7 @@ components:
         digest: {type: string}
         tags: {items: {type: string}, type: array, description: Up to 10 tags of the manifest and of the indexes that list it.}
         more_tags: {type: boolean}
-        platform: {type: string, description: '"" unless an image index lists the manifest.'}
+        platform: {type: string, description: Empty unless an index lists the manifest.}
         pushed: {type: string, format: date-time}
         has_layer: {type: boolean, description: One of the image's layers matches a digest.}
         matches: {items: {$ref: '#/components/schemas/SearchMatch'}, type: array, description: Up to 10 packages and findings.}
@@ -3506,7 +3506,7 @@ components:
         vulnerability: {type: string}
         severity: {type: string}
         fix: {type: string}
-        source: {type: string, enum: [scan, sbom], description: SourceScan or SourceSBOM.}
+        source: {type: string, enum: [scan, sbom], description: Where the match was found.}
       type: object
       required: [package, source]
       description: A package, or a vulnerability in a package.
@@ -3516,7 +3516,7 @@ components:
         interpretation: {type: string, description: 'How the text was read, for people. The wording can change.'}
         repositories: {items: {type: string}, type: array, description: Up to 100 repositories whose names match.}
         repository_count: {type: integer}
-        hits: {items: {$ref: '#/components/schemas/SearchHit'}, type: array, description: 'Shadows Results.Hits, and adds an assessment to each hit.'}
+        hits: {items: {$ref: '#/components/schemas/SearchHit'}, type: array, description: 'The hits, each with its assessment.'}
         hit_count: {type: integer, description: The number of hits on all pages.}
         coverage: {$ref: '#/components/schemas/SearchCoverage'}
         notices: {items: {type: string}, type: array}
@@ -3536,7 +3536,7 @@ components:
     SetGroupsRequest:
       properties:
         name: {type: string, minLength: 1, description: The name of the account.}
-        groups: {$ref: '#/components/schemas/Strings', description: From auth.accounts.groups. The default is none.}
+        groups: {$ref: '#/components/schemas/Strings', description: Groups from auth.accounts.groups. The default is none.}
       additionalProperties: false
       type: object
       required: [name]
@@ -3552,7 +3552,7 @@ components:
       type: object
     Signature:
       properties:
-        identity: {type: string, description: 'The subject of the signing certificate, and Issuer is its OIDC issuer. Both are empty for a signature with a bare key.'}
+        identity: {type: string, description: 'The subject of the signing certificate. Like the issuer, it is empty for a signature with a bare key.'}
         issuer: {type: string}
         verified: {type: string, description: The file of the key or CA that verified it. Absent if it is not verified.}
         signer: {type: string, description: The name that pull rules use for that file.}
@@ -3574,10 +3574,10 @@ components:
       properties:
         read: {type: string, format: date-time, description: When the sizes were calculated. Absent while the first calculation runs.}
         total: {$ref: '#/components/schemas/SpaceTotal', description: The usage of the entire registry. Data that several repositories share is counted once. Only administrators see this field.}
-        disk: {$ref: '#/components/schemas/DiskUsage', description: Says what fills the disk. Only administrators see this field.}
+        disk: {$ref: '#/components/schemas/DiskUsage', description: What fills the disk. Only administrators see this field.}
         quotas: {items: {$ref: '#/components/schemas/Quota'}, type: array, description: 'The quotas of the repositories that the user may push to, fullest first.'}
         more_quotas: {type: integer}
-        namespaces: {items: {$ref: '#/components/schemas/SpaceLine'}, type: array, description: 'Lists the size of each namespace, largest first. A namespace is the first component of a repository name. Data that the repositories of a namespace share counts once.'}
+        namespaces: {items: {$ref: '#/components/schemas/SpaceLine'}, type: array, description: 'The size of each namespace, largest first. A namespace is the first component of a repository name. Data that the repositories of a namespace share counts once.'}
         repositories: {items: {$ref: '#/components/schemas/SpaceLine'}, type: array, description: 'The largest repositories, largest first.'}
         teams: {items: {$ref: '#/components/schemas/SpaceLine'}, type: array, description: 'The largest teams that the user may see, largest first.'}
         budgets: {items: {$ref: '#/components/schemas/Budget'}, type: array, description: Only administrators get them.}
@@ -3591,10 +3591,10 @@ components:
       properties:
         repositories: {items: {$ref: '#/components/schemas/MeasuredSpace'}, type: array}
         total: {$ref: '#/components/schemas/MeasuredSpace'}
-        estimated: {type: boolean, description: 'True if the total includes an estimate, which SpaceQuery.Exact rules out.'}
+        estimated: {type: boolean, description: 'Whether the total includes an estimate, which an exact query rules out.'}
         garbage: {$ref: '#/components/schemas/Garbage', description: The data that will be removed. It is absent if "du" is limited to some repositories.}
         free_by: {type: string, format: date-time, description: The time by which the space of all deleted or unused data will be free. It is absent if there is no such data.}
-        unfinished_uploads: {items: {$ref: '#/components/schemas/UnfinishedUpload'}, type: array, description: 'Lists the uploads that clients can still continue, oldest first. It is absent if "du" is limited to some repositories.'}
+        unfinished_uploads: {items: {$ref: '#/components/schemas/UnfinishedUpload'}, type: array, description: 'The uploads that clients can still continue, oldest first. It is absent if "du" is limited to some repositories.'}
         more_unfinished_uploads: {type: integer, description: The number of uploads that the list omits.}
         mirrored: {$ref: '#/components/schemas/MirroredSpace', description: 'The images that are cached from other registries. It is absent if there are no such images, or if "du" is limited to some repositories.'}
         evicted: {$ref: '#/components/schemas/EvictedSpace', description: 'The blobs that are only in the bucket, and is absent if there are none. These blobs also count towards all other sizes in this report.'}
@@ -3669,9 +3669,9 @@ components:
         signed: {type: boolean, description: A signature is attached. It may be invalid.}
         verified: {type: boolean, description: A trusted key or CA verifies a signature.}
         unchecked: {type: boolean, description: 'No signature is verified, but some were not checked, for example because there are too many.'}
-        scan: {$ref: '#/components/schemas/ScanStatus', description: The combined vulnerability scan status of all platforms of the image. It is nil for an artifact. It is also nil if the registry has never scanned any image.}
+        scan: {$ref: '#/components/schemas/ScanStatus', description: 'The combined scan status of all platforms of the image. It is absent for an artifact, and if the registry has never scanned any image.'}
         verdict: {type: string, enum: [accepted, refused, undecided, upcoming, reported], description: The status of the first violation. Absent if the repository has no pull rules.}
-        violations: {items: {$ref: '#/components/schemas/Violation'}, type: array, description: Lists the pull rules that the image violates now or will violate soon. It is computed for a client that is not exempt from the rules.}
+        violations: {items: {$ref: '#/components/schemas/Violation'}, type: array, description: The pull rules that the image violates now or will violate soon. It is computed for a client that is not exempt from the rules.}
         environments: {items: {type: string}, type: array, description: The environments in which the image runs.}
       type: object
       required: [tag, digest, kind, bytes, set, pushed]
@@ -3685,7 +3685,7 @@ components:
         current: {type: boolean}
         restorable: {type: boolean}
         other_tags: {items: {type: string}, type: array, description: 'The other tags of the image, versions first.'}
-        more_tags: {type: boolean, description: The image may have further tags // the image may have further tags.}
+        more_tags: {type: boolean, description: The image may have further tags.}
       type: object
       required: [set]
       description: An entry in the history of a tag.
@@ -3715,12 +3715,12 @@ components:
     TeamActivity:
       properties:
         machine: {type: string, description: The machine that has answered.}
-        events: {items: {$ref: '#/components/schemas/TeamEvent'}, type: array, description: Newest first // newest first.}
+        events: {items: {$ref: '#/components/schemas/TeamEvent'}, type: array, description: Newest first.}
         notices: {items: {type: string}, type: array}
         coverage: {$ref: '#/components/schemas/Coverage'}
       type: object
       required: [machine, events, coverage]
-      description: The newest successful actions in a team.
+      description: The newest successful actions in a team, up to 100, except for scans.
     TeamEvent:
       properties:
         time: {type: string, format: date-time}
@@ -3795,7 +3795,7 @@ components:
         tokens: {items: {$ref: '#/components/schemas/Token'}, type: array, description: 'Those of the team''s robots, if the viewer may manage them.'}
         notices: {items: {type: string}, type: array}
         repositories: {items: {type: string}, type: array, description: Those that the viewer may pull.}
-        listing: {$ref: '#/components/schemas/Repositories', description: 'One page of Repositories, with their details.'}
+        listing: {$ref: '#/components/schemas/Repositories', description: 'One page of the repositories, with their details.'}
         calculated: {type: string, format: date-time, description: When the field bytes was calculated.}
         quotas: {items: {$ref: '#/components/schemas/Quota'}, type: array}
         rules: {items: {$ref: '#/components/schemas/TeamRule'}, type: array}
@@ -3841,12 +3841,12 @@ components:
         name: {type: string, description: Such as "laptop".}
         for: {type: string, description: The user or robot that owns it.}
         repositories: {items: {type: string}, type: array, description: Absent if there is no restriction.}
-        actions: {items: {type: string}, type: array, description: Empty means no restriction // absent if there is no restriction.}
+        actions: {items: {type: string}, type: array, description: Absent if there is no restriction.}
         created: {type: string, format: date-time}
         by: {type: string, description: The user who created it.}
         expires: {type: string, format: date-time}
         used: {type: string, format: date-time, description: The day of its last use.}
-        ended: {type: boolean, description: Absent from a new token.}
+        ended: {type: boolean, description: It is no longer valid. It is absent from a new token.}
         expires_soon: {type: boolean, description: It expires within 14 days.}
         warnings: {items: {type: string}, type: array, description: Says where it does not agree with the access rules.}
       type: object
@@ -3914,7 +3914,7 @@ components:
     UntaggedPart:
       properties:
         digest: {type: string}
-        kind: {type: string, description: KindPlatform or KindReferrer // either platform or referrer.}
+        kind: {type: string, description: Either platform or referrer.}
         name: {type: string, description: The platform or the artifact type.}
         bytes: {type: integer}
       type: object
@@ -3925,7 +3925,7 @@ components:
         rule: {type: string}
         status: {type: string, enum: [refused, undecided, upcoming, reported], description: 'Pulls get 403 if it is refused, and 503 if it is undecided. Otherwise they still succeed.'}
         from: {type: string, format: date-time, description: When the violation will begin. Absent if it has begun.}
-        reason: {type: string, description: 'Explains the violation to users, in a clause such as "it is not signed by release", where "it" is the image and "release" is a signer.'}
+        reason: {type: string, description: 'Reason explains the violation to users, in a clause such as "it is not signed by release", where "it" is the image and "release" is a signer.'}
       type: object
       required: [rule, status, reason]
       description: A reason why an image does not satisfy a pull rule, for a client that is not exempt.
@@ -3955,12 +3955,12 @@ components:
         more_fixes: {type: boolean}
         images: {type: integer, description: The number of affected platform images.}
         running: {type: integer, description: The number of those that run.}
-        environments: {items: {type: string}, type: array, description: 'Lists, in sorted order, the environments in which the affected images run.'}
+        environments: {items: {type: string}, type: array, description: 'Environments lists, in sorted order, the environments in which the affected images run.'}
         examples: {items: {$ref: '#/components/schemas/VulnerabilityExample'}, type: array, description: Up to 10 running images.}
         repositories: {items: {type: string}, type: array, description: Up to 10 affected repositories.}
         advisory: {type: string, description: The URL of a public description.}
-        repository_count: {type: integer, description: 'The number of all affected repositories, whereas the list Repositories is cut off at maxRepositoriesPerRow.'}
-        exceptions: {items: {$ref: '#/components/schemas/VulnerabilityException'}, type: array, description: For whole images are not listed.}
+        repository_count: {type: integer, description: 'The number of all affected repositories, whereas their list is limited.'}
+        exceptions: {items: {$ref: '#/components/schemas/VulnerabilityException'}, type: array, description: Exceptions for whole images are not listed.}
       type: object
       required: [id, severity, fixes, images, running, repositories, repository_count]
       description: The findings with one ID and one severity. An ID appears more than once if scans rate it differently.
@@ -4031,7 +4031,7 @@ components:
         not_gzip: {type: integer, description: 'In another format, such as zstd.'}
         no_base: {type: integer, description: The follower had no similar layer.}
         dissimilar: {type: integer, description: The delta saved less than 1%.}
-        failed: {type: integer, description: 'The delta has failed, was declined, or got no turn // the delta failed or was declined.'}
+        failed: {type: integer, description: 'The delta failed, was declined, or got no turn.'}
       type: object
       required: [not_gzip, no_base, dissimilar, failed]
       description: The layers of at least 1 MiB that deltas have not helped with since the following process started, by the reason.
