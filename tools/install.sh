@@ -29,6 +29,8 @@ kube-scheduler           1.34.3               kubernetes-server  -
 kubectl                  1.34.3               kubernetes-client  -
 kubelet                  1.34.3               kubernetes-node    -
 minio                    2025.01.20.14.49.07  minio-server       -
+node                     26.10.0              nodejs             -
+npm                      26.10.0              nodejs             -
 pebble                   2.10.1               -                  github.com/letsencrypt/pebble/v2/cmd/pebble
 trivy                    0.70.0               trivy              -
 '
