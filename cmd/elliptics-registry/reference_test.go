@@ -83,7 +83,7 @@ var markdownText = strings.NewReplacer(`|`, `\|`, `*`, `\*`, `<`, `\<`)
 func describeFlag(f *pflag.Flag) (spelling, description string) {
 	set := pflag.NewFlagSet("", pflag.ContinueOnError)
 	set.AddFlag(f)
-	spelling, description, _ = strings.Cut(strings.TrimSpace(set.FlagUsages()), "  ")
+	spelling, description, _ = strings.Cut(strings.TrimSpace(rootcmd.FlagUsages(set)), "  ")
 	return "`" + spelling + "`", markdownText.Replace(strings.Join(strings.Fields(description), " "))
 }
 

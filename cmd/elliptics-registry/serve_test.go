@@ -38,7 +38,7 @@ func TestTracesOnConsole(t *testing.T) {
 	registrytest.New(t, "http://"+address).Do(http.MethodGet, "/v2/", nil)
 	rest := p.Stop()
 	require.Contains(t, rest, `"Name":"GET /v2/"`)
-	require.Contains(t, rest, `"Value":"elliptics-registry"`)
+	require.Contains(t, rest, `"service.name":"elliptics-registry"`)
 }
 
 // When "serve" refuses to start, it prints the reason in one line and creates no files.

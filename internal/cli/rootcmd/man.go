@@ -59,7 +59,7 @@ func flagToMarkdown(f *pflag.Flag) string {
 	}
 	set := pflag.NewFlagSet("", pflag.ContinueOnError)
 	set.AddFlag(f)
-	spelling, usage, _ := strings.Cut(strings.TrimSpace(set.FlagUsages()), "  ")
+	spelling, usage, _ := strings.Cut(strings.TrimSpace(FlagUsages(set)), "  ")
 	return fmt.Sprintf("**%s**\n: %s\n\n", escapeMarkdown(spelling), escapeMarkdown(strings.Join(strings.Fields(usage), " ")))
 }
 

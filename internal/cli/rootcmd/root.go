@@ -98,6 +98,7 @@ To try it: elliptics-registry serve`,
 		servecmd.Node(), storagecmd.Merge(), ellipticscmd.Elliptics(),
 	)
 	root.AddCommand(versionCommand(), manCommand())
+	showPlainSwitches(root)
 	root.SetVersionTemplate(cli.VersionLine() + "\n")
 	new(local.LogFormat).Add(root)
 	addSynonyms(root)
