@@ -39,6 +39,13 @@ func (s teamSite) retentionRules() (names []string) {
 	return names
 }
 
+// requireConsent runs a command in the ways that only print its preview.
+func (s teamSite) requireConsent(line string) {
+	s.T.Helper()
+	require.Contains(s.T, s.byURL(cli.StatusUsage, line).ErrOut, "add --yes")
+	require.NotEmpty(s.T, s.byURL(0, line+" --yes -d").Out)
+}
+
 func TestTeamRetentionCommands(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -51,7 +58,7 @@ func TestTeamRetentionCommands(t *testing.T) {
 
 	const set = "team retention set URL shop reviews --tags * --newest 1"
 	require.Regexp(t, `^would delete teams/shop/app:pr-1 .*would have kept it\)\nwould delete teams/shop/app:pr-2 \(1 newer tag, 1 is kept\)\n`+
-		`tags to delete at \S+: 2, .* 1\n.*last tag\n(?s:.*)add --yes\n$`, s.byURL(0, set).Out)
+		`tags to delete at \S+: 2, .* 1\n.*last tag\nRULE `, s.byURL(cli.StatusUsage, set).Out)
 	for _, flags := range []string{"--pulled=", "--repositories=", "--except=", "--pushed=5"} {
 		s.byURL(cli.StatusUsage, set+" --yes "+flags)
 	}
@@ -60,7 +67,7 @@ func TestTeamRetentionCommands(t *testing.T) {
 	s.byURL(0, set+" --yes")
 	s.byURL(0, "team retention set URL shop recent --tags pr-* --pushed 9d --yes")
 	require.Contains(t, s.byURL(0, "team retention show URL shop").Out, "tags pushed within 9d")
-	stale := registrytest.Decode[accesscmd.RetentionChange](t, s.byURL(0, "team retention rm URL shop recent --json").Out).Preview
+	stale := registrytest.Decode[accesscmd.RetentionChange](t, s.byURL(0, "team retention rm URL shop recent --json --dry-run").Out).Preview
 	require.Equal(t, 2, stale.Count, "the removal of a rule can delete more")
 	s.byURL(0, "team retention rm URL shop reviews --yes")
 	s.post(http.StatusConflict, "lea", "teams/retention/save", `{"team": "shop", "rules": "[]", "version": "`+stale.Save.Version+`"}`)
@@ -72,7 +79,15 @@ func TestTeamRetentionCommands(t *testing.T) {
 	require.Contains(t, s.Run(0, "garbage-collect --dry-run"), "only serve applies the retention rules of teams")
 	require.Contains(t, s.post(http.StatusOK, "root", "plan", `{"configuration": "policy: {}"}`), "the retention rules that teams have stored")
 
-	s.byURL(0, "team retention rm URL shop")
+	for _, unclear := range []string{"", " --yes", " recent --all --yes"} {
+		require.Contains(t, s.byURL(cli.StatusUsage, "team retention rm URL shop"+unclear).ErrOut, "or --all")
+	}
+	require.Regexp(t, `^would remove 1 rule\n.*\nrecent `, s.byURL(0, "team retention rm URL shop --all --yes -d").Out)
+	s.requireConsent("team retention rm URL shop recent")
+	s.requireConsent(set)
+	require.Equal(t, []string{"recent"}, s.retentionRules())
+
+	s.byURL(0, "team retention rm URL shop --all")
 	require.Empty(t, s.retentionRules())
 	require.Regexp(t, `(?s)team retention rm.*team retention set`, string(s.Get("lea", "/ui/team/shop")))
 
@@ -94,7 +109,7 @@ func TestNoCopyRevivesRetentionRules(t *testing.T) {
 	live.ShutDown()
 	live.CopyDataTo(&older.Site)
 	require.NoError(t, live.Start())
-	live.byURL(0, "team retention rm URL shop")
+	live.byURL(0, "team retention rm URL shop --all")
 	live.byURL(0, "team retention set URL shop mild --tags * --newest 9 --yes")
 	live.Run(0, "bucket sync")
 	live.ShutDown()
@@ -163,7 +178,7 @@ func TestCommandsWarnOfTeamRules(t *testing.T) {
 	preview := s.byURL(0, "team retention set URL shop reviews --tags mr-* --pulled 30d --yes").Out
 	require.Contains(t, preview, "skipped teams/shop/copy, which is followed; the rules will apply to it a day after its promotion")
 	require.NotContains(t, s.Run(0, "follow promote hq teams/bank/*"), "retention")
-	require.Contains(t, s.Run(0, "follow promote hq"), `"team retention show URL shop"`)
+	require.Contains(t, s.Run(0, "follow promote hq"), `"team retention list URL shop"`)
 
 	// The team's rule matches mr-1, and the file's rule pr-1.
 	for tag, isMatched := range map[string]bool{"mr-1": true, "pr-1": true, "stable": false} {

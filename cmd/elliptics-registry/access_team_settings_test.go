@@ -90,7 +90,8 @@ func TestTeamImmutableAndWebhookCommands(t *testing.T) {
 	pushRelease(s.As("dev"), "r2", "first")
 
 	const add = "team immutable add URL shop releases --tags r*"
-	require.Regexp(t, `^covers teams/shop/app:r1 \(the retention rule "company".*\ncovers teams/shop/app:r2\n.*: 2, .* 1\n.*--yes\n$`, s.byURL(0, add).Out)
+	require.Regexp(t, `^covers teams/shop/app:r1 \(the retention rule "company".*\ncovers teams/shop/app:r2\n.*: 2, .* 1\n$`, s.byURL(cli.StatusUsage, add).Out)
+	s.requireConsent(add)
 	s.byURL(cli.StatusUsage, add+" --yes --repositories=")
 	require.Equal(t, "no immutability rules\n", s.byURL(0, "team immutable list URL shop").Out)
 	s.byURL(0, add+" --yes")

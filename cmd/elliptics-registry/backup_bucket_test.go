@@ -127,6 +127,9 @@ func TestRestoreFromBucket(t *testing.T) {
 
 	require.Contains(t, old.Run(cli.StatusIncomplete, "bucket drop --yes "+status.Branch), "own branch")
 	require.Contains(t, old.Run(cli.StatusUsage, "bucket drop "+status.SupersededBranches[0]), "would delete")
+	preview := "bucket drop --yes -d " + status.SupersededBranches[0]
+	require.Contains(t, old.Run(0, preview), "would delete")
+	require.Contains(t, old.Run(0, preview), "would delete", "the first dry run has deleted the snapshots")
 	for _, branch := range append(status.SupersededBranches, inherited) {
 		old.JSON(0, "bucket drop --yes "+branch, new(backupcmd.DropReport))
 	}

@@ -11,6 +11,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/rootcmd"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/goldentest"
 )
@@ -21,18 +23,36 @@ const referenceIntroduction = `# Commands
 
 ~elliptics-registry help COMMAND~ and the man pages explain each command in detail. ~elliptics-registry completion bash~ prints a script for shell completion, also for zsh, fish, and PowerShell.
 
-The verbs ~ls~ and ~list~ are interchangeable in every command. So are ~rm~, ~remove~, and ~delete~, and also ~add~ and ~create~.
+The verbs ~ls~ and ~list~ are interchangeable, as are ~rm~, ~remove~, and ~delete~. The same holds for ~add~ and ~create~, except that ~team create~ creates a team, and ~team add~ adds a member.
+
+A duration has the units ~s~, ~m~, ~h~, ~d~ (days), and ~w~ (weeks), as in ~90s~, ~1h30m~, or ~7d~.
+
+## Exit statuses
 
 | exit status | meaning |
 | --- | --- |
 | 0 | The command succeeded. |
-| 1 | The command finished, but reported problems. |
-| 2 | The usage or the configuration is wrong. ~check-config~ reports a wrong file with status 1. |
+| 1 | The command finished, but reported problems. A command whose help does not name status 3, such as ~serve~ or ~init~, uses 1 for every failure that is not a usage error. ~user~ does the same without a URL. |
+| 2 | The usage or the configuration is wrong, or the command needs ~--yes~. ~check-config~ reports a wrong file with status 1. |
 | 3 | The command did not finish. |
 
 A command that changes tokens, accounts, or teams by URL gives up after a minute without an answer. The change may still be made, so check for it before you repeat the command.
 
-These flags can lose data, so read the command's help first:
+## Previews and confirmation
+
+Every command that can preview its changes takes ~--dry-run~, or ~-d~. It then changes nothing, even with ~--yes~.
+
+Some commands act only with ~--yes~: CONSENTING. Without that flag, they print their preview and exit with status 2, so that a script cannot mistake the preview for the change. With ~--dry-run~, the same preview has status 0.
+
+Three cases differ:
+
+| command | without ~--yes~ |
+| --- | --- |
+| ~rm --free~ | It asks on a terminal, and acts at once in a script. |
+| ~import~ | It skips the repositories that would make retention delete existing tags, imports the others, and exits with status 1. |
+| ~team retention rm --all~ | It acts at once, because a team without rules loses no tags. |
+
+The help of a destructive command says what it removes, and whether that can be undone. These flags can lose data, so read that help first:
 
 | flag | what it can lose |
 | --- | --- |
@@ -144,7 +164,13 @@ func commandRows(top *cobra.Command) (rows string) {
 // commandReference renders docs/reference/commands.md, with the commands grouped in the same way as
 // in the help.
 func commandReference(root *cobra.Command) string {
-	page := strings.ReplaceAll(referenceIntroduction, "~", "`")
+	var consenting []string
+	clitest.EachCommand(root, func(cmd *cobra.Command, name string) {
+		if cli.NeedsConsent(cmd) {
+			consenting = append(consenting, "`"+name+"`")
+		}
+	})
+	page := strings.NewReplacer("~", "`", "CONSENTING", strings.Join(consenting, ", ")).Replace(referenceIntroduction)
 	for _, name := range slices.Sorted(maps.Keys(sharedFlags)) {
 		spelling, description := describeFlag(sharedFlag(root, name))
 		page += fmt.Sprintf("| %s | %s |\n", spelling, cmp.Or(variedFlags[name], description))

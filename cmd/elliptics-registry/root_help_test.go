@@ -28,6 +28,7 @@ func TestNounsAcceptTheSameVerbs(t *testing.T) {
 	for typed, meant := range map[string]string{
 		"user ls": "list", "user create": "add", "user delete": "rm", "token add": "create", "token remove": "revoke",
 		"repository delete": "rm", "cluster rm": "remove", "exception delete": "withdraw",
+		"team retention ls": "list", "team retention show": "list", "team add-member": "add", "team remove-member": "rm-member",
 	} {
 		cmd, _, err := root.Find(strings.Fields(typed))
 		require.NoError(t, err)
@@ -47,7 +48,7 @@ func TestMainHelpNamesRareCommandsOnOneLine(t *testing.T) {
 	line, _, _ := strings.Cut(rest, "\n")
 	assert.Contains(t, line, "dismiss*, elliptics, ", "the mark of a command that takes a URL")
 	rare := strings.Split(strings.TrimSpace(strings.ReplaceAll(line, "*", "")), ", ")
-	require.Contains(t, rare, "fsck")
+	require.Contains(t, rare, "merge")
 	assert.NotRegexp(t, `:\n\n`, everyday, "a group is empty")
 	assert.Subset(t, completions(t, ""), rare)
 	for _, cmd := range rootcmd.New().Commands() {

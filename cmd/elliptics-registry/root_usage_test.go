@@ -34,6 +34,7 @@ func TestUsageErrors(t *testing.T) {
 		{[]string{"serve", "-listen", "5000"}, `unknown flag -listen; did you mean --listen? (see elliptics-registry serve --help)`},
 		{[]string{"serve", "--port", "5001"}, `unknown flag --port; did you mean --listen? (see elliptics-registry serve --help)`},
 		{[]string{"fsck", "--directory", dir}, `unknown flag --directory; did you mean --data? (see elliptics-registry fsck --help)`},
+		{[]string{"search", "--config", other}, `unknown flag --config; this command needs the registry's URL instead (see elliptics-registry search --help)`},
 		{[]string{"fsck", "--frobnicate"}, `unknown flag --frobnicate (see elliptics-registry fsck --help)`},
 		{[]string{"--vresion"}, `unknown flag --vresion; did you mean --version? (see elliptics-registry --help)`},
 		{[]string{"fsck", "all"}, `wrong number of arguments: expected "elliptics-registry fsck" (see elliptics-registry fsck --help)`},
@@ -45,7 +46,7 @@ func TestUsageErrors(t *testing.T) {
 		{[]string{"serve", ":5000"}, `unexpected ":5000"; did you mean --listen :5000? (see elliptics-registry serve --help)`},
 		{[]string{"completion", "tcsh"}, `unknown command "tcsh"; did you mean bash? (see elliptics-registry completion --help)`},
 		{[]string{"serve", "--config"}, `--config: a value is missing (see elliptics-registry serve --help)`},
-		{[]string{"fsck", "--grace", "soon"}, `--grace: bad value "soon"; expected a duration, such as 90m or 24h`},
+		{[]string{"fsck", "--grace", "soon"}, `--grace: bad value "soon"; expected a duration, such as 90m, 12h, or 7d`},
 		{[]string{"scrub", "--parallel", "many"}, `--parallel: bad value "many"; expected a number`},
 		{[]string{"elliptics", "routes", "--group", "-1"}, `--group: bad value "-1"; expected a number`},
 		{[]string{"fsck", "--config", other, "--data", dir}, `--config and --data cannot be combined: the data directory is storage.elliptics.embedded in the configuration`},
@@ -101,5 +102,10 @@ func TestVersionAndHelp(t *testing.T) {
 func TestHelpGroupsCommands(t *testing.T) {
 	help := clitest.Run(t, "--help").Out
 	require.Regexp(t, `\nRun:\n(  .*\n)*  serve `, help)
-	require.Regexp(t, `\nAdditional Commands:\n  version .*\n  help .*\n\n`, help)
+	require.Regexp(t, `\nMore commands:\n  .* help, .* version\n\nFlags:`, help)
+	for _, cmd := range rootcmd.New().Commands() {
+		if cmd.GroupID == "" && cmd.IsAvailableCommand() {
+			require.Equal(t, "version", cmd.Name(), "the command has no group")
+		}
+	}
 }

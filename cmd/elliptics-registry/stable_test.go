@@ -55,7 +55,7 @@ func TestCommandsAreStable(t *testing.T) {
 	var lines []string
 	flags := func(name string) func(f *pflag.Flag) {
 		return func(f *pflag.Flag) {
-			line := fmt.Sprintf("%s --%s %s %q", name, f.Name, f.Value.Type(), f.DefValue)
+			line := fmt.Sprintf("%s --%s %s %q", name, f.Name, f.Value.Type(), f.Value.String())
 			if f.Shorthand != "" {
 				line += " -" + f.Shorthand
 			}
@@ -158,7 +158,7 @@ var jsonDocuments = map[string]struct {
 	"team webhook add":               {"", ops.NewWebhook{}},
 	"team webhook test":              {"", ops.Delivery{}},
 	"team webhook rm":                {"", ops.TeamWebhooks{}},
-	"team retention show":            {"", ops.TeamRetention{}},
+	"team retention list":            {"", ops.TeamRetention{}},
 	"team retention set":             {"", accesscmd.RetentionChange{}},
 	"team retention rm":              {"", accesscmd.RetentionChange{}},
 	"token revoke":                   {"token revoke TOKEN", accesscmd.TokenEntry{}},

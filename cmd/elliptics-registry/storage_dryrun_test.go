@@ -18,7 +18,9 @@ import (
 func TestDryRunPredictsTheRealRun(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
+	var secret string
 	dir, _ := clitest.Stopped(t, func(p *clitest.Pusher) {
+		secret = "shop/leak@" + string(p.Image("shop/leak", "1", "anna", "a password", nil).Digest)
 		for _, tag := range []string{"1", "2", "3"} {
 			p.Image("shop/app", tag, "anna", "the app", nil)
 			p.Image("shop/web", tag, "anna", "version "+tag, nil)
@@ -41,4 +43,8 @@ func TestDryRunPredictsTheRealRun(t *testing.T) {
 	compare(cli.StatusProblems, "undelete shop/web:1")
 	compare(0, "repository rm shop/web")
 	compare(0, "undelete shop/web")
+
+	require.Contains(t, clitest.RunIn(t, dir, "purge", secret, "--yes", "-d").Expect(t, 0).Out, "would purge manifest")
+	clitest.RunIn(t, dir, "ls", "shop/leak:1").Expect(t, 0)
+	require.Contains(t, clitest.RunIn(t, dir, "fsck", "--repair", "-d", "--json").Expect(t, 0).Out, `"dry_run": true`)
 }

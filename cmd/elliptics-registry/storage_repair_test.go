@@ -32,8 +32,7 @@ func TestToolsRefuseMistakes(t *testing.T) {
 	}{
 		{[]string{"fsck", "--data", dir, "--rate", "fast"}, `--rate: bad value "fast"; expected bytes per second, such as 50MiB`},
 		{[]string{"scrub", "--data", dir, "--parallel", "0"}, "--parallel: bad value 0; expected a number from 1 to 64"},
-		{[]string{"fsck", "--data", dir, "--repair", "--dry-run"}, "cannot be combined"},
-		{[]string{"fsck", "--data", dir, "--grace", "1h"}, "at least 24h0m0s is needed"},
+		{[]string{"fsck", "--data", dir, "--grace", "1h"}, "at least 1d is needed"},
 	} {
 		clitest.Run(t, c.args...).ExpectError(t, cli.StatusUsage, c.want)
 	}

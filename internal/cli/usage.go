@@ -268,6 +268,9 @@ func flagMeant(cmd *cobra.Command, name string) string {
 	if (strings.HasSuffix(cmd.Use, " FILE") || strings.HasSuffix(cmd.Use, " [FILE]")) && name == "config" { // the command takes the file as an argument
 		return "; give the file without it, as in " + cmd.Use
 	}
+	if (name == "config" || name == "data") && strings.Contains(cmd.Use, " URL") {
+		return "; this command needs the registry's URL instead"
+	}
 	var known []string
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		if !f.Hidden {
@@ -283,8 +286,6 @@ func flagMeant(cmd *cobra.Command, name string) string {
 // wantedValue describes the valid values of a flag.
 func wantedValue(e *pflag.InvalidValueError) string {
 	switch e.GetFlag().Value.Type() {
-	case "duration":
-		return "expected a duration, such as 90m or 24h"
 	case "bool":
 		return "expected true or false"
 	case "uint", "uint64", "uintSlice":

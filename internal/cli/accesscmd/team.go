@@ -72,6 +72,12 @@ func teamRmCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "rm URL TEAM",
 		Short: "Remove a team with its members and robots, but keep its images",
+		Long: `Remove a team with its members' roles, its robots and their tokens, its retention rules,
+and its webhooks. Its images stay, but its members lose the access that the team gave them.
+A team with immutability rules cannot be removed.
+
+This cannot be undone. A new team with the same name inherits nothing, and gets the images
+only with "team create --adopt".` + cli.ExitHelp,
 	}
 	return sendTeamChange(cmd, ops.RemoveTeam, &change, []*string{&change.Team}, func(t ops.ChangedTeam) string {
 		return fmt.Sprintf("removed the team %q; its images stay in %s", t.Name, t.Namespace)
@@ -81,8 +87,9 @@ func teamRmCommand() *cobra.Command {
 func teamAddCommand() *cobra.Command {
 	var change ops.AddMemberRequest
 	cmd := &cobra.Command{
-		Use:   "add URL TEAM MEMBER --role ROLE",
-		Short: "Add a member or a robot to a team, or change its role",
+		Use:     "add URL TEAM MEMBER --role ROLE",
+		Aliases: []string{"add-member"},
+		Short:   "Add a member or a robot to a team, or change its role",
 		Long: `Add a member or a robot to a team, or change its role. MEMBER is one exact name:
 
   bob                  an account, or a user of the password file
@@ -104,8 +111,14 @@ func teamAddCommand() *cobra.Command {
 func teamRmMemberCommand() *cobra.Command {
 	var change ops.RemoveMemberRequest
 	cmd := &cobra.Command{
-		Use:   "rm-member URL TEAM MEMBER",
-		Short: "Remove a member or a robot from a team",
+		Use:     "rm-member URL TEAM MEMBER",
+		Aliases: []string{"remove-member", "delete-member"},
+		Short:   "Remove a member or a robot from a team",
+		Long: `Remove a member or a robot from a team. The role ends on all machines within ten seconds,
+and "team add" gives it back. The tokens, rules, and webhooks that a lead has created for the
+team stay in effect, and the command lists them.
+
+Removing one of the team's own robots also ends its tokens, which cannot be undone.` + cli.ExitHelp,
 	}
 	return sendTeamChange(cmd, ops.RemoveMember, &change, []*string{&change.Team, &change.Member}, func(t ops.ChangedTeam) string {
 		return fmt.Sprintf("removed %q from the team %q", change.Member, t.Name)

@@ -33,7 +33,13 @@ applies until it is removed, even if that key is turned off.` + cli.ExitHelp,
 	callWithArgs(list, printImmutable, func(ctx context.Context, client *apiclient.Client, args []string) (ops.TeamImmutable, error) {
 		return client.TeamImmutable(ctx, args[0])
 	})
-	rm := &cobra.Command{Use: "rm URL TEAM RULE", Short: "Remove a rule, so that its tags can be moved and deleted again", Args: cobra.ExactArgs(2)}
+	rm := &cobra.Command{
+		Use:   "rm URL TEAM RULE",
+		Short: "Remove a rule, so that its tags can be moved and deleted again",
+		Long: `Remove a rule, so that its tags can be moved and deleted again, also by retention rules.
+To undo this, add the rule again. It then protects the tags as they are at that time.` + cli.ExitHelp,
+		Args: cobra.ExactArgs(2),
+	}
 	callWithArgs(rm, printImmutable, onTeamItem(ops.RemoveImmutable))
 	cmd.AddCommand(list, immutableAddCommand(), rm)
 	return cmd
@@ -59,26 +65,29 @@ func onTeamItem[Result any](op ops.Op[ops.TeamItemRequest, Result]) func(context
 
 func immutableAddCommand() *cobra.Command {
 	var rule ops.ImmutableRequest
+	var consent cli.Consent
 	cmd := &cobra.Command{
-		Use:     "add URL TEAM RULE --tags PATTERN",
-		Short:   "Preview a new rule, and add it with --yes",
+		Use:   "add URL TEAM RULE --tags PATTERN",
+		Short: "Add a rule that makes tags immutable",
+		Long: `Add a rule that makes tags immutable, so that nobody can move or delete them. The preview
+names the existing tags that the rule covers.` + cli.ConsentHelp + cli.ExitHelp,
 		Example: "  elliptics-registry team immutable add https://registry.example.com payments releases --tags 'v*'",
 		Args:    cobra.ExactArgs(2),
 	}
 	cmd.Flags().StringSliceVar(&rule.Repositories, "repositories", nil, "`patterns` relative to the team's namespace (default: all)")
 	cmd.Flags().StringSliceVar(&rule.Tags, "tags", nil, "`patterns` of the tags to protect")
 	cmd.Flags().StringSliceVar(&rule.Except, "except", nil, "`patterns` of the tags that may still change")
-	yes := cmd.Flags().Bool("yes", false, "add the previewed rule")
 	callWithArgs(cmd, printImmutableChange, func(ctx context.Context, client *apiclient.Client, args []string) (change ImmutableChange, err error) {
 		rule.Team = args[0]
 		rule.Name = args[1]
 		change.Preview, err = apiclient.Do(ctx, client, ops.PreviewImmutable, rule)
-		if err == nil && *yes {
+		if err == nil && !consent.IsPreview() {
 			change.Saved = new(ops.TeamImmutable)
 			*change.Saved, err = apiclient.Do(ctx, client, ops.AddImmutable, rule)
 		}
 		return change, err
 	})
+	consent.Attach(cmd, "add the previewed rule", "nothing was changed; to add the rule, add --yes")
 	return cmd
 }
 
@@ -98,8 +107,7 @@ func printImmutableChange(w io.Writer, change ImmutableChange) error {
 	if change.Saved != nil {
 		return printImmutable(w, *change.Saved)
 	}
-	_, err := fmt.Fprintln(w, "nothing was changed; to add the rule, add --yes")
-	return err
+	return nil
 }
 
 func printImmutable(w io.Writer, own ops.TeamImmutable) error {

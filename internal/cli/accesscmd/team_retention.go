@@ -22,6 +22,8 @@ import (
 type RetentionChange struct {
 	Preview *ops.RetentionPreview `json:"preview,omitempty"` // nil if all rules are removed
 	Saved   *ops.TeamRetention    `json:"saved,omitempty"`   // nil if nothing was changed
+	// WouldRemove lists the team's rules in a dry run of "rm --all".
+	WouldRemove []ops.RetentionRule `json:"would_remove,omitempty"`
 }
 
 func teamRetentionCommand() *cobra.Command {
@@ -32,15 +34,16 @@ func teamRetentionCommand() *cobra.Command {
 the previous rules at once, and the new ones start a day later.` + cli.ExitHelp,
 		Args: cobra.NoArgs,
 	}
-	cmd.AddCommand(retentionShowCommand(), retentionSetCommand(), retentionRmCommand())
+	cmd.AddCommand(retentionListCommand(), retentionSetCommand(), retentionRmCommand())
 	return cmd
 }
 
-func retentionShowCommand() *cobra.Command {
+func retentionListCommand() *cobra.Command {
 	var flags target.CallFlags
 	cmd := &cobra.Command{
-		Use:         "show URL TEAM",
-		Short:       "Show a team's own retention rules",
+		Use:         "list URL TEAM",
+		Aliases:     []string{"show"},
+		Short:       "List a team's own retention rules",
 		Args:        cobra.ExactArgs(1),
 		Annotations: cli.ReadOnly(),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
@@ -56,11 +59,15 @@ func retentionShowCommand() *cobra.Command {
 func retentionSetCommand() *cobra.Command {
 	var edit ops.PreviewRetentionRequest
 	var newest int
+	var consent cli.Consent
 	cmd := &cobra.Command{
 		Use:   "set URL TEAM RULE --tags PATTERN",
-		Short: "Preview a new or changed rule, and save it with --yes",
-		Long: `Preview a new or changed rule, and save it with --yes. It replaces the whole rule of
-that name, so repeat each flag that should stay.` + cli.ExitHelp,
+		Short: "Add or replace a rule that deletes old tags",
+		Long: `Add or replace a rule that deletes old tags. It replaces the whole rule of that name, so
+repeat each flag that should stay. The preview names the tags that would be deleted.
+
+The rules start a day later, so there is time to undo the change. "undelete" restores a
+deleted tag for a day, or as long as storage.elliptics.keepdeleted says.` + cli.ConsentHelp + cli.ExitHelp,
 		Example: "  elliptics-registry team retention set https://registry.example.com payments reviews --tags 'pr-*' --pulled 14d",
 		Args:    cobra.ExactArgs(2),
 	}
@@ -70,7 +77,7 @@ that name, so repeat each flag that should stay.` + cli.ExitHelp,
 	cmd.Flags().IntVar(&newest, "newest", 0, "keep the `N` newest tags in each repository")
 	cmd.Flags().StringVar(&edit.Pushed, "pushed", "", "keep the tags pushed within this `period`")
 	cmd.Flags().StringVar(&edit.Pulled, "pulled", "", "keep the tags pushed or pulled within this `period`")
-	return sendRetentionChange(cmd, func(ctx context.Context, client *apiclient.Client, args []string, save bool) (RetentionChange, error) {
+	return sendRetentionChange(cmd, &consent, func(ctx context.Context, client *apiclient.Client, args []string) (RetentionChange, error) {
 		for name, period := range map[string]string{"pushed": edit.Pushed, "pulled": edit.Pulled} {
 			if period == "" && cmd.Flags().Changed(name) { // An unset variable must not delete more.
 				return RetentionChange{}, cli.Usagef("--%s needs a period, such as 30d", name)
@@ -79,19 +86,37 @@ that name, so repeat each flag that should stay.` + cli.ExitHelp,
 		edit.Team = args[0]
 		edit.Name = args[1]
 		edit.Newest = json.Number(strconv.Itoa(newest))
-		return previewAndSave(ctx, client, edit, save)
+		return previewAndSave(ctx, client, edit, &consent)
 	})
 }
 
 func retentionRmCommand() *cobra.Command {
+	var consent cli.Consent
+	var all bool
 	cmd := &cobra.Command{
-		Use:   "rm URL TEAM [RULE]",
-		Short: "Remove all rules, or preview the removal of one, which may delete more",
-		Args:  cobra.RangeArgs(1, 2),
+		Use:   "rm URL TEAM {RULE | --all}",
+		Short: "Remove one rule, or all of them",
+		Long: `Remove one rule. The other rules may then delete the tags that it has kept, so the
+preview names those tags.` + cli.ConsentHelp + `
+
+--all removes all of the team's rules at once. That deletes no tags, so it needs no --yes.
+
+To undo a removal, set the rules again; "team retention list" shows them beforehand.` + cli.ExitHelp,
+		Args: cobra.RangeArgs(1, 2),
 	}
-	return sendRetentionChange(cmd, func(ctx context.Context, client *apiclient.Client, args []string, save bool) (RetentionChange, error) {
-		if len(args) == 2 {
-			return previewAndSave(ctx, client, ops.PreviewRetentionRequest{Team: args[0], Name: args[1], Remove: true}, save)
+	cmd.Flags().BoolVar(&all, "all", false, "remove all of the team's rules at once")
+	return sendRetentionChange(cmd, &consent, func(ctx context.Context, client *apiclient.Client, args []string) (RetentionChange, error) {
+		hasRule := len(args) == 2
+		if hasRule == all {
+			return RetentionChange{}, cli.Usagef("give either the name of a rule, or --all to remove all of the team's rules")
+		}
+		if hasRule {
+			return previewAndSave(ctx, client, ops.PreviewRetentionRequest{Team: args[0], Name: args[1], Remove: true}, &consent)
+		}
+		consent.Yes = true
+		if consent.IsPreview() {
+			current, err := client.TeamRetention(ctx, args[0])
+			return RetentionChange{WouldRemove: current.Rules}, err
 		}
 		saved, err := apiclient.Do(ctx, client, ops.RemoveRetention, ops.TeamRequest{Team: args[0]})
 		return RetentionChange{Saved: &saved}, err
@@ -100,13 +125,12 @@ func retentionRmCommand() *cobra.Command {
 
 // sendRetentionChange makes a command call change, and print its result.
 func sendRetentionChange(
-	cmd *cobra.Command, change func(ctx context.Context, client *apiclient.Client, args []string, save bool) (RetentionChange, error),
+	cmd *cobra.Command, consent *cli.Consent, change func(ctx context.Context, client *apiclient.Client, args []string) (RetentionChange, error),
 ) *cobra.Command {
 	var flags target.CallFlags
-	yes := cmd.Flags().Bool("yes", false, "save the previewed rules")
 	cmd.RunE = cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 		return target.CallAndPrint(cmd, &flags, func(client *apiclient.Client) (RetentionChange, error) {
-			result, err := change(cmd.Context(), client, args, *yes)
+			result, err := change(cmd.Context(), client, args)
 			if result.Preview != nil {
 				for _, warning := range result.Preview.Warnings {
 					cli.PrintWarning(cmd, warning)
@@ -116,15 +140,16 @@ func sendRetentionChange(
 		}, printRetentionChange)
 	})
 	flags.Add(cmd)
+	consent.Attach(cmd, "save the previewed rules", "nothing was changed; to save these rules, add --yes")
 	return cmd
 }
 
-func previewAndSave(ctx context.Context, client *apiclient.Client, edit ops.PreviewRetentionRequest, save bool) (RetentionChange, error) {
+func previewAndSave(ctx context.Context, client *apiclient.Client, edit ops.PreviewRetentionRequest, consent *cli.Consent) (RetentionChange, error) {
 	preview, err := client.Commands().PreviewRetention(ctx, edit)
 	if err != nil {
 		return RetentionChange{Preview: &preview}, err
 	}
-	if !save {
+	if consent.IsPreview() {
 		return RetentionChange{Preview: &preview}, nil
 	}
 	saved, err := apiclient.Do(ctx, client, ops.SaveRetention, preview.Save)
@@ -155,11 +180,11 @@ func printRetentionChange(w io.Writer, change RetentionChange) error {
 	if change.Saved != nil {
 		return printRetention(w, *change.Saved)
 	}
-	if err := printRetentionRules(w, change.Preview.Rules); err != nil {
-		return err
+	if change.Preview != nil {
+		return printRetentionRules(w, change.Preview.Rules)
 	}
-	_, err := fmt.Fprintln(w, "nothing was changed; to save these rules, add --yes")
-	return err
+	fmt.Fprintln(w, "would remove", cli.Plural(len(change.WouldRemove), "rule"))
+	return printRetentionRules(w, change.WouldRemove)
 }
 
 func printRetention(w io.Writer, r ops.TeamRetention) error {

@@ -27,7 +27,13 @@ func teamWebhookCommand() *cobra.Command {
 	callWithArgs(list, printWebhooks, func(ctx context.Context, client *apiclient.Client, args []string) (ops.TeamWebhooks, error) {
 		return client.TeamWebhooks(ctx, args[0])
 	})
-	rm := &cobra.Command{Use: "rm URL TEAM WEBHOOK", Short: "Remove a webhook, with the events that wait for it", Args: cobra.ExactArgs(2)}
+	rm := &cobra.Command{
+		Use:   "rm URL TEAM WEBHOOK",
+		Short: "Remove a webhook, with the events that wait for it",
+		Long: `Remove a webhook, with its secret and the events that wait for it. This cannot be undone.
+A new webhook with the same name gets a new secret.` + cli.ExitHelp,
+		Args: cobra.ExactArgs(2),
+	}
 	callWithArgs(rm, printWebhooks, onTeamItem(ops.RemoveWebhook))
 	cmd.AddCommand(list, webhookAddCommand(), webhookTestCommand(), rm)
 	return cmd

@@ -86,7 +86,8 @@ The token of a team's robot, such as robot:ci@payments, lasts 90 days by default
 All registries accept the token immediately. A file that receives it becomes private.
 
 With a URL, the command works from any machine. The login must be a password, and the
-owner must be that user, or a robot that policy.access lets the user manage.` + cli.ExitHelp,
+owner must be that user, or a robot that the user manages by policy.robots or as a
+team's lead.` + cli.ExitHelp,
 		Args: cobra.NoArgs,
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
 			if request.For == "" {
@@ -286,7 +287,7 @@ func tokenRevokeCommand() *cobra.Command {
 		Aliases: []string{"rm", "delete"},
 		Short:   "Revoke a token",
 		Long: `Revoke a token by its ID from "token list", or by its secret, for example one found in a
-leak. All registries refuse the token within ten seconds.
+leak. All registries refuse the token within ten seconds. This cannot be undone.
 
 With a URL, revoke the token in that registry, from any machine. The login can be a password of
 somebody who manages the token, or a token with the permission admin.` + cli.ExitHelp,

@@ -115,9 +115,10 @@ func userRmCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "rm [URL] NAME",
 		Short: "Remove a user, which also invalidates the user's tokens",
-		Long: `Remove a user. The user's password, tokens, and browser sessions stop working immediately,
-and a later user with the same name does not inherit them. The user's images stay, and so do
-the tokens that the user created for robots. The user's roles in teams end.
+		Long: `Remove a user. The user's password, tokens, and browser sessions stop working within ten
+seconds, and the user's roles in teams end. This cannot be undone, because a later user with
+the same name inherits nothing. The user's images stay, and so do the tokens that the user
+created for robots.
 
 ISSUER:NAME removes a user of single sign-on. The issuer must refuse the user too, because the
 user's groups and the rules apply again at the next sign-in.

@@ -27,7 +27,9 @@ func userInviteCommand() *cobra.Command {
 		Use:   "invite URL NAME",
 		Short: "Create an account, and print the link with which its user chooses a password",
 		Long: `Create an account, and print the link with which its user chooses a password. The link
-works once, for seven days. Send it privately, because anybody can use it.` + accountLoginHelp,
+works once, for seven days. Send it privately, because anybody can use it.
+
+--reset ends the password, sessions, and tokens of an existing account, which cannot be undone.` + accountLoginHelp,
 		Example: "  elliptics-registry user invite https://registry.example.com bob --group developers",
 		Args:    cobra.ExactArgs(1),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {

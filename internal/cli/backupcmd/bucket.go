@@ -304,7 +304,10 @@ snapshots that those registries wrote stay until "bucket drop" deletes them.
 
 The command lists the tags, revocations, purges, blocks, withdrawals, and findings that only
 those snapshots have. They remain a problem until you import, apply, or drop them. If this
-registry was started on an older disk, the command applies all but the tags by itself.`,
+registry was started on an older disk, the command applies all but the tags by itself.
+
+The purges that --apply repeats cannot be undone. With --take-over, the evicted layers that
+the bucket lacks are lost.`,
 		Args: cobra.NoArgs,
 	}, func(t *bucketTool, _ []string) error {
 		b, err := t.backup()
@@ -365,39 +368,33 @@ type DropReport struct {
 }
 
 func bucketDropCommand() *cobra.Command {
-	var yes, afterFork bool
+	var consent cli.Consent
+	var afterFork bool
 	cmd := bucketToolCommand(&cobra.Command{
 		Use:   "drop BRANCH",
 		Short: "Delete the snapshots of a superseded branch",
 		Long: `Delete the snapshots of a branch that a claim or a restore has superseded. Images that only
 these snapshots have are then lost, so "import" them first if you need them. If the branch's
-registry is still in use, it also loses the layers that it has evicted.
-Without --yes, the command only lists the snapshots, and exits with status 2.`,
+registry is still in use, it also loses the layers that it has evicted. This cannot be undone.` + cli.ConsentHelp,
 		Args: cobra.ExactArgs(1),
 	}, func(t *bucketTool, args []string) error {
 		b, err := t.backup()
 		if err != nil {
 			return err
 		}
-		result := DropReport{DryRun: !yes}
-		err = local.WithAudit(t.settings, !yes, &access.Record{Action: "bucket drop", Source: args[0]}, func() (err error) {
-			result.Dropped, err = b.Drop(t.cmd.Context(), bucket.Drop{Branch: args[0], AfterFork: afterFork, DryRun: !yes})
+		result := DropReport{DryRun: consent.IsPreview()}
+		err = local.WithAudit(t.settings, result.DryRun, &access.Record{Action: "bucket drop", Source: args[0]}, func() (err error) {
+			result.Dropped, err = b.Drop(t.cmd.Context(), bucket.Drop{Branch: args[0], AfterFork: afterFork, DryRun: result.DryRun})
 			return err
 		})
 		printDropped(t.text(), result)
 		if err != nil {
 			return err
 		}
-		if err := t.report.Write(t.cmd.OutOrStdout(), result); err != nil {
-			return err
-		}
-		if yes {
-			return nil
-		}
-		return cli.Usagef("nothing was deleted; to drop the branch, add --yes, which cannot be undone")
+		return t.report.Write(t.cmd.OutOrStdout(), result)
 	})
 	cmd.Flags().BoolVar(&afterFork, "after-fork", false, "keep the snapshots that lead to this registry's branch")
-	cmd.Flags().BoolVar(&yes, "yes", false, "delete the snapshots; this cannot be undone")
+	consent.Attach(cmd, "delete the snapshots; this cannot be undone", "nothing was deleted; to drop the branch, add --yes, which cannot be undone")
 	return cmd
 }
 

@@ -26,7 +26,7 @@ For backups, use --snapshot. Each run then creates a dated export: a new directo
 DESTINATION, in which unchanged blobs are hard links to the previous one. Only new blobs
 take space, and any dated export can be deleted with rm -r. --keep never removes an
 export if the next one is from another store and lacks most of its manifests, as after
-the loss of a volume. Each run names such exports.
+the loss of a volume. Each run names such exports. A removal by --keep cannot be undone.
 
 A dated export of a cluster machine that is stopped or has no quorum may be out of date.
 It is written, but no older export is removed, and the exit status is 1.
@@ -66,8 +66,9 @@ func Export() *cobra.Command {
 	fs.IntVar(&f.Options.Keep, "keep", 0, "with --snapshot, keep only this `number` of dated exports (default: all)")
 	fs.StringVar(&f.Since, "since", "", "leave out the blobs of this earlier `export` and of its predecessors")
 	fs.BoolVar(&f.Options.Verify, "verify", false, "read back and verify everything that was written")
-	fs.BoolVarP(&f.Options.DryRun, "dry-run", "d", false, "only count what would be exported")
+	cli.DryRunVar(fs, &f.Options.DryRun, "only count what would be exported")
 	fs.UintSliceVar(&f.Groups, "group", nil, "read only these `groups` (replicas); they may lack the latest changes")
+	fs.Lookup("group").DefValue = "" // The help would show "(default [])".
 	fs.BoolVar(&f.AcceptLoss, "accept-loss", false, "open a data directory with missing files, which then count as lost")
 	cli.JobsVar(fs, &f.Options.Jobs)
 	return cmd

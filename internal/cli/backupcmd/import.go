@@ -141,7 +141,7 @@ func Import() *cobra.Command {
 	fs.BoolVar(&f.options.Displace, "yes", false, "also import the repositories whose undated tags or shared budgets make retention delete existing tags")
 	fs.BoolVar(&f.options.IncludePurged, "include-purged", false, includePurgedUsage)
 	fs.BoolVar(&f.options.NoTags, "no-tags", false, "import the images without setting tags, as to restore the layers of an earlier export")
-	fs.BoolVarP(&f.options.DryRun, "dry-run", "d", false, "only list what would be imported")
+	cli.DryRunVar(fs, &f.options.DryRun, "only list what would be imported")
 	fs.BoolVar(&f.options.Verify, "verify", false, "read and verify the whole source, including what this registry already has")
 	fs.BoolVar(&f.tokens, "tokens", false, "also restore tokens, accounts, and teams that were not revoked; only use this if nobody could have modified the backup")
 	fs.BoolVar(&f.loginsOnly, "logins-only", false, "restore only tokens, accounts, teams, and approved exceptions, as for a failover; only use this if nobody could have modified the backup")

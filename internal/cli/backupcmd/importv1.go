@@ -83,7 +83,7 @@ func ImportV1() *cobra.Command {
 	fs.StringArrayVar(&f.rename, "rename", nil, "rename a repository, as `OLD=NEW`; can be repeated")
 	fs.BoolVar(&f.overwrite, "overwrite", false, "also replace tags that were pushed to the new registry")
 	fs.BoolVar(&f.includePurged, "include-purged", false, includePurgedUsage)
-	fs.BoolVarP(&f.dryRun, "dry-run", "d", false, "only list what would be imported, without reading layers")
+	cli.DryRunVar(fs, &f.dryRun, "only list what would be imported, without reading layers")
 	fs.IntVar(&f.jobs, "jobs", 4, "`number` of layers to convert in parallel; each takes 20 MiB of memory")
 	f.rate.AddFlags(cmd, "the old registry")
 	f.report.AddFlags(cmd, "print only what failed")

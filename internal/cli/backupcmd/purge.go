@@ -76,11 +76,12 @@ const includePurgedUsage = "also import content that was purged from this regist
 func Purge() *cobra.Command {
 	var flags local.Flags
 	var report cli.ReportFlags
-	var yes, backups bool
+	var consent cli.Consent
+	var backups bool
 	cmd := &cobra.Command{
 		Use:   "purge REPOSITORY@DIGEST",
 		Short: "Remove a manifest or a blob immediately and permanently",
-		Long: `Remove a manifest or a blob from all groups immediately and permanently, for example a
+		Long: `Remove a manifest or a blob from all replicas immediately and permanently, for example a
 secret that was pushed by mistake.
 
 Purging a manifest also removes its tags and its blobs. Blobs that are still in use are
@@ -98,9 +99,9 @@ Exports and other registries keep their copies. "import" skips purged content, b
 backup that is restored into a new registry brings it back. A pull-through cache fetches
 it again, unless "mirror block" forbids that.
 
-Without --yes, the command only lists what it would remove, and exits with status 2.
-Every group must be reachable. Registries can keep running, but running downloads of the
-blob fail. The bytes stay on disk until "garbage-collect --now" compacts the data files.` + cli.ExitHelp,
+A purge cannot be undone. On Elliptics servers, every group must be reachable. Registries
+can keep running, but running downloads of the blob fail. The bytes stay on disk until
+"garbage-collect --now" compacts the data files.` + cli.ConsentHelp + cli.ExitHelp,
 		Args: cobra.ExactArgs(1),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			want, err := target.ParseReference(args[0])
@@ -120,17 +121,17 @@ blob fail. The bytes stay on disk until "garbage-collect --now" compacts the dat
 				if err != nil {
 					return target.AsProblem(err)
 				}
-				request := gc.Purge{Repository: want.Repository, Digest: want.Digest, By: images.ByPurge, DryRun: !yes}
+				request := gc.Purge{Repository: want.Repository, Digest: want.Digest, By: images.ByPurge, DryRun: consent.IsPreview()}
 				local.WarnBeforeRemoval(cmd, store, want)
 				tool := &bucketTool{cmd, settings, s, store, &report}
-				return local.WithAudit(settings, !yes, local.AuditRecord(access.ActionPurge, want), func() error { return runPurge(tool, request, backups) })
+				return local.WithAudit(settings, consent.IsPreview(), local.AuditRecord(access.ActionPurge, want), func() error { return runPurge(tool, request, backups) })
 			})
 		}),
 	}
 	flags.AddWithLookup(cmd)
 	report.AddFlags(cmd, "print nothing")
 	cmd.Flags().BoolVar(&backups, "backups", false, "also delete the blobs from the registry's bucket")
-	cmd.Flags().BoolVar(&yes, "yes", false, "remove it; this cannot be undone")
+	consent.Attach(cmd, "remove it; this cannot be undone", "nothing was removed; to purge it, add --yes, which cannot be undone")
 	return cmd
 }
 
@@ -175,11 +176,7 @@ func runPurge(t *bucketTool, request gc.Purge, backups bool) (err error) {
 			local.RecountEvicted(t.cmd.Context(), t.store)
 		}
 	}
-	err = errors.Join(target.AsProblem(err), t.report.Write(t.cmd.OutOrStdout(), report))
-	if err == nil && request.DryRun {
-		return cli.Usagef("nothing was removed; to purge it, add --yes, which cannot be undone")
-	}
-	return err
+	return errors.Join(target.AsProblem(err), t.report.Write(t.cmd.OutOrStdout(), report))
 }
 
 func newPurgeReport(request gc.Purge, done gc.Purged) PurgeReport {

@@ -61,7 +61,8 @@ func clusterRemoveCommand() *cobra.Command {
 		Long: `Remove a machine from the cluster, whether it is running or lost. The removal waits until the
 remaining machines have proved that they hold every layer. A running machine then keeps serving
 for half a minute, while /readyz tells load balancers to avoid it. Switch it off when cluster
-status no longer lists it. Until then, --cancel keeps it in the cluster.
+status no longer lists it. Until then, --cancel keeps it in the cluster. To undo a finished
+removal, run "cluster rejoin" on that machine.
 
 A removed machine still knows the secret; see cluster secret for how to replace that.`,
 		Args: cobra.ExactArgs(1),

@@ -52,7 +52,7 @@ While the cluster has a quorum, use cluster remove instead.`,
 		},
 	}
 	flags.AddWithLookup(cmd)
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only check the data directory, and report what it has")
+	cli.DryRunVar(cmd.Flags(), &dryRun, "only check the data directory, and report what it has")
 	cmd.Flags().BoolVar(&acceptLoss, "accept-loss", false, "recover a data directory with missing files, whose records then count as lost")
 	return cmd
 }

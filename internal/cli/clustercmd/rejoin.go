@@ -16,7 +16,8 @@ replaces its tags and manifests with the cluster's, and keeps its layers, so lit
 Use this for a machine that has diverged, for one that was removed, and for the old machines after
 cluster recover. Such a machine can hold pushes that the cluster does not have. So either save its
 images with --export, and bring back the ones that you need with "import", or give them up with
---accept-loss. Nothing is discarded before a cluster with a quorum has accepted the machine.`
+--accept-loss, which cannot be undone. Nothing is discarded before a cluster with a quorum has
+accepted the machine.`
 
 func clusterRejoinCommand() *cobra.Command {
 	export := exporter.Flags{}

@@ -263,8 +263,8 @@ func (f *storeFlags) removeCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "remove KEY...",
 		Short: "Remove records from all groups",
-		Long: `Remove records from all groups. A group that is down keeps its copy, because Elliptics
-has no tombstones. The command fails if a record exists in no group.`,
+		Long: `Remove records from all groups. This cannot be undone. A group that is down keeps its copy,
+because Elliptics has no tombstones. The command fails if a record exists in no group.`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: f.run(func(cmd *cobra.Command, _ *elliptics.Client, s *elliptics.Session, args []string) error {
 			var errs []error

@@ -89,7 +89,7 @@ cannot decide in time (status 3). An image that gets the tag meanwhile keeps it 
 	}
 	registry.Attach(cmd)
 	flags.AddFlags(cmd, "print only warnings and errors")
-	cmd.Flags().BoolVarP(&dry, "dry-run", "d", false, "only list what would be copied, and which tags would move")
+	cli.DryRunVar(cmd.Flags(), &dry, "only list what would be copied, and which tags would move")
 	cmd.Flags().DurationVar(&wait, "wait", 0, "set the tag only once the destination's pull rules accept the copy, and wait up to this `duration` for them")
 	return cmd
 }

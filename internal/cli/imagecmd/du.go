@@ -38,7 +38,7 @@ uploads and the size of the audit trail. The usage of each quota that applies co
 TAGS does not count the tags of signatures and other attachments (sha256-...). Sizes and
 quotas include the layers that are only in the bucket, and the untagged images, whose share
 is shown below the table.` + target.URLHelp + `
-Without the admin permission, it omits deleted data, uploads, the mirror's total, the
+Without the admin permission, it omits deleted data, uploads, the cache's total, the
 audit trail, and the bucket.` + cli.ExitHelp,
 		Args:        cobra.MaximumNArgs(1),
 		Annotations: cli.ReadOnly(),

@@ -54,7 +54,7 @@ If the repository has an immutable tag, nothing is removed. Registries can keep 
 	}
 	registry.Attach(cmd)
 	report.AddFlags(cmd, "print nothing")
-	cmd.Flags().BoolVarP(&dry, "dry-run", "d", false, "only list what would be removed")
+	cli.DryRunVar(cmd.Flags(), &dry, "only list what would be removed")
 	return cmd
 }
 

@@ -46,6 +46,7 @@ without a tag in the last 70 minutes. "undelete REPOSITORY --untagged" undoes it
 
 Deleted images count towards a quota while they can be restored. --free makes all
 deletions in the repository permanent, including earlier ones and those of other users.
+That cannot be undone, so on a terminal, the command asks first, unless --yes is given.
 It frees nothing if a removal fails. REPOSITORY --free removes no further images.
 
 To remove a whole repository, use "repository rm". To remove a secret permanently, use
@@ -56,7 +57,7 @@ Registries can run meanwhile.` + target.URLHelp + cli.ExitHelp,
 	}
 	f.target.Attach(cmd)
 	f.report.AddFlags(cmd, "print nothing")
-	cmd.Flags().BoolVarP(&f.dry, "dry-run", "d", false, "only list what would be removed")
+	cli.DryRunVar(cmd.Flags(), &f.dry, "only list what would be removed")
 	cmd.Flags().BoolVar(&f.untagged, "untagged", false, "remove the untagged images of each REPOSITORY")
 	cmd.Flags().BoolVar(&f.digestTagged, "digest-tagged", false, "with --untagged, also remove the images that have lost all tags but sha256-HEX")
 	cmd.Flags().BoolVar(&f.free, "free", false, "then make all deletions in these repositories permanent, to free their quota")

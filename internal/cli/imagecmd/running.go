@@ -41,7 +41,7 @@ func runningReportCommand() *cobra.Command {
 		Use:   "report URL ENVIRONMENT",
 		Short: "Replace the list of images that run in an environment",
 		Long: `Replace the list of images that run in an environment, such as a cluster or a host.
-Retention and the mirror keep these images until seven days after they have left the list.
+Retention and the cache keep these images until seven days after they have left the list.
 
 The standard input is Kubernetes objects in JSON, or one image reference on each line.
 Only the references are sent to the registry. The login needs the report permission.
@@ -188,7 +188,8 @@ func runningRemoveCommand() *cobra.Command {
 		Aliases: []string{"remove", "delete"},
 		Short:   "Remove an environment",
 		Long: `Remove an environment. Its images lose their protection immediately, and any reporter
-can use its name again. The login needs the admin permission.` + cli.ExitHelp,
+can use its name again. This cannot be undone, but a new report protects the images that it
+lists, if they still exist. The login needs the admin permission.` + cli.ExitHelp,
 	}
 	return withRelease(cmd, ops.RemoveEnvironment, "removed %s, which protected %s\n")
 }

@@ -27,7 +27,7 @@ func Undelete() *cobra.Command {
 image can be restored until storage.elliptics.keepdeleted has passed, which is one day by
 default. An overwritten image stays until it is deleted.
 
-  - REPOSITORY@DIGEST restores a deleted image or index, with its children, its
+  - REPOSITORY@DIGEST restores a deleted image or index, with its platforms, its
     signatures and other referrers, and those of its tags that were not set again.
   - REPOSITORY:TAG restores a deleted tag. If the tag exists, it moves back to its
     previous image, and the current image stays in the repository.
@@ -62,7 +62,7 @@ successful REPOSITORY:TAG moves the tag again. In scripts, add the digest.` + ta
 	}
 	registry.Attach(cmd)
 	report.AddFlags(cmd, "print nothing")
-	cmd.Flags().BoolVarP(&dry, "dry-run", "d", false, "only list what would be restored, and how long that is possible")
+	cli.DryRunVar(cmd.Flags(), &dry, "only list what would be restored, and how long that is possible")
 	cmd.Flags().BoolVar(&onlyUntagged, "untagged", false, "undo the latest removal of the repository's untagged images")
 	cmd.Flags().StringVar(&cleanup, "cleanup", "", "with --untagged, undo only the removal with this `ID`, which \"rm --untagged\" prints")
 	return cmd

@@ -28,7 +28,8 @@ ends, all registries of a cluster refuse the image.
 
 REPOSITORY blocks all of a repository, and REPOSITORY@DIGEST an image or a layer under
 whatever name. REPOSITORY:TAG permanently blocks the tag, and the image that it points to
-here. Blocking a cached index also blocks its images. "mirror unblock" ends it.
+here. Blocking a cached index also blocks its images. To undo a block, run
+"mirror unblock". The image is then fetched again, if the upstream registry still has it.
 
 If a delayed tag serves the blocked image, the tag moves to its waiting image without a
 delay. Check that image first; "mirror waiting" lists it.

@@ -172,7 +172,7 @@ func promoteAndWarn(ctx context.Context, r followRequest) ([]string, error) {
 	for _, rules := range stored {
 		if slices.ContainsFunc(promoted, rules.Team.Has) {
 			r.report.Warnings = append(r.report.Warnings, fmt.Sprintf(
-				`the team %s has retention rules, which can delete tags from a day after the promotion; check them with "team retention show URL %[1]s"`, rules.Team.Name))
+				`the team %s has retention rules, which can delete tags from a day after the promotion; check them with "team retention list URL %[1]s"`, rules.Team.Name))
 		}
 	}
 	return promoted, err
@@ -244,7 +244,7 @@ func followChangeCommand(cmd *cobra.Command, done, nothing string, change func(c
 	})
 	flags.AddWithLookup(cmd)
 	report.AddFlags(cmd, "print nothing")
-	cmd.Flags().BoolVarP(&dry, "dry-run", "d", false, "only list what would be changed")
+	cli.DryRunVar(cmd.Flags(), &dry, "only list what would be changed")
 	return cmd
 }
 

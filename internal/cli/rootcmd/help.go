@@ -18,19 +18,19 @@ func init() {
 }
 
 // rareCommands keep their group, which the command reference uses.
-var rareCommands = []string{"convert-config", "dismiss", "elliptics", "fsck", "health", "import-v1", "merge", "node", "renew-certificate", "schema", "scrub"}
+var rareCommands = []string{"convert-config", "dismiss", "elliptics", "health", "import-v1", "merge", "node", "schema"}
 
 // IsRare reports whether the main help only names a command, instead of describing it.
 func IsRare(cmd *cobra.Command) bool {
 	return cmd.Parent() == cmd.Root() && slices.Contains(rareCommands, cmd.Name())
 }
 
-// rareNames lists the rare commands, and marks those that take a URL.
+// rareNames lists the rare commands and those without a group, and marks those that take a URL.
 func rareNames(root *cobra.Command) string {
 	var names []string
 	for _, cmd := range root.Commands() {
 		switch {
-		case !IsRare(cmd):
+		case cmd.Hidden, cmd.GroupID != "" && !IsRare(cmd):
 		case worksByURL(cmd):
 			names = append(names, cmd.Name()+"*")
 		default:
@@ -54,7 +54,7 @@ func foldRareCommands(root *cobra.Command) {
 	root.SetUsageTemplate(strings.NewReplacer(
 		":= .Groups}}", ":= everydayGroups .}}",
 		"(eq .GroupID $group.ID)", "(eq .GroupID $group.ID) (not (isRare .))",
-		afterGroups, "{{if not .HasParent}}\n\nMore commands:\n  {{rareNames .}}{{end}}"+afterGroups,
+		afterGroups, "{{if not .HasParent}}\n\nMore commands:\n  {{rareNames .}}{{else if not .AllChildCommandsHaveGroup}}",
 	).Replace(root.UsageTemplate()))
 }
 
@@ -62,8 +62,9 @@ func foldRareCommands(root *cobra.Command) {
 func markURLCommands(root *cobra.Command) {
 	marked := strings.ReplaceAll(root.UsageTemplate(), "{{.Short}}", `{{if worksByURL .}}* {{else}}  {{end}}{{.Short}}`)
 	const legend = `{{if and .HasAvailableSubCommands (worksByURL .)}}
-* These commands also work from another machine. Give the registry's URL as the first
-  argument, or set ` + target.URLVariable + `{{if not .HasParent}}, which check-access ignores{{end}}.
+* These commands work from any machine. Give the registry's URL as the first argument,
+  or set ` + target.URLVariable + `{{if not .HasParent}}, which check-access ignores{{end}}.
+  If a command's usage has [URL] in brackets, it also works on the server without a URL.
 {{end}}`
 	root.SetUsageTemplate(marked + legend)
 }

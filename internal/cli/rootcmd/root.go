@@ -102,6 +102,7 @@ To try it: elliptics-registry serve`,
 	root.SetVersionTemplate(cli.VersionLine() + "\n")
 	new(local.LogFormat).Add(root)
 	addSynonyms(root)
+	cli.AcceptDays(root)
 	markURLCommands(root)
 	foldRareCommands(root)
 	cli.CheckUsage(root)

@@ -164,8 +164,9 @@ func exceptionWithdrawCommand() *cobra.Command {
 		Use:     "withdraw URL ID",
 		Aliases: []string{"rm"},
 		Short:   "End an approved exception",
-		Long: `End an approved exception permanently. "exception list" shows the IDs. The login must be
-an approver of the rule, or have the admin permission.` + cli.ExitHelp,
+		Long: `End an approved exception. This cannot be undone, but "exception add" can approve a new one.
+"exception list" shows the IDs. The login must be an approver of the rule, or have the admin
+permission.` + cli.ExitHelp,
 		Args: cobra.ExactArgs(1),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			return target.CallAndPrint(cmd, &flags, func(client *apiclient.Client) (*exceptions.Exception, error) {

@@ -177,7 +177,7 @@ func unlessStopped(ctx context.Context, err error) error {
 // imageAddress is the address within the container, which compose.yaml can publish on another port.
 const imageAddress = "localhost:5000"
 
-const acceptLossUsage = "start even if files of the embedded node are missing or truncated, and use the remaining data"
+const acceptLossUsage = "start even if files of the data directory are missing or truncated; their records are lost, which cannot be undone"
 
 // printWelcome prints what a new user needs to know.
 func printWelcome(w io.Writer, s *config.Settings, server *server.Server) {

@@ -40,11 +40,9 @@ all registries.` + cli.ExitHelp,
 		Args:        cobra.NoArgs,
 		Annotations: cli.ReadOnly("repair", "rewrite-future"),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
-			switch {
-			case repair && dryRun:
-				return cli.Usagef("--repair and --dry-run cannot be combined")
-			case tool.options.Grace < store.MinContentGrace && !tool.options.Offline:
-				return cli.Usagef("--grace: %s is too short while a registry runs, at least %s is needed; if no registry is running, add --offline", tool.options.Grace, store.MinContentGrace)
+			if tool.options.Grace < store.MinContentGrace && !tool.options.Offline {
+				return cli.Usagef("--grace: %s is too short while a registry runs, at least %s is needed; if no registry is running, add --offline",
+					cli.ShortDuration(tool.options.Grace), cli.ShortDuration(store.MinContentGrace))
 			}
 			if future {
 				if repair || dryRun || tool.options.Digests || tool.options.Download || tool.options.State != "" {
@@ -52,18 +50,18 @@ all registries.` + cli.ExitHelp,
 				}
 				return tool.rewriteFuture(cmd, &flags)
 			}
-			tool.options.DryRun = !repair
+			tool.options.DryRun = dryRun || !repair
 			return tool.run(cmd, &flags, standalone(fsck.Fsck))
 		}),
 	}
 	flags.AddWithLookup(cmd)
 	tool.add(cmd)
 	cmd.Flags().BoolVar(&repair, "repair", false, "repair what is found (default: only report it)")
-	cmd.Flags().BoolVarP(&dryRun, "dry-run", "d", false, "only report, as without --repair")
+	cli.DryRunVar(cmd.Flags(), &dryRun, "only report, even with --repair")
 	cmd.Flags().BoolVar(&future, "rewrite-future", false, "repair data that was written while a clock was ahead; outside a cluster, all registries must be stopped")
 	cmd.Flags().BoolVar(&tool.options.Digests, "digests", false, "also read every blob and manifest on the disk, and verify its digest")
 	cmd.Flags().BoolVar(&tool.options.Download, "download", false, "also download every blob that is only in the bucket, and verify its digest")
-	cmd.Flags().DurationVar(&tool.options.Grace, "grace", store.MinContentGrace, "skip data that is younger than this; the minimum is "+store.MinContentGrace.String())
+	cmd.Flags().DurationVar(&tool.options.Grace, "grace", store.MinContentGrace, "skip data that is younger than this; the default is also the minimum")
 	cmd.Flags().BoolVar(&tool.options.Offline, "offline", false, "no registry is running: check data of any age")
 	return cmd
 }

@@ -107,8 +107,8 @@ storage.elliptics.keepdeleted says. Their space is freed in several steps after 
 Nothing is removed unless all groups can be read. If a single record is unreadable, the
 data that depends on it stays, and the exit status is 1.
 
---now frees the space of everything deleted before its start. Deleted images can then
-no longer be restored, pulls of them fail, and clients start again with
+--now frees the space of everything deleted before its start, which cannot be undone.
+Deleted images can then no longer be restored, pulls of them fail, and clients restart
 uploads that have received nothing for 15 minutes. A push that relies on a layer of a
 deleted image may have to be repeated. Images that a retention rule deleted remain
 restorable for their full day, unless you add --include-expired.
@@ -158,7 +158,7 @@ example by "rm --untagged" or by a retention rule.` + cli.ExitHelp,
 	}
 	flags.AddWithLookup(cmd)
 	report.AddFlags(cmd, "print nothing")
-	cmd.Flags().BoolVarP(&dry, "dry-run", "d", false, "only list what would be removed")
+	cli.DryRunVar(cmd.Flags(), &dry, "only list what would be removed")
 	cmd.Flags().BoolVar(&now, "now", false, "free the space immediately; deleted images can no longer be restored")
 	cmd.Flags().BoolVar(&includeExpired, "include-expired", false, "with --now, also destroy the images that retention rules deleted")
 	return cmd

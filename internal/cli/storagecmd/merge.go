@@ -81,7 +81,7 @@ Only the records of this registry are moved, unless --all-namespaces is given.` 
 	rate.AddFlags(cmd, "the nodes")
 	report.AddFlags(cmd, "print failures only")
 	cmd.Flags().IntVar(&opt.Parallel, "parallel", 4, "records to move in parallel, 1 to 64")
-	cmd.Flags().BoolVarP(&opt.DryRun, "dry-run", "d", false, "only count the records that would be moved, or list the nodes of --gone")
+	cli.DryRunVar(cmd.Flags(), &opt.DryRun, "only count the records that would be moved, or list the nodes of --gone")
 	cmd.Flags().BoolVar(&opt.AllNamespaces, "all-namespaces", false, "also move records of other namespaces and programs")
 	cmd.Flags().StringSliceVar(&opt.Leaving, "leave", nil, "`address:port` of a node to take out of its group; can be repeated")
 	cmd.Flags().BoolVar(&opt.Gone, "gone", false, "declare the unreachable nodes lost permanently, including data that only they had")

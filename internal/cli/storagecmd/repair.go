@@ -21,8 +21,8 @@ registry's configuration and S3 key. In a cluster, it checks the machine where i
 
 The report ends with the images that cannot be pulled. Push them again, import them
 with the printed command, or delete them. Then run "repair --accept-loss", which
-discards the data that is still unreadable. Without that flag, such data is kept, in
-case the disk recovers.
+discards the data that is still unreadable, and cannot be undone. Without that flag, such
+data is kept, in case the disk recovers.
 
 The command performs the steps of "scrub" and "fsck --digests --repair".` + cli.ExitHelp,
 		Args:        cobra.NoArgs,
@@ -34,7 +34,7 @@ The command performs the steps of "scrub" and "fsck --digests --repair".` + cli.
 	flags.AddWithLookup(cmd)
 	tool.rate.AddFlags(cmd, "the storage")
 	tool.report.AddFlags(cmd, "print findings only")
-	cmd.Flags().BoolVarP(&tool.options.DryRun, "dry-run", "d", false, "only report")
+	cli.DryRunVar(cmd.Flags(), &tool.options.DryRun, "only report")
 	cmd.Flags().BoolVar(&tool.acceptLoss, "accept-loss", false, "discard the data that is still unreadable after all repairs")
 	return cmd
 }

@@ -28,8 +28,9 @@ intact one. Run it regularly, and after replacing a disk or adding a group.
 
 A blob that no group can read is fetched from the bucket, if there is one. Other such
 data is reported and then treated as missing, so that the next push repairs it. If data
-is lost permanently, --accept-loss discards it, and rebuilds the damaged listings. Blobs
-that are only in the bucket are counted, but not checked; "fsck --download" verifies them.
+is lost permanently, --accept-loss discards it, and rebuilds the damaged listings. That
+cannot be undone. Blobs that are only in the bucket are counted, but not checked;
+"fsck --download" verifies them.
 
 Registries can keep running; --rate limits the load. If a group is unreachable, scrub
 compares the other groups, discards nothing, and exits with status 3.
@@ -45,7 +46,7 @@ except with --dry-run. Each machine also does both in the background.` + cli.Exi
 	}
 	flags.AddWithLookup(cmd)
 	tool.add(cmd)
-	cmd.Flags().BoolVarP(&tool.options.DryRun, "dry-run", "d", false, "only report")
+	cli.DryRunVar(cmd.Flags(), &tool.options.DryRun, "only report")
 	cmd.Flags().BoolVar(&tool.acceptLoss, "accept-loss", false, "discard data that no group can read")
 	return cmd
 }

@@ -64,7 +64,7 @@ func (c AccountChange) Command(subject string) string {
 	case MemberDemoted:
 		return "team add URL " + team + " " + quoted(member) + " --role ROLE"
 	case TeamRetentionChanged:
-		return "team retention rm URL " + team
+		return "team retention rm URL " + team + " --all"
 	case TeamRuleRemoved:
 		return "team immutable rm URL " + subject
 	case TeamWebhookRemoved:

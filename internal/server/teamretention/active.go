@@ -101,5 +101,5 @@ func (s *Store) Problems(ctx context.Context) ([]problem.Problem, error) {
 		return nil, nil
 	}
 	return []problem.Problem{rulesSkipped.New("The retention rules of these teams delete nothing: "+problem.Examples(skipped),
-		`Save each team's rules again, on its page or with "team retention set", or remove them with "team retention rm".`)}, nil
+		`Save each team's rules again, on its page or with "team retention set", or remove them with "team retention rm --all".`)}, nil
 }
