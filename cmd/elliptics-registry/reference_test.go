@@ -32,9 +32,11 @@ A duration has the units ~s~, ~m~, ~h~, ~d~ (days), and ~w~ (weeks), as in ~90s~
 | exit status | meaning |
 | --- | --- |
 | 0 | The command succeeded. |
-| 1 | The command finished, but reported problems. A command whose help does not name status 3, such as ~serve~ or ~init~, uses 1 for every failure that is not a usage error. ~user~ does the same without a URL. |
+| 1 | The command finished, but reported problems. |
 | 2 | The usage or the configuration is wrong, or the command needs ~--yes~. ~check-config~ reports a wrong file with status 1. |
 | 3 | The command did not finish. |
+
+A command whose help does not name status 3, such as ~serve~ or ~init~, exits with 1 for every failure that is not a usage error. Without a URL, ~user~ also exits with 1.
 
 A command that changes tokens, accounts, or teams by URL gives up after a minute without an answer. The change may still be made, so check for it before you repeat the command.
 
@@ -42,7 +44,9 @@ A command that changes tokens, accounts, or teams by URL gives up after a minute
 
 Every command that can preview its changes takes ~--dry-run~, or ~-d~. It then changes nothing, even with ~--yes~.
 
-Some commands act only with ~--yes~: CONSENTING. Without that flag, they print their preview and exit with status 2, so that a script cannot mistake the preview for the change. With ~--dry-run~, the same preview has status 0.
+Some commands act only with ~--yes~: CONSENTING.
+
+Without that flag, they print their preview and exit with status 2, so that a script cannot mistake the preview for the change. With ~--dry-run~, the same preview has status 0.
 
 Three cases differ:
 
