@@ -49,17 +49,13 @@ type Undeleted struct {
 	Until time.Time
 }
 
-// undeletion holds the state of a running Undelete.
+// undeletion holds the state of one worker of a running Undelete.
 type undeletion struct {
 	*Store
+	*undeleteProgress
 	request Undelete
-	result  Undeleted
 	removal *db.Removal // the last removal of the repository, or nil
 	blocks  []Block
-	seen    map[digest.Digest]bool
-	// restored and tagged hold the manifests and the tags of result.
-	restored map[digest.Digest]bool
-	tagged   map[string]bool
 }
 
 // Undelete restores content that was deleted or overwritten within the grace period. It restores
@@ -100,7 +96,7 @@ func (s *Store) Undelete(ctx context.Context, request Undelete) (Undeleted, erro
 
 func (s *Store) undelete(ctx context.Context, request Undelete) (Undeleted, error) {
 	request.By = cmp.Or(request.By, db.ByUndelete)
-	u := &undeletion{Store: s, request: request, seen: make(map[digest.Digest]bool), restored: make(map[digest.Digest]bool), tagged: make(map[string]bool)}
+	u := &undeletion{Store: s, undeleteProgress: newUndeleteProgress(), request: request}
 	var err error
 	if u.removal, err = s.db.ReadRemoval(ctx, u.request.Repository); err != nil {
 		return Undeleted{}, err

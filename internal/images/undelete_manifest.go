@@ -21,20 +21,16 @@ const maxRestorations = 10
 // changed since it was read. If the manifest exists, it only sets those tags and its unfinished
 // ones. It retries if a reference is deleted concurrently.
 func (u *undeletion) restoreManifest(ctx context.Context, d digest.Digest, set ...*db.Tag) error {
-	if u.seen[d] && len(set) == 0 {
-		return nil
-	}
-	var missing *MissingError
-	for range maxRestorations {
-		u.seen[d] = true
-		if err := u.restoreOnce(ctx, d, set); !errors.As(err, &missing) {
-			return err
+	return u.visit(d, len(set) > 0, func() error {
+		var missing *MissingError
+		for range maxRestorations {
+			if err := u.restoreOnce(ctx, d, set); !errors.As(err, &missing) {
+				return err
+			}
+			u.forget(missing.Digests)
 		}
-		for _, reference := range missing.Digests {
-			delete(u.seen, reference)
-		}
-	}
-	return fmt.Errorf("%s@%s: %w: it refers to %s, which was removed", u.request.Repository, d, ErrTooLate, missing.Digests[0])
+		return fmt.Errorf("%s@%s: %w: it refers to %s, which was removed", u.request.Repository, d, ErrTooLate, missing.Digests[0])
+	})
 }
 
 // restoreOnce makes one attempt of restoreManifest. It fails with *MissingError if a reference was
@@ -68,9 +64,7 @@ func (u *undeletion) restoreOnce(ctx context.Context, d digest.Digest, set []*db
 		return err
 	}
 	if !db.Visible(rec) {
-		if until := u.db.RestorableUntil(rec); u.result.Until.IsZero() || until.Before(u.result.Until) {
-			u.result.Until = until
-		}
+		u.reportDeadline(u.db.RestorableUntil(rec))
 		for _, r := range p.doc.References {
 			if err := u.restoreReference(ctx, name, r, rec.Mtime); err != nil {
 				return err
@@ -92,9 +86,8 @@ func (u *undeletion) restoreOnce(ctx context.Context, d digest.Digest, set []*db
 	} else if err := u.push(ctx, p, set); err != nil {
 		return err
 	}
-	if !db.Visible(rec) && !u.restored[d] {
-		u.restored[d] = true
-		u.result.Manifests = append(u.result.Manifests, d)
+	if !db.Visible(rec) {
+		u.reportManifest(d)
 	}
 	return nil
 }
@@ -130,13 +123,6 @@ func (u *undeletion) push(ctx context.Context, p *put, set []*db.Tag) error {
 		}
 	}
 	return nil
-}
-
-func (u *undeletion) reportTag(name string) {
-	if !u.tagged[name] {
-		u.tagged[name] = true
-		u.result.Tags = append(u.result.Tags, name)
-	}
 }
 
 // withTags adds the tags of more whose names set lacks.

@@ -2,6 +2,7 @@ package images
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/opencontainers/go-digest"
@@ -110,7 +111,7 @@ func (u *undeletion) restoreAttached(ctx context.Context, d digest.Digest, subje
 		if !db.Restorable(rec) || rec.Mtime < subject.Mtime && !u.removal.Includes(rec, subject) {
 			continue
 		}
-		if err := u.restoreManifest(ctx, referrer); err != nil {
+		if err := u.restoreAttachment(ctx, referrer); err != nil {
 			return err
 		}
 	}
@@ -119,13 +120,32 @@ func (u *undeletion) restoreAttached(ctx context.Context, d digest.Digest, subje
 		return err
 	}
 	for _, t := range attached {
+		if err := u.checkIdle(t.Digest); err != nil { // Another worker may be writing this tag.
+			return err
+		}
+		before, ok := t.DeletedWith(d, subject)
+		// The removal of a repository may reach a signature before its image.
+		if t.With != "" && wentWith(t, t.With) && u.removal.Includes(t.Record, subject) {
+			before, ok = t.With, true
+		}
 		// Skip a tag that pointed to d itself. The caller restores such tags later, together with
 		// d.
-		if before, ok := t.DeletedWith(d, subject); ok && before != d {
-			if err := u.restoreManifest(ctx, before, t); err != nil {
+		if ok && before != d {
+			if err := u.restoreAttachment(ctx, before, t); err != nil {
 				return err
 			}
 		}
 	}
 	return nil
+}
+
+// restoreAttachment is like restoreManifest. A repository is restored as far as possible, so a lost
+// attachment then does not hold back its image. The attachment's own turn reports the loss.
+func (u *undeletion) restoreAttachment(ctx context.Context, d digest.Digest, set ...*db.Tag) error {
+	err := u.restoreManifest(ctx, d, set...)
+	isRepository := u.request.Tag == "" && u.request.Digest == ""
+	if isRepository && errors.Is(err, ErrTooLate) {
+		return nil
+	}
+	return err
 }

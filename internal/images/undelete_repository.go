@@ -1,20 +1,26 @@
 package images
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
-// restoresPerSync is how many manifests of a repository are restored with one sync.
-const restoresPerSync = 64
+const (
+	// restoresPerSync is how many manifests of a repository are restored with one sync, if the store
+	// can defer its syncs.
+	restoresPerSync = 64
+	// maxConcurrentRestores is how many manifests are restored at once in any other store. Each step
+	// then waits for the replicas, and concurrent steps share their messages and syncs.
+	maxConcurrentRestores = 16
+)
 
 // restoreRepository restores everything that the last removal of the repository deleted.
 func (u *undeletion) restoreRepository(ctx context.Context) error {
@@ -25,40 +31,83 @@ func (u *undeletion) restoreRepository(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var late error
-	lost := 0
-	restore := func(ctx context.Context, batch []format.ListEntry) error {
-		for _, e := range batch {
-			d, err := db.UnpackDigest(e.Name)
-			if err != nil {
-				continue // skip an entry that only a newer release can decode
+	var manifests []digest.Digest
+	for e := range list.ByAge() {
+		if d, err := db.UnpackDigest(e.Name); err == nil { // Skip an entry that only a newer release can decode.
+			manifests = append(manifests, d)
+		}
+	}
+	workers, batchSize := 1, restoresPerSync
+	if u.records.Groups().Syncer() == nil && !u.request.DryRun {
+		workers, batchSize = maxConcurrentRestores, max(1, len(manifests))
+	}
+	var late []error
+	for batch := range slices.Chunk(manifests, batchSize) {
+		lost, err := store.ShareSync(ctx, u.records, func(ctx context.Context) ([]error, error) { return u.restoreAll(ctx, batch, workers) })
+		if err != nil {
+			return err
+		}
+		late = append(late, lost...)
+	}
+	// The order in which the workers have finished would differ from run to run.
+	slices.Sort(u.result.Manifests)
+	slices.Sort(u.result.Tags)
+	switch {
+	case len(late) > 0:
+		return fmt.Errorf("%d manifests of %s cannot be restored; the first is %w", len(late), u.request.Repository, late[0])
+	case len(u.result.Manifests)+len(u.result.Tags) == 0:
+		return fmt.Errorf("%s: %w: all of its images still exist", u.request.Repository, ErrNotDeleted)
+	}
+	return nil
+}
+
+// restoreAll restores manifests with the given number of workers, and returns the error of each one
+// for which it is too late. After any other error, the workers finish only what they have begun.
+func (u *undeletion) restoreAll(ctx context.Context, manifests []digest.Digest, workers int) (late []error, err error) {
+	late = make([]error, len(manifests))
+	var taken atomic.Int64
+	var hasFailed atomic.Bool
+	work := func() error {
+		worker := *u
+		for !hasFailed.Load() {
+			i := int(taken.Add(1)) - 1
+			if i >= len(manifests) {
+				break
 			}
-			err = u.restoreManifest(ctx, d)
-			if err == nil && !u.restored[d] {
-				err = u.restoreRemainingTags(ctx, d)
-			}
-			switch {
+			switch err := worker.restoreRemoved(ctx, manifests[i]); {
 			case errors.Is(err, ErrTooLate):
-				lost++
-				late = cmp.Or(late, err)
+				late[i] = err
 			case err != nil:
+				hasFailed.Store(true)
 				return err
 			}
 		}
 		return nil
 	}
-	for batch := range slices.Chunk(slices.Collect(list.ByAge()), restoresPerSync) {
-		if err := u.records.ShareSync(ctx, func(ctx context.Context) error { return restore(ctx, batch) }); err != nil {
+	err = db.Concurrently(slices.Repeat([]func() error{work}, min(workers, len(manifests)))...)
+	return slices.DeleteFunc(late, func(err error) bool { return err == nil }), err
+}
+
+// restoreRemoved restores a manifest of the removal with its tags. It waits for the other workers
+// that restore a part of the same image.
+func (u *undeletion) restoreRemoved(ctx context.Context, d digest.Digest) error {
+	for {
+		attempt, release := store.AsWorker(ctx)
+		err := u.restoreManifest(attempt, d)
+		if err == nil && !u.hasRestored(d) {
+			err = u.restoreRemainingTags(attempt, d)
+		}
+		release()
+		busy, isBusy := errors.AsType[*busyError](err)
+		if !isBusy {
 			return err
 		}
+		select {
+		case <-busy.ended:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
 	}
-	switch {
-	case late != nil:
-		return fmt.Errorf("%d manifests of %s cannot be restored; the first is %w", lost, u.request.Repository, late)
-	case len(u.result.Manifests)+len(u.result.Tags) == 0:
-		return fmt.Errorf("%s: %w: all of its images still exist", u.request.Repository, ErrNotDeleted)
-	}
-	return nil
 }
 
 // restoreRemainingTags restores the tags that the removal has deleted with a manifest that exists

@@ -41,18 +41,19 @@ func (u *undeletion) unfinishedTags(ctx context.Context, d digest.Digest, rec *f
 // finishTags sets the unfinished tags of a child or a referrer. It examines each manifest once,
 // because thousands of indexes can share a child with as many tags.
 func (u *undeletion) finishTags(ctx context.Context, d digest.Digest, rec *format.Record) error {
-	if u.seen[d] || !db.Visible(rec) {
+	if !db.Visible(rec) {
 		return nil
 	}
-	u.seen[d] = true
-	tags, err := u.unfinishedTags(ctx, d, rec)
-	if err != nil {
-		return err
-	}
-	if len(tags) == 0 {
-		return nil
-	}
-	return u.restoreManifest(ctx, d, tags...)
+	return u.visit(d, false, func() error {
+		tags, err := u.unfinishedTags(ctx, d, rec)
+		if err != nil {
+			return err
+		}
+		if len(tags) == 0 {
+			return nil
+		}
+		return u.restoreManifest(ctx, d, tags...)
+	})
 }
 
 // wentWith reports whether t pointed to the manifest d until any deletion of d deleted it.
