@@ -305,37 +305,16 @@ func (p *plan) execute(ctx context.Context, pushes []push) error {
 		return nil
 	}
 	return p.store.Records().ShareSync(ctx, func(ctx context.Context) error {
-		mounted := make(map[digest.Digest]bool)
+		if err := p.mountAll(ctx, pushes); err != nil {
+			return err
+		}
 		for _, next := range pushes {
-			for _, blob := range next.blobs {
-				if mounted[blob.Digest] {
-					continue
-				}
-				exists, err := p.mount(ctx, blob.Digest)
-				if err != nil {
-					return err
-				}
-				if !exists && !blob.Optional {
-					return errorf(http.StatusNotFound, "%s@%s is missing or damaged; push the image to the source again", p.Source.Repository, blob.Digest)
-				}
-				mounted[blob.Digest] = exists
-			}
 			if err := p.write(ctx, next); err != nil {
 				return err
 			}
 		}
 		return nil
 	})
-}
-
-// mount reports whether the destination now has a blob. Like any client, it mounts only a blob that
-// the destination lacks.
-func (p *plan) mount(ctx context.Context, d digest.Digest) (bool, error) {
-	_, err := p.store.Blob(ctx, p.Destination.Repository, d)
-	if errors.Is(err, images.ErrBlobUnknown) {
-		return p.api.mount(ctx, p.Destination.Repository, p.Source.Repository, d)
-	}
-	return err == nil, err
 }
 
 // write pushes a manifest. Under IfAccepted, it skips one that the destination has and that gets no

@@ -140,7 +140,7 @@ func newAuthorizer(methods *Methods, stored *tokens.Store, parts Options) *acces
 		Client:        func(r *http.Request) string { return observe.ExchangeOf(r).Client },
 		ID:            func(r *http.Request) string { return observe.ExchangeOf(r).ID },
 		Forwarded:     parts.Proxies.Unconfirmed,
-		Refused:       func(r *http.Request, reason string) { observe.ExchangeOf(r).Refused = reason },
+		Refused:       func(r *http.Request, reason string) { observe.ExchangeOf(r).SetRefused(reason) },
 		Authenticated: func(r *http.Request, id access.Identity) { observe.ExchangeOf(r).SetIdentity(id) },
 		Lapsed:        func(r *http.Request, user string) { observe.ExchangeOf(r).FormerUser = user },
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"sync"
 	"time"
 	"uuid"
 
@@ -47,6 +48,15 @@ type Exchange struct {
 	Broken  bool  // the handler has aborted the response, although the client was still reading
 	Err     error // why the registry API has failed the request, or nil
 	Source  Source
+
+	refusing sync.Mutex
+}
+
+// SetRefused sets Refused. The concurrent mounts of a copy share one Exchange.
+func (x *Exchange) SetRefused(reason string) {
+	x.refusing.Lock()
+	defer x.refusing.Unlock()
+	x.Refused = reason
 }
 
 // SetIdentity records who has sent the request.
