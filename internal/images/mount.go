@@ -2,6 +2,7 @@ package images
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/opencontainers/go-digest"
@@ -30,6 +31,39 @@ func (s *Store) Mount(ctx context.Context, repository, source string, d digest.D
 // repositories for which mayBeSource returns true, or all repositories if mayBeSource is nil.
 func (s *Store) MountAny(ctx context.Context, repository string, mayBeSource func(repository string) bool, d digest.Digest, actor string) (*Blob, error) {
 	return s.mount(ctx, repository, "", d, actor, func(ctx context.Context) (string, error) { return s.MountSource(ctx, mayBeSource, d) })
+}
+
+// BlobPresence says what a copy must do to get a blob into a repository.
+type BlobPresence int
+
+const (
+	// BlobIsKnown means that the blob may be mountable, or may have been purged.
+	BlobIsKnown BlobPresence = iota
+	// BlobIsNew means that the blob must be uploaded, and that CheckNotPurged would accept it.
+	BlobIsNew
+	// BlobIsThere means that the repository has the blob.
+	BlobIsThere
+)
+
+// FindBlob needs one round trip to tell a copy whether it can skip a blob, or else the calls of
+// CheckNotPurged and MountAny.
+func (s *Store) FindBlob(ctx context.Context, repository string, d digest.Digest) (BlobPresence, error) {
+	if err := CheckDigest(d); err != nil {
+		return BlobIsKnown, err
+	}
+	records, err := s.records.ReadAll(ctx, db.LinkKey(repository, d), db.BlobKey(d), db.ManifestKey(repository, d))
+	if err != nil {
+		return BlobIsKnown, err
+	}
+	link, blob, manifest := records[0], records[1], records[2]
+	if link == nil && blob == nil && manifest == nil {
+		return BlobIsNew, nil
+	}
+	_, err = s.found(ctx, repository, d, link, blob)
+	if errors.Is(err, ErrBlobUnknown) {
+		return BlobIsKnown, nil
+	}
+	return BlobIsThere, err
 }
 
 // MountSource returns the repository from which MountAny would try to mount a blob, or "".

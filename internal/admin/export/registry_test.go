@@ -247,13 +247,17 @@ func TestImportKeepsPushOrder(t *testing.T) {
 					want = []string{"v2", "v9", "v10"}
 				}
 				require.Equal(t, name == "unknown", strings.Contains(strings.Join(report.Notes, "\n"), "does not reveal"))
-				var set []time.Time
+				var pushes, ranks []time.Time
 				for _, name := range want {
 					tag, err := target.Tag(t.Context(), "shop/team/app", name)
 					require.NoError(t, err)
-					set = append(set, tag.Set)
+					last, err := target.DB().LastPush(t.Context(), "shop/team/app", name, tag.TagChange)
+					require.NoError(t, err)
+					pushes = append(pushes, last)
+					ranks = append(ranks, tag.RankOf(tag.Digest, last))
 				}
-				require.IsIncreasing(t, set)
+				require.IsIncreasing(t, pushes)
+				require.IsIncreasing(t, ranks)
 			})
 		})
 	}

@@ -284,7 +284,8 @@ func (im *Importer) checkWritable(ctx context.Context, name string) error {
 }
 
 // tagsInOrder is how many of a repository's newest tags are set one at a time, in the source's
-// order. The order matters to retention rules that keep the newest tags, and "ls" shows it.
+// order, beginning with the first undated one. Retention ranks an undated tag by its arrival, so an
+// interrupted import must leave no gap for the next run to fill. A dated tag brings its own rank.
 //
 // Any older tags are set concurrently. To preserve their order, the import gives them artificial
 // push times just before the present. As a side effect, retention spares these tags for one grace

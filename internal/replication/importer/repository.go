@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -210,7 +211,10 @@ func (r *repositoryImport) setTags(ctx context.Context) error {
 			ordinary = append(ordinary, t)
 		}
 	}
-	early := max(0, len(ordinary)-tagsInOrder)
+	early := len(ordinary)
+	if firstUndated := slices.IndexFunc(ordinary, tag.isUndated); firstUndated >= 0 {
+		early = max(firstUndated, len(ordinary)-tagsInOrder)
+	}
 	began := r.target.Now()
 	for i := range ordinary[:early] {
 		ordinary[i].pushed = began.Add(time.Duration(i-early) * time.Microsecond)

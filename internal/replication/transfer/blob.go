@@ -118,17 +118,21 @@ func sourceError(d digest.Digest, err error) error {
 // the blob, or if the blob could be mounted from another repository of the target.
 func (r *Repository) mount(ctx context.Context, d digest.Digest) (there bool, err error) {
 	target, opt := r.copier.target, &r.copier.opt
-	_, err = target.Blob(ctx, r.to, d)
-	if errors.Is(err, images.ErrBlobUnknown) {
-		if err := r.checkNotPurged(ctx, d, false); err != nil {
-			return false, err
-		}
-		if opt.DryRun {
-			holder, err := target.Holder(ctx, d)
-			return holder != "", err
-		}
-		_, err = target.MountAny(ctx, r.to, opt.Reuse, d, opt.By)
+	presence, err := target.FindBlob(ctx, r.to, d)
+	if err != nil {
+		return false, err
 	}
+	if presence != images.BlobIsKnown {
+		return presence == images.BlobIsThere, nil
+	}
+	if err := r.checkNotPurged(ctx, d, false); err != nil {
+		return false, err
+	}
+	if opt.DryRun {
+		holder, err := target.Holder(ctx, d)
+		return holder != "", err
+	}
+	_, err = target.MountAny(ctx, r.to, opt.Reuse, d, opt.By)
 	if errors.Is(err, images.ErrBlobUnknown) {
 		return false, nil
 	}
