@@ -49,7 +49,7 @@ type options struct {
 	pushes, images, nodes, slow, teams             int
 	sizes                                          []int
 	counts                                         float64
-	reuse, login, nat, tls                         bool
+	reuse, login, nat, tls, pulls                  bool
 	settle, limit, period                          time.Duration
 	size, layer, rate                              byteSize
 	others                                         others
@@ -90,7 +90,9 @@ func (o *options) allFlags() *flag.FlagSet {
 	f.StringVar(&o.bucket, "bucket", "", "`URL` of a bucket, such as http://127.0.0.1:9000/BUCKET; needs the AWS_* variables")
 	f.StringVar(&o.cgroup, "cgroup", "", "runs the registry in the control group with this `directory`, to limit its memory")
 	f.StringVar(&o.builds, "builds", "", "`directory` of layers that builds.sh has filled")
-	f.StringVar(&o.shape, "shape", "builds", "content of the repository: builds (one tag and four layers each), or releases (two tags and two platforms each)")
+	f.StringVar(&o.shape, "shape", "builds", "content of the repository: builds (one tag and four layers each), "+
+		"releases (two tags and two platforms each), or signed (releases with a signature)")
+	f.BoolVar(&o.pulls, "pulls", false, "measures the p99 of another client's pulls during each row, instead of the CPU time")
 	f.IntVar(&o.images, "images", 10000, "`number` of images")
 	f.DurationVar(&o.period, "period", 0, "also measures the backup's lag; each observation of the backup lasts this `time`")
 	f.DurationVar(&o.settle, "settle", 10*time.Second, "`time` to wait before memory is measured")

@@ -9,7 +9,10 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
+	"strings"
+	"sync"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/benchmarks/http/load"
@@ -34,8 +37,21 @@ var shapes = map[string]shape{
 		return c.PushBuild(ctx, b)
 	}},
 	"releases": {2, func(ctx context.Context, c *load.Client, n int) error {
-		return c.PushRelease(ctx, filledRepository, fmt.Sprint("v", n), fmt.Sprint("v", n, ".0"))
+		_, err := pushRelease(ctx, c, n)
+		return err
 	}},
+	"signed": {3, func(ctx context.Context, c *load.Client, n int) error {
+		index, err := pushRelease(ctx, c, n)
+		if err != nil {
+			return err
+		}
+		// No rule verifies the signature, so any tiny image can stand for it.
+		return c.PushImage(ctx, filledRepository, strings.Replace(index, ":", "-", 1)+".sig", load.NewTinyImage(index))
+	}},
+}
+
+func pushRelease(ctx context.Context, c *load.Client, n int) (digest string, err error) {
+	return c.PushRelease(ctx, filledRepository, fmt.Sprint("v", n), fmt.Sprint("v", n, ".0"))
 }
 
 const (
@@ -49,6 +65,8 @@ const (
 
 	// teamRequests is the number of requests in each row about teams.
 	teamRequests = 100
+
+	pullInterval = 5 * time.Millisecond // of the other client, with -pulls
 )
 
 // repositoryRun is one round of the commands that work on a whole repository, for one program.
@@ -59,21 +77,31 @@ type repositoryRun struct {
 	with    setup
 	source  *server
 	client  *load.Client
-	tags    []string      // of filledRepository, sorted
-	spent   time.Duration // the CPU time of all commands so far
-	record  func(row string, cpu, elapsed float64)
+	tags    []string       // of filledRepository, sorted
+	spent   time.Duration  // the CPU time of all commands so far
+	wanted  *regexp.Regexp // matches the rows to print
+	record  func(row string, cost, elapsed float64)
 }
 
-// printRepository prints the CPU time and the duration of each row for each program.
+// printRepository prints the cost and the duration of each row for each program. The cost is the
+// CPU time, or with -pulls the p99 of another client's pulls.
 func printRepository(ctx context.Context, o options, c comparison, out io.Writer) error {
 	if _, ok := shapes[o.shape]; !ok {
-		return errors.New("-shape: expected builds or releases")
+		return errors.New("-shape: expected builds, releases, or signed")
+	}
+	wanted, err := regexp.Compile(o.rows)
+	if err != nil {
+		return fmt.Errorf("-rows: %w", err)
+	}
+	unit := "CPU seconds"
+	if o.pulls {
+		unit = "p99 of pulls in ms"
 	}
 	kindOf := func(name, program string) kind {
 		if o.cluster > 1 {
 			return clustered(name, program, o.cluster, false)
 		}
-		return ours(name, program, 1)
+		return ours(name, program, o.groups)
 	}
 	kinds := []kind{kindOf("new", o.ours)}
 	programs := []string{o.ours, o.old}
@@ -87,14 +115,14 @@ func printRepository(ctx context.Context, o options, c comparison, out io.Writer
 	var rows, columns []string
 	samples := make(map[string][][]float64)
 	for _, i := range interleave(0, c.rounds, len(kinds)) {
-		r := &repositoryRun{kind: kinds[i], options: o, program: programs[i], with: with}
-		r.record = func(row string, cpu, elapsed float64) {
-			c.say("%s, %s: %s CPU seconds", r.name, row, number(cpu))
+		r := &repositoryRun{kind: kinds[i], options: o, program: programs[i], with: with, wanted: wanted}
+		r.record = func(row string, cost, elapsed float64) {
+			c.say("%s, %s, %s: %s", r.name, row, unit, number(cost))
 			if samples[row] == nil {
 				rows = append(rows, row)
 				samples[row] = make([][]float64, 2*len(kinds))
 			}
-			samples[row][2*i] = append(samples[row][2*i], cpu)
+			samples[row][2*i] = append(samples[row][2*i], cost)
 			samples[row][2*i+1] = append(samples[row][2*i+1], elapsed)
 		}
 		if err := withServer(ctx, r.kind, with, func(s *server) error { return r.run(ctx, s) }); err != nil {
@@ -102,13 +130,41 @@ func printRepository(ctx context.Context, o options, c comparison, out io.Writer
 		}
 	}
 	for _, k := range kinds {
-		columns = append(columns, k.name+", CPU seconds", k.name+", seconds")
+		columns = append(columns, k.name+", "+unit, k.name+", seconds")
+	}
+	if o.old != "" {
+		columns = append(columns, "new / old, "+unit)
 	}
 	printHead(out, fmt.Sprintf("%d tags of %s", o.images, o.shape), columns)
 	for _, row := range rows {
-		printRow(out, append([]string{row}, medianCells(samples[row])...))
+		cells := append([]string{row}, medianCells(samples[row])...)
+		if o.old != "" {
+			cells = append(cells, ratioCell(samples[row][0], samples[row][2]))
+		}
+		printRow(out, cells)
 	}
 	return nil
+}
+
+// ratioCell formats the median and the range of the rounds' ratios. It omits a round whose baseline
+// was too short to measure.
+func ratioCell(samples, baseline []float64) string {
+	var ratios []float64
+	for round, base := range baseline {
+		if base > 0 {
+			ratios = append(ratios, samples[round]/base)
+		}
+	}
+	if len(ratios) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%.2f (%.2f–%.2f)", median(ratios), slices.Min(ratios), slices.Max(ratios))
+}
+
+// wants reports whether -rows selects any of the rows. Other rows run only if a selected row needs
+// their result.
+func (r *repositoryRun) wants(rows ...string) bool {
+	return slices.ContainsFunc(rows, r.wanted.MatchString)
 }
 
 func (r *repositoryRun) run(ctx context.Context, source *server) error {
@@ -126,7 +182,7 @@ func (r *repositoryRun) run(ctx context.Context, source *server) error {
 
 func (r *repositoryRun) fill(ctx context.Context) (err error) {
 	s := shapes[r.shape]
-	err = r.measure("push", func() error {
+	err = r.measure(ctx, "push", func() error {
 		return inJobs(ctx, max(1, r.images/s.tagsPerPush), func(i int) error { return s.push(ctx, r.client, i) })
 	}, r.source)
 	if err != nil {
@@ -137,6 +193,9 @@ func (r *repositoryRun) fill(ctx context.Context) (err error) {
 }
 
 func (r *repositoryRun) measureReads(ctx context.Context) error {
+	if !r.wants("local ls", "check-config --plan") {
+		return nil
+	}
 	if err := r.measureCommand(ctx, "local ls", r.source, "ls", filledRepository, "--config", r.source.config); err != nil {
 		return err
 	}
@@ -155,10 +214,15 @@ func (r *repositoryRun) measureReads(ctx context.Context) error {
 func (r *repositoryRun) measureTransfers(ctx context.Context) error {
 	export := filepath.Join(r.with.dir, "export")
 	defer func() { _ = os.RemoveAll(export) }()
-	if err := r.measureCommand(ctx, "export", r.source, "export", export, "--config", r.source.config); err != nil {
-		return err
+	if r.wants("export", "import of the export") {
+		if err := r.measureCommand(ctx, "export", r.source, "export", export, "--config", r.source.config); err != nil {
+			return err
+		}
 	}
 	for _, from := range []struct{ row, source string }{{"import of the export", export}, {"import from a URL", r.source.url}} {
+		if !r.wants(from.row) {
+			continue
+		}
 		err := withServer(ctx, r.kind, r.with, func(target *server) error {
 			if err := r.measureCommand(ctx, from.row, target, "import", from.source, filledRepository, "--config", target.config); err != nil {
 				return err
@@ -173,20 +237,27 @@ func (r *repositoryRun) measureTransfers(ctx context.Context) error {
 }
 
 func (r *repositoryRun) measureChanges(ctx context.Context) error {
-	s := r.source
-	if err := r.measureCommand(ctx, "copy", s, "copy", s.url, filledRepository, copiedRepository); err != nil {
+	s, repository := r.source, filledRepository
+	if r.wants("copy") {
+		repository = copiedRepository
+		if err := r.measureCommand(ctx, "copy", s, "copy", s.url, filledRepository, repository); err != nil {
+			return err
+		}
+	}
+	if err := r.measureCommand(ctx, "repository rm", s, "repository", "rm", s.url, repository); err != nil {
 		return err
 	}
-	if err := r.measureCommand(ctx, "repository rm", s, "repository", "rm", s.url, copiedRepository); err != nil {
+	if err := r.measureCommand(ctx, "undelete", s, "undelete", s.url, repository); err != nil {
 		return err
 	}
-	if err := r.measureCommand(ctx, "undelete", s, "undelete", s.url, copiedRepository); err != nil {
-		return err
-	}
-	return r.checkTags(ctx, s, copiedRepository)
+	return r.checkTags(ctx, s, repository)
 }
 
 func (r *repositoryRun) measureTeams(ctx context.Context) error {
+	createRow, addRow := fmt.Sprintf("create %d teams beside %d", teamRequests, r.teams), "add a member to each"
+	if !r.wants(createRow, addRow) {
+		return nil
+	}
 	post := func(path string, n int, fields func(i int) map[string]any) func() error {
 		return func() error {
 			for i := range n {
@@ -204,13 +275,13 @@ func (r *repositoryRun) measureTeams(ctx context.Context) error {
 		return err
 	}
 	create := post("/ui/teams/create", teamRequests, func(i int) map[string]any { return map[string]any{"team": fmt.Sprint("new", i)} })
-	if err := r.measure(fmt.Sprintf("create %d teams beside %d", teamRequests, r.teams), create, r.source); err != nil {
+	if err := r.measure(ctx, createRow, create, r.source); err != nil {
 		return err
 	}
 	add := post("/ui/teams/add", teamRequests, func(i int) map[string]any {
 		return map[string]any{"team": fmt.Sprint("new", i), "member": load.User, "role": "developer"}
 	})
-	return r.measure("add a member to each", add, r.source)
+	return r.measure(ctx, addRow, add, r.source)
 }
 
 // checkTags fails unless a repository has the same tags as the filled one.
@@ -225,8 +296,15 @@ func (r *repositoryRun) checkTags(ctx context.Context, s *server, repository str
 	return err
 }
 
-// measure records the duration of work, and the CPU time of the servers and of the commands.
-func (r *repositoryRun) measure(row string, work func() error, servers ...*server) error {
+// measure records the duration of work, and the CPU time of the servers and of the commands. The
+// last of the servers is the one that work changes.
+func (r *repositoryRun) measure(ctx context.Context, row string, work func() error, servers ...*server) error {
+	if !r.wants(row) {
+		return work()
+	}
+	if r.pulls {
+		return r.measurePulls(ctx, row, work, servers[len(servers)-1])
+	}
 	var all server
 	for _, s := range slices.Compact(servers) {
 		all.processes = append(all.processes, s.processes...)
@@ -238,6 +316,32 @@ func (r *repositoryRun) measure(row string, work func() error, servers ...*serve
 	u.End()
 	r.record(row, u.after.cpu-u.before.cpu+(r.spent-spent).Seconds(), time.Since(began).Seconds())
 	return errors.Join(err, u.err)
+}
+
+// measurePulls records the duration of work, and the p99 of the pulls of a tiny image meanwhile.
+func (r *repositoryRun) measurePulls(ctx context.Context, row string, work func() error, s *server) error {
+	const repository, tag = "bench/other", "latest"
+	client := load.NewClient(s.url)
+	defer client.Close()
+	client.LogIn()
+	image := load.NewTinyImage(repository)
+	if err := client.PushImage(ctx, repository, tag, image); err != nil {
+		return err
+	}
+	pulls := &probe{interval: pullInterval, send: func(ctx context.Context, _ int) error { return client.PullImage(ctx, repository, tag, image) }}
+	stop := make(chan struct{})
+	var pulling sync.WaitGroup
+	pulling.Go(func() { pulls.run(ctx, stop) })
+	began := time.Now()
+	err := work()
+	elapsed := time.Since(began)
+	close(stop)
+	pulling.Wait()
+	r.record(row, pulls.percentile(99), elapsed.Seconds())
+	if pulls.Failed > 0 {
+		return errors.Join(err, fmt.Errorf("%s: %d pulls failed; the first error is %s", row, pulls.Failed, pulls.First))
+	}
+	return err
 }
 
 // measureCommand measures a command of the registry's program, which works on target.
@@ -252,7 +356,7 @@ func (r *repositoryRun) measureCommand(ctx context.Context, row string, target *
 	}
 	cmd := exec.CommandContext(ctx, r.program, args...)
 	cmd.Env = append(os.Environ(), "DOCKER_CONFIG="+r.with.dir, "XDG_STATE_HOME="+os.DevNull)
-	return r.measure(row, func() error {
+	return r.measure(ctx, row, func() error {
 		output, err := cmd.CombinedOutput()
 		if cmd.ProcessState != nil {
 			r.spent += cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()

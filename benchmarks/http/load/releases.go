@@ -9,13 +9,13 @@ import (
 
 const mediaIndex = "application/vnd.oci.image.index.v1+json"
 
-// PushRelease pushes an index of two tiny platforms under the given tags.
-func (c *Client) PushRelease(ctx context.Context, repo string, tags ...string) error {
+// PushRelease pushes an index of two tiny platforms under the given tags, and returns its digest.
+func (c *Client) PushRelease(ctx context.Context, repo string, tags ...string) (string, error) {
 	var platforms []map[string]any
 	for _, architecture := range []string{"amd64", "arm64"} {
 		image := NewTinyImage(fmt.Sprint(tags, architecture))
 		if err := c.PushImage(ctx, repo, image.Manifest.Digest, image); err != nil {
-			return err
+			return "", err
 		}
 		platforms = append(platforms, map[string]any{
 			"mediaType": mediaManifest, "digest": image.Manifest.Digest, "size": image.Manifest.Size,
@@ -24,7 +24,7 @@ func (c *Client) PushRelease(ctx context.Context, repo string, tags ...string) e
 	}
 	text, err := json.Marshal(map[string]any{"schemaVersion": 2, "mediaType": mediaIndex, "manifests": platforms})
 	if err != nil {
-		return err
+		return "", err
 	}
 	index := textBlob(text)
 	for _, tag := range tags {
@@ -33,10 +33,10 @@ func (c *Client) PushRelease(ctx context.Context, repo string, tags ...string) e
 			header: map[string]string{"Content-Type": mediaIndex}, wants: []int{http.StatusCreated},
 		})
 		if err := checkDigest(resp, err, index.Digest); err != nil {
-			return err
+			return "", err
 		}
 	}
-	return nil
+	return index.Digest, nil
 }
 
 // Post sends a JSON request to the API of this project's web pages.
