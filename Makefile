@@ -138,6 +138,8 @@ soak-models: ## run the models and the simulations with their planted bugs, and 
 	$(GO) test -timeout 4h ./internal/server/teamretention -run PlantedBugs -planted
 	$(GO) test -timeout 4h ./internal/replication/mirror -run Model -seeds=$(call seeds,2000) -planted
 	$(GO) test -timeout 4h ./internal/server -run TestCopyModel -planted
+	$(GO) test -timeout 4h ./internal/supplychain/search -run TestModelOfBases -seeds=$(call seeds,1000)
+	$(GO) test -timeout 4h ./internal/supplychain/search -run PlantedBugs -planted
 	$(GO) test -timeout 4h ./e2e/calendar -run PlantedBugs -planted
 	$(GO) test -timeout 4h ./e2e/damage -sweep.trials=0 -planted
 	$(GO) test -timeout 4h ./internal/replication/follow -run TestSimulation -seeds=$(call seeds,2000)

@@ -94,8 +94,8 @@ test("the files and the base of an image are on accessible pages", async (t) => 
       await page.locator("tbody tr").nth(2).waitFor();
       await accessible(page);
     }
-    await page.getByText("The base is outdated").waitFor();
-    await page.getByRole("link", { name: "base@" }).click();
+    await page.getByText("base:1 has moved on from a base").waitFor();
+    await page.getByRole("link", { name: "base@" }).first().click();
     await page.getByRole("link", { name: "Built on it" }).click();
     await page.getByRole("link", { name: "app:1" }).waitFor();
     await accessible(page);

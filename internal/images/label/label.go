@@ -53,6 +53,12 @@ func IsCacheIndex(doc *db.Document) bool {
 	return doc.IsIndex() && hasEntry(doc.Manifests, BuildCache) && !slices.ContainsFunc(doc.Manifests, isManifest)
 }
 
+// IsCacheTag reports whether a tag has the form under which Kaniko and Buildah push each cached
+// layer: 64 hexadecimal digits.
+func IsCacheTag(tag string) bool {
+	return len(tag) == 64 && strings.Trim(tag, "0123456789abcdef") == ""
+}
+
 func hasEntry(entries []v1.Descriptor, label string) bool {
 	return slices.ContainsFunc(entries, func(d v1.Descriptor) bool { return OfType(d.MediaType) == label })
 }

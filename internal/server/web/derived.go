@@ -1,55 +1,91 @@
 package web
 
 import (
+	"context"
+	"errors"
 	"net/http"
-	"time"
+	"slices"
 
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
 )
 
 // DerivedPage describes a page of the tagged images that are built on an image, from the
-// repositories that the user may pull.
+// repositories that the user may pull. Unless a platform is selected, it covers all platforms of an
+// index, and its digest is the index's.
 type DerivedPage struct {
 	ShownImage
+	Deleted bool `json:"deleted,omitempty"` // the image or its tag is deleted, but restorable
 	search.DerivedImages
 	Paging
 }
 
 func (h *Handler) derived(r *route.Request) (*route.Page, error) {
-	t, err := h.target(r, r.PathValue("reference"), r.Query("platform"))
+	platform := r.Query("platform")
+	t, err := h.target(r, r.PathValue("reference"), platform)
+	isDeleted := errors.Is(err, images.ErrTagUnknown) || errors.Is(err, images.ErrManifestUnknown)
+	if isDeleted {
+		err = h.resolveDeleted(r.Context(), t, platform)
+	}
 	if err != nil {
 		return nil, err
 	}
-	config, err := h.inspector.ReadConfig(r.Context(), t.Repository, t.Image)
-	if err != nil {
-		return nil, unknownDerived(inspect.WhyUnreadable(err))
-	}
-	if !t.ImageWasRead() {
-		return nil, unknownDerived("its manifest for this platform is not stored, or cannot be read")
-	}
+	digests := selectDerivedPlatforms(t, platform)
 	rows := r.Rows(pageSize, 10*pageSize)
 	first := r.PageIndex() * rows
-	found, err := h.opt.Search.Derived(searchContext(r), config.RootFS.DiffIDs, r.Viewer.MayPull, first, rows)
+	found, err := h.opt.Search.Derived(searchContext(r), t.Repository, digests, r.Viewer.MayPull, first, rows)
 	if err != nil {
 		return nil, err
 	}
-	v := &DerivedPage{ShownImage: shownImage(t), DerivedImages: *found, Paging: pages(r.URL.Query(), first, found.Count, rows)}
+	if len(found.Unknown) == len(digests) {
+		return nil, route.NewProblem(http.StatusConflict, "The images that are built on this one are unknown, because its manifest or configuration is not stored, or cannot be read.")
+	}
+	for _, p := range t.Platforms {
+		if slices.Contains(found.Unknown, p.Digest) {
+			t.Notices.Add("The list omits what is built on %s, because that platform's manifest or configuration is not stored, or cannot be read.", p.Name)
+		}
+	}
+	v := &DerivedPage{ShownImage: shownImage(t), Deleted: isDeleted, DerivedImages: *found, Paging: pages(r.URL.Query(), first, found.Count, rows)}
 	p := &route.Page{Title: "Images built on " + t.Reference(), Section: "repositories", Template: "derived.html", View: v}
 	p.Unfinished = found.PendingRepositories > 0 && !r.WantsFullResult()
 	return p, nil
 }
 
-func unknownDerived(reason string) error {
-	return route.NewProblem(http.StatusConflict, "The images that are built on this one are unknown. Its configuration was not read, because "+reason+".")
+// selectDerivedPlatforms returns the images that the page covers. Without a requested platform,
+// those are all platforms of an index, and t then has no selected one.
+func selectDerivedPlatforms(t *inspect.Target, platform string) (digests []digest.Digest) {
+	if len(t.Platforms) == 0 {
+		return []digest.Digest{t.Digest}
+	}
+	coversAll := platform == "" && len(t.Platforms) > 1
+	for i, p := range t.Platforms {
+		if coversAll || p.Selected {
+			digests = append(digests, p.Digest)
+		}
+		if coversAll {
+			t.Platforms[i].Selected = false
+			t.Shown = ""
+		}
+	}
+	return digests
 }
 
-// baseWait returns how long an image's page waits for the search index. Even a script waits only
-// briefly, because it may not need the base.
-func baseWait(r *route.Request) time.Duration {
-	if r.WantsJSON() {
-		return 2 * time.Second
+// resolveDeleted completes a target whose tag or manifest is deleted, if it is restorable.
+func (h *Handler) resolveDeleted(ctx context.Context, t *inspect.Target, platform string) error {
+	if t.Digest == "" {
+		versions, err := h.opt.Images.History(ctx, t.Repository, t.Tag)
+		if err != nil {
+			return err
+		}
+		last := slices.IndexFunc(versions, func(v images.TagVersion) bool { return v.Digest != "" })
+		if last < 0 {
+			return images.ErrTagUnknown
+		}
+		t.Digest = versions[last].Digest
 	}
-	return listWait
+	return h.inspector.ResolveDeleted(ctx, t, platform)
 }

@@ -219,25 +219,3 @@ func TestFilesPageShowsTheProgress(t *testing.T) {
 	require.Equal(t, "1", w.Header().Get("Refresh"))
 	require.Contains(t, s.expect(http.StatusOK, "/ui/files/app:1", "Accept", "application/json"), "/slow")
 }
-
-func TestBases(t *testing.T) {
-	s := newSite(t)
-	old := s.layered("debian", "12", nil, []byte("old"))
-	s.layered("app", "1", nil, []byte("old"), []byte("app"))
-	var v Image
-	awaitIndex := func() { s.view("/ui/search?q=app", new(SearchPage)) } // An image's page waits only briefly.
-	awaitIndex()
-	s.view("/ui/image/app:1", &v)
-	require.Equal(t, "12", v.Base.Tag)
-	require.NotContains(t, s.expect(http.StatusOK, "/ui/image/app:1"), "outdated")
-
-	s.layered("debian", "12", nil, []byte("new"))
-	awaitIndex()
-	require.Contains(t, s.expect(http.StatusOK, "/ui/image/app:1"), "/ui/compare?from=debian@sha256%3a"+old.Digest.Encoded()+"&to=debian:12")
-	require.Contains(t, s.expect(http.StatusOK, "/ui/derived/debian@"+string(old.Digest)+"?wait=1"), `href="/ui/image/app:1"`)
-	require.Contains(t, s.expect(http.StatusOK, "/ui/derived/debian:12?wait=1"), "No tagged image")
-	require.Contains(t, s.expect(http.StatusOK, "/ui/search?wait=1&q="+digest.FromString("app").String()), "a layer with this digest")
-
-	s.people.viewer.May = func(_, repository string) bool { return repository == "app" }
-	require.NotContains(t, s.expect(http.StatusOK, "/ui/image/app:1"), "debian")
-}

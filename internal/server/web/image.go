@@ -48,12 +48,12 @@ type Image struct {
 	Bytes     int64              `json:"bytes"` // the size of a pull
 	Layers    []inspect.Layer    `json:"layers" jsonschema:"nullable"`
 	Config    []inspect.Field    `json:"config,omitempty"`
-	// The image that this image is built on, if any.
-	//
-	// BasePending is true if that is not known yet, because the search index is being updated.
-	Base        *search.Base `json:"base,omitempty"`
-	BasePending bool         `json:"base_pending,omitempty"` // the base is not known yet, because the search index is being updated
-	HasFiles    bool         `json:"-"`                      // the page shows a container image
+	// The stored images that this image extends and that the user may pull, the nearest first.
+	Bases       []search.Base     `json:"bases,omitempty"`
+	Base        *search.Base      `json:"base,omitempty"`         // the first entry of bases
+	BasePending bool              `json:"base_pending,omitempty"` // bases may be missing, because the search index is being updated
+	MovedTags   []search.MovedTag `json:"-"`                      // of all bases
+	HasFiles    bool              `json:"-"`                      // the page shows a container image
 	// Annotations holds the annotations of the index and of the image, and the image's labels.
 	Annotations []inspect.Field     `json:"annotations,omitempty"`
 	Attached    []inspect.Attached  `json:"attached,omitempty"`
@@ -272,7 +272,7 @@ func (h *Handler) addSignatures(ctx context.Context, v *Image, t *inspect.Target
 	return nil
 }
 
-// contents fills in the layers, the base, the configuration, and the annotations.
+// contents fills in the layers, the bases, the configuration, and the annotations.
 func (h *Handler) contents(ctx context.Context, viewer *access.Viewer, v *Image, t *inspect.Target, baseWait time.Duration) error {
 	m := t.Image
 	v.Bytes = m.Size()
@@ -292,8 +292,7 @@ func (h *Handler) contents(ctx context.Context, viewer *access.Viewer, v *Image,
 		v.Notices.Add("The configuration cannot be shown completely, because %s.", inspect.WhyUnreadable(err))
 	}
 	v.HasFiles = t.ImageWasRead() && m.HasFiles()
-	base, isKnown := h.opt.Search.Base(ctx, images.ImageRef{Repository: v.Repository, Digest: t.Shown}, config.RootFS.DiffIDs, viewer.MayPull, baseWait)
-	v.Base, v.BasePending = base, !isKnown
+	h.addBases(ctx, viewer, v, images.ImageRef{Repository: v.Repository, Digest: t.Shown}, &config.Image, baseWait)
 	return h.addSharing(ctx, viewer, v)
 }
 

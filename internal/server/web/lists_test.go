@@ -35,7 +35,7 @@ var boundedLists = map[string][]string{
 	"assessment.html":             {".", "."}, // rules and signers
 	"compare.html":                {".Platforms", ".Steps", "."},
 	"compare_files.html":          {".", ".Changes", ".Aspects"},
-	"derived.html":                {".Images"},
+	"derived.html":                {".Images", ".Platforms"},
 	"files.html":                  {".Entries", ".", ".", ".Platforms", ".Trail"},
 	"copy.html":                   {".Suggestions", ".Images"},
 	"copy_confirm.html":           {".Effects.Moves"},
@@ -63,7 +63,7 @@ var boundedLists = map[string][]string{
 	"team_retention_preview.html": {".Warnings", ".Rules", "."},
 	"image.html": {
 		".Violations", ".Rules", ".Exceptions", ".Commands", "slice .Commands 1", ".Platforms", ".Signatures", ".PlatformSignatures",
-		".Layers", ".Attached", ".Documents", ".History", ".Config", ".Annotations", ".Manifests",
+		".Layers", ".Bases", ".Attached", ".Documents", ".History", ".Config", ".Annotations", ".Manifests",
 	},
 }
 

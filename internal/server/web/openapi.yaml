@@ -1645,10 +1645,21 @@ components:
         digest: {type: string, description: Of one platform's image.}
         tag: {type: string, description: A tag that still leads to the base.}
         layers: {type: integer}
-        lost_tag: {type: string, description: 'If the base is outdated, its former tag, which now points to a newer image with other layers.'}
+        lost_tag: {type: string, description: A tag in this repository that has moved on from the base. It is set only for a warning.}
+        copies: {items: {$ref: '#/components/schemas/BaseCopy'}, type: array, description: 'The copies that the user may pull. Those whose tag has moved on come first, then the oldest.'}
+        moved_tags: {items: {$ref: '#/components/schemas/MovedTag'}, type: array, description: Of all copies.}
       type: object
-      required: [repository, digest, layers]
-      description: The image with the most diff_ids that are a proper prefix of another image's, among those that the user may pull.
+      required: [repository, digest, layers, copies]
+      description: A stored image that another image extends. Its repository, digest, and tag are those of its first copy.
+    BaseCopy:
+      properties:
+        repository: {type: string}
+        digest: {type: string, description: Of one platform's image.}
+        index: {type: string, description: The newest index that lists the image.}
+        tags: {items: {type: string}, type: array, description: 'The tags that lead to the image, the most specific first.'}
+      type: object
+      required: [repository, digest]
+      description: One manifest of a base.
     BlockEntry:
       properties:
         image: {type: string, description: 'REPOSITORY, REPOSITORY:TAG, or REPOSITORY@DIGEST.'}
@@ -2080,13 +2091,15 @@ components:
       properties:
         repository: {type: string}
         tag: {type: string}
-        digest: {type: string, description: 'For an index, the digest of the platform that is built on the base.'}
+        digest: {type: string, description: 'For an index, the digest of the first platform that is built on the base.'}
         platform: {type: string, description: Empty unless the tag points to an index.}
+        platforms: {items: {type: string}, type: array, description: All platforms of the tag's index that are built on the base.}
         own_layers: {type: integer}
         pushed: {type: string, format: date-time}
+        base: {$ref: '#/components/schemas/BaseCopy', description: 'The image''s nearest base, as on its page. It is absent if the image extends only its own earlier builds.'}
       type: object
       required: [repository, tag, digest, own_layers, pushed]
-      description: A tag that leads to an image with all layers of a base, and further layers.
+      description: A tag that leads to an image that extends a base.
     DerivedPage:
       properties:
         repository: {type: string}
@@ -2095,6 +2108,7 @@ components:
         platform: {type: string, description: The selected platform of an index.}
         platforms: {items: {$ref: '#/components/schemas/Platform'}, type: array}
         notices: {items: {type: string}, type: array, description: Says what was cut or could not be read.}
+        deleted: {type: boolean, description: 'The image or its tag is deleted, but restorable.'}
         images: {items: {$ref: '#/components/schemas/DerivedImage'}, type: array, description: Sorted by repository and tag.}
         count: {type: integer, description: The number of tags on all pages.}
         repository_count: {type: integer}
@@ -2105,7 +2119,7 @@ components:
         next: {type: string, description: The query string of the next page.}
       type: object
       required: [repository, digest, images, count, repository_count, pending_repositories, page, pages]
-      description: A page of the tagged images that are built on an image, from the repositories that the user may pull.
+      description: A page of the tagged images that are built on an image, from the repositories that the user may pull. Unless a platform is selected, it covers all platforms of an index, and its digest is the index's.
     Difference:
       properties:
         name: {type: string}
@@ -2589,8 +2603,9 @@ components:
         bytes: {type: integer, description: The size of a pull.}
         layers: {items: {$ref: '#/components/schemas/Layer'}, type: [array, "null"]}
         config: {items: {$ref: '#/components/schemas/Field'}, type: array}
-        base: {$ref: '#/components/schemas/Base', description: 'The image that this image is built on, if any.'}
-        base_pending: {type: boolean, description: 'The base is not known yet, because the search index is being updated.'}
+        bases: {items: {$ref: '#/components/schemas/Base'}, type: array, description: 'The stored images that this image extends and that the user may pull, the nearest first.'}
+        base: {$ref: '#/components/schemas/Base', description: The first entry of bases.}
+        base_pending: {type: boolean, description: 'Bases may be missing, because the search index is being updated.'}
         annotations: {items: {$ref: '#/components/schemas/Field'}, type: array, description: 'The annotations of the index and of the image, and the image''s labels.'}
         attached: {items: {$ref: '#/components/schemas/Attached'}, type: array}
         provenance: {$ref: '#/components/schemas/Provenance'}
@@ -2846,6 +2861,16 @@ components:
       type: object
       required: [repository, tag, now, then]
       description: The current image of a tag, and the earlier image that it would point to.
+    MovedTag:
+      properties:
+        repository: {type: string}
+        tag: {type: string}
+        from: {type: string, description: The base.}
+        to: {type: string, description: The tag's current image for the same platform.}
+        warning: {type: boolean, description: 'False for a remark: the tag is latest, and the base still has another tag in the repository.'}
+      type: object
+      required: [repository, tag, from, to, warning]
+      description: A tag that has named a base, and now leads to an image with other layers, which the shown image neither equals nor extends.
     Namespace:
       properties:
         name: {type: string}

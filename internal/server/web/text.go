@@ -46,6 +46,7 @@ var functions = template.FuncMap{
 	"problemPage": problemPage,
 	"many":        many,
 	"author":      author,
+	"basePath":    basePath,
 	"few":         few,
 	"breakable":   breakable,
 	"userName":    userName,

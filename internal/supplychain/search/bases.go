@@ -3,44 +3,66 @@ package search
 import (
 	"cmp"
 	"context"
-	"maps"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/opencontainers/go-digest"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// Base describes the image with the most diff_ids that are a proper prefix of another image's,
-// among those that the user may pull.
+// Base describes a stored image that another image extends. Its repository, digest, and tag are
+// those of its first copy.
 type Base struct {
 	Repository string        `json:"repository"`
 	Digest     digest.Digest `json:"digest"`        // of one platform's image
 	Tag        string        `json:"tag,omitempty"` // a tag that still leads to the base
 	Layers     int           `json:"layers"`
-	// If the base is outdated, its former tag, which now points to a newer image with other layers.
+	// A tag in this repository that has moved on from the base. It is set only for a warning.
 	LostTag string `json:"lost_tag,omitempty"`
+	// The copies that the user may pull. Those whose tag has moved on come first, then the oldest.
+	Copies    []BaseCopy `json:"copies"`
+	MovedTags []MovedTag `json:"moved_tags,omitempty"` // of all copies
+}
+
+// BaseCopy describes one manifest of a base.
+type BaseCopy struct {
+	Repository string        `json:"repository"`
+	Digest     digest.Digest `json:"digest"`          // of one platform's image
+	Index      digest.Digest `json:"index,omitempty"` // the newest index that lists the image
+	Tags       []string      `json:"tags,omitempty"`  // the tags that lead to the image, the most specific first
+}
+
+// MovedTag describes a tag that has named a base, and now leads to an image with other layers,
+// which the shown image neither equals nor extends.
+type MovedTag struct {
+	Repository string        `json:"repository"`
+	Tag        string        `json:"tag"`
+	From       digest.Digest `json:"from"` // the base
+	To         digest.Digest `json:"to"`   // the tag's current image for the same platform
+	// False for a remark: the tag is latest, and the base still has another tag in the repository.
+	Warning bool `json:"warning"`
 }
 
 // recheckInterval is how long the search index may miss changes that no query has waited for: a
 // base that was pushed after the images that are built on it, or a blob that a cache has fetched.
 const recheckInterval = time.Minute
 
-// Base returns the base of an image with the given diff_ids, or nil. It considers only the
-// repositories for which visible returns true. If isKnown is false, the search index could not be
-// updated within the wait.
+// Bases returns the bases of an image with the given configuration, the nearest first. It considers
+// only the repositories for which visible returns true. If isComplete is false, the search index
+// could not be updated within the wait, and bases may be missing.
 //
-// Every page of an image needs its base, so Base waits for an update only if the search index lacks
-// the image, or if the base's repository has changed.
-func (x *Index) Base(ctx context.Context, image images.ImageRef, diffIDs []digest.Digest, visible func(repository string) bool, wait time.Duration) (base *Base, isKnown bool) {
-	own := chainOf(diffIDs)
-	if len(own) < 2 {
+// Every page of an image needs its bases, so Bases waits for an update only if the search index
+// lacks the image, or if a base's repository has changed.
+func (x *Index) Bases(ctx context.Context, image images.ImageRef, config *v1.Image, visible func(repository string) bool, wait time.Duration) (_ []Base, isComplete bool) {
+	own := lineageOf(config)
+	if own.top == 0 || max(len(own.layers), len(own.steps)) < 2 {
 		return nil, true
 	}
-	if base, isKnown := x.indexedBase(ctx, image, own, visible); isKnown {
-		return base, true
+	if bases, isComplete := x.indexedBases(ctx, image, &own, visible); isComplete {
+		return bases, true
 	}
 	done, _ := x.requestUpdate()
 	select {
@@ -48,190 +70,234 @@ func (x *Index) Base(ctx context.Context, image images.ImageRef, diffIDs []diges
 	case <-time.After(wait):
 	case <-ctx.Done():
 	}
-	return x.indexedBase(ctx, image, own, visible)
+	return x.indexedBases(ctx, image, &own, visible)
 }
 
-// indexedBase is like Base, but never waits.
-func (x *Index) indexedBase(ctx context.Context, image images.ImageRef, own chain, visible func(string) bool) (_ *Base, isKnown bool) {
-	var best found
-	repositories := x.repositoriesWith(image)
-	for _, e := range repositories {
-		for i := range e.manifests {
-			candidate := found{repository: e.repository, manifest: &e.manifests[i]}
-			if own.extends(candidate.manifest.chain) && candidate.isBetterBase(best) && visible(e.name) {
-				best = candidate
-			}
-		}
-	}
-	if best.manifest == nil {
-		return nil, len(repositories) > 0
-	}
-	// Damage in the base's repository must not break the pages of other images. The update logs it.
-	current, err := x.changes.Fingerprints(ctx, []string{best.repository.name})
-	isCurrent := err == nil && current[0].Fingerprint == best.repository.fingerprint
-	if !isCurrent {
+// indexedBases is like Bases, but never waits.
+func (x *Index) indexedBases(ctx context.Context, image images.ImageRef, own *lineage, visible func(string) bool) (_ []Base, isComplete bool) {
+	shown, repositories := x.repositoriesWith(image)
+	if shown == nil {
 		return nil, false
 	}
-	return best.repository.describeBase(best.manifest), true
+	if !shown.retry { // The caller may have read only a part of a malformed configuration.
+		own = &shown.lineage
+	}
+	related := relativesOf(repositories, visible, own)
+	ancestors := related.ancestors(own)
+	changed := x.changedRepositories(ctx, ancestors)
+	ancestors = slices.DeleteFunc(ancestors, func(f found) bool { return changed[f.repository.name] })
+	return describeBases(related.withoutEarlierBuilds(ancestors, own, shown.config), own), len(changed) == 0
 }
 
-// repositoriesWith returns all indexed repositories, or nil if the search index is still being
-// built or lacks the image. It starts an update if the last one is old.
-func (x *Index) repositoriesWith(image images.ImageRef) []entry {
+// repositoriesWith returns an image and all indexed repositories, or nil if the search index is
+// still being built or lacks the image. It starts an update if the last one is old.
+func (x *Index) repositoriesWith(image images.ImageRef) (*manifest, []*repository) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	e, isIndexed := x.repositories[image.Repository]
-	if !isIndexed || !x.isFilled || e.find(image.Digest) == nil {
-		return nil
+	own, isIndexed := x.repositories[image.Repository]
+	if !isIndexed || !x.isFilled {
+		return nil, nil
 	}
-	all := slices.Collect(maps.Values(x.repositories))
+	all := make([]*repository, 0, len(x.repositories))
+	for _, e := range x.repositories {
+		all = append(all, e.repository)
+	}
 	if x.running == nil && x.now().Sub(x.endedAt) > recheckInterval {
 		x.next = make(chan struct{})
 		x.startUpdate()
 	}
-	return all
+	return own.find(image.Digest), all
 }
 
-// isBetterBase prefers more layers. Among images with the same layers, it prefers the original to
-// those that only add settings, and then to later copies.
-func (f found) isBetterBase(other found) bool {
-	a, b := f.manifest, other.manifest
-	return b == nil || cmp.Or(
-		cmp.Compare(len(b.chain), len(a.chain)), cmp.Compare(a.steps, b.steps), cmp.Compare(a.pushed, b.pushed), strings.Compare(f.repository.name, other.repository.name),
-	) < 0
-}
-
-func (r *repository) describeBase(m *manifest) *Base {
-	base := &Base{Repository: r.name, Digest: m.digest, Layers: len(m.chain)}
-	names := []digestKey{keyOf(m.digest)}
-	for _, index := range m.parents {
-		names = append(names, keyOf(index.digest))
-	}
-	for _, t := range m.allTags() {
-		base.Tag = moreSpecific(base.Tag, t.name)
-	}
-	for _, t := range r.tags {
-		wasBase := slices.ContainsFunc(t.former, func(key digestKey) bool { return slices.Contains(names, key) })
-		if now := r.find(t.digest); wasBase && now != nil && now.pushed > m.pushed && !r.hasLayersOf(now, m) {
-			base.LostTag = moreSpecific(base.LostTag, t.name)
+// changedRepositories returns the repositories of the images that have changed in the storage.
+func (x *Index) changedRepositories(ctx context.Context, list []found) map[string]bool {
+	var names []string
+	indexed := make(map[string]string)
+	for _, f := range list {
+		if _, isListed := indexed[f.repository.name]; !isListed {
+			indexed[f.repository.name] = f.repository.fingerprint
+			names = append(names, f.repository.name)
 		}
 	}
-	return base
-}
-
-// hasLayersOf reports whether a manifest, or one of its platforms, has the same layers as an image.
-func (r *repository) hasLayersOf(m, image *manifest) bool {
-	return slices.Equal(m.chain, image.chain) || slices.ContainsFunc(m.children, func(c child) bool {
-		platform := r.find(c.digest)
-		return platform != nil && slices.Equal(platform.chain, image.chain)
-	})
-}
-
-// moreSpecific returns the longer of two tags, but prefers any tag to "latest". a may be "".
-func moreSpecific(a, b string) string {
-	isLonger := len(b) > len(a) && b != "latest"
-	if a == "" || a == "latest" || isLonger {
-		return b
-	}
-	return a
-}
-
-// allTags returns the tags of a manifest, and of the image indexes that list it.
-func (m *manifest) allTags() []*tag {
-	tags := slices.Clone(m.tags)
-	for _, index := range m.parents {
-		tags = append(tags, index.tags...)
-	}
-	return tags
-}
-
-// DerivedImages is one page of the tagged images that are built on a base.
-type DerivedImages struct {
-	Images          []DerivedImage `json:"images"` // sorted by repository and tag
-	Count           int            `json:"count"`  // the number of tags on all pages
-	RepositoryCount int            `json:"repository_count"`
-	// The number of repositories that are not indexed yet, and whose images may be missing.
-	PendingRepositories int `json:"pending_repositories"`
-}
-
-// DerivedImage describes a tag that leads to an image with all layers of a base, and further
-// layers.
-type DerivedImage struct {
-	Repository string        `json:"repository"`
-	Tag        string        `json:"tag"`
-	Digest     digest.Digest `json:"digest"`             // for an index, the digest of the platform that is built on the base
-	Platform   string        `json:"platform,omitempty"` // empty unless the tag points to an index
-	OwnLayers  int           `json:"own_layers"`
-	Pushed     time.Time     `json:"pushed"`
-}
-
-// Derived is like Search, for the images that are built on the base with the given diff_ids.
-func (x *Index) Derived(ctx context.Context, diffIDs []digest.Digest, visible func(repository string) bool, offset, limit int) (*DerivedImages, error) {
-	v, err := x.view(ctx, visible)
-	if err != nil {
-		return nil, err
-	}
-	base := chainOf(diffIDs)
-	result := &DerivedImages{Images: []DerivedImage{}, PendingRepositories: v.pending}
-	passed := 0
-	for _, r := range v.repositories {
-		derived := r.derivedTags(base)
-		page := derived[min(max(offset-passed, 0), len(derived)):min(max(offset+limit-passed, 0), len(derived))]
-		passed += len(derived)
-		current, err := x.currentImages(ctx, r.name, page, base)
-		if err != nil {
-			return nil, err
-		}
-		result.Images = append(result.Images, current...)
-		if count := len(derived) - len(page) + len(current); count > 0 {
-			result.Count += count
-			result.RepositoryCount++
+	// Damage in a base's repository must not break the pages of other images. The update logs it.
+	current, err := x.changes.Fingerprints(ctx, names)
+	changed := make(map[string]bool)
+	for i, name := range names {
+		if err != nil || current[i].Fingerprint != indexed[name] {
+			changed[name] = true
 		}
 	}
-	return result, nil
+	return changed
 }
 
-// taggedImage is a tag with the image that it leads to, directly or through an index.
-type taggedImage struct {
-	*tag
-	image *manifest
-}
+// relatives holds images by lineage.top.
+type relatives map[uint64][]found
 
-// derivedTags returns the tags that lead to an image that is built on base, sorted by name.
-func (r *repository) derivedTags(base chain) (list []taggedImage) {
-	for i := range r.manifests {
-		if m := &r.manifests[i]; m.chain.extends(base) {
-			for _, t := range m.allTags() {
-				list = append(list, taggedImage{t, m})
+// relativesOf finds the visible images whose layers are a prefix of those of one of the given
+// images, except for build caches. One pass serves a whole page of images.
+func relativesOf(repositories []*repository, visible func(string) bool, of ...*lineage) relatives {
+	related := make(relatives)
+	var filter [1 << 12]bool // spares most images the lookup in the map
+	for _, l := range of {
+		for _, hash := range l.layers {
+			related[hash] = nil
+			filter[hash%uint64(len(filter))] = true
+		}
+	}
+	for _, r := range repositories {
+		for i := range r.manifests {
+			f := found{repository: r, manifest: &r.manifests[i]}
+			top := f.manifest.lineage.top
+			if !filter[top%uint64(len(filter))] {
+				continue
+			}
+			if list, isWanted := related[top]; isWanted && visible(r.name) && !f.isBuildCache() {
+				related[top] = append(list, f)
 			}
 		}
 	}
-	slices.SortStableFunc(list, func(a, b taggedImage) int { return strings.Compare(a.name, b.name) })
-	return slices.CompactFunc(list, func(a, b taggedImage) bool { return a.tag == b.tag })
+	return related
 }
 
-// currentImages leaves out the tags that have changed in the storage since they were indexed.
-func (x *Index) currentImages(ctx context.Context, repository string, list []taggedImage, base chain) (current []DerivedImage, _ error) {
-	if len(list) == 0 {
-		return nil, nil
-	}
-	names := make([]string, len(list))
-	for i, t := range list {
-		names[i] = t.name
-	}
-	stored, err := x.images.ReadTags(ctx, repository, names)
-	if err != nil {
-		return nil, err
-	}
-	for i, t := range list {
-		if stored[i].Digest != t.digest {
-			continue
+// ancestors returns the images that own extends.
+func (related relatives) ancestors(own *lineage) (list []found) {
+	for _, hash := range own.layers {
+		for _, f := range related[hash] {
+			if own.extends(&f.manifest.lineage) {
+				list = append(list, f)
+			}
 		}
-		image := DerivedImage{Repository: repository, Tag: t.name, Digest: t.image.digest, OwnLayers: len(t.image.chain) - len(base), Pushed: t.image.pushed.Time().UTC()}
-		if t.digest != t.image.digest {
-			image.Platform = t.image.platform()
-		}
-		current = append(current, image)
 	}
-	return current, nil
+	return list
+}
+
+// withoutEarlierBuilds removes from an image's ancestors the earlier builds of any of its copies.
+func (related relatives) withoutEarlierBuilds(ancestors []found, own *lineage, config digestKey) []found {
+	var earlier []digestKey
+	for _, f := range related[own.top] {
+		if f.manifest.config == config {
+			earlier = append(earlier, f.earlierBuilds()...)
+		}
+	}
+	return slices.DeleteFunc(ancestors, func(f found) bool { return slices.Contains(earlier, f.manifest.config) })
+}
+
+// nearerFirst orders the ancestors of one image.
+func nearerFirst(a, b found) int {
+	x, y := &a.manifest.lineage, &b.manifest.lineage
+	return cmp.Or(cmp.Compare(len(y.layers), len(x.layers)), cmp.Compare(len(y.steps), len(x.steps)))
+}
+
+// describeBases returns one Base for all copies of each ancestor.
+func describeBases(ancestors []found, shown *lineage) (bases []Base) {
+	copies := make([]describedCopy, len(ancestors))
+	for i, f := range ancestors {
+		copies[i] = describeCopy(f, shown)
+	}
+	excuseLatest(copies)
+	slices.SortFunc(copies, func(a, b describedCopy) int {
+		return cmp.Or(
+			nearerFirst(a.found, b.found), cmp.Compare(b.urgency(), a.urgency()), cmp.Compare(a.manifest.pushed, b.manifest.pushed),
+			strings.Compare(a.Repository, b.Repository), cmp.Compare(a.Digest, b.Digest),
+		)
+	})
+	rows := make(map[digestKey]int)
+	for _, c := range copies {
+		row, exists := rows[c.manifest.config]
+		if !exists {
+			row = len(bases)
+			rows[c.manifest.config] = row
+			bases = append(bases, c.newBase())
+		}
+		bases[row].add(c)
+	}
+	return bases
+}
+
+type describedCopy struct {
+	found
+	BaseCopy
+	moved []MovedTag // the most specific first
+}
+
+func describeCopy(f found, shown *lineage) describedCopy {
+	r, m := f.repository, f.manifest
+	c := describedCopy{found: f, BaseCopy: BaseCopy{Repository: r.name, Digest: m.digest}}
+	if len(m.parents) > 0 {
+		c.Index = slices.MaxFunc(m.parents, func(a, b *manifest) int { return cmp.Compare(a.pushed, b.pushed) }).digest
+	}
+	for _, t := range m.allTags() {
+		if !t.isCache() && images.AttachedTo(t.name) == "" {
+			c.Tags = append(c.Tags, t.name)
+		}
+	}
+	slices.SortFunc(c.Tags, moreSpecificFirst)
+	c.Tags = slices.Compact(c.Tags)
+	for _, t := range r.formerTags[m.config] {
+		if now := t.movedTo(&m.lineage, shown); now != nil && !t.isCache() {
+			c.moved = append(c.moved, MovedTag{Repository: r.name, Tag: t.name, From: m.digest, To: now.digest, Warning: true})
+		}
+	}
+	slices.SortFunc(c.moved, func(a, b MovedTag) int { return moreSpecificFirst(a.Tag, b.Tag) })
+	return c
+}
+
+// excuseLatest turns a moved "latest" into a remark if the base still has a tag in that repository,
+// because "latest" has then usually moved to the next major version.
+func excuseLatest(copies []describedCopy) {
+	type image struct {
+		repository string
+		config     digestKey
+	}
+	isTagged := make(map[image]bool)
+	for _, c := range copies {
+		if len(c.Tags) > 0 {
+			isTagged[image{c.Repository, c.manifest.config}] = true
+		}
+	}
+	for _, c := range copies {
+		for i, t := range c.moved {
+			c.moved[i].Warning = t.Tag != "latest" || !isTagged[image{c.Repository, c.manifest.config}]
+		}
+	}
+}
+
+// urgency is 2 for a copy with a warning, 1 for a copy with only a remark, and otherwise 0.
+func (c describedCopy) urgency() int {
+	if len(c.moved) > 0 && c.moved[0].Warning {
+		return 2
+	}
+	return min(len(c.moved), 1)
+}
+
+func (c describedCopy) newBase() Base {
+	b := Base{Repository: c.Repository, Digest: c.Digest, Layers: len(c.manifest.lineage.layers)}
+	if len(c.Tags) > 0 {
+		b.Tag = c.Tags[0]
+	}
+	if len(c.moved) > 0 && c.moved[0].Warning {
+		b.LostTag = c.moved[0].Tag
+	}
+	return b
+}
+
+func (b *Base) add(c describedCopy) {
+	b.Copies = append(b.Copies, c.BaseCopy)
+	for _, t := range c.moved {
+		// Two copies in one repository have the same moved tags.
+		if !slices.ContainsFunc(b.MovedTags, func(other MovedTag) bool { return other.Repository == t.Repository && other.Tag == t.Tag }) {
+			b.MovedTags = append(b.MovedTags, t)
+		}
+	}
+}
+
+// moreSpecificFirst puts longer tags first, and "latest" last.
+func moreSpecificFirst(a, b string) int {
+	length := func(tag string) int {
+		if tag == "latest" {
+			return 0
+		}
+		return len(tag)
+	}
+	return cmp.Or(cmp.Compare(length(b), length(a)), strings.Compare(a, b))
 }

@@ -27,8 +27,16 @@ func diffIDs(steps string) (list []digest.Digest) {
 	return list
 }
 
+func imageOf(steps string) *v1.Image {
+	image := &v1.Image{RootFS: v1.RootFS{DiffIDs: diffIDs(steps)}}
+	for _, c := range steps {
+		image.History = append(image.History, v1.History{CreatedBy: string(c)})
+	}
+	return image
+}
+
 func configOf(steps string) []byte {
-	content, _ := json.Marshal(v1.Image{Author: steps, RootFS: v1.RootFS{DiffIDs: diffIDs(steps)}, History: make([]v1.History, len(steps))})
+	content, _ := json.Marshal(imageOf(steps))
 	return content
 }
 
@@ -43,24 +51,55 @@ func (f *fixture) build(repository, steps string, tags ...string) *db.Manifest {
 	return imagestest.Put(f.t, f.images, repository, imagestest.Image(f.t, config, nil, layers...), tags...)
 }
 
+// base returns the nearest base of an image in the repository "app", or nil.
 func (f *fixture) base(m *db.Manifest, steps string, visible func(string) bool) *Base {
 	f.t.Helper()
-	base, isKnown := f.Base(f.t.Context(), images.ImageRef{Repository: "app", Digest: m.Digest}, diffIDs(steps), visible, time.Minute)
-	require.True(f.t, isKnown)
-	return base
+	bases, isComplete := f.Bases(f.t.Context(), images.ImageRef{Repository: "app", Digest: m.Digest}, imageOf(steps), visible, time.Minute)
+	require.True(f.t, isComplete)
+	if len(bases) == 0 {
+		return nil
+	}
+	return &bases[0]
 }
 
-func TestBaseIsTheLongestVisiblePrefix(t *testing.T) {
+func TestExtends(t *testing.T) {
+	withoutHistory := func(steps string) *v1.Image { return &v1.Image{RootFS: imageOf(steps).RootFS} }
+	afterEmpty := func(size int, steps string) *v1.Image {
+		image := imageOf("w" + steps)
+		image.RootFS.DiffIDs = append([]digest.Digest{digest.FromBytes(make([]byte, size))}, diffIDs(steps)...)
+		return image
+	}
+	for name, c := range map[string]struct {
+		image, base *v1.Image
+		want        bool
+	}{
+		"a further layer":                {imageOf("AeB"), imageOf("Ae"), true},
+		"a further setting":              {imageOf("Ae"), imageOf("A"), true},
+		"the same image":                 {imageOf("Ae"), imageOf("Ae"), false},
+		"another setting":                {imageOf("AfB"), imageOf("Ae"), false},
+		"another order":                  {imageOf("BAC"), imageOf("AB"), false},
+		"a base without history":         {imageOf("AB"), withoutHistory("A"), true},
+		"an image without history":       {withoutHistory("AB"), imageOf("Ae"), true},
+		"a setting, without history":     {imageOf("Ae"), withoutHistory("A"), false},
+		"no layer":                       {imageOf("eA"), imageOf("e"), false},
+		"a layer without bytes":          {afterEmpty(0, "A"), afterEmpty(0, ""), false},
+		"an empty archive":               {afterEmpty(1024, "A"), afterEmpty(1024, ""), false},
+		"an empty archive of GNU tar":    {afterEmpty(10240, "A"), afterEmpty(10240, ""), false},
+		"a layer after an empty archive": {afterEmpty(1024, "AB"), afterEmpty(1024, "A"), true},
+	} {
+		image, base := lineageOf(c.image), lineageOf(c.base)
+		require.Equal(t, c.want, image.extends(&base), name)
+	}
+}
+
+func TestBasesWaitOnlyForChangedRepositories(t *testing.T) {
 	f := newFixture(t, Options{})
-	f.build("settings", "ABe", "1")
-	debian, python := f.build("debian", "A", "latest", "12"), f.build("python", "AB", "3")
-	f.build("copy", "AB", "3")
-	f.build("reordered", "BAC", "1")
-	f.build("same", "ABCD", "1")
+	debian := f.build("debian", "A", "latest", "12")
+	f.build("python", "AB", "3")
 	app := f.build("app", "ABCD", "1")
-	require.Equal(t, &Base{Repository: "python", Digest: python.Digest, Tag: "3", Layers: 2}, f.base(app, "ABCD", everything))
+	require.Equal(t, "python", f.base(app, "ABCD", everything).Repository)
 	onlyDebian := func(name string) bool { return name == "debian" }
-	require.Equal(t, &Base{Repository: "debian", Digest: debian.Digest, Tag: "12", Layers: 1}, f.base(app, "ABCD", onlyDebian))
+	require.Equal(t, "12", f.base(app, "ABCD", onlyDebian).Tag)
 
 	reads := f.failReads("manifest:", nil)
 	updates := f.updates
@@ -70,9 +109,27 @@ func TestBaseIsTheLongestVisiblePrefix(t *testing.T) {
 
 	require.NoError(t, f.images.DeleteManifest(t.Context(), "debian", debian.Digest, ""))
 	require.Nil(t, f.base(app, "ABCD", onlyDebian))
+
+	f.build("copy", "AB", "3")
+	f.search("app")
+	f.failReads(db.ManifestKey("python", f.build("python", "N", "3").Digest), errors.New("the disk failed"))
+	bases, isComplete := f.Bases(t.Context(), images.ImageRef{Repository: "app", Digest: app.Digest}, imageOf("ABCD"), everything, time.Minute)
+	require.False(t, isComplete)
+	require.Equal(t, "copy", bases[0].Repository, "an unreadable repository hides no other copy")
 }
 
-func TestBaseIsOutdatedOnlyByNewerLayers(t *testing.T) {
+func TestUntaggedBuildCacheIsNoBase(t *testing.T) {
+	f := newFixture(t, Options{})
+	moved, deleted := strings.Repeat("a", 64), strings.Repeat("b", 64)
+	f.build("app", "A", moved)
+	f.build("app", "X", moved)
+	f.build("app/cache", "AB", deleted)
+	f.build("app/cache", "X", moved)
+	require.NoError(t, f.images.DeleteTag(t.Context(), "app/cache", deleted, ""))
+	require.Nil(t, f.base(f.build("app", "ABC", "1"), "ABC", everything))
+}
+
+func TestBaseIsOutdatedOnlyByOtherLayers(t *testing.T) {
 	f := newFixture(t, Options{})
 	older := imagestest.PutIndex(t, f.images, "debian", "12", f.build("debian", "O"))
 	used := f.build("debian", "A")
@@ -87,7 +144,7 @@ func TestBaseIsOutdatedOnlyByNewerLayers(t *testing.T) {
 	require.Empty(t, lostTag(), "only a setting has changed")
 	_, err := f.images.PutManifest(t.Context(), "debian", images.PutManifest{Content: older.Content, Digest: older.Digest, Tags: []string{"12"}})
 	require.NoError(t, err)
-	require.Empty(t, lostTag(), "the tag has moved back")
+	require.Equal(t, "12", lostTag(), "the tag has moved back")
 	imagestest.PutIndex(t, f.images, "debian", "12", f.build("debian", "N"))
 	require.Equal(t, "12", lostTag())
 }
@@ -107,7 +164,7 @@ func TestLateConfigurationIsIndexed(t *testing.T) {
 
 func TestDerivedImages(t *testing.T) {
 	f := newFixture(t, Options{})
-	f.build("base", "AB", "1")
+	base := f.build("base", "AB", "1")
 	f.build("app", "ABU")
 	f.build("app", "AC", "other")
 	f.build("app", "ABC", "2", "1")
@@ -115,7 +172,7 @@ func TestDerivedImages(t *testing.T) {
 	deleted := f.build("tool", "ABD", "1")
 	f.build("hidden", "ABC", "1")
 	list := func(offset, limit int) string {
-		found, err := f.Derived(t.Context(), diffIDs("AB"), func(name string) bool { return name != "hidden" }, offset, limit)
+		found, err := f.Derived(t.Context(), "base", []digest.Digest{base.Digest}, func(name string) bool { return name != "hidden" }, offset, limit)
 		require.NoError(t, err)
 		var names []string
 		for _, image := range found.Images {

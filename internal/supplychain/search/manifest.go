@@ -45,9 +45,9 @@ type content struct {
 	// its configuration or the blob of an SBOM was missing. A pull-through cache, for example,
 	// lacks a blob until a client pulls it.
 	retry    bool
-	steps    int32 // the length of an image's history
 	layers   []digestKey
-	chain    chain
+	config   digestKey // the digest of an image's configuration, which all of its copies share
+	lineage  lineage
 	children []child
 	sbom     *attachedSBOM // nil unless the manifest contains an SBOM
 }

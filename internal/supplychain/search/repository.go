@@ -31,13 +31,21 @@ type repository struct {
 	recheck   time.Time
 	manifests []manifest // sorted by digest
 	tags      []tag      // sorted by name
+	// deleted holds the manifests in the tags' histories that the repository no longer lists.
+	deleted map[digest.Digest]deletedManifest
+	// formerTags holds the tags that have an image in their history, by the image's configuration.
+	formerTags map[digestKey][]*tag
+	// isCache is true if the repository has tags, and they are all those of a build cache.
+	isCache bool
 }
 
 type tag struct {
 	name    string
 	version format.Timestamp // the timestamp of the tag's record
 	digest  digest.Digest
-	former  []digestKey // the manifests in the tag's history
+	former  []digest.Digest // the manifests in the tag's history, newest first
+	// images are the stored images that the tag leads to, directly or through an index.
+	images []*manifest
 }
 
 // find returns the manifest with a digest, or nil.
@@ -93,7 +101,11 @@ func (u *update) readRepository(ctx context.Context, name string, l lists, old *
 	if err := u.readTags(ctx, r, l.tags, old); err != nil {
 		return nil, err
 	}
+	if err := u.readDeleted(ctx, r, l.manifests, old); err != nil {
+		return nil, err
+	}
 	r.link()
+	r.linkTags()
 	return r, nil
 }
 
@@ -126,15 +138,6 @@ func (u *update) readTags(ctx context.Context, r *repository, list *store.List, 
 	}
 	slices.SortFunc(r.tags, func(a, b tag) int { return strings.Compare(a.name, b.name) })
 	return nil
-}
-
-func formerManifests(t *db.Tag) (keys []digestKey) {
-	for _, change := range t.History {
-		if change.Digest != "" {
-			keys = append(keys, keyOf(change.Digest))
-		}
-	}
-	return keys
 }
 
 // isCurrent reports whether the repository needs no update, given its fingerprint in the storage.

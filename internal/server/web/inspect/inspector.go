@@ -1,19 +1,25 @@
 package inspect
 
 import (
+	"context"
 	"log/slog"
 	"time"
 
+	"github.com/opencontainers/go-digest"
 	"golang.org/x/sync/semaphore"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/memo"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/signatures"
 )
 
 // Images is the part of images.Store that an Inspector reads.
-type Images = signatures.Images
+type Images interface {
+	signatures.Images
+	ManifestEvenIfDeleted(ctx context.Context, repository string, d digest.Digest) (*images.Manifest, error)
+}
 
 // Options configure an Inspector. All fields are required.
 type Options struct {

@@ -1,0 +1,283 @@
+package search
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/buildtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
+)
+
+// These are the cases in which a registry cannot know the truth. docs/reference/contents.md states
+// each of them.
+const (
+	caseCachedSteps = "a build that has reused all steps of an image looks built on it"
+	caseOwnTag      = "a build on the previous image of its own tag looks like a rebuild"
+	caseForgotten   = "a deleted tag or an erased manifest takes its part of the history along"
+)
+
+// TestModelOfBases compares the answers with the record of generated builds.
+func TestModelOfBases(t *testing.T) {
+	longtest.Skip(t)
+	seen := make(map[string]int)
+	seedtest.Run(t, "seed", 1, 16, func(t *testing.T, seed uint64) {
+		f := newFixture(t, Options{})
+		restart := func() {
+			f.Close()
+			f.Index = New(f.images, f.opt)
+			t.Cleanup(f.Close)
+		}
+		h := buildtest.New(t, seed, buildtest.Options{Store: f.images, Advance: f.advance, Restart: restart})
+		defer func() {
+			if t.Failed() {
+				t.Log(strings.Join(h.Log, "\n"))
+			}
+		}()
+		for round := range 4 {
+			h.Play(15)
+			c := &comparison{t: t, index: f.Index, History: h, visible: everything, seen: seen}
+			if (seed+uint64(round))%2 == 0 {
+				c.visible = h.Viewer()
+			}
+			c.checkAll()
+		}
+	})
+	t.Log(seen)
+	if seedtest.IsDefault() && !t.Failed() {
+		for _, outcome := range []string{caseCachedSteps, caseOwnTag, caseForgotten, "warning", "remark", "copies", "earlier build", "deleted index", "built on a deleted image"} {
+			require.Positive(t, seen[outcome], outcome)
+		}
+	}
+}
+
+// comparison checks the answers for one viewer at one time.
+type comparison struct {
+	*buildtest.History
+	t       *testing.T
+	index   *Index
+	visible func(string) bool
+	seen    map[string]int
+	nearest map[*buildtest.Manifest]*BaseCopy // as on the image's page
+}
+
+func (c *comparison) checkAll() {
+	_, err := c.index.view(c.t.Context(), everything) // A page notices a new copy only within a minute.
+	require.NoError(c.t, err)
+	c.nearest = make(map[*buildtest.Manifest]*BaseCopy)
+	for _, m := range c.Manifests {
+		if c.isListable(m) {
+			c.checkBases(m)
+		}
+	}
+	for _, m := range c.Manifests {
+		// The platforms of a live index are checked with it.
+		isPlatform := slices.ContainsFunc(c.Manifests, func(index *buildtest.Manifest) bool {
+			return index.State == buildtest.Live && len(index.Platforms) > 0 && index.Platforms[1] == m
+		})
+		if c.visible(m.Repository) && m.State != buildtest.Erased && !m.IsCache && !isPlatform {
+			c.checkDerived(m)
+		}
+	}
+}
+
+func (c *comparison) isListable(m *buildtest.Manifest) bool {
+	return m.Image != nil && m.State == buildtest.Live && !m.IsCache && c.visible(m.Repository)
+}
+
+func (c *comparison) copiesOf(image *buildtest.Image) (copies []*buildtest.Manifest) {
+	for _, m := range c.Manifests {
+		if m.Image == image && c.isListable(m) {
+			copies = append(copies, m)
+		}
+	}
+	return copies
+}
+
+// tagsBeside returns the tags of the repositories that have a visible copy of an image.
+func (c *comparison) tagsBeside(image *buildtest.Image) (tags []*buildtest.Tag) {
+	copies := c.copiesOf(image)
+	for _, t := range c.Tags {
+		if slices.ContainsFunc(copies, func(m *buildtest.Manifest) bool { return m.Repository == t.Repository }) {
+			tags = append(tags, t)
+		}
+	}
+	return tags
+}
+
+// wholeHistory and keptHistory return what a tag has named. The registry must know the latter.
+func wholeHistory(t *buildtest.Tag) []*buildtest.Manifest {
+	return slices.DeleteFunc(slices.Clone(t.History), func(m *buildtest.Manifest) bool { return m == nil })
+}
+
+func keptHistory(t *buildtest.Tag) (kept []*buildtest.Manifest) {
+	isErased := func(m *buildtest.Manifest) bool { return m.State == buildtest.Erased }
+	for _, m := range t.History {
+		if m == nil {
+			kept = nil
+		} else if !isErased(m) && !slices.ContainsFunc(m.Platforms, isErased) {
+			kept = append(kept, m)
+		}
+	}
+	return kept
+}
+
+func firstNaming(history []*buildtest.Manifest, image *buildtest.Image) int {
+	return slices.IndexFunc(history, func(m *buildtest.Manifest) bool { return m.Has(image) })
+}
+
+func (c *comparison) isEarlierBuild(earlier, shown *buildtest.Image, historyOf func(*buildtest.Tag) []*buildtest.Manifest) bool {
+	return slices.ContainsFunc(c.tagsBeside(shown), func(t *buildtest.Tag) bool {
+		history := historyOf(t)
+		i := firstNaming(history, earlier)
+		return i >= 0 && firstNaming(history[i+1:], shown) >= 0
+	})
+}
+
+func (c *comparison) checkBases(m *buildtest.Manifest) {
+	t, shown := c.t, m.Image
+	bases, isComplete := c.index.Bases(t.Context(), images.ImageRef{Repository: m.Repository, Digest: m.Digest}, &shown.Config, c.visible, time.Minute)
+	require.True(t, isComplete)
+	listed := make(map[*buildtest.Image]bool)
+	var previous *buildtest.Image
+	for _, row := range bases {
+		base := c.Manifest(row.Repository, row.Digest).Image
+		require.True(t, shown.Continues(base), "false base: %s of %s", base.Name, shown.Name)
+		require.False(t, c.isEarlierBuild(base, shown, keptHistory), "earlier build as a base: %s of %s", base.Name, shown.Name)
+		require.False(t, listed[base], "two rows for %s", base.Name)
+		require.False(t, previous != nil && base.Continues(previous), "the nearest base of %s is not first", shown.Name)
+		listed[base] = true
+		previous = base
+		if !shown.IsBuiltOn(base) {
+			c.seen[caseCachedSteps]++
+		}
+		c.checkCopies(row, base)
+		c.checkMovedTags(row, base, shown)
+	}
+	if len(bases) > 0 {
+		c.nearest[m] = &bases[0].Copies[0]
+	}
+	for _, other := range c.Manifests {
+		if !c.isListable(other) || listed[other.Image] || !shown.Continues(other.Image) {
+			continue
+		}
+		require.True(t, c.isEarlierBuild(other.Image, shown, wholeHistory), "missing base: %s of %s", other.Image.Name, shown.Name)
+		if shown.IsBuiltOn(other.Image) {
+			c.seen[caseOwnTag]++
+		} else {
+			c.seen["earlier build"]++
+		}
+	}
+}
+
+func (c *comparison) checkCopies(row Base, base *buildtest.Image) {
+	want, got := make(map[string][]string), make(map[string][]string)
+	for _, m := range c.copiesOf(base) {
+		var tags []string
+		for _, t := range c.Tags {
+			if now := t.Current(); now != nil && slices.Contains(now.Images(), m) {
+				tags = append(tags, t.Name)
+			}
+		}
+		want[m.Repository+"@"+string(m.Digest)] = slices.Sorted(slices.Values(tags))
+	}
+	for _, m := range row.Copies {
+		got[m.Repository+"@"+string(m.Digest)] = slices.Sorted(slices.Values(m.Tags))
+	}
+	require.Equal(c.t, want, got, "wrong copies of %s", base.Name)
+	c.seen["copies"] += len(got) - 1
+}
+
+func (c *comparison) checkMovedTags(row Base, base, shown *buildtest.Image) {
+	t := c.t
+	got := make(map[string]MovedTag)
+	for _, moved := range row.MovedTags {
+		got[moved.Repository+":"+moved.Tag] = moved
+	}
+	require.Len(t, row.MovedTags, len(got))
+	tags := c.tagsBeside(base)
+	var warnings []string
+	for _, tag := range tags {
+		if tag.Current() == nil || firstNaming(wholeHistory(tag), base) < 0 {
+			continue
+		}
+		now := tag.Current().For(shown.Config.Architecture)
+		if now.Image.Stage.Files() == base.Stage.Files() || now.Image.Stage == shown.Stage || shown.Continues(now.Image) {
+			continue
+		}
+		moved, isReported := got[tag.String()]
+		delete(got, tag.String())
+		kept := keptHistory(tag)
+		if !isReported {
+			require.Negative(t, firstNaming(kept, base), "missing moved tag: %s from %s, the base of %s", tag, base.Name, shown.Name)
+			c.seen[caseForgotten]++
+			continue
+		}
+		if i := firstNaming(kept, base); i >= 0 && kept[i].Image == nil && kept[i].State == buildtest.Restorable {
+			c.seen["deleted index"]++
+		}
+		isStillTagged := slices.ContainsFunc(tags, func(other *buildtest.Tag) bool {
+			return other.Repository == tag.Repository && other.Current() != nil && other.Current().Has(base)
+		})
+		require.Equal(t, tag.Name != "latest" || !isStillTagged, moved.Warning, "wrong warning: %s from %s", tag, base.Name)
+		require.Equal(t, now.Digest, moved.To)
+		require.Same(t, base, c.Manifest(moved.Repository, moved.From).Image)
+		if moved.Warning {
+			warnings = append(warnings, tag.String())
+			c.seen["warning"]++
+		} else {
+			c.seen["remark"]++
+		}
+	}
+	require.Empty(t, slices.Collect(maps.Keys(got)), "false moved tag: from %s, the base of %s", base.Name, shown.Name)
+	if len(warnings) > 0 || row.LostTag != "" {
+		require.Contains(t, warnings, row.Repository+":"+row.LostTag, "wrong lost tag of %s", base.Name)
+	}
+}
+
+func (c *comparison) checkDerived(m *buildtest.Manifest) {
+	t := c.t
+	var digests []digest.Digest
+	for _, platform := range m.Images() {
+		digests = append(digests, platform.Digest)
+	}
+	found, err := c.index.Derived(t.Context(), m.Repository, digests, c.visible, 0, 500)
+	require.NoError(t, err)
+	if len(found.Unknown) > 0 { // The restore period has ended, and the collection has begun.
+		until, err := c.index.images.RestorableUntil(t.Context(), m.Repository, m.Digest)
+		require.NoError(t, err)
+		require.True(t, m.State == buildtest.Restorable && until.Before(c.index.now()), "unknown image: %s@%s", m.Repository, m.Digest)
+		return
+	}
+	var want, got []string
+	for _, tag := range c.Tags {
+		if tag.Current() == nil || tag.Current().IsCache || !c.visible(tag.Repository) {
+			continue
+		}
+		for _, candidate := range tag.Current().Images() {
+			if base := m.For(candidate.Image.Config.Architecture); base != nil && candidate.Image.Continues(base.Image) {
+				want = append(want, fmt.Sprint(tag, "@", candidate.Digest))
+				break
+			}
+		}
+	}
+	for _, row := range found.Images {
+		got = append(got, fmt.Sprint(row.Repository, ":", row.Tag, "@", row.Digest))
+	}
+	require.ElementsMatch(t, want, got, "wrong tags built on %s", m.Images()[0].Image.Name)
+	require.Len(t, want, found.Count)
+	for _, row := range found.Images {
+		require.Equal(t, c.nearest[c.Manifest(row.Repository, row.Digest)], row.Base, "wrong nearest base of %s:%s", row.Repository, row.Tag)
+	}
+	if m.State == buildtest.Restorable {
+		c.seen["built on a deleted image"] += len(got)
+	}
+}
