@@ -30,6 +30,8 @@ func (p *purge) blobs(ctx context.Context, references []db.Reference) error {
 		switch {
 		case errors.Is(err, ErrPushInProgress):
 			delayed = append(delayed, p.repository+"@"+string(r.Digest))
+			// Its link may be gone, but its content is not.
+			p.result.Blobs = slices.DeleteFunc(p.result.Blobs, func(d digest.Digest) bool { return d == r.Digest })
 		case err != nil:
 			return err
 		case keeper != "":

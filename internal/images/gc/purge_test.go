@@ -122,6 +122,15 @@ func TestPurgeNeedsEveryGroup(t *testing.T) {
 }
 
 // A purge does not remove a blob if a push that is still in progress may need the blob.
+func TestPurgeReportsNoBlobWhoseContentStays(t *testing.T) {
+	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
+	m := imagestest.PutImage(t, a.Store, "r", 1, "v1")
+	imagestest.PutImage(t, a.Store, "r", 1, "v2") // A repeated upload looks like a running one.
+	done, err := gc.New(a.Store, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: "r", Digest: m.Digest})
+	require.ErrorIs(t, err, gc.ErrPushInProgress)
+	require.Empty(t, done.Blobs)
+}
+
 func TestPurgeRespectsPushInProgress(t *testing.T) {
 	s := imagestest.NewStore(t, imagestest.NewMemStore(1), db.Options{})
 	layer := imagestest.PutBlob(t, s, "r", []byte("layer"))
