@@ -35,9 +35,9 @@ rules, and only logs the others. The command warns about questionable settings, 
 those without an effect. With --strict, it fails for these too.
 
 It also fails if the data directory has had logins or access rules that the file lacks.
-It does not check whether an address or the data directory is in use, or whether other
-servers are reachable. It reads files with your permissions, so run it as the registry's
-user to check theirs.
+It does not check whether an address or the data directory is in use, whether that
+directory is unexpectedly empty, or whether other servers are reachable. It reads files
+with your permissions, so run it as the registry's user to check theirs.
 
 --connect also connects to the nodes and checks that each group of
 storage.elliptics.groups is on one of them, and that the file has their logins.
