@@ -78,34 +78,54 @@ func isWritable(dir string) bool {
 // If dir holds no store and the marker file names another directory, Check returns that directory.
 // This is not an error, because it may be a deliberate fresh start.
 func (m markerFile) Check(dir string) (previous string, err error) {
-	if m == "" || dir == "" {
-		return "", nil
+	previous, isIncomplete, err := m.readIfEmpty(dir)
+	if err != nil {
+		return "", err
+	}
+	if isIncomplete || (previous != "" && previous == local.Absolute(dir)) {
+		return "", fmt.Errorf("%s held a store before, but is now empty: mount its disk or restore it; for a new, empty store, or to recover from a bucket, remove %s", dir, m)
+	}
+	return previous, nil
+}
+
+// readIfEmpty returns the directory that the marker file names, unless dir holds a store. Only a
+// store's start creates the file, and a crash or a full disk may leave it incomplete.
+func (m markerFile) readIfEmpty(dir string) (previous string, isIncomplete bool, _ error) {
+	if m == "" || dir == "" || m.isSpecial() {
+		return "", false, nil
 	}
 	groups, err := node.Groups(dir)
 	if err != nil || len(groups) > 0 {
-		return "", nil //nolint:nilerr // Opening the store reports the error later.
+		return "", false, nil //nolint:nilerr // Opening the store reports the error later.
 	}
 	known, err := os.ReadFile(string(m))
-	if err != nil && !os.IsNotExist(err) {
-		return "", fmt.Errorf("cannot read the marker file: %w", err)
+	if os.IsNotExist(err) {
+		return "", false, nil
 	}
-	previous = strings.TrimSpace(string(known))
-	// Only a store's start creates the file, and a crash or a full disk may leave it incomplete.
+	if err != nil {
+		return "", false, fmt.Errorf("cannot read the marker file: %w; correct that, or remove it for a new, empty store", err)
+	}
+	return strings.TrimSpace(string(known)), !strings.HasSuffix(string(known), "\n"), nil
+}
+
+// isSpecial reports whether the marker file is a device, which turns the check off, or a named
+// pipe, which would block the start.
+func (m markerFile) isSpecial() bool {
 	info, err := os.Stat(string(m))
-	isIncomplete := err == nil && info.Mode().IsRegular() && !strings.HasSuffix(string(known), "\n")
-	if previous != local.Absolute(dir) && !isIncomplete {
-		return previous, nil
-	}
-	return "", fmt.Errorf("%s held a store before, but is now empty: mount its disk or restore it; for a new, empty store, or to recover from a bucket, remove %s", dir, m)
+	return err == nil && !info.Mode().IsRegular() && !info.IsDir()
 }
 
 // CheckMove returns an error if the data directory dir holds no store, and the marker file names
 // another directory. That usually means that the path was mistyped after a move.
 func (m markerFile) CheckMove(dir string) error {
-	// The directory's own marker file covers the other cases, so one removal permits a fresh start.
-	previous, _ := m.Check(dir)
-	if previous == "" {
-		return nil
+	previous, isIncomplete, err := m.readIfEmpty(dir)
+	switch {
+	case err != nil:
+		return err
+	case isIncomplete:
+		previous = "another directory"
+	case previous == "" || previous == local.Absolute(dir):
+		return nil // The directory's own marker file decides, so one removal permits a fresh start.
 	}
 	return fmt.Errorf("%s holds no store, but this configuration last used %s: if you have moved the data, correct the path; for a new, empty store, remove %s", dir, previous, m)
 }
@@ -120,7 +140,7 @@ func warnOfEmptyStart(dir, previous string, log *slog.Logger) {
 // Write records the path of the data directory in the marker file. Call it only after a store
 // exists in dir.
 func (m markerFile) Write(dir string, log *slog.Logger) {
-	if m == "" || dir == "" {
+	if m == "" || dir == "" || m.isSpecial() {
 		return
 	}
 	line := local.Absolute(dir) + "\n"

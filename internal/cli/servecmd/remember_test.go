@@ -68,6 +68,7 @@ func TestIncompleteMarkerRefusesAnEmptyDirectory(t *testing.T) {
 	for _, text := range []string{"", data[:len(data)/2], "\x00\x00\x00"} {
 		_, err := markerFile(filetest.Temp(t, "known", text)).Check(data)
 		require.ErrorContains(t, err, "held a store before", "%q", text)
+		require.ErrorContains(t, markerFile(filetest.Temp(t, "known", text)).CheckMove(data), "holds no store", "%q", text)
 	}
 	for marker, want := range map[string]string{filetest.Temp(t, "known", "/other\n"): "/other", filepath.Join(data, "missing"): "", os.DevNull: ""} {
 		previous, err := markerFile(marker).Check(data)
