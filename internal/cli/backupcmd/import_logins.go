@@ -2,6 +2,7 @@ package backupcmd
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -164,6 +165,9 @@ func readLoginsOfExport(ctx context.Context, name string) (_ *kinds.Logins, err 
 	})
 	if errors.Is(err, statefile.ErrMissing) {
 		return nil, cli.Usagef(`%s has no logins, because the command "export" has not written it`, name)
+	}
+	if _, isDamaged := errors.AsType[*json.SyntaxError](err); isDamaged {
+		return nil, fmt.Errorf("%s is damaged: %w; import the logins of another export or of the bucket", name, err)
 	}
 	if err != nil {
 		return nil, local.ExplainPermission(err)

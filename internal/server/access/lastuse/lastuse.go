@@ -85,12 +85,14 @@ func (l *List) Advance(ctx context.Context, days map[string]uint64) error {
 	return l.records.Append(ctx, l.name, later...)
 }
 
-// Restore keeps the later of a backup's day and the stored day for each token and account.
+// Restore keeps the later of a backup's day and the stored day for each token and account. It
+// skips a day in the future, which would hide the real uses until then.
 func Restore(ctx context.Context, records *store.Records, saved []*statefile.Entry) error {
+	tomorrow := uint64(records.Now().Time().Unix())/secondsInDay + 1
 	for _, list := range []string{db.TokenUsesList, db.AccountUsesList} {
 		days := make(map[string]uint64)
 		for _, e := range saved {
-			if e.List == list {
+			if e.List == list && e.Size <= tomorrow {
 				days[string(e.Name)] = e.Size
 			}
 		}
