@@ -56,6 +56,12 @@ func (s *Store) LastPushes(ctx context.Context, repository string, tags []*db.Ta
 // digests are passed, the tag must point to one of them, or DeleteTag fails with ErrPrecondition.
 // It fails with ErrTagUnknown if the tag does not exist.
 func (s *Store) DeleteTag(ctx context.Context, repository, tag, actor string, only ...digest.Digest) error {
+	_, err := s.RemoveTag(ctx, repository, tag, actor, only...)
+	return err
+}
+
+// RemoveTag is like DeleteTag, but also returns the digest to which the tag pointed.
+func (s *Store) RemoveTag(ctx context.Context, repository, tag, actor string, only ...digest.Digest) (digest.Digest, error) {
 	if len(only) == 0 {
 		return s.deleteTag(ctx, repository, tag, actor, nil)
 	}
@@ -65,24 +71,25 @@ func (s *Store) DeleteTag(ctx context.Context, repository, tag, actor string, on
 // DeleteUnchangedTag is like DeleteTag, but fails with ErrPrecondition if the tag has changed since
 // it was read.
 func (s *Store) DeleteUnchangedTag(ctx context.Context, repository string, read *db.Tag, actor string) error {
-	return s.deleteTag(ctx, repository, read.Name, actor, func(t *db.Tag) bool { return !t.ChangedSince(read) })
+	_, err := s.deleteTag(ctx, repository, read.Name, actor, func(t *db.Tag) bool { return !t.ChangedSince(read) })
+	return err
 }
 
-// deleteTag deletes a tag. If condition is not nil and returns false for the tag's current state,
-// deleteTag fails with ErrPrecondition instead.
-func (s *Store) deleteTag(ctx context.Context, repository, tag, actor string, condition func(*db.Tag) bool) error {
+// deleteTag deletes a tag, and returns its former digest. If condition is not nil and returns false
+// for the tag's current state, deleteTag fails with ErrPrecondition instead.
+func (s *Store) deleteTag(ctx context.Context, repository, tag, actor string, condition func(*db.Tag) bool) (former digest.Digest, _ error) {
 	if err := CheckTag(tag); err != nil {
-		return err
+		return "", err
 	}
 	if err := s.CheckWriter(ctx, repository, actor); err != nil {
-		return err
+		return "", err
 	}
 	client := ctx
 	ctx, cancel := s.db.DetachFreeing(ctx)
 	defer cancel()
 	unlock, err := s.db.Lock(ctx, db.TagKey(repository, tag))
 	if err != nil {
-		return err
+		return "", err
 	}
 	defer unlock()
 	attempt := func(ctx context.Context) error {
@@ -107,6 +114,7 @@ func (s *Store) deleteTag(ctx context.Context, repository, tag, actor string, co
 		if client.Err() != nil {
 			return context.Cause(client)
 		}
+		former = t.Digest
 		review := s.db.ReviewEntries(s.records.Now(), db.Review{Kind: db.ReviewManifest, Repository: repository, Digest: t.Digest})
 		if condition == nil {
 			return s.Untag(ctx, repository, t, db.TagChange{By: actor}, s.records.Now(), review)
@@ -124,7 +132,8 @@ func (s *Store) deleteTag(ctx context.Context, repository, tag, actor string, co
 		s.reportUntagged(ctx, repository, actor, t)
 		return s.unlistTag(ctx, repository, tag, t.Record.Timestamp.Next())
 	}
-	return s.db.Retry(ctx, "delete tag "+repository+":"+tag, func(format.Timestamp) error { return s.records.ShareSync(ctx, attempt) })
+	err = s.db.Retry(ctx, "delete tag "+repository+":"+tag, func(format.Timestamp) error { return s.records.ShareSync(ctx, attempt) })
+	return former, err
 }
 
 // Untag deletes the tag t. It replaces the tag's record with a tombstone that has the timestamp ts

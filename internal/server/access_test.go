@@ -129,7 +129,7 @@ func TestAccessHidesImages(t *testing.T) {
 	for _, want := range []string{
 		`"action":"push","user":"alice","client":"127.0.0.1","repository":"shop/app","tags":["v1"],"digest":"` + secret + `","rule":"shop"`,
 		`"action":"delete","denied":true,"user":"bob","client":"127.0.0.1","repository":"shop/app"`,
-		`"action":"delete","user":"alice","client":"127.0.0.1","repository":"shop/app","tags":["v1"],"rule":"shop"`,
+		`"action":"delete","user":"alice","client":"127.0.0.1","repository":"shop/app","tags":["v1"],"digest":"` + secret + `","rule":"shop"`,
 	} {
 		require.Contains(t, text, want)
 	}

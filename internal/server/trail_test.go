@@ -90,6 +90,19 @@ func TestPulledBy(t *testing.T) {
 	require.Len(t, deleted.Pullers, 1)
 }
 
+func TestAuditSearchFindsADeletedTagByItsNameAndItsDigest(t *testing.T) {
+	t.Parallel()
+	r := trailConfig(t).start(t)
+	image := clientAs(t, r.url, "lea").Push("app", registrytest.Image("one"), "1.2")
+	clientAs(t, r.url, "lea").Push("app", registrytest.Image("other"), "1.20")
+	as(t, "lea").Expect(http.StatusAccepted, "DELETE", r.url+"/v2/app/manifests/1.2", nil)
+	host := strings.TrimPrefix(r.url, "http://")
+	for _, search := range []string{"app:1.2", string(image.Digest), host + "/app:1.2", host + "/app@" + string(image.Digest)} {
+		require.Equal(t, []string{"push app:1.2", "delete app:1.2"}, r.events("q="+search), search)
+	}
+	require.Empty(t, r.events("q=other.example/app:1.2"))
+}
+
 func TestAuditorOnlyReads(t *testing.T) {
 	t.Parallel()
 	r := trailConfig(t).start(t)

@@ -237,7 +237,7 @@ func (f *Follower) setTag(ctx context.Context, r *repository, c *change) error {
 		f.opt.Logger.Info("moved a tag", "name", r.name+":"+c.local.Name, "from", c.local.Digest, "to", c.to.Digest)
 	}
 	if err == nil && f.opt.Changed != nil {
-		f.opt.Changed(r.name, c.local.Name, c.to.Digest)
+		f.opt.Changed(r.name, c.local.Name, c.to.Digest, false)
 	}
 	return err
 }
@@ -264,7 +264,7 @@ func (f *Follower) deleteTag(ctx context.Context, r *repository, c *change) erro
 	f.opt.Logger.Info("deleted a tag", "name", r.name+":"+c.local.Name, "from", d)
 	r.tags--
 	if f.opt.Changed != nil {
-		f.opt.Changed(r.name, c.local.Name, "")
+		f.opt.Changed(r.name, c.local.Name, d, true)
 	}
 	_, err = f.store.DeleteIfUntagged(ctx, r.name, d, f.actor, func() (bool, error) { return withImage, nil })
 	if errors.As(err, new(*images.InUseError)) {

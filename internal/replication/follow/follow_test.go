@@ -40,7 +40,7 @@ func TestFollowsSelectedImagesWithAttachments(t *testing.T) {
 		var order []string
 		f := local.follow(source, func(o *follow.Options) {
 			o.Repositories, o.Tags, o.Into = []string{"shop/**"}, []string{"v*"}, "hq"
-			o.Changed = func(_, tag string, _ digest.Digest) { order = append(order, tag) }
+			o.Changed = func(_, tag string, _ digest.Digest, _ bool) { order = append(order, tag) }
 		})
 		require.Equal(t, 2, pass(t, f).Tags)
 		signatureTag := images.DigestTag(index.Digest) + ".sig"
@@ -553,7 +553,7 @@ func testTakeover(t *testing.T, source, local *site, _ *follow.Follower) {
 	var writers []string
 	start := func(name string, disk interceptedDisk) (*follow.Follower, func()) {
 		f := newFollower(t, local.clock.open(t, disk), source, func(o *follow.Options) {
-			o.Changed = func(string, string, digest.Digest) { mu.Lock(); writers = append(writers, name); mu.Unlock() }
+			o.Changed = func(string, string, digest.Digest, bool) { mu.Lock(); writers = append(writers, name); mu.Unlock() }
 		})
 		return f, run(t, f)
 	}

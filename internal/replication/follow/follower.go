@@ -69,10 +69,9 @@ type Options struct {
 	// Tokens, if set, is called in each poll with the list of robot tokens that the source serves
 	// at TokensPath.
 	Tokens func(ctx context.Context, document []byte) error
-	// Changed is called after the follower has set or deleted a tag. For a deletion, d is "". If
-	// the follower has deleted a revoked signature, reference is that signature's digest instead of
-	// a tag.
-	Changed func(repository, reference string, d digest.Digest)
+	// Changed is called after the follower has set or deleted a tag of the manifest d. If it has
+	// deleted the signature d, tag is "".
+	Changed func(repository, tag string, d digest.Digest, isDeleted bool)
 	Logger  *slog.Logger
 }
 

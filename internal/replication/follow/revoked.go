@@ -162,7 +162,7 @@ func (f *Follower) deleteSignature(ctx context.Context, r *repository, d digest.
 	}
 	f.opt.Logger.Info("deleted a revoked signature", "name", images.Name(r.name, "", d))
 	if f.opt.Changed != nil {
-		f.opt.Changed(r.name, string(d), "")
+		f.opt.Changed(r.name, "", d, true)
 	}
 	return nil
 }

@@ -189,7 +189,7 @@ func TestEvents(t *testing.T) {
 	g.do("DELETE", "/v2/a/blobs/"+config.String(), nil)
 	expect() // a refused request causes no event
 	g.do("DELETE", "/v2/a/manifests/v", nil)
-	expect(Event{Action: ActionDelete, Tags: []string{"v"}})
+	expect(Event{Action: ActionDelete, Digest: d, Tags: []string{"v"}})
 	g.do("DELETE", "/v2/a/manifests/"+d.String(), nil)
 	expect(Event{Action: ActionDelete, Digest: d})
 	signature := "sha256-" + d.Encoded() + ".sig" // deleted together with its image
@@ -199,7 +199,7 @@ func TestEvents(t *testing.T) {
 	g.do("DELETE", "/v2/a/manifests/w", nil)
 	g.events = nil
 	require.Equal(t, http.StatusAccepted, g.do("DELETE", "/v2/a/manifests/"+d.String(), nil).StatusCode)
-	expect(Event{Action: ActionDelete, Digest: d}, Event{Action: ActionDelete, Tags: []string{signature, "v"}})
+	expect(Event{Action: ActionDelete, Digest: d}, Event{Action: ActionDelete, Digest: d, Tags: []string{signature, "v"}})
 }
 
 func TestErrorsHaveTheirCodes(t *testing.T) {

@@ -176,10 +176,11 @@ func (c *call) deleteManifest() error {
 		only = []digest.Digest{now.Digest}
 	}
 	if c.tag != "" {
-		if err := c.h.store.DeleteTag(c.r.Context(), c.route.name, c.tag, c.grant.author(), only...); err != nil {
+		former, err := c.h.store.RemoveTag(c.r.Context(), c.route.name, c.tag, c.grant.author(), only...)
+		if err != nil {
 			return err
 		}
-		c.event(Event{Action: ActionDelete, Tags: []string{c.tag}})
+		c.event(Event{Action: ActionDelete, Digest: former, Tags: []string{c.tag}})
 		c.warnIfRunning(c.tag, "")
 		return c.empty(http.StatusAccepted)
 	}
@@ -197,7 +198,7 @@ func (c *call) deleteManifest() error {
 		c.log().Warn("cannot read the tags of a deleted manifest; notifications will lack them", "error", err)
 	}
 	if len(tags) > 0 {
-		c.event(Event{Action: ActionDelete, Tags: tags})
+		c.event(Event{Action: ActionDelete, Digest: c.digest, Tags: tags})
 	}
 	return c.empty(http.StatusAccepted)
 }

@@ -268,7 +268,7 @@ type Event struct {
 	Action     string
 	Repository string
 	From       string        // source of a mount, if the client named it
-	Digest     digest.Digest // "" if a tag was deleted
+	Digest     digest.Digest // for deleted tags, the image that they named
 	Tags       []string      // the tags that were set, deleted, or pulled
 	MediaType  string
 	Size       int64          // bytes of the blob or manifest; 0 for deletions

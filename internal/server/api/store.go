@@ -30,7 +30,7 @@ type ImageStore interface {
 	PutManifest(ctx context.Context, repository string, put images.PutManifest) (*images.Manifest, error)
 	DeleteManifest(ctx context.Context, repository string, d digest.Digest, by string) error
 	DeletedTags(ctx context.Context, repository string, d digest.Digest) ([]string, error)
-	DeleteTag(ctx context.Context, repository, tag, by string, only ...digest.Digest) error
+	RemoveTag(ctx context.Context, repository, tag, by string, only ...digest.Digest) (digest.Digest, error)
 
 	Tags(ctx context.Context, repository, after string, n int) (page []string, more bool, err error)
 	Repositories(ctx context.Context, after string, n int) (page []string, more bool, err error)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -72,10 +73,26 @@ func TestSearchMatchesTheRecord(t *testing.T) {
 	}
 }
 
+func TestSearchMatchesAnEntireTag(t *testing.T) {
+	s := newSearcher(t,
+		access.Record{Action: "push", User: "robot:ci", Repository: "shop/app", Tags: []string{"1.2", "RC"}, Digest: image},
+		access.Record{Action: "push", User: "robot:ci", Repository: "shop/app", Tags: []string{"1.20"}, Digest: image},
+		access.Record{Action: "push", Repository: "shop/app", Tags: []string{"1.2-slim"}, Denied: true, Reason: "shop/app:1.2-slim is immutable"},
+		access.Record{Action: "delete", Client: "2001:db8::12", Repository: "shop/app", Tags: []string{"0.9", "1.2"}},
+	)
+	for search, want := range map[string]string{
+		"shop/app:1.2": "03", "app:1.2": "03", ":1.2": "03", "app:1.20": "1", "app:1": "", "app:rc": "0", "app:1.2@" + string(image): "0",
+		"app:": "0123", "1.2": "0123", "app 1.2": "0123", "shop/app:1.2, rc": "0", "robot:c": "01", "2001:db8::1": "3",
+	} {
+		require.Equal(t, want, find(t, s, search), search)
+	}
+}
+
 // Hints only save time: any piece of an event's text finds the same records with and without them.
 func TestHintsHideNothing(t *testing.T) {
 	s := newSearcher(t, samples...)
 	random := rand.New(rand.NewPCG(1, 0))
+	cutTag := regexp.MustCompile(`(^|b):[\w.]+$`) // The repositories with tags end in "web".
 	for range 1000 {
 		text := []rune(textOf(trail.Entry{Record: samples[random.IntN(len(samples))], Machine: "reg1"}))
 		start := random.IntN(len(text))
@@ -90,7 +107,8 @@ func TestHintsHideNothing(t *testing.T) {
 				want += fmt.Sprint(i)
 			}
 		}
-		require.NotEmpty(t, want, search)
+		endsInsideTag := cutTag.MatchString(search) && want == ""
+		require.True(t, want != "" || endsInsideTag, search)
 		require.Equal(t, want, find(t, s, search), search)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/trail"
@@ -78,11 +79,22 @@ func (list words) match(e trail.Entry) bool {
 	}
 	text := textOf(e)
 	for _, w := range list {
-		if !strings.Contains(text, w.text) && !w.isIDIn(e.Record) && !w.isImageIn(e.Record, text) {
+		if !mentions(e.Record, text, w.text) && !w.isIDIn(e.Record) && !w.isImageIn(e.Record, text) {
 			return false
 		}
 	}
 	return true
+}
+
+// mentions reports whether the text of a record contains part. If part names a tag of the record's
+// repository, the entire tag must match, so that app:1.2 does not find app:1.20.
+func mentions(r access.Record, text, part string) bool {
+	if !strings.Contains(text, part) {
+		return false
+	}
+	repository, tag, _ := strings.Cut(part, ":")
+	namesTag := len(r.Tags) > 0 && strings.HasSuffix(r.Repository, repository) && images.CheckTag(tag) == nil
+	return !namesTag || slices.ContainsFunc(r.Tags, func(t string) bool { return strings.EqualFold(t, tag) })
 }
 
 // textOf returns what a row prints, and the record's other names, without the IDs.
@@ -119,5 +131,5 @@ func (w word) isIDIn(r access.Record) bool {
 func (w word) isImageIn(r access.Record, text string) bool {
 	_, encoded, _ := strings.Cut(string(r.Digest), ":")
 	hasDigest := strings.HasPrefix(string(r.Digest), w.digest) || strings.HasPrefix(encoded, w.digest)
-	return w.digest != "" && hasDigest && strings.Contains(text, w.name)
+	return w.digest != "" && hasDigest && mentions(r, text, w.name)
 }

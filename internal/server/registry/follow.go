@@ -50,17 +50,15 @@ func (h *Registry) newFollowers(sources []follow.Options) error {
 				return public
 			}
 		}
-		opt.Changed = func(repository, reference string, d digest.Digest) {
+		opt.Changed = func(repository, tag string, d digest.Digest, isDeleted bool) {
 			h.hooks.Changed(repository)
 			action := policy.Push
-			if d == "" {
+			if isDeleted {
 				action = policy.Delete
 			}
 			record := access.Record{Action: string(action), User: images.FollowActor(opt.Name), Repository: repository, Digest: d}
-			if signature, err := digest.Parse(reference); err == nil {
-				record.Digest = signature
-			} else {
-				record.Tags = []string{reference}
+			if tag != "" {
+				record.Tags = []string{tag}
 			}
 			h.Audit.Write(record)
 		}

@@ -69,8 +69,8 @@ func (s *AuditSearch) URLQuery() url.Values {
 	return query
 }
 
-// query validates the search.
-func (s *AuditSearch) query(r *route.Request) (q auditsearch.Query, err error) {
+// auditQuery validates a search.
+func (h *Handler) auditQuery(r *route.Request, s AuditSearch) (q auditsearch.Query, err error) {
 	const wrongDate = "Write dates in the form 2026-12-01."
 	if s.Since != "" {
 		if q.Since, err = time.Parse(time.DateOnly, s.Since); err != nil {
@@ -94,6 +94,9 @@ func (s *AuditSearch) query(r *route.Request) (q auditsearch.Query, err error) {
 	}
 	q.Limit = cmp.Or(s.Rows, shownEvents)
 	q.Words, err = searchWords(s.Search)
+	for i, word := range q.Words {
+		q.Words[i] = h.withoutOwnHost(r, word)
+	}
 	return q, err
 }
 
@@ -123,7 +126,7 @@ func (h *Handler) searchAudit(ctx context.Context, q auditsearch.Query) (auditse
 
 // readAudit finds the audit events that match the search in v.
 func (h *Handler) readAudit(r *route.Request, v *Access, hideRoutine bool) error {
-	q, err := v.query(r)
+	q, err := h.auditQuery(r, v.AuditSearch)
 	if err != nil {
 		return err
 	}
@@ -154,8 +157,7 @@ func (h *Handler) downloadAudit(r *route.Request) (*route.Page, error) {
 	if !r.Viewer.MayAudit() || h.opt.Tokens == nil {
 		return nil, route.NewProblem(http.StatusForbidden, "Reading the audit log requires the audit permission.")
 	}
-	search := auditSearchOf(r)
-	q, err := search.query(r)
+	q, err := h.auditQuery(r, auditSearchOf(r))
 	if err != nil {
 		return nil, err
 	}

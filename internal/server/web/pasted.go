@@ -19,9 +19,8 @@ import (
 func (h *Handler) pasted(r *route.Request, text string) string {
 	words := strings.Fields(text)
 	for _, word := range words {
-		host, name, _ := strings.Cut(strings.TrimPrefix(word, "oci://"), "/")
-		isOwn := host == h.host(r.Request) || host == r.Host || slices.Contains(h.opt.Running.Hosts, host)
-		if !isOwn || name == "" {
+		name := h.withoutOwnHost(r, word)
+		if name == word {
 			continue
 		}
 		if i := slices.Index(words, "--version"); i >= 0 && i+1 < len(words) { // Helm names the tag separately.
@@ -30,6 +29,17 @@ func (h *Handler) pasted(r *route.Request, text string) string {
 		return name
 	}
 	return strings.TrimSpace(text)
+}
+
+// withoutOwnHost returns the NAME of HOST/NAME if HOST is this registry, and otherwise the word.
+func (h *Handler) withoutOwnHost(r *route.Request, word string) string {
+	host, name, _ := strings.Cut(strings.TrimPrefix(word, "oci://"), "/")
+	isHost := func(own string) bool { return strings.EqualFold(own, host) }
+	isOwn := isHost(h.host(r.Request)) || isHost(r.Host) || slices.ContainsFunc(h.opt.Running.Hosts, isHost)
+	if !isOwn || name == "" {
+		return word
+	}
+	return name
 }
 
 // repositoryOf returns a reference without its tag and its digest.
