@@ -173,13 +173,12 @@ func (related relatives) ancestors(own *lineage) (list []found) {
 
 // withoutEarlierBuilds removes from an image's ancestors the earlier builds of any of its copies.
 func (related relatives) withoutEarlierBuilds(ancestors []found, own *lineage, config digestKey) []found {
-	var earlier []digestKey
-	for _, f := range related[own.top] {
-		if f.manifest.config == config {
-			earlier = append(earlier, f.earlierBuilds()...)
+	for _, same := range related[own.top] {
+		if same.manifest.config == config {
+			ancestors = slices.DeleteFunc(ancestors, func(f found) bool { return same.hasEarlierBuild(f.manifest.config) })
 		}
 	}
-	return slices.DeleteFunc(ancestors, func(f found) bool { return slices.Contains(earlier, f.manifest.config) })
+	return ancestors
 }
 
 // nearerFirst orders the ancestors of one image.
@@ -220,9 +219,9 @@ type describedCopy struct {
 	moved []MovedTag // the most specific first
 }
 
-func describeCopy(f found, shown *lineage) describedCopy {
-	r, m := f.repository, f.manifest
-	c := describedCopy{found: f, BaseCopy: BaseCopy{Repository: r.name, Digest: m.digest}}
+func (f found) baseCopy() BaseCopy {
+	m := f.manifest
+	c := BaseCopy{Repository: f.repository.name, Digest: m.digest}
 	if len(m.parents) > 0 {
 		c.Index = slices.MaxFunc(m.parents, func(a, b *manifest) int { return cmp.Compare(a.pushed, b.pushed) }).digest
 	}
@@ -233,7 +232,13 @@ func describeCopy(f found, shown *lineage) describedCopy {
 	}
 	slices.SortFunc(c.Tags, moreSpecificFirst)
 	c.Tags = slices.Compact(c.Tags)
-	for _, t := range r.formerTags[m.config] {
+	return c
+}
+
+func describeCopy(f found, shown *lineage) describedCopy {
+	r, m := f.repository, f.manifest
+	c := describedCopy{found: f, BaseCopy: f.baseCopy()}
+	for _, t := range r.movingTags[m.config] {
 		if now := t.movedTo(&m.lineage, shown); now != nil && !t.isCache() {
 			c.moved = append(c.moved, MovedTag{Repository: r.name, Tag: t.name, From: m.digest, To: now.digest, Warning: true})
 		}

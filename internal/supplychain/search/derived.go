@@ -65,10 +65,10 @@ func (x *Index) Derived(ctx context.Context, repository string, digests []digest
 			result.Indexes = own.indexesOf(d)
 		}
 	}
-	var rows []derivedTag
+	var rows, derived []derivedTag
 	passed := 0
 	for _, r := range v.repositories {
-		derived := r.derivedTags(bases)
+		derived = r.appendDerivedTags(derived[:0], bases)
 		page := derived[min(max(offset-passed, 0), len(derived)):min(max(offset+limit-passed, 0), len(derived))]
 		passed += len(derived)
 		current, err := x.currentTags(ctx, r.name, page)
@@ -146,8 +146,8 @@ type derivedTag struct {
 	base *lineage
 }
 
-// derivedTags returns the tags that lead to an image that extends one of the bases, sorted by name.
-func (r *repository) derivedTags(bases []*lineage) (list []derivedTag) {
+// appendDerivedTags appends the tags whose image extends one of the bases, sorted by name.
+func (r *repository) appendDerivedTags(list []derivedTag, bases []*lineage) []derivedTag {
 	for i := range r.tags {
 		t := &r.tags[i]
 		if t.isCache() {
@@ -205,10 +205,21 @@ func (row derivedTag) describe(bases []*lineage, related relatives) DerivedImage
 			}
 		}
 	}
-	if ancestors := related.withoutEarlierBuilds(related.ancestors(own), own, m.config); len(ancestors) > 0 {
-		nearest := slices.MinFunc(ancestors, nearerFirst)
-		ancestors = slices.DeleteFunc(ancestors, func(f found) bool { return nearerFirst(nearest, f) < 0 })
-		image.Base = &describeBases(ancestors, own)[0].Copies[0]
-	}
+	image.Base = related.nearestBase(m)
 	return image
+}
+
+// nearestBase returns the first copy of an image's first base, or nil.
+func (related relatives) nearestBase(m *manifest) *BaseCopy {
+	own := &m.lineage
+	ancestors := related.withoutEarlierBuilds(related.ancestors(own), own, m.config)
+	if len(ancestors) == 0 {
+		return nil
+	}
+	nearest := slices.MinFunc(ancestors, nearerFirst)
+	ancestors = slices.DeleteFunc(ancestors, func(f found) bool { return nearerFirst(nearest, f) < 0 })
+	if len(ancestors) == 1 { // Moved tags only decide between copies.
+		return new(nearest.baseCopy())
+	}
+	return &describeBases(ancestors, own)[0].Copies[0]
 }

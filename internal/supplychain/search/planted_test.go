@@ -12,7 +12,7 @@ import (
 // Without -planted, the test checks only that the edits apply.
 func TestPlantedBugsAreFound(t *testing.T) {
 	bugs := []struct{ name, file, old, new, symptom string }{
-		{"an earlier build is a base", "bases.go", "slices.Contains(earlier, f.manifest.config)", "OLD && !BUG", "earlier build as a base"},
+		{"an earlier build is a base", "bases.go", "same.hasEarlierBuild(f.manifest.config)", "OLD && !BUG", "earlier build as a base"},
 		{"a build cache is a base", "bases.go", "!f.isBuildCache()", "(OLD || BUG)", "false base|wrong copies"},
 		{"a build cache is built on its base", "derived.go", "if t.isCache()", "OLD && !BUG", "wrong tags built on"},
 		{"the nearest base hides the others", "bases.go", "if !exists {", "if !exists && len(bases) > 0 && BUG { continue }; OLD", "missing base"},

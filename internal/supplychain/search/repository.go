@@ -33,8 +33,8 @@ type repository struct {
 	tags      []tag      // sorted by name
 	// deleted holds the manifests in the tags' histories that the repository no longer lists.
 	deleted map[digest.Digest]deletedManifest
-	// formerTags holds the tags that have an image in their history, by the image's configuration.
-	formerTags map[digestKey][]*tag
+	// movingTags holds the tags that have a history, by the configuration of each named image.
+	movingTags map[digestKey][]*tag
 	// isCache is true if the repository has tags, and they are all those of a build cache.
 	isCache bool
 }
@@ -46,6 +46,7 @@ type tag struct {
 	former  []digest.Digest // the manifests in the tag's history, newest first
 	// images are the stored images that the tag leads to, directly or through an index.
 	images []*manifest
+	named  []namedImage // the present and former images, newest first; nil without a history
 }
 
 // find returns the manifest with a digest, or nil.

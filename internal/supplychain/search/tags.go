@@ -20,6 +20,12 @@ type deletedManifest struct {
 	children []digest.Digest
 }
 
+// namedImage is an image in a tag's history.
+type namedImage struct {
+	config digestKey
+	age    int // the number of manifests that the tag has named since
+}
+
 func formerManifests(t *db.Tag) (digests []digest.Digest) {
 	for _, change := range t.History {
 		if db.ValidateDigest(change.Digest) == nil {
@@ -76,16 +82,21 @@ func (u *update) readDeletedManifest(ctx context.Context, repository string, d d
 
 // linkTags connects each tag to its present and former images.
 func (r *repository) linkTags() {
-	r.formerTags = make(map[digestKey][]*tag)
+	r.movingTags = make(map[digestKey][]*tag)
 	r.isCache = len(r.tags) > 0
 	for i := range r.tags {
 		t := &r.tags[i]
 		r.isCache = r.isCache && t.isCache()
 		t.images = r.imagesOf(t)
-		for _, d := range t.former {
+		t.named = nil
+		if len(t.former) == 0 {
+			continue
+		}
+		for age, d := range slices.Concat([]digest.Digest{t.digest}, t.former) {
 			for _, config := range r.configsOf(d) {
-				if tags := r.formerTags[config]; len(tags) == 0 || tags[len(tags)-1] != t {
-					r.formerTags[config] = append(tags, t)
+				t.named = append(t.named, namedImage{config, age})
+				if tags := r.movingTags[config]; len(tags) == 0 || tags[len(tags)-1] != t {
+					r.movingTags[config] = append(tags, t)
 				}
 			}
 		}
@@ -141,7 +152,7 @@ func (t *tag) isCache() bool { return label.IsCacheTag(t.name) }
 func (f found) isBuildCache() bool {
 	tags := f.manifest.allTags()
 	if len(tags) == 0 {
-		tags = f.repository.formerTags[f.manifest.config]
+		tags = f.repository.movingTags[f.manifest.config]
 	}
 	if len(tags) == 0 {
 		return f.repository.isCache
@@ -149,20 +160,14 @@ func (f found) isBuildCache() bool {
 	return !slices.ContainsFunc(tags, func(t *tag) bool { return !t.isCache() })
 }
 
-// earlierBuilds returns the configurations of the images that a tag has named before it named f.
-func (f found) earlierBuilds() (configs []digestKey) {
-	r, own := f.repository, f.manifest.config
-	for _, t := range slices.Concat(f.manifest.allTags(), r.formerTags[own]) {
-		isEarlier := slices.Contains(r.configsOf(t.digest), own)
-		for _, d := range t.former {
-			named := r.configsOf(d)
-			if isEarlier {
-				configs = append(configs, named...)
-			}
-			isEarlier = isEarlier || slices.Contains(named, own)
-		}
-	}
-	return configs
+// hasEarlierBuild reports whether a tag has named the image with the given configuration before it
+// named f.
+func (f found) hasEarlierBuild(config digestKey) bool {
+	own := f.manifest.config
+	return slices.ContainsFunc(f.repository.movingTags[own], func(t *tag) bool {
+		newest := t.named[slices.IndexFunc(t.named, func(n namedImage) bool { return n.config == own })]
+		return slices.ContainsFunc(t.named, func(n namedImage) bool { return n.config == config && n.age > newest.age })
+	})
 }
 
 // movedTo returns the image to which the tag has moved on from base, or nil if the tag gives the
