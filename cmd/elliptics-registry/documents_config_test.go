@@ -56,7 +56,7 @@ var examplePlaces = map[string]string{
 	"signin scopes":                  "auth: {oidc: [{name: example, issuer: 'https://example.com', audience: a, %s}]}",
 	"config parallelPods auth.teams": helmValues,
 	"fullnameOverride envFrom extraVolumes admins scanner cluster cluster.replicas persistence secretHooks": helmValues,
-	"apiVersion imagePullPolicy on mirrors id_tokens":                                                       otherProgram,
+	"apiVersion imagePullPolicy on mirrors id_tokens teams registry.example.com":                            otherProgram,
 }
 
 // pagePrerequisites holds the settings that a page expects besides those of the guide.

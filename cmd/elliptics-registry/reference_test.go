@@ -70,6 +70,7 @@ The help of a destructive command says what it removes, and whether that can be 
 | ~purge --yes~ | It removes a manifest or a blob permanently. |
 | ~purge --backups~ | It also deletes the purged blobs from the bucket, so earlier snapshots lose the images that need them. |
 | ~--accept-loss~ of ~repair~ and ~scrub~ | It discards data that no group can read. |
+| ~team apply --remove-robots~ | It removes the robots that the file lacks, which permanently ends their tokens. |
 
 ## Shared flags
 

@@ -147,6 +147,7 @@ var jsonDocuments = map[string]struct {
 	"user invite":                    {"", ops.Invitation{}},     // TestAccountCommands runs it
 	"user list":                      {"", accesscmd.UserList{}}, // TestTeamCommands runs it, and the following ones
 	"team list":                      {"", apiclient.TeamList{}},
+	"team apply":                     {"", accesscmd.AppliedTeams{}},
 	"team create":                    {"", ops.ChangedTeam{}},
 	"team add":                       {"", ops.ChangedTeam{}},
 	"team rm-member":                 {"", ops.ChangedTeam{}},

@@ -116,7 +116,7 @@ func TestMirrorOnlyRefusesEveryChange(t *testing.T) {
 		"repository": "app", "image": "app:1", "source": "app:1", "destination": "copy", "environment": "production", "images": "app:1",
 		"id": "backup-dropped:5f0c9a4e", "name": "alice", "team": "shop", "member": "alice", "role": "reader", "rules": "[]", "code": "code",
 		"current": "long s3cr3t", "password": "other s3cr3t", "rule": "signed", "target": r.image, "reason": "urgent", "expires": "1d",
-		"url": "https://ci.example.com", "tags": "v*",
+		"url": "https://ci.example.com", "tags": "v*", "file": "teams: {}",
 	}
 	special := map[string]string{
 		"/ui/scans/{reference}":   `{"failure": "no memory"}`,

@@ -9,6 +9,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/apiclient"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/teamfile"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/target"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
@@ -26,7 +27,8 @@ restore images, and manage the members and robots.
 Only administrators create and remove teams. Every change needs a password, not a token.` + cli.ExitHelp,
 		Args: cobra.NoArgs,
 	}
-	cmd.AddCommand(teamCreateCommand(), teamListCommand(), teamAddCommand(), teamRmMemberCommand(), teamRmCommand(), teamRetentionCommand(), teamImmutableCommand(), teamWebhookCommand())
+	cmd.AddCommand(teamCreateCommand(), teamListCommand(), teamApplyCommand(), teamAddCommand(), teamRmMemberCommand(), teamRmCommand())
+	cmd.AddCommand(teamRetentionCommand(), teamImmutableCommand(), teamWebhookCommand())
 	return cmd
 }
 
@@ -127,19 +129,28 @@ Removing one of the team's own robots also ends its tokens, which cannot be undo
 
 func teamListCommand() *cobra.Command {
 	var flags target.CallFlags
+	var asYAML bool
 	cmd := &cobra.Command{
 		Use:         "list URL",
 		Short:       "List your teams with their members; administrators see all teams",
 		Args:        cobra.NoArgs,
 		Annotations: cli.ReadOnly(),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
+			printList := printTeams
+			if asYAML {
+				printList = func(w io.Writer, list apiclient.TeamList) error { return teamfile.Write(w, list.Teams) }
+			}
+			if asYAML && flags.JSON {
+				return cli.Usagef("--yaml cannot be combined with --json")
+			}
 			return target.CallAndPrint(cmd, &flags, func(client *apiclient.Client) (apiclient.TeamList, error) {
 				list, notices, err := client.Teams(cmd.Context())
 				warnOfEach(cmd, slices.Concat(notices, inactiveRoles(list)))
 				return list, err
-			}, printTeams)
+			}, printList)
 		}),
 	}
+	cmd.Flags().BoolVar(&asYAML, "yaml", false, `print a file for "team apply"`)
 	flags.Add(cmd)
 	return cmd
 }

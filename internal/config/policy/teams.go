@@ -236,6 +236,12 @@ func IsTeamRobot(name string) bool {
 	return ok
 }
 
+// IsRobotOf reports whether a user name is that of one of a team's own robots.
+func IsRobotOf(team, name string) bool {
+	_, owner, ok := ParseTeamRobot(name)
+	return ok && owner == team
+}
+
 // CheckTeamName checks the name of a team, or of a robot within its team.
 func CheckTeamName(name string) error {
 	if len(name) > 48 || !component.MatchString(name) {

@@ -64,6 +64,7 @@ var bodyRules = map[string]route.BodyRule{
 	"POST /ui/undelete":        deleterBody,
 	"POST /ui/commands/rm":     deleterBody,
 	"POST /ui/free":            deleterBody,
+	"POST /ui/teams/plan":      adminBody,
 	"POST /ui/tokens/create":   userBody,
 	"POST /ui/tokens/revoke":   userBody,
 }

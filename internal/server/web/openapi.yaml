@@ -958,6 +958,22 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/ChangedTeam"}}}
         default: {$ref: "#/components/responses/Error"}
 
+  /ui/teams/plan:
+    post:
+      operationId: planTeams
+      summary: Check a file of teams, and list the changes that would make the teams match it
+      description: >-
+        It changes nothing. It requires the admin permission, or a lead of the teams that would change, with a password or a sign-in.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/PlanTeamsRequest"}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/TeamPlan"}}}
+        default: {$ref: "#/components/responses/Error"}
+
   /ui/team/{name}/retention:
     get:
       operationId: getTeamRetention
@@ -978,7 +994,7 @@ paths:
       operationId: previewTeamRetention
       summary: Preview a team's retention rules after adding, replacing, or removing one
       description: >-
-        It requires a lead of the team or an administrator, with a password or a sign-in instead of a token.
+        It requires the admin permission, or a lead of the team with a password or a sign-in.
         It changes nothing.
       requestBody:
         required: true
@@ -1043,7 +1059,7 @@ paths:
       operationId: previewTeamImmutable
       summary: List the tags that a new immutability rule would cover
       description: >-
-        It requires a lead of the team or an administrator, with a password or a sign-in instead of a token.
+        It requires the admin permission, or a lead of the team with a password or a sign-in.
         It changes nothing.
       requestBody:
         required: true
@@ -1094,7 +1110,7 @@ paths:
       operationId: getTeamWebhooks
       summary: Show a team's webhooks, and this machine's latest deliveries
       description: >-
-        It requires a lead of the team or an administrator, with a password or a sign-in instead of a token.
+        It requires the admin permission, or a lead of the team with a password or a sign-in.
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
       responses:
@@ -2355,6 +2371,13 @@ components:
       type: object
       required: [from, to, path, added, removed, changed, growth, directories, changes, page, pages]
       description: The paths below a directory that differ between two images. The counts include directories.
+    FileMistake:
+      properties:
+        line: {type: integer}
+        message: {type: string}
+      type: object
+      required: [line, message]
+      description: A mistake in one line of a file.
     FilesPage:
       properties:
         repository: {type: string}
@@ -3021,6 +3044,13 @@ components:
       additionalProperties: false
       type: object
       required: [configuration]
+    PlanTeamsRequest:
+      properties:
+        file: {type: string, minLength: 1, description: The YAML text.}
+        remove_robots: {type: boolean, description: Also remove a team's own robots that the file lacks.}
+      additionalProperties: false
+      type: object
+      required: [file]
     Platform:
       properties:
         name: {type: string}
@@ -3746,6 +3776,16 @@ components:
       type: object
       required: [machine, events, coverage]
       description: The newest successful actions in a team, up to 100, except for scans.
+    TeamChange:
+      properties:
+        action: {type: string, enum: [create, add, promote, demote, remove]}
+        team: {type: string}
+        member: {type: string}
+        role: {type: string, description: The role after the change.}
+        previous: {type: string, description: The role before the change.}
+      type: object
+      required: [action, team]
+      description: TeamChange creates a team, or changes one of its members or robots.
     TeamEvent:
       properties:
         time: {type: string, format: date-time}
@@ -3829,6 +3869,14 @@ components:
       type: object
       required: [name, namespace, members, robots, may_manage, repositories, listing]
       description: A team with its repositories.
+    TeamPlan:
+      properties:
+        changes: {items: {$ref: '#/components/schemas/TeamChange'}, type: array, description: The changes in the order in which they must be made. It is empty if the file has mistakes.}
+        problems: {items: {type: string}, type: array, description: 'What the changes leave unresolved: inactive members, suspended teams, and robots that stay.'}
+        mistakes: {items: {$ref: '#/components/schemas/FileMistake'}, type: array, description: The reasons why the file cannot be applied.}
+      type: object
+      required: [changes]
+      description: What would make the teams of a registry match a file.
     TeamRetention:
       properties:
         team: {type: string}

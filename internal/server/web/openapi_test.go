@@ -361,6 +361,7 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 	c.call(200, "/ui/teams/webhooks/test", old)
 	c.call(200, "/ui/team/shop/webhooks", "")
 	c.call(200, "/ui/teams/webhooks/remove", old)
+	c.call(200, "/ui/teams/plan", `{"file": "teams: {shop: {reader: [users]}}"}`)
 	c.call(200, "/ui/teams/remove-member", `{"team": "shop", "member": "dave"}`)
 	c.call(200, "/ui/teams/remove", `{"team": "shop"}`)
 	require.Contains(t, c.call(200, "/ui/access", ""), "invited_until")

@@ -44,7 +44,7 @@ var documentTypes = map[string]any{
 
 	"/ui/team/webhooks": ops.TeamWebhooks{}, "POST /ui/teams/webhooks/add": ops.NewWebhook{},
 
-	"/ui/team/activity": TeamActivity{}, "/ui/pulled": PulledBy{},
+	"/ui/team/activity": TeamActivity{}, "/ui/pulled": PulledBy{}, "POST /ui/teams/plan": ops.TeamPlan{},
 
 	"/ui/untagged": UntaggedPage{}, "POST /ui/untagged/delete": CleanupResult{},
 

@@ -90,7 +90,7 @@ func (h *Handler) teamTabs(ctx context.Context, team *teams.Team, t TeamHeader, 
 
 // tabOf returns the path of the tab that lists a member or a robot of a team.
 func tabOf(team, member string) string {
-	if isRobotOf(team, member) {
+	if policy.IsRobotOf(team, member) {
 		return "team/" + team + "/robots"
 	}
 	return "team/" + team + "/members"
@@ -99,21 +99,29 @@ func tabOf(team, member string) string {
 // visibleTeam returns the team that the path names, and the header for one of its tabs. It fails
 // unless the viewer may see the team.
 func (h *Handler) visibleTeam(r *route.Request, tab string) (*teams.Team, TeamHeader, error) {
-	if err := h.requireTeams(r); err != nil {
-		return nil, TeamHeader{}, err
-	}
-	current, err := h.readTeams(r.Context())
+	t, err := h.findVisibleTeam(r, r.PathValue("name"))
 	if err != nil {
 		return nil, TeamHeader{}, err
 	}
-	if r.Viewer.ByToken && !r.Viewer.Admin {
-		return nil, TeamHeader{}, route.NotFound("A token cannot see teams." + h.pageHint(r, "teams"))
-	}
-	t := current.Find(r.PathValue("name"))
-	if t == nil || !r.Viewer.MaySeeTeam(t.Team) {
-		return nil, TeamHeader{}, errTeamUnknown
-	}
 	return t, h.teamHeader(r, t, tab), nil
+}
+
+func (h *Handler) findVisibleTeam(r *route.Request, name string) (*teams.Team, error) {
+	if err := h.requireTeams(r); err != nil {
+		return nil, err
+	}
+	current, err := h.readTeams(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	if r.Viewer.ByToken && !r.Viewer.Admin {
+		return nil, route.NotFound("A token cannot see teams." + h.pageHint(r, "teams"))
+	}
+	t := current.Find(name)
+	if t == nil || !r.Viewer.MaySeeTeam(t.Team) {
+		return nil, errTeamUnknown
+	}
+	return t, nil
 }
 
 func (h *Handler) teamHeader(r *route.Request, t *teams.Team, tab string) TeamHeader {
@@ -146,7 +154,7 @@ func (h *Handler) describeMembers(r *route.Request, t *teams.Team, header TeamHe
 	v.Team = h.describeTeam(t.Team, h.knownUsers(r.Context(), &v.Notices))
 	if v.MayManage {
 		var err error
-		v.Tokens, err = h.tokensOf(r.Context(), func(owner string) bool { return isRobotOf(t.Name, owner) })
+		v.Tokens, err = h.tokensOf(r.Context(), func(owner string) bool { return policy.IsRobotOf(t.Name, owner) })
 		h.noteUnread(&v.Notices, "Some tokens", err)
 	}
 	return v

@@ -88,7 +88,7 @@ func isActivityOf(t *teams.Team, r access.Record) bool {
 	case r.Repository != "":
 		return t.Has(r.Repository)
 	}
-	return isRobotOf(t.Name, r.For)
+	return policy.IsRobotOf(t.Name, r.For)
 }
 
 // changedName returns the name of the immutability rule or the webhook that a record is about.

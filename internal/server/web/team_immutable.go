@@ -72,7 +72,7 @@ func describeSelection(t *teams.Team, s policy.Selection) string {
 }
 
 func (h *Handler) previewImmutable(r *route.Request, request ops.ImmutableRequest) (*route.Reply[ops.ImmutablePreview], error) {
-	t, _, err := h.checkTeamChange(r, access.ActionTeamImmutableAdd, request.Team)
+	t, err := h.checkTeamPreview(r, access.ActionTeamImmutableAdd, request.Team)
 	if err != nil {
 		return nil, err
 	}

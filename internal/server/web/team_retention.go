@@ -105,17 +105,13 @@ func (h *Handler) teamRetention(r *route.Request) (*route.Page, error) {
 	return &route.Page{Title: "Team " + t.Name + ": retention", Section: "teams", Template: "team_retention.html", View: v}, nil
 }
 
-// checkRetentionChange is like checkTeamChange, but also refuses rules that could delete nothing.
-// They would surprise the team by starting without notice when the obstacle ends.
-func (h *Handler) checkRetentionChange(r *route.Request, team string) (*teams.Team, access.Record, error) {
-	t, record, err := h.checkTeamChange(r, access.ActionTeamRetentionSet, team)
-	if err != nil {
-		return nil, record, err
-	}
+// requireRetention refuses rules that could delete nothing. They would surprise the team by
+// starting without notice when the obstacle ends.
+func (h *Handler) requireRetention(t *teams.Team) error {
 	if why := h.opt.TeamRetention.WhyStopped(t.Team); why != "" {
-		return nil, record, route.NewProblem(http.StatusConflict, "The team cannot have new retention rules, because "+why+".")
+		return route.NewProblem(http.StatusConflict, "The team cannot have new retention rules, because "+why+".")
 	}
-	return t, record, nil
+	return nil
 }
 
 func explainRetentionError(err error) error {
@@ -156,8 +152,11 @@ func editRules(rules []teamretention.Rule, request ops.PreviewRetentionRequest) 
 }
 
 func (h *Handler) previewRetention(r *route.Request, request ops.PreviewRetentionRequest) (*route.Reply[ops.RetentionPreview], error) {
-	t, _, err := h.checkRetentionChange(r, request.Team)
+	t, err := h.checkTeamPreview(r, access.ActionTeamRetentionSet, request.Team)
 	if err != nil {
+		return nil, err
+	}
+	if err := h.requireRetention(t); err != nil {
 		return nil, err
 	}
 	saved, err := h.opt.TeamRetention.Read(r.Context(), t)
@@ -207,8 +206,11 @@ func (h *Handler) previewRetention(r *route.Request, request ops.PreviewRetentio
 }
 
 func (h *Handler) saveRetention(r *route.Request, request ops.SaveRetentionRequest) (*route.Reply[ops.TeamRetention], error) {
-	t, record, err := h.checkRetentionChange(r, request.Team)
+	t, record, err := h.checkTeamChange(r, access.ActionTeamRetentionSet, request.Team)
 	if err != nil {
+		return nil, err
+	}
+	if err := h.requireRetention(t); err != nil {
 		return nil, err
 	}
 	rules, err := teamretention.Decode(request.Rules)

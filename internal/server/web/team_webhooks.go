@@ -63,8 +63,8 @@ func (h *Handler) teamWebhooks(r *route.Request) (*route.Page, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !header.MayManage {
-		return nil, route.NewProblem(http.StatusForbidden, "Only leads and administrators see a team's webhooks, with a password or a sign-in.")
+	if !header.MayManage && !r.Viewer.Admin {
+		return nil, route.NewProblem(http.StatusForbidden, "Only leads and administrators see a team's webhooks.")
 	}
 	own, err := h.readWebhooks(r.Context(), t)
 	if err != nil {

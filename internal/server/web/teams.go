@@ -44,6 +44,7 @@ func (h *Handler) addTeamRoutes() {
 	route.Handle(h.router, ops.RemoveTeam, h.removeTeam)
 	route.Handle(h.router, ops.AddMember, h.addMember)
 	route.Handle(h.router, ops.RemoveMember, h.removeMember)
+	route.HandleJSON(h.router, ops.PlanTeams, h.planTeams)
 	h.addTeamRetentionRoutes()
 	h.addTeamImmutableRoutes()
 	h.addTeamWebhookRoutes()
@@ -68,17 +69,12 @@ func (h *Handler) readTeams(ctx context.Context) (*teams.Snapshot, error) {
 	return h.opt.Teams.Read(ctx)
 }
 
-func isRobotOf(team, name string) bool {
-	_, owner, ok := policy.ParseTeamRobot(name)
-	return ok && owner == team
-}
-
 // describeTeam returns the view of a team. local is the result of localUsers, or nil if unknown.
 func (h *Handler) describeTeam(t *policy.Team, local map[string]policy.User) ops.Team {
 	v := ops.Team{Name: t.Name, Namespace: t.Namespace, Suspended: !h.accessRules().IsActive(t), Members: []ops.TeamMember{}, Robots: []ops.TeamMember{}}
 	for _, name := range slices.Sorted(maps.Keys(t.Members)) {
 		member := ops.TeamMember{Name: name, Role: t.Members[name].Role, Inactive: h.whyInactive(t, name, local)}
-		if isRobotOf(t.Name, name) {
+		if policy.IsRobotOf(t.Name, name) {
 			v.Robots = append(v.Robots, member)
 		} else {
 			v.Members = append(v.Members, member)

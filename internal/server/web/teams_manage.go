@@ -57,6 +57,16 @@ func (h *Handler) checkTeamChange(r *route.Request, action, team string) (*teams
 	return t, record, err
 }
 
+// checkTeamPreview is like checkTeamChange, but also admits a token or a CI job that has the admin
+// permission, because a preview changes nothing.
+func (h *Handler) checkTeamPreview(r *route.Request, action, team string) (*teams.Team, error) {
+	if !r.Viewer.Admin || r.Viewer.IsInPerson() {
+		t, _, err := h.checkTeamChange(r, action, team)
+		return t, err
+	}
+	return h.findVisibleTeam(r, strings.TrimSpace(team))
+}
+
 // explainTeamError converts the client's mistakes to a route.Problem.
 func explainTeamError(err error) error {
 	if invalid, ok := errors.AsType[teams.InvalidError](err); ok {
@@ -101,13 +111,12 @@ func (h *Handler) createTeam(r *route.Request, request ops.CreateTeamRequest) (*
 			return nil, route.InField("lead", err)
 		}
 	}
-	namespace := h.accessRules().NamespaceOf(record.Team)
 	if !request.Adopt {
-		if err := h.requireUnused(r.Context(), namespace); err != nil {
+		if err := h.requireUnused(r.Context(), record.Team); err != nil {
 			return nil, err
 		}
 	}
-	t, err = h.opt.Teams.Create(r.Context(), namespace)
+	t, err = h.opt.Teams.Create(r.Context(), h.accessRules().NamespaceOf(record.Team))
 	r.Audit(record.WithOutcome(err))
 	if err == nil && lead.Name != "" {
 		err = h.setRole(r, t, lead, policy.Lead)
@@ -118,19 +127,38 @@ func (h *Handler) createTeam(r *route.Request, request ops.CreateTeamRequest) (*
 	return h.teamChanged(r, t, "", "Created the team "+t.Name, h.peopleReader().MisspelledMember(r.Context(), lead.Name)...), nil
 }
 
-// requireUnused fails if a namespace has images, including deleted ones that can be restored.
-func (h *Handler) requireUnused(ctx context.Context, namespace string) error {
-	future := policy.Team{Namespace: namespace}
-	repositories, _, err := h.opt.Running.Store.Repositories(ctx, "", math.MaxInt)
-	if err != nil {
-		return err
-	}
-	deleted, err := h.opt.Usage.DeletedIn(ctx, future.Has)
-	if len(deleted) > 0 || slices.ContainsFunc(repositories, future.Has) {
+// requireUnused fails if the namespace of a new team has images.
+func (h *Handler) requireUnused(ctx context.Context, team string) error {
+	occupied, err := h.occupiedNamespaces(ctx, team)
+	if namespace, ok := occupied[team]; ok {
 		const text = "%s already has images, possibly deleted ones. To give them to the new team, select “Adopt existing images”, or add --adopt."
 		return route.InField("adopt", route.NewProblem(http.StatusConflict, fmt.Sprintf(text, namespace)))
 	}
 	return err
+}
+
+// occupiedNamespaces returns those namespaces of future teams that have images, including deleted
+// ones that can be restored. The keys are the teams' names.
+func (h *Handler) occupiedNamespaces(ctx context.Context, future ...string) (map[string]string, error) {
+	rules := h.accessRules()
+	repositories, _, err := h.opt.Running.Store.Repositories(ctx, "", math.MaxInt)
+	if err != nil {
+		return nil, err
+	}
+	deleted, err := h.opt.Usage.DeletedIn(ctx, func(repository string) bool {
+		team, ok := rules.TeamName(repository)
+		return ok && slices.Contains(future, team)
+	})
+	for _, image := range deleted {
+		repositories = append(repositories, image.Repository)
+	}
+	occupied := make(map[string]string)
+	for _, repository := range repositories {
+		if team, ok := rules.TeamName(repository); ok && slices.Contains(future, team) {
+			occupied[team] = rules.NamespaceOf(team)
+		}
+	}
+	return occupied, err
 }
 
 func (h *Handler) removeTeam(r *route.Request, request ops.TeamRequest) (*route.Reply[ops.ChangedTeam], error) {
@@ -146,7 +174,7 @@ func (h *Handler) removeTeam(r *route.Request, request ops.TeamRequest) (*route.
 	if err != nil {
 		return nil, err
 	}
-	h.revokeEnded(r, func(owner string) bool { return isRobotOf(t.Name, owner) })
+	h.revokeEnded(r, func(owner string) bool { return policy.IsRobotOf(t.Name, owner) })
 	if err := h.opt.TeamHooks.RemoveAll(r.Context(), t); err != nil { // They send nothing without their team.
 		h.opt.Logger.Warn("cannot remove the webhooks of a removed team", "team", t.Name, "error", err)
 	}
@@ -165,15 +193,19 @@ func (h *Handler) revokeEnded(r *route.Request, isRemoved func(owner string) boo
 	}
 }
 
+// needsNoLocalUser reports whether a member is neither an account nor a user of the password file.
+func (h *Handler) needsNoLocalUser(name string) bool {
+	return name == policy.EveryLogin || tokens.IsAnyRobot(name) || h.opt.Issuers.HasUser(strings.TrimPrefix(name, "group:"))
+}
+
 // findMember returns the user that a typed name stands for, if it can have a role in a team.
 func (h *Handler) findMember(r *route.Request, team, name string, role policy.Role) (policy.User, error) {
 	user := policy.User{Name: name}
 	if err := teams.CheckMember(team, name, role); err != nil {
 		return user, explainTeamError(err)
 	}
-	isOfIssuer := h.opt.Issuers.HasUser(strings.TrimPrefix(name, "group:"))
 	switch {
-	case name == policy.EveryLogin, tokens.IsAnyRobot(name), isOfIssuer:
+	case h.needsNoLocalUser(name):
 		return user, nil
 	case strings.Contains(name, ":"):
 		return user, route.BadRequest("Write a robot as robot:NAME, and others as ISSUER:NAME or group:ISSUER:NAME. The issuers are %q.", h.opt.Issuers)
@@ -249,7 +281,7 @@ func (h *Handler) removeMember(r *route.Request, request ops.RemoveMemberRequest
 	if err != nil {
 		return nil, explainTeamError(err)
 	}
-	if isRobotOf(t.Name, name) {
+	if policy.IsRobotOf(t.Name, name) {
 		h.revokeEnded(r, func(owner string) bool { return owner == name })
 	}
 	return h.teamChanged(r, t, name, "Removed "+name+" from the team", h.leftByLead(r.Context(), t, name)...), nil
@@ -268,6 +300,6 @@ func (h *Handler) leftByLead(ctx context.Context, t *teams.Team, member string) 
 	}
 	rules := teamretention.LeftBehind(ctx, h.opt.Teams.Records(), []*teams.Team{t}, isCreator)
 	hooks := teamhooks.LeftBehind(ctx, h.opt.Teams.Records(), []*teams.Team{t}, isCreator)
-	secrets := h.peopleReader().LeftTokens(ctx, isCreator, func(owner string) bool { return isRobotOf(t.Name, owner) })
+	secrets := h.peopleReader().LeftTokens(ctx, isCreator, func(owner string) bool { return policy.IsRobotOf(t.Name, owner) })
 	return slices.Concat(h.peopleReader().LastLead(ctx, t.Team, member), rules, hooks, secrets)
 }

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/dustin/go-humanize/english"
+
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
@@ -58,33 +60,39 @@ func (o Operator) removeIssuerUser(ctx context.Context, name string) (warnings [
 	warnings = o.misspelledLeaver(ctx, name)
 	warnings = append(warnings, o.lastLeadOfAny(ctx, name)...)
 	// A remaining membership is a failure, because it would apply again at the next sign-in.
-	err = errors.Join(o.Tokens.LockOut(ctx, name), o.endMemberships(ctx, name))
+	lockOutErr := o.Tokens.LockOut(ctx, name)
+	memberships, membershipsErr := o.endMemberships(ctx, name)
 	invitations, invitationsErr := o.endInvitations(ctx, name)
-	err = errors.Join(err, invitationsErr)
+	err = errors.Join(lockOutErr, membershipsErr, invitationsErr)
 	o.Audit(access.Record{Action: access.ActionUserRemove, For: name}.WithOutcome(err))
 	if err != nil {
 		return nil, err
 	}
 	warnings = append(warnings, "the user's groups and the rules of the configuration apply again at the next sign-in, so the issuer must refuse the user too")
-	return slices.Concat(warnings, invitations, o.leftBehind(ctx, name)), nil
+	return slices.Concat(warnings, memberships, invitations, o.leftBehind(ctx, name)), nil
 }
 
 func (o Operator) leaveTeams(ctx context.Context, name string) (warnings []string) {
 	warnings = o.lastLeadOfAny(ctx, name)
-	if err := o.endMemberships(ctx, name); err != nil {
+	memberships, err := o.endMemberships(ctx, name)
+	if err != nil {
 		o.Logger.Warn("cannot end the memberships of a removed user", "user", name, "error", err)
 		return []string{fmt.Sprintf(`teams may still list %s; "team rm-member" ends that`, name)}
 	}
-	return warnings
+	return append(warnings, memberships...)
 }
 
 // endMemberships audits each membership with its team, so that the team's activity shows it.
-func (o Operator) endMemberships(ctx context.Context, name string) error {
+func (o Operator) endMemberships(ctx context.Context, name string) (warnings []string, _ error) {
 	left, err := o.Tokens.Teams().RemoveUser(ctx, name)
 	for _, team := range left {
 		o.Audit(access.Record{Action: access.ActionTeamRemoveMember, Team: team, For: name})
 	}
-	return err
+	if len(left) > 0 {
+		const text = `%s was a member of %s; if you keep teams in a file, remove the name there too, before the next "team apply"`
+		warnings = []string{fmt.Sprintf(text, name, english.OxfordWordSeries(left, "and"))}
+	}
+	return warnings, err
 }
 
 // leftBehind describes the secrets that a removed user may have kept, and the user's rules.

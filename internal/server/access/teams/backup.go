@@ -18,7 +18,7 @@ import (
 const savedVersion = 4
 
 // partSize is the number of entries in each part of a saved team. With their ancestors, they must
-// fit into a line of an export. A whole team may not, as concurrent changes can pass maxMembers.
+// fit into a line of an export. A whole team may not, as concurrent changes can pass MaxMembers.
 const partSize = 500
 
 // saved is a team in a backup, or a part of a large one. Parts can be restored in any order.

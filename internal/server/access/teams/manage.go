@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	// maxMembers limits the members and robots of a team.
-	maxMembers = 500
+	// MaxMembers limits the members and robots of a team.
+	MaxMembers = 500
 	// maxName limits the name of a member, in bytes.
 	maxName = 200
 )
@@ -87,8 +87,8 @@ func (s *Store) SetRole(ctx context.Context, t *Team, user policy.User, role pol
 	if err := CheckMember(t.Name, user.Name, role); err != nil {
 		return err
 	}
-	if _, isMember := t.Members[user.Name]; !isMember && len(t.Members) >= maxMembers {
-		return InvalidError(fmt.Sprintf("a team has at most %d members and robots", maxMembers))
+	if _, isMember := t.Members[user.Name]; !isMember && len(t.Members) >= MaxMembers {
+		return InvalidError(fmt.Sprintf("a team has at most %d members and robots", MaxMembers))
 	}
 	bound, err := s.bind(ctx, t, user)
 	if err != nil {

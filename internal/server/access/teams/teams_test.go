@@ -189,7 +189,7 @@ func TestOversizedTeamFitsIntoAnExport(t *testing.T) {
 	const maxLine = 1 << 20 // as in package statefile
 	source := newMachine(t, kvtest.NewMem(1, 2, 3), 0)
 	empty := source.create("shop")
-	for i := range 2 * maxMembers { // Concurrent requests all see the empty team.
+	for i := range 2 * MaxMembers { // Concurrent requests all see the empty team.
 		source.set(empty, fmt.Sprint("company:", strings.Repeat("&", 55), i), policy.Lead)
 	}
 	lines, err := source.current().saved()

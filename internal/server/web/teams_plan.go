@@ -1,0 +1,99 @@
+package web
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/teamfile"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
+)
+
+// planTeams compares a file with the teams. Without the admin permission, the file may name only
+// teams that the viewer may see, and may change only those that the viewer leads.
+func (h *Handler) planTeams(r *route.Request, request ops.PlanTeamsRequest) (plan ops.TeamPlan, _ error) {
+	if err := h.requireTeams(r); err != nil {
+		return plan, err
+	}
+	current, err := h.readTeams(r.Context())
+	if err != nil {
+		return plan, err
+	}
+	if !r.Viewer.Admin && !slices.ContainsFunc(slices.Collect(maps.Values(current.Teams())), r.Viewer.MayManageTeam) {
+		return plan, errNotLead
+	}
+	file, err := teamfile.Parse([]byte(request.File))
+	if err != nil {
+		return plan, route.InField("file", route.BadRequest("The file cannot be read: %s.", err))
+	}
+	for _, t := range file {
+		if !r.Viewer.MaySeeTeam(current.Teams()[t.Name]) {
+			return plan, errNotLeadOf(t.Name)
+		}
+	}
+	registry, err := h.describeForPlan(r.Context(), current, file)
+	if err != nil {
+		return plan, err
+	}
+	registry.Caller = r.Viewer.Name
+	plan = teamfile.Plan(file, registry, request.RemoveRobots)
+	for _, change := range plan.Changes {
+		if !r.Viewer.Admin && !r.Viewer.MayManageTeam(current.Teams()[change.Team]) {
+			return ops.TeamPlan{}, errNotLeadOf(change.Team)
+		}
+	}
+	return plan, nil
+}
+
+// errNotLeadOf does not reveal whether a team exists.
+func errNotLeadOf(team string) error {
+	const text = "You do not lead a team named %q. Take it out of the file, or let an administrator apply the file."
+	return route.NewProblem(http.StatusForbidden, fmt.Sprintf(text, team))
+}
+
+// describeForPlan reads the users and the repositories only once, however large the file is.
+func (h *Handler) describeForPlan(ctx context.Context, current *teams.Snapshot, file []teamfile.Team) (teamfile.Registry, error) {
+	local, err := h.localUsers(ctx)
+	if err != nil {
+		return teamfile.Registry{}, err
+	}
+	registry := teamfile.Registry{Teams: make(map[string]ops.Team), MaxMembers: teams.MaxMembers}
+	registry.CheckMember = func(team, name string, role policy.Role) error { return h.checkListedMember(team, name, role, local) }
+	for name, t := range current.Teams() {
+		registry.Teams[name] = h.describeTeam(t, local)
+	}
+	var missing []string
+	for _, t := range file {
+		if current.Find(t.Name) == nil {
+			missing = append(missing, t.Name)
+		}
+	}
+	if len(missing) > 0 {
+		registry.Occupied, err = h.occupiedNamespaces(ctx, missing...)
+	}
+	return registry, err
+}
+
+// checkListedMember accepts the same names as findMember. local is the result of localUsers.
+func (h *Handler) checkListedMember(team, name string, role policy.Role, local map[string]policy.User) error {
+	if err := teams.CheckMember(team, name, role); err != nil {
+		return err
+	}
+	_, exists := local[name]
+	switch {
+	case exists, h.needsNoLocalUser(name):
+		return nil
+	case strings.Contains(name, ":"):
+		return fmt.Errorf("write a robot as robot:NAME, and others as ISSUER:NAME or group:ISSUER:NAME; the issuers are %q", h.opt.Issuers)
+	}
+	reasons := append([]string{"there is no user with this name; invite the user first, or take the name out of the file"}, accounts.CaseWarnings(name, local)...)
+	return errors.New(strings.Join(reasons, "; "))
+}
