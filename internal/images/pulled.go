@@ -31,7 +31,15 @@ type pulls struct {
 	waiting map[string]map[digest.Digest]bool // the pulled manifests that wait to be stored, by repository
 	writing map[string]map[digest.Digest]bool // the pulls that a running StorePulls is writing
 	n       int
-	storing bool // Pulled has started a StorePulls in the background
+	storing bool      // Pulled has started a StorePulls in the background
+	last    time.Time // of the latest call of Pulled
+}
+
+// hasPullWithin reports whether this process has served a manifest within the period.
+func (p *pulls) hasPullWithin(period time.Duration) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return time.Since(p.last) < period
 }
 
 // Pulled records that a manifest was pulled, for retention rules. It only buffers the pull in
@@ -45,6 +53,7 @@ func (s *Store) Pulled(repository string, d digest.Digest) {
 	p := &s.pulls
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.last = time.Now()
 	of := p.waiting[repository]
 	if of[d] || p.n >= maxPulled {
 		return

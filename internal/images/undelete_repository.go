@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/opencontainers/go-digest"
 
@@ -20,6 +22,9 @@ const (
 	// maxConcurrentRestores is how many manifests are restored at once in any other store. Each step
 	// then waits for the replicas, and concurrent steps share their messages and syncs.
 	maxConcurrentRestores = 16
+	// pullPrecedence is how long after a pull only one worker begins manifests. All workers together
+	// can occupy every core, which would delay the next pulls.
+	pullPrecedence = 100 * time.Millisecond
 )
 
 // restoreRepository restores everything that the last removal of the repository deleted.
@@ -66,10 +71,12 @@ func (u *undeletion) restoreRepository(ctx context.Context) error {
 func (u *undeletion) restoreAll(ctx context.Context, manifests []digest.Digest, workers int) (late []error, err error) {
 	late = make([]error, len(manifests))
 	var taken atomic.Int64
-	var hasFailed atomic.Bool
-	work := func() error {
+	ended := make(chan struct{})
+	end := sync.OnceFunc(func() { close(ended) })
+	work := func(yieldsToPulls bool) error {
+		defer end()
 		worker := *u
-		for !hasFailed.Load() {
+		for worker.awaitTurn(ended, yieldsToPulls) {
 			i := int(taken.Add(1)) - 1
 			if i >= len(manifests) {
 				break
@@ -78,14 +85,34 @@ func (u *undeletion) restoreAll(ctx context.Context, manifests []digest.Digest, 
 			case errors.Is(err, ErrTooLate):
 				late[i] = err
 			case err != nil:
-				hasFailed.Store(true)
 				return err
 			}
 		}
 		return nil
 	}
-	err = db.Concurrently(slices.Repeat([]func() error{work}, min(workers, len(manifests)))...)
+	steps := make([]func() error, min(workers, len(manifests)))
+	for i := range steps {
+		steps[i] = func() error { return work(i > 0) }
+	}
+	err = db.Concurrently(steps...)
 	return slices.DeleteFunc(late, func(err error) bool { return err == nil }), err
+}
+
+// awaitTurn waits until the worker may begin a manifest. It returns false once ended is closed.
+func (u *undeletion) awaitTurn(ended <-chan struct{}, yieldsToPulls bool) bool {
+	for yieldsToPulls && u.pulls.hasPullWithin(pullPrecedence) {
+		select {
+		case <-ended:
+			return false
+		case <-time.After(pullPrecedence):
+		}
+	}
+	select {
+	case <-ended:
+		return false
+	default:
+		return true
+	}
 }
 
 // restoreRemoved restores a manifest of the removal with its tags. It waits for the other workers

@@ -168,6 +168,21 @@ func TestUndeleteOfRepositoryKeepsItsOrders(t *testing.T) {
 	}
 }
 
+func TestUndeleteOfRepositoryYieldsToPulls(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := removeReleases(t, imagestest.NewMemStore(1), 1, 5)
+		slow := withUnevenWrites(r.groups, 1)
+		s := imagestest.NewStore(t, slow, db.Options{})
+		pull := func() { s.Pulled("other", digest.FromString("other")) }
+		pull()
+		s.Watch(func(context.Context, images.Change) { pull() })
+		done, err := s.Undelete(t.Context(), images.Undelete{Repository: "r"})
+		require.NoError(t, err)
+		require.Len(t, done.Manifests, len(r.manifests))
+		require.LessOrEqual(t, slow.most, 5, "the writes of one manifest")
+	})
+}
+
 func TestKilledUndeleteOfRepositoryIsFinishedByTheNext(t *testing.T) {
 	longtest.Skip(t)
 	const stride = 13
