@@ -25,7 +25,7 @@ var commands = []command{
 	{"regress", "fails if any row is slower than with the -old program", "old limit groups cluster reuse" + tableFlags, runRegression},
 	{"lived-in", "each operation under all rules, as the registry grows", "sizes teams bucket old rounds counts" + rivalFlags, withRivals(runLivedIn)},
 	{"large", "starts, requests, memory, and recovery with very many images", "store images rows fixture cgroup period rounds counts", runLarge},
-	{"repository", "commands that work on a whole repository, and changes of teams", "images shape teams cluster groups old rounds rows pulls", runRepository},
+	{"repository", "commands that work on a whole repository, and changes of teams", "images shape teams cluster groups old rounds rows pulls reuse", runRepository},
 	{"cold", "cold layers through a cache behind a slow link", "old rows size rate", runCold},
 	{"caches", "what the clients of a cache wait for, beside other caches", "old distribution zot servers rounds", withRivals(runCaches)},
 	{"deltas", "a follower on a slow link, with and without deltas", "builds rows size rate", runDeltas},

@@ -18,7 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/benchmarks/http/load"
 )
 
-// These are the repository that the benchmark "repository" fills, and the name of its copy.
+// These are the repository that the benchmark "repository" fills, and the prefix of its copies.
 const (
 	filledRepository = "bench/app"
 	copiedRepository = "bench/copy"
@@ -69,11 +69,12 @@ const (
 	pullInterval = 5 * time.Millisecond // of the other client, with -pulls
 )
 
-// repositoryRun is one round of the commands that work on a whole repository, for one program.
+// repositoryRun runs the commands that work on a whole repository, for one program.
 type repositoryRun struct {
 	kind
 	options
 	program string
+	round   int
 	with    setup
 	source  *server
 	client  *load.Client
@@ -114,7 +115,8 @@ func printRepository(ctx context.Context, o options, c comparison, out io.Writer
 	}
 	var rows, columns []string
 	samples := make(map[string][][]float64)
-	for _, i := range interleave(0, c.rounds, len(kinds)) {
+	runs := make([]*repositoryRun, len(kinds))
+	for i := range kinds {
 		r := &repositoryRun{kind: kinds[i], options: o, program: programs[i], with: with, wanted: wanted}
 		r.record = func(row string, cost, elapsed float64) {
 			c.say("%s, %s, %s: %s", r.name, row, unit, number(cost))
@@ -125,9 +127,17 @@ func printRepository(ctx context.Context, o options, c comparison, out io.Writer
 			samples[row][2*i] = append(samples[row][2*i], cost)
 			samples[row][2*i+1] = append(samples[row][2*i+1], elapsed)
 		}
-		if err := withServer(ctx, r.kind, with, func(s *server) error { return r.run(ctx, s) }); err != nil {
-			return fmt.Errorf("%s: %w", r.name, err)
-		}
+		runs[i] = r
+	}
+	if o.reuse {
+		err = withFilled(ctx, runs, func() error { return inTurns(runs, c.rounds, func(r *repositoryRun) error { return r.run(ctx) }) })
+	} else {
+		err = inTurns(runs, c.rounds, func(r *repositoryRun) error {
+			return withFilled(ctx, []*repositoryRun{r}, func() error { return r.run(ctx) })
+		})
+	}
+	if err != nil {
+		return err
 	}
 	for _, k := range kinds {
 		columns = append(columns, k.name+", "+unit, k.name+", seconds")
@@ -167,12 +177,37 @@ func (r *repositoryRun) wants(rows ...string) bool {
 	return slices.ContainsFunc(rows, r.wanted.MatchString)
 }
 
-func (r *repositoryRun) run(ctx context.Context, source *server) error {
-	r.source = source
-	r.client = load.NewClient(source.url)
-	defer r.client.Close()
-	r.client.LogIn()
-	for _, part := range []func(context.Context) error{r.fill, r.measureReads, r.measureTransfers, r.measureChanges, r.measureTeams} {
+// inTurns calls f for each run in each round.
+func inTurns(runs []*repositoryRun, rounds int, f func(*repositoryRun) error) error {
+	for round, i := range interleave(0, rounds, len(runs)) {
+		runs[i].round = round
+		if err := f(runs[i]); err != nil {
+			return fmt.Errorf("%s: %w", runs[i].name, err)
+		}
+	}
+	return nil
+}
+
+// withFilled starts and fills a registry for each run, calls use, and stops the registries.
+func withFilled(ctx context.Context, runs []*repositoryRun, use func() error) error {
+	if len(runs) == 0 {
+		return use()
+	}
+	r := runs[0]
+	return withServer(ctx, r.kind, r.with, func(source *server) error {
+		r.source = source
+		r.client = load.NewClient(source.url)
+		defer r.client.Close()
+		r.client.LogIn()
+		if err := r.fill(ctx); err != nil {
+			return err
+		}
+		return withFilled(ctx, runs[1:], use)
+	})
+}
+
+func (r *repositoryRun) run(ctx context.Context) error {
+	for _, part := range []func(context.Context) error{r.measureReads, r.measureTransfers, r.measureChanges, r.measureTeams} {
 		if err := part(ctx); err != nil {
 			return err
 		}
@@ -239,7 +274,7 @@ func (r *repositoryRun) measureTransfers(ctx context.Context) error {
 func (r *repositoryRun) measureChanges(ctx context.Context) error {
 	s, repository := r.source, filledRepository
 	if r.wants("copy") {
-		repository = copiedRepository
+		repository = fmt.Sprint(copiedRepository, "-", r.round)
 		if err := r.measureCommand(ctx, "copy", s, "copy", s.url, filledRepository, repository); err != nil {
 			return err
 		}
@@ -269,17 +304,18 @@ func (r *repositoryRun) measureTeams(ctx context.Context) error {
 		}
 	}
 	createExisting := post("/ui/teams/create", r.teams, func(i int) map[string]any {
-		return map[string]any{"team": fmt.Sprint("existing", i), "lead": load.User, "adopt": true}
+		return map[string]any{"team": fmt.Sprintf("existing%d-%d", r.round, i), "lead": load.User, "adopt": true}
 	})
 	if err := createExisting(); err != nil {
 		return err
 	}
-	create := post("/ui/teams/create", teamRequests, func(i int) map[string]any { return map[string]any{"team": fmt.Sprint("new", i)} })
+	newTeam := func(i int) string { return fmt.Sprintf("new%d-%d", r.round, i) }
+	create := post("/ui/teams/create", teamRequests, func(i int) map[string]any { return map[string]any{"team": newTeam(i)} })
 	if err := r.measure(ctx, createRow, create, r.source); err != nil {
 		return err
 	}
 	add := post("/ui/teams/add", teamRequests, func(i int) map[string]any {
-		return map[string]any{"team": fmt.Sprint("new", i), "member": load.User, "role": "developer"}
+		return map[string]any{"team": newTeam(i), "member": load.User, "role": "developer"}
 	})
 	return r.measure(ctx, addRow, add, r.source)
 }
