@@ -131,13 +131,15 @@ func (r Repository) RunningScan() *inspect.ScanStatus {
 
 func (h *Handler) repositories(r *route.Request) (*route.Page, error) {
 	v := &Repositories{Search: strings.ToLower(repositoryOf(h.pasted(r, r.Query("q")))), Namespace: r.Query("in")}
+	words := strings.Fields(v.Search)
 	v.Rows = r.Rows(pageSize, largePage)
 	names, err := h.reports.Catalog.All(r.Context()) // list the current names, not cached ones
 	if err != nil {
 		return nil, err
 	}
 	names = slices.DeleteFunc(names, func(name string) bool {
-		return !strings.HasPrefix(name, v.Namespace) || !strings.Contains(name, v.Search) || !r.Viewer.MayPull(name)
+		lacksWord := slices.ContainsFunc(words, func(word string) bool { return !strings.Contains(name, word) })
+		return !strings.HasPrefix(name, v.Namespace) || lacksWord || !r.Viewer.MayPull(name)
 	})
 	v.Namespaces = namespaces(names, v.Namespace)
 	if len(names) > v.Rows {

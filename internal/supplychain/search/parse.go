@@ -32,6 +32,7 @@ var (
 	packageURL       = regexp.MustCompile(`^pkg:/*([a-z][a-z0-9.+-]*)/([^?#]+)`)
 	// nameAndVersion matches texts such as lodash:4.17.4 and log4j-core-2.14.1.jar.
 	nameAndVersion = regexp.MustCompile(`^([^/]+?)[:-](v?\d+\.\d[^/]*?)(?:\.jar)?$`)
+	nameWord       = regexp.MustCompile(`^[\w.*/-]+$`) // a part of a repository's name or of a tag
 	plainName      = regexp.MustCompile(`^[\w@.*/+-][\w.*/:+~-]*$`)
 )
 
@@ -42,6 +43,7 @@ var (
 //	critical, high            the severity of a vulnerability, or a part of a name
 //	shop/app:1.2              parts of a repository name and a tag, or of a package name
 //	3f9a1c0de55b              at least 12 digits of a digest, or a part of a name
+//	shop checkout 1.5         parts of a repository name and a tag, in any order
 //	log4j-core 2.14           a version that is 2.14, or begins with 2.14 and a separator
 //	log4j-core >=2.0, <2.15   a range of versions; see parseVersions
 //
@@ -76,7 +78,7 @@ func ParseQuery(text string) (Query, error) {
 	case len(others) == 0:
 		return q, nil
 	case len(others) == len(words):
-		return parsePackage(words[0], words[1:])
+		return parseWords(words)
 	case len(others) == len(words)-1 && others[0] != words[0] && len(q.packages) == 1 && len(q.packages[0].versions) == 0:
 		// The first word is an identifier of a package without a version, such as pkg:npm/lodash.
 		// Treat the remaining words as versions of that package.
@@ -217,6 +219,19 @@ func (q *Query) setVersions(p *packageQuery, words []string) (err error) {
 		return nil
 	}
 	return err
+}
+
+// parseWords parses several words, which may be a package with its versions, or parts of names.
+func parseWords(words []string) (Query, error) {
+	q, err := parsePackage(words[0], words[1:])
+	if slices.ContainsFunc(words, func(word string) bool { return !nameWord.MatchString(word) }) {
+		return q, err
+	}
+	if err != nil {
+		q = Query{ifEmpty: err}
+	}
+	q.words = words
+	return q, nil
 }
 
 func parsePackage(name string, versions []string) (q Query, err error) {

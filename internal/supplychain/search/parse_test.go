@@ -95,3 +95,32 @@ func TestRangesMissNoVersion(t *testing.T) {
 		}
 	}
 }
+
+func TestSeveralWordsFindNames(t *testing.T) {
+	f := newFixture(t, Options{})
+	f.push("shop/checkout", "1.4")
+	f.push("shop/checkout", "1.5-RC")
+	f.push("shop/cart", "1.5")
+	f.scan("bank", f.push("bank", "2").Digest, []string{"checkout=1.5.1"})
+	for text, want := range map[string][]string{
+		"shop checkout":     {"shop/checkout"},
+		"Checkout shop":     {"shop/checkout"},
+		"checkout 1.5":      {"bank:2", "shop/checkout:1.5-RC"},
+		"rc shop check*out": {"shop/checkout:1.5-RC"},
+		"shop 1.5":          {"shop/cart:1.5", "shop/checkout:1.5-RC"},
+		"checkout >=1.5":    {"bank:2"},
+		"checkout 1.6":      {},
+	} {
+		results := f.search(text)
+		found := results.Repositories
+		for _, hit := range results.Hits {
+			found = append(found, hit.Repository+":"+hit.Tags[0])
+		}
+		assert.Equal(t, want, found, text)
+	}
+
+	q, err := ParseQuery("shop checkout")
+	require.NoError(t, err)
+	_, err = f.Search(t.Context(), q, func(repository string) bool { return repository == "bank" }, 0, 10)
+	require.ErrorIs(t, err, ErrQuery, "a hidden repository looks like a missing one")
+}

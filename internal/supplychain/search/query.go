@@ -17,9 +17,12 @@ type Query struct {
 	// a substring, and both must match. If tagRepository is empty, tags in all repositories are
 	// searched.
 	tagRepository, tag string
-	digests            []string // prefixes of the hexadecimal part of a manifest's or a layer's digest
-	packages           []packageQuery
-	vulnerabilities    []string // complete names, which may contain wildcards
+	// words match a repository whose name contains all of them. They match a tag that contains at
+	// least one of them, if its repository's name contains the others.
+	words           []string
+	digests         []string // prefixes of the hexadecimal part of a manifest's or a layer's digest
+	packages        []packageQuery
+	vulnerabilities []string // complete names, which may contain wildcards
 	// severity selects the findings of this severity. It is "critical", "high", or "".
 	severity string
 
@@ -49,6 +52,8 @@ func (q Query) String() string {
 	case q.repository != "":
 		parts = append(parts, fmt.Sprintf("repositories, tags, and packages whose names contain %q", q.repository))
 		packages = packages[1:]
+	case len(q.words) > 0:
+		parts = append(parts, fmt.Sprintf("repositories and tags whose names contain all words of %q", strings.Join(q.words, " ")))
 	}
 	for _, prefix := range q.digests {
 		parts = append(parts, "digests that begin with "+prefix)
@@ -99,7 +104,20 @@ func containsRepository(name, part string) bool {
 	return contains(name, part) || rest == name && (strings.ContainsAny(host, ".:") || host == "localhost")
 }
 
+func (q *Query) matchesRepository(name string) bool {
+	if len(q.words) > 0 {
+		return !slices.ContainsFunc(q.words, func(word string) bool { return !contains(name, word) })
+	}
+	return containsRepository(name, q.repository)
+}
+
 func (q *Query) matchesTag(repository, tag string) bool {
+	if len(q.words) > 0 {
+		tag = strings.ToLower(tag)
+		isInTag := func(word string) bool { return contains(tag, word) }
+		isMissing := func(word string) bool { return !isInTag(word) && !contains(repository, word) }
+		return slices.ContainsFunc(q.words, isInTag) && !slices.ContainsFunc(q.words, isMissing)
+	}
 	return (q.tagRepository == "" || containsRepository(repository, q.tagRepository)) && contains(strings.ToLower(tag), q.tag)
 }
 

@@ -94,7 +94,7 @@ func (x *Index) Search(ctx context.Context, q Query, visible func(repository str
 	set := q.matchingTerms(v.terms)
 	var page []found
 	for _, r := range v.repositories {
-		if containsRepository(r.name, q.repository) {
+		if q.matchesRepository(r.name) {
 			results.RepositoryCount++
 			if len(results.Repositories) < maxRepositories {
 				results.Repositories = append(results.Repositories, r.name)
@@ -108,7 +108,7 @@ func (x *Index) Search(ctx context.Context, q Query, visible func(repository str
 		}
 		results.HitCount += len(hits)
 	}
-	if q.ifEmpty != nil && results.HitCount == 0 {
+	if q.ifEmpty != nil && results.HitCount+results.RepositoryCount == 0 {
 		return nil, q.ifEmpty
 	}
 	results.Hits = make([]Hit, len(page))
