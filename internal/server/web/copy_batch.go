@@ -134,6 +134,15 @@ func (b *copyBatch) refuse(r *route.Request, err error) (*route.Page, error) {
 	return page, nil
 }
 
+// failForm returns an error for the form to show, unless the form is gone with its source.
+func (b *copyBatch) failForm(r *route.Request, err error) (*route.Page, error) {
+	if r.WantsJSON() || r.Explain(err).Status != http.StatusNotFound {
+		return nil, err
+	}
+	b.Images = nil
+	return b.refuse(r, route.NotFound("The source was deleted after you opened the form."))
+}
+
 func (b *copyBatch) request(image batchImage) copier.Request {
 	return copier.Request{
 		Source:      images.ImageRef{Repository: b.Repository, Tag: image.Tag, Digest: image.Digest},
@@ -158,7 +167,7 @@ func (h *Handler) continueBatch(r *route.Request, request ops.CopyRequest) (*rou
 	hasForm := !b.Checked
 	if hasForm {
 		if err := h.beginBatch(r, b, request.Selected); err != nil {
-			return nil, err
+			return b.failForm(r, err)
 		}
 		if b.Effects.needConfirmation() {
 			page := b.page("Confirm the copy to "+b.To.Repository, "copy_confirm.html")
@@ -168,7 +177,7 @@ func (h *Handler) continueBatch(r *route.Request, request ops.CopyRequest) (*rou
 	}
 	err = h.copyNext(r, b, *cmp.Or(request.Choice, new("")))
 	if err != nil && hasForm && len(b.Images) == 1 {
-		return nil, err
+		return b.failForm(r, err)
 	}
 	return b.page("Copy to "+b.To.Repository, "copy_result.html"), nil
 }

@@ -363,7 +363,7 @@ func TestCopyIsOfferedOnlyWhereItWorks(t *testing.T) {
 	require.False(t, isOffered(viewer))
 	viewer.MaySomewhere = nil
 	require.True(t, isOffered(viewer), "the viewer may push to another repository")
-	require.Contains(t, s.expect(http.StatusOK, "/ui/repository/app"), `name="tag" value="1"`)
+	require.Contains(t, s.expect(http.StatusOK, "/ui/repository/app"), `name="tag" value="1@sha256:`)
 	viewer.Why = "This registry is read-only."
 	require.False(t, isOffered(viewer))
 	viewer.May = func(string, string) bool { return true }

@@ -106,6 +106,9 @@ func (h *Handler) note(ctx context.Context, q url.Values) (n note) {
 			n.Undo, n.UndoPath = form("tag", "untag", "digest"), "delete"
 		}
 	case doneDeleted:
+		if h.isUndone(ctx, q) {
+			return n
+		}
 		switch count := len(q["tag"]) + len(q["digest"]); {
 		case count == 0:
 			n.Text = "It had been deleted already."
@@ -124,6 +127,19 @@ func (h *Handler) note(ctx context.Context, q url.Values) (n note) {
 		n.Undo, n.UndoPath = form("tag", "digest"), "undelete"
 	}
 	return n
+}
+
+// isUndone reports whether all tags of a deletion have their images again, as they do when a
+// browser goes back after "Undo".
+func (h *Handler) isUndone(ctx context.Context, deletion url.Values) bool {
+	for _, pinned := range deletion["tag"] {
+		name, short, _ := strings.Cut(pinned, "@")
+		t, err := h.opt.Images.Tag(ctx, deletion.Get("repository"), name)
+		if err != nil || display.Short(t.Digest) != short { // Without proof, the message stays.
+			return false
+		}
+	}
+	return deletion.Has("tag") && !deletion.Has("digest")
 }
 
 // restored redirects to a page that confirms a restore and offers to undo it.

@@ -57,7 +57,7 @@ func TestTagsOfOneImage(t *testing.T) {
 	s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("2")}, "2.0-rc1")
 	_, body := s.get("/ui/repository/app?sort=version")
 	require.Equal(t, 2, strings.Count(body, `<td class="tagname">`))
-	require.Contains(t, body, `name="tag" value="stable, latest, 1.0"`)
+	require.Regexp(t, `name="tag" value="stable@sha256:\w+, latest@sha256:\w+, 1.0@sha256:\w+"`, body)
 	_, body = s.get("/ui/delete?repository=app&tag=stable,+latest,+1.0")
 	_, body = s.press(body, "Delete")
 	require.Contains(t, body, "Deleted 3 tags.")

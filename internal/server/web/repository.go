@@ -105,6 +105,17 @@ type imageRow struct {
 	Deletable []string // the tags that are not immutable
 }
 
+// Pin adds the row's digest to tags, so that an action notices if one has moved in the meantime.
+func (row imageRow) Pin(tags []string) (pinned []string) {
+	for _, tag := range tags {
+		if row.Digest != "" {
+			tag += "@" + string(row.Digest)
+		}
+		pinned = append(pinned, tag)
+	}
+	return pinned
+}
+
 // Rows returns one row for each image. The JSON document has one entry for each tag instead.
 func (v *RepositoryPage) Rows() (rows []imageRow) {
 	for _, l := range v.Images {
