@@ -79,6 +79,25 @@ for (const [name, options] of Object.entries({
   });
 }
 
+test("a file is found by its name, also on a phone and under a long tag", async (t) => {
+  const other = await start();
+  t.after(() => other.stop());
+  const tag = "0123456789abcdef".repeat(8);
+  const layer = execFileSync("tar", ["--create", "--directory", import.meta.dirname, "--transform", "s|^|srv/|", "package.json", "browser.js"], { encoding: "utf8" });
+  await other.push("shop/checkout", { tags: [tag], layers: [layer] });
+  const page = await open(t, other.url + "/ui/search?wait=1&q=checkout+0123", { viewport: { width: 390, height: 800 } });
+  const fits = async () => assert.ok((await page.evaluate(() => document.documentElement.scrollWidth)) <= 390);
+  await page.getByRole("link", { name: tag }).waitFor();
+  await fits();
+  await page.goto(`${other.url}/ui/files/shop/checkout:${tag}`);
+  await page.getByLabel("Filter files by name").fill("JSON");
+  await page.getByRole("button", { name: "Filter" }).click();
+  await page.waitForURL(/q=JSON/);
+  assert.deepEqual(await page.locator("tbody td:first-child").allTextContents(), ["/srv/package.json"]);
+  await fits();
+  await accessible(page);
+});
+
 test("the files and the base of an image are on accessible pages", async (t) => {
   const other = await start();
   t.after(() => other.stop());
@@ -359,7 +378,7 @@ test("the actions follow the selection after a search, and after Back", async (t
   await page.getByRole("button", { name: "Delete selected", disabled: true }).waitFor();
   await page.getByRole("checkbox", { name: "Select all on this page" }).check();
   await page.getByRole("button", { name: "Delete 1 selected" }).click();
-  await page.waitForURL(/tag=second$/);
+  await page.waitForURL(/tag=second%40sha256%3A\w+$/);
 });
 
 test("on a phone, a repository's first screen shows its actions and a tag", async (t) => {

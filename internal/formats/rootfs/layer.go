@@ -45,14 +45,19 @@ var types = map[byte]Type{
 
 // Entry is an entry of a layer's archive.
 type Entry struct {
-	path     string // absolute and clean
-	Link     string // the target of a link
-	size     int64
-	content  [sha256.Size]byte // for a device, the hash of its numbers
-	UID, GID uint32
-	Mode     uint16 // the permissions, with the setuid, setgid, and sticky bits
-	Type     Type
+	path         string // absolute and clean
+	Link         string // the target of a link
+	size         int64
+	content      contentHash // for a device, the hash of its numbers
+	capability   [8]byte     // the hash of the attribute security.capability, if there is one
+	UID, GID     uint32
+	Mode         uint16 // the permissions, with the setuid, setgid, and sticky bits
+	Type         Type
+	isZeroDevice bool // the character device 0:0, which overlayfs takes for a whiteout
 }
+
+// contentHash is the start of a SHA-256 hash. It is cut to save memory.
+type contentHash [24]byte
 
 // Layer lists the entries of a layer in the order of its archive.
 type Layer []Entry
@@ -103,6 +108,7 @@ func (r *layerReader) read(blob io.Reader, account func() error) (layer Layer, _
 	content := &checkedReader{ctx: r.ctx, from: archive, left: math.MaxInt64}
 	buffer := make([]byte, bufferSize)
 	hash := sha256.New()
+	sum := make([]byte, 0, sha256.Size)
 	for {
 		header, err := archive.Next()
 		if errors.Is(err, io.EOF) {
@@ -125,11 +131,12 @@ func (r *layerReader) read(blob io.Reader, account func() error) (layer Layer, _
 		hash.Reset()
 		if e.Type == CharDevice || e.Type == BlockDevice {
 			_, _ = fmt.Fprint(hash, header.Devmajor, header.Devminor)
+			e.isZeroDevice = e.Type == CharDevice && header.Devmajor == 0 && header.Devminor == 0
 		}
 		if _, err := io.CopyBuffer(hash, content, buffer); err != nil {
 			return nil, err
 		}
-		hash.Sum(e.content[:0])
+		e.content = contentHash(hash.Sum(sum))
 		layer = append(layer, e)
 	}
 }
@@ -140,6 +147,10 @@ func (r *layerReader) entryOf(header *tar.Header) (Entry, error) {
 		return Entry{}, refuse("it has a name of more than %s", humanize.IBytes(maxName))
 	}
 	e := Entry{path: cleanPath(header.Name), Type: types[header.Typeflag], Mode: uint16(header.Mode & 0o7777), UID: uint32(header.Uid), GID: uint32(header.Gid)}
+	if capability := header.PAXRecords["SCHILY.xattr.security.capability"]; capability != "" {
+		sum := sha256.Sum256([]byte(capability))
+		copy(e.capability[:], sum[:])
+	}
 	switch e.Type {
 	case Regular:
 		e.size = header.Size

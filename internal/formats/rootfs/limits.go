@@ -17,12 +17,15 @@ func (r Refusal) Error() string { return string(r) }
 func refuse(format string, args ...any) error { return Refusal(fmt.Sprintf(format, args...)) }
 
 const (
-	maxName = 4 << 10
+	maxName  = 4 << 10
+	maxLinks = 40 // the symbolic links in one path
 	// The unpacked size may be maxRatio times the compressed size, plus unpackedAllowance.
 	maxRatio          = 100
 	unpackedAllowance = 1 << 30
 	// entryMemory is the size of an Entry, with the spare capacity of its slice.
 	entryMemory = 112
+	// fileMemory is at least the size of an element in the lists of an FS or a Comparison.
+	fileMemory = 64
 )
 
 // Limits apply to each layer, and to all layers of an image together.

@@ -7,30 +7,6 @@ import (
 	"strings"
 )
 
-// File is a path in an image's file system, which may also be a directory.
-type File struct {
-	*Entry
-	Path  string
-	Layer int // the index of the layer that has written the path
-	// Size is 0 for all names of a file except the oldest, so that sizes can be added up. The other
-	// names have the oldest name in HardLink.
-	Size     int64
-	HardLink string
-}
-
-// Hidden is content that a pull transfers, although a later entry has deleted or replaced it.
-type Hidden struct {
-	Path      string
-	Size      int64
-	Layer, By int // the indexes of the layers that have written and hidden the content
-}
-
-// FS is the file system that results from an image's layers.
-type FS struct {
-	Files  []File // sorted by path, without the root directory
-	Hidden []Hidden
-}
-
 const (
 	whiteoutPrefix = ".wh."
 	opaqueWhiteout = ".wh..wh..opq"
@@ -43,6 +19,7 @@ var impliedDirectory = &Entry{Type: Directory, Mode: 0o755}
 type inode struct {
 	*Entry
 	layer, links int32
+	wasLinked    bool  // it has had several names
 	oldestName   *node // set by tree.list
 }
 
@@ -61,22 +38,31 @@ type childKey struct {
 // tree is a file system under construction. It has a single map, because a map for each directory
 // would take several times the memory.
 type tree struct {
-	root   *node
-	byName map[childKey]*node
-	nodes  []*node // in the order of creation, including removed nodes
-	recent *node   // the last result of makeDirectories, because archives list siblings together
-	hidden []Hidden
-	layer  int // the index of the layer that is being applied
+	root       *node
+	byName     map[childKey]*node
+	nodes      []*node // in the order of creation, including removed nodes
+	recent     *node   // the last result of makeDirectories, because archives list siblings together
+	hidden     []Hidden
+	layer      int // the index of the layer that is being applied
+	departures []Departure
+	// hasSymlinks is true once the current layer has written a symbolic link.
+	hasSymlinks bool
+	// deleted holds the directories with content that the current layer's whiteouts have deleted.
+	deleted []string
+	// resolvedBytes is the length of the paths that links have changed, which no Entry holds.
+	resolvedBytes int64
 }
 
-// Merge applies layers, beginning with the lowest. Directories without an entry count toward the
-// limit of entries.
+// Merge applies layers, beginning with the lowest. Directories without an entry, and paths that
+// lead through links, count toward the limits.
 func Merge(ctx context.Context, layers []Layer, limits Limits) (*FS, error) {
 	t := &tree{root: new(node), byName: make(map[childKey]*node)}
 	for i, layer := range layers {
 		t.layer = i
+		t.hasSymlinks = false
+		t.deleted = nil
 		// Whiteouts go first, because they affect only lower layers, wherever the archive has them.
-		for _, apply := range []func(*Entry) error{t.applyWhiteout, t.add} {
+		for _, apply := range []func(*Entry) error{t.applyEarlyWhiteout, t.add} {
 			for j := range layer {
 				if err := yield(ctx); err != nil {
 					return nil, err
@@ -84,44 +70,105 @@ func Merge(ctx context.Context, layers []Layer, limits Limits) (*FS, error) {
 				if err := apply(&layer[j]); err != nil {
 					return nil, err
 				}
-				if err := limits.Check(Usage{Entries: int64(len(t.nodes))}); err != nil {
+				if err := limits.Check(Usage{Entries: int64(len(t.nodes)), NameBytes: t.resolvedBytes}); err != nil {
 					return nil, err
 				}
+			}
+		}
+		for _, name := range t.deleted {
+			if t.find(name).isDirectory() {
+				t.depart(recreatedDirectory, name)
 			}
 		}
 	}
 	return t.list(), nil
 }
 
-func (t *tree) applyWhiteout(e *Entry) error {
-	directory, name := path.Split(e.path)
+func (t *tree) applyEarlyWhiteout(e *Entry) error {
+	t.applyWhiteout(e.path)
+	return nil
+}
+
+// applyWhiteout does nothing unless the path is that of a whiteout.
+func (t *tree) applyWhiteout(whiteout string) {
+	directory, name := path.Split(whiteout)
 	deleted, isWhiteout := strings.CutPrefix(name, whiteoutPrefix)
 	if !isWhiteout {
-		return nil
+		return
 	}
 	switch parent := t.find(directory); {
 	case parent == nil:
 	case name == opaqueWhiteout:
-		t.removeChildren(parent)
+		if parent == t.root && len(parent.children) > 0 {
+			t.depart(opaqueRoot, "/")
+		}
+		parent.children = slices.DeleteFunc(parent.children, t.removeLower)
 	default:
-		t.remove(t.child(parent, deleted))
+		n := t.child(parent, deleted)
+		if n != nil && len(n.children) > 0 {
+			t.deleted = append(t.deleted, n.path)
+		}
+		t.removeLower(n)
 	}
-	return nil
+}
+
+// depart records the first occurrence of a form.
+func (t *tree) depart(form, name string) {
+	if !slices.ContainsFunc(t.departures, func(d Departure) bool { return d.Form == form }) {
+		t.departures = append(t.departures, Departure{Form: form, Path: name, Layer: t.layer})
+	}
+}
+
+// locate returns the path at which a runtime unpacks a name. A runtime unpacks each layer into an
+// empty directory, so it follows only the symbolic links of that layer.
+func (t *tree) locate(name string) (string, error) {
+	if !t.hasSymlinks {
+		return name, nil
+	}
+	directory, base := path.Split(name)
+	if t.isRecent(directory) {
+		return name, nil
+	}
+	resolved, ok := followLinks(directory, t.root, func(parent *node, name string) (*node, string) {
+		n := t.child(parent, name)
+		if n != nil && n.layer == t.layer {
+			return n, n.inode.Link
+		}
+		return n, ""
+	})
+	if !ok {
+		return "", refuse("the path %.200q leads through a loop of symbolic links, or becomes too long", name)
+	}
+	if located := path.Join(resolved, base); located != name {
+		t.resolvedBytes += int64(len(located))
+		return located, nil
+	}
+	return name, nil
 }
 
 func (t *tree) add(e *Entry) error {
-	directory, name := path.Split(e.path)
+	located, err := t.locate(e.path)
+	if err != nil {
+		return err
+	}
+	directory, name := path.Split(located)
+	content := t.newInode(e)
 	if name == "" || strings.HasPrefix(name, whiteoutPrefix) {
+		if located != e.path { // The link did not exist yet when the whiteouts were applied.
+			t.applyWhiteout(located)
+		}
+		t.hide(located, content)
 		return nil
 	}
-	content := t.newInode(e)
 	if e.Type == hardLink {
-		target := t.find(e.Link)
-		if target == nil || target == t.root || target.inode.Type == Directory {
-			return refuse("the hard link %.200q points to no file", e.path)
+		if content, err = t.linkTo(e); err != nil {
+			return err
 		}
-		content = target.inode
 	}
+	if e.isZeroDevice {
+		t.depart(zeroDevice, located)
+	}
+	t.hasSymlinks = t.hasSymlinks || content.Type == Symlink
 	// The new link counts first, because it may replace the file's only other name.
 	content.links++
 	parent := t.makeDirectories(directory)
@@ -130,8 +177,26 @@ func (t *tree) add(e *Entry) error {
 		old.layer = t.layer
 		return nil
 	}
-	t.create(parent, e.path, content)
+	t.create(parent, located, content)
 	return nil
+}
+
+// linkTo returns the content that a hard link shares.
+func (t *tree) linkTo(link *Entry) (*inode, error) {
+	name, err := t.locate(link.Link)
+	if err != nil {
+		return nil, err
+	}
+	target := t.find(name)
+	if target == nil || target == t.root || target.isDirectory() {
+		return nil, refuse("the hard link %.200q points to no file", link.path)
+	}
+	content := target.inode
+	if link.Mode != content.Mode || link.UID != content.UID || link.GID != content.GID {
+		t.depart(linkWithOwnMode, link.path)
+	}
+	content.wasLinked = true
+	return content, nil
 }
 
 func (t *tree) newInode(e *Entry) *inode { return &inode{Entry: e, layer: int32(t.layer)} }
@@ -157,10 +222,15 @@ func (t *tree) find(name string) *node {
 
 func isSlash(c rune) bool { return c == '/' }
 
+func (t *tree) isRecent(directory string) bool {
+	n := t.recent
+	return n != nil && n.inode != nil && n.path == strings.TrimSuffix(directory, "/")
+}
+
 // makeDirectories returns the directory with a path, and replaces any file that is in its way.
 func (t *tree) makeDirectories(directory string) *node {
-	if n := t.recent; n != nil && n.inode != nil && n.path == strings.TrimSuffix(directory, "/") {
-		return n
+	if t.isRecent(directory) {
+		return t.recent
 	}
 	parent := t.root
 	for name := range strings.FieldsFuncSeq(directory, isSlash) {
@@ -190,19 +260,34 @@ func (t *tree) remove(n *node) {
 	if n == nil || n.inode == nil {
 		return
 	}
-	t.removeChildren(n)
-	n.inode.links--
-	if n.inode.links == 0 && n.inode.size > 0 {
-		t.hidden = append(t.hidden, Hidden{Path: n.path, Size: n.inode.size, Layer: int(n.inode.layer), By: t.layer})
-	}
-	n.inode = nil
-}
-
-func (t *tree) removeChildren(n *node) {
 	for _, child := range n.children {
 		t.remove(child)
 	}
 	n.children = nil
+	n.inode.links--
+	if n.inode.links == 0 {
+		t.hide(n.path, n.inode)
+	}
+	n.inode = nil
+}
+
+// removeLower removes what lower layers have written at and below a node, which may be nil. It
+// reports whether the node is gone.
+func (t *tree) removeLower(n *node) bool {
+	if n == nil {
+		return true
+	}
+	n.children = slices.DeleteFunc(n.children, t.removeLower)
+	if n.layer < t.layer && len(n.children) == 0 {
+		t.remove(n)
+	}
+	return n.inode == nil
+}
+
+func (t *tree) hide(name string, content *inode) {
+	if content.size > 0 {
+		t.hidden = append(t.hidden, Hidden{Path: name, Size: content.size, Layer: int(content.layer), By: t.layer, content: &content.content, wasLinked: content.wasLinked})
+	}
 }
 
 func (t *tree) list() *FS {
@@ -222,24 +307,10 @@ func (t *tree) list() *FS {
 		files = append(files, f)
 	}
 	slices.SortFunc(files, func(a, b File) int { return strings.Compare(a.Path, b.Path) })
-	return &FS{Files: files, Hidden: t.hidden}
-}
-
-// Find returns the file with an absolute, clean path, or nil.
-func (fs *FS) Find(name string) *File {
-	if i, found := fs.search(name); found {
-		return &fs.Files[i]
+	slices.SortStableFunc(t.hidden, func(a, b Hidden) int { return strings.Compare(a.Path, b.Path) })
+	sums := make([]int64, len(files)+1)
+	for i, f := range files {
+		sums[i+1] = sums[i] + f.Size
 	}
-	return nil
-}
-
-// Below returns everything below a directory, whose path must end with a slash.
-func (fs *FS) Below(directory string) []File {
-	first, _ := fs.search(directory)
-	end, _ := fs.search(strings.TrimSuffix(directory, "/") + string('/'+1))
-	return fs.Files[first:end]
-}
-
-func (fs *FS) search(name string) (int, bool) {
-	return slices.BinarySearchFunc(fs.Files, name, func(f File, name string) int { return strings.Compare(f.Path, name) })
+	return &FS{Files: files, Hidden: t.hidden, Departures: t.departures, sums: sums, resolvedBytes: t.resolvedBytes}
 }

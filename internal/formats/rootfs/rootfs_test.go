@@ -95,6 +95,25 @@ func (m *model) put(name string, i *item, layer int) {
 	m.names[name] = modelName{i, layer, m.created}
 }
 
+// locate replaces one link of the layer after the other with its target. It fails for a loop.
+func (m *model) locate(name string, layer int) (string, bool) {
+	for links, end := 0, 1; end < len(name); end++ {
+		if n, exists := m.names[name[:end]]; name[end] == '/' && exists && n.layer == layer && n.Typeflag == tar.TypeSymlink {
+			from := path.Dir(name[:end])
+			if path.IsAbs(n.Linkname) {
+				from = "/"
+			}
+			name = path.Join(from, n.Linkname, name[end:])
+			end = 0
+			links++
+		}
+		if links > maxLinks {
+			return "", false
+		}
+	}
+	return name, true
+}
+
 func randomPath(random *rand.Rand) (name string) {
 	for range 1 + random.IntN(3) {
 		name += "/" + []string{"a", "a.b", "a0", "\xff\n"}[random.IntN(4)]
@@ -102,7 +121,7 @@ func randomPath(random *rand.Rand) (name string) {
 	return name
 }
 
-// addLayer applies random changes, and returns them as a layer with its whiteouts anywhere.
+// addLayer applies random changes, and returns them as a layer with its whiteouts mixed in.
 func (m *model) addLayer(random *rand.Rand, layer int) (items []item) {
 	var whiteouts []item
 	for range random.IntN(3) {
@@ -121,13 +140,17 @@ func (m *model) addLayer(random *rand.Rand, layer int) (items []item) {
 		name := randomPath(random)
 		i := item{Header: tar.Header{Name: []string{".", "", "../x/.."}[random.IntN(3)] + name, Mode: []int64{0o755, 0o4755}[random.IntN(2)], Uid: random.IntN(2), Gid: random.IntN(2)}}
 		shared := &i
+		name, ok := m.locate(name, layer)
+		if !ok {
+			continue
+		}
 		files := slices.DeleteFunc(slices.Sorted(maps.Keys(m.names)), func(name string) bool { return m.names[name].Typeflag == tar.TypeDir })
 		switch kind := random.IntN(6); {
 		case kind == 0:
 			i.Typeflag = tar.TypeDir
 		case kind == 1:
 			i.Typeflag = tar.TypeSymlink
-			i.Linkname = randomPath(random)
+			i.Linkname = []string{"", ".", "..", "../../.."}[random.IntN(4)] + randomPath(random)
 		case kind == 2 && len(files) > 0:
 			target := files[random.IntN(len(files))]
 			i.Typeflag = tar.TypeLink
@@ -146,8 +169,13 @@ func (m *model) addLayer(random *rand.Rand, layer int) (items []item) {
 		m.put(name, shared, layer)
 		items = append(items, i)
 	}
+	// TestPathsThroughLinks has the whiteouts that follow a link.
 	for _, w := range whiteouts {
-		items = slices.Insert(items, random.IntN(len(items)+1), w)
+		firstLink := slices.IndexFunc(items, func(i item) bool { return i.Typeflag == tar.TypeSymlink || i.Typeflag == tar.TypeLink })
+		if firstLink < 0 {
+			firstLink = len(items)
+		}
+		items = slices.Insert(items, random.IntN(firstLink+1), w)
 	}
 	return items
 }
@@ -181,6 +209,7 @@ func TestModel(t *testing.T) {
 		m := &model{names: make(map[string]modelName)}
 		var layers []Layer
 		before, described := new(FS), m.describe()
+		var writtenBefore int64
 		for number := range 5 {
 			blob := archive(t, m.addLayer(random, number)...)
 			switch random.IntN(4) {
@@ -206,6 +235,7 @@ func TestModel(t *testing.T) {
 				below := slices.DeleteFunc(slices.Clone(fs.Files), func(f File) bool { return !strings.HasPrefix(f.Path, name+"/") })
 				require.Equal(t, below, fs.Below(name+"/"))
 				total += f.Size
+				require.Equal(t, sizeOf(below), fs.SizeBelow(name+"/"))
 			}
 			for _, h := range fs.Hidden {
 				require.LessOrEqual(t, h.Layer, h.By)
@@ -213,19 +243,43 @@ func TestModel(t *testing.T) {
 			}
 			require.Equal(t, m.written, total, "all content is either visible or hidden")
 
-			wantGrowth, growth := make(map[string]int64), make(map[string]int64)
-			for _, name := range slices.Concat(slices.Collect(maps.Keys(want)), slices.Collect(maps.Keys(described))) {
-				if want[name] != described[name] {
-					wantGrowth[name] = want[name].size - described[name].size
-				}
-			}
-			for _, c := range Compare(before.Files, fs.Files) {
+			comparison := Compare(before, fs)
+			require.Equal(t, m.written-writtenBefore, growthOf(comparison))
+			growth := make(map[string]int64)
+			for _, c := range comparison.Changes {
 				growth[c.Path()] = c.Growth()
 			}
-			require.Equal(t, wantGrowth, growth)
+			linked := make(map[string]bool)
+			for _, all := range []map[string]description{want, described} {
+				for name, d := range all {
+					if d.hardLink != "" {
+						linked[name] = true
+						linked[d.hardLink] = true
+					}
+				}
+			}
+			for _, name := range slices.Concat(slices.Collect(maps.Keys(want)), slices.Collect(maps.Keys(described))) {
+				now, then := want[name], described[name]
+				_, isListed := growth[name]
+				if !linked[name] {
+					require.Equal(t, now != then, isListed, name)
+					require.Equal(t, now.size-then.size, growth[name], name)
+				}
+				now.hardLink = then.hardLink
+				now.size = then.size
+				require.True(t, isListed || now == then, name)
+			}
 			before, described = fs, want
+			writtenBefore = m.written
 		}
 	})
+}
+
+func sizeOf(files []File) (bytes int64) {
+	for _, f := range files {
+		bytes += f.Size
+	}
+	return bytes
 }
 
 // declared returns the header of a file without its content.

@@ -4,13 +4,13 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/rootfs"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/listings"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
@@ -34,7 +34,7 @@ func shownImage(t *inspect.Target) ShownImage {
 }
 
 // FilesPage describes a directory of an image. The totals and the largest files include all
-// subdirectories.
+// subdirectories. With a filter, so do the entries, and everything covers only the matching paths.
 type FilesPage struct {
 	ShownImage
 	Location
@@ -64,7 +64,7 @@ type File struct {
 	Mode     string `json:"mode"`                // four octal digits
 	Owner    string `json:"owner"`               // UID:GID
 	Link     string `json:"link,omitempty"`      // the target of a symbolic link
-	HardLink string `json:"hard_link,omitempty"` // the oldest name of the same file, which has its size
+	HardLink string `json:"hard_link,omitempty"` // the name of the same file that has its size
 	// The position of the layer that has written the path, from 0.
 	//
 	// An index into the image's layers.
@@ -109,38 +109,51 @@ func (h *Handler) files(r *route.Request) (*route.Page, error) {
 	}
 	v.Layers = inspect.LayersOf(t.Image, &config.Image)
 	p := &route.Page{Title: "Files of " + t.Reference(), Section: "repositories", Template: "files.html", View: v}
-	return h.showFiles(r, p, &v.Reading, []*inspect.Target{t}, func(merged []*rootfs.FS) error {
-		v.addFiles(r, merged[0].Below(v.directory))
-		v.addHidden(merged[0])
-		return v.check(merged)
+	return h.showFiles(r, p, &v.Reading, []*inspect.Target{t}, func(merged *listings.Merged) error {
+		if err := v.resolve(merged.Images); err != nil {
+			return err
+		}
+		fs := merged.Images[0]
+		noteDepartures(&v.Notices, t.Reference(), fs)
+		v.addFiles(r, fs)
+		v.addHidden(fs)
+		return nil
 	})
 }
 
-func (v *FilesPage) addFiles(r *route.Request, below []rootfs.File) {
-	var entries, largest []rootfs.File
-	positions := make(map[string]int) // in entries, by the path of a directory
-	size := func(f rootfs.File) int64 { return f.Size }
-	for _, f := range below {
-		// A directory is sorted before its content.
-		if child := v.child(f.Path); child != f.Path {
-			entries[positions[child]].Size += f.Size
-		} else {
-			entries = append(entries, f)
-			if f.Type == rootfs.Directory {
-				positions[child] = len(entries) - 1
-			}
+func (v *FilesPage) addFiles(r *route.Request, fs *rootfs.FS) {
+	// A directory can have a million entries, so these rows are small and quick to sort.
+	type row struct {
+		size  int64
+		index int // in below, which is sorted by path
+	}
+	var rows []row
+	var largest []rootfs.File
+	below := fs.Below(v.directory)
+	for i, f := range below {
+		if !v.selects(f.Path) {
+			continue
 		}
 		if f.Type != rootfs.Directory {
 			v.Files++
 			v.Bytes += f.Size
-			largest = keepLargest(largest, f, size)
+			largest = keepLargest(largest, f, func(f rootfs.File) int64 { return f.Size })
+		}
+		switch {
+		case v.Search == "" && v.child(f.Path) != f.Path:
+		case f.Type == rootfs.Directory:
+			rows = append(rows, row{fs.SizeBelow(f.Path + "/"), i})
+		default:
+			rows = append(rows, row{f.Size, i})
 		}
 	}
-	slices.SortFunc(entries, func(a, b rootfs.File) int {
-		return cmp.Or(cmp.Compare(b.Size, a.Size), strings.Compare(a.Path, b.Path))
-	})
-	entries, v.Paging = pageOf(r, entries)
-	v.Entries = describeFiles(entries)
+	slices.SortFunc(rows, func(a, b row) int { return cmp.Or(cmp.Compare(b.size, a.size), a.index-b.index) })
+	rows, v.Paging = pageOf(r, rows)
+	v.Entries = make([]File, len(rows))
+	for i, row := range rows {
+		v.Entries[i] = *describeFile(&below[row.index])
+		v.Entries[i].Bytes = row.size
+	}
 	v.Largest = describeFiles(largest)
 }
 
@@ -155,7 +168,7 @@ func describeFiles(list []rootfs.File) []File {
 func (v *FilesPage) addHidden(fs *rootfs.FS) {
 	var largest []rootfs.Hidden
 	for _, h := range fs.Hidden {
-		if strings.HasPrefix(h.Path, v.directory) {
+		if v.selects(h.Path) {
 			v.HiddenFiles++
 			v.HiddenBytes += h.Size
 			largest = keepLargest(largest, h, func(h rootfs.Hidden) int64 { return h.Size })

@@ -3,10 +3,7 @@ package web
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"net/http"
-	"net/url"
-	"path"
 	"strconv"
 	"strings"
 	"time"
@@ -39,7 +36,7 @@ func (v *Reading) IsDone() bool { return v.Progress == nil && v.Problem == nil }
 
 // showFiles passes the file systems of the targets to fill, and returns the page. If the files are
 // not available, it stores the reason in reading, which must be a part of the page's view.
-func (h *Handler) showFiles(r *route.Request, p *route.Page, reading *Reading, targets []*inspect.Target, fill func([]*rootfs.FS) error) (*route.Page, error) {
+func (h *Handler) showFiles(r *route.Request, p *route.Page, reading *Reading, targets []*inspect.Target, fill func(*listings.Merged) error) (*route.Page, error) {
 	wait := browserLayerWait
 	if r.WantsJSON() {
 		wait = scriptLayerWait
@@ -50,7 +47,7 @@ func (h *Handler) showFiles(r *route.Request, p *route.Page, reading *Reading, t
 	switch {
 	case err == nil:
 	case isUnfinished && r.WantsJSON():
-		return nil, route.NewProblem(http.StatusServiceUnavailable, "The layers are still being read. Repeat the request at once to keep the progress.")
+		return nil, route.NewProblem(http.StatusServiceUnavailable, "The layers are still being read, or are queued. Repeat the request at once to keep the progress.")
 	case isUnfinished:
 		reading.Progress = progress
 		r.Writer.Header().Set("Refresh", "1")
@@ -63,7 +60,7 @@ func (h *Handler) showFiles(r *route.Request, p *route.Page, reading *Reading, t
 	return p, nil
 }
 
-func (h *Handler) readFiles(r *route.Request, wait time.Duration, targets []*inspect.Target, use func([]*rootfs.FS) error) (err error) {
+func (h *Handler) readFiles(r *route.Request, wait time.Duration, targets []*inspect.Target, use func(*listings.Merged) error) (err error) {
 	if r.Viewer.IsVisitor() {
 		return route.NewProblem(http.StatusUnauthorized, "Sign in to see the files of an image.")
 	}
@@ -131,64 +128,21 @@ func explainUnlisted(err error) error {
 		return unlisted("the image was refused: %s", refusal)
 	case isLayer && errors.Is(err, images.ErrBlobUnknown):
 		return unlisted("the layer %s is lost or damaged. Push the image again", display.Short(layer.Digest))
-	case errors.Is(err, listings.ErrFull):
-		return route.ErrBusy
 	case errors.Is(err, images.ErrBucketUnavailable):
 		return route.NewProblem(http.StatusServiceUnavailable, "A layer is only in the bucket, which is unavailable. Try again later.")
 	}
 	return err
 }
 
+// noteDepartures warns that the files of an image may differ from those in its containers.
+func noteDepartures(notices *display.Notices, reference string, fs *rootfs.FS) {
+	for _, d := range fs.Departures {
+		notices.Add("A container of %s may have other files than those listed. At %.200s, layer %d has %s.", reference, escapePath(d.Path), d.Layer+1, d.Form)
+	}
+}
+
 // escapePath makes any file name printable, with the escapes of a Go string.
 func escapePath(name string) string {
 	quoted := strconv.Quote(name)
 	return quoted[1 : len(quoted)-1]
-}
-
-// Location is the directory that a page of files shows. Paths are escaped by escapePath.
-type Location struct {
-	Path      string `json:"path"`
-	directory string // not escaped, and with a trailing slash
-	query     url.Values
-}
-
-func requestedLocation(r *route.Request) (Location, error) {
-	name, err := strconv.Unquote(`"` + r.Query("path") + `"`)
-	if err != nil {
-		return Location{}, route.BadRequest("The path has an invalid escape. Write it as the list of files does.")
-	}
-	name = path.Clean("/" + name)
-	return Location{Path: escapePath(name), directory: strings.TrimSuffix(name, "/") + "/", query: r.URL.Query()}, nil
-}
-
-// check fails unless one of the file systems has the directory.
-func (l Location) check(merged []*rootfs.FS) error {
-	for _, fs := range merged {
-		if f := fs.Find(path.Clean(l.directory)); l.directory == "/" || (f != nil && f.Type == rootfs.Directory) {
-			return nil
-		}
-	}
-	return route.NotFound("There is no such directory.")
-}
-
-// child returns the path of the directory's entry that is, or contains, the named file.
-func (l Location) child(name string) string {
-	first, _, _ := strings.Cut(name[len(l.directory):], "/")
-	return name[:len(l.directory)+len(first)]
-}
-
-// Trail returns the paths of the nearest directories that lead to the location, without the root.
-func (l Location) Trail() (trail []string) {
-	const maxTrail = 20
-	for name := l.Path; name != "/" && len(trail) < maxTrail; name = path.Dir(name) {
-		trail = append([]string{name}, trail...)
-	}
-	return trail
-}
-
-// PathLink returns the address of the same page for another directory.
-func (l Location) PathLink(directory string) string {
-	query := maps.Clone(l.query)
-	query.Set("path", directory)
-	return pageQuery(query, 1)
 }

@@ -57,7 +57,7 @@ func TestFiles(t *testing.T) {
 	s.view("/ui/files/app:2?path=/usr/", &v)
 	require.Equal(t, []string{"/usr/lib 14 1", "/usr/bin 5 0"}, pathsOf(v.Entries))
 	require.Empty(t, v.Hidden)
-	s.expect(http.StatusNotFound, "/ui/files/app:2?path=/usr.txt")
+	s.expect(http.StatusNotFound, "/ui/files/app:2?path=/missing")
 	require.NotContains(t, s.expect(http.StatusOK, "/ui/files/app:2"), "s3cr3t")
 	require.Contains(t, s.expect(http.StatusOK, "/ui/image/app:2"), `href="/ui/files/app:2"`)
 
@@ -68,7 +68,7 @@ func TestFiles(t *testing.T) {
 		changes = append(changes, fmt.Sprint(change.Path, " ", change.Growth, change.Aspects))
 	}
 	require.Equal(t, []string{"/usr/lib/big 14 []", "/tmp/cache -10 []", "/etc/motd 4 [content]", "/usr/lib 0 []"}, changes)
-	require.Equal(t, []DirectoryChange{{"/usr", 14}, {"/tmp", -10}, {"/etc", 4}}, c.Directories)
+	require.Equal(t, []DirectoryChange{{"/tmp", -10, 10}, {"/usr", 14, 0}, {"/etc", 4, 3}}, c.Directories)
 	require.Equal(t, []int{2, 1, 1, 8}, []int{c.Added, c.Removed, c.Changed, int(c.Growth)})
 	require.Contains(t, s.expect(http.StatusOK, "/ui/compare/files?from=app:1&to=app:2&path=/tmp"), "−10 B")
 	require.Contains(t, s.expect(http.StatusOK, "/ui/compare?from=app:1&to=app:2"), `href="/ui/compare/files?from=app%3a1&to=app%3a2"`)

@@ -34,9 +34,9 @@ var boundedLists = map[string][]string{
 	"directory.html":              {".Rules", ".Grants", "."},
 	"assessment.html":             {".", "."}, // rules and signers
 	"compare.html":                {".Platforms", ".Steps", "."},
-	"compare_files.html":          {".", ".Changes", ".Aspects"},
+	"compare_files.html":          {".", ".Changes", ".Aspects", ".Hidden"},
 	"derived.html":                {".Images", ".Platforms"},
-	"files.html":                  {".Entries", ".", ".", ".Platforms", ".Trail"},
+	"files.html":                  {".Entries", ".", ".", ".Platforms", ".View.FilterFields", ".Trail"},
 	"copy.html":                   {".Suggestions", ".Images"},
 	"copy_confirm.html":           {".Effects.Moves"},
 	"copy_result.html":            {".Notes", ".Images"},

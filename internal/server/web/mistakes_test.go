@@ -93,6 +93,7 @@ var sampleMistakes = []sampleMistake{
 	{"image.html", "image/prod/shop:1", "", "from", 404, fields{"from": hostile}},
 	{"search.html", "search", "", "q", 400, fields{"q": strings.Repeat(hostile, 100)}},
 	{"packages.html", "packages/prod/shop:1", "", "q", 400, fields{"q": tooManyWords}},
+	{"files.html", "files/prod/empty:1", "", "q", 400, fields{"q": tooManyWords}},
 	{"findings.html", "findings/prod/shop:1", "", "q", 400, fields{"q": tooManyWords}},
 	{"audit.html", "access?view=audit", "", "q", 400, fields{"q": tooManyWords, "since": "2026-12-01", "n": "1000"}},
 	{"audit.html", "access?view=audit", "", "since", 400, fields{"q": "push", "since": hostile}},
@@ -181,6 +182,7 @@ func newSiteWithAllForms(t *testing.T, change ...func(*Options)) *site {
 	rule := policy.PullRule{Name: "production", Repositories: policy.Patterns{"prod/**"}, Severity: scan.Critical, Enforce: true, Approvers: []string{"bob"}}
 	s := newSite(t, append(change, withRules(t, signaturetest.NewSigner(t), rule), hub{}.configure)...)
 	s.storeFindings("prod/shop", s.image("prod/shop", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("layer")}, "1").Digest, lodash)
+	s.layered("prod/empty", "1", nil)
 	s.withAccounts()
 	s.withTeamSettings()
 	s.handler.opt.Accounts.Logins = wrongPassword{}

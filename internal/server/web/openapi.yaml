@@ -162,7 +162,8 @@ paths:
       parameters:
         - {name: reference, in: path, required: true, schema: {type: string}, description: "NAME:TAG or NAME@DIGEST."}
         - {name: platform, in: query, schema: {type: string}, description: "The platform of an index, such as linux/arm64."}
-        - {name: path, in: query, schema: {type: string}, description: "A directory, escaped like the paths in the response. The default is /."}
+        - {name: path, in: query, schema: {type: string}, description: "A directory or a file, escaped like the paths in the response. Symbolic links are followed. The default is /."}
+        - {name: q, in: query, schema: {type: string}, description: "Selects the paths, at any depth, whose names contain all of these words. A word with a slash is matched against the whole path."}
         - {name: page, in: query, schema: {type: integer}, description: "The page number, from 1."}
         - {name: n, in: query, schema: {enum: [50, 500]}, description: The number of rows. The default is 50.}
       responses:
@@ -181,7 +182,8 @@ paths:
         - {name: to, in: query, required: true, schema: {type: string}, description: "NAME:TAG or NAME@DIGEST."}
         - {name: repository, in: query, schema: {type: string}, description: "The repository, if from and to are only tags or digests."}
         - {name: platform, in: query, schema: {type: string}, description: "The platform of an index, such as linux/arm64."}
-        - {name: path, in: query, schema: {type: string}, description: "A directory, escaped like the paths in the response. The default is /."}
+        - {name: path, in: query, schema: {type: string}, description: "A directory or a file, escaped like the paths in the response. Symbolic links are followed. The default is /."}
+        - {name: q, in: query, schema: {type: string}, description: "Selects the paths, at any depth, whose names contain all of these words. A word with a slash is matched against the whole path."}
         - {name: page, in: query, schema: {type: integer}, description: "The page number, from 1."}
         - {name: n, in: query, schema: {enum: [50, 500]}, description: The number of rows. The default is 50.}
       responses:
@@ -2159,8 +2161,9 @@ components:
       properties:
         path: {type: string}
         growth: {type: integer}
+        hidden_growth: {type: integer, description: The difference in the bytes that later layers have deleted or replaced.}
       type: object
-      required: [path, growth]
+      required: [path, growth, hidden_growth]
       description: The difference in size of everything below a directory.
     Disk:
       properties:
@@ -2336,7 +2339,7 @@ components:
         mode: {type: string, description: Four octal digits.}
         owner: {type: string, description: 'UID:GID.'}
         link: {type: string, description: The target of a symbolic link.}
-        hard_link: {type: string, description: 'The oldest name of the same file, which has its size.'}
+        hard_link: {type: string, description: The name of the same file that has its size.}
         layer: {type: integer, description: 'The position of the layer that has written the path, from 0.'}
       type: object
       required: [path, type, bytes, mode, owner, layer]
@@ -2345,7 +2348,7 @@ components:
       properties:
         path: {type: string}
         growth: {type: integer}
-        aspects: {items: {type: string}, type: array, description: 'What has changed: type, or any of content, link, mode, and owner.'}
+        aspects: {items: {type: string}, type: array, description: 'What has changed: type, or any of content, link, mode, owner, and capabilities.'}
         from: {$ref: '#/components/schemas/File'}
         to: {$ref: '#/components/schemas/File'}
       type: object
@@ -2356,21 +2359,25 @@ components:
         from: {$ref: '#/components/schemas/Compared'}
         to: {$ref: '#/components/schemas/Compared'}
         platforms: {items: {$ref: '#/components/schemas/Platform'}, type: array, description: 'The platforms of the second image, if it is an index.'}
-        path: {type: string}
+        path: {type: string, description: 'The directory or the file, with symbolic links resolved.'}
+        search: {type: string, description: The filter.}
         added: {type: integer}
         removed: {type: integer}
         changed: {type: integer}
-        growth: {type: integer, description: 'The difference in bytes, which is negative if the second image is smaller.'}
+        growth: {type: integer, description: 'The difference in bytes between the final file systems, which is negative if the second is smaller.'}
         directories: {items: {$ref: '#/components/schemas/DirectoryChange'}, type: array, description: The 10 subdirectories with the largest differences.}
         changes: {items: {$ref: '#/components/schemas/FileChange'}, type: array, description: 'One page of the changes, the largest difference first.'}
         notices: {items: {type: string}, type: array, description: Says what was cut or could not be read.}
+        hidden_growth: {type: integer, description: The difference in the bytes that later layers have deleted or replaced.}
+        hidden_changed: {type: integer, description: The number of paths whose deleted or replaced content differs.}
+        hidden: {items: {$ref: '#/components/schemas/HiddenChange'}, type: array, description: 'One page of those paths, the largest difference first.'}
         page: {type: integer, description: The first page is 1.}
         pages: {type: integer}
         previous: {type: string, description: The query string of the previous page.}
         next: {type: string, description: The query string of the next page.}
       type: object
-      required: [from, to, path, added, removed, changed, growth, directories, changes, page, pages]
-      description: The paths below a directory that differ between two images. The counts include directories.
+      required: [from, to, path, added, removed, changed, growth, directories, changes, hidden_growth, hidden_changed, hidden, page, pages]
+      description: The paths below a directory that differ between two images. The counts include directories. The sum of growth and hidden_growth is the difference in unpacked size.
     FileMistake:
       properties:
         line: {type: integer}
@@ -2386,7 +2393,8 @@ components:
         platform: {type: string, description: The selected platform of an index.}
         platforms: {items: {$ref: '#/components/schemas/Platform'}, type: array}
         notices: {items: {type: string}, type: array, description: Says what was cut or could not be read.}
-        path: {type: string}
+        path: {type: string, description: 'The directory or the file, with symbolic links resolved.'}
+        search: {type: string, description: The filter.}
         layers: {items: {$ref: '#/components/schemas/Layer'}, type: array}
         bytes: {type: integer}
         files: {type: integer, description: The number of paths that are not directories.}
@@ -2401,7 +2409,7 @@ components:
         next: {type: string, description: The query string of the next page.}
       type: object
       required: [repository, digest, path, layers, bytes, files, entries, largest, hidden, hidden_bytes, hidden_files, page, pages]
-      description: A directory of an image. The totals and the largest files include all subdirectories.
+      description: A directory of an image. The totals and the largest files include all subdirectories. With a filter, so do the entries, and everything covers only the matching paths.
     Finding:
       properties:
         id: {type: string, maxLength: 100, minLength: 1, description: 'The vulnerability''s CVE if it has exactly one, or else the advisory''s name.'}
@@ -2566,6 +2574,15 @@ components:
       type: object
       required: [repository, tag, served, digest, reason]
       description: A tag that keeps its previous image, because its new image has not passed a gate.
+    HiddenChange:
+      properties:
+        path: {type: string}
+        growth: {type: integer}
+        from_bytes: {type: integer}
+        to_bytes: {type: integer}
+      type: object
+      required: [path, growth, from_bytes, to_bytes]
+      description: A path whose deleted or replaced content differs between two images. The sizes include all such versions of the path.
     HiddenFile:
       properties:
         path: {type: string}

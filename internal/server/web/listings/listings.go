@@ -1,8 +1,9 @@
 // Package listings reads the layers of images on request, and caches their listings by digest.
 //
 // Requests that need the same layer share one read. A read outlives its last request by a short
-// time, so that a page can show the progress and reload itself. Finished listings and those in
-// progress share one limit on memory.
+// time, so that a page can show the progress and reload itself. Finished listings, those in
+// progress, and merged images share one limit on memory. If it is reached, the youngest requests
+// discard their work and queue, so that the oldest one finishes.
 //
 // The package checks no permissions. A caller proves its access to a layer by passing the blob,
 // which it must have looked up in the image's own repository.
@@ -14,6 +15,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -33,9 +35,6 @@ const (
 	readMemory = 1 << 10
 )
 
-// ErrFull means that the listings of other requests take all of the memory.
-var ErrFull = errors.New("the memory for listings is in use")
-
 // LayerError says which layer could not be read.
 type LayerError struct {
 	Digest digest.Digest
@@ -47,7 +46,10 @@ func (e *LayerError) Unwrap() error { return e.Err }
 
 // Progress says how many of the compressed bytes have been read. It is the error of a request whose
 // wait has ended.
-type Progress struct{ Done, Total int64 }
+type Progress struct {
+	Done, Total int64
+	IsQueued    bool // the request waits for the memory that earlier requests use
+}
 
 func (p *Progress) Error() string { return fmt.Sprintf("%d of %d bytes are read", p.Done, p.Total) }
 
@@ -56,14 +58,16 @@ type Cache struct {
 	limits   rootfs.Limits
 	capacity int64
 	slots    *semaphore.Weighted // limits the reads
-	merging  *semaphore.Weighted // limits the file systems in memory to those of one request
+	merging  *semaphore.Weighted // admits one request at a time to merge and use file systems
 	wg       sync.WaitGroup
 
 	mu      sync.Mutex
 	reads   map[digest.Digest]*read
 	unused  list.List // the finished reads without users, least recently used first
+	jobs    []*job    // the oldest first
+	merged  []*Merged // least recently used first
 	memory  int64
-	changed chan struct{} // closed and replaced when a read finishes
+	changed chan struct{} // closed and replaced when a wait may be over
 }
 
 // read is a layer that is queued, being read, or finished. Cache.mu guards its mutable fields.
@@ -99,16 +103,16 @@ func (c *Cache) Close() {
 	c.wg.Wait()
 }
 
-// Use passes the file system of each image to use, which must not retain them. An image is given as
-// its layers, lowest first. If these are not read within the wait, the error is a *Progress.
-func (c *Cache) Use(ctx context.Context, wait time.Duration, layers [][]*images.Blob, use func([]*rootfs.FS) error) error {
-	reads := c.acquire(ctx, layers)
-	err := c.await(ctx, wait, reads)
+// Use passes the merged images to use, which must not retain them. An image is given as its layers,
+// lowest first. If these are not read within the wait, the error is a *Progress.
+func (c *Cache) Use(ctx context.Context, wait time.Duration, layers [][]*images.Blob, use func(*Merged) error) error {
+	j := c.join(ctx, layers)
+	err := c.await(ctx, wait, j, layers)
 	if _, isUnfinished := errors.AsType[*Progress](err); isUnfinished {
-		time.AfterFunc(linger, func() { c.release(reads) })
+		time.AfterFunc(linger, func() { c.leave(j) })
 		return err
 	}
-	defer c.release(reads)
+	defer c.leave(j)
 	if err != nil {
 		return err
 	}
@@ -116,25 +120,15 @@ func (c *Cache) Use(ctx context.Context, wait time.Duration, layers [][]*images.
 		return err
 	}
 	defer c.merging.Release(1)
-	ctx, end := bulk.Begin(ctx, bulk.Download)
-	defer end()
-	merged := make([]*rootfs.FS, len(reads))
-	for i, image := range reads {
-		var listed []rootfs.Layer
-		for _, r := range image {
-			listed = append(listed, r.layer)
-		}
-		if merged[i], err = rootfs.Merge(ctx, listed, c.limits); err != nil {
-			return err
-		}
+	merged, err := c.merge(ctx, j)
+	if err != nil {
+		return err
 	}
 	return use(merged)
 }
 
-// acquire joins or starts the read of each layer.
+// acquire joins or starts the read of each layer. The caller holds c.mu.
 func (c *Cache) acquire(ctx context.Context, layers [][]*images.Blob) [][]*read {
-	c.mu.Lock()
-	defer c.mu.Unlock()
 	reads := make([][]*read, len(layers))
 	for i, image := range layers {
 		for _, blob := range image {
@@ -153,55 +147,63 @@ func (c *Cache) acquire(ctx context.Context, layers [][]*images.Blob) [][]*read 
 	return reads
 }
 
-// release ends a request's use of its reads. Those that no other request needs are cached if their
-// result is final, and are otherwise stopped and forgotten.
-func (c *Cache) release(reads [][]*read) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, image := range reads {
-		for _, r := range image {
-			r.users--
-			switch {
-			case r.users > 0:
-			case r.isFinal():
-				r.unused = c.unused.PushBack(r)
-			default:
-				r.cancel()
-				delete(c.reads, r.digest)
-				if r.finished {
-					c.setMemory(r, 0)
-				}
-			}
+// release ends a job's use of its reads. Those that no other job needs are cached if their result
+// is final, and are otherwise stopped and forgotten. The caller holds c.mu.
+func (c *Cache) release(j *job) {
+	for _, r := range slices.Concat(j.reads...) {
+		r.users--
+		switch {
+		case r.users > 0:
+		case r.isFinal():
+			r.unused = c.unused.PushBack(r)
+		default:
+			r.cancel()
+			c.forget(r)
 		}
 	}
+	j.reads = nil
+	c.notify()
+}
+
+// forget removes a read, with the merged images that refer to its entries.
+func (c *Cache) forget(r *read) {
+	c.setMemory(r, 0)
+	delete(c.reads, r.digest)
+	c.dropMerged(func(m *Merged) bool { return slices.Contains(m.reads, r) })
 }
 
 // await waits until all reads have finished, or until one of them rules out a result.
-func (c *Cache) await(ctx context.Context, wait time.Duration, reads [][]*read) error {
-	ctx, cancel := context.WithTimeout(ctx, wait)
+func (c *Cache) await(ctx context.Context, wait time.Duration, j *job, layers [][]*images.Blob) error {
+	waiting, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	for {
-		changed, err := c.check(reads)
-		if _, isUnfinished := errors.AsType[*Progress](err); !isUnfinished || ctx.Err() != nil {
+		c.mu.Lock()
+		if j.isQueued() && c.isNext(j) {
+			j.reads = c.acquire(ctx, layers)
+		}
+		err := c.check(j)
+		changed := c.changed
+		c.mu.Unlock()
+		if _, isUnfinished := errors.AsType[*Progress](err); !isUnfinished || waiting.Err() != nil {
 			return err
 		}
 		select {
 		case <-changed:
-		case <-ctx.Done():
+		case <-waiting.Done():
 		}
 	}
 }
 
-// check returns nil if all reads have succeeded. The channel is closed when that may have changed.
-func (c *Cache) check(reads [][]*read) (<-chan struct{}, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+// check returns nil if all reads of a job have succeeded. The caller holds c.mu.
+func (c *Cache) check(j *job) error {
+	if j.isQueued() {
+		return &Progress{IsQueued: true}
+	}
 	var progress Progress
 	var failure error
 	var memory int64
-	finished := true
 	seen := make(map[*read]bool)
-	for _, image := range reads {
+	for _, image := range j.reads {
 		var usage rootfs.Usage
 		for _, r := range image {
 			usage.Add(r.usage)
@@ -212,22 +214,21 @@ func (c *Cache) check(reads [][]*read) (<-chan struct{}, error) {
 			memory += readMemory + r.usage.Memory()
 			progress.Done += r.progress.Load()
 			progress.Total += r.usage.Compressed
-			finished = finished && r.finished
 			if r.err != nil {
 				failure = &LayerError{r.digest, r.err}
 			}
 		}
 		if err := c.limits.Check(usage); err != nil {
-			return nil, err
+			return err
 		}
 	}
 	switch {
 	case memory > c.capacity:
-		return nil, rootfs.Refusal("the layers together have too many files for the registry's memory")
-	case failure != nil, finished:
-		return nil, failure
+		return rootfs.Refusal("the layers together have too many files for the registry's memory")
+	case failure != nil, !j.isReading():
+		return failure
 	}
-	return c.changed, &progress
+	return &progress
 }
 
 // start queues the read of a layer. The caller holds c.mu.
@@ -248,15 +249,15 @@ func (c *Cache) list(ctx context.Context, r *read, blob *images.Blob) (rootfs.La
 		return nil, err
 	}
 	defer c.slots.Release(1)
-	account := func(usage rootfs.Usage) error { return c.account(r, usage) }
+	account := func(usage rootfs.Usage) error { return c.account(ctx, r, usage) }
 	if err := account(rootfs.Usage{Compressed: blob.Size}); err != nil {
 		return nil, err
 	}
-	ctx, end := bulk.Begin(ctx, bulk.Download)
+	transfer, end := bulk.Begin(ctx, bulk.Download)
 	defer end()
-	content := blob.Reader(ctx, 0, -1)
+	content := blob.Reader(transfer, 0, -1)
 	defer content.Close()
-	return rootfs.ReadLayer(ctx, io.TeeReader(content, r), blob.Size, c.limits, account)
+	return rootfs.ReadLayer(transfer, io.TeeReader(content, r), blob.Size, c.limits, account)
 }
 
 // Write counts the bytes that were read.
@@ -265,21 +266,47 @@ func (r *read) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// account records the growth of a listing, and evicts unused listings to make room for it.
-func (c *Cache) account(r *read, usage rootfs.Usage) error {
+// account records the growth of a listing, and waits until there is room for it.
+func (c *Cache) account(ctx context.Context, r *read, usage rootfs.Usage) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if err := ctx.Err(); err != nil {
+		return err
+	}
 	r.usage = usage
 	c.setMemory(r, readMemory+usage.Memory())
-	for c.memory > c.capacity {
-		if c.unused.Len() == 0 {
-			return ErrFull
-		}
-		oldest := c.unused.Remove(c.unused.Front()).(*read)
-		c.setMemory(oldest, 0)
-		delete(c.reads, oldest.digest)
+	if c.evict() {
+		return nil
 	}
-	return nil
+	c.notify() // A job may now be too large for any wait to help.
+	for ctx.Err() == nil && !c.evict() {
+		if c.queueYoungest() {
+			continue
+		}
+		changed := c.changed
+		c.mu.Unlock()
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+		c.mu.Lock()
+	}
+	return ctx.Err()
+}
+
+// evict drops unused listings and merged images until the rest fits, and reports whether it does.
+func (c *Cache) evict() bool {
+	for c.memory > c.capacity {
+		switch {
+		case c.unused.Len() > 0:
+			c.forget(c.unused.Remove(c.unused.Front()).(*read))
+		case len(c.merged) > 0:
+			c.dropOldestMerged()
+		default:
+			return false
+		}
+	}
+	return true
 }
 
 func (c *Cache) setMemory(r *read, bytes int64) {
@@ -292,12 +319,13 @@ func (c *Cache) finish(r *read, layer rootfs.Layer, err error) {
 	defer c.mu.Unlock()
 	r.finished = true
 	r.layer, r.err = layer, err
-	switch {
-	case r.users == 0:
-		c.setMemory(r, 0)
-	case err != nil:
+	if err != nil {
 		c.setMemory(r, min(r.memory, readMemory))
 	}
+	c.notify()
+}
+
+func (c *Cache) notify() {
 	close(c.changed)
 	c.changed = make(chan struct{})
 }

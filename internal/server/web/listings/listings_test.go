@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -79,8 +80,8 @@ func (f *fixture) layer(name string, entries int) *images.Blob {
 }
 
 func (f *fixture) count(wait time.Duration, layers ...*images.Blob) (files int, err error) {
-	err = f.Use(f.t.Context(), wait, [][]*images.Blob{layers}, func(merged []*rootfs.FS) error {
-		files = len(merged[0].Files)
+	err = f.Use(f.t.Context(), wait, [][]*images.Blob{layers}, func(merged *Merged) error {
+		files = len(merged.Images[0].Files)
 		return nil
 	})
 	return files, err
@@ -146,6 +147,65 @@ func TestOnlyRefusalsAreRemembered(t *testing.T) {
 	})
 }
 
+func TestMergedImagesAreReused(t *testing.T) {
+	run(t, func(f *fixture) {
+		merge := func(layers ...[]*images.Blob) (merged *Merged) {
+			require.NoError(f.t, f.Use(f.t.Context(), time.Hour, layers, func(m *Merged) error {
+				merged = m
+				return nil
+			}))
+			return merged
+		}
+		a, b := f.layer("a", 5), f.layer("b", 5)
+		image := merge([]*images.Blob{a, b})
+		comparison := merge([]*images.Blob{a}, []*images.Blob{b})
+		require.Len(f.t, comparison.Comparison.Changes, 10)
+		require.Same(f.t, image, merge([]*images.Blob{a, b}))
+		require.Same(f.t, comparison, merge([]*images.Blob{a}, []*images.Blob{b}))
+		require.NotSame(f.t, image, merge([]*images.Blob{b, a}))
+	})
+}
+
+// The memory holds only one of the comparisons. Scripts wait, and browsers reload.
+func TestConcurrentComparisonsAllFinish(t *testing.T) {
+	for _, wait := range []time.Duration{time.Hour, time.Second} {
+		run(t, func(f *fixture) {
+			deadline := time.Now().Add(time.Hour)
+			var wg sync.WaitGroup
+			for viewer := range 4 {
+				layers := make([][]*images.Blob, 2)
+				for i := range 4 {
+					layers[i%2] = append(layers[i%2], f.layer(fmt.Sprint(viewer, i), 22))
+				}
+				wg.Go(func() {
+					// The reads of different viewers alternate.
+					for _, layer := range slices.Concat(layers...) {
+						_, _ = f.count(time.Second, layer)
+					}
+					var err error = new(Progress)
+					for errors.As(err, new(*Progress)) && time.Now().Before(deadline) {
+						err = f.Use(f.t.Context(), wait, layers, func(m *Merged) error {
+							assert.Len(f.t, m.Comparison.Changes, 88)
+							return nil
+						})
+					}
+					assert.NoError(f.t, err)
+				})
+			}
+			wg.Wait()
+		})
+	}
+}
+
+func TestComparisonThatCannotFitIsRefused(t *testing.T) {
+	run(t, func(f *fixture) {
+		start := time.Now()
+		err := f.Use(f.t.Context(), time.Hour, [][]*images.Blob{{f.layer("a", 90)}, {f.layer("b", 90)}}, nil)
+		require.ErrorContains(f.t, err, "too many files for the registry's memory")
+		require.Less(f.t, time.Since(start), 90*time.Second, "the clock is simulated")
+	})
+}
+
 // Viewers that come and go get right results, and leave the accounts of the memory balanced.
 func TestConcurrentViewers(t *testing.T) {
 	seedtest.Run(t, "seed", 0, 20, func(t *testing.T, seed uint64) {
@@ -161,7 +221,7 @@ func TestConcurrentViewers(t *testing.T) {
 						if err == nil {
 							succeeded.Add(1)
 							assert.Equal(f.t, base+top, files)
-						} else if !errors.Is(err, ErrFull) {
+						} else {
 							assert.ErrorAs(f.t, err, new(*Progress))
 						}
 						time.Sleep(time.Duration(random.IntN(20)) * time.Second)
@@ -175,6 +235,13 @@ func TestConcurrentViewers(t *testing.T) {
 			for _, r := range f.reads {
 				memory += r.memory
 			}
+			for _, m := range f.merged {
+				memory += m.memory
+				for _, r := range m.reads {
+					require.Same(f.t, r, f.reads[r.digest], "no merged image retains an evicted listing")
+				}
+			}
+			require.Empty(f.t, f.jobs)
 			require.Positive(f.t, succeeded.Load())
 			require.Equal(f.t, len(f.reads), f.unused.Len())
 			require.Equal(f.t, memory, f.memory)
