@@ -65,7 +65,7 @@ func (k *rulesChecker) pullRules(c *Config, access *policy.Access) (rules []poli
 			k.refuse(k.at+"exempt", "anonymous stands for everybody, so the rule would have no effect; name the clients")
 		}
 		if upstream := unenforcedUpstream(c, t.Repositories); rule.Enforce && upstream != "" {
-			k.warn(k.at+"mode", "in mirrored repositories, the rule only reports; to enforce it there, add a pattern such as "+upstream+"/**")
+			k.checkUnenforced(c, &rule, upstream)
 		}
 		if upstream := bareUpstream(c, &rule); rule.Enforce && upstream != "" {
 			k.refuse(k.at+"repositories", fmt.Sprintf("bad value %q: it matches no repository of that upstream; write %s/**", upstream, upstream))
@@ -119,6 +119,19 @@ func (k *rulesChecker) checkSeverity(access *policy.Access, t *PullRule) {
 	case !access.HasScanners():
 		k.warn(k.at+"severity", "no image can be scanned, because no rule in policy.access gives the scan permission")
 	}
+}
+
+// checkUnenforced warns of an enforced rule that only reports in the cache of an upstream. If the
+// registry can have no repository in which the rule is enforced, it refuses the rule.
+func (k *rulesChecker) checkUnenforced(c *Config, rule *policy.PullRule, upstream string) {
+	isOnlyCache := c.Mirror.Only && len(c.Follow) == 0
+	namesUpstream := slices.ContainsFunc(c.Mirror.Names(), func(name string) bool { return len(rule.PatternsWithin(name)) > 0 })
+	if isOnlyCache && !namesUpstream {
+		k.refuse(k.at+"mode", "the rule can enforce nothing, because all repositories are mirrored and none of its patterns begins with an upstream's name; "+
+			"write mode: report, which refuses nothing, or add a pattern such as "+upstream+"/**, which starts to refuse images")
+		return
+	}
+	k.warn(k.at+"mode", "in mirrored repositories, the rule only reports; to enforce it there, add a pattern such as "+upstream+"/**")
 }
 
 // unenforcedUpstream returns an upstream in whose cache some of the patterns only report, or "".

@@ -135,3 +135,20 @@ func TestExceptionsThatCannotMatch(t *testing.T) {
 		assert.Contains(t, warnings, want, keys)
 	}
 }
+
+func TestRuleThatCanCheckNothingIsRefused(t *testing.T) {
+	load := func(sections, rule string) error {
+		_, err := config.Load(file(t, embedded+sections+`
+policy:
+  access: [{name: all, repositories: ["**"], pull: [anonymous], scan: ["robot:scanner"]}]
+  pull: [{name: gate, severity: high, grace: 0, `+rule+`}]
+`))
+		return err
+	}
+	const cache, everything = "\nmirror: {only: true, registries: [docker.io, ghcr.io]}", `mode: enforce, repositories: ["**"]`
+	require.ErrorContains(t, load(cache, everything), "mode: report, which refuses nothing, or add a pattern such as docker.io/**")
+	require.NoError(t, load(cache, `mode: report, repositories: ["**"]`))
+	require.NoError(t, load(cache, `mode: enforce, repositories: ["**", "ghcr.io/a/**"]`))
+	require.NoError(t, load("\nmirror: {registries: [docker.io]}", everything))
+	require.NoError(t, load(cache+"\nfollow: [{name: hq, url: 'https://hq.example.org'}]", everything))
+}
