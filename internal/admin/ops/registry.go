@@ -3,6 +3,7 @@ package ops
 import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
 )
 
 // These are the operations on the registry's problems and configuration.
@@ -26,17 +27,20 @@ type Dismissal struct {
 }
 
 // CheckAccessRequest requires the admin permission, unless the user is the login's own and has no
-// groups.
+// groups. With a Reference, it requires the pull permission, and the user may also be anonymous.
 type CheckAccessRequest struct {
 	User       string   `query:"user"`
 	Groups     []string `query:"group"`
 	Repository string   `query:"repository"`
+	Reference  string   `query:"reference"` // an optional tag or digest
 }
 
 // AccessCheck describes what a user may do in a repository.
 type AccessCheck struct {
 	Decisions []policy.Decision `json:"decisions"`
-	Warnings  []string          `json:"warnings,omitempty"`
+	// Present if the request names an image, and the access rules let the user pull it.
+	Verdict  *pullrules.PullVerdict `json:"verdict,omitempty"`
+	Warnings []string               `json:"warnings,omitempty"`
 }
 
 // PlanRequest holds a proposed configuration.

@@ -2,6 +2,7 @@ package accesscmd
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -19,6 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/suggest"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
@@ -57,7 +59,8 @@ USER is a name as in rules: alice, robot:shop-ci, keycloak:ann, or anonymous for
 clients without a login. A token may permit less than its user's rules.
 
 With a TAG or a full DIGEST, it also applies policy.pull to that image, and explains why
-a pull is refused, or will be within 14 days. That needs access to the storage.`,
+a pull is refused, or will be within 14 days. That needs access to the storage, or a URL
+and the permission to pull the image, which also lets you ask about anonymous.`,
 		Args: cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			image, err := target.ParseReference(args[1])
@@ -75,12 +78,9 @@ a pull is refused, or will be within 14 days. That needs access to the storage.`
 					return cli.Usagef("--group: bad value %q; expected a group of an issuer, such as keycloak:staff: local groups are in the configuration", g)
 				}
 			}
-			if registry.URL != "" && isImage {
-				return cli.Usagef("with a URL, give only the repository; the image's web page shows what policy.pull decides")
-			}
 			if registry.URL != "" {
 				return cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
-					return registry.Call(cmd.Context(), func(c *target.Connection) error { return checkRemoteAccess(cmd, c, user, image.Repository, json) })
+					return registry.Call(cmd.Context(), func(c *target.Connection) error { return checkRemoteAccess(cmd, c, user, image, json) })
 				})(cmd, args)
 			}
 			registry.WarnOfIgnoredURL(args[0], image.Repository)
@@ -126,12 +126,13 @@ a pull is refused, or will be within 14 days. That needs access to the storage.`
 				fmt.Fprintln(cmd.ErrOrStderr(), "warning:", cli.Printable(why))
 			}
 			warnOfUnknownGroups(cmd, user, list)
-			verdict := ""
+			var verdict *pullrules.PullVerdict
 			if pull := &list[0]; isImage && pull.Allowed {
 				image.Repository = repository
-				if verdict, err = checkImage(cmd, settings, user, image, mirrored, pull); err != nil {
+				if verdict, err = checkImage(cmd, settings, user, image, mirrored); err != nil {
 					return err
 				}
+				pull.apply(verdict)
 			}
 			out := cmd.OutOrStdout()
 			if json {
@@ -140,14 +141,7 @@ a pull is refused, or will be within 14 days. That needs access to the storage.`
 			if settings.Policy.Access == nil {
 				fmt.Fprintln(out, withoutRules(settings.Config))
 			}
-			if err := printPermissions(out, list); err != nil {
-				return err
-			}
-			if verdict == "" {
-				return nil
-			}
-			_, err = fmt.Fprintf(out, "\n%s\n", verdict)
-			return err
+			return printAnswer(out, list, verdict)
 		},
 	}
 	flags.AddWithLookup(cmd)
@@ -172,18 +166,25 @@ func printPermissions(w io.Writer, list []Permission) error {
 	return new(cli.DigestTable).Print(w, rows)
 }
 
-func checkRemoteAccess(cmd *cobra.Command, c *target.Connection, user policy.User, repository string, asJSON bool) error {
-	result, err := apiclient.Get(cmd.Context(), c.Client, ops.CheckAccess, ops.CheckAccessRequest{User: cmp.Or(user.Name, "anonymous"), Groups: user.Groups, Repository: repository})
+func checkRemoteAccess(cmd *cobra.Command, c *target.Connection, user policy.User, image images.ImageRef, asJSON bool) error {
+	request := ops.CheckAccessRequest{User: cmp.Or(user.Name, "anonymous"), Groups: user.Groups, Repository: image.Repository, Reference: cmp.Or(string(image.Digest), image.Tag)}
+	result, err := apiclient.Get(cmd.Context(), c.Client, ops.CheckAccess, request)
 	if err != nil {
 		return err
 	}
 	warnOfEach(cmd, result.Warnings)
 	list := asPermissions(result.Decisions)
 	warnOfUnknownGroups(cmd, user, list)
-	if asJSON {
-		return (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), result.Decisions)
+	if request.Reference != "" && len(list) > 0 && list[0].Allowed {
+		if result.Verdict == nil {
+			return errors.New("the registry is too old to check an image, so upgrade all of its machines, or open the image's web page")
+		}
+		list[0].apply(result.Verdict)
 	}
-	return printPermissions(cmd.OutOrStdout(), list)
+	if asJSON {
+		return (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), list)
+	}
+	return printAnswer(cmd.OutOrStdout(), list, result.Verdict)
 }
 
 // warnOfUnknownGroups explains why an issuer's user may have access although list shows none.

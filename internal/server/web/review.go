@@ -7,11 +7,14 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/opencontainers/go-digest"
+
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
 )
 
 // RepositoryAccess describes who may pull, push, and delete in a repository. Only administrators
@@ -68,14 +71,26 @@ func (h *Handler) repositoryAccess(r *route.Request, repository string) (*Reposi
 	return v, nil
 }
 
+// checkAccessPage needs no login for a question about an image, because the user of a public cache
+// may have none.
+func (h *Handler) checkAccessPage(r *route.Request) (*route.Page, error) {
+	if !r.WantsJSON() || route.DecodeQuery(r, ops.CheckAccess).Reference == "" {
+		return route.OnlyJSON(h.checkAccess)(r)
+	}
+	view, err := h.checkAccess(r)
+	return &route.Page{Template: route.JSONOnly, View: view}, err
+}
+
 func (h *Handler) checkAccess(r *route.Request) (any, error) {
 	request := route.DecodeQuery(r, ops.CheckAccess)
 	user := policy.User{Name: request.User, Groups: request.Groups}
 	isSelf := user.Name == r.Viewer.Name && len(user.Groups) == 0
+	// Many runtimes pull without a login, so their users must be able to ask why that fails.
+	isAnonymousPull := user.Name == "anonymous" && request.Reference != ""
 	switch {
 	case user.Name == "" || strings.HasPrefix(user.Name, "group:") || images.CheckRepository(request.Repository) != nil:
 		return nil, route.BadRequest("Give the names of one user and one repository.")
-	case !isSelf && !r.Viewer.Admin:
+	case !isSelf && !isAnonymousPull && !r.Viewer.Admin:
 		return nil, route.NewProblem(http.StatusForbidden, "Without the admin permission, you can check only your own access.")
 	}
 	resolved, err := h.opt.Commands.Resolve(r.Context(), request.Repository)
@@ -89,7 +104,37 @@ func (h *Handler) checkAccess(r *route.Request) (any, error) {
 		return nil, err
 	}
 	v.Decisions = access.Permissions{Rules: h.accessRules(), NoLogins: !r.Viewer.Users}.Decide(user, resolved.Repository)
-	return v, nil
+	if request.Reference != "" {
+		v.Verdict, err = h.explainPull(r, user, resolved.Repository, request.Reference, v.Decisions)
+	}
+	return v, err
+}
+
+// explainPull applies the pull rules to an image. It returns nil if the user may not pull at all.
+func (h *Handler) explainPull(r *route.Request, user policy.User, repository, reference string, decisions []policy.Decision) (*pullrules.PullVerdict, error) {
+	allows := func(action policy.Action) bool {
+		return slices.ContainsFunc(decisions, func(d policy.Decision) bool { return d.Action == action && d.Allowed })
+	}
+	image := images.ImageRef{Repository: repository, Tag: reference}
+	invalid := images.CheckTag(reference)
+	if strings.Contains(reference, ":") {
+		image = images.ImageRef{Repository: repository, Digest: digest.Digest(reference)}
+		invalid = images.CheckDigest(image.Digest)
+	}
+	isOwnRefusal := !allows(policy.Pull) && r.Viewer.Name != "" && user.Name == r.Viewer.Name
+	switch {
+	case invalid != nil:
+		return nil, route.BadRequest("Give a tag, or a full digest.")
+	case !r.Viewer.MayPull(repository) && !isOwnRefusal:
+		return nil, route.NewProblem(http.StatusForbidden, "You can check only images that you may pull.")
+	case !allows(policy.Pull):
+		return nil, nil
+	}
+	pull := pullrules.Pull{Repository: repository, User: user, MayPush: allows(policy.Push), MayScan: allows(policy.Scan)}
+	if !h.hasPullRules() {
+		return pullrules.Unchecked(new(policy.Rules), pull), nil
+	}
+	return h.opt.PullRules.Explain(r.Context(), pull, image)
 }
 
 // findChecked completes the user about whom an administrator asks.
