@@ -20,7 +20,7 @@ func TestMistakesNameTheirRemedy(t *testing.T) {
 		"ls https://registry.test":            "cannot be combined",
 		"du shop https://registry.test":       "du [URL]",
 		"rm a:1 https://registry.test":        "must be the first argument",
-		"mirror pull https://r.test a/b":      "this command is local",
+		"mirror pull https://r.test a/b":      "cannot be combined",
 		"purge https://registry.test a":       "this command is local",
 		"restore shop/app:1":                  "undelete",
 		"fsck https://registry.test":          "this command is local",

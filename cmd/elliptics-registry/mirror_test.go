@@ -89,6 +89,7 @@ func TestMirror(t *testing.T) {
 		{"mirror pull docker.io/other/app", cli.StatusUsage, "not among the repositories listed for docker.io"},
 		{"mirror pull docker.io/App", cli.StatusUsage, "expected an image, such as docker.io/library/alpine:3"},
 		{"mirror pull docker.io/app --platform amd64", cli.StatusUsage, `--platform: "amd64" is not a platform; expected one such as linux/amd64`},
+		{"mirror pull docker.io/app --wait 1m", cli.StatusUsage, "--wait needs the registry's URL"},
 		{"mirror block shop/app", cli.StatusUsage, "shop/app is not mirrored"},
 		{"mirror block docker.io/app --reason " + strings.Repeat("x", 201), cli.StatusUsage, "the maximum is 200"},
 		{"mirror unblock docker.io/library/app:1.0", cli.StatusProblems, "docker.io/library/app:1.0: the image is not blocked"},

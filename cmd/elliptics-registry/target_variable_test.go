@@ -101,8 +101,9 @@ func TestEveryErrorSaysThatAFileOverridesTheDefaultURL(t *testing.T) {
 	filetest.Write(t, local.ConfigFile, "name: another program\n")
 	checked := 0
 	clitest.EachCommand(rootcmd.New(), func(cmd *cobra.Command, name string) {
-		// "check-access" also works without a registry, so it never uses the variable.
-		if strings.Contains(cmd.Use, " [URL]") && name != "check-access" {
+		// "check-access" also works without a registry, so it never uses the variable. Nor does
+		// "mirror pull", whose form with a URL is subject to pull rules.
+		if strings.Contains(cmd.Use, " [URL]") && name != "check-access" && name != "mirror pull" {
 			args := strings.Fields(name)
 			if required := strings.Fields(cmd.Use)[2:]; len(required) > 0 && required[0][0] != '[' {
 				args = append(args, "app:1")

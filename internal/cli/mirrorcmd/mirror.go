@@ -1,10 +1,12 @@
 package mirrorcmd
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
+	"time"
 
 	"github.com/opencontainers/go-digest"
 	"github.com/spf13/cobra"
@@ -12,9 +14,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/target"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 )
 
@@ -60,21 +64,31 @@ func mirrorPullCommand() *cobra.Command {
 	var flags local.Flags
 	var report cli.ReportFlags
 	var platforms []string
+	var wait time.Duration
+	registry := target.Registry{ExplicitURL: true, FreeArguments: true}
 	cmd := &cobra.Command{
-		Use:   "pull IMAGE ...",
+		Use:   "pull [URL] IMAGE ...",
 		Short: "Fetch images of other registries before clients ask for them",
 		Long: `Fetch images of the registries in mirror.registries, with their signatures and other
 referrers, before clients ask for them. What this registry has already is not fetched
 again, so the same command continues after an interruption. Registries can run meanwhile.
 
+With a URL, the command pulls the images from that cache like any client, and discards
+them, so a CI job can warm the cache. Pull rules then apply, and --wait gives the scanner
+time. The URL is never taken from ELLIPTICS_REGISTRY_URL.
+
 mirror.images in the configuration does the same for a list of images, and again when
 their tags move.` + cli.ExitHelp,
 		Example: `  elliptics-registry mirror pull docker.io/library/alpine:3
-  elliptics-registry mirror pull --platform linux/amd64,linux/arm64 registry.k8s.io/pause`,
+  elliptics-registry mirror pull --platform linux/amd64,linux/arm64 registry.k8s.io/pause
+  elliptics-registry mirror pull https://registry.example.com docker.io/library/node:26 --wait 10m`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
-			if len(args) > 1 && cli.IsURL(args[0]) {
-				return cli.RefuseURL(args[0])
+			switch {
+			case wait < 0:
+				return cli.Usagef("--wait must not be negative")
+			case wait > 0 && registry.URL == "":
+				return cli.Usagef("--wait needs the registry's URL as the first argument")
 			}
 			wanted, err := mirror.ParsePlatforms(platforms)
 			if err != nil {
@@ -88,6 +102,9 @@ their tags move.` + cli.ExitHelp,
 				}
 				list[i] = mirror.Pull{ImageRef: image, Platforms: wanted}
 			}
+			if registry.URL != "" {
+				return registry.Call(cmd.Context(), func(c *target.Connection) error { return warm(cmd, c, wait, list, &report) })
+			}
 			settings, err := flags.LoadFor(&report)
 			if err != nil {
 				return err
@@ -98,18 +115,33 @@ their tags move.` + cli.ExitHelp,
 						return cli.UsageError{Err: err}
 					}
 				}
-				return pullImages(cmd, cache, list, &report)
+				return pullImages(cmd, cache.Pull, list, &report)
 			})
 		}),
 	}
 	flags.AddWithLookup(cmd)
+	registry.Attach(cmd)
 	report.AddFlags(cmd, "print nothing")
+	cmd.Flags().DurationVar(&wait, "wait", 0, "with a URL, repeat a pull that gets 503 for this `time`, such as 10m")
 	cmd.Flags().StringSliceVar(&platforms, "platform", nil, "only these `platforms`, such as linux/amd64,linux/arm64 (default: all)")
 	return cmd
 }
 
+// warm pulls images from a running cache.
+func warm(cmd *cobra.Command, c *target.Connection, wait time.Duration, list []mirror.Pull, flags *cli.ReportFlags) error {
+	opt := c.PullOptions(c.Login)
+	opt.Attempts = 1    // Only --wait repeats a pull.
+	opt.Connections = 1 // Ranges could bypass the cache's own download.
+	client, err := remote.NewClient(opt)
+	if err != nil {
+		return cli.UsageError{Err: err}
+	}
+	defer client.Close()
+	return pullImages(cmd, mirror.Warmer{Client: client, Wait: wait}.Pull, list, flags)
+}
+
 // pullImages fetches one image after the other, and continues if an image cannot be fetched.
-func pullImages(cmd *cobra.Command, cache mirror.Cache, list []mirror.Pull, flags *cli.ReportFlags) error {
+func pullImages(cmd *cobra.Command, pull func(context.Context, mirror.Pull) (mirror.Pulled, error), list []mirror.Pull, flags *cli.ReportFlags) error {
 	show := cli.StartProgress(cmd, flags.Quiet)
 	defer show.End()
 	report := MirrorPullReport{Images: []pulledImage{}}
@@ -120,7 +152,7 @@ func pullImages(cmd *cobra.Command, cache mirror.Cache, list []mirror.Pull, flag
 		p.Progress = func(n, of int64) {
 			show.Update(cli.Stage{Name: name, Done: n, Total: of, Unit: cli.UnitBytes})
 		}
-		done, err := cache.Pull(cmd.Context(), p)
+		done, err := pull(cmd.Context(), p)
 		if ended := cmd.Context().Err(); ended != nil {
 			return errors.New("interrupted; to continue, run the same command again")
 		}
@@ -146,7 +178,7 @@ func pullImages(cmd *cobra.Command, cache mirror.Cache, list []mirror.Pull, flag
 
 func printPulled(w io.Writer, p *pulledImage) {
 	if p.Error != "" {
-		fmt.Fprintf(w, "%s: %s\n", p.Image, p.Error)
+		fmt.Fprintf(w, "%s: %s\n", p.Image, cli.Printable(p.Error))
 		return
 	}
 	fmt.Fprintf(w, "%s: %s, %s, %s\n", p.Image, p.Digest, cli.Plural(p.Manifests, "manifest"), cli.Size(p.Bytes))

@@ -155,11 +155,11 @@ func (m *Mirror) pull(ctx context.Context, upstreamRepository string, p Pull) (d
 		return done, err
 	}
 	top := newest.manifest
-	list, err := m.withChildren(ctx, upstreamRepository, top, p.Platforms, maxNesting)
+	list, err := withChildren(top, p.Platforms, maxNesting, func(d digest.Digest) (*images.Manifest, error) { return m.manifest(ctx, upstreamRepository, d) })
 	if err != nil {
 		return done, err
 	}
-	if done.Size, err = m.pullBlobs(ctx, upstreamRepository, list, p.Progress); err != nil {
+	if done.Size, err = pullBlobs(ctx, list, p.Progress, m.blobFetcher(upstreamRepository)); err != nil {
 		return done, err
 	}
 	if err := newest.update.wait(ctx); err != nil {
@@ -233,7 +233,7 @@ func (m *Mirror) newest(ctx context.Context, repository string, i images.ImageRe
 }
 
 // withChildren returns a manifest and, if it is an index, its children for the given platforms.
-func (m *Mirror) withChildren(ctx context.Context, repository string, top *images.Manifest, platforms []v1.Platform, depth int) ([]*images.Manifest, error) {
+func withChildren(top *images.Manifest, platforms []v1.Platform, depth int, fetch func(digest.Digest) (*images.Manifest, error)) ([]*images.Manifest, error) {
 	list := []*images.Manifest{top}
 	index := top.Document()
 	if depth == 0 || !index.IsIndex() {
@@ -244,14 +244,14 @@ func (m *Mirror) withChildren(ctx context.Context, repository string, top *image
 		return nil, err
 	}
 	for _, d := range children {
-		child, err := m.manifest(ctx, repository, d.Digest)
+		child, err := fetch(d.Digest)
 		if errors.Is(err, images.ErrDenied) {
 			continue // Skip a blocked platform, and still fetch the other platforms.
 		}
 		if err != nil {
 			return nil, err
 		}
-		below, err := m.withChildren(ctx, repository, child, platforms, depth-1)
+		below, err := withChildren(child, platforms, depth-1, fetch)
 		if err != nil {
 			return nil, err
 		}
@@ -298,9 +298,17 @@ func selectPlatforms(all []v1.Descriptor, platforms []v1.Platform) (list []v1.De
 	return list, nil
 }
 
-// pullBlobs waits until all blobs of the manifests are cached, and returns their total size in
-// bytes.
-func (m *Mirror) pullBlobs(ctx context.Context, repository string, of []*images.Manifest, progress func(cached, all int64)) (size int64, err error) {
+// A blobFetcher returns once a blob is cached. It calls progress with the bytes that have arrived.
+type blobFetcher func(ctx context.Context, blob images.Reference, progress func(int64)) error
+
+func (m *Mirror) blobFetcher(repository string) blobFetcher {
+	return func(ctx context.Context, blob images.Reference, progress func(int64)) error {
+		return m.fetchBlob(ctx, repository, blob.Digest, progress)
+	}
+}
+
+// pullBlobs fetches all blobs of the manifests, and returns their total size in bytes.
+func pullBlobs(ctx context.Context, of []*images.Manifest, progress func(cached, all int64), fetch blobFetcher) (size int64, err error) {
 	blobs := make(map[digest.Digest]int64)
 	for _, one := range of {
 		for _, b := range blobsOf(one) {
@@ -323,10 +331,10 @@ func (m *Mirror) pullBlobs(ctx context.Context, repository string, of []*images.
 	add(0)
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(maxConcurrentBlobs)
-	for d := range blobs {
+	for d, blobSize := range blobs {
 		g.Go(func() error {
 			before := int64(0)
-			return m.fetchBlob(ctx, repository, d, func(n int64) {
+			return fetch(ctx, images.Reference{Digest: d, Size: blobSize}, func(n int64) {
 				add(n - before)
 				before = n
 			})

@@ -152,7 +152,7 @@ func (m *Mirror) fetchPlatforms(ctx context.Context, repository string, image *i
 	if err != nil {
 		return err
 	}
-	if _, err := m.pullBlobs(ctx, repository, list, nil); err != nil {
+	if _, err := pullBlobs(ctx, list, nil, m.blobFetcher(repository)); err != nil {
 		return err
 	}
 	for _, e := range entriesFor(image, platforms) {

@@ -215,6 +215,16 @@ func (c *Client) Manifest(ctx context.Context, repository string, d digest.Diges
 	return m.Content, m.MediaType, nil
 }
 
+// ManifestByName reads a manifest by its tag or its digest, with one GET request, whose refusal
+// includes the registry's reason.
+func (c *Client) ManifestByName(ctx context.Context, repository, name string) (m *images.Manifest, err error) {
+	err = c.call(ctx, requestTimeout, func(ctx context.Context) (err error) {
+		m, err = c.manifest(ctx, repository, name, maxManifest)
+		return err
+	})
+	return m, c.unexplained(err)
+}
+
 // manifest reads a manifest. Harbor sends the same error code, NOT_FOUND, for a missing manifest
 // and for a missing repository. To tell them apart, manifest then requests the repository's tag
 // list. If that succeeds, the repository exists, and the error is errManifestUnknown.
