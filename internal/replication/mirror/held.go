@@ -11,6 +11,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
@@ -202,4 +203,29 @@ func (r *Registries) HeldTags(ctx context.Context) ([]HeldTag, error) {
 	}
 	slices.SortFunc(all, func(a, b HeldTag) int { return strings.Compare(a.Repository+":"+a.Tag, b.Repository+":"+b.Tag) })
 	return all, nil
+}
+
+// HeldNotices reports the tags that serve their previous image because of a pull rule.
+func (r *Registries) HeldNotices(ctx context.Context) ([]problem.Problem, error) {
+	list, err := r.HeldTags(ctx)
+	return heldNotices(list), err
+}
+
+// HeldNotices is like Registries.HeldNotices.
+func (m *Mirror) HeldNotices(ctx context.Context) ([]problem.Problem, error) {
+	list, err := m.held.current(ctx)
+	return heldNotices(list), err
+}
+
+func heldNotices(list []HeldTag) []problem.Problem {
+	if len(list) == 0 {
+		return nil
+	}
+	names := make([]string, len(list))
+	for i, held := range list {
+		names[i] = images.Name(held.Repository, held.Tag, "")
+	}
+	slices.Sort(names)
+	return []problem.Problem{tagHeld.New("Tags serve their previous image, because their new one has not passed the pull rules: "+problem.Examples(names),
+		"The Cache page and the log have the reasons. A tag moves at a later pull, once its new image is scanned, signed, or covered by an exception.")}
 }

@@ -23,6 +23,7 @@ var (
 	delayBypassed      = problem.Define("mirror-delay-bypassed", problem.Notice)
 	imageVanished      = problem.Define("mirror-image-vanished", problem.Notice)
 	imageRefused       = problem.Define("mirror-image-refused", problem.Notice)
+	tagHeld            = problem.Define("mirror-tag-held", problem.Notice)
 	upstreamFailing    = problem.Define("mirror-upstream-failing", problem.Warning)
 	runningUnavailable = problem.Define("running-image-unavailable", problem.Critical)
 )

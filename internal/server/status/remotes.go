@@ -28,6 +28,16 @@ func (m *Monitor) lossNotices(ctx context.Context) ([]problem.Problem, error) {
 	return nil, nil
 }
 
+func (m *Monitor) heldTagNotices(ctx context.Context) ([]problem.Problem, error) {
+	switch h := m.registry; {
+	case h.Proxy != nil:
+		return h.Proxy.HeldNotices(ctx)
+	case h.Mirrors != nil:
+		return h.Mirrors.HeldNotices(ctx)
+	}
+	return nil, nil
+}
+
 func (m *Monitor) stalledSourceProblems(context.Context) (list []problem.Problem, _ error) {
 	for _, f := range m.registry.Followers {
 		list = append(list, f.StallProblems(m.Grace.Source)...)

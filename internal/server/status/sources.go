@@ -73,6 +73,7 @@ func (m *Monitor) problemSources() []problem.Source {
 		{Name: "the running images", Check: m.runningProblems, Shared: true, Interval: time.Minute},
 		{Name: "the delayed tags", Check: m.delayProblems, Shared: true, Interval: time.Minute},
 		{Name: "the images that upstream has withdrawn", Check: m.lossNotices, Interval: 5 * time.Second},
+		{Name: "the held tags", Check: m.heldTagNotices, Interval: 5 * time.Second},
 		{Name: "the pulls of delayed tags", Check: m.delayedPullProblems, Interval: 5 * time.Second},
 		{Name: "the exceptions of pull rules", Check: m.registry.PullRules.ExceptionProblems, Shared: true, Interval: 30 * time.Second},
 		{Name: "the pull rules", Check: m.forecastProblems, Shared: true, Interval: usageInterval},
