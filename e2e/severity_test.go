@@ -13,8 +13,10 @@ import (
 
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
+	"oras.land/oras-go/v2/registry/remote/auth"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
@@ -78,7 +80,9 @@ func TestSeverityRule(t *testing.T) {
 	cluster.push("shop/app", "2", npmLayer(t, "lodash", "4.17.21"))
 	for _, m := range machines {
 		requireStatus(m, "shop/app:1", http.StatusForbidden, refused)
-		requireStatus(m, "shop/app:2", http.StatusServiceUnavailable, "it has not been scanned yet")
+		// Without the header, the pull would wait for the scanner, which has just been active.
+		unscanned := m.api(t).Via(new(auth.Client)).Expect(http.StatusServiceUnavailable, "GET", "/v2/shop/app/manifests/2", nil, scans.Header, "1")
+		require.Contains(t, unscanned.Text(), "it has not been scanned yet")
 		requireHit(m, vulnerable)
 	}
 	store := containersStore(t)

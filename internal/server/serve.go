@@ -260,6 +260,7 @@ func (s *Server) Run(ctx context.Context) error {
 		err = fmt.Errorf("serve: %w", err)
 	case <-ctx.Done():
 		s.ready.SetStopping()
+		s.registry.ScanQueue.Stop()
 		s.logWarning(systemd.Stopping("waiting for requests"))
 		err = s.requests.Drain(s.http, s.config.HTTP.DrainTimeout, s.logs.Terminal, s.log)
 	}

@@ -126,6 +126,16 @@ func (c *Client) Due(ctx context.Context, maxAge time.Duration, vex string) (*se
 	return Get(ctx, c, ops.DueScans, request)
 }
 
+// Urgent returns the images whose pulls are held. If there are none, the registry waits for one, at
+// most for wait, which is rounded up to whole seconds.
+func (c *Client) Urgent(ctx context.Context, wait time.Duration) ([]search.DueImage, error) {
+	urgent, err := Get(ctx, c, ops.UrgentScans, ops.UrgentScansRequest{Wait: uint32(math.Ceil(min(wait, requestTimeout/2).Seconds()))})
+	if err != nil {
+		return nil, err
+	}
+	return urgent.Images, nil
+}
+
 // StoreScan stores the outcome of a scan. It fails with status 404 if the image has been deleted.
 func (c *Client) StoreScan(ctx context.Context, repository string, d digest.Digest, upload scan.Upload) error {
 	body, err := json.Marshal(upload)

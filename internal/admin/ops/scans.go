@@ -2,12 +2,14 @@ package ops
 
 import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/scanwait"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
 )
 
 // These are the operations on scans, and on the exceptions to pull rules.
 var (
 	DueScans          = Query[DueScansRequest, *search.DueImages]{"scans"}
+	UrgentScans       = Query[UrgentScansRequest, *scanwait.UrgentImages]{"scans/urgent"}
 	Exceptions        = Query[None, *exceptions.ExceptionList]{"exceptions"}
 	AddException      = Op[AddExceptionRequest, *exceptions.Exception]{"exceptions/add"}
 	WithdrawException = Op[WithdrawExceptionRequest, *exceptions.Exception]{"exceptions/withdraw"}
@@ -17,6 +19,11 @@ var (
 type DueScansRequest struct {
 	MaxAge uint32 `query:"max_age"` // in seconds; an image whose last attempt is older is due
 	VEX    string `query:"vex"`     // an image whose scan.Report.VEX differs is due
+}
+
+// UrgentScansRequest asks for the images whose pulls are held.
+type UrgentScansRequest struct {
+	Wait uint32 `query:"wait"` // the seconds to wait if there are none
 }
 
 // AddExceptionRequest describes a new exceptions.Exception.

@@ -14,7 +14,6 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/apiclient"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/ocilayout"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -25,6 +24,7 @@ import (
 // implements it.
 type Registry interface {
 	Due(ctx context.Context, maxAge time.Duration, vex string) (*search.DueImages, error)
+	Urgent(ctx context.Context, wait time.Duration) ([]search.DueImage, error)
 	StoreScan(ctx context.Context, repository string, d digest.Digest, upload scan.Upload) error
 }
 
@@ -92,11 +92,10 @@ func (s *Scanner) Run(ctx context.Context, all bool) error {
 		if all {
 			maxAge = time.Since(started)
 		}
-		vex, err := ReadVEX(s.VEXFiles)
+		vex, err := s.readVEX()
 		if err != nil {
 			return err
 		}
-		s.warnAbout(vex)
 		due, err := s.Registry.Due(ctx, maxAge, vex.fingerprint())
 		if err != nil {
 			return err
@@ -114,7 +113,7 @@ func (s *Scanner) Run(ctx context.Context, all bool) error {
 			return fmt.Errorf("the registry cannot index %d of its repositories; its log has the reason", due.PendingRepositories)
 		default:
 			idle++
-			err = sleep.For(ctx, time.Second)
+			err = s.Idle(ctx, time.Second)
 		}
 		if err != nil {
 			return err
@@ -122,16 +121,15 @@ func (s *Scanner) Run(ctx context.Context, all bool) error {
 	}
 }
 
-// scanSome scans the listed images in order, and adds each of them to attempted. It stops early
-// once listAge has passed, so that the caller can request a current list.
+// scanSome scans the listed images in order, and the urgent ones in between. It stops early once
+// listAge has passed, so that the caller can request a current list.
 func (s *Scanner) scanSome(ctx context.Context, vex VEX, list []search.DueImage, attempted map[search.DueImage]bool) error {
 	listed := time.Now()
 	for _, image := range list {
-		if err := errors.Join(images.CheckRepository(image.Repository), images.CheckDigest(image.Digest)); err != nil {
-			return fmt.Errorf("the registry lists an invalid image: %w", err)
+		if attempted[image] {
+			continue
 		}
-		attempted[image] = true
-		if err := s.scanAndStore(ctx, vex, image); err != nil {
+		if err := s.scanWithUrgent(ctx, vex, image, attempted); err != nil {
 			return err
 		}
 		if time.Since(listed) > listAge {
@@ -142,6 +140,9 @@ func (s *Scanner) scanSome(ctx context.Context, vex VEX, list []search.DueImage,
 }
 
 func (s *Scanner) scanAndStore(ctx context.Context, vex VEX, image search.DueImage) error {
+	if err := errors.Join(images.CheckRepository(image.Repository), images.CheckDigest(image.Digest)); err != nil {
+		return fmt.Errorf("the registry lists an invalid image: %w", err)
+	}
 	outcome := Outcome{Repository: image.Repository, Digest: image.Digest}
 	report, failure := s.scan(ctx, vex, func(ctx context.Context, w *ocilayout.Writer) error {
 		if err := download(ctx, w, s.Source, image.Repository, image.Digest); err != nil {
@@ -191,6 +192,14 @@ func (s *Scanner) explainBrokenTool(ctx context.Context, vex VEX, failure error)
 		}
 	}
 	return fmt.Errorf("the scanner does not work: %w", failure)
+}
+
+func (s *Scanner) readVEX() (VEX, error) {
+	vex, err := ReadVEX(s.VEXFiles)
+	if err == nil {
+		s.warnAbout(vex)
+	}
+	return vex, err
 }
 
 // warnAbout reports what the tool cannot honor, once for each version of the documents.

@@ -43,6 +43,8 @@ func (r *registry) Due(_ context.Context, _ time.Duration, vex string) (*search.
 	return &search.DueImages{Repositories: 1, Images: []search.DueImage{{Repository: "app", Digest: digest.FromString(manifest)}}}, nil
 }
 
+func (r *registry) Urgent(context.Context, time.Duration) ([]search.DueImage, error) { return nil, nil }
+
 func (r *registry) StoreScan(_ context.Context, _ string, _ digest.Digest, upload scan.Upload) error {
 	if r.refuse != nil {
 		if err := r.refuse(upload); err != nil {

@@ -1,7 +1,6 @@
 package scancmd
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -37,6 +36,8 @@ func Scan() *cobra.Command {
 		Long: `Scan the images of the registry at URL for vulnerabilities, and store the results in
 the registry. New images are scanned first. An image is scanned again daily while it
 runs, or was pushed or pulled in the last 30 days. The login needs the scan permission.
+
+With --every, an image whose pull waits for its scan is taken at once, whatever the interval.
 
 Each image is downloaded to a temporary directory. The scanner's own environment
 variables, such as GRYPE_DB_CACHE_DIR, configure its database.
@@ -102,7 +103,8 @@ func (f *scanFlags) scan(cmd *cobra.Command, c *target.Connection, tool *scanner
 	}}
 	s.Warn = func(warning string) { cmd.PrintErrln("warning:", warning) }
 	if f.every > 0 {
-		return f.repeat(cmd, s)
+		f.repeat(cmd, s)
+		return nil // A signal is the normal way to end the command.
 	}
 	switch err := s.Run(cmd.Context(), f.all); {
 	case errors.Is(err, scanner.ErrNoRepositories):
@@ -117,21 +119,32 @@ func (f *scanFlags) scan(cmd *cobra.Command, c *target.Connection, tool *scanner
 	return nil
 }
 
-// repeat periodically scans the images that are due for a scan, until the command is stopped. It
-// continues after an error, and prints the error only if it differs from the previous error.
-func (f *scanFlags) repeat(cmd *cobra.Command, s *scanner.Scanner) error {
+// repeat periodically scans the images that are due, and the urgent ones in between, until the
+// command is stopped. It continues after an error, and prints the error only if it differs from the
+// previous error.
+func (f *scanFlags) repeat(cmd *cobra.Command, s *scanner.Scanner) {
 	ctx, previous := cmd.Context(), ""
-	for {
-		pause, message := f.every, ""
-		if err := s.Run(ctx, false); err != nil && !errors.Is(ctx.Err(), context.Canceled) {
-			pause, message = max(f.every, scanErrorPause), f.target.Explain(err).Error()
+	errorPause := max(f.every, scanErrorPause)
+	report := func(err error) {
+		message := ""
+		if err != nil && ctx.Err() == nil {
+			message = f.target.Explain(err).Error()
 		}
 		if message != "" && message != previous {
-			fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s; trying again every %s\n", cli.Printable(message), pause)
+			fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s; trying again every %s\n", cli.Printable(message), errorPause)
 		}
 		previous = message
-		if sleep.For(ctx, pause) != nil {
-			return nil //nolint:nilerr // A signal is the normal way to end the command.
+	}
+	for ctx.Err() == nil {
+		pause := f.every
+		err := s.Run(ctx, false)
+		if err != nil {
+			pause = errorPause
+		}
+		report(err)
+		if err := s.Idle(ctx, pause); err != nil {
+			report(err)
+			_ = sleep.For(ctx, scanErrorPause)
 		}
 	}
 }

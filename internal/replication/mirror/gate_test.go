@@ -63,16 +63,20 @@ func (g *gated) restart(t *testing.T) {
 	t.Cleanup(r.Close)
 	check := func(request *http.Request, p api.Pull) error {
 		_, list := r.CheckPull(request.Context(), pullrules.Pull{Repository: p.Repository, Tag: p.Tag, Manifest: p.Manifest})
-		switch {
-		case len(list) == 0, !list[0].Blocks():
-			return nil
-		case list[0].Status == pullrules.Undecided:
-			return api.Unavailable(list[0].Reason, nil)
-		}
-		return api.Denied(list[0].Reason)
+		return refusalFor(list)
 	}
 	g.registries = r
 	g.testMirror = virtualClient(t, r.Mirrors()[0], api.New(r, api.Options{CheckPull: check}))
+}
+
+func refusalFor(list []pullrules.Violation) error {
+	switch {
+	case len(list) == 0, !list[0].Blocks():
+		return nil
+	case list[0].Status == pullrules.Undecided:
+		return api.Unavailable(list[0].Reason, nil)
+	}
+	return api.Denied(list[0].Reason)
 }
 
 // release moves app:1 to a new index with two platforms.

@@ -95,7 +95,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	c.w.Header().Set("Docker-Distribution-Api-Version", "registry/2.0")
 	c.w.Header().Set("X-Content-Type-Options", "nosniff")
-	if err := c.serve(); err != nil {
+	if err := c.serveWithHolds(); err != nil {
 		c.fail(err)
 	}
 }

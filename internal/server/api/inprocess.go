@@ -8,6 +8,9 @@ import (
 	"strings"
 )
 
+// inProcessHeader marks the requests of NewRequestFor, so that they are never held.
+const inProcessHeader = "Elliptics-In-Process"
+
 // NewRequestFor returns a request that the registry sends to its own API for the sender of caller.
 // prefix is the path before /v2/, and target is the path and the query after it. The request has
 // none of the caller's credentials.
@@ -18,6 +21,7 @@ func NewRequestFor(ctx context.Context, caller *http.Request, method, prefix, ta
 	}
 	r.URL.Path = strings.TrimRight(prefix, "/") + r.URL.Path
 	r.Header.Set("User-Agent", caller.UserAgent())
+	r.Header.Set(inProcessHeader, "1")
 	// Webhooks derive the client's address and the registry's URL from these.
 	for name, values := range caller.Header {
 		if name == "Forwarded" || strings.HasPrefix(name, "X-Forwarded-") {

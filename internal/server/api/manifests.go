@@ -49,7 +49,7 @@ func (c *call) getManifest() error {
 			}
 		}
 	}
-	if err := c.h.opt.CheckPull(c.r, Pull{c.grant, c.route.name, c.tag, m, !c.withholdsChallenge()}); err != nil {
+	if err := c.h.opt.CheckPull(c.r, Pull{c.grant, c.route.name, c.tag, m, !c.withholdsChallenge(), c.mayHold()}); err != nil {
 		c.recordPull(m) // Count the refused pull as a use, because a client still needs the image.
 		return c.refused(err)
 	}

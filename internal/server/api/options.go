@@ -86,7 +86,7 @@ type Options struct {
 	// CheckUpload can refuse an upload to a repository before the client sends any data.
 	CheckUpload func(ctx context.Context, repository string) error
 	// CheckPull is called for each GET or HEAD of an existing manifest, and refuses the request by
-	// returning an error. It can return a *Refusal to ask the client to log in.
+	// returning an error. It can return a *Refusal to ask the client to log in, or a *Hold.
 	CheckPull func(r *http.Request, p Pull) error
 	// CheckDeletion can refuse the deletion of a tag or a manifest by a client without Grant.Admin.
 	CheckDeletion func(ctx context.Context, ref images.ImageRef) error
@@ -239,6 +239,8 @@ type Pull struct {
 	Manifest   *images.Manifest
 	// MayChallenge is false if the client must not be asked for a login. See ChallengeWithheld.
 	MayChallenge bool
+	// MayHold is false for followers, for scanners, and for requests from within the process.
+	MayHold bool
 }
 
 // author returns the user name to record in the history of a repository.

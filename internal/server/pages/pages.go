@@ -47,6 +47,7 @@ func New(h *registry.Registry, gatedAPI http.Handler, state *ready.Readiness, m 
 	}
 	opt.Copier = &copier.Copier{API: gatedAPI, Prefix: h.Settings.Config.HTTP.Prefix, Images: h.Images, PullRules: h.PullRules}
 	opt.Downloader = &download.Downloader{API: gatedAPI, Prefix: h.Settings.Config.HTTP.Prefix, StallTimeout: h.Settings.Storage.StallTimeout, Logger: log}
+	opt.ScanQueue = h.ScanQueue
 	opt.IsEncrypted = logins.IsEncrypted
 	opt.WhyUnavailable = func() string { return h.Collector.Clock().Cached().WhyRefused() }
 	opt.Plan = plan.New(plan.Options{Settings: h.Settings, Images: h.Images, PullRules: h.PullRules, Tokens: h.Tokens, Users: h.Logins.Users}).Plan

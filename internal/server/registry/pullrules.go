@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/opencontainers/go-digest"
+
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
@@ -17,6 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/scanwait"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/signatures"
 )
 
@@ -107,10 +110,35 @@ func (h *Registry) checkPull(log *slog.Logger) func(*http.Request, api.Pull) err
 			log.Info("a pull rule would refuse this pull", attrs...)
 			return nil
 		}
-		// Log the refusal, because containerd does not show the response's message to its user.
-		log.Warn("a pull rule has refused a pull", attrs...)
-		return pullRefusal(r.Context(), v)
+		refuse := func() error {
+			// Log the refusal, because containerd does not show the response's message to its user.
+			log.Warn("a pull rule has refused a pull", attrs...)
+			return pullRefusal(r.Context(), v)
+		}
+		unscanned := pullrules.AwaitedScans(violations)
+		hasQuorum := kv.StaleReadsOf(r.Context()).Used() == nil
+		if p.MayHold && len(unscanned) > 0 && hasQuorum {
+			return h.holdForScan(r, pull.Repository, unscanned, refuse)
+		}
+		return refuse()
 	}
+}
+
+// holdForScan makes a pull wait for the scans of some images. If it cannot, refuse answers it.
+func (h *Registry) holdForScan(r *http.Request, repository string, unscanned []digest.Digest, refuse func() error) error {
+	x := observe.FromContext(r.Context())
+	if x == nil { // The time of the request's arrival is unknown.
+		return refuse()
+	}
+	return &api.Hold{Wait: func() error {
+		if h.ScanQueue.Hold(r.Context(), scanwait.Pull{Repository: repository, Unscanned: unscanned, Arrived: x.Began}) {
+			return nil
+		}
+		if err := r.Context().Err(); err != nil {
+			return err
+		}
+		return refuse()
+	}}
 }
 
 // readBackPeriod is how long a user may read back a manifest after pushing it. Pull rules do not

@@ -34,6 +34,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	storecheck "github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/scanwait"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
 )
 
@@ -54,6 +55,7 @@ type Registry struct {
 	TeamHooks     *teamhooks.Store
 	PullCounts    *pullcounts.Counter
 	PullRules     *pullrules.Checker
+	ScanQueue     *scanwait.Queue
 	Logins        login.Methods
 	Writes        options.Writes
 	MirrorStats   func() mirror.Stats // returns the pull-through cache's statistics; nil without one
@@ -172,7 +174,9 @@ func New(ctx context.Context, s *config.Settings, parts Parts, opened *backend.S
 	h.keepTrail(parts.Bucket)
 	_ = h.TeamHooks.Sync(ctx) // Run tries again.
 	h.closers = append(h.closers, loop.Start(context.Background(), h.TeamHooks.Run))
-	h.Search = search.New(h.Images, search.Options{})
+	h.ScanQueue = scanwait.New(h.Images, scanwait.Options{Mirrored: h.isMirrored, ReadOnly: options.ReadOnly(s.Config)})
+	h.closers = append(h.closers, loop.Start(context.Background(), h.ScanQueue.Run))
+	h.Search = search.New(h.Images, search.Options{Held: h.ScanQueue.Held, Mirrored: h.isMirrored})
 	close(h.created)
 	return h, nil
 }

@@ -4,10 +4,12 @@ import (
 	"context"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
@@ -95,8 +97,12 @@ func (n *Metrics) Handler() http.Handler { return n.metrics.Handler() }
 func (n *Metrics) Begun(x *observe.Exchange) { n.metrics.Begin(x.Route) }
 
 func (n *Metrics) Ended(x *observe.Exchange) {
+	route := x.Route
+	if route == "page" && strings.HasSuffix(x.Request.URL.Path, "/ui/"+ops.UrgentScans.Path) {
+		route = "urgent-scans" // An idle scanner's long waits would hide the latency of the pages.
+	}
 	n.metrics.Done(metrics.Request{
-		Route: x.Route, Method: x.Request.Method, Status: x.Status, Aborted: x.Aborted, In: x.In, Out: x.Out, Took: x.Took,
+		Route: route, Method: x.Request.Method, Status: x.Status, Aborted: x.Aborted, In: x.In, Out: x.Out, Took: x.Took,
 	})
 }
 

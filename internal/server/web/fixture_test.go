@@ -34,6 +34,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/scanwait"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
@@ -114,6 +115,7 @@ func newSiteOfAge(t testing.TB, age time.Duration, change ...func(*Options)) *si
 	opt.Downloader = &download.Downloader{API: opt.Copier.API, Logger: opt.Logger}
 	opt.SetDismissed = func(context.Context, string, bool) (bool, error) { return true, nil }
 	opt.Scans, opt.Search = scans.New(s.images), search.New(s.images, search.Options{})
+	opt.ScanQueue = scanwait.New(s.images, scanwait.Options{})
 	opt.ReadRunning = func(ctx context.Context) (*running.List, error) { return running.Read(ctx, s.images) }
 	for _, f := range change {
 		f(&opt)

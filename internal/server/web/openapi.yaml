@@ -265,6 +265,19 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/DueImages"}}}
         default: {$ref: "#/components/responses/Error"}
 
+  /ui/scans/urgent:
+    get:
+      operationId: listUrgentImages
+      summary: List the images whose pulls wait for their first scan
+      description: Unlike /ui/scans, this request is cheap. Both make pulls wait for scans during the next 20 minutes.
+      parameters:
+        - {name: wait, in: query, schema: {type: integer, minimum: 1}, description: "If there are no such images, waits this many seconds for one, but at most 15."}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/UrgentImages"}}}
+        default: {$ref: "#/components/responses/Error"}
+
   /ui/scans/{reference}:
     post:
       operationId: storeScan
@@ -822,11 +835,13 @@ paths:
       operationId: checkAccess
       summary: Show what a user may do in a repository
       description: >-
-        Asking about another user, or with groups, requires the admin permission.
+        Asking about another user, or with groups, requires the admin permission. With a reference, the
+        request requires the pull permission, which also allows asking about anonymous.
       parameters:
         - {name: user, in: query, required: true, schema: {type: string}, description: "A name as in rules, or anonymous."}
         - {name: repository, in: query, required: true, schema: {type: string}}
         - {name: group, in: query, schema: {type: array, items: {type: string}}, description: "The user's groups at the issuer."}
+        - {name: reference, in: query, schema: {type: string}, description: "A tag or a digest, to whose image the pull rules are applied."}
       responses:
         "200":
           description: Success.

@@ -270,6 +270,7 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 	}
 	c.run("production", "team/app:1")
 	c.call(200, "/ui/scans", "")
+	c.call(200, "/ui/scans/urgent", "")
 	c.call(200, "/ui/scans/team/app@"+string(first.Digest), vulnerableReport)
 	c.call(200, "/ui/scans/team/app@"+string(second.Digest), cleanReport)
 	c.call(200, "/ui/scans/team/app@"+string(second.Digest), `{"failure": "no memory"}`)

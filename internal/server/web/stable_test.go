@@ -13,6 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/plan"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/scanwait"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/stabletest"
 )
@@ -21,7 +22,7 @@ import (
 var documentTypes = map[string]any{
 	"/ui/": Repositories{}, "/ui/repository": RepositoryPage{}, "/ui/image": Image{}, "/ui/deleted": Deleted{}, "/ui/space": SpacePage{},
 	"/ui/cluster": Cluster{}, "/ui/access": Access{}, "/ui/delete": Deletion{}, "/ui/login": Login{}, "/ui/undelete": Move{}, "/ui/packages": Packages{}, "/ui/compare": Comparison{},
-	"/ui/search": SearchPage{}, "/ui/findings": FindingsPage{}, "/ui/scans": search.DueImages{}, "POST /ui/scans": inspect.ScanStatus{},
+	"/ui/search": SearchPage{}, "/ui/findings": FindingsPage{}, "/ui/scans": search.DueImages{}, "/ui/scans/urgent": scanwait.UrgentImages{}, "POST /ui/scans": inspect.ScanStatus{},
 	"/ui/free": FreePlan{}, "POST /ui/free": Freed{}, "an error": route.Problem{}, "something deleted": Gone{},
 	"/ui/status":              problem.Status{},
 	"POST /ui/plan":           plan.Plan{},

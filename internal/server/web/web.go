@@ -54,6 +54,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/reports"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/scanwait"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
 )
 
@@ -76,13 +77,14 @@ type Images interface {
 	SharedSecret(ctx context.Context) ([]byte, error)
 }
 
-// Options configure a Handler. Images, Collector, Usage, Scans, Search, Sessions, and Running are
-// required.
+// Options configure a Handler. Images, Collector, Usage, Scans, ScanQueue, Search, Sessions, and
+// Running are required.
 type Options struct {
 	Images    Images
 	Collector reports.Collector
 	Usage     reports.Usage
 	Scans     *scans.Store
+	ScanQueue *scanwait.Queue
 	Search    *search.Index // closed by Handler.Close
 	Sessions  Sessions
 	Running   RunningOptions
@@ -231,7 +233,7 @@ func New(opt Options) *Handler {
 	})
 	commands := &adminapi.Commands{Operator: h.operator, Reports: h.reports, SetDismissed: opt.SetDismissed, Plan: opt.Plan}
 	commands.Register(h.router)
-	scanner := &adminapi.Scanner{Scans: opt.Scans, Search: opt.Search, Stored: func() { h.seenScans.Store(true) }, FoundCritical: opt.FoundCritical}
+	scanner := &adminapi.Scanner{Scans: opt.Scans, Queue: opt.ScanQueue, Search: opt.Search, Stored: func() { h.seenScans.Store(true) }, FoundCritical: opt.FoundCritical}
 	scanner.Register(h.router)
 
 	h.router.Page("GET /ui/{$}", h.repositories)
@@ -273,7 +275,7 @@ func New(opt Options) *Handler {
 	h.addAccountRoutes()
 	h.addTeamRoutes()
 	h.router.Page("GET /ui/people", h.people)
-	h.router.Page(ops.CheckAccess.Pattern(), route.OnlyJSON(h.checkAccess))
+	h.router.Page(ops.CheckAccess.Pattern(), h.checkAccessPage)
 	h.router.Page("GET /ui/login", h.loginPage)
 	h.router.Action("/ui/login", route.ParametersOf[SignInRequest](), h.login)
 	h.router.Action("/ui/logout", route.Parameters{}, h.logout)

@@ -166,12 +166,30 @@ type Violation struct {
 	LacksSignature bool `json:"-"`
 	// Missing is the content without which a gate cannot decide.
 	Missing Missing `json:"-"`
+	// Unscanned lists the images that were never scanned, if nothing else causes the violation.
+	Unscanned []digest.Digest `json:"-"`
 	// Err is the storage error that prevented a decision, or nil. It is only for the log.
 	Err error `json:"-"`
 }
 
 // Blocks reports whether the violation makes a pull fail now.
 func (v Violation) Blocks() bool { return v.Status == Refused || v.Status == Undecided }
+
+// AwaitedScans returns the images whose first scans could end all violations that block a pull. It
+// returns nil if the pull is blocked for another reason too.
+func AwaitedScans(violations []Violation) (unscanned []digest.Digest) {
+	for _, v := range violations {
+		if !v.Blocks() {
+			continue
+		}
+		if len(v.Unscanned) == 0 {
+			return nil
+		}
+		unscanned = append(unscanned, v.Unscanned...)
+	}
+	slices.Sort(unscanned)
+	return slices.Compact(unscanned)
+}
 
 // VulnerabilityIDs returns v.Vulnerabilities without the phrase that stands for further IDs.
 func (v Violation) VulnerabilityIDs() []string {
@@ -237,6 +255,7 @@ func (c *Checker) Check(ctx context.Context, p Pull) (list []Violation) {
 	for _, f := range failures {
 		if err != nil {
 			f.err = err
+			f.unscanned = nil
 		}
 		list = append(list, f.violation(now))
 	}
@@ -267,6 +286,7 @@ type failure struct {
 	excepted       bool // from is the expiry of an exception
 	lacksSignature bool
 	missing        Missing
+	unscanned      []digest.Digest
 
 	// If the failure is due to vulnerabilities, these fields list the affected platforms of an
 	// index, and the IDs of the vulnerabilities.
@@ -335,6 +355,7 @@ func (f *failure) violation(now time.Time) Violation {
 	v := Violation{Rule: f.rule.Name, Status: Refused, Reason: f.reason, HasApprovers: f.rule.HasApprovers(), LacksSignature: f.lacksSignature}
 	v.HasExempt = len(f.rule.Exempt) > 0
 	v.Missing = f.missing
+	v.Unscanned = f.unscanned
 	if f.err == nil {
 		v.Platforms = f.platforms
 		v.Vulnerabilities = f.vulnerabilities

@@ -84,7 +84,19 @@ func (k *check) severity(ctx context.Context, m *images.Manifest, onlyEmbedded b
 			worst.platforms = append(worst.platforms, f.platforms...)
 		}
 	}
+	worst.unscanned = onlyUnscanned(failures)
 	return []failure{worst}
+}
+
+// onlyUnscanned returns the images that were never scanned, or nil if a failure has another cause.
+func onlyUnscanned(failures []failure) (unscanned []digest.Digest) {
+	for _, f := range failures {
+		if len(f.unscanned) == 0 {
+			return nil
+		}
+		unscanned = append(unscanned, f.unscanned...)
+	}
+	return unscanned
 }
 
 // platform is a single-platform container image whose scan result must be checked.
@@ -185,7 +197,11 @@ func (k *check) checkResult(ctx context.Context, p platform, result scans.Result
 		case predatesScans(p.pushed, began) && !k.rule.RequireScan:
 			return failure{}, false
 		}
-		return k.needsScan(p, result, "has not been scanned yet"), true
+		f = k.needsScan(p, result, "has not been scanned yet")
+		if result.Failure == nil {
+			f.unscanned = []digest.Digest{p.digest}
+		}
+		return f, true
 	}
 	f, failed = k.checkFindings(ctx, p, result)
 	isOverdue := failed && !f.from.After(k.now)

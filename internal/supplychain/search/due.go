@@ -43,7 +43,7 @@ type DueImage struct {
 }
 
 // Due returns up to limit images that need a scan, from the repositories for which visible returns
-// true. Images that were never scanned come first, starting with the newest. They are followed by
+// true. Images that were never scanned come first, ordered by their urgency. They are followed by
 // the images whose last attempt is oldest.
 //
 // An image that has had a scan attempt is due again:
@@ -59,24 +59,64 @@ func (x *Index) Due(ctx context.Context, visible func(repository string) bool, m
 	if err != nil {
 		return nil, err
 	}
+	held, err := x.opt.Held(ctx)
+	if err != nil {
+		return nil, err
+	}
 	now := x.now()
-	var due []found
+	type candidate struct {
+		found
+		urgency urgency
+	}
+	var due []candidate
 	err = x.eachImage(ctx, v, func(f found, used activity) {
 		if f.manifest.isDue(now, maxAge, used) || x.expiresSoon(f, now) || f.manifest.scan.hasOtherVEX(vex) {
-			due = append(due, f)
+			due = append(due, candidate{f, x.urgencyOf(f, used, held)})
 		}
 	})
 	if err != nil {
 		return nil, err
 	}
-	slices.SortFunc(due, func(a, b found) int {
-		return cmp.Or(cmp.Compare(a.manifest.scan.attempted, b.manifest.scan.attempted), cmp.Compare(b.manifest.pushed, a.manifest.pushed))
+	slices.SortFunc(due, func(a, b candidate) int {
+		return cmp.Or(cmp.Compare(a.manifest.scan.attempted, b.manifest.scan.attempted), cmp.Compare(a.urgency, b.urgency), cmp.Compare(b.manifest.pushed, a.manifest.pushed))
 	})
 	result := &DueImages{Images: []DueImage{}, Count: len(due), Repositories: v.visible, PendingRepositories: v.pending}
 	for _, f := range due[:min(len(due), limit)] {
 		result.Images = append(result.Images, DueImage{f.repository.name, f.manifest.digest})
 	}
 	return result, nil
+}
+
+// urgency orders the images that were never scanned. In each pair, pushed images come first, so
+// that anonymous pulls through the cache cannot starve production.
+type urgency int
+
+const (
+	heldPushed urgency = iota
+	heldCached
+	usedPushed
+	usedCached
+	unusedPushed
+	unusedCached
+)
+
+func (x *Index) urgencyOf(f found, used activity, held map[DueImage]bool) urgency {
+	m := f.manifest
+	if m.scan.attempted != 0 {
+		return unusedCached
+	}
+	isUsed := func(m *manifest) bool { return used.runs(m) || used.pulled.Has(db.PackDigest(m.digest)) }
+	pushed, cached := unusedPushed, unusedCached
+	switch {
+	case held[DueImage{f.repository.name, m.digest}]:
+		pushed, cached = heldPushed, heldCached
+	case isUsed(m) || slices.ContainsFunc(m.parents, isUsed):
+		pushed, cached = usedPushed, usedCached
+	}
+	if x.opt.Mirrored(f.repository.name) {
+		return cached
+	}
+	return pushed
 }
 
 // activity says which images of a repository are in use.

@@ -22,6 +22,11 @@ type Options struct {
 	Memory int
 	// Wait is how long a query waits for the update of the index. Default: 10 seconds.
 	Wait time.Duration
+	// Held returns the images whose pulls wait for a scan, and Mirrored reports whether a
+	// repository belongs to the cache. Both only affect the order of Due. By default, no image is
+	// held or cached.
+	Held     func(context.Context) (map[DueImage]bool, error)
+	Mirrored func(repository string) bool
 }
 
 const (
@@ -71,6 +76,12 @@ type entry struct {
 // New returns an empty Index of the images in s. It does no I/O. The caller must call Close.
 func New(s *images.Store, opt Options) *Index {
 	opt.Memory, opt.Wait = cmp.Or(opt.Memory, 512<<20), cmp.Or(opt.Wait, 10*time.Second)
+	if opt.Held == nil {
+		opt.Held = func(context.Context) (map[DueImage]bool, error) { return nil, nil }
+	}
+	if opt.Mirrored == nil {
+		opt.Mirrored = func(string) bool { return false }
+	}
 	x := &Index{opt: opt, images: s, scans: scans.New(s), changes: s.NewFingerprinter(db.ScansList), records: s.Records(), now: s.Now}
 	x.ctx, x.stop = context.WithCancel(context.Background())
 	return x

@@ -1,6 +1,7 @@
 package search
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -405,4 +406,33 @@ func TestInteractiveQueryAcceptsARecentUpdate(t *testing.T) {
 	require.Zero(t, pending())
 	f.advance(time.Hour)
 	require.Equal(t, 1, pending())
+}
+
+func TestOrderOfUnscannedImages(t *testing.T) {
+	held := make(map[DueImage]bool)
+	f := newFixture(t, Options{
+		Held:     func(context.Context) (map[DueImage]bool, error) { return held, nil },
+		Mirrored: func(name string) bool { return strings.HasSuffix(name, "-cached") },
+	})
+	// Each image is newer than the previous one, which alone would reverse this order.
+	want := []string{"held", "held-cached", "pulled", "pulled-cached", "idle", "idle-cached"}
+	for _, name := range want {
+		d := f.push(name).Digest
+		held[DueImage{name, d}] = strings.HasPrefix(name, "held")
+		if strings.HasPrefix(name, "pulled") {
+			f.images.Pulled(name, d)
+		}
+	}
+	require.NoError(t, f.images.StorePulls(t.Context()))
+	scanned := f.push("scanned").Digest
+	f.scan("scanned", scanned, nil)
+	held[DueImage{"scanned", scanned}] = true
+
+	due, err := f.Due(t.Context(), func(string) bool { return true }, 0, "", 10)
+	require.NoError(t, err)
+	var got []string
+	for _, image := range due.Images {
+		got = append(got, image.Repository)
+	}
+	require.Equal(t, want, got)
 }

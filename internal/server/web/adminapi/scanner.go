@@ -19,12 +19,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/scanwait"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
 )
 
 // Scanner serves vulnerability scanners. Only FoundCritical may be nil.
 type Scanner struct {
 	Scans  *scans.Store
+	Queue  *scanwait.Queue
 	Search *search.Index
 	Stored func() // is called after each stored result
 	// FoundCritical receives the critical findings that an image's previous scan did not have.
@@ -36,7 +38,7 @@ type Scanner struct {
 // Register adds the routes.
 func (s *Scanner) Register(router *route.Router) {
 	s.uploads = semaphore.NewWeighted(2)
-	s.addDueRoute(router)
+	s.addDueRoutes(router)
 	router.Upload(StoreScanRoute, route.Parameters{"report": {}, "failure": {}}, s.storeScan)
 }
 

@@ -1,0 +1,81 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"runtime"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
+)
+
+const firstPullConfig = `version: 0.1
+storage: {elliptics: {embedded: %s}}
+mirror: {registries: [{name: hub.test, url: %q}]}
+policy:
+  access: [{name: all, repositories: ["**"], pull: [anonymous], push: ["robot:ci"], scan: ["robot:scanner"]}]
+  pull: [{name: gate, repositories: ["shop/**", "hub.test/**"], severity: critical, grace: 0, mode: enforce}]
+`
+
+// Runtimes do not retry, so the first pull of an image must get the verdict of the real Grype.
+func TestFirstPullWaitsForItsScan(t *testing.T) {
+	t.Parallel()
+	upstream := serve(t, "--data", t.TempDir())
+	config := filetest.Temp(t, "config.yml", fmt.Sprintf(firstPullConfig, t.TempDir(), upstream.url("")))
+	s := newScanSite(t, serve(t, "--config", config), config)
+	engine, store, containerd := startDocker(t), containersStore(t), startContainerd(t)
+	clients := map[string][]string{
+		"docker": {"pull"},
+		"podman": append(store, "pull", "--tls-verify=false"),
+		"ctr":    append(containerd, "images", "pull", "--plain-http", "--snapshotter", "native"),
+	}
+
+	database := scannerDatabases["grype"](t, t.TempDir())
+	scan := []string{"scan", s.url(""), "--with", offlineScanner(t, "grype"), "--token-file", s.tokenFiles["scanner"]}
+	s.push("shop/first", "1", npmLayer(t, "lodash", "4.17.21"))
+	began := time.Now()
+	must(t, database, "elliptics-registry", scan...)
+	t.Logf("a scan alone takes %s", time.Since(began))
+	scanner := exec.CommandContext(t.Context(), program(t, "elliptics-registry"), append(scan, "--every", "1h")...)
+	scanner.Env = append(os.Environ(), database...)
+	require.NoError(t, scanner.Start())
+	t.Cleanup(func() { _ = scanner.Wait() })
+
+	publish := func(name, lodash string) (cached, pushed string) {
+		image := registrytest.Index(registrytest.ImageFor(runtime.GOARCH, registrytest.Layer(npmLayer(t, "lodash", lodash, "name", name))))
+		upstream.api(t).Push(name, image, "1")
+		s.ci().Push("shop/"+name, image, "1")
+		return "hub.test/" + name + ":1", "shop/" + name + ":1"
+	}
+	for client, args := range clients {
+		pull := func(image string) error {
+			began := time.Now()
+			_, err := command(t, engine, client, append(args, s.addr+"/"+image)...)
+			t.Logf("%s pulls %s in %s", client, image, time.Since(began))
+			return err
+		}
+		cached, pushed := publish(client, "4.17.21")
+		require.NoError(t, pull(cached))
+		require.NoError(t, pull(pushed))
+		cached, pushed = publish(client+"-vulnerable", "4.17.4")
+		for _, image := range []string{cached, pushed} {
+			require.Regexp(t, "403|CVE-2019-10744", fmt.Sprint(pull(image)))
+		}
+	}
+	out := must(t, nil, "elliptics-registry", "check-access", s.url(""), "anonymous", "shop/ctr-vulnerable:1")
+	require.Contains(t, out, "CVE-2019-10744")
+
+	cached, _ := publish("warm", "4.17.21")
+	require.Contains(t, must(t, nil, "elliptics-registry", "mirror", "pull", s.url(""), cached, "--wait", "1m"), "2 manifests")
+	upstream.kill()
+	status, body := getAnonymously(t, s.process, "/v2/hub.test/warm/manifests/1")
+	require.Equal(t, http.StatusOK, status, body)
+}
