@@ -110,3 +110,16 @@ func TestWaitingScannerLearnsOfVisibleImagesThatExist(t *testing.T) {
 		require.Empty(t, held)
 	})
 }
+
+func TestLongListOfUrgentImagesSaysSo(t *testing.T) {
+	store := newStore(t)
+	q := New(store, Options{})
+	for i := range maxListed + 1 {
+		m := imagestest.Put(t, store, "app", imagestest.Image(t, imagestest.PutBlob(t, store, "app", fmt.Appendf(nil, `{"n":%d}`, i)), nil))
+		require.NoError(t, q.publish(t.Context(), []urgentImage{{Repository: "app", Digest: m.Digest, Pulled: time.Now().Unix()}}))
+		urgent, err := q.Urgent(t.Context(), func(string) bool { return true }, 0)
+		require.NoError(t, err)
+		require.Len(t, urgent.Images, min(i+1, maxListed))
+		require.Equal(t, i == maxListed, urgent.More)
+	}
+}

@@ -115,6 +115,7 @@ func (q *Queue) Held(ctx context.Context) (map[search.DueImage]bool, error) {
 // UrgentImages lists up to 10 images whose pulls await their first scan, the most urgent first.
 type UrgentImages struct {
 	Images []search.DueImage `json:"images"`
+	More   bool              `json:"more"` // true if further images follow
 }
 
 // Urgent returns the urgent images of the repositories for which visible returns true. If there are
@@ -135,6 +136,8 @@ func (q *Queue) Urgent(ctx context.Context, visible func(repository string) bool
 			return nil, err
 		}
 		if len(result.Images) > 0 {
+			result.More = len(result.Images) > maxListed
+			result.Images = result.Images[:min(len(result.Images), maxListed)]
 			return result, nil
 		}
 		select {
@@ -154,7 +157,7 @@ func (q *Queue) Urgent(ctx context.Context, visible func(repository string) bool
 func (q *Queue) stillUnscanned(ctx context.Context, list []urgentImage, visible func(repository string) bool) ([]search.DueImage, error) {
 	found := []search.DueImage{}
 	for _, u := range list {
-		if len(found) == maxListed {
+		if len(found) > maxListed {
 			break
 		}
 		if !visible(u.Repository) {
