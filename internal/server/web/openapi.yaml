@@ -1570,6 +1570,7 @@ components:
     AccessCheck:
       properties:
         decisions: {items: {$ref: '#/components/schemas/Decision'}, type: array}
+        verdict: {$ref: '#/components/schemas/PullVerdict', description: 'Present if the request names an image, and the access rules let the user pull it.'}
         warnings: {items: {type: string}, type: array}
       type: object
       required: [decisions]
@@ -3153,6 +3154,14 @@ components:
       type: object
       required: [total, remaining]
       description: The rate limit that an upstream has last reported.
+    PullVerdict:
+      properties:
+        violations: {items: {$ref: '#/components/schemas/Violation'}, type: array, description: 'The violations that have begun, or will begin within 14 days.'}
+        unscanned: {items: {type: string}, type: array, description: The rules that accept the image only because it has not been scanned.}
+        explanation: {items: {type: string}, type: array, description: 'The decision of each rule, in sentences for people.'}
+      type: object
+      required: [explanation]
+      description: What the pull rules decide about one user's pull of an image.
     PulledBy:
       properties:
         repository: {type: string}
@@ -4025,6 +4034,13 @@ components:
       type: object
       required: [digest, kind, bytes]
       description: A platform or a referrer of an untagged image.
+    UrgentImages:
+      properties:
+        images: {items: {$ref: '#/components/schemas/DueImage'}, type: array}
+        more: {type: boolean, description: True if further images follow.}
+      type: object
+      required: [images, more]
+      description: Up to 10 images whose pulls await their first scan, the most urgent first.
     Violation:
       properties:
         rule: {type: string}
