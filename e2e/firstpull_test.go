@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"strings"
 	"testing"
 	"time"
 
@@ -26,12 +27,13 @@ policy:
 `
 
 // Runtimes do not retry, so the first pull of an image must get the verdict of the real Grype.
-func TestFirstPullWaitsForItsScan(t *testing.T) {
+func TestFirstPull(t *testing.T) {
 	t.Parallel()
 	upstream := serve(t, "--data", t.TempDir())
 	config := filetest.Temp(t, "config.yml", fmt.Sprintf(firstPullConfig, t.TempDir(), upstream.url("")))
 	s := newScanSite(t, serve(t, "--config", config), config)
-	engine, store, containerd := startDocker(t), containersStore(t), startContainerd(t)
+	store, containerd := containersStore(t), startContainerd(t)
+	env := map[string][]string{"docker": startDocker(t)}
 	clients := map[string][]string{
 		"docker": {"pull"},
 		"podman": append(store, "pull", "--tls-verify=false"),
@@ -49,31 +51,31 @@ func TestFirstPullWaitsForItsScan(t *testing.T) {
 	require.NoError(t, scanner.Start())
 	t.Cleanup(func() { _ = scanner.Wait() })
 
-	publish := func(name, lodash string) (cached, pushed string) {
-		image := registrytest.Index(registrytest.ImageFor(runtime.GOARCH, registrytest.Layer(npmLayer(t, "lodash", lodash, "name", name))))
-		upstream.api(t).Push(name, image, "1")
-		s.ci().Push("shop/"+name, image, "1")
-		return "hub.test/" + name + ":1", "shop/" + name + ":1"
+	publish := func(repository, lodash string) (name string) {
+		image := registrytest.Index(registrytest.ImageFor(runtime.GOARCH, registrytest.Layer(npmLayer(t, "lodash", lodash, "name", repository))))
+		if rest, isCached := strings.CutPrefix(repository, "hub.test/"); isCached {
+			upstream.api(t).Push(rest, image, "1")
+		} else {
+			s.ci().Push(repository, image, "1")
+		}
+		return repository + ":1"
 	}
 	for client, args := range clients {
 		pull := func(image string) error {
 			began := time.Now()
-			_, err := command(t, engine, client, append(args, s.addr+"/"+image)...)
+			_, err := command(t, env[client], client, append(args, s.addr+"/"+image)...)
 			t.Logf("%s pulls %s in %s", client, image, time.Since(began))
 			return err
 		}
-		cached, pushed := publish(client, "4.17.21")
-		require.NoError(t, pull(cached))
-		require.NoError(t, pull(pushed))
-		cached, pushed = publish(client+"-vulnerable", "4.17.4")
-		for _, image := range []string{cached, pushed} {
-			require.Regexp(t, "403|CVE-2019-10744", fmt.Sprint(pull(image)))
+		for _, repository := range []string{"hub.test/" + client, "shop/" + client} {
+			require.NoError(t, pull(publish(repository, "4.17.21")))
+			require.Regexp(t, "403 Forbidden|CVE-2019-10744", fmt.Sprint(pull(publish(repository+"-vulnerable", "4.17.4"))))
 		}
 	}
 	out := must(t, nil, "elliptics-registry", "check-access", s.url(""), "anonymous", "shop/ctr-vulnerable:1")
 	require.Contains(t, out, "CVE-2019-10744")
 
-	cached, _ := publish("warm", "4.17.21")
+	cached := publish("hub.test/warm", "4.17.21")
 	require.Contains(t, must(t, nil, "elliptics-registry", "mirror", "pull", s.url(""), cached, "--wait", "1m"), "2 manifests")
 	upstream.kill()
 	status, body := getAnonymously(t, s.process, "/v2/hub.test/warm/manifests/1")
