@@ -29,6 +29,7 @@ type Options struct {
 type History struct {
 	Manifests []*Manifest // in the order of their first push
 	Tags      []*Tag
+	Pulls     []Pull   // oldest first
 	Log       []string // one line for each event, for the message of a failed test
 
 	t        testing.TB
@@ -38,6 +39,8 @@ type History struct {
 	projects []*project
 	cache    map[cacheKey]*Stage
 	counter  int
+
+	deployments []deployment // of the latest reports
 }
 
 // project is a Dockerfile with its pipeline.

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/memo"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
@@ -48,6 +49,8 @@ type Index struct {
 	records *store.Records
 	now     func() time.Time
 
+	unindexed memo.Cache[images.ImageRef, *manifest] // see inventory
+
 	ctx  context.Context // ends when the Index is closed
 	stop context.CancelFunc
 	wg   sync.WaitGroup
@@ -83,6 +86,7 @@ func New(s *images.Store, opt Options) *Index {
 		opt.Mirrored = func(string) bool { return false }
 	}
 	x := &Index{opt: opt, images: s, scans: scans.New(s), changes: s.NewFingerprinter(db.ScansList), records: s.Records(), now: s.Now}
+	x.unindexed.Capacity = maxUnindexed
 	x.ctx, x.stop = context.WithCancel(context.Background())
 	return x
 }

@@ -127,7 +127,16 @@ func (u *update) readContent(ctx context.Context, repository string, d digest.Di
 		return c, err
 	}
 	doc := m.Document()
-	c = content{pushed: format.Timestamp(m.Pushed.UnixNano()), isImage: scans.Scannable(doc)}
+	c = content{pushed: format.Timestamp(m.Pushed.UnixNano()), isImage: scans.Scannable(doc), children: childrenOf(doc)}
+	if c.isImage {
+		if err := u.readLayers(ctx, repository, doc, &c); err != nil {
+			return c, err
+		}
+	}
+	return c, u.readSBOMs(ctx, repository, doc, &c)
+}
+
+func childrenOf(doc *db.Document) (children []child) {
 	for _, e := range doc.Manifests[:min(len(doc.Manifests), maxChildren)] {
 		listed := child{digest: e.Digest}
 		if subject := digest.Digest(e.Annotations["vnd.docker.reference.digest"]); db.ValidateDigest(subject) == nil {
@@ -136,14 +145,9 @@ func (u *update) readContent(ctx context.Context, repository string, d digest.Di
 		if p := e.Platform; p != nil {
 			listed.platform = scan.CleanText(images.PlatformWithBuild(p))
 		}
-		c.children = append(c.children, listed)
+		children = append(children, listed)
 	}
-	if c.isImage {
-		if err := u.readLayers(ctx, repository, doc, &c); err != nil {
-			return c, err
-		}
-	}
-	return c, u.readSBOMs(ctx, repository, doc, &c)
+	return children
 }
 
 // readSBOMs reads the layers of a manifest that are declared to be SBOMs. If they list any
