@@ -254,6 +254,8 @@ func (h *randomHistory) step(repository string, scanning bool) {
 		h.changeTokens()
 	case n < 22:
 		require.NoError(h.T, h.Store.Block(ctx, images.Block{Image: "docker.io/library/alpine:" + tag, Reason: fmt.Sprint("reason ", h.serial), By: by}))
+		everywhere := images.Block{Image: images.ImageBlock(digest.FromString(tag)), Parts: []digest.Digest{digest.FromString(by)}, Reason: tag, By: by}
+		require.NoError(h.T, h.Store.Block(ctx, everywhere))
 	case !scanning:
 	case n < 23:
 		_ = scans.New(h.Store).Fail(ctx, repository, image.Digest, "out of memory")

@@ -144,6 +144,11 @@ func (s *Store) PutManifest(ctx context.Context, repository string, request PutM
 	slices.Sort(request.Tags)
 	request.Tags = slices.Compact(request.Tags)
 	p := &put{PutManifest: request, store: s, repository: repository, doc: doc, key: db.ManifestKey(repository, request.Digest)}
+	if p.fromClient() {
+		if err := s.Blocklist(ctx).Check(&Manifest{Digest: p.Digest, MediaType: p.MediaType, Content: p.Content}); err != nil {
+			return nil, err
+		}
+	}
 	return p.run(ctx)
 }
 

@@ -4,55 +4,154 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"strings"
+	"fmt"
+	"slices"
+	"time"
 
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// ByBlock is the user name under which a block removes cached images.
-const ByBlock = "(mirror block)"
+const (
+	// ByBlock is the user name under which a block removes cached images.
+	ByBlock   = "(mirror block)"
+	byUnblock = "(mirror unblock)"
+)
 
-// RestoreUnblocked restores what a lifted block has removed, because upstream may no longer have
-// it. It does nothing if it is too late, or if another block covers the image.
-func (s *Store) RestoreUnblocked(ctx context.Context, lifted Block) (isRestored bool, _ error) {
-	name, d, _ := strings.Cut(lifted.Image, "@")
-	repository, tag, _ := strings.Cut(name, ":")
-	request := Undelete{Repository: repository, Digest: cmp.Or(digest.Digest(d), lifted.Digest), By: "(mirror unblock)"}
-	if tag != "" && request.Digest == "" { // The tag was not cached.
-		return false, nil
-	}
-	isRemoved, err := s.isRemovedBy(ctx, lifted, request)
-	if err != nil {
-		return false, err
-	}
-	if !isRemoved {
-		return false, nil
-	}
-	done, err := s.Undelete(ctx, request)
-	if errors.Is(err, ErrTooLate) || errors.Is(err, ErrNotDeleted) || errors.Is(err, ErrDenied) {
-		err = nil
-	}
-	return len(done.Manifests) > 0, err
+// Unblocked is the result of RestoreUnblocked.
+type Unblocked struct {
+	IsRestored bool     // some cached image is back
+	Left       []string // says which images stay removed, and why
 }
 
-// isRemovedBy reports whether a block has removed the repository or the manifest of a request.
-func (s *Store) isRemovedBy(ctx context.Context, b Block, request Undelete) (bool, error) {
-	if request.Digest == "" {
-		removal, err := s.db.ReadRemoval(ctx, request.Repository)
-		return removal != nil && removal.By == ByBlock, err
+// RestoreUnblocked restores the cached images that a lifted block has kept away, because upstream
+// may no longer have them. These are the images that it has removed, and those that it has kept
+// from returning when an overlapping block was lifted.
+func (s *Store) RestoreUnblocked(ctx context.Context, lifted Block) (Unblocked, error) {
+	r := &unblocking{Store: s, lifted: lifted}
+	if err := r.restoreOwn(ctx); err != nil {
+		return r.result, err
 	}
-	rec, err := s.records.Read(ctx, db.ManifestKey(request.Repository, request.Digest))
+	list, err := s.records.SalvageList(ctx, db.BlocksList)
 	if err != nil {
-		return false, err
+		return r.result, err
 	}
-	if !db.Restorable(rec) {
-		return false, nil
+	for e := range list.WithTombstones() {
+		earlier := Block{Image: e.Name}
+		isRecent := s.Now().Sub(e.Timestamp.Time()) < s.opt.Grace
+		if !e.Dropped() || isPart(e.Name) || e.Name == lifted.Image || earlier.IsRegistryWide() || !isRecent {
+			continue
+		}
+		if err := r.restoreOverlap(ctx, earlier.ref(), e.Timestamp); err != nil {
+			return r.result, err
+		}
 	}
-	actor, isKnown, err := s.DeletedBy(ctx, request.Repository, request.Digest, rec)
-	if isKnown {
-		return actor == ByBlock, nil
+	return r.result, nil
+}
+
+// unblocking is the state of a running RestoreUnblocked.
+type unblocking struct {
+	*Store
+	lifted Block
+	result Unblocked
+}
+
+// restoreOwn restores what the lifted block has removed.
+func (r *unblocking) restoreOwn(ctx context.Context) error {
+	image := r.lifted.ref()
+	d := cmp.Or(image.Digest, r.lifted.Digest)
+	switch {
+	case r.lifted.IsRegistryWide(): // It removes nothing.
+		return nil
+	case d != "":
+		return r.restoreImage(ctx, image.Repository, d, func(deleted time.Time) bool { return !deleted.Before(r.lifted.Since) })
+	case image.Tag != "": // The tag was not cached.
+		return nil
 	}
-	return !rec.Mtime.Time().Before(b.Since), err // Only tags record who has deleted an image.
+	removal, err := r.db.ReadRemoval(ctx, image.Repository)
+	if err != nil {
+		return err
+	}
+	if removal == nil || removal.By != ByBlock {
+		return nil
+	}
+	return r.restore(ctx, Undelete{Repository: image.Repository})
+}
+
+// restoreOverlap restores what r.lifted may have kept away when an earlier block was lifted.
+func (r *unblocking) restoreOverlap(ctx context.Context, earlier ImageRef, liftedAt format.Timestamp) error {
+	if earlier.Tag != "" {
+		t, err := r.db.ReadTag(ctx, earlier.Repository, earlier.Tag)
+		if err != nil {
+			return err
+		}
+		if t.Digest != "" || len(t.History) == 0 {
+			return nil
+		}
+		earlier.Digest = t.History[0].Digest
+	}
+	repositories, digests := []string{earlier.Repository}, []digest.Digest{earlier.Digest}
+	if own := r.lifted.ref(); earlier.Digest == "" {
+		digests = r.lifted.Digests()
+	} else if own.Tag == "" && own.Digest == "" {
+		repositories = append(repositories, own.Repository)
+	}
+	for _, repository := range repositories {
+		for _, d := range digests {
+			if err := r.restoreImage(ctx, repository, d, liftedAt.Time().After); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// restoreImage restores a manifest if a block has removed it. Only tags record who has deleted an
+// image, so an untagged one is judged by the time of its deletion.
+func (r *unblocking) restoreImage(ctx context.Context, repository string, d digest.Digest, wasBlockedAt func(time.Time) bool) error {
+	rec, err := r.records.Read(ctx, db.ManifestKey(repository, d))
+	if err != nil {
+		return err
+	}
+	if rec == nil || db.Visible(rec) {
+		return nil
+	}
+	actor, isKnown, err := r.DeletedBy(ctx, repository, d, rec)
+	if err != nil {
+		return err
+	}
+	isByBlock := actor == ByBlock || (!isKnown && wasBlockedAt(rec.Mtime.Time()))
+	if !isByBlock {
+		return nil
+	}
+	return r.restore(ctx, Undelete{Repository: repository, Digest: d})
+}
+
+func (r *unblocking) restore(ctx context.Context, request Undelete) error {
+	request.By = byUnblock
+	done, err := r.Undelete(ctx, request)
+	r.result.IsRestored = r.result.IsRestored || len(done.Manifests) > 0
+	for _, d := range done.Blocked {
+		r.leave(Name(request.Repository, "", d) + ": another block covers it")
+	}
+	switch {
+	case errors.Is(err, ErrBlocked) && len(done.Blocked) == 0:
+		r.leave(request.String() + ": another block covers it")
+	case errors.Is(err, ErrBlocked), errors.Is(err, ErrNotDeleted), errors.Is(err, ErrManifestUnknown):
+	case errors.Is(err, ErrTooLate):
+		r.leave(err.Error())
+	case errors.Is(err, ErrDenied):
+		r.leave(fmt.Sprintf("%s: %v", &request, err))
+	default:
+		return err
+	}
+	return nil
+}
+
+func (r *unblocking) leave(why string) {
+	if !slices.Contains(r.result.Left, why) {
+		r.result.Left = append(r.result.Left, why)
+	}
 }

@@ -44,6 +44,7 @@ func (u *Undelete) String() string { return Name(u.Repository, u.Tag, u.Digest) 
 type Undeleted struct {
 	Manifests []digest.Digest // the restored manifests, including children and referrers
 	Tags      []string
+	Blocked   []digest.Digest // the manifests that the undelete of a repository has skipped
 	// Until is the earliest of the deadlines for restoring these manifests. It is zero if no
 	// manifest was restored.
 	Until time.Time
@@ -53,9 +54,10 @@ type Undeleted struct {
 type undeletion struct {
 	*Store
 	*undeleteProgress
-	request Undelete
-	removal *db.Removal // the last removal of the repository, or nil
-	blocks  []Block
+	request   Undelete
+	removal   *db.Removal // the last removal of the repository, or nil
+	blocks    []Block
+	blocklist *Blocklist // the registry-wide ones among blocks
 }
 
 // Undelete restores content that was deleted or overwritten within the grace period. It restores
@@ -105,8 +107,9 @@ func (s *Store) undelete(ctx context.Context, request Undelete) (Undeleted, erro
 	if u.blocks, err = s.Blocks(store.IgnoreGaps(ctx)); err != nil {
 		return Undeleted{}, err
 	}
-	if err := u.checkBlocked(u.request.Tag, "", false); err != nil {
-		return Undeleted{}, err
+	u.blocklist = NewBlocklist(u.blocks)
+	if b := BlockOf(u.blocks, u.request.Repository, u.request.Tag, "", false); b != nil {
+		return Undeleted{}, refuseUndelete(b)
 	}
 	switch {
 	case u.request.Tag != "":
@@ -126,14 +129,22 @@ func (s *Store) undelete(ctx context.Context, request Undelete) (Undeleted, erro
 	return u.result, err
 }
 
-// checkBlocked returns an error if the tag or manifest is on the denylist of upstream images (see
-// Block).
-func (u *undeletion) checkBlocked(tag string, d digest.Digest, mirrored bool) error {
-	b := BlockOf(u.blocks, u.request.Repository, tag, d, mirrored)
+// checkBlocked returns an error if a block covers the manifest that p would restore.
+func (u *undeletion) checkBlocked(p *put) error {
+	m := &Manifest{Digest: p.Digest, MediaType: p.MediaType, Content: p.Content}
+	b := cmp.Or(BlockOf(u.blocks, p.repository, "", p.Digest, p.Origin != ""), u.blocklist.Of(m))
 	if b == nil {
 		return nil
 	}
+	return refuseUndelete(b)
+}
+
+func refuseUndelete(b *Block) error {
 	refusal := b.Refusal()
-	refusal.Message += " (to allow it: mirror unblock " + b.Image + ")"
+	if b.IsRegistryWide() {
+		refusal.Message += ` (an administrator can lift the block with "block rm")`
+	} else {
+		refusal.Message += " (to allow it: " + b.LiftCommand() + ")"
+	}
 	return refusal
 }

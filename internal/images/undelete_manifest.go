@@ -60,7 +60,7 @@ func (u *undeletion) restoreOnce(ctx context.Context, d digest.Digest, set []*db
 	if err != nil {
 		return err
 	}
-	if err := u.checkBlocked("", d, p.Origin != ""); err != nil {
+	if err := u.checkBlocked(p); err != nil {
 		return err
 	}
 	if !db.Visible(rec) {

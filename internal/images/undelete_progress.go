@@ -9,8 +9,9 @@ import (
 
 // undeleteProgress is the state that the workers of one undelete share.
 type undeleteProgress struct {
-	mu     sync.Mutex
-	result Undeleted
+	mu      sync.Mutex
+	result  Undeleted
+	refusal error // why one of result.Blocked was skipped
 	// restored and tagged hold the manifests and the tags of result.
 	restored map[digest.Digest]bool
 	tagged   map[string]bool
@@ -112,6 +113,13 @@ func (p *undeleteProgress) reportManifest(d digest.Digest) {
 		p.restored[d] = true
 		p.result.Manifests = append(p.result.Manifests, d)
 	}
+}
+
+func (p *undeleteProgress) reportBlocked(d digest.Digest, refusal error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.result.Blocked = append(p.result.Blocked, d)
+	p.refusal = refusal
 }
 
 func (p *undeleteProgress) reportTag(name string) {

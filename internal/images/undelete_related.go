@@ -140,11 +140,11 @@ func (u *undeletion) restoreAttached(ctx context.Context, d digest.Digest, subje
 }
 
 // restoreAttachment is like restoreManifest. A repository is restored as far as possible, so a lost
-// attachment then does not hold back its image. The attachment's own turn reports the loss.
+// or blocked attachment then does not hold back its image. The attachment's own turn reports it.
 func (u *undeletion) restoreAttachment(ctx context.Context, d digest.Digest, set ...*db.Tag) error {
 	err := u.restoreManifest(ctx, d, set...)
 	isRepository := u.request.Tag == "" && u.request.Digest == ""
-	if isRepository && errors.Is(err, ErrTooLate) {
+	if isRepository && (errors.Is(err, ErrTooLate) || errors.Is(err, ErrBlocked)) {
 		return nil
 	}
 	return err

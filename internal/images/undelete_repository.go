@@ -57,13 +57,17 @@ func (u *undeletion) restoreRepository(ctx context.Context) error {
 	// The order in which the workers have finished would differ from run to run.
 	slices.Sort(u.result.Manifests)
 	slices.Sort(u.result.Tags)
+	slices.Sort(u.result.Blocked)
 	switch {
 	case len(late) > 0:
 		return fmt.Errorf("%d manifests of %s cannot be restored; the first is %w", len(late), u.request.Repository, late[0])
-	case len(u.result.Manifests)+len(u.result.Tags) == 0:
+	case len(u.result.Manifests)+len(u.result.Tags) > 0:
+		return nil
+	case u.refusal != nil:
+		return u.refusal
+	default:
 		return fmt.Errorf("%s: %w: all of its images still exist", u.request.Repository, ErrNotDeleted)
 	}
-	return nil
 }
 
 // restoreAll restores manifests with the given number of workers, and returns the error of each one
@@ -84,6 +88,8 @@ func (u *undeletion) restoreAll(ctx context.Context, manifests []digest.Digest, 
 			switch err := worker.restoreRemoved(ctx, manifests[i]); {
 			case errors.Is(err, ErrTooLate):
 				late[i] = err
+			case errors.Is(err, ErrBlocked):
+				u.reportBlocked(manifests[i], err)
 			case err != nil:
 				return err
 			}

@@ -47,6 +47,9 @@ type capture struct {
 	// omitted lists the blobs that were left out because an earlier export has them; see
 	// ExportOptions.Since.
 	omitted map[digest.Digest]bool
+	// blockable holds the digests by which a block can name an exported manifest. It is filled only
+	// in an export of named repositories.
+	blockable map[digest.Digest]bool
 }
 
 // manifestsAtOnce limits how many manifests of one repository are read concurrently.
@@ -96,6 +99,7 @@ func (ex *Exporter) retry(ctx context.Context, try func() error) error {
 
 func (ex *Exporter) captureOnce(ctx context.Context, dir string, earlier []string, busy []images.BusyTagError) (_ *capture, err error) {
 	c := &capture{Exporter: ex, mirrored: make(map[string]bool), tagged: make(map[string][]ocilayout.Entry), omitted: make(map[digest.Digest]bool)}
+	c.blockable = make(map[digest.Digest]bool)
 	var gaps store.Gaps
 	if c.moment, err = ex.store.Snapshot(gaps.Tolerate(ctx), busy...); err != nil {
 		return nil, err
@@ -290,6 +294,7 @@ func (r *repositoryCapture) manifest(ctx context.Context, d digest.Digest) error
 		return err
 	}
 	r.progress.Manifests.Add(1)
+	r.noteBlockable(m)
 	if m.Origin != "" {
 		if err := r.state.Write(statefile.Line{Mirrored: &statefile.Mirrored{Repository: r.name, Digest: d, Origin: m.Origin}}); err != nil {
 			return err
@@ -558,7 +563,19 @@ func (c *capture) runningImages(ctx context.Context) error {
 	return err
 }
 
-// blocks writes the list of blocked images to the state file.
+func (c *capture) noteBlockable(m *images.Manifest) {
+	if len(c.opt.Repositories) == 0 {
+		return
+	}
+	digests := images.BlockableDigests(m, m.Document())
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, d := range digests {
+		c.blockable[d] = true
+	}
+}
+
+// blocks writes the blocks to the state file. An export of named repositories gets only their own.
 func (c *capture) blocks(ctx context.Context) error {
 	var list []images.Block
 	err := c.retry(ctx, func() (err error) {
@@ -566,9 +583,12 @@ func (c *capture) blocks(ctx context.Context) error {
 		return err
 	})
 	for _, b := range list {
-		kept := &statefile.Block{Image: b.Image, Digest: b.Digest, Parts: b.Parts, Reason: b.Reason, By: b.By}
-		if err == nil && transfer.Within(kept.Repository(), c.opt.Repositories) {
-			err = c.state.Write(statefile.Line{Blocked: kept})
+		isExported := transfer.Within(b.Repository(), c.opt.Repositories)
+		if b.IsRegistryWide() && len(c.opt.Repositories) > 0 {
+			isExported = slices.ContainsFunc(b.Digests(), func(d digest.Digest) bool { return c.blockable[d] })
+		}
+		if err == nil && isExported {
+			err = c.state.Write(statefile.Line{Blocked: (*statefile.Block)(&b)})
 		}
 	}
 	return err

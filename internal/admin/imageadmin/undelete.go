@@ -22,8 +22,9 @@ type Restoration struct {
 	Previous digest.Digest `json:"previous,omitempty"` // the image from which the tag has moved back
 	// Until is the time at which the first of the restored manifests would have become impossible
 	// to restore, had it stayed deleted.
-	Until     *time.Time `json:"until" jsonschema:"nullable"`
-	MayExpire []string   `json:"may_expire,omitempty"` // the restored tags that a retention rule matches
+	Until     *time.Time      `json:"until" jsonschema:"nullable"`
+	MayExpire []string        `json:"may_expire,omitempty"` // the restored tags that a retention rule matches
+	Blocked   []digest.Digest `json:"blocked,omitempty"`    // the manifests of a repository that were skipped, because they are blocked
 }
 
 // Undelete calls Restore, and describes the result. The digest may be abbreviated.
@@ -47,7 +48,7 @@ func (o Operator) undelete(ctx context.Context, image images.ImageRef, dryRun bo
 	report := &Restoration{
 		DryRun: dryRun, Reference: image.String(), Until: deadline(done.Until),
 		Manifests: append([]digest.Digest{}, done.Manifests...), Tags: append([]string{}, done.Tags...),
-		MayExpire: o.MayExpire(ctx, image.Repository, done.Tags),
+		MayExpire: o.MayExpire(ctx, image.Repository, done.Tags), Blocked: done.Blocked,
 	}
 	if err != nil {
 		return report, err

@@ -23,6 +23,8 @@ type BlockEntry struct {
 	Removed bool `json:"removed,omitempty"` // Operator.Block has removed the cached image
 	// Whether an unblock has restored the cached image.
 	Restored bool `json:"restored,omitempty"` // Operator.Unblock has restored the cached image
+	// The cached images that an unblock could not restore, each with the cause.
+	NotRestored []string `json:"not_restored,omitempty"`
 	// A manifest that refers to the blocked content, which therefore stays but is not served.
 	NeededBy string `json:"needed_by,omitempty"`
 }

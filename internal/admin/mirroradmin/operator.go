@@ -115,8 +115,8 @@ func (o Operator) Block(ctx context.Context, image images.ImageRef, reason strin
 	return result, err
 }
 
-// Unblock lifts a block, and restores what the block has removed. Only the fields Image and
-// Restored of the result are set.
+// Unblock lifts a block, and restores what the block has removed. Only the fields Image, Restored,
+// and NotRestored of the result are set.
 func (o Operator) Unblock(ctx context.Context, image images.ImageRef) (*BlockEntry, error) {
 	// Ignore the error, so that a repository that is no longer mirrored can still be unblocked.
 	image, _ = o.resolve(image)
@@ -137,19 +137,23 @@ func (o Operator) Unblock(ctx context.Context, image images.ImageRef) (*BlockEnt
 	}
 	done := &BlockEntry{Image: image.String()}
 	if i := slices.IndexFunc(blocks, func(b images.Block) bool { return b.Image == done.Image }); i >= 0 {
-		if done.Restored, err = o.Store.RestoreUnblocked(ctx, blocks[i]); err != nil {
+		restored, err := o.Store.RestoreUnblocked(ctx, blocks[i])
+		if err != nil {
 			return nil, ConflictError{fmt.Errorf(`%s is unblocked, but its cached copy cannot be restored; run "undelete" if upstream no longer has it: %w`, done.Image, err)}
 		}
+		done.Restored = restored.IsRestored
+		done.NotRestored = restored.Left
 	}
 	return done, nil
 }
 
-// Blocked lists all blocks.
+// Blocked lists the blocks of the cache.
 func (o Operator) Blocked(ctx context.Context) (*BlockList, error) {
 	all, err := o.Store.Blocks(ctx)
 	if err != nil {
 		return nil, err
 	}
+	all = slices.DeleteFunc(all, func(b images.Block) bool { return b.IsRegistryWide() })
 	list := &BlockList{Blocked: make([]BlockEntry, len(all))}
 	for i, b := range all {
 		list.Blocked[i] = entryOf(b)

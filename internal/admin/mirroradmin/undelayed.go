@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/delay"
 )
@@ -22,10 +21,8 @@ func (o Operator) Undelayed(ctx context.Context, waiting []delay.Image) (notices
 	blocked := make(map[string]bool) // repositories, tags, and digests
 	for _, b := range blocks {
 		blocked[b.Image] = true
-		if _, d, ok := strings.Cut(b.Image, "@"); ok {
-			blocked[d] = true
-		} else if b.Digest != "" {
-			blocked[string(b.Digest)] = true
+		for _, d := range b.Digests() {
+			blocked[string(d)] = true
 		}
 	}
 	seen := make(map[string]bool)

@@ -172,7 +172,7 @@ func readLoginsOfExport(ctx context.Context, name string) (_ *kinds.Logins, err 
 	if err != nil {
 		return nil, local.ExplainPermission(err)
 	}
-	if len(backup.Tokens) == 0 {
+	if len(backup.Tokens)+len(backup.Blocks) == 0 {
 		return nil, cli.Usagef("%s has no logins; only an export of the whole registry includes them", name)
 	}
 	return backup, nil
@@ -211,6 +211,9 @@ func printLoginsSummary(w io.Writer, r *logins.Report) {
 	fmt.Fprintf(w, "%s %s (removals, demotions, and ended passwords, invitations, and tokens) and %s\n", applied, cli.Plural(r.Revocations, "revocation"), cli.Plural(r.Withdrawals, "withdrawal"))
 	fmt.Fprintf(w, "%s %s, %s, %s, and %s\n", restored,
 		cli.Plural(r.Accounts, "account"), cli.Plural(r.Teams, "team"), cli.Plural(r.Tokens, "token"), cli.Plural(r.Exceptions, "exception"))
+	for _, name := range r.Blocks {
+		fmt.Fprintf(w, "%s the block of %s\n", applied, cli.Printable(name))
+	}
 	if r.TeamSettings > 0 {
 		fmt.Fprintf(w, "%s immutability rules and webhooks of teams: %d\n", restored, r.TeamSettings)
 	}

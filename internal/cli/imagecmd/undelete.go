@@ -95,6 +95,9 @@ func printUndeleted(w io.Writer, r *imageadmin.Restoration, err error) {
 	for _, tag := range r.Tags {
 		fmt.Fprintf(w, "%s tag %s\n", verb, tag)
 	}
+	for _, d := range r.Blocked {
+		fmt.Fprintf(w, "skipped manifest %s, because it is blocked\n", d)
+	}
 	if r.Previous != "" {
 		fmt.Fprintf(w, "the tag was not deleted, so it %s back from %s\n", moved, r.Previous)
 	}

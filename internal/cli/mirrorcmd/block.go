@@ -112,6 +112,9 @@ a cluster follow within seconds. The cached copy that the block has removed is r
 					if done.Restored {
 						text += "\nrestored its cached copy"
 					}
+					for _, why := range done.NotRestored {
+						text += "\ndid not restore " + cli.Printable(why)
+					}
 					_, err := fmt.Fprintln(cmd.OutOrStdout(), text)
 					return err
 				})

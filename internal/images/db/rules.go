@@ -50,6 +50,7 @@ type PolicyError struct {
 	Rule    string
 	Message string
 	Kept    bool // the rule has refused a deletion, rather than a push
+	Blocked bool // a block has refused the image
 	// QuotaFull is true if a quota has refused a push that would fit if the quota were empty.
 	QuotaFull bool
 	// Scope is the repository, or the prefix with a trailing slash, whose quota has refused a push.
@@ -60,6 +61,9 @@ type PolicyError struct {
 func (e *PolicyError) Error() string { return e.Message }
 
 func (e *PolicyError) Unwrap() error { return ErrDenied }
+
+// Is makes the refusal of a block match ErrBlocked.
+func (e *PolicyError) Is(target error) bool { return e.Blocked && target == ErrBlocked }
 
 // CheckDeletable returns a *PolicyError if a rule protects a tag from deletion.
 func (db *DB) CheckDeletable(repository, tag string) error {

@@ -45,7 +45,7 @@ var blockCodec = Codec{
 		if l.Blocked == nil || images.CheckRepository(l.Blocked.Repository()) != nil {
 			return ErrInvalid
 		}
-		return to.Store().Block(ctx, images.Block(*l.Blocked))
+		return to.Store().RestoreBlock(ctx, images.Block(*l.Blocked))
 	},
 }
 

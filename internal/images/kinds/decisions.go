@@ -147,15 +147,10 @@ func blockOf(l *statefile.Line) Decision {
 	return block{l}
 }
 
-func (b block) String() string { return "the block of " + b.Blocked.Image }
+func (b block) String() string { return "the block of " + (*images.Block)(b.Blocked).String() }
 
 func (b block) IsLacking(ctx context.Context, store *images.Store) (bool, error) {
-	list, err := store.DB().Records().SalvageList(ctx, db.BlocksList)
-	if err != nil {
-		return false, err
-	}
-	own, ok := list.Get(b.Blocked.Image)
-	return !ok || own.Dropped() && own.Timestamp.Time().Before(b.Blocked.Since), nil
+	return store.LacksBlock(ctx, images.Block(*b.Blocked))
 }
 
 func (b block) Apply(ctx context.Context, store *images.Store, _ Revoke) error {

@@ -3,6 +3,7 @@ package kinds
 import (
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/teamlist"
@@ -19,6 +20,7 @@ type Logins struct {
 
 	Tokens                               [][]byte // including accounts and teams
 	Revocations, Exceptions, Withdrawals []*statefile.Line
+	Blocks                               []images.Block
 	OfTeams                              []*teamlist.Saved  // their immutability rules and webhooks
 	Uses                                 []*statefile.Entry // the days of last use of tokens and accounts
 }
@@ -37,6 +39,8 @@ func (l *Logins) Add(line *statefile.Line) bool {
 		l.OfTeams = append(l.OfTeams, ofTeam)
 	case line.Token != nil:
 		l.Tokens = append(l.Tokens, line.Token)
+	case line.Blocked != nil:
+		l.Blocks = append(l.Blocks, line.Blocked.AsOf(l.Time))
 	case line.Entry == nil:
 		return false
 	case line.Entry.List == db.RevocationsList:

@@ -12,7 +12,7 @@ var (
 	Purges = &Kind{Keys: []string{db.PurgedList}, Treatment: AsFacts, Name: "purges", Codec: purgeCodec, FromNewest: true, Decision: purgeOf}
 	Pulls  = &Kind{Keys: []string{"pulled:"}, Treatment: AsFacts, Name: "pulls", Codec: copyRepositoryLists(db.PulledList), Hourly: true}
 	Blocks = &Kind{
-		Keys: []string{db.BlocksList}, Treatment: AsFacts, Name: "blocks", Codec: blockCodec, FromNewest: true, Decision: blockOf, ListsProhibitions: true,
+		Keys: []string{db.BlocksList}, Treatment: AsFacts, Name: "blocks", Codec: blockCodec, FromNewest: true, InLogins: true, Decision: blockOf, ListsProhibitions: true,
 		InMixedParts: func(l *statefile.Line) bool { return l.Blocked != nil },
 	}
 	Tokens = &Kind{

@@ -52,7 +52,7 @@ func NewUndone(ctx context.Context, store *images.Store, backedUp time.Time) (*U
 	for _, b := range blocks {
 		// If the snapshot lacks an earlier block, the other copy has lifted it.
 		if !b.Since.Before(backedUp) {
-			u.commands[blockCommand(b.Image)] = b.Since
+			u.commands[b.Command()] = b.Since
 		}
 	}
 	rules, _, err := teamlist.Immutable.Salvage(ctx, store.Records())
@@ -94,15 +94,13 @@ func accountChangesSince(ctx context.Context, store *images.Store, since time.Ti
 	return commands, err
 }
 
-func blockCommand(image string) string { return "mirror block " + image }
-
 // See examines a line of the snapshot.
 func (u *Undone) See(l *statefile.Line) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	switch {
 	case l.Blocked != nil:
-		delete(u.commands, blockCommand(l.Blocked.Image))
+		delete(u.commands, (*images.Block)(l.Blocked).Command())
 	case l.Entry != nil && l.Entry.List == db.TeamImmutableList:
 		delete(u.commands, immutableCommand(TeamEntryOf(l).Entry()))
 	case l.Token != nil:

@@ -2,7 +2,6 @@ package statefile
 
 import (
 	"encoding/json"
-	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -25,7 +24,7 @@ type Line struct {
 	Tag     *Tag       `json:"tag,omitempty"`
 	// Mirrored describes a manifest that was fetched from an upstream registry.
 	Mirrored *Mirrored `json:"mirrored,omitempty"`
-	// Blocked describes an image that the mirror refuses to serve.
+	// Blocked describes an image that the registry refuses to serve.
 	Blocked *Block `json:"blocked,omitempty"`
 	// Omitted names a blob that an image in the export needs, but that the export does not contain.
 	// An incremental export leaves out such a blob because an earlier export already has it.
@@ -65,8 +64,7 @@ type Mirrored struct {
 	Origin     string        `json:"origin"`
 }
 
-// Block is the form in which the state file stores an images.Block, an entry of the denylist of
-// upstream images.
+// Block is the form in which the state file stores an images.Block.
 type Block struct {
 	Image  string          `json:"image"`
 	Digest digest.Digest   `json:"digest,omitempty"`
@@ -77,10 +75,16 @@ type Block struct {
 }
 
 // Repository returns the repository of the blocked image.
-func (b *Block) Repository() string {
-	name, _, _ := strings.Cut(b.Image, "@")
-	name, _, _ = strings.Cut(name, ":")
-	return name
+func (b *Block) Repository() string { return (*images.Block)(b).Repository() }
+
+// AsOf returns the block of a backup that was made at the given moment. That moment stands in for
+// the block's time, which the exports of earlier versions lack.
+func (b *Block) AsOf(moment time.Time) images.Block {
+	block := images.Block(*b)
+	if block.Since.IsZero() {
+		block.Since = moment
+	}
+	return block
 }
 
 // Tag describes a tag, including the digests that it pointed to earlier.

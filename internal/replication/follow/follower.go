@@ -121,6 +121,7 @@ func New(store *images.Store, opt Options) (*Follower, error) {
 		By: f.actor, Rate: opt.Rate, SlowAfter: slowAfter, Reuse: f.owns, Purged: transfer.SkipPurgedManifests, Room: opt.Room,
 		Free: opt.Free, Admissions: cmp.Or(opt.Admissions, transfer.NewAdmissions()), Deltas: f.deltaOptions(),
 		Unreported: f.isInitialCopy,
+		Check:      func(ctx context.Context, m *images.Manifest) error { return store.Blocklist(ctx).Check(m) },
 	})
 	f.selection = transfer.Selection{Repositories: opt.Repositories, Tags: opt.Tags}
 	f.largeComparison = semaphore.NewWeighted(1)

@@ -254,6 +254,9 @@ func (s *source) isDeleted(ctx context.Context, repository, reference string) (b
 	if errors.Is(err, images.ErrManifestUnknown) {
 		return true, nil
 	}
+	if errors.Is(err, images.ErrBlocked) {
+		return false, nil
+	}
 	return false, err
 }
 

@@ -112,6 +112,8 @@ type Importer struct {
 	omitted  map[digest.Digest]statefile.Export
 	chain    chain
 	badState bool // corruption of the state file was already reported
+	// sourceBlocks holds the blocks of a backup that are restored only with an image that they cover.
+	sourceBlocks *images.Blocklist
 	// pushTimes holds the push times from the state file, by repository and tag.
 	pushTimes map[string]map[string]time.Time
 	// hasExactTimes means that push times take precedence over the order of the source's entries.
@@ -176,7 +178,7 @@ func newImporter(source catalog, content transfer.Source, target *images.Store, 
 	}
 	im.coverage = im.selection.Coverage()
 	im.copier = transfer.NewCopier(content, target, transfer.Options{
-		By: Actor, Jobs: opt.Jobs, Rate: opt.Rate, DryRun: opt.DryRun, Verify: opt.Verify, Purged: purged, Room: opt.Room,
+		By: Actor, Jobs: opt.Jobs, Rate: opt.Rate, DryRun: opt.DryRun, Verify: opt.Verify, Purged: purged, Room: opt.Room, Check: im.checkManifest,
 		Origin: func(repository string, d digest.Digest) string { return im.origins[repository+"@"+string(d)] },
 	})
 	return im
@@ -218,6 +220,9 @@ func (im *Importer) Run(ctx context.Context) (*Report, error) {
 		}
 	}
 	if err := im.readState(ctx, names); err != nil {
+		return &im.report, err
+	}
+	if err := im.readOwnBlocks(ctx); err != nil {
 		return &im.report, err
 	}
 	if err := im.skipDisplacing(ctx, selected); err != nil {

@@ -20,7 +20,7 @@ import (
 // readState reads the state file of a backup. From it, readState learns which manifests came from
 // the pull-through cache, when the tags were pushed, and which blobs an incremental export omits.
 // It also reports the repositories that the file names, but that are not among presentRepositories.
-// Finally, it restores the running images.
+// Finally, it restores the blocks and the running images.
 func (im *Importer) readState(ctx context.Context, presentRepositories []string) error {
 	im.origins = make(map[string]string)
 	there := make(map[string]bool)
@@ -31,6 +31,8 @@ func (im *Importer) readState(ctx context.Context, presentRepositories []string)
 	total := 0
 	hasTokens := false
 	var runs []running.Saved
+	var blocks []images.Block
+	var moment time.Time
 	if err := im.chain.read(ctx, im.target); err != nil {
 		return err
 	}
@@ -53,6 +55,12 @@ func (im *Importer) readState(ctx context.Context, presentRepositories []string)
 		}
 		if r := l.Running; r != nil && transfer.Within(r.Repository, im.opt.Repositories) {
 			runs = append(runs, *r)
+		}
+		if l.Moment != nil {
+			moment = *l.Moment
+		}
+		if l.Blocked != nil {
+			blocks = append(blocks, l.Blocked.AsOf(moment))
 		}
 		hasTokens = hasTokens || l.Token != nil
 		if l.End != nil {
@@ -77,6 +85,9 @@ func (im *Importer) readState(ctx context.Context, presentRepositories []string)
 	}
 	if n := total - len(presentRepositories) - len(missing); n > 0 && len(im.opt.Repositories) == 0 {
 		im.problem(Problem{Reason: fmt.Sprintf("the backup lacks %d of its %d repositories; import another one", n, total)})
+	}
+	if err := im.restoreBlocks(ctx, blocks); err != nil {
+		return err
 	}
 	return im.restoreRunning(ctx, runs)
 }
@@ -137,7 +148,7 @@ func (im *Importer) noteRollbacks(ctx context.Context) {
 }
 
 // restoreState restores the data that the backup's state file holds: tag histories, the digests of
-// immutable tags, blocked images, tokens, and the days of last use.
+// immutable tags, tokens, and the days of last use.
 func (im *Importer) restoreState(ctx context.Context) error {
 	var uses []*statefile.Entry
 	g, gctx := errgroup.WithContext(ctx)
@@ -145,9 +156,6 @@ func (im *Importer) restoreState(ctx context.Context) error {
 	err := statefile.Read(gctx, im.source, func(l statefile.Line) error {
 		if t := l.Tag; t != nil && transfer.Within(t.Repository, im.opt.Repositories) && !im.opt.NoTags {
 			g.Go(func() error { return im.tagState(gctx, t) })
-		}
-		if b := l.Blocked; b != nil && transfer.Within(b.Repository(), im.opt.Repositories) {
-			return transfer.RetryStorage(gctx, func() error { return im.block(gctx, b) })
 		}
 		if l.Entry != nil && im.opt.Uses != nil {
 			uses = append(uses, l.Entry)
@@ -185,24 +193,8 @@ func (im *Importer) restoreState(ctx context.Context) error {
 	case ctx.Err() != nil:
 		return err
 	}
-	im.problem(Problem{Reason: "not all histories of tags, blocks, and tokens were restored: " + err.Error()})
+	im.problem(Problem{Reason: "not all histories of tags and tokens were restored: " + err.Error()})
 	return nil
-}
-
-// block restores the entry that blocks an image in the mirror, unless the target already blocks
-// that image.
-func (im *Importer) block(ctx context.Context, b *statefile.Block) error {
-	if err := images.CheckRepository(b.Repository()); err != nil {
-		return err
-	}
-	blocks, err := im.target.Blocks(ctx)
-	if err != nil {
-		return err
-	}
-	if slices.ContainsFunc(blocks, func(known images.Block) bool { return known.Image == b.Image }) {
-		return nil
-	}
-	return im.target.Block(ctx, images.Block{Image: b.Image, Digest: b.Digest, Parts: b.Parts, Reason: b.Reason, By: b.By})
 }
 
 func (im *Importer) tagState(ctx context.Context, t *statefile.Tag) error {

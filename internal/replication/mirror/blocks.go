@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"strings"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -65,14 +64,12 @@ func (l *blockList) fill(list []images.Block) {
 	l.algorithms = make(map[digest.Algorithm]bool)
 	for i := range list {
 		b := &list[i]
-		name, named, ok := strings.Cut(b.Image, "@")
-		if ok {
-			l.digests[digest.Digest(named)] = b
-		} else {
-			l.names[name] = b
+		if b.Named() == "" {
+			l.names[b.Image] = b
 		}
-		for _, d := range append(b.Parts, b.Digest, digest.Digest(named)) {
-			if d != "" && l.digests[d] == nil {
+		for _, d := range b.Digests() {
+			// A block of the cache takes precedence, because it also covers blobs.
+			if known := l.digests[d]; known == nil || (!b.IsRegistryWide() && (known.IsRegistryWide() || d == b.Named())) {
 				l.digests[d] = b
 			}
 			if d.Validate() == nil {
@@ -87,6 +84,15 @@ func (l *blockList) fill(list []images.Block) {
 // request has no tag, and the digest is "" if it is not known.
 func (m *Mirror) blocked(ctx context.Context, repository, tag string, d digest.Digest) error {
 	return m.blocks.current(ctx).check(m.cache.name(repository), tag, d)
+}
+
+// blockedBlob is like blocked, but ignores registry-wide blocks, which hide no blobs.
+func (m *Mirror) blockedBlob(ctx context.Context, repository string, d digest.Digest) error {
+	l := m.blocks.current(ctx)
+	if b := l.digests[d]; b != nil && b.IsRegistryWide() {
+		d = ""
+	}
+	return l.check(m.cache.name(repository), "", d)
 }
 
 // check implements Mirror.blocked for the name of a repository in the cache.

@@ -423,7 +423,7 @@ func (m *Mirror) RequestBlob(ctx context.Context, r images.BlobRequest) (*images
 // blob is RequestBlob for the mirror's own use, like manifest.
 func (m *Mirror) blob(ctx context.Context, r images.BlobRequest) (*images.Blob, error) {
 	repository, d := m.up.Name(r.Repository), r.Digest
-	if err := m.blocked(ctx, repository, "", d); err != nil {
+	if err := m.blockedBlob(ctx, repository, d); err != nil {
 		return nil, err
 	}
 	if err := m.checkMark(ctx, repository, images.ErrBlobUnknown); err != nil {

@@ -356,7 +356,7 @@ func (r *Registries) Mount(ctx context.Context, repository, from string, d diges
 	}
 	allowed := func(from string) bool {
 		m, name := r.find(ctx, from)
-		isBlocked := m != nil && m.blocked(ctx, m.up.Name(name), "", d) != nil
+		isBlocked := m != nil && m.blockedBlob(ctx, m.up.Name(name), d) != nil
 		return !isBlocked && !r.Withholds(ctx, from)
 	}
 	if from == "" {

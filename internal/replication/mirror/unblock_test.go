@@ -2,7 +2,9 @@ package mirror_test
 
 import (
 	"context"
+	"math/rand/v2"
 	"net/http"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,6 +14,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
 
 func TestUnblockingRestoresOnlyWhatTheBlockHasRemoved(t *testing.T) {
@@ -47,17 +51,56 @@ func TestUnblockingRestoresOnlyWhatTheBlockHasRemoved(t *testing.T) {
 				require.Empty(t, s.losses())
 
 				require.NoError(t, s.store.Unblock(ctx, image.String()))
-				isRestored, err := s.store.RestoreUnblocked(ctx, blocks[0])
+				done, err := s.store.RestoreUnblocked(ctx, blocks[0])
 				require.NoError(t, err)
 				time.Sleep(time.Minute)
 				if wasDeleted {
 					s.refused(lostApp+"/manifests/"+reference, http.StatusNotFound, "MANIFEST_UNKNOWN")
 					return
 				}
-				require.True(t, isRestored, form)
+				require.True(t, done.IsRestored, form)
 				require.Equal(t, losses, s.losses(), form)
 				require.Equal(t, platform.Digest, s.pullImage(lostApp, reference), form)
 			})
+		}
+	}
+}
+
+func TestOverlappingBlocksRestoreInAnyOrder(t *testing.T) {
+	longtest.Skip(t)
+	for seed := range seedtest.Range(t, 1, 100) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		ctx, s := t.Context(), imagestest.NewRegistry(t, imagestest.NewMemStore(1))
+		const other = "docker.io/library/other"
+		cache := func(repository string, seed uint64, tags ...string) images.ImageRef {
+			content := imagestest.Image(t, imagestest.PutBlob(t, s.Store, repository, imagestest.Random(10, seed)), nil)
+			m, err := s.PutManifest(ctx, repository, images.PutManifest{Content: content, Tags: tags, Origin: "docker.io"})
+			require.NoError(t, err)
+			return images.ImageRef{Repository: repository, Digest: m.Digest}
+		}
+		cached := []images.ImageRef{cache(lostApp, 1, "1"), cache(lostApp, 2), cache(lostApp, 3, "3"), cache(other, 1, "1")}
+		names := append([]images.ImageRef{{Repository: lostApp}, {Repository: other}, {Repository: lostApp, Tag: "1"}}, cached...)
+		for range 20 {
+			s.Advance(time.Second)
+			name := names[random.IntN(len(names))]
+			blocks, err := s.Blocks(ctx)
+			require.NoError(t, err)
+			i := slices.IndexFunc(blocks, func(b images.Block) bool { return b.Image == name.String() })
+			if i < 0 {
+				_, err := mirror.BlockImage(ctx, s.Store, mirror.BlockRequest{Image: name, Await: func(context.Context) error { return nil }})
+				require.NoError(t, err)
+				continue
+			}
+			require.NoError(t, s.Unblock(ctx, name.String()))
+			_, err = s.RestoreUnblocked(ctx, blocks[i])
+			require.NoError(t, err)
+			blocks = slices.Delete(blocks, i, i+1)
+			for _, image := range cached {
+				_, err := s.Manifest(ctx, image.Repository, image.Digest)
+				if images.BlockOf(blocks, image.Repository, "", image.Digest, true) == nil {
+					require.NoError(t, err, "after lifting %s", name)
+				}
+			}
 		}
 	}
 }

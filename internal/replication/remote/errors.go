@@ -17,6 +17,7 @@ import (
 	"oras.land/oras-go/v2/registry/remote/errcode"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/httperr"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
 // ErrNotFound stands for status 404 from upstream.
@@ -72,6 +73,11 @@ type Error struct {
 func (e *Error) Error() string { return e.Upstream + ": " + e.Err.Error() }
 
 func (e *Error) Unwrap() error { return e.Err }
+
+// Is makes the refusal of another registry's block match images.ErrBlocked.
+func (e *Error) Is(target error) bool {
+	return target == images.ErrBlocked && strings.Contains(e.Refusal, target.Error())
+}
 
 // RedirectHost returns the host to which upstream has redirected the request that failed, or "".
 func (e *Error) RedirectHost() string {

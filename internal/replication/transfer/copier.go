@@ -65,6 +65,8 @@ type Options struct {
 	// Purged says whether the Copier copies content that an operator has purged from the target
 	// repository. By default, such content is refused.
 	Purged PurgedPolicy
+	// Check, if not nil, gets each manifest before its blobs are copied, and can refuse it.
+	Check func(context.Context, *images.Manifest) error
 	// Reuse selects the repositories of the target from which the Copier may mount an existing blob
 	// instead of downloading it. If Reuse is nil, all repositories are selected, which is safe only
 	// with a trusted source. An untrusted source could list the digest of a private blob in a
@@ -279,6 +281,7 @@ var (
 	errDamaged    = errors.New("the content is damaged: it does not match its digest")
 	errBadBlob    = errors.New("missing or damaged")
 	errUnreadable = errors.New("cannot be read from the source")
+	errBlocked    = errors.New("skipped, because the source blocks it")
 	errTooComplex = errors.New("the image is too complex")
 	errHollow     = errors.New("the source has none of the images in this index; push the image to the source again")
 	errDeleted    = errors.New("the image was deleted in this registry while it was being copied")
@@ -286,8 +289,8 @@ var (
 
 var refusals = []error{
 	images.ErrManifestInvalid, images.ErrTooLarge, images.ErrDigestMismatch, images.ErrDigestInvalid, images.ErrTagInvalid,
-	images.ErrNameInvalid, images.ErrDenied, images.ErrPrecondition, images.ErrPurged,
-	errMissing, errDamaged, errBadBlob, errUnreadable, errTooComplex, errHollow, errDeleted,
+	images.ErrNameInvalid, images.ErrDenied, images.ErrPrecondition, images.ErrPurged, images.ErrReasonInvalid,
+	errMissing, errDamaged, errBadBlob, errUnreadable, errBlocked, errTooComplex, errHollow, errDeleted,
 }
 
 // IsRefusal reports whether an error was caused by the source, the content, or a policy, as opposed

@@ -50,7 +50,8 @@ func (r *Repository) tryCopy(ctx context.Context, d digest.Digest, mediaType str
 		for _, ref := range referrers {
 			if err := im.manifest(ctx, ref.Digest, ref.MediaType, 0); isMissing(err) {
 				missing[ref.Digest] = true
-			} else if errors.Is(err, images.ErrPurged) { // The image is complete without this referrer.
+			} else if errors.Is(err, images.ErrPurged) || errors.Is(err, images.ErrBlocked) {
+				// The image is complete without this referrer.
 				if r.Salvage != nil {
 					r.Salvage(ref.Digest, err)
 				}
@@ -156,6 +157,11 @@ func (im *image) store(ctx context.Context, d digest.Digest, mediaType string, d
 	if err != nil {
 		return err
 	}
+	if opt.Check != nil {
+		if err := opt.Check(ctx, &images.Manifest{Digest: d, MediaType: mediaType, Content: m.Content}); err != nil {
+			return err
+		}
+	}
 	// The blobs are checked even if the target already has the manifest, because they may have been
 	// lost. In that case, skip optional blobs, such as foreign layers. The source may never have
 	// had them, and every run would request them again.
@@ -210,6 +216,8 @@ func (im *image) read(ctx context.Context, d digest.Digest, mediaType string) (*
 		return nil, errNeedsSlot
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, errMissing
+	case errors.Is(err, images.ErrBlocked):
+		return nil, fmt.Errorf("%w: %w", errBlocked, err)
 	case err != nil:
 		return nil, fmt.Errorf("%w: %w", errUnreadable, err)
 	case d.Algorithm().FromBytes(content) != d:

@@ -123,7 +123,7 @@ func New(ctx context.Context, s *config.Settings, parts Parts, opened *backend.S
 	h.openTrail(parts.Bucket)
 	h.Notifier = webhook.New(s.Config, parts.publicURL, h.Records.Tasks(), log)
 	h.Images.Watch(h.notifyOfChange)
-	h.closers = append(h.closers, h.Images.WatchTeamRules())
+	h.closers = append(h.closers, h.Images.WatchTeamRules(), h.watchBlocks())
 	h.Service = login.NewService(&h.Logins, login.Options{
 		Settings: s, Records: h.Records, Rules: h.Images.Rules, Secret: h.Images.SharedSecret,
 		PublicURL: parts.publicURL, Proxies: parts.Proxies, Audit: h.Audit, Log: log,
@@ -206,7 +206,7 @@ func (h *Registry) apiOptions(s *config.Settings, parts Parts, log *slog.Logger)
 		Followable:        h.Images,
 		Deltas:            c.HTTP.Deltas,
 		CheckUpload:       h.checkUpload,
-		CheckPull:         h.checkPull(log),
+		CheckPull:         h.refuseBlocked(h.checkPull(log)),
 		CheckDeletion:     h.checkDeletion,
 		Host:              parts.publicURL,
 		Unavailable:       unavailable,

@@ -40,6 +40,7 @@ func (m *Monitor) problemSources() []problem.Source {
 		{Name: "the data files", Check: m.lostRecordProblems, Interval: 5 * time.Second},
 		{Name: "lost revocations", Check: m.suspensionProblems, Interval: 5 * time.Second},
 		{Name: "garbage collection", Check: m.pendingLossProblems, Interval: 5 * time.Second},
+		{Name: "the blocks", Check: m.registry.Images.BlockProblems, Interval: 5 * time.Second},
 		{Name: "the password file", Check: m.newPasswordCheck(), Interval: 5 * time.Second},
 		{Name: "the accounts", Check: m.registry.Logins.Users.Problems, Interval: 30 * time.Second},
 		{Name: "the teams", Check: m.suspendedTeamNotices, Shared: true, Interval: 5 * time.Second},

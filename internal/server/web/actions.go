@@ -79,6 +79,7 @@ type RestoreResult struct {
 	Tags       []string        `json:"tags"`
 	Digests    []digest.Digest `json:"digests"`           // the restored manifests, including platforms and attachments
 	Skipped    []string        `json:"skipped,omitempty"` // the selected tags that were not restored, because they exist
+	Blocked    []digest.Digest `json:"blocked,omitempty"` // the manifests of a repository that were skipped, because they are blocked
 	// The image that a moved tag pointed to before.
 	//
 	// Previous is set if the request has moved a tag back to an earlier image. It is the digest
@@ -90,6 +91,7 @@ func newRestoreResult(repository string, restored ...images.Undeleted) *RestoreR
 	v := &RestoreResult{Repository: repository, Tags: []string{}, Digests: []digest.Digest{}}
 	for _, one := range restored {
 		v.Tags, v.Digests = append(v.Tags, one.Tags...), append(v.Digests, one.Manifests...)
+		v.Blocked = append(v.Blocked, one.Blocked...)
 	}
 	return v
 }

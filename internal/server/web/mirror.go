@@ -141,6 +141,9 @@ func (h *Handler) unblock(r *route.Request, request ops.MirroredImage) (*route.R
 	if done.Restored {
 		message += " Its cached copy is restored."
 	}
+	if n := len(done.NotRestored); n > 0 {
+		message += " " + many(n, "cached image") + " could not be restored, such as " + done.NotRestored[0] + "."
+	}
 	return confirm(h, r, "blocked", message, done), nil
 }
 

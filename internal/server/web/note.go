@@ -99,6 +99,9 @@ func (h *Handler) note(ctx context.Context, q url.Values) (n note) {
 		if q.Get("kept") != "" {
 			n.Text = "Restored, except for tags that have been set again since."
 		}
+		if blocked := q["blocked"]; len(blocked) > 0 && images.CheckDigest(digest.Digest(blocked[0])) == nil {
+			n.Text += " Blocked images were skipped, such as " + blocked[0] + "."
+		}
 		if q.Get("expires") != "" {
 			n.Text += " A retention rule matches, and may delete the tags again."
 		}
@@ -164,6 +167,9 @@ func (h *Handler) restored(r *route.Request, path, repository string, results []
 	var tags []string
 	for _, one := range results {
 		tags = append(tags, one.Tags...)
+		if len(one.Blocked) > 0 {
+			query.Set("blocked", string(one.Blocked[0]))
+		}
 	}
 	if len(h.opt.Commands.MayExpire(r.Context(), repository, tags)) > 0 {
 		query.Set("expires", "1")

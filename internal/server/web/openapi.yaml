@@ -1703,6 +1703,7 @@ components:
         since: {type: string, format: date-time, description: Only in the list of blocks.}
         removed: {type: boolean, description: Whether the request has removed the cached image.}
         restored: {type: boolean, description: Whether an unblock has restored the cached image.}
+        not_restored: {items: {type: string}, type: array, description: 'The cached images that an unblock could not restore, each with the cause.'}
         needed_by: {type: string, description: 'A manifest that refers to the blocked content, which therefore stays but is not served.'}
       type: object
       required: [image]
@@ -1723,6 +1724,7 @@ components:
         since: {type: string, format: date-time, description: Only in the list of blocks.}
         removed: {type: boolean, description: Whether the request has removed the cached image.}
         restored: {type: boolean, description: Whether an unblock has restored the cached image.}
+        not_restored: {items: {type: string}, type: array, description: 'The cached images that an unblock could not restore, each with the cause.'}
         needed_by: {type: string, description: 'A manifest that refers to the blocked content, which therefore stays but is not served.'}
         running: {items: {type: string}, type: array, description: The environments that run the image.}
         notices: {items: {type: string}, type: array, description: 'Names the tags that now skip their delay, and the failed checks.'}
@@ -3429,6 +3431,7 @@ components:
         previous: {type: string, description: The image from which the tag has moved back.}
         until: {format: date-time, description: 'The time at which the first of the restored manifests would have become impossible to restore, had it stayed deleted.', type: [string, "null"]}
         may_expire: {items: {type: string}, type: array, description: The restored tags that a retention rule matches.}
+        blocked: {items: {type: string}, type: array, description: 'The manifests of a repository that were skipped, because they are blocked.'}
       type: object
       required: [dry_run, reference, manifests, tags, until]
       description: What "undelete" reports in JSON.
@@ -3445,6 +3448,7 @@ components:
         tags: {items: {type: string}, type: array}
         digests: {items: {type: string}, type: array, description: 'The restored manifests, including platforms and attachments.'}
         skipped: {items: {type: string}, type: array, description: 'The selected tags that were not restored, because they exist.'}
+        blocked: {items: {type: string}, type: array, description: 'The manifests of a repository that were skipped, because they are blocked.'}
         previous: {type: string, description: The image that a moved tag pointed to before.}
       type: object
       required: [repository, tags, digests]

@@ -16,7 +16,7 @@ var table = []*List{
 	// Grants and prohibitions.
 	{
 		Prefix: "blocks:",
-		Effect: "mirrored images cannot be pulled",
+		Effect: "mirrored images cannot be pulled, and a blocked image that was pushed may be served",
 		Loss:   "an image whose block is lost can be pulled again, so review the blocks",
 	},
 	{

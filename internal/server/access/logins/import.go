@@ -43,7 +43,7 @@ func Import(ctx context.Context, target *images.Store, backup *kinds.Logins) (*R
 		report:   &Report{Snapshot: backup.Snapshot, Time: backup.Time, Notes: notesOn(backup), Skipped: []Skip{}, Differences: []Difference{}},
 	}
 	steps := []func(context.Context) error{
-		im.checkIntact, im.applyRevocations, im.applyWithdrawals,
+		im.checkIntact, im.applyRevocations, im.applyWithdrawals, im.restoreBlocks,
 		im.restoreAccounts, im.restoreTeams, im.restoreTeamEntries, im.restoreTokens, im.restoreExceptions, im.restoreUses,
 	}
 	for _, step := range steps {
@@ -90,6 +90,23 @@ type importer struct {
 
 func (im *importer) restoreUses(ctx context.Context) error {
 	return lastuse.Restore(ctx, im.target.Records(), im.backup.Uses)
+}
+
+func (im *importer) restoreBlocks(ctx context.Context) error {
+	for _, b := range im.backup.Blocks {
+		isLacking, err := im.target.LacksBlock(ctx, b)
+		if err != nil {
+			return err
+		}
+		if !isLacking {
+			continue
+		}
+		if err := im.target.RestoreBlock(ctx, b); err != nil {
+			return err
+		}
+		im.report.Blocks = append(im.report.Blocks, b.String())
+	}
+	return nil
 }
 
 // checkIntact fails if damage could hide a removal in this registry.

@@ -27,6 +27,8 @@ type Report struct {
 	Exceptions   int `json:"exceptions"`
 	TeamSettings int `json:"team_settings,omitempty"` // immutability rules and webhooks
 
+	Blocks []string `json:"blocks,omitempty"` // names the added blocks
+
 	Skipped     []Skip       `json:"skipped"`
 	Differences []Difference `json:"differences"`
 }

@@ -1,0 +1,82 @@
+package importer
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+)
+
+// restoreBlocks restores a backup's blocks before its images, so that an interrupted import serves
+// no blocked image. An import of named repositories leaves the registry-wide ones to checkManifest.
+func (im *Importer) restoreBlocks(ctx context.Context, blocks []images.Block) error {
+	isPartial := len(im.opt.Repositories) > 0
+	if isPartial {
+		im.sourceBlocks = images.NewBlocklist(blocks)
+	}
+	for _, b := range blocks {
+		isSelected := !isPartial || (!b.IsRegistryWide() && transfer.Within(b.Repository(), im.opt.Repositories))
+		if !isSelected {
+			continue
+		}
+		if err := im.restoreBlock(ctx, b); IsProblem(ctx, err) {
+			im.problem(Problem{Reason: "cannot restore " + err.Error()})
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (im *Importer) restoreBlock(ctx context.Context, b images.Block) error {
+	return transfer.RetryStorage(ctx, func() error {
+		isLacking, err := im.target.LacksBlock(ctx, b)
+		if err != nil {
+			return err
+		}
+		if !isLacking {
+			return nil
+		}
+		if im.opt.DryRun {
+			im.note(fmt.Sprintf("would add the block of %s", &b))
+			return nil
+		}
+		if err := im.target.RestoreBlock(ctx, b); err != nil {
+			return err
+		}
+		im.note(fmt.Sprintf("added the block of %s", &b))
+		return nil
+	})
+}
+
+// readOwnBlocks prepares checkManifest for an import from a running registry.
+func (im *Importer) readOwnBlocks(ctx context.Context) error {
+	if im.fromFiles {
+		return nil
+	}
+	return transfer.RetryStorage(ctx, func() error {
+		if err := im.target.ReadBlocks(ctx); !kv.IsDamage(err) {
+			return err
+		}
+		return nil
+	})
+}
+
+// checkManifest implements transfer.Options.Check. Files may be the last copy of the evidence, so a
+// blocked image in them is imported, after its blocks.
+func (im *Importer) checkManifest(ctx context.Context, m *images.Manifest) error {
+	if !im.fromFiles {
+		return im.target.Blocklist(ctx).Check(m)
+	}
+	if im.sourceBlocks.IsEmpty() {
+		return nil
+	}
+	for _, b := range im.sourceBlocks.Naming(images.BlockableDigests(m, m.Document())...) {
+		if err := im.restoreBlock(ctx, *b); err != nil {
+			return err
+		}
+	}
+	return nil
+}
