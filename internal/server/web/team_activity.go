@@ -68,8 +68,10 @@ func (h *Handler) teamActivity(r *route.Request) (*route.Page, error) {
 	if v.TeamActivity, err = h.readActivity(r, t, q); err != nil {
 		return nil, err
 	}
-	v.Rows = describeActivity(t.Name, v.Events)
-	if len(v.Rows) > shownEvents && !r.WantsJSON() {
+	if !r.WantsJSON() {
+		v.Rows = h.describeActivity(r.Context(), t.Name, v.Events)
+	}
+	if len(v.Rows) > shownEvents {
 		v.Coverage.Next = v.Rows[shownEvents].Time.Add(time.Nanosecond)
 		v.Coverage.Since = v.Coverage.Next
 		v.Rows = v.Rows[:shownEvents]

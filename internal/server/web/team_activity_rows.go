@@ -2,6 +2,7 @@ package web
 
 import (
 	"cmp"
+	"context"
 	"slices"
 	"strings"
 	"time"
@@ -12,10 +13,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 )
-
-// pushWindow is the longest time between two records of one push. The audit log has a record for
-// each manifest, and does not say which belong together.
-const pushWindow = 15 * time.Minute
 
 // batchWindow is the longest time that the deletions or the copies in one row can take.
 const batchWindow = time.Minute
@@ -50,9 +47,14 @@ var activityPhrases = map[string]string{
 }
 
 // describeActivity returns the rows for a team's events, which are ordered newest first.
-func describeActivity(team string, events []TeamEvent) (rows []activityRow) {
-	for _, e := range joinBatches(joinPushes(events)) {
-		rows = append(rows, describeEvent(team, e))
+func (h *Handler) describeActivity(ctx context.Context, team string, events []TeamEvent) (rows []activityRow) {
+	for _, e := range joinBatches(joinPushes(h.withoutParts(ctx, events))) {
+		row := describeEvent(team, e)
+		// Without their digests, the pushes to one tag would look alike, and hide a rollback.
+		if e.namesImage() && slices.ContainsFunc(events, e.pushesOtherImageToSameTag) {
+			row.After += " (" + display.Short(e.Digest) + ")"
+		}
+		rows = append(rows, row)
 	}
 	return rows
 }
@@ -103,25 +105,6 @@ func (e *TeamEvent) object(team string) (name, path string) {
 	return "the team", "team/" + team
 }
 
-// joinPushes returns one event for each push. It drops the platforms and attachments that were
-// pushed with a tag, and joins the tags that an image got together.
-func joinPushes(events []TeamEvent) (joined []TeamEvent) {
-	for _, e := range events {
-		isItsImage := func(other TeamEvent) bool { return e.isPushedWith(other) && other.namesImage() }
-		isSameImage := func(other TeamEvent) bool { return isItsImage(other) && other.Digest == e.Digest }
-		if !e.namesImage() && slices.ContainsFunc(events, isItsImage) {
-			continue
-		}
-		i := slices.IndexFunc(joined, isSameImage)
-		if i < 0 {
-			joined = append(joined, e)
-			continue
-		}
-		joined[i].Tags = slices.Compact(slices.Sorted(slices.Values(slices.Concat(joined[i].Tags, e.Tags))))
-	}
-	return joined
-}
-
 // joinBatches returns one event for the tags that were deleted or copied together, which would
 // otherwise crowd out everything else.
 func joinBatches(events []TeamEvent) (joined []TeamEvent) {
@@ -132,6 +115,7 @@ func joinBatches(events []TeamEvent) (joined []TeamEvent) {
 			continue
 		}
 		joined[last].Tags = slices.Concat(e.Tags, joined[last].Tags)
+		joined[last].Digest = "" // The tags can name different images.
 	}
 	return joined
 }
@@ -140,13 +124,13 @@ func (e *TeamEvent) isInBatchWith(other TeamEvent) bool {
 	areDeletions := e.Action == access.Delete && other.Action == access.Delete
 	haveTags := len(e.Tags) > 0 && len(other.Tags) > 0
 	areCopies := e.From != "" && e.From == other.From && e.namesImage() && other.namesImage()
-	areAlike := (areDeletions && haveTags) || areCopies
+	areAlike := ((areDeletions && haveTags) || areCopies) && !e.sharesTagWith(other)
 	return areAlike && e.User == other.User && e.Repository == other.Repository && e.Time.Sub(other.Time).Abs() <= batchWindow
 }
 
-func (e *TeamEvent) isPushedWith(other TeamEvent) bool {
-	arePushes := e.Action == access.Push && other.Action == access.Push
-	return arePushes && e.User == other.User && e.Repository == other.Repository && e.Time.Sub(other.Time).Abs() <= pushWindow
+// sharesTagWith reports whether two events have changed the same tag.
+func (e *TeamEvent) sharesTagWith(other TeamEvent) bool {
+	return e.Repository == other.Repository && slices.ContainsFunc(e.Tags, func(tag string) bool { return slices.Contains(other.Tags, tag) })
 }
 
 // namesImage reports whether the event has an ordinary tag, unlike a platform or an attachment.

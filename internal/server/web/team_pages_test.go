@@ -3,8 +3,10 @@ package web
 import (
 	"fmt"
 	"html"
+	"math/rand/v2"
 	"net/http"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -123,7 +125,12 @@ func TestActivityHasOneSentenceForEachPush(t *testing.T) {
 	s := newSite(t)
 	s.withTeams("lea")
 	s.createTeam("shop", map[string]policy.Role{"lea": policy.Lead})
-	index, newer, lone := digest.FromString("index"), digest.FromString("newer"), digest.FromString("lone")
+	first := s.image("shop/app", "ci", amd64, nil, nil)
+	second := s.image("shop/app", "ci", arm64, nil, nil)
+	tagged := s.put("shop/app", registrytest.IndexOf(first, second), "ci")
+	sbom := s.refer("shop/app", tagged, "application/spdx+json", spdx("1")).Digest
+	index, newer, lone := tagged.Digest, digest.FromString("newer"), digest.FromString("lone")
+	before, after := s.pushVersion("shop/app", "before"), s.pushVersion("shop/app", "after")
 	signature := "sha256-" + index.Encoded() + ".sig"
 	push := func(user, repository string, d digest.Digest, tags ...string) access.Record {
 		return access.Record{Action: access.Push, User: user, Repository: repository, Digest: d, Tags: tags}
@@ -138,14 +145,18 @@ func TestActivityHasOneSentenceForEachPush(t *testing.T) {
 		record   access.Record
 		sentence string
 	}{
-		{0, push("ci", "shop/app", digest.FromString("amd64")), ""},
+		{0, push("ci", "shop/app", first.Digest), ""},
+		{time.Second, push("ci", "shop/app", before), "ci pushed shop/app@" + before.Encoded()[:12] + "."},
 		{time.Second, push("bob", "shop/app", lone), "bob pushed shop/app@" + lone.Encoded()[:12] + "."},
 		{time.Second, push("ci", "shop/web", lone), "ci pushed shop/web@" + lone.Encoded()[:12] + "."},
-		{time.Minute, push("ci", "shop/app", digest.FromString("arm64")), ""},
+		{time.Minute, push("ci", "shop/app", second.Digest), ""},
 		{time.Second, push("ci", "shop/app", index, "latest"), ""},
-		{time.Second, push("ci", "shop/app", index, "1.0"), "ci pushed shop/app:1.0, latest."},
+		{time.Second, push("ci", "shop/app", index, "1.0"), "ci pushed shop/app:1.0, latest (" + index.Encoded()[:12] + ")."},
+		{time.Second, push("ci", "shop/app", sbom), ""},
+		{time.Second, push("ci", "shop/app", after), "ci pushed shop/app@" + after.Encoded()[:12] + "."},
 		{time.Second, push("ci", "shop/app", digest.FromString("signature"), signature), ""},
-		{time.Second, push("ci", "shop/app", newer, "latest"), "ci pushed shop/app:latest."},
+		{time.Second, push("ci", "shop/app", newer, "latest"), "ci pushed shop/app:latest (" + newer.Encoded()[:12] + ")."},
+		{time.Second, push("ci", "shop/app", index, "latest"), "ci pushed shop/app:latest (" + index.Encoded()[:12] + ")."},
 		{time.Second, access.Record{Action: access.Delete, User: "ci", Repository: "shop/app", Digest: lone}, "ci deleted shop/app@" + lone.Encoded()[:12] + "."},
 		{0, deletion("ci", "shop/app", "a"), ""},
 		{time.Second, deletion("ci", "shop/app", "b"), "ci deleted shop/app:a, b."},
@@ -171,7 +182,7 @@ func TestActivityHasOneSentenceForEachPush(t *testing.T) {
 	require.Contains(t, page, `href="/ui/image/shop/app@`+string(newer)+`"`, "the link stays true when the tag moves")
 	var home TeamPage
 	s.view("/ui/team/shop", &home)
-	require.Len(t, home.Activity.Events, 19, "the JSON has every record")
+	require.Len(t, home.Activity.Events, 23, "the JSON has every record")
 }
 
 func TestAddingAMemberChangesNoRole(t *testing.T) {
@@ -236,4 +247,30 @@ func TestRobotsAppearWithTheirTokens(t *testing.T) {
 	}
 	s.signIn("dev")
 	require.NotRegexp(t, "of ci|<dialog", s.expect(http.StatusOK, "/ui/team/shop/robots"))
+}
+
+// Replaying the rows of any history gives each tag the same sequence of images as the history.
+func TestActivityKeepsEveryChangeOfATag(t *testing.T) {
+	changesOf := func(events []TeamEvent, tag string) (changes []string) {
+		for _, e := range events {
+			if slices.Contains(e.Tags, tag) {
+				changes = append(changes, e.Action+" "+string(e.Digest))
+			}
+		}
+		return slices.Compact(changes)
+	}
+	random := rand.New(rand.NewPCG(1, 0))
+	pick := func(choices ...string) string { return choices[random.IntN(len(choices))] }
+	for range 2000 {
+		events := make([]TeamEvent, 8)
+		for i := range events {
+			events[i] = TeamEvent{
+				Action: pick(access.Push, access.Push, access.Push, access.Delete), User: pick("ci", "ci", "bob"),
+				Repository: "shop/app", Tags: []string{pick("1", "latest")}, Digest: digest.Digest(pick("A", "B", "C")),
+			}
+		}
+		for _, tag := range []string{"1", "latest"} {
+			require.Equal(t, changesOf(events, tag), changesOf(joinPushes(events), tag), "%s in %v", tag, events)
+		}
+	}
 }
