@@ -106,7 +106,8 @@ func Code(err error) apicode.Code {
 // SearchPage is one page of the results of a search.
 type SearchPage struct {
 	search.Results
-	Pages int `json:"pages"`
+	Pages   int      `json:"pages"`
+	Notices []string `json:"notices"`
 }
 
 // Search returns a page of up to 500 hits. The first page is 1.

@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -28,8 +30,9 @@ func Search() *cobra.Command {
 a package with its versions, or for a list of vulnerabilities, digests, package URLs, and
 Maven coordinates. * stands for any text. Packages come from scans and from attached SBOMs.
 
-The results include only the repositories that the login may pull. They end with how the
-text was read, and with the number of images that were searched.
+The results include only the repositories that the login may pull. Each image has the day of
+its last pull and, with a login, the environments in which it runs. The results end with how
+the text was read, and with the number of images that were searched.
 
 A search without results succeeds. It does not finish while the registry is still indexing.` + cli.ExitHelp,
 		Example: `  elliptics-registry search https://registry.example.com CVE-2021-44228 CVE-2021-45046
@@ -42,9 +45,13 @@ A search without results succeeds. It does not finish while the registry is stil
 				return cli.UsageError{Err: err}
 			}
 			return registry.Call(cmd.Context(), func(c *target.Connection) error {
-				results, err := searchAllPages(cmd.Context(), c.Client, query)
+				all, err := searchAllPages(cmd.Context(), c.Client, query)
 				if err != nil {
 					return err
+				}
+				results := &all.Results
+				for _, notice := range all.Notices {
+					cmd.PrintErrln("note:", cli.Printable(notice))
 				}
 				if _, password, _ := c.Login(cmd.Context(), false); password == "" {
 					cmd.PrintErrln(`note: no valid login was found, so only public images were searched; use "docker login" or --token-file`)
@@ -71,11 +78,12 @@ A search without results succeeds. It does not finish while the registry is stil
 // million hits.
 const maxSearchPages = 2000
 
-// searchAllPages requests the pages of a search result, and combines their hits. It stops early if
-// the registry is still adding repositories to its search index, because hits can then move from
-// one page to another between requests.
-func searchAllPages(ctx context.Context, client *apiclient.Client, query string) (*search.Results, error) {
+// searchAllPages requests the pages of a search result, and combines their hits and notices. It
+// stops early if the registry is still adding repositories to its search index, because hits can
+// then move from one page to another between requests.
+func searchAllPages(ctx context.Context, client *apiclient.Client, query string) (*apiclient.SearchPage, error) {
 	hits := []search.Hit{}
+	var notices []string
 	for n := 1; n <= maxSearchPages; n++ {
 		page, err := client.Search(ctx, query, n)
 		if err != nil {
@@ -85,18 +93,20 @@ func searchAllPages(ctx context.Context, client *apiclient.Client, query string)
 			return nil, errors.New("the response is not a search result; check the URL")
 		}
 		hits = append(hits, page.Hits...)
+		notices = append(notices, page.Notices...)
 		if n >= page.Pages || page.Coverage.PendingRepositories > 0 {
 			page.Hits = hits
-			return &page.Results, nil
+			page.Notices = slices.Compact(slices.Sorted(slices.Values(notices)))
+			return page, nil
 		}
 	}
 	return nil, errors.New("the search has more than a million results; use a more specific text")
 }
 
 func printResults(out io.Writer, results *search.Results, table *cli.DigestTable) error {
-	rows := [][]string{{"REPOSITORY", "TAGS", "DIGEST", "CONTAINS"}}
+	rows := [][]string{{"REPOSITORY", "TAGS", "DIGEST", "PULLED", "RUNS IN", "CONTAINS"}}
 	for _, name := range results.Repositories {
-		rows = append(rows, []string{name, "-", "-", "-"})
+		rows = append(rows, []string{name, "-", "-", "-", "-", "-"})
 	}
 	for _, hit := range results.Hits {
 		var matches []string
@@ -116,7 +126,14 @@ func printResults(out io.Writer, results *search.Results, table *cli.DigestTable
 		if hit.MoreMatches {
 			matches = append(matches, "and more")
 		}
-		rows = append(rows, []string{hit.Repository, cmp.Or(strings.Join(hit.Tags, ","), "-"), string(hit.Digest), cmp.Or(strings.Join(matches, ", "), "-")})
+		pulled := "-"
+		if !hit.Pulled.IsZero() {
+			pulled = hit.Pulled.Format(time.DateOnly)
+		}
+		rows = append(rows, []string{
+			hit.Repository, cmp.Or(strings.Join(hit.Tags, ","), "-"), string(hit.Digest),
+			pulled, cmp.Or(strings.Join(hit.Environments, ","), "-"), cmp.Or(strings.Join(matches, ", "), "-"),
+		})
 	}
 	if len(rows) == 1 {
 		fmt.Fprintln(out, "Nothing matches.")

@@ -6,6 +6,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
 )
@@ -85,6 +86,11 @@ func (h *Handler) assessHits(ctx context.Context, viewer *access.Viewer, v *Sear
 	v.Hits = make([]SearchHit, len(rows))
 	for i, assessment := range a.assessAll(ctx, rows, &v.Notices) {
 		hit := v.Results.Hits[i]
+		environments, err := a.runningIn(ctx, hit.Repository)
+		if err != nil {
+			v.Notices.Add("The environments of some images are missing, because %s.", inspect.WhyUnreadable(err))
+		}
+		hit.Environments = environments[hit.Digest]
 		v.Hits[i] = SearchHit{Hit: hit, Assessment: assessment, Path: imagePath(hit.Repository, "", hit.Digest)}
 		if assessment != nil {
 			v.Hits[i].Path = imagePath(hit.Repository, rows[i].tag, hit.Digest)

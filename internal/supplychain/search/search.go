@@ -40,6 +40,13 @@ type Hit struct {
 	HasLayer    bool          `json:"has_layer,omitempty"` // one of the image's layers matches a digest
 	Matches     []Match       `json:"matches,omitempty"`   // up to 10 packages and findings
 	MoreMatches bool          `json:"more_matches,omitempty"`
+	// The last pull of the manifest, of one of its platforms, or of an index that lists it, up to a
+	// day too early. A refused pull counts too. Absent if no pull was recorded.
+	Pulled time.Time `json:"pulled,omitzero"`
+	// The environments in which the manifest runs. Only a viewer with a login gets them.
+	//
+	// Index.Search leaves the field to its caller, which knows the viewer.
+	Environments []string `json:"environments,omitempty"`
 }
 
 // Match describes a package, or a vulnerability in a package.
@@ -114,10 +121,17 @@ func (x *Index) Search(ctx context.Context, q Query, visible func(repository str
 	results.Hits = make([]Hit, len(page))
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(16)
+	lastPull := x.lastPulls(ctx, page)
 	for i, f := range page {
 		g.Go(func() (err error) {
-			if results.Hits[i], err = x.verify(ctx, &q, f); results.Hits[i].Digest != "" {
-				results.Hits[i].addMatches(f.manifest, v.terms, set)
+			hit := &results.Hits[i]
+			*hit, err = x.verify(ctx, &q, f)
+			if err != nil {
+				return err
+			}
+			if hit.Digest != "" {
+				hit.addMatches(f.manifest, v.terms, set)
+				hit.Pulled, err = lastPull(f)
 			}
 			return err
 		})
