@@ -3,6 +3,9 @@ package web
 import (
 	"context"
 	"fmt"
+	"strings"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 )
 
 // DiskUsage describes the parts of this machine's disk in bytes, which add up to size. On Elliptics
@@ -29,6 +32,23 @@ func (h *Handler) ownDisk(ctx context.Context) Disk {
 		return c.Disks[0]
 	}
 	return Disk{}
+}
+
+// noteFullDisks repeats what the status says about full disks. The figures alone do not show it,
+// because pushes are refused while some space is still free.
+func (h *Handler) noteFullDisks(ctx context.Context, notices *display.Notices) {
+	if h.opt.RecentStatus == nil {
+		return
+	}
+	for _, p := range h.opt.RecentStatus(ctx).Problems {
+		if p.Code != "storage-full" && p.Code != "storage-nearly-full" {
+			continue
+		}
+		if len(p.Machines) > 0 {
+			p.Cause = "On " + strings.Join(p.Machines, ", ") + ": " + p.Cause
+		}
+		notices.Add("%s %s", p.Cause, p.Remedy)
+	}
 }
 
 func divideDisk(total *SpaceTotal, trash int64, disk Disk) *DiskUsage {

@@ -16,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
@@ -68,7 +69,58 @@ func (h *Handler) listExceptions(r *route.Request) (*route.Page, error) {
 		}
 	}
 	slices.SortStableFunc(v.Exceptions, func(a, b exceptions.Listed) int { return a.Until.Compare(b.Until) })
-	return &route.Page{Title: "Exceptions", Section: "exceptions", Template: "exceptions.html", View: v}, nil
+	page := &exceptionsPage{ExceptionList: v, Images: make(map[string]*exceptedImage)}
+	if !r.WantsJSON() {
+		for _, e := range v.Exceptions {
+			page.Images[e.ID] = h.exceptedImage(r, e.Exception)
+		}
+	}
+	return &route.Page{Title: "Exceptions", Section: "exceptions", Template: "exceptions.html", View: page}, nil
+}
+
+type exceptionsPage struct {
+	*exceptions.ExceptionList
+	Images map[string]*exceptedImage `json:"-"` // by the exception's ID
+}
+
+// exceptedImage is the link to the image that an exception tolerates.
+type exceptedImage struct {
+	Name string
+	Path string // relative to /ui/
+}
+
+// exceptedImage returns nil unless the exception is for an image that the viewer may look for.
+func (h *Handler) exceptedImage(r *route.Request, e exceptions.Exception) *exceptedImage {
+	d := digest.Digest(e.Target)
+	switch {
+	case images.CheckDigest(d) != nil:
+		return nil
+	case e.Repository == exceptions.AllRepositories:
+		return &exceptedImage{display.Short(d), "search?q=" + e.Target}
+	case !r.Viewer.MayPull(e.Repository):
+		return nil
+	}
+	name := e.Repository
+	// The list must stay available for withdrawals, so a failure only costs the tag.
+	if found, err := h.opt.Images.TagsOf(r.Context(), e.Repository, 1, d); err == nil && len(found[d].Names) > 0 {
+		name += ":" + found[d].Names[0]
+	}
+	return &exceptedImage{name + "@" + display.Short(d), imagePath(e.Repository, "", d)}
+}
+
+// withOverlaps adds to a confirmation the exceptions that have the same effect as e.
+func (h *Handler) withOverlaps(r *route.Request, message string, e exceptions.Exception) string {
+	stored, err := exceptions.Read(r.Context(), h.opt.Exceptions)
+	if err != nil {
+		return message + "." // The change has succeeded anyway.
+	}
+	var warnings []string
+	for _, other := range stored.Current(h.opt.Now()) {
+		if other.Overlaps(&e) && h.maySee(r.Viewer, other) && h.opt.PullRules.WhyIgnored(stored, other) == "" {
+			warnings = append(warnings, fmt.Sprintf("the exception %s has the same rule and target, and still applies", other.ID))
+		}
+	}
+	return withWarnings(message, warnings)
 }
 
 func (h *Handler) addException(r *route.Request, request ops.AddExceptionRequest) (*route.Reply[*exceptions.Exception], error) {
@@ -94,7 +146,7 @@ func (h *Handler) addException(r *route.Request, request ops.AddExceptionRequest
 	if repository, tag, d := inspect.SplitReference(trim(request.Image)); images.CheckRepository(repository) == nil && (images.CheckTag(tag) == nil || images.CheckDigest(d) == nil) {
 		next = imagePath(repository, tag, d)
 	}
-	return confirm(h, r, next, "The exception was added.", &e), nil
+	return confirm(h, r, next, h.withOverlaps(r, "The exception was added", e), &e), nil
 }
 
 // checkApproval returns an error unless the viewer may approve an exception that can have an
@@ -176,7 +228,7 @@ func (h *Handler) withdrawException(r *route.Request, request ops.WithdrawExcept
 		return nil, err
 	}
 	h.exceptionChanged(r, access.ActionExceptionWithdraw, e)
-	return confirm(h, r, "exceptions", "The exception was withdrawn.", &e), nil
+	return confirm(h, r, "exceptions", h.withOverlaps(r, "The exception was withdrawn", e), &e), nil
 }
 
 func (h *Handler) exceptionChanged(r *route.Request, action string, e exceptions.Exception) {
@@ -193,6 +245,8 @@ type Remedy struct {
 	MayApprove, MayApproveAll bool
 	// Vulnerabilities lists the first few vulnerabilities that cause the violation.
 	Vulnerabilities []string
+	// IsExcepted is true if exceptions already tolerate the image, but will soon expire.
+	IsExcepted bool
 }
 
 // remedies returns a Remedy for each violated rule that has approvers.
@@ -206,6 +260,7 @@ func (h *Handler) remedies(viewer *access.Viewer, repository string, violations 
 			Rule:          rule.Name,
 			MayApprove:    viewer.WhyNoRelease == "" && viewer.MayApprove(rule, repository),
 			MayApproveAll: viewer.MayApprove(rule, exceptions.AllRepositories),
+			IsExcepted:    !slices.ContainsFunc(own, func(v pullrules.Violation) bool { return !v.Excepted }),
 		}
 		if !viewer.IsVisitor() {
 			remedy.Approvers = rule.Approvers

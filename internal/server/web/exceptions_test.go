@@ -96,3 +96,31 @@ func TestExceptionOnThePageOfARefusedImage(t *testing.T) {
 	require.NotContains(t, html, `<small class="bad">`)
 	require.Regexp(t, `^/ui/exceptions\?`, requireStatus(http.StatusSeeOther, "/ui/exceptions/add", form("image", `../../\example.com`)))
 }
+
+func TestPagesNameTheOtherExceptionsOfAnImage(t *testing.T) {
+	rule := policy.PullRule{Name: "production", Repositories: policy.Patterns{"**"}, Signers: []string{"release"}, Enforce: true, Approvers: []string{"alice"}}
+	s := newSite(t, withRules(t, signaturetest.NewSigner(t), rule))
+	s.people.viewer.Approves = func(*policy.PullRule, string) bool { return true }
+	d := s.pushVersion("shop", "one", "1.4")
+	submit := func(path string, form url.Values) string {
+		status, location, body := s.post(path, form)
+		require.Equal(t, http.StatusSeeOther, status, body)
+		return s.expect(http.StatusOK, location)
+	}
+	form := url.Values{"rule": {"production"}, "repository": {"shop"}, "target": {string(d)}, "expires": {"7d"}, "image": {"shop:1.4"}, "reason": {"urgent"}}
+	page := submit("/ui/exceptions/add", form)
+	require.Contains(t, page, "Extend the exception")
+	require.NotContains(t, page, "Add an exception")
+	require.NotContains(t, page, "still applies")
+	form.Set("expires", "30d")
+	require.Contains(t, submit("/ui/exceptions/add", form), "still applies")
+
+	var list exceptions.ExceptionList
+	s.view("/ui/exceptions", &list)
+	first, second := list.Exceptions[0].ID, list.Exceptions[1].ID
+	page = submit("/ui/exceptions/withdraw", url.Values{"id": {first}})
+	require.Contains(t, page, "the exception "+second+" has the same rule and target, and still applies")
+	require.Contains(t, page, `href="/ui/image/shop@`+string(d)+`"`)
+	require.Contains(t, page, "shop:1.4@"+d.Encoded()[:12])
+	require.NotContains(t, submit("/ui/exceptions/withdraw", url.Values{"id": {second}}), "still applies")
+}

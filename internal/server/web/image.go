@@ -86,6 +86,8 @@ type Image struct {
 	Rules      []string              `json:"-"`
 	Exceptions []pullrules.Exception `json:"exceptions,omitempty"` // the exceptions for the whole image
 	Remedies   []Remedy              `json:"-"`
+	// PlatformPasses is true if the cache serves the selected platform, and refuses another.
+	PlatformPasses bool `json:"-"`
 	// A copy of the assessment's violations, for existing clients.
 	Violations []pullrules.Violation `json:"violations,omitempty"`
 	// Manifests holds the page's manifest and, for an index, that of the selected platform.
@@ -237,6 +239,9 @@ func (h *Handler) addAssessment(ctx context.Context, viewer *access.Viewer, v *I
 	}
 	v.Assessment = &assessment
 	v.Violations = assessment.Violations
+	if v.PlatformPasses, err = h.platformPasses(ctx, t, assessment); err != nil {
+		return err
+	}
 	v.Remedies = h.remedies(viewer, t.Repository, v.Violations)
 	for _, rule := range h.pullRules(t.Repository) {
 		v.Rules = append(v.Rules, rule.Name)

@@ -460,6 +460,8 @@ paths:
       operationId: listRefusals
       summary: List recently pulled images that violate a pull rule
       description: The status is 404 if the registry has no pull rules.
+      parameters:
+        - {name: refresh, in: query, schema: {enum: [1]}, description: Checks the images again.}
       responses:
         "200":
           description: Success.
@@ -2639,6 +2641,8 @@ components:
         has_layer: {type: boolean, description: One of the image's layers matches a digest.}
         matches: {items: {$ref: '#/components/schemas/SearchMatch'}, type: array, description: Up to 10 packages and findings.}
         more_matches: {type: boolean}
+        pulled: {type: string, format: date-time, description: 'The last pull of the manifest, of one of its platforms, or of an index that lists it, up to a day too early. A refused pull counts too. Absent if no pull was recorded.'}
+        environments: {items: {type: string}, type: array, description: The environments in which the manifest runs. Only a viewer with a login gets them.}
       type: object
       required: [repository, digest, pushed]
       description: A manifest whose tag, digest, package, or finding matches a query.
@@ -3593,6 +3597,8 @@ components:
         has_layer: {type: boolean, description: One of the image's layers matches a digest.}
         matches: {items: {$ref: '#/components/schemas/SearchMatch'}, type: array, description: Up to 10 packages and findings.}
         more_matches: {type: boolean}
+        pulled: {type: string, format: date-time, description: 'The last pull of the manifest, of one of its platforms, or of an index that lists it, up to a day too early. A refused pull counts too. Absent if no pull was recorded.'}
+        environments: {items: {type: string}, type: array, description: The environments in which the manifest runs. Only a viewer with a login gets them.}
         assessment: {$ref: '#/components/schemas/Assessment', description: 'That of the first tag, or else that of the digest.'}
       type: object
       required: [repository, digest, pushed]
@@ -4051,6 +4057,8 @@ components:
         status: {type: string, enum: [refused, undecided, upcoming, reported], description: 'Pulls get 403 if it is refused, and 503 if it is undecided. Otherwise they still succeed.'}
         from: {type: string, format: date-time, description: When the violation will begin. Absent if it has begun.}
         reason: {type: string, description: 'Reason explains the violation to users, in a clause such as "it is not signed by release", where "it" is the image and "release" is a signer.'}
+        by_platform: {type: boolean, description: 'The image is a cached index, and the status applies only to the platforms that violate the rule.'}
+        asks_upstream: {type: boolean, description: 'The cache lacks a signature. A pull asks upstream for one, and may then succeed.'}
       type: object
       required: [rule, status, reason]
       description: A reason why an image does not satisfy a pull rule, for a client that is not exempt.

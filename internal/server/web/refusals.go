@@ -7,6 +7,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
@@ -48,6 +49,13 @@ func (h *Handler) refusals(r *route.Request) (*route.Page, error) {
 	if !h.hasPullRules() {
 		return nil, errNoPullRules
 	}
+	if r.WantsRefresh() {
+		h.reports.Forecast.Refresh()
+		if !r.WantsJSON() { // Redirect, so that reloading the page does not start another refresh.
+			return &route.Page{Redirect: "refusals"}, nil
+		}
+	}
+	h.reports.Forecast.Renew()
 	now := h.reports.Forecast.Get(r.Context(), maxWait(r, listWait))
 	if now.Err != nil && now.At.IsZero() {
 		return nil, now.Err
@@ -92,11 +100,24 @@ func (h *Handler) violations(ctx context.Context, image imageRef) ([]pullrules.V
 	if err != nil {
 		return nil, err
 	}
-	list := h.opt.PullRules.Check(ctx, pullrules.Pull{Repository: image.repository, Tag: image.tag, Manifest: m, Within: pullrules.Notice})
+	list := h.opt.PullRules.Predict(ctx, pullrules.Pull{Repository: image.repository, Tag: image.tag, Manifest: m, Within: pullrules.Notice})
 	for _, v := range list {
 		h.inspector.LogStorageFailure(v.Err, image.repository, image.digest)
 	}
 	return list, nil
+}
+
+// platformPasses reports whether clients can pull the selected platform of a refused index.
+func (h *Handler) platformPasses(ctx context.Context, t *inspect.Target, index Assessment) (bool, error) {
+	blocksIndex := func(v pullrules.Violation) bool { return v.Blocks() && !v.ByPlatform }
+	if !index.Blocked() || slices.ContainsFunc(index.Violations, blocksIndex) || !t.ImageWasRead() {
+		return false, nil
+	}
+	violations, err := h.violations(ctx, imageRef{repository: t.Repository, digest: t.Shown})
+	if err != nil {
+		return false, err
+	}
+	return !slices.ContainsFunc(violations, pullrules.Violation.Blocks), nil
 }
 
 // Rule is a pull rule as it applies to one repository.

@@ -157,6 +157,7 @@ func (h *Handler) spacePage(r *route.Request) (*route.Page, error) {
 	}
 	if r.Viewer.Admin {
 		v.Budgets = now.Value.Budgets
+		h.noteFullDisks(r.Context(), &v.Notices)
 	}
 	for _, e := range now.Value.Expiring {
 		switch {

@@ -14,23 +14,29 @@ import (
 type statusPage struct {
 	problem.Status
 	Storage *Cluster `json:"-"`
+
+	hasCachePage bool
 }
 
 // problemPages holds the page that helps with a problem, by the start of the problem's code.
 var problemPages = map[string]menuEntry{
-	"quota-":              {Title: "Space", Path: "space"},
-	"storage-full":        {Title: "Space", Path: "space"},
-	"storage-nearly-full": {Title: "Space", Path: "space"},
-	"token-":              {Title: "Tokens", Path: "access"},
-	"requests-refused":    {Title: "Audit log", Path: "access?q=denied"},
-	"pull-rule-":          {Title: "Refused pulls", Path: "refusals"},
-	"mirror-delay-":       {Title: "Delayed tags", Path: "waiting"},
-	"running-":            {Title: "Environments", Path: "running"},
+	"quota-":                  {Title: "Space", Path: "space"},
+	"storage-full":            {Title: "Space", Path: "space"},
+	"storage-nearly-full":     {Title: "Space", Path: "space"},
+	"token-":                  {Title: "Tokens", Path: "access"},
+	"requests-refused":        {Title: "Audit log", Path: "access?q=denied"},
+	"pull-rule-":              {Title: "Refused pulls", Path: "refusals"},
+	"mirror-delay-":           {Title: "Delayed tags", Path: "waiting"},
+	"mirror-image-vanished":   {Title: "Cache", Path: "cache"},
+	"mirror-upstream-failing": {Title: "Cache", Path: "cache"},
+	"running-":                {Title: "Environments", Path: "running"},
 }
 
-func problemPage(code string) *menuEntry {
+// PageFor returns the page that helps with a problem, or nil.
+func (v *statusPage) PageFor(code string) *menuEntry {
 	for prefix, entry := range problemPages {
-		if strings.HasPrefix(code, prefix) {
+		exists := entry.Path != "cache" || v.hasCachePage
+		if exists && strings.HasPrefix(code, prefix) {
 			return &entry
 		}
 	}
@@ -57,7 +63,7 @@ func (h *Handler) status(r *route.Request) (*route.Page, error) {
 	defer cancel()
 	status := h.opt.Status(ctx)
 	unfinished := ctx.Err() != nil && slices.ContainsFunc(status.Problems, func(p problem.Problem) bool { return p.Code == problem.Incomplete.Code })
-	v := &statusPage{Status: status}
+	v := &statusPage{Status: status, hasCachePage: len(h.opt.CachePage.Upstreams) > 0}
 	if h.opt.Cluster != nil && !r.WantsJSON() {
 		v.Storage = new(h.opt.Cluster(r.Context()))
 	}

@@ -227,7 +227,10 @@ func New(opt Options) *Handler {
 		Viewer: opt.Sessions.Viewer, Base: h.Base, Render: h.render, BodyRules: bodyRules, Audit: opt.Audit, Logger: opt.Logger,
 		WhyUnavailable: opt.WhyUnavailable,
 	})
-	h.inspector = inspect.New(inspect.Options{Images: opt.Images, Scans: opt.Scans, Trust: opt.Trust, Now: opt.Now, Logger: opt.Logger})
+	h.inspector = inspect.New(inspect.Options{
+		Images: opt.Images, Scans: opt.Scans, Trust: opt.Trust, Now: opt.Now, Logger: opt.Logger,
+		IsCached: func(repository string) bool { return isCached(opt.Mirror.Cache, repository) },
+	})
 	h.reports = reports.New(reports.Options{
 		Images: opt.Images, Usage: opt.Usage, Collector: opt.Collector, Forecast: opt.PullRules.Forecast, Now: opt.Now,
 	})

@@ -151,6 +151,11 @@ type Violation struct {
 	// Reason explains the violation to users, in a clause such as "it is not signed by release",
 	// where "it" is the image and "release" is a signer.
 	Reason string `json:"reason"`
+	// The image is a cached index, and the status applies only to the platforms that violate the
+	// rule.
+	ByPlatform bool `json:"by_platform,omitempty"`
+	// The cache lacks a signature. A pull asks upstream for one, and may then succeed.
+	AsksUpstream bool `json:"asks_upstream,omitempty"`
 	// Platforms and Vulnerabilities are a short form of Reason, for use in tables. Vulnerabilities
 	// lists the IDs that Reason names. If the image is an index, Platforms lists the affected
 	// platforms. Both may be empty.

@@ -48,7 +48,7 @@ func (c *Checker) Explain(ctx context.Context, p Pull, image images.ImageRef) (_
 		return nil, err
 	}
 	p.Within = Notice
-	violations := c.Check(ctx, p)
+	violations := c.Predict(ctx, p)
 	if i := slices.IndexFunc(violations, func(v Violation) bool { return v.Err != nil }); i >= 0 {
 		return nil, violations[i].Err
 	}

@@ -107,7 +107,7 @@ func (c *Checker) forecastRepository(ctx context.Context, repository string) (li
 		if err != nil {
 			return nil, err
 		}
-		violations := c.Check(ctx, Pull{Repository: repository, Manifest: m, Within: Notice})
+		violations := c.Predict(ctx, Pull{Repository: repository, Manifest: m, Within: Notice})
 		if len(violations) == 0 {
 			continue
 		}

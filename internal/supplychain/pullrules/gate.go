@@ -57,6 +57,26 @@ func (c *Checker) allApplied(rules []*policy.PullRule, repository string) []*pol
 	return rules
 }
 
+// Predict is like Check, for a pull that no client has made. It marks the violations that a real
+// pull through the cache could avoid.
+func (c *Checker) Predict(ctx context.Context, p Pull) []Violation {
+	violations := c.Check(ctx, p)
+	if len(violations) == 0 || !c.opt.Mirrored(p.Repository) {
+		return violations
+	}
+	ofManifest := violations // those that do not come from a platform that clients request separately
+	if db.IsIndex(p.Manifest.MediaType) {
+		p.ByPlatform = true
+		ofManifest = c.Check(ctx, p)
+	}
+	for i := range violations {
+		v := &violations[i]
+		v.AsksUpstream = v.LacksSignature
+		v.ByPlatform = !slices.ContainsFunc(ofManifest, func(own Violation) bool { return own.Rule == v.Rule && own.LacksSignature == v.LacksSignature })
+	}
+	return violations
+}
+
 // checkStored returns the violation of a gate by a manifest that the cache only relays, if any.
 func (c *Checker) checkStored(ctx context.Context, rules []*policy.PullRule, p Pull) []Violation {
 	i := slices.IndexFunc(rules, func(r *policy.PullRule) bool { return c.isGate(r, p.Repository) })

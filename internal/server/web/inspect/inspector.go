@@ -28,6 +28,8 @@ type Options struct {
 	Trust  func() *signature.TrustStore // returns the current keys and CAs, or nil
 	Now    func() time.Time
 	Logger *slog.Logger
+	// IsCached reports whether a repository belongs to the pull-through cache.
+	IsCached func(repository string) bool
 }
 
 // Inspector reads pushed content within limits on memory. It is safe for concurrent use.

@@ -123,7 +123,11 @@ func (in *Inspector) selectImage(ctx context.Context, t *Target, wanted string) 
 	switch {
 	case errors.Is(err, images.ErrManifestUnknown):
 		selected.Missing = true
-		t.Notices.Add("The image of %s for %s was not pushed to this repository.", t.Reference(), selected.Name)
+		why := "was not pushed to this repository"
+		if in.opt.IsCached(t.Repository) {
+			why = "is not cached. The cache fetches a platform when a client pulls it"
+		}
+		t.Notices.Add("The image of %s for %s %s.", t.Reference(), selected.Name, why)
 		return nil
 	case err != nil:
 		return err
