@@ -21,6 +21,7 @@ func TestNamesAndModes(t *testing.T) {
 	}{
 		{Logins, "logins.json", 0o644}, {Protections, "protections.json", 0o644}, {Address, "registry.json", 0o644},
 		{StatusKey, "status.key", 0o600}, {Starts, "starts", 0o600}, {Habits, "habits", 0o600}, {ReachedHost, "reached-host", 0o644},
+		{WebhookQueue, "webhook-queue", 0o600}, {NextWebhookQueue, "webhook-queue.next", 0o600},
 	} {
 		path := filepath.Join(d.Path, want.name)
 		require.NoError(t, syscall.Mkfifo(path, 0o666))
