@@ -120,7 +120,7 @@ func TestTeamImmutableAndWebhookCommands(t *testing.T) {
 		require.NotContains(t, s.byURL(cli.StatusUsage, hook+" --header-file "+filetest.Temp(t, "header", header)).Text(), "s3cr3t")
 	}
 	s.byURL(cli.StatusUsage, hook+" --actions pull")
-	require.Regexp(t, `^whsec_\S{44}\n$`, s.byURL(0, hook+" --header-file "+filetest.Temp(t, "header", "Authorization: s3cr3t\n")).Out)
+	require.Regexp(t, `^whsec_\S{44}\n$`, s.byURL(0, hook+" --header-file "+filetest.Temp(t, "header", "\ufeffAuthorization: s3cr3t\r\n")).Out)
 	s.byURL(cli.StatusUsage, hook)
 	require.Equal(t, "sent a test: 200 OK\n", s.byURL(0, "team webhook test URL shop deploy").Out)
 	const list = "team webhook list URL shop"

@@ -237,7 +237,7 @@ notifications:
   #- name: listener
   #  disabled: false
   #  url: https://listener.example.com/event
-  #  format: distribution     # or cloudevents
+  #  format: distribution     # or cloudevents, or chat
   #  repositories: ["shop/**"] # default: all
   #  tags: ["v*", latest]     # default: all events, with or without a tag
   #  headers: {Authorization: [Bearer secret]}

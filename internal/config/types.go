@@ -212,9 +212,9 @@ type Endpoint struct {
 	Name              string
 	Disabled          bool
 	URL               string   `is:"url"`
-	Format            string   `is:"distribution|cloudevents"` // the format of the events; default: distribution
-	Repositories      []string `is:"repositories"`             // the repositories whose events are sent; default: all
-	Tags              []string `is:"tags"`                     // the tags whose events are sent; default: all events
+	Format            string   `is:"distribution|cloudevents|chat"` // the format of the events; default: distribution
+	Repositories      []string `is:"repositories"`                  // the repositories whose events are sent; default: all
+	Tags              []string `is:"tags"`                          // the tags whose events are sent; default: all events
 	Headers           http.Header
 	Secret            WebhookSecret `json:",omitempty"` // signs the events
 	PrivateHeaders    *bool         // Headers do not follow a redirect to another host; default: true

@@ -27,8 +27,8 @@ type Change struct {
 // push counts as a change. The watcher does not see changes by other Stores. It also does not see
 // failed writes, even though such a write may still take effect.
 //
-// The watcher receives the context of the operation. It must not block, and must not modify the
-// Change. Watch must be called before the Store is used concurrently.
+// The watcher receives the context of the operation. It may block only briefly, and must not modify
+// the Change. Watch must be called before the Store is used concurrently.
 func (s *Store) Watch(watcher func(context.Context, Change)) { s.watcher = watcher }
 
 func (s *Store) report(ctx context.Context, c Change) {

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
 // manualBlocks returns the text of a page of the manual, and the page's Markdown code blocks that
@@ -57,7 +58,7 @@ func newReceiver(t *testing.T) (*flakyServer, func() []delivery) {
 func deliveries(t *testing.T, notifications string) []delivery {
 	t.Helper()
 	receiver, received := newReceiver(t)
-	address := regexp.MustCompile(`url: https://[^/]+(\S*)`)
+	address := regexp.MustCompile(`url: https?://[^/]+(\S*)`)
 	require.Len(t, address.FindAllString(notifications, -1), 1)
 	r := configFile{
 		http: "host: https://registry.example.com", elliptics: oneGroup(t),
@@ -80,20 +81,29 @@ func requireSameEvent(t *testing.T, want, got string) {
 }
 
 func TestWebhookSamplesMatchRealEvents(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	page, configs := manualBlocks(t, "reference/webhooks.md", "yaml")
 	_, samples := manualBlocks(t, "reference/webhooks.md", "json")
-	require.Len(t, configs, 3, "the last one configures the teams' webhooks")
-	require.Len(t, samples, 2)
+	require.Len(t, configs, 6, "the last one configures the teams' webhooks")
+	require.Len(t, samples, 3)
+	keel, imageUpdater, flux, chat := configs[1], configs[2], configs[3], configs[4]
 
 	got := deliveries(t, configs[0])
 	require.Len(t, got, 2, "the push and the deletion of the tag")
-	requireSameEvent(t, samples[0], got[0].body)
+	requireSameEvent(t, samples[1], got[0].body)
 	require.Contains(t, page, "`"+got[0].header.Get("Content-Type")+"`")
 
-	got = deliveries(t, configs[1])
+	got = deliveries(t, keel)
 	require.Len(t, got, 1, "only the push of the tag")
-	requireSameEvent(t, samples[1], got[0].body)
+	require.Equal(t, "s3cr3t", deliveries(t, flux)[0].header.Get("Authorization"))
+	got = deliveries(t, chat)
+	require.Len(t, got, 2, "the push and the deletion of the tag")
+	require.JSONEq(t, samples[0], got[1].body)
+
+	got = deliveries(t, imageUpdater)
+	require.Len(t, got, 1, "only the push of the tag")
+	requireSameEvent(t, samples[2], got[0].body)
 	require.Contains(t, page, "`"+got[0].header.Get("Content-Type")+"`")
 
 	// These assertions are the requirements of Argo CD Image Updater. They must be met even if the

@@ -70,7 +70,7 @@ policy:
     assert.match((await delivery)[0].headers["webhook-signature"], /^v1,/);
     await press("Send a test to deploy");
     await see("The receiver has accepted the test");
-    assert.equal(await page.getByRole("cell", { name: "200 OK" }).count(), 2);
+    assert.equal(await page.getByRole("cell", { name: "200 OK", exact: true }).count(), 2);
     assert.doesNotMatch(await page.content(), /whsec_|s3cr3t/);
 
     await press("Remove deploy");

@@ -40,9 +40,10 @@ type ImmutableRule struct {
 
 // TeamImmutable describes a team's own immutability rules.
 type TeamImmutable struct {
-	Team   string          `json:"team"`
-	Rules  []ImmutableRule `json:"rules"`
-	Closed string          `json:"closed,omitempty"` // why the team cannot add rules
+	Team      string          `json:"team"`
+	Namespace string          `json:"namespace"` // what the patterns of repositories are relative to
+	Rules     []ImmutableRule `json:"rules"`
+	Closed    string          `json:"closed,omitempty"` // why the team cannot add rules
 }
 
 // ImmutablePreview describes the existing tags that a rule would cover.

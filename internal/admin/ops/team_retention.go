@@ -70,12 +70,13 @@ func (r RetentionRule) Keeps() string {
 
 // TeamRetention describes a team's own retention rules.
 type TeamRetention struct {
-	Team    string          `json:"team"`
-	Rules   []RetentionRule `json:"rules"`
-	Version string          `json:"version,omitempty"`
-	By      string          `json:"by,omitempty"` // the user who saved the rules
-	Starts  time.Time       `json:"starts,omitzero"`
-	Stopped string          `json:"stopped,omitempty"` // why the team's rules delete nothing
+	Team      string          `json:"team"`
+	Namespace string          `json:"namespace"` // what the patterns of repositories are relative to
+	Rules     []RetentionRule `json:"rules"`
+	Version   string          `json:"version,omitempty"`
+	By        string          `json:"by,omitempty"` // the user who saved the rules
+	Starts    time.Time       `json:"starts,omitzero"`
+	Stopped   string          `json:"stopped,omitempty"` // why the team's rules delete nothing
 }
 
 // IsStopped reports whether the team has stored rules that currently delete nothing.
@@ -84,6 +85,7 @@ func (r TeamRetention) IsStopped() bool { return r.Version != "" && r.Stopped !=
 // RetentionPreview describes what a team's rules would delete when they start, if nothing changed
 // until then.
 type RetentionPreview struct {
+	Namespace string               `json:"namespace"` // what the patterns of repositories are relative to
 	Rules     []RetentionRule      `json:"rules"`
 	Starts    time.Time            `json:"starts"`
 	Count     int                  `json:"count"`              // the number of tags that would be deleted

@@ -14,7 +14,7 @@ type AddWebhookRequest struct {
 	Team string `json:"team" param:"required"`
 	Name string `json:"name" param:"required"`
 	URL  string `json:"url" param:"required"`
-	// distribution, which is the default, or cloudevents.
+	// distribution, which is the default, cloudevents, or chat.
 	Format string `json:"format,omitempty"`
 	// One or more of push, delete, and vulnerability. The default is push.
 	Actions []string `json:"actions,omitzero"`
@@ -40,7 +40,14 @@ type Webhook struct {
 	Stopped      string    `json:"stopped,omitempty"` // why the webhook sends nothing
 	Waiting      int       `json:"waiting"`           // the events in this machine's queue
 	Lost         int       `json:"lost"`              // the events that this machine has dropped
+	// This machine's latest attempt since its start.
+	Last *Delivery `json:"last,omitempty"`
+	// When this machine repeats a failed attempt.
+	NextAttempt time.Time `json:"next_attempt,omitzero"`
 }
+
+// IsFailing reports whether the latest attempt has failed.
+func (w Webhook) IsFailing() bool { return w.Last != nil && !w.Last.Accepted }
 
 // NewWebhook describes a team's new webhook.
 type NewWebhook struct {
@@ -51,6 +58,7 @@ type NewWebhook struct {
 // TeamWebhooks describes a team's webhooks.
 type TeamWebhooks struct {
 	Team       string     `json:"team"`
+	Namespace  string     `json:"namespace"` // what the patterns of repositories are relative to
 	Webhooks   []Webhook  `json:"webhooks"`
 	Origins    []string   `json:"origins"`          // the addresses that the configuration allows
 	Closed     string     `json:"closed,omitempty"` // why the team cannot add webhooks

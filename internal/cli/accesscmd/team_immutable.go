@@ -13,6 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/target"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 )
 
 // ImmutableChange is the result of "team immutable add".
@@ -117,9 +118,18 @@ func printImmutable(w io.Writer, own ops.TeamImmutable) error {
 	}
 	rows := [][]string{{"RULE", "REPOSITORIES", "TAGS", "EXCEPT", "ADDED BY"}}
 	for _, r := range own.Rules {
-		rows = append(rows, []string{r.Name, joinOr(r.Repositories, "**"), joinOr(r.Tags, "-"), joinOr(r.Except, "-"), r.By})
+		rows = append(rows, []string{r.Name, joinComplete(own.Namespace, r.Repositories), joinOr(r.Tags, "-"), joinOr(r.Except, "-"), r.By})
 	}
 	return new(cli.DigestTable).Print(w, rows)
+}
+
+// joinComplete joins the patterns of a team's repositories with their namespace, which a server of
+// the previous release does not send.
+func joinComplete(namespace string, relative []string) string {
+	if namespace == "" {
+		return joinOr(relative, "**")
+	}
+	return strings.Join(policy.Selection{Repositories: relative}.Below(namespace), ",")
 }
 
 func joinOr(patterns []string, ifEmpty string) string {

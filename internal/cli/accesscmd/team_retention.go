@@ -24,6 +24,8 @@ type RetentionChange struct {
 	Saved   *ops.TeamRetention    `json:"saved,omitempty"`   // nil if nothing was changed
 	// WouldRemove lists the team's rules in a dry run of "rm --all".
 	WouldRemove []ops.RetentionRule `json:"would_remove,omitempty"`
+
+	namespace string // of WouldRemove
 }
 
 func teamRetentionCommand() *cobra.Command {
@@ -116,7 +118,7 @@ To undo a removal, set the rules again; "team retention list" shows them beforeh
 		consent.Yes = true
 		if consent.IsPreview() {
 			current, err := client.TeamRetention(ctx, args[0])
-			return RetentionChange{WouldRemove: current.Rules}, err
+			return RetentionChange{WouldRemove: current.Rules, namespace: current.Namespace}, err
 		}
 		saved, err := apiclient.Do(ctx, client, ops.RemoveRetention, ops.TeamRequest{Team: args[0]})
 		return RetentionChange{Saved: &saved}, err
@@ -171,7 +173,7 @@ func printRetentionChange(w io.Writer, change RetentionChange) error {
 		}
 		if p.Replaced != nil {
 			fmt.Fprintln(w, "the new rule replaces this one:")
-			if err := printRetentionRules(w, []ops.RetentionRule{*p.Replaced}); err != nil {
+			if err := printRetentionRules(w, p.Namespace, []ops.RetentionRule{*p.Replaced}); err != nil {
 				return err
 			}
 			fmt.Fprintln(w, "the team's rules after the change:")
@@ -181,14 +183,14 @@ func printRetentionChange(w io.Writer, change RetentionChange) error {
 		return printRetention(w, *change.Saved)
 	}
 	if change.Preview != nil {
-		return printRetentionRules(w, change.Preview.Rules)
+		return printRetentionRules(w, change.Preview.Namespace, change.Preview.Rules)
 	}
 	fmt.Fprintln(w, "would remove", cli.Plural(len(change.WouldRemove), "rule"))
-	return printRetentionRules(w, change.WouldRemove)
+	return printRetentionRules(w, change.namespace, change.WouldRemove)
 }
 
 func printRetention(w io.Writer, r ops.TeamRetention) error {
-	err := printRetentionRules(w, r.Rules)
+	err := printRetentionRules(w, r.Namespace, r.Rules)
 	if len(r.Rules) > 0 {
 		fmt.Fprintf(w, "saved by %s; in effect from %s\n", r.By, r.Starts.Format(time.RFC3339))
 	}
@@ -198,14 +200,14 @@ func printRetention(w io.Writer, r ops.TeamRetention) error {
 	return err
 }
 
-func printRetentionRules(w io.Writer, rules []ops.RetentionRule) error {
+func printRetentionRules(w io.Writer, namespace string, rules []ops.RetentionRule) error {
 	if len(rules) == 0 {
 		_, err := fmt.Fprintln(w, "no retention rules")
 		return err
 	}
 	rows := [][]string{{"RULE", "REPOSITORIES", "TAGS", "EXCEPT", "KEEPS"}}
 	for _, r := range rules {
-		repositories := cmp.Or(strings.Join(r.Repositories, ","), "**")
+		repositories := joinComplete(namespace, r.Repositories)
 		rows = append(rows, []string{r.Name, repositories, strings.Join(r.Tags, ","), cmp.Or(strings.Join(r.Except, ","), "-"), r.Keeps()})
 	}
 	return new(cli.DigestTable).Print(w, rows)

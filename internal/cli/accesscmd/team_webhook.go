@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os"
 	"strconv"
 	"strings"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/apiclient"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 )
 
 func teamWebhookCommand() *cobra.Command {
@@ -48,12 +48,12 @@ func webhookAddCommand() *cobra.Command {
 		Args:    cobra.ExactArgs(2),
 	}
 	cmd.Flags().StringVar(&hook.URL, "to", "", "`URL` of the receiver")
-	cmd.Flags().StringVar(&hook.Format, "format", "distribution", "`format` of the events: distribution or cloudevents")
+	cmd.Flags().StringVar(&hook.Format, "format", "distribution", "`format` of the events: distribution, cloudevents, or chat")
 	cmd.Flags().StringSliceVar(&hook.Actions, "actions", []string{"push"}, "`actions` to send: push, delete, or vulnerability")
 	cmd.Flags().StringSliceVar(&hook.Repositories, "repositories", nil, "`patterns` relative to the team's namespace (default: all)")
 	cmd.Flags().StringSliceVar(&hook.Tags, "tags", nil, "`patterns` of the tags (default: all events, even those without a tag)")
 	headerFile := cmd.Flags().String("header-file", "", "`file` with one header for each request, such as \"Authorization: Bearer TOKEN\"")
-	cli.OfferValues(cmd, "format", "distribution", "cloudevents")
+	cli.OfferValues(cmd, "format", "distribution", "cloudevents", "chat")
 	cli.OfferValues(cmd, "actions", "push", "delete", "vulnerability")
 	show := func(w io.Writer, added ops.NewWebhook) error {
 		fmt.Fprintf(cmd.ErrOrStderr(), "added the webhook %q to %s; its secret is shown only now\n", added.Name, added.Origin)
@@ -78,7 +78,7 @@ func webhookAddCommand() *cobra.Command {
 }
 
 func readHeader(file string) (name, value string, _ error) {
-	text, err := os.ReadFile(file)
+	text, err := credentials.ReadText(file)
 	if err != nil {
 		return "", "", cli.Usagef("--header-file: %v", err)
 	}
@@ -105,19 +105,40 @@ func webhookTestCommand() *cobra.Command {
 	return cmd
 }
 
+func webhookState(h ops.Webhook) string {
+	switch {
+	case h.Stopped != "":
+		return "stopped"
+	case h.IsFailing():
+		return "failing"
+	case h.Last == nil:
+		return "-"
+	}
+	return "ok"
+}
+
 func printWebhooks(w io.Writer, own ops.TeamWebhooks) error {
 	if len(own.Webhooks) == 0 {
 		_, err := fmt.Fprintln(w, "no webhooks")
 		return err
 	}
-	rows := [][]string{{"WEBHOOK", "TO", "ACTIONS", "REPOSITORIES", "TAGS", "WAITING", "LOST"}}
+	rows := [][]string{{"WEBHOOK", "TO", "ACTIONS", "REPOSITORIES", "TAGS", "STATE", "WAITING", "LOST"}}
 	for _, h := range own.Webhooks {
-		rows = append(rows, []string{h.Name, h.Origin, joinOr(h.Actions, "-"), joinOr(h.Repositories, "**"), joinOr(h.Tags, "-"), strconv.Itoa(h.Waiting), strconv.Itoa(h.Lost)})
+		rows = append(rows, []string{
+			h.Name, h.Origin, joinOr(h.Actions, "-"), joinComplete(own.Namespace, h.Repositories), joinOr(h.Tags, "-"),
+			webhookState(h), strconv.Itoa(h.Waiting), strconv.Itoa(h.Lost),
+		})
 	}
 	err := new(cli.DigestTable).Print(w, rows)
 	for _, h := range own.Webhooks {
 		if h.Stopped != "" {
 			fmt.Fprintf(w, "the webhook %q sends nothing, because %s\n", h.Name, h.Stopped)
+		} else if h.IsFailing() {
+			retry := ""
+			if !h.NextAttempt.IsZero() {
+				retry = "; the next attempt is at " + h.NextAttempt.Format(time.RFC3339)
+			}
+			fmt.Fprintf(w, "the webhook %q has failed at %s: %s%s\n", h.Name, h.Last.Time.Format(time.RFC3339), h.Last.Outcome, retry)
 		}
 	}
 	for _, d := range own.Deliveries {

@@ -54,6 +54,7 @@ const (
 	ActionTeamWebhookAdd      = "team webhook add"
 	ActionTeamWebhookRemove   = "team webhook rm"
 	ActionTeamWebhookTest     = "team webhook test"
+	ActionTeamWebhookLoss     = "team webhook loss"
 
 	ActionExceptionAdd      = "exception add"
 	ActionExceptionWithdraw = "exception withdraw"

@@ -52,7 +52,7 @@ func New(h *registry.Registry, gatedAPI http.Handler, state *ready.Readiness, m 
 	opt.WhyUnavailable = func() string { return h.Collector.Clock().Cached().WhyRefused() }
 	opt.Plan = plan.New(plan.Options{Settings: h.Settings, Images: h.Images, PullRules: h.PullRules, Tokens: h.Tokens, Users: h.Logins.Users}).Plan
 	opt.FoundCritical = func(r *http.Request, user, repository string, d digest.Digest, findings []scan.Finding) {
-		h.Notifier.Notify(r, api.Event{Action: api.ActionVulnerability, Repository: repository, Digest: d, User: user, Findings: findings})
+		h.Notify(r, api.Event{Action: api.ActionVulnerability, Repository: repository, Digest: d, User: user, Findings: findings})
 	}
 	if h.Backup != nil {
 		opt.Bucket = h.Backup.Status

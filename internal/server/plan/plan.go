@@ -28,7 +28,8 @@ type Plan struct {
 // Change is one effect of a rule, or one effect on a client, with everything that it affects.
 type Change struct {
 	Subject
-	// It is access, retention, pull, quota, immutable, robots, group, namespace, or signatures.
+	// It is access, retention, pull, quota, immutable, robots, group, namespace, webhook, or
+	// signatures.
 	Kind string `json:"kind"`
 	Loss bool   `json:"loss"`
 	// One line for people. Its wording can change.

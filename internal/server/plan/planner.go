@@ -167,7 +167,7 @@ func (c *comparison) run(ctx context.Context) error {
 	// Access comes last, because it can use up the room for items.
 	steps := []func(context.Context) error{
 		c.listRepositories, c.listClients, c.comparePulls, c.compareRetention, c.compareQuotas, c.compareImmutable,
-		c.compareEntries, c.compareAccess,
+		c.compareEntries, c.compareWebhooks, c.compareAccess,
 	}
 	for _, step := range steps {
 		if err := step(ctx); err != nil {

@@ -13,7 +13,7 @@ import (
 func (c *Change) summary(now time.Time) string {
 	verb := meanings[c.Effect.rank()].verb
 	switch {
-	case c.Kind == "group", c.Kind == "namespace":
+	case c.Kind == "group", c.Kind == "namespace", c.Kind == "webhook":
 		return fmt.Sprintf("%q %s %s", c.Rule, verb, c.Items[0].Name)
 	case c.Effect == Edits && c.Rule == "":
 		return fmt.Sprintf("the section %s %s", verb, c.Items[0].Name)

@@ -121,7 +121,7 @@ func New(ctx context.Context, s *config.Settings, parts Parts, opened *backend.S
 		return nil, err
 	}
 	h.openTrail(parts.Bucket)
-	h.Notifier = webhook.New(s.Config, parts.publicURL, h.Records.Tasks(), log)
+	h.Notifier = h.newNotifier()
 	h.Images.Watch(h.notifyOfChange)
 	h.closers = append(h.closers, h.Images.WatchTeamRules(), h.watchBlocks())
 	h.Service = login.NewService(&h.Logins, login.Options{
@@ -172,8 +172,7 @@ func New(ctx context.Context, s *config.Settings, parts Parts, opened *backend.S
 		h.closers = append(h.closers, loop.Start(context.Background(), h.preloadLedgers))
 	}
 	h.keepTrail(parts.Bucket)
-	_ = h.TeamHooks.Sync(ctx) // Run tries again.
-	h.closers = append(h.closers, loop.Start(context.Background(), h.TeamHooks.Run))
+	h.startWebhooks(ctx)
 	h.ScanQueue = scanwait.New(h.Images, scanwait.Options{Mirrored: h.isMirrored, ReadOnly: options.ReadOnly(s.Config)})
 	h.closers = append(h.closers, loop.Start(context.Background(), h.ScanQueue.Run))
 	h.Search = search.New(h.Images, search.Options{Held: h.ScanQueue.Held, Mirrored: h.isMirrored})
@@ -253,7 +252,7 @@ func (h *Registry) notifyOfChange(ctx context.Context, c images.Change) {
 	if x := observe.FromContext(ctx); x != nil {
 		cause = x.Request
 	}
-	h.Notifier.Notify(cause, e)
+	h.Notify(cause, e)
 }
 
 // SetRules replaces the policies, the trusted keys, and the webhooks.
@@ -307,11 +306,11 @@ func (h *Registry) Close() {
 	for _, f := range h.closers {
 		f()
 	}
-	h.closeTrail()
-	// Close the notifier last, because the background work that was stopped above can send events.
+	// The background work can send events, and the notifier can write to the trail.
 	if h.Notifier != nil {
 		h.Notifier.Close()
 	}
+	h.closeTrail()
 }
 
 // teamRules waits for the end of New, because an outdated copy must not apply its teams' rules.

@@ -18,7 +18,7 @@ import (
 var (
 	// actions are those that a webhook can select. Pulls would reveal what others run.
 	actions = []string{api.ActionPush, api.ActionDelete, api.ActionVulnerability}
-	formats = []string{"distribution", "cloudevents"}
+	formats = []string{"distribution", "cloudevents", "chat"}
 
 	// reservedHeaders choose the server, or frame the request.
 	reservedHeaders = []string{"host", "connection", "content-encoding", "content-length", "expect", "keep-alive", "te", "trailer", "transfer-encoding", "upgrade"}
@@ -62,7 +62,7 @@ func (d *Definition) check(namespace string) error {
 	isUnknown := func(action string) bool { return !slices.Contains(actions, action) }
 	switch {
 	case !slices.Contains(formats, d.Format):
-		return teams.InvalidField("format", "the format must be distribution or cloudevents")
+		return teams.InvalidField("format", "the format must be distribution, cloudevents, or chat")
 	case len(d.Actions) == 0 || slices.ContainsFunc(d.Actions, isUnknown):
 		return teams.InvalidField("actions", "the actions must be one or more of push, delete, and vulnerability")
 	case d.Header == "" && d.HeaderValue == "":
@@ -78,10 +78,11 @@ func (d *Definition) check(namespace string) error {
 }
 
 // running returns the webhook for the sender.
-func (h *Hook) running(namespace string, maySend func() bool) webhook.TeamHook {
+func (h Owned) running(maySend func() bool) webhook.TeamHook {
+	namespace := h.Team.Namespace
 	e := config.Endpoint{Name: h.Name, URL: h.URL, Format: h.Format, Repositories: h.selection().Below(namespace), Tags: h.Tags, Secret: h.Secret}
 	if h.Header != "" {
 		e.Headers = http.Header{h.Header: {h.HeaderValue}}
 	}
-	return webhook.TeamHook{ID: h.ID, Namespace: namespace, Endpoint: e, Actions: h.Actions, MaySend: maySend}
+	return webhook.TeamHook{ID: h.ID, Team: h.Team.Name, Namespace: namespace, Endpoint: e, Actions: h.Actions, MaySend: maySend}
 }

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/ctxlock"
@@ -43,43 +44,27 @@ type Hook struct {
 // Store manages the webhooks of teams. It is safe for concurrent use, and any number of Stores may
 // share the same storage.
 type Store struct {
-	teams    *teams.Store
-	rules    func() *policy.Rules
-	notifier *webhook.Notifier
-	syncing  ctxlock.Mutex
+	teams     *teams.Store
+	rules     func() *policy.Rules
+	notifier  *webhook.Notifier
+	index     *teamlist.Index
+	syncing   ctxlock.Mutex
+	hasSynced atomic.Bool
 }
 
 // New returns a Store whose webhooks run in notifier. It does no I/O.
 func New(t *teams.Store, rules func() *policy.Rules, notifier *webhook.Notifier) *Store {
-	return &Store{teams: t, rules: rules, notifier: notifier, syncing: ctxlock.New()}
+	return &Store{teams: t, rules: rules, notifier: notifier, index: teamlist.Webhooks.NewIndex(t.Records()), syncing: ctxlock.New()}
 }
 
 // Notifier returns the sender, which knows the deliveries.
 func (s *Store) Notifier() *webhook.Notifier { return s.notifier }
 
 // WhyClosed returns why a team can currently have no webhooks, or "".
-func (s *Store) WhyClosed(t *policy.Team) string {
-	switch rules := s.rules(); {
-	case len(rules.TeamWebhooks) == 0:
-		return "policy.teams.webhooks lists no address"
-	case !rules.Access.IsActive(t):
-		return "the team is suspended"
-	}
-	return ""
-}
+func (s *Store) WhyClosed(t *policy.Team) string { return whyClosed(s.rules(), t) }
 
 // WhyStopped returns why a webhook currently sends nothing, or "".
-func (s *Store) WhyStopped(t *policy.Team, h *Hook) string {
-	switch why := s.WhyClosed(t); {
-	case why != "":
-		return why
-	case h.isUnreadable:
-		return "this version of the registry cannot read it"
-	case !s.rules().TeamWebhooks.Allow(h.URL):
-		return "policy.teams.webhooks no longer lists its address"
-	}
-	return ""
-}
+func (s *Store) WhyStopped(t *teams.Team, h *Hook) string { return Owned{h, t}.WhyStopped(s.rules()) }
 
 func decode(t *teams.Team, entries []teamlist.Entry) (hooks []*Hook) {
 	for _, e := range entries {
@@ -94,7 +79,7 @@ func decode(t *teams.Team, entries []teamlist.Entry) (hooks []*Hook) {
 
 // Read returns a team's webhooks, oldest first, whether or not they run.
 func (s *Store) Read(ctx context.Context, t *teams.Team) ([]*Hook, error) {
-	entries, err := teamlist.Webhooks.Read(ctx, s.teams.Records())
+	entries, err := s.index.Read(ctx, t.ID())
 	return decode(t, entries), err
 }
 
@@ -105,6 +90,9 @@ func (s *Store) Add(ctx context.Context, t *teams.Team, d Definition, by string)
 		return nil, teams.ConflictError(why)
 	}
 	if err := d.check(t.Namespace); err != nil {
+		return nil, err
+	}
+	if err := teams.CheckNewSelection("webhook", t.Namespace, d.selection()); err != nil {
 		return nil, err
 	}
 	if allowed := s.rules().TeamWebhooks; !allowed.Allow(d.URL) {
@@ -130,8 +118,27 @@ func (s *Store) Add(ctx context.Context, t *teams.Team, d Definition, by string)
 	if err != nil {
 		return nil, err
 	}
-	_ = s.Sync(ctx) // The caller must get the secret, and the next round starts the webhook.
-	return &Hook{Definition: d, Entry: e}, nil
+	added := &Hook{Definition: d, Entry: e}
+	_ = s.start(ctx, Owned{added, t}) // The caller must get the secret, and the next round starts the webhook.
+	return added, nil
+}
+
+// start starts a new webhook without reading the others.
+func (s *Store) start(ctx context.Context, h Owned) error {
+	if err := s.syncing.LockContext(ctx); err != nil { // A Sync in progress could miss it, and stop it.
+		return err
+	}
+	defer s.syncing.Unlock()
+	if err := s.teams.Records().CheckNotSuspended(ctx); err != nil {
+		return err
+	}
+	s.notifier.AddTeamHook(s.running(h))
+	return nil
+}
+
+func (s *Store) running(h Owned) webhook.TeamHook {
+	// A reload can stop the webhook before the next round.
+	return h.running(func() bool { return h.WhyStopped(s.rules()) == "" })
 }
 
 // find returns the webhook with an ID, or all webhooks with a name. It fails with ErrUnknown.
@@ -188,7 +195,7 @@ func (s *Store) Test(r *http.Request, t *teams.Team, nameOrID, user string) (web
 	if err != nil {
 		return webhook.Delivery{}, err
 	}
-	if why := s.WhyStopped(t.Team, hooks[0]); why != "" {
+	if why := s.WhyStopped(t, hooks[0]); why != "" {
 		return webhook.Delivery{}, teams.ConflictError(why)
 	}
 	if err := s.Sync(r.Context()); err != nil { // Another machine may just have added it.
@@ -217,43 +224,48 @@ func (s *Store) Sync(ctx context.Context) error {
 		return err
 	}
 	defer s.syncing.Unlock()
-	running, err := s.readRunning(ctx)
-	if err == nil || kv.IsDamage(err) {
-		s.notifier.SetTeamHooks(running)
+	running, isStored, err := s.readRunning(ctx)
+	switch {
+	case kv.IsDamage(err):
+		s.notifier.StopTeamHooks()
+	case err != nil:
+		return err
+	default:
+		s.notifier.SetTeamHooks(running, isStored)
 	}
+	s.hasSynced.Store(true)
 	return err
 }
 
-func (s *Store) readRunning(ctx context.Context) (running []webhook.TeamHook, _ error) {
+// SyncOnce calls Sync, unless that has already reached the storage.
+func (s *Store) SyncOnce(timeout time.Duration) {
+	if s.hasSynced.Load() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	_ = s.Sync(ctx) // Run tries again.
+}
+
+func (s *Store) readRunning(ctx context.Context) (running []webhook.TeamHook, isStored func(id string) bool, _ error) {
 	if len(s.rules().TeamWebhooks) == 0 {
-		return nil, nil
+		return nil, func(string) bool { return true }, nil
 	}
-	records := s.teams.Records()
-	entries, err := teamlist.Webhooks.Read(ctx, records)
+	stored, err := Stored(ctx, s.teams)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	current, err := s.teams.Read(ctx)
-	if err != nil {
-		return nil, err
+	if err := s.teams.Records().CheckNotSuspended(ctx); err != nil {
+		return nil, nil, err
 	}
-	if err := records.CheckNotSuspended(ctx); err != nil {
-		return nil, err
-	}
-	byTeam := make(map[string][]teamlist.Entry)
-	for _, e := range entries {
-		byTeam[e.Owner] = append(byTeam[e.Owner], e)
-	}
-	for _, t := range current.All() {
-		for _, h := range decode(t, byTeam[t.ID()]) {
-			// A reload can stop the webhook before the next round.
-			maySend := func() bool { return s.WhyStopped(t.Team, h) == "" }
-			if maySend() && !s.teams.IsWithheld(h.ID) {
-				running = append(running, h.running(t.Namespace, maySend))
-			}
+	ids := make(map[string]bool)
+	for _, h := range stored {
+		ids[h.ID] = true
+		if h.WhyStopped(s.rules()) == "" && !s.teams.IsWithheld(h.ID) {
+			running = append(running, s.running(h))
 		}
 	}
-	return running, nil
+	return running, func(id string) bool { return ids[id] }, nil
 }
 
 // LeftBehind describes the webhooks that a leaver has added to some teams. They are not removed,

@@ -26,11 +26,11 @@ func TestWebhookThatANewerCopyHasRemovedDoesNotRun(t *testing.T) {
 	rules := &policy.Rules{Access: &policy.Access{TeamPrefix: "teams"}, TeamWebhooks: policy.Origins{"https://ci.example.com"}}
 	s := New(stored, func() *policy.Rules { return rules }, nil)
 
-	running, err := s.readRunning(ctx)
+	running, _, err := s.readRunning(ctx)
 	require.NoError(t, err)
 	require.Len(t, running, 1)
 	removed = hook.ID
-	running, err = s.readRunning(ctx)
+	running, _, err = s.readRunning(ctx)
 	require.NoError(t, err)
 	require.Empty(t, running)
 }

@@ -85,7 +85,7 @@ func check(ctx context.Context, s *images.Store, t *policy.Team, rule policy.Sel
 	case len(rules) >= maxRules:
 		return false, teams.InvalidError(fmt.Sprintf("a team has at most %d immutability rules", maxRules))
 	}
-	return false, nil
+	return false, teams.CheckNewSelection("rule", t.Namespace, rule)
 }
 
 // Add adds a rule, unless the team already has exactly that rule. It fails with

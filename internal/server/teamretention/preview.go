@@ -29,6 +29,13 @@ func (s *Store) Preview(ctx context.Context, t *teams.Team, rules []Rule) (*Prev
 	if err != nil {
 		return nil, err
 	}
+	saved, err := s.Read(ctx, t)
+	if err != nil {
+		return nil, err
+	}
+	if err := checkNew(t.Namespace, rules, saved.Rules); err != nil {
+		return nil, err
+	}
 	unlock, err := s.previewing.Lock(ctx, t.ID())
 	if err != nil {
 		return nil, err

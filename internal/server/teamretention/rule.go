@@ -64,9 +64,9 @@ func Encode(rules []Rule) string {
 }
 
 // Widenings describes the limits that a rule loses if next replaces it, one warning for each.
-func (r Rule) Widenings(next Rule) (warnings []string) {
+func (r Rule) Widenings(namespace string, next Rule) (warnings []string) {
 	if len(r.Repositories) > 0 && len(next.Repositories) == 0 {
-		warnings = append(warnings, fmt.Sprintf("the new rule %q covers all of the team's repositories, and no longer only %s", r.Name, strings.Join(r.Repositories, ", ")))
+		warnings = append(warnings, fmt.Sprintf("the new rule %q covers all of the team's repositories, and no longer only %s", r.Name, strings.Join(r.selection().Below(namespace), ", ")))
 	}
 	dropped := slices.DeleteFunc(slices.Clone(r.Except), func(pattern string) bool { return slices.Contains(next.Except, pattern) })
 	if len(dropped) > 0 {
@@ -93,9 +93,27 @@ func compile(namespace string, rules []Rule) (compiled []policy.Retention, _ err
 	return compiled, nil
 }
 
+func (r Rule) selection() policy.Selection {
+	return policy.Selection{Name: r.Name, Repositories: r.Repositories, Tags: r.Tags, Except: r.Except}
+}
+
+// checkNew applies teams.CheckNewSelection to the rules whose repositories differ from those of the
+// saved rule with their name.
+func checkNew(namespace string, rules, saved []Rule) error {
+	for _, r := range rules {
+		if slices.ContainsFunc(saved, func(old Rule) bool { return old.Name == r.Name && slices.Equal(old.Repositories, r.Repositories) }) {
+			continue
+		}
+		if err := teams.CheckNewSelection("rule", namespace, r.selection()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // compile fails with a teams.FieldError.
 func (r Rule) compile(namespace string) (compiled policy.Retention, err error) {
-	selection := policy.Selection{Name: r.Name, Repositories: r.Repositories, Tags: r.Tags, Except: r.Except}
+	selection := r.selection()
 	if err := teams.CheckSelection("rule", namespace, selection); err != nil {
 		return compiled, err
 	}

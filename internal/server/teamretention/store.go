@@ -129,6 +129,9 @@ func (s *Store) Save(ctx context.Context, t *teams.Team, version string, rules [
 	if current.Version != version {
 		return Saved{}, ErrChanged
 	}
+	if err := checkNew(t.Namespace, rules, current.Rules); err != nil {
+		return Saved{}, err
+	}
 	if err := s.end(ctx, t, previous); err != nil {
 		return Saved{}, err
 	}

@@ -222,9 +222,9 @@ func TestRulesWaitAfterAPromotion(t *testing.T) {
 
 func TestWidenings(t *testing.T) {
 	old := teamretention.Rule{Name: "a", Repositories: []string{"web", "api"}, Except: []string{"stable", "v*"}}
-	require.Empty(t, old.Widenings(teamretention.Rule{Repositories: []string{"web"}, Except: []string{"v*", "stable", "more"}}))
+	require.Empty(t, old.Widenings("shop", teamretention.Rule{Repositories: []string{"web"}, Except: []string{"v*", "stable", "more"}}))
 	require.Equal(t, []string{
-		`the new rule "a" covers all of the team's repositories, and no longer only web, api`,
+		`the new rule "a" covers all of the team's repositories, and no longer only shop/web, shop/api`,
 		`the new rule "a" drops these exceptions: stable`,
-	}, old.Widenings(teamretention.Rule{Except: []string{"v*"}}))
+	}, old.Widenings("shop", teamretention.Rule{Except: []string{"v*"}}))
 }

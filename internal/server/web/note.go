@@ -19,7 +19,8 @@ import (
 // note is a flash message that confirms a change. It appears on the page to which the browser is
 // redirected after the change.
 type note struct {
-	Text string
+	Text    string
+	IsError bool
 	// Undo holds the form values that revert the change, or is nil if no undo is offered. The
 	// "Undo" button posts them to UndoPath, which is relative to /ui/.
 	Undo     url.Values
@@ -35,6 +36,7 @@ const (
 	doneRevoked  = "revoked"
 	doneCleaned  = "cleaned"
 	doneMessage  = "message" // the parameter "text" holds the whole message
+	doneFailure  = "failure" // like doneMessage, but shown as an error
 )
 
 // maxNote is the maximum length in bytes of the query string that carries a flash message, so that
@@ -84,8 +86,9 @@ func (h *Handler) note(ctx context.Context, q url.Values) (n note) {
 		return undo
 	}
 	switch q.Get("done") {
-	case doneMessage:
+	case doneMessage, doneFailure:
 		n.Text = q.Get("text")
+		n.IsError = q.Get("done") == doneFailure
 	case doneCleaned:
 		n.Text = q.Get("text")
 		n.Undo, n.UndoPath = form("cleanup"), "untagged/restore"

@@ -1619,7 +1619,7 @@ components:
         team: {type: string, minLength: 1}
         name: {type: string, minLength: 1}
         url: {type: string, minLength: 1}
-        format: {type: string, minLength: 1, description: 'distribution, which is the default, or cloudevents.'}
+        format: {type: string, minLength: 1, description: 'distribution, which is the default, cloudevents, or chat.'}
         actions: {$ref: '#/components/schemas/Strings', description: 'One or more of push, delete, and vulnerability. The default is push.'}
         repositories: {$ref: '#/components/schemas/Strings', description: Patterns relative to the team's namespace. The default is all.}
         tags: {$ref: '#/components/schemas/Strings'}
@@ -2973,6 +2973,8 @@ components:
         stopped: {type: string, description: Why the webhook sends nothing.}
         waiting: {type: integer, description: The events in this machine's queue.}
         lost: {type: integer, description: The events that this machine has dropped.}
+        last: {$ref: '#/components/schemas/Delivery', description: This machine's latest attempt since its start.}
+        next_attempt: {type: string, format: date-time, description: When this machine repeats a failed attempt.}
         secret: {type: string, description: The key of the Standard Webhooks signature.}
       type: object
       required: [id, name, origin, format, actions, by, added, waiting, lost, secret]
@@ -3056,7 +3058,7 @@ components:
         action: {type: string, description: The permission that the client loses or gains.}
         running: {type: boolean, description: Whether the images run in an environment.}
         unit: {type: string, description: 'It is registry, prefix, repository, tag, manifest, or image. It is entry for removes and edits, whose items are phrases.'}
-        kind: {type: string, description: 'It is access, retention, pull, quota, immutable, robots, group, namespace, or signatures.'}
+        kind: {type: string, description: 'It is access, retention, pull, quota, immutable, robots, group, namespace, webhook, or signatures.'}
         loss: {type: boolean}
         summary: {type: string, description: One line for people. Its wording can change.}
         count: {type: integer, description: The number of affected units.}
@@ -3459,6 +3461,7 @@ components:
       description: The outcome of an undelete.
     RetentionPreview:
       properties:
+        namespace: {type: string, description: What the patterns of repositories are relative to.}
         rules: {items: {$ref: '#/components/schemas/RetentionRule'}, type: array}
         starts: {type: string, format: date-time}
         count: {type: integer, description: The number of tags that would be deleted.}
@@ -3469,7 +3472,7 @@ components:
         replaced: {$ref: '#/components/schemas/RetentionRule', description: 'The saved rule that has the name of the new one, if any.'}
         warnings: {items: {type: string}, type: array, description: 'The limits that the replaced rule has, and the new one lacks.'}
       type: object
-      required: [rules, starts, count, kept_count, tags, save]
+      required: [namespace, rules, starts, count, kept_count, tags, save]
       description: What a team's rules would delete when they start, if nothing changed until then.
     RetentionRule:
       properties:
@@ -3848,6 +3851,7 @@ components:
         member: {type: string, description: The affected member or robot.}
         role: {type: string}
         name: {type: string, description: The affected immutability rule or webhook.}
+        loss: {type: string, description: 'How many events the webhook has lost, and why.'}
         from: {type: string, description: 'The repository from which a push was copied, if the user may pull there.'}
       type: object
       required: [time, action]
@@ -3855,10 +3859,11 @@ components:
     TeamImmutable:
       properties:
         team: {type: string}
+        namespace: {type: string, description: What the patterns of repositories are relative to.}
         rules: {items: {$ref: '#/components/schemas/ImmutableRule'}, type: array}
         closed: {type: string, description: Why the team cannot add rules.}
       type: object
-      required: [team, rules]
+      required: [team, namespace, rules]
       description: A team's own immutability rules.
     TeamItemRequest:
       properties:
@@ -3931,13 +3936,14 @@ components:
     TeamRetention:
       properties:
         team: {type: string}
+        namespace: {type: string, description: What the patterns of repositories are relative to.}
         rules: {items: {$ref: '#/components/schemas/RetentionRule'}, type: array}
         version: {type: string}
         by: {type: string, description: The user who saved the rules.}
         starts: {type: string, format: date-time}
         stopped: {type: string, description: Why the team's rules delete nothing.}
       type: object
-      required: [team, rules]
+      required: [team, namespace, rules]
       description: A team's own retention rules.
     TeamRule:
       properties:
@@ -3951,13 +3957,14 @@ components:
     TeamWebhooks:
       properties:
         team: {type: string}
+        namespace: {type: string, description: What the patterns of repositories are relative to.}
         webhooks: {items: {$ref: '#/components/schemas/Webhook'}, type: array}
         origins: {items: {type: string}, type: array, description: The addresses that the configuration allows.}
         closed: {type: string, description: Why the team cannot add webhooks.}
         deliveries: {items: {$ref: '#/components/schemas/Delivery'}, type: array, description: 'This machine''s latest attempts, newest first.'}
         machine: {type: string}
       type: object
-      required: [team, webhooks, origins, deliveries]
+      required: [team, namespace, webhooks, origins, deliveries]
       description: A team's webhooks.
     Token:
       properties:
@@ -4156,6 +4163,8 @@ components:
         stopped: {type: string, description: Why the webhook sends nothing.}
         waiting: {type: integer, description: The events in this machine's queue.}
         lost: {type: integer, description: The events that this machine has dropped.}
+        last: {$ref: '#/components/schemas/Delivery', description: This machine's latest attempt since its start.}
+        next_attempt: {type: string, format: date-time, description: When this machine repeats a failed attempt.}
       type: object
       required: [id, name, origin, format, actions, by, added, waiting, lost]
       description: A team's webhook without its secrets.

@@ -38,6 +38,7 @@ type TeamEvent struct {
 	Member     string        `json:"member,omitempty"` // the affected member or robot
 	Role       policy.Role   `json:"role,omitempty"`
 	Name       string        `json:"name,omitempty"` // the affected immutability rule or webhook
+	Loss       string        `json:"loss,omitempty"` // how many events the webhook has lost, and why
 	From       string        `json:"from,omitempty"` // the repository from which a push was copied, if the user may pull there
 }
 
@@ -108,7 +109,7 @@ func isAboutImmutability(action string) bool {
 }
 
 func isAboutWebhook(action string) bool {
-	return action == access.ActionTeamWebhookAdd || action == access.ActionTeamWebhookRemove || action == access.ActionTeamWebhookTest
+	return slices.Contains([]string{access.ActionTeamWebhookAdd, access.ActionTeamWebhookRemove, access.ActionTeamWebhookTest, access.ActionTeamWebhookLoss}, action)
 }
 
 // cacheTag matches the tags under which Kaniko and Buildah push each cached layer.
@@ -145,6 +146,9 @@ func (h *Handler) readActivity(r *route.Request, t *teams.Team, q activityQuery)
 		e := TeamEvent{
 			Time: record.Time, Action: record.Action, User: record.User, Repository: record.Repository,
 			Tags: record.Tags, Digest: record.Digest, Member: record.For, Role: record.Role, Name: changedName(record),
+		}
+		if record.Action == access.ActionTeamWebhookLoss && len(record.Changes) > 0 {
+			_, e.Loss, _ = strings.Cut(record.Changes[0], ": ")
 		}
 		if record.From != "" && r.Viewer.MayPull(record.From) {
 			e.From = record.From

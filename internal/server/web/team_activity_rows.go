@@ -44,6 +44,7 @@ var activityPhrases = map[string]string{
 	access.ActionTeamWebhookAdd:      "added _",
 	access.ActionTeamWebhookRemove:   "removed _",
 	access.ActionTeamWebhookTest:     "tested _",
+	access.ActionTeamWebhookLoss:     "dropped events of _: ",
 }
 
 // describeActivity returns the rows for a team's events, which are ordered newest first.
@@ -63,7 +64,7 @@ func describeEvent(team string, e TeamEvent) activityRow {
 	row := activityRow{Time: e.Time, User: cmp.Or(e.User, "anonymous")}
 	row.Object, row.Path = e.object(team)
 	row.Before, row.After, _ = strings.Cut(cmp.Or(activityPhrases[e.Action], e.Action+": _"), "_")
-	row.After += string(e.Role)
+	row.After += string(e.Role) + e.Loss
 	if e.From != "" {
 		row.Before = "copied "
 		row.After = " from " + e.From

@@ -22,11 +22,18 @@ type teamAttention struct {
 	// Stopped is a clause that says why the team's retention rules delete nothing, or "".
 	Stopped string
 	Tokens  []ops.Token // those that expire soon, the earliest first
+	// Webhooks are those that fail or have stopped.
+	Webhooks []ops.Webhook
+	// Misdirected are the settings for which teams.NamesNamespace is true.
+	Misdirected []settingName
 }
+
+// settingName identifies a team's rule or webhook, and the tab that shows it.
+type settingName struct{ Kind, Name, Tab string }
 
 // IsEmpty reports whether nothing needs attention.
 func (a *teamAttention) IsEmpty() bool {
-	return len(a.Refused)+len(a.Quotas)+len(a.Tokens) == 0 && a.Stopped == ""
+	return len(a.Refused)+len(a.Quotas)+len(a.Tokens)+len(a.Webhooks)+len(a.Misdirected) == 0 && a.Stopped == ""
 }
 
 // findAttention selects from a complete page, and adds notices to it.
@@ -38,7 +45,33 @@ func (h *Handler) findAttention(r *route.Request, t *teams.Team, v *TeamPage) (a
 	}
 	a.Tokens = slices.DeleteFunc(slices.Clone(v.Tokens), func(t ops.Token) bool { return !t.ExpiresSoon })
 	slices.SortFunc(a.Tokens, func(x, y ops.Token) int { return x.Expires.Compare(y.Expires) })
+	var hooks ops.TeamWebhooks
+	if v.MayManage && !v.Header.Suspended {
+		var err error
+		hooks, err = h.readWebhooks(r.Context(), t)
+		h.noteUnread(&v.Notices, "The team's webhooks", err)
+	}
+	a.Misdirected = misdirectedSettings(t.Namespace, v, hooks.Webhooks)
+	a.Webhooks = slices.DeleteFunc(hooks.Webhooks, func(hook ops.Webhook) bool { return hook.Stopped == "" && !hook.IsFailing() })
 	return a
+}
+
+func misdirectedSettings(namespace string, v *TeamPage, hooks []ops.Webhook) (list []settingName) {
+	check := func(name settingName, repositories []string) {
+		if teams.NamesNamespace(namespace, repositories) {
+			list = append(list, name)
+		}
+	}
+	for _, rule := range v.OwnImmutable.Rules {
+		check(settingName{"immutability rule", rule.Name, "immutable"}, rule.Repositories)
+	}
+	for _, rule := range v.OwnRetention.Rules {
+		check(settingName{"retention rule", rule.Name, "retention"}, rule.Repositories)
+	}
+	for _, hook := range hooks {
+		check(settingName{"webhook", hook.Name, "webhooks"}, hook.Repositories)
+	}
+	return list
 }
 
 // refusedImages returns the team's refused images that clients have recently requested, and those

@@ -38,7 +38,7 @@ func (h *Handler) addTeamImmutableRoutes() {
 
 func (h *Handler) readImmutable(ctx context.Context, t *teams.Team) (ops.TeamImmutable, error) {
 	store := h.opt.Running.Store
-	own := ops.TeamImmutable{Team: t.Name, Rules: []ops.ImmutableRule{}, Closed: teamimmutable.WhyClosed(store.Rules(), t.Team)}
+	own := ops.TeamImmutable{Team: t.Name, Namespace: t.Namespace, Rules: []ops.ImmutableRule{}, Closed: teamimmutable.WhyClosed(store.Rules(), t.Team)}
 	rules, err := teamimmutable.Read(ctx, store, t.Team)
 	for _, r := range rules {
 		own.Rules = append(own.Rules, ops.ImmutableRule{

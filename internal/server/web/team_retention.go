@@ -71,7 +71,7 @@ func describeRetentionRules(rules []teamretention.Rule) []ops.RetentionRule {
 
 func (h *Handler) describeRetention(t *teams.Team, saved teamretention.Saved) ops.TeamRetention {
 	return ops.TeamRetention{
-		Team: t.Name, Rules: describeRetentionRules(saved.Rules), Version: saved.Version, By: saved.By,
+		Team: t.Name, Namespace: t.Namespace, Rules: describeRetentionRules(saved.Rules), Version: saved.Version, By: saved.By,
 		Starts: saved.Starts.UTC().Truncate(time.Second), Stopped: cmp.Or(h.opt.TeamRetention.WhyStopped(t.Team), saved.Skipped),
 	}
 }
@@ -173,7 +173,7 @@ func (h *Handler) previewRetention(r *route.Request, request ops.PreviewRetentio
 		return nil, explainRetentionError(err)
 	}
 	result := ops.RetentionPreview{
-		Rules: describeRetentionRules(rules), Starts: preview.Starts.UTC().Truncate(time.Second),
+		Namespace: t.Namespace, Rules: describeRetentionRules(rules), Starts: preview.Starts.UTC().Truncate(time.Second),
 		Count: preview.Count, KeptCount: preview.KeptCount, Tags: []ops.ExpiringTag{},
 		Save: ops.SaveRetentionRequest{Team: t.Name, Rules: teamretention.Encode(rules), Version: saved.Version},
 	}
@@ -192,7 +192,7 @@ func (h *Handler) previewRetention(r *route.Request, request ops.PreviewRetentio
 	}
 	if i := indexOfEdited(saved.Rules, request); i >= 0 && !request.Remove {
 		result.Replaced = new(ops.RetentionRule(saved.Rules[i]))
-		result.Warnings = saved.Rules[i].Widenings(rules[i])
+		result.Warnings = saved.Rules[i].Widenings(t.Namespace, rules[i])
 	}
 	v := &retentionPreviewPage{RetentionPreview: result, Header: h.teamHeader(r, t, "retention")}
 	if !request.Remove {

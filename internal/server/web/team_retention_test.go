@@ -54,7 +54,7 @@ func TestPreviewNamesFollowedRepositoriesAndDroppedLimits(t *testing.T) {
 	}
 	status, _, page := s.post("/ui/teams/retention/preview", url.Values{"team": {"shop"}, "name": {"builds"}, "tags": {"*"}, "newest": {"20"}})
 	require.Equal(t, http.StatusOK, status, page)
-	require.Regexp(t, `(?s)keeps the newest 2\..*no longer only web.*exceptions: stable.*followed repositories: shop/.*copy.*promotion`, page)
+	require.Regexp(t, `(?s)keeps the newest 2\..*no longer only shop/web.*exceptions: stable.*followed repositories: shop/.*copy.*promotion`, page)
 	require.NotContains(t, page, "shop2")
 }
 

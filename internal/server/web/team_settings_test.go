@@ -19,7 +19,7 @@ import (
 
 // withTeamHooks must follow the setting of Options.Teams.
 func (s *site) withTeamHooks() {
-	notifier := webhook.New(new(config.Config), nil, s.images.Tasks(), slog.New(slog.DiscardHandler))
+	notifier := webhook.New(new(config.Config), webhook.Options{Tasks: s.images.Tasks(), Log: slog.New(slog.DiscardHandler)})
 	s.t.Cleanup(notifier.Close)
 	s.handler.opt.TeamHooks = teamhooks.New(s.handler.opt.Teams, s.images.Rules, notifier)
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"net/url"
 	"strings"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/teamhooks"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/webhook"
 )
 
 var errWebhookUnknown = route.NotFound("The team has no such webhook.")
@@ -35,15 +37,19 @@ func (h *Handler) describeWebhook(t *teams.Team, hook *teamhooks.Hook) ops.Webho
 	described := ops.Webhook{
 		ID: hook.ID, Name: cmp.Or(hook.Name, hook.ID), Origin: hook.Origin(), Format: hook.Format, Actions: hook.Actions,
 		Repositories: hook.Repositories, Tags: hook.Tags, Header: hook.Header,
-		By: hook.By, Added: hook.Added.UTC().Truncate(time.Second), Stopped: h.opt.TeamHooks.WhyStopped(t.Team, hook),
+		By: hook.By, Added: hook.Added.UTC().Truncate(time.Second), Stopped: h.opt.TeamHooks.WhyStopped(t, hook),
 	}
-	described.Waiting, described.Lost = h.opt.TeamHooks.Notifier().Backlog(hook.ID)
+	state := h.opt.TeamHooks.Notifier().StateOf(hook.ID)
+	described.Waiting = state.Waiting
+	described.Lost = state.Lost
+	described.Last = (*ops.Delivery)(state.Last)
+	described.NextAttempt = state.NextAttempt.UTC().Truncate(time.Second)
 	return described
 }
 
 func (h *Handler) readWebhooks(ctx context.Context, t *teams.Team) (ops.TeamWebhooks, error) {
 	own := ops.TeamWebhooks{
-		Team: t.Name, Webhooks: []ops.Webhook{}, Deliveries: []ops.Delivery{}, Machine: h.opt.Machine,
+		Team: t.Name, Namespace: t.Namespace, Webhooks: []ops.Webhook{}, Deliveries: []ops.Delivery{}, Machine: h.opt.Machine,
 		Origins: append([]string{}, h.opt.Running.Store.Rules().TeamWebhooks...), Closed: h.opt.TeamHooks.WhyClosed(t.Team),
 	}
 	hooks, err := h.opt.TeamHooks.Read(ctx, t)
@@ -133,6 +139,7 @@ func (h *Handler) testWebhook(r *route.Request, request ops.TeamItemRequest) (*r
 	if err != nil {
 		return nil, err
 	}
+	r.ExtendTimeout(route.Timeout + webhook.TeamTimeout)
 	d, err := h.opt.TeamHooks.Test(r.Request, t, request.Name, r.Viewer.Name)
 	if errors.Is(err, teamhooks.ErrUnknown) {
 		return nil, errWebhookUnknown
@@ -142,9 +149,10 @@ func (h *Handler) testWebhook(r *route.Request, request ops.TeamItemRequest) (*r
 	}
 	record.Changes = []string{d.Webhook + ": " + d.Outcome}
 	r.Audit(record)
-	message := "The receiver has accepted the test: "
-	if !d.Accepted {
-		message = "The test has failed: "
+	tab := "team/" + t.Name + "/webhooks"
+	if !d.Accepted && !r.WantsJSON() {
+		failure := url.Values{"done": {doneFailure}, "text": {"The test has failed: " + d.Outcome + "."}}
+		return &route.Reply[ops.Delivery]{Result: ops.Delivery(d), Page: h.redirect(r.Context(), tab, failure)}, nil
 	}
-	return confirm(h, r, "team/"+t.Name+"/webhooks", message+d.Outcome+".", ops.Delivery(d)), nil
+	return confirm(h, r, tab, "The receiver has accepted the test: "+d.Outcome+".", ops.Delivery(d)), nil
 }

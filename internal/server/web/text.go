@@ -13,6 +13,7 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/dustin/go-humanize/english"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/label"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
@@ -46,11 +47,25 @@ var functions = template.FuncMap{
 	"many":       many,
 	"author":     author,
 	"basePath":   basePath,
+	"inTeam":     inTeam,
 	"few":        few,
 	"breakable":  breakable,
 	"userName":   userName,
 	"clientKind": clientKind,
 	"quoteAll":   quoteAll,
+}
+
+// teamSetting is a team's rule or webhook, for the templates that show its patterns.
+type teamSetting struct {
+	Namespace string
+	Setting   any
+}
+
+func inTeam(namespace string, setting any) teamSetting { return teamSetting{namespace, setting} }
+
+// Complete joins relative patterns of repositories, each with the namespace before it.
+func (s teamSetting) Complete(relative []string) template.HTML {
+	return breakable(strings.Join(policy.Selection{Repositories: relative}.Below(s.Namespace), ", "))
 }
 
 // excerpt is the part of a list that a page shows. The template "more" describes the rest.

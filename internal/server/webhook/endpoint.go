@@ -7,17 +7,15 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"net/http"
+	"net/http/httptrace"
 	"net/url"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/httperr"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
@@ -26,55 +24,50 @@ import (
 )
 
 const (
-	// maxQueued limits the total size of the encoded events in one endpoint's queue, in bytes.
-	maxQueued = 8 << 20
 	// defaultTimeout is the default time limit for one delivery. It is long enough for receivers
 	// that act on an event before they respond.
 	defaultTimeout = 10 * time.Second
 	// maxRetryTime is how long an event is retried after an ambiguous status such as 500, which
 	// does not say whether the event or the receiver is at fault. The event is then dropped.
 	maxRetryTime = 5 * time.Minute
+	// maxUnconfirmed is the number of attempts that may have deployed a team's event without
+	// confirming it, after which a later event may take its place.
+	maxUnconfirmed = 3
+	// maxRetryAfter is the longest pause that a receiver can ask for.
+	maxRetryAfter = 5 * time.Minute
 )
 
 // FlushTimeout limits how long a shutdown spends sending queued events. It is a variable so that
 // tests can change it.
 var FlushTimeout = 5 * time.Second
 
-// endpoint queues the events for one webhook URL, and sends them in order.
+// endpoint sends the events of a queue to one webhook URL, in order.
 type endpoint struct {
 	config.Endpoint
 	format eventFormat
-	log    *slog.Logger
+	queue  *queue
 	client *http.Client
 	task   *task.Task
-	onLoss func() // called for each lost event
 	// attempt sends an event once, and pause says how long to wait after failures in a row.
-	attempt func(context.Context, queuedEvent) error
+	attempt func(context.Context, queuedEvent) (response, error)
 	pause   func(failures int) time.Duration
-	// sharedBytes is the size of all queues that share a limit with this one.
-	sharedBytes *atomic.Int64
 
-	isFailing atomic.Bool // the last attempt to send an event has failed
+	isFailing   atomic.Bool               // the last attempt to send an event has failed
+	nextAttempt atomic.Pointer[time.Time] // nil except during a pause
+	retryNow    chan struct{}             // ends a pause
 
-	mu      sync.Mutex
-	waiting []queuedEvent // oldest first
-	bytes   int
-	lost    int       // the number of events lost since the last log message
-	logged  time.Time // when lost events were last logged
-
-	wake  chan struct{} // wakes the method run after an event was queued
 	ctx   context.Context
 	abort context.CancelFunc
 	last  chan struct{} // closed by the method stop, when no more events will be queued
 	done  chan struct{}
 }
 
-type queuedEvent struct {
-	id    string
-	body  []byte
-	since time.Time
-
-	action, repository, tag string
+// response is what a receiver has answered. It is zero if no connection was made.
+type response struct {
+	status     int
+	retryAfter time.Duration
+	// isUnconfirmed means that the receiver may have acted on the event without accepting it.
+	isUnconfirmed bool
 }
 
 func withDefaults(c config.Endpoint) config.Endpoint {
@@ -90,26 +83,16 @@ func withDefaults(c config.Endpoint) config.Endpoint {
 	return c
 }
 
-func newEndpoint(c config.Endpoint, tasks *task.Runner, log *slog.Logger, onLoss func()) *endpoint {
-	e := newIdleEndpoint(c, tasks, log, onLoss)
-	go e.run()
-	return e
-}
-
-// newIdleEndpoint leaves it to the caller to start the method run.
-func newIdleEndpoint(c config.Endpoint, tasks *task.Runner, log *slog.Logger, onLoss func()) *endpoint {
+// newEndpoint leaves it to the caller to start the method run.
+func newEndpoint(c config.Endpoint, q *queue, tasks *task.Runner) *endpoint {
 	c = withDefaults(c)
 	e := &endpoint{
-		Endpoint: c, format: formatNamed(c.Format), log: log.With("endpoint", c.Name), task: tasks.TaskFor("webhook", c.Name),
-		client: &http.Client{Timeout: c.Timeout}, onLoss: onLoss, sharedBytes: new(atomic.Int64),
-		wake: make(chan struct{}, 1), last: make(chan struct{}), done: make(chan struct{}),
+		Endpoint: c, format: formatNamed(c.Format), queue: q, task: tasks.TaskFor("webhook", c.Name), client: &http.Client{Timeout: c.Timeout},
+		retryNow: make(chan struct{}, 1), last: make(chan struct{}), done: make(chan struct{}),
 	}
 	e.client.CheckRedirect = e.checkRedirect
 	e.pause = e.configuredPause
-	e.attempt = func(ctx context.Context, event queuedEvent) error {
-		_, err := e.send(ctx, event)
-		return err
-	}
+	e.attempt = e.send
 	e.ctx, e.abort = context.WithCancel(context.Background())
 	return e
 }
@@ -129,130 +112,93 @@ func (e *endpoint) selectsTag(event *event) bool {
 	if len(e.Tags) == 0 || event.Action == api.ActionVulnerability {
 		return true
 	}
-	tag := event.Target.Tag
-	return tag != "" && images.AttachedTo(tag) == "" && policy.Patterns(e.Tags).Match(tag)
+	return event.Target.Tag != "" && e.selectsRelease(event.Target.Tag)
 }
 
-// queue adds an event to the queue, unless the endpoint is configured to ignore the event. If the
-// queue is full, the event is dropped, and the loss is counted and logged.
-func (e *endpoint) queue(event *event) {
-	if !e.selects(event) {
-		return
-	}
-	encoded, err := e.encode(event)
-	if err != nil {
-		e.log.Error("cannot encode an event", "error", err)
-		return
-	}
-	e.enqueue(encoded)
-}
-
-func (e *endpoint) encode(event *event) (queuedEvent, error) {
-	body, err := e.format.encode(event)
-	return queuedEvent{id: event.ID, body: body, since: time.Now(), action: event.Action, repository: event.Target.Repository, tag: event.Target.Tag}, err
-}
-
-func (e *endpoint) enqueue(event queuedEvent) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if e.bytes+len(event.body) > maxQueued {
-		e.lost++
-		e.onLoss()
-		if now := time.Now(); now.Sub(e.logged) > time.Minute {
-			e.log.Error("events are lost: the notification endpoint does not accept them, and the queue is full", "lost", e.lost)
-			e.lost, e.logged = 0, now
-		}
-		return
-	}
-	e.waiting = append(e.waiting, event)
-	e.bytes += len(event.body)
-	e.sharedBytes.Add(int64(len(event.body)))
-	select {
-	case e.wake <- struct{}{}:
-	default:
-	}
-}
-
-// next returns the oldest event in the queue, or nil if the queue is empty.
-func (e *endpoint) next() *queuedEvent {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if len(e.waiting) == 0 {
-		return nil
-	}
-	return new(e.waiting[0])
-}
-
-// removeOldest removes the oldest event from the queue. The queue must not be empty.
-func (e *endpoint) removeOldest() {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.removeFirst()
-}
-
-// removeFirst is like removeOldest, for a caller that holds e.mu.
-func (e *endpoint) removeFirst() {
-	e.bytes -= len(e.waiting[0].body)
-	e.sharedBytes.Add(-int64(len(e.waiting[0].body)))
-	e.waiting[0] = queuedEvent{} // releases the memory
-	e.waiting = e.waiting[1:]
-}
-
-func (e *endpoint) queueLength() int {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return len(e.waiting)
+// selectsRelease reports whether a tag passes the endpoint's tag patterns, and is no attachment.
+func (e *endpoint) selectsRelease(tag string) bool {
+	return images.AttachedTo(tag) == "" && (len(e.Tags) == 0 || policy.Patterns(e.Tags).Match(tag))
 }
 
 // run sends events until the queue is stopped and empty.
 func (e *endpoint) run() {
 	defer close(e.done)
-	for {
-		event := e.next()
-		if event == nil {
-			select {
-			case <-e.wake:
-				continue
-			case <-e.last:
-				if e.next() == nil {
-					return
-				}
-				continue
-			case <-e.ctx.Done():
+	for e.ctx.Err() == nil {
+		if event := e.queue.next(); event != nil {
+			e.deliver(*event)
+			continue
+		}
+		select {
+		case <-e.queue.wake:
+		case <-e.ctx.Done():
+		case <-e.last:
+			if e.queue.next() == nil {
 				return
 			}
 		}
-		if !e.deliver(*event) {
-			return
-		}
-		e.removeOldest()
 	}
 }
 
-// deliver sends an event, and retries until the receiver accepts it. It drops the event if the
-// receiver rejects it permanently (see statusError.blamesEvent), or keeps answering with an
-// ambiguous status such as 500 for maxRetryTime. It returns false if a shutdown interrupts it.
-func (e *endpoint) deliver(event queuedEvent) (finished bool) {
+// deliver sends the oldest event, and retries until the receiver accepts it, or until it is lost.
+// If a shutdown or a reload interrupts it, the event stays in the queue.
+func (e *endpoint) deliver(event queuedEvent) {
 	refusedSince := time.Now()
-	for failures := 1; ; failures++ {
-		err := e.attempt(e.ctx, event)
+	var unconfirmedSince time.Time
+	var unconfirmedAttempts int
+	for failures := 1; e.ctx.Err() == nil; failures++ {
+		select {
+		case <-e.retryNow: // It is meant for an earlier attempt.
+		default:
+		}
+		if unconfirmedAttempts == 0 {
+			unconfirmedSince = time.Now()
+		}
+		answer, err := e.attempt(e.ctx, event)
 		e.task.Report(e.ctx, err)
 		e.isFailing.Store(err != nil)
 		if err == nil {
-			return true
+			e.queue.finishOldest()
+			return
 		}
 		switch status, _ := errors.AsType[statusError](err); {
 		case status == 0 || status.blamesReceiver():
 			refusedSince = time.Now()
-		case status.blamesEvent() || time.Since(refusedSince) >= maxRetryTime:
-			e.onLoss()
-			e.log.Error("dropped an event that the endpoint rejects", "error", err, "event", string(event.body))
-			return true
+		case e.blamesEvent(status, &event) || time.Since(refusedSince) >= maxRetryTime:
+			e.queue.loseAt(0, reason(fmt.Sprintf("the receiver answered %d %s", int(status), http.StatusText(int(status)))))
+			return
 		}
-		if sleep.For(e.ctx, e.pause(failures)) != nil {
-			return false
+		if answer.isUnconfirmed {
+			unconfirmedAttempts++
+		}
+		hasHadItsTurn := answer.isUnconfirmed && unconfirmedAttempts >= maxUnconfirmed && time.Since(unconfirmedSince) >= maxRetryTime
+		if e.wait(max(e.pause(failures), answer.retryAfter), hasHadItsTurn && e.queue.Team != "") {
+			e.queue.loseAt(0, unconfirmed)
+			return
 		}
 	}
+}
+
+// wait pauses before the next attempt. If the event may yield, wait returns true as soon as a later
+// event is in the queue.
+func (e *endpoint) wait(pause time.Duration, mayYield bool) (yields bool) {
+	e.nextAttempt.Store(new(time.Now().Add(pause)))
+	defer e.nextAttempt.Store(nil)
+	end := time.After(pause)
+	var added <-chan struct{}
+	if mayYield {
+		added = e.queue.wake
+	}
+	for !mayYield || e.queue.length() == 1 {
+		select {
+		case <-added:
+			continue
+		case <-end:
+		case <-e.retryNow:
+		case <-e.ctx.Done():
+		}
+		return false
+	}
+	return true
 }
 
 func (e *endpoint) configuredPause(failures int) time.Duration {
@@ -282,45 +228,54 @@ func (s statusError) blamesReceiver() bool {
 
 // blamesEvent reports whether the status means that the receiver will never accept this event. That
 // is assumed for all 4xx statuses except 401, 403, and 404, which also occur while a receiver is
-// being deployed or its secret is being replaced.
+// being deployed or its secret is being replaced. Many receivers answer a wrong signature with 400,
+// but Argo CD Image Updater does so for every event that announces no tag.
 //
 // The result is also true for the temporary statuses 408 and 429, so check blamesReceiver first.
-func (s statusError) blamesEvent() bool {
+func (e *endpoint) blamesEvent(s statusError, event *queuedEvent) bool {
+	if s == http.StatusBadRequest && e.Secret != "" && event.announcesTag() {
+		return false
+	}
 	return s/100 == 4 && s != http.StatusUnauthorized && s != http.StatusForbidden && s != http.StatusNotFound
 }
 
-// send posts an event once, and returns the response's status, or 0. Its errors may name the
-// receiver's host, but never include the rest of the URL or the headers, which may hold a secret.
-func (e *endpoint) send(ctx context.Context, event queuedEvent) (status int, _ error) {
+// send posts an event once. Its errors may name the receiver's host, but never include the rest of
+// the URL or the headers, which may hold a secret.
+func (e *endpoint) send(ctx context.Context, event queuedEvent) (response, error) {
+	var wasSent atomic.Bool
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteRequest: func(info httptrace.WroteRequestInfo) { wasSent.Store(info.Err == nil) }})
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, e.URL, bytes.NewReader(event.body))
 	if err != nil {
-		return 0, errors.New("the endpoint's url is invalid")
+		return response{}, errors.New("the endpoint's url is invalid")
 	}
 	r.Header.Set("Content-Type", e.format.mediaType)
 	for key, values := range e.Headers {
 		r.Header[http.CanonicalHeaderKey(key)] = values
 	}
 	if key := e.Secret.Key(); key != nil {
-		sign(r.Header, key, event.id, event.body)
+		sign(r.Header, key, event.ID, event.body)
 	}
 	// Copy a configured Host header to r.Host, because net/http ignores it in r.Header.
 	r.Host = cmp.Or(r.Header.Get("Host"), r.Host)
 	resp, err := e.client.Do(r)
 	if failed, ok := errors.AsType[*url.Error](err); ok { // Do returns no other type of error.
 		if failed.Timeout() {
-			return 0, timeoutError{fmt.Errorf("%s did not respond within %s; if the receiver is slow, raise the endpoint's timeout", r.URL.Host, e.Timeout)}
+			err = fmt.Errorf("%s did not respond within %s; if the receiver is slow, raise the endpoint's timeout", r.URL.Host, e.Timeout)
+			return response{isUnconfirmed: wasSent.Load()}, timeoutError{err}
 		}
-		return 0, fmt.Errorf("cannot reach %s: %w", r.URL.Host, httperr.WithoutURL(err))
+		return response{}, fmt.Errorf("cannot reach %s: %w", r.URL.Host, httperr.WithoutURL(err))
 	}
 	defer resp.Body.Close()
 	_, _ = io.Copy(io.Discard, io.LimitReader(resp.Body, 64<<10))
+	answer := response{status: resp.StatusCode, isUnconfirmed: resp.StatusCode/100 == 3 || resp.StatusCode == http.StatusGatewayTimeout}
+	answer.retryAfter, _ = httperr.RetryAfter(resp.Header.Get("Retry-After"), maxRetryAfter)
 	if to, err := resp.Location(); resp.StatusCode/100 == 3 && err == nil {
-		return resp.StatusCode, fmt.Errorf("the endpoint redirects to %s://%s with status %d, which would drop the event; configure the final URL", to.Scheme, to.Host, resp.StatusCode)
+		return answer, fmt.Errorf("the endpoint redirects to %s://%s with status %d, which would drop the event; configure the final URL", to.Scheme, to.Host, resp.StatusCode)
 	}
 	if resp.StatusCode/100 != 2 {
-		return resp.StatusCode, statusError(resp.StatusCode)
+		return answer, statusError(resp.StatusCode)
 	}
-	return resp.StatusCode, nil
+	return answer, nil
 }
 
 // checkRedirect follows only the redirects that preserve the request. After status 301, 302, or
@@ -354,28 +309,17 @@ func (e *endpoint) removeHeaders(next *http.Request) {
 // stop closes the queue. No more events may follow.
 func (e *endpoint) stop() { close(e.last) }
 
-// end waits until a deadline for the queued events to be sent. It then stops sending, and logs the
-// events that remain unsent.
+// end waits until a deadline for the queued events to be sent. It then stops sending.
 func (e *endpoint) end(deadline time.Time) {
 	select {
 	case <-e.done:
 	case <-time.After(time.Until(deadline)):
 	}
 	e.interrupt()
-	e.logUnsent()
 }
 
 // interrupt stops sending at once. The event that was being sent stays in the queue.
 func (e *endpoint) interrupt() {
 	e.abort()
 	<-e.done
-}
-
-func (e *endpoint) logUnsent() {
-	for _, unsent := range e.waiting {
-		e.log.Warn("unsent event", "event", string(unsent.body))
-	}
-	if n := len(e.waiting); n > 0 {
-		e.log.Warn("events were not sent before the shutdown or the reload", "events", n, "error", errors.New("the endpoint does not accept events"))
-	}
 }

@@ -5,9 +5,10 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"log/slog"
+	"io"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httptrace"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -21,25 +22,25 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
 
-func (e *endpoint) sendSample() error { return e.attempt(e.ctx, queuedEvent{body: []byte("event")}) }
+func (e *endpoint) sendSample() error {
+	_, err := e.attempt(e.ctx, queuedEvent{body: []byte("event")})
+	return err
+}
+
+// idleEndpoint returns an endpoint that sends only samples.
+func idleEndpoint(c config.Endpoint) *endpoint { return newEndpoint(c, nil, task.NewRunner(nil)) }
 
 // If an endpoint accepts no events, its queue stays bounded, and the dropped events are counted.
 func TestLostEvents(t *testing.T) {
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) }))
-	defer server.Close()
-	var lost atomic.Int64
-	e := newEndpoint(config.Endpoint{Name: "e", URL: server.URL}, task.NewRunner(nil), slog.New(slog.DiscardHandler), func() { lost.Add(1) })
-	event := new(event)
-	event.Target.URL = strings.Repeat("x", 1<<20)
+	n := newNotifier(io.Discard)
+	n.addIdle(config.Endpoint{Name: "e"})
 	for range 10 {
-		e.queue(event)
+		n.Notify(nil, api.Event{User: strings.Repeat("x", 1<<20)})
 	}
-	require.EqualValues(t, 3, lost.Load(), "seven of 1 MiB and a little have room in 8 MiB")
-	e.abort()
-	close(e.last)
-	<-e.done
+	require.EqualValues(t, 3, n.Lost(), "seven of 1 MiB and a little have room in 8 MiB")
 }
 
 // If an endpoint redirects, the event either reaches the target of the redirect, or is treated as a
@@ -56,7 +57,7 @@ func TestEndpointThatRedirects(t *testing.T) {
 	}))
 	defer server.Close()
 	for status, kept := range map[int]bool{301: false, 302: false, 303: false, 307: true, 308: true} {
-		e := newEndpoint(config.Endpoint{Name: "e", URL: server.URL + "/" + strconv.Itoa(status), Timeout: time.Minute}, task.NewRunner(nil), slog.New(slog.DiscardHandler), func() {})
+		e := idleEndpoint(config.Endpoint{Name: "e", URL: server.URL + "/" + strconv.Itoa(status), Timeout: time.Minute})
 		got.Store(0)
 		err := e.sendSample()
 		if kept {
@@ -65,8 +66,6 @@ func TestEndpointThatRedirects(t *testing.T) {
 		} else {
 			require.ErrorContains(t, err, "configure the final URL")
 		}
-		e.stop()
-		e.end(time.Now().Add(FlushTimeout))
 	}
 }
 
@@ -92,20 +91,16 @@ func TestHeadersAfterRedirect(t *testing.T) {
 		{other.URL, new(true), ""},
 		{other.URL, new(false), "s3cr3t"},
 	} {
-		var log bytes.Buffer
-		e := newEndpoint(config.Endpoint{
+		e := idleEndpoint(config.Endpoint{
 			Name: "e", URL: configured.URL + "?to=" + c.to + "/s3cr3t", Timeout: time.Minute,
 			Headers: http.Header{"x-api-key": {"s3cr3t"}, "content-type": {"application/json"}}, PrivateHeaders: c.private,
-		}, task.NewRunner(nil), slog.New(slog.NewTextHandler(&log, nil)), func() {})
+		})
 		for range 2 {
 			require.NoError(t, e.sendSample())
 			header := <-received
 			require.Equal(t, c.key, header.Get("X-Api-Key"), "%+v", c)
 			require.Equal(t, "application/json", header.Get("Content-Type"))
 		}
-		e.stop()
-		e.end(time.Now().Add(FlushTimeout))
-		require.NotContains(t, log.String(), "s3cr3t")
 	}
 }
 
@@ -117,21 +112,23 @@ func TestConfiguredHeadersReplaceDefaults(t *testing.T) {
 	}))
 	defer server.Close()
 	headers := http.Header{"host": {"hooks.example.test"}, "content-type": {"application/json"}, "User-Agent": {"mine"}}
-	e := newEndpoint(config.Endpoint{Name: "e", URL: server.URL, Timeout: time.Minute, Headers: headers}, task.NewRunner(nil), slog.New(slog.DiscardHandler), func() {})
+	e := idleEndpoint(config.Endpoint{Name: "e", URL: server.URL, Timeout: time.Minute, Headers: headers})
 	require.NoError(t, e.sendSample())
-	e.stop()
-	e.end(time.Now().Add(FlushTimeout))
 }
 
 // receiverFunc is a receiver that needs no network, so that tests can use a fake clock.
 type receiverFunc func(*http.Request) (status int, err error)
 
 func (f receiverFunc) RoundTrip(r *http.Request) (*http.Response, error) {
+	if trace := httptrace.ContextClientTrace(r.Context()); r.Host != "unreachable.test" {
+		trace.WroteRequest(httptrace.WroteRequestInfo{})
+	}
 	status, err := f(r)
 	if err != nil {
 		return nil, err
 	}
-	return &http.Response{StatusCode: status, Body: http.NoBody, Request: r, Header: http.Header{"Location": {r.URL.String()}}}, nil
+	header := http.Header{"Location": {r.URL.String()}, "Retry-After": r.URL.Query()["retry"]}
+	return &http.Response{StatusCode: status, Body: http.NoBody, Request: r, Header: header}, nil
 }
 
 // A receiver fails on the first of two events for an hour. An event that it rejects must not hold
@@ -147,11 +144,12 @@ func TestFailingReceiver(t *testing.T) {
 		t.Run(strconv.Itoa(status), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var output bytes.Buffer
-				log := slog.New(slog.NewTextHandler(&output, nil))
-				tasks, start, lost := task.NewRunner(log), time.Now(), 0
+				n := newNotifier(&output)
+				tasks, start := n.opt.Tasks, time.Now()
 				var got []string
 				c := config.Endpoint{Name: "e", URL: "http://user:s3cr3t@127.0.0.1/s3cr3t?key=s3cr3t", Format: "cloudevents", Backoff: 10 * time.Second}
-				e := newEndpoint(c, tasks, log, func() { lost++ })
+				n.SetEndpoints([]config.Endpoint{c})
+				e := n.endpoints[0]
 				e.client.Transport = receiverFunc(func(r *http.Request) (int, error) {
 					var received cloudEvent
 					assert.NoError(t, json.NewDecoder(r.Body).Decode(&received))
@@ -168,18 +166,16 @@ func TestFailingReceiver(t *testing.T) {
 					return status, nil
 				})
 				for _, name := range []string{"first", "second"} {
-					var next event
-					next.Target.Repository = name
-					e.queue(&next)
+					n.Notify(nil, api.Event{Repository: name})
 				}
 				time.Sleep(30 * time.Minute)
 				require.Equal(t, len(want) == 2, tasks.Statuses()[0].FailingFor() > 29*time.Minute)
-				require.Equal(t, 2*(len(want)-1), e.queueLength())
+				require.Equal(t, 2*(len(want)-1), e.queue.length())
 				time.Sleep(time.Hour)
 				e.stop()
 				e.end(time.Now().Add(FlushTimeout))
 				require.Equal(t, want, got)
-				require.Equal(t, 2-len(want), lost)
+				require.EqualValues(t, 2-len(want), n.Lost())
 				require.Zero(t, tasks.Statuses()[0].FailingFor())
 				require.Contains(t, output.String(), "task=webhook target=e")
 				require.Equal(t, status == hangs, strings.Contains(output.String(), "raise the endpoint's timeout"))
@@ -187,4 +183,38 @@ func TestFailingReceiver(t *testing.T) {
 			})
 		})
 	}
+}
+
+// attemptsAt returns the times of the attempts to send one event, which all get the same status.
+func attemptsAt(c config.Endpoint, status int, e api.Event) (times []time.Duration) {
+	n, began := newNotifier(io.Discard), time.Now()
+	n.SetEndpoints([]config.Endpoint{c})
+	n.endpoints[0].client.Transport = receiverFunc(func(*http.Request) (int, error) {
+		times = append(times, time.Since(began))
+		return status, nil
+	})
+	n.Notify(nil, e)
+	time.Sleep(6 * time.Minute)
+	n.Close()
+	return times
+}
+
+func TestOnlyASignedPushOfATagSurvives400(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		signed := config.Endpoint{URL: "http://receiver.test", Secret: config.NewWebhookSecret()}
+		times := attemptsAt(signed, http.StatusBadRequest, pushTo("shop", "v1"))
+		require.Equal(t, maxRetryTime, times[len(times)-1].Truncate(time.Minute))
+		require.Len(t, attemptsAt(signed, http.StatusBadRequest, pushTo("shop", "")), 1)
+		require.Len(t, attemptsAt(signed, http.StatusBadRequest, api.Event{Action: api.ActionDelete, Tags: []string{"v1"}}), 1)
+		require.Len(t, attemptsAt(config.Endpoint{URL: signed.URL}, http.StatusBadRequest, pushTo("shop", "v1")), 1)
+	})
+}
+
+func TestRetryAfterIsHonoredUpToALimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for header, pause := range map[string]time.Duration{"60": time.Minute, "86400": maxRetryAfter, "0": 200 * time.Millisecond} {
+			times := attemptsAt(config.Endpoint{URL: "http://receiver.test?retry=" + header}, http.StatusTooManyRequests, pushTo("shop", "v1"))
+			require.Equal(t, pause, times[1], header)
+		}
+	})
 }

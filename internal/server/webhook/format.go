@@ -16,21 +16,49 @@ type event struct {
 	notifications.Event
 	Findings []scan.Finding `json:"findings,omitempty"` // vulnerabilities from a scan; not part of Distribution's format
 	registry url.URL        // the registry's public URL, with only the scheme and the host
+	prefix   string         // the path before /v2 and /ui in the registry's public URLs
 	blob     bool           // the target is a blob, not a manifest or a tag
+
+	findingCount int       // including those beyond maxFindings
+	stamp        time.Time // see summary.Stamp
 }
 
 // eventFormat encodes events as request bodies.
 type eventFormat struct {
-	mediaType string
-	encode    func(*event) ([]byte, error)
+	name, mediaType string
+	encode          func(*event) ([]byte, error)
 }
 
 // formatNamed returns the event format that the configuration key "format" of an endpoint selects.
 func formatNamed(name string) eventFormat {
-	if name == "cloudevents" {
-		return eventFormat{"application/cloudevents+json; charset=utf-8", encodeCloudEvent}
+	switch name {
+	case "cloudevents":
+		return eventFormat{name, "application/cloudevents+json; charset=utf-8", encodeCloudEvent}
+	case "chat":
+		return eventFormat{name, "application/json", encodeChat}
 	}
-	return eventFormat{notifications.EventsMediaType, encodeEnvelope}
+	return eventFormat{"distribution", notifications.EventsMediaType, encodeEnvelope}
+}
+
+// encodings encodes an event once for each format, however many webhooks get it.
+type encodings struct {
+	event
+	bodies map[string][]byte
+}
+
+func (e *encodings) in(format eventFormat) (queuedEvent, error) {
+	if e.bodies == nil {
+		e.bodies = make(map[string][]byte)
+	}
+	if e.bodies[format.name] == nil {
+		body, err := format.encode(&e.event)
+		if err != nil {
+			return queuedEvent{}, err
+		}
+		e.bodies[format.name] = body
+	}
+	s := summary{ID: e.ID, Action: e.Action, Repository: e.Target.Repository, Tag: e.Target.Tag, Stamp: e.stamp}
+	return queuedEvent{summary: s, body: e.bodies[format.name], since: time.Now()}, nil
 }
 
 // encodeEnvelope encodes an event as Distribution's notifications.Envelope.

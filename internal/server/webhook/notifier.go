@@ -1,7 +1,8 @@
-// Package webhook sends the registry's events to HTTP endpoints.
 package webhook
 
 import (
+	"cmp"
+	"context"
 	"log/slog"
 	"net"
 	"net/http"
@@ -21,29 +22,51 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
 
+// Options connect a Notifier to the registry. Tasks and Log are required.
+type Options struct {
+	Public *url.URL // the registry's public URL, from the setting http.host
+	Tasks  *task.Runner
+	Log    *slog.Logger
+	// Disk stores the queues. With it, the caller must call Resume.
+	Disk Disk
+	// Now reads the clock from which the storage takes the times of tags. Default: time.Now.
+	Now        func() time.Time
+	OnTeamLoss func(TeamLoss)
+
+	transport http.RoundTripper // of the configuration's endpoints; nil except in tests
+}
+
 // Notifier sends events to the endpoints that the "notifications" section of the configuration
 // lists, and to the webhooks of teams.
 type Notifier struct {
 	mu        sync.RWMutex
 	endpoints []*endpoint
 	teams     teamEndpoints
+	queues    map[string]*queue // by owner.key, including those of stopped webhooks
 
-	tasks  *task.Runner
-	log    *slog.Logger
+	opt    Options
+	shared queues
+	waited sync.Map // how long each *http.Request has waited for a slow journal, as an *atomic.Int64
 	source notifications.SourceRecord
-	public *url.URL // the registry's public URL, from the setting http.host; nil if it is not set
-	prefix string   // the path prefix of the registry's URLs, from the setting http.prefix
-	scheme string   // "https" if this process serves TLS, and otherwise "http"
-	lost   atomic.Uint64
+	prefix string // the path prefix of the registry's URLs, from the setting http.prefix
+	scheme string // "https" if this process serves TLS, and otherwise "http"
 }
 
-// New returns a Notifier. public is the registry's public URL from http.host, and may be nil.
-func New(c *config.Config, public *url.URL, tasks *task.Runner, log *slog.Logger) *Notifier {
-	n := &Notifier{tasks: tasks, log: log, public: public, prefix: c.HTTP.Prefix, scheme: "http"}
+// New returns a Notifier with the events that the previous run has stored.
+func New(c *config.Config, opt Options) *Notifier {
+	if opt.Now == nil {
+		opt.Now = time.Now
+	}
+	n := &Notifier{opt: opt, queues: make(map[string]*queue), prefix: c.HTTP.Prefix, scheme: "http"}
+	n.shared.losses = &losses{log: opt.Log, onTeamLoss: opt.OnTeamLoss}
 	if c.HTTP.TLS.Certificate != "" || c.HTTP.TLS.LetsEncrypt.CacheFile != "" {
 		n.scheme = "https"
 	}
-	n.teams.transport = newTeamTransport()
+	n.teams = teamEndpoints{transport: newTeamTransport(), byID: make(map[string]*teamEndpoint), byNamespace: make(map[string][]*teamEndpoint)}
+	if opt.Disk != nil {
+		n.shared.journal = newJournal(opt.Disk, n.snapshot, opt.Log)
+		n.shared.journal.start(n.restore())
+	}
 	n.SetEndpoints(c.Notifications.Endpoints)
 	host, err := os.Hostname()
 	if err != nil {
@@ -55,22 +78,93 @@ func New(c *config.Config, public *url.URL, tasks *task.Runner, log *slog.Logger
 	return n
 }
 
+// queueOf returns the queue of a webhook, which it creates if necessary. It requires n.mu.
+func (n *Notifier) queueOf(o owner) *queue {
+	if n.queues[o.key()] == nil {
+		n.queues[o.key()] = &queue{owner: o, shared: &n.shared, wake: make(chan struct{}, 1)}
+	}
+	return n.queues[o.key()]
+}
+
 // maxFindings limits the number of vulnerabilities that one event lists.
 const maxFindings = 100
 
-// Notify queues an event for each endpoint whose filters select it. It does not block. An event
-// with several tags is sent once for each tag. r is the request that caused the event, or nil if
-// the registry acted on its own.
+// Notify queues an event for each endpoint whose filters select it, and waits briefly until the
+// event is on the disk. An event with several tags is sent once for each tag. r is the request that
+// caused the event, or nil if the registry acted on its own.
 //
 // A new kind of action needs no change in this package. Declare its constant next to
 // api.ActionPush, and add it to the list with which package config validates ignore.actions.
 func (n *Notifier) Notify(r *http.Request, e api.Event) {
+	isDurable := n.shared.journal != nil && !e.Blob && e.Action != api.ActionPull
+	if n.enqueue(r, e, isDurable) && isDurable {
+		n.awaitJournal(r)
+	}
+}
+
+// awaitJournal lets all events of a request share maxWait.
+func (n *Notifier) awaitJournal(r *http.Request) {
+	waited := new(atomic.Int64)
+	if r != nil {
+		if known, isKnown := n.waited.LoadOrStore(r, waited); isKnown {
+			waited = known.(*atomic.Int64)
+		} else {
+			context.AfterFunc(r.Context(), func() { n.waited.Delete(r) })
+		}
+	}
+	began := time.Now()
+	n.shared.journal.await(maxWait - time.Duration(waited.Load()))
+	waited.Add(int64(time.Since(began)))
+}
+
+// enqueue reports whether any webhook has selected the event.
+func (n *Notifier) enqueue(r *http.Request, e api.Event, isDurable bool) (isSelected bool) {
 	n.mu.RLock()
 	defer n.mu.RUnlock()
-	if len(n.endpoints) == 0 && !n.teams.mayWant(e) {
-		return
+	teams := n.teams.wanting(e)
+	if len(n.endpoints)+len(teams) == 0 {
+		return false
 	}
-	out := event{blob: e.Blob, Findings: e.Findings[:min(len(e.Findings), maxFindings)]}
+	offer := func(out event, endpoints []*endpoint) {
+		encoded := encodings{event: out}
+		for _, to := range endpoints {
+			if !to.selects(&out) {
+				continue
+			}
+			queued, err := encoded.in(to.format)
+			if err != nil {
+				to.queue.logger(n.opt.Log).Error("cannot encode an event", "error", err)
+				continue
+			}
+			to.queue.add(queued, isDurable)
+			isSelected = true
+		}
+	}
+	out := n.describe(r, e)
+	tags := e.Tags
+	if len(tags) == 0 {
+		tags = []string{""}
+	}
+	for _, tag := range tags {
+		out.ID = uuid.NewV4().String()
+		out.Timestamp = time.Now()
+		out.Target.Tag = tag
+		offer(out, n.endpoints)
+		offer(out.withoutClient(), teams)
+		n.trimTeams()
+	}
+	return isSelected
+}
+
+// withoutClient returns the event with only the part of the request that names the registry.
+func (e event) withoutClient() event {
+	e.Request = notifications.RequestRecord{Host: e.registry.Host}
+	return e
+}
+
+// describe returns an event without its ID, its time, and its tag.
+func (n *Notifier) describe(r *http.Request, e api.Event) event {
+	out := event{blob: e.Blob, Findings: e.Findings[:min(len(e.Findings), maxFindings)], findingCount: len(e.Findings), stamp: n.opt.Now().UTC()}
 	out.Action = e.Action
 	out.Source = n.source
 	out.Actor.Name = e.User
@@ -79,41 +173,29 @@ func (n *Notifier) Notify(r *http.Request, e api.Event) {
 	} else {
 		r = &http.Request{Host: n.source.Addr, Header: http.Header{"X-Forwarded-Proto": {n.scheme}}}
 	}
-	out.registry = api.PublicOrigin(r, n.public)
+	out.registry = api.PublicOrigin(r, n.opt.Public)
+	out.prefix = api.PublicPath(r, n.opt.Public, n.prefix)
+	out.Request.Host = cmp.Or(out.Request.Host, out.registry.Host)
 	target := &out.Target
 	target.Repository, target.FromRepository = e.Repository, e.From
 	target.MediaType = e.MediaType
 	target.Digest = e.Digest
 	target.Size = e.Size
 	target.Length = e.Size
-	if e.Action != api.ActionDelete {
+	if e.Action != api.ActionDelete && e.Action != ActionTest {
 		kind := "manifests"
 		if e.Blob {
 			kind = "blobs"
 		}
 		location := out.registry
-		location.Path = path.Join("/", api.PublicPath(r, n.public, n.prefix), "v2", e.Repository, kind, e.Digest.String())
+		location.Path = path.Join("/", out.prefix, "v2", e.Repository, kind, e.Digest.String())
 		target.URL = location.String()
 	}
-	tags := e.Tags
-	if len(tags) == 0 {
-		tags = []string{""}
-	}
-	for _, tag := range tags {
-		out.ID = uuid.NewV4().String()
-		out.Timestamp = time.Now()
-		target.Tag = tag
-		for _, to := range n.endpoints {
-			to.queue(&out)
-		}
-		if n.teams.mayWant(e) {
-			n.teams.queue(out)
-		}
-	}
+	return out
 }
 
-// Lost returns the number of events that were dropped.
-func (n *Notifier) Lost() uint64 { return n.lost.Load() }
+// Lost returns the number of events that the endpoints of the configuration have lost.
+func (n *Notifier) Lost() uint64 { return n.shared.losses.configured.Load() }
 
 // Queued returns the number of waiting events for each endpoint.
 func (n *Notifier) Queued() map[string]int {
@@ -121,13 +203,13 @@ func (n *Notifier) Queued() map[string]int {
 	defer n.mu.RUnlock()
 	queued := make(map[string]int, len(n.endpoints))
 	for _, e := range n.endpoints {
-		queued[e.Name] = e.queueLength()
+		queued[e.Name] = e.queue.length()
 	}
 	return queued
 }
 
 // Close keeps sending the queued events for up to a few seconds. It then logs the events that
-// remain unsent, one per line, so that an operator can send them manually.
+// remain unsent, one per line, so that an operator can send those that are not stored.
 func (n *Notifier) Close() {
 	n.mu.RLock()
 	all := slices.Clone(n.endpoints)
@@ -143,4 +225,20 @@ func (n *Notifier) Close() {
 		e.end(deadline)
 	}
 	(&http.Client{Transport: n.teams.transport}).CloseIdleConnections()
+	isStored := n.shared.journal.close()
+	for _, q := range n.allQueues() {
+		n.logUnsent(q, isStored)
+		q.lose(notStored, func(e *queuedEvent) bool { return !isStored || e.recordSize == 0 })
+	}
+	n.shared.losses.summarize()
+}
+
+func (n *Notifier) logUnsent(q *queue, isStored bool) {
+	log, events := q.logger(n.opt.Log), q.events()
+	for _, unsent := range events {
+		log.Warn("unsent event", "stored", isStored && unsent.recordSize > 0, "event", string(unsent.body))
+	}
+	if len(events) > 0 {
+		log.Warn("events were not sent before the shutdown or the reload", "events", len(events))
+	}
 }

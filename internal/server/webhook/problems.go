@@ -15,22 +15,12 @@ func (n *Notifier) Problems(grace time.Duration) (list []problem.Problem) {
 	n.mu.RLock()
 	defer n.mu.RUnlock()
 	for _, e := range n.endpoints {
-		if e.isFailing.Load() || e.lag() <= grace {
+		if e.isFailing.Load() || e.queue.isHeldBack() || e.queue.lag() <= grace {
 			continue
 		}
-		p := lagging.New(fmt.Sprintf("The webhook %q cannot keep up, and a restart would lose its events. Events that wait: %d.", e.Name, e.queueLength()),
+		p := lagging.New(fmt.Sprintf("The webhook %q cannot keep up. Events that wait: %d.", e.Name, e.queue.length()),
 			"Make the receiver respond sooner, or wait for the end of a burst. Once the queue is empty, you can filter the events with ignore and repositories.")
 		list = append(list, p.Dismissible(e.Name))
 	}
 	return list
-}
-
-// lag returns how long the oldest event has waited, or 0 if the queue is empty.
-func (e *endpoint) lag() time.Duration {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if len(e.waiting) == 0 {
-		return 0
-	}
-	return time.Since(e.waiting[0].since)
 }

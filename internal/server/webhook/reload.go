@@ -10,46 +10,39 @@ import (
 
 // SetEndpoints replaces the endpoints of the configuration. An unchanged endpoint is not disturbed.
 // A changed one keeps its queue if it has the same name and format, so that correcting a URL loses
-// no event. The events of any other endpoint are logged as unsent.
+// no event. The events of any other endpoint are lost.
 func (n *Notifier) SetEndpoints(configured []config.Endpoint) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	previous := make(map[string]*endpoint)
+	configured = enabled(configured)
+	running := make(map[string]*endpoint)
 	for _, e := range n.endpoints {
-		previous[e.Name] = e
+		if slices.ContainsFunc(configured, func(c config.Endpoint) bool { return reflect.DeepEqual(e.Endpoint, withDefaults(c)) }) {
+			running[e.Name] = e
+			continue
+		}
+		e.interrupt()
+		e.task.Skip()
 	}
 	n.endpoints = nil
-	for _, c := range enabled(configured) {
-		e := previous[c.Name]
-		delete(previous, c.Name)
-		if e == nil || !reflect.DeepEqual(e.Endpoint, withDefaults(c)) {
-			e = n.replace(e, c)
+	isUsed := make(map[*queue]bool)
+	for _, c := range configured {
+		e := running[c.Name]
+		if e == nil {
+			e = newEndpoint(c, n.queueOf(owner{Name: c.Name, Format: formatNamed(c.Format).name}), n.opt.Tasks)
+			e.client.Transport = n.opt.transport
+			go e.run()
 		}
 		n.endpoints = append(n.endpoints, e)
+		isUsed[e.queue] = true
 	}
-	for _, removed := range previous {
-		removed.interrupt()
-		removed.logUnsent()
-		removed.task.Skip()
+	for key, q := range n.queues {
+		if q.Team == "" && !isUsed[q] {
+			n.logUnsent(q, false)
+			q.lose(endpointGone, anyEvent)
+			delete(n.queues, key)
+		}
 	}
-}
-
-// replace starts an endpoint in the place of old, which may be nil.
-func (n *Notifier) replace(old *endpoint, c config.Endpoint) *endpoint {
-	e := newEndpoint(c, n.tasks, n.log, func() { n.lost.Add(1) })
-	if old == nil {
-		return e
-	}
-	old.interrupt()
-	old.task.Skip()
-	if old.format.mediaType != e.format.mediaType {
-		old.logUnsent()
-		return e
-	}
-	for _, event := range old.waiting {
-		e.enqueue(event)
-	}
-	return e
 }
 
 // enabled returns the endpoints that are not disabled, with unique names. The configuration allows

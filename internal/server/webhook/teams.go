@@ -5,18 +5,14 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"log/slog"
 	"net"
 	"net/http"
 	"path"
 	"slices"
 	"strconv"
 	"sync"
-	"sync/atomic"
 	"time"
 	"uuid"
-
-	"github.com/distribution/distribution/v3/notifications"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/ctxlock"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
@@ -29,6 +25,8 @@ const (
 	// maxQueuedOfTeams limits the total size of the queues of all teams, in bytes. Each webhook's
 	// oldest event, which is being sent, can exceed it.
 	maxQueuedOfTeams = 32 << 20
+	// TeamTimeout limits an attempt. It is the longest that Standard Webhooks recommends.
+	TeamTimeout = 30 * time.Second
 	// maxTeamBackoff is the longest pause between two attempts to reach a team's receiver.
 	maxTeamBackoff = 5 * time.Minute
 	// keptDeliveries is the number of attempts that Deliveries returns.
@@ -44,8 +42,8 @@ var errStopped = errors.New("the webhook is stopped")
 // TeamHook is a webhook that a team has added. Its receiver is not trusted, so it gets no redirect
 // followed, and nothing but the status of its responses is kept.
 type TeamHook struct {
-	ID        string // a webhook never changes
-	Namespace string
+	ID              string // a webhook never changes
+	Team, Namespace string
 	config.Endpoint
 	Actions []string
 	// MaySend is called before each attempt.
@@ -66,7 +64,6 @@ type teamEndpoint struct {
 	*endpoint
 	hook    TeamHook
 	testing ctxlock.Mutex
-	dropped atomic.Int64
 
 	recording  sync.Mutex
 	deliveries []Delivery // oldest first
@@ -78,7 +75,6 @@ type teamEndpoints struct {
 	byNamespace map[string][]*teamEndpoint
 	transport   http.RoundTripper
 
-	bytes    atomic.Int64 // of all queues
 	trimming sync.Mutex
 }
 
@@ -90,120 +86,146 @@ func newTeamTransport() *http.Transport {
 	}
 }
 
-// SetTeamHooks replaces the webhooks of teams. Those that remain keep their queues.
-func (n *Notifier) SetTeamHooks(hooks []TeamHook) {
+// SetTeamHooks replaces the webhooks of teams, after a successful read. Those that remain keep
+// their queues, and the others lose them. isStored tells the stopped ones, which keep their counts.
+func (n *Notifier) SetTeamHooks(running []TeamHook, isStored func(id string) bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	all := &n.teams
 	previous := all.byID
 	all.byID = make(map[string]*teamEndpoint)
-	all.byNamespace = make(map[string][]*teamEndpoint)
-	for _, hook := range hooks {
+	clear(all.byNamespace)
+	for _, hook := range running {
 		e := previous[hook.ID]
 		delete(previous, hook.ID)
 		if e == nil {
-			e = all.start(hook)
+			e = n.start(hook)
 		}
-		all.byID[hook.ID] = e
-		all.byNamespace[hook.Namespace] = append(all.byNamespace[hook.Namespace], e)
+		all.add(e)
 	}
 	for _, removed := range previous {
 		removed.interrupt()
-		all.bytes.Add(-int64(removed.bytes))
+	}
+	for key, q := range n.queues {
+		switch {
+		case q.Team == "", all.byID[q.ID] != nil:
+		case isStored(q.ID):
+			q.lose(hookStopped, anyEvent)
+		default:
+			q.lose(hookRemoved, anyEvent)
+			delete(n.queues, key)
+		}
 	}
 }
 
-func (all *teamEndpoints) start(hook TeamHook) *teamEndpoint {
+// StopTeamHooks stops the running webhooks of teams, which lose their queues. Restored events whose
+// webhook is not yet known keep waiting.
+func (n *Notifier) StopTeamHooks() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, e := range n.teams.byID {
+		e.interrupt()
+		e.queue.lose(hookStopped, anyEvent)
+	}
+	clear(n.teams.byID)
+	clear(n.teams.byNamespace)
+}
+
+// AddTeamHook starts a team's webhook, unless it is running.
+func (n *Notifier) AddTeamHook(hook TeamHook) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.teams.byID[hook.ID] == nil {
+		n.teams.add(n.start(hook))
+	}
+}
+
+func (all *teamEndpoints) add(e *teamEndpoint) {
+	all.byID[e.hook.ID] = e
+	all.byNamespace[e.hook.Namespace] = append(all.byNamespace[e.hook.Namespace], e)
+}
+
+func (n *Notifier) start(hook TeamHook) *teamEndpoint {
+	hook.Timeout = TeamTimeout
 	e := &teamEndpoint{hook: hook, testing: ctxlock.New()}
-	// Failures concern only the team, so they reach neither the log nor the registry's tasks.
-	e.endpoint = newIdleEndpoint(hook.Endpoint, task.NewRunner(nil), slog.New(slog.DiscardHandler), func() { e.dropped.Add(1) })
-	e.client.Transport = all.transport
+	// Failed attempts concern only the team, so they reach neither the log nor the registry's tasks.
+	e.endpoint = newEndpoint(hook.Endpoint, n.queueOf(owner{Name: hook.Name, Team: hook.Team, ID: hook.ID}), task.NewRunner(nil))
+	e.client.Transport = n.teams.transport
 	e.client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
-	e.sharedBytes = &all.bytes
 	e.pause = func(failures int) time.Duration { return min(maxTeamBackoff, time.Second<<min(failures-1, 10)) }
-	e.attempt = func(ctx context.Context, event queuedEvent) error {
-		_, err := e.sendAndRecord(ctx, event)
-		return err
+	e.attempt = func(ctx context.Context, event queuedEvent) (response, error) {
+		answer, err := e.sendUnlessStopped(ctx, event)
+		e.record(event, answer, err)
+		return answer, err
 	}
 	go e.run()
 	return e
 }
 
-// mayWant reports whether an event is of a kind that teams get. The source of a followed repository
-// has already sent its changes.
-func (all *teamEndpoints) mayWant(e api.Event) bool {
-	return len(all.byID) > 0 && !e.Blob && e.Action != api.ActionPull && !images.IsFollowActor(e.User)
-}
-
-// queue offers an event to the webhooks of the team that owns its repository.
-func (all *teamEndpoints) queue(e event) {
-	e.Request = notifications.RequestRecord{} // It has the client's address.
-	for name := e.Target.Repository; name != path.Dir(name); name = path.Dir(name) {
+// wanting returns the webhooks of the team that owns an event's repository, if they take its kind.
+// The source of a followed repository has already sent its changes.
+func (all *teamEndpoints) wanting(e api.Event) (list []*endpoint) {
+	if len(all.byID) == 0 || e.Blob || e.Action == api.ActionPull || images.IsFollowActor(e.User) {
+		return nil
+	}
+	for name := e.Repository; name != path.Dir(name); name = path.Dir(name) {
 		for _, to := range all.byNamespace[name] {
 			if slices.Contains(to.hook.Actions, e.Action) && to.hook.MaySend() {
-				to.queue(&e)
+				list = append(list, to.endpoint)
 			}
 		}
 	}
-	if all.bytes.Load() > maxQueuedOfTeams {
-		all.trim()
-	}
+	return list
 }
 
-// trim drops events from the longest queues. It frees more than it must, so that few pushes pay
-// for the search.
-func (all *teamEndpoints) trim() {
-	all.trimming.Lock()
-	defer all.trimming.Unlock()
-	if all.bytes.Load() <= maxQueuedOfTeams {
+// trimTeams drops events from the longest queues of teams, if they exceed their limit. It frees
+// more than it must, so that few pushes pay for the search. It requires n.mu.
+func (n *Notifier) trimTeams() {
+	n.teams.trimming.Lock()
+	defer n.teams.trimming.Unlock()
+	if n.shared.teamBytes.Load() <= maxQueuedOfTeams {
 		return
 	}
-	type queue struct {
-		*teamEndpoint
-		length int
+	type measured struct {
+		*queue
+		before int
 	}
-	var queues []queue
-	for _, e := range all.byID {
-		queues = append(queues, queue{e, e.queueLength()})
+	var queues []measured
+	for _, q := range n.queues {
+		if q.Team != "" {
+			queues = append(queues, measured{q, q.length()})
+		}
 	}
-	slices.SortFunc(queues, func(a, b queue) int { return cmp.Compare(b.length, a.length) })
-	for length := queues[0].length; length > 1; length-- {
+	slices.SortFunc(queues, func(a, b measured) int { return cmp.Compare(b.before, a.before) })
+	for length := queues[0].before; length > 1; length-- {
 		for _, q := range queues {
-			if all.bytes.Load() <= maxQueuedOfTeams/100*99 {
+			if n.shared.teamBytes.Load() <= maxQueuedOfTeams/100*99 {
 				return
 			}
-			if q.length < length {
+			if q.before < length {
 				break
 			}
-			q.dropOldestWaiting()
+			q.loseAt(1, queueFull) // The oldest event is being sent.
 		}
 	}
 }
 
-// dropOldestWaiting drops the event after the one that is being sent, if there is one.
-func (e *teamEndpoint) dropOldestWaiting() {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if len(e.waiting) > 1 {
-		e.waiting[0], e.waiting[1] = e.waiting[1], e.waiting[0]
-		e.removeFirst()
-		e.onLoss()
+func (e *teamEndpoint) sendUnlessStopped(ctx context.Context, event queuedEvent) (response, error) {
+	if !e.hook.MaySend() {
+		return response{}, errStopped
 	}
+	return e.send(ctx, event)
 }
 
-func (e *teamEndpoint) sendAndRecord(ctx context.Context, event queuedEvent) (Delivery, error) {
-	status, err := 0, errStopped
-	if e.hook.MaySend() {
-		status, err = e.send(ctx, event)
-	}
+func (e *teamEndpoint) record(event queuedEvent, answer response, err error) Delivery {
 	d := Delivery{
-		Time: time.Now(), Webhook: e.Name, Action: event.action, Repository: event.repository, Tag: event.tag,
-		Accepted: err == nil, Outcome: outcomeOf(status, err),
+		Time: time.Now(), Webhook: e.Name, Action: event.Action, Repository: event.Repository, Tag: event.Tag,
+		Accepted: err == nil, Outcome: outcomeOf(answer.status, err),
 	}
 	e.recording.Lock()
 	defer e.recording.Unlock()
 	e.deliveries = append(e.deliveries[max(0, len(e.deliveries)+1-keptDeliveries):], d)
-	return d, err
+	return d
 }
 
 // outcomeOf uses only fixed texts, because the errors of net/http can quote the response.
@@ -231,8 +253,9 @@ func (n *Notifier) teamEndpoint(id string) *teamEndpoint {
 	return n.teams.byID[id]
 }
 
-// Test sends one event to a team's webhook, ahead of its queue and without retries. It returns
-// false if the webhook is not running, or if the request ends during an earlier test.
+// Test sends one event to a team's webhook, ahead of its queue and without retries. After a
+// success, the waiting events are retried at once. Test returns false if the webhook is not
+// running, or if the request ends during an earlier test.
 func (n *Notifier) Test(r *http.Request, id, user string) (_ Delivery, wasSent bool) {
 	e := n.teamEndpoint(id)
 	if e == nil {
@@ -242,29 +265,48 @@ func (n *Notifier) Test(r *http.Request, id, user string) (_ Delivery, wasSent b
 		return Delivery{}, false
 	}
 	defer e.testing.Unlock()
-	test := event{registry: api.PublicOrigin(r, n.public)}
+	test := encodings{event: n.describe(r, api.Event{Action: ActionTest, Repository: e.hook.Namespace, User: user}).withoutClient()}
 	test.ID = uuid.NewV4().String()
 	test.Timestamp = time.Now()
-	test.Action = ActionTest
-	test.Source = n.source
-	test.Actor.Name = user
-	test.Target.Repository = e.hook.Namespace
-	encoded, err := e.encode(&test)
+	encoded, err := test.in(e.format)
 	if err != nil {
 		return Delivery{}, false
 	}
-	d, _ := e.sendAndRecord(r.Context(), encoded) // The delivery describes the error.
+	answer, err := e.sendUnlessStopped(r.Context(), encoded)
+	d := e.record(encoded, answer, err)
+	if d.Accepted {
+		signal(e.retryNow)
+	}
 	return d, true
 }
 
-// Backlog returns the number of events that wait for a team's webhook, and of those that it has
-// lost since it started.
-func (n *Notifier) Backlog(id string) (waiting, lost int) {
-	e := n.teamEndpoint(id)
-	if e == nil {
-		return 0, 0
+// HookState describes a team's webhook on this machine.
+type HookState struct {
+	Waiting, Lost int
+	Last          *Delivery // nil if nothing was sent since the start
+	NextAttempt   time.Time // zero except during the pause after a failure
+}
+
+// StateOf returns the state of a team's webhook, which need not be running.
+func (n *Notifier) StateOf(id string) (s HookState) {
+	n.mu.RLock()
+	defer n.mu.RUnlock()
+	if q := n.queues[id]; q != nil {
+		s.Waiting, s.Lost = q.backlog()
 	}
-	return e.queueLength(), int(e.dropped.Load())
+	e := n.teams.byID[id]
+	if e == nil {
+		return s
+	}
+	if next := e.nextAttempt.Load(); next != nil {
+		s.NextAttempt = *next
+	}
+	e.recording.Lock()
+	defer e.recording.Unlock()
+	if len(e.deliveries) > 0 {
+		s.Last = new(e.deliveries[len(e.deliveries)-1])
+	}
+	return s
 }
 
 // Deliveries returns the latest attempts of the webhooks in a namespace, newest first.

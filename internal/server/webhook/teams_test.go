@@ -2,11 +2,14 @@ package webhook
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"io"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"runtime"
 	"strings"
 	"sync"
@@ -23,16 +26,23 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/datadir"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
 func newNotifier(log io.Writer) *Notifier {
 	logger := slog.New(slog.NewTextHandler(log, nil))
-	return New(new(config.Config), nil, task.NewRunner(logger), logger)
+	return New(new(config.Config), Options{Tasks: task.NewRunner(logger), Log: logger})
+}
+
+// runTeamHooks removes all other webhooks of teams.
+func (n *Notifier) runTeamHooks(hooks []TeamHook) {
+	n.SetTeamHooks(hooks, func(string) bool { return false })
 }
 
 func hookOf(team, url string) TeamHook {
 	return TeamHook{
-		ID: team, Namespace: "teams/" + team, Endpoint: config.Endpoint{Name: "deploy", URL: url},
+		ID: team, Team: team, Namespace: "teams/" + team, Endpoint: config.Endpoint{Name: "deploy", URL: url},
 		Actions: []string{api.ActionPush}, MaySend: func() bool { return true },
 	}
 }
@@ -66,7 +76,7 @@ func TestTheStandardLibraryVerifiesSignatures(t *testing.T) {
 	n := newNotifier(io.Discard)
 	hook := hookOf("shop", server.URL)
 	hook.Secret = secret
-	n.SetTeamHooks([]TeamHook{hook})
+	n.runTeamHooks([]TeamHook{hook})
 	n.SetEndpoints([]config.Endpoint{{Name: "file", URL: server.URL, Format: "cloudevents", Secret: secret}})
 	n.Notify(nil, pushTo("shop", "v1"))
 	d, _ := n.Test(httptest.NewRequest(http.MethodPost, "/", nil), "shop", "lea")
@@ -89,7 +99,7 @@ func TestATeamsReceiverCannotRedirectOrBeRead(t *testing.T) {
 	defer server.Close()
 	var log bytes.Buffer
 	n := newNotifier(&log)
-	n.SetTeamHooks([]TeamHook{hookOf("shop", server.URL+"/s3cr3t?s3cr3t")})
+	n.runTeamHooks([]TeamHook{hookOf("shop", server.URL+"/s3cr3t?s3cr3t")})
 	const end = "\r\nConnection: close\r\nContent-Length: 6\r\n\r\ns3cr3t"
 	outcomes := map[string]string{
 		"HTTP/1.1 500 s3cr3t" + end: "500 Internal Server Error",
@@ -117,7 +127,7 @@ func TestATeamGetsOnlyItsOwnChanges(t *testing.T) {
 		bodies = append(bodies, string(body))
 		return http.StatusOK, err
 	})
-	n.SetTeamHooks([]TeamHook{hookOf("shop", "http://receiver.test")})
+	n.runTeamHooks([]TeamHook{hookOf("shop", "http://receiver.test")})
 	client := httptest.NewRequest(http.MethodPut, "/", nil)
 	for _, change := range []func(*api.Event){
 		func(*api.Event) {},
@@ -134,6 +144,7 @@ func TestATeamGetsOnlyItsOwnChanges(t *testing.T) {
 	n.Close()
 	require.Len(t, bodies, 1)
 	require.NotContains(t, bodies[0], client.RemoteAddr)
+	require.Contains(t, bodies[0], `"request":{"id":"","host":"example.com",`)
 }
 
 func TestRetriesOfATeamSlowDownAndStop(t *testing.T) {
@@ -148,7 +159,7 @@ func TestRetriesOfATeamSlowDownAndStop(t *testing.T) {
 		})
 		hook := hookOf("shop", "http://receiver.test")
 		hook.MaySend = func() bool { return !isStopped.Load() }
-		n.SetTeamHooks([]TeamHook{hook})
+		n.runTeamHooks([]TeamHook{hook})
 		n.Notify(nil, pushTo("shop", "v1"))
 		attemptsInAnHour := func() int64 {
 			time.Sleep(time.Hour)
@@ -159,9 +170,10 @@ func TestRetriesOfATeamSlowDownAndStop(t *testing.T) {
 		require.Len(t, n.Deliveries("teams/shop"), keptDeliveries)
 		isStopped.Store(true)
 		require.Zero(t, attemptsInAnHour())
-		n.Close()
 		require.Empty(t, log.String())
-		require.Empty(t, n.tasks.Statuses())
+		n.Close()
+		require.Contains(t, log.String(), `msg="unsent event" team=shop webhook=deploy stored=false`)
+		require.Empty(t, n.opt.Tasks.Statuses())
 	})
 }
 
@@ -172,11 +184,21 @@ func heapInUse() int64 {
 	return int64(stats.HeapAlloc)
 }
 
+type lineCounter struct{ atomic.Int64 }
+
+func (c *lineCounter) Write(line []byte) (int, error) {
+	c.Add(1)
+	return len(line), nil
+}
+
 // The fake clock advances only while every goroutine waits, so it shows that no push has waited.
 func TestFiveHundredStalledReceivers(t *testing.T) {
+	longtest.Skip(t)
 	synctest.Test(t, func(t *testing.T) {
 		var delivered atomic.Int64
-		n := newNotifier(io.Discard)
+		dir := datadir.Dir{Path: t.TempDir()}
+		var lines lineCounter
+		n := New(new(config.Config), Options{Tasks: task.NewRunner(nil), Log: slog.New(slog.NewTextHandler(&lines, nil)), Disk: dir})
 		n.fakeTeamReceivers(func(r *http.Request) (int, error) {
 			if r.Host != "healthy.test" {
 				return stall(r)
@@ -188,7 +210,12 @@ func TestFiveHundredStalledReceivers(t *testing.T) {
 		for i := range 500 {
 			hooks = append(hooks, hookOf(fmt.Sprint(i), "http://stalled.test"))
 		}
-		n.SetTeamHooks(hooks)
+		n.runTeamHooks(hooks)
+		fileSize := func() int64 {
+			info, err := os.Stat(filepath.Join(dir.Path, datadir.WebhookQueue.Name()))
+			require.NoError(t, err)
+			return info.Size()
+		}
 		before, began := heapInUse(), time.Now()
 		for round := range 50 {
 			for i := range 500 {
@@ -201,22 +228,30 @@ func TestFiveHundredStalledReceivers(t *testing.T) {
 				n.Notify(nil, pushTo("quiet", "v1"))
 			}
 			synctest.Wait()
+			require.Less(t, fileSize(), 2*n.shared.journal.live.Load()+maxSlack)
+			if round%10 == 9 {
+				require.Zero(t, time.Since(began))
+				time.Sleep(2 * syncDelay)
+				synctest.Wait()
+				require.Less(t, fileSize(), 2*n.shared.journal.live.Load()+slack)
+				began = time.Now()
+			}
 		}
-		require.Zero(t, time.Since(began))
+		require.Less(t, n.shared.journal.live.Load(), int64(2*maxQueuedOfTeams))
+		require.LessOrEqual(t, lines.Load(), int64(500+maxLossLines), "the flood of losses is summarized")
 		require.EqualValues(t, 50, delivered.Load())
-		require.LessOrEqual(t, n.teams.bytes.Load(), int64(maxQueuedOfTeams))
+		require.LessOrEqual(t, n.shared.teamBytes.Load(), int64(maxQueuedOfTeams))
 		require.Less(t, heapInUse()-before, int64(2*maxQueuedOfTeams))
-		waiting, lost := n.Backlog("quiet")
-		require.Equal(t, []int{5, 0}, []int{waiting, lost}, "only the longest queues lose events")
-		waiting, lost = n.Backlog("7")
-		require.Equal(t, 50, waiting+lost)
-		require.Greater(t, lost, 25)
+		quiet, busy := n.StateOf("quiet"), n.StateOf("7")
+		require.Equal(t, []int{5, 0}, []int{quiet.Waiting, quiet.Lost}, "only the longest queues lose events")
+		require.Equal(t, 50, busy.Waiting+busy.Lost)
+		require.Greater(t, busy.Lost, 25)
 
-		n.SetTeamHooks(hooks[:300])
+		n.runTeamHooks(hooks[:300])
 		n.Close()
 		require.Equal(t, FlushTimeout, time.Since(began), "a shutdown has one deadline")
-		n.SetTeamHooks(nil)
-		require.Zero(t, n.teams.bytes.Load())
+		n.runTeamHooks(nil)
+		require.Zero(t, n.shared.teamBytes.Load())
 	})
 }
 
@@ -249,7 +284,65 @@ func TestReloadKeepsQueues(t *testing.T) {
 	n.Close()
 	require.Equal(t, map[string]int{"/new": 1, "/corrected": 2}, got)
 	require.Contains(t, log.String(), `msg="unsent event" endpoint=removed`)
-	for _, status := range n.tasks.Statuses() {
+	for _, status := range n.opt.Tasks.Statuses() {
 		require.Zero(t, status.FailingFor(), status.Target)
 	}
+}
+
+func TestOnlyAnUnconfirmedEventYieldsToALaterOne(t *testing.T) {
+	const hangs = 0
+	for _, c := range []struct {
+		host   string
+		status int
+		yields bool
+	}{
+		{"receiver.test", hangs, true}, {"receiver.test", http.StatusFound, true}, {"receiver.test", http.StatusGatewayTimeout, true},
+		{"receiver.test", http.StatusServiceUnavailable, false}, {"unreachable.test", hangs, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			n := newNotifier(io.Discard)
+			defer n.Close()
+			n.fakeTeamReceivers(func(r *http.Request) (int, error) {
+				if c.status == hangs {
+					<-r.Context().Done()
+					return 0, context.DeadlineExceeded
+				}
+				return c.status, nil
+			})
+			n.runTeamHooks([]TeamHook{hookOf("shop", "http://"+c.host)})
+			lostAfter := func(pause time.Duration, tags ...string) int {
+				for _, tag := range tags {
+					n.Notify(nil, pushTo("shop", tag))
+				}
+				time.Sleep(pause)
+				return n.StateOf("shop").Lost
+			}
+			require.Zero(t, lostAfter(maxRetryTime-time.Second, "v1", "v2"))
+			require.Equal(t, c.yields, lostAfter(time.Hour) == 1, "the last event stays: %+v", c)
+			require.Equal(t, c.yields, lostAfter(TeamTimeout+time.Second, "v3") == 2, "%+v", c)
+		})
+	}
+}
+
+func TestASuccessfulTestRetriesAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var status atomic.Int64
+		status.Store(http.StatusServiceUnavailable)
+		n := newNotifier(io.Discard)
+		defer n.Close()
+		n.fakeTeamReceivers(func(*http.Request) (int, error) { return int(status.Load()), nil })
+		n.runTeamHooks([]TeamHook{hookOf("shop", "http://receiver.test")})
+		n.Notify(nil, pushTo("shop", "v1"))
+		time.Sleep(time.Hour)
+		failing := n.StateOf("shop")
+		require.Equal(t, "503 Service Unavailable", failing.Last.Outcome)
+		require.Equal(t, maxTeamBackoff, failing.NextAttempt.Sub(failing.Last.Time))
+
+		status.Store(http.StatusOK)
+		n.Test(httptest.NewRequest(http.MethodPost, "/", nil), "shop", "lea")
+		synctest.Wait()
+		repaired := n.StateOf("shop")
+		require.Equal(t, HookState{Last: repaired.Last}, repaired)
+		require.Equal(t, "v1", repaired.Last.Tag)
+	})
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
@@ -55,6 +56,22 @@ func CheckSelection(what, namespace string, s policy.Selection) error {
 		checkPatterns(subject, "except", s.Except, policy.CheckTags),
 		checkPatterns(subject, "repositories", s.Repositories, policy.CheckRepositories),
 	)
+}
+
+// NamesNamespace reports whether relative patterns include the namespace itself. That pattern looks
+// like the whole namespace, but selects only a repository below it.
+func NamesNamespace(namespace string, repositories []string) bool {
+	return slices.Contains(repositories, namespace)
+}
+
+// CheckNewSelection refuses what CheckSelection tolerates in stored settings. It fails with a
+// FieldError.
+func CheckNewSelection(what, namespace string, s policy.Selection) error {
+	if !NamesNamespace(namespace, s.Repositories) {
+		return nil
+	}
+	return InvalidField("repositories", "the %s %q would select only %s/%[3]s, because its repositories are relative to the namespace; omit repositories to select the whole namespace",
+		what, s.Name, namespace)
 }
 
 func checkPatterns(subject, field string, patterns []string, check func(string) error) error {
