@@ -178,6 +178,7 @@ func writeRandomHistory(t *testing.T, site *clitest.Site, seed int) (questions [
 			require.NoError(t, records.Append(t.Context(), list, format.Add("hq/web", records.Now())))
 		}
 		require.NoError(t, records.Append(t.Context(), db.UntaggedList("hq/web"), format.Add(db.PackDigest(leak.Digest), records.Now())))
+		require.NoError(t, records.Append(t.Context(), db.PrivateList, format.Add("formerly/private", records.Now())))
 		team, err := teams.New(records).Create(t.Context(), "teams/shop")
 		require.NoError(t, err)
 		_, err = teamretention.New(s, nil, nil).Save(t.Context(), team, "", []teamretention.Rule{{Name: "all", Tags: []string{"*"}, Newest: 1}}, "anna")

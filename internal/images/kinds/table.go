@@ -36,6 +36,8 @@ var table = slices.Concat([]*Kind{
 	Purges,
 	Blocks,
 	{Keys: []string{db.DelayedList}, Treatment: AsFacts, Name: "delayed-tags", Codec: copyLists(once), FromNewest: true},
+	// The images of a former proxy are backed up like pushed ones, so they need their marks.
+	{Keys: []string{db.PrivateList}, Treatment: AsFacts, Name: "private-repositories", Codec: copyLists(once), FromNewest: true},
 	Revocations,
 	Tokens,
 	{Keys: []string{db.TokenUsesList}, Treatment: AsFacts, Name: "token-uses", Codec: copyLists(once), Hourly: true, IsLastUse: true},
@@ -75,9 +77,9 @@ var table = slices.Concat([]*Kind{
 	// The state of the storage itself.
 	{Keys: []string{"cluster:", "clock:", "disk:", "routes:", "lastrun:", db.DowntimeKey, "elliptics-registry:"}, Treatment: Derived},
 
-	// The bookkeeping of the pull-through cache: its lists of content, of private repositories, of
-	// withdrawn images, and of absent attachments, and the name of its upstream.
-	{Keys: []string{db.MirroredList, db.PrivateList, db.WithdrawnList, "absent:", db.OriginKey}, Treatment: Omitted},
+	// The bookkeeping of the pull-through cache: its lists of content, of withdrawn images, and of
+	// absent attachments, and the name of its upstream.
+	{Keys: []string{db.MirroredList, db.WithdrawnList, "absent:", db.OriginKey}, Treatment: Omitted},
 	// Unfinished uploads, and the saved progress of tools such as the import from docker-registry
 	// 0.9.
 	{Keys: []string{"upload:", "memory:"}, Treatment: Omitted},
