@@ -36,3 +36,6 @@ func (m *storedMarks) MayBePrivate(repository string) bool {
 	m.answers[repository] = isPrivate
 	return isPrivate
 }
+
+// CheckKnown never fails, because MayBePrivate prints a warning instead.
+func (*storedMarks) CheckKnown(string) error { return nil }

@@ -23,6 +23,20 @@ type Private struct {
 type FormerCache interface {
 	// MayBePrivate may read the storage.
 	MayBePrivate(repository string) bool
+	// CheckKnown fails if MayBePrivate is true only because the storage is failing.
+	CheckKnown(repository string) error
+}
+
+// CheckKnown fails if "anonymous" may lack a repository only because the storage is failing.
+func (a *Access) CheckKnown(repository string) error {
+	if a == nil || a.Private.Former == nil {
+		return nil
+	}
+	isHidden := func(r AccessRule) bool { return r.Repositories.Match(repository) && a.hidesFormer(&r, repository) }
+	if !slices.ContainsFunc(a.Rules, isHidden) {
+		return nil
+	}
+	return a.Private.Former.CheckKnown(repository)
 }
 
 // PrivateUpstream holds the patterns of one upstream's private repositories.

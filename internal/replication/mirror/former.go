@@ -25,3 +25,10 @@ func (f *Former) MayBePrivate(repository string) bool {
 	defer cancel()
 	return f.marks.mayHaveUnlessPushed(ctx, repository)
 }
+
+// CheckKnown fails if a repository counts as private only because the storage is failing.
+func (f *Former) CheckKnown(repository string) error {
+	ctx, cancel := context.WithTimeout(f.newContext(), knownTagTimeout)
+	defer cancel()
+	return f.marks.checkKnown(ctx, repository)
+}

@@ -457,6 +457,11 @@ func (a *Authorizer) deny(r *http.Request, s authentication, access []api.Access
 	if err := s.TeamsErr(); err != nil {
 		return err
 	}
+	if want.Type == "repository" {
+		if err := a.rules.Load().CheckKnown(cmp.Or(want.FullName, want.Name)); err != nil {
+			return err // An outage must not look like a missing permission.
+		}
+	}
 	reason, with := ReasonNoRule, ""
 	if want.Type == "repository" && !s.Limits.Allow(cmp.Or(want.FullName, want.Name), policy.Action(want.Action)) {
 		reason, with = ReasonTokenLimits, " with this token"

@@ -491,3 +491,23 @@ func TestCatalogNeedsALoginIfNothingIsPublic(t *testing.T) {
 	status, _ = f.status("bob:bob", catalog)
 	require.Equal(t, http.StatusOK, status)
 }
+
+// formerCache is a policy.FormerCache that hides every repository.
+type formerCache struct{ err error }
+
+func (formerCache) MayBePrivate(string) bool  { return true }
+func (f formerCache) CheckKnown(string) error { return f.err }
+
+func TestOutageIsNoDenialInAFormerCache(t *testing.T) {
+	t.Parallel()
+	status := func(former formerCache) (int, string) {
+		f := newFixture(t, func(opt *Options) {
+			opt.Rules = &policy.Access{Rules: rules.Rules, Private: policy.Private{Former: former}}
+		})
+		return f.status("", of("public/app", Pull))
+	}
+	code, _ := status(formerCache{})
+	require.Equal(t, http.StatusUnauthorized, code)
+	_, text := status(formerCache{err: errors.New("no quorum")})
+	require.Equal(t, "no quorum", text)
+}
