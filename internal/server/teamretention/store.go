@@ -140,6 +140,9 @@ func (s *Store) Save(ctx context.Context, t *teams.Team, version string, rules [
 	}
 	entry := format.Add(fmt.Sprintf("%s %s %s", t.ID(), revocable.NewID(), Encode(rules)), s.records.Now())
 	entry.Value = []byte(by)
+	if len(previous) > 0 { // They have ended even on a full disk, which must not cost the new rules.
+		ctx = kv.UseReserve(ctx)
+	}
 	if err := s.records.Append(ctx, db.TeamRetentionList, entry); err != nil {
 		return Saved{}, err
 	}
