@@ -112,7 +112,8 @@ type Importer struct {
 	omitted  map[digest.Digest]statefile.Export
 	chain    chain
 	badState bool // corruption of the state file was already reported
-	// sourceBlocks holds the blocks of a backup that are restored only with an image that they cover.
+	// sourceBlocks holds the blocks of a backup that are restored only with an image that they
+	// cover.
 	sourceBlocks *images.Blocklist
 	// pushTimes holds the push times from the state file, by repository and tag.
 	pushTimes map[string]map[string]time.Time

@@ -320,7 +320,8 @@ func (r *repositoryImport) setTag(ctx context.Context, t tag) error {
 		if whyKept != "" || r.opt.DryRun {
 			break
 		}
-		if err = r.copy.SetTag(ctx, t.name, t.digest, now.Digest, transfer.TagTimes{Pushed: t.pushed, IsPushedExact: t.isPushedExact, Rank: t.rank}); !errors.Is(err, images.ErrPrecondition) || attempt == tagAttempts {
+		err = r.copy.SetTag(ctx, t.name, t.digest, now.Digest, transfer.TagTimes{Pushed: t.pushed, IsPushedExact: t.isPushedExact, Rank: t.rank})
+		if !errors.Is(err, images.ErrPrecondition) || attempt == tagAttempts {
 			break
 		}
 	}

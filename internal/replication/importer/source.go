@@ -46,6 +46,9 @@ func (im *Importer) listFiles(ctx context.Context, source Source, repository str
 	times := im.pushTimes[repository]
 	if dated, ok := source.(datedSource); ok {
 		times, _ = dated.PushTimes(ctx, repository) // Entries reports the same errors.
+		for name, t := range times {
+			times[name] = t.Truncate(time.Microsecond) // See format.IsRepaired.
+		}
 	}
 	err = source.Entries(ctx, repository, func(d digest.Digest, mediaType, name string) error {
 		entries = append(entries, tag{name: name, digest: d, mediaType: mediaType, rank: times[name]})
