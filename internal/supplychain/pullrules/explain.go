@@ -82,6 +82,12 @@ func (v Violation) describe() string {
 		from = " from " + v.From.Format(time.DateOnly)
 	}
 	text := fmt.Sprintf("The pull rule %q %s this image%s: %s.", v.Rule, statusVerbs[v.Status], from, v.Reason)
+	if v.ByPlatform {
+		text += " Its other platforms can still be pulled."
+	}
+	if v.AsksUpstream {
+		text += " A pull asks upstream for a signature, and may then succeed."
+	}
 	if v.HasApprovers {
 		text += ` The rule's approvers can run "exception add".`
 	}
