@@ -16,14 +16,14 @@ import (
 )
 
 const (
-	// restoresPerSync is how many manifests of a repository are restored with one sync, if the store
-	// can defer its syncs.
+	// restoresPerSync is how many manifests of a repository are restored with one sync, if the
+	// store can defer its syncs.
 	restoresPerSync = 64
-	// maxConcurrentRestores is how many manifests are restored at once in any other store. Each step
-	// then waits for the replicas, and concurrent steps share their messages and syncs.
+	// maxConcurrentRestores is how many manifests are restored at once in any other store. Each
+	// step then waits for the replicas, and concurrent steps share their messages and syncs.
 	maxConcurrentRestores = 16
-	// pullPrecedence is how long after a pull only one worker begins manifests. All workers together
-	// can occupy every core, which would delay the next pulls.
+	// pullPrecedence is how long after a pull only one worker begins manifests. All workers
+	// together can occupy every core, which would delay the next pulls.
 	pullPrecedence = 100 * time.Millisecond
 )
 

@@ -3,7 +3,6 @@ package web
 import (
 	"cmp"
 	"net/http"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -11,6 +10,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/label"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/auditsearch"
@@ -112,11 +112,8 @@ func isAboutWebhook(action string) bool {
 	return slices.Contains([]string{access.ActionTeamWebhookAdd, access.ActionTeamWebhookRemove, access.ActionTeamWebhookTest, access.ActionTeamWebhookLoss}, action)
 }
 
-// cacheTag matches the tags under which Kaniko and Buildah push each cached layer.
-var cacheTag = regexp.MustCompile(`^[0-9a-f]{64}$`)
-
 func isBuildCache(r access.Record) bool {
-	isOrdinary := func(tag string) bool { return !cacheTag.MatchString(tag) }
+	isOrdinary := func(tag string) bool { return !label.IsCacheTag(tag) }
 	return r.BuildCache || (len(r.Tags) > 0 && !slices.ContainsFunc(r.Tags, isOrdinary))
 }
 

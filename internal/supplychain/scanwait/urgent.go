@@ -121,7 +121,8 @@ type UrgentImages struct {
 // Urgent returns the urgent images of the repositories for which visible returns true. If there are
 // none, it waits for one until wait has passed, or the Queue is stopped.
 func (q *Queue) Urgent(ctx context.Context, visible func(repository string) bool, wait time.Duration) (*UrgentImages, error) {
-	timeout := time.After(wait)
+	waiting, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
 	result := &UrgentImages{Images: []search.DueImage{}}
 	var examined format.Timestamp
 	for {
@@ -143,12 +144,10 @@ func (q *Queue) Urgent(ctx context.Context, visible func(repository string) bool
 		select {
 		case <-published:
 		case <-time.After(pollPause):
-		case <-timeout:
-			return result, nil
 		case <-q.stopped:
 			return result, nil
-		case <-ctx.Done():
-			return nil, context.Cause(ctx)
+		case <-waiting.Done():
+			return result, context.Cause(ctx)
 		}
 	}
 }
