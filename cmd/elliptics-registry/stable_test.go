@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/apiclient"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/blockadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/export"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
@@ -115,6 +116,9 @@ var jsonDocuments = map[string]struct {
 	"import --logins-only":           {"", logins.Report{}},   // TestImportOfLogins runs it
 	"import-v1":                      {"", importv1.Report{}}, // TestImportV1 runs it
 	"merge":                          {"merge --dry-run", fsck.MergeReport{}},
+	"block add":                      {"", blockadmin.Plan{}},
+	"block rm":                       {"", blockadmin.Lifted{}},
+	"block list":                     {"block list", blockadmin.List{}},
 	"mirror block":                   {"", mirroradmin.BlockResult{}}, // TestMirror runs this command and the next two
 	"follow acknowledge":             {"", mirrorcmd.FollowChangeReport{}},
 	"follow unacknowledge":           {"", mirrorcmd.FollowChangeReport{}},

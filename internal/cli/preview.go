@@ -28,9 +28,8 @@ type Consent struct {
 // the command fails with refusal after its preview, so that a script cannot mistake the preview
 // for the change.
 func (c *Consent) Attach(cmd *cobra.Command, yesUsage, refusal string) {
-	cmd.Flags().BoolVar(&c.Yes, "yes", false, yesUsage)
+	c.AttachForSomeCases(cmd, yesUsage)
 	cmd.Flag("yes").Annotations = map[string][]string{consentAnnotation: nil}
-	DryRunVar(cmd.Flags(), &c.dryRun, "only print the preview, and exit with status 0")
 	run := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := run(cmd, args); err != nil {
@@ -42,6 +41,16 @@ func (c *Consent) Attach(cmd *cobra.Command, yesUsage, refusal string) {
 		return nil
 	}
 }
+
+// AttachForSomeCases defines --yes and --dry-run for a command that usually acts at once. If its
+// preview shows that it needs consent, the command must return a usage error unless Yes is set.
+func (c *Consent) AttachForSomeCases(cmd *cobra.Command, yesUsage string) {
+	cmd.Flags().BoolVar(&c.Yes, "yes", false, yesUsage)
+	DryRunVar(cmd.Flags(), &c.dryRun, "only print the preview, and exit with status 0")
+}
+
+// IsDryRun reports whether --dry-run was given.
+func (c *Consent) IsDryRun() bool { return c.dryRun }
 
 // IsPreview reports whether the command must change nothing.
 func (c *Consent) IsPreview() bool { return c.dryRun || !c.Yes }

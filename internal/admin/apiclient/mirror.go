@@ -25,9 +25,13 @@ func (m Mirror) Unblock(ctx context.Context, image images.ImageRef) (*mirroradmi
 	return Do(ctx, m.client, ops.Unblock, ops.MirroredImage{Image: image.String()})
 }
 
-// Blocked lists the blocks.
+// Blocked lists the blocks of the cache.
 func (m Mirror) Blocked(ctx context.Context) (*mirroradmin.BlockList, error) {
-	return Get(ctx, m.client, ops.Blocked, ops.None{})
+	list, err := m.client.Blocks().List(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return &list.BlockList, nil
 }
 
 // Waiting lists the waiting images. It fails with status 404 if no upstream has a delay.

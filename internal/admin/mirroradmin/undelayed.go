@@ -5,12 +5,14 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/delay"
 )
 
 // Undelayed returns a notice for each tag in waiting whose served image is blocked. Such a tag
-// skips the delay, and moves to its newest waiting image at the next pull.
-func (o Operator) Undelayed(ctx context.Context, waiting []delay.Image) (notices []string, err error) {
+// skips the delay, and moves to its newest waiting image at the next pull. The planned
+// blocks count like stored ones.
+func (o Operator) Undelayed(ctx context.Context, waiting []delay.Image, planned ...images.Block) (notices []string, err error) {
 	if len(waiting) == 0 {
 		return nil, nil
 	}
@@ -19,7 +21,7 @@ func (o Operator) Undelayed(ctx context.Context, waiting []delay.Image) (notices
 		return nil, err
 	}
 	blocked := make(map[string]bool) // repositories, tags, and digests
-	for _, b := range blocks {
+	for _, b := range slices.Concat(blocks, planned) {
 		blocked[b.Image] = true
 		for _, d := range b.Digests() {
 			blocked[string(d)] = true

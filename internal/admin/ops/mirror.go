@@ -6,7 +6,6 @@ import (
 
 // These are the operations on the pull-through cache.
 var (
-	Blocked = Query[None, *mirroradmin.BlockList]{"blocked"}
 	Waiting = Query[None, *mirroradmin.WaitingList]{"waiting"}
 	Block   = Op[BlockRequest, *mirroradmin.BlockResult]{"mirror/block"}
 	Unblock = Op[MirroredImage, *mirroradmin.BlockEntry]{"mirror/unblock"}

@@ -150,6 +150,9 @@ func (s *Scanner) scanAndStore(ctx context.Context, vex VEX, image search.DueIma
 		}
 		return nil
 	})
+	if errors.Is(failure, images.ErrBlocked) {
+		return nil
+	}
 	var err error
 	if failure == nil {
 		outcome.Packages = len(report.Packages)

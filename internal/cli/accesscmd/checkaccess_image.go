@@ -36,6 +36,13 @@ func checkImage(cmd *cobra.Command, s *config.Settings, user policy.User, image 
 		return nil, cli.UsageError{Err: s.InFile(err)}
 	}
 	err = local.WithImages(cmd, s, func(_ *backend.Storage, store *images.Store) (err error) {
+		if err := store.ReadBlocks(cmd.Context()); err != nil {
+			cli.PrintWarning(cmd, "the image may be blocked: "+err.Error())
+		}
+		verdict = pullrules.ExplainBlock(cmd.Context(), store, image)
+		if verdict != nil {
+			return nil
+		}
 		checker := pullrules.New(store, pullrules.Options{Mirrored: func(string) bool { return mirrored }, IsProxy: s.Config.Proxy.RemoteURL != ""})
 		checker.Configure(s.Policy, trust)
 		verdict, err = checker.Explain(cmd.Context(), pull, image)
@@ -48,7 +55,7 @@ func checkImage(cmd *cobra.Command, s *config.Settings, user policy.User, image 
 func (p *Permission) apply(verdict *pullrules.PullVerdict) {
 	p.Violations = verdict.Violations
 	p.Unscanned = verdict.Unscanned
-	p.Allowed = !slices.ContainsFunc(verdict.Violations, pullrules.Violation.Blocks)
+	p.Allowed = !verdict.Blocked && !slices.ContainsFunc(verdict.Violations, pullrules.Violation.Blocks)
 }
 
 // printAnswer prints the permissions, and the verdict of the pull rules unless it is nil.

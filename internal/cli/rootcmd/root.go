@@ -13,6 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/accesscmd"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/backupcmd"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/blockcmd"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clustercmd"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/configcmd"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/ellipticscmd"
@@ -78,7 +79,7 @@ To try it: elliptics-registry serve`,
 	)
 	addGroup(root, "Manage images",
 		imagecmd.Ls(), imagecmd.Copy(), imagecmd.Rm(), imagecmd.History(), imagecmd.Undelete(), imagecmd.Repository(),
-		backupcmd.Purge(), imagecmd.Running(), mirrorcmd.Mirror(), mirrorcmd.Follow(),
+		blockcmd.Block(), backupcmd.Purge(), imagecmd.Running(), mirrorcmd.Mirror(), mirrorcmd.Follow(),
 	)
 	addGroup(root, "Search and scan",
 		scancmd.Search(), scancmd.Scan(), scancmd.Exception(),

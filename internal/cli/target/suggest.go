@@ -38,7 +38,7 @@ func SuggestLocal(cmd *cobra.Command, command string, args ...string) string {
 // advisedCommand matches a command in a message of the registry, which cannot know how the user
 // reaches it.
 var advisedCommand = regexp.MustCompile(`([Rr]un "|to allow it: )` +
-	`(dismiss|fsck|garbage-collect|mirror release|mirror unblock|repair|running \w+ URL|scrub|token revoke|undelete|user rm)((?: [\w.:/@-]+| '[\w.:/@-]+')*)([")])`)
+	`(block rm|dismiss|fsck|garbage-collect|mirror release|mirror unblock|repair|running \w+ URL|scrub|token revoke|undelete|user rm)((?: [\w.:/@-]+| '[\w.:/@-]+')*)([")])`)
 
 // CompleteAdvice rewrites the commands in a message as suggest prints them, except for those that
 // must reach the registry in another way.

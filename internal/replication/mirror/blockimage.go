@@ -81,7 +81,8 @@ func BlockImage(ctx context.Context, store *images.Store, request BlockRequest) 
 }
 
 // digestToBlock returns the digest that the block of a tag includes, or "" if none is known. An
-// earlier block has removed the tag, so a repeated block takes the digest from that block.
+// earlier block has removed the tag, so a repeated block takes the digest from that block, or from
+// the tag's history.
 func digestToBlock(ctx context.Context, registry *images.Store, image images.ImageRef) (digest.Digest, error) {
 	t, err := registry.Tag(ctx, image.Repository, image.Tag)
 	if !errors.Is(err, images.ErrTagUnknown) {
@@ -92,6 +93,16 @@ func digestToBlock(ctx context.Context, registry *images.Store, image images.Ima
 		if b.Image == image.String() {
 			return b.Digest, nil
 		}
+	}
+	if err != nil {
+		return "", err
+	}
+	versions, err := registry.History(ctx, image.Repository, image.Tag)
+	if len(versions) > 1 && versions[0].By == images.ByBlock {
+		return versions[1].Digest, nil
+	}
+	if errors.Is(err, images.ErrTagUnknown) {
+		return "", nil
 	}
 	return "", err
 }

@@ -45,10 +45,13 @@ type Assessment struct {
 	// computed for a client that is not exempt from the rules.
 	Violations   []pullrules.Violation `json:"violations,omitempty"`
 	Environments []string              `json:"environments,omitempty"` // the environments in which the image runs
+	Block        *BlockNotice          `json:"block,omitempty"`        // the registry-wide block that covers the image
 }
 
-// Blocked reports whether a pull rule refuses the image to clients that are not exempt.
-func (a Assessment) Blocked() bool { return len(a.Violations) > 0 && a.Violations[0].Blocks() }
+// Blocked reports whether a block or a pull rule refuses the image to clients that are not exempt.
+func (a Assessment) Blocked() bool {
+	return (a.Block != nil && !a.Block.Partial) || (len(a.Violations) > 0 && a.Violations[0].Blocks())
+}
 
 // imageRef names an image by its tag, by its digest, or by both.
 type imageRef struct {
@@ -60,6 +63,7 @@ type imageRef struct {
 type assessor struct {
 	*Handler
 	hasScans     bool
+	hasBlocks    bool
 	running      *running.List
 	hidesRunning bool // images run, but the viewer may not know which
 
@@ -80,6 +84,7 @@ func (h *Handler) newAssessor(ctx context.Context, viewer *access.Viewer) (a *as
 	if a.running, err = h.opt.ReadRunning(ctx); err != nil {
 		return nil, err
 	}
+	a.hasBlocks = !h.opt.Mirror.Store.Blocklist(ctx).IsEmpty()
 	h.seenEnvironments.Store(!a.running.Empty())
 	if viewer.IsVisitor() {
 		a.hidesRunning = !a.running.Empty()
@@ -96,10 +101,10 @@ func (a *assessor) noteHiddenRunning(notices *display.Notices) {
 }
 
 // isNeeded reports whether there is anything to assess, that is, whether the registry has scans,
-// pull rules, trusted keys, or reports of running images. If it has none of these, pages skip the
+// blocks, pull rules, trusted keys, or reports of running images. If it has none of these, pages skip the
 // assessment to save storage reads.
 func (a *assessor) isNeeded() bool {
-	return a.hasScans || a.hasPullRules() || !a.opt.Trust().IsEmpty() || !a.running.Empty()
+	return a.hasScans || a.hasBlocks || a.hasPullRules() || !a.opt.Trust().IsEmpty() || !a.running.Empty()
 }
 
 // runningIn returns the environments in which a repository's manifests run, by manifest digest.
@@ -141,6 +146,9 @@ func (a *assessor) assess(ctx context.Context, image imageRef, mayHaveSignatureT
 		if len(v.Violations) > 0 {
 			v.Verdict = string(v.Violations[0].Status)
 		}
+	}
+	if v.Block, err = a.registryWideBlock(ctx, image.repository, image.digest); err != nil {
+		return v, err
 	}
 	environments, err := a.runningIn(ctx, image.repository)
 	v.Environments = environments[image.digest]

@@ -7,7 +7,6 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/admin/mirroradmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
@@ -37,7 +36,7 @@ func gonePage(title string, deleted *DeletedImage, mayRestore bool, block *image
 func (h *Handler) blockOf(r *route.Request, repository, tag string, d digest.Digest) (*images.Block, error) {
 	blocks, err := h.blocksIn(r.Context(), repository)
 	block := images.BlockOf(blocks, repository, tag, d, true)
-	if block != nil && !r.Viewer.Admin && !r.Viewer.MayPull(mirroradmin.BlockEntry{Image: block.Image}.Repository()) {
+	if block != nil && !block.IsRegistryWide() && !r.Viewer.Admin && !r.Viewer.MayPull(block.Repository()) {
 		block = new(images.Block)
 	}
 	return block, err
@@ -83,6 +82,9 @@ func (h *Handler) goneImage(r *route.Request, repository string, d digest.Digest
 		return gonePage(title, deleted, false, block), nil
 	}
 	plan, err := h.opt.Images.Undelete(r.Context(), images.Undelete{Repository: repository, Digest: d, DryRun: true})
+	if errors.Is(err, images.ErrBlocked) {
+		return gonePage(title, deleted, false, &images.Block{Image: images.ImageBlock(d)}), nil
+	}
 	tooLate := errors.Is(err, images.ErrTooLate)
 	if err != nil && !tooLate {
 		if known := r.Explain(err); known.Status >= http.StatusInternalServerError {

@@ -148,7 +148,14 @@ func (h *Handler) target(r *route.Request, reference, platform string) (*inspect
 	if images.CheckRepository(repository) != nil || !r.Viewer.MayPull(repository) {
 		return nil, route.NotFound("There is no such image, or you may not see it.")
 	}
-	return h.inspector.Resolve(r.Context(), reference, platform)
+	t, err := h.inspector.Resolve(r.Context(), reference, platform)
+	isGone := errors.Is(err, images.ErrTagUnknown) || errors.Is(err, images.ErrManifestUnknown)
+	if isGone && !r.Viewer.MayRestore(repository) {
+		if notice, _ := h.blockNotice(r, reference); notice != nil { // Without it, the image is just missing.
+			return t, route.NotFound("This image is blocked, and is no longer stored here.")
+		}
+	}
+	return t, err
 }
 
 func (h *Handler) image(r *route.Request) (*route.Page, error) {

@@ -21,6 +21,7 @@ import (
 // handler limits the list and says so, or only the configuration or the program can lengthen it.
 var boundedLists = map[string][]string{
 	"access.html":                 {".Warnings", ".Actions", ".DayChoices", ".Robots", ".Patterns", "$.Viewer.Groups"},
+	"block.html":                  {".Problems", ".Concerns", ".Warnings"},
 	"cache.html":                  {".Upstreams", ".Held", ".Withdrawn", ".", "."},
 	"new_token.html":              {".Warnings"},
 	"people.html":                 {".", "$groups", "$groups"}, // Only administrators add teams.
@@ -44,7 +45,7 @@ var boundedLists = map[string][]string{
 	"deleted.html":                {".Images", ".Tags"}, // The tags are hidden fields, which a restore needs.
 	"exceptions.html":             {".View.Remedies", ".Vulnerabilities"},
 	"findings.html":               {".Platforms", ".", ".Exceptions"},
-	"frame.html":                  {".Menu", ".Menu", ".Tabs", ".", "$values", "."}, // also the fields of Undo, and the notices
+	"frame.html":                  {".Blocks", ".Menu", ".Menu", ".Tabs", ".", "$values", "."}, // also the fields of Undo, and the notices
 	"free.html":                   {".Repositories"},
 	"login.html":                  {".Providers"},
 	"packages.html":               {".Platforms", ".Shown"},

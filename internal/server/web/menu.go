@@ -39,7 +39,7 @@ func (h *Handler) menu(v *access.Viewer, current string) []menuEntry {
 			{"refusals", "Refused pulls", "refusals", h.hasPullRules()},
 			{"exceptions", "Exceptions", "exceptions", h.hasPullRules() && hasLogin},
 			{"waiting", "Delayed tags", "waiting", h.opt.Waiting != nil},
-			{"blocked", "Blocked images", "blocked", h.opt.Mirror.Cache != nil && v.Admin},
+			{"blocked", "Blocked images", "blocked", v.Admin},
 		}),
 		section("Storage", current, []menuPage{
 			{"space", "Space", "space", true},

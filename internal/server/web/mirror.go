@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"slices"
 	"strings"
 	"time"
 
@@ -28,27 +27,9 @@ const (
 )
 
 func (h *Handler) addMirrorRoutes() {
-	h.router.Page(ops.Blocked.Pattern(), h.blocked)
 	route.Handle(h.router, ops.Block, h.block)
 	route.Handle(h.router, ops.Unblock, h.unblock)
 	route.Handle(h.router, ops.Release, h.releaseWaiting)
-}
-
-// BlockedImages is the page that lists the blocks.
-type BlockedImages struct {
-	mirroradmin.BlockList
-	Draft string `json:"-"` // the image with which the form is filled in
-}
-
-// blocked lists the blocks. An administrator sees all of them, and any other viewer sees those in
-// the repositories that the viewer may pull.
-func (h *Handler) blocked(r *route.Request) (*route.Page, error) {
-	list, err := h.opt.Mirror.Blocked(r.Context())
-	if err != nil {
-		return nil, err
-	}
-	list.Blocked = slices.DeleteFunc(list.Blocked, func(e mirroradmin.BlockEntry) bool { return !r.Viewer.Admin && !r.Viewer.MayPull(e.Repository()) })
-	return &route.Page{Title: "Blocked images", Section: "blocked", Template: "blocked.html", View: &BlockedImages{*list, r.Query("image")}}, nil
 }
 
 // blocksIn returns the blocks that can apply to a repository, or to any if it is "".

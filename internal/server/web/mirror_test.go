@@ -78,7 +78,7 @@ func TestMirrorButtons(t *testing.T) {
 	image := mirroredApp + "@" + string(d)
 
 	_, html := s.get("/ui/image/shop/app:1")
-	require.NotContains(t, html, ">Block<")
+	require.Contains(t, html, `action="/ui/block">`)
 	_, html = s.get("/ui/image/" + mirroredApp + ":1")
 	require.Contains(t, html, `action="/ui/blocked"><input type="hidden" name="image" value="`+image+`">`)
 	_, html = s.get("/ui/blocked?image=" + image)
@@ -151,7 +151,7 @@ func TestOnlyAdministratorsChangeMirrorAndEnvironments(t *testing.T) {
 	for _, s.people.viewer = range []access.Viewer{user, readOnly} {
 		for _, path := range []string{"/ui/blocked", "/ui/waiting", "/ui/image/" + mirroredApp + ":1", "/ui/running?environment=production"} {
 			_, html := s.get(path)
-			require.NotRegexp(t, `action="/ui/(mirror|running|blocked)|blocked\?image`, html, path)
+			require.NotRegexp(t, `action="/ui/(mirror|running|block)|blocked\?image`, html, path)
 		}
 	}
 }

@@ -59,6 +59,8 @@ var sampleMistakes = []sampleMistake{
 	{"people.html", "people", "accounts/invite", "name", 400, fields{"name": hostile + ":", "team": "shop", "role": "lead", "groups": "developers"}},
 	{"people.html", "people", "accounts/invite", "name", 409, fields{"name": "carol"}},
 	{"people.html", "people", "accounts/remove", "name", 400, fields{"name": "elsewhere:" + hostile}},
+	{"block.html", "block?image=" + blockedDigest, "block/add", "reason", 400, fields{"reason": strings.Repeat(hostile, 30)}},
+	{"blocked.html", "blocked", "", "image", 400, fields{"image": hostile}},
 	{"blocked.html", "blocked", "mirror/block", "image", 400, fields{"image": hostile, "reason": marker}},
 	{"blocked.html", "blocked", "mirror/block", "image", 400, fields{"image": "local/" + marker}},
 	{"blocked.html", "blocked?image=" + mirroredApp, "mirror/block", "reason", 400, fields{"reason": strings.Repeat(hostile, 30)}},

@@ -637,14 +637,60 @@ paths:
   /ui/blocked:
     get:
       operationId: listBlockedImages
-      summary: List the blocked images of the mirror
-      description: An administrator sees all blocks, and any other client sees those in the repositories that it may pull.
+      summary: List the blocked images
+      description: An administrator sees all blocks, and any other client sees those of the cached repositories that it may pull.
       parameters:
         - {name: image, in: query, schema: {type: string}, description: Fills in the form of the HTML page.}
       responses:
         "200":
           description: Success.
           content: {application/json: {schema: {$ref: "#/components/schemas/BlockedImages"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/block:
+    get:
+      operationId: planBlock
+      summary: List what a registry-wide block would cover
+      description: It requires the permission admin, and changes nothing.
+      parameters:
+        - {name: image, in: query, required: true, schema: {type: string}, description: "DIGEST, REPOSITORY:TAG, or REPOSITORY@DIGEST."}
+        - {name: built_on, in: query, schema: {type: string, enum: ["false", "true"]}, description: Include the images that extend the image.}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/BlockPlan"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/block/add:
+    post:
+      operationId: addBlock
+      summary: Refuse an image and its copies in every repository
+      description: >-
+        It requires the permission admin. The status is 409 if the plan has concerns, unless yes is
+        true. If the result has problems, the image is blocked, but some descendants may not be.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/AddBlockRequest"}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/BlockPlan"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/block/rm:
+    post:
+      operationId: removeBlock
+      summary: Lift a registry-wide block
+      description: It requires the permission admin. The status is 409 if the image has no block of its own.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/RemoveBlockRequest"}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/LiftedBlocks"}}}
         default: {$ref: "#/components/responses/Error"}
 
   /ui/mirror/block:
@@ -1596,6 +1642,15 @@ components:
       type: object
       required: [name, has_password]
       description: A user whose password is stored in the registry.
+    AddBlockRequest:
+      properties:
+        image: {type: string, minLength: 1, description: 'DIGEST, REPOSITORY:TAG, or REPOSITORY@DIGEST.'}
+        reason: {type: string, maxLength: 200, minLength: 1, description: 'Up to 200 bytes of text, which clients will see.'}
+        built_on: {type: boolean, description: Also block the images that now extend the image.}
+        yes: {type: boolean, description: Block the image even if the plan has concerns.}
+      additionalProperties: false
+      type: object
+      required: [image, reason]
     AddExceptionRequest:
       properties:
         rule: {type: string, minLength: 1, description: The name of the pull rule.}
@@ -1637,6 +1692,7 @@ components:
         verdict: {type: string, enum: [accepted, refused, undecided, upcoming, reported], description: The status of the first violation. Absent if the repository has no pull rules.}
         violations: {items: {$ref: '#/components/schemas/Violation'}, type: array, description: The pull rules that the image violates now or will violate soon. It is computed for a client that is not exempt from the rules.}
         environments: {items: {type: string}, type: array, description: The environments in which the image runs.}
+        block: {$ref: '#/components/schemas/BlockNotice', description: The registry-wide block that covers the image.}
       type: object
       description: Whether an image is signed, vulnerable, refused, and running. The fields mean the same as in TagLine. It is absent in a registry without scans, pull rules, trusted keys, and environments.
     Attached:
@@ -1710,6 +1766,28 @@ components:
       type: object
       required: [image]
       description: A block of a mirrored image.
+    BlockNotice:
+      properties:
+        reason: {type: string}
+        since: {type: string, format: date-time}
+        built_on: {type: boolean, description: The image is blocked because of its base.}
+        partial: {type: boolean, description: Only some platforms of the index are blocked.}
+      type: object
+      description: Why an image is blocked.
+    BlockPlan:
+      properties:
+        digest: {type: string}
+        built_on: {type: boolean, description: The block includes the images that extend the image.}
+        images: {items: {$ref: '#/components/schemas/CoveredImage'}, type: array, description: The covered images that the user may pull.}
+        hidden: {type: integer, description: The number of further covered images.}
+        environments: {items: {type: string}, type: array, description: The environments that run a covered image.}
+        concerns: {items: {type: string}, type: array, description: The warnings that need consent.}
+        warnings: {items: {type: string}, type: array}
+        problems: {items: {type: string}, type: array, description: Why some copies or descendants may stay unblocked.}
+        blocked: {items: {$ref: '#/components/schemas/RegistryWideBlock'}, type: array, description: The stored entries; absent in a preview.}
+      type: object
+      required: [digest, built_on, images, hidden]
+      description: What a registry-wide block covers.
     BlockRequest:
       properties:
         image: {type: string, minLength: 1, description: 'REPOSITORY, REPOSITORY:TAG, or REPOSITORY@DIGEST.'}
@@ -1736,6 +1814,7 @@ components:
     BlockedImages:
       properties:
         blocked: {items: {$ref: '#/components/schemas/BlockEntry'}, type: array}
+        images: {items: {$ref: '#/components/schemas/RegistryWideBlock'}, type: array, description: 'The registry-wide blocks, newest first; only for administrators.'}
       type: object
       required: [blocked]
       description: The page that lists the blocks.
@@ -2000,6 +2079,16 @@ components:
       type: object
       required: [before]
       description: The period that a search of the audit trail has covered.
+    CoveredImage:
+      properties:
+        repository: {type: string}
+        digest: {type: string}
+        tags: {items: {type: string}, type: array, description: Including those of the indexes that list it.}
+        built_on: {type: boolean, description: 'It extends the image, instead of being a copy.'}
+        deleted: {type: boolean, description: 'It is deleted, but could be restored.'}
+      type: object
+      required: [repository, digest]
+      description: A stored manifest that a block covers.
     CoveredTag:
       properties:
         repository: {type: string}
@@ -2779,6 +2868,13 @@ components:
         to: {$ref: '#/components/schemas/Layer'}
       type: object
       description: The layers that the two images have in the same place.
+    LiftedBlocks:
+      properties:
+        lifted: {items: {$ref: '#/components/schemas/RegistryWideBlock'}, type: array}
+        notices: {items: {type: string}, type: array, description: Says what stays blocked.}
+      type: object
+      required: [lifted]
+      description: The outcome of lifting a block.
     ListPage:
       properties:
         repositories: {items: {type: string}, type: array}
@@ -3164,6 +3260,7 @@ components:
       description: The rate limit that an upstream has last reported.
     PullVerdict:
       properties:
+        blocked: {type: boolean, description: 'A registry-wide block refuses the image, whatever the rules say.'}
         violations: {items: {$ref: '#/components/schemas/Violation'}, type: array, description: 'The violations that have begun, or will begin within 14 days.'}
         unscanned: {items: {type: string}, type: array, description: The rules that accept the image only because it has not been scanned.}
         explanation: {items: {type: string}, type: array, description: 'The decision of each rule, in sentences for people.'}
@@ -3254,6 +3351,16 @@ components:
       type: object
       required: [repository, digest, pulled, violations]
       description: An image with its violations, the most severe first.
+    RegistryWideBlock:
+      properties:
+        digest: {type: string}
+        built_on: {type: boolean, description: 'The entry covers the images that are built on the digest, instead of that image and its copies.'}
+        reason: {type: string}
+        by: {type: string}
+        since: {type: string, format: date-time}
+      type: object
+      required: [digest, reason, since]
+      description: A registry-wide block.
     Release:
       properties:
         environment: {type: string}
@@ -3282,6 +3389,13 @@ components:
       additionalProperties: false
       type: object
       required: [name]
+    RemoveBlockRequest:
+      properties:
+        image: {type: string, minLength: 1, description: 'DIGEST, REPOSITORY:TAG, or REPOSITORY@DIGEST.'}
+        built_on: {type: boolean, description: Also lift the block of the images that are built on it.}
+      additionalProperties: false
+      type: object
+      required: [image]
     RemoveImagesRequest:
       properties:
         image: {$ref: '#/components/schemas/Strings', description: 'REPOSITORY:TAG or REPOSITORY@DIGEST.'}
@@ -3782,6 +3896,7 @@ components:
         verdict: {type: string, enum: [accepted, refused, undecided, upcoming, reported], description: The status of the first violation. Absent if the repository has no pull rules.}
         violations: {items: {$ref: '#/components/schemas/Violation'}, type: array, description: The pull rules that the image violates now or will violate soon. It is computed for a client that is not exempt from the rules.}
         environments: {items: {type: string}, type: array, description: The environments in which the image runs.}
+        block: {$ref: '#/components/schemas/BlockNotice', description: The registry-wide block that covers the image.}
       type: object
       required: [tag, digest, kind, bytes, set, pushed]
       description: A tag in a list.

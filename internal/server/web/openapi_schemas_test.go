@@ -33,6 +33,10 @@ const (
 
 // schemaNames holds the names that differ from those of their Go types.
 var schemaNames = map[string]string{
+	"blockadmin.Entry":    "RegistryWideBlock",
+	"blockadmin.Image":    "CoveredImage",
+	"blockadmin.Lifted":   "LiftedBlocks",
+	"blockadmin.Plan":     "BlockPlan",
 	"bucket.Difference":   "BucketDifference",
 	"bucket.Sample":       "BucketSample",
 	"bucket.Status":       "Bucket",

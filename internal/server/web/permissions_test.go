@@ -33,6 +33,8 @@ var changeRoutes = map[string]struct{ needs, body string }{
 	"running/report":          {"report", `{"environment": "staging", "images": "example.com/app:1"}`},
 	"running/confirm":         {"admin", `{"environment": "production"}`},
 	"running/remove":          {"admin", `{"environment": "production"}`},
+	"block/add":               {"admin", `{"image": "sha256:` + strings.Repeat("a", 64) + `", "reason": "a worm"}`},
+	"block/rm":                {"admin", `{"image": "sha256:` + strings.Repeat("a", 64) + `"}`},
 	"mirror/block":            {"admin", `{"image": "docker.io/library/app:1"}`},
 	"mirror/unblock":          {"admin", `{"image": "docker.io/library/app:1"}`},
 	"mirror/release":          {"admin", `{"image": "docker.io/library/app:1"}`},

@@ -130,6 +130,9 @@ func (h *Handler) explainPull(r *route.Request, user policy.User, repository, re
 	case !allows(policy.Pull):
 		return nil, nil
 	}
+	if verdict := pullrules.ExplainBlock(r.Context(), h.opt.Mirror.Store, image); verdict != nil {
+		return verdict, nil
+	}
 	pull := pullrules.Pull{Repository: repository, User: user, MayPush: allows(policy.Push), MayScan: allows(policy.Scan)}
 	if !h.hasPullRules() {
 		return pullrules.Unchecked(new(policy.Rules), pull), nil

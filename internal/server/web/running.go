@@ -137,6 +137,8 @@ func (h *Handler) pullFault(ctx context.Context, reference string) (string, erro
 		return "not in this registry", nil
 	case err != nil:
 		return "", err
+	case h.opt.Running.Store.Blocklist(ctx).Of(pull.Manifest) != nil:
+		return "blocked", nil
 	case !h.hasPullRules():
 		return "", nil
 	}

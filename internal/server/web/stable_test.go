@@ -4,6 +4,7 @@ import (
 	"reflect"
 	"testing"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/blockadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/mirroradmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
@@ -59,6 +60,7 @@ var documentTypes = map[string]any{
 
 	"/ui/files": FilesPage{}, "/ui/compare/files": FileComparison{}, "/ui/derived": DerivedPage{},
 
+	"/ui/block": blockadmin.Plan{}, "POST /ui/block/add": blockadmin.Plan{}, "POST /ui/block/rm": blockadmin.Lifted{},
 	"/ui/blocked": BlockedImages{}, "POST /ui/mirror/block": mirroradmin.BlockResult{}, "POST /ui/mirror/unblock": mirroradmin.BlockEntry{}, "POST /ui/mirror/release": mirroradmin.ReleasedImage{},
 }
 

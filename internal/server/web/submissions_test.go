@@ -64,6 +64,8 @@ var sampleSubmissions = []sampleSubmission{
 	{template: "team_webhooks.html", form: "teams/webhooks/add", page: webhookForm},
 	{template: "team_webhooks.html", form: "teams/webhooks/test/*", page: pageAt("team/shop/webhooks")},
 	{template: "team_webhooks.html", form: "teams/webhooks/remove/*", page: pageAt("team/shop/webhooks"), change: does("teams/webhooks/remove", "team=shop&name=old")},
+	{template: "block.html", form: "block/add", page: pageAt("block?image=" + blockedDigest), input: fields{"reason": "a worm"}},
+	{template: "blocked.html", form: "block/rm/*", page: pageAt("blocked", blockEverywhere("old")), change: blockEverywhere("new")},
 	{template: "blocked.html", form: "mirror/block", page: pageAt("blocked?image=" + mirroredApp)},
 	{template: "blocked.html", form: "mirror/unblock/*", page: pageAt("blocked", blockFor("old")), change: inTurn(does("mirror/unblock", "image="+mirroredApp), blockFor("new"))},
 	{template: "waiting.html", form: "mirror/release/*", page: pageAt("waiting")},
@@ -247,6 +249,12 @@ func does(path, form string) func(*formSite) { return func(s *formSite) { s.scri
 
 func carolIs(role string) func(*formSite) {
 	return does("teams/add", "team=shop&member=carol&role="+role)
+}
+
+var blockedDigest = "sha256:" + strings.Repeat("a", 64)
+
+func blockEverywhere(reason string) func(*formSite) {
+	return does("block/add", "image="+blockedDigest+"&reason="+reason)
 }
 
 func blockFor(reason string) func(*formSite) {

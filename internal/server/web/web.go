@@ -260,6 +260,7 @@ func New(opt Options) *Handler {
 	h.addExceptionRoutes()
 	h.router.Page(ops.Waiting.Pattern(), h.waiting)
 	h.addMirrorRoutes()
+	h.addBlockRoutes()
 	h.router.Page("GET /ui/cache", h.cache)
 	h.router.Page("GET /ui/space", h.spacePage)
 	h.router.Page("GET /ui/free", h.confirmFree)
@@ -333,9 +334,10 @@ type frame struct {
 	Status      *problem.Status // the registry's current problems; nil unless the viewer is an administrator
 	Note        note            // the flash message that confirms the viewer's last action
 	Menu        []menuEntry
-	Mirror      mirror.Cache // nil if the registry is not a mirror
-	OnlyCache   bool         // the registry accepts no pushes, because of mirror.only
-	Assets      string       // the hash that versions the URLs of static files, such as the style sheet
+	Blocks      []*BlockNotice // the blocks of the images that the page shows
+	Mirror      mirror.Cache   // nil if the registry is not a mirror
+	OnlyCache   bool           // the registry accepts no pushes, because of mirror.only
+	Assets      string         // the hash that versions the URLs of static files, such as the style sheet
 	formPage    string
 }
 
@@ -359,6 +361,7 @@ func (h *Handler) frame(r *route.Request, p *route.Page) *frame {
 	if r.Viewer.BySignIn {
 		f.DockerLogin = h.opt.PublicPath(r.Request) + signin.Path
 	}
+	f.Blocks = h.blockNotices(r)
 	f.Note = h.note(r.Context(), r.URL.Query())
 	switch {
 	case r.Viewer.Admin && h.opt.RecentStatus != nil:

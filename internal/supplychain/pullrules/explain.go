@@ -12,6 +12,8 @@ import (
 
 // PullVerdict says what the pull rules decide about one user's pull of an image.
 type PullVerdict struct {
+	// A registry-wide block refuses the image, whatever the rules say.
+	Blocked bool `json:"blocked,omitempty"`
 	// The violations that have begun, or will begin within 14 days.
 	Violations []Violation `json:"violations,omitempty"`
 	// The rules that accept the image only because it has not been scanned.
@@ -31,6 +33,31 @@ func Unchecked(rules *policy.Rules, p Pull) *PullVerdict {
 	return nil
 }
 
+// pulledManifest ignores the tag if there is a digest, as a client does.
+func pulledManifest(ctx context.Context, store *images.Store, image images.ImageRef) (*images.Manifest, error) {
+	if image.Digest != "" {
+		return store.Manifest(ctx, image.Repository, image.Digest)
+	}
+	return store.Tagged(ctx, image.Repository, image.Tag)
+}
+
+// ExplainBlock returns the verdict for a stored image that the store's Blocklist refuses, or else
+// nil.
+func ExplainBlock(ctx context.Context, store *images.Store, image images.ImageRef) *PullVerdict {
+	blocks := store.Blocklist(ctx)
+	if blocks.IsEmpty() {
+		return nil
+	}
+	m, err := pulledManifest(ctx, store, image)
+	if err != nil { // Explain reports the error.
+		return nil
+	}
+	if err := blocks.Check(m); err != nil {
+		return &PullVerdict{Blocked: true, Explanation: []string{fmt.Sprintf("Every client is refused, because %v.", err)}}
+	}
+	return nil
+}
+
 // Explain checks a pull of a stored image, which image names instead of p.Tag and p.Manifest.
 // Unlike Check, it also describes the rules that accept the pull, and fails if the storage does.
 func (c *Checker) Explain(ctx context.Context, p Pull, image images.ImageRef) (_ *PullVerdict, err error) {
@@ -38,12 +65,10 @@ func (c *Checker) Explain(ctx context.Context, p Pull, image images.ImageRef) (_
 	if verdict := Unchecked(config, p); verdict != nil {
 		return verdict, nil
 	}
-	if image.Digest != "" { // Like a client, ignore the tag if there is a digest.
-		p.Manifest, err = c.images.Manifest(ctx, p.Repository, image.Digest)
-	} else {
+	if image.Digest == "" {
 		p.Tag = image.Tag
-		p.Manifest, err = c.images.Tagged(ctx, p.Repository, image.Tag)
 	}
+	p.Manifest, err = pulledManifest(ctx, c.images, image)
 	if err != nil {
 		return nil, err
 	}

@@ -131,13 +131,14 @@ func (a activity) runs(m *manifest) bool {
 	return a.running.Protects(a.repository, string(m.digest)) || slices.ContainsFunc(m.tags, func(t *tag) bool { return a.running.Protects(a.repository, t.name) })
 }
 
-// eachImage calls f for each single-platform container image in the view v. It also passes f the
-// activity of the image's repository, which tells which images were pulled or are running.
+// eachImage calls f for each single-platform container image in the view v, except for blocked
+// ones, which no scanner can pull. It also passes f the activity of the image's repository.
 func (x *Index) eachImage(ctx context.Context, v *view, f func(image found, used activity)) error {
 	environments, err := running.Read(ctx, x.images)
 	if err != nil {
 		return err
 	}
+	blocks := x.images.Blocklist(ctx)
 	for batch := range slices.Chunk(v.repositories, listBatch) {
 		keys := make([]string, len(batch))
 		for i, r := range batch {
@@ -149,7 +150,7 @@ func (x *Index) eachImage(ctx context.Context, v *view, f func(image found, used
 		}
 		for i, r := range batch {
 			for j := range r.manifests {
-				if m := &r.manifests[j]; m.isImage {
+				if m := &r.manifests[j]; m.isImage && len(blocks.Naming(m.digest)) == 0 {
 					f(found{repository: r, manifest: m}, activity{r.name, pulled[i], environments})
 				}
 			}

@@ -353,6 +353,16 @@ func FuzzQuery(f *testing.F) {
 	})
 }
 
+func TestBlockedImageIsNotDue(t *testing.T) {
+	f := newFixture(t, Options{})
+	bad, good := f.push("app", "bad"), f.push("app", "good")
+	require.NoError(t, f.images.Block(t.Context(), images.Block{Image: images.ImageBlock(bad.Digest)}))
+	require.NoError(t, f.images.ReadBlocks(t.Context()))
+	due, err := f.Due(t.Context(), everything, 0, "", 10)
+	require.NoError(t, err)
+	require.Equal(t, []DueImage{{"app", good.Digest}}, due.Images)
+}
+
 func TestHitSaysThatItOmitsTags(t *testing.T) {
 	f := newFixture(t, Options{})
 	tags := strings.Fields("a b c d e f g h i j k")

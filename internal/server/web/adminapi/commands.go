@@ -74,7 +74,8 @@ type commandFailure[Result any] struct {
 	Result Result `json:"result,omitzero"`
 }
 
-var statusOfKind = map[imageadmin.Kind]int{
+// StatusOfKind holds the HTTP status of each kind of error that is not a failure of the registry.
+var StatusOfKind = map[imageadmin.Kind]int{
 	imageadmin.Invalid: http.StatusBadRequest,
 	imageadmin.Unknown: http.StatusNotFound,
 	imageadmin.Refused: http.StatusConflict,
@@ -96,7 +97,7 @@ func (serve command[Request, Result]) respond(r *route.Request, request Request)
 		return &route.Page{Template: route.JSONOnly, View: result}, nil
 	}
 	failure := commandFailure[Result]{Result: result}
-	switch status := statusOfKind[imageadmin.KindOf(err)]; {
+	switch status := StatusOfKind[imageadmin.KindOf(err)]; {
 	case status != 0:
 		failure.Problem = route.NewProblem(status, err.Error())
 	case kv.IsNoSpace(err):

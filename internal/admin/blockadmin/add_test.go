@@ -1,0 +1,113 @@
+package blockadmin_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/opencontainers/go-digest"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/blockadmin"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
+)
+
+// fixture acts for an administrator who may not pull the repository "hidden".
+type fixture struct {
+	*imagestest.Registry
+}
+
+func newFixture(t *testing.T) fixture {
+	return fixture{imagestest.NewRegistry(t, imagestest.NewMemStore(1))}
+}
+
+// operator opens the storage anew, as a command does.
+func (f fixture) operator() blockadmin.Operator {
+	store := f.Another(f.Groups)
+	index := search.New(store, search.Options{})
+	f.T.Cleanup(index.Close)
+	return blockadmin.Operator{Images: imageadmin.Operator{Store: store, Visible: func(name string) bool { return name != "hidden" }}, Search: index}
+}
+
+// build pushes an image with a layer for each step, and with builder in its history.
+func (f fixture) build(repository, builder string, steps ...string) *images.Manifest {
+	var diffIDs, history []string
+	var layers []v1.Descriptor
+	for _, step := range steps {
+		layers = append(layers, imagestest.PutBlob(f.T, f.Store, repository, []byte(step)))
+		diffIDs = append(diffIDs, fmt.Sprintf("%q", digest.FromString(step)))
+		history = append(history, fmt.Sprintf(`{"created_by": "%s %s"}`, builder, step))
+	}
+	config := fmt.Appendf(nil, `{"os": "linux", "architecture": "amd64", "rootfs": {"diff_ids": [%s]}, "history": [%s]}`, strings.Join(diffIDs, ","), strings.Join(history, ","))
+	return imagestest.Put(f.T, f.Store, repository, imagestest.Image(f.T, imagestest.PutBlob(f.T, f.Store, repository, config), nil, layers...), "1")
+}
+
+func (f fixture) add(m *images.Manifest, yes bool) (*blockadmin.Plan, error) {
+	return f.operator().Add(f.T.Context(), blockadmin.Request{Image: string(m.Digest), Reason: "a worm", BuiltOn: true, Yes: yes})
+}
+
+func (f fixture) isBlocked(m *images.Manifest) bool {
+	require.NoError(f.T, f.ReadBlocks(f.T.Context()))
+	return f.Blocklist(f.T.Context()).Of(m) != nil
+}
+
+func TestConcernsNeedConsent(t *testing.T) {
+	f := newFixture(t)
+	base, hidden, rewritten := f.build("base", "a", "os"), f.build("hidden", "a", "os", "app"), f.build("rewritten", "b", "os", "app")
+	mixed := imagestest.PutIndex(t, f.Store, "base", "all", base, imagestest.PutImage(t, f.Store, "base", 1))
+	_, err := f.add(base, false)
+	require.Regexp(t, "share a blocked platform.* base:all@.*same layers.* rewritten:1@", err)
+	require.False(t, f.isBlocked(base))
+
+	plan, err := f.add(base, true)
+	require.NoError(t, err)
+	require.Equal(t, 1, plan.Hidden)
+	require.NotContains(t, fmt.Sprint(plan.Images, plan.Concerns, plan.Warnings), "hidden")
+	for m, want := range map[*images.Manifest]bool{base: true, hidden: true, rewritten: false, mixed: false} {
+		require.Equal(t, want, f.isBlocked(m), m.Digest)
+	}
+}
+
+func TestLiftingNamesWhatStaysBlocked(t *testing.T) {
+	f := newFixture(t)
+	base, app := f.build("base", "a", "os"), f.build("app", "a", "os", "app")
+	for _, m := range []*images.Manifest{base, app} {
+		_, err := f.add(m, false)
+		require.NoError(t, err)
+	}
+	for _, name := range []string{"app:1", "base:1"} {
+		lifted, err := f.operator().Remove(t.Context(), name, false)
+		require.NoError(t, err)
+		require.Contains(t, lifted.Notices[0], "block rm "+string(base.Digest)+" --built-on")
+		require.True(t, f.isBlocked(app))
+	}
+	require.False(t, f.isBlocked(base))
+	_, err := f.operator().Remove(t.Context(), "base:1", true)
+	require.NoError(t, err)
+	require.False(t, f.isBlocked(app))
+}
+
+func TestIncompleteBlockHasProblems(t *testing.T) {
+	longtest.Skip(t)
+	f := newFixture(t)
+	base, app := f.build("base", "a", "os"), f.build("app", "a", "os", "app")
+	f.build("damaged", "a", "other")
+	f.Groups.FlipLastBit(db.ManifestsList("damaged"))
+	filler := images.Block{Image: "docker.io/library/filler"}
+	for i := range 9996 {
+		filler.Parts = append(filler.Parts, digest.FromString(fmt.Sprint(i)))
+	}
+	require.NoError(t, f.Block(t.Context(), filler))
+
+	plan, err := f.add(base, false)
+	require.NoError(t, err)
+	require.Regexp(t, "can be searched.*: damaged .*only the image is blocked", strings.Join(plan.Problems, " "))
+	require.True(t, f.isBlocked(base))
+	require.False(t, f.isBlocked(app))
+}

@@ -1,0 +1,235 @@
+package blockadmin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/mirroradmin"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
+)
+
+// These are the actions in the audit log.
+const (
+	ActionAdd           = "block add"
+	ActionAddBuiltOn    = "block add --built-on"
+	ActionRemove        = "block rm"
+	ActionRemoveBuiltOn = "block rm --built-on"
+)
+
+// Operator changes blocks on behalf of an administrator. It checks no permission, and fails with
+// the errors of package imageadmin.
+type Operator struct {
+	// Images has the storage, the user with the repositories that the user may pull, and the audit
+	// log.
+	Images imageadmin.Operator
+	Mirror mirroradmin.Operator
+	Search *search.Index // needed only to add a block
+}
+
+// Entry describes a registry-wide block.
+type Entry struct {
+	Digest digest.Digest `json:"digest"`
+	// The entry covers the images that are built on the digest, instead of that image and its copies.
+	BuiltOn bool      `json:"built_on,omitempty"`
+	Reason  string    `json:"reason"`
+	By      string    `json:"by,omitempty"`
+	Since   time.Time `json:"since"`
+}
+
+// EntryOf describes a registry-wide block.
+func EntryOf(b *images.Block) Entry {
+	return Entry{Digest: b.Named(), BuiltOn: b.IsBuiltOn(), Reason: b.Reason, By: b.By, Since: b.Since.UTC().Truncate(time.Second)}
+}
+
+func (e Entry) String() string {
+	if e.BuiltOn {
+		return "the images that are built on " + string(e.Digest)
+	}
+	return string(e.Digest)
+}
+
+// List lists the blocks of the cache, and the registry-wide ones.
+type List struct {
+	mirroradmin.BlockList
+	Images []Entry `json:"images,omitempty"` // the registry-wide blocks, newest first; only for administrators
+}
+
+// List lists all blocks.
+func (o Operator) List(ctx context.Context) (*List, error) {
+	cached, err := o.Mirror.Blocked(ctx)
+	if err != nil {
+		return nil, err
+	}
+	blocks, err := o.Images.Store.Blocks(ctx)
+	if err != nil {
+		return nil, err
+	}
+	list := &List{BlockList: *cached}
+	for _, b := range blocks {
+		if b.IsRegistryWide() {
+			list.Images = append(list.Images, EntryOf(&b))
+		}
+	}
+	slices.SortStableFunc(list.Images, func(a, b Entry) int { return b.Since.Compare(a.Since) })
+	return list, nil
+}
+
+// Lifted describes the outcome of lifting a block.
+type Lifted struct {
+	Lifted  []Entry  `json:"lifted"`
+	Notices []string `json:"notices,omitempty"` // says what stays blocked
+}
+
+// Remove lifts the block of an image and, if builtOn is set, that of its descendants.
+func (o Operator) Remove(ctx context.Context, name string, builtOn bool) (*Lifted, error) {
+	blocks, err := o.Images.Store.Blocks(store.IgnoreGaps(ctx)) // Damage must not prevent the change.
+	if err != nil {
+		return nil, err
+	}
+	image, err := o.resolve(ctx, name, digestsOf(blocks))
+	if err != nil {
+		return nil, err
+	}
+	var lifted, kept []images.Block
+	for _, b := range blocks {
+		if b.IsRegistryWide() && b.Named() == image.Digest && (builtOn || !b.IsBuiltOn()) {
+			lifted = append(lifted, b)
+		} else {
+			kept = append(kept, b)
+		}
+	}
+	result := &Lifted{Notices: overlaps(image.Digest, lifted, kept)}
+	if len(lifted) == 0 {
+		why := append([]string{string(image.Digest) + " has no block of its own"}, result.Notices...)
+		return nil, imageadmin.Error{Kind: imageadmin.Refused, Err: errors.New(strings.Join(why, "; "))}
+	}
+	for _, b := range lifted {
+		err := o.Images.Store.Unblock(ctx, b.Image)
+		action := ActionRemove
+		if b.IsBuiltOn() {
+			action = ActionRemoveBuiltOn
+		}
+		o.audit(action, image, err)
+		if err != nil && !errors.Is(err, images.ErrNotBlocked) {
+			return nil, err
+		}
+		result.Lifted = append(result.Lifted, EntryOf(&b))
+	}
+	for _, b := range lifted {
+		restored, err := o.Images.Store.RestoreUnblocked(ctx, b)
+		if err != nil {
+			restored.Left = append(restored.Left, "some images: "+err.Error())
+		}
+		for _, why := range restored.Left {
+			result.Notices = append(result.Notices, "the cache has not restored "+why)
+		}
+	}
+	return result, nil
+}
+
+func digestsOf(blocks []images.Block) (digests []digest.Digest) {
+	for _, b := range blocks {
+		digests = append(append(digests, b.Digests()...), b.Named())
+	}
+	return digests
+}
+
+// overlaps names the kept blocks that cover the image d, its descendants, or a lifted image.
+func overlaps(d digest.Digest, lifted, kept []images.Block) (notices []string) {
+	isLifted := map[digest.Digest]bool{d: true}
+	for _, b := range lifted {
+		for _, part := range b.Digests() {
+			isLifted[part] = true
+		}
+	}
+	for _, b := range kept {
+		var what string
+		switch digests := b.Digests(); {
+		case slices.Contains(digests, d):
+			what = "another block covers the image"
+		case b.IsBuiltOn() && b.Named() == d:
+			what = "the images that are built on it stay blocked"
+		case slices.ContainsFunc(digests, func(part digest.Digest) bool { return isLifted[part] }):
+			what = "another block covers some of its platforms, copies, or descendants"
+		default:
+			continue
+		}
+		notices = append(notices, fmt.Sprintf("%s (to allow it: %s)", what, b.LiftCommand()))
+	}
+	return notices
+}
+
+// resolve returns the digest that a user has named, with its repository if the name has one. An
+// abbreviated digest is completed from known, or from the repository's tags.
+func (o Operator) resolve(ctx context.Context, name string, known []digest.Digest) (image images.ImageRef, err error) {
+	name = strings.TrimSpace(name)
+	image, err = ParseName(name)
+	if err != nil {
+		return image, err
+	}
+	if image.Repository != "" {
+		resolved, err := o.Images.Resolve(ctx, image.Repository)
+		if err != nil {
+			return image, err
+		}
+		image.Repository = resolved.Repository
+	}
+	needsRepository := image.Repository != "" && (image.Digest == "" || imageadmin.IsShort(image.Digest))
+	switch {
+	case needsRepository && !o.mayPull(image.Repository):
+		return image, imageadmin.Error{Kind: imageadmin.Unknown, Err: fmt.Errorf("%s: there is no such image, or you may not pull it; give its full digest", name)}
+	case image.Digest == "":
+		t, err := o.Images.Store.Tag(ctx, image.Repository, image.Tag)
+		if errors.Is(err, images.ErrTagUnknown) {
+			err = imageadmin.Error{Kind: imageadmin.Unknown, Err: fmt.Errorf(`%s: there is no such tag; give the digest, which "history" shows for a deleted tag`, name)}
+		}
+		image.Digest = t.Digest
+		return image, err
+	case needsRepository:
+		err := o.Images.Store.EachManifest(ctx, image.Repository, func(d digest.Digest, _ *format.Record, _ []db.Reference) error {
+			known = append(known, d)
+			return nil
+		})
+		if err != nil {
+			return image, err
+		}
+	}
+	if imageadmin.IsShort(image.Digest) {
+		image.Digest, err = imageadmin.Expand(image.Digest, known)
+	}
+	return image, err
+}
+
+// ParseName parses DIGEST, REPOSITORY:TAG, or REPOSITORY@DIGEST. The digest may be abbreviated.
+func ParseName(name string) (images.ImageRef, error) {
+	if bare, err := imageadmin.ParseReference("any@" + strings.TrimPrefix(name, "@")); err == nil {
+		return images.ImageRef{Digest: bare.Digest}, nil
+	}
+	image, err := imageadmin.ParseReference(name)
+	isMistypedDigest := digest.Algorithm(image.Repository).Available()
+	if err == nil && (isMistypedDigest || (image.Tag == "" && image.Digest == "")) {
+		err = imageadmin.Error{Kind: imageadmin.Invalid, Err: fmt.Errorf("%.200q names no image; give a digest, REPOSITORY:TAG, or REPOSITORY@DIGEST", name)}
+	}
+	return image, err
+}
+
+func (o Operator) mayPull(repository string) bool {
+	return o.Images.Visible == nil || o.Images.Visible(repository)
+}
+
+func (o Operator) audit(action string, image images.ImageRef, err error) {
+	if o.Images.Audit != nil {
+		o.Images.Audit(action, image, err)
+	}
+}

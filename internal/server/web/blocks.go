@@ -1,0 +1,204 @@
+package web
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/blockadmin"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/mirroradmin"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/adminapi"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
+)
+
+// This file has the routes of registry-wide blocks, and tells the other pages about all blocks.
+
+func (h *Handler) addBlockRoutes() {
+	h.router.Page(ops.Blocked.Pattern(), h.blocked)
+	h.router.Page(ops.PlanBlock.Pattern(), h.planBlock)
+	route.Handle(h.router, ops.AddBlock, h.addBlock)
+	route.Handle(h.router, ops.RemoveBlock, h.removeBlock)
+}
+
+func (h *Handler) blockOperator(r *route.Request) blockadmin.Operator {
+	return blockadmin.Operator{Images: h.operator(r), Mirror: h.opt.Mirror, Search: h.opt.Search}
+}
+
+// BlockedImages is the page that lists the blocks.
+type BlockedImages struct {
+	blockadmin.List
+	Draft string `json:"-"` // the image with which the form of the cache is filled in
+}
+
+// blocked lists the blocks. An administrator sees all of them, and any other viewer sees those of
+// the cached repositories that the viewer may pull.
+func (h *Handler) blocked(r *route.Request) (*route.Page, error) {
+	list, err := h.blockOperator(r).List(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	if !r.Viewer.Admin {
+		list.Images = nil
+		list.Blocked = slices.DeleteFunc(list.Blocked, func(e mirroradmin.BlockEntry) bool { return !r.Viewer.MayPull(e.Repository()) })
+	}
+	return &route.Page{Title: "Blocked images", Section: "blocked", Template: "blocked.html", View: &BlockedImages{*list, r.Query("image")}}, nil
+}
+
+func checkBlockChange(r *route.Request, action, name string) error {
+	if r.Viewer.IsVisitor() {
+		return route.ErrNoLogin
+	}
+	image, _ := blockadmin.ParseName(name) // The operator reports a wrong name.
+	if image.Repository != "" && images.CheckRepository(image.Repository) != nil {
+		image = images.ImageRef{}
+	}
+	return r.RequireAdmin(access.ImageRecord(action, image))
+}
+
+func explainBlockError(err error) error {
+	if status := adminapi.StatusOfKind[imageadmin.KindOf(err)]; status != 0 {
+		return route.NewProblem(status, err.Error())
+	}
+	return err
+}
+
+func (h *Handler) planBlock(r *route.Request) (*route.Page, error) {
+	request := route.DecodeQuery(r, ops.PlanBlock)
+	if err := checkBlockChange(r, blockadmin.ActionAdd, request.Image); err != nil {
+		return nil, err
+	}
+	r.ExtendTimeout(blockTimeout)
+	plan, err := h.blockOperator(r).Plan(r.Context(), request.Image, request.BuiltOn)
+	if err != nil {
+		r.Origin = route.Origin{Page: "blocked", Form: "block"}
+		return nil, route.InField("image", explainBlockError(err))
+	}
+	return &route.Page{Title: "Block an image", Section: "blocked", Template: "block.html", View: plan}, nil
+}
+
+func (h *Handler) addBlock(r *route.Request, request ops.AddBlockRequest) (*route.Reply[*blockadmin.Plan], error) {
+	if err := checkBlockChange(r, blockadmin.ActionAdd, request.Image); err != nil {
+		return nil, err
+	}
+	if err := blockadmin.CheckReason(request.Reason); err != nil {
+		return nil, invalidField(r, "reason", err)
+	}
+	r.ExtendTimeout(blockTimeout)
+	done, err := h.blockOperator(r).Add(r.Context(), blockadmin.Request(request))
+	if err != nil {
+		return nil, explainBlockError(err)
+	}
+	message := "Blocked " + string(done.Digest) + ". A follower keeps serving its copies, so block the image there too"
+	return confirm(h, r, "blocked", withWarnings(message, done.Problems), done), nil
+}
+
+func (h *Handler) removeBlock(r *route.Request, request ops.RemoveBlockRequest) (*route.Reply[*blockadmin.Lifted], error) {
+	if err := checkBlockChange(r, blockadmin.ActionRemove, request.Image); err != nil {
+		return nil, err
+	}
+	done, err := h.blockOperator(r).Remove(r.Context(), request.Image, request.BuiltOn)
+	if err != nil {
+		return nil, explainBlockError(err)
+	}
+	return confirm(h, r, "blocked", withWarnings("Lifted the block of "+done.Lifted[0].String(), done.Notices), done), nil
+}
+
+// BlockNotice says why an image is blocked.
+type BlockNotice struct {
+	Reason  string    `json:"reason,omitempty"`
+	Since   time.Time `json:"since,omitzero"`
+	BuiltOn bool      `json:"built_on,omitempty"` // the image is blocked because of its base
+	Partial bool      `json:"partial,omitempty"`  // only some platforms of the index are blocked
+
+	Image string `json:"-"` // the image on a page that shows several
+	As    string `json:"-"` // the name in a block of the cache
+	By    string `json:"-"`
+}
+
+// registryWideBlock returns the notice for an image, which may be deleted, or nil.
+func (h *Handler) registryWideBlock(ctx context.Context, repository string, d digest.Digest) (*BlockNotice, error) {
+	list := h.opt.Mirror.Store.Blocklist(ctx)
+	if list.IsEmpty() {
+		return nil, nil
+	}
+	m, err := h.opt.Mirror.Store.ManifestEvenIfDeleted(ctx, repository, d)
+	if errors.Is(err, images.ErrManifestUnknown) || errors.Is(err, images.ErrDigestInvalid) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	b, isPartial := list.Of(m), false
+	if b == nil {
+		ofPlatforms := list.Naming(images.Platforms(m.Document())...)
+		if len(ofPlatforms) == 0 {
+			return nil, nil
+		}
+		b, isPartial = ofPlatforms[0], true
+	}
+	return &BlockNotice{Reason: b.Reason, Since: b.Since.UTC().Truncate(time.Second), BuiltOn: b.IsBuiltOn(), Partial: isPartial}, nil
+}
+
+// blockNotice returns the notice of any block for REPOSITORY:TAG or REPOSITORY@DIGEST, or nil. A
+// deleted tag stands for its last image.
+func (h *Handler) blockNotice(r *route.Request, reference string) (*BlockNotice, error) {
+	repository, tag, d := inspect.SplitReference(reference)
+	mayBeBlocked := !h.opt.Mirror.Store.Blocklist(r.Context()).IsEmpty() || isCached(h.opt.Mirror.Cache, repository)
+	if !mayBeBlocked || images.CheckRepository(repository) != nil || !r.Viewer.MayPull(repository) {
+		return nil, nil
+	}
+	if images.CheckTag(tag) == nil {
+		versions, err := h.opt.Images.History(r.Context(), repository, tag)
+		if err != nil && !errors.Is(err, images.ErrTagUnknown) {
+			return nil, err
+		}
+		if i := slices.IndexFunc(versions, func(v images.TagVersion) bool { return v.Digest != "" }); i >= 0 {
+			d = versions[i].Digest
+		}
+	}
+	b, err := h.blockOf(r, repository, tag, d)
+	if err != nil {
+		return nil, err
+	}
+	if b == nil || b.IsRegistryWide() {
+		return h.registryWideBlock(r.Context(), repository, d)
+	}
+	notice := &BlockNotice{Reason: b.Reason, As: b.Image}
+	if r.Viewer.Admin || r.Viewer.MayRestore(repository) {
+		notice.By = b.By
+	}
+	return notice, nil
+}
+
+// blockNotices returns the notices for the images that a request names, so that every page of a
+// blocked image says so.
+func (h *Handler) blockNotices(r *route.Request) (notices []*BlockNotice) {
+	own := r.PathValue("reference")
+	references := []string{own}
+	if strings.HasPrefix(r.URL.Path, "/ui/compare") {
+		references = []string{r.Query("from"), r.Query("to")}
+	}
+	for _, reference := range references {
+		notice, err := h.blockNotice(r, reference)
+		if err != nil {
+			h.opt.Logger.Warn("cannot check whether the image of a page is blocked", "error", err)
+		}
+		if notice == nil {
+			continue
+		}
+		if reference != own {
+			notice.Image = reference
+		}
+		notices = append(notices, notice)
+	}
+	return notices
+}
