@@ -51,7 +51,8 @@ type Scanner struct {
 	// Warn, if set, is told which statements of the VEX documents have no effect.
 	Warn func(warning string)
 
-	warnedAbout string // the fingerprint of the last VEX documents
+	warnedAbout string            // the fingerprint of the last VEX documents
+	taken       []search.DueImage // see nextUrgent
 }
 
 // Outcome is the result of one scan.

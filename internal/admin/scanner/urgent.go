@@ -21,20 +21,16 @@ const (
 // as Run does, except that it tolerates a registry that cannot list these images.
 func (s *Scanner) Idle(ctx context.Context, interval time.Duration) error {
 	end := time.Now().Add(interval)
-	attempted := make(map[search.DueImage]bool)
 	for left := interval; left > 0; left = time.Until(end) {
 		asked := time.Now()
-		urgent, err := s.Registry.Urgent(ctx, left)
-		if len(urgent) == 0 {
-			clear(attempted) // The cache may evict an image with its scan, and fetch it again.
-		}
-		switch image, found := firstNew(urgent, attempted); {
+		image, found, err := s.nextUrgent(ctx, left)
+		switch {
 		case err != nil:
 			err = sleep.For(ctx, min(time.Until(end), maxFailurePause))
 		case found:
 			var vex VEX
 			if vex, err = s.readVEX(); err == nil {
-				err = s.scanWithUrgent(ctx, vex, image, attempted)
+				err = s.scanWithUrgent(ctx, vex, image, make(map[search.DueImage]bool))
 			}
 		default:
 			err = sleep.For(ctx, min(time.Until(end), minIdlePause-time.Since(asked)))
@@ -53,16 +49,22 @@ func (s *Scanner) scanWithUrgent(ctx context.Context, vex VEX, image search.DueI
 		if err := s.scanAndStore(ctx, vex, image); err != nil {
 			return err
 		}
-		urgent, _ := s.Registry.Urgent(ctx, 0) // After an error, the next list of due images has them.
-		image, found = firstNew(urgent, attempted)
+		image, found, _ = s.nextUrgent(ctx, 0) // After an error, the next list of due images has them.
 	}
 	return nil
 }
 
-func firstNew(urgent []search.DueImage, attempted map[search.DueImage]bool) (_ search.DueImage, found bool) {
-	i := slices.IndexFunc(urgent, func(image search.DueImage) bool { return !attempted[image] })
-	if i < 0 {
-		return search.DueImage{}, false
+// nextUrgent returns the most urgent image. An image that remains listed is returned only once, so
+// that it cannot occupy the scanner.
+func (s *Scanner) nextUrgent(ctx context.Context, wait time.Duration) (_ search.DueImage, found bool, _ error) {
+	urgent, err := s.Registry.Urgent(ctx, wait)
+	// An image can return, because the cache may evict it with its scan, and fetch it again.
+	s.taken = slices.DeleteFunc(s.taken, func(image search.DueImage) bool { return !slices.Contains(urgent, image) })
+	for _, image := range urgent {
+		if !slices.Contains(s.taken, image) {
+			s.taken = append(s.taken, image)
+			return image, true, nil
+		}
 	}
-	return urgent[i], true
+	return search.DueImage{}, false, err
 }

@@ -44,6 +44,25 @@ func TestBusyScannerTakesTheUrgentImageNext(t *testing.T) {
 	require.Equal(t, []string{"a", "c", "b"}, order)
 }
 
+func TestBusyScannerScansAnImageThatBecomesUrgentAgain(t *testing.T) {
+	s, plain := newScanner(t, "grype", "")
+	in := func(repository string) search.DueImage {
+		return search.DueImage{Repository: repository, Digest: digest.FromString(manifest)}
+	}
+	r := &urgentRegistry{registry: plain, due: []search.DueImage{in("a"), in("b"), in("c")}}
+	s.Registry = r
+	var order []string
+	s.Done = func(o Outcome) {
+		order = append(order, o.Repository)
+		r.urgent = nil
+		if o.Repository == "b" {
+			r.urgent = []search.DueImage{in("a")}
+		}
+	}
+	require.NoError(t, s.Run(t.Context(), false))
+	require.Equal(t, []string{"a", "b", "a", "c"}, order)
+}
+
 func TestIdleScannerPacesItsRequests(t *testing.T) {
 	for want, err := range map[int]error{120: nil, 4: errors.New("an older member")} {
 		synctest.Test(t, func(t *testing.T) {

@@ -136,15 +136,15 @@ func (f *scanFlags) repeat(cmd *cobra.Command, s *scanner.Scanner) {
 		previous = message
 	}
 	for ctx.Err() == nil {
-		pause := f.every
+		pause, afterFailure := f.every, time.Second // Held pulls cannot outlast scanErrorPause.
 		err := s.Run(ctx, false)
 		if err != nil {
-			pause = errorPause
+			pause, afterFailure = errorPause, scanErrorPause
 		}
 		report(err)
 		if err := s.Idle(ctx, pause); err != nil {
 			report(err)
-			_ = sleep.For(ctx, scanErrorPause)
+			_ = sleep.For(ctx, afterFailure)
 		}
 	}
 }
