@@ -73,6 +73,8 @@ func TestHijackedImageManual(t *testing.T) {
 	for _, user := range []string{"ci", "puller", "narrow"} {
 		s.Mirror(user, "unblock", blocked).ExpectError(t, cli.StatusUsage, "requires the admin permission")
 	}
+	explained := clitest.Run(t, "check-access", s.Base, "ci", blocked, "--token-file", filepath.Join(s.Dir, "ci"))
+	require.Regexp(t, "Every client is refused, because .*CVE-2026-1234", bothOutputs(explained))
 	require.Contains(t, s.Mirror("narrow", "blocked").Out, blocked)
 	require.JSONEq(t, `{"blocked": []}`, s.Mirror("outsider", "blocked", "--json").Out)
 	require.Equal(t, clitest.Result{Out: "unblocked " + blocked + "\nrestored its cached copy\n"}, s.Mirror("root", "unblock", "docker.io/alpine@"+string(hijacked)))

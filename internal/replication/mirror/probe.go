@@ -28,13 +28,13 @@ type Prober interface {
 	CheckUpstream(ctx context.Context, image images.ImageRef) error
 }
 
-var _, _ Prober = (*Mirror)(nil), (*Registries)(nil)
-
 // CheckBlocked implements Prober.
 func (m *Mirror) CheckBlocked(ctx context.Context, image images.ImageRef) error {
 	repository := m.up.Name(image.Repository)
 	if image.Tag != "" && len(m.blocks.current(ctx).digests) > 0 {
-		if cached, err := m.cache.tagged(ctx, repository, image.Tag); err == nil {
+		if d, ok := m.blockedTags.Get(repository + ":" + image.Tag); ok {
+			image.Digest = d
+		} else if cached, err := m.cache.tagged(ctx, repository, image.Tag); err == nil {
 			image.Digest = cached.Digest
 		}
 	}

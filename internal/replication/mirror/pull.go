@@ -76,6 +76,7 @@ var architectureAliases = map[string]v1.Platform{
 
 // Cache is the interface through which commands use a mirror. Mirror and Registries implement it.
 type Cache interface {
+	Prober
 	Mirrored(repository string) (string, error)
 	Pull(ctx context.Context, p Pull) (Pulled, error)
 	Close()

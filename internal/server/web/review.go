@@ -2,6 +2,7 @@ package web
 
 import (
 	"cmp"
+	"errors"
 	"maps"
 	"net/http"
 	"slices"
@@ -129,6 +130,11 @@ func (h *Handler) explainPull(r *route.Request, user policy.User, repository, re
 		return nil, route.NewProblem(http.StatusForbidden, "You can check only images that you may pull.")
 	case !allows(policy.Pull):
 		return nil, nil
+	}
+	if cache := h.opt.Mirror.Cache; cache != nil {
+		if err := cache.CheckBlocked(r.Context(), image); errors.Is(err, images.ErrBlocked) {
+			return pullrules.Blocked(err), nil
+		}
 	}
 	if verdict := pullrules.ExplainBlock(r.Context(), h.opt.Mirror.Store, image); verdict != nil {
 		return verdict, nil

@@ -53,9 +53,14 @@ func ExplainBlock(ctx context.Context, store *images.Store, image images.ImageRe
 		return nil
 	}
 	if err := blocks.Check(m); err != nil {
-		return &PullVerdict{Blocked: true, Explanation: []string{fmt.Sprintf("Every client is refused, because %v.", err)}}
+		return Blocked(err)
 	}
 	return nil
+}
+
+// Blocked returns the verdict for a block's refusal.
+func Blocked(refusal error) *PullVerdict {
+	return &PullVerdict{Blocked: true, Explanation: []string{fmt.Sprintf("Every client is refused, because %v.", refusal)}}
 }
 
 // Explain checks a pull of a stored image, which image names instead of p.Tag and p.Manifest.
