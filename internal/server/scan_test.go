@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/racetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
@@ -52,6 +53,34 @@ func TestPullsOfAScannerDoNotCount(t *testing.T) {
 		as(t, user).Expect(http.StatusOK, "GET", r.url+"/v2/shop/app/manifests/1", nil)
 		require.Equal(t, counts, wasPulled(t, r.url, "alice"), user)
 	}
+}
+
+func TestScannerLogsInForPublicImagesAndIsMarked(t *testing.T) {
+	t.Parallel()
+	r := runWithScanner(t, "")
+	pushImage(t, r.url, "alice", "shop/app", "1")
+	pushImage(t, r.url, "alice", "public/app", "1")
+	anonymous(t).Expect(http.StatusUnauthorized, "GET", r.url+"/v2/public/app/manifests/1", nil, scans.Header, "1")
+	manifest := r.url + "/v2/shop/app/manifests/1"
+	for _, user := range []string{"scanner", "carol", "bob"} {
+		as(t, user).Expect(http.StatusOK, "GET", manifest, nil, scans.Header, "1")
+	}
+	requireScanners := func(want ...string) {
+		t.Helper()
+		var v web.PulledBy
+		as(t, "root").GetJSON(r.url+"/ui/pulled/shop/app:1", &v)
+		var got []string
+		for _, p := range v.Pullers {
+			if p.Scanner {
+				got = append(got, p.User)
+			}
+		}
+		require.Len(t, v.Pullers, 3)
+		require.ElementsMatch(t, want, got)
+	}
+	requireScanners("scanner", "carol")
+	as(t, "carol").Expect(http.StatusOK, "GET", manifest, nil)
+	requireScanners("scanner")
 }
 
 func TestScannerHeaderWorksWithoutRules(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
@@ -66,7 +67,10 @@ func TestPulledBy(t *testing.T) {
 		t.Helper()
 		var v web.PulledBy
 		as(t, user).GetJSON(r.url+"/ui/pulled/"+reference, &v)
-		require.Equal(t, []auditsearch.Puller{{User: "bob", Client: client, Day: today, Tags: []string{"1.2"}}, {User: "root", Client: client, Day: today}}, v.Pullers)
+		require.Equal(t, []auditsearch.Puller{
+			{User: "bob", Client: client, Repository: "app", Day: today, Tags: []string{"1.2"}, Digests: []digest.Digest{index.Digest}, IndexOnly: true},
+			{User: "root", Client: client, Repository: "app", Day: today, Digests: []digest.Digest{platform.Digest}},
+		}, v.Pullers)
 		require.Empty(t, v.Notices)
 	}
 	requirePullers("lea", "app:1.2", "")
@@ -79,6 +83,8 @@ func TestPulledBy(t *testing.T) {
 	require.Contains(t, page("lea", "/ui/image/app:1.2"), "Pulled by")
 	require.NotContains(t, page("bob", "/ui/image/app:1.2"), "Pulled by")
 	require.Contains(t, page("eve", "/ui/pulled/app:1.2"), "<small>127.0.0.1</small>")
+	require.NotContains(t, page("eve", "/ui/pulled/app:1.2"), `href="/ui/image/`, "an auditor may not open that page")
+	require.Contains(t, page("eve", "/ui/access?q=bob"), `href="/ui/pulled/app@`+string(index.Digest))
 
 	require.Equal(t, []string{"pull app:1.2"}, r.events("q=bob"))
 	require.NotContains(t, r.events(""), "pull app:1.2")
@@ -87,7 +93,7 @@ func TestPulledBy(t *testing.T) {
 	as(t, "lea").PostJSON(http.StatusOK, r.url+"/ui/commands/repository-rm", `{"repository": "app"}`)
 	var deleted web.PulledBy
 	as(t, "eve").GetJSON(r.url+"/ui/pulled/app@"+string(index.Digest), &deleted)
-	require.Len(t, deleted.Pullers, 1)
+	require.Len(t, deleted.Pullers, 2)
 }
 
 func TestAuditSearchFindsADeletedTagByItsNameAndItsDigest(t *testing.T) {

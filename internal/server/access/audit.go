@@ -99,6 +99,7 @@ type Record struct {
 	// Exception is the exception to a pull rule that is approved or withdrawn.
 	Exception  *exceptions.Exception `json:"exception,omitempty"`
 	BuildCache bool                  `json:"build_cache,omitempty"` // the pushed manifest is a build cache
+	Scanner    bool                  `json:"scanner,omitempty"`     // the pull was a scan by a client with the scan permission
 	Dropped    int                   `json:"dropped,omitempty"`     // the number of records that a gap in the trail stands for
 }
 

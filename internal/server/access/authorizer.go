@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
@@ -329,8 +330,10 @@ func (a *Authorizer) Authorize(r *http.Request, access []api.Access) (api.Grant,
 	}
 	// If a request for /v2/ or for the catalog has no credentials, ask the client to log in, even
 	// if anonymous access is allowed. The response depends on the user, and some clients send their
-	// credentials only after such a challenge.
-	if !s.header && !isForRepository(access) {
+	// credentials only after such a challenge. A scanner is asked too, so that the audit trail does
+	// not list its pulls of public images as anonymous.
+	isScan := !s.inProcess && r.Header.Get(scans.Header) != ""
+	if !s.header && (isScan || !isForRepository(access)) {
 		return api.Grant{}, a.refusal(r, access, errScheme)
 	}
 	s.User = a.withTeams(r.Context(), s.User)

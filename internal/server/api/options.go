@@ -279,5 +279,6 @@ type Event struct {
 	Rule       string         // the access rule that permitted the request
 	BuildCache bool           // the pushed manifest is a build cache
 	Follower   bool           // the client is a registry that follows this one
+	Scanner    bool           // the client has the scan permission, and pulls only to scan
 	Findings   []scan.Finding // for ActionVulnerability: the new critical vulnerabilities
 }

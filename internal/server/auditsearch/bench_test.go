@@ -77,8 +77,9 @@ func fill(b *testing.B, action string, days, perDay int) (_ *Searcher, size int6
 // BenchmarkPulledBy searches 30 days of 40,000 pulls, and extrapolates the size of a year.
 func BenchmarkPulledBy(b *testing.B) {
 	s, size := fill(b, access.Pull, 30, 40_000)
+	forms := map[digest.Digest]bool{sampleDigests[7]: true, sampleDigests[8]: false, sampleDigests[9]: false}
 	for b.Loop() {
-		pullers, found, err := s.PulledBy(b.Context(), PullQuery{Repository: repositoryOf(7), Digests: sampleDigests[7:10], IsDetailed: true})
+		pullers, found, err := s.PulledBy(b.Context(), PullQuery{IsIndex: forms, Visible: func(string) bool { return true }, IsDetailed: true})
 		require.NoError(b, err)
 		require.Greater(b, len(pullers), 100)
 		require.Empty(b, found.Gaps)

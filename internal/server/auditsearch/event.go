@@ -8,6 +8,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/trail"
 )
@@ -38,6 +39,7 @@ type Event struct {
 	Credential string `json:"credential,omitempty"`
 	// The machine that has recorded the event. A single server has no name.
 	Machine string `json:"machine,omitempty"`
+	Image   string `json:"-"` // REPOSITORY@DIGEST, or "" if the event has no valid one
 }
 
 // EventOf returns the event of a record.
@@ -49,6 +51,9 @@ func EventOf(r trail.Entry) Event {
 	}
 	if r.Denied {
 		e.Reason = r.Reason
+	}
+	if images.CheckRepository(r.Repository) == nil && images.CheckDigest(r.Digest) == nil {
+		e.Image = r.Repository + "@" + string(r.Digest)
 	}
 	switch {
 	case r.Exception != nil:

@@ -138,15 +138,18 @@ func TestPulledBy(t *testing.T) {
 		pull(0, "other", "a", "app2", image), pull(0, "other", "a", "app", digest.FromString("other")),
 		access.Record{Action: "pull", User: "refused", Repository: "app", Digest: image, Denied: true},
 	)
-	q := PullQuery{Repository: "app", Digests: []digest.Digest{image, platform}, Since: noon.AddDate(0, 0, -30)}
+	q := PullQuery{IsIndex: map[digest.Digest]bool{image: true, platform: false}, Visible: func(name string) bool { return name == "app" }, Since: noon.AddDate(0, 0, -30)}
 	pullers, _, err := s.PulledBy(t.Context(), q)
 	require.NoError(t, err)
-	require.Equal(t, []Puller{{Day: "2026-12-09"}, {User: "ann", Day: "2026-12-08", Tags: []string{"1.0", "latest"}}}, pullers)
+	require.Equal(t, []Puller{
+		{Repository: "app", Day: "2026-12-09", Digests: []digest.Digest{platform}},
+		{User: "ann", Repository: "app", Day: "2026-12-08", Tags: []string{"1.0", "latest"}, Digests: []digest.Digest{image}, IndexOnly: true},
+	}, pullers)
 	q.IsDetailed = true
 	pullers, _, err = s.PulledBy(t.Context(), q)
 	require.NoError(t, err)
 	require.Len(t, pullers, 3)
-	require.Equal(t, Puller{User: "ann", Client: "a", Day: "2026-12-07", Tags: []string{"1.0"}}, pullers[2])
+	require.Equal(t, Puller{User: "ann", Client: "a", Repository: "app", Day: "2026-12-07", Tags: []string{"1.0"}, Digests: []digest.Digest{image}, IndexOnly: true}, pullers[2])
 }
 
 func TestPageNamesOnlyTheLatestStops(t *testing.T) {

@@ -83,7 +83,10 @@ func (a *admission) admit(r *access.Record, c class, isFull func() bool) (ok boo
 }
 
 func (a *admission) keyOf(r *access.Record) uint64 {
-	key := [6]string{r.Repository, string(r.Digest), r.User, r.Token, r.Client}
+	key := [7]string{r.Repository, string(r.Digest), r.User, r.Token, r.Client}
+	if r.Scanner { // A scan must not hide that its login has also pulled the image for use.
+		key[6] = "scan"
+	}
 	if len(r.Tags) > 0 {
 		key[5] = r.Tags[0]
 	}

@@ -24,6 +24,9 @@ func appendPull(lines []byte, r *access.Record) []byte {
 	lines = appendField(lines, `,"token":`, r.Token)
 	lines = appendField(lines, `,"rule":`, r.Rule)
 	lines = appendField(lines, `,"request":`, r.Request)
+	if r.Scanner {
+		lines = append(lines, `,"scanner":true`...)
+	}
 	return append(lines, "}\n"...)
 }
 

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/opencontainers/go-digest"
+
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
 
@@ -33,6 +35,8 @@ type Query struct {
 	// Hints save the decoding of lines that cannot match. The line or the machine's name must have
 	// a text of each hint, in any case. The texts must be ASCII that JSON does not escape.
 	Hints [][]string
+	// Digests, unless it is nil, limits the search to the records whose digest is one of its keys.
+	Digests map[digest.Digest]bool
 	// Match reports whether a record belongs in the result. Once Limit records have matched, it no
 	// longer gets the older ones.
 	Match func(Entry) bool

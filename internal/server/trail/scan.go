@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/opencontainers/go-digest"
 )
 
 // search is the state of one call of Search.
@@ -69,7 +71,7 @@ func (s *search) scan(c fileCopy, text fileText) {
 			e := Entry{Machine: c.machine}
 			ok = json.Unmarshal(line, &e.Record) == nil
 			s.dropped = append(s.dropped, e)
-		case s.wantsSome(span{at, at}) && s.hasHints(line, hints):
+		case s.wantsSome(span{at, at}) && s.hasDigest(rest) && s.hasHints(line, hints):
 			ok = s.consider(line, at, c.machine)
 		}
 		isDamaged = isDamaged || !ok
@@ -102,6 +104,18 @@ func linesBackward(text []byte) iter.Seq[[]byte] {
 func (s *search) wantsSome(times span) bool {
 	isBeyondLimit := s.isCut && times.newest.Before(s.floor)
 	return !isBeyondLimit && !times.newest.Before(s.Since) && (s.Before.IsZero() || times.oldest.Before(s.Before))
+}
+
+// hasDigest applies Query.Digests without decoding the line. Hints would be too slow for thousands
+// of digests.
+func (s *search) hasDigest(line []byte) bool {
+	if s.Digests == nil {
+		return true
+	}
+	_, rest, _ := bytes.Cut(line, []byte(`"digest":"`))
+	value, _, _ := bytes.Cut(rest, []byte(`"`))
+	_, isWanted := s.Digests[digest.Digest(value)]
+	return isWanted
 }
 
 func (s *search) hasHints(line []byte, hints [][][]byte) bool {

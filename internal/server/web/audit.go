@@ -31,7 +31,8 @@ const (
 func (h *Handler) addAuditRoutes() {
 	h.router.Action("/ui/audit/search", route.ParametersOf[AuditSearchRequest](), submitAuditSearch)
 	h.router.Page("GET /ui/audit/download", h.downloadAudit)
-	h.router.Page("GET /ui/pulled/{reference...}", h.pulledBy)
+	h.router.Page("GET /ui/pulled/{reference...}", route.Limited(h.readers.searches, h.pulledBy))
+	h.router.Page("GET /ui/used/{reference...}", route.Limited(h.readers.searches, h.used))
 }
 
 // submitAuditSearch redirects to the results. The page posts a search with a token's secret, so

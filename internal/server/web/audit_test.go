@@ -199,7 +199,7 @@ func TestNoRecordFailsAPage(t *testing.T) {
 			}
 			s.trail().raw[fmt.Sprintf("%s/%s-000000-0123456789abcdef-command", now.Format(time.DateOnly), kind)] = append(lines, record...)
 		}
-		for _, path := range []string{"access?view=audit&q=shop", "audit/download?q=shop", "team/shop/activity", "pulled/shop/app:1"} {
+		for _, path := range []string{"access?view=audit&q=shop", "audit/download?q=shop", "team/shop/activity", "pulled/shop/app:1", "used/shop/app:1"} {
 			for _, accept := range []string{"text/html", "application/json"} {
 				status, body := s.get("/ui/"+path, "Accept", accept)
 				require.Equal(t, http.StatusOK, status, "%s with %s: %s", path, value, s.log)

@@ -56,6 +56,8 @@ var boundedLists = map[string][]string{
 	"space.html":                  {".Parts", ".Parts", ".Teams", ".Namespaces", ".Repositories", ".Expiring"},
 	"vulnerabilities.html":        {".Levels", ".Vulnerabilities", ".Exceptions"},
 	"untagged.html":               {".Quotas", ".Images"},
+	"pulledby.html":               {"."},
+	"used.html":                   {"."},
 	"waiting.html":                {".Images"},
 	"team_immutable.html":         {".Rules"},
 	"team_immutable_preview.html": {"."},
@@ -93,7 +95,7 @@ func TestEveryListInTheHTMLIsBounded(t *testing.T) {
 // pagesWithEnvironments are the pages of newGuardedSite that show where prod/refused:2 runs.
 var pagesWithEnvironments = []string{
 	"/ui/", "/ui/repository/prod/refused", "/ui/image/prod/refused:2", "/ui/search?q=refused:2", "/ui/vulnerabilities", "/ui/refusals",
-	"/ui/delete?repository=prod/refused&tag=2",
+	"/ui/delete?repository=prod/refused&tag=2", "/ui/used/prod/refused:2",
 }
 
 func TestHTMLShowsFewEnvironmentsAndJSONShowsAll(t *testing.T) {

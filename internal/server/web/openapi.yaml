@@ -208,6 +208,21 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/DerivedPage"}}}
         default: {$ref: "#/components/responses/Error"}
 
+  /ui/used/{reference}:
+    get:
+      operationId: listUses
+      summary: List an image's copies, the images that extend it, their environments, and their pullers
+      description: It requires pull in the repository. The image may be blocked, or deleted but restorable.
+      parameters:
+        - {name: reference, in: path, required: true, schema: {type: string}, description: "NAME:TAG or NAME@DIGEST."}
+        - {name: before, in: query, schema: {type: string, format: date-time}, description: "Continues the search for pullers, from the field next of its coverage."}
+        - {name: wait, in: query, schema: {enum: [1]}, description: Makes the HTML page wait for slow results. A request for JSON always waits.}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/UsedPage"}}}
+        default: {$ref: "#/components/responses/Error"}
+
   /ui/search:
     get:
       operationId: search
@@ -853,7 +868,7 @@ paths:
   /ui/pulled/{reference}:
     get:
       operationId: listPullers
-      summary: List who has pulled an image or its platforms in the last 30 days
+      summary: List who has pulled an image, its platforms, its indexes, or its copies in the last 30 days
       description: It requires the audit permission, or pull and delete in the repository.
       parameters:
         - {name: reference, in: path, required: true, schema: {type: string}, description: "NAME:TAG or NAME@DIGEST."}
@@ -2925,6 +2940,14 @@ components:
       type: object
       required: [name, digest, media_type, size, set]
       description: A tag with its image.
+    ListingIndex:
+      properties:
+        digest: {type: string}
+        tags: {items: {type: string}, type: array}
+        deleted: {type: boolean, description: 'The index is deleted, but restorable.'}
+      type: object
+      required: [digest]
+      description: An index that lists an image, directly or through another index.
     LocalGroup:
       properties:
         name: {type: string}
@@ -3271,23 +3294,30 @@ components:
       properties:
         repository: {type: string}
         tag: {type: string}
-        digest: {type: string}
+        digest: {type: string, description: 'For a deleted tag, its last image.'}
+        earlier: {items: {type: string}, type: array, description: 'The other images in the tag''s history, newest first.'}
+        unsearched: {items: {type: string}, type: array, description: 'The repositories that are not indexed yet, or cannot be read completely. Their images and the pulls of those images may be missing.'}
+        notices: {items: {type: string}, type: array}
         pullers: {items: {$ref: '#/components/schemas/Puller'}, type: array, description: The most recent first.}
         coverage: {$ref: '#/components/schemas/Coverage'}
-        notices: {items: {type: string}, type: array}
       type: object
       required: [repository, digest, pullers, coverage]
-      description: The clients that have recently pulled an image or one of its platforms.
+      description: The clients that have recently pulled an image, one of its platforms, an index that lists it, or a copy.
     Puller:
       properties:
         user: {type: string, description: Missing for anonymous clients.}
         client: {type: string}
         token: {type: string}
+        repository: {type: string}
         day: {type: string, format: date, description: The day of the last pull in UTC.}
         tags: {items: {type: string}, type: array, description: Missing if the client has pulled only by digest.}
+        digests: {items: {type: string}, type: array, description: The manifests that the client has got.}
+        index_only: {type: boolean, description: The client has got only an index. It may have had the platform already.}
+        refused: {type: boolean, description: 'The client has got only an index, and a request for the platform was refused.'}
+        scanner: {type: boolean, description: All of these pulls were scans by a client with the scan permission.}
       type: object
-      required: [day]
-      description: A client that has pulled an image. Only auditors get its address and its token.
+      required: [repository, day, digests]
+      description: A client's pulls from one repository. Only auditors get its address and its token.
     Quota:
       properties:
         rule: {type: string}
@@ -4173,6 +4203,37 @@ components:
       type: object
       required: [images, more]
       description: Up to 10 images whose pulls await their first scan, the most urgent first.
+    UsedImage:
+      properties:
+        repository: {type: string}
+        digest: {type: string}
+        config: {type: string, description: The digest of a runnable image's configuration.}
+        is_index: {type: boolean}
+        platform: {type: string, description: Empty unless an index lists the image.}
+        tags: {items: {type: string}, type: array, description: Including those of its indexes.}
+        indexes: {items: {$ref: '#/components/schemas/ListingIndex'}, type: array}
+        deleted: {type: boolean, description: 'The manifest is deleted, but restorable.'}
+        build_cache: {type: boolean}
+        environments: {items: {type: string}, type: array, description: The environments that run it.}
+      type: object
+      required: [repository, digest]
+      description: A manifest in one repository.
+    UsedPage:
+      properties:
+        repository: {type: string}
+        tag: {type: string}
+        digest: {type: string, description: 'For a deleted tag, its last image.'}
+        earlier: {items: {type: string}, type: array, description: 'The other images in the tag''s history, newest first.'}
+        unsearched: {items: {type: string}, type: array, description: 'The repositories that are not indexed yet, or cannot be read completely. Their images and the pulls of those images may be missing.'}
+        notices: {items: {type: string}, type: array}
+        copies: {items: {$ref: '#/components/schemas/UsedImage'}, type: array, description: 'The image and its platforms in every repository, and the images with the same configuration.'}
+        descendants: {items: {$ref: '#/components/schemas/UsedImage'}, type: array, description: The images that extend a copy.}
+        environments: {items: {type: string}, type: array, description: The environments that run a copy or a descendant. Only a user with a login gets them.}
+        pullers: {items: {$ref: '#/components/schemas/Puller'}, type: array, description: 'The clients that have pulled a copy or a descendant in the last 30 days, the most recent first.'}
+        coverage: {$ref: '#/components/schemas/Coverage', description: Absent if the user may not see who has pulled any of these images.}
+      type: object
+      required: [repository, digest, copies, descendants]
+      description: Where an image went, as far as the user may see. Its lists of images are sorted by repository, and include untagged images, restorable ones, and build caches.
     Violation:
       properties:
         rule: {type: string}

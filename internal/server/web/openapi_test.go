@@ -281,6 +281,7 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 		c.call(200, path, "")
 	}
 	c.call(200, "/ui/pulled/team/app:1", "")
+	c.call(200, "/ui/used/team/base:1", "")
 	c.call(200, "/ui/audit/search", `{"q": "push"}`)
 	c.images.Pulled("team/app", first.Digest)
 	require.Contains(t, c.call(200, "/ui/plan", `{"configuration": "policy: {immutable: [{name: a, repositories: ['**'], tags: ['*']}]}"}`), `"locks"`)

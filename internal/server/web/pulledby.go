@@ -1,8 +1,8 @@
 package web
 
 import (
-	"errors"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -12,19 +12,18 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
 )
 
-// pulledDays is the number of days before today that "Pulled by" covers.
+// pulledDays is the number of days before today that the lists of pullers cover.
 const pulledDays = 30
 
-// PulledBy describes the clients that have recently pulled an image or one of its platforms.
+// PulledBy describes the clients that have recently pulled an image, one of its platforms, an index
+// that lists it, or a copy.
 type PulledBy struct {
-	Repository string               `json:"repository"`
-	Tag        string               `json:"tag,omitempty"`
-	Digest     digest.Digest        `json:"digest"`
-	Pullers    []auditsearch.Puller `json:"pullers"` // the most recent first
-	Coverage   auditsearch.Coverage `json:"coverage"`
-	Notices    display.Notices      `json:"notices,omitempty"`
+	TracedImage
+	Pullers  []auditsearch.Puller `json:"pullers"` // the most recent first
+	Coverage auditsearch.Coverage `json:"coverage"`
 }
 
 func (h *Handler) pulledBy(r *route.Request) (*route.Page, error) {
@@ -39,37 +38,50 @@ func (h *Handler) pulledBy(r *route.Request) (*route.Page, error) {
 	case !r.Viewer.MaySeePullers(repository):
 		return nil, route.NewProblem(http.StatusForbidden, "Seeing who has pulled an image requires the audit permission, or pull and delete in its repository.")
 	}
-	t, err := h.inspector.Resolve(r.Context(), reference, "")
-	isDeleted := errors.Is(err, images.ErrManifestUnknown) || (t.Tag == "" && errors.Is(err, images.ErrNameUnknown))
-	if err != nil && !isDeleted {
-		return nil, err
-	}
-	q := auditsearch.PullQuery{
-		Repository: repository, Digests: []digest.Digest{t.Digest}, IsDetailed: r.Viewer.MayAudit(),
-		Since: time.Now().UTC().Truncate(24*time.Hour).AddDate(0, 0, -pulledDays),
-	}
-	if q.Before, err = continuationOf(r); err != nil {
-		return nil, err
-	}
-	for _, p := range t.Platforms {
-		q.Digests = append(q.Digests, p.Digest)
-	}
-	v := &PulledBy{Repository: repository, Tag: t.Tag, Digest: t.Digest, Pullers: []auditsearch.Puller{}, Notices: t.Notices}
-	found, err := h.searchTrail(r.Context(), func() (auditsearch.Found, error) {
-		pullers, found, err := h.opt.AuditSearch.PulledBy(r.Context(), q)
-		v.Pullers = append(v.Pullers, pullers...)
-		return found, err
-	})
+	image, uses, err := h.trace(r, nil)
 	if err != nil {
 		return nil, err
 	}
-	v.Coverage = found.Coverage
-	if isDeleted {
-		v.Notices.Add("This image is no longer stored, so the pulls of its platforms are not listed.")
+	v := &PulledBy{TracedImage: image}
+	v.Pullers, v.Coverage, err = h.findPullers(r, formsOf(image.Digest, uses.Platforms, uses.Copies), &v.Notices)
+	if err != nil {
+		return nil, err
 	}
+	return v.page(r, "Who has pulled ", "pulledby.html", v), nil
+}
+
+// formsOf says for each digest by which a client can pull one of the images whether it is an index.
+func formsOf(d digest.Digest, platforms []digest.Digest, lists ...[]search.UsedImage) map[digest.Digest]bool {
+	isIndex := map[digest.Digest]bool{d: len(platforms) > 0}
+	for _, platform := range platforms {
+		isIndex[platform] = false
+	}
+	for _, image := range slices.Concat(lists...) {
+		isIndex[image.Digest] = image.IsIndex
+		for _, index := range image.Indexes {
+			isIndex[index.Digest] = true
+		}
+	}
+	return isIndex
+}
+
+// findPullers searches the trail for the pulls that the viewer may see.
+func (h *Handler) findPullers(r *route.Request, forms map[digest.Digest]bool, notices *display.Notices) (pullers []auditsearch.Puller, _ auditsearch.Coverage, _ error) {
+	before, err := continuationOf(r)
+	if err != nil {
+		return nil, auditsearch.Coverage{}, err
+	}
+	q := auditsearch.PullQuery{
+		IsIndex: forms, Visible: r.Viewer.MaySeePullers, IsDetailed: r.Viewer.MayAudit(),
+		Since: h.opt.Now().UTC().Truncate(24*time.Hour).AddDate(0, 0, -pulledDays), Before: before,
+	}
+	found, err := h.searchTrail(r.Context(), func() (found auditsearch.Found, err error) {
+		pullers, found, err = h.opt.AuditSearch.PulledBy(r.Context(), q)
+		return found, err
+	})
 	if !found.Coverage.Next.IsZero() {
-		v.Notices.Add(stoppedEarly)
+		notices.Add(stoppedEarly)
 	}
-	v.Notices.Merge(found.Notices(q.IsDetailed))
-	return &route.Page{Title: "Who has pulled " + reference, Section: "repositories", Template: "pulledby.html", View: v}, nil
+	notices.Merge(found.Notices(q.IsDetailed))
+	return pullers, found.Coverage, err
 }

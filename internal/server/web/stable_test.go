@@ -58,7 +58,7 @@ var documentTypes = map[string]any{
 
 	"/ui/cache": CachePage{},
 
-	"/ui/files": FilesPage{}, "/ui/compare/files": FileComparison{}, "/ui/derived": DerivedPage{},
+	"/ui/files": FilesPage{}, "/ui/compare/files": FileComparison{}, "/ui/derived": DerivedPage{}, "/ui/used": UsedPage{},
 
 	"/ui/block": blockadmin.Plan{}, "POST /ui/block/add": blockadmin.Plan{}, "POST /ui/block/rm": blockadmin.Lifted{},
 	"/ui/blocked": BlockedImages{}, "POST /ui/mirror/block": mirroradmin.BlockResult{}, "POST /ui/mirror/unblock": mirroradmin.BlockEntry{}, "POST /ui/mirror/release": mirroradmin.ReleasedImage{},

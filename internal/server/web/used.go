@@ -1,0 +1,142 @@
+package web
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/auditsearch"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
+)
+
+// traceWait limits the wait for the search index, which leaves time to search the trail.
+const traceWait = 4 * time.Second
+
+// TracedImage identifies the image whose uses a page lists.
+type TracedImage struct {
+	Repository string        `json:"repository"`
+	Tag        string        `json:"tag,omitempty"`
+	Digest     digest.Digest `json:"digest"` // for a deleted tag, its last image
+	// The other images in the tag's history, newest first.
+	Earlier []digest.Digest `json:"earlier,omitempty"`
+	// The repositories that are not indexed yet, or cannot be read completely. Their images and the
+	// pulls of those images may be missing.
+	Unsearched []string        `json:"unsearched,omitempty"`
+	Notices    display.Notices `json:"notices,omitempty"`
+}
+
+// UsedPage describes where an image went, as far as the user may see. Its lists of images are
+// sorted by repository, and include untagged images, restorable ones, and build caches.
+type UsedPage struct {
+	TracedImage
+	// The image and its platforms in every repository, and the images with the same configuration.
+	Copies      []search.UsedImage `json:"copies"`
+	Descendants []search.UsedImage `json:"descendants"` // the images that extend a copy
+	// The environments that run a copy or a descendant. Only a user with a login gets them.
+	Environments []string `json:"environments,omitempty"`
+	// The clients that have pulled a copy or a descendant in the last 30 days, the most recent first.
+	Pullers []auditsearch.Puller `json:"pullers,omitempty"`
+	// Absent if the user may not see who has pulled any of these images.
+	Coverage *auditsearch.Coverage `json:"coverage,omitempty"`
+}
+
+func (h *Handler) used(r *route.Request) (*route.Page, error) {
+	repository, _, _ := inspect.SplitReference(r.PathValue("reference"))
+	if images.CheckRepository(repository) != nil || !r.Viewer.MayPull(repository) {
+		return nil, route.NotFound("There is no such image, or you may not see it.")
+	}
+	a, err := h.newAssessor(r.Context(), r.Viewer)
+	if err != nil {
+		return nil, err
+	}
+	image, uses, err := h.trace(r, a.running)
+	if err != nil {
+		return nil, err
+	}
+	v := &UsedPage{TracedImage: image, Copies: pullable(r, uses.Copies), Descendants: pullable(r, uses.Descendants)}
+	a.noteHiddenRunning(&v.Notices)
+	for _, image := range slices.Concat(v.Copies, v.Descendants) {
+		v.Environments = append(v.Environments, image.Environments...)
+	}
+	slices.Sort(v.Environments)
+	v.Environments = slices.Compact(v.Environments)
+	if unread := pullable(r, uses.Unread); len(unread) > 0 {
+		v.Notices.Add("Descendants may be missing, because the registry lacks the configuration of %s, such as %s@%s.", many(len(unread), "image"), unread[0].Repository, display.Short(unread[0].Digest))
+	}
+	maySeePullers := func(image search.UsedImage) bool { return r.Viewer.MaySeePullers(image.Repository) }
+	hasPullers := r.Viewer.MaySeePullers(repository) || slices.ContainsFunc(slices.Concat(uses.Copies, uses.Descendants), maySeePullers)
+	if h.opt.Tokens != nil && hasPullers {
+		v.Coverage = new(auditsearch.Coverage)
+		v.Pullers, *v.Coverage, err = h.findPullers(r, formsOf(image.Digest, uses.Platforms, uses.Copies, uses.Descendants), &v.Notices)
+	}
+	return v.page(r, "Uses of ", "used.html", v), err
+}
+
+func pullable(r *route.Request, all []search.UsedImage) []search.UsedImage {
+	return slices.DeleteFunc(append([]search.UsedImage{}, all...), func(image search.UsedImage) bool { return !r.Viewer.MayPull(image.Repository) })
+}
+
+// trace finds the uses of the requested image, which may be deleted. For an auditor, they include
+// the repositories that the viewer may not pull, because their pullers are visible.
+func (h *Handler) trace(r *route.Request, runs *running.List) (v TracedImage, _ *search.Uses, _ error) {
+	v.Repository, v.Tag, v.Digest = inspect.SplitReference(r.PathValue("reference"))
+	if err := h.resolveTraced(r.Context(), &v); err != nil {
+		return v, nil, err
+	}
+	wait := listWait
+	if r.WantsFullResult() {
+		wait = traceWait
+	}
+	visible := func(repository string) bool {
+		return r.Viewer.MayPull(repository) || r.Viewer.MaySeePullers(repository)
+	}
+	uses, err := h.opt.Search.Uses(search.Interactive(r.Context(), wait), v.Digest, visible, runs)
+	if err != nil {
+		return v, nil, err
+	}
+	v.Unsearched = uses.Unsearched
+	if len(uses.Copies) == 0 && len(uses.Unsearched) == 0 {
+		v.Notices.Add("This image is not stored and cannot be restored, so only the pulls of this digest can be found.")
+	}
+	return v, uses, nil
+}
+
+// resolveTraced finds the images of a tag, even after its deletion.
+func (h *Handler) resolveTraced(ctx context.Context, v *TracedImage) error {
+	if v.Tag == "" {
+		return images.CheckDigest(v.Digest)
+	}
+	versions, err := h.opt.Images.History(ctx, v.Repository, v.Tag)
+	if err != nil {
+		return err
+	}
+	var digests []digest.Digest
+	for _, version := range versions {
+		if version.Digest != "" && !slices.Contains(digests, version.Digest) {
+			digests = append(digests, version.Digest)
+		}
+	}
+	if len(digests) == 0 {
+		return images.ErrTagUnknown
+	}
+	if versions[0].Digest == "" {
+		v.Notices.Add("The tag %s is deleted, so this page shows its last image.", v.Tag)
+	}
+	v.Digest = digests[0]
+	v.Earlier = digests[1:]
+	return nil
+}
+
+func (v *TracedImage) page(r *route.Request, title, template string, view any) *route.Page {
+	return &route.Page{
+		Title: title + r.PathValue("reference"), Section: "repositories", Template: template, View: view,
+		Unfinished: len(v.Unsearched) > 0 && !r.WantsFullResult(),
+	}
+}
