@@ -42,21 +42,25 @@ func TestHijackedImageManual(t *testing.T) {
 	text := filetest.Read(t, "../../docs/runbooks/hijacked-image.md")
 	section := strings.NewReplacer("\n   ", "\n", "https://mirror.example.com", s.Base, "sha256:9b2a…", string(hijacked), "sha256:47c1…", string(fix)).Replace(text)
 	steps := regexp.MustCompile("(?m)^\\$ elliptics-registry (.*)\n((?:[^$`].*\n)*)").FindAllStringSubmatch(section, -1)
-	require.Len(t, steps, 4)
+	require.Len(t, steps, 2)
 	normalize := func(output string) []string {
 		return strings.Fields(regexp.MustCompile(`\d{4}-\S+Z`).ReplaceAllString(output, "TIME"))
 	}
-	for _, step := range steps {
-		r := clitest.Run(t, append(strings.Fields(step[1]), "--token-file", filepath.Join(s.Dir, "root"))...)
-		require.Zero(t, r.Status, "%s: %s", step[1], r.ErrOut)
-		require.Equal(t, normalize(step[2]), normalize(r.ErrOut+r.Out), step[1])
+	run := func(line string) string {
+		return clitest.Run(t, append(strings.Fields(line), "--token-file", filepath.Join(s.Dir, "root"))...).Expect(t, 0).Text()
 	}
+	blocked := "docker.io/library/alpine@" + string(hijacked)
+	require.Equal(t, normalize(steps[0][2]), normalize(run(steps[0][1])))
+	require.Contains(t, run("block add "+s.Base+" "+string(hijacked)+" --built-on --reason CVE-2026-1234 --yes"), "without a delay")
+	require.Equal(t, normalize(steps[1][2]), normalize(run(steps[1][1])))
 	require.Eventually(t, func() bool {
 		status, body := s.Do("ci", "GET", manifests+string(hijacked), "", nil)
 		return status == http.StatusForbidden && strings.Contains(string(body), "CVE-2026-1234")
 	}, time.Minute, 100*time.Millisecond)
 	require.Equal(t, fix, served())
 
+	run("block rm " + s.Base + " " + string(hijacked) + " --built-on")
+	require.Contains(t, run("mirror block "+s.Base+" "+blocked+" --reason CVE-2026-1234"), "removed it from this registry")
 	for args, status := range map[string]int{
 		"blocked": 0, "blocked --json": 0, "release docker.io/alpine:3 --json": 0,
 		"block shop/app": cli.StatusUsage, "release docker.io/alpine": cli.StatusUsage,
@@ -66,7 +70,6 @@ func TestHijackedImageManual(t *testing.T) {
 		s.RequireSameByURL(status, args)
 	}
 
-	blocked := "docker.io/library/alpine@" + string(hijacked)
 	for name, limit := range map[string]string{"puller": "--actions pull", "narrow": "--repositories docker.io/**", "outsider": "--repositories prod/**"} {
 		s.Write(name, s.Token("root "+limit))
 	}
