@@ -186,6 +186,22 @@ mirror: {registries: [{name: docker.io, url: "${upstream.url}", check: 0s, delay
   await page.getByText("No image is blocked.").waitFor();
 });
 
+test("an administrator blocks a pushed image on accessible pages", async (t) => {
+  const own = await start();
+  t.after(() => own.stop());
+  await own.push("shop/app", { tags: ["1"], layers: ["bad"] });
+  const page = await open(t, own.url + "/ui/image/shop/app:1");
+  await page.getByRole("button", { name: "Block" }).click();
+  await page.getByLabel("Reason").fill("a worm");
+  await accessible(page);
+  await page.getByRole("button", { name: "Block", exact: true }).click();
+  await page.getByText("A follower keeps serving").waitFor();
+  await accessible(page);
+  await page.goto(own.url + "/ui/image/shop/app:1");
+  await page.getByText("This image is blocked").waitFor();
+  await accessible(page);
+});
+
 test("the refusals of pull rules are accessible", async (t) => {
   const other = await start(`version: 0.1
 storage: {elliptics: {embedded: DIR/data}}

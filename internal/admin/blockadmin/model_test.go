@@ -261,9 +261,10 @@ func TestModel(t *testing.T) {
 			}
 			var backups []backup
 			for range 50 {
-				s, image := sites[random.IntN(2)], random.IntN(modelImages)
+				i, image := random.IntN(2), random.IntN(modelImages)
+				s, other := sites[i], sites[1-i]
 				selection := []int{-1, image}[random.IntN(2)]
-				switch n := random.IntN(16); {
+				switch n := random.IntN(17); {
 				case n < 3:
 					s.block(random.IntN(2), image)
 				case n < 7:
@@ -277,7 +278,14 @@ func TestModel(t *testing.T) {
 					s.damage(random.IntN(2) == 0)
 				case n < 12 || len(backups) == 0:
 					backups = append(backups, s.export(selection))
-				case n == 12:
+				case n == 12: // A later export still has a block that was lifted here.
+					other.block(0, image)
+					s.importExport(other.export(selection), -1)
+					time.Sleep(time.Second)
+					s.lift(0, image)
+					time.Sleep(time.Second)
+					s.importExport(other.export(-1), -1)
+				case n == 13:
 					s.importLogins(backups[random.IntN(len(backups))])
 				default:
 					s.importExport(backups[random.IntN(len(backups))], selection)
