@@ -47,8 +47,8 @@ type Options struct {
 	Tokens func(ctx context.Context, f func(stored []byte) error) error
 	// Marker returns the store's marker, for each new snapshot. If it is nil, snapshots have none.
 	Marker func(context.Context) (layout.Marker, error)
-	// InheritMarker gets the backup's marker before each claim of the bucket, and must store it. Its
-	// error prevents the claim. It may be nil.
+	// InheritMarker gets the backup's marker before each claim of the bucket, and must store it.
+	// Its error prevents the claim. It may be nil.
 	InheritMarker func(context.Context, layout.Marker) error
 	// Exclusive means that no other process uses the registry's storage. This process can then take
 	// the backup's lease at once, without waiting for the lease of a crashed process to expire.

@@ -47,8 +47,9 @@ type Holds struct {
 	// Holder is a tag, or the digest of an index or subject, that keeps the manifest; "" if there
 	// is none.
 	Holder string
-	// DigestTag is the manifest's mutable digest tag if nothing else keeps the manifest, but another
-	// tag or an index has referred to it. Holder is then this tag or "", and no field is partial.
+	// DigestTag is the manifest's mutable digest tag if nothing else keeps the manifest, but
+	// another tag or an index has referred to it. Holder is then this tag or "", and no field is
+	// partial.
 	DigestTag string
 	// Leftover reports whether Holder is DigestTag, and the manifest would be an untagged image
 	// without that tag, rather than an orphan.

@@ -41,8 +41,8 @@ type PutManifest struct {
 	// were pushed to that registry. Retention rules order tags by this time. The default is the
 	// current time.
 	Pushed time.Time
-	// IsPushedExact means that a registry's clock or a repair has issued Pushed. Any other time, such
-	// as a file's time or an estimate, is rounded.
+	// IsPushedExact means that a registry's clock or a repair has issued Pushed. Any other time,
+	// such as a file's time or an estimate, is rounded.
 	IsPushedExact bool
 	// Rank, unless it is zero, replaces Pushed in that order, but not in the periods of the rules.
 	Rank time.Time

@@ -50,8 +50,8 @@ type cost struct {
 	// reads and writes are the calls to the storage, summed over the groups. In a cluster, a batch
 	// is one write, so only the other deployments count its records.
 	reads, writes int
-	// syncs are the calls that wait for a disk. Unlike the disk's own syncs, which concurrent writes
-	// share, they do not depend on timing.
+	// syncs are the calls that wait for a disk. Unlike the disk's own syncs, which concurrent
+	// writes share, they do not depend on timing.
 	syncs   int
 	entries int // of the Raft log
 	// allocations is an upper bound of about one and a half times the usual number. It covers the

@@ -40,7 +40,8 @@ type Operator struct {
 // Entry describes a registry-wide block.
 type Entry struct {
 	Digest digest.Digest `json:"digest"`
-	// The entry covers the images that are built on the digest, instead of that image and its copies.
+	// The entry covers the images that are built on the digest, instead of that image and its
+	// copies.
 	BuiltOn bool      `json:"built_on,omitempty"`
 	Reason  string    `json:"reason"`
 	By      string    `json:"by,omitempty"`

@@ -253,7 +253,8 @@ func (l *leadership) proveChunks(ctx context.Context, voters []ID, members []can
 			proven = false
 		// Check whether the member has compared its chunks since the announcement. ComparedIndex
 		// shows this even if steady pushes keep the member from ever being in sync (Complete). That
-		// state proves it too, because RequestBackfill clears it until a new comparison has finished.
+		// state proves it too, because RequestBackfill clears it until a new comparison has
+		// finished.
 		case s.ComparedIndex >= l.proof.index || s.Complete:
 			proofs = append(proofs, m.id)
 		default:

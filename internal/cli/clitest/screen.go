@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/charmbracelet/x/vt"
+	"charm.land/cvt"
 	"github.com/creack/pty"
 	"github.com/stretchr/testify/require"
 )
@@ -41,7 +41,7 @@ func (s Screen) Run(t *testing.T, env []string, args ...string) after {
 	f, err := pty.StartWithSize(cmd, &pty.Winsize{Rows: uint16(s.Rows), Cols: uint16(s.Cols)})
 	require.NoError(t, err)
 	defer f.Close()
-	terminal := vt.NewEmulator(s.Cols, s.Rows)
+	terminal := cvt.NewEmulator(s.Cols, s.Rows)
 	defer terminal.Close()
 	var a after
 	var raw strings.Builder
@@ -83,7 +83,7 @@ func (s Screen) Run(t *testing.T, env []string, args ...string) after {
 }
 
 // visible returns the text on a terminal, including the scrollback.
-func visible(terminal *vt.Emulator) (lines []string) {
+func visible(terminal *cvt.Emulator) (lines []string) {
 	for y := range terminal.ScrollbackLen() {
 		var b strings.Builder
 		for x := range terminal.Width() {

@@ -66,8 +66,8 @@ func (h *History) pickReference() (_ *Manifest, tag string) {
 	return h.pickManifest(func(m *Manifest) bool { return m.State == Live }), ""
 }
 
-// EnvironmentsOf returns the sorted environments that run a manifest, an index that lists it, or one
-// of its platforms. It is valid from Use until the next Play, which may move a reported tag.
+// EnvironmentsOf returns the sorted environments that run a manifest, an index that lists it, or
+// one of its platforms. It is valid from Use until the next Play, which may move a reported tag.
 func (h *History) EnvironmentsOf(m *Manifest) (names []string) {
 	for _, d := range h.deployments {
 		if d.manifest == m || slices.Contains(d.manifest.Platforms, m) || slices.Contains(m.Platforms, d.manifest) {

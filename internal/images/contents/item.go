@@ -28,8 +28,8 @@ type item struct {
 	version format.Timestamp // as in the line
 	*details
 
-	// entryHash is a hash of the item's list entry. If that entry has not changed, the item's record
-	// has not changed either.
+	// entryHash is a hash of the item's list entry. If that entry has not changed, the item's
+	// record has not changed either.
 	entryHash uint64
 	sum       checksum // of the encoded line
 	place     uint32   // see Table.placeOf

@@ -71,9 +71,11 @@ type Kind struct {
 	// IsLastUse is set for the days of last use. An import of logins carries them too, but
 	// tolerates their damage, because they decide nothing.
 	IsLastUse bool
-	// Decision is set if the facts are decisions. It returns nil for a line that holds no valid one.
+	// Decision is set if the facts are decisions. It returns nil for a line that holds no valid
+	// one.
 	Decision func(*statefile.Line) Decision
-	// ListsProhibitions is set if Keys names one list, in which a lost entry would permit something.
+	// ListsProhibitions is set if Keys names one list, in which a lost entry would permit
+	// something.
 	ListsProhibitions bool
 	// InMixedParts reports whether a line of an old-format snapshot belongs to this kind. A restore
 	// needs this test because the old format mixes images and all kinds of facts in the same

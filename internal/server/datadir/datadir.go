@@ -39,7 +39,8 @@ var (
 	Habits = File{"habits", 0o600}
 	// ReachedHost holds the last http.host that clients have reached.
 	ReachedHost = File{"reached-host", 0o644}
-	// WebhookQueue holds the events that wait for webhooks. NextWebhookQueue is about to replace it.
+	// WebhookQueue holds the events that wait for webhooks. NextWebhookQueue is about to replace
+	// it.
 	WebhookQueue     = File{"webhook-queue", 0o600}
 	NextWebhookQueue = File{"webhook-queue.next", 0o600}
 )

@@ -42,8 +42,9 @@ type Query struct {
 	Match func(Entry) bool
 	// Limit is the maximum number of entries, except that entries of the same time stay together.
 	Limit int
-	// Spans may be nil. Searches that continue each other can share it, and then skip the files that
-	// have no records of their period. Only the first search that reads a file reports its gaps.
+	// Spans may be nil. Searches that continue each other can share it, and then skip the files
+	// that have no records of their period. Only the first search that reads a file reports its
+	// gaps.
 	Spans Spans
 }
 

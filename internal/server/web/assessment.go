@@ -101,8 +101,8 @@ func (a *assessor) noteHiddenRunning(notices *display.Notices) {
 }
 
 // isNeeded reports whether there is anything to assess, that is, whether the registry has scans,
-// blocks, pull rules, trusted keys, or reports of running images. If it has none of these, pages skip the
-// assessment to save storage reads.
+// blocks, pull rules, trusted keys, or reports of running images. If it has none of these, pages
+// skip the assessment to save storage reads.
 func (a *assessor) isNeeded() bool {
 	return a.hasScans || a.hasBlocks || a.hasPullRules() || !a.opt.Trust().IsEmpty() || !a.running.Empty()
 }

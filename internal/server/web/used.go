@@ -41,7 +41,8 @@ type UsedPage struct {
 	Descendants []search.UsedImage `json:"descendants"` // the images that extend a copy
 	// The environments that run a copy or a descendant. Only a user with a login gets them.
 	Environments []string `json:"environments,omitempty"`
-	// The clients that have pulled a copy or a descendant in the last 30 days, the most recent first.
+	// The clients that have pulled a copy or a descendant in the last 30 days, the most recent
+	// first.
 	Pullers []auditsearch.Puller `json:"pullers,omitempty"`
 	// Absent if the user may not see who has pulled any of these images.
 	Coverage *auditsearch.Coverage `json:"coverage,omitempty"`

@@ -20,7 +20,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
 
-// TestModelOfUses compares "Where it is used" and "Pulled by" with the record of a generated history.
+// TestModelOfUses compares "Where it is used" and "Pulled by" with the record of a generated
+// history.
 func TestModelOfUses(t *testing.T) {
 	longtest.Skip(t)
 	seen := make(map[string]bool)

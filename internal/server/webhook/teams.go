@@ -148,7 +148,8 @@ func (all *teamEndpoints) add(e *teamEndpoint) {
 func (n *Notifier) start(hook TeamHook) *teamEndpoint {
 	hook.Timeout = TeamTimeout
 	e := &teamEndpoint{hook: hook, testing: ctxlock.New()}
-	// Failed attempts concern only the team, so they reach neither the log nor the registry's tasks.
+	// Failed attempts concern only the team, so they reach neither the log nor the registry's
+	// tasks.
 	e.endpoint = newEndpoint(hook.Endpoint, n.queueOf(owner{Name: hook.Name, Team: hook.Team, ID: hook.ID}), task.NewRunner(nil))
 	e.client.Transport = n.teams.transport
 	e.client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }

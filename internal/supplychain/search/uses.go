@@ -21,8 +21,8 @@ type Uses struct {
 	Descendants []UsedImage
 	// Similar holds the other images that begin with all layers of a copy.
 	Similar []UsedImage
-	// Unread holds the live images whose configuration is not stored, as can happen in a cache. They
-	// may be descendants. It holds a copy only if that image's descendants are unknown.
+	// Unread holds the live images whose configuration is not stored, as can happen in a cache.
+	// They may be descendants. It holds a copy only if that image's descendants are unknown.
 	Unread []UsedImage
 	// Platforms holds the manifests that an index lists, even if they are not stored.
 	Platforms []digest.Digest
