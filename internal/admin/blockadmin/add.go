@@ -210,6 +210,9 @@ func (o Operator) noteLimits(p *Plan, uses *search.Uses, after *images.Blocklist
 	if !unsearched.isEmpty() {
 		p.Problems = append(p.Problems, `repeat the block when these repositories can be searched, and see "status" if that takes long: `+unsearched.String())
 	}
+	if uses.IsCatalogDamaged {
+		p.Problems = append(p.Problems, `the list of repositories is damaged, so some may not have been searched; run "repair", and repeat the block`)
+	}
 	if len(uses.Copies) == 0 {
 		p.Warnings = append(p.Warnings, "no repository has this digest, so the block covers only this manifest if it arrives, and none of its platforms or copies")
 	}
@@ -223,12 +226,12 @@ func (o Operator) noteLimits(p *Plan, uses *search.Uses, after *images.Blocklist
 		p.Concerns = append(p.Concerns, "these images begin with the same layers, but stay unblocked, because their history differs: "+similar.String())
 	}
 	if unread := unblocked(uses.Unread); !unread.isEmpty() {
-		p.Warnings = append(p.Warnings, "these images may be built on it, but their configuration is not stored or is unreadable: "+unread.String())
+		p.Warnings = append(p.Warnings, "these images may be built on it, but their configuration is not stored or is too large: "+unread.String())
 	}
 	own := images.NewBlocklist(p.blocks[:1])
 	isCopy := func(image search.UsedImage) bool { return len(own.Naming(image.Digest)) > 0 }
 	if i := slices.IndexFunc(uses.Unread, isCopy); i >= 0 {
-		p.Problems = append(p.Problems, fmt.Sprintf("the configuration of %s is not stored, so the images that are built on it are unknown", uses.Unread[i].Digest))
+		p.Problems = append(p.Problems, fmt.Sprintf("the configuration of %s is not stored or is too large, so the images that are built on it are unknown", uses.Unread[i].Digest))
 	}
 }
 

@@ -2,6 +2,7 @@ package blockadmin_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -110,4 +111,20 @@ func TestIncompleteBlockHasProblems(t *testing.T) {
 	require.Regexp(t, "can be searched.*: damaged .*only the image is blocked", strings.Join(plan.Problems, " "))
 	require.True(t, f.isBlocked(base))
 	require.False(t, f.isBlocked(app))
+}
+
+func TestBlockSaysWhatItCouldNotSearch(t *testing.T) {
+	f := newFixture(t)
+	padded := f.build("padded", "a", slices.Repeat([]string{"layer"}, 1001)...)
+	plan, err := f.add(padded, true)
+	require.NoError(t, err)
+	require.Contains(t, strings.Join(plan.Problems, " "), "is too large")
+
+	f = newFixture(t)
+	base := f.build("base", "a", "os")
+	f.build("app", "a", "os", "app")
+	f.Groups.FlipLastBit(db.CatalogList)
+	plan, err = f.add(base, true)
+	require.NoError(t, err)
+	require.Contains(t, strings.Join(plan.Problems, " "), "the list of repositories is damaged")
 }

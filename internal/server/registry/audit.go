@@ -33,9 +33,9 @@ func (h *Registry) auditPull(r *http.Request, e api.Event) {
 }
 
 // auditRefusal writes an audit record for a request that a policy has forbidden.
-func auditRefusal(to *access.Audit, r *http.Request, e api.Event, reason string) {
+func (h *Registry) auditRefusal(r *http.Request, e api.Event, reason string) {
 	x := observe.ExchangeOf(r)
-	to.Write(x.Attribute(access.Record{Action: e.Action, Denied: true, User: e.User, Repository: e.Repository, Tags: e.Tags, Digest: e.Digest, Reason: reason}))
+	h.Audit.Write(x.Attribute(access.Record{Action: e.Action, Denied: true, User: e.User, Repository: h.storedName(e.Repository), Tags: e.Tags, Digest: e.Digest, Reason: reason}))
 }
 
 // ExpiredRecord returns the audit record for a tag or manifest that a retention rule has deleted.

@@ -215,7 +215,7 @@ func (h *Registry) apiOptions(s *config.Settings, parts Parts, log *slog.Logger)
 		Event:             h.onEvent,
 		AllStaleReferrers: s.Storage.StaleReads == config.StaleAll,
 		CountPull:         h.countPull,
-		Refused:           func(r *http.Request, e api.Event, reason string) { auditRefusal(h.Audit, r, e, reason) },
+		Refused:           h.auditRefusal,
 	}
 }
 

@@ -69,7 +69,7 @@ func (h *Handler) used(r *route.Request) (*route.Page, error) {
 	slices.Sort(v.Environments)
 	v.Environments = slices.Compact(v.Environments)
 	if unread := pullable(r, uses.Unread); len(unread) > 0 {
-		v.Notices.Add("Descendants may be missing, because the registry lacks the configuration of %s, such as %s@%s.", many(len(unread), "image"), unread[0].Repository, display.Short(unread[0].Digest))
+		v.Notices.Add("Descendants may be missing, because the registry cannot read the configuration of %s, such as %s@%s.", many(len(unread), "image"), unread[0].Repository, display.Short(unread[0].Digest))
 	}
 	maySeePullers := func(image search.UsedImage) bool { return r.Viewer.MaySeePullers(image.Repository) }
 	hasPullers := r.Viewer.MaySeePullers(repository) || slices.ContainsFunc(slices.Concat(uses.Copies, uses.Descendants), maySeePullers)
@@ -80,8 +80,25 @@ func (h *Handler) used(r *route.Request) (*route.Page, error) {
 	return v.page(r, "Uses of ", "used.html", v), err
 }
 
+// pullable returns the images that the viewer may see. A deleted image may hold a secret, and its
+// blobs are still served for a while.
 func pullable(r *route.Request, all []search.UsedImage) []search.UsedImage {
-	return slices.DeleteFunc(append([]search.UsedImage{}, all...), func(image search.UsedImage) bool { return !r.Viewer.MayPull(image.Repository) })
+	visible := []search.UsedImage{}
+	for _, image := range all {
+		mayRestore := r.Viewer.ForUndelete().MayRestore(image.Repository)
+		seesDeleted := mayRestore || r.Viewer.MayAudit()
+		if !r.Viewer.MayPull(image.Repository) || (image.Deleted && !seesDeleted) {
+			continue
+		}
+		if image.Deleted && !mayRestore {
+			image.Config = ""
+		}
+		if !seesDeleted {
+			image.Indexes = slices.DeleteFunc(slices.Clone(image.Indexes), func(index search.ListingIndex) bool { return index.Deleted })
+		}
+		visible = append(visible, image)
+	}
+	return visible
 }
 
 // trace finds the uses of the requested image, which may be deleted. For an auditor, they include
@@ -103,6 +120,9 @@ func (h *Handler) trace(r *route.Request, runs *running.List) (v TracedImage, _ 
 		return v, nil, err
 	}
 	v.Unsearched = uses.Unsearched
+	if uses.IsCatalogDamaged {
+		v.Notices.Add("Images may be missing, because the list of repositories is damaged.")
+	}
 	if len(uses.Copies) == 0 && len(uses.Unsearched) == 0 {
 		v.Notices.Add("This image is not stored and cannot be restored, so only the pulls of this digest can be found.")
 	}

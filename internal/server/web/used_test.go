@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/buildtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/auditsearch"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/trail"
@@ -207,4 +208,29 @@ func TestPulledByLeadsToEarlierImagesOfADeletedTag(t *testing.T) {
 	require.Contains(t, page, `href="/ui/used/app@`+string(last))
 	s.expect(http.StatusNotFound, "/ui/used/app:2")
 	s.requireNotice("/ui/used/app@"+digest.FromString("unknown").String(), "is not stored")
+}
+
+func TestUsesHideDeletedImagesFromThoseWhoMayOnlyPull(t *testing.T) {
+	s := newSite(t, withTokens)
+	var d digest.Digest
+	for _, repository := range []string{"app", "copy"} {
+		config := imagestest.PutBlob(t, s.images, repository, []byte("{}"))
+		layer := imagestest.PutBlob(t, s.images, repository, []byte("secret"))
+		d = imagestest.Put(t, s.images, repository, imagestest.Image(t, config, nil, layer), "1").Digest
+	}
+	require.NoError(t, s.images.DeleteManifest(t.Context(), "copy", d, ""))
+	copies := func(viewer access.Viewer) (list []string) {
+		viewer.Users = true
+		s.people.viewer = viewer
+		var v UsedPage
+		s.view("/ui/used/app:1", &v)
+		for _, image := range v.Copies {
+			list = append(list, fmt.Sprint(image.Repository, " ", image.Config != ""))
+		}
+		return list
+	}
+	onlyPull := func(action, _ string) bool { return action == access.Pull }
+	require.Equal(t, []string{"app true"}, copies(access.Viewer{May: onlyPull}))
+	require.Equal(t, []string{"app true", "copy false"}, copies(access.Viewer{Name: "auditor", Auditor: true, May: onlyPull}))
+	require.Equal(t, []string{"app true", "copy true"}, copies(access.Viewer{Name: "lead", May: func(string, string) bool { return true }}))
 }

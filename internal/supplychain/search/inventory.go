@@ -31,12 +31,8 @@ type inventory struct {
 
 // inventories returns the visible repositories, including removed ones, sorted by name. It also
 // looks for the manifest d where no list names it any longer.
-func (x *Index) inventories(ctx context.Context, d digest.Digest, visible func(string) bool) (all []*inventory, _ error) {
+func (x *Index) inventories(ctx context.Context, catalog *store.List, d digest.Digest, visible func(string) bool) (all []*inventory, _ error) {
 	v, err := x.view(ctx, visible)
-	if err != nil {
-		return nil, err
-	}
-	catalog, err := x.records.List(ctx, db.CatalogList)
 	if err != nil {
 		return nil, err
 	}

@@ -50,6 +50,8 @@ type lineage struct {
 	// top is layers.last(), or 0 if all layers are empty, which unrelated images have in common.
 	top      uint64
 	platform unique.Handle[string] // see images.PlatformKey
+	// isTooLarge means that the other fields are unknown.
+	isTooLarge bool
 }
 
 // emptyLayers are the diff_ids of an archive without entries: no bytes, the end marker, and the end
@@ -60,11 +62,10 @@ var emptyLayers = []digest.Digest{
 	"sha256:84ff92691f909a05b224e1c56abb4864f01b4f8e3c854e4bb4c7baf1d3f6d652",
 }
 
-// lineageOf returns the zero lineage for an image with too many layers.
 func lineageOf(config *v1.Image) lineage {
 	diffIDs := config.RootFS.DiffIDs
 	if len(diffIDs) > maxLayers {
-		return lineage{}
+		return lineage{isTooLarge: true}
 	}
 	l := lineage{layers: make(chain, 0, len(diffIDs)), steps: make(chain, 0, min(len(config.History), maxSteps))}
 	for _, id := range diffIDs {
@@ -99,10 +100,10 @@ func (l *lineage) equals(other *lineage) bool {
 	return l.top == other.top && hasSameSteps
 }
 
-// readLineage returns the zero lineage for a configuration that is invalid or too large.
+// readLineage returns the zero lineage for a configuration that is invalid.
 func readLineage(ctx context.Context, blob *images.Blob) (lineage, error) {
 	if blob.Size > maxConfigBytes {
-		return lineage{}, nil
+		return lineage{isTooLarge: true}, nil
 	}
 	r := blob.Reader(ctx, 0, -1)
 	text, err := io.ReadAll(r)
@@ -117,8 +118,8 @@ func readLineage(ctx context.Context, blob *images.Blob) (lineage, error) {
 			CreatedBy string `json:"created_by"`
 		} `json:"history"`
 	}
-	if jsonlimit.Unmarshal(text, &config, maxConfigEntries) != nil {
-		return lineage{}, nil
+	if err := jsonlimit.Unmarshal(text, &config, maxConfigEntries); err != nil {
+		return lineage{isTooLarge: errors.Is(err, jsonlimit.ErrTooManyValues)}, nil
 	}
 	image := &v1.Image{Platform: config.Platform, RootFS: config.RootFS}
 	for _, step := range config.History {

@@ -7,6 +7,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
@@ -21,8 +22,8 @@ type Uses struct {
 	Descendants []UsedImage
 	// Similar holds the other images that begin with all layers of a copy.
 	Similar []UsedImage
-	// Unread holds the live images whose configuration is not stored, as can happen in a cache.
-	// They may be descendants. It holds a copy only if that image's descendants are unknown.
+	// Unread holds the live images whose configuration is too large, or is not stored, as in a
+	// cache. They may be descendants. It holds a copy only if that image's descendants are unknown.
 	Unread []UsedImage
 	// Platforms holds the manifests that an index lists, even if they are not stored.
 	Platforms []digest.Digest
@@ -30,6 +31,8 @@ type Uses struct {
 	Environments []string
 	// Unsearched names the repositories that are not indexed yet, or cannot be read completely.
 	Unsearched []string
+	// IsCatalogDamaged means that further repositories may exist, whose names are lost.
+	IsCatalogDamaged bool
 }
 
 // UsedImage describes a manifest in one repository.
@@ -57,12 +60,16 @@ type ListingIndex struct {
 // Uses finds the copies and descendants of a live or restorable manifest in the repositories for
 // which visible returns true. Other repositories have no effect on the result. runs may be nil.
 func (x *Index) Uses(ctx context.Context, d digest.Digest, visible func(repository string) bool, runs *running.List) (*Uses, error) {
-	all, err := x.inventories(ctx, d, visible)
+	catalog, err := x.records.List(ctx, db.CatalogList)
+	if err != nil {
+		return nil, err
+	}
+	all, err := x.inventories(ctx, catalog, d, visible)
 	if err != nil {
 		return nil, err
 	}
 	s := subjectOf(d, all)
-	uses := &Uses{Platforms: s.platforms}
+	uses := &Uses{Platforms: s.platforms, IsCatalogDamaged: catalog.Damaged()}
 	for _, in := range all {
 		if err := x.addUses(ctx, uses, s, in, runs); err != nil {
 			x.images.Logger().Warn("cannot search a repository for the uses of an image", "repository", in.name, "error", err)
@@ -119,7 +126,7 @@ func subjectOf(d digest.Digest, all []*inventory) *subject {
 	}
 	for _, in := range all {
 		for _, m := range in.manifests {
-			if isRead, isCopy := s.configs[m.config]; isCopy && !isRead && m.isImage && !m.retry {
+			if isRead, isCopy := s.configs[m.config]; isCopy && !isRead && m.isImage && m.hasLineage() {
 				s.configs[m.config] = true
 				s.bases = append(s.bases, &m.lineage)
 			}
@@ -141,7 +148,7 @@ func (s *subject) listsFor(uses *Uses, m *manifest, isDeleted bool) []*[]UsedIma
 		return []*[]UsedImage{&uses.Descendants}
 	case slices.ContainsFunc(s.bases, hasLayersOf):
 		return []*[]UsedImage{&uses.Similar}
-	case m.isImage && m.retry && !isDeleted && len(s.bases) > 0:
+	case m.isImage && !m.hasLineage() && !isDeleted && len(s.bases) > 0:
 		return []*[]UsedImage{&uses.Unread}
 	}
 	return nil
@@ -218,6 +225,8 @@ func (in *inventory) describe(m *manifest, parents map[digest.Digest][]*manifest
 	image.Tags = sortedSet(image.Tags)
 	return image
 }
+
+func (m *manifest) hasLineage() bool { return !m.retry && !m.lineage.isTooLarge }
 
 func (m *manifest) tagNames() (names []string) {
 	for _, t := range m.tags {
