@@ -107,12 +107,24 @@ const startupPeriod = time.Minute
 // CheckStart calls CheckBehind for a starting server or command, unless an earlier call has
 // succeeded. Run repeats a failed check during the first minute.
 func (b *Backup) CheckStart(ctx context.Context, timeout time.Duration) error {
-	if b.created.IsZero() || b.startChecked.Load() || b.opt.Now().Sub(b.created).Abs() > startupPeriod {
+	if !b.isStartCheckDue() {
 		return nil
 	}
 	err := b.CheckBehind(ctx, timeout)
 	b.startChecked.Store(err == nil)
 	return err
+}
+
+func (b *Backup) isStartCheckDue() bool {
+	return !b.created.IsZero() && !b.startChecked.Load() && b.opt.Now().Sub(b.created).Abs() <= startupPeriod
+}
+
+// MayProveBehind reports whether CheckStart may still make the registry Behind. A successful round
+// of another process rules that out, as of the last Refresh.
+func (b *Backup) MayProveBehind() bool {
+	s := b.Status()
+	hasHealthyLeader := !b.opt.Exclusive && s.Running && s.isChecked && s.Error == ""
+	return b.isStartCheckDue() && !hasHealthyLeader
 }
 
 // CheckBehind makes the registry Behind if, since it last ran, another copy has written changes to

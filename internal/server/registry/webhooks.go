@@ -2,6 +2,7 @@ package registry
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"time"
@@ -70,6 +71,8 @@ func (h *Registry) Notify(r *http.Request, e api.Event) {
 	h.Notifier.Notify(r, e)
 }
 
+var errStartUnchecked = errors.New("the registry has not yet compared itself with its bucket; the events wait for at most a minute")
+
 // webhookStorage implements webhook.Storage.
 type webhookStorage struct {
 	*images.Store
@@ -78,7 +81,9 @@ type webhookStorage struct {
 
 func (s webhookStorage) IsPassive(ctx context.Context) (_ bool, err error) {
 	h := s.registry
+	mayProveBehind := false
 	if h.Backup != nil {
+		mayProveBehind = h.Backup.MayProveBehind() // first, so that Refresh sees the result of a check
 		err = h.Backup.Refresh(ctx)
 	} else {
 		err = h.marks.read(ctx, h.Images)
@@ -86,6 +91,8 @@ func (s webhookStorage) IsPassive(ctx context.Context) (_ bool, err error) {
 	switch {
 	case options.ReadOnly(h.Settings.Config), h.backupStatus().ReadOnly != "":
 		return true, nil
+	case mayProveBehind && err == nil:
+		return false, errStartUnchecked
 	case kv.IsDamage(err): // Such a registry accepts pushes, and announces them.
 		return false, nil
 	}
