@@ -43,6 +43,27 @@ func TestLostEvents(t *testing.T) {
 	require.EqualValues(t, 3, n.Lost(), "seven of 1 MiB and a little have room in 8 MiB")
 }
 
+func TestPullsAndBlobsMakeRoomForReleases(t *testing.T) {
+	n := newNotifier(io.Discard)
+	queue := n.addIdle(config.Endpoint{Name: "e"})
+	for _, e := range []api.Event{
+		{Action: api.ActionPull, Tags: []string{"sending"}},
+		{Action: api.ActionPush, Tags: []string{"v1"}},
+		{Action: api.ActionPush, Tags: []string{"blob"}, Blob: true},
+		{Action: api.ActionPull, Tags: []string{"a", "b", "c", "d", "e"}},
+		{Action: api.ActionPush, Tags: []string{"v2", "v3"}},
+	} {
+		e.User = strings.Repeat("x", 1<<20)
+		n.Notify(nil, e)
+	}
+	var tags []string
+	for _, e := range queue.events() {
+		tags = append(tags, e.Tag)
+	}
+	require.Equal(t, []string{"sending", "v1", "b", "c", "d", "v2", "v3"}, tags)
+	require.EqualValues(t, 3, n.Lost())
+}
+
 // If an endpoint redirects, the event either reaches the target of the redirect, or is treated as a
 // failed delivery.
 func TestEndpointThatRedirects(t *testing.T) {

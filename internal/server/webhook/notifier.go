@@ -96,11 +96,15 @@ const maxFindings = 100
 // A new kind of action needs no change in this package. Declare its constant next to
 // api.ActionPush, and add it to the list with which package config validates ignore.actions.
 func (n *Notifier) Notify(r *http.Request, e api.Event) {
-	isDurable := n.shared.journal != nil && !e.Blob && e.Action != api.ActionPull
+	isDurable := n.shared.journal != nil && !isMinor(e)
 	if n.enqueue(r, e, isDurable) && isDurable {
 		n.awaitJournal(r)
 	}
 }
+
+// isMinor reports whether an event is about a pull or a blob. These are frequent, and are neither
+// stored nor allowed to displace the other events.
+func isMinor(e api.Event) bool { return e.Blob || e.Action == api.ActionPull }
 
 // awaitJournal lets all events of a request share maxWait.
 func (n *Notifier) awaitJournal(r *http.Request) {
@@ -136,6 +140,7 @@ func (n *Notifier) enqueue(r *http.Request, e api.Event, isDurable bool) (isSele
 				to.queue.logger(n.opt.Log).Error("cannot encode an event", "error", err)
 				continue
 			}
+			queued.isMinor = isMinor(e)
 			to.queue.add(queued, isDurable)
 			isSelected = true
 		}

@@ -41,6 +41,7 @@ type queuedEvent struct {
 	body  []byte
 	since time.Time
 
+	isMinor    bool   // see the function isMinor
 	number     uint64 // its place in the order of all events
 	recordSize int    // 0 unless the journal has it
 	isRestored bool
@@ -73,11 +74,20 @@ func signal(c chan<- struct{}) {
 	}
 }
 
-// add appends an event, or counts it as lost if the queue is full.
+// add appends an event, or counts it as lost if the queue is full. Minor events make room for the
+// others.
 func (q *queue) add(e queuedEvent, isDurable bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.bytes+len(e.body) > maxQueued {
+	isFull := func() bool { return q.bytes+len(e.body) > maxQueued }
+	for i := 1; !e.isMinor && isFull() && i < len(q.waiting); { // The oldest event may be on its way.
+		if q.waiting[i].isMinor {
+			q.countLost(queueFull, q.cut(i))
+		} else {
+			i++
+		}
+	}
+	if isFull() {
 		q.countLost(queueFull, e)
 		return
 	}
