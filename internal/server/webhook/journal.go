@@ -54,6 +54,9 @@ type journal struct {
 	log      *slog.Logger
 	snapshot iter.Seq[record] // the current state of the queues
 	live     atomic.Int64     // the size of the waiting events' records
+	// stopped is the time of the previous run's last record, until endStop. New records repeat it,
+	// so that starts that fail do not make old events look recent.
+	stopped atomic.Pointer[time.Time]
 
 	flushNow, changed         chan struct{}
 	stopWriter, stopUpkeeping func()
@@ -110,12 +113,27 @@ func (j *journal) start(hasFile bool) {
 	j.stopUpkeeping = loop.Start(context.Background(), j.runUpkeep)
 }
 
+// endStop records that the start has succeeded.
+func (j *journal) endStop() {
+	if j != nil && j.stopped.Swap(nil) != nil {
+		j.add(record{})
+	}
+}
+
+// lastRunning returns the time for a new record.
+func (j *journal) lastRunning() time.Time {
+	if stopped := j.stopped.Load(); stopped != nil {
+		return *stopped
+	}
+	return time.Now()
+}
+
 // add queues a record for the next write. It returns the record's size, or 0 if it is not stored.
 func (j *journal) add(r record) int {
 	if j == nil {
 		return 0
 	}
-	line := r.encode()
+	line := r.encode(j.lastRunning())
 	if len(line) > maxRecord {
 		return 0
 	}
@@ -243,9 +261,8 @@ func (j *journal) runUpkeep(ctx context.Context) {
 	}
 }
 
-// settle makes all added records durable. It rewrites the file if that has a gap, or more obsolete
-// records than the given slack allows.
-func (j *journal) settle(slack int64) error {
+// sync makes all added records durable, unless the file has a gap.
+func (j *journal) sync() {
 	j.flush()
 	j.mu.Lock()
 	size := j.size
@@ -253,6 +270,12 @@ func (j *journal) settle(slack int64) error {
 	if size > 0 {
 		j.failAfter(j.disk.Sync(datadir.WebhookQueue))
 	}
+}
+
+// settle makes all added records durable. It rewrites the file if that has a gap, or more obsolete
+// records than the given slack allows.
+func (j *journal) settle(slack int64) error {
+	j.sync()
 	j.mu.Lock()
 	isDue := j.hasGap || j.size > 2*j.live.Load()+slack
 	j.mu.Unlock()
@@ -298,7 +321,7 @@ func (j *journal) writeSnapshot() (size int64, _ error) {
 			}
 			batch = batch[:0]
 		}
-		line := r.encode()
+		line := r.encode(j.lastRunning())
 		batch = append(batch, line...)
 		size += int64(len(line))
 	}
@@ -346,26 +369,37 @@ func (j *journal) replace(snapshotSize int64) (size int64, _ error) {
 	return size, err
 }
 
+// isComplete reports whether the file has no gap.
+func (j *journal) isComplete() bool {
+	j.writing.Lock() // replace clears hasGap before it knows that it succeeds.
+	defer j.writing.Unlock()
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return !j.hasGap
+}
+
 // close reports whether the file has all records. No record may follow.
-func (j *journal) close() (isComplete bool) {
+func (j *journal) close() bool {
 	if j == nil {
 		return false
 	}
-	if j.live.Load() > 0 {
-		j.add(record{}) // The stop begins now.
-	}
-	result := make(chan bool, 1)
+	var isComplete atomic.Bool
+	done := make(chan struct{})
 	go func() {
+		defer close(done)
+		if j.live.Load() > 0 {
+			j.add(record{}) // The stop begins now.
+			j.sync()
+			isComplete.Store(j.isComplete()) // A slow or failed rewrite cannot undo this.
+		}
 		j.stopUpkeeping()
 		j.stopWriter()
 		_ = j.settle(0) // A file that is too large is still complete.
-		j.mu.Lock()
-		defer j.mu.Unlock()
-		result <- !j.hasGap
+		isComplete.CompareAndSwap(false, j.isComplete())
 	}()
 	select {
-	case isComplete = <-result:
+	case <-done:
 	case <-time.After(closeTimeout):
 	}
-	return isComplete
+	return isComplete.Load()
 }

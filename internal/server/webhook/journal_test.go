@@ -140,7 +140,7 @@ func TestADamagedByteLosesAtMostItsRecord(t *testing.T) {
 	longtest.Skip(t)
 	var file []byte
 	for i := range uint64(3) {
-		file = append(file, record{Added: i, body: []byte("{}")}.encode()...)
+		file = append(file, record{Added: i, body: []byte("{}")}.encode(time.Now())...)
 	}
 	for i := range file {
 		for _, value := range []byte{0, '\n', '\t', file[i] ^ 1} {
@@ -192,5 +192,54 @@ func TestRestoredEventsWaitForTheStorageButNotForARepair(t *testing.T) {
 		_, err = n.Resume(t.Context(), failingTags{kv.ErrCorrupt})
 		require.NoError(t, err)
 		require.Equal(t, HookState{Lost: 2}, n.StateOf("shop"))
+	})
+}
+
+func TestFailedStartsDoNotShortenAStop(t *testing.T) {
+	for _, isResumed := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			disk := newFakeDisk()
+			n := startStalled(disk, io.Discard)
+			n.Notify(nil, pushTo("shop", "v1"))
+			n.Close()
+			time.Sleep(40 * time.Minute)
+
+			n = startStalled(disk, io.Discard)
+			if isResumed {
+				_, err := n.Resume(t.Context(), failingTags{context.DeadlineExceeded})
+				require.Error(t, err)
+			}
+			n.Close()
+			time.Sleep(40 * time.Minute)
+			require.Equal(t, isResumed, len(tagsAfterKill(disk)) == 1)
+		})
+	}
+}
+
+// slowRewrites is a disk on which only rewrites are slow.
+type slowRewrites struct{ *fakeDisk }
+
+func (d slowRewrites) Sync(f datadir.File) error {
+	if f == datadir.NextWebhookQueue {
+		time.Sleep(time.Minute)
+	}
+	return d.fakeDisk.Sync(f)
+}
+
+func TestASlowRewriteAtShutdownLosesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := newFakeDisk()
+		var log bytes.Buffer
+		n := startStalled(slowRewrites{disk}, &log)
+		n.Notify(nil, pushTo("shop", "v1"))
+		time.Sleep(time.Hour) // The heartbeats make a rewrite due.
+		began := time.Now()
+		n.Close()
+		require.Equal(t, FlushTimeout+closeTimeout, time.Since(began))
+		found := tagsAfterKill(disk)
+		time.Sleep(5 * time.Minute) // The rewrite ends.
+		require.Equal(t, []string{"v1"}, found)
+		require.Contains(t, log.String(), "stored=true")
+		require.Zero(t, n.StateOf("shop").Lost)
 	})
 }

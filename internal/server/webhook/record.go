@@ -43,8 +43,8 @@ func (q *queue) recordOf(e *queuedEvent) record {
 
 func checksum(text []byte) []byte { return fmt.Appendf(nil, "%08x", crc32.ChecksumIEEE(text)) }
 
-func (r record) encode() []byte {
-	r.At = time.Now().UTC()
+func (r record) encode(at time.Time) []byte {
+	r.At = at.UTC()
 	head, _ := json.Marshal(r) // It cannot fail for this type.
 	line := slices.Concat([]byte("\nCHECKSUM\t"), head, []byte("\t"), r.body, []byte("\n"))
 	copy(line[1:], checksum(line[len("\nCHECKSUM\t"):len(line)-1]))

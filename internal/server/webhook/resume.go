@@ -38,6 +38,9 @@ func (n *Notifier) restore() (hasFile bool) {
 			q.lose(stoppedTooLong, isRestored)
 		}
 	}
+	if n.shared.journal.live.Load() > 0 {
+		n.shared.journal.stopped.Store(&stopped)
+	}
 	return hasFile
 }
 
@@ -81,6 +84,7 @@ func (n *Notifier) allQueues() []*queue {
 // Resume drops the restored events that could deploy an old release, and lets the others be sent.
 // It must be repeated until it is done, because a team's events wait until its webhook is known.
 func (n *Notifier) Resume(ctx context.Context, storage Storage) (isDone bool, _ error) {
+	n.shared.journal.endStop()
 	held := slices.DeleteFunc(n.allQueues(), func(q *queue) bool { return !q.isHeldBack() })
 	if len(held) == 0 {
 		return true, nil
