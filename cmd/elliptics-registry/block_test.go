@@ -45,6 +45,7 @@ func TestBlock(t *testing.T) {
 	require.Contains(t, string(s.Must(http.StatusForbidden, "ci", "GET", clitest.ProdApp+"manifests/bad", "", nil)), "a worm")
 	require.Regexp(t, `all copies .* root +a worm`, block(0, "root", "list"))
 	require.NotContains(t, block(0, "ci", "list"), "a worm")
+	require.Regexp(t, " blocked\n", clitest.MustRun(t, "history", s.Base, "prod/app:bad", "--token-file", filepath.Join(s.Dir, "root")).Out)
 	explained := clitest.Run(t, "check-access", s.Base, "ci", "prod/app:bad", "--token-file", filepath.Join(s.Dir, "ci"))
 	require.Contains(t, bothOutputs(explained), "Every client is refused, because the image is blocked in this registry: a worm.")
 	require.NotContains(t, s.Mirror("root", "blocked").Out, "a worm")

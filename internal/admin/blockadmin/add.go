@@ -214,7 +214,10 @@ func (o Operator) noteLimits(p *Plan, uses *search.Uses, after *images.Blocklist
 		p.Problems = append(p.Problems, `the list of repositories is damaged, so some may not have been searched; run "repair", and repeat the block`)
 	}
 	if len(uses.Copies) == 0 {
-		p.Warnings = append(p.Warnings, "no repository has this digest, so the block covers only this manifest if it arrives, and none of its platforms or copies")
+		p.Warnings = append(p.Warnings, "no repository has this digest, so its platforms and copies are unknown, and are covered only if an earlier block has found them")
+		if p.BuiltOn {
+			p.Problems = append(p.Problems, "the image is not stored, so the images that are built on it cannot be found")
+		}
 	}
 	if !p.BuiltOn {
 		if descendants := unblocked(uses.Descendants); !descendants.isEmpty() {

@@ -28,7 +28,7 @@ func newFixture(t *testing.T) fixture {
 	return fixture{imagestest.NewRegistry(t, imagestest.NewMemStore(1))}
 }
 
-// operator opens the storage anew, as a command does.
+// operator opens the storage again, as a command does.
 func (f fixture) operator() blockadmin.Operator {
 	store := f.Another(f.Groups)
 	index := search.New(store, search.Options{})
@@ -119,6 +119,10 @@ func TestBlockSaysWhatItCouldNotSearch(t *testing.T) {
 	plan, err := f.add(padded, true)
 	require.NoError(t, err)
 	require.Contains(t, strings.Join(plan.Problems, " "), "is too large")
+
+	plan, err = f.add(&images.Manifest{Digest: digest.FromString("absent")}, true)
+	require.NoError(t, err)
+	require.Contains(t, strings.Join(plan.Problems, " "), "the image is not stored")
 
 	f = newFixture(t)
 	base := f.build("base", "a", "os")

@@ -208,6 +208,9 @@ func (o Operator) resolve(ctx context.Context, name string, known []digest.Diges
 	}
 	if imageadmin.IsShort(image.Digest) {
 		image.Digest, err = imageadmin.Expand(image.Digest, known)
+		if err != nil && image.Repository == "" {
+			err = fmt.Errorf("%w, or REPOSITORY@DIGEST", err)
+		}
 	}
 	return image, err
 }

@@ -23,6 +23,8 @@ type HistoryEntry struct {
 	With   digest.Digest `json:"with,omitempty"`  // the image that was deleted with the tag
 	State  string        `json:"state,omitempty"` // the state of the image: there, deleted, or gone
 	Until  *time.Time    `json:"until,omitempty"` // the end of the restore period
+	// The image is stored or restorable, but a block refuses it.
+	Blocked bool `json:"blocked,omitempty"`
 }
 
 // These are the values of HistoryEntry.State in JSON. They say whether the image that the tag
@@ -58,13 +60,24 @@ func (o Operator) History(ctx context.Context, image images.ImageRef) (*History,
 	history := &History{Changes: []HistoryEntry{}}
 	for _, v := range versions {
 		if only == "" || v.Digest == only {
-			history.Changes = append(history.Changes, describeVersion(v))
+			entry := describeVersion(v)
+			entry.Blocked = o.isBlocked(ctx, image.Repository, v.Digest)
+			history.Changes = append(history.Changes, entry)
 		}
 	}
 	if only != "" && len(history.Changes) == 0 {
 		return nil, errorf(Unknown, "%s:%s has not pointed to %s in its last 50 changes", image.Repository, image.Tag, only)
 	}
 	return history, nil
+}
+
+func (o Operator) isBlocked(ctx context.Context, repository string, d digest.Digest) bool {
+	blocks := o.Store.Blocklist(ctx)
+	if d == "" || blocks.IsEmpty() {
+		return false
+	}
+	m, err := o.Store.ManifestEvenIfDeleted(ctx, repository, d)
+	return err == nil && blocks.Of(m) != nil
 }
 
 func describeVersion(v images.TagVersion) HistoryEntry {

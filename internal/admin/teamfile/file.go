@@ -34,7 +34,7 @@ func (t Team) lists(name string) bool {
 	return slices.ContainsFunc(t.Members, func(m Member) bool { return m.Name == name })
 }
 
-// Parse reads a file of teams. Whoever a team's lists lack is removed, so Parse refuses anything
+// Parse reads a file of teams. Unlisted members are removed, so Parse refuses anything
 // that could hide a name, such as an unknown key or a missing comma. It leaves the names to Plan.
 func Parse(text []byte) ([]Team, error) {
 	root, err := yamldoc.Parse(text)

@@ -62,6 +62,8 @@ func writeHistory(out io.Writer, versions []imageadmin.HistoryEntry, asJSON bool
 			what, state = "(deleted)", "image deleted too"
 		case v.Digest == "":
 			what, state = "(deleted)", "-"
+		case v.Blocked:
+			state = "blocked"
 		case v.State == imageadmin.StateThere:
 			state = "available"
 		case v.State == imageadmin.StateGone:
