@@ -33,6 +33,7 @@ func TestBlock(t *testing.T) {
 	s.Report(0, "k8s", "registry.test/prod/app:bad")
 
 	require.Contains(t, block(cli.StatusUsage, "root", "add", bad), "needs a reason")
+	require.Contains(t, block(cli.StatusUsage, "root", "add", bad, "--reason", "\x1b", "--dry-run"), "needs a reason")
 	require.Contains(t, block(cli.StatusUsage, "root", "add", "prod/app", "--reason", "x"), "names no image")
 	require.Contains(t, block(cli.StatusProblems, "root", "add", "prod/app:none", "--reason", "x"), "no such tag")
 	require.Contains(t, block(0, "root", "add", digest.FromString("none").String(), "--dry-run"), "no repository has this digest")

@@ -10,6 +10,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/delay"
@@ -61,7 +62,7 @@ func (p *Plan) Reference() string {
 
 // CheckReason fails unless a reason suits a registry-wide block.
 func CheckReason(reason string) error {
-	if strings.TrimSpace(reason) == "" {
+	if scan.CleanText(reason) == "" {
 		return imageadmin.Error{Kind: imageadmin.Invalid, Err: errors.New("a block needs a reason, which every refused client will see")}
 	}
 	if err := images.CheckReason(reason); err != nil {

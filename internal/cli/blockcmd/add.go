@@ -38,7 +38,8 @@ A follower keeps serving its copies, so run the command there too.` + target.Adm
 			if err := checkName(request.Image); err != nil {
 				return err
 			}
-			if err := blockadmin.CheckReason(request.Reason); err != nil && !consent.IsDryRun() {
+			needsReason := !consent.IsDryRun() || request.Reason != ""
+			if err := blockadmin.CheckReason(request.Reason); err != nil && needsReason {
 				return cli.Usagef("--reason: %w", err)
 			}
 			return t.run(cmd, func(o operator) error { return t.add(cmd, o, request, consent.IsDryRun()) })

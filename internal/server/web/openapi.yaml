@@ -2731,6 +2731,7 @@ components:
         with: {type: string, description: The image that was deleted with the tag.}
         state: {type: string, description: 'The state of the image: there, deleted, or gone.'}
         until: {type: string, format: date-time, description: The end of the restore period.}
+        blocked: {type: boolean, description: 'The image is stored or restorable, but a block refuses it.'}
       type: object
       required: [time]
       description: The JSON output of "history" for one version of a tag.

@@ -214,7 +214,7 @@ func TestUsesHideDeletedImagesFromThoseWhoMayOnlyPull(t *testing.T) {
 	s := newSite(t, withTokens)
 	var d digest.Digest
 	for _, repository := range []string{"app", "copy"} {
-		config := imagestest.PutBlob(t, s.images, repository, []byte("{}"))
+		config := imagestest.PutBlob(t, s.images, repository, []byte(`{"os": "linux"}`))
 		layer := imagestest.PutBlob(t, s.images, repository, []byte("secret"))
 		d = imagestest.Put(t, s.images, repository, imagestest.Image(t, config, nil, layer), "1").Digest
 	}

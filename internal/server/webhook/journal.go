@@ -95,7 +95,7 @@ func (j *journal) read(apply func(r record, size int)) (exists bool) {
 	}
 	defer file.Close()
 	if damaged := readRecords(file, apply); damaged > 0 {
-		j.log.Warn("webhook events may be lost, because their file has damaged records", "file", datadir.WebhookQueue.Name(), "records", damaged)
+		j.log.Warn("an unknown number of webhook events is lost, because their file is damaged; check recent deployments", "file", datadir.WebhookQueue.Name(), "damaged_lines", damaged)
 	}
 	return true
 }
