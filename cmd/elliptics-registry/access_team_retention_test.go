@@ -158,7 +158,7 @@ func TestRetentionSetShowsTheReplacedRule(t *testing.T) {
 	require.NotContains(t, first.ErrOut, "warning: the new rule")
 
 	second := s.byURL(0, "team retention set URL shop builds --tags * --newest 20 --yes")
-	require.Regexp(t, `(?s)replaces this one:\n.*builds +web +\* +stable +the newest 10\n.*builds +\*\* +\* +- +the newest 20\n`, second.Out)
+	require.Regexp(t, `(?s)replaces this one:\n.*builds +teams/shop/web +\* +stable +the newest 10\n.*builds +teams/shop/\*\* +\* +- +the newest 20\n`, second.Out)
 	require.Regexp(t, `(?s)warning: .*no longer only teams/shop/web\nwarning: .*exceptions: stable\n`, second.ErrOut)
 }
 

@@ -71,7 +71,7 @@ func TestEveryCommandObeysTheRegistrysProtections(t *testing.T) {
 	exempt := []string{
 		"serve", "restore", // These define the registry, instead of obeying it.
 		"elliptics", "node", "merge", "cluster", // These work on records, below images.
-		"token", "bucket", "status", "dismiss", "health", "check-access", // These change no tag.
+		"token", "block", "bucket", "status", "dismiss", "health", "check-access", // These change no tag.
 		"mirror", "follow", // These copy nothing without their section of the configuration.
 		"import-v1", // It needs an old registry, and opens the store as "import" does.
 	}
