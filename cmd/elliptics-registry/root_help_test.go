@@ -19,7 +19,7 @@ func TestHelpStartsWithServeAndMarksURLs(t *testing.T) {
 	assert.Regexp(t, `Run:\n  serve +\w.*\n  init +\w`, help)
 	assert.Regexp(t, `\n  token +\* \w`, help)
 	assert.Contains(t, help, target.URLVariable)
-	assert.Regexp(t, `(?s)\n  pull +\w.*\n  block +\* \w`, clitest.MustRun(t, "mirror", "--help").Out)
+	assert.Regexp(t, `(?s)\n  check +\w.*\n  block +\* \w`, clitest.MustRun(t, "mirror", "--help").Out)
 	assert.NotContains(t, clitest.MustRun(t, "bucket", "--help").Out, target.URLVariable)
 }
 

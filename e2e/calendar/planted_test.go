@@ -15,7 +15,7 @@ func TestCalendarFindsPlantedBugs(t *testing.T) {
 		{"a moving tag restarts untagged", "images/gc/retention_untagged.go", "sighted.Before(validFrom)", "OLD || BUG", "Cache", "is not deleted"},
 		{"unlinked blobs wait for days", "images/gc/blobs.go", "last = max(last, rec.Mtime)", "OLD } else if BUG { last = rec.Mtime + format.Timestamp(2*r.opt.Grace)", "Cache", "is not collected"},
 		{"retention stops a follower", "server/options/follow.go", "f.FollowRetention", "OLD && !BUG", "Follower", "follow-"},
-		{"a login that may scan keeps no image", "server/api/manifests.go", "c.grant.OnlyScans", "(OLD || BUG && c.grant.Scanner)", "Server", "[nightly-builder] is lost"},
+		{"a login that may scan keeps no image", "server/api/manifests.go", "!c.grant.OnlyScans", "(OLD && !(BUG && c.grant.Scanner))", "Server", "[nightly-builder] is lost"},
 		{"downtime counts for pulled", "images/gc/pause.go", "c.isDry", "OLD || BUG", "Server", "manifests/nightly-job: 404"},
 		{"a corrected clock keeps its time", "store/format/clock.go", "c.last.IsFuture(now)", "OLD && !BUG", "WrongClocks", "clock-"},
 		{"cleanup trusts the clock at once", "images/clockguard/guard.go", "gap <= maxGap", "OLD || BUG", "Mirror", "has expired"},
