@@ -441,7 +441,7 @@ func TestCopyModelFindsPlantedBugs(t *testing.T) {
 		{"the groups are lost", lacks, edits{{File: "login/sessions.go", Old: identity, New: "OLD; if BUG { v.Identity.Groups = nil }"}}},
 		{"a manager's robot is exempt", exceeds, edits{{File: "login/sessions.go", Old: identity, New: "OLD; if BUG { v.Identity.Delegated = false }"}}},
 		{"the limits of tokens are lost", exceeds, edits{{File: "login/sessions.go", Old: identity, New: "if BUG { id.Limits = nil }; OLD"}}},
-		{"pushers are exempt", exceeds, edits{{File: "access/authorizer.go", Old: "!s.inProcess", New: "(OLD || BUG)"}}},
+		{"pushers are exempt", exceeds, edits{{File: "access/authorizer.go", Old: "&& !s.inProcess", New: "&& (!s.inProcess || BUG)"}}},
 		{"attached tags evade the pull rules", exceeds, edits{{
 			File: plan, Old: "m, err := p.read(ctx, tag)", New: "OLD; if BUG { m, err = p.store.Tagged(ctx, p.Source.Repository, tag) }",
 		}}},

@@ -30,9 +30,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/schema"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/envtest"
 )
 
-func TestMain(m *testing.M) { imagestest.Main(m) }
+func TestMain(m *testing.M) {
+	envtest.Clear()
+	imagestest.Main(m)
+}
 
 func newStore(t *testing.T) *images.Store {
 	return imagestest.NewStore(t, kvtest.NewMem(1), db.Options{})

@@ -31,6 +31,8 @@ type hub struct {
 	slow   bool // the download of a released image never finishes
 }
 
+func (hub) CheckBlocked(context.Context, images.ImageRef) error { return nil }
+
 func (hub) Mirrored(repository string) (string, error) {
 	if !strings.HasPrefix(repository, "docker.io/") {
 		return "", errors.New(repository + " is not mirrored")
