@@ -194,7 +194,7 @@ func (u *upload) cancel() error {
 		return nil
 	}
 	_ = u.w.CloseWithError(errCancelled)
-	_ = <-u.ended // Wait for the background upload, which now fails with errCancelled.
+	<-u.ended //nolint:errcheck // The background upload now fails with errCancelled.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(u.ctx), undoTimeout)
 	defer cancel()
 	if err := u.target.store.CancelUpload(ctx, u.repo, u.id); err != nil && !errors.Is(err, images.ErrUploadUnknown) {

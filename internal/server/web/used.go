@@ -69,7 +69,8 @@ func (h *Handler) used(r *route.Request) (*route.Page, error) {
 	slices.Sort(v.Environments)
 	v.Environments = slices.Compact(v.Environments)
 	if unread := pullable(r, uses.Unread); len(unread) > 0 {
-		v.Notices.Add("Descendants may be missing, because the registry cannot read the configuration of %s, such as %s@%s.", many(len(unread), "image"), unread[0].Repository, display.Short(unread[0].Digest))
+		v.Notices.Add("Descendants may be missing, because the registry cannot read the configuration of %s, such as %s@%s.",
+			many(len(unread), "image"), unread[0].Repository, display.Short(unread[0].Digest))
 	}
 	maySeePullers := func(image search.UsedImage) bool { return r.Viewer.MaySeePullers(image.Repository) }
 	hasPullers := r.Viewer.MaySeePullers(repository) || slices.ContainsFunc(slices.Concat(uses.Copies, uses.Descendants), maySeePullers)
