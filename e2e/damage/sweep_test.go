@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
@@ -300,5 +301,8 @@ func (r *run) requireHealthy() {
 	if len(r.problems()) > 0 {
 		r.sync()
 	}
-	require.Empty(r.t, r.problems(), "the status still has problems")
+	// The server reads the backup's status only every few seconds.
+	require.EventuallyWithT(r.t, func(c *assert.CollectT) {
+		assert.Empty(c, r.problems(), "the status still has problems")
+	}, time.Minute, 100*time.Millisecond)
 }
