@@ -24,7 +24,7 @@ import (
 
 // previousRelease is the commit whose behavior the working tree must keep. After a release, change
 // it, and empty differencesFile.
-const previousRelease = "d54f2d3a"
+const previousRelease = "04080636"
 
 // differencesFile lists the intended differences from previousRelease, with their reasons.
 const differencesFile = "testdata/release/differences.txt"

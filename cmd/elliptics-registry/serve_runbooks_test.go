@@ -38,6 +38,7 @@ func visitAfterRecoveries(t *testing.T) {
 		},
 		"d54f2d3a":          func(t *testing.T) string { return archivedEndpoint(t, "d54f2d3a") },
 		"d54f2d3a-password": func(t *testing.T) string { return archivedEndpoint(t, "d54f2d3a-password") },
+		"04080636-password": func(t *testing.T) string { return archivedEndpoint(t, "04080636-password") },
 	} {
 		for i, script := range scripts {
 			t.Run(fmt.Sprint(name, " script ", i), func(t *testing.T) {

@@ -118,6 +118,7 @@ func TestBucketOfEarlierVersion(t *testing.T) {
 		{"8aadaea9", ".", false}, {"8aadaea9-cluster", "reg1", true},
 		{"d3e2b8b0", ".", true}, {"d3e2b8b0-cluster", "reg1", false},
 		{"d54f2d3a", ".", false}, {"d54f2d3a-cluster", "reg1", true},
+		{"04080636", ".", true}, {"04080636-cluster", "reg1", false},
 	} {
 		t.Run(c.archive, func(t *testing.T) {
 			t.Parallel()
@@ -140,6 +141,8 @@ func TestBucketOfEarlierVersion(t *testing.T) {
 			receiver.requireTestEvent(t, address, want)
 			requireTrail(t, address, want)
 			requireImportedRank(t, dir, want)
+			requireBlocks(t, dir, address, want)
+			requireDigestTag(t, dir, want)
 			if want.Decisions != nil {
 				want.Decisions.requireExceptions(t, dir, address)
 			}

@@ -91,3 +91,15 @@ func expiredAt(t *testing.T, dir string, now time.Time, rule policy.Retention) (
 	}))
 	return tags
 }
+
+// requireDigestTag checks that an image with a digest tag is not untagged, and that the store
+// still knows that the image has lost its other tag.
+func requireDigestTag(t *testing.T, dir string, want storeContents) {
+	t.Helper()
+	if want.DigestTagged == "" {
+		return
+	}
+	preview := []string{"rm", "library/promoted", "--untagged", "--dry-run", "--json"}
+	require.NotContains(t, clitest.InStore(t, dir, preview...), want.DigestTagged)
+	require.Contains(t, clitest.InStore(t, dir, append(preview, "--digest-tagged")...), want.DigestTagged)
+}

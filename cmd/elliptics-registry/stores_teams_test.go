@@ -36,6 +36,7 @@ type storeTeams struct {
 	}
 	Movable map[string]bool // by tag of teams/payments/released
 	Webhook *struct{ URL, Header, Value, Secret string }
+	Chat    string // the URL of a webhook with the format "chat"
 }
 
 // requireTeams checks the members and robots of the running registry in dir. It also checks the
@@ -104,7 +105,7 @@ type hookEvent struct {
 }
 
 func startHookReceiver(t *testing.T) hookReceiver {
-	events := make(chan hookEvent, 1)
+	events := make(chan hookEvent, 16)
 	proxy := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)
 		assert.NoError(t, err)
@@ -137,4 +138,14 @@ func (r hookReceiver) requireTestEvent(t *testing.T, address string, want storeC
 	mac := hmac.New(sha256.New, key)
 	fmt.Fprintf(mac, "%s.%s.%s", event.header.Get("Webhook-Id"), event.header.Get("Webhook-Timestamp"), event.body)
 	require.Equal(t, "v1,"+base64.StdEncoding.EncodeToString(mac.Sum(nil)), event.header.Get("Webhook-Signature"))
+
+	if want.Teams.Chat == "" {
+		return
+	}
+	request = []byte(`{"team": "billing", "name": "chat"}`)
+	resp = storeClient(t, address).Expect(http.StatusOK, http.MethodPost, "/ui/teams/webhooks/test", request, "Content-Type", "application/json")
+	require.Len(t, r.events, 1, resp.Text())
+	event = <-r.events
+	require.Equal(t, want.Teams.Chat, event.url)
+	require.Contains(t, registrytest.Decode[map[string]any](t, string(event.body)), "text")
 }

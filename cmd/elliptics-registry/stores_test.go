@@ -1,16 +1,12 @@
 package main
 
 import (
-	"archive/tar"
 	"bufio"
 	"bytes"
-	"compress/gzip"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"os/exec"
@@ -30,6 +26,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/pullcounts"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/archivetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/porttest"
@@ -78,6 +75,9 @@ type storeContents struct {
 	Withheld     []storeAnswer
 	Pinned       digest.Digest
 	Remembered   string
+	Blocks       *storeBlocks
+	DigestTagged digest.Digest `json:"digest_tagged"`
+	Queued       map[string][]string
 }
 
 // followCounts holds the numbers that "follow status" reports for a source.
@@ -95,44 +95,23 @@ func storeOf(t *testing.T, commit string) (dir string, contents storeContents) {
 	from := filepath.Join("..", "..", "testdata", "stores", commit)
 	contents = registrytest.Decode[storeContents](t, filetest.Read(t, from+".json"))
 	require.NotEmpty(t, contents.Answers)
-	file, err := os.Open(from + ".tar.gz")
-	require.NoError(t, err)
-	defer file.Close()
-	z, err := gzip.NewReader(file)
-	require.NoError(t, err)
-	dir = t.TempDir()
-	times := make(map[string]time.Time)
-	for archive := tar.NewReader(z); ; {
-		h, err := archive.Next()
-		if errors.Is(err, io.EOF) {
-			for name, modified := range times {
-				require.NoError(t, os.Chtimes(name, modified, modified))
-			}
-			if contents.Backup != nil {
-				contents.Backup.serve(t, dir)
-			}
-			return dir, contents
-		}
-		require.NoError(t, err)
-		name := filepath.Join(dir, filepath.FromSlash(h.Name))
+	dir, modified := archivetest.Unpack(t, from+".tar.gz")
+	for name, archived := range modified {
+		file := filepath.Join(dir, filepath.FromSlash(name))
 		// The import compares the times of a volume's files, and ea152088 dated a loss by its file.
-		if strings.HasPrefix(h.Name, "volume/") || filepath.Base(name) == "losses" {
-			times[name] = h.ModTime
+		if strings.HasPrefix(name, "volume/") || filepath.Base(file) == "losses" {
+			require.NoError(t, os.Chtimes(file, archived, archived))
 		}
-		if h.Typeflag == tar.TypeDir {
-			require.NoError(t, os.Mkdir(name, 0o700))
-			continue
-		}
-		content := make([]byte, h.Size)
-		_, err = io.ReadFull(archive, content)
-		require.NoError(t, err)
 		// Make the paths in the configuration absolute, because commands run in another directory.
-		if filepath.Base(name) == "registry.yml" {
-			content = regexp.MustCompile(`(embedded|path|secret|credentials|jwks): `).ReplaceAll(content, []byte("${0}"+filepath.Dir(name)+"/"))
-			content = bytes.Replace(content, []byte("embedded: "), []byte("reviewwindow: "+distantWindow()+", embedded: "), 1)
+		if filepath.Base(file) == "registry.yml" {
+			text := regexp.MustCompile(`(embedded|path|secret|credentials|jwks): `).ReplaceAllString(filetest.Read(t, file), "${0}"+filepath.Dir(file)+"/")
+			filetest.Write(t, file, strings.Replace(text, "embedded: ", "reviewwindow: "+distantWindow()+", embedded: ", 1))
 		}
-		require.NoError(t, os.WriteFile(name, content, 0o600))
 	}
+	if contents.Backup != nil {
+		contents.Backup.serve(t, dir)
+	}
+	return dir, contents
 }
 
 // distantWindow returns a window for garbage collection that begins in about twelve hours. It keeps
@@ -234,7 +213,7 @@ func requireUpload(t *testing.T, address string, want storeContents) {
 // testdata/stores/README.md lists.
 func TestStoreOfEarlierVersion(t *testing.T) {
 	t.Parallel()
-	commits := []string{"ee2d9e7", "d687163", "fa26b40", "b4c51f11", "d4bd9191", "eddac052", "4b952b8a", "01183edb", "3e130906", "a5db688d", "ea152088", "b70114d6", "8aadaea9", "d3e2b8b0", "d54f2d3a"}
+	commits := []string{"ee2d9e7", "d687163", "fa26b40", "b4c51f11", "d4bd9191", "eddac052", "4b952b8a", "01183edb", "3e130906", "a5db688d", "ea152088", "b70114d6", "8aadaea9", "d3e2b8b0", "d54f2d3a", "04080636"}
 	newest := commits[len(commits)-2:]
 	for _, commit := range commits {
 		t.Run(commit, func(t *testing.T) {
@@ -275,7 +254,7 @@ func testEarlierVolume(t *testing.T, commit string) {
 
 // forEachArchivedCluster runs a test on the unpacked directory of each archived cluster.
 func forEachArchivedCluster(t *testing.T, test func(t *testing.T, dir string, want storeContents)) {
-	for _, commit := range []string{"fa26b40", "b4c51f11", "d4bd9191", "eddac052", "4b952b8a", "01183edb", "3e130906", "a5db688d", "ea152088", "b70114d6", "8aadaea9", "d3e2b8b0", "d54f2d3a"} {
+	for _, commit := range []string{"fa26b40", "b4c51f11", "d4bd9191", "eddac052", "4b952b8a", "01183edb", "3e130906", "a5db688d", "ea152088", "b70114d6", "8aadaea9", "d3e2b8b0", "d54f2d3a", "04080636"} {
 		t.Run(commit, func(t *testing.T) {
 			t.Parallel()
 			dir, want := storeOf(t, commit+"-cluster")
@@ -335,6 +314,8 @@ func testEarlierCluster(t *testing.T, dir string, want storeContents) {
 		requireTrail(t, address, want)
 	}
 	requireImportedRank(t, filepath.Join(dir, "reg3"), want)
+	requireBlocks(t, filepath.Join(dir, "reg3"), registries[2], want)
+	requireDigestTag(t, filepath.Join(dir, "reg3"), want)
 	requireTeamRules(t, registries[2], want)
 	receiver.requireTestEvent(t, registries[2], want)
 	if want.Decisions != nil {
@@ -376,6 +357,8 @@ func testEarlierStore(t *testing.T, dir, sourceDir string, want storeContents) {
 	receiver.requireTestEvent(t, address, want)
 	requireTrail(t, address, want)
 	requireImportedRank(t, dir, want)
+	requireBlocks(t, dir, address, want)
+	requireDigestTag(t, dir, want)
 	if want.Decisions != nil {
 		want.Decisions.requireExceptions(t, dir, address)
 		want.Decisions.requireDismissal(t, dir)

@@ -44,6 +44,14 @@ func startNode(program, dir, address string, position byte) (stop func()) {
 	cmd := exec.Command(program, "node", "--data", dir, "--listen", address)
 	cmd.Stderr = os.Stderr
 	check(cmd.Start())
+	awaitListener(address)
+	return func() {
+		check(cmd.Process.Signal(syscall.SIGTERM))
+		check(cmd.Wait())
+	}
+}
+
+func awaitListener(address string) {
 	await(func() error {
 		conn, err := net.Dial("tcp", address)
 		if err != nil {
@@ -51,8 +59,4 @@ func startNode(program, dir, address string, position byte) (stop func()) {
 		}
 		return conn.Close()
 	})
-	return func() {
-		check(cmd.Process.Signal(syscall.SIGTERM))
-		check(cmd.Wait())
-	}
 }

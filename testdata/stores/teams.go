@@ -22,6 +22,8 @@ type Teams struct {
 	// Movable says, for each tag of teams/payments/released, whether the team's rules let it move.
 	Movable map[string]bool `json:"movable"`
 	Webhook Webhook         `json:"webhook"`
+	// Chat is the URL of the webhook "chat" of offeredTeam, which has the format "chat".
+	Chat string `json:"chat"`
 }
 
 // Webhook describes the webhook "deploy" of the team "payments".
@@ -152,6 +154,14 @@ func (w *writer) manageTeamWebhooks(program, dir string) {
 	client := &writer{base: w.base}
 	client.page("/ui/team/payments/webhooks", "webhooks")
 	w.found.BackedUpPages = append(w.found.BackedUpPages, client.found.Pages...)
+}
+
+// addChatWebhook gives offeredTeam a webhook for a chat, whose patterns match no push.
+func (w *writer) addChatWebhook() {
+	w.found.Teams.Chat = hookOrigin + "/chat"
+	w.post(http.StatusCreated, "/ui/teams/webhooks/add", fields{
+		"team": offeredTeam, "name": "chat", "url": w.found.Teams.Chat, "format": "chat", "actions": []string{"push"}, "repositories": []string{"deployed"},
+	})
 }
 
 // setRule previews and saves a retention rule of offeredTeam.

@@ -77,7 +77,12 @@ type Contents struct {
 	// Pinned is the digest of the image in library/pinned that a killed push has pinned.
 	Pinned string `json:"pinned,omitempty"`
 	// Remembered is the path of the data directory in the marker of --remember.
-	Remembered string `json:"remembered,omitempty"`
+	Remembered string  `json:"remembered,omitempty"`
+	Blocks     *Blocks `json:"blocks,omitempty"`
+	// DigestTagged is the digest of the image in library/promoted that only its digest tag keeps.
+	DigestTagged string `json:"digest_tagged,omitempty"`
+	// Queued holds the bodies of the waiting webhook events in their order, by the receiver's URL.
+	Queued map[string][]string `json:"queued,omitempty"`
 	// Archived is when the archive was written.
 	Archived time.Time `json:"archived"`
 }
@@ -154,6 +159,8 @@ var writers = map[string]func(program, dir string) Contents{
 	"cache":     writeCache,
 	"password":  writePassword,
 	"pinned":    writePinned,
+	"queued":    writeQueued,
+	"driver":    writeDriver,
 }
 
 func main() {
@@ -260,7 +267,10 @@ func (w *writer) fill(program, dir string, upstream *writer, s *source, b *bucke
 	w.manageTeamRetention(program, dir)
 	w.manageTeamImmutability(program, dir)
 	w.manageTeamWebhooks(program, dir)
+	w.addChatWebhook()
 	w.manageIssuerUsers(program, dir)
+	w.manageBlocks(program, dir)
+	w.pushDigestTag()
 	w.importTag(program, dir)
 	w.pushAndPull()
 	w.push()
