@@ -20,7 +20,7 @@ import (
 func documents(t *testing.T, f func(path, text string)) {
 	t.Helper()
 	const root = "../.."
-	for _, dir := range []string{"docs", "deploy", "examples", "README.md", "CONTRIBUTING.md", "SECURITY.md", "CHANGELOG.md"} {
+	for _, dir := range []string{"docs", "deploy", "examples", "README.md", "CONTRIBUTING.md", "SECURITY.md", "CHANGELOG.md", "UPGRADING-OLDER-BUILDS.md"} {
 		require.NoError(t, filepath.WalkDir(filepath.Join(root, dir), func(path string, d fs.DirEntry, err error) error {
 			if err != nil || d.IsDir() || slices.Contains([]string{".go", ".json"}, filepath.Ext(path)) {
 				return err
