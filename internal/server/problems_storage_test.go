@@ -72,6 +72,7 @@ func TestDamageInOneGroupIsAProblemUntilARepair(t *testing.T) {
 	r.status().Rehearse(t, "storage-replicas-damaged", func(p problem.Problem) {
 		require.Regexp(t, "Group 2.*does not heal.*catchuprate is off", p.Cause)
 		require.Contains(t, p.Remedy, `"repair"`)
+		require.Contains(t, p.Remedy, "restart that group's server")
 		_, err := fsck.Repair(t.Context(), r.Storage(), fsck.Options{})
 		require.NoError(t, err)
 	})

@@ -80,14 +80,18 @@ func (m *Monitor) replicaProblems(ctx context.Context) (list []problem.Problem, 
 	return list, err
 }
 
+// rejectionAdvice is for a record that a server rejects. Only the registry that tries to heal the
+// record learns of the rejection, so the other registries name the condition.
+const rejectionAdvice = " If the server has crashed, or if this problem lasts, restart that group's server."
+
 // adviseOnHealing is like adviseOnCatchingUp, for damaged replicas.
 func (m *Monitor) adviseOnHealing(ctx context.Context) (wait, remedy string) {
 	if !m.catchesUp() {
 		return " This registry does not heal them, because it is read-only or catchuprate is off.",
-			`Check the disks of that group, and run "repair" before you restart another group.`
+			`Check the disks of that group, and run "repair" before you restart another group.` + rejectionAdvice
 	}
 	if obstacle := m.obstacle(ctx); obstacle != "" {
 		return " Healing is waiting: " + obstacle + ".", "Resolve the cause before you restart another group."
 	}
-	return "", `Keep all nodes up until a registry has healed the replicas, or run "repair". Check that group's disks, unless its server has crashed.`
+	return "", `Keep all nodes up until a registry has healed the replicas, or run "repair", and check that group's disks.` + rejectionAdvice
 }
