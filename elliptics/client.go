@@ -184,7 +184,8 @@ func (c *Client) Wait(ctx context.Context, groups ...uint32) error {
 
 // Settle waits until the client has tried to connect to every known node, whether configured in
 // Config.Remotes or discovered, so that the routing table is as complete as it can be. The method
-// Remotes then reports which nodes are unreachable. Settle returns the same errors as Wait.
+// Remotes then reports which nodes are unreachable. While all nodes are unreachable, Settle keeps
+// waiting, like Wait. When ctx ends, its error gives the reason for each node.
 func (c *Client) Settle(ctx context.Context) error { return c.Wait(ctx, noGroup) }
 
 // noGroup is a group number that no node can have. Wait never finds a backend for it, so Wait(ctx,
