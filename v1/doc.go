@@ -1,6 +1,7 @@
 // Package v1 reads and writes the storage of docker-registry 0.9, the Python registry for images in
 // Docker's v1 format. The comments in this package call docker-registry 0.9 the old registry, and
-// its Elliptics driver the old driver.
+// its Elliptics driver the old driver. The package is named after that image format, and is not a
+// version of this module.
 //
 // Store keeps files in the same layout as the old driver, so both can use one cluster during a
 // migration. Store also has methods that interpret these files as images and repositories.
@@ -20,6 +21,5 @@
 //   - Groups that missed a part of a streamed file are not read.
 //   - Listings merge all groups.
 //
-// This package does not convert images. It depends on neither Distribution nor package store, and
-// the storage of current images does not depend on it.
+// This package does not convert images. The command "elliptics-registry import-v1" does.
 package v1
