@@ -61,7 +61,7 @@ func (driverFactory) Create(ctx context.Context, parameters map[string]any) (sto
 	if err != nil {
 		return nil, err
 	}
-	d, err := makeDriver(ctx, client, p.Driver, Options{Logger: logger}, client.Close)
+	d, err := makeDriver(ctx, client, p, Options{Logger: logger}, client.Close)
 	if err != nil {
 		return nil, errors.Join(err, client.Close())
 	}
@@ -110,19 +110,19 @@ func New(ctx context.Context, client *elliptics.Client, p Parameters, opt Option
 	if err := p.check(); err != nil {
 		return nil, fmt.Errorf("storage.%s: %w", Name, err)
 	}
-	return makeDriver(ctx, client, config.Driver(p).WithDefaults(), opt, func() error { return nil })
+	return makeDriver(ctx, client, config.Parameters{Driver: config.Driver(p).WithDefaults()}, opt, func() error { return nil })
 }
 
 // makeDriver is like New, but takes parameters whose defaults are already applied. It calls the
 // function atEnd when the driver stops.
-func makeDriver(ctx context.Context, client *elliptics.Client, p config.Driver, opt Options, atEnd func() error) (*Driver, error) {
+func makeDriver(ctx context.Context, client *elliptics.Client, p config.Parameters, opt Options, atEnd func() error) (*Driver, error) {
 	if opt.Logger == nil {
 		opt.Logger = slog.New(slog.DiscardHandler)
 	}
 	if opt.Now == nil {
 		opt.Now = time.Now
 	}
-	store, err := store.New(groups.New(client, groups.OptionsFor(p)), store.Options{
+	store, err := store.New(groups.New(client, groups.OptionsFor(p.Driver)), store.Options{
 		ChunkSize:  p.ChunkSize,
 		TrashGrace: p.TrashGrace,
 		AllGroups:  opt.Mode == Collect,
@@ -134,8 +134,9 @@ func makeDriver(ctx context.Context, client *elliptics.Client, p config.Driver, 
 		return nil, fmt.Errorf("storage.%s: %w", Name, err)
 	}
 	f := &fileDriver{store: store, fs: driverfs.New(store), limit: newLimiter(p.MaxThreads), atEnd: atEnd, mode: opt.Mode, logger: opt.Logger, now: opt.Now}
+	f.stopCatchingUp = startCatchingUp(store, opt.Mode, p, func() uint64 { return groups.Connects(client) })
+	f.startTrash(ctx, client)
 	f.stop = context.AfterFunc(ctx, func() { f.close() })
-	f.startTrash(ctx)
 	return &Driver{base.Base{StorageDriver: f}, f}, nil
 }
 
@@ -178,6 +179,8 @@ type fileDriver struct {
 	done   chan struct{} // closed by the close method
 	ended  chan struct{} // closed when the trash collector has stopped
 	once   sync.Once
+
+	stopCatchingUp func()
 }
 
 var _ storagedriver.StorageDriver = (*fileDriver)(nil)

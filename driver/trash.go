@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 )
@@ -16,7 +17,7 @@ const trashInterval = 20 * time.Minute
 
 // startTrash starts the background work: it empties the trash periodically, backfills new disks,
 // and rebalances groups until the driver is closed.
-func (d *fileDriver) startTrash(ctx context.Context) {
+func (d *fileDriver) startTrash(ctx context.Context, client *elliptics.Client) {
 	d.done, d.ended = make(chan struct{}), make(chan struct{})
 	ctx, cancel := context.WithCancel(ctx)
 	go func() {
@@ -25,6 +26,9 @@ func (d *fileDriver) startTrash(ctx context.Context) {
 	}()
 	go func() {
 		defer close(d.ended)
+		if client.Settle(ctx) != nil { // Without routes, the tasks would begin with a false warning.
+			return
+		}
 		defer check.StartBackfill(d.store)()
 		if d.mode != Inspect {
 			defer check.StartRebalancing(d.store)()
@@ -49,6 +53,7 @@ func (d *fileDriver) close() {
 	d.once.Do(func() {
 		close(d.done)
 		<-d.ended
+		d.stopCatchingUp()
 		_ = d.store.Close()
 		_ = d.atEnd()
 	})

@@ -49,7 +49,7 @@ func (s *Storage) NewStore() (_ *store.Records, closeStore func() error, _ error
 		return records, records.Close, nil
 	}
 	records.Groups().KeepWriterEntry()
-	finishMarking := startMarkingGaps(records.Groups())
+	finishMarking := records.Groups().StartMarkingGaps()
 	return records, func() error {
 		finishMarking()
 		return records.Close()

@@ -41,7 +41,7 @@ type Storage struct {
 	Stale  bool
 	groups replicas
 	store  *store.Records
-	// finishMarking is the result of startMarkingGaps, or nil with a single group.
+	// finishMarking is the result of StartMarkingGaps, or nil with a single group.
 	finishMarking func()
 	nodeStart     func(context.Context) time.Time // see store.Options.NodeStart
 
@@ -181,7 +181,7 @@ func (s *Storage) connect(cfg elliptics.Config) error {
 		return errors.Join(fmt.Errorf("storage.%s: %w", config.Name, err), s.Close())
 	}
 	if len(p.Groups) > 1 {
-		s.finishMarking = sync.OnceFunc(startMarkingGaps(s.store.Groups()))
+		s.finishMarking = sync.OnceFunc(s.store.Groups().StartMarkingGaps())
 	}
 	return nil
 }
@@ -260,12 +260,7 @@ func (s *Storage) Nodes() []elliptics.RemoteStatus {
 }
 
 // Connects counts the times that any node was connected after having no connection.
-func (s *Storage) Connects() (n uint64) {
-	for _, r := range s.Client.Remotes() {
-		n += r.Connects
-	}
-	return n
-}
+func (s *Storage) Connects() uint64 { return groups.Connects(s.Client) }
 
 // Store returns the store that package images uses. Closing the storage closes it.
 func (s *Storage) Store() *store.Records { return s.store }

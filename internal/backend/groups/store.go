@@ -61,6 +61,14 @@ func OptionsFor(d config.Driver) Options {
 	}
 }
 
+// Connects counts the times that the client has connected to a node to which it had no connection.
+func Connects(client *elliptics.Client) (n uint64) {
+	for _, r := range client.Remotes() {
+		n += r.Connects
+	}
+	return n
+}
+
 // New returns a store that uses the given client. The store does not need to be closed.
 func New(client *elliptics.Client, opt Options) *KV {
 	var flags wire.IOFlags

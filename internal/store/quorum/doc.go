@@ -21,7 +21,7 @@
 //
 // The writes that a lagging group cannot take at once wait in memory (backlog.go). If a group
 // misses a write (missed.go), or if a writing process is killed (writers.go), a stored gap mark
-// lets the group catch up later.
+// (marking.go) lets the group catch up later.
 //
 // If a read finds outdated or damaged copies of a record, it writes the newest version to a
 // majority before it returns. A later read could otherwise return an older version. If this repair

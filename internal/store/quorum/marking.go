@@ -1,11 +1,10 @@
-package backend
+package quorum
 
 import (
 	"context"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 const (
@@ -17,10 +16,10 @@ const (
 	lastMarkTimeout = 2 * time.Second
 )
 
-// startMarkingGaps stores in the background which groups have missed writes, so that no request
+// StartMarkingGaps stores in the background which groups have missed writes, so that no request
 // waits for that, and renews any writer entry. The returned function ends the work of gs, stores
 // the last misses, and then removes the entry.
-func startMarkingGaps(gs *quorum.Groups) (finish func()) {
+func (gs *Groups) StartMarkingGaps() (finish func()) {
 	warn := func(err error) {
 		gs.Warn("gap marks", `cannot record that a group has missed writes; run "scrub" when all nodes are up`, "error", err)
 	}

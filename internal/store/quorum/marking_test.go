@@ -1,4 +1,4 @@
-package backend
+package quorum_test
 
 import (
 	"context"
@@ -34,19 +34,19 @@ func (s slowGroup) Write(ctx context.Context, group uint32, key string, w kv.Wri
 }
 
 func TestStopRecordsUnfinishedWritesAsMissed(t *testing.T) {
-	for delay, wantMarks := range map[time.Duration]int{time.Hour: 1, lastWriteTimeout / 3: 0} {
+	for delay, wantMarks := range map[time.Duration]int{time.Hour: 1, quorum.LastWriteTimeout / 3: 0} {
 		synctest.Test(t, func(t *testing.T) {
 			groups := kvtest.NewMem(1, 2, 3)
 			records, err := store.New(slowGroup{groups, delay}, store.Options{Timeout: time.Minute})
 			require.NoError(t, err)
 			records.Groups().KeepWriterEntry()
-			finish := startMarkingGaps(records.Groups())
+			finish := records.Groups().StartMarkingGaps()
 			require.NoError(t, records.Save(t.Context(), "tag:a:1", []byte("x")))
 
 			begun := time.Now() // This is the simulated clock.
 			finish()
 			require.NoError(t, records.Close())
-			require.LessOrEqual(t, time.Since(begun), lastWriteTimeout+lastMarkTimeout)
+			require.LessOrEqual(t, time.Since(begun), quorum.LastWriteTimeout+quorum.LastMarkTimeout)
 			require.Len(t, groups.Keys(1, "elliptics-registry:missed:3"), wantMarks)
 			require.Len(t, groups.Keys(3, "tag:"), 1-wantMarks)
 			require.Zero(t, countWriters(t, groups, 1))
@@ -74,7 +74,7 @@ func startWriter(t *testing.T, groups *kvtest.Mem, refused *atomic.Value) (_ *st
 	records, err := store.New(groups, store.Options{})
 	require.NoError(t, err)
 	records.Groups().KeepWriterEntry()
-	return records, startMarkingGaps(records.Groups())
+	return records, records.Groups().StartMarkingGaps()
 }
 
 func TestEntryStaysUnlessTheLastMarksAreStored(t *testing.T) {
@@ -102,7 +102,7 @@ func TestRefusedEntryFailsNoWriteAndIsStoredLater(t *testing.T) {
 
 		refused.Store("")
 		groups.SetDown(3, true)
-		time.Sleep(2 * markInterval)
+		time.Sleep(2 * quorum.MarkInterval)
 		require.Equal(t, 1, countWriters(t, groups, 1))
 		require.Empty(t, groups.Keys(1, "elliptics-registry:missed:"), "a missed renewal needs no catch-up")
 	})

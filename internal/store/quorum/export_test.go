@@ -1,0 +1,7 @@
+package quorum
+
+const (
+	MarkInterval     = markInterval
+	LastWriteTimeout = lastWriteTimeout
+	LastMarkTimeout  = lastMarkTimeout
+)
