@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/imagehost"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 )
@@ -36,15 +37,13 @@ func pushAddress(c *config.HTTP, a *net.TCPAddr) string {
 		}
 	}
 	if u, err := url.Parse(c.Host); err == nil && u.Host != "" {
-		return u.Host
+		return imagehost.Of(u.Scheme, u.Host)
 	}
 	for _, name := range leaf.DNSNames {
 		switch {
 		case strings.Contains(name, "*"):
-		case port == "443" && strings.Contains(name, "."):
-			// Omit the default port only if the host name has a dot. In "myhost/app", Docker would
-			// mistake "myhost" for a user on Docker Hub.
-			return name
+		case port == "443":
+			return imagehost.Of("https", name)
 		default:
 			return net.JoinHostPort(name, port)
 		}

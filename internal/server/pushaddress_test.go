@@ -29,6 +29,7 @@ func TestPushAddress(t *testing.T) {
 		{names: []string{"registry"}, listen: net.TCPAddr{IP: net.IPv6zero, Port: 443}, want: "registry:443"},
 		{names: []string{"*.example.com"}, listen: net.TCPAddr{IP: net.IPv6zero, Port: 443}, want: "localhost:443"},
 		{names: []string{"*.example.com"}, host: "https://r.example.com", listen: net.TCPAddr{IP: net.IPv6zero, Port: 443}, want: "r.example.com"},
+		{names: []string{"registry"}, host: "https://registry", listen: net.TCPAddr{IP: net.IPv6zero, Port: 443}, want: "registry:443"},
 		{names: []string{"r.example.com", "localhost"}, listen: net.TCPAddr{IP: net.IPv6zero, Port: 443}, want: "localhost:443"},
 		{names: []string{"r.example.com"}, ips: []net.IP{loopback}, listen: net.TCPAddr{IP: net.IPv6zero, Port: 5000}, want: "127.0.0.1:5000"},
 	} {

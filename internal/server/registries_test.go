@@ -81,3 +81,19 @@ func TestCacheAsksForNoPasswordThatItCannotUse(t *testing.T) {
 		anonymous(t).Expect(http.StatusNotFound, "GET", url+"?ns=private.example", nil)
 	}
 }
+
+// containerd pulls from elsewhere without a word if a proxy refuses its ns, so the status says so.
+func TestStatusNamesTheRefusedNamespace(t *testing.T) {
+	t.Parallel()
+	r := configFile{elliptics: oneGroup(t), http: fixedPort(t), more: "proxy: {remoteurl: 'http://127.0.0.1:1', aliases: []}"}.start(t)
+	url := r.url + "/v2/library/app/manifests/1?ns="
+	anonymous(t).Expect(http.StatusNotFound, "GET", url+"docker.io", nil)
+	r.status().Rehearse(t, "mirror-namespace-refused", func(p problem.Problem) {
+		require.Contains(t, p.Cause, `"docker.io"`)
+		servertest.Edit(t, r.file, "aliases: []", "aliases: [docker.io]")
+		r.restart()
+		// Clients that try the cache for every registry cause no notice.
+		anonymous(t).Expect(http.StatusBadGateway, "GET", url+"docker.io", nil)
+		anonymous(t).Expect(http.StatusNotFound, "GET", url+"quay.io", nil)
+	})
+}

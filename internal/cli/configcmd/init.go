@@ -22,6 +22,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/htpasswd"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/atomicfile"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/container"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/imagehost"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/shell"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
@@ -183,11 +184,7 @@ func (s *setup) setAddress(address string) error {
 		return invalid
 	}
 	s.Address = strings.TrimSuffix(net.JoinHostPort(s.Host, s.Port), ":443")
-	s.ImageHost = s.Address
-	// Clients read "registry/app" as a name on Docker Hub, but "registry:443/app" as a name here.
-	if !strings.ContainsAny(s.Address, ".:") && s.Address != "localhost" {
-		s.ImageHost += ":443"
-	}
+	s.ImageHost = imagehost.Of("https", s.Address)
 	return nil
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/container"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/imagehost"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
@@ -209,6 +210,7 @@ func printWelcome(w io.Writer, s *config.Settings, server *server.Server) {
 		if err != nil || public.Host == "" {
 			public = &url.URL{Scheme: local.Scheme(&s.Config.HTTP), Host: here}
 		}
+		imageHost := imagehost.Of(public.Scheme, public.Host)
 		prefix := strings.TrimRight(s.Config.HTTP.Prefix, "/")
 		switch mirrored := s.Config.Proxy.RemoteURL; {
 		case prefix != "": // Container clients always request /v2/, and cannot add a path prefix.
@@ -216,13 +218,13 @@ func printWelcome(w io.Writer, s *config.Settings, server *server.Server) {
 		case mirrored != "":
 			fmt.Fprintf(w, "  pull from  %s, a cache of %s\n", here, config.WithoutLogin(mirrored))
 		case s.Config.Mirror.Only: // It accepts no pushes.
-		case public.Host != here: // Scripts read the listener's address from this line.
-			fmt.Fprintf(w, "  push to    %s, from this machine; from others: docker push %s/hello:1\n", here, public.Host)
+		case imageHost != here: // Scripts read the listener's address from this line.
+			fmt.Fprintf(w, "  push to    %s, from this machine; from others: docker push %s/hello:1\n", here, imageHost)
 		default:
 			fmt.Fprintf(w, "  push to    %s, as in: docker push %s/hello:1\n", here, here)
 		}
 		if upstreams := s.Config.Mirror.Registries; len(upstreams) > 0 && prefix == "" {
-			fmt.Fprintf(w, "  pull from  %s, as in: docker pull %s/%s\n", here, public.Host, upstreams[0].Example())
+			fmt.Fprintf(w, "  pull from  %s, as in: docker pull %s/%s\n", here, imageHost, upstreams[0].Example())
 		}
 		page := "/ui/"
 		if s.Config.Mirror.Only {

@@ -3,7 +3,6 @@ package mirror
 import (
 	"context"
 	"errors"
-	"net/http"
 	"strings"
 	"time"
 
@@ -78,7 +77,7 @@ func (m *Mirror) recordTagAnswer(ctx context.Context, repository, tag string, er
 	if errors.Is(err, remote.ErrProxyNotFound) {
 		// Such a 404 is upstream's own answer only if upstream serves the image.
 		if _, imageErr := m.upstreamDigest(ctx, repository, string(subjectOf(tag))); imageErr != nil {
-			return &remote.Error{Upstream: m.up.URL.Host, Status: http.StatusNotFound, Err: errors.New("the response is not from a registry")}
+			return m.notARegistry()
 		}
 	}
 	switch {

@@ -152,7 +152,9 @@ func TestResumedDownloadTrustsNoStoredData(t *testing.T) {
 	withLargeBlob(t, map[string]func(*testing.T, *largeBlob){
 		"upstream has withdrawn the blob": func(t *testing.T, b *largeBlob) {
 			b.interrupt()
-			b.registry = http.NotFoundHandler()
+			b.registry = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				http.Error(w, `{"errors": [{"code": "BLOB_UNKNOWN"}]}`, http.StatusNotFound)
+			})
 			require.Equal(t, http.StatusNotFound, b.start().do("GET", b.path, "Range", "bytes=0-99").StatusCode)
 		},
 		"the stored bytes are wrong": func(t *testing.T, b *largeBlob) {

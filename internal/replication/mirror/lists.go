@@ -139,7 +139,11 @@ func (m *Mirror) Tags(ctx context.Context, repository, after string, n int) (pag
 		if err := m.checkPublic(ctx, repository, images.ErrNameUnknown); err != nil {
 			return nil, err
 		}
-		return m.up.Tags(ctx, repository)
+		tags, err := m.up.Tags(ctx, repository)
+		if hasCached && errors.Is(err, remote.ErrProxyNotFound) {
+			return nil, m.notARegistry()
+		}
+		return tags, m.unlessOutage(ctx, err)
 	})
 	hidden := errors.Is(err, images.ErrNameUnknown)
 	var failed *remote.Error

@@ -131,6 +131,7 @@ type Mirror struct {
 	attachments   attachments
 	blocks        *blocks
 	doubt         doubt
+	namespaces    namespaceRefusals
 	unchecked     unchecked
 	losses        losses
 	gate          gate
@@ -286,6 +287,7 @@ func (m *Mirror) manifest(ctx context.Context, repository string, d digest.Diges
 		return have, nil
 	}
 	now, err := m.coalesce(ctx, newTagTimeout, repository+"@"+string(d), func(ctx context.Context) (any, error) { return m.fetch(ctx, repository, d.String()) })
+	err = m.unlessOutage(ctx, err)
 	switch {
 	case err == nil:
 		return now.(*images.Manifest), nil
@@ -452,6 +454,7 @@ func (m *Mirror) blob(ctx context.Context, r images.BlobRequest) (*images.Blob, 
 	found, err := fetch(ctx, repository, d)
 	if err != nil {
 		m.warnOfMissingLayer(ctx, repository, d, err)
+		err = m.unlessOutage(ctx, err)
 	}
 	if errors.Is(err, remote.ErrNotFound) {
 		return nil, fmt.Errorf("%s: %w %s in the upstream registry", d, images.ErrBlobUnknown, repository)

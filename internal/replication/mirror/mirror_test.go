@@ -108,7 +108,7 @@ func TestProxy404IsNotDeletion(t *testing.T) {
 		m.ClearBackoffs()
 	}
 	m.refused("app/referrers/"+d.String(), http.StatusBadGateway, "UNAVAILABLE")
-	m.refused("app/manifests/v2", http.StatusNotFound, "MANIFEST_UNKNOWN")
+	m.refused("app/manifests/v2", http.StatusBadGateway, "UNAVAILABLE")
 }
 
 // Some registries answer HEAD with 405.

@@ -28,9 +28,15 @@ func (m *Mirror) Namespace(ctx context.Context, ns string) (context.Context, boo
 // CheckNamespace implements api.Proxy. A request by digest passes, because it may find cached
 // content.
 func (m *Mirror) CheckNamespace(ctx context.Context, repository string, isByDigest bool, unknown error) error {
+	ns, isForeign := ctx.Value(otherRegistry{}).(string)
+	if !isForeign {
+		m.namespaces.served()
+		return nil
+	}
 	if isByDigest {
 		return nil
 	}
+	m.namespaces.refused(ns)
 	return m.checkNamespace(ctx, repository, unknown)
 }
 

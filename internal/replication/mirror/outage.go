@@ -1,8 +1,10 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"net/http"
 	"slices"
 	"sync"
 	"time"
@@ -96,6 +98,39 @@ func (m *Mirror) outage(ctx context.Context, grace time.Duration) error {
 	}
 	d.isConfirmed = !d.first.IsZero()
 	return err
+}
+
+// outageBehind returns the outage of upstream if err is a 404 or a denial that a proxy may have
+// sent, and upstream serves nothing else either. Otherwise, it returns nil.
+func (m *Mirror) outageBehind(ctx context.Context, err error) error {
+	failed, isFailure := errors.AsType[*remote.Error](err)
+	mayBeFromProxy := errors.Is(err, remote.ErrProxyNotFound) || (isFailure && failed.MayBeFromProxy())
+	if !mayBeFromProxy {
+		return nil
+	}
+	_, outage := m.coalesce(ctx, newTagTimeout, "test upstream", func(ctx context.Context) (any, error) {
+		m.doubt.mu.Lock()
+		witnesses := slices.Clone(m.doubt.witnesses)
+		m.doubt.mu.Unlock()
+		return nil, m.testUpstream(ctx, witnesses, true)
+	})
+	if errors.Is(outage, remote.ErrNotFound) {
+		return m.notARegistry()
+	}
+	return outage
+}
+
+// unlessOutage returns err, or the outage of upstream if err only looks like "not found".
+func (m *Mirror) unlessOutage(ctx context.Context, err error) error {
+	if !errors.Is(err, remote.ErrProxyNotFound) {
+		return err
+	}
+	return cmp.Or(m.outageBehind(ctx, err), err)
+}
+
+// notARegistry returns the failure for a 404 of a proxy. It is not remote.ErrNotFound.
+func (m *Mirror) notARegistry() *remote.Error {
+	return &remote.Error{Upstream: m.up.URL.Host, Status: http.StatusNotFound, Err: errors.New("the response is not from a registry")}
 }
 
 // testUpstream returns an error if upstream fails as a whole, or for all witnesses.

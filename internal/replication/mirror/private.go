@@ -36,6 +36,10 @@ func (m *Mirror) checkAnonymously(ctx context.Context, repository string, unknow
 	_, err := m.coalesce(ctx, newTagTimeout, "login for "+repository, func(ctx context.Context) (any, error) {
 		return nil, m.anonymous.Readable(ctx, repository)
 	})
+	if outage := m.outageBehind(ctx, err); outage != nil {
+		m.unchecked.failed(repository)
+		return outage
+	}
 	var refused *remote.Error
 	switch {
 	case err == nil:

@@ -56,7 +56,7 @@ func (m *Mirror) CheckUpstream(ctx context.Context, image images.ImageRef) error
 		if err == nil {
 			m.probed.Put(key, d, probeTTL)
 		}
-		return d, err
+		return d, m.unlessOutage(ctx, err)
 	})
 	switch {
 	case errors.Is(err, remote.ErrNotFound):

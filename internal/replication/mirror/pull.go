@@ -223,6 +223,7 @@ func (m *Mirror) newest(ctx context.Context, repository string, i images.ImageRe
 		}
 		return m.latest(ctx, repository, tag, have)
 	})
+	err = m.unlessOutage(ctx, err)
 	if errors.Is(err, remote.ErrNotFound) {
 		return resolved{}, fmt.Errorf("%w in the upstream registry", images.ErrManifestUnknown)
 	}

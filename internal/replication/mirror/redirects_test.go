@@ -160,5 +160,5 @@ func TestLoginPageDoesNotMakeRepositoryPublic(t *testing.T) {
 		r.Credentials = func(context.Context, bool) (string, string, error) { return "user", "password", nil }
 		r.Private = func(string) bool { return false }
 	}))
-	s.refused("docker.io/secret/app/manifests/1", http.StatusNotFound, "MANIFEST_UNKNOWN")
+	s.refused("docker.io/secret/app/manifests/1", http.StatusBadGateway, "UNAVAILABLE")
 }

@@ -72,6 +72,9 @@ func (m *Mirror) tagged(ctx context.Context, repository, tag string) (*images.Ma
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		m.doubt.failed(images.ImageRef{Repository: repository, Tag: tag}, have != nil, err) // Upstream may hang.
 	}
+	if have == nil && images.AttachedTo(tag) == "" { // recordTagAnswer has judged an attached tag.
+		err = m.unlessOutage(ctx, err)
+	}
 	var failed *remote.Error
 	switch {
 	case err == nil:

@@ -32,7 +32,14 @@ type blobSource struct {
 // open implements Endpoint.Blob.
 func (s *blobSource) open(ctx context.Context, offset, length int64) (*body, error) {
 	return s.up.openBlob(ctx, s.digest, offset, length, func(ctx context.Context, header http.Header) (*http.Response, error) {
-		return s.up.do(ctx, http.MethodGet, s.repository, "blobs/"+s.digest.String(), nil, header)
+		resp, err := s.up.do(ctx, http.MethodGet, s.repository, "blobs/"+s.digest.String(), nil, header)
+		if err != nil {
+			return nil, err
+		}
+		if err := s.up.checkBlobResponse(resp, s.digest); err != nil {
+			return nil, err
+		}
+		return resp, nil
 	})
 }
 

@@ -89,22 +89,23 @@ type Endpoint struct {
 	Lookup       func(ctx context.Context, network, host string) ([]netip.Addr, error)
 	StallTimeout time.Duration // the longest time that a blob may deliver no data
 
-	http         *http.Client
-	loginClient  *http.Client // like http, but may refuse token servers
-	project      string       // the prefix of all repositories upstream, or ""
-	credentials  Credentials
-	header       http.Header          // added to every request
-	loginHint    string               // tells the user how to supply a password
-	minProgress  int                  // the minimum number of bytes of a blob that must arrive within StallTimeout
-	lastResponse atomic.Int64         // Unix time in ns of the last response
-	retryAfter   expiring.Map[string] // the last Retry-After header for each URL, recorded by retryAfterTransport
-	openTimeout  time.Duration        // limits the time until a blob starts to arrive, apart from the wait for its headers
-	isHarbor     atomic.Bool
-	heartbeat    heartbeat
-	limits       limits
-	link         link
-	buffers      *rangeBuffers
-	connections  int64 // the limit for each download
+	http          *http.Client
+	loginClient   *http.Client // like http, but may refuse token servers
+	project       string       // the prefix of all repositories upstream, or ""
+	credentials   Credentials
+	header        http.Header          // added to every request
+	loginHint     string               // tells the user how to supply a password
+	minProgress   int                  // the minimum number of bytes of a blob that must arrive within StallTimeout
+	lastResponse  atomic.Int64         // Unix time in ns of the last response
+	retryAfter    expiring.Map[string] // the last Retry-After header for each URL, recorded by retryAfterTransport
+	openTimeout   time.Duration        // limits the time until a blob starts to arrive, apart from the wait for its headers
+	refusedTokens expiring.Map[struct{}]
+	isHarbor      atomic.Bool
+	heartbeat     heartbeat
+	limits        limits
+	link          link
+	buffers       *rangeBuffers
+	connections   int64 // the limit for each download
 
 	mu     sync.Mutex
 	login  auth.Credential // the credentials with which u.client was created

@@ -177,6 +177,11 @@ func (e *Error) IsInvalidName() bool { return e.invalidName != "" }
 // In contrast, IsDenied is also true for a repository that is private or does not exist.
 func (e *Error) IsLoginRefused() bool { return e.badLogin }
 
+// MayBeFromProxy reports whether a denial is not in a registry's format, as with a firewall's.
+func (e *Error) MayBeFromProxy() bool {
+	return e.unchallenged || (e.Status == http.StatusForbidden && e.Refusal == "" && !e.noToken)
+}
+
 // IsTokenRefused reports whether the token server has denied a token, as GHCR's does for a
 // repository that is private or does not exist.
 func (e *Error) IsTokenRefused() bool { return e.noToken }

@@ -238,7 +238,6 @@ func parseTagList(content []byte) (tags []string, err error) {
 }
 
 // Readable checks that a repository can be read, by requesting a tag list with at most one entry.
-// If the response is not JSON, such as a proxy's login page, Readable returns ErrProxyNotFound.
 func (u *Endpoint) Readable(ctx context.Context, repository string) error {
 	resp, err := u.do(ctx, "GET", repository, "tags/list", map[string][]string{"n": {"1"}}, nil)
 	if err != nil {
@@ -254,7 +253,7 @@ func (u *Endpoint) Readable(ctx context.Context, repository string) error {
 	err = json.NewDecoder(bytes.NewReader(start)).Decode(&list)
 	continues := len(start) == listStart && errors.Is(err, io.ErrUnexpectedEOF)
 	if err != nil && !continues {
-		return ErrProxyNotFound
+		return u.sentInstead(describeContent(start, "a list"))
 	}
 	return nil
 }

@@ -89,6 +89,9 @@ func (u *Endpoint) Ping(ctx context.Context) error {
 		return u.Failed(err)
 	}
 	defer resp.Body.Close()
+	if isWebPage(resp) && resp.Header.Get("Docker-Distribution-Api-Version") == "" {
+		return u.sentInstead("a web page instead of the registry API")
+	}
 	scheme, _, _ := strings.Cut(resp.Header.Get("Www-Authenticate"), " ")
 	canLogIn := strings.EqualFold(scheme, "Bearer") || scheme != "" && u.credentials != nil
 	if resp.StatusCode == http.StatusOK || resp.StatusCode == http.StatusUnauthorized && canLogIn {
@@ -160,7 +163,8 @@ func (u *Endpoint) Head(ctx context.Context, repository string, d digest.Digest)
 	}
 	defer content.Close()
 	size := content.response.ContentLength
-	if size == 0 && d != d.Algorithm().FromBytes(nil) {
+	isWronglyEmpty := size == 0 && d != d.Algorithm().FromBytes(nil)
+	if isWronglyEmpty || isWebPage(content.response) {
 		return -1, nil
 	}
 	return size, nil

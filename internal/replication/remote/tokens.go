@@ -5,10 +5,13 @@ import (
 	"errors"
 	"net/http"
 	"slices"
+	"time"
 
 	"oras.land/oras-go/v2/errdef"
 	"oras.land/oras-go/v2/registry/remote/auth"
 	"oras.land/oras-go/v2/registry/remote/errcode"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/expiring"
 )
 
 // catalogKey is appended to the registry's name in the cache of tokens, for requests that concern
@@ -16,11 +19,15 @@ import (
 // catalog. It hashes every password that it gets, so the other requests must keep using tokens.
 const catalogKey = " catalog"
 
-// tryRenewing sends a request, and repeats it once with a new bearer token if upstream has refused
-// a cached one. Package auth does so only after a Bearer challenge, but Harbor answers an expired
-// token with a Basic challenge, and ECR Public with a plain 400.
+// refusedTokenTTL is how long a refused token is ignored, unless its server issues it again.
+const refusedTokenTTL = 365 * 24 * time.Hour
+
+// tryRenewing sends a request, and repeats it once without a cached bearer token that upstream has
+// refused. Package auth renews a token only if a Bearer challenge leads to a new one. But Harbor
+// answers an expired token with a Basic challenge, ECR Public with a plain 400, and nvcr.io with a
+// token server that refuses anonymous clients.
 func (u *Endpoint) tryRenewing(shared *auth.Client, req *http.Request, isForCatalog bool) (*http.Response, error) {
-	tokens := &requestTokens{Cache: shared.Cache}
+	tokens := &requestTokens{Cache: shared.Cache, refused: &u.refusedTokens}
 	if isForCatalog {
 		tokens.suffix = catalogKey
 	}
@@ -28,7 +35,7 @@ func (u *Endpoint) tryRenewing(shared *auth.Client, req *http.Request, isForCata
 	client.Cache = tokens
 	resp, err := u.try(&client, req)
 	if tokens.reused != "" && mayBeExpiredToken(err) {
-		tokens.refused = tokens.reused
+		tokens.discardReused()
 		tokens.reused = ""
 		resp, err = u.try(&client, req)
 	}
@@ -72,10 +79,13 @@ func mayBeExpiredToken(err error) bool {
 type requestTokens struct {
 	auth.Cache
 	suffix         string // catalogKey or ""
-	reused         string // the cached bearer token that was sent, or "" if a new one was requested
-	refused        string // a bearer token that is treated as missing
+	reused         string // the cached bearer token that was sent, or "" if a new one has replaced it
 	isServerBroken bool   // the token server has failed, other than by a denial or a rate limit
+	// refused holds the bearer tokens that are treated as missing, because the cache cannot forget.
+	refused *expiring.Map[struct{}]
 }
+
+func (t *requestTokens) discardReused() { t.refused.Put(t.reused, struct{}{}, refusedTokenTTL) }
 
 func (t *requestTokens) GetScheme(ctx context.Context, registry string) (auth.Scheme, error) {
 	return t.Cache.GetScheme(ctx, registry+t.suffix)
@@ -89,7 +99,7 @@ func (t *requestTokens) GetToken(ctx context.Context, registry string, scheme au
 	if scheme != auth.SchemeBearer {
 		return token, nil
 	}
-	if token == t.refused {
+	if _, isRefused := t.refused.Get(token); isRefused {
 		return "", errdef.ErrNotFound
 	}
 	t.reused = token
@@ -100,10 +110,17 @@ func (t *requestTokens) Set(ctx context.Context, registry string, scheme auth.Sc
 	if scheme == auth.SchemeBasic && t.reused != "" {
 		return "", errTokenRefused
 	}
-	t.reused = ""
 	token, err := t.Cache.Set(ctx, registry+t.suffix, scheme, key, fetch)
 	t.isServerBroken = err != nil && scheme == auth.SchemeBearer && !isTokenRefusal(err)
-	return token, err
+	if err != nil {
+		if t.reused != "" {
+			t.discardReused()
+		}
+		return "", err
+	}
+	t.refused.Remove(token)
+	t.reused = ""
+	return token, nil
 }
 
 // isTokenRefusal reports whether a token server has deliberately withheld a token.

@@ -7,12 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/fileversion"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 )
@@ -26,15 +26,9 @@ type Passwords struct {
 	throttle *throttle
 
 	mu    sync.Mutex
-	of    fileVersion
+	of    fileversion.Version
 	users credentials.Passwords
 	names []string // the names at the start of all lines, if any line is invalid
-}
-
-// fileVersion identifies one version of a file. It changes when the file is written or replaced.
-type fileVersion struct {
-	written time.Time
-	size    int64
 }
 
 // NewPasswords returns the Source for an htpasswd file. It fails if the file is not empty but has
@@ -56,15 +50,14 @@ func NewPasswords(file string, log *slog.Logger) (*Passwords, error) {
 
 // current returns the users. It reads the file again if the file has changed.
 func (p *Passwords) current() (credentials.Passwords, error) {
-	info, err := os.Stat(p.file)
+	version, err := fileversion.Of(p.file)
 	if err != nil {
 		return nil, err
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	// The version comes from the Stat call above, before the file is read. If the file changes
-	// during the read, the next request therefore sees a new version, and reads the file again.
-	if version := (fileVersion{info.ModTime(), info.Size()}); p.users == nil || version != p.of {
+	// The version precedes the read, so the next request notices a change during the read.
+	if p.users == nil || !version.Equal(p.of) {
 		users, ignored, err := credentials.ReadPasswords(p.file)
 		if err != nil {
 			return nil, err
@@ -148,7 +141,7 @@ func (p *Passwords) Removed(user string, since time.Time) bool {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.of.written.After(since) && time.Since(p.of.written) >= debounceDelay && !slices.Contains(p.names, user)
+	return p.of.Modified().After(since) && time.Since(p.of.Modified()) >= debounceDelay && !slices.Contains(p.names, user)
 }
 
 // Check implements Source.

@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/imagehost"
 )
 
 // location returns a URL for a Location header. The URL is absolute if the scheme and host are
@@ -22,6 +24,9 @@ func (c *call) location(path string, query url.Values) string {
 	case c.h.opt.RelativeLocations:
 	case configured != nil:
 		u.Scheme, u.Host = configured.Scheme, configured.Host
+		if imagehost.AreSame(u.Scheme, u.Host, c.r.Host) {
+			u.Host = c.r.Host // A client may have its login only for its own spelling.
+		}
 	case o.scheme != "":
 		if o.host == "" && hostPreserved(c.r, o) {
 			o.host = c.r.Host

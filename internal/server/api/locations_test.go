@@ -39,6 +39,8 @@ func TestLocations(t *testing.T) {
 		{"a port that is forwarded", nil, []string{"Host", "127.0.0.1"}, ""},
 		{"host", []func(*Options){host("https://r.example:5000")}, nil, "https://r.example:5000"},
 		{"host counts more than headers", []func(*Options){host("https://r.example")}, []string{"X-Forwarded-Proto", "http", "X-Forwarded-Host", "other"}, "https://r.example"},
+		{"the client's spelling of host", []func(*Options){host("https://r.example")}, []string{"Host", "r.example:443"}, "https://r.example:443"},
+		{"another port than that of host", []func(*Options){host("https://r.example")}, []string{"Host", "r.example:80"}, "https://r.example"},
 		{"host and prefix", []func(*Options){host("https://r.example"), prefix}, nil, "https://r.example/reg"},
 		{"host with a path", []func(*Options){host("https://r.example/hub/")}, nil, "https://r.example/hub"},
 		{"host with the path that is the prefix", []func(*Options){host("https://r.example/reg/"), prefix}, nil, "https://r.example/reg"},

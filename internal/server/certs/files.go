@@ -6,10 +6,10 @@ import (
 	"crypto/x509"
 	"fmt"
 	"log/slog"
-	"os"
 	"sync"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/fileversion"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 )
 
@@ -20,9 +20,8 @@ type Files struct {
 
 	mu      sync.Mutex
 	current *tls.Certificate
-	// changed holds the modification times that the certificate and key files had when they were
-	// last loaded. refresh also updates it after a failed load, so that it warns only once.
-	changed [2]time.Time
+	// seen holds the versions of the last load, even of a failed one, so that it warns only once.
+	seen    versions
 	checked time.Time
 	failure error // why the changed files cannot be loaded, or nil
 	// intermediates are those of the last loaded certificate that had any.
@@ -61,16 +60,15 @@ func (c *Files) refresh() {
 		return
 	}
 	c.checked = time.Now()
-	times := c.times()
-	if times == c.changed && c.failure == nil {
+	now := c.versions()
+	hasChanged := !now.certificate.Equal(c.seen.certificate) || !now.key.Equal(c.seen.key)
+	if !hasChanged && c.failure == nil {
 		return
 	}
-	// Retry a failed load even if the modification times are unchanged, because a repair such as
-	// chown does not change them.
-	c.failure = c.load(times)
-	if c.failure != nil && times != c.changed {
+	c.failure = c.load(now) // A repair, such as chown of a directory, may not change the files.
+	if c.failure != nil && hasChanged {
 		c.log.Warn("cannot load the changed certificate; still using the old one", "error", c.failure)
-		c.changed = times // Warn only once per change.
+		c.seen = now
 	}
 }
 
@@ -78,18 +76,18 @@ func (c *Files) refresh() {
 func (c *Files) Reload() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.load(c.times())
+	return c.load(c.versions())
 }
 
-func (c *Files) load(times [2]time.Time) error {
+func (c *Files) load(now versions) error {
 	cert, err := credentials.LoadKeyPair(c.file, c.key)
 	if err != nil {
 		return fmt.Errorf("http.tls.certificate, http.tls.key: %w", err)
 	}
-	switch now := time.Now(); {
-	case now.After(cert.Leaf.NotAfter):
+	switch {
+	case time.Now().After(cert.Leaf.NotAfter):
 		c.log.Warn(fmt.Sprintf("http.tls.certificate: %s expired at %s: clients will refuse it", c.file, cert.Leaf.NotAfter.Format(time.RFC3339)))
-	case now.Before(cert.Leaf.NotBefore):
+	case time.Now().Before(cert.Leaf.NotBefore):
 		c.log.Warn(fmt.Sprintf("http.tls.certificate: %s is not valid before %s: clients will refuse it", c.file, cert.Leaf.NotBefore.Format(time.RFC3339)))
 	}
 	if list := intermediatesOf(&cert); len(list) > 0 {
@@ -101,18 +99,18 @@ func (c *Files) load(times [2]time.Time) error {
 	if c.named == nil || sharesName(cert.Leaf, c.named) {
 		c.named = cert.Leaf
 	}
-	c.current, c.changed = &cert, times
+	c.current = &cert
+	c.seen = now
 	return nil
 }
 
-// times returns the modification times of the certificate file and the key file.
-func (c *Files) times() (t [2]time.Time) {
-	for i, name := range []string{c.file, c.key} {
-		if info, err := os.Stat(name); err == nil {
-			t[i] = info.ModTime()
-		}
-	}
-	return t
+type versions struct{ certificate, key fileversion.Version }
+
+// versions leaves it to the load to report a missing file.
+func (c *Files) versions() (v versions) {
+	v.certificate, _ = fileversion.Of(c.file)
+	v.key, _ = fileversion.Of(c.key)
+	return v
 }
 
 // intermediatesOf returns the certificates of a chain, except for its leaf and its root.

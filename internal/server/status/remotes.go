@@ -18,6 +18,13 @@ func (m *Monitor) upstreamProblems(ctx context.Context) ([]problem.Problem, erro
 	return nil, nil
 }
 
+func (m *Monitor) namespaceNotices(ctx context.Context) ([]problem.Problem, error) {
+	if m.registry.Proxy == nil {
+		return nil, nil
+	}
+	return m.registry.Proxy.NamespaceNotices(ctx)
+}
+
 func (m *Monitor) lossNotices(ctx context.Context) ([]problem.Problem, error) {
 	switch h := m.registry; {
 	case h.Proxy != nil:

@@ -25,6 +25,7 @@ func (m *Monitor) problemSources() []problem.Source {
 		{Name: "the CAs of clients", Check: m.newClientCACheck()},
 		{Name: "the upstream registries", Check: m.upstreamProblems, Interval: 30 * time.Second},
 		{Name: "the logins of the cache's clients", Check: m.registry.Challenges.Notices},
+		{Name: "the registries that the cache's clients name", Check: m.namespaceNotices},
 		{Name: "the space of the cache", Check: m.registry.Cache.Notices},
 		{Name: "the sources of followers", Check: m.stalledSourceProblems},
 		{Name: "the bucket", Check: m.stalledBucketProblems, Shared: true, Interval: time.Minute},

@@ -8,6 +8,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/imagehost"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
@@ -34,7 +35,7 @@ func (h *Handler) pasted(r *route.Request, text string) string {
 // withoutOwnHost returns the NAME of HOST/NAME if HOST is this registry, and otherwise the word.
 func (h *Handler) withoutOwnHost(r *route.Request, word string) string {
 	host, name, _ := strings.Cut(strings.TrimPrefix(word, "oci://"), "/")
-	isHost := func(own string) bool { return strings.EqualFold(own, host) }
+	isHost := func(own string) bool { return imagehost.AreSame("https", own, host) }
 	isOwn := isHost(h.host(r.Request)) || isHost(r.Host) || slices.ContainsFunc(h.opt.Running.Hosts, isHost)
 	if !isOwn || name == "" {
 		return word

@@ -22,6 +22,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/mirroradmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/ctxlock"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/imagehost"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/memo"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
@@ -382,13 +383,17 @@ var plainHost = regexp.MustCompile(`^([A-Za-z0-9_][A-Za-z0-9._-]*|\[[0-9A-Fa-f:.
 // these commands into a shell, so if the Host header is not a plain host name with an optional
 // port, host returns a placeholder instead.
 func (h *Handler) host(r *http.Request) string {
-	switch {
-	case h.opt.Host != "":
-		return h.opt.Host
-	case plainHost.MatchString(r.Host):
-		return r.Host
+	host := h.opt.Host
+	if host == "" {
+		if !plainHost.MatchString(r.Host) {
+			return "HOST"
+		}
+		host = r.Host
 	}
-	return "HOST"
+	if h.opt.IsEncrypted(r) {
+		return imagehost.Of("https", host)
+	}
+	return imagehost.Of("http", host)
 }
 
 //go:embed templates assets openapi.yaml
