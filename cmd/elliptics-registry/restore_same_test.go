@@ -25,6 +25,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
@@ -254,8 +255,10 @@ func (h *randomHistory) step(repository string, scanning bool) {
 	case n < 21:
 		h.changeTokens()
 	case n < 22:
-		require.NoError(h.T, h.Store.Block(ctx, images.Block{Image: "docker.io/library/alpine:" + tag, Reason: fmt.Sprint("reason ", h.serial), By: by}))
-		everywhere := images.Block{Image: images.ImageBlock(digest.FromString(tag)), Parts: []digest.Digest{digest.FromString(by)}, Reason: tag, By: by}
+		require.NoError(h.T, h.Store.Block(ctx, denylist.Entry{Image: "docker.io/library/alpine:" + tag, Reason: fmt.Sprint("reason ", h.serial), By: by}))
+		followed := images.FollowedBlock{Repository: "followed/app", Source: "hq", SourceBlock: images.SourceBlock{Digest: digest.FromString(tag), Entry: strings.Repeat("0", 32)}}
+		require.NoError(h.T, h.Store.ChangeFollowedBlocks(ctx, []images.FollowedBlock{followed}, nil))
+		everywhere := denylist.Entry{Image: denylist.ImageName(digest.FromString(tag)), Parts: []digest.Digest{digest.FromString(by)}, Reason: tag, By: by}
 		require.NoError(h.T, h.Store.Block(ctx, everywhere))
 	case !scanning:
 	case n < 23:

@@ -14,6 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
@@ -201,7 +202,7 @@ func (o *original) grant(s *images.Store) (revoke func()) {
 
 func addFacts(t *testing.T, s *images.Store) {
 	ctx, records := t.Context(), s.DB().Records()
-	require.NoError(t, s.Block(ctx, images.Block{Image: blocked, Reason: "test", By: "ci"}))
+	require.NoError(t, s.Block(ctx, denylist.Entry{Image: blocked, Reason: "test", By: "ci"}))
 	require.NoError(t, s.MarkPulled(ctx, release.repository, release.Digest))
 	inUse := []running.Image{{Repository: release.repository, Reference: release.tag}}
 	require.NoError(t, running.Replace(ctx, s, running.Report{Environment: "production", Reporter: "ci", Images: inUse}))

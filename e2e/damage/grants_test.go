@@ -16,8 +16,8 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
-	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
@@ -70,7 +70,7 @@ func (r *run) repeatDecisions(report *fsck.Report) {
 	t, ctx := r.t, r.t.Context()
 	wasSuspended := report.Problems["suspended access"] > 0
 	if wasSuspended || slices.ContainsFunc(report.Findings, func(f check.Finding) bool { return f.Path == db.BlocksList }) {
-		require.NoError(t, r.images().Block(ctx, images.Block{Image: blocked}))
+		require.NoError(t, r.images().Block(ctx, denylist.Entry{Image: blocked}))
 	}
 	if !wasSuspended {
 		return
@@ -115,7 +115,7 @@ func TestLostRevocationsGrantNothing(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, records.Save(t.Context(), "memory:first", nil))
 	revoke()
-	require.NoError(t, o.images().Block(t.Context(), images.Block{Image: blocked}))
+	require.NoError(t, o.images().Block(t.Context(), denylist.Entry{Image: blocked}))
 	require.NoError(t, records.Save(t.Context(), "memory:last", nil))
 	o.registry.Stop()
 	log := filetest.Read(t, filepath.Join(o.dir, sectorsOf(t, o.dir)[0].file))

@@ -18,6 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -156,7 +157,7 @@ func TestBackupContinuesWithAnyRecordDamaged(t *testing.T) {
 	c.push(c.r, "app", c.images[6], "latest")
 	_, _, err := tokens.New(c.r.clients.DB().Records(), tokens.Options{}).Create(ctx, tokens.Token{For: policy.User{Name: "robot:ci"}})
 	require.NoError(t, err)
-	require.NoError(t, c.r.clients.Block(ctx, images.Block{Image: "docker.io/library/alpine:3"}))
+	require.NoError(t, c.r.clients.Block(ctx, denylist.Entry{Image: "docker.io/library/alpine:3"}))
 	_, err = c.r.clients.Recheck(ctx, "followed")
 	require.NoError(t, err)
 	require.NoError(t, c.r.clients.SetOwner(ctx, "followed", images.Owner{Source: "main"}))

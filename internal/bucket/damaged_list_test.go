@@ -15,6 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/integrity"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
@@ -53,7 +54,7 @@ func tokensIn(registry *images.Store) *tokens.Store {
 func (s *damagedSite) addEverything(name string) {
 	ctx := s.t.Context()
 	imagestest.PutImage(s.t, s.registry, name, 1, "1")
-	require.NoError(s.t, s.registry.Block(ctx, images.Block{Image: "docker.io/" + name}))
+	require.NoError(s.t, s.registry.Block(ctx, denylist.Entry{Image: "docker.io/" + name}))
 	_, _, err := tokensIn(s.registry).Create(ctx, tokens.Token{For: policy.User{Name: "robot:" + name}})
 	require.NoError(s.t, err)
 }

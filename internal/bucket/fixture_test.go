@@ -16,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
@@ -47,7 +48,7 @@ func fillFixture(t *testing.T, store *images.Store) (old, current, index, referr
 }
 
 var (
-	fixtureBlock = images.Block{Image: "docker.io/library/alpine:3", Reason: "outdated", By: "anna"}
+	fixtureBlock = denylist.Entry{Image: "docker.io/library/alpine:3", Reason: "outdated", By: "anna"}
 	fixtureOwner = images.Owner{Source: "main", URL: "https://main.example", Repository: "library/copy", Via: []string{"edge"}}
 )
 

@@ -20,6 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
@@ -171,14 +172,14 @@ func (s simServer) decide(d decision) {
 	s.advance(time.Minute)
 	require.NoError(s.t, s.revoke(s.t.Context(), d.token))
 	s.purgeImage(d.secret)
-	require.NoError(s.t, s.r.clients.Block(s.t.Context(), images.Block{Image: d.block}))
+	require.NoError(s.t, s.r.clients.Block(s.t.Context(), denylist.Entry{Image: d.block}))
 }
 
 // inForce counts how many of the three parts of a decision hold.
 func (s simServer) inForce(d decision) (n int) {
 	blocks, err := s.r.clients.Blocks(s.t.Context())
 	require.NoError(s.t, err)
-	isBlocked := slices.ContainsFunc(blocks, func(b images.Block) bool { return b.Image == d.block })
+	isBlocked := slices.ContainsFunc(blocks, func(b denylist.Entry) bool { return b.Image == d.block })
 	isPurged := !s.has(s.r.clients, d.secret.Digest) && s.isPurged(s.r.clients, d.secret.Digest)
 	for _, holds := range []bool{!s.hasToken(d.token), isPurged, isBlocked} {
 		if holds {
@@ -220,7 +221,7 @@ func (s simServer) repeat(remedy string) {
 			repository, d, _ := strings.Cut(m[2], "@")
 			_, err = gc.New(s.r.clients, gc.Options{}).Purge(ctx, gc.Purge{Repository: repository, Digest: digest.Digest(d), By: images.ByPurge})
 		default:
-			err = s.r.clients.Block(ctx, images.Block{Image: m[2]})
+			err = s.r.clients.Block(ctx, denylist.Entry{Image: m[2]})
 		}
 		if err != nil {
 			s.failf("the advised command %s fails: %v", m[0], err)

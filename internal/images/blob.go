@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
@@ -86,6 +87,9 @@ func (s *Store) Blob(ctx context.Context, repository string, d digest.Digest) (*
 // found implements the method Blob for a caller that has already read the two records: the link and
 // the blob's own record.
 func (s *Store) found(ctx context.Context, repository string, d digest.Digest, link, blob *format.Record) (*Blob, error) {
+	if s.denylist.withheld.Load().OfBlob(denylist.Place{Repository: repository}, d) != nil {
+		return nil, fmt.Errorf("%s: %w %s", d, ErrBlobUnknown, repository)
+	}
 	served, err := s.isServed(ctx, repository, d, link)
 	if err != nil {
 		return nil, err

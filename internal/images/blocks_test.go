@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 )
 
@@ -16,10 +17,10 @@ func TestBlocks(t *testing.T) {
 	groups := imagestest.NewMemStore(1, 2, 3)
 	a, b := imagestest.NewRegistry(t, groups), imagestest.NewRegistry(t, groups)
 	ctx, d := t.Context(), digest.FromString("bad")
-	first := images.Block{Image: "docker.io/library/app:1", Digest: d, Reason: strings.Repeat("é", images.MaxReason/2), By: "(root)"}
+	first := denylist.Entry{Image: "docker.io/library/app:1", Digest: d, Reason: strings.Repeat("é", images.MaxReason/2), By: "(root)"}
 	require.NoError(t, a.Block(ctx, first))
-	require.NoError(t, b.Block(ctx, images.Block{Image: "docker.io/team"}))
-	require.NoError(t, b.Block(ctx, images.Block{Image: "docker.io/team", Reason: "later"}))
+	require.NoError(t, b.Block(ctx, denylist.Entry{Image: "docker.io/team"}))
+	require.NoError(t, b.Block(ctx, denylist.Entry{Image: "docker.io/team", Reason: "later"}))
 	for _, s := range []*images.Store{a.Store, b.Store, imagestest.NewRegistry(t, groups).Store} {
 		list, err := s.Blocks(ctx)
 		require.NoError(t, err)
@@ -30,7 +31,7 @@ func TestBlocks(t *testing.T) {
 		require.Equal(t, "later", list[1].Reason)
 	}
 	for _, reason := range []string{strings.Repeat("x", images.MaxReason+1), "\xff", strings.Repeat("\x01", images.MaxReason)} {
-		require.Error(t, a.Block(ctx, images.Block{Image: "docker.io/other", Reason: reason}))
+		require.Error(t, a.Block(ctx, denylist.Entry{Image: "docker.io/other", Reason: reason}))
 	}
 	require.NoError(t, b.Unblock(ctx, "docker.io/team"))
 	require.ErrorIs(t, a.Unblock(ctx, "docker.io/team"), images.ErrNotBlocked)

@@ -145,7 +145,7 @@ func (s *Store) PutManifest(ctx context.Context, repository string, request PutM
 	request.Tags = slices.Compact(request.Tags)
 	p := &put{PutManifest: request, store: s, repository: repository, doc: doc, key: db.ManifestKey(repository, request.Digest)}
 	if p.fromClient() {
-		if err := s.Blocklist(ctx).Check(&Manifest{Digest: p.Digest, MediaType: p.MediaType, Content: p.Content}); err != nil {
+		if err := p.checkDenylist(ctx); err != nil {
 			return nil, err
 		}
 	}

@@ -65,7 +65,7 @@ type Store struct {
 
 	inventories *inventoryCache
 	teamRules   teamRules
-	blocks      blockWatch
+	denylist    denylistWatch
 }
 
 // New returns a Store on top of records, which must stay open while the Store is in use. It does no
@@ -78,7 +78,7 @@ func New(records *store.Records, opt Options) (*Store, error) {
 	s := &Store{db: d, opt: d.Options(), records: records}
 	s.pulls.writer = ctxlock.New()
 	s.teamRules.reading = ctxlock.New()
-	s.blocks.reading = ctxlock.New()
+	s.denylist.reading = ctxlock.New()
 	s.fingerprinter = s.NewFingerprinter()
 	s.localFingerprinter = s.newLocalFingerprinter()
 	s.inventories = newInventoryCache(memory.Scale(inventoryMemory))

@@ -32,6 +32,8 @@ type Summary struct {
 	Probe string `json:"probe,omitempty"`
 	// DeltaVersions lists the formats in which the follower may request deltas (see package delta).
 	DeltaVersions []int `json:"delta_versions,omitempty"`
+	// Blocks changes with the registry's denylist (see Store.DenylistVersion).
+	Blocks string `json:"blocks,omitempty"`
 }
 
 // RepositorySummary tells a follower whether a repository may have changed.
@@ -101,6 +103,10 @@ func (s *Store) Summarize(ctx context.Context, repositories []string, followerID
 		list[i].Via = via[r.Name]
 	}
 	summary := Summary{Registry: id, Repositories: list}
+	summary.Blocks, err = s.DenylistVersion(ctx)
+	if err != nil && !kv.IsDamage(err) { // A block never stops other images.
+		return Summary{}, err
+	}
 	if followerID == id {
 		rec, err := s.records.Read(ctx, db.FollowProbeKey)
 		if err != nil {

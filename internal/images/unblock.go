@@ -11,6 +11,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -29,7 +30,7 @@ type Unblocked struct {
 // RestoreUnblocked restores the cached images that a lifted block has kept away, because upstream
 // may no longer have them. These are the images that it has removed, and those that it has kept
 // from returning when an overlapping block was lifted.
-func (s *Store) RestoreUnblocked(ctx context.Context, lifted Block) (Unblocked, error) {
+func (s *Store) RestoreUnblocked(ctx context.Context, lifted denylist.Entry) (Unblocked, error) {
 	r := &unblocking{Store: s, lifted: lifted}
 	if err := r.restoreOwn(ctx); err != nil {
 		return r.result, err
@@ -39,12 +40,12 @@ func (s *Store) RestoreUnblocked(ctx context.Context, lifted Block) (Unblocked, 
 		return r.result, err
 	}
 	for e := range list.WithTombstones() {
-		earlier := Block{Image: e.Name}
+		earlier := denylist.Entry{Image: e.Name}
 		isRecent := s.Now().Sub(e.Timestamp.Time()) < s.opt.Grace
 		if !e.Dropped() || isPart(e.Name) || e.Name == lifted.Image || earlier.IsRegistryWide() || !isRecent {
 			continue
 		}
-		if err := r.restoreOverlap(ctx, earlier.ref(), e.Timestamp); err != nil {
+		if err := r.restoreOverlap(ctx, refOf(&earlier), e.Timestamp); err != nil {
 			return r.result, err
 		}
 	}
@@ -54,13 +55,13 @@ func (s *Store) RestoreUnblocked(ctx context.Context, lifted Block) (Unblocked, 
 // unblocking is the state of a running RestoreUnblocked.
 type unblocking struct {
 	*Store
-	lifted Block
+	lifted denylist.Entry
 	result Unblocked
 }
 
 // restoreOwn restores what the lifted block has removed.
 func (r *unblocking) restoreOwn(ctx context.Context) error {
-	image := r.lifted.ref()
+	image := refOf(&r.lifted)
 	d := cmp.Or(image.Digest, r.lifted.Digest)
 	switch {
 	case r.lifted.IsRegistryWide(): // It removes nothing.
@@ -93,7 +94,7 @@ func (r *unblocking) restoreOverlap(ctx context.Context, earlier ImageRef, lifte
 		earlier.Digest = t.History[0].Digest
 	}
 	repositories, digests := []string{earlier.Repository}, []digest.Digest{earlier.Digest}
-	if own := r.lifted.ref(); earlier.Digest == "" {
+	if own := refOf(&r.lifted); earlier.Digest == "" {
 		digests = r.lifted.Digests()
 	} else if own.Tag == "" && own.Digest == "" {
 		repositories = append(repositories, own.Repository)
@@ -154,4 +155,8 @@ func (r *unblocking) leave(why string) {
 	if !slices.Contains(r.result.Left, why) {
 		r.result.Left = append(r.result.Left, why)
 	}
+}
+
+func refOf(e *denylist.Entry) ImageRef {
+	return ImageRef{Repository: e.Repository(), Tag: e.Tag(), Digest: e.Named()}
 }

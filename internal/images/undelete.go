@@ -9,7 +9,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
-	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 )
 
 // Undelete is a request to restore a tag, a manifest, or a repository.
@@ -54,10 +54,9 @@ type Undeleted struct {
 type undeletion struct {
 	*Store
 	*undeleteProgress
-	request   Undelete
-	removal   *db.Removal // the last removal of the repository, or nil
-	blocks    []Block
-	blocklist *Blocklist // the registry-wide ones among blocks
+	request Undelete
+	removal *db.Removal // the last removal of the repository, or nil
+	blocked *denylist.List
 }
 
 // Undelete restores content that was deleted or overwritten within the grace period. It restores
@@ -76,16 +75,21 @@ func (s *Store) Undelete(ctx context.Context, request Undelete) (Undeleted, erro
 	if err := s.Admit(request.Repository); err != nil {
 		return Undeleted{}, err
 	}
+	// The restore period keeps running, and the mirror serves nothing while the blocks are damaged.
+	blocked, err := s.StoredDenylist(ctx)
+	if err != nil {
+		return Undeleted{}, err
+	}
 	if request.Tag != "" || request.Digest != "" {
 		rehearsal := request
 		rehearsal.DryRun = true
-		if done, err := s.undelete(ctx, rehearsal); err != nil {
+		if done, err := s.undelete(ctx, rehearsal, blocked); err != nil {
 			return Undeleted{}, err
 		} else if request.DryRun {
 			return done, nil
 		}
 	}
-	done, err := s.undelete(ctx, request)
+	done, err := s.undelete(ctx, request, blocked)
 	if len(done.Tags) > 0 && !request.DryRun {
 		// If the repository follows another registry, ask the follower to check it soon. The
 		// follower would notice the restored tag anyway, but would report it only hours later.
@@ -96,19 +100,14 @@ func (s *Store) Undelete(ctx context.Context, request Undelete) (Undeleted, erro
 	return done, err
 }
 
-func (s *Store) undelete(ctx context.Context, request Undelete) (Undeleted, error) {
+func (s *Store) undelete(ctx context.Context, request Undelete, blocked *denylist.List) (Undeleted, error) {
 	request.By = cmp.Or(request.By, db.ByUndelete)
-	u := &undeletion{Store: s, undeleteProgress: newUndeleteProgress(), request: request}
+	u := &undeletion{Store: s, undeleteProgress: newUndeleteProgress(), request: request, blocked: blocked}
 	var err error
 	if u.removal, err = s.db.ReadRemoval(ctx, u.request.Repository); err != nil {
 		return Undeleted{}, err
 	}
-	// The restore period keeps running, and the mirror serves nothing while the blocks are damaged.
-	if u.blocks, err = s.Blocks(store.IgnoreGaps(ctx)); err != nil {
-		return Undeleted{}, err
-	}
-	u.blocklist = NewBlocklist(u.blocks)
-	if b := BlockOf(u.blocks, u.request.Repository, u.request.Tag, "", false); b != nil {
+	if b := u.blocked.OfName(denylist.Place{Repository: request.Repository, Tag: request.Tag, IsCached: true}); b != nil {
 		return Undeleted{}, refuseUndelete(b)
 	}
 	switch {
@@ -131,17 +130,17 @@ func (s *Store) undelete(ctx context.Context, request Undelete) (Undeleted, erro
 
 // checkBlocked returns an error if a block covers the manifest that p would restore.
 func (u *undeletion) checkBlocked(p *put) error {
-	m := &Manifest{Digest: p.Digest, MediaType: p.MediaType, Content: p.Content}
-	b := cmp.Or(BlockOf(u.blocks, p.repository, "", p.Digest, p.Origin != ""), u.blocklist.Of(m))
+	m := &Manifest{Digest: p.Digest, MediaType: p.MediaType, Content: p.Content, Origin: p.Origin}
+	b := u.blocked.OfManifest(u.blocked.PlaceOf(p.repository, m), m)
 	if b == nil {
 		return nil
 	}
 	return refuseUndelete(b)
 }
 
-func refuseUndelete(b *Block) error {
+func refuseUndelete(b *denylist.Entry) error {
 	refusal := b.Refusal()
-	if b.IsRegistryWide() {
+	if !b.IsOfCache() {
 		refusal.Message += ` (an administrator can lift the block with "block rm")`
 	} else {
 		refusal.Message += " (to allow it: " + b.LiftCommand() + ")"

@@ -14,6 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/blockadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/buildtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
@@ -120,13 +121,13 @@ func TestFullListOfBlocksCostsNoReads(t *testing.T) {
 	calls := &storageCalls{bySample: make(map[string][]storageCall)}
 	r := startTraced(t, []string{"embedded: " + t.TempDir()}, calls.trace)
 	c := clientAs(t, r.url, "alice")
-	block := images.Block{Image: images.ImageBlock(c.Push("shop/bad", registrytest.Image("bad"), "1").Digest)}
+	block := denylist.Entry{Image: denylist.ImageName(c.Push("shop/bad", registrytest.Image("bad"), "1").Digest)}
 	for i := range 9999 {
 		block.Parts = append(block.Parts, digest.FromString(fmt.Sprint(i)))
 	}
 	store := servertest.Images(t, r.Storage())
 	require.NoError(t, store.Block(t.Context(), block))
-	require.ErrorIs(t, store.Block(t.Context(), images.Block{Image: images.ImageBlock(block.Parts[0])}), images.ErrTooManyBlocks)
+	require.ErrorIs(t, store.Block(t.Context(), denylist.Entry{Image: denylist.ImageName(block.Parts[0])}), images.ErrTooManyBlocks)
 	requireSoon(t, func() bool { return c.Status("GET", "/v2/shop/bad/manifests/1") == http.StatusForbidden }, "the block is not enforced")
 	for name, got := range measureCosts(t, r, calls) {
 		require.Equal(t, everydayCosts["single"][name].reads, got.reads, name)

@@ -12,6 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/delay"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
@@ -40,7 +41,7 @@ type Plan struct {
 	Blocked      []Entry  `json:"blocked,omitempty"`  // the stored entries; absent in a preview
 
 	named  images.ImageRef
-	blocks []images.Block // of the image, and then of its descendants, if it has any
+	blocks []denylist.Entry // of the image, and then of its descendants, if it has any
 }
 
 // Image is a stored manifest that a block covers.
@@ -129,14 +130,14 @@ func (o Operator) Plan(ctx context.Context, name string, builtOn bool) (*Plan, e
 	}
 
 	covered := uses.Copies
-	p.blocks = []images.Block{{Image: images.ImageBlock(p.Digest), Parts: partsOf(p.Digest, uses.Copies, uses.Platforms)}}
+	p.blocks = []denylist.Entry{{Image: denylist.ImageName(p.Digest), Parts: partsOf(p.Digest, uses.Copies, uses.Platforms)}}
 	o.addImages(p, uses.Copies, false)
 	if builtOn && len(uses.Descendants) > 0 {
 		covered = slices.Concat(covered, uses.Descendants)
-		p.blocks = append(p.blocks, images.Block{Image: images.BuiltOnBlock(p.Digest), Parts: partsOf(p.Digest, uses.Descendants, nil)})
+		p.blocks = append(p.blocks, denylist.Entry{Image: denylist.BuiltOnName(p.Digest), Parts: partsOf(p.Digest, uses.Descendants, nil)})
 		o.addImages(p, uses.Descendants, true)
 	}
-	after := images.NewBlocklist(slices.Concat(stored, p.blocks))
+	after := denylist.New(slices.Concat(stored, p.blocks)...)
 	p.noteEnvironments(covered)
 	o.noteSharedIndexes(p, covered, after)
 	o.noteLimits(p, uses, after)
@@ -176,8 +177,8 @@ func (p *Plan) noteEnvironments(covered []search.UsedImage) {
 }
 
 // noteSharedIndexes names the indexes that lose some of their platforms.
-func (o Operator) noteSharedIndexes(p *Plan, covered []search.UsedImage, after *images.Blocklist) {
-	isServed := func(d digest.Digest) bool { return len(after.Naming(d)) == 0 }
+func (o Operator) noteSharedIndexes(p *Plan, covered []search.UsedImage, after *denylist.List) {
+	isServed := func(d digest.Digest) bool { return after.OfName(denylist.Place{}, d) == nil }
 	var shared names
 	seen := make(map[string]bool)
 	for _, image := range covered {
@@ -195,10 +196,10 @@ func (o Operator) noteSharedIndexes(p *Plan, covered []search.UsedImage, after *
 }
 
 // noteLimits says what the search could not decide.
-func (o Operator) noteLimits(p *Plan, uses *search.Uses, after *images.Blocklist) {
+func (o Operator) noteLimits(p *Plan, uses *search.Uses, after *denylist.List) {
 	unblocked := func(found []search.UsedImage) (list names) {
 		for _, image := range found {
-			if len(after.Naming(image.Digest, image.Config)) == 0 {
+			if after.OfName(denylist.Place{}, image.Digest, image.Config) == nil {
 				list.add(nameOf(image.Repository, image.Tags, image.Digest), o.mayPull(image.Repository))
 			}
 		}
@@ -232,8 +233,8 @@ func (o Operator) noteLimits(p *Plan, uses *search.Uses, after *images.Blocklist
 	if unread := unblocked(uses.Unread); !unread.isEmpty() {
 		p.Warnings = append(p.Warnings, "these images may be built on it, but their configuration is not stored or is too large: "+unread.String())
 	}
-	own := images.NewBlocklist(p.blocks[:1])
-	isCopy := func(image search.UsedImage) bool { return len(own.Naming(image.Digest)) > 0 }
+	own := denylist.New(p.blocks[0])
+	isCopy := func(image search.UsedImage) bool { return own.OfName(denylist.Place{}, image.Digest) != nil }
 	if i := slices.IndexFunc(uses.Unread, isCopy); i >= 0 {
 		p.Problems = append(p.Problems, fmt.Sprintf("the configuration of %s is not stored or is too large, so the images that are built on it are unknown", uses.Unread[i].Digest))
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
@@ -54,8 +55,8 @@ func (f fixture) add(m *images.Manifest, yes bool) (*blockadmin.Plan, error) {
 }
 
 func (f fixture) isBlocked(m *images.Manifest) bool {
-	require.NoError(f.T, f.ReadBlocks(f.T.Context()))
-	return f.Blocklist(f.T.Context()).Of(m) != nil
+	require.NoError(f.T, f.ReadDenylist(f.T.Context()))
+	return f.Denylist(f.T.Context()).OfManifest(denylist.Place{}, m) != nil
 }
 
 func TestConcernsNeedConsent(t *testing.T) {
@@ -100,7 +101,7 @@ func TestIncompleteBlockHasProblems(t *testing.T) {
 	base, app := f.build("base", "a", "os"), f.build("app", "a", "os", "app")
 	f.build("damaged", "a", "other")
 	f.Groups.FlipLastBit(db.ManifestsList("damaged"))
-	filler := images.Block{Image: "docker.io/library/filler"}
+	filler := denylist.Entry{Image: "docker.io/library/filler"}
 	for i := range 9996 {
 		filler.Parts = append(filler.Parts, digest.FromString(fmt.Sprint(i)))
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/export"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
@@ -79,7 +80,7 @@ func (s *site) restart() {
 	s.stop()
 	for i := range s.machines {
 		s.machines[i] = imagestest.NewStore(s.t, s.disk, db.Options{})
-		s.stops = append(s.stops, s.machines[i].WatchBlocks(func(ctx context.Context) context.Context {
+		s.stops = append(s.stops, s.machines[i].WatchDenylist(func(ctx context.Context) context.Context {
 			time.Sleep(time.Second) // A pull arrives before the first read in the background.
 			return ctx
 		}))
@@ -98,7 +99,7 @@ func (s *site) check(when string) {
 		for n, manifest := range s.manifests {
 			_, isNamed := s.blocked[n]
 			_, isPart := s.blocked[n-1]
-			isRefused := m.Blocklist(s.t.Context()).Of(manifest) != nil
+			isRefused := m.Denylist(s.t.Context()).OfManifest(denylist.Place{}, manifest) != nil
 			require.False(s.t, (isNamed || isPart) && !isRefused, "a block is lost %s: image %d", when, n)
 			require.False(s.t, !isNamed && !isPart && isRefused, "an image is kept away %s: image %d", when, n)
 		}
@@ -114,7 +115,7 @@ func (s *site) settle(when string) {
 }
 
 func (s *site) block(machine, n int) {
-	b := images.Block{Image: images.ImageBlock(s.manifests[n].Digest), Reason: "a worm"}
+	b := denylist.Entry{Image: denylist.ImageName(s.manifests[n].Digest), Reason: "a worm"}
 	if n+1 < modelImages {
 		b.Parts = append(b.Parts, s.manifests[n+1].Document().Config.Digest)
 	}
@@ -123,7 +124,7 @@ func (s *site) block(machine, n int) {
 }
 
 func (s *site) lift(machine, n int) {
-	err := s.machines[machine].Unblock(s.t.Context(), images.ImageBlock(s.manifests[n].Digest))
+	err := s.machines[machine].Unblock(s.t.Context(), denylist.ImageName(s.manifests[n].Digest))
 	if _, isBlocked := s.blocked[n]; !isBlocked {
 		require.ErrorIs(s.t, err, images.ErrNotBlocked)
 		return
@@ -159,7 +160,7 @@ func (s *site) recoverFrom(random *rand.Rand) {
 }
 
 func (s *site) requireDamageReported(want bool) {
-	problems, err := s.machines[1].BlockProblems(s.t.Context())
+	problems, err := s.machines[1].DenylistProblems(s.t.Context())
 	require.NoError(s.t, err)
 	require.Equal(s.t, want, len(problems) > 0, "the status is wrong about damage")
 }
@@ -300,7 +301,7 @@ func TestModel(t *testing.T) {
 func TestModelFindsPlantedBugs(t *testing.T) {
 	const (
 		store    = "../../images/blocks.go"
-		watch    = "../../images/blocklist.go"
+		watch    = "../../images/denylist_watch.go"
 		table    = "../../images/kinds/table.go"
 		exports  = "../export/capture.go"
 		imports  = "../../replication/importer/blocks.go"
@@ -315,11 +316,11 @@ func TestModelFindsPlantedBugs(t *testing.T) {
 		{"a partial import adds all blocks", imports, "isSelected := !isPartial", "OLD || BUG", imported},
 		{"an import revives a block", store, "ts := s.records.Now()\n\tif !b.Since.IsZero()", "OLD && !BUG", imported},
 		{"an import names no block", imports, `im.note(fmt.Sprintf("added`, "if BUG { return nil }; OLD", imported},
-		{"the first pull precedes the read", watch, "s.blocks.isOn.Load()", "!BUG && OLD", lost},
-		{"the list is never refreshed", watch, "_ = s.ReadBlocks(newContext(ctx))", "if BUG { return }; OLD", lost + "|kept away|reads the list"},
-		{"every pull reads the list", watch, "s.blocks.current.Load() == nil", "(OLD || BUG)", "reads the list"},
-		{"an unreadable list lifts the blocks", watch, "w.current.CompareAndSwap(", "if BUG { w.current.Store(nil) }; OLD", lost},
-		{"a damaged list is not salvaged", watch, "case list.Damaged():", "OLD if BUG { w.current.Store(NewBlocklist(nil)); return store.ErrListDamaged };", lost},
+		{"the first pull precedes the read", watch, "s.denylist.isOn.Load()", "!BUG && OLD", lost},
+		{"the list is never refreshed", watch, "_ = s.ReadDenylist(newContext(ctx))", "if BUG { return }; OLD", lost + "|kept away|reads the list"},
+		{"every pull reads the list", watch, "s.denylist.current.Load() == nil", "(OLD || BUG)", "reads the list"},
+		{"an unreadable list lifts the blocks", watch, "return c.entries == nil, store.ErrListDamaged", "if BUG { c.entries, c.checksum = nil, 0 }; OLD", lost},
+		{"a damaged list is not salvaged", watch, "case list.Damaged():", "OLD if BUG { c.entries, c.checksum = nil, 0; return true, store.ErrListDamaged };", lost},
 		{"the status ignores damage", watch, "!kv.IsDamage(err) {", "BUG { return nil, nil } else if OLD", "the status is wrong"},
 	}
 	sources := plantedtest.Sources{}

@@ -14,6 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/mirroradmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
@@ -49,7 +50,7 @@ type Entry struct {
 }
 
 // EntryOf describes a registry-wide block.
-func EntryOf(b *images.Block) Entry {
+func EntryOf(b *denylist.Entry) Entry {
 	return Entry{Digest: b.Named(), BuiltOn: b.IsBuiltOn(), Reason: b.Reason, By: b.By, Since: b.Since.UTC().Truncate(time.Second)}
 }
 
@@ -102,7 +103,7 @@ func (o Operator) Remove(ctx context.Context, name string, builtOn bool) (*Lifte
 	if err != nil {
 		return nil, err
 	}
-	var lifted, kept []images.Block
+	var lifted, kept []denylist.Entry
 	for _, b := range blocks {
 		if b.IsRegistryWide() && b.Named() == image.Digest && (builtOn || !b.IsBuiltOn()) {
 			lifted = append(lifted, b)
@@ -139,7 +140,7 @@ func (o Operator) Remove(ctx context.Context, name string, builtOn bool) (*Lifte
 	return result, nil
 }
 
-func digestsOf(blocks []images.Block) (digests []digest.Digest) {
+func digestsOf(blocks []denylist.Entry) (digests []digest.Digest) {
 	for _, b := range blocks {
 		digests = append(append(digests, b.Digests()...), b.Named())
 	}
@@ -147,7 +148,7 @@ func digestsOf(blocks []images.Block) (digests []digest.Digest) {
 }
 
 // overlaps names the kept blocks that cover the image d, its descendants, or a lifted image.
-func overlaps(d digest.Digest, lifted, kept []images.Block) (notices []string) {
+func overlaps(d digest.Digest, lifted, kept []denylist.Entry) (notices []string) {
 	isLifted := map[digest.Digest]bool{d: true}
 	for _, b := range lifted {
 		for _, part := range b.Digests() {

@@ -20,6 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/ocilayout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/teamlist"
@@ -567,7 +568,10 @@ func (c *capture) noteBlockable(m *images.Manifest) {
 	if len(c.opt.Repositories) == 0 {
 		return
 	}
-	digests := images.BlockableDigests(m, m.Document())
+	digests := []digest.Digest{m.Digest, digest.FromBytes(m.Content)}
+	if config := m.Document().Config; config != nil {
+		digests = append(digests, config.Digest)
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, d := range digests {
@@ -577,7 +581,7 @@ func (c *capture) noteBlockable(m *images.Manifest) {
 
 // blocks writes the blocks to the state file. An export of named repositories gets only their own.
 func (c *capture) blocks(ctx context.Context) error {
-	var list []images.Block
+	var list []denylist.Entry
 	err := c.retry(ctx, func() (err error) {
 		list, err = c.store.Blocks(ctx)
 		return err

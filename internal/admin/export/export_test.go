@@ -22,6 +22,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
@@ -244,9 +245,9 @@ func TestBackupOfMirror(t *testing.T) {
 	require.NoError(t, err)
 	pushed := hub.image("pushed", nil, "pushed")
 	for _, image := range []string{"docker.io/bad", "docker.io/library/app:bad"} {
-		require.NoError(t, s.Block(t.Context(), images.Block{Image: image, Digest: digest.FromString("bad"), Reason: "a worm", By: "(root)"}))
+		require.NoError(t, s.Block(t.Context(), denylist.Entry{Image: image, Digest: digest.FromString("bad"), Reason: "a worm", By: "(root)"}))
 	}
-	blocked := func(s *images.Store) []images.Block {
+	blocked := func(s *images.Store) []denylist.Entry {
 		blocks, err := s.Blocks(t.Context())
 		require.NoError(t, err)
 		for i := range blocks {

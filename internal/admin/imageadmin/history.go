@@ -7,6 +7,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 )
 
@@ -57,11 +58,17 @@ func (o Operator) History(ctx context.Context, image images.ImageRef) (*History,
 	if err := runs.ExtendHistory(ctx, image.Repository, versions); err != nil {
 		return nil, err
 	}
+	blocks, err := o.Store.StoredDenylist(ctx)
+	if err != nil {
+		return nil, err
+	}
+	place := o.placeOf(image.Repository, image.Tag)
 	history := &History{Changes: []HistoryEntry{}}
 	for _, v := range versions {
 		if only == "" || v.Digest == only {
 			entry := describeVersion(v)
-			entry.Blocked = o.isBlocked(ctx, image.Repository, v.Digest)
+			block, _ := o.Store.Covering(ctx, blocks, place, v.Digest) // A damaged image keeps its history.
+			entry.Blocked = block != nil && v.Digest != ""
 			history.Changes = append(history.Changes, entry)
 		}
 	}
@@ -71,13 +78,9 @@ func (o Operator) History(ctx context.Context, image images.ImageRef) (*History,
 	return history, nil
 }
 
-func (o Operator) isBlocked(ctx context.Context, repository string, d digest.Digest) bool {
-	blocks := o.Store.Blocklist(ctx)
-	if d == "" || blocks.IsEmpty() {
-		return false
-	}
-	m, err := o.Store.ManifestEvenIfDeleted(ctx, repository, d)
-	return err == nil && blocks.Of(m) != nil
+// placeOf returns where a client would request an image, whose repository is named as stored.
+func (o Operator) placeOf(repository, tag string) denylist.Place {
+	return denylist.Place{Repository: repository, Tag: tag, IsCached: o.resolve(repository).Mirrored}
 }
 
 func describeVersion(v images.TagVersion) HistoryEntry {

@@ -6,7 +6,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/delay"
 )
 
@@ -29,7 +29,7 @@ type BlockEntry struct {
 	NeededBy string `json:"needed_by,omitempty"`
 }
 
-func entryOf(b images.Block) BlockEntry {
+func entryOf(b denylist.Entry) BlockEntry {
 	return BlockEntry{Image: b.Image, Digest: b.Digest, Reason: b.Reason, By: b.By, Since: b.Since.UTC().Truncate(time.Second)}
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/delay"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
@@ -97,7 +98,7 @@ func (o Operator) Block(ctx context.Context, image images.ImageRef, reason strin
 	case errors.Is(err, images.ErrTooManyBlocks), errors.Is(err, images.ErrDenied), errors.Is(err, images.ErrPrecondition):
 		err = ConflictError{err}
 	}
-	if blocked.Image == "" {
+	if blocked.Block.Image == "" {
 		return nil, err
 	}
 	result.BlockEntry = entryOf(blocked.Block)
@@ -136,7 +137,7 @@ func (o Operator) Unblock(ctx context.Context, image images.ImageRef) (*BlockEnt
 		return nil, err
 	}
 	done := &BlockEntry{Image: image.String()}
-	if i := slices.IndexFunc(blocks, func(b images.Block) bool { return b.Image == done.Image }); i >= 0 {
+	if i := slices.IndexFunc(blocks, func(b denylist.Entry) bool { return b.Image == done.Image }); i >= 0 {
 		restored, err := o.Store.RestoreUnblocked(ctx, blocks[i])
 		if err != nil {
 			return nil, ConflictError{fmt.Errorf(`%s is unblocked, but its cached copy cannot be restored; run "undelete" if upstream no longer has it: %w`, done.Image, err)}
@@ -153,7 +154,7 @@ func (o Operator) Blocked(ctx context.Context) (*BlockList, error) {
 	if err != nil {
 		return nil, err
 	}
-	all = slices.DeleteFunc(all, func(b images.Block) bool { return b.IsRegistryWide() })
+	all = slices.DeleteFunc(all, func(b denylist.Entry) bool { return b.IsRegistryWide() })
 	list := &BlockList{Blocked: make([]BlockEntry, len(all))}
 	for i, b := range all {
 		list.Blocked[i] = entryOf(b)

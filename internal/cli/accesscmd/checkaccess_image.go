@@ -36,10 +36,10 @@ func checkImage(cmd *cobra.Command, s *config.Settings, user policy.User, image 
 		return nil, cli.UsageError{Err: s.InFile(err)}
 	}
 	err = local.WithImages(cmd, s, func(_ *backend.Storage, store *images.Store) (err error) {
-		if err := store.ReadBlocks(cmd.Context()); err != nil {
+		if err := store.ReadDenylist(cmd.Context()); err != nil {
 			cli.PrintWarning(cmd, "the image may be blocked: "+err.Error())
 		}
-		verdict = pullrules.ExplainBlock(cmd.Context(), store, image)
+		verdict = pullrules.ExplainBlock(cmd.Context(), store, image, mirrored)
 		if verdict != nil {
 			return nil
 		}
@@ -55,7 +55,7 @@ func checkImage(cmd *cobra.Command, s *config.Settings, user policy.User, image 
 func (p *Permission) apply(verdict *pullrules.PullVerdict) {
 	p.Violations = verdict.Violations
 	p.Unscanned = verdict.Unscanned
-	p.Allowed = !verdict.Blocked && !slices.ContainsFunc(verdict.Violations, pullrules.Violation.Blocks)
+	p.Allowed = !verdict.Blocked && !slices.ContainsFunc(verdict.Violations, pullrules.Violation.Refuses)
 }
 
 // printAnswer prints the permissions, and the verdict of the pull rules unless it is nil.

@@ -35,7 +35,7 @@ func Fingerprint(ctx context.Context, registry *images.Store, tokens func(contex
 	if err != nil {
 		return "", err
 	}
-	blocks, err := registry.DB().Records().List(ctx, db.BlocksList)
+	blocks, err := registry.DB().Records().ListAll(ctx, db.BlocksList, db.FollowedBlocksList)
 	if err != nil {
 		return "", err
 	}
@@ -45,8 +45,10 @@ func Fingerprint(ctx context.Context, registry *images.Store, tokens func(contex
 	}
 	hash := sha256.New()
 	hash.Write([]byte(approved))
-	for e := range blocks.All() {
-		hash.Write(binary.AppendUvarint([]byte(e.Name), uint64(e.Timestamp)))
+	for _, list := range blocks {
+		for e := range list.All() {
+			hash.Write(binary.AppendUvarint([]byte(e.Name), uint64(e.Timestamp)))
+		}
 	}
 	hash.Write(binary.AppendUvarint(nil, uint64(scanned)))
 	for _, r := range repositories {

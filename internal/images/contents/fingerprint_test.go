@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
@@ -30,7 +31,7 @@ func TestFingerprintChangesWithBlocks(t *testing.T) {
 	}
 	require.True(t, hasChanged())
 	for _, reason := range []string{"first", "corrected"} {
-		require.NoError(t, s.Block(t.Context(), images.Block{Image: "docker.io/library/app:1", Reason: reason}))
+		require.NoError(t, s.Block(t.Context(), denylist.Entry{Image: "docker.io/library/app:1", Reason: reason}))
 		require.True(t, hasChanged())
 		require.False(t, hasChanged())
 	}

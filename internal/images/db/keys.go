@@ -138,8 +138,12 @@ const OriginKey = "origin:"
 // a mirror before it accepted pushes, the attribute names the upstream registry of that mirror.
 const AttrLegacyUpstream = "former"
 
-// BlocksList is the key of the list of blocked upstream images.
+// BlocksList is the key of the list of this registry's own blocks.
 const BlocksList = "blocks:"
+
+// FollowedBlocksList is the key of the list of the blocks that a follower has adopted from its
+// sources.
+const FollowedBlocksList = "followed-blocks:"
 
 // DelayedList is the key of the list in which a mirror tracks its delayed tags. A delayed tag keeps
 // serving its old digest for a while after it has moved upstream. The list holds the digests that

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
 )
@@ -25,7 +26,7 @@ func TestBlockedImagesAreNotRestored(t *testing.T) {
 	image, inner := put(imagestest.Image(t, imagestest.PutBlob(t, r.Store, repository, []byte("{}")), nil))
 	nested, outer := put(imagestest.Index(t, inner))
 	top, _ := put(imagestest.Index(t, outer), "all")
-	block := images.Block{Image: repository + ":all", Digest: top}
+	block := denylist.Entry{Image: repository + ":all", Digest: top}
 	require.NoError(t, r.Block(ctx, block))
 	blocks, err := r.Blocks(ctx)
 	require.NoError(t, err)

@@ -8,6 +8,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
@@ -83,7 +84,7 @@ func TestUndeleteWorksWhileTheBlocksAreDamaged(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	image := imagestest.PutImage(t, a.Store, "app", 1, "1")
 	require.NoError(t, a.DeleteManifest(ctx, "app", image.Digest, ""))
-	require.NoError(t, a.Block(ctx, images.Block{Image: "docker.io/library/bad"}))
+	require.NoError(t, a.Block(ctx, denylist.Entry{Image: "docker.io/library/bad"}))
 	a.Groups.FlipLastBit(db.BlocksList)
 
 	_, err := a.Undelete(ctx, images.Undelete{Repository: "app", Tag: "1"})

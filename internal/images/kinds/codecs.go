@@ -6,6 +6,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -45,7 +46,7 @@ var blockCodec = Codec{
 		if l.Blocked == nil || images.CheckRepository(l.Blocked.Repository()) != nil {
 			return ErrInvalid
 		}
-		return to.Store().RestoreBlock(ctx, images.Block(*l.Blocked))
+		return to.Store().RestoreBlock(ctx, denylist.Entry(*l.Blocked))
 	},
 }
 

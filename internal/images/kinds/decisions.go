@@ -8,6 +8,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
@@ -147,10 +148,10 @@ func blockOf(l *statefile.Line) Decision {
 	return block{l}
 }
 
-func (b block) String() string { return "the block of " + (*images.Block)(b.Blocked).String() }
+func (b block) String() string { return "the block of " + (*denylist.Entry)(b.Blocked).String() }
 
 func (b block) IsLacking(ctx context.Context, store *images.Store) (bool, error) {
-	return store.LacksBlock(ctx, images.Block(*b.Blocked))
+	return store.LacksBlock(ctx, denylist.Entry(*b.Blocked))
 }
 
 func (b block) Apply(ctx context.Context, store *images.Store, _ Revoke) error {

@@ -3,8 +3,8 @@ package kinds
 import (
 	"time"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/teamlist"
 )
@@ -20,7 +20,7 @@ type Logins struct {
 
 	Tokens                               [][]byte // including accounts and teams
 	Revocations, Exceptions, Withdrawals []*statefile.Line
-	Blocks                               []images.Block
+	Blocks                               []denylist.Entry
 	OfTeams                              []*teamlist.Saved  // their immutability rules and webhooks
 	Uses                                 []*statefile.Entry // the days of last use of tokens and accounts
 }

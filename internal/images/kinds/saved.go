@@ -9,6 +9,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -126,7 +127,7 @@ func (s *Saved) addLine(l *statefile.Line) error {
 		e.Value = l.Entry.Value
 		add(l.Entry.List, e)
 	case l.Blocked != nil:
-		entries, err := (*images.Block)(l.Blocked).Entries(format.Timestamp(l.Blocked.Since.UnixNano()))
+		entries, err := images.BlockEntries((*denylist.Entry)(l.Blocked), format.Timestamp(l.Blocked.Since.UnixNano()))
 		add(db.BlocksList, entries...)
 		return err
 	case l.Manifest != nil && images.CheckDigest(l.Manifest.Digest) == nil:

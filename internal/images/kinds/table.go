@@ -46,6 +46,7 @@ var table = slices.Concat([]*Kind{
 		Keys: []string{"source:", db.FollowedList}, Treatment: AsFacts, Name: "followed", Codec: followedCodec,
 		InMixedParts: func(l *statefile.Line) bool { return l.Followed != nil },
 	},
+	{Keys: []string{db.FollowedBlocksList}, Treatment: AsFacts, Name: "followed-blocks", Codec: copyLists(once), FromNewest: true, ListsProhibitions: true},
 	{Keys: []string{"changes:", "differences:"}, Treatment: AsFacts, Name: "follow-decisions", Codec: copyLists(perSource), Hourly: true},
 	{Keys: []string{db.ImportedList}, Treatment: AsFacts, Name: "imports", Codec: copyLists(once)},
 	{Keys: []string{db.RetentionPauseKey}, Treatment: AsFacts, Name: "retention-pause", Codec: copyRecords(once)},

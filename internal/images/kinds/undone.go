@@ -10,6 +10,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/teamlist"
@@ -100,7 +101,7 @@ func (u *Undone) See(l *statefile.Line) {
 	defer u.mu.Unlock()
 	switch {
 	case l.Blocked != nil:
-		delete(u.commands, (*images.Block)(l.Blocked).Command())
+		delete(u.commands, (*denylist.Entry)(l.Blocked).Command())
 	case l.Entry != nil && l.Entry.List == db.TeamImmutableList:
 		delete(u.commands, immutableCommand(TeamEntryOf(l).Entry()))
 	case l.Token != nil:

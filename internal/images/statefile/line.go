@@ -8,6 +8,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/teamlist"
@@ -64,7 +65,7 @@ type Mirrored struct {
 	Origin     string        `json:"origin"`
 }
 
-// Block is the form in which the state file stores an images.Block.
+// Block is the form in which the state file stores a denylist.Entry.
 type Block struct {
 	Image  string          `json:"image"`
 	Digest digest.Digest   `json:"digest,omitempty"`
@@ -75,12 +76,12 @@ type Block struct {
 }
 
 // Repository returns the repository of the blocked image.
-func (b *Block) Repository() string { return (*images.Block)(b).Repository() }
+func (b *Block) Repository() string { return (*denylist.Entry)(b).Repository() }
 
 // AsOf returns the block of a backup that was made at the given moment. That moment stands in for
 // the block's time, which the exports of earlier versions lack.
-func (b *Block) AsOf(moment time.Time) images.Block {
-	block := images.Block(*b)
+func (b *Block) AsOf(moment time.Time) denylist.Entry {
+	block := denylist.Entry(*b)
 	if block.Since.IsZero() {
 		block.Since = moment
 	}

@@ -3,6 +3,7 @@ package usage
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"sync"
@@ -13,10 +14,12 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/untagged"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // DeletedImage describes one deletion that Undelete can reverse: a manifest with its tags, a single
@@ -42,8 +45,8 @@ const maxTagLead = time.Minute
 const maxConcurrentManifests = 4
 
 // Deleted returns up to limit deletions that can still be reversed, newest first. It omits the
-// images on the mirror's denylist (images.Block), and the children and attachments that are
-// restored together with a deleted image. It reads the record of every manifest that was pushed or
+// blocked images, and the children and attachments that are restored together with a deleted
+// image. It reads the record of every manifest that was pushed or
 // deleted recently.
 func (c *Reporter) Deleted(ctx context.Context, limit int) ([]DeletedImage, error) {
 	list, err := c.DeletedIn(ctx, func(string) bool { return true })
@@ -52,7 +55,7 @@ func (c *Reporter) Deleted(ctx context.Context, limit int) ([]DeletedImage, erro
 
 // DeletedIn is like Deleted, but has no limit, and reads only the selected repositories.
 func (c *Reporter) DeletedIn(ctx context.Context, isSelected func(repository string) bool) ([]DeletedImage, error) {
-	blocks, err := c.images.Blocks(store.IgnoreGaps(ctx)) // An undelete does the same.
+	blocks, err := c.images.StoredDenylist(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -112,7 +115,7 @@ func joinCleanups(deleted []DeletedImage) (joined []DeletedImage) {
 // deletedFinder collects the result of Deleted.
 type deletedFinder struct {
 	*Reporter
-	blocks []images.Block
+	blocks *denylist.List
 
 	mu      sync.Mutex
 	deleted []DeletedImage
@@ -172,7 +175,11 @@ func (f *deletedFinder) checkManifest(ctx context.Context, repository string, d 
 	if err != nil {
 		return err
 	}
-	if images.BlockOf(f.blocks, repository, "", d, m.Origin != "") != nil {
+	isBlocked, err := f.needsBlocked(ctx, repository, m)
+	if err != nil {
+		return err
+	}
+	if isBlocked {
 		return nil
 	}
 	gone, err := f.deletedWithRepository(ctx, repository, rec)
@@ -321,4 +328,21 @@ func (f *deletedFinder) related(ctx context.Context, repository string, d digest
 		}
 	}
 	return p, nil
+}
+
+// needsBlocked reports whether an undelete refuses a deleted manifest, because a block covers it,
+// or covers a deleted platform that it would have to restore.
+func (f *deletedFinder) needsBlocked(ctx context.Context, repository string, described *db.Manifest) (bool, error) {
+	e, err := f.images.Covering(ctx, f.blocks, f.blocks.PlaceOf(repository, described), described.Digest)
+	if err != nil && !kv.IsDamage(err) {
+		return false, err
+	}
+	if e != nil || f.blocks.IsEmpty() || !db.IsIndex(described.MediaType) {
+		return e != nil, nil
+	}
+	_, err = f.images.Undelete(ctx, images.Undelete{Repository: repository, Digest: described.Digest, DryRun: true})
+	if images.IsUnavailable(err) {
+		return false, err
+	}
+	return errors.Is(err, images.ErrBlocked), nil
 }

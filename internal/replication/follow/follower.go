@@ -19,6 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/lease"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
@@ -121,7 +122,9 @@ func New(store *images.Store, opt Options) (*Follower, error) {
 		By: f.actor, Rate: opt.Rate, SlowAfter: slowAfter, Reuse: f.owns, Purged: transfer.SkipPurgedManifests, Room: opt.Room,
 		Free: opt.Free, Admissions: cmp.Or(opt.Admissions, transfer.NewAdmissions()), Deltas: f.deltaOptions(),
 		Unreported: f.isInitialCopy,
-		Check:      func(ctx context.Context, m *images.Manifest) error { return store.Blocklist(ctx).Check(m) },
+		Check: func(ctx context.Context, m *images.Manifest) error {
+			return denylist.Check(store.Denylist(ctx).OfManifest(denylist.Place{}, m))
+		},
 	})
 	f.selection = transfer.Selection{Repositories: opt.Repositories, Tags: opt.Tags}
 	f.largeComparison = semaphore.NewWeighted(1)

@@ -5,16 +5,17 @@ import (
 	"fmt"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // restoreBlocks restores a backup's blocks before its images, so that an interrupted import serves
 // no blocked image. An import of named repositories leaves the registry-wide ones to checkManifest.
-func (im *Importer) restoreBlocks(ctx context.Context, blocks []images.Block) error {
+func (im *Importer) restoreBlocks(ctx context.Context, blocks []denylist.Entry) error {
 	isPartial := len(im.opt.Repositories) > 0
 	if isPartial {
-		im.sourceBlocks = images.NewBlocklist(blocks)
+		im.sourceBlocks = denylist.New(blocks...)
 	}
 	for _, b := range blocks {
 		isSelected := !isPartial || (!b.IsRegistryWide() && transfer.Within(b.Repository(), im.opt.Repositories))
@@ -30,7 +31,7 @@ func (im *Importer) restoreBlocks(ctx context.Context, blocks []images.Block) er
 	return nil
 }
 
-func (im *Importer) restoreBlock(ctx context.Context, b images.Block) error {
+func (im *Importer) restoreBlock(ctx context.Context, b denylist.Entry) error {
 	return transfer.RetryStorage(ctx, func() error {
 		isLacking, err := im.target.LacksBlock(ctx, b)
 		if err != nil {
@@ -57,7 +58,7 @@ func (im *Importer) readOwnBlocks(ctx context.Context) error {
 		return nil
 	}
 	return transfer.RetryStorage(ctx, func() error {
-		if err := im.target.ReadBlocks(ctx); !kv.IsDamage(err) {
+		if err := im.target.ReadDenylist(ctx); !kv.IsDamage(err) {
 			return err
 		}
 		return nil
@@ -68,12 +69,12 @@ func (im *Importer) readOwnBlocks(ctx context.Context) error {
 // blocked image in them is imported, after its blocks.
 func (im *Importer) checkManifest(ctx context.Context, m *images.Manifest) error {
 	if !im.fromFiles {
-		return im.target.Blocklist(ctx).Check(m)
+		return denylist.Check(im.target.Denylist(ctx).OfManifest(denylist.Place{}, m))
 	}
 	if im.sourceBlocks.IsEmpty() {
 		return nil
 	}
-	for _, b := range im.sourceBlocks.Naming(images.BlockableDigests(m, m.Document())...) {
+	for _, b := range im.sourceBlocks.Naming(denylist.Place{}, im.sourceBlocks.Identify(m)) {
 		if err := im.restoreBlock(ctx, *b); err != nil {
 			return err
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
@@ -114,7 +115,7 @@ type Importer struct {
 	badState bool // corruption of the state file was already reported
 	// sourceBlocks holds the blocks of a backup that are restored only with an image that they
 	// cover.
-	sourceBlocks *images.Blocklist
+	sourceBlocks *denylist.List
 	// pushTimes holds the push times from the state file, by repository and tag.
 	pushTimes map[string]map[string]time.Time
 	// hasExactTimes means that push times take precedence over the order of the source's entries.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
@@ -31,7 +32,7 @@ func (im *Importer) readState(ctx context.Context, presentRepositories []string)
 	total := 0
 	hasTokens := false
 	var runs []running.Saved
-	var blocks []images.Block
+	var blocks []denylist.Entry
 	var moment time.Time
 	if err := im.chain.read(ctx, im.target); err != nil {
 		return err

@@ -8,6 +8,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
@@ -24,7 +25,7 @@ type BlockRequest struct {
 
 // Blocked is the result of BlockImage.
 type Blocked struct {
-	images.Block
+	Block    denylist.Entry
 	Removed  bool   // the cached content was removed
 	NeededBy string // a manifest that still refers to the blocked content, which therefore stays
 }
@@ -36,7 +37,7 @@ func BlockImage(ctx context.Context, store *images.Store, request BlockRequest) 
 	if image.Digest != "" {
 		image.Tag = ""
 	}
-	block := images.Block{Image: image.String(), Reason: request.Reason, By: request.By}
+	block := denylist.Entry{Image: image.String(), Reason: request.Reason, By: request.By}
 	if image.Tag != "" {
 		if block.Digest, err = digestToBlock(ctx, store, image); err != nil {
 			return done, err

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 )
 
@@ -26,7 +27,7 @@ func TestBlockedImages(t *testing.T) {
 	hub.image(t, "team/secret:1", []byte("a secret"))
 	hub.image(t, "fork/app:1", []byte("a worm"))
 	s := newSeveral(t, named("docker.io", hub, func(r *mirror.Registry) { r.CheckInterval = 0 }))
-	block := func(b images.Block) {
+	block := func(b denylist.Entry) {
 		require.NoError(t, s.store.Block(t.Context(), b))
 		s.ReadBlocks()
 	}
@@ -49,7 +50,7 @@ func TestBlockedImages(t *testing.T) {
 	served("library/app/manifests/other")
 
 	// Block a tag and the digest that it pointed to.
-	block(images.Block{Image: "docker.io/library/app:bad", Digest: bad, Reason: "it has a worm"})
+	block(denylist.Entry{Image: "docker.io/library/app:bad", Digest: bad, Reason: "it has a worm"})
 	for _, path := range []string{"library/app/manifests/bad", "app/manifests/bad", "library/app/manifests/" + string(bad), "library/app/manifests/other"} {
 		refused(path, "docker.io/library/app:bad is blocked in this registry: it has a worm")
 	}
@@ -71,7 +72,7 @@ func TestBlockedImages(t *testing.T) {
 	served("library/other/manifests/all")
 	served("library/other/manifests/" + string(clean))
 	all := s.do("GET", "docker.io/library/other/manifests/all").Header.Get("Docker-Content-Digest")
-	block(images.Block{Image: "docker.io/library/other@" + all})
+	block(denylist.Entry{Image: "docker.io/library/other@" + all})
 	refused("library/other/manifests/all", "blocked")
 	refused("library/other/manifests/"+string(clean), "docker.io/library/other@"+all+" is blocked")
 	require.NoError(t, s.store.Unblock(t.Context(), "docker.io/library/other@"+all))
@@ -81,15 +82,15 @@ func TestBlockedImages(t *testing.T) {
 	// Block a digest that uses a different algorithm than the clients do.
 	long, _ := hub.image(t, "library/long:1", []byte("another worm"))
 	content := s.do("GET", "docker.io/library/long/manifests/1").body
-	block(images.Block{Image: "docker.io/library/long@" + string(digest.SHA512.FromBytes(content))})
+	block(denylist.Entry{Image: "docker.io/library/long@" + string(digest.SHA512.FromBytes(content))})
 	refused("library/long/manifests/1", "blocked")
 	refused("library/long/manifests/"+string(long), "blocked")
 
 	// Block a layer, and then a repository.
-	block(images.Block{Image: "docker.io/fork/app@" + string(badLayer.Digest)})
+	block(denylist.Entry{Image: "docker.io/fork/app@" + string(badLayer.Digest)})
 	refused("library/app/blobs/"+string(badLayer.Digest), "blocked")
 	served("team/secret/manifests/1")
-	block(images.Block{Image: "docker.io/team/secret"})
+	block(denylist.Entry{Image: "docker.io/team/secret"})
 	for _, path := range []string{"manifests/1", "tags/list", "referrers/" + string(good), "blobs/" + string(good)} {
 		refused("team/secret/"+path, "docker.io/team/secret is blocked in this registry")
 	}
@@ -109,7 +110,7 @@ func TestBlocksFromOtherProcesses(t *testing.T) {
 		hub, s := virtualMirror(t, "docker.io")
 		hub.image(t, "team/app:1", []byte("1"))
 		require.Equal(t, http.StatusOK, s.do("GET", "docker.io/team/app/manifests/1").StatusCode)
-		require.NoError(t, s.store.Block(t.Context(), images.Block{Image: "docker.io/team/app"}))
+		require.NoError(t, s.store.Block(t.Context(), denylist.Entry{Image: "docker.io/team/app"}))
 		s.do("GET", "docker.io/team/app/manifests/1")
 		require.NoError(t, mirror.AwaitBlocks(t.Context()))
 		require.Equal(t, http.StatusForbidden, s.do("GET", "docker.io/team/app/manifests/1").StatusCode)
@@ -133,8 +134,8 @@ func TestBlockedLayersAreNotMounted(t *testing.T) {
 	mount := func(from string, d digest.Digest) int {
 		return s.do("POST", "own/app/blobs/uploads/?mount="+string(d)+"&from="+from).StatusCode
 	}
-	require.NoError(t, s.store.Block(t.Context(), images.Block{Image: "docker.io/other/app"}))
-	require.NoError(t, s.store.Block(t.Context(), images.Block{Image: "docker.io/team/app@" + string(layer.Digest)}))
+	require.NoError(t, s.store.Block(t.Context(), denylist.Entry{Image: "docker.io/other/app"}))
+	require.NoError(t, s.store.Block(t.Context(), denylist.Entry{Image: "docker.io/team/app@" + string(layer.Digest)}))
 	s.ReadBlocks()
 	require.Equal(t, http.StatusAccepted, mount("docker.io/team/app", layer.Digest), "the client has to push it")
 	require.Equal(t, http.StatusAccepted, mount("docker.io/other/app", other.Digest))

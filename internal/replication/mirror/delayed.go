@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -82,7 +83,7 @@ func (m *Mirror) checkServed(ctx context.Context, repository, tag string, now ad
 	case served == "":
 		// The tag has no image to serve. The delay cannot be the reason, because a tag's first
 		// image is served at once. An operator must have blocked the image.
-		return m.checkBlocked(ctx, repository, tag, now.upstream)
+		return cmp.Or(m.checkBlocked(ctx, repository, tag, now.upstream), m.blockedImage(ctx, repository, tag, now.upstream))
 	case served == now.upstream:
 		return nil
 	}
@@ -127,13 +128,14 @@ func (m *Mirror) advance(ctx context.Context, repository, tag string) (now advan
 		return now, fmt.Errorf("the tag last moved at %s, which is ahead of this registry's clock; see 'A clock was wrong' in the runbooks", old.Moved.UTC().Format(time.RFC3339))
 	}
 	now.upstream, now.upstreamErr = m.resolve(ctx, repository, tag)
-	blocks := m.blocks.current(ctx)
-	if blocks.damage != nil {
-		return now, blocks.damage
+	if _, err := m.CacheDenylist(ctx); err != nil {
+		return now, err
 	}
 	next := old.Next(delay.Observation{
 		Time: m.Now(), Digest: now.upstream, TagDeleted: isDeletion(now.upstreamErr),
-		IsBlocked: func(d digest.Digest) bool { return blocks.check(m.cache.name(repository), tag, d) != nil },
+		IsBlocked: func(d digest.Digest) bool {
+			return errors.Is(m.blockedImage(ctx, repository, tag, d), images.ErrBlocked)
+		},
 		Check: func(d digest.Digest) delay.Availability {
 			_, err := m.resolve(ctx, repository, string(d))
 			switch {

@@ -16,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/delay"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
@@ -91,7 +92,7 @@ func (m *delayedTag) evict() {
 }
 
 func (m *delayedTag) block(d digest.Digest) {
-	require.NoError(m.t, m.store.Block(m.t.Context(), images.Block{Image: delayedName + "@" + string(d)}))
+	require.NoError(m.t, m.store.Block(m.t.Context(), denylist.Entry{Image: delayedName + "@" + string(d)}))
 	time.Sleep(2 * checkInterval)
 }
 
@@ -402,7 +403,7 @@ func TestDamagedStateDoesNotMakeATagNew(t *testing.T) {
 
 func TestDamagedBlocksRefuseEveryPull(t *testing.T) {
 	withDelayedTag(t, func(t *testing.T, m *delayedTag, first digest.Digest) {
-		require.NoError(t, m.store.Block(t.Context(), images.Block{Image: "docker.io/library/other"}))
+		require.NoError(t, m.store.Block(t.Context(), denylist.Entry{Image: "docker.io/library/other"}))
 		m.groups.Damage(1, db.BlocksList)
 		m.store = imagestest.Open(t, m.groups, store.Options{}, images.Options{})
 		m.start(testDelay)

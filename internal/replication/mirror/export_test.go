@@ -99,10 +99,7 @@ func (m *Mirror) Disconnect() { m.up.Close() }
 func (m *Mirror) LimitDownloads(n int64) { m.downloadSlots = semaphore.NewWeighted(n) }
 
 // ReadBlocks refreshes the cached list of blocked images.
-func (m *Mirror) ReadBlocks() {
-	m.blocks.recent.forget()
-	m.blocks.current(context.Background())
-}
+func (m *Mirror) ReadBlocks() { _ = m.ReadDenylist(context.Background()) }
 
 // StoredLosses exports storedLosses.
 func (m *Mirror) StoredLosses(ctx context.Context) ([]Loss, bool, error) { return m.storedLosses(ctx) }

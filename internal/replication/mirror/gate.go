@@ -105,7 +105,7 @@ func (g *gate) checkWithSignatures(ctx context.Context, repository string, p pul
 }
 
 func needsSignature(violations []pullrules.Violation) bool {
-	return slices.ContainsFunc(violations, func(v pullrules.Violation) bool { return v.LacksSignature && v.Blocks() })
+	return slices.ContainsFunc(violations, func(v pullrules.Violation) bool { return v.LacksSignature && v.Refuses() })
 }
 
 // fetch runs f at most once for each Options.CheckInterval, and repeats its result in between.

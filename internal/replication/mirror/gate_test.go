@@ -71,7 +71,7 @@ func (g *gated) restart(t *testing.T) {
 
 func refusalFor(list []pullrules.Violation) error {
 	switch {
-	case len(list) == 0, !list[0].Blocks():
+	case len(list) == 0, !list[0].Refuses():
 		return nil
 	case list[0].Status == pullrules.Undecided:
 		return api.Unavailable(list[0].Reason, nil)

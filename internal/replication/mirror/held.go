@@ -84,7 +84,7 @@ func (h *heldTags) whyHeld(ctx context.Context, repository, tag string, previous
 		if reason != "" {
 			continue
 		}
-		if v := h.verdict(ctx, repository, tag, next, one); v.Blocks() {
+		if v := h.verdict(ctx, repository, tag, next, one); v.Refuses() {
 			reason = fmt.Sprintf("the pull rule %q does not accept it: %s", v.Rule, v.Reason)
 		}
 	}

@@ -129,7 +129,6 @@ type Mirror struct {
 	incomplete    expiring.Map[digest.Digest] // missing parts of the images that delayed tags serve; see refuseIncomplete
 	refuted       expiring.Map[struct{}]      // absences that are outdated, but may still be stored
 	attachments   attachments
-	blocks        *blocks
 	doubt         doubt
 	namespaces    namespaceRefusals
 	unchecked     unchecked
@@ -180,7 +179,7 @@ func New(store *images.Store, opt Options) (*Mirror, error) {
 		return nil, err
 	}
 	m := &Mirror{
-		Store: store, blocks: &blocks{store: store, log: opt.Logger}, opt: opt,
+		Store: store, opt: opt,
 		cache: cache{store: store, origin: opt.Name, space: opt.Space, marks: newMarks(store), private: opt.Private},
 		up:    &upstream{Endpoint: up}, knownTagTimeout: knownTagTimeout, resumeTimeout: resumeTimeout, mismatchTTL: mismatchTTL,
 		partWait: maxPartWait, readSlots: semaphore.NewWeighted(maxConcurrentReads),

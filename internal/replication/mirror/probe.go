@@ -31,14 +31,18 @@ type Prober interface {
 // CheckBlocked implements Prober.
 func (m *Mirror) CheckBlocked(ctx context.Context, image images.ImageRef) error {
 	repository := m.up.Name(image.Repository)
-	if image.Tag != "" && len(m.blocks.current(ctx).digests) > 0 {
+	l, err := m.CacheDenylist(ctx)
+	if err != nil {
+		return err
+	}
+	if image.Tag != "" && !l.IsEmpty() {
 		if d, ok := m.blockedTags.Get(repository + ":" + image.Tag); ok {
 			image.Digest = d
 		} else if cached, err := m.cache.tagged(ctx, repository, image.Tag); err == nil {
 			image.Digest = cached.Digest
 		}
 	}
-	return m.blocked(ctx, repository, image.Tag, image.Digest)
+	return m.blockedImage(ctx, repository, image.Tag, image.Digest)
 }
 
 // CheckUpstream implements Prober.

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 )
@@ -130,7 +131,7 @@ func testPull(t *testing.T) {
 	require.ErrorIs(t, err, images.ErrManifestUnknown)
 	_, err = pull("ghcr.io/library/app:1")
 	require.ErrorContains(t, err, "ghcr.io/library/app is not mirrored")
-	require.NoError(t, s.store.Block(t.Context(), images.Block{Image: "docker.io/library/app"}))
+	require.NoError(t, s.store.Block(t.Context(), denylist.Entry{Image: "docker.io/library/app"}))
 	s.ReadBlocks()
 	_, err = pull("docker.io/library/app:1")
 	require.ErrorIs(t, err, images.ErrDenied)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"slices"
 	"strings"
 
@@ -54,7 +53,6 @@ func (m *mirrored) has(repository string) bool {
 // this registry itself.
 func NewRegistries(store *images.Store, list []Registry, ownHosts ...string) (*Registries, error) {
 	r := &Registries{Store: store, marks: newMarks(store)}
-	shared := &blocks{store: store, log: slog.New(slog.DiscardHandler)}
 	for _, name := range ownHosts {
 		r.own = append(r.own, remote.HostName(name, "https"))
 	}
@@ -67,7 +65,6 @@ func NewRegistries(store *images.Store, list []Registry, ownHosts ...string) (*R
 		if one.Has == nil {
 			one.Has = func(string) bool { return true }
 		}
-		shared.log, m.blocks = m.opt.Logger, shared
 		m.cache.marks = r.marks
 		r.mirrors = append(r.mirrors, &mirrored{m, one.Has})
 	}

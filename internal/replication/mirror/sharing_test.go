@@ -406,7 +406,7 @@ func TestModelsFindPlantedBugs(t *testing.T) {
 		{"the newest manifest counts as pulled", "pullorder.go", "served, _ := o.last.Get(blobKey(repository, manifest))", "OLD; if BUG { served = 0 }", "TestWholeImagesModel/seed"},
 		{"a private repository counts as deleted", "private.go", "Err: errTurnedPrivate}", "Err: map[bool]error{false: errTurnedPrivate, true: remote.ErrNotFound}[BUG]}", "a cached tag was lost"},
 		{"a tag moves without a verdict", "held.go", "if isGated &&", "OLD !BUG &&", "a node has an outage"},
-		{"a tag moves before the scan", "held.go", "v.Blocks()", "OLD && !(BUG && v.Status == pullrules.Undecided)", "a node has an outage"},
+		{"a tag moves before the scan", "held.go", "v.Refuses()", "OLD && !(BUG && v.Status == pullrules.Undecided)", "a node has an outage"},
 		{"a platform is not judged", "held.go", "h.m.cache.pulled(repository, one.Digest)", "if BUG && one == manifests[len(manifests)-1] { break }; OLD", "a node has an outage"},
 		{"a tag leaves a refused image", "held.go", "return reason, nil",
 			`if isRefused, _ := h.isRefused(ctx, repository, tag, previous, platforms); isRefused && BUG { return "", nil }; OLD`, "a node has an outage"},

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
@@ -85,7 +86,7 @@ func TestOverlappingBlocksRestoreInAnyOrder(t *testing.T) {
 			name := names[random.IntN(len(names))]
 			blocks, err := s.Blocks(ctx)
 			require.NoError(t, err)
-			i := slices.IndexFunc(blocks, func(b images.Block) bool { return b.Image == name.String() })
+			i := slices.IndexFunc(blocks, func(b denylist.Entry) bool { return b.Image == name.String() })
 			if i < 0 {
 				_, err := mirror.BlockImage(ctx, s.Store, mirror.BlockRequest{Image: name, Await: func(context.Context) error { return nil }})
 				require.NoError(t, err)
@@ -97,7 +98,7 @@ func TestOverlappingBlocksRestoreInAnyOrder(t *testing.T) {
 			blocks = slices.Delete(blocks, i, i+1)
 			for _, image := range cached {
 				_, err := s.Manifest(ctx, image.Repository, image.Digest)
-				if images.BlockOf(blocks, image.Repository, "", image.Digest, true) == nil {
+				if denylist.New(blocks...).OfName(denylist.Place{Repository: image.Repository, IsCached: true}, image.Digest) == nil {
 					require.NoError(t, err, "after lifting %s", name)
 				}
 			}

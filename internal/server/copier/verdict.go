@@ -115,9 +115,9 @@ func (p *plan) warnOfUncheckedSeverity(ctx context.Context) error {
 
 func (p *plan) report(v pullrules.Violation) {
 	switch {
-	case v.Blocks() && p.IfAccepted:
+	case v.Refuses() && p.IfAccepted:
 		p.result.Waiting = fmt.Sprintf("the pull rule %q cannot accept the copy yet: %s", v.Rule, v.Reason)
-	case v.Blocks():
+	case v.Refuses():
 		p.result.Refused = fmt.Sprintf("the pull rule %q does not serve the copy: %s", v.Rule, v.Reason)
 	case v.Status == pullrules.Upcoming:
 		p.result.Upcoming = fmt.Sprintf("the pull rule %q will refuse the copy from %s: %s", v.Rule, v.From.Format(time.DateOnly), v.Reason)

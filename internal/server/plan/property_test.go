@@ -201,7 +201,7 @@ func (r *trial) observe(dry bool) behavior {
 				}
 				require.NoError(r.T, err)
 				pull := pullrules.Pull{Repository: repository, Manifest: m, User: id.User, MayScan: permitted["scan "+repository]}
-				if slices.ContainsFunc(r.checker.Check(ctx, pull), pullrules.Violation.Blocks) {
+				if slices.ContainsFunc(r.checker.Check(ctx, pull), pullrules.Violation.Refuses) {
 					refused[string(d)] = true
 				}
 			}

@@ -159,7 +159,7 @@ func (c *comparison) compareImage(ctx context.Context, pull pullrules.Pull, priv
 			}
 			reasons[imageChange{effect, cause.Rule, name}] = reasonOf(cause)
 		}
-		return before.Blocks() && after.Blocks(), err
+		return before.Refuses() && after.Refuses(), err
 	}
 	staysRefused, err := compare("", login{})
 	if err != nil {
@@ -202,10 +202,10 @@ func (s *side) verdict(ctx context.Context, pull pullrules.Pull, l login) (worst
 // difference returns the effect of a changed verdict with the violation that explains it, or "".
 func difference(before, after pullrules.Violation) (Effect, pullrules.Violation) {
 	switch {
-	case before.Blocks() && after.Blocks():
-	case after.Blocks():
+	case before.Refuses() && after.Refuses():
+	case after.Refuses():
 		return Refuses, after
-	case before.Blocks():
+	case before.Refuses():
 		return Accepts, before
 	case after.Status == pullrules.Upcoming && (before.Status != pullrules.Upcoming || after.From.Before(before.From)):
 		return WillRefuse, after

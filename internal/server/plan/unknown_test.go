@@ -40,7 +40,7 @@ func (r *trial) guarantees(unsigned map[string]*images.Manifest) set {
 			note(rules.ImmutableTag(repository, tag) != nil, "immutable", repository, tag)
 		}
 		violations := r.checker.Check(r.T.Context(), pullrules.Pull{Repository: repository, Manifest: m})
-		note(slices.ContainsFunc(violations, pullrules.Violation.Blocks), "refused", repository)
+		note(slices.ContainsFunc(violations, pullrules.Violation.Refuses), "refused", repository)
 	}
 	return all
 }

@@ -63,7 +63,7 @@ func loadTrust(s *config.Settings, log *slog.Logger) (*signature.TrustStore, err
 	return trust, err
 }
 
-// checkPull returns the callback api.Options.CheckPull, which applies the pull rules.
+// checkPull returns the check that applies the pull rules.
 func (h *Registry) checkPull(log *slog.Logger) func(*http.Request, api.Pull) error {
 	checker := h.PullRules
 	return func(r *http.Request, p api.Pull) error {
@@ -94,7 +94,7 @@ func (h *Registry) checkPull(log *slog.Logger) func(*http.Request, api.Pull) err
 		// Many clients send their credentials only after a challenge, and a pull from a public
 		// repository normally triggers no challenge. Without this step, the registry would never
 		// recognize scanners and other clients that are exempt from the rule.
-		if challenge := h.Authorizer.Challenge(r, p.Repository); challenge != nil && p.MayChallenge && v.Blocks() {
+		if challenge := h.Authorizer.Challenge(r, p.Repository); challenge != nil && p.MayChallenge && v.Refuses() {
 			message := fmt.Sprintf("the pull rule %q does not accept this image: %s", v.Rule, v.Reason)
 			if v.HasExempt {
 				message = fmt.Sprintf("the pull rule %q serves this image only to exempt clients: %s", v.Rule, v.Reason)
@@ -106,7 +106,7 @@ func (h *Registry) checkPull(log *slog.Logger) func(*http.Request, api.Pull) err
 		if v.Err != nil {
 			attrs = append(attrs, "error", v.Err)
 		}
-		if !v.Blocks() {
+		if !v.Refuses() {
 			log.Info("a pull rule would refuse this pull", attrs...)
 			return nil
 		}
@@ -158,7 +158,7 @@ func isReadBack(r *http.Request, p api.Pull) bool {
 	return isOwn && p.Tag == "" && slices.Equal(r.Header.Values("Accept"), []string{m.MediaType})
 }
 
-// pullRefusal returns the error that a client gets when a pull rule blocks its pull. If the verdict
+// pullRefusal returns the error that a client gets when a pull rule refuses its pull. If the verdict
 // may still change, the error is a 503, so that the client retries.
 func pullRefusal(ctx context.Context, v pullrules.Violation) error {
 	// If this cluster member has no quorum, the rule was checked against local data that may be out

@@ -123,7 +123,7 @@ func New(ctx context.Context, s *config.Settings, parts Parts, opened *backend.S
 	h.openTrail(parts.Bucket)
 	h.Notifier = h.newNotifier()
 	h.Images.Watch(h.notifyOfChange)
-	h.closers = append(h.closers, h.Images.WatchTeamRules(), h.watchBlocks())
+	h.closers = append(h.closers, h.Images.WatchTeamRules(), h.watchDenylist())
 	h.Service = login.NewService(&h.Logins, login.Options{
 		Settings: s, Records: h.Records, Rules: h.Images.Rules, Secret: h.Images.SharedSecret,
 		PublicURL: parts.publicURL, Proxies: parts.Proxies, Audit: h.Audit, Log: log,
@@ -205,7 +205,7 @@ func (h *Registry) apiOptions(s *config.Settings, parts Parts, log *slog.Logger)
 		Followable:        h.Images,
 		Deltas:            c.HTTP.Deltas,
 		CheckUpload:       h.checkUpload,
-		CheckPull:         h.refuseBlocked(h.checkPull(log)),
+		CheckPull:         h.manifestChecks(log),
 		CheckDeletion:     h.checkDeletion,
 		Host:              parts.publicURL,
 		Unavailable:       unavailable,

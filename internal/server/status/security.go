@@ -73,6 +73,6 @@ func (m *Monitor) forecastProblems(ctx context.Context) ([]problem.Problem, erro
 	return forecast.Problems(), nil
 }
 
-func (m *Monitor) blockedPullProblems(ctx context.Context) ([]problem.Problem, error) {
-	return m.registry.PullRules.BlockedProblems(ctx, m.Grace.Verdict)
+func (m *Monitor) stuckPullProblems(ctx context.Context) ([]problem.Problem, error) {
+	return m.registry.PullRules.StuckPullProblems(ctx, m.Grace.Verdict)
 }

@@ -45,12 +45,12 @@ type Assessment struct {
 	// computed for a client that is not exempt from the rules.
 	Violations   []pullrules.Violation `json:"violations,omitempty"`
 	Environments []string              `json:"environments,omitempty"` // the environments in which the image runs
-	Block        *BlockNotice          `json:"block,omitempty"`        // the registry-wide block that covers the image
+	Block        *BlockNotice          `json:"block,omitempty"`        // the block that covers the image
 }
 
-// Blocked reports whether a block or a pull rule refuses the image to clients that are not exempt.
-func (a Assessment) Blocked() bool {
-	return (a.Block != nil && !a.Block.Partial) || (len(a.Violations) > 0 && a.Violations[0].Blocks())
+// IsRefused reports whether a block or a pull rule refuses the image to clients that are not exempt.
+func (a Assessment) IsRefused() bool {
+	return (a.Block != nil && !a.Block.Partial) || (len(a.Violations) > 0 && a.Violations[0].Refuses())
 }
 
 // imageRef names an image by its tag, by its digest, or by both.
@@ -62,6 +62,7 @@ type imageRef struct {
 // assessor computes an Assessment for each image on one page. It is safe for concurrent use.
 type assessor struct {
 	*Handler
+	viewer       *access.Viewer
 	hasScans     bool
 	hasBlocks    bool
 	running      *running.List
@@ -77,14 +78,14 @@ type assessor struct {
 // any image has been scanned and which images are running. For an anonymous visitor, nothing runs,
 // because environments are often named after internal hosts.
 func (h *Handler) newAssessor(ctx context.Context, viewer *access.Viewer) (a *assessor, err error) {
-	a = &assessor{Handler: h, environments: make(map[string]func() (map[digest.Digest][]string, error))}
+	a = &assessor{Handler: h, viewer: viewer, environments: make(map[string]func() (map[digest.Digest][]string, error))}
 	if a.hasScans, err = h.scanningBegan(ctx); err != nil {
 		return nil, err
 	}
 	if a.running, err = h.opt.ReadRunning(ctx); err != nil {
 		return nil, err
 	}
-	a.hasBlocks = !h.opt.Mirror.Store.Blocklist(ctx).IsEmpty()
+	a.hasBlocks = !h.denylist(ctx).IsEmpty()
 	h.seenEnvironments.Store(!a.running.Empty())
 	if viewer.IsVisitor() {
 		a.hidesRunning = !a.running.Empty()
@@ -147,7 +148,7 @@ func (a *assessor) assess(ctx context.Context, image imageRef, mayHaveSignatureT
 			v.Verdict = string(v.Violations[0].Status)
 		}
 	}
-	if v.Block, err = a.registryWideBlock(ctx, image.repository, image.digest); err != nil {
+	if v.Block, err = a.noticeFor(ctx, a.viewer, image); err != nil {
 		return v, err
 	}
 	environments, err := a.runningIn(ctx, image.repository)

@@ -119,7 +119,7 @@ func TestPagesAgreeAboutAnImage(t *testing.T) {
 		require.Equal(t, *want, tags.Images[0].Assessment, name)
 		require.Equal(t, want, image.Assessment, name)
 		require.Equal(t, want, found.Hits[0].Assessment, name)
-		if want.Blocked() {
+		if want.IsRefused() {
 			require.Len(t, refusals.Images, 1)
 			require.Equal(t, want.Violations, refusals.Images[0].Violations)
 			require.Equal(t, want.Environments, refusals.Images[0].Environments)

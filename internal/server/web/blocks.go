@@ -7,13 +7,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/opencontainers/go-digest"
-
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/blockadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/mirroradmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/adminapi"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
@@ -124,36 +123,72 @@ type BlockNotice struct {
 	By    string `json:"-"`
 }
 
-// registryWideBlock returns the notice for an image, which may be deleted, or nil.
-func (h *Handler) registryWideBlock(ctx context.Context, repository string, d digest.Digest) (*BlockNotice, error) {
-	list := h.opt.Mirror.Store.Blocklist(ctx)
-	if list.IsEmpty() {
+func (h *Handler) denylist(ctx context.Context) *denylist.List {
+	return h.opt.Mirror.Store.Denylist(ctx)
+}
+
+func (h *Handler) placeOf(repository, tag string) denylist.Place {
+	return denylist.Place{Repository: repository, Tag: tag, IsCached: isCached(h.opt.Mirror.Cache, repository)}
+}
+
+// blockOf returns the entry that refuses an image, which may be deleted, or nil.
+func (h *Handler) blockOf(ctx context.Context, image imageRef) (*denylist.Entry, error) {
+	return h.opt.Mirror.Store.Covering(ctx, h.denylist(ctx), h.placeOf(image.repository, image.tag), image.digest)
+}
+
+// noticeFor returns the notice for an image that is blocked or has a blocked platform, or nil.
+func (h *Handler) noticeFor(ctx context.Context, viewer *access.Viewer, image imageRef) (*BlockNotice, error) {
+	l := h.denylist(ctx)
+	if l.IsEmpty() {
 		return nil, nil
 	}
-	m, err := h.opt.Mirror.Store.ManifestEvenIfDeleted(ctx, repository, d)
+	place := h.placeOf(image.repository, image.tag)
+	m, err := h.opt.Mirror.Store.ManifestEvenIfDeleted(ctx, image.repository, image.digest)
 	if errors.Is(err, images.ErrManifestUnknown) || errors.Is(err, images.ErrDigestInvalid) {
-		return nil, nil
+		return noticeOf(viewer, l.OfName(place, image.digest), false), nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	b, isPartial := list.Of(m), false
-	if b == nil {
-		ofPlatforms := list.Naming(images.Platforms(m.Document())...)
-		if len(ofPlatforms) == 0 {
-			return nil, nil
-		}
-		b, isPartial = ofPlatforms[0], true
-	}
-	return &BlockNotice{Reason: b.Reason, Since: b.Since.UTC().Truncate(time.Second), BuiltOn: b.IsBuiltOn(), Partial: isPartial}, nil
+	return noticeIn(viewer, l, place, l.Identify(m)), nil
 }
 
-// blockNotice returns the notice of any block for REPOSITORY:TAG or REPOSITORY@DIGEST, or nil. A
-// deleted tag stands for its last image.
+func noticeIn(viewer *access.Viewer, l *denylist.List, place denylist.Place, id denylist.Identity) *BlockNotice {
+	if e := l.Of(place, id); e != nil {
+		return noticeOf(viewer, e, false)
+	}
+	return noticeOf(viewer, l.OfName(place, id.Platforms...), true)
+}
+
+// noticeOf describes an entry, which may be nil. An entry of the cache keeps its name and reason
+// from a viewer who may not pull its repository.
+func noticeOf(viewer *access.Viewer, e *denylist.Entry, isPartial bool) *BlockNotice {
+	switch {
+	case e == nil:
+		return nil
+	case e.IsOfCache() && !viewer.Admin && !viewer.MayPull(e.Repository()):
+		return &BlockNotice{Partial: isPartial}
+	}
+	notice := &BlockNotice{Reason: e.Reason, Since: e.Since.UTC().Truncate(time.Second), BuiltOn: e.IsBuiltOn(), Partial: isPartial}
+	if e.IsOfCache() {
+		notice.As = e.Image
+		if maySeeBlocker(viewer, e.Repository()) {
+			notice.By = e.By
+		}
+	}
+	return notice
+}
+
+// maySeeBlocker reports whether a viewer may learn who has blocked an image of a cached repository.
+func maySeeBlocker(viewer *access.Viewer, repository string) bool {
+	return viewer.Admin || viewer.MayRestore(repository)
+}
+
+// blockNotice returns the notice for REPOSITORY:TAG or REPOSITORY@DIGEST, or nil. A deleted tag
+// stands for its last image.
 func (h *Handler) blockNotice(r *route.Request, reference string) (*BlockNotice, error) {
 	repository, tag, d := inspect.SplitReference(reference)
-	mayBeBlocked := !h.opt.Mirror.Store.Blocklist(r.Context()).IsEmpty() || isCached(h.opt.Mirror.Cache, repository)
-	if !mayBeBlocked || images.CheckRepository(repository) != nil || !r.Viewer.MayPull(repository) {
+	if h.denylist(r.Context()).IsEmpty() || images.CheckRepository(repository) != nil || !r.Viewer.MayPull(repository) {
 		return nil, nil
 	}
 	if images.CheckTag(tag) == nil {
@@ -165,18 +200,7 @@ func (h *Handler) blockNotice(r *route.Request, reference string) (*BlockNotice,
 			d = versions[i].Digest
 		}
 	}
-	b, err := h.blockOf(r, repository, tag, d)
-	if err != nil {
-		return nil, err
-	}
-	if b == nil || b.IsRegistryWide() {
-		return h.registryWideBlock(r.Context(), repository, d)
-	}
-	notice := &BlockNotice{Reason: b.Reason, As: b.Image}
-	if r.Viewer.Admin || r.Viewer.MayRestore(repository) {
-		notice.By = b.By
-	}
-	return notice, nil
+	return h.noticeFor(r.Context(), r.Viewer, imageRef{repository, tag, d})
 }
 
 // blockNotices returns the notices for the images that a request names, so that every page of a

@@ -146,12 +146,12 @@ func (h *Handler) cacheRefuses(ctx context.Context, upstreams []string) bool {
 	if h.hasPullRules() && slices.ContainsFunc(upstreams, h.opt.PullRules.HasGateWithin) {
 		return true
 	}
-	blocks, err := h.blocksIn(ctx, "")
+	blocks, err := h.opt.Mirror.Store.StoredDenylist(ctx)
 	if err != nil {
 		h.opt.Logger.Warn("cannot list the blocked images", "error", err)
 		return true
 	}
-	return len(blocks) > 0
+	return !blocks.IsEmpty()
 }
 
 // heldTags is empty if the storage fails, like the size in cacheUsage.

@@ -35,7 +35,7 @@ type copyEffects struct {
 	Publishes bool
 	Moves     []copyMove
 	Freezes   []string // the new tags that will be immutable
-	Blocked   []string // the immutable tags that have other images
+	Immutable []string // the immutable tags that have other images
 	OverQuota string   // why a quota would refuse the batch
 	Host      string   // the result of warnOfHost
 	PullRules string   // names the enforced rules, which alone need no confirmation
@@ -182,7 +182,7 @@ func (h *Handler) findTagEffects(r *route.Request, b *copyBatch) error {
 			return err
 		case t.Digest == image.Digest:
 		case isImmutable:
-			b.Effects.Blocked = append(b.Effects.Blocked, tag)
+			b.Effects.Immutable = append(b.Effects.Immutable, tag)
 		default:
 			b.Images[i].Replaces = t.Digest
 			b.Effects.Moves = append(b.Effects.Moves, copyMove{
@@ -242,8 +242,8 @@ func (h *Handler) checkBatchQuota(r *route.Request, b *copyBatch) error {
 
 // refusal returns why a rule forbids the copy of a single image, or "".
 func (e *copyEffects) refusal() string {
-	if len(e.Blocked) > 0 {
-		return "The tag " + e.Blocked[0] + " is immutable and has another image. Copy to another tag."
+	if len(e.Immutable) > 0 {
+		return "The tag " + e.Immutable[0] + " is immutable and has another image. Copy to another tag."
 	}
 	return e.OverQuota
 }

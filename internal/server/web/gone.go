@@ -8,6 +8,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
@@ -22,24 +23,13 @@ type Gone struct {
 	// The restore period has not ended.
 	//
 	// The tag or image can still be restored.
-	MayRestore bool          `json:"may_restore"`
-	Block      *images.Block `json:"-"` // the block that prevents a restore, or nil
+	MayRestore bool            `json:"may_restore"`
+	Block      *denylist.Entry `json:"-"` // the block that prevents a restore, or nil
 }
 
-func gonePage(title string, deleted *DeletedImage, mayRestore bool, block *images.Block) *route.Page {
+func gonePage(title string, deleted *DeletedImage, mayRestore bool, block *denylist.Entry) *route.Page {
 	v := &Gone{Problem: *route.NotFound(title + " was deleted."), Deleted: *deleted, MayRestore: mayRestore && block == nil, Block: block}
 	return &route.Page{Title: title, Section: "repositories", Template: "gone.html", View: v, Status: http.StatusNotFound}
-}
-
-// blockOf returns the block of a cached image, or nil. A block of its digest in a repository that
-// the viewer may not pull is returned without its name and reason.
-func (h *Handler) blockOf(r *route.Request, repository, tag string, d digest.Digest) (*images.Block, error) {
-	blocks, err := h.blocksIn(r.Context(), repository)
-	block := images.BlockOf(blocks, repository, tag, d, true)
-	if block != nil && !block.IsRegistryWide() && !r.Viewer.Admin && !r.Viewer.MayPull(block.Repository()) {
-		block = new(images.Block)
-	}
-	return block, err
 }
 
 // goneTag returns the page that says when a tag was deleted. If the tag never existed, it returns
@@ -62,7 +52,7 @@ func (h *Handler) goneTag(r *route.Request, repository, tag string, errUnknown e
 			deleted.Images = 1
 		}
 	}
-	block, err := h.blockOf(r, repository, tag, deleted.Digest)
+	block, err := h.blockOf(r.Context(), imageRef{repository, tag, deleted.Digest})
 	if err != nil {
 		return nil, err
 	}
@@ -74,7 +64,7 @@ func (h *Handler) goneTag(r *route.Request, repository, tag string, errUnknown e
 func (h *Handler) goneImage(r *route.Request, repository string, d digest.Digest, errUnknown error) (*route.Page, error) {
 	deleted := &DeletedImage{Repository: repository, Digest: d, Images: 1}
 	title := repository + "@" + display.Short(d)
-	block, err := h.blockOf(r, repository, "", d)
+	block, err := h.blockOf(r.Context(), imageRef{repository: repository, digest: d})
 	if err != nil {
 		return nil, err
 	}
@@ -83,7 +73,7 @@ func (h *Handler) goneImage(r *route.Request, repository string, d digest.Digest
 	}
 	plan, err := h.opt.Images.Undelete(r.Context(), images.Undelete{Repository: repository, Digest: d, DryRun: true})
 	if errors.Is(err, images.ErrBlocked) {
-		return gonePage(title, deleted, false, &images.Block{Image: images.ImageBlock(d)}), nil
+		return gonePage(title, deleted, false, &denylist.Entry{Image: denylist.ImageName(d)}), nil
 	}
 	tooLate := errors.Is(err, images.ErrTooLate)
 	if err != nil && !tooLate {

@@ -13,7 +13,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
-	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
 // This file has the routes that block, unblock, and release the images of the pull-through cache.
@@ -30,14 +29,6 @@ func (h *Handler) addMirrorRoutes() {
 	route.Handle(h.router, ops.Block, h.block)
 	route.Handle(h.router, ops.Unblock, h.unblock)
 	route.Handle(h.router, ops.Release, h.releaseWaiting)
-}
-
-// blocksIn returns the blocks that can apply to a repository, or to any if it is "".
-func (h *Handler) blocksIn(ctx context.Context, repository string) ([]images.Block, error) {
-	if repository != "" && !isCached(h.opt.Mirror.Cache, repository) {
-		return nil, nil
-	}
-	return h.opt.Mirror.Store.Blocks(store.IgnoreGaps(ctx))
 }
 
 // MayBlock reports whether the viewer may block the images of a repository.

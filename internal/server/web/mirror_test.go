@@ -14,6 +14,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/mirroradmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/delay"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
@@ -128,7 +129,7 @@ func TestOnlyAdministratorsChangeMirrorAndEnvironments(t *testing.T) {
 	})
 	s.image(mirroredApp, "", amd64, nil, nil, "1")
 	s.run("production", mirroredApp+":1")
-	require.NoError(t, s.images.Block(t.Context(), images.Block{Image: mirroredApp + ":2"}))
+	require.NoError(t, s.images.Block(t.Context(), denylist.Entry{Image: mirroredApp + ":2"}))
 	user := everything("bob")
 	user.Admin = false
 	readOnly := everything("alice")
@@ -161,7 +162,7 @@ func TestOnlyAdministratorsChangeMirrorAndEnvironments(t *testing.T) {
 func TestMirrorListsShowOnlyWhatTheViewerMaySee(t *testing.T) {
 	s := newSite(t, hub{}.configure)
 	for _, image := range []string{mirroredApp + ":2", mirroredApp + "@" + string(waitingDigest), "docker.io/public/app:1"} {
-		require.NoError(t, s.images.Block(t.Context(), images.Block{Image: image}))
+		require.NoError(t, s.images.Block(t.Context(), denylist.Entry{Image: image}))
 	}
 	s.people.viewer = access.Viewer{Name: "bob", May: func(_, repository string) bool { return repository == "docker.io/public/app" }}
 	var blocks mirroradmin.BlockList

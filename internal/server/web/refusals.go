@@ -109,15 +109,15 @@ func (h *Handler) violations(ctx context.Context, image imageRef) ([]pullrules.V
 
 // platformPasses reports whether clients can pull the selected platform of a refused index.
 func (h *Handler) platformPasses(ctx context.Context, t *inspect.Target, index Assessment) (bool, error) {
-	blocksIndex := func(v pullrules.Violation) bool { return v.Blocks() && !v.ByPlatform }
-	if !index.Blocked() || slices.ContainsFunc(index.Violations, blocksIndex) || !t.ImageWasRead() {
+	blocksIndex := func(v pullrules.Violation) bool { return v.Refuses() && !v.ByPlatform }
+	if !index.IsRefused() || slices.ContainsFunc(index.Violations, blocksIndex) || !t.ImageWasRead() {
 		return false, nil
 	}
 	violations, err := h.violations(ctx, imageRef{repository: t.Repository, digest: t.Shown})
 	if err != nil {
 		return false, err
 	}
-	return !slices.ContainsFunc(violations, pullrules.Violation.Blocks), nil
+	return !slices.ContainsFunc(violations, pullrules.Violation.Refuses), nil
 }
 
 // Rule is a pull rule as it applies to one repository.

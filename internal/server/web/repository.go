@@ -43,7 +43,7 @@ type RepositoryPage struct {
 
 	HasScans   bool   `json:"-"` // a listed tag has a scan status
 	HasRunning bool   `json:"-"` // a listed tag runs in an environment
-	Blocked    bool   `json:"-"` // pull rules refuse every listed tag, so the pull command in Command will fail
+	IsRefused  bool   `json:"-"` // blocks or pull rules refuse every listed tag, so the pull command in Command will fail
 	Rules      []Rule `json:"-"`
 	MayDelete  bool   `json:"may_delete"`
 	Command    string `json:"command,omitempty"`
@@ -190,7 +190,7 @@ func (h *Handler) repository(r *route.Request) (*route.Page, error) {
 			candidates = slices.Concat(preferred, v.Images)
 		}
 		newest := representative(candidates)
-		v.Blocked = newest.Blocked()
+		v.IsRefused = newest.IsRefused()
 		// If the image cannot be read, for example because it has just been deleted, the page shows
 		// no pull command.
 		if t, err := h.target(r, name+"@"+string(newest.Digest), ""); err == nil {
@@ -245,7 +245,7 @@ func representative(tags []TagLine) TagLine {
 		switch {
 		case l.role == label.Auxiliary:
 			return 2
-		case l.Blocked():
+		case l.IsRefused():
 			return 1
 		}
 		return 0

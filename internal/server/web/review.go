@@ -136,7 +136,7 @@ func (h *Handler) explainPull(r *route.Request, user policy.User, repository, re
 			return pullrules.Blocked(err), nil
 		}
 	}
-	if verdict := pullrules.ExplainBlock(r.Context(), h.opt.Mirror.Store, image); verdict != nil {
+	if verdict := pullrules.ExplainBlock(r.Context(), h.opt.Mirror.Store, image, isCached(h.opt.Mirror.Cache, repository)); verdict != nil {
 		return verdict, nil
 	}
 	pull := pullrules.Pull{Repository: repository, User: user, MayPush: allows(policy.Push), MayScan: allows(policy.Scan)}

@@ -137,12 +137,12 @@ func (h *Handler) pullFault(ctx context.Context, reference string) (string, erro
 		return "not in this registry", nil
 	case err != nil:
 		return "", err
-	case h.opt.Running.Store.Blocklist(ctx).Of(pull.Manifest) != nil:
+	case h.denylist(ctx).OfManifest(h.placeOf(repository, tag), pull.Manifest) != nil:
 		return "blocked", nil
 	case !h.hasPullRules():
 		return "", nil
 	}
-	if list := h.opt.PullRules.Check(ctx, pull); len(list) > 0 && list[0].Blocks() {
+	if list := h.opt.PullRules.Check(ctx, pull); len(list) > 0 && list[0].Refuses() {
 		return fmt.Sprintf("not served under the rule “%s”", list[0].Rule), list[0].Err
 	}
 	return "", nil

@@ -43,7 +43,7 @@ func (a *assessor) summarizeRunning(ctx context.Context, repository string, noti
 			continue
 		}
 		s.Scan = s.Scan.Combine(one.Scan)
-		if len(one.Violations) > 0 && (s.Violation == nil || one.Blocked()) {
+		if len(one.Violations) > 0 && (s.Violation == nil || one.IsRefused()) {
 			s.Violation = &one.Violations[0]
 			s.Verdict = one.Verdict
 		}

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/apicode"
-	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/delay"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
@@ -19,12 +19,12 @@ type WaitingImages struct {
 	Images  []delay.Image   `json:"images"`
 	Notices display.Notices `json:"notices,omitempty"`
 
-	blocks []images.Block
+	blocks *denylist.List
 }
 
 // IsBlocked reports whether a waiting image will never be served, because it is blocked.
 func (v WaitingImages) IsBlocked(i delay.Image) bool {
-	return images.BlockOf(v.blocks, i.Repository, i.Tag, i.Digest, true) != nil
+	return v.blocks.OfName(denylist.Place{Repository: i.Repository, Tag: i.Tag, IsCached: true}, i.Digest) != nil
 }
 
 func (h *Handler) waiting(r *route.Request) (*route.Page, error) {
@@ -53,9 +53,7 @@ func (h *Handler) waitingIn(r *route.Request, repository string) (v WaitingImage
 	if hidden := len(all) - len(v.Images); hidden > 0 && r.Viewer.Admin {
 		v.Notices.Add("The list omits %s that you may not pull.", many(hidden, "waiting image"))
 	}
-	if v.blocks, err = h.blocksIn(r.Context(), repository); err != nil {
-		return v, err
-	}
+	v.blocks = h.denylist(r.Context())
 	undelayed, err := h.opt.Mirror.Undelayed(r.Context(), v.Images)
 	v.Notices.Merge(undelayed)
 	if !r.WantsJSON() {

@@ -20,6 +20,11 @@ var table = []*List{
 		Loss:   "an image whose block is lost can be pulled again, so review the blocks",
 	},
 	{
+		Prefix: "followed-blocks:",
+		Effect: "an image that the source of its repository blocks may be served",
+		Loss:   "an image whose block is lost can be pulled again, unless its source still names it",
+	},
+	{
 		Prefix: "accounts:", RevokedBy: "token-revocations:",
 		Effect: "accounts cannot log in",
 		Loss:   "an account whose entries are lost must be invited or reset",

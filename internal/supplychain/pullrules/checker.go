@@ -101,7 +101,7 @@ func New(store *images.Store, opt Options) *Checker {
 		opt.Now = time.Now
 	}
 	c := &Checker{opt: opt, images: store, scans: scans.New(store), verifier: signatures.NewVerifier(store, opt.Now), decoding: ctxlock.New()}
-	c.history.blocked = make(map[string]blockedPull)
+	c.history.stuck = make(map[string]stuckPull)
 	c.signedIndexes.Capacity = 30_000
 	c.entries.Capacity = 30_000
 	c.fixable.Capacity = 200_000
@@ -177,14 +177,14 @@ type Violation struct {
 	Err error `json:"-"`
 }
 
-// Blocks reports whether the violation makes a pull fail now.
-func (v Violation) Blocks() bool { return v.Status == Refused || v.Status == Undecided }
+// Refuses reports whether the violation makes a pull fail now.
+func (v Violation) Refuses() bool { return v.Status == Refused || v.Status == Undecided }
 
 // AwaitedScans returns the images whose first scans could end all violations that block a pull. It
-// returns nil if the pull is blocked for another reason too.
+// returns nil if the pull is refused for another reason too.
 func AwaitedScans(violations []Violation) (unscanned []digest.Digest) {
 	for _, v := range violations {
-		if !v.Blocks() {
+		if !v.Refuses() {
 			continue
 		}
 		if len(v.Unscanned) == 0 {

@@ -60,7 +60,7 @@ func TestEveryMatchingRuleApplies(t *testing.T) {
 	require.Equal(t, []Violation{{Rule: "production", HasExempt: true, Status: Refused, Reason: "it is not signed by release", LacksSignature: true}, trial}, f.Check(t.Context(), pull))
 
 	f.opt.Mirrored = func(name string) bool { return name == repository }
-	require.True(t, slices.ContainsFunc(f.Check(t.Context(), pull), Violation.Blocks), "the pattern names the upstream prod")
+	require.True(t, slices.ContainsFunc(f.Check(t.Context(), pull), Violation.Refuses), "the pattern names the upstream prod")
 	pull.User.Name = "robot:signer"
 	require.Equal(t, []Violation{trial}, f.Check(t.Context(), pull))
 }

@@ -8,11 +8,12 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 )
 
 // PullVerdict says what the pull rules decide about one user's pull of an image.
 type PullVerdict struct {
-	// A registry-wide block refuses the image, whatever the rules say.
+	// A block refuses the image, whatever the rules say.
 	Blocked bool `json:"blocked,omitempty"`
 	// The violations that have begun, or will begin within 14 days.
 	Violations []Violation `json:"violations,omitempty"`
@@ -41,21 +42,24 @@ func pulledManifest(ctx context.Context, store *images.Store, image images.Image
 	return store.Tagged(ctx, image.Repository, image.Tag)
 }
 
-// ExplainBlock returns the verdict for a stored image that the store's Blocklist refuses, or else
-// nil.
-func ExplainBlock(ctx context.Context, store *images.Store, image images.ImageRef) *PullVerdict {
-	blocks := store.Blocklist(ctx)
+// ExplainBlock returns the verdict for an image that the store's Denylist refuses, or else nil.
+func ExplainBlock(ctx context.Context, store *images.Store, image images.ImageRef, isCached bool) *PullVerdict {
+	blocks := store.Denylist(ctx)
 	if blocks.IsEmpty() {
 		return nil
 	}
-	m, err := pulledManifest(ctx, store, image)
-	if err != nil { // Explain reports the error.
+	place := denylist.Place{Repository: image.Repository, IsCached: isCached}
+	if image.Digest == "" {
+		place.Tag = image.Tag
+	}
+	e := blocks.OfName(place, image.Digest)
+	if m, err := pulledManifest(ctx, store, image); err == nil { // Explain reports the error.
+		e = blocks.OfManifest(place, m)
+	}
+	if e == nil {
 		return nil
 	}
-	if err := blocks.Check(m); err != nil {
-		return Blocked(err)
-	}
-	return nil
+	return Blocked(e.Refusal())
 }
 
 // Blocked returns the verdict for a block's refusal.

@@ -22,7 +22,7 @@ var (
 	willRefuse      = problem.Define("pull-rule-will-refuse", problem.Warning)
 	servesUnscanned = problem.Define("pull-rule-unscanned", problem.Warning)
 	needsScans      = problem.Define("pull-rule-needs-scan", problem.Warning)
-	pullsBlocked    = problem.Define("pull-rule-blocking", problem.Warning)
+	pullsStuck      = problem.Define("pull-rule-blocking", problem.Warning)
 	runningRefused  = problem.Define("running-image-refused", problem.Warning)
 )
 
@@ -69,18 +69,18 @@ func (c *Checker) UnscannedProblems(ctx context.Context, grace time.Duration) (l
 	return list, nil
 }
 
-// BlockedProblems reports pulls that have been failing for the period grace, although the rules are
+// StuckPullProblems reports pulls that have been failing for the period grace, although the rules are
 // probably not meant to stop them. See Checker.Record.
-func (c *Checker) BlockedProblems(ctx context.Context, grace time.Duration) (list []problem.Problem, err error) {
-	blocked, err := c.stillBlocked(ctx, grace)
+func (c *Checker) StuckPullProblems(ctx context.Context, grace time.Duration) (list []problem.Problem, err error) {
+	stuck, err := c.stillStuck(ctx, grace)
 	byStatus := make(map[Status][]string)
-	for image, v := range blocked {
+	for image, v := range stuck {
 		byStatus[v.Status] = append(byStatus[v.Status], fmt.Sprintf("%s@%s (rule %q)", image.repository, image.digest, v.Rule))
 	}
 	add := func(status Status, cause, remedy string) {
 		names := slices.Sorted(slices.Values(byStatus[status]))
 		for _, name := range names {
-			p := pullsBlocked.New(cause+name, findReason+remedy).DismissiblePart(name, strings.Join(names, " "))
+			p := pullsStuck.New(cause+name, findReason+remedy).DismissiblePart(name, strings.Join(names, " "))
 			if status == Refused {
 				p = p.AsRefusal()
 			}
@@ -146,7 +146,7 @@ func (c *Checker) refusedImages(ctx context.Context, list []running.Image) (refu
 		case len(violations) == 0:
 		case violations[0].Err != nil:
 			return nil, violations[0].Err
-		case violations[0].Blocks():
+		case violations[0].Refuses():
 			refused = append(refused, fmt.Sprintf("%s (rule %q)", image, violations[0].Rule))
 		}
 	}

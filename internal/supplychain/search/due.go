@@ -9,6 +9,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -138,7 +139,11 @@ func (x *Index) eachImage(ctx context.Context, v *view, f func(image found, used
 	if err != nil {
 		return err
 	}
-	blocks := x.images.Blocklist(ctx)
+	blocks := x.images.Denylist(ctx)
+	blockedConfigs := make(map[digestKey]digest.Digest) // The search index abbreviates them.
+	for d := range blocks.Digests() {
+		blockedConfigs[keyOf(d)] = d
+	}
 	for batch := range slices.Chunk(v.repositories, listBatch) {
 		keys := make([]string, len(batch))
 		for i, r := range batch {
@@ -149,8 +154,10 @@ func (x *Index) eachImage(ctx context.Context, v *view, f func(image found, used
 			return err
 		}
 		for i, r := range batch {
+			place := denylist.Place{Repository: r.name, IsCached: x.opt.Mirrored(r.name)}
 			for j := range r.manifests {
-				if m := &r.manifests[j]; m.isImage && len(blocks.Naming(m.digest)) == 0 {
+				m := &r.manifests[j]
+				if m.isImage && blocks.Of(place, denylist.Identity{Digests: []digest.Digest{m.digest}, Config: blockedConfigs[m.config]}) == nil {
 					f(found{repository: r, manifest: m}, activity{r.name, pulled[i], environments})
 				}
 			}

@@ -23,6 +23,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
@@ -356,8 +357,8 @@ func FuzzQuery(f *testing.F) {
 func TestBlockedImageIsNotDue(t *testing.T) {
 	f := newFixture(t, Options{})
 	bad, good := f.push("app", "bad"), f.push("app", "good")
-	require.NoError(t, f.images.Block(t.Context(), images.Block{Image: images.ImageBlock(bad.Digest)}))
-	require.NoError(t, f.images.ReadBlocks(t.Context()))
+	require.NoError(t, f.images.Block(t.Context(), denylist.Entry{Image: denylist.ImageName(bad.Digest)}))
+	require.NoError(t, f.images.ReadDenylist(t.Context()))
 	due, err := f.Due(t.Context(), everything, 0, "", 10)
 	require.NoError(t, err)
 	require.Equal(t, []DueImage{{"app", good.Digest}}, due.Images)

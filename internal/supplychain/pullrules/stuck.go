@@ -13,19 +13,19 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// maxBlocked limits how many blocked pulls a Checker remembers.
-const maxBlocked = 32
+// maxStuck limits how many stuck pulls a Checker remembers.
+const maxStuck = 32
 
 // history holds the outcomes of the pulls that this process has checked.
 type history struct {
 	served expiring.Map[struct{}] // the pulls that the rules have accepted, by Pull.key
 
 	mu sync.Mutex
-	// blocked holds the pulls that fail although the rules are not meant to stop them, by Pull.key.
-	blocked map[string]blockedPull
+	// stuck holds the pulls that fail although the rules are not meant to stop them, by Pull.key.
+	stuck map[string]stuckPull
 }
 
-type blockedPull struct {
+type stuckPull struct {
 	pull   Pull // without its Manifest, which can be large
 	digest digest.Digest
 	since  time.Time
@@ -35,7 +35,7 @@ func (p Pull) key() string {
 	return p.User.Name + " " + p.Repository + "@" + string(p.Manifest.Digest)
 }
 
-// Record remembers the result of Check for a real pull, for BlockedProblems.
+// Record remembers the result of Check for a real pull, for StuckPullProblems.
 func (c *Checker) Record(p Pull, violations []Violation) {
 	if len(c.config.Load().rulesFor(p)) == 0 {
 		return
@@ -50,22 +50,22 @@ func (c *Checker) Record(p Pull, violations []Violation) {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if _, isKnown := h.blocked[key]; isKnown {
+	if _, isKnown := h.stuck[key]; isKnown {
 		return
 	}
-	if len(h.blocked) == maxBlocked {
+	if len(h.stuck) == maxStuck {
 		// Replace the newest entry, so that the older ones can reach the age of a problem.
 		var newest string
-		for other, b := range h.blocked {
-			if b.since.After(h.blocked[newest].since) {
+		for other, b := range h.stuck {
+			if b.since.After(h.stuck[newest].since) {
 				newest = other
 			}
 		}
-		delete(h.blocked, newest)
+		delete(h.stuck, newest)
 	}
-	blocked := blockedPull{pull: p, digest: p.Manifest.Digest, since: time.Now()}
-	blocked.pull.Manifest = nil
-	h.blocked[key] = blocked
+	stuck := stuckPull{pull: p, digest: p.Manifest.Digest, since: time.Now()}
+	stuck.pull.Manifest = nil
+	h.stuck[key] = stuck
 }
 
 // isUnintended reports whether a violation suggests a fault rather than a bad image: the pull
@@ -79,15 +79,15 @@ func (h *history) isUnintended(key string, v Violation) bool {
 	return v.Status == Refused && wasServed && len(v.Vulnerabilities) == 0
 }
 
-// stillBlocked checks the pulls again that were blocked at least the period grace ago. It returns
+// stillStuck checks the pulls again that were stuck at least the period grace ago. It returns
 // their violations, and forgets the pulls that would now succeed.
-func (c *Checker) stillBlocked(ctx context.Context, grace time.Duration) (map[manifestKey]Violation, error) {
+func (c *Checker) stillStuck(ctx context.Context, grace time.Duration) (map[manifestKey]Violation, error) {
 	h := &c.history
 	h.mu.Lock()
-	blocked := maps.Clone(h.blocked)
+	stuck := maps.Clone(h.stuck)
 	h.mu.Unlock()
 	found := make(map[manifestKey]Violation)
-	for key, b := range blocked {
+	for key, b := range stuck {
 		if time.Since(b.since) < grace {
 			continue
 		}
@@ -100,14 +100,14 @@ func (c *Checker) stillBlocked(ctx context.Context, grace time.Duration) (map[ma
 			continue
 		}
 		h.mu.Lock()
-		delete(h.blocked, key)
+		delete(h.stuck, key)
 		h.mu.Unlock()
 	}
 	return found, nil
 }
 
 // recheck returns the current violations of a pull. A deleted image has none.
-func (c *Checker) recheck(ctx context.Context, b blockedPull) (_ []Violation, err error) {
+func (c *Checker) recheck(ctx context.Context, b stuckPull) (_ []Violation, err error) {
 	b.pull.Manifest, err = c.images.Manifest(ctx, b.pull.Repository, b.digest)
 	if errors.Is(err, images.ErrManifestUnknown) || errors.Is(err, images.ErrNameUnknown) {
 		return nil, nil
