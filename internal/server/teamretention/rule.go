@@ -68,11 +68,31 @@ func (r Rule) Widenings(namespace string, next Rule) (warnings []string) {
 	if len(r.Repositories) > 0 && len(next.Repositories) == 0 {
 		warnings = append(warnings, fmt.Sprintf("the new rule %q covers all of the team's repositories, and no longer only %s", r.Name, strings.Join(r.selection().Below(namespace), ", ")))
 	}
+	if added := beyond(r.Repositories, next.Repositories); len(added) > 0 {
+		more := policy.Selection{Repositories: added}.Below(namespace)
+		warnings = append(warnings, fmt.Sprintf("the new rule %q covers %s, and no longer only %s", r.Name, strings.Join(more, ", "), strings.Join(r.selection().Below(namespace), ", ")))
+	}
+	tags := next.Tags
+	if len(tags) == 0 {
+		tags = []string{"*"}
+	}
+	if added := beyond(r.Tags, tags); len(added) > 0 {
+		warnings = append(warnings, fmt.Sprintf("the new rule %q covers the tags %s, and no longer only %s", r.Name, strings.Join(added, ", "), strings.Join(r.Tags, ", ")))
+	}
 	dropped := slices.DeleteFunc(slices.Clone(r.Except), func(pattern string) bool { return slices.Contains(next.Except, pattern) })
 	if len(dropped) > 0 {
 		warnings = append(warnings, fmt.Sprintf("the new rule %q drops these exceptions: %s", r.Name, strings.Join(dropped, ", ")))
 	}
 	return warnings
+}
+
+// beyond returns the patterns of next that may match more than old, which matches everything if it
+// is empty. It tests each pattern as if it were a name, and ** also as a deep path.
+func beyond(old policy.Patterns, next []string) []string {
+	return slices.DeleteFunc(slices.Clone(next), func(pattern string) bool {
+		isWithin := old.Match(pattern) && old.Match(strings.ReplaceAll(pattern, "**", "*/*/*/*/*/*/*/*"))
+		return len(old) == 0 || slices.Contains(old, pattern) || isWithin
+	})
 }
 
 // compile validates a team's rules, and makes their repositories absolute.

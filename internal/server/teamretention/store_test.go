@@ -227,4 +227,17 @@ func TestWidenings(t *testing.T) {
 		`the new rule "a" covers all of the team's repositories, and no longer only shop/web, shop/api`,
 		`the new rule "a" drops these exceptions: stable`,
 	}, old.Widenings("shop", teamretention.Rule{Except: []string{"v*"}}))
+
+	for _, c := range []struct {
+		old, next string
+		isWider   bool
+	}{
+		{"app", "**", true}, {"app", "app*", true}, {"app", "web", true}, {"app/*", "app/**", true}, {"*", "**", true},
+		{"**", "app/**", false}, {"app/**", "app/*", false}, {"app*", "app", false}, {"{a,b}", "{a,b}", false},
+	} {
+		warnings := teamretention.Rule{Repositories: []string{c.old}}.Widenings("shop", teamretention.Rule{Repositories: []string{c.next}})
+		require.Equal(t, c.isWider, len(warnings) > 0, c)
+	}
+	reviews := teamretention.Rule{Name: "a", Tags: []string{"pr-*"}}
+	require.Equal(t, []string{`the new rule "a" covers the tags *, and no longer only pr-*`}, reviews.Widenings("shop", teamretention.Rule{}))
 }
