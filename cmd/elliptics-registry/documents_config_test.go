@@ -53,7 +53,7 @@ var examplePlaces = map[string]string{
 	"name":                           "auth: {oidc: [{issuer: 'https://example.com', audience: a, %s}]}",
 	"accounts":                       "auth: {%s}",
 	"groups_direct":                  "auth: {oidc: [{name: example, issuer: 'https://gitlab.com', audience: a, claims: {%s}}]}",
-	"signin scopes":                  "auth: {oidc: [{name: example, issuer: 'https://example.com', audience: a, %s}]}",
+	"signin scopes user groups":      "auth: {oidc: [{name: example, issuer: 'https://example.com', audience: a, %s}]}",
 	"config parallelPods auth.teams": helmValues,
 	"fullnameOverride envFrom extraVolumes admins scanner cluster cluster.replicas persistence secretHooks": helmValues,
 	"apiVersion imagePullPolicy on mirrors id_tokens teams registry.example.com":                            otherProgram,

@@ -155,3 +155,32 @@ policy:
 	require.Equal(t, "/ui/repository/shop/app", path)
 	require.Contains(t, page, `value="1"`, "the search")
 }
+
+// tokens.TestModelOfSignIns has the other credentials and histories.
+func TestEarlierSessionFollowsTheLatestSignIn(t *testing.T) {
+	t.Parallel()
+	issuer := oidctest.Start(t, "")
+	address := porttest.Address(t)
+	r := configFile{http: "addr: " + address + "\nhost: http://" + address, elliptics: oneGroup(t), more: fmt.Sprintf(`
+auth:
+  oidc: [{name: company, issuer: '%s', audience: registry, ca: %s, signin: true, groups: groups}]
+policy:
+  access: [{name: admins, admin: ["group:company:admins"]}]
+`, issuer.URL, filetest.Temp(t, "ca.pem", issuer.PEM))}.start(t)
+	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: issuer.CAs}}
+	defer transport.CloseIdleConnections()
+	first, second := r.newBrowser(http.Client{Transport: transport}), r.newBrowser(http.Client{Transport: transport})
+	setGroup := func(group string) {
+		issuer.Person = func() oidctest.Claims { return oidctest.Claims{"sub": "ann", "groups": []string{group}} }
+	}
+
+	setGroup("staff")
+	first.open("/login/with/company?pages")
+	require.NotContains(t, first.open("/ui/access").Text(), "You manage all tokens")
+	setGroup("admins")
+	second.open("/login/with/company?pages")
+	require.Contains(t, first.open("/ui/access?q=company:ann+login").Text(), "<small>added company:admins</small><small>removed company:staff</small>")
+	setGroup("staff")
+	second.open("/login/with/company?pages")
+	require.NotContains(t, first.open("/ui/access").Text(), "You manage all tokens")
+}

@@ -93,6 +93,12 @@ type Record struct {
 	Groups      []string    `json:"groups,omitempty"`      // the groups that an account is given
 	Team        string      `json:"team,omitempty"`        // the team that is changed
 	Role        policy.Role `json:"role,omitempty"`        // the role that a member is given
+	// GroupsAdded and GroupsRemoved compare a sign-in's groups with those of the previous sign-in
+	// under the same user name.
+	GroupsAdded   []string `json:"groups_added,omitempty"`
+	GroupsRemoved []string `json:"groups_removed,omitempty"`
+	// TokenName is the name of the token that was created or revoked.
+	TokenName string `json:"token_name,omitempty"`
 	// Changes names the rules that a reload has added, changed, or removed, or holds the retention
 	// rules that a team has saved.
 	Changes []string `json:"changes,omitempty"`

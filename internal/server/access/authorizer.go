@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
@@ -31,6 +32,8 @@ type Options struct {
 	Sources []Source
 	// Users provides the groups of accounts for each request. It may be nil.
 	Users *Users
+	// SignIns provides the groups of an issuer's users for each request. It may be nil.
+	SignIns SignIns
 	// ReadOnly keeps the Authorizer from storing the last use of accounts.
 	ReadOnly bool
 	// Teams is required if the rules can turn teams on.
@@ -82,7 +85,7 @@ type Authorizer struct {
 }
 
 // login is a cache entry for a successful login. It holds the authenticated identity, and the time
-// at which the password was verified.
+// at which the password was verified. The identity's groups may be outdated; see complete.
 type login struct {
 	id Identity
 	at time.Time
@@ -185,18 +188,26 @@ const homebrewPlaceholder = "QQ=="
 func (a *Authorizer) authenticate(r *http.Request, grace time.Duration) (authentication, error) {
 	s, err := a.checkHeader(r, grace)
 	if err == nil {
-		s.User, err = a.asAccount(r.Context(), s.User)
+		s.Identity, err = a.complete(r.Context(), s.Identity)
 	}
 	return s, err
 }
 
-// asAccount completes a user who has logged in to an account, and records the account's use.
-func (a *Authorizer) asAccount(ctx context.Context, user policy.User) (policy.User, error) {
-	user, err := a.opt.Users.WithGroups(ctx, user)
-	if user.Account != "" && !a.opt.ReadOnly {
-		a.opt.Users.Accounts.RecordUse(user.Account, a.opt.Logger)
+// complete gives an identity the stored groups of its sign-in or its account, and records the
+// account's use. Every request needs this, because sessions, bearer tokens, and cached logins
+// outlive a change of groups.
+func (a *Authorizer) complete(ctx context.Context, id Identity) (_ Identity, err error) {
+	if a.opt.SignIns != nil {
+		id, err = a.opt.SignIns.WithGroups(ctx, id)
+		if err != nil {
+			return id, err
+		}
 	}
-	return user, err
+	id.User, err = a.opt.Users.WithGroups(ctx, id.User)
+	if id.Account != "" && !a.opt.ReadOnly {
+		a.opt.Users.Accounts.RecordUse(id.Account, a.opt.Logger)
+	}
+	return id, err
 }
 
 func (a *Authorizer) checkHeader(r *http.Request, grace time.Duration) (s authentication, err error) {
@@ -472,7 +483,10 @@ func (a *Authorizer) deny(r *http.Request, s authentication, access []api.Access
 		reason, with = reason+"; "+s.GroupsProblem, "; "+s.GroupsProblem
 	}
 	if s.header && want.Type == "repository" {
-		a.audit(r, Record{Action: intendedAction(r, s, want), Denied: true, User: s.Name, Repository: want.Name, Credential: s.Credential, Token: TokenID(s.Credential), Reason: reason})
+		a.audit(r, Record{
+			Action: intendedAction(r, s, want), Denied: true, User: s.Name, Repository: want.Name, Tags: requestedTags(r),
+			Credential: s.Credential, Token: TokenID(s.Credential), Reason: reason,
+		})
 	}
 	if s.Name == "" && (a.opt.External == nil || !s.header) {
 		err := errScheme
@@ -483,6 +497,15 @@ func (a *Authorizer) deny(r *http.Request, s authentication, access []api.Access
 	}
 	a.opt.Refused(r, want.Action+" denied: "+reason)
 	return &api.Refusal{Status: http.StatusForbidden, Message: fmt.Sprintf("%s may not %s here%s", cmp.Or(s.Name, "an anonymous user"), want.Action, with)}
+}
+
+// requestedTags returns the tag in the path of a request for a manifest, or nil.
+func requestedTags(r *http.Request) []string {
+	_, reference, isManifest := strings.CutLast(r.URL.Path, "/manifests/")
+	if !isManifest || images.CheckTag(reference) != nil {
+		return nil
+	}
+	return []string{reference}
 }
 
 // intendedAction returns the action of a denied request for the audit log. A push begins with HEAD

@@ -511,3 +511,16 @@ func TestOutageIsNoDenialInAFormerCache(t *testing.T) {
 	_, text := status(formerCache{err: errors.New("no quorum")})
 	require.Equal(t, "no quorum", text)
 }
+
+func TestDeniedRequestIsRecordedWithItsTag(t *testing.T) {
+	f := newFixture(t, nil)
+	for _, path := range []string{"/v2/bank/manifests/1.2", "/v2/bank/manifests/tags/list"} {
+		r := request("bob:bob")
+		r.URL.Path = path
+		_, err := f.Authorize(r, of("bank", "pull"))
+		require.Error(t, err)
+	}
+	text := filetest.Read(t, f.audit)
+	require.Contains(t, text, `"repository":"bank","tags":["1.2"]`)
+	require.Equal(t, 1, strings.Count(text, `"tags"`))
+}

@@ -29,6 +29,9 @@ type Identity struct {
 	// GroupsProblem explains why some or all of the user's groups are unknown. It is empty if there
 	// is no such problem.
 	GroupsProblem string
+	// FollowsSignIn is true if the groups are those of the user's latest sign-in with an issuer.
+	// Sessions and bearer tokens then omit the groups, and each request gets them from SignIns.
+	FollowsSignIn bool
 }
 
 // ByPassword reports whether the client has logged in with the password of a user or an account.

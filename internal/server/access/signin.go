@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/go-jose/go-jose/v4/jwt"
@@ -35,6 +36,13 @@ type SignOuts interface {
 	SignedOut(ctx context.Context, s Session) (bool, error)
 }
 
+// SignIns stores each person's latest sign-in with an issuer.
+type SignIns interface {
+	// WithGroups replaces the groups of a sign-in's session, or of a personal token from a sign-in,
+	// with those of the person's latest sign-in. It returns other identities unchanged.
+	WithGroups(ctx context.Context, id Identity) (Identity, error)
+}
+
 func sessionOf(secret string, c *claims) Session {
 	sum := sha256.Sum256([]byte(secret))
 	return Session{User: c.Subject, ID: hex.EncodeToString(sum[:16]), Began: c.IssuedAt.Time(), Expires: c.Expiry.Time()}
@@ -58,29 +66,46 @@ func (a *Authorizer) Session(ctx context.Context, id Identity) (string, error) {
 	return session, err
 }
 
+// ErrSessionUnchecked means that a session may be valid, but the storage cannot confirm that now.
+var ErrSessionUnchecked = errors.New("the session cannot be checked now")
+
 // SignedIn returns the identity of a session. It fails if the session was signed out, or if the
-// session's credential or user is no longer valid.
+// session's credential or user is no longer valid. If the storage fails for what may be the session
+// of a sign-in with an issuer, the error wraps ErrSessionUnchecked.
 func (a *Authorizer) SignedIn(ctx context.Context, session string) (Identity, error) {
 	c, err := a.tokens.verify(ctx, sessionAudience, session, time.Now())
-	if err != nil {
+	if errors.Is(err, errToken) {
 		return Identity{}, err
 	}
-	id := c.identity()
+	if err != nil {
+		return Identity{}, fmt.Errorf("%w: %w", ErrSessionUnchecked, err)
+	}
+	id, err := a.checkSession(ctx, c.identity(), sessionOf(session, &c))
+	isOfSignIn := c.FollowsSignIn || strings.HasPrefix(c.Credential, PersonPrefix)
+	isInvalid := errors.Is(err, ErrRefused) || errors.Is(err, ErrUnknown)
+	switch {
+	case err == nil:
+		id.User = a.withTeams(ctx, id.User)
+		return id, nil
+	case isOfSignIn && !isInvalid:
+		return Identity{}, fmt.Errorf("%w: %w", ErrSessionUnchecked, err)
+	}
+	return Identity{}, err
+}
+
+// checkSession completes the identity of a session, unless either has become invalid.
+func (a *Authorizer) checkSession(ctx context.Context, id Identity, s Session) (Identity, error) {
 	if err := a.check(ctx, id); err != nil {
-		return Identity{}, err
+		return id, err
 	}
-	signedOut, err := a.opt.SignOuts.SignedOut(ctx, sessionOf(session, &c))
-	if err == nil && signedOut {
-		err = fmt.Errorf("%w: the session was ended", ErrRefused)
-	}
-	if err == nil {
-		id.User, err = a.asAccount(ctx, id.User)
-	}
+	isSignedOut, err := a.opt.SignOuts.SignedOut(ctx, s)
 	if err != nil {
-		return Identity{}, err
+		return id, err
 	}
-	id.User = a.withTeams(ctx, id.User)
-	return id, nil
+	if isSignedOut {
+		return id, fmt.Errorf("%w: the session was ended", ErrRefused)
+	}
+	return a.complete(ctx, id)
 }
 
 // SignOut invalidates a web session for all registry processes that use the same storage. It does

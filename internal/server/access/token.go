@@ -81,6 +81,7 @@ type claims struct {
 	// standard claim exp, may be earlier.
 	Ends          *jwt.NumericDate `json:"ends,omitempty"`
 	GroupsProblem string           `json:"groups_problem,omitempty"`
+	FollowsSignIn bool             `json:"signin,omitempty"`
 }
 
 // tokens issues and verifies the signed JWTs that represent a client's identity. The signing key is
@@ -138,7 +139,11 @@ func (t *tokens) sign(ctx context.Context, audience jwt.Audience, id Identity, s
 		return "", expires, err
 	}
 	expires = until
-	c := claims{Scopes: scopes, Groups: id.Groups, Delegated: id.Delegated, Limits: id.Limits, Credential: id.Credential, GroupsProblem: id.GroupsProblem}
+	c := claims{Scopes: scopes, Delegated: id.Delegated, Limits: id.Limits, Credential: id.Credential, FollowsSignIn: id.FollowsSignIn}
+	if !id.FollowsSignIn {
+		c.Groups = id.Groups
+		c.GroupsProblem = id.GroupsProblem
+	}
 	if !id.Expires.IsZero() {
 		c.Ends = jwt.NewNumericDate(id.Expires)
 		if id.Expires.Before(expires) {
@@ -198,7 +203,10 @@ func (t *tokens) verify(ctx context.Context, audience jwt.Audience, token string
 }
 
 func (c *claims) identity() Identity {
-	id := Identity{User: policy.User{Name: c.Subject, Groups: c.Groups, Delegated: c.Delegated}, Limits: c.Limits, Credential: c.Credential, GroupsProblem: c.GroupsProblem}
+	id := Identity{
+		User:   policy.User{Name: c.Subject, Groups: c.Groups, Delegated: c.Delegated},
+		Limits: c.Limits, Credential: c.Credential, GroupsProblem: c.GroupsProblem, FollowsSignIn: c.FollowsSignIn,
+	}
 	if c.Ends != nil {
 		id.Expires = c.Ends.Time()
 	}

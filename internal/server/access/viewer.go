@@ -78,6 +78,8 @@ type Viewer struct {
 	// Refused is the reason why the Authorization header was rejected, or "".
 	Refused     string
 	RefusedCode apicode.Code // default: apicode.Unauthorized
+	// IsUnchecked is true if the viewer is anonymous only because of ErrSessionUnchecked.
+	IsUnchecked bool
 }
 
 // MayPull reports whether the viewer may see a repository.

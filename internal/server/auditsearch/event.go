@@ -36,7 +36,10 @@ type Event struct {
 	Token   string        `json:"token,omitempty"`   // the ID of the token that the client has used
 	// The password or token of a login or a denial, or the token that was created or revoked, as in
 	// token:ID.
-	Credential string `json:"credential,omitempty"`
+	Credential    string   `json:"credential,omitempty"`
+	TokenName     string   `json:"token_name,omitempty"`     // the name of the token that was created or revoked
+	GroupsAdded   []string `json:"groups_added,omitempty"`   // the groups that a sign-in has added
+	GroupsRemoved []string `json:"groups_removed,omitempty"` // the groups that a sign-in has removed
 	// The machine that has recorded the event. A single server has no name.
 	Machine string `json:"machine,omitempty"`
 	Image   string `json:"-"` // REPOSITORY@DIGEST, or "" if the event has no valid one
@@ -48,6 +51,7 @@ func EventOf(r trail.Entry) Event {
 		Time: r.Time, User: r.User, Client: r.Client, Action: r.Action, Denied: r.Denied, Failed: !r.Denied && r.Reason != "",
 		What: r.Repository, From: r.From, Rule: r.Rule, Token: r.Token, Credential: r.Credential,
 		Machine: r.Machine, Tags: r.Tags, Digest: r.Digest, Request: r.Request,
+		TokenName: r.TokenName, GroupsAdded: r.GroupsAdded, GroupsRemoved: r.GroupsRemoved,
 	}
 	if r.Denied {
 		e.Reason = r.Reason

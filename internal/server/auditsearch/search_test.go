@@ -155,3 +155,14 @@ func TestPulledBy(t *testing.T) {
 func TestPageNamesOnlyTheLatestStops(t *testing.T) {
 	require.Equal(t, "The server was stopped e, d, c, and in 2 earlier periods.", describeStops([]string{"e", "d", "c", "b", "a"}))
 }
+
+func TestSearchFindsTokensByNameAndSignInsByGroup(t *testing.T) {
+	s := newSearcher(t,
+		access.Record{Action: "token revoke", User: "ann", For: "robot:ci", TokenName: "Nightly build"},
+		access.Record{Action: "login", User: "company:ann", GroupsAdded: []string{"company:staff"}},
+		access.Record{Action: "login", User: "company:ann", GroupsRemoved: []string{"company:staff"}},
+	)
+	for search, want := range map[string]string{"nightly": "0", "company:ann login": "12", "added company:staff": "1", "removed staff": "2"} {
+		require.Equal(t, want, find(t, s, search), search)
+	}
+}

@@ -74,12 +74,18 @@ func (list words) hints() (hints [][]string) {
 
 // match reports whether a record has all of the words.
 func (list words) match(e trail.Entry) bool {
-	if len(list) == 0 {
-		return true
-	}
-	text := textOf(e)
+	return len(list) == 0 || list.areIn(e.Record, textOf(e))
+}
+
+// Matches applies a search to a record whose row is not that of the audit log. The caller omits the
+// fields that its viewer may not see, and passes the row's texts.
+func Matches(search string, r access.Record, texts ...string) bool {
+	return parseWords(strings.Fields(strings.ToLower(search))).areIn(r, strings.ToLower(strings.Join(texts, " ")))
+}
+
+func (list words) areIn(r access.Record, text string) bool {
 	for _, w := range list {
-		if !mentions(e.Record, text, w.text) && !w.isIDIn(e.Record) && !w.isImageIn(e.Record, text) {
+		if !mentions(r, text, w.text) && !w.isIDIn(r) && !w.isImageIn(r, text) {
 			return false
 		}
 	}
@@ -100,7 +106,7 @@ func mentions(r access.Record, text, part string) bool {
 // textOf returns what a row prints, and the record's other names, without the IDs.
 func textOf(entry trail.Entry) string {
 	e := EventOf(entry)
-	parts := []string{e.Actor(), e.Client, e.Action, e.What, e.Rule, e.Reason}
+	parts := []string{e.Actor(), e.Client, e.Action, e.What, e.Rule, e.Reason, e.TokenName}
 	parts = append(parts, entry.Repository, entry.For, entry.Team, entry.Source, entry.Environment, entry.Problem)
 	for _, tag := range entry.Tags {
 		parts = append(parts, entry.Repository+":"+tag)
@@ -113,6 +119,12 @@ func textOf(entry trail.Entry) string {
 	}
 	if e.From != "" {
 		parts = append(parts, "copied from", e.From)
+	}
+	if len(e.GroupsAdded) > 0 {
+		parts = append(append(parts, "added"), e.GroupsAdded...)
+	}
+	if len(e.GroupsRemoved) > 0 {
+		parts = append(append(parts, "removed"), e.GroupsRemoved...)
 	}
 	if e.Machine != "" {
 		parts = append(parts, "on", e.Machine)

@@ -135,7 +135,7 @@ func newAuthorizer(methods *Methods, stored *tokens.Store, parts Options) *acces
 	}
 	opt := access.Options{
 		Rules: s.Policy.Access, Sources: append([]access.Source{stored}, methods.sources...), Users: methods.Users, External: methods.external,
-		Secret: parts.Secret, SignOuts: stored, Teams: stored.Teams(), Host: parts.PublicURL, Prefix: s.Config.HTTP.Prefix, Audit: parts.Audit, Logger: parts.Log,
+		Secret: parts.Secret, SignIns: stored, SignOuts: stored, Teams: stored.Teams(), Host: parts.PublicURL, Prefix: s.Config.HTTP.Prefix, Audit: parts.Audit, Logger: parts.Log,
 		ReadOnly:      options.ReadOnly(s.Config),
 		Client:        func(r *http.Request) string { return observe.ExchangeOf(r).Client },
 		ID:            func(r *http.Request) string { return observe.ExchangeOf(r).ID },

@@ -67,7 +67,12 @@ func (s *Sessions) Viewer(r *http.Request) *access.Viewer {
 	isStranger := !v.Users && !IsLocal(r)
 	switch {
 	case v.Users:
-		id, v.Refused = s.identify(r)
+		var err error
+		id, err = s.sessionOf(r)
+		if id.Name == "" && r.Header.Get("Authorization") != "" {
+			id, v.Refused = s.identify(r)
+		}
+		v.IsUnchecked = id.Name == "" && errors.Is(err, access.ErrSessionUnchecked)
 		if v.Refused == loginUnchecked {
 			v.RefusedCode = apicode.LoginUnchecked
 		}
@@ -121,17 +126,24 @@ func (s *Sessions) Viewer(r *http.Request) *access.Viewer {
 
 const loginUnchecked = "the login cannot be checked now: try again later"
 
-// identify authenticates a request by its session cookie or its Authorization header. If the header
-// is rejected, identify returns the reason.
+// sessionOf returns the identity of a request's session, which is anonymous without a valid cookie.
+func (s *Sessions) sessionOf(r *http.Request) (access.Identity, error) {
+	cookies := r.CookiesNamed(sessionCookie)
+	if len(cookies) == 0 {
+		return access.Identity{}, nil
+	}
+	id, err := s.authorizer.SignedIn(r.Context(), cookies[0].Value)
+	if errors.Is(err, access.ErrSessionUnchecked) {
+		s.log.Error("cannot check a login", "error", err)
+	} else if err != nil {
+		s.log.Debug("invalid session", "remote", r.RemoteAddr, "error", err)
+	}
+	return id, err
+}
+
+// identify authenticates a request by its Authorization header. If the header is rejected, identify
+// returns the reason.
 func (s *Sessions) identify(r *http.Request) (id access.Identity, refused string) {
-	if cookie, err := r.Cookie(sessionCookie); err == nil {
-		if id, err = s.authorizer.SignedIn(r.Context(), cookie.Value); err != nil {
-			s.log.Debug("invalid session", "remote", r.RemoteAddr, "error", err)
-		}
-	}
-	if id.Name != "" || r.Header.Get("Authorization") == "" {
-		return id, ""
-	}
 	id, err := s.authorizer.Identify(r)
 	var refusal *api.Refusal
 	switch {

@@ -75,10 +75,10 @@ func newSignIn(issuers *oidc.Source, a *access.Authorizer, stored *tokens.Store,
 			}
 			return err
 		},
-		OnToken: func(r *http.Request, t tokens.Token) {
+		Audit: func(r *http.Request, record access.Record) {
 			x := observe.ExchangeOf(r)
-			x.User = t.By
-			opt.Audit.Write(x.Attribute(access.Record{Action: access.ActionTokenCreate, User: t.By, Credential: t.Credential(), For: t.For.Name}))
+			x.User = record.User
+			opt.Audit.Write(x.Attribute(record))
 		},
 	})
 }

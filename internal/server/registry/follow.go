@@ -93,7 +93,9 @@ func (h *Registry) mergeTokens(source string) func(context.Context, []byte) erro
 			if revoked {
 				action = access.ActionTokenRevoke
 			}
-			h.Audit.Write(access.Record{Action: action, User: images.FollowActor(source), Credential: t.Credential(), For: t.For.Name})
+			record := t.Record(action)
+			record.User = images.FollowActor(source)
+			h.Audit.Write(record)
 		})
 	}
 }

@@ -117,10 +117,10 @@ func TestAPreviewKeepsTheTypedRule(t *testing.T) {
 
 func TestARobotsTokenTakesShortNames(t *testing.T) {
 	s := newFormSite(t)
-	body := s.script("tokens/create", "for=robot:ci@shop&repositories=app,teams/shop/web,base/**")
+	body := s.script("tokens/create", "for=robot:ci@shop&repositories=app,teams/shop/web,app/**,teams/bank/**")
 	var v Access
 	s.view("/ui/access", &v)
-	require.ElementsMatch(t, []string{"teams/shop/app", "teams/shop/web", "base/**"}, v.Tokens[0].Repositories)
+	require.ElementsMatch(t, []string{"teams/shop/app", "teams/shop/web", "teams/shop/app/**", "teams/bank/**"}, v.Tokens[0].Repositories)
 	require.Contains(t, body, "<small>created <time")
 }
 

@@ -146,7 +146,7 @@ func TestOnlyAdministratorsChangeMirrorAndEnvironments(t *testing.T) {
 			require.Contains(t, body, message, path)
 		}
 		requireRefused(everything("alice"), http.StatusForbidden, "another site", "Sec-Fetch-Site", "cross-site")
-		requireRefused(access.Viewer{Users: true, May: user.May}, http.StatusUnauthorized, "requires a login")
+		requireRefused(access.Viewer{Users: true, May: user.May}, http.StatusUnauthorized, "Sign in to continue.")
 		requireRefused(user, http.StatusForbidden, "requires the admin permission")
 		requireRefused(readOnly, http.StatusForbidden, "read-only")
 	}

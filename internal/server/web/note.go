@@ -236,13 +236,16 @@ func confirm[Result any](h *Handler, r *route.Request, path, message string, res
 	return &route.Reply[Result]{Result: result, Page: h.confirmed(r, path, message, result)}
 }
 
-// withWarnings joins a confirmation and as many warnings as fit into a flash message.
+// withWarnings joins a confirmation and as many warnings as fit into a flash message. Each warning
+// after the first gets its own sentence. A warning may begin with a name, so it is not capitalized.
 func withWarnings(message string, warnings []string) string {
+	separator := "; "
 	for i, warning := range warnings {
 		if len(url.QueryEscape(message+warning)) > maxNote/2 {
 			return message + "; and " + many(len(warnings)-i, "more warning") + "."
 		}
-		message += "; " + warning
+		message += separator + warning
+		separator = ". Also, "
 	}
 	return message + "."
 }

@@ -2398,6 +2398,9 @@ components:
         request: {type: string, description: The ID of the request in the access log.}
         token: {type: string, description: The ID of the token that the client has used.}
         credential: {type: string, description: 'The password or token of a login or a denial, or the token that was created or revoked, as in token:ID.'}
+        token_name: {type: string, description: The name of the token that was created or revoked.}
+        groups_added: {items: {type: string}, type: array, description: The groups that a sign-in has added.}
+        groups_removed: {items: {type: string}, type: array, description: The groups that a sign-in has removed.}
         machine: {type: string, description: The machine that has recorded the event. A single server has no name.}
       type: object
       required: [time, action]

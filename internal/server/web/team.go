@@ -207,9 +207,7 @@ func (h *Handler) teamHome(r *route.Request) (*route.Page, error) {
 		return nil, err
 	}
 
-	var sizes teamSizes
-	sizes, v.Calculated = h.readTeamSizes(r, func(name string) bool { return name == t.Name && !v.Suspended }, &v.Notices)
-	v.Bytes = sizes.bytesOf(v.Team)
+	h.addTeamSize(r, v)
 	quotas, err := h.opt.Usage.QuotasOf(r.Context(), t.Namespace)
 	h.noteUnread(&v.Notices, "The quotas", err)
 	for i := range quotas {

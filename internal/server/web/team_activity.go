@@ -2,6 +2,7 @@ package web
 
 import (
 	"cmp"
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -135,7 +136,8 @@ func (q activityQuery) matches(team string, e TeamEvent) bool {
 		texts = append(texts, e.Repository+":"+tag)
 	}
 	row := describeEvent(team, e)
-	return matchesFilter(q.Filter, append(texts, row.Before, row.Object, row.After)...)
+	visible := access.Record{Repository: e.Repository, Tags: e.Tags, Digest: e.Digest}
+	return auditsearch.Matches(fmt.Sprintf("%.200s", q.Filter), visible, append(texts, row.Before, row.Object, row.After)...)
 }
 
 func (h *Handler) readActivity(r *route.Request, t *teams.Team, q activityQuery) (*TeamActivity, error) {

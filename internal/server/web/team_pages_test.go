@@ -226,7 +226,8 @@ func TestUsersOfAnIssuerWithoutASignInAreMarked(t *testing.T) {
 		members[name] = policy.Lead
 	}
 	s.createTeam("shop", members)
-	require.NoError(t, s.handler.opt.Tokens.SignedIn(t.Context(), access.Identity{User: policy.User{Name: "company:bob"}}))
+	_, err := s.handler.opt.Tokens.SignedIn(t.Context(), access.Identity{User: policy.User{Name: "company:bob"}})
+	require.NoError(t, err)
 	s.signIn("lea")
 	require.Equal(t, []string{"company:bbo"}, matches(`(.*) <span[^>]*>no sign-in recorded`, s.expect(http.StatusOK, "/ui/team/shop/members")))
 }
@@ -273,4 +274,76 @@ func TestActivityKeepsEveryChangeOfATag(t *testing.T) {
 			require.Equal(t, changesOf(events, tag), changesOf(joinPushes(events), tag), "%s in %v", tag, events)
 		}
 	}
+}
+
+func TestActivityFilterMatchesWholeTags(t *testing.T) {
+	push := TeamEvent{Action: access.Push, User: "ann", Repository: "shop/api", Tags: []string{"1.20"}}
+	for filter, want := range map[string]bool{"api:1.2": false, "ann API:1.20": true, "1.2": true} {
+		require.Equal(t, want, activityQuery{Filter: filter}.matches("shop", push), filter)
+	}
+}
+
+func TestPeopleLinksOnlyToVisibleTeams(t *testing.T) {
+	s := newSite(t)
+	s.withTeams("eve", "dev")
+	s.createTeam("shop", map[string]policy.Role{"eve": policy.Reader})
+	s.createTeam("teams/bank", map[string]policy.Role{"dev": policy.Developer})
+	s.signIn("eve")
+	s.people.viewer.Auditor = true
+	page := s.expect(http.StatusOK, "/ui/people")
+	require.Contains(t, page, "<div>bank ")
+	require.Equal(t, []string{"shop"}, matches(`class="do" href="/ui/team/(\w+)"`, page))
+}
+
+func TestRelativePatternsOfARobotsToken(t *testing.T) {
+	rules := &policy.Access{TeamPrefix: "teams", Rules: []policy.AccessRule{{Repositories: policy.Patterns{"base/go", "{user}/**"}}}}
+	for _, pattern := range []string{"app", "my.app", "app-*", "app/**", "sub/app", "base"} {
+		require.True(t, isRelative(rules, pattern), pattern)
+	}
+	for _, pattern := range []string{"**", "teams/bank/app", "base/*", "docker.io/library/alpine", "not valid"} {
+		require.False(t, isRelative(rules, pattern), pattern)
+	}
+}
+
+func TestTeamSizeDoesNotPredateItsRepositories(t *testing.T) {
+	s := newSite(t)
+	s.withTeams("dev")
+	s.createTeam("shop", map[string]policy.Role{"dev": policy.Developer})
+	s.signIn("dev")
+	require.NoError(t, s.handler.reports.Space.Get(t.Context(), time.Minute).Err)
+	s.image("shop/app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("layer")}, "1")
+	s.handler.Changed("shop/app")
+	var home TeamPage
+	s.view("/ui/team/shop", &home)
+	require.NotEqual(t, new(int64(0)), home.Bytes)
+	require.Len(t, home.Repositories, 1)
+}
+
+func TestTokensOfAFormerLeadShareOneWarning(t *testing.T) {
+	s := newSite(t)
+	s.withTeams("lea", "max")
+	shop := s.createTeam("shop", map[string]policy.Role{"lea": policy.Lead, "max": policy.Lead, "robot:ci@shop": policy.Developer})
+	for range 7 {
+		_, _, err := s.handler.opt.Tokens.Create(t.Context(), tokens.Token{For: policy.User{Name: "robot:ci@shop"}, By: "lea", Expires: time.Now().Add(time.Hour)})
+		require.NoError(t, err)
+	}
+	current, err := s.handler.opt.Teams.Read(t.Context())
+	require.NoError(t, err)
+	warnings := s.handler.leftByLead(t.Context(), current.Find(shop.Name), "lea")
+	require.Len(t, warnings, 1)
+	require.Contains(t, warnings[0], "7 tokens of robot:ci@shop, which lea has created")
+}
+
+func TestViewerWithoutAUsableSession(t *testing.T) {
+	s := newSite(t)
+	s.withTeams()
+	s.people.viewer = access.Viewer{Users: true, May: func(string, string) bool { return false }}
+	require.Contains(t, s.expect(http.StatusUnauthorized, "/ui/team/shop"), "Sign in to continue.")
+
+	s.people.viewer.IsUnchecked = true
+	for _, path := range []string{"/ui/", "/ui/people", "/ui/team/shop"} {
+		s.expect(http.StatusServiceUnavailable, path)
+		s.expect(http.StatusServiceUnavailable, path, "Accept", "application/json")
+	}
+	s.expect(http.StatusOK, "/ui/login")
 }

@@ -44,6 +44,24 @@ func (h *Handler) readTeamSizes(r *route.Request, selected func(team string) boo
 	return h.sumByTeam(report.Value.Shares, selected), report.At
 }
 
+// addTeamSize adds the size to a team's overview. A cached size must not contradict the list of
+// repositories below it, so it is recalculated, or else omitted, if it predates all of them.
+func (h *Handler) addTeamSize(r *route.Request, v *TeamPage) {
+	isShown := func(name string) bool { return name == v.Name && !v.Suspended }
+	isOutdated := func(sizes teamSizes) bool {
+		return sizes != nil && !v.Suspended && len(v.Repositories) > 0 && sizes[v.Name].Repositories == 0
+	}
+	sizes, calculated := h.readTeamSizes(r, isShown, &v.Notices)
+	if isOutdated(sizes) {
+		h.reports.Space.Expire(0)
+		sizes, calculated = h.readTeamSizes(r, isShown, &v.Notices)
+	}
+	if !isOutdated(sizes) {
+		v.Bytes = sizes.bytesOf(v.Team)
+		v.Calculated = calculated
+	}
+}
+
 // sumByTeam adds up the repositories of each selected team. Data that they share counts once.
 func (h *Handler) sumByTeam(shares *usage.Shares, selected func(team string) bool) teamSizes {
 	if !shares.Complete {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -58,24 +57,39 @@ func (h *Handler) createToken(r *route.Request, request ops.CreateTokenRequest) 
 	})
 }
 
-// shortName matches a repository's name without a slash, which can have one wildcard.
-var shortName = regexp.MustCompile(`^[a-z0-9._-]*\*?[a-z0-9._-]*$`)
-
-// withinTeam completes the short names of repositories, such as "app", for the token of a team's
-// robot. It keeps a name that the robot may pull as it is written.
+// withinTeam completes relative patterns, such as "app" or "app/**", for the token of a team's
+// robot. It keeps a pattern that the robot may pull as it is written.
 func (h *Handler) withinTeam(r *route.Request, owner string, patterns []string) []string {
+	rules := h.accessRules()
 	_, team, isOfTeam := policy.ParseTeamRobot(owner)
-	if !isOfTeam || !h.accessRules().HasTeams() {
+	if !isOfTeam || !rules.HasTeams() {
 		return patterns
 	}
 	robot := policy.User{Name: owner, TeamSource: h.opt.Teams.Lookup(r.Context())}
 	for i, pattern := range patterns {
-		_, isPullable := h.accessRules().Allows(robot, pattern, policy.Pull)
-		if !isPullable && shortName.MatchString(pattern) {
-			patterns[i] = h.accessRules().NamespaceOf(team) + "/" + pattern
+		_, isPullable := rules.Allows(robot, pattern, policy.Pull)
+		if !isPullable && isRelative(rules, pattern) {
+			patterns[i] = rules.NamespaceOf(team) + "/" + pattern
 		}
 	}
 	return patterns
+}
+
+// isRelative reports whether a pattern is valid, and begins neither with **, nor with a registry's
+// host name, nor with a namespace of a team or of an access rule.
+func isRelative(rules *policy.Access, pattern string) bool {
+	if policy.CheckRepositories(pattern) != nil || strings.HasPrefix(pattern, "**") {
+		return false
+	}
+	first, _, hasSlash := strings.Cut(pattern, "/")
+	if !hasSlash {
+		return true
+	}
+	_, isOfTeam := rules.TeamName(pattern)
+	isOfRule := slices.ContainsFunc(rules.Rules, func(rule policy.AccessRule) bool {
+		return slices.ContainsFunc(rule.Repositories, func(other string) bool { return strings.HasPrefix(other, first+"/") })
+	})
+	return !isOfTeam && !isOfRule && !strings.Contains(first, ".")
 }
 
 func (h *Handler) rotateToken(r *route.Request, request ops.TokenRequest) (*route.Reply[ops.NewToken], error) {

@@ -109,14 +109,15 @@ func isName(s string) bool {
 		!strings.ContainsFunc(s, func(r rune) bool { return !unicode.IsPrint(r) })
 }
 
-// maxToken is the maximum length of an OIDC token in bytes.
+// maxToken is the maximum length in bytes of an OIDC token that is sent as a password. The token of
+// a sign-in travels in no header, so only maxResponse limits it.
 const maxToken = 32 << 10
 
 // issuerOf returns the issuer and the key ID from a password that looks like an OIDC token. It does
 // not verify either value.
 func issuerOf(password string) (issuer, keyID string, ok bool) {
 	parts := strings.Split(password, ".")
-	if len(parts) != 3 || len(password) > maxToken {
+	if len(parts) != 3 {
 		return "", "", false
 	}
 	var header struct {

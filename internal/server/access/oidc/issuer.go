@@ -46,9 +46,10 @@ type Issuer struct {
 
 // checkClaims returns a refusal unless a token has the required claims.
 func (i *Issuer) checkClaims(c claims) error {
-	for name, wanted := range i.Claims {
-		if has := c.texts(name); !slices.ContainsFunc(has, func(v string) bool { return slices.Contains(wanted, v) }) {
-			return i.refusal(fmt.Sprintf("claim %s is %q, but must be one of %q", name, has, wanted))
+	for _, name := range slices.Sorted(maps.Keys(i.Claims)) {
+		has, wanted := c.texts(name), i.Claims[name]
+		if !slices.ContainsFunc(has, func(v string) bool { return slices.Contains(wanted, v) }) {
+			return claimError(c, name, "claims", i.refusal(fmt.Sprintf("claim %s is %q, but must be one of %q", name, has, wanted)))
 		}
 	}
 	return nil
@@ -56,21 +57,19 @@ func (i *Issuer) checkClaims(c claims) error {
 
 // identity returns the user that verified claims identify.
 func (i *Issuer) identity(c claims) (id access.Identity, err error) {
-	refused := func(format string, args ...any) (access.Identity, error) {
-		return access.Identity{}, i.refusal(fmt.Sprintf(format, args...))
-	}
 	if err := i.checkClaims(c); err != nil {
 		return id, err
 	}
 	claim := i.userClaim()
 	user := c.texts(claim)
 	if len(user) != 1 || !isName(user[0]) {
-		return refused("claim %s is %q, which is not a valid user name", claim, user)
+		return id, claimError(c, claim, "user", i.refusal(fmt.Sprintf("claim %s is %q, which is not a valid user name", claim, user)))
 	}
 	// Some issuers let users enter any email address, so accept an email address only if the issuer
 	// has verified it.
 	if verified := c.texts("email_verified"); claim == "email" && !slices.Equal(verified, []string{"true"}) {
-		return refused("claim email is not verified; if the issuer does not verify addresses, use another claim for the user name")
+		refusal := i.refusal("claim email is not verified; if the issuer does not verify addresses, use another claim for the user name")
+		return id, claimError(c, "email_verified", "user", refusal)
 	}
 	id.User = policy.User{Name: i.Name + ":" + user[0]}
 	if i.Groups != "" {

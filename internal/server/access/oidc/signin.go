@@ -63,11 +63,16 @@ func (s *Source) Finish(ctx context.Context, flow Flow, callback, code, state st
 	}
 	ctx = oidc.ClientContext(ctx, i.provider.client)
 	token, err := oauth.Exchange(ctx, code, oauth2.VerifierOption(flow.Verifier))
-	i.isSecretRefused.Store(blamesClient(err) && refusesBasicLogin(ctx, oauth, code, flow))
+	isSecretRefused := blamesClient(err) && refusesBasicLogin(ctx, oauth, code, flow)
+	i.isSecretRefused.Store(isSecretRefused)
 	var refused *oauth2.RetrieveError
 	switch {
 	case errors.As(err, &refused) && refused.ErrorCode != "":
-		return id, fmt.Errorf("%w: issuer %s: %s", access.ErrRefused, i.Name, clip.Line(refused.ErrorCode+" "+refused.ErrorDescription, maxQuoted))
+		err = fmt.Errorf("%w: issuer %s: %s", access.ErrRefused, i.Name, clip.Line(refused.ErrorCode+" "+refused.ErrorDescription, maxQuoted))
+		if isSecretRefused {
+			err = &MismatchError{Cause: "The issuer has refused the registry's client secret.", Key: "clientsecret", Err: err}
+		}
+		return id, err
 	case err != nil:
 		return id, &unavailableError{i.URL, err.Error()}
 	}
@@ -82,6 +87,9 @@ func (s *Source) Finish(ctx context.Context, flow Flow, callback, code, state st
 		}
 	}()
 	idToken, c, err := i.verify(ctx, raw, keyID)
+	if errors.Is(err, access.ErrRefused) {
+		return id, i.blameStandardClaim(raw, err)
+	}
 	if err != nil {
 		return id, err
 	}
@@ -93,6 +101,7 @@ func (s *Source) Finish(ctx context.Context, flow Flow, callback, code, state st
 	}
 	if id, err = i.identify(idToken, c); err == nil {
 		id.Credential = access.PersonOf(i.URL, idToken.Subject)
+		id.FollowsSignIn = true
 	}
 	return id, err
 }

@@ -105,6 +105,9 @@ func (s *Source) Login(ctx context.Context, _, password string) (access.Identity
 	// Basic authentication splits the credentials at the first colon. With the user name
 	// "github:acme/app", the password therefore arrives as "acme/app:TOKEN". Keep only the token.
 	password = password[strings.LastIndexByte(password, ':')+1:]
+	if len(password) > maxToken {
+		return access.Identity{}, access.ErrUnknown
+	}
 	url, keyID, ok := issuerOf(password)
 	if !ok {
 		return access.Identity{}, access.ErrUnknown

@@ -134,10 +134,21 @@ func (o Operator) LeftTokens(ctx context.Context, isCreator, isRobot func(name s
 	if err != nil {
 		warnings = append(warnings, "some tokens could not be read, so check who has created those of robots")
 	}
+	type origin struct{ robot, creator string }
+	var origins []origin
+	ids := make(map[origin][]string)
 	for _, t := range list {
-		if isCreator(t.By) && !t.Ended {
-			warnings = append(warnings, tokens.LeftBehind(t.ID, t.For.Name, t.By))
+		if !isCreator(t.By) || t.Ended {
+			continue
 		}
+		from := origin{t.For.Name, t.By}
+		if ids[from] == nil {
+			origins = append(origins, from)
+		}
+		ids[from] = append(ids[from], t.ID)
+	}
+	for _, from := range origins {
+		warnings = append(warnings, tokens.LeftBehind(ids[from], from.robot, from.creator))
 	}
 	return warnings
 }

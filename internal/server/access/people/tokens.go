@@ -91,7 +91,7 @@ func (o Operator) issue(ctx context.Context, wanted tokens.Request, authorize Au
 	if err != nil {
 		return ops.NewToken{}, err
 	}
-	o.Audit(access.Record{Action: access.ActionTokenCreate, Credential: t.Credential(), For: t.For.Name})
+	o.Audit(t.Record(access.ActionTokenCreate))
 	return ops.NewToken{Token: o.describe(t), Secret: secret}, nil
 }
 
@@ -101,7 +101,7 @@ func (o Operator) RevokeToken(ctx context.Context, idOrSecret string) (ops.Token
 	if err != nil {
 		return ops.Token{}, err
 	}
-	o.Audit(access.Record{Action: access.ActionTokenRevoke, Credential: t.Credential(), For: t.For.Name})
+	o.Audit(t.Record(access.ActionTokenRevoke))
 	t.Ended = true
 	return o.describe(t), nil
 }

@@ -67,7 +67,7 @@ func (h *Handler) exchange(w http.ResponseWriter, r *http.Request) {
 		refuse(w, http.StatusServiceUnavailable, route.StorageMessage(err))
 		return
 	}
-	h.opt.OnToken(r, made)
+	h.auditToken(r, made)
 	if strings.Contains(r.Header.Get("Accept"), "application/json") {
 		w.Header().Set("Content-Type", "application/json")
 		_ = json.NewEncoder(w).Encode(struct {

@@ -15,7 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
-// Options configure a Handler. All fields except Session and OnToken are required.
+// Options configure a Handler. All fields except Session and Audit are required.
 type Options struct {
 	Issuers *oidc.Source
 	Tokens  *tokens.Store
@@ -28,9 +28,9 @@ type Options struct {
 	// Session starts a session on the web pages for a person who has just signed in with an issuer.
 	// If it is nil, no session is started.
 	Session func(w http.ResponseWriter, r *http.Request, person access.Identity) error
-	// OnToken is called for each new token.
-	OnToken func(r *http.Request, t tokens.Token)
-	Logger  *slog.Logger
+	// Audit gets the record of each sign-in and of each new token.
+	Audit  func(r *http.Request, record access.Record)
+	Logger *slog.Logger
 }
 
 // Path is the common prefix of the paths that a Handler serves, relative to the registry's address.
@@ -53,8 +53,8 @@ func New(opt Options) *Handler {
 	if opt.Session == nil {
 		opt.Session = func(http.ResponseWriter, *http.Request, access.Identity) error { return nil }
 	}
-	if opt.OnToken == nil {
-		opt.OnToken = func(*http.Request, tokens.Token) {}
+	if opt.Audit == nil {
+		opt.Audit = func(*http.Request, access.Record) {}
 	}
 	h := &Handler{opt: opt, mux: http.NewServeMux(), cookies: cookies{opt.Host.Scheme == "https"}, finishing: make(chan struct{}, maxFinishing)}
 	h.mux.HandleFunc("GET "+Path, h.choose)
@@ -166,7 +166,10 @@ func (h *Handler) callback(w http.ResponseWriter, r *http.Request) {
 		h.fail(w, r, err)
 		return
 	}
-	if err := h.opt.Tokens.SignedIn(r.Context(), id); err != nil {
+	changes, err := h.opt.Tokens.SignedIn(r.Context(), id)
+	record := access.Record{Action: access.ActionLogin, User: id.Name, Credential: id.Credential, GroupsAdded: changes.Added, GroupsRemoved: changes.Removed}
+	h.opt.Audit(r, record.WithOutcome(err))
+	if err != nil {
 		h.fail(w, r, storageError{err})
 		return
 	}
@@ -184,11 +187,17 @@ func (h *Handler) callback(w http.ResponseWriter, r *http.Request) {
 		h.fail(w, r, storageError{err})
 		return
 	}
-	h.opt.OnToken(r, made)
+	h.auditToken(r, made)
 	h.send(w, r, http.StatusOK, page{
 		User: id.Name, Groups: id.Groups, GroupsProblem: id.GroupsProblem,
 		Secret: secret, Days: int(tokens.SignInLifetime / (24 * time.Hour)),
 	})
+}
+
+func (h *Handler) auditToken(r *http.Request, t tokens.Token) {
+	record := t.Record(access.ActionTokenCreate)
+	record.User = t.By
+	h.opt.Audit(r, record)
 }
 
 // storageError is a failure after the issuer has confirmed a sign-in.
@@ -202,9 +211,9 @@ func (h *Handler) fail(w http.ResponseWriter, r *http.Request, err error) {
 	switch {
 	case errors.Is(err, oidc.ErrNoIssuer):
 		status, p.Problem = http.StatusNotFound, "Unknown issuer."
-	case errors.Is(err, access.ErrRefused), errors.Is(err, tokens.ErrInvalid):
+	case errors.Is(err, access.ErrRefused), errors.Is(err, tokens.ErrInvalid), errors.Is(err, tokens.ErrTooManyGroups):
 		h.opt.Logger.Warn("sign-in refused", "remote", r.RemoteAddr, "error", err)
-		p.Problem = "The issuer did not confirm your sign-in, or it took too long. Please try again."
+		p.Problem = explainRefusal(err)
 	case errors.As(err, new(storageError)):
 		h.opt.Logger.Error("cannot store a sign-in", "error", err)
 		status, p.Problem = http.StatusServiceUnavailable, route.StorageMessage(err)
@@ -213,4 +222,18 @@ func (h *Handler) fail(w http.ResponseWriter, r *http.Request, err error) {
 		status, p.Problem = http.StatusServiceUnavailable, "The issuer is unavailable, or the registry is busy. Please try again later."
 	}
 	h.send(w, r, status, p)
+}
+
+// explainRefusal tells the person whose sign-in was refused what to correct.
+func explainRefusal(err error) string {
+	if mismatch, ok := errors.AsType[*oidc.MismatchError](err); ok {
+		return fmt.Sprintf("%s Ask an administrator to compare the issuer's settings with %q in auth.oidc. The registry's log has the details.", mismatch.Cause, mismatch.Key)
+	}
+	switch {
+	case errors.Is(err, tokens.ErrTooManyGroups):
+		return "Your sign-in cannot be stored, because you have too many groups. Ask an administrator to let the issuer send only the groups that the registry needs."
+	case errors.Is(err, tokens.ErrInvalid):
+		return `Your sign-in cannot be stored, because your user name is too long. Ask an administrator to choose another claim as "user" in auth.oidc.`
+	}
+	return "The issuer did not confirm your sign-in, or it took too long. Please try again."
 }

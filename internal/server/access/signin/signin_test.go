@@ -2,7 +2,10 @@ package signin
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/json"
+	"fmt"
+	"html"
 	"log/slog"
 	"net"
 	"net/http"
@@ -34,12 +37,13 @@ type site struct {
 	tokens  *tokens.Store
 	url     string
 	browser *http.Client
-	made    []tokens.Token
+	made    []access.Record // of new tokens
+	logins  []access.Record
 }
 
-func newSite(t *testing.T) *site { return newSiteWithUserClaim(t, "preferred_username") }
+func newSite(t *testing.T) *site { return newSiteWithClaims(t, "preferred_username", nil) }
 
-func newSiteWithUserClaim(t *testing.T, claim string) *site {
+func newSiteWithClaims(t *testing.T, user string, required map[string][]string) *site {
 	s := &site{issuer: oidctest.Start(t, keycloak)}
 	s.issuer.Person = func() oidctest.Claims {
 		return oidctest.Claims{"sub": "1", "preferred_username": "ann<b>", "groups": []string{"staff"}}
@@ -49,7 +53,7 @@ func newSiteWithUserClaim(t *testing.T, claim string) *site {
 	t.Cleanup(func() { require.NoError(t, records.Close()) })
 	s.tokens = tokens.New(records, tokens.Options{})
 	issuers := oidc.New([]oidc.Issuer{
-		{Name: "company", URL: keycloak, CAs: s.issuer.CAs, Audience: "registry", User: claim, Groups: "groups", SignIn: true},
+		{Name: "company", URL: keycloak, CAs: s.issuer.CAs, Audience: "registry", User: user, Claims: required, Groups: "groups", SignIn: true},
 		{Name: "ci", URL: keycloak, CAs: s.issuer.CAs, Audience: "jobs"},
 	}, oidc.Options{Dial: s.issuer.Dial})
 	t.Cleanup(issuers.Close)
@@ -62,7 +66,13 @@ func newSiteWithUserClaim(t *testing.T, claim string) *site {
 	require.NoError(t, err)
 	handler = New(Options{
 		Issuers: issuers, Tokens: s.tokens, Host: host, Logger: slog.New(slog.DiscardHandler),
-		OnToken: func(_ *http.Request, made tokens.Token) { s.made = append(s.made, made) },
+		Audit: func(_ *http.Request, r access.Record) {
+			if r.Action == access.ActionLogin {
+				s.logins = append(s.logins, r)
+			} else {
+				s.made = append(s.made, r)
+			}
+		},
 		Identify: func(r *http.Request) (access.Identity, error) {
 			user, password, _ := r.BasicAuth()
 			for _, source := range []access.Source{s.tokens, issuers} {
@@ -171,7 +181,7 @@ func TestUserInfo(t *testing.T) {
 
 // Okta puts the address into the ID token, but its verification only into the user info.
 func TestEmailVerifiedByUserInfo(t *testing.T) {
-	s := newSiteWithUserClaim(t, "email")
+	s := newSiteWithClaims(t, "email", nil)
 	s.issuer.Person = func() oidctest.Claims {
 		return oidctest.Claims{"sub": "1", "email": "ann@example.com", "groups": []string{"staff"}}
 	}
@@ -240,8 +250,6 @@ func TestForeignSignIns(t *testing.T) {
 
 	s.issuer.Person = func() oidctest.Claims { return oidctest.Claims{"preferred_username": "ann", "nonce": "another"} }
 	refused(s.url+"/login/with/company", "a token of another sign-in")
-	s.issuer.Person = func() oidctest.Claims { return oidctest.Claims{"preferred_username": "ann", "aud": "another"} }
-	refused(s.url+"/login/with/company", "a token for another registry")
 	require.Empty(t, s.made)
 
 	s.browser.CheckRedirect = stop
@@ -296,4 +304,73 @@ func TestExchange(t *testing.T) {
 	require.Len(t, s.made, 2)
 	status, _, _ := s.get(t, s.url+"/login/exchange")
 	require.Equal(t, http.StatusMethodNotAllowed, status)
+}
+
+// signInWith signs in to get a token, and returns the status and the page's text.
+func (s *site) signInWith(t *testing.T, claims oidctest.Claims) (int, string) {
+	t.Helper()
+	s.issuer.Person = func() oidctest.Claims { return oidctest.Claims{"sub": "1", "preferred_username": "ann"}.With(claims) }
+	status, body, _ := s.get(t, s.url+"/login/with/company")
+	return status, html.UnescapeString(body)
+}
+
+func TestSignInsAreAuditedWithTheirChanges(t *testing.T) {
+	s := newSite(t)
+	for _, groups := range [][]string{{"staff", "leads", "staff"}, {"leads", "staff"}, {"staff", "bank"}} {
+		s.signInWith(t, oidctest.Claims{"groups": groups})
+	}
+	login := func(added, removed []string) access.Record {
+		return access.Record{Action: access.ActionLogin, User: "company:ann", Credential: access.PersonOf(keycloak, "1"), GroupsAdded: added, GroupsRemoved: removed}
+	}
+	require.Equal(t, []access.Record{
+		login([]string{"company:leads", "company:staff"}, nil), login(nil, nil), login([]string{"company:bank"}, []string{"company:leads"}),
+	}, s.logins)
+}
+
+func TestSignInWithManyGroups(t *testing.T) {
+	s := newSite(t)
+	var groups []string
+	for i := range 1000 {
+		groups = append(groups, fmt.Sprintf("00000000-0000-4000-8000-%012d", i))
+	}
+	status, body := s.signInWith(t, oidctest.Claims{"groups": groups})
+	require.Equal(t, http.StatusOK, status)
+	id, err := s.tokens.Login(t.Context(), "", secret.FindString(body))
+	require.NoError(t, err)
+	require.Len(t, id.Groups, 1000)
+
+	for range 4000 {
+		groups = append(groups, rand.Text())
+	}
+	status, body = s.signInWith(t, oidctest.Claims{"groups": groups})
+	require.Equal(t, http.StatusForbidden, status)
+	require.Contains(t, body, "cannot be stored, because you have too many groups")
+	require.Equal(t, "failed", s.logins[1].Reason)
+}
+
+func TestFailedSignInSaysWhatToCorrect(t *testing.T) {
+	s := newSiteWithClaims(t, "email", map[string][]string{"azp": {"wanted-s3cr3t"}})
+	valid := oidctest.Claims{"azp": "wanted-s3cr3t", "email": "s3cr3t@example.com", "email_verified": true}
+	for _, c := range []struct {
+		claims     oidctest.Claims
+		cause, key string
+	}{
+		{oidctest.Claims{"azp": nil}, `has not sent the claim "azp"`, "claims"},
+		{oidctest.Claims{"azp": "s3cr3t"}, `has sent the claim "azp" with a value`, "claims"},
+		{oidctest.Claims{"email": nil}, `has not sent the claim "email"`, "user"},
+		{oidctest.Claims{"email_verified": nil}, `has not sent the claim "email_verified"`, "user"},
+		{oidctest.Claims{"email_verified": false}, `has sent the claim "email_verified" with a value`, "user"},
+		{oidctest.Claims{"aud": "s3cr3t"}, `has sent the claim "aud" with a value`, "audience"},
+		{oidctest.Claims{"iss": "https://s3cr3t.example.com"}, `has sent the claim "iss" with a value`, "issuer"},
+	} {
+		status, body := s.signInWith(t, valid.With(c.claims))
+		require.Equal(t, http.StatusForbidden, status, c.cause)
+		require.Contains(t, body, c.cause)
+		require.Contains(t, body, fmt.Sprintf("%q in auth.oidc", c.key))
+		require.NotContains(t, body, "s3cr3t")
+	}
+	s.issuer.ClientSecret = "s3cr3t"
+	_, body := s.signInWith(t, valid)
+	require.Contains(t, body, `"clientsecret" in auth.oidc`)
+	require.Empty(t, s.made)
 }

@@ -29,7 +29,7 @@ func TestRestoredTokenWaitsForItsOwner(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			ctx := t.Context()
 			lost, _ := registries(t, kvtest.NewMem(1), 1, Options{})
-			require.NoError(t, lost[0].SignedIn(ctx, sam))
+			signIn(t, lost[0], sam)
 			_, secret, err := lost[0].Create(ctx, Token{For: sam.User, OwnerCredential: sam.Credential, SignIn: true, Expires: c.expires})
 			require.NoError(t, err)
 
@@ -47,7 +47,7 @@ func TestRestoredTokenWaitsForItsOwner(t *testing.T) {
 			listed, err := recovered.List(ctx)
 			require.NoError(t, err)
 
-			require.NoError(t, recovered.SignedIn(ctx, sam))
+			signIn(t, recovered, sam)
 			clock.advance(cacheLifetime)
 			_, err = recovered.Login(ctx, "", secret)
 			require.Equal(t, c.isKept, err == nil, "the login: %v", err)

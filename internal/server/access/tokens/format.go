@@ -58,22 +58,6 @@ type storedToken struct {
 	Team teams.RobotID `json:"team,omitzero"`
 }
 
-// storedSignIn is the JSON content of the record that describes the last OIDC sign-in under a user
-// name.
-type storedSignIn struct {
-	Version int       `json:"version"`
-	At      time.Time `json:"at"`
-	Groups  []string  `json:"groups,omitempty"`
-	// Person identifies the person who has signed in, by the hash that access.PersonOf returns. A
-	// token belongs to this person if its OwnerCredential has the same hash. Person is empty in
-	// records that older versions of the program wrote.
-	Person string `json:"person,omitempty"`
-	// Earlier is true if this person also owns the legacy tokens of this user name. A legacy token
-	// was created by an older version of the program, and has no OwnerCredential that would
-	// identify its owner.
-	Earlier bool `json:"earlier,omitempty"`
-}
-
 // errUnreadable is returned for a record with unexpected content.
 var errUnreadable = errors.New("a stored token cannot be used")
 
@@ -114,6 +98,9 @@ func (t *Token) encode(hash string) ([]byte, error) {
 		Version: version, Hash: hash, For: t.For.Name, OwnerCredential: t.OwnerCredential, Groups: t.For.Groups, SignIn: t.SignIn,
 		Created: t.Created, By: t.By, Creator: t.Creator, Expires: t.Expires, Name: t.Name,
 	}
+	if t.SignIn {
+		s.Groups = nil // Only the sign-in has them.
+	}
 	if policy.IsTeamRobot(t.For.Name) {
 		s.Version = teamVersion
 		s.Team = t.robot
@@ -126,14 +113,4 @@ func (t *Token) encode(hash string) ([]byte, error) {
 		err = fmt.Errorf("%w: it has %d bytes; the maximum is %d", ErrInvalid, len(b), format.InlineLimit)
 	}
 	return b, err
-}
-
-func parseSignIn(name string, rec *format.Record) (s storedSignIn, err error) {
-	if err := json.Unmarshal(rec.Inline, &s); err != nil {
-		return s, fmt.Errorf("%w: last sign-in of %s: %w", errUnreadable, name, err)
-	}
-	if s.Version > version {
-		return s, fmt.Errorf("%w: %s has signed in with a later version of this program", errUnreadable, name)
-	}
-	return s, nil
 }

@@ -28,7 +28,7 @@ func TestLockOutEndsSessionsAndTokensEverywhere(t *testing.T) {
 	list, clock := registries(t, kvtest.NewMem(1, 2, 3), 2, Options{})
 	here, there := list[0], list[1]
 	sam := access.Identity{User: policy.User{Name: "company:sam"}, Credential: access.PersonOf("company", "1")}
-	require.NoError(t, here.SignedIn(ctx, sam))
+	signIn(t, here, sam)
 	_, personal, err := here.Create(ctx, Token{For: sam.User, OwnerCredential: sam.Credential, SignIn: true})
 	require.NoError(t, err)
 	_, exchanged, err := here.Create(ctx, Token{For: sam.User, Expires: began.Add(time.Hour)})
@@ -48,7 +48,7 @@ func TestLockOutEndsSessionsAndTokensEverywhere(t *testing.T) {
 	require.False(t, isSignedOut(t, there, sessionAt("company:samuel", began)))
 	require.False(t, isSignedOut(t, there, sessionAt(sam.Name, clock.now())), "the issuer decides about later sign-ins")
 
-	require.NoError(t, there.SignedIn(ctx, sam))
+	signIn(t, there, sam)
 	for _, stored := range backup {
 		_, err := there.Restore(ctx, []byte(stored))
 		require.NoError(t, err)

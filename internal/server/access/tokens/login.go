@@ -40,6 +40,11 @@ func IsAnyRobot(name string) bool { return IsRobot(name) || policy.IsTeamRobot(n
 // Credential returns the string that identifies the token in access.Identity and in the audit log.
 func (t *Token) Credential() string { return access.TokenPrefix + t.ID }
 
+// Record returns the audit record of the token's creation or revocation.
+func (t *Token) Record(action string) access.Record {
+	return access.Record{Action: action, Credential: t.Credential(), For: t.For.Name, TokenName: t.Name}
+}
+
 // Login implements access.Source. The secret itself identifies the user, so the user name is
 // ignored.
 func (s *Store) Login(ctx context.Context, _, password string) (access.Identity, error) {
@@ -118,7 +123,7 @@ func (s *Store) identity(ctx context.Context, id, hash string) (access.Identity,
 func (t *Token) Identity() access.Identity {
 	user := t.For
 	user.Delegated = t.Creator == Manager
-	return access.Identity{User: user, Limits: t.Limits, Credential: t.Credential(), Expires: t.Expires}
+	return access.Identity{User: user, Limits: t.Limits, Credential: t.Credential(), Expires: t.Expires, FollowsSignIn: t.SignIn}
 }
 
 // whyInvalid returns why a stored token no longer works, or "" if it works.

@@ -2,25 +2,49 @@ package tokens
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
+	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// SignedIn records that a person has just signed in with an OIDC issuer. This renews each of the
-// person's tokens that has Token.SignIn set: the token gets the groups in person.Groups, and stays
-// valid for another SignInLifetime. If the user name had a different owner before, the previous
-// owner's tokens are no longer valid.
-func (s *Store) SignedIn(ctx context.Context, person access.Identity) error {
+// GroupChanges compares a sign-in's groups with those of the previous sign-in under the same user
+// name. Both lists are sorted.
+type GroupChanges struct{ Added, Removed []string }
+
+// without returns the sorted and distinct groups that others lacks.
+func without(groups, others []string) []string {
+	rest := make(map[string]bool)
+	for _, group := range groups {
+		rest[group] = true
+	}
+	for _, group := range others {
+		delete(rest, group)
+	}
+	return slices.Sorted(maps.Keys(rest))
+}
+
+// SignedIn records that a person has just signed in with an OIDC issuer. The person's sessions, and
+// tokens with Token.SignIn set, get the groups in person.Groups, and the tokens stay valid for
+// another SignInLifetime. If the user name had a different owner before, the previous owner's
+// sessions and tokens are no longer valid.
+//
+// It changes nothing if it fails with ErrInvalidOwner or ErrTooManyGroups. After any other error,
+// the returned changes may still take effect.
+func (s *Store) SignedIn(ctx context.Context, person access.Identity) (changes GroupChanges, err error) {
+	if len(person.Name) > maxName {
+		return changes, fmt.Errorf("%w: the user name has %d bytes; the maximum is %d", ErrInvalidOwner, len(person.Name), maxName)
+	}
 	// An administrator without a password must be able to sign in, and free some space.
 	ctx, cancel := s.records.Detach(kv.UseReserve(ctx))
 	defer cancel()
 	name := signInPrefix + person.Name
-	return s.records.Retry(ctx, "sign in", name, func(format.Timestamp) error {
+	err = s.records.Retry(ctx, "sign in", name, func(format.Timestamp) error {
 		last, err := s.lastSignIn(ctx, person.Name)
 		if errors.Is(err, errUnreadable) {
 			last, err = new(storedSignIn), nil
@@ -28,7 +52,7 @@ func (s *Store) SignedIn(ctx context.Context, person access.Identity) error {
 		if err != nil {
 			return err
 		}
-		now := storedSignIn{Version: version, At: s.opt.Now().UTC(), Groups: person.Groups, Person: person.Credential}
+		now := storedSignIn{Version: version, At: s.opt.Now().UTC(), Groups: person.Groups, GroupsProblem: person.GroupsProblem, Person: person.Credential}
 		switch {
 		// No previous sign-in is recorded under this name. The name can still have tokens, because
 		// a backup restores tokens but not sign-ins. Assume that this person owns any legacy tokens
@@ -40,15 +64,18 @@ func (s *Store) SignedIn(ctx context.Context, person access.Identity) error {
 		default:
 			now.Earlier = last.Earlier && last.Person == now.Person
 		}
-		body, err := json.Marshal(now)
+		body, err := now.encode()
 		if err != nil {
 			return err
 		}
-		if len(body) > format.InlineLimit || len(person.Name) > maxName {
-			return fmt.Errorf("%w: the user name or the list of groups is too long", ErrInvalid)
+		var before []string
+		if last != nil {
+			before = last.Groups
 		}
+		changes = GroupChanges{Added: without(now.Groups, before), Removed: without(before, now.Groups)}
 		return s.records.Save(ctx, name, body)
 	})
+	return changes, err
 }
 
 // lastSignIn returns the most recent sign-in under a user name, or nil if there is none.
@@ -78,18 +105,61 @@ func (s *Store) checkPerson(ctx context.Context, id access.Identity) error {
 	return s.opt.Check(ctx, access.Identity{User: id.User})
 }
 
+// noSignIn is the access.Identity.GroupsProblem of a person whose sign-in is missing or damaged.
+const noSignIn = "the registry has no record of the last sign-in, so sign in again"
+
+// WithGroups implements access.SignIns. The groups of a token are at most cacheLifetime old.
+//
+// It ignores id.FollowsSignIn, because the sessions and bearer tokens of older versions of the
+// program lack that mark.
+func (s *Store) WithGroups(ctx context.Context, id access.Identity) (access.Identity, error) {
+	ctx = kv.ForCredentials(ctx)
+	var groups []string
+	problem := noSignIn
+	switch token := access.TokenID(id.Credential); {
+	case strings.HasPrefix(id.Credential, access.PersonPrefix):
+		last, err := s.lastSignIn(ctx, id.Name)
+		if err != nil {
+			return access.Identity{}, err
+		}
+		if last != nil && last.Person == id.Credential {
+			groups, problem = last.Groups, last.GroupsProblem
+		}
+	case token != "":
+		c, err := s.readCached(ctx, token)
+		if err != nil {
+			return access.Identity{}, err
+		}
+		if c.token == nil {
+			return access.Identity{}, fmt.Errorf("%w: token %s was revoked", access.ErrRefused, token)
+		}
+		if !c.token.SignIn {
+			return id, nil
+		}
+		groups, problem = c.token.For.Groups, c.token.groupsProblem
+	default:
+		return id, nil
+	}
+	id.Groups = groups
+	id.GroupsProblem = problem
+	return id, nil
+}
+
 // addSignIn updates t with its owner's last OIDC sign-in. The token gets the groups of that
 // sign-in, and expires no later than SignInLifetime after it.
 func (s *Store) addSignIn(ctx context.Context, t *Token) error {
 	// If no sign-in by the token's owner is recorded, treat the token as expired at the time of its
 	// creation.
 	end := t.Created
+	t.For.Groups = nil // Older versions of the program stored a copy in the token.
 	last, err := s.lastSignIn(ctx, t.For.Name)
 	if err != nil {
 		return err
 	}
 	if last != nil && (last.Person == t.OwnerCredential || t.OwnerCredential == "" && last.Earlier) {
-		end, t.For.Groups = last.At.Add(SignInLifetime), last.Groups
+		end = last.At.Add(SignInLifetime)
+		t.For.Groups = last.Groups
+		t.groupsProblem = last.GroupsProblem
 	}
 	if t.Expires.IsZero() || end.Before(t.Expires) {
 		t.Expires = end

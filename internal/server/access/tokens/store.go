@@ -57,8 +57,9 @@ type Token struct {
 	// Only List sets it.
 	Ended bool
 
-	robot        teams.RobotID // zero unless the owner is a team's robot
-	awaitsSignIn bool          // the token has ended, but a sign-in would renew it; only List sets it
+	robot         teams.RobotID // zero unless the owner is a team's robot
+	groupsProblem string        // the access.Identity.GroupsProblem of the owner's last sign-in
+	awaitsSignIn  bool          // the token has ended, but a sign-in would renew it; only List sets it
 }
 
 // ByCommand is the value of Token.By for a token that the command "token create" has created.

@@ -44,6 +44,12 @@ func registries(t *testing.T, groups *kvtest.Mem, n int, opt Options) (list []*S
 	return list, c
 }
 
+func signIn(t *testing.T, s *Store, person access.Identity) {
+	t.Helper()
+	_, err := s.SignedIn(t.Context(), person)
+	require.NoError(t, err)
+}
+
 func robot(name string) policy.User { return policy.User{Name: "robot:" + name} }
 
 func TestSecret(t *testing.T) {
@@ -288,7 +294,7 @@ func TestSignIn(t *testing.T) {
 	_, err = list[0].Login(t.Context(), "", secret)
 	require.ErrorIs(t, err, access.ErrRefused, "she has not signed in")
 	now.advance(cacheLifetime)
-	require.NoError(t, list[0].SignedIn(t.Context(), access.Identity{User: ann}))
+	signIn(t, list[0], access.Identity{User: ann})
 	id, err := list[1].Login(t.Context(), "", secret)
 	require.NoError(t, err)
 	require.Equal(t, ann, id.User)
@@ -296,7 +302,7 @@ func TestSignIn(t *testing.T) {
 
 	now.advance(29 * 24 * time.Hour)
 	ann.Groups = []string{"company:leads"}
-	require.NoError(t, list[0].SignedIn(t.Context(), access.Identity{User: ann}))
+	signIn(t, list[0], access.Identity{User: ann})
 	now.advance(29 * 24 * time.Hour)
 	id, err = list[1].Login(t.Context(), "", secret)
 	require.NoError(t, err)
@@ -313,7 +319,7 @@ func TestSignIn(t *testing.T) {
 	all, err := list[1].List(t.Context())
 	require.NoError(t, err)
 	require.Len(t, all, maxPersonal, "the oldest go")
-	require.NoError(t, list[0].SignedIn(t.Context(), access.Identity{User: ann}))
+	signIn(t, list[0], access.Identity{User: ann})
 	now.advance(cacheLifetime)
 	_, err = list[1].Login(t.Context(), "", last)
 	require.NoError(t, err)
@@ -439,13 +445,13 @@ func TestNextPersonWithTheName(t *testing.T) {
 	signedInEarlier()
 	earlier := create("")
 	require.True(t, works(earlier))
-	require.NoError(t, s.SignedIn(t.Context(), who("1")))
+	signIn(t, s, who("1"))
 	require.True(t, works(earlier), "she has signed in again after the upgrade")
 	first := create(who("1").Credential)
 	require.True(t, works(first))
 	require.NoError(t, s.Check(t.Context(), who("1")))
 
-	require.NoError(t, s.SignedIn(t.Context(), who("2")))
+	signIn(t, s, who("2"))
 	second := create(who("2").Credential)
 	require.False(t, works(earlier))
 	require.False(t, works(first))
@@ -455,7 +461,7 @@ func TestNextPersonWithTheName(t *testing.T) {
 
 	signedInEarlier()
 	now.advance(SignInLifetime)
-	require.NoError(t, s.SignedIn(t.Context(), who("1")))
+	signIn(t, s, who("1"))
 	require.False(t, works(earlier), "it had ended before, and may be anybody's")
 	require.True(t, works(first))
 }

@@ -51,10 +51,12 @@ func (r *Request) Explain(err error) *Problem {
 	return r.router.markTemporary(r.Request, r.router.explain(r.Request, r.forPeople(err)))
 }
 
-// forPeople replaces the terse error of a conflict with a sentence, unless the client wants JSON.
+// forPeople replaces a terse error with a sentence, unless the client wants JSON.
 func (r *Request) forPeople(err error) error {
 	switch {
 	case r.WantsJSON():
+	case errors.Is(err, ErrNoLogin):
+		return NewProblem(http.StatusUnauthorized, "Sign in to continue.")
 	case errors.Is(err, images.ErrPrecondition):
 		return ErrChanged
 	case errors.Is(err, images.ErrNotDeleted):

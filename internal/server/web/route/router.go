@@ -100,6 +100,9 @@ func (rt *Router) Action(path string, accepted Parameters, serve func(*Request) 
 		}
 		if time.Since(begun) > maxLoginAge {
 			r.Viewer = rt.opt.Viewer(r.Request)
+			if err := r.checkViewer(); err != nil {
+				return nil, err
+			}
 		}
 		return rt.recent.once(r, func(r *Request) (*Page, error) {
 			if err := rt.checkSeen(r); err != nil {
@@ -128,10 +131,8 @@ func (rt *Router) handler(serve func(*Request) (*Page, error)) http.Handler {
 			q.Request = r.WithContext(gaps.Tolerate(ctx))
 		}
 		var p *Page
-		var err error
-		if q.Viewer.Refused != "" && q.WantsJSON() { // A script must not silently get the anonymous view.
-			err = NewProblem(http.StatusUnauthorized, q.Viewer.Refused).WithCode(cmp.Or(q.Viewer.RefusedCode, apicode.Unauthorized))
-		} else {
+		err := q.checkViewer()
+		if err == nil {
 			p, err = serve(q)
 		}
 		if p != nil && p.Release != nil {
@@ -166,6 +167,19 @@ func (rt *Router) handler(serve func(*Request) (*Page, error)) http.Handler {
 		p.HasGaps = len(gaps.Lists()) > 0
 		rt.send(q, p)
 	})
+}
+
+// checkViewer refuses a request that must not silently get the anonymous view. Signing in and out
+// needs no session, so that an administrator can switch to a password.
+func (r *Request) checkViewer() error {
+	needsNoSession := strings.HasSuffix(r.Pattern, " /ui/login") || strings.HasSuffix(r.Pattern, " /ui/logout")
+	switch {
+	case r.Viewer.IsUnchecked && !needsNoSession:
+		return NewProblem(http.StatusServiceUnavailable, "Your sign-in cannot be checked now, because the storage fails. Try again in a moment.")
+	case r.Viewer.Refused != "" && r.WantsJSON():
+		return NewProblem(http.StatusUnauthorized, r.Viewer.Refused).WithCode(cmp.Or(r.Viewer.RefusedCode, apicode.Unauthorized))
+	}
+	return nil
 }
 
 // markTemporary turns the refusal of a change into a 503 while changes must be retried later. The
