@@ -118,6 +118,9 @@ func (r *rmRun) previewCleanup(l *untagged.Listing, report CleanupReport) error 
 		if image.FormerTag != "" {
 			details += ", formerly " + image.FormerTag
 		}
+		if image.BuiltOnIt > 0 {
+			details += fmt.Sprintf(", tags built on it: %d", image.BuiltOnIt)
+		}
 		fmt.Fprintf(r.text, "would remove image %s (%s)\n", image.Digest, details)
 		for _, tag := range image.Tags {
 			fmt.Fprintf(r.text, "would remove tag %s\n", tag)

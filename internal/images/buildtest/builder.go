@@ -23,6 +23,11 @@ type step struct {
 
 func (s step) isSetting() bool { return strings.HasPrefix(s.command, "ENV") }
 
+// isPortable reports whether the step has the same result on all platforms.
+func (s step) isPortable() bool { return s.isSetting() || s.command == copyCertificates }
+
+const copyCertificates = "COPY certificates"
+
 // cacheKey is what a builder looks up in its cache.
 type cacheKey struct {
 	parent       *Stage
@@ -38,6 +43,9 @@ func (h *History) build(name, architecture string, from *Image, steps []step, us
 	}
 	for _, s := range steps {
 		key := cacheKey{stage, architecture, s}
+		if s.isPortable() {
+			key.architecture = ""
+		}
 		if h.cache[key] == nil || (!useCache && !s.isSetting()) {
 			h.cache[key] = &Stage{Parent: stage, Command: s.command}
 			if !s.isSetting() {

@@ -23,6 +23,9 @@ type Options struct {
 	Store   *images.Store       // an empty registry
 	Advance func(time.Duration) // moves the registry's clock
 	Restart func()              // discards what the code under test holds in memory; may be nil
+	// UnevenPlatforms adds rebuilds of one platform, bases that lose their last step, and a base
+	// with the same layers on both platforms.
+	UnevenPlatforms bool
 }
 
 // History plays builds, and is their record. It is not safe for concurrent use.
@@ -79,6 +82,12 @@ func New(t testing.TB, seed uint64, opt Options) *History {
 		{repository: "tools/job", from: anyOS(), steps: steps("ENV job"), architectures: amd64, tags: []string{"latest"}},
 		{repository: "edge/agent", from: anyOS(), steps: steps("COPY agent"), architectures: arm64, tags: []string{"VERSION"}},
 	}
+	if opt.UnevenPlatforms {
+		h.projects = append(h.projects,
+			&project{repository: "base/static", steps: steps(copyCertificates), architectures: both, tags: []string{"1"}},
+			&project{repository: "edge/probe", from: "base/static:1", steps: steps("COPY probe"), architectures: pick(h, [][]string{both, amd64, arm64}), tags: []string{"latest"}},
+		)
+	}
 	for _, p := range h.projects {
 		p.version = 1
 		h.run(p, true)
@@ -93,6 +102,10 @@ func (h *History) Play(events int) {
 		h.opt.Advance(time.Duration(1+h.random.IntN(120)) * time.Minute)
 		p := pick(h, h.projects)
 		switch n := h.random.IntN(100); {
+		case n < 12 && h.opt.UnevenPlatforms:
+			h.rebuildOnePlatform(p)
+		case n < 18 && h.opt.UnevenPlatforms:
+			h.dropLastStep(pick(h, h.projects[:3]))
 		case n < 42:
 			h.rebuild(p)
 		case n < 47:
@@ -191,6 +204,47 @@ func (h *History) rebuild(p *project) {
 	h.run(p, useCache)
 }
 
+// rebuildOnePlatform replaces one platform in the index of a project's last tag.
+func (h *History) rebuildOnePlatform(p *project) {
+	tag := h.tagsOf(p)[len(p.tags)-1]
+	index := h.tag(p.repository, tag).Current()
+	base, hasBase := h.baseOf(p)
+	if index == nil || index.Image != nil || !hasBase {
+		return
+	}
+	platforms := slices.Clone(index.Platforms)
+	i := h.random.IntN(len(platforms))
+	after := h.build(p.repository, p.architectures[i], imageFor(base, p.architectures[i]), p.steps, false)
+	h.logf("rebuild only %s as %s", after[len(after)-1].Name, tag)
+	platforms[i] = h.pushImage(p.repository, after[len(after)-1], "gzip")
+	h.pushIndex(p.repository, platforms, tag)
+}
+
+func (h *History) dropLastStep(p *project) {
+	if len(p.steps) > 1 {
+		p.steps = p.steps[:len(p.steps)-1]
+		h.run(p, true)
+	}
+}
+
+// baseOf returns the base of a project's next build, which is nil for scratch. ok is false if the
+// base's tag is deleted.
+func (h *History) baseOf(p *project) (base *Manifest, ok bool) {
+	repository, name, hasBase := strings.Cut(p.from, ":")
+	if !hasBase {
+		return nil, true
+	}
+	base = h.tag(repository, name).Current()
+	return base, base != nil
+}
+
+func imageFor(base *Manifest, architecture string) *Image {
+	if base == nil {
+		return nil
+	}
+	return base.For(architecture).Image
+}
+
 // patchInPlace builds an update on a base, and pushes it under the same tags.
 func (h *History) patchInPlace(p *project) {
 	patch := *p
@@ -208,20 +262,14 @@ func (h *History) tagsOf(p *project) (tags []string) {
 
 // run builds and pushes a project, unless its base's tag is deleted.
 func (h *History) run(p *project, useCache bool) {
-	var base *Manifest
-	if repository, name, hasBase := strings.Cut(p.from, ":"); hasBase {
-		base = h.tag(repository, name).Current()
-		if base == nil {
-			return
-		}
+	base, hasBase := h.baseOf(p)
+	if !hasBase {
+		return
 	}
 	tags := h.tagsOf(p)
 	var platforms []*Manifest
 	for _, architecture := range p.architectures {
-		var from *Image
-		if base != nil {
-			from = base.For(architecture).Image
-		}
+		from := imageFor(base, architecture)
 		after := h.build(p.repository, architecture, from, p.steps, useCache)
 		image := after[len(after)-1]
 		h.logf("build %s from %q with %v (cached: %v) as %v", image.Name, p.from, p.steps, useCache, tags)

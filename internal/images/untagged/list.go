@@ -42,6 +42,8 @@ type Image struct {
 	Spared       Reason        `json:"spared,omitempty"`     // why a cleanup keeps the image: running, recent, or referrer
 	Parts        []Part        `json:"parts,omitempty"`
 	Tags         []string      `json:"tags,omitempty"` // the attached tags that a cleanup deletes with the image
+	// The number of visible tags whose image is built on this one. Only a server counts them.
+	BuiltOnIt int `json:"built_on_it,omitempty"`
 }
 
 // Part describes a platform or a referrer of an untagged image.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -32,7 +33,20 @@ func (h *Handler) addBases(ctx context.Context, viewer *access.Viewer, v *Image,
 	if len(bases) > 0 {
 		v.Base = &bases[0]
 	}
-	v.MovedTags = movedTags(bases)
+	v.MovedTags = joinMoves(movedTags(bases))
+
+	var others []digest.Digest
+	for _, p := range v.Platforms {
+		if !p.Selected {
+			others = append(others, p.Digest)
+		}
+	}
+	outdated := h.opt.Search.Outdated(v.Repository, others, viewer.MayPull)
+	for _, p := range v.Platforms {
+		if slices.Contains(outdated, p.Digest) {
+			v.OutdatedPlatforms = append(v.OutdatedPlatforms, p.Name)
+		}
+	}
 }
 
 // movedTags lists the warnings, and then the remarks. A tag that has moved on from several bases
@@ -55,6 +69,21 @@ func movedTags(bases []search.Base) []search.MovedTag {
 		isListed[name] = true
 		return isRepeated
 	})
+}
+
+// joinMoves groups the tags that have made the same move, as the tags of one release do.
+func joinMoves(tags []search.MovedTag) (moves [][]search.MovedTag) {
+	for _, t := range tags {
+		i := slices.IndexFunc(moves, func(m []search.MovedTag) bool {
+			return m[0].From == t.From && m[0].To == t.To && m[0].Warning == t.Warning
+		})
+		if i < 0 {
+			moves = append(moves, []search.MovedTag{t})
+		} else {
+			moves[i] = append(moves[i], t)
+		}
+	}
+	return moves
 }
 
 // basePath returns the path of a base's page, relative to /ui/. It prefers the index to one

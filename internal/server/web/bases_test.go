@@ -43,7 +43,14 @@ func TestBases(t *testing.T) {
 	require.Contains(t, page, `<div class="note warning spaced"><span>debian:12 has moved on`)
 	require.Contains(t, page, "/ui/compare?from=debian@sha256%3a"+old.Digest.Encoded()+"&to=debian@sha256%3a"+patched.Digest.Encoded())
 	require.Regexp(t, `(?s)href="/ui/image/app:1".*href="/ui/image/python:3".*href="/ui/image/python:3"`, s.expect(http.StatusOK, "/ui/derived/debian@"+string(old.Digest)+"?wait=1"))
-	require.Contains(t, s.expect(http.StatusOK, "/ui/derived/debian:12?wait=1"), "No tagged image")
+	page = s.expect(http.StatusOK, "/ui/derived/debian:12?wait=1")
+	require.Contains(t, page, "No tagged image")
+	require.Contains(t, page, old.Digest.Encoded()+`">what is built on its earlier image`)
+	require.Contains(t, s.expect(http.StatusOK, "/ui/untagged/debian?wait=1"), old.Digest.Encoded()+`">2 tags built on it`)
+
+	s.layered("debian", "latest", nil, []byte("new"))
+	s.awaitSearchIndex()
+	require.Contains(t, s.expect(http.StatusOK, "/ui/image/app:1"), "debian:12, debian:latest have moved on")
 	require.Contains(t, s.expect(http.StatusOK, "/ui/search?wait=1&q="+digest.FromString("app").String()), "a layer with this digest")
 
 	s.people.viewer.May = func(_, repository string) bool { return repository == "app" }

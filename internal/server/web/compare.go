@@ -188,10 +188,10 @@ func (v *Comparison) compareSteps(from, to []inspect.Layer) (areSame bool) {
 	areSame = true
 	steps := alignSteps(from, to)
 	for _, step := range steps {
-		areSame = areSame && step.Change == "same"
+		areSame = areSame && step.isSame()
 		switch {
 		case cmp.Or(step.To, step.From).Digest == "":
-		case step.IsShared():
+		case step.isShared():
 			v.SameLayers++
 		default:
 			v.Layers = append(v.Layers, step.LayerPair)

@@ -1,21 +1,39 @@
 package web
 
 import (
+	"regexp"
+	"slices"
+
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
 )
 
 // Step describes a build step of one or both images. A step without a layer has an empty digest.
 type Step struct {
 	LayerPair
-	// same, moved, changed, added, or removed.
-	//
-	// Change is "same", "moved" (the same layer, but in another order), "changed", "added", or
-	// "removed".
+	// same, moved (the same layer in another order), changed, added, or removed.
 	Change string `json:"change"`
 }
 
-// IsShared reports whether both images have the step.
-func (s Step) IsShared() bool { return s.Change == "same" || s.Change == "moved" }
+func (s Step) isSame() bool { return s.Change == "same" }
+
+// isShared reports whether both images have the step.
+func (s Step) isShared() bool { return s.isSame() || s.Change == "moved" }
+
+// LayersDiffer reports whether any step differs, or has moved.
+func (v *Comparison) LayersDiffer() bool {
+	return slices.ContainsFunc(v.Steps, func(s Step) bool { return !s.isSame() })
+}
+
+// StepRuns splits the steps into runs that are all the same or all different.
+func (v *Comparison) StepRuns() (runs [][]Step) {
+	for i, step := range v.Steps {
+		if i == 0 || step.isSame() != v.Steps[i-1].isSame() {
+			runs = append(runs, nil)
+		}
+		runs[len(runs)-1] = append(runs[len(runs)-1], step)
+	}
+	return runs
+}
 
 // stepKey identifies a layer by its digest, and a step without a layer by its command.
 func stepKey(step *inspect.Layer) string {
@@ -25,8 +43,8 @@ func stepKey(step *inspect.Layer) string {
 	return " " + step.Command
 }
 
-// alignSteps matches equal steps wherever they lie, and pairs the steps between two matches by
-// position. The result has each step of both builds once, and follows the order of to.
+// alignSteps matches equal steps wherever they lie, and pairs the steps between two matches. The
+// result has each step of both builds once, and follows the order of to.
 func alignSteps(from, to []inspect.Layer) []Step {
 	unmatched := make(map[string][]int)
 	for i := range from {
@@ -54,7 +72,7 @@ func alignSteps(from, to []inspect.Layer) []Step {
 				removed = append(removed, &from[next])
 			}
 		}
-		steps = append(steps, pairSteps(removed, added)...)
+		steps = append(steps, pairByCommand(removed, added)...)
 		added = nil
 	}
 	highestLayer := -1
@@ -78,8 +96,44 @@ func alignSteps(from, to []inspect.Layer) []Step {
 	return steps
 }
 
-// pairSteps pairs steps by position, but never a layer with a step that has none.
-func pairSteps(from, to []*inspect.Layer) (steps []Step) {
+// pairByCommand pairs the steps with equal commands, and the steps between those by position.
+func pairByCommand(from, to []*inspect.Layer) (steps []Step) {
+	commands := make([]string, len(from))
+	for i, step := range from {
+		commands[i] = commandKey(step)
+	}
+	start := 0 // the first step of to that is not in steps yet
+	for i, step := range to {
+		partner := slices.Index(commands, commandKey(step))
+		if partner < 0 || step.Command == "" {
+			continue
+		}
+		steps = append(steps, pairByPosition(from[:partner], to[start:i])...)
+		steps = append(steps, Step{LayerPair{from[partner], step}, "changed"})
+		from, commands = from[partner+1:], commands[partner+1:]
+		start = i + 1
+	}
+	return append(steps, pairByPosition(from, to[start:])...)
+}
+
+var (
+	// contentHash matches what Buildah and Docker's classic builder write for the source of a COPY.
+	contentHash = regexp.MustCompile(`\b((?:file|dir|multi):[0-9a-f]{12})[0-9a-f]{52}\b`)
+	// buildArguments matches the beginning of a RUN step that has build arguments.
+	buildArguments = regexp.MustCompile(`(?s)^(?:RUN )?\|\d+ (.*?) /bin/sh -c `)
+)
+
+// commandKey is equal for the same line of a Dockerfile, even if the copied files have changed.
+func commandKey(step *inspect.Layer) string { return contentHash.ReplaceAllString(step.Command, "") }
+
+// shortStep returns a step's command for display, with its build arguments but without the
+// builder's markup.
+func shortStep(command string) string {
+	return contentHash.ReplaceAllString(buildArguments.ReplaceAllString(command, "RUN $1 "), "$1")
+}
+
+// pairByPosition never pairs a layer with a step that has none.
+func pairByPosition(from, to []*inspect.Layer) (steps []Step) {
 	for len(from) > 0 || len(to) > 0 {
 		hasBoth := len(from) > 0 && len(to) > 0
 		switch {

@@ -134,3 +134,29 @@ func TestLinksKeepTheirPlatform(t *testing.T) {
 	s.expect(http.StatusNotFound, "/ui/download/"+single+"?platform=linux/amd64")
 	s.expect(http.StatusNotFound, "/ui/download/app:1?platform=windows/amd64:10.0.1")
 }
+
+func TestEqualCommandsAreMatchedFirst(t *testing.T) {
+	step := func(command, content string) inspect.Layer {
+		return inspect.Layer{Command: command, Digest: digest.FromString(content)}
+	}
+	copyOf := func(content, to string) inspect.Layer {
+		return step("COPY file:"+digest.FromString(content).Encoded()+" in "+to, content)
+	}
+	from := []inspect.Layer{copyOf("old", "/settings"), step("RUN build", "a"), step("RUN test 1", "b")}
+	to := []inspect.Layer{copyOf("dump", "/dump"), copyOf("new", "/settings"), step("RUN lint", "c"), step("RUN build", "d"), step("RUN test 2", "e")}
+	require.Equal(t, []Step{
+		{LayerPair{To: &to[0]}, "added"}, {LayerPair{&from[0], &to[1]}, "changed"}, {LayerPair{To: &to[2]}, "added"},
+		{LayerPair{&from[1], &to[3]}, "changed"}, {LayerPair{&from[2], &to[4]}, "changed"},
+	}, alignSteps(from, to))
+}
+
+func TestShortSteps(t *testing.T) {
+	for command, want := range map[string]string{
+		"|1 TARGETARCH=arm64 /bin/sh -c make":              "RUN TARGETARCH=arm64 make",
+		"RUN |2 A=$1 B=c d /bin/sh -c echo /bin/sh -c x":   "RUN A=$1 B=c d echo /bin/sh -c x",
+		"COPY file:" + strings.Repeat("ab", 32) + " in /x": "COPY file:abababababab in /x",
+		"RUN a | b": "RUN a | b",
+	} {
+		require.Equal(t, want, shortStep(command))
+	}
+}

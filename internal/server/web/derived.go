@@ -20,6 +20,8 @@ import (
 type DerivedPage struct {
 	ShownImage
 	Deleted bool `json:"deleted,omitempty"` // the image or its tag is deleted, but restorable
+	// The image that the tag named before, if that is stored or restorable.
+	Earlier digest.Digest `json:"earlier,omitempty"`
 	search.DerivedImages
 	Paging
 }
@@ -50,9 +52,27 @@ func (h *Handler) derived(r *route.Request) (*route.Page, error) {
 		}
 	}
 	v := &DerivedPage{ShownImage: shownImage(t), Deleted: isDeleted, DerivedImages: *found, Paging: pages(r.URL.Query(), first, found.Count, rows)}
+	if t.Tag != "" {
+		if v.Earlier, err = h.previousImage(r.Context(), t); err != nil {
+			return nil, err
+		}
+	}
 	p := &route.Page{Title: "Images built on " + t.Reference(), Section: "repositories", Template: "derived.html", View: v}
 	p.Unfinished = found.PendingRepositories > 0 && !r.WantsFullResult()
 	return p, nil
+}
+
+// previousImage returns the image that a tag named before the shown one, or "". After a patch, that
+// image has the list of what to rebuild.
+func (h *Handler) previousImage(ctx context.Context, t *inspect.Target) (digest.Digest, error) {
+	versions, err := h.tagVersions(ctx, t.Repository, t.Tag)
+	for _, v := range versions {
+		isAvailable := v.There || v.Until.After(h.opt.Now())
+		if isAvailable && v.Digest != t.Digest {
+			return v.Digest, nil
+		}
+	}
+	return "", err
 }
 
 // selectDerivedPlatforms returns the images that the page covers. Without a requested platform,

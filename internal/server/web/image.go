@@ -49,11 +49,13 @@ type Image struct {
 	Layers    []inspect.Layer    `json:"layers" jsonschema:"nullable"`
 	Config    []inspect.Field    `json:"config,omitempty"`
 	// The stored images that this image extends and that the user may pull, the nearest first.
-	Bases       []search.Base     `json:"bases,omitempty"`
-	Base        *search.Base      `json:"base,omitempty"`         // the first entry of bases
-	BasePending bool              `json:"base_pending,omitempty"` // bases may be missing, because the search index is being updated
-	MovedTags   []search.MovedTag `json:"-"`                      // of all bases
-	HasFiles    bool              `json:"-"`                      // the page shows a container image
+	Bases       []search.Base `json:"bases,omitempty"`
+	Base        *search.Base  `json:"base,omitempty"`         // the first entry of bases
+	BasePending bool          `json:"base_pending,omitempty"` // bases may be missing, because the search index is being updated
+	// The other platforms of the index that have a base with a lost tag.
+	OutdatedPlatforms []string            `json:"outdated_platforms,omitempty"`
+	MovedTags         [][]search.MovedTag `json:"-"` // of all bases, grouped by their move
+	HasFiles          bool                `json:"-"` // the page shows a container image
 	// Annotations holds the annotations of the index and of the image, and the image's labels.
 	Annotations []inspect.Field     `json:"annotations,omitempty"`
 	Attached    []inspect.Attached  `json:"attached,omitempty"`

@@ -34,7 +34,7 @@ var boundedLists = map[string][]string{
 	"audit.html":                  {".Audit"},
 	"directory.html":              {".Rules", ".Grants", "."},
 	"assessment.html":             {".", "."}, // rules and signers
-	"compare.html":                {".Platforms", ".Steps", "."},
+	"compare.html":                {".Platforms", ".StepRuns", ".", "."},
 	"compare_files.html":          {".", ".Changes", ".Aspects", ".Hidden"},
 	"derived.html":                {".Images", ".Platforms"},
 	"files.html":                  {".Entries", ".", ".", ".Platforms", ".View.FilterFields", ".Trail"},

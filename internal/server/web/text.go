@@ -47,6 +47,7 @@ var functions = template.FuncMap{
 	"many":       many,
 	"author":     author,
 	"basePath":   basePath,
+	"step":       shortStep,
 	"inTeam":     inTeam,
 	"few":        few,
 	"breakable":  breakable,

@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/opencontainers/go-digest"
+
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/untagged"
@@ -19,8 +21,10 @@ import (
 type UntaggedPage struct {
 	untagged.Listing
 	Paging
-	MayDelete bool            `json:"may_delete"`
-	Quotas    []reports.Quota `json:"-"`
+	MayDelete    bool            `json:"may_delete"`
+	Quotas       []reports.Quota `json:"-"`
+	Bases        int             `json:"-"`                       // the images of all pages on which tagged images are built
+	BasesPending bool            `json:"bases_pending,omitempty"` // built_on_it may be too low, because the search index is being updated
 }
 
 // Spared returns the number of images that a cleanup keeps.
@@ -90,6 +94,9 @@ func (h *Handler) readUntagged(r *route.Request, repository string) (*UntaggedPa
 	rows := r.Rows(pageSize, maxRows)
 	from := r.PageIndex() * rows
 	v := &UntaggedPage{Listing: *l, Paging: pages(r.URL.Query(), from, len(l.Images), rows)}
+	if err := h.markBases(r, v); err != nil {
+		return nil, err
+	}
 	v.Images = l.Images[min(from, len(l.Images)):min(from+rows, len(l.Images))]
 	v.MayDelete = r.Viewer.MayDelete(repository) && l.Refused == ""
 	if r.Viewer.IsVisitor() && !v.MayDelete {
@@ -101,6 +108,25 @@ func (h *Handler) readUntagged(r *route.Request, repository string) (*UntaggedPa
 	quotas, err := h.opt.Usage.QuotasOf(r.Context(), repository)
 	v.Quotas = reports.VisibleQuotas(quotas, r.Viewer)
 	return v, err
+}
+
+// markBases marks the images on which tagged images are built, because those lose their warnings
+// about moved tags with them.
+func (h *Handler) markBases(r *route.Request, v *UntaggedPage) error {
+	if len(v.Images) == 0 {
+		return nil
+	}
+	digests := make([]digest.Digest, len(v.Images))
+	for i, image := range v.Images {
+		digests[i] = image.Digest
+	}
+	counts, isComplete, err := h.opt.Search.CountDerived(searchContext(r), v.Repository, digests, r.Viewer.MayPull)
+	for i := range v.Images {
+		v.Images[i].BuiltOnIt = counts[v.Images[i].Digest]
+	}
+	v.Bases = len(counts)
+	v.BasesPending = !isComplete
+	return err
 }
 
 func (h *Handler) deleteUntagged(r *route.Request, request ops.CleanupRequest) (*route.Reply[untagged.Result], error) {

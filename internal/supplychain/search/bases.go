@@ -3,6 +3,7 @@ package search
 import (
 	"cmp"
 	"context"
+	"iter"
 	"slices"
 	"strings"
 	"time"
@@ -36,7 +37,7 @@ type BaseCopy struct {
 }
 
 // MovedTag describes a tag that has named a base, and now leads to an image with other layers,
-// which the shown image neither equals nor extends.
+// unless the shown image already has those instead of the base's.
 type MovedTag struct {
 	Repository string        `json:"repository"`
 	Tag        string        `json:"tag"`
@@ -87,6 +88,30 @@ func (x *Index) indexedBases(ctx context.Context, image images.ImageRef, own *li
 	changed := x.changedRepositories(ctx, ancestors)
 	ancestors = slices.DeleteFunc(ancestors, func(f found) bool { return changed[f.repository.name] })
 	return describeBases(related.withoutEarlierBuilds(ancestors, own, shown.config), own), len(changed) == 0
+}
+
+// Outdated returns those of a repository's images for which Bases would have a warning. It does not
+// wait for the search index.
+func (x *Index) Outdated(name string, digests []digest.Digest, visible func(repository string) bool) (outdated []digest.Digest) {
+	var list []*manifest
+	var lineages []*lineage
+	var repositories []*repository
+	for _, d := range digests {
+		if m, all := x.repositoriesWith(images.ImageRef{Repository: name, Digest: d}); m != nil {
+			list = append(list, m)
+			lineages = append(lineages, &m.lineage)
+			repositories = all
+		}
+	}
+	related := relativesOf(repositories, visible, lineages...)
+	for _, m := range list {
+		own := &m.lineage
+		bases := describeBases(related.withoutEarlierBuilds(related.ancestors(own), own, m.config), own)
+		if slices.ContainsFunc(bases, func(b Base) bool { return b.LostTag != "" }) {
+			outdated = append(outdated, m.digest)
+		}
+	}
+	return outdated
 }
 
 // repositoriesWith returns an image and all indexed repositories, or nil if the search index is
@@ -159,11 +184,22 @@ func relativesOf(repositories []*repository, visible func(string) bool, of ...*l
 	return related
 }
 
-// ancestors returns the images that own extends.
+// lineages yields those of the images with the given lineage.top.
+func (related relatives) lineages(top uint64) iter.Seq[*lineage] {
+	return func(yield func(*lineage) bool) {
+		for _, f := range related[top] {
+			if !yield(&f.manifest.lineage) {
+				return
+			}
+		}
+	}
+}
+
+// ancestors returns the images that own is built on.
 func (related relatives) ancestors(own *lineage) (list []found) {
 	for _, hash := range own.layers {
 		for _, f := range related[hash] {
-			if own.extends(&f.manifest.lineage) {
+			if own.isBuiltOn(&f.manifest.lineage, related.lineages(hash)) {
 				list = append(list, f)
 			}
 		}

@@ -1,6 +1,7 @@
 package search
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -36,7 +37,7 @@ func TestModelOfBases(t *testing.T) {
 			f.Index = New(f.images, f.opt)
 			t.Cleanup(f.Close)
 		}
-		h := buildtest.New(t, seed, buildtest.Options{Store: f.images, Advance: f.advance, Restart: restart})
+		h := buildtest.New(t, seed, buildtest.Options{Store: f.images, Advance: f.advance, Restart: restart, UnevenPlatforms: true})
 		defer func() {
 			if t.Failed() {
 				t.Log(strings.Join(h.Log, "\n"))
@@ -53,7 +54,10 @@ func TestModelOfBases(t *testing.T) {
 	})
 	t.Log(seen)
 	if seedtest.IsDefault() && !t.Failed() {
-		for _, outcome := range []string{caseCachedSteps, caseOwnTag, caseForgotten, "warning", "remark", "copies", "earlier build", "deleted index", "built on a deleted image"} {
+		for _, outcome := range []string{
+			caseCachedSteps, caseOwnTag, caseForgotten, "warning", "remark", "copies", "earlier build", "deleted index", "built on a deleted image",
+			"dropped layer", "equal layers", "two bases",
+		} {
 			require.Positive(t, seen[outcome], outcome)
 		}
 	}
@@ -66,13 +70,13 @@ type comparison struct {
 	index   *Index
 	visible func(string) bool
 	seen    map[string]int
-	nearest map[*buildtest.Manifest]*BaseCopy // as on the image's page
+	nearest map[*buildtest.Manifest][]BaseCopy // as on the image's page
 }
 
 func (c *comparison) checkAll() {
 	_, err := c.index.view(c.t.Context(), everything) // A page notices a new copy only within a minute.
 	require.NoError(c.t, err)
-	c.nearest = make(map[*buildtest.Manifest]*BaseCopy)
+	c.nearest = make(map[*buildtest.Manifest][]BaseCopy)
 	for _, m := range c.Manifests {
 		if c.isListable(m) {
 			c.checkBases(m)
@@ -142,6 +146,23 @@ func (c *comparison) isEarlierBuild(earlier, shown *buildtest.Image, historyOf f
 	})
 }
 
+// isBuiltOn reports whether an image continues base, and no image of its own platform has the same
+// layers as base. It considers the listable images, and those in more.
+func (c *comparison) isBuiltOn(image, base *buildtest.Image, more ...*buildtest.Manifest) bool {
+	if !image.Continues(base) {
+		return false
+	}
+	isBetter := func(m *buildtest.Manifest) bool {
+		isKnown := c.isListable(m) || slices.Contains(more, m)
+		return isKnown && m.Image.Config.Architecture == image.Config.Architecture && m.Image.Stage.Files() == base.Stage.Files() && image.Continues(m.Image)
+	}
+	if base.Config.Architecture != image.Config.Architecture && slices.ContainsFunc(c.Manifests, isBetter) {
+		c.seen["equal layers"]++
+		return false
+	}
+	return true
+}
+
 func (c *comparison) checkBases(m *buildtest.Manifest) {
 	t, shown := c.t, m.Image
 	bases, isComplete := c.index.Bases(t.Context(), images.ImageRef{Repository: m.Repository, Digest: m.Digest}, &shown.Config, c.visible, time.Minute)
@@ -150,7 +171,7 @@ func (c *comparison) checkBases(m *buildtest.Manifest) {
 	var previous *buildtest.Image
 	for _, row := range bases {
 		base := c.Manifest(row.Repository, row.Digest).Image
-		require.True(t, shown.Continues(base), "false base: %s of %s", base.Name, shown.Name)
+		require.True(t, c.isBuiltOn(shown, base), "false base: %s of %s", base.Name, shown.Name)
 		require.False(t, c.isEarlierBuild(base, shown, keptHistory), "earlier build as a base: %s of %s", base.Name, shown.Name)
 		require.False(t, listed[base], "two rows for %s", base.Name)
 		require.False(t, previous != nil && base.Continues(previous), "the nearest base of %s is not first", shown.Name)
@@ -163,10 +184,12 @@ func (c *comparison) checkBases(m *buildtest.Manifest) {
 		c.checkMovedTags(row, base, shown)
 	}
 	if len(bases) > 0 {
-		c.nearest[m] = &bases[0].Copies[0]
+		c.nearest[m] = bases[0].Copies
 	}
+	hasWarning := slices.ContainsFunc(bases, func(b Base) bool { return b.LostTag != "" })
+	require.Equal(t, hasWarning, len(c.index.Outdated(m.Repository, []digest.Digest{m.Digest}, c.visible)) > 0, "wrong outdated platform: %s", shown.Name)
 	for _, other := range c.Manifests {
-		if !c.isListable(other) || listed[other.Image] || !shown.Continues(other.Image) {
+		if !c.isListable(other) || listed[other.Image] || !c.isBuiltOn(shown, other.Image) {
 			continue
 		}
 		require.True(t, c.isEarlierBuild(other.Image, shown, wholeHistory), "missing base: %s of %s", other.Image.Name, shown.Name)
@@ -210,7 +233,11 @@ func (c *comparison) checkMovedTags(row Base, base, shown *buildtest.Image) {
 			continue
 		}
 		now := tag.Current().For(shown.Config.Architecture)
-		if now.Image.Stage.Files() == base.Stage.Files() || now.Image.Stage == shown.Stage || shown.Continues(now.Image) {
+		hasDroppedLayer := base.Stage.Files().Follows(now.Image.Stage.Files())
+		isInUse := now.Image.Stage.Files() == base.Stage.Files() || now.Image.Stage == shown.Stage || shown.Continues(now.Image)
+		if hasDroppedLayer {
+			c.seen["dropped layer"]++
+		} else if isInUse {
 			continue
 		}
 		moved, isReported := got[tag.String()]
@@ -258,15 +285,18 @@ func (c *comparison) checkDerived(m *buildtest.Manifest) {
 		return
 	}
 	var want, got []string
+	derived := make(map[string][]*buildtest.Manifest) // by tag
 	for _, tag := range c.Tags {
 		if tag.Current() == nil || tag.Current().IsCache || !c.visible(tag.Repository) {
 			continue
 		}
 		for _, candidate := range tag.Current().Images() {
-			if base := m.For(candidate.Image.Config.Architecture); base != nil && candidate.Image.Continues(base.Image) {
-				want = append(want, fmt.Sprint(tag, "@", candidate.Digest))
-				break
+			if slices.ContainsFunc(m.Images(), func(base *buildtest.Manifest) bool { return c.isBuiltOn(candidate.Image, base.Image, m.Images()...) }) {
+				derived[tag.String()] = append(derived[tag.String()], candidate)
 			}
+		}
+		if list := derived[tag.String()]; len(list) > 0 {
+			want = append(want, fmt.Sprint(tag, "@", list[0].Digest))
 		}
 	}
 	for _, row := range found.Images {
@@ -275,9 +305,47 @@ func (c *comparison) checkDerived(m *buildtest.Manifest) {
 	require.ElementsMatch(t, want, got, "wrong tags built on %s", m.Images()[0].Image.Name)
 	require.Len(t, want, found.Count)
 	for _, row := range found.Images {
-		require.Equal(t, c.nearest[c.Manifest(row.Repository, row.Digest)], row.Base, "wrong nearest base of %s:%s", row.Repository, row.Tag)
+		require.Equal(t, c.nearestIn(m.Repository, c.Manifest(row.Repository, row.Digest)), row.Base, "wrong nearest base of %s:%s", row.Repository, row.Tag)
+		if row.Platform != "" {
+			c.checkPlatformBases(row, m.Repository, derived[row.Repository+":"+row.Tag])
+		}
+	}
+	if m.State == buildtest.Live {
+		counts, _, err := c.index.CountDerived(t.Context(), m.Repository, []digest.Digest{m.Digest}, c.visible)
+		require.NoError(t, err)
+		require.Len(t, want, counts[m.Digest], "wrong count of tags built on %s", m.Images()[0].Image.Name)
 	}
 	if m.State == buildtest.Restorable {
 		c.seen["built on a deleted image"] += len(got)
 	}
+}
+
+// nearestIn returns an image's nearest base, preferably in the given repository.
+func (c *comparison) nearestIn(repository string, image *buildtest.Manifest) *BaseCopy {
+	copies := c.nearest[image]
+	if len(copies) == 0 {
+		return nil
+	}
+	return &copies[max(slices.IndexFunc(copies, func(b BaseCopy) bool { return b.Repository == repository }), 0)]
+}
+
+// checkPlatformBases requires that the row shows each platform beside the name of its own base.
+func (c *comparison) checkPlatformBases(row DerivedImage, repository string, platforms []*buildtest.Manifest) {
+	nameOf := func(b *BaseCopy) string {
+		if b == nil {
+			return ""
+		}
+		return fmt.Sprint(b.Repository, b.Tags, cmp.Or(b.Index, b.Digest))
+	}
+	want, got := make(map[string]string), make(map[string]string)
+	for _, m := range platforms {
+		want["linux/"+m.Image.Config.Architecture] = nameOf(c.nearestIn(repository, m))
+	}
+	for _, line := range row.Bases {
+		for _, platform := range line.Platforms {
+			got[platform] = nameOf(line.Base)
+		}
+	}
+	require.Equal(c.t, want, got, "wrong base of a platform of %s:%s", row.Repository, row.Tag)
+	c.seen["two bases"] += len(row.Bases) - 1
 }

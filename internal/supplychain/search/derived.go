@@ -1,6 +1,7 @@
 package search
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -36,9 +37,17 @@ type DerivedImage struct {
 	Platforms []string  `json:"platforms,omitempty"`
 	OwnLayers int       `json:"own_layers"`
 	Pushed    time.Time `json:"pushed"`
-	// The image's nearest base, as on its page. It is absent if the image extends only its own
-	// earlier builds.
+	// The nearest base of the image that digest names, preferably in the requested repository. It is
+	// absent if the image extends only its own earlier builds.
 	Base *BaseCopy `json:"base,omitempty"`
+	// For an index, each distinct nearest base of the platforms, which a partial rebuild can leave.
+	Bases []PlatformBase `json:"bases,omitempty"`
+}
+
+// PlatformBase describes the nearest base of some platforms of an index.
+type PlatformBase struct {
+	Platforms []string  `json:"platforms"`
+	Base      *BaseCopy `json:"base,omitempty"` // of the first of these platforms
 }
 
 // Derived is like Search, for the tags whose image extends one of the given images of a repository.
@@ -50,7 +59,7 @@ func (x *Index) Derived(ctx context.Context, repository string, digests []digest
 	}
 	result := &DerivedImages{Images: []DerivedImage{}, PendingRepositories: v.pending}
 	own := v.repository(repository)
-	var bases []*lineage
+	var bases baseSet
 	for i, d := range digests {
 		base, err := x.lineageIn(ctx, own, d)
 		switch {
@@ -59,12 +68,13 @@ func (x *Index) Derived(ctx context.Context, repository string, digests []digest
 		case err != nil:
 			return nil, err
 		default:
-			bases = append(bases, &base)
+			bases.requested = append(bases.requested, &base)
 		}
 		if i == 0 {
 			result.Indexes = own.indexesOf(d)
 		}
 	}
+	bases.addEquals(relativesOf(v.repositories, visible, bases.requested...))
 	var rows, derived []derivedTag
 	passed := 0
 	for _, r := range v.repositories {
@@ -81,13 +91,15 @@ func (x *Index) Derived(ctx context.Context, repository string, digests []digest
 			result.RepositoryCount++
 		}
 	}
-	lineages := make([]*lineage, len(rows))
-	for i, row := range rows {
-		lineages[i] = &row.manifest.lineage
+	var lineages []*lineage
+	for _, row := range rows {
+		for _, m := range row.tag.images {
+			lineages = append(lineages, &m.lineage)
+		}
 	}
 	related := relativesOf(v.repositories, visible, lineages...)
 	for _, row := range rows {
-		result.Images = append(result.Images, row.describe(bases, related))
+		result.Images = append(result.Images, row.describe(bases, related, repository))
 	}
 	return result, nil
 }
@@ -147,14 +159,14 @@ type derivedTag struct {
 }
 
 // appendDerivedTags appends the tags whose image extends one of the bases, sorted by name.
-func (r *repository) appendDerivedTags(list []derivedTag, bases []*lineage) []derivedTag {
+func (r *repository) appendDerivedTags(list []derivedTag, bases baseSet) []derivedTag {
 	for i := range r.tags {
 		t := &r.tags[i]
 		if t.isCache() {
 			continue
 		}
 		for _, m := range t.images {
-			if base := m.baseAmong(bases); base != nil {
+			if base := bases.baseOf(m); base != nil {
 				list = append(list, derivedTag{found{repository: r, manifest: m}, t, base})
 				break
 			}
@@ -163,7 +175,30 @@ func (r *repository) appendDerivedTags(list []derivedTag, bases []*lineage) []de
 	return list
 }
 
-// baseAmong returns the first of the bases that the image extends, or nil.
+// baseSet holds the bases of a query.
+type baseSet struct {
+	requested []*lineage
+	equals    []*lineage // all known images with the layers of a requested one
+}
+
+func (s *baseSet) addEquals(related relatives) {
+	s.equals = slices.Clone(s.requested)
+	for _, base := range s.requested {
+		s.equals = slices.AppendSeq(s.equals, related.lineages(base.top))
+	}
+}
+
+// baseOf returns the first of the requested bases that an image is built on, or nil.
+func (s baseSet) baseOf(m *manifest) *lineage {
+	for _, base := range s.requested {
+		if m.lineage.isBuiltOn(base, slices.Values(s.equals)) {
+			return base
+		}
+	}
+	return nil
+}
+
+// baseAmong returns the first of the bases that the image extends, whatever their platform, or nil.
 func (m *manifest) baseAmong(bases []*lineage) *lineage {
 	if i := slices.IndexFunc(bases, m.lineage.extends); i >= 0 {
 		return bases[i]
@@ -192,25 +227,46 @@ func (x *Index) currentTags(ctx context.Context, repository string, list []deriv
 	return current, nil
 }
 
-func (row derivedTag) describe(bases []*lineage, related relatives) DerivedImage {
+// describe prefers the copies of bases in the given repository.
+func (row derivedTag) describe(bases baseSet, related relatives, repository string) DerivedImage {
 	m, own := row.manifest, &row.manifest.lineage
 	image := DerivedImage{
 		Repository: row.repository.name, Tag: row.tag.name, Digest: m.digest, OwnLayers: len(own.layers) - len(row.base.layers), Pushed: m.pushed.Time().UTC(),
+		Base: related.nearestBase(m, repository),
 	}
-	if row.tag.digest != m.digest {
-		image.Platform = m.platform()
-		for _, other := range row.tag.images {
-			if other.platform() != "" && other.baseAmong(bases) != nil {
-				image.Platforms = append(image.Platforms, other.platform())
-			}
+	if row.tag.digest == m.digest {
+		return image
+	}
+	image.Platform = m.platform()
+	for _, other := range row.tag.images {
+		if other.platform() != "" && bases.baseOf(other) != nil {
+			image.addPlatform(other.platform(), related.nearestBase(other, repository))
 		}
 	}
-	image.Base = related.nearestBase(m)
 	return image
 }
 
-// nearestBase returns the first copy of an image's first base, or nil.
-func (related relatives) nearestBase(m *manifest) *BaseCopy {
+func (image *DerivedImage) addPlatform(platform string, base *BaseCopy) {
+	image.Platforms = append(image.Platforms, platform)
+	i := slices.IndexFunc(image.Bases, func(known PlatformBase) bool { return isSameRelease(known.Base, base) })
+	if i < 0 {
+		i = len(image.Bases)
+		image.Bases = append(image.Bases, PlatformBase{Base: base})
+	}
+	image.Bases[i].Platforms = append(image.Bases[i].Platforms, platform)
+}
+
+// isSameRelease reports whether two bases are one image, or platforms of one index with the same
+// tags. Either may be nil.
+func isSameRelease(a, b *BaseCopy) bool {
+	if a == nil || b == nil {
+		return a == b
+	}
+	return a.Repository == b.Repository && cmp.Or(a.Index, a.Digest) == cmp.Or(b.Index, b.Digest) && slices.Equal(a.Tags, b.Tags)
+}
+
+// nearestBase returns an image's first base, or nil. It prefers a copy in the given repository.
+func (related relatives) nearestBase(m *manifest, repository string) *BaseCopy {
 	own := &m.lineage
 	ancestors := related.withoutEarlierBuilds(related.ancestors(own), own, m.config)
 	if len(ancestors) == 0 {
@@ -221,5 +277,7 @@ func (related relatives) nearestBase(m *manifest) *BaseCopy {
 	if len(ancestors) == 1 { // Moved tags only decide between copies.
 		return new(nearest.baseCopy())
 	}
-	return &describeBases(ancestors, own)[0].Copies[0]
+	copies := describeBases(ancestors, own)[0].Copies
+	i := slices.IndexFunc(copies, func(c BaseCopy) bool { return c.Repository == repository })
+	return &copies[max(i, 0)]
 }

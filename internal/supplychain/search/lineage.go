@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/maphash"
 	"io"
+	"iter"
 	"slices"
 	"unique"
 
@@ -92,6 +93,23 @@ func (l *lineage) extends(base *lineage) bool {
 		return hasMoreLayers
 	}
 	return l.steps.hasPrefix(base.steps) && (hasMoreLayers || len(l.steps) > len(base.steps))
+}
+
+// isBuiltOn is like extends, but lets the platform choose among bases with equal layers: a base for
+// another platform does not count if l also extends one of the others that has l's own platform.
+func (l *lineage) isBuiltOn(base *lineage, others iter.Seq[*lineage]) bool {
+	if !l.extends(base) {
+		return false
+	}
+	if base.platform == l.platform {
+		return true
+	}
+	for other := range others {
+		if other.top == base.top && other.platform == l.platform && l.extends(other) {
+			return false
+		}
+	}
+	return true
 }
 
 // equals reports whether two images have the same layers and, if both have a history, steps.

@@ -108,6 +108,14 @@ func (r *repository) imagesOf(t *tag) []*manifest {
 	if top == nil || !slices.Contains(top.tags, t) { // The tag of an attachment names no image.
 		return nil
 	}
+	return r.imagesIn(top)
+}
+
+// imagesIn returns the platforms of an index, or the image itself. top may be nil.
+func (r *repository) imagesIn(top *manifest) []*manifest {
+	if top == nil {
+		return nil
+	}
 	list := []*manifest{top}
 	for _, c := range top.children {
 		list = append(list, r.find(c.digest))
@@ -178,6 +186,9 @@ func (t *tag) movedTo(base, shown *lineage) *manifest {
 		now = t.imagesLike(base)
 	}
 	isInUse := func(m *manifest) bool {
+		if len(m.lineage.layers) < len(base.layers) {
+			return false // The shown image still has the layers that the tag has dropped.
+		}
 		return m.lineage.top == base.top || shown.equals(&m.lineage) || shown.extends(&m.lineage)
 	}
 	if len(now) == 0 || slices.ContainsFunc(now, isInUse) {
