@@ -168,24 +168,23 @@ func (p *blobPut) receive(ctx context.Context, r io.Reader) (*Blob, error) {
 			p.writer.Abandon()
 		}
 	}()
+	sum, err := s.writeRest(ctx, p.writer, r, p.digest.Algorithm(), p.upload)
+	if err != nil {
+		return nil, err
+	}
 	wctx, cancel := s.db.Detach(ctx)
 	defer cancel()
 	commit := p.announceAndCommit
 	var announcing errgroup.Group
-	if !s.ordersBatches() { // the announcement needs its own round trip, which the transfer hides
+	// Without ordered batches, the announcement needs its own round trip, which the last chunk
+	// hides. An upload that is cut off announces nothing, and so delays no purge.
+	if !s.ordersBatches() {
 		commit = p.commit
 		ts := s.records.Now()
 		announcing.Go(func() error { return p.announce(wctx, ts) })
 	}
-	sum, failed := s.writeRest(ctx, p.writer, r, p.digest.Algorithm(), p.upload)
-	err := cmp.Or(announcing.Wait(), failed)
-	if err != nil {
-		return nil, err
-	}
-	wctx, cancel = s.db.Detach(ctx)
-	defer cancel()
 	p.content, p.inline, err = p.writer.Flush(wctx)
-	if err != nil {
+	if err := cmp.Or(announcing.Wait(), err); err != nil {
 		return nil, err
 	}
 	if sum == nil { // the hash was not computed while the data arrived

@@ -53,7 +53,7 @@ func (s *Store) Link(ctx context.Context, repository string, d digest.Digest) (_
 	if !db.Visible(link) || !db.Visible(blob) {
 		return Link{}, false, nil
 	}
-	return Link{Size: blob.Size(), Written: link.Timestamp}, true, nil
+	return Link{Size: blob.Size(), Written: link.Mtime}, true, nil
 }
 
 // Detach returns a context for a change that must not stop halfway. It is not canceled with ctx,

@@ -18,7 +18,7 @@ func (p *put) nextVersion(ctx context.Context, ts format.Timestamp, old *format.
 	unchanged := exists && !taken
 	coversBackrefs := exists && (p.skipsBackrefs || old.Timestamp >= ts)
 	switch {
-	case unchanged && p.restore != nil:
+	case unchanged && p.restore != nil && (coversBackrefs || !p.restore.requested):
 		return old, nil
 	case unchanged && coversBackrefs && !refresh:
 		return old, nil

@@ -84,19 +84,28 @@ func (db *DB) NeedsRefresh(r *format.Record) bool {
 // must read oldLink and the blob's record only afterwards. Link also confirms the blob's claim,
 // which may be nil.
 func (db *DB) Link(ctx context.Context, repository string, d digest.Digest, oldLink *format.Record, claim *Claim, actor string) (*format.Record, error) {
-	if Visible(oldLink) {
+	linked := db.nextLink(repository, d, oldLink, actor)
+	if linked == oldLink {
 		return oldLink, db.records.WriteSteps(ctx, claim.LinkConfirmation(oldLink))
 	}
-	linked := db.nextLink(repository, d, oldLink, actor)
 	return linked, db.records.WriteSteps(ctx, store.Step{Records: []*format.Record{linked}}, claim.LinkConfirmation(linked))
 }
 
-// nextLink returns a new record that links the blob d to a repository. It replaces oldLink, which
-// must be nil, deleted, or marked for deletion. A link that was only marked keeps its attributes.
+// nextLink returns the record that links the blob d to a repository, in place of oldLink, which may
+// be nil. A link that exists keeps its attributes, and its Mtime unless it is marked for deletion.
+//
+// Even an intact link gets a new timestamp, unless its own is from the future. Otherwise, the
+// request's back-reference would be newer than the link's deletion, like a push in progress.
 func (db *DB) nextLink(repository string, d digest.Digest, oldLink *format.Record, actor string) *format.Record {
 	linked := NewLink(repository, d, db.records.Now(), actor)
-	if Revivable(oldLink) {
+	if Visible(oldLink) && oldLink.Timestamp > linked.Timestamp {
+		return oldLink
+	}
+	if Visible(oldLink) || Revivable(oldLink) {
 		linked.Attrs = oldLink.Attrs
+	}
+	if Visible(oldLink) {
+		linked.Mtime = oldLink.Mtime
 	}
 	return linked
 }
@@ -165,9 +174,8 @@ func (db *DB) StoreAndLink(
 	if isNew {
 		changed = append(changed, blob)
 	}
-	link := oldLink
-	if !Visible(link) {
-		link = db.nextLink(repository, d, oldLink, actor)
+	link := db.nextLink(repository, d, oldLink, actor)
+	if link != oldLink {
 		changed = append(changed, link)
 	}
 	return blob, db.records.WriteSteps(ctx, store.Step{Records: changed}, claim.LinkConfirmation(link))

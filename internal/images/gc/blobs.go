@@ -65,7 +65,7 @@ func (r *collection) reviewLink(ctx context.Context, review db.Review) error {
 
 // nextStepOfLink returns when an unused link may be condemned or, if it is condemned, removed.
 func (r *collection) nextStepOfLink(ctx context.Context, review db.Review, link *format.Record, u uses) (time.Time, error) {
-	// Uploading a blob again renews only its back-reference to the repository, not the link.
+	// Uploading a blob again renews its back-reference to the repository, but not the link's Mtime.
 	backrefs, err := r.records.ListEverywhere(ctx, db.BlobBackrefList(review.Digest))
 	if err != nil {
 		return time.Time{}, err
