@@ -129,6 +129,7 @@ soak-models: ## run the models and the simulations with their planted bugs, and 
 	$(GO) test -timeout 4h ./driver -run Suite -big
 	$(GO) test -timeout 4h ./internal/images -run 'TestModel$$' -seeds=$(call seeds,20000)
 	$(GO) test -timeout 4h ./internal/images -run TestModelUndeletes -seeds=$(call seeds,5000)
+	$(GO) test -timeout 4h ./cmd/elliptics-registry -run TestModelOfPurges -seeds=$(call seeds,500)
 	$(GO) test -timeout 4h ./internal/distribution/driverfs -run 'TestModel$$' -seeds=$(call seeds,20000)
 	$(GO) test -timeout 4h ./internal/images/model -run RandomScenarios -seeds=$(call seeds,5000)
 	$(GO) test -timeout 4h ./internal/backend/cluster -run TestSimulation -seeds=$(call seeds,1000) -planted

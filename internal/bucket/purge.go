@@ -15,11 +15,13 @@ import (
 
 // Purge is a request to delete blobs from the bucket, even if snapshots still need them.
 type Purge struct {
-	// Digest identifies either a single blob, or a manifest in Repository whose blobs are all to be
-	// deleted. The manifest is looked up in the snapshots, so the registry need not have it any
-	// more.
+	// Digest identifies either a single blob, or a manifest in Repository. The manifest, its
+	// platforms, and their attachments are looked up in the snapshots, so the registry need not
+	// have them any more.
 	Repository string
 	Digest     digest.Digest
+	// Kept lists the platforms and attachments that the registry's purge has kept.
+	Kept []digest.Digest
 	// Gone lists more blobs to delete: those that the registry has just purged from its own storage
 	// or, in a dry run, would purge.
 	Gone   []digest.Digest
@@ -48,15 +50,13 @@ func (b *Backup) Purge(ctx context.Context, request Purge) (done Purged, err err
 	if err != nil {
 		return done, err
 	}
-	selected := append([]digest.Digest{request.Digest}, request.Gone...)
-	_, err = b.snapshotsWith(ctx, h, func(m *layout.Manifest) bool {
-		if m.Repository == request.Repository && m.Digest == request.Digest {
-			selected = append(selected, m.Blobs...)
-		}
-		return false
-	})
+	image, err := b.findImage(ctx, h, request)
 	if err != nil {
 		return done, err
+	}
+	selected := append([]digest.Digest{request.Digest}, request.Gone...)
+	for _, m := range image {
+		selected = append(selected, m.Blobs...)
 	}
 	slices.Sort(selected)
 	var keys []string

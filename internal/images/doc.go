@@ -123,9 +123,11 @@
 // manifest to the list, and then looks for a fence. So either the deletion sees the manifest, or
 // the PUT sees the fence and adds the repository to the catalog again.
 //
-// A purge (gc/purge.go) takes the steps of a deletion in all groups, without a grace period. A
-// reference that was announced in the last 70 minutes blocks the purge, because the storage may
-// execute a write up to an hour after it was sent.
+// A purge (gc/purge.go) takes the steps of a deletion in all groups, without a grace period: for a
+// manifest, then for its platforms and attachments, and then for their blobs. Each tombstone names
+// the manifest's parts, so that repeating the purge finishes it. A reference that an unfinished
+// request has announced in the last 70 minutes blocks the purge, because the storage may execute a
+// write up to an hour after it was sent.
 //
 // An integrity check (package integrity, used by fsck) reads all records, whether or not they are
 // listed. From each record, it derives the entries that the lists must contain. These expected

@@ -214,7 +214,17 @@ func enterPurge(m *model, c *call) {
 				Write: true, Values: []kvtest.Value{0}, Replace: []kvtest.Value{value(c.artifact)}, Unknown: c.unknown(), Optional: !done,
 			})
 		}
-		layers = c.artifact.layers
+		for _, a := range m.reach(c.artifact) {
+			if a != c.artifact { // A platform or an attachment goes too, unless something keeps it.
+				m.access(c, manifestPath(c.repo, a), kvtest.Access{Write: true, Values: []kvtest.Value{0}, Unknown: c.unknown(), Optional: true})
+				m.asIf(c, request{kind: deleteManifest, repo: c.repo, artifact: a}, true)
+			}
+			for _, l := range a.layers {
+				if !slices.Contains(layers, l) {
+					layers = append(layers, l)
+				}
+			}
+		}
 	}
 	for _, l := range layers {
 		sure := done && c.layer != nil

@@ -19,7 +19,7 @@ type Options struct {
 	// Sync waits until the backup is up to date. It is required with Backup.
 	Sync func(context.Context) error
 	// Removed, if not nil, is told what has left the registry, even if that step has then failed.
-	// It is called before the work on the bucket, which can take long.
+	// It is called before the deletions in the bucket, which can take long.
 	Removed func(gc.Purged)
 }
 
@@ -37,8 +37,8 @@ var (
 )
 
 // Run purges content. With Options.Backup, it deletes the blobs from the bucket even if the
-// registry no longer has them, so a failed purge can be repeated. It fails with ErrNotStarted if
-// another registry writes to the same bucket.
+// registry no longer has them, or has had to keep a part of the image, so a failed purge can be
+// repeated. It fails with ErrNotStarted if another registry writes to the same bucket.
 func Run(ctx context.Context, store *images.Store, request gc.Purge, opt Options) (done Result, err error) {
 	if opt.Backup != nil {
 		// Another registry may need the blobs. Other errors of the bucket must not delay the
@@ -47,27 +47,45 @@ func Run(ctx context.Context, store *images.Store, request gc.Purge, opt Options
 			return done, fmt.Errorf("%w: %w", ErrNotStarted, err)
 		}
 	}
-	done.Registry, err = gc.New(store, gc.Options{}).Purge(ctx, request)
+	done.Registry, err = fromRegistry(ctx, store, request, opt.Backup)
 	if opt.Removed != nil {
 		opt.Removed(done.Registry)
 	}
 	isUnknown := errors.Is(err, images.ErrManifestUnknown) || errors.Is(err, images.ErrBlobUnknown)
-	mayRemainInBucket := isUnknown && opt.Backup != nil
-	if err != nil && !mayRemainInBucket {
+	hasRun := err == nil || isUnknown || errors.Is(err, gc.ErrPushInProgress)
+	if opt.Backup == nil || !hasRun {
 		return done, err
 	}
-	if opt.Backup == nil {
-		return done, nil
+	inBucket := bucket.Purge{Repository: request.Repository, Digest: request.Digest, Gone: done.Registry.Gone, DryRun: request.DryRun}
+	for _, r := range done.Registry.Remaining {
+		if r.Repository == request.Repository {
+			inBucket.Kept = append(inBucket.Kept, r.Digest)
+		}
 	}
-	purged, bucketErr := fromBucket(ctx, opt, bucket.Purge{Repository: request.Repository, Digest: request.Digest, Gone: done.Registry.Gone, DryRun: request.DryRun})
+	purged, bucketErr := fromBucket(ctx, opt, inBucket)
 	done.Bucket = &purged
 	switch {
 	case bucketErr != nil:
 		return done, fmt.Errorf("%w: %w", ErrBucketFailed, bucketErr)
-	case len(purged.Blobs) > 0:
+	case isUnknown && len(purged.Blobs) > 0:
 		return done, nil
 	}
 	return done, err
+}
+
+// fromRegistry purges content from the registry. If the registry has erased the manifest, the
+// snapshots say what it consisted of. backup may be nil.
+func fromRegistry(ctx context.Context, store *images.Store, request gc.Purge, backup *bucket.Backup) (gc.Purged, error) {
+	collector := gc.New(store, gc.Options{})
+	done, err := collector.Purge(ctx, request)
+	if backup == nil || !errors.Is(err, images.ErrManifestUnknown) {
+		return done, err
+	}
+	request.Erased, err = backup.FindImage(ctx, request.Repository, request.Digest)
+	if err != nil {
+		return done, fmt.Errorf("%w: %w", ErrBucketFailed, err)
+	}
+	return collector.Purge(ctx, request)
 }
 
 func fromBucket(ctx context.Context, opt Options, request bucket.Purge) (bucket.Purged, error) {

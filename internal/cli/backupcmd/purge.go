@@ -33,15 +33,21 @@ type PurgeReport struct {
 	Complete  bool            `json:"complete"`
 	Manifest  bool            `json:"manifest"` // whether the digest identifies a manifest
 	Tags      []string        `json:"tags"`     // tags that were removed with the manifest
-	Children  []digest.Digest `json:"children"` // if an index was purged, the manifests that it listed; they are not removed
+	Children  []digest.Digest `json:"children"` // the platforms that were purged with an index
 	Blobs     []digest.Digest `json:"blobs"`    // blobs that were removed from the repository
 	Gone      []digest.Digest `json:"gone"`     // the entries of Blobs whose content was also removed from the storage
 	Bytes     int64           `json:"bytes"`    // the total size of the objects in Gone
 	Shared    []sharedBlob    `json:"shared"`   // blobs that were kept, because other images or repositories use them
 	// UnfinishedPush means that a push of the manifest had not ended, and may store it again.
 	UnfinishedPush bool `json:"unfinished_push,omitempty"`
-	// Attachments lists the manifest's signatures, attestations, and SBOMs. They are not removed.
+	// Attachments lists the signatures, attestations, and SBOMs that were purged with the image.
 	Attachments []digest.Digest `json:"attachments,omitempty"`
+	// Remaining lists the manifests and layers of the image that stay readable in the registry.
+	Remaining []gc.Remaining `json:"remaining,omitempty"`
+	// DistributionFiles lists the files of the replaced Distribution registry that hold the image.
+	DistributionFiles []string `json:"distribution_files,omitempty"`
+	// Uploads lists the repository's unfinished uploads, which may hold a copy of a layer.
+	Uploads []gc.UnfinishedUpload `json:"uploads,omitempty"`
 	// Evicted lists the blobs in Gone that had been evicted, so that their only copy was in the
 	// bucket. The bucket keeps these copies unless --backups deletes them (see the field Bucket).
 	Evicted []digest.Digest `json:"evicted,omitempty"`
@@ -84,11 +90,15 @@ func Purge() *cobra.Command {
 		Long: `Remove a manifest or a blob from all replicas immediately and permanently, for example a
 secret that was pushed by mistake.
 
-Purging a manifest also removes its tags and its blobs. Blobs that are still in use are
-kept, and listed with up to ` + strconv.Itoa(gc.MaxSharing) + ` other repositories that have them. A blob stays readable
-in such a repository until it is purged there too. To purge a part of an existing image
-or index, remove that image or index first. The platforms of an index and the
-attachments of an image are only listed, so purge each of them too.
+Purging a manifest also removes its tags, each platform that no tag or other index keeps,
+the attachments of these manifests, and their blobs. Layers that other images share are
+kept, and listed with up to ` + strconv.Itoa(gc.MaxSharing) + ` other repositories that have them. To purge a part of an
+existing image or index, remove that image or index first.
+
+If the image or one of its platforms stays readable under another tag or index, in another
+repository, or in the files of a replaced Distribution registry, the command names the
+place, and exits with status 1. Remove it there, and repeat the command. Repeating it also
+finishes an interrupted purge.
 
 The registry's bucket keeps the blobs for bucket.history. --backups deletes them there
 too, even if the registry no longer has them, and names the snapshots that lose images.
@@ -124,7 +134,13 @@ can keep running, but running downloads of the blob fail. The bytes stay on disk
 				request := gc.Purge{Repository: want.Repository, Digest: want.Digest, By: images.ByPurge, DryRun: consent.IsPreview()}
 				local.WarnBeforeRemoval(cmd, store, want)
 				tool := &bucketTool{cmd, settings, s, store, &report}
-				return local.WithAudit(settings, consent.IsPreview(), local.AuditRecord(access.ActionPurge, want), func() error { return runPurge(tool, request, backups) })
+				return local.WithAudit(settings, consent.IsPreview(), local.AuditRecord(access.ActionPurge, want), func() error {
+					err := runPurge(tool, request, backups)
+					if errors.Is(err, errStaysReadable) && !consent.Yes && !consent.IsDryRun() {
+						return nil // The preview then fails for lack of --yes.
+					}
+					return err
+				})
 			})
 		}),
 	}
@@ -134,6 +150,8 @@ can keep running, but running downloads of the blob fail. The bytes stay on disk
 	consent.Attach(cmd, "remove it; this cannot be undone", "nothing was removed; to purge it, add --yes, which cannot be undone")
 	return cmd
 }
+
+var errStaysReadable = errors.New("the content stays readable")
 
 func runPurge(t *bucketTool, request gc.Purge, backups bool) (err error) {
 	var report PurgeReport
@@ -161,10 +179,14 @@ func runPurge(t *bucketTool, request gc.Purge, backups bool) (err error) {
 	if errors.Is(err, purge.ErrNotStarted) {
 		return cli.ProblemsError{Err: fmt.Errorf("%w, or omit --backups", err)}
 	}
+	if done.Registry.Manifest || len(done.Registry.Blobs) > 0 {
+		err = errors.Join(err, findLeftovers(t, request, &report))
+	}
 	report.Complete = err == nil
 	report.Bucket = done.Bucket
 	if done.Bucket == nil {
-		if s, failed := t.status(); err == nil && failed == nil {
+		hasPurged := err == nil || errors.Is(err, errStaysReadable)
+		if s, failed := t.status(); hasPurged && failed == nil {
 			fmt.Fprintf(t.text(), "%s keeps its copies until its snapshots expire; --backups deletes them now\n", s.URL)
 		}
 	} else if !errors.Is(err, purge.ErrBucketFailed) {
@@ -184,12 +206,60 @@ func newPurgeReport(request gc.Purge, done gc.Purged) PurgeReport {
 		DryRun: request.DryRun, Reference: request.Repository + "@" + string(request.Digest),
 		Manifest: done.Manifest, Tags: append([]string{}, done.Tags...), Bytes: done.Bytes, Evicted: done.Evicted, Shared: []sharedBlob{},
 		Children: append([]digest.Digest{}, done.Children...), Blobs: append([]digest.Digest{}, done.Blobs...), Gone: append([]digest.Digest{}, done.Gone...),
-		Attachments: done.Attachments, UnfinishedPush: done.UnfinishedPush,
+		Attachments: done.Attachments, UnfinishedPush: done.UnfinishedPush, Remaining: done.Remaining,
 	}
 	for _, s := range done.Shared {
 		report.Shared = append(report.Shared, sharedBlob(s))
 	}
 	return report
+}
+
+// findLeftovers adds the unfinished uploads and Distribution's files to a report, and prints them.
+// It fails with errStaysReadable if a part of the image stays readable there, or in the registry.
+func findLeftovers(t *bucketTool, request gc.Purge, report *PurgeReport) error {
+	uploads, err := gc.New(t.store, gc.Options{}).UnfinishedUploads(t.cmd.Context())
+	if err != nil {
+		cli.PrintWarning(t.cmd, "cannot list the unfinished uploads, which may hold a copy of a layer: "+err.Error())
+	}
+	report.Uploads = slices.DeleteFunc(uploads, func(u gc.UnfinishedUpload) bool { return u.Repository != request.Repository })
+	for _, u := range report.Uploads {
+		fmt.Fprintf(t.text(), "the unfinished upload %s (%s) may hold a copy of a layer until %s; once it has been idle for 15 minutes, this removes it: %s\n",
+			u.ID, cli.Size(u.Bytes), u.Expires.Format(time.RFC3339), target.SuggestLocal(t.cmd, "garbage-collect", "--now"))
+	}
+	if volume := local.ReplacedVolume(t.settings); volume != nil {
+		report.DistributionFiles, err = volume.FilesOf(report.ownContent(request.Digest))
+		if err != nil {
+			return err
+		}
+	}
+	var places []string
+	for _, r := range report.Remaining {
+		name := images.Name(r.Repository, "", r.Digest)
+		fmt.Fprintf(t.text(), "%s stays readable: %s\n", name, r.Reason)
+		places = append(places, name)
+	}
+	for _, file := range report.DistributionFiles {
+		fmt.Fprintf(t.text(), "%s stays readable: it is a file of Distribution, which the registry never changes\n", file)
+		places = append(places, file)
+	}
+	if len(places) == 0 {
+		return nil
+	}
+	where := places[0]
+	if len(places) > 1 {
+		where += " and " + cli.Plural(len(places)-1, "other place")
+	}
+	return cli.ProblemsError{Err: fmt.Errorf("%w in %s; purge or delete it there, and repeat the command", errStaysReadable, where)}
+}
+
+// ownContent returns the purged manifests, and the purged blobs that no other image shares.
+func (r *PurgeReport) ownContent(requested digest.Digest) []digest.Digest {
+	blobs := slices.DeleteFunc(slices.Clone(r.Blobs), func(d digest.Digest) bool { return d == requested || r.isShared(d) })
+	return slices.Concat([]digest.Digest{requested}, r.Children, r.Attachments, blobs)
+}
+
+func (r *PurgeReport) isShared(d digest.Digest) bool {
+	return slices.ContainsFunc(r.Shared, func(s sharedBlob) bool { return s.Digest == d })
 }
 
 // printBytesOnDisk says which purged bytes stay on the disk, and how to remove them.
@@ -228,6 +298,13 @@ func printPurged(w io.Writer, r *PurgeReport) {
 	if r.Manifest {
 		fmt.Fprintln(w, verb, "manifest", r.Reference)
 	}
+	repository, _, _ := strings.Cut(r.Reference, "@")
+	for _, d := range r.Children {
+		fmt.Fprintln(w, verb, "platform", images.Name(repository, "", d))
+	}
+	for _, d := range r.Attachments {
+		fmt.Fprintln(w, verb, "attachment", images.Name(repository, "", d))
+	}
 	for _, tag := range r.Tags {
 		fmt.Fprintln(w, verb, "tag", tag)
 	}
@@ -238,17 +315,10 @@ func printPurged(w io.Writer, r *PurgeReport) {
 			what = "whose content is only in the bucket"
 		case slices.Contains(r.Gone, d):
 			what = "with its content"
-		case slices.ContainsFunc(r.Shared, func(s sharedBlob) bool { return s.Digest == d }):
+		case r.isShared(d):
 			what = "but not its content"
 		}
 		fmt.Fprintf(w, "%s blob %s, %s\n", verb, d, what)
-	}
-	repository, _, _ := strings.Cut(r.Reference, "@")
-	for _, d := range r.Children {
-		fmt.Fprintf(w, "kept the layers of %s@%s, which the index lists; purge that manifest too\n", repository, d)
-	}
-	for _, d := range r.Attachments {
-		fmt.Fprintf(w, "kept the attachment %s@%s, which may repeat a secret; purge that manifest too\n", repository, d)
 	}
 	for _, s := range r.Shared {
 		fmt.Fprintf(w, "kept %s: used by %s\n", s.Digest, s.users())

@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"github.com/opencontainers/go-digest"
+
 	"github.com/elliptics-registry/elliptics-registry/internal/base/atomicfile"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distfs"
@@ -84,6 +86,20 @@ func (v *Volume) CleanUpFailedStart() {
 func (v *Volume) explainFull(err error) error {
 	return fmt.Errorf("the volume is too small for a copy of Distribution's images: %w; enlarge it and start again, "+
 		"or move %s to another volume, and set REGISTRY_STORAGE_ELLIPTICS_EMBEDDED to its new path", err, v.Data)
+}
+
+// FilesOf returns those of Distribution's files that hold one of the given manifests or blobs.
+func (v *Volume) FilesOf(digests []digest.Digest) (files []string, err error) {
+	for _, d := range digests {
+		file := filepath.Join(v.Root, distpath.BlobData(distpath.Digest{Algorithm: d.Algorithm().String(), Hex: d.Encoded()}))
+		_, err := os.Stat(file)
+		if err == nil {
+			files = append(files, file)
+		} else if !errors.Is(err, fs.ErrNotExist) {
+			return files, fmt.Errorf("cannot check Distribution's files: %w", err)
+		}
+	}
+	return files, nil
 }
 
 // oldFiles returns the directory that holds all of Distribution's files.

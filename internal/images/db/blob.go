@@ -59,4 +59,5 @@ const (
 	AttrMirrored   = "mirrored" // on a manifest's tombstone: it was mirrored from an upstream registry
 	attrExpired    = "expired"  // on a deleted manifest: a retention rule deleted it
 	AttrVersion    = "version"  // on a deleted manifest: the timestamp of the deleted version
+	AttrParts      = "parts"    // on a purged manifest's tombstone: its blobs and children, in JSON
 )

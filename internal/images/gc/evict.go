@@ -38,11 +38,18 @@ func (c *Collector) Evict(ctx context.Context, e Eviction) error {
 	if e.SkipTrash {
 		p.mode = evictingNow
 	}
-	return p.manifest(ctx, e.Digest)
+	parts, err := p.manifest(ctx, e.Digest, p.deleteMirrored)
+	if err != nil {
+		return err
+	}
+	if parts == nil {
+		return nil
+	}
+	return p.blobs(ctx, parts.Blobs)
 }
 
 // deleteMirrored deletes a mirrored manifest with its tags, even if rules protect them.
-func (p *purge) deleteMirrored(ctx context.Context, d digest.Digest) error {
+func (p *purge) deleteMirrored(ctx context.Context, d digest.Digest, _ *format.Record) error {
 	return p.db.Retry(ctx, "delete manifest "+p.repository+"@"+string(d), func(format.Timestamp) error {
 		rec, err := p.records.Read(ctx, db.ManifestKey(p.repository, d))
 		if err != nil {

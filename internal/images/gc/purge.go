@@ -20,6 +20,9 @@ type Purge struct {
 	Digest     digest.Digest // the digest of a manifest or a blob
 	By         string        // the user; "" if unknown
 	DryRun     bool
+	// Erased, if not nil, has the parts of manifests that the repository has erased, as a backup
+	// knows them.
+	Erased map[digest.Digest]Parts
 }
 
 // Purged describes what a purge removed or, in a dry run, would remove.
@@ -29,13 +32,15 @@ type Purged struct {
 	// UnfinishedPush means that a push of the manifest did not end in time. If that push is still
 	// running, it may store the manifest again.
 	UnfinishedPush bool
-	// Children lists the manifests that the purged index refers to. They are not purged with it.
+	// Children lists the platforms that were purged with an index.
 	Children []digest.Digest
-	// Attachments lists the manifest's referrers, and the manifests of its attached tags. They are
-	// not purged with it either.
+	// Attachments lists the referrers of the purged manifests, and the manifests of their attached
+	// tags, which were purged with them.
 	Attachments []digest.Digest
+	// Remaining lists the places where a part of the target stays readable.
+	Remaining []Remaining
 	// Blobs lists the blobs removed from the repository: the requested blob, or the blobs that only
-	// the manifest used.
+	// the purged manifests used.
 	Blobs []digest.Digest
 	// Gone is the subset of Blobs that no other repository has, and whose content was therefore
 	// removed too.
@@ -62,9 +67,10 @@ type SharedBlob struct {
 // MaxSharing limits how many repositories a purge names for each blob that it keeps.
 const MaxSharing = 100
 
-// Purge removes a blob or a manifest from every group. With a manifest, it also removes the blobs
-// that nothing else needs. There is no grace period: nothing can be restored, and running downloads
-// of the removed blobs fail. Every group must answer.
+// Purge removes a blob or a manifest from every group. With a manifest, it also removes the
+// platforms, attachments, and blobs that nothing else needs. There is no grace period: nothing can
+// be restored, and running downloads of the removed blobs fail. Every group must answer. Repeating
+// a purge removes what an interruption, or a user that has since been deleted, made it keep.
 //
 // Purge fails with *InUseError while the target is referenced, with *PolicyError if one of its tags
 // is immutable, and with ErrManifestUnknown if the repository has no such manifest or blob.
@@ -94,12 +100,13 @@ func (c *Collector) Purge(ctx context.Context, request Purge) (done Purged, err 
 	if err := c.images.RequireTeamRules(ctx, request.Repository, false); err != nil {
 		return done, err
 	}
-	p := &purge{collection: c.newCollection(purging), repository: request.Repository, by: request.By}
+	p := &imagePurge{
+		purge:  &purge{collection: c.newCollection(purging), repository: request.Repository, by: request.By},
+		erased: request.Erased, purged: make(map[digest.Digest]bool), ignoredTags: make(map[string]bool),
+	}
 	err = p.manifestOrBlob(ctx, request.Digest)
-	for i := range p.result.Shared {
-		if err := p.listRepositories(ctx, &p.result.Shared[i]); err != nil {
-			p.result.Shared[i].More = true // The removal itself has not failed.
-		}
+	if err == nil || errors.Is(err, ErrPushInProgress) {
+		err = errors.Join(err, p.findCopies(ctx))
 	}
 	return p.result, err
 }
@@ -114,35 +121,14 @@ type purge struct {
 	result     Purged
 }
 
-func (p *purge) manifestOrBlob(ctx context.Context, d digest.Digest) error {
-	err := p.manifest(ctx, d)
-	if p.result.Manifest {
-		return errors.Join(err, p.listAttachments(ctx, d))
-	}
-	if err != nil {
-		return err
-	}
-	link, err := p.records.ReadEverywhere(ctx, db.LinkKey(p.repository, d))
-	if err != nil {
-		return err
-	}
-	if link == nil {
-		return p.absentManifest(ctx, d)
-	}
-	// Even if the link is a tombstone, an interrupted purge may have left the blob.
-	keeper, err := p.blob(ctx, d)
-	if err == nil && keeper != "" {
-		return &images.InUseError{Digest: d, User: keeper}
-	}
-	return err
-}
+// A manifestDeleter deletes the existing version rec of a manifest, with its tags.
+type manifestDeleter func(ctx context.Context, d digest.Digest, rec *format.Record) error
 
-// manifest erases a manifest if it exists, and removes the blobs that nothing else needs. If the
-// manifest is pushed again concurrently, the purge starts over.
-func (p *purge) manifest(ctx context.Context, d digest.Digest) error {
-	var references []db.Reference
+// manifest erases a manifest, and returns its parts. The result is nil if the manifest has no
+// content. If the manifest is pushed again concurrently, the erasure starts over.
+func (p *purge) manifest(ctx context.Context, d digest.Digest, deleteIt manifestDeleter) (parts *Parts, err error) {
 	key := db.ManifestKey(p.repository, d)
-	err := p.db.Retry(ctx, "purge "+key, func(format.Timestamp) error {
+	err = p.db.Retry(ctx, "purge "+key, func(format.Timestamp) error {
 		rec, err := p.records.ReadEverywhere(ctx, key)
 		if err != nil {
 			return err
@@ -153,54 +139,41 @@ func (p *purge) manifest(ctx context.Context, d digest.Digest) error {
 		if !p.mode.mayErase(rec) {
 			return ErrPushed
 		}
-		p.result.Manifest = true
-		references, err = p.images.StoredReferences(ctx, d, rec)
+		references, err := p.images.StoredReferences(ctx, d, rec)
 		if err != nil {
 			return err
 		}
-		return p.eraseManifest(ctx, d, rec)
+		parts = partsOf(references)
+		return p.eraseManifest(ctx, d, rec, parts, deleteIt)
 	})
 	if err != nil {
-		p.result = Purged{}
-		return err
+		return nil, err
 	}
-	if !p.result.Manifest {
-		p.result = Purged{}
-		return nil
+	if parts == nil {
+		return nil, nil
 	}
-	if _, err := p.scheduleReferrers(ctx, p.repository, d); err != nil {
-		return err
-	}
-	return p.blobs(ctx, references)
+	_, err = p.scheduleReferrers(ctx, p.repository, d)
+	return parts, err
 }
 
 func hasContent(manifest *format.Record) bool { return db.Visible(manifest) || db.Restorable(manifest) }
 
 // eraseManifest deletes a manifest with its tags, and erases its record. It fails with
 // db.ErrConflict if the manifest was pushed again.
-func (p *purge) eraseManifest(ctx context.Context, d digest.Digest, rec *format.Record) error {
+func (p *purge) eraseManifest(ctx context.Context, d digest.Digest, rec *format.Record, parts *Parts, deleteIt manifestDeleter) error {
 	tags, err := p.tagsToDelete(ctx, d)
 	if err != nil {
 		return err
 	}
-	switch {
-	case db.Restorable(rec):
+	if db.Restorable(rec) {
 		err = p.images.FinishDeletion(ctx, p.repository, d, rec, p.by)
-	case p.mode.evicts():
-		err = p.deleteMirrored(ctx, d)
-	default:
-		var wasPinned bool
-		wasPinned, err = p.images.DeleteManifestForPurge(ctx, p.repository, d, p.by)
-		p.result.UnfinishedPush = p.result.UnfinishedPush || wasPinned
+	} else {
+		err = deleteIt(ctx, d, rec)
 	}
 	if err != nil && !errors.Is(err, images.ErrManifestUnknown) {
 		return err
 	}
-	for _, tag := range tags {
-		if !slices.Contains(p.result.Tags, tag) {
-			p.result.Tags = append(p.result.Tags, tag)
-		}
-	}
+	p.addTags(tags...)
 	if err := p.db.RemoveScan(ctx, p.repository, d, !p.mode.usesTrash()); err != nil {
 		return err
 	}
@@ -211,7 +184,43 @@ func (p *purge) eraseManifest(ctx context.Context, d digest.Digest, rec *format.
 	if !db.Restorable(deleted) || !p.mode.mayErase(deleted) {
 		return db.ErrConflict
 	}
-	return p.erase(ctx, deleted)
+	gone := db.Tombstone(deleted, p.records.Now())
+	if p.mode != purging {
+		return p.erase(ctx, deleted, gone)
+	}
+	if !db.Restorable(rec) {
+		if err := p.addLateTags(ctx, d, deleted); err != nil {
+			return err
+		}
+	}
+	gone.SetAttrs(map[string][]byte{db.AttrParts: parts.encode()})
+	return p.erase(ctx, deleted, gone)
+}
+
+func (p *purge) addTags(tags ...string) {
+	for _, tag := range tags {
+		if !slices.Contains(p.result.Tags, tag) {
+			p.result.Tags = append(p.result.Tags, tag)
+		}
+	}
+}
+
+// addLateTags adds the tags that a push has set just before their manifest's deletion.
+func (p *purge) addLateTags(ctx context.Context, d digest.Digest, deleted *format.Record) error {
+	names, err := p.db.TagsEverSet(ctx, p.repository, d)
+	if err != nil {
+		return err
+	}
+	tags, err := p.images.ReadTags(ctx, p.repository, names)
+	if err != nil {
+		return err
+	}
+	for _, t := range tags {
+		if _, wasDeleted := t.DeletedWith(d, deleted); wasDeleted {
+			p.addTags(t.Name)
+		}
+	}
+	return nil
 }
 
 // tagsToDelete returns a manifest's tags and attached tags. It fails if an index or an immutable
@@ -245,24 +254,6 @@ func (p *purge) tagsToDelete(ctx context.Context, d digest.Digest) ([]string, er
 	return tags, nil
 }
 
-// listAttachments adds the attachments of a purged manifest to the result.
-func (p *purge) listAttachments(ctx context.Context, d digest.Digest) error {
-	attachments, err := p.dependents(ctx, p.repository, d)
-	if err != nil {
-		return err
-	}
-	for _, attachment := range attachments {
-		rec, err := p.records.Read(ctx, db.ManifestKey(p.repository, attachment))
-		if err != nil {
-			return err
-		}
-		if hasContent(rec) {
-			p.result.Attachments = append(p.result.Attachments, attachment)
-		}
-	}
-	return nil
-}
-
 // absentManifest returns the error for a digest that the repository does not have. If the digest
 // belongs to an erased manifest, which backups still contain, it marks that manifest as purged.
 func (p *purge) absentManifest(ctx context.Context, d digest.Digest) error {
@@ -277,6 +268,6 @@ func (p *purge) absentManifest(ctx context.Context, d digest.Digest) error {
 	if err := p.markPurged(ctx, rec.Name); err != nil {
 		return err
 	}
-	return fmt.Errorf("%s: %w: it was already erased, so a purge only keeps import from restoring it; purge its remaining blobs by their digests",
+	return fmt.Errorf("%s: %w: it was already erased, so a purge only keeps import from restoring it; purge what remains of it by digest, or add --backups",
 		name, images.ErrManifestUnknown)
 }

@@ -17,29 +17,25 @@ import (
 // ErrPushInProgress means that a push may be about to refer to the target of a purge.
 var ErrPushInProgress = errors.New("a push or undelete that needs a blob may be in progress")
 
-// blobs removes the blobs of an erased manifest. Its error lists the blobs that a push in progress
-// may need, because the operator cannot look them up in the manifest anymore.
-func (p *purge) blobs(ctx context.Context, references []db.Reference) error {
+// blobs removes the blobs of erased manifests. Its error lists the blobs that a push in progress
+// may need.
+func (p *purge) blobs(ctx context.Context, blobs []digest.Digest) error {
 	var delayed []string
-	for _, r := range references {
-		if r.Child {
-			p.result.Children = append(p.result.Children, r.Digest)
-			continue
-		}
-		keeper, err := p.blob(ctx, r.Digest)
+	for _, d := range blobs {
+		keeper, err := p.blob(ctx, d)
 		switch {
 		case errors.Is(err, ErrPushInProgress):
-			delayed = append(delayed, p.repository+"@"+string(r.Digest))
+			delayed = append(delayed, p.repository+"@"+string(d))
 			// Its link may be gone, but its content is not.
-			p.result.Blobs = slices.DeleteFunc(p.result.Blobs, func(d digest.Digest) bool { return d == r.Digest })
+			p.result.Blobs = slices.DeleteFunc(p.result.Blobs, func(removed digest.Digest) bool { return removed == d })
 		case err != nil:
 			return err
 		case keeper != "":
-			p.result.Shared = append(p.result.Shared, SharedBlob{Digest: r.Digest, User: keeper})
+			p.result.Shared = append(p.result.Shared, SharedBlob{Digest: d, User: keeper})
 		}
 	}
 	if len(delayed) > 0 {
-		return fmt.Errorf("%w; in %.0f minutes, purge each remaining blob: %s", ErrPushInProgress, db.PendingUseTimeout.Minutes(), strings.Join(delayed, " "))
+		return fmt.Errorf("%w; repeat the purge in %.0f minutes to remove %s", ErrPushInProgress, db.PendingUseTimeout.Minutes(), strings.Join(delayed, " "))
 	}
 	return nil
 }
@@ -110,30 +106,6 @@ func (p *purge) removeContent(ctx context.Context, d digest.Digest) error {
 	return nil
 }
 
-// listRepositories finds the other repositories from which a kept blob can still be read. The
-// decision to keep it has needed only one user, but a leaked secret must be purged from all.
-func (p *purge) listRepositories(ctx context.Context, blob *SharedBlob) error {
-	users, err := p.db.Users(ctx, db.Majority, db.Object{Digest: blob.Digest})
-	if err != nil {
-		return err
-	}
-	for user, err := range users.Read(ctx, nil) {
-		if err != nil {
-			return err
-		}
-		if user.Name == p.repository || !user.Keeps() {
-			continue
-		}
-		if len(blob.Repositories) == MaxSharing {
-			blob.More = true
-			break
-		}
-		blob.Repositories = append(blob.Repositories, user.Name)
-	}
-	slices.Sort(blob.Repositories)
-	return nil
-}
-
 // eraseUnused erases a link or blob, or returns the name of the user that keeps it.
 func (p *purge) eraseUnused(ctx context.Context, target db.Review) (keeper string, err error) {
 	key := recordKey(target)
@@ -149,7 +121,7 @@ func (p *purge) eraseUnused(ctx context.Context, target db.Review) (keeper strin
 		if rec == nil {
 			return nil
 		}
-		return p.erase(ctx, rec)
+		return p.erase(ctx, rec, db.Tombstone(rec, p.records.Now()))
 	})
 	return keeper, err
 }

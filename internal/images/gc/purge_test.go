@@ -121,11 +121,13 @@ func TestPurgeNeedsEveryGroup(t *testing.T) {
 	require.Zero(t, blobs)
 }
 
-// A purge does not remove a blob if a push that is still in progress may need the blob.
+// A purge does not remove a blob if an upload that is still in progress may need the blob.
 func TestPurgeReportsNoBlobWhoseContentStays(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	m := imagestest.PutImage(t, a.Store, "r", 1, "v1")
-	imagestest.PutImage(t, a.Store, "r", 1, "v2") // A repeated upload looks like a running one.
+	for _, blob := range m.Document().Blobs() {
+		require.NoError(t, a.DB().Announce(t.Context(), "r", blob.Digest))
+	}
 	done, err := gc.New(a.Store, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: "r", Digest: m.Digest})
 	require.ErrorIs(t, err, gc.ErrPushInProgress)
 	require.Empty(t, done.Blobs)
@@ -155,7 +157,7 @@ func TestPurgeOfASignedImage(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, dry, done)
 	require.Equal(t, []string{"v1", images.AttachedTags(m.Digest)[0]}, done.Tags)
-	require.Empty(t, imagestest.TagsOf(t, a.Store, "r"))
+	require.Empty(t, imagestest.Repositories(t, a.Store))
 }
 
 // A blob that was deleted and then purged cannot be restored, even while another repository has it.
@@ -245,8 +247,8 @@ func TestKilledPurgeLeaksNoContent(t *testing.T) {
 	}
 }
 
-// An unfinished push protects the blobs that it has announced. The purge must say which blobs
-// remain, because the erased manifest cannot be purged a second time.
+// An unfinished push protects the blobs that it has announced. The purge says which blobs remain,
+// and removes them when it is repeated.
 func TestPurgeNamesTheBlobsThatMustWait(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	config, secret := imagestest.PutBlob(t, a.Store, "r", []byte("{}")), imagestest.PutBlob(t, a.Store, "r", []byte("a password"))
@@ -266,54 +268,23 @@ func TestPurgeNamesTheBlobsThatMustWait(t *testing.T) {
 	require.True(t, done.Manifest)
 
 	a.Advance(gc.PendingUseTimeout + time.Second)
-	for _, d := range []digest.Digest{config.Digest, secret.Digest} {
-		require.ErrorContains(t, err, "r@"+string(d))
-		done, err := collector.Purge(t.Context(), gc.Purge{Repository: "r", Digest: d})
-		require.NoError(t, err)
-		require.Equal(t, []digest.Digest{d}, done.Gone)
-	}
+	require.ErrorContains(t, err, "r@"+string(secret.Digest))
+	done, err = collector.Purge(t.Context(), gc.Purge{Repository: "r", Digest: leak.Digest})
+	require.NoError(t, err)
+	require.ElementsMatch(t, []digest.Digest{config.Digest, secret.Digest}, done.Gone)
 }
 
-// Garbage collection may erase the platforms of a purged index before the operator purges them.
+// Backups still have a manifest that garbage collection has erased.
 func TestPurgeOfAnErasedManifest(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
-	put := func(content []byte) *db.Manifest {
-		return a.Put("r", content)
-	}
-	platform := put(imagestest.Image(t, imagestest.PutBlob(t, a.Store, "r", []byte("a password")), nil))
-	index := put(imagestest.Index(t, v1.Descriptor{MediaType: platform.MediaType, Digest: platform.Digest, Size: platform.Size}))
-	collector := gc.New(a.Store, gc.Options{})
-	done, err := collector.Purge(t.Context(), gc.Purge{Repository: "r", Digest: index.Digest, By: images.ByPurge})
-	require.NoError(t, err)
-	require.Equal(t, []digest.Digest{platform.Digest}, done.Children)
+	m := imagestest.PutImage(t, a.Store, "r", 1)
+	require.NoError(t, a.DeleteManifest(t.Context(), "r", m.Digest, ""))
 	a.Pass(imagestest.Long)
-	require.NoError(t, a.CheckNotPurged(t.Context(), "r", platform.Digest))
+	require.NoError(t, a.CheckNotPurged(t.Context(), "r", m.Digest))
 
-	_, err = collector.Purge(t.Context(), gc.Purge{Repository: "r", Digest: platform.Digest, By: images.ByPurge})
+	_, err := gc.New(a.Store, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: "r", Digest: m.Digest, By: images.ByPurge})
 	require.ErrorContains(t, err, "already erased")
-	require.ErrorIs(t, a.CheckNotPurged(t.Context(), "r", platform.Digest), images.ErrPurged)
-}
-
-// Provenance can repeat a secret, so a purge names the attachments that it keeps.
-func TestPurgeListsAttachments(t *testing.T) {
-	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
-	index := imagestest.PutIndex(t, a.Store, "r", "v1", imagestest.PutImage(t, a.Store, "r", 1))
-	want := []digest.Digest{
-		imagestest.Attach(t, a.Store, "r", index, "provenance").Digest,
-		imagestest.Sign(t, a.Store, "r", index, ".att", 2).Digest,
-		imagestest.Sign(t, a.Store, "r", index, ".att", 3).Digest,
-	}
-	c := gc.New(a.Store, gc.Options{})
-	for _, dryRun := range []bool{true, false} {
-		done, err := c.Purge(t.Context(), gc.Purge{Repository: "r", Digest: index.Digest, DryRun: dryRun})
-		require.NoError(t, err)
-		require.ElementsMatch(t, want, done.Attachments)
-	}
-	for _, d := range want {
-		done, err := c.Purge(t.Context(), gc.Purge{Repository: "r", Digest: d})
-		require.NoError(t, err)
-		require.NotEmpty(t, done.Gone)
-	}
+	require.ErrorIs(t, a.CheckNotPurged(t.Context(), "r", m.Digest), images.ErrPurged)
 }
 
 // A purge names all repositories that keep a blob, also if its own repository keeps the blob too.

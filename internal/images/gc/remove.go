@@ -82,10 +82,10 @@ func (r *collection) remove(ctx context.Context, rec *format.Record) error {
 	return r.replaceWithTombstone(ctx, rec, db.Tombstone(rec, r.records.Now()))
 }
 
-// erase removes a record, and marks it as purged. Unless the mode uses the trash, it destroys the
-// content at once.
-func (p *purge) erase(ctx context.Context, rec *format.Record) error {
-	gone := purgedBy(db.Tombstone(rec, p.records.Now()), p.by)
+// erase replaces a record with a tombstone that is marked as purged. Unless the mode uses the
+// trash, it destroys the content at once.
+func (p *purge) erase(ctx context.Context, rec, tombstone *format.Record) error {
+	gone := purgedBy(tombstone, p.by)
 	if err := p.images.ListPurge(ctx, gone); err != nil {
 		return err
 	}
