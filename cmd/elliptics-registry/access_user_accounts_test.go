@@ -103,7 +103,7 @@ func TestAccountCommands(t *testing.T) {
 	require.Equal(t, http.StatusAccepted, s.push("token", created.Secret))
 	s.changePassword(http.StatusForbidden, "bob", created.Secret)
 
-	carol := registrytest.Decode[ops.Invitation](t, s.byURL(0, "user invite URL carol --json").Out)
+	carol := registrytest.Decode[ops.Invitation](t, s.byURL(0, "user invite URL carol --adopt --json").Out)
 	require.Regexp(t, `rules name carol.*: team the home home/carol/\*\* has`, fmt.Sprint(carol.Warnings))
 	require.Equal(t, "bob\ncarol\nroot\n", s.byURL(0, "user list URL").Out)
 	require.Equal(t, "bob\ncarol\nroot\n", s.Run(0, "user list"))

@@ -48,11 +48,13 @@ Some commands act only with ~--yes~: CONSENTING.
 
 Without that flag, they print their preview and exit with status 2, so that a script cannot mistake the preview for the change. With ~--dry-run~, the same preview has status 0.
 
-Four cases differ:
+These cases differ:
 
 | command | without ~--yes~ |
 | --- | --- |
 | ~block add~ | It acts at once, unless it warns of a running image, a shared platform, or a possible descendant. It then exits with status 2. |
+| ~copy~ | It acts at once, unless the copies of a whole repository could make retention delete the destination's own tags. It then exits with status 2. |
+| ~import-v1~ | It skips the private repositories, imports the others, and exits with status 1. |
 | ~rm --free~ | It asks on a terminal, and acts at once in a script. |
 | ~import~ | It skips the repositories that would make retention delete existing tags, imports the others, and exits with status 1. |
 | ~team retention rm --all~ | It acts at once, because a team without rules loses no tags. |

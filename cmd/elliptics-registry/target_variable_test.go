@@ -39,7 +39,7 @@ func TestDefaultURL(t *testing.T) {
 	assert.Contains(t, run("user set-groups john.doe developers").ErrOut, notice, "this name is not a host")
 
 	filetest.Write(t, local.ConfigFile, "")
-	assert.Contains(t, run("rm shop/app:1.0").Message(t), "without config.yml", "a local configuration wins")
+	assert.Contains(t, run("rm shop/app:1.0").Message(t), "add --config config.yml", "the user may mean either")
 	assert.Contains(t, run("running list").ErrOut, notice, "this command has no local form")
 
 	t.Setenv(target.URLVariable, "https://anna:s3cr3t@127.0.0.1:1")
@@ -57,7 +57,7 @@ func TestCopyOfConfigurationYieldsOnlyToReads(t *testing.T) {
 	const copied = "version: 0.1\nstorage: {elliptics: {embedded: images}}\nauth: {htpasswd: {realm: r, path: users}}\n"
 	filetest.Write(t, local.ConfigFile, copied)
 	run := func(line string) clitest.Result { return clitest.Run(t, strings.Fields(line)...) }
-	usesVariable := func(line string) bool { return strings.Contains(run(line).ErrOut, "from "+target.URLVariable) }
+	usesVariable := func(line string) bool { return strings.Contains(run(line).ErrOut, "using "+address) }
 
 	pasted := strings.TrimPrefix(address, "http://") + "/shop/app"
 	assert.Contains(t, run("ls "+pasted).Message(t), "begin the URL with http://", "the host was asked with HTTPS")
@@ -77,6 +77,24 @@ func TestCopyOfConfigurationYieldsOnlyToReads(t *testing.T) {
 		assert.False(t, usesVariable(line), "%s shows that the registry is local", file)
 		assert.NoError(t, os.Remove(file))
 	}
+}
+
+func TestLocalRegistryBesideTheDefaultURL(t *testing.T) {
+	const address = "http://127.0.0.1:1"
+	dir := clitest.MakeStore(t)
+	t.Chdir(t.TempDir())
+	assert.NoError(t, os.Rename(dir, "registry-data"))
+	clitest.SetForTest(t, &local.InstalledConfig, "missing.yml")
+	t.Setenv(target.URLVariable, address+"/")
+	configure := func(data string) {
+		filetest.Write(t, local.ConfigFile, "version: 0.1\nhttp: {host: '"+address+"'}\nstorage: {elliptics: {embedded: "+data+"}}\n")
+	}
+
+	assert.Equal(t, "using ./registry-data instead of "+address+"/ from ELLIPTICS_REGISTRY_URL\n", clitest.MustRun(t, "ls").ErrOut)
+	configure("/var/lib/production") // a workstation's copy, which the command would not use
+	clitest.Run(t, "rm", "app:1").ExpectError(t, cli.StatusUsage, "add --data ./registry-data")
+	configure("registry-data")
+	assert.NotContains(t, clitest.Run(t, "rm", "app:1").Expect(t, cli.StatusProblems).ErrOut, " from "+target.URLVariable)
 }
 
 func TestCheckAccessSaysThatItIgnoresTheDefaultURL(t *testing.T) {
@@ -101,14 +119,15 @@ func TestEveryErrorSaysThatAFileOverridesTheDefaultURL(t *testing.T) {
 	filetest.Write(t, local.ConfigFile, "name: another program\n")
 	checked := 0
 	clitest.EachCommand(rootcmd.New(), func(cmd *cobra.Command, name string) {
-		// "check-access" also works without a registry, so it never uses the variable. Nor does
-		// "mirror pull", whose form with a URL is subject to pull rules.
-		if strings.Contains(cmd.Use, " [URL]") && name != "check-access" && name != "mirror pull" {
+		// "check-access" also works without a registry, so it never uses the variable.
+		if strings.Contains(cmd.Use, " [URL]") && name != "check-access" {
 			args := strings.Fields(name)
 			if required := strings.Fields(cmd.Use)[2:]; len(required) > 0 && required[0][0] != '[' {
 				args = append(args, "app:1")
 			}
-			assert.Contains(t, clitest.MustFail(t, args...), "without config.yml", name)
+			message := clitest.MustFail(t, args...)
+			assert.Contains(t, message, "config.yml", name)
+			assert.Contains(t, message, target.URLVariable, name)
 			checked++
 		}
 	})

@@ -54,7 +54,11 @@ func TestUndeleteReturnsToThePreviousBuild(t *testing.T) {
 				}
 			}
 			requireUndelete(good)
-			requireUndelete(wrong)
+			_, err := s.Undelete(t.Context(), images.Undelete{Repository: "r", Tag: "latest"})
+			require.ErrorIs(t, err, images.ErrNotDeleted)
+			require.ErrorContains(t, err, "undelete r:latest@"+string(wrong.Digest))
+			_, err = s.Undelete(t.Context(), images.Undelete{Repository: "r", Tag: "latest", Digest: wrong.Digest})
+			require.NoError(t, err)
 
 			// A push fails after its first attestation, and the next build succeeds.
 			require.NoError(t, putTagged(t, s, uploadBuild(t, s, "failed").Children[2], "latest"))

@@ -17,7 +17,7 @@ type Undelete struct {
 	Repository string
 	// Tag names the tag to restore. The tag is set back to the manifest that it pointed to before
 	// it was deleted or last moved. An index and the parts that were pushed to the tag just before
-	// it count as one move.
+	// it count as one move. If an undelete has set the tag, only a request with Digest moves it.
 	Tag string
 	// Digest is a manifest to restore, together with the tags that were deleted with it. If Tag is
 	// also set, Digest instead selects which of the tag's earlier manifests the tag will point to.

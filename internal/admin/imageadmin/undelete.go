@@ -62,10 +62,7 @@ func (o Operator) undelete(ctx context.Context, image images.ImageRef, dryRun bo
 
 // MayExpire returns those of the tags that a retention rule matches.
 func (o Operator) MayExpire(ctx context.Context, repository string, tags []string) (matched []string) {
-	rules := o.Store.Rules().Retained(repository)
-	if o.OtherRetention != nil {
-		rules = append(rules, o.OtherRetention(ctx, repository)...)
-	}
+	rules := o.retentionOf(ctx, repository)
 	for _, tag := range tags {
 		isExempt := images.AttachedTo(tag) != "" || o.Store.Rules().ImmutableTag(repository, tag) != nil
 		if !isExempt && slices.ContainsFunc(rules, func(r *policy.Retention) bool { return r.AppliesTo(tag) }) {
@@ -73,6 +70,24 @@ func (o Operator) MayExpire(ctx context.Context, repository string, tags []strin
 		}
 	}
 	return matched
+}
+
+// TagRetention returns the names of the retention rules that delete tags in a repository.
+func (o Operator) TagRetention(ctx context.Context, repository string) (names []string) {
+	for _, rule := range o.retentionOf(ctx, repository) {
+		if rule.OfTags() {
+			names = append(names, rule.Name)
+		}
+	}
+	return names
+}
+
+func (o Operator) retentionOf(ctx context.Context, repository string) []*policy.Retention {
+	rules := o.Store.Rules().Retained(repository)
+	if o.OtherRetention != nil {
+		rules = append(rules, o.OtherRetention(ctx, repository)...)
+	}
+	return rules
 }
 
 // targetOfTag returns the digest that image.Tag points to, or "" if it cannot be read.

@@ -29,6 +29,8 @@ type Options struct {
 	Rename map[string]string
 	// Overwrite allows the import to replace tags that clients have pushed to the target.
 	Overwrite bool
+	// IncludePrivate allows the import of repositories that were private; see Tag.Private.
+	IncludePrivate bool
 	// Jobs is the number of layers to convert in parallel; default 4. Each needs up to 20 MiB of
 	// memory.
 	Jobs int

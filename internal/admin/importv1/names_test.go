@@ -22,7 +22,7 @@ func TestImportEverything(t *testing.T) {
 	require.NoError(t, f.store.Put(f.ctx, "repositories/secret/tool/_private", nil))
 	f.push("Team/App", "1", app)
 	f.push("old/bad-", "1", app)
-	r := f.run(Options{Rename: map[string]string{"Team/App": "team/app-upper"}})
+	r := f.run(Options{IncludePrivate: true, Rename: map[string]string{"Team/App": "team/app-upper"}})
 	requireStatus(t, r, map[string]Status{
 		"ubuntu:14.04": Imported, "ubuntu:latest": Imported, "library/ubuntu:14.04": Imported, "library/ubuntu:latest": Imported,
 		"team/app:1": Imported, "secret/tool:1": Imported, "team/app-upper:1": Imported, "old/bad-:1": Failed,
@@ -35,7 +35,7 @@ func TestImportEverything(t *testing.T) {
 	} {
 		f.requireImage(name, img)
 	}
-	again := f.run(Options{Rename: map[string]string{"Team/App": "team/app-upper"}})
+	again := f.run(Options{IncludePrivate: true, Rename: map[string]string{"Team/App": "team/app-upper"}})
 	require.Equal(t, 7, again.Count(Unchanged))
 	require.Equal(t, LayerCount{}, again.Layers)
 }

@@ -84,6 +84,11 @@ func (im *Importer) Plan(ctx context.Context, selected []Selection) (*Plan, erro
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(planParallel)
 	for _, t := range p.Report.Tags {
+		if t.Private && !im.opt.IncludePrivate {
+			t.Status = Failed
+			t.Reason = "the repository was private, but here only the access rules protect it; check them, and add --yes"
+			continue
+		}
 		g.Go(func() error {
 			var w *work
 			err := im.retry(gctx, func() (err error) {

@@ -24,6 +24,7 @@ type InviteRequest struct {
 	Reset  bool     `json:"reset,omitempty"`              // end the password, sessions, and tokens of an existing account
 	Team   string   `json:"team,omitempty" param:"blank"` // a team that the account joins
 	Role   string   `json:"role,omitempty"`               // the role in that team: reader (the default), developer, or lead
+	Adopt  bool     `json:"adopt,omitempty"`              // give a new account the images that its home already has
 }
 
 // SetGroupsRequest replaces the groups of an account.

@@ -59,6 +59,8 @@ type Copied struct {
 	Waiting   string   `json:"waiting,omitempty"`
 	Upcoming  string   `json:"upcoming,omitempty"`   // when and why a pull rule will begin to refuse the copy
 	PullRules []string `json:"pull_rules,omitempty"` // the destination's enforced pull rules
+	// The retention rules that delete tags in the destination. Only a dry run has them.
+	Retention []string `json:"retention,omitempty"`
 	// Why a quota would refuse the copy. Only a dry run has it.
 	OverQuota string `json:"over_quota,omitempty"`
 	// Further warnings for people.
@@ -101,10 +103,15 @@ func (c Copied) Warnings() (list []string) {
 }
 
 // DescribePullRules returns a text such as `the pull rules "signed" and "scanned"`.
-func DescribePullRules(names []string) string {
+func DescribePullRules(names []string) string { return describeRules("pull", names) }
+
+// DescribeRetention returns a text such as `the retention rule "releases"`.
+func DescribeRetention(names []string) string { return describeRules("retention", names) }
+
+func describeRules(kind string, names []string) string {
 	quoted := make([]string, len(names))
 	for i, name := range names {
 		quoted[i] = strconv.Quote(name)
 	}
-	return "the pull " + english.PluralWord(len(names), "rule", "") + " " + english.OxfordWordSeries(quoted, "and")
+	return "the " + kind + " " + english.PluralWord(len(names), "rule", "") + " " + english.OxfordWordSeries(quoted, "and")
 }

@@ -56,6 +56,7 @@ works once, for seven days. Send it privately, because anybody can use it.
 	cmd.Flags().StringVar(&request.Team, "team", "", "`team` that the account joins")
 	cmd.Flags().StringVar(&request.Role, "role", "", "`role` in that team: reader, developer, or lead (default: reader)")
 	cli.OfferValues(cmd, "role", policy.Roles...)
+	cmd.Flags().BoolVar(&request.Adopt, "adopt", false, "give the new account the images that its home already has, including deleted ones")
 	cmd.Flags().BoolVar(&request.Reset, "reset", false, "end the password and tokens of an existing account, which keeps its teams, and by default its groups")
 	return cmd
 }

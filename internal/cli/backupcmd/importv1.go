@@ -33,6 +33,7 @@ To read them from elsewhere, use --source-config, which accepts the old registry
 configuration file, or the other --source- flags.
 
 Each image is verified while it is read. Damaged images are reported and skipped.
+Private repositories would lose their protection, so they are skipped without --yes.
 
 Repositories in the namespace "library" are imported under two names, such as ubuntu and
 library/ubuntu. Docker requests the first from a private registry, and the second from a
@@ -55,6 +56,7 @@ type importV1Flags struct {
 	rename            []string
 	dryRun, overwrite bool
 	includePurged     bool
+	includePrivate    bool
 	jobs              int
 	rate              cli.ByteRate
 	report            cli.ReportFlags
@@ -83,6 +85,7 @@ func ImportV1() *cobra.Command {
 	fs.StringArrayVar(&f.rename, "rename", nil, "rename a repository, as `OLD=NEW`; can be repeated")
 	fs.BoolVar(&f.overwrite, "overwrite", false, "also replace tags that were pushed to the new registry")
 	fs.BoolVar(&f.includePurged, "include-purged", false, includePurgedUsage)
+	fs.BoolVar(&f.includePrivate, "yes", false, "also import private repositories, which then have only this registry's access rules")
 	cli.DryRunVar(fs, &f.dryRun, "only list what would be imported, without reading layers")
 	fs.IntVar(&f.jobs, "jobs", 4, "`number` of layers to convert in parallel; each takes 20 MiB of memory")
 	f.rate.AddFlags(cmd, "the old registry")
@@ -160,7 +163,7 @@ func (f *importV1Flags) runImport(cmd *cobra.Command, im *importv1.Importer, sel
 func (f *importV1Flags) options() (importv1.Options, error) {
 	opt := importv1.Options{
 		Format: importv1.Format(f.format), Library: importv1.LibraryNames(f.library),
-		Overwrite: f.overwrite, Jobs: f.jobs, Rate: int64(f.rate), Rename: make(map[string]string),
+		Overwrite: f.overwrite, IncludePrivate: f.includePrivate, Jobs: f.jobs, Rate: int64(f.rate), Rename: make(map[string]string),
 	}
 	switch opt.Format {
 	case importv1.Docker, importv1.OCI:

@@ -39,7 +39,7 @@ type FailedCopy struct {
 func Copy() *cobra.Command {
 	registry := target.Registry{NeedsURL: true}
 	var flags cli.ReportFlags
-	var dry bool
+	var consent cli.Consent
 	var wait time.Duration
 	cmd := &cobra.Command{
 		Use:     "copy URL SOURCE[:TAG|@DIGEST] DESTINATION[:TAG]",
@@ -52,6 +52,9 @@ Without a tag or a digest, copy every tag of the repository SOURCE, oldest first
 A copy is your own pull and push, so the login needs pull in SOURCE and push in
 DESTINATION. An image that a pull rule refuses is not copied. An existing tag moves, as
 with a push. The tag is set last, so an interrupted copy can be repeated.
+
+Retention counts copies as new pushes. The copy of a whole repository therefore needs
+--yes if a rule deletes tags in DESTINATION, and DESTINATION has tags that SOURCE lacks.
 
 With --wait, the tag is set only once the pull rules of DESTINATION accept the copy, for
 example after its scan. The tag stays unchanged if a rule refuses the copy (status 1), or
@@ -68,10 +71,10 @@ cannot decide in time (status 3). An image that gets the tag meanwhile keeps it 
 			if wait < 0 {
 				return cli.Usagef("--wait must not be negative")
 			}
-			request := ops.CopyRequest{Destination: destination.String(), DryRun: dry, IfAccepted: cmd.Flags().Changed("wait")}
+			request := ops.CopyRequest{Destination: destination.String(), DryRun: consent.IsDryRun(), IfAccepted: cmd.Flags().Changed("wait")}
 			return registry.Call(cmd.Context(), func(c *target.Connection) error {
 				run := copyRun{
-					commands: c.Commands(), request: request, deadline: time.Now().Add(wait), noted: make(map[string]bool),
+					commands: c.Commands(), request: request, deadline: time.Now().Add(wait), noted: make(map[string]bool), mayDisplace: consent.Yes,
 					report: CopyReport{Copied: []ops.Copied{}, Failed: []FailedCopy{}}, show: cli.StartProgress(cmd, flags.Quiet), out: io.Discard,
 				}
 				if !flags.Quiet {
@@ -89,7 +92,7 @@ cannot decide in time (status 3). An image that gets the tag meanwhile keeps it 
 	}
 	registry.Attach(cmd)
 	flags.AddFlags(cmd, "print only warnings and errors")
-	cli.DryRunVar(cmd.Flags(), &dry, "only list what would be copied, and which tags would move")
+	consent.AttachForSomeCases(cmd, "copy a repository even if retention may then delete the destination's own tags")
 	cmd.Flags().DurationVar(&wait, "wait", 0, "set the tag only once the destination's pull rules accept the copy, and wait up to this `duration` for them")
 	return cmd
 }
@@ -115,9 +118,11 @@ type copyRun struct {
 	request  ops.CopyRequest // without a source
 	deadline time.Time       // of --wait, for all images together
 	noted    map[string]bool // the notes that were printed
-	report   CopyReport
-	show     *cli.Progress
-	out      io.Writer
+	// mayDisplace allows a copy that could make retention delete the destination's own tags.
+	mayDisplace bool
+	report      CopyReport
+	show        *cli.Progress
+	out         io.Writer
 }
 
 // These bound the pause between two requests of --wait.
@@ -200,6 +205,13 @@ func (c *copyRun) copyImage(ctx context.Context, source images.ImageRef) error {
 		}
 		fmt.Fprintf(cli.PrintableLines(c.out), "the destination enforces %s%s\n", ops.DescribePullRules(copied.PullRules), advice)
 	}
+	if len(copied.Retention) > 0 {
+		note := "the destination's tags expire under " + ops.DescribeRetention(copied.Retention) + ", and a copy counts as a new push"
+		if !c.noted[note] {
+			c.noted[note] = true
+			fmt.Fprintln(cli.PrintableLines(c.out), note)
+		}
+	}
 	warnings := copied.Warnings()
 	for _, note := range copied.Notes {
 		if !c.noted[note] {
@@ -220,13 +232,16 @@ func (c *copyRun) copyRepository(ctx context.Context, source images.ImageRef) er
 	if err != nil {
 		return err
 	}
-	tags := slices.DeleteFunc(list.Tags, func(t imageadmin.ListedTag) bool { return images.AttachedTo(t.Name) != "" && !t.OnlyName })
+	tags := slices.DeleteFunc(list.Tags, travelsWithImage)
 	if len(tags) == 0 {
 		return cli.ProblemsError{Err: fmt.Errorf("%s is not a repository with tags; copy one repository at a time", source)}
 	}
 	slices.SortStableFunc(tags, func(a, b imageadmin.ListedTag) int {
 		return cmp.Or(a.Pushed, a.Set).Compare(cmp.Or(b.Pushed, b.Set))
 	})
+	if err := c.checkRetention(ctx, source, tags); err != nil {
+		return err
+	}
 	var failed []string
 	status := cli.StatusProblems
 	for i, tag := range tags {
@@ -238,7 +253,7 @@ func (c *copyRun) copyRepository(ctx context.Context, source images.ImageRef) er
 			continue
 		case apiclient.Status(err) == http.StatusServiceUnavailable, errors.Is(err, errNoVerdict):
 			status = cli.StatusIncomplete
-		case apiclient.Code(err) != apicode.Conflict && apiclient.Code(err) != apicode.NotFound:
+		case !concernsOneImage(err):
 			return err // The remaining tags would fail in the same way.
 		}
 		failed = append(failed, tag.Name)
@@ -248,4 +263,73 @@ func (c *copyRun) copyRepository(ctx context.Context, source images.ImageRef) er
 		return cli.WithStatus(status, fmt.Errorf("%d of %s could not be copied: %s", len(failed), cli.Plural(len(tags), "tag"), strings.Join(failed, ", ")))
 	}
 	return nil
+}
+
+func travelsWithImage(t imageadmin.ListedTag) bool {
+	return images.AttachedTo(t.Name) != "" && !t.OnlyName
+}
+
+func concernsOneImage(err error) bool {
+	return apiclient.Code(err) == apicode.Conflict || apiclient.Code(err) == apicode.NotFound
+}
+
+// checkRetention refuses to copy a repository's tags if they could make retention delete the
+// destination's own tags. A dry run only warns.
+func (c *copyRun) checkRetention(ctx context.Context, source images.ImageRef, tags []imageadmin.ListedTag) error {
+	if c.mayDisplace {
+		return nil
+	}
+	own, err := c.tagsOfDestination(ctx, tags)
+	if err != nil {
+		return err
+	}
+	if len(own) == 0 {
+		return nil
+	}
+	rules, err := c.retentionOfDestination(ctx, source, tags)
+	if err != nil {
+		return err
+	}
+	if len(rules) == 0 {
+		return nil
+	}
+	danger := fmt.Sprintf("the copies count as new pushes, so %s may delete these tags of %s: %s", ops.DescribeRetention(rules), c.request.Destination, cli.FirstFew(own))
+	if c.request.DryRun {
+		fmt.Fprintf(cli.PrintableLines(c.show.Stderr()), "warning: %s; the copy needs --yes\n", danger)
+		return nil
+	}
+	return cli.Usagef("nothing was copied, because %s; change the rule, or accept the loss with --yes", danger)
+}
+
+// tagsOfDestination returns the destination's tags, except for the given ones.
+func (c *copyRun) tagsOfDestination(ctx context.Context, except []imageadmin.ListedTag) (names []string, err error) {
+	list, err := target.ListImages(ctx, c.commands, images.ImageRef{Repository: c.request.Destination})
+	if apiclient.Code(err) == apicode.NotFound {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	isExcepted := make(map[string]bool)
+	for _, tag := range except {
+		isExcepted[tag.Name] = true
+	}
+	for _, tag := range list.Tags {
+		if !isExcepted[tag.Name] && !travelsWithImage(tag) {
+			names = append(names, tag.Name)
+		}
+	}
+	return names, nil
+}
+
+// retentionOfDestination previews the first tag that can be copied, which names the rules.
+func (c *copyRun) retentionOfDestination(ctx context.Context, source images.ImageRef, tags []imageadmin.ListedTag) ([]string, error) {
+	for _, tag := range tags {
+		source.Tag = tag.Name
+		preview, err := c.commands.Copy(ctx, ops.CopyRequest{Source: source.String(), Destination: c.request.Destination, DryRun: true})
+		if !concernsOneImage(err) {
+			return preview.Retention, err
+		}
+	}
+	return nil, nil
 }

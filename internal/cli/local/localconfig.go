@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/registry"
@@ -53,6 +54,36 @@ func (f *Flags) withLocalConfig(defaults *config.Settings) *config.Settings {
 		found.Config.Log.Audit = ""
 	}
 	return found
+}
+
+// Found is a registry in the working directory.
+type Found struct {
+	Path string // of its data directory, or of its configuration
+	Flag string // selects it, such as "--config config.yml"
+	URL  string // its http.host, or ""
+}
+
+// InWorkingDirectory returns the registry that a command without flags would find in the working
+// directory. ok is false if there is none, or if another local registry takes precedence.
+func InWorkingDirectory() (found Found, ok bool) {
+	if os.Getenv(DirectoryVariable) != "" {
+		return found, false
+	}
+	groups, err := node.Groups(config.DefaultData)
+	hasStore := len(groups) > 0 || (err != nil && Exists(config.DefaultData))
+	if !hasStore && Exists(InstalledConfig) {
+		return found, false
+	}
+	settings, err := LoadConfig(ConfigFile)
+	isStoreConfigured := err == nil && isSameDirectory(settings.Storage.Embedded, config.DefaultData)
+	if (hasStore && !isStoreConfigured) || !Exists(ConfigFile) {
+		return Found{Path: config.DefaultData, Flag: "--data " + config.DefaultData}, Exists(config.DefaultData)
+	}
+	found = Found{Path: "./" + ConfigFile, Flag: "--config " + ConfigFile}
+	if err == nil {
+		found.URL = settings.Config.HTTP.Host
+	}
+	return found, true
 }
 
 // SuggestConfigFile returns the advice to use ConfigFile, for a command that has found no registry

@@ -105,6 +105,9 @@ their tags move.` + cli.ExitHelp,
 			if registry.URL != "" {
 				return registry.Call(cmd.Context(), func(c *target.Connection) error { return warm(cmd, c, wait, list, &report) })
 			}
+			if err := registry.CheckWorkingDirectory(); err != nil {
+				return err
+			}
 			settings, err := flags.LoadFor(&report)
 			if err != nil {
 				return err

@@ -136,9 +136,6 @@ example by "rm --untagged" or by a retention rule.` + cli.ExitHelp,
 			if settings.Policy.TeamRetention && !report.Quiet {
 				cmd.PrintErrln("only serve applies the retention rules of teams, so this command omits them")
 			}
-			if len(flags.UnappliedRetention) > 0 && dry {
-				settings.Policy.Retention = flags.UnappliedRetention
-			}
 			keeper, err := newKeeper(settings.Config)
 			if err != nil {
 				return err

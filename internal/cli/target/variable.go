@@ -17,11 +17,14 @@ const URLVariable = "ELLIPTICS_REGISTRY_URL"
 // The variable never overrides a local registry, because that could redirect an existing script.
 func (t *Registry) useDefaultURL(args []string) error {
 	address := strings.TrimSpace(os.Getenv(URLVariable))
-	if address == "" || t.URL != "" || t.hasLocalFlag() || t.mayNameRegistry(args) {
+	if address == "" || t.URL != "" || t.hasLocalFlag() {
 		return nil
 	}
 	requiresURL := t.NeedsURL || t.hasRemoteFlag()
 	if !requiresURL && t.hasLocalRegistry() {
+		return t.CheckWorkingDirectory()
+	}
+	if t.mayNameRegistry(args) {
 		return nil
 	}
 	if !IsAPIAddress(address) { // The error omits the value, which may contain a password.
@@ -30,6 +33,34 @@ func (t *Registry) useDefaultURL(args []string) error {
 	t.URL = address
 	t.Cmd.PrintErrf("using %s from %s\n", cli.Printable(address), URLVariable)
 	return nil
+}
+
+// CheckWorkingDirectory is for a command that is about to use a local registry. If that registry
+// is in the working directory, and URLVariable names another, the user may mean either. A command
+// that changes something is then refused, and one that only reads says which registry it uses.
+func (t *Registry) CheckWorkingDirectory() error {
+	address := strings.TrimSpace(os.Getenv(URLVariable))
+	isNamed := t.hasLocalFlag() || t.Cmd.Flags().Changed("file")
+	if address == "" || isNamed {
+		return nil
+	}
+	found, ok := local.InWorkingDirectory()
+	if !ok || isSameURL(found.URL, address) {
+		return nil
+	}
+	other := URLVariable
+	if IsAPIAddress(address) { // Another value may contain a password.
+		other = cli.Printable(address) + " from " + URLVariable
+	}
+	if cli.OnlyReads(t.Cmd) {
+		t.Cmd.PrintErrf("using %s instead of %s\n", found.Path, other)
+		return nil
+	}
+	return cli.Usagef("this could change %s, or %s; add %s, or give the URL as the first argument", found.Path, other, found.Flag)
+}
+
+func isSameURL(a, b string) bool {
+	return strings.EqualFold(strings.TrimRight(a, "/"), strings.TrimRight(b, "/"))
 }
 
 // WarnOfIgnoredURL tells the user of a command with ExplicitURL that URLVariable has no effect,

@@ -21,6 +21,17 @@ import (
 // name begins with a dot.
 const poolDir = ".blobs"
 
+// dirMode and fileMode give others no access, because the images may be private. The group keeps
+// its access, so that a backup job can read a directory that was prepared for it.
+const (
+	dirMode  = 0o750
+	fileMode = 0o660
+)
+
+func create(name string) (*os.File, error) {
+	return os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, fileMode)
+}
+
 // Writer writes layouts below a directory. It is safe for concurrent use, except for concurrent
 // calls with the same digest.
 type Writer struct {
@@ -31,7 +42,7 @@ type Writer struct {
 // NewWriter returns a writer for dir, and creates dir if necessary. previousExports are the
 // directories of earlier exports, whose blobs Writer.Link can reuse.
 func NewWriter(dir string, previousExports ...string) (*Writer, error) {
-	if err := os.MkdirAll(filepath.Join(dir, poolDir), 0o755); err != nil {
+	if err := os.MkdirAll(filepath.Join(dir, poolDir), dirMode); err != nil {
 		return nil, err
 	}
 	return &Writer{dir, previousExports}, nil
@@ -70,7 +81,7 @@ func (w *Writer) Index(repository string, entries []Entry) error {
 		index.Manifests = append(index.Manifests, x)
 	}
 	dir := w.layout(repository)
-	if err := os.MkdirAll(filepath.Join(dir, blobsDir), 0o755); err != nil {
+	if err := os.MkdirAll(filepath.Join(dir, blobsDir), dirMode); err != nil {
 		return err
 	}
 	if err := writeJSON(filepath.Join(dir, indexFile), index); err != nil {
@@ -80,7 +91,7 @@ func (w *Writer) Index(repository string, entries []Entry) error {
 }
 
 func writeJSON(name string, v any) error {
-	f, err := os.Create(name)
+	f, err := create(name)
 	if err != nil {
 		return err
 	}
@@ -141,7 +152,7 @@ var errCopied = errors.New("the file was copied instead of linked")
 func link(oldPath, newPath string) error {
 	err := os.Link(oldPath, newPath)
 	if errors.Is(err, fs.ErrNotExist) {
-		if err := os.MkdirAll(filepath.Dir(newPath), 0o755); err != nil {
+		if err := os.MkdirAll(filepath.Dir(newPath), dirMode); err != nil {
 			return err
 		}
 		err = os.Link(oldPath, newPath)
@@ -162,7 +173,7 @@ func link(oldPath, newPath string) error {
 		return errors.Join(err, openErr)
 	}
 	defer func() { _ = from.Close() }()
-	to, createErr := os.Create(newPath)
+	to, createErr := create(newPath)
 	if createErr != nil {
 		return errors.Join(err, createErr)
 	}
@@ -187,12 +198,12 @@ func replaceByLink(srcPath, poolPath string) error {
 // is verified against d.
 func (w *Writer) Add(repository string, d digest.Digest, write func(io.Writer) error) (err error) {
 	pooled := blobIn(filepath.Join(w.dir, poolDir), d)
-	f, err := os.Create(pooled + ".part")
+	f, err := create(pooled + ".part")
 	if errors.Is(err, fs.ErrNotExist) {
-		if err := os.MkdirAll(filepath.Dir(pooled), 0o755); err != nil {
+		if err := os.MkdirAll(filepath.Dir(pooled), dirMode); err != nil {
 			return err
 		}
-		f, err = os.Create(pooled + ".part")
+		f, err = create(pooled + ".part")
 	}
 	if err != nil {
 		return err

@@ -61,6 +61,7 @@ func (h *Handler) addAccounts(r *route.Request, d *Directory, notices *display.N
 		return
 	}
 	d.HasAccounts = true
+	d.HasHomes = slices.ContainsFunc(rules.Rules, func(rule policy.AccessRule) bool { return slices.ContainsFunc(rule.Repositories, policy.IsHome) })
 	d.AssignableGroups = rules.Accounts.Groups
 	current, err := h.opt.Accounts.Store.Read(r.Context())
 	if err != nil {
@@ -159,6 +160,11 @@ func (h *Handler) invite(r *route.Request, request ops.InviteRequest) (*route.Re
 		const message = `The password file has a user with this name. Choose another name, or run "user passwd" on the server to reset that password.`
 		return nil, route.InField("name", route.NewProblem(http.StatusConflict, message))
 	}
+	if !request.Reset && !request.Adopt {
+		if err := h.requireEmptyHome(r.Context(), record.For); err != nil {
+			return nil, err
+		}
+	}
 	warnings, err := h.inheritance(r.Context(), record.For)
 	if err != nil {
 		return nil, err
@@ -189,6 +195,27 @@ func (h *Handler) invite(r *route.Request, request ops.InviteRequest) (*route.Re
 	v.Permissions = h.opt.Running.Store.Rules().PermissionsOf(user)
 	page := &route.Page{Title: "Invitation", Section: "people", Template: "invited.html", View: v, Status: http.StatusCreated}
 	return &route.Reply[ops.Invitation]{Result: v, Status: page.Status, Page: page}, nil
+}
+
+// requireEmptyHome fails if a new account would get the images of an earlier user with its name.
+func (h *Handler) requireEmptyHome(ctx context.Context, name string) error {
+	home := h.accessRules().HomeOf(name)
+	if len(home) == 0 {
+		return nil
+	}
+	current, err := h.opt.Accounts.Store.Read(ctx)
+	if err != nil {
+		return err
+	}
+	if current.Find(name) != nil {
+		return explainAccountError(accounts.ErrExists)
+	}
+	occupied, err := h.occupiedRepositories(ctx, home.Match)
+	if len(occupied) > 0 {
+		const text = "The home %s already has images, possibly deleted ones. To give them to the new account, select “Adopt existing images”, or add --adopt."
+		return route.InField("adopt", route.NewProblem(http.StatusConflict, fmt.Sprintf(text, strings.Join(home, ", "))))
+	}
+	return err
 }
 
 // invitedTo returns the team that an invitation names, or nil, and the role in it.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"net/http"
 	"path"
 	"slices"
@@ -39,6 +40,8 @@ type copyEffects struct {
 	OverQuota string   // why a quota would refuse the batch
 	Host      string   // the result of warnOfHost
 	PullRules string   // names the enforced rules, which alone need no confirmation
+	Retention string   // names the retention rules that delete tags, which alone need none either
+	Displaces bool     // under those rules, several copies would rank above the destination's own tags
 }
 
 // copyMove is a tag of the destination that gets another image.
@@ -154,6 +157,9 @@ func (h *Handler) beginBatch(r *route.Request, b *copyBatch, selected []string) 
 	if err := h.findTagEffects(r, b); err != nil {
 		return err
 	}
+	if err := h.findRetentionEffects(r, b); err != nil {
+		return err
+	}
 	if err := h.checkBatchQuota(r, b); err != nil {
 		return err
 	}
@@ -194,6 +200,27 @@ func (h *Handler) findTagEffects(r *route.Request, b *copyBatch) error {
 		}
 	}
 	return nil
+}
+
+// findRetentionEffects notes whether the batch could make retention delete tags of the destination.
+// A single image is a promotion, which is meant to be the newest release.
+func (h *Handler) findRetentionEffects(r *route.Request, b *copyBatch) error {
+	rules := h.operator(r).TagRetention(r.Context(), b.To.Repository)
+	if len(rules) == 0 {
+		return nil
+	}
+	b.Effects.Retention = ops.DescribeRetention(rules)
+	if len(b.Images) == 1 {
+		return nil
+	}
+	tags, _, err := h.opt.Running.Store.Tags(r.Context(), b.To.Repository, "", math.MaxInt)
+	if errors.Is(err, images.ErrNameUnknown) {
+		return nil
+	}
+	b.Effects.Displaces = slices.ContainsFunc(tags, func(tag string) bool {
+		return images.AttachedTo(tag) == "" && !slices.ContainsFunc(b.Images, func(image batchImage) bool { return image.Tag == tag })
+	})
+	return err
 }
 
 // caption describes an image of a repository. Its version is its highest version tag there or in
@@ -249,5 +276,5 @@ func (e *copyEffects) refusal() string {
 }
 
 func (e *copyEffects) needConfirmation() bool {
-	return e.Publishes || len(e.Moves) > 0 || len(e.Freezes) > 0 || e.Host != "" || e.refusal() != ""
+	return e.Publishes || e.Displaces || len(e.Moves) > 0 || len(e.Freezes) > 0 || e.Host != "" || e.refusal() != ""
 }

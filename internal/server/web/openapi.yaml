@@ -2058,6 +2058,7 @@ components:
         waiting: {type: string, description: Why the pull rules cannot decide yet. Only the status 202 has it.}
         upcoming: {type: string, description: When and why a pull rule will begin to refuse the copy.}
         pull_rules: {items: {type: string}, type: array, description: The destination's enforced pull rules.}
+        retention: {items: {type: string}, type: array, description: The retention rules that delete tags in the destination. Only a dry run has them.}
         over_quota: {type: string, description: Why a quota would refuse the copy. Only a dry run has it.}
         notes: {items: {type: string}, type: array, description: Further warnings for people.}
         published: {type: boolean, description: 'The copy can be pulled without a login, unlike its source.'}
@@ -2860,6 +2861,7 @@ components:
         reset: {type: boolean, description: 'End the password, sessions, and tokens of an existing account.'}
         team: {type: string, minLength: 1, description: A team that the account joins.}
         role: {type: string, minLength: 1, description: 'The role in that team: reader (the default), developer, or lead.'}
+        adopt: {type: boolean, description: Give a new account the images that its home already has.}
       additionalProperties: false
       type: object
       required: [name]

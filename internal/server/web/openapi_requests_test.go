@@ -78,7 +78,7 @@ func TestAPIRefusesWhatOpenAPIForbids(t *testing.T) {
 		"/ui/logout":        {`{}`},
 		"/ui/audit/search":  {`{"q": "push", "since": "2026-12-01", "until": "2026-12-02", "n": "100", "view": "audit"}`},
 
-		"/ui/accounts/invite":   {`{"name": "bob", "groups": ["developers"], "reset": true, "team": "shop", "role": "lead"}`},
+		"/ui/accounts/invite":   {`{"name": "bob", "groups": ["developers"], "reset": true, "team": "shop", "role": "lead", "adopt": true}`},
 		"/ui/accounts/groups":   {`{"name": "bob", "groups": ["developers"]}`},
 		"/ui/accounts/remove":   {`{"name": "bob"}`},
 		"/ui/accounts/password": {`{"current": "long s3cr3t", "password": "other s3cr3t"}`},

@@ -141,24 +141,30 @@ func (h *Handler) requireUnused(ctx context.Context, team string) error {
 // ones that can be restored. The keys are the teams' names.
 func (h *Handler) occupiedNamespaces(ctx context.Context, future ...string) (map[string]string, error) {
 	rules := h.accessRules()
+	repositories, err := h.occupiedRepositories(ctx, func(repository string) bool {
+		team, ok := rules.TeamName(repository)
+		return ok && slices.Contains(future, team)
+	})
+	occupied := make(map[string]string)
+	for _, repository := range repositories {
+		team, _ := rules.TeamName(repository)
+		occupied[team] = rules.NamespaceOf(team)
+	}
+	return occupied, err
+}
+
+// occupiedRepositories returns the selected repositories that have existing or restorable images.
+// A name can occur several times.
+func (h *Handler) occupiedRepositories(ctx context.Context, isSelected func(repository string) bool) (occupied []string, err error) {
 	repositories, _, err := h.opt.Running.Store.Repositories(ctx, "", math.MaxInt)
 	if err != nil {
 		return nil, err
 	}
-	deleted, err := h.opt.Usage.DeletedIn(ctx, func(repository string) bool {
-		team, ok := rules.TeamName(repository)
-		return ok && slices.Contains(future, team)
-	})
+	deleted, err := h.opt.Usage.DeletedIn(ctx, isSelected)
 	for _, image := range deleted {
 		repositories = append(repositories, image.Repository)
 	}
-	occupied := make(map[string]string)
-	for _, repository := range repositories {
-		if team, ok := rules.TeamName(repository); ok && slices.Contains(future, team) {
-			occupied[team] = rules.NamespaceOf(team)
-		}
-	}
-	return occupied, err
+	return slices.DeleteFunc(repositories, func(repository string) bool { return !isSelected(repository) }), err
 }
 
 func (h *Handler) removeTeam(r *route.Request, request ops.TeamRequest) (*route.Reply[ops.ChangedTeam], error) {
