@@ -127,6 +127,7 @@ soak-race: ## run all tests of SOAK_PACKAGES with the race detector, and the Ell
 
 soak-models: ## run the models and the simulations with their planted bugs, and with SOAK_PERCENT of many seeds
 	$(GO) test -timeout 4h ./driver -run Suite -big
+	$(GO) test -timeout 4h ./driver -run 'TestDistributionModel|TestAnswersEqual|PlantedBugs' -seeds=$(call seeds,1000) -planted
 	$(GO) test -timeout 4h ./internal/images -run 'TestModel$$' -seeds=$(call seeds,20000)
 	$(GO) test -timeout 4h ./internal/images -run TestModelUndeletes -seeds=$(call seeds,5000)
 	$(GO) test -timeout 4h ./cmd/elliptics-registry -run TestModelOfPurges -seeds=$(call seeds,500)

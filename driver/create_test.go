@@ -38,7 +38,7 @@ func TestCreateWaitsForAMajority(t *testing.T) {
 	c.Stop(2)
 	created := make(chan storagedriver.StorageDriver, 1)
 	go func() {
-		d, err := factory.Create(ctx, driver.Name, map[string]any{"nodes": c.Remotes(), "groups": "1 2 3", "waittimeout": "1m"})
+		d, err := factory.Create(registryContext{Context: ctx}, driver.Name, map[string]any{"nodes": c.Remotes(), "groups": "1 2 3", "waittimeout": "1m"})
 		assert.NoError(t, err)
 		created <- d
 	}()
@@ -66,4 +66,19 @@ func TestCreateWithoutACluster(t *testing.T) {
 		_, err := d.Stat(ctx, "/")
 		return err == nil
 	}, 20*time.Second, 5*time.Millisecond)
+}
+
+// The factory recognizes a registry by the context that Distribution passes. If a release of
+// Distribution passes another one, its registries would need all groups.
+func TestFactorySelectsTheMode(t *testing.T) {
+	require.Equal(t, driver.Serve, newHost(t).mode)
+
+	c := ellipticstest.Start(t, 1, 2, 3)
+	parameters := map[string]any{"nodes": c.Remotes(), "groups": "1 2 3", "waittimeout": waitTimeout}
+	registry := open(t, c, parameters)
+	require.Equal(t, driver.Serve, registry.Mode())
+	collector, err := factory.Create(t.Context(), driver.Name, parameters)
+	require.NoError(t, err)
+	defer collector.(*driver.Driver).Close()
+	require.Equal(t, driver.Collect, collector.(*driver.Driver).Mode())
 }

@@ -1,7 +1,6 @@
 package driver
 
 import (
-	"context"
 	"crypto"
 	_ "crypto/sha256" // registers the hash algorithms that digests use
 	_ "crypto/sha512"
@@ -11,6 +10,7 @@ import (
 	"strconv"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/driverfs"
 )
 
 // checkDigest returns an error if the digest of an upload does not match the path of the blob. It
@@ -20,25 +20,21 @@ import (
 // The blob is not read back, because that would transfer all of it and compute a second SHA-256.
 // Later corruption is detected by the CRC-32C of each 64 KiB, which is computed from the same
 // buffer. The only undetected case is memory that changes between the two checksums.
-func (d *fileDriver) checkDigest(ctx context.Context, u distpath.Upload, blob string) error {
+func checkDigest(upload *driverfs.File, blob string) error {
 	algorithm, want, ok := blobDigest(blob)
 	if !ok {
 		return nil
 	}
-	attrs, info, err := d.fs.Attrs(ctx, u.Session)
-	if err != nil {
-		return err
-	}
-	offset, state, ok := decodeHashState(attrs[hashStateAttr(algorithm)])
-	if !ok || offset != strconv.FormatInt(info.Size, 10) {
+	offset, state, ok := decodeHashState(upload.Attrs()[hashStateAttr(algorithm)])
+	if !ok || offset != strconv.FormatInt(upload.Info().Size, 10) {
 		return nil
 	}
 	h := digestHashes[algorithm].New()
 	if err := h.(encoding.BinaryUnmarshaler).UnmarshalBinary(state); err != nil {
-		return fmt.Errorf("move %s: its hash state cannot be read: %w; push the blob again", u.Session, err)
+		return fmt.Errorf("its hash state cannot be read: %w; push the blob again", err)
 	}
 	if got := hex.EncodeToString(h.Sum(nil)); got != want {
-		return fmt.Errorf("move %s: the upload's content has the digest %s:%s, not %s:%s; push the blob again", u.Session, algorithm, got, algorithm, want)
+		return fmt.Errorf("the upload's content has the digest %s:%s, not %s:%s; push the blob again", algorithm, got, algorithm, want)
 	}
 	return nil
 }

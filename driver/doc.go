@@ -1,8 +1,7 @@
-// Package driver provides the storage driver "elliptics" for CNCF Distribution v3. It is based on
-// package driverfs.
+// Package driver provides the storage driver "elliptics" for CNCF Distribution v3.
 //
 // Importing the package registers the driver with Distribution's factory, which creates a driver
-// and its client from section storage.elliptics of a configuration:
+// and its client from the section storage.elliptics of a configuration:
 //
 //	version: 0.1
 //	http:
@@ -13,18 +12,26 @@
 //	    groups: [1, 2, 3]                           # each group stores one replica
 //	    namespace: DISTRIBUTION
 //
-// The Python driver's names, such as elliptics_nodes, also work. docs/elliptics/driver.md lists all
-// options, and examples/distribution is a complete program.
+// The Python driver's names, such as elliptics_nodes, also work. The manual's page "Distribution on
+// Elliptics" has a complete program, and explains how to operate it.
 //
-// A program that already has a client calls New, and passes the driver to Distribution with
-// AsParameters.
+// # Modes
 //
-// Registries use mode Serve. Garbage collection, such as Distribution's mark and sweep, uses
-// Collect, and tools that read all files use Inspect; see Mode.
+// The factory selects the [Mode] by its context. Distribution's registry passes an [net/http.Handler],
+// and gets [Serve]. Any other caller, such as Distribution's garbage-collect, gets [Collect] and no
+// background work. A collection therefore deletes only garbage, or fails: it needs every group, and
+// stops at a damaged file or listing with an error that names the remedy.
 //
-// The driver adds the parts that are specific to a registry: it stores an upload in progress as one
-// record instead of a directory of small files (uploads.go), walks directories without a request
-// per entry (walk.go), limits concurrent operations (limiter.go), and maps errors to the types that
-// Distribution expects (errors.go). Lower packages handle connections, groups and replicas. The
-// driver keeps no state between requests.
+// A program that needs another mode, or already has a client, calls [New]. It can pass that driver
+// to Distribution with [Driver.AsParameters], and must then choose Collect for a collection itself.
+//
+// Distribution's collection must not run while a registry accepts writes. [RenewAfter],
+// [Driver.Written], and [Driver.DeleteOlder] are for programs that build a collector without that
+// limit. This module has none for Distribution's layout.
+//
+// # Uploads
+//
+// The driver stores an upload in progress as one record instead of a directory of small files, so
+// that directory accepts only the names that Distribution uses. The driver keeps no state between
+// requests, so any registry on the same groups can continue an upload.
 package driver

@@ -27,6 +27,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/driverfs"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // Name is the name of the driver in a configuration: storage.elliptics.
@@ -37,10 +38,10 @@ func init() { factory.Register(Name, driverFactory{}) }
 type driverFactory struct{}
 
 // Create returns a driver with its own client, configured by the storage.elliptics section. It
-// waits up to waittimeout for a majority of the groups, because Distribution's tools give up at the
-// first error. If no majority is reachable by then, it still returns the driver, which starts to
-// work once one is. For parameters from AsParameters, it returns the driver that they hold. The
-// driver logs to Distribution's log.
+// waits up to waittimeout for a quorum, because Distribution's tools give up at the first error.
+// Without a quorum, it still returns the driver, which starts to work once there is one. For
+// parameters from AsParameters, it returns the driver that they hold. The driver logs to
+// Distribution's log.
 func (driverFactory) Create(ctx context.Context, parameters map[string]any) (storagedriver.StorageDriver, error) {
 	if d, ok := parameters[driverKey].(*Driver); ok {
 		return d, nil
@@ -61,19 +62,37 @@ func (driverFactory) Create(ctx context.Context, parameters map[string]any) (sto
 	if err != nil {
 		return nil, err
 	}
-	d, err := makeDriver(ctx, client, p, Options{Logger: logger}, client.Close)
+	mode := modeFor(ctx)
+	d, err := makeDriver(ctx, client, p, Options{Mode: mode, Logger: logger}, client.Close)
 	if err != nil {
 		return nil, errors.Join(err, client.Close())
 	}
-	if err := awaitMajority(ctx, client, d.files.store, p); err != nil {
+	err = awaitQuorum(ctx, client, d.files.store, p)
+	switch {
+	case err != nil && mode == Collect:
+		logger.Error("garbage collection needs every group; start the missing servers", "error", err)
+	case err != nil:
 		logger.Error("the storage cannot be reached yet", "error", err)
+	}
+	if mode == Serve {
+		d.files.startBackground(ctx, client)
 	}
 	return d, nil
 }
 
-// awaitMajority waits until the client has connected to or tried each group, and a majority of the
-// groups responds. After waittimeout, it returns the last error.
-func awaitMajority(ctx context.Context, client *elliptics.Client, s *store.Records, p config.Parameters) error {
+// modeFor returns the mode for the context that the factory has received. Distribution's registry
+// passes its application. Its garbage-collect does not identify itself, so every other caller gets
+// the mode that is safe for a collection.
+func modeFor(ctx context.Context) Mode {
+	if _, isRegistry := ctx.(http.Handler); isRegistry {
+		return Serve
+	}
+	return Collect
+}
+
+// awaitQuorum waits until the client has connected to or tried each group, and enough groups
+// respond. After waittimeout, it returns the last error.
+func awaitQuorum(ctx context.Context, client *elliptics.Client, s *store.Records, p config.Parameters) error {
 	waitCtx, cancel := context.WithTimeout(ctx, cmp.Or(p.WaitTimeout, 5*time.Second))
 	defer cancel()
 	for {
@@ -110,34 +129,47 @@ func New(ctx context.Context, client *elliptics.Client, p Parameters, opt Option
 	if err := p.check(); err != nil {
 		return nil, fmt.Errorf("storage.%s: %w", Name, err)
 	}
-	return makeDriver(ctx, client, config.Parameters{Driver: config.Driver(p).WithDefaults()}, opt, func() error { return nil })
+	d, err := makeDriver(ctx, client, config.Parameters{Driver: config.Driver(p).WithDefaults()}, opt, func() error { return nil })
+	if err != nil {
+		return nil, err
+	}
+	d.files.startBackground(ctx, client)
+	return d, nil
 }
 
-// makeDriver is like New, but takes parameters whose defaults are already applied. It calls the
-// function atEnd when the driver stops.
+// makeDriver returns a driver whose background work has not started. The defaults of p must be
+// applied already. The driver calls atEnd when it stops.
 func makeDriver(ctx context.Context, client *elliptics.Client, p config.Parameters, opt Options, atEnd func() error) (*Driver, error) {
+	f, err := newFileDriver(groups.New(client, groups.OptionsFor(p.Driver)), p.Driver, opt)
+	if err != nil {
+		return nil, err
+	}
+	f.atEnd = atEnd
+	f.stopCatchingUp = startCatchingUp(f.store, opt.Mode, p, func() uint64 { return groups.Connects(client) })
+	f.stop = context.AfterFunc(ctx, f.close)
+	return &Driver{base.Base{StorageDriver: f}, f}, nil
+}
+
+func newFileDriver(replicas kv.Store, p config.Driver, opt Options) (*fileDriver, error) {
 	if opt.Logger == nil {
 		opt.Logger = slog.New(slog.DiscardHandler)
 	}
 	if opt.Now == nil {
 		opt.Now = time.Now
 	}
-	store, err := store.New(groups.New(client, groups.OptionsFor(p.Driver)), store.Options{
-		ChunkSize:  p.ChunkSize,
-		TrashGrace: p.TrashGrace,
-		AllGroups:  opt.Mode == Collect,
-		ReadOrder:  p.ReadOrder(),
-		Logger:     opt.Logger,
-		Now:        opt.Now,
+	records, err := store.New(replicas, store.Options{
+		ChunkSize:    p.ChunkSize,
+		TrashGrace:   p.TrashGrace,
+		AllGroups:    opt.Mode == Collect,
+		NoCompaction: opt.Mode == Collect, // A dry run must not write.
+		ReadOrder:    p.ReadOrder(),
+		Logger:       opt.Logger,
+		Now:          opt.Now,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("storage.%s: %w", Name, err)
 	}
-	f := &fileDriver{store: store, fs: driverfs.New(store), limit: newLimiter(p.MaxThreads), atEnd: atEnd, mode: opt.Mode, logger: opt.Logger, now: opt.Now}
-	f.stopCatchingUp = startCatchingUp(store, opt.Mode, p, func() uint64 { return groups.Connects(client) })
-	f.startTrash(ctx, client)
-	f.stop = context.AfterFunc(ctx, func() { f.close() })
-	return &Driver{base.Base{StorageDriver: f}, f}, nil
+	return &fileDriver{store: records, fs: driverfs.New(records), limit: newLimiter(p.MaxThreads), mode: opt.Mode, logger: opt.Logger, now: opt.Now}, nil
 }
 
 // Close stops the driver and its background work. All acknowledged writes have been stored.
@@ -160,7 +192,7 @@ func (d *Driver) ReaderRange(ctx context.Context, path string, offset, length in
 }
 
 // EmptyTrash removes content that was deleted longer than TrashGrace ago, and returns the number of
-// removed chunks. The driver also does this periodically.
+// removed chunks. A registry, and every driver from New, also does this periodically.
 func (d *Driver) EmptyTrash(ctx context.Context) (chunks int, err error) {
 	r, err := d.files.store.EmptyTrash(ctx)
 	return r.Chunks, err
@@ -168,19 +200,21 @@ func (d *Driver) EmptyTrash(ctx context.Context) (chunks int, err error) {
 
 // fileDriver implements the driver's operations. Driver wraps it in base.Base.
 type fileDriver struct {
-	store  *store.Records
-	fs     *driverfs.FS // the file system on top of store
-	atEnd  func() error
-	limit  limiter
-	mode   Mode
-	logger *slog.Logger
-	now    func() time.Time
-	stop   func() bool
-	done   chan struct{} // closed by the close method
-	ended  chan struct{} // closed when the trash collector has stopped
-	once   sync.Once
+	store   *store.Records
+	fs      *driverfs.FS // the file system on top of store
+	atEnd   func() error
+	limit   limiter
+	mode    Mode
+	logger  *slog.Logger
+	now     func() time.Time
+	stop    func() bool
+	uploads uploadCache
 
 	stopCatchingUp func()
+
+	mu             sync.Mutex // guards the following fields
+	isClosed       bool
+	stopBackground func() // nil without background work
 }
 
 var _ storagedriver.StorageDriver = (*fileDriver)(nil)
@@ -218,7 +252,7 @@ func (d *fileDriver) GetContent(ctx context.Context, p string) ([]byte, error) {
 		return nil, err
 	}
 	defer leave()
-	if u, ok := distpath.ParseUpload(p); ok && u.Rest != distpath.Data {
+	if u, ok := parseUpload(p); ok && u.Rest != distpath.Data {
 		b, _, err := d.uploadFile(ctx, p, u)
 		return b, distributionError(p, err)
 	} else if ok {
@@ -263,7 +297,7 @@ func (d *fileDriver) reader(ctx context.Context, p string, offset, length int64)
 		return nil, err
 	}
 	defer leave()
-	if u, ok := distpath.ParseUpload(p); ok {
+	if u, ok := parseUpload(p); ok {
 		r, err := d.openUpload(ctx, p, u, offset, length)
 		return r, distributionError(p, err)
 	}
@@ -281,44 +315,10 @@ func (d *fileDriver) openFile(ctx context.Context, p string, offset, length int6
 
 func (d *fileDriver) open(ctx context.Context, p string) (*driverfs.File, error) {
 	f, err := d.fs.Open(ctx, p)
-	return f, d.quarantinedIsError(err)
-}
-
-func (d *fileDriver) Writer(ctx context.Context, p string, appending bool) (storagedriver.FileWriter, error) {
-	leave, err := d.begin(ctx, p)
-	if err != nil {
-		return nil, err
+	if errors.Is(err, driverfs.ErrQuarantined) {
+		return nil, d.damaged(p)
 	}
-	defer leave()
-	file := p
-	u, isUpload := distpath.ParseUpload(p)
-	if isUpload {
-		if u.Rest != distpath.Data {
-			return nil, errUploadPath(p)
-		}
-		file = u.Session
-	}
-	open := d.fs.Create
-	if appending {
-		open = d.fs.Resume
-	}
-	w, err := open(ctx, file)
-	if appending && !isUpload && errors.Is(err, driverfs.ErrNotExist) {
-		// Do not recreate an upload that was removed. The new upload would have no startedat file,
-		// so it would never be purged.
-		w, err = d.fs.Create(ctx, file)
-	}
-	if err != nil {
-		return nil, distributionError(p, err)
-	}
-	// Close the writer when the context ends, because the registry may never close it after a
-	// client has disconnected.
-	stop := context.AfterFunc(ctx, func() {
-		if err := w.Close(); err != nil {
-			d.logger.Warn("could not store the last bytes of an interrupted upload", "path", p, "error", err)
-		}
-	})
-	return &fileWriter{w, stop}, nil
+	return f, err
 }
 
 func (d *fileDriver) Stat(ctx context.Context, p string) (storagedriver.FileInfo, error) {
@@ -334,16 +334,18 @@ func (d *fileDriver) Stat(ctx context.Context, p string) (storagedriver.FileInfo
 		return fileInfo{path: p, dir: true}, nil
 	}
 	var fi fileInfo
-	if u, ok := distpath.ParseUpload(p); ok {
+	if u, ok := parseUpload(p); ok {
 		fi, err = d.statUpload(ctx, p, u)
 	} else {
 		var info driverfs.Info
-		info, err = d.fs.Stat(ctx, p)
+		info, err = d.stat(ctx, p)
 		switch {
 		case err == nil && info.Open:
 			err = driverfs.ErrUnfinished
-		case err == nil && info.Quarantined:
-			err = d.quarantinedIsError(driverfs.ErrQuarantined)
+		case err == nil && info.Quarantined && method(ctx) != http.MethodDelete:
+			// Distribution deletes only what it finds, and the deletion of a damaged blob's link
+			// lets collections run again.
+			err = d.damaged(p)
 		}
 		if err == nil && !info.Dir {
 			err = d.renewFound(ctx, p, info)
@@ -354,6 +356,18 @@ func (d *fileDriver) Stat(ctx context.Context, p string) (storagedriver.FileInfo
 		return nil, distributionError(p, err)
 	}
 	return fi, nil
+}
+
+// stat saves the search for a directory at a path where Distribution keeps only files.
+func (d *fileDriver) stat(ctx context.Context, p string) (driverfs.Info, error) {
+	if !distpath.Parse(p).File {
+		return d.fs.Stat(ctx, p)
+	}
+	f, err := d.fs.Lookup(ctx, p)
+	if err != nil {
+		return driverfs.Info{}, err
+	}
+	return f.Info(), nil
 }
 
 func (d *fileDriver) List(ctx context.Context, p string) ([]string, error) {
@@ -383,14 +397,18 @@ func (d *fileDriver) list(ctx context.Context, p string) ([]driverfs.Entry, erro
 		}
 		return entries, err
 	}
-	entries, err := d.fs.List(ctx, p)
+	list := d.fs.List
+	if d.mode == Collect {
+		list = d.fs.ListAll
+	}
+	entries, err := list(ctx, p)
 	if err != nil {
 		return nil, err
 	}
 	shown := entries[:0]
 	for _, e := range entries {
 		switch {
-		case path.Base(p) == distpath.Uploads:
+		case path.Base(p) == distpath.Uploads && distpath.IsUpload(path.Join(p, e.Name)):
 			e.Kind, e.Size = format.KindDir, 0
 		case e.Kind == format.KindOpen:
 			continue
@@ -406,20 +424,17 @@ func (d *fileDriver) Move(ctx context.Context, from, to string) error {
 		return err
 	}
 	defer leave()
-	source := from
-	if u, ok := distpath.ParseUpload(from); ok {
-		if u.Rest != distpath.Data {
-			return errUploadPath(from)
-		}
-		if err := d.checkDigest(ctx, u, to); err != nil {
-			return distributionError(from, err)
-		}
-		source = u.Session
-	}
 	if _, ok := distpath.ParseUpload(to); ok {
 		return errUploadPath(to)
 	}
-	return distributionError(from, d.fs.Move(ctx, source, to))
+	u, isUpload := parseUpload(from)
+	switch {
+	case !isUpload:
+		return distributionError(from, d.fs.Move(ctx, from, to))
+	case u.Rest != distpath.Data:
+		return errUploadPath(from)
+	}
+	return distributionError(from, d.moveUpload(ctx, u.Session, to))
 }
 
 func (d *fileDriver) Delete(ctx context.Context, p string) error {
@@ -429,10 +444,13 @@ func (d *fileDriver) Delete(ctx context.Context, p string) error {
 	}
 	defer leave()
 	if u, ok := distpath.ParseUpload(p); ok {
+		if data, isCopy := u.VerifiedCopy(); isCopy {
+			u = distpath.Upload{Session: data.Session}
+		}
 		if u.Rest != "" { // a single file of an upload cannot be deleted, only the entire upload
 			return errUploadPath(p)
 		}
-		p = u.Session
+		return distributionError(p, d.deleteUpload(ctx, u.Session))
 	}
 	return distributionError(p, d.fs.Delete(ctx, p))
 }
@@ -451,14 +469,3 @@ func (f fileInfo) Path() string       { return f.path }
 func (f fileInfo) Size() int64        { return f.size }
 func (f fileInfo) ModTime() time.Time { return f.mtime }
 func (f fileInfo) IsDir() bool        { return f.dir }
-
-// fileWriter is a driverfs.Writer that stops watching its context when it is closed.
-type fileWriter struct {
-	*driverfs.Writer
-	stop func() bool
-}
-
-func (w *fileWriter) Close() error {
-	w.stop()
-	return w.Writer.Close()
-}

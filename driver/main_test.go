@@ -7,6 +7,7 @@ import (
 	"io"
 	"maps"
 	"math/rand/v2"
+	"net/http"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -46,6 +47,12 @@ func TestMain(m *testing.M) {
 // refuse connections immediately.
 const waitTimeout = "30s"
 
+// registryContext makes the factory select mode Serve, as Distribution's application does.
+type registryContext struct {
+	context.Context
+	http.Handler
+}
+
 // open creates a driver on a test cluster from configuration parameters.
 func open(t testing.TB, c *ellipticstest.Cluster, parameters map[string]any) *driver.Driver {
 	t.Helper()
@@ -56,7 +63,7 @@ func openNodes(t testing.TB, remotes []string, parameters map[string]any) *drive
 	t.Helper()
 	m := map[string]any{"nodes": remotes, "waittimeout": waitTimeout, "checktimeout": "1s"}
 	maps.Copy(m, parameters)
-	made, err := factory.Create(context.Background(), driver.Name, m)
+	made, err := factory.Create(registryContext{Context: context.Background()}, driver.Name, m)
 	require.NoError(t, err)
 	d := made.(*driver.Driver)
 	t.Cleanup(func() { require.NoError(t, d.Close()) })

@@ -73,10 +73,11 @@ func (p Parameters) check() error {
 type Mode int
 
 const (
-	// Serve is for registries. It renews blobs and links that a push relies on, see RenewAfter.
+	// Serve is for registries. It treats a damaged file as missing, so that a push can replace it,
+	// and renews the blobs and links that a push relies on; see RenewAfter.
 	Serve Mode = iota
-	// Collect is for garbage collection: every operation needs all groups, a damaged file is an
-	// error instead of a missing file, and nothing is renewed.
+	// Collect is for garbage collection: every operation needs all groups, a damaged file or
+	// listing is an error instead of a missing or shorter one, and nothing is renewed.
 	Collect
 	// Inspect is for tools that read all files. It renews nothing.
 	Inspect

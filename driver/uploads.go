@@ -7,6 +7,7 @@ import (
 	"io"
 	"strconv"
 	"strings"
+	"time"
 
 	storagedriver "github.com/distribution/distribution/v3/registry/storage/driver"
 
@@ -20,6 +21,28 @@ import (
 // data as its content and the other files as its attributes. A hash state is stored together with
 // the data that it covers, and only the newest is kept. States of finished or removed uploads and
 // states for offset 0 are discarded.
+
+// parseUpload is like distpath.ParseUpload, but maps a verified copy to the data of its own upload.
+func parseUpload(p string) (distpath.Upload, bool) {
+	u, ok := distpath.ParseUpload(p)
+	if data, isCopy := u.VerifiedCopy(); isCopy {
+		return data, true
+	}
+	return u, ok
+}
+
+func isVerifiedCopy(p string) bool {
+	u, _ := distpath.ParseUpload(p)
+	_, ok := u.VerifiedCopy()
+	return ok
+}
+
+// startCopy creates the upload for a verified copy. With its start time, Distribution's purge of
+// uploads removes it after a crash.
+func (d *fileDriver) startCopy(ctx context.Context, u distpath.Upload) error {
+	started := d.now().UTC().AppendFormat(nil, time.RFC3339)
+	return d.fs.SetAttrs(ctx, u.Session, map[string][]byte{distpath.StartedAt: started}, true)
+}
 
 func hashStateAttr(algorithm string) string { return distpath.HashStates + "/" + algorithm }
 
@@ -43,10 +66,11 @@ func errUploadPath(path string) error {
 // uploadFile returns the content of one of an upload's metadata files, that is, of any file except
 // its data.
 func (d *fileDriver) uploadFile(ctx context.Context, path string, u distpath.Upload) ([]byte, driverfs.Info, error) {
-	attrs, info, err := d.fs.Attrs(ctx, u.Session)
+	upload, err := d.lookupUpload(ctx, u.Session)
 	if err != nil {
-		return nil, info, err
+		return nil, driverfs.Info{}, err
 	}
+	attrs, info := upload.Attrs(), upload.Info()
 	if u.Rest == distpath.StartedAt {
 		if v, ok := attrs[distpath.StartedAt]; ok {
 			return v, info, nil
@@ -62,6 +86,7 @@ func (d *fileDriver) uploadFile(ctx context.Context, path string, u distpath.Upl
 func (d *fileDriver) putUploadFile(ctx context.Context, path string, u distpath.Upload, content []byte) error {
 	switch alg, offset, ok := u.HashState(); {
 	case u.Rest == distpath.StartedAt:
+		d.uploads.forget(ctx, u.Session)
 		return d.fs.SetAttrs(ctx, u.Session, map[string][]byte{distpath.StartedAt: nonNil(content)}, true)
 	case u.Rest == distpath.Data:
 		return d.putUploadData(ctx, u, content)
@@ -75,13 +100,14 @@ func (d *fileDriver) putUploadFile(ctx context.Context, path string, u distpath.
 			return nil
 		}
 		// The registry stores a hash state once more after it has closed the upload's data file.
-		_, info, err := d.fs.Attrs(ctx, u.Session)
-		if errors.Is(err, driverfs.ErrNotExist) || err == nil && !info.Open {
+		upload, err := d.lookupUpload(ctx, u.Session)
+		if errors.Is(err, driverfs.ErrNotExist) || err == nil && !upload.Info().Open {
 			return nil
 		}
 		if err != nil {
 			return err
 		}
+		d.uploads.forget(ctx, u.Session)
 		err = d.fs.SetAttrs(ctx, u.Session, attrs, false)
 		if errors.Is(err, driverfs.ErrNotExist) {
 			return nil
@@ -91,6 +117,7 @@ func (d *fileDriver) putUploadFile(ctx context.Context, path string, u distpath.
 }
 
 func (d *fileDriver) putUploadData(ctx context.Context, u distpath.Upload, content []byte) error {
+	d.uploads.forget(ctx, u.Session)
 	w, err := d.fs.Create(ctx, u.Session)
 	if err != nil {
 		return err
@@ -100,6 +127,31 @@ func (d *fileDriver) putUploadData(ctx context.Context, u distpath.Upload, conte
 		err = w.Commit(ctx)
 	}
 	return errors.Join(err, w.Close())
+}
+
+// moveUpload moves the data of an upload, unless it has the wrong digest, or differs from the
+// version that the request has verified.
+func (d *fileDriver) moveUpload(ctx context.Context, session, to string) error {
+	verified, _ := d.uploads.get(ctx, session)
+	d.uploads.forget(ctx, session)
+	err := d.fs.MoveIf(ctx, session, to, func(upload *driverfs.File) error {
+		if verified != nil && verified.Info().Mtime != upload.Info().Mtime {
+			return errors.New("another request has changed the upload; push the blob again")
+		}
+		return checkDigest(upload, to)
+	})
+	if err == nil {
+		d.uploads.put(ctx, session, nil)
+	}
+	return err
+}
+
+func (d *fileDriver) deleteUpload(ctx context.Context, session string) error {
+	if upload, isKnown := d.uploads.get(ctx, session); isKnown && upload == nil {
+		return driverfs.ErrNotExist
+	}
+	d.uploads.forget(ctx, session)
+	return d.fs.Delete(ctx, session)
 }
 
 // openUpload reads a file of an upload.
@@ -141,10 +193,11 @@ func (d *fileDriver) statUpload(ctx context.Context, path string, u distpath.Upl
 
 // uploadChildren lists the entries of a directory of an upload. It returns none for a file.
 func (d *fileDriver) uploadChildren(ctx context.Context, u distpath.Upload) (children []driverfs.Entry, info driverfs.Info, err error) {
-	attrs, info, err := d.fs.Attrs(ctx, u.Session)
+	upload, err := d.lookupUpload(ctx, u.Session)
 	if err != nil {
-		return nil, info, err
+		return nil, driverfs.Info{}, err
 	}
+	attrs, info := upload.Attrs(), upload.Info()
 	add := func(name string, kind format.Kind, size int64) {
 		children = append(children, driverfs.Entry{Name: name, Kind: kind, Size: size, Mtime: info.Mtime})
 	}

@@ -3,6 +3,7 @@ package driver
 import (
 	"context"
 	"errors"
+	"fmt"
 	"path"
 	"slices"
 	"strings"
@@ -124,7 +125,7 @@ func (w *walk) dir(p string, entries []driverfs.Entry) (more bool, err error) {
 		visit, descend := w.hinted(child)
 		isDir := e.Kind == format.KindDir
 		if visit {
-			err := w.f(fileInfo{path: child, dir: isDir, size: e.Size, mtime: e.Mtime.Time()})
+			err := w.visit(fileInfo{path: child, dir: isDir, size: e.Size, mtime: e.Mtime.Time()})
 			switch {
 			case errors.Is(err, storagedriver.ErrSkipDir):
 				ahead.skip(i)
@@ -154,6 +155,27 @@ func (w *walk) dir(p string, entries []driverfs.Entry) (more bool, err error) {
 		}
 	}
 	return true, w.ctx.Err()
+}
+
+// visit calls the callback, but never returns a PathNotFoundError. Distribution's garbage
+// collection would take that error for an empty directory, and sweep what the walk has not reached.
+func (w *walk) visit(file fileInfo) error {
+	err := w.f(file)
+	missing, isMissing := errors.AsType[storagedriver.PathNotFoundError](err)
+	if !isMissing {
+		return err
+	}
+	if missing.Path == file.path && !file.dir {
+		// An interrupted write or deletion leaves a name without a file.
+		_, err := w.driver.open(w.ctx, file.path)
+		if isNotFound(err) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return fmt.Errorf("cannot visit %s: %s", file.path, err.Error())
 }
 
 // listAhead prefetches the listings of subdirectories before the walk reaches them. The prefetch

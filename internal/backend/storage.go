@@ -96,6 +96,10 @@ func open(ctx context.Context, p config.Parameters, allowReadOnly bool, prepare 
 	return s, s.connect(cfg)
 }
 
+// Simulated returns a storage without nodes, so that fsck and scrub can run on simulated groups.
+// The caller closes the store instead of the storage.
+func Simulated(records *store.Records) *Storage { return &Storage{store: records} }
+
 // InUse checks whether a node already runs on the data directory, and if so returns the error that
 // Open would return. It returns nil if no node runs on the directory, or if no embedded node is
 // configured. It changes nothing.
@@ -354,6 +358,9 @@ func (s *Storage) Compact(ctx context.Context) error {
 // permanently. Tools cannot see the data on these nodes. UnreachableNodes first waits until the
 // client has tried to connect to each node.
 func (s *Storage) UnreachableNodes(ctx context.Context) (nodes []string) {
+	if s.Client == nil {
+		return nil
+	}
 	wait, cancel := context.WithTimeout(ctx, toolTimeout)
 	defer cancel()
 	// Ignore the error, because the unreachable nodes are collected below.

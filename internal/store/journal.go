@@ -247,6 +247,14 @@ func (j *Journal) WasRead() bool {
 	return !j.read.IsZero()
 }
 
+// Damaged reports whether the most recent read may have missed an acknowledged entry, because too
+// few replicas are intact.
+func (j *Journal) Damaged() bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.damaged
+}
+
 // isEverywhere reports whether every group answered the most recent read, and holds at least the
 // given number of bytes of the log.
 func (j *Journal) isEverywhere(length uint64) bool {

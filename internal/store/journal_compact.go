@@ -23,6 +23,9 @@ const (
 // the log consists mostly of superseded entries.
 func (j *Journal) compactLater() {
 	s := j.all.store
+	if s.opt.NoCompaction {
+		return
+	}
 	j.mu.Lock()
 	var length, longest uint64
 	differ := false
@@ -135,8 +138,8 @@ func (k logKind[S]) compact(ctx context.Context, key string, isWorthwhile func(b
 		used, _, hasGap := states[i].Add(log.Value)
 		isDamaged[log.Index] = hasGap || used < len(log.Value)
 	}
-	// The invalid bytes are the only evidence that a list has lost entries, so they must stay.
-	if k.flags == format.FlagsList && quorum.MayLackWrites(gs, logs, func(log quorum.Answer[[]byte]) bool { return isDamaged[log.Index] }) {
+	// The invalid bytes are the only evidence that a log has lost entries, so they must stay.
+	if quorum.MayLackWrites(gs, logs, func(log quorum.Answer[[]byte]) bool { return isDamaged[log.Index] }) {
 		return 0, listDamaged(key)
 	}
 	merged := states[0]

@@ -3,7 +3,6 @@ package store
 import (
 	"context"
 	"slices"
-	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -45,13 +44,13 @@ func (s *Records) removeContent(ctx context.Context, extents []format.Extent) er
 }
 
 // EmptyTrashNow removes deleted content without waiting for the grace period, so reads of that
-// content that are in progress will fail. The content of records whose names begin with keepPrefix
-// is not removed.
+// content that are in progress will fail. It keeps the content of the records for which isUpload
+// returns true, because they may be completing.
 //
 // Entries cannot be deleted from the append-only trash logs, so EmptyTrashNow adds an entry that
 // marks the content as removed. EmptyTrash later repeats the removal of the chunks, which is
 // harmless.
-func (s *Records) EmptyTrashNow(ctx context.Context, keepPrefix string) (Reaped, error) {
+func (s *Records) EmptyTrashNow(ctx context.Context, isUpload func(name string) bool) (Reaped, error) {
 	ctx = kv.Reclaim(ctx)
 	var total Reaped
 	if err := s.VerifyBalanced(ctx); err != nil {
@@ -73,8 +72,8 @@ func (s *Records) EmptyTrashNow(ctx context.Context, keepPrefix string) (Reaped,
 		}
 		for _, l := range logs {
 			format.EachTrash(l.Value, func(e format.TrashEntry) {
-				waits := func(p string) bool { return strings.HasPrefix(p, keepPrefix) }
-				if err != nil || e.Sent != 0 || e.Content.Empty() || slices.ContainsFunc(e.Paths, waits) {
+				isNew := slices.ContainsFunc(e.Content.Extents, func(x format.Extent) bool { return !marked[x] })
+				if err != nil || e.Sent != 0 || !isNew || slices.ContainsFunc(e.Paths, isUpload) {
 					return
 				}
 				e.Unneeded, e.Tombstone = true, ""
@@ -83,7 +82,7 @@ func (s *Records) EmptyTrashNow(ctx context.Context, keepPrefix string) (Reaped,
 					err = skips.Tolerate(failed)
 					return
 				}
-				if e.Removed || total.Kept > kept || !slices.ContainsFunc(e.Content.Extents, func(x format.Extent) bool { return !marked[x] }) {
+				if e.Removed || total.Kept > kept {
 					return
 				}
 				for _, x := range e.Content.Extents {

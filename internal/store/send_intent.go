@@ -41,15 +41,28 @@ func (w *ContentWriter) logIntent(extent format.ContentID, chunks int) {
 		defer close(s.logged)
 		ctx, cancel := context.WithTimeout(w.withDeferral(context.Background()), w.store.opt.Timeout)
 		defer cancel()
-		// The extent's real size is not known yet, but removing it requires only the number of
-		// chunks. So pretend that each chunk has one byte.
-		x := format.Extent{ID: extent, Chunk: 1, Size: uint64(chunks)}
 		begun := time.Now()
-		s.err = w.store.AddTrash(ctx, format.TrashEntry{
-			Timestamp: ts, Sent: ts, Content: format.Content{ID: w.base.ID, Extents: []format.Extent{x}}, Paths: []string{w.name},
-		})
+		s.err = w.store.addIntent(ctx, ts, w.name, w.base.ID, extent, chunks)
 		if s.err == nil && time.Since(begun) < farLatency {
 			w.store.nearby.Store(true)
 		}
 	})
+}
+
+// LogSendIntent is for writers other than ContentWriter. It logs the next intent for an extent of
+// the named record's content. The earlier intents cover the given number of chunks, and the result
+// is the new number.
+func (s *Records) LogSendIntent(ctx context.Context, name string, content, extent format.ContentID, covered int) (int, error) {
+	chunks := max(firstIntentChunks, intentGrowth*covered)
+	if err := s.addIntent(ctx, s.clock.Next(), name, content, extent, chunks); err != nil {
+		return covered, err
+	}
+	return chunks, nil
+}
+
+func (s *Records) addIntent(ctx context.Context, ts format.Timestamp, name string, content, extent format.ContentID, chunks int) error {
+	// The extent's real size is not known yet, but removing it requires only the number of chunks.
+	// So pretend that each chunk has one byte.
+	x := format.Extent{ID: extent, Chunk: 1, Size: uint64(chunks)}
+	return s.AddTrash(ctx, format.TrashEntry{Timestamp: ts, Sent: ts, Content: format.Content{ID: content, Extents: []format.Extent{x}}, Paths: []string{name}})
 }

@@ -45,6 +45,8 @@ type Options struct {
 	// NoRepair disables read repair. It must be set if the underlying kv.Store discards writes,
 	// because reads would otherwise rely on repairs that never take effect.
 	NoRepair bool
+	// NoCompaction keeps the reads of a log from starting its repair or compaction.
+	NoCompaction bool
 	// ReadOrder selects the group that is queried first for a chunk. By default, the chunk number
 	// determines the group.
 	ReadOrder quorum.ReadOrder

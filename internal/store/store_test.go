@@ -145,7 +145,7 @@ func TestRepeatedRemovalsDoNotAddUp(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, s.Discard(t.Context(), content, "blob"))
 	for range 3 {
-		reaped, err := s.EmptyTrashNow(t.Context(), "upload:")
+		reaped, err := s.EmptyTrashNow(t.Context(), func(string) bool { return false })
 		require.NoError(t, err)
 		require.LessOrEqual(t, reaped.Chunks, content.Extents[0].Chunks())
 	}

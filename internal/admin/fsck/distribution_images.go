@@ -67,6 +67,24 @@ func (r *run) exists(ctx context.Context, p string) (size int64, there bool, err
 	return info.Size, err == nil, err
 }
 
+// linkContent returns the content of a link whose path names its target, and nil for other files. A
+// link with another algorithm than SHA-256 may be an alias, which contains the blob's SHA-256.
+func (r *run) linkContent(ctx context.Context, p string) ([]byte, error) {
+	named, isLink := distpath.LinkDigest(p)
+	target, isValid := distpath.ParseDigest(named.String())
+	if !isLink || !isValid {
+		return nil, nil
+	}
+	if target.Algorithm == "sha256" {
+		return []byte(target.String()), nil
+	}
+	_, hasBlob, err := r.exists(ctx, distpath.BlobData(target))
+	if !hasBlob {
+		return nil, err
+	}
+	return []byte(target.String()), nil
+}
+
 func (r *run) checkDistributionTag(ctx context.Context, repository, tag, dir string) error {
 	name := repository + ":" + tag
 	b, err := r.files.Get(ctx, distpath.TagLink(repository, tag))

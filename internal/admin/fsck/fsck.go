@@ -61,6 +61,7 @@ func Fsck(ctx context.Context, s *backend.Storage, opt Options) (*Report, error)
 	records := func(r *run) int64 { return int64(r.census.Records) }
 	steps := []step{
 		{name: "images", unit: "records", walk: r.checkImages, cost: func(c check.Census) float64 { return recordsCost(c) + listsCost(c) }},
+		r.listingsStep(),
 		{name: "directories", unit: "directories", walk: r.checkDirectories},
 		{name: "records", unit: "records", before: r.checker.LoadTrash, reads: smallKinds[:3], cost: namedCost, checkRecord: r.checker.CheckRecord, weight: countOne, total: records},
 		{name: "content", unit: "records", before: r.checker.LoadTrash, checkRecord: r.checkChunk, weight: countOne, total: records, cost: contentCost},
@@ -115,6 +116,20 @@ func (r *run) checkChunk(ctx context.Context, s *check.Copies) ([]check.Finding,
 		return nil, nil
 	}
 	return []check.Finding{*f}, nil
+}
+
+// listingsStep restores the names that damage hides in the storage driver's directories. After an
+// interruption, it starts over.
+func (r *run) listingsStep() step {
+	return step{
+		name: "listings",
+		skip: func() bool { return r.census.Directories == 0 },
+		walk: func(ctx context.Context) error {
+			findings, err := r.checker.CheckListings(ctx, r.state.Slices)
+			r.report(findings...)
+			return err
+		},
+	}
 }
 
 // checkDirectories checks all directories of the Distribution storage driver, in the order of their

@@ -148,6 +148,7 @@ func newRun(ctx context.Context, s *backend.Storage, command string, opt Options
 		},
 		Abandoned: abandoned,
 		Unique:    distpath.IsUpload,
+		Derive:    r.linkContent,
 	})
 	var err error
 	r.state, err = loadState(r.opt.State, command)

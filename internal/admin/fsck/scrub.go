@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
@@ -55,6 +56,7 @@ func Scrub(ctx context.Context, s *backend.Storage, opt Options) (*Report, error
 		if steps, err = r.withListRecovery(ctx, compare); err != nil {
 			return nil, err
 		}
+		steps = slices.Insert(steps, 0, r.listingsStep())
 	}
 	return r.runSteps(ctx, append(steps, r.evictedStep(), r.catchUpStep()))
 }

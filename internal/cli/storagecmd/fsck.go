@@ -22,7 +22,8 @@ to manifests, lists match records, and unreferenced data is scheduled for remova
 also finds the leftovers of crashes, such as orphaned chunks and damaged journals.
 --repair fixes the problems that can be fixed without data loss, and prints advice for
 the rest. It discards no unreadable data; only "repair --accept-loss" and
-"scrub --accept-loss" do.
+"scrub --accept-loss" do. In the storage driver's layout, --repair also restores damaged
+listings and links, which keep Distribution from collecting garbage.
 
 Registries can keep running, because data younger than --grace is not touched. If a
 group is unreachable, fsck checks the other groups, repairs nothing, and exits with

@@ -14,6 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
@@ -114,7 +115,10 @@ deleted image may have to be repeated. Images that a retention rule deleted rema
 restorable for their full day, unless you add --include-expired.
 
 An image whose tag was overwritten is not garbage. It stays until it is deleted, for
-example by "rm --untagged" or by a retention rule.` + cli.ExitHelp,
+example by "rm --untagged" or by a retention rule.
+
+If Distribution has stored the images through the storage driver, only its own
+garbage-collect finds the garbage. --now then removes what Distribution has deleted.` + cli.ExitHelp,
 		Args: cobra.NoArgs,
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
 			if includeExpired && !now {
@@ -141,7 +145,7 @@ example by "rm --untagged" or by a retention rule.` + cli.ExitHelp,
 				return err
 			}
 			defer keeper.Close()
-			return local.WithImages(cmd, settings, func(s *backend.Storage, store *images.Store) error {
+			err = local.WithImages(cmd, settings, func(s *backend.Storage, store *images.Store) error {
 				var audit *access.Audit
 				if !dry {
 					if audit, err = local.OpenAudit(settings); err != nil {
@@ -151,6 +155,13 @@ example by "rm --untagged" or by a retention rule.` + cli.ExitHelp,
 				opt := gc.RunOptions{DryRun: dry, Now: now, IncludeExpired: includeExpired}
 				return collectGarbage(cmd, s, store, keeper, opt, audit, &report)
 			})
+			switch {
+			case !errors.Is(err, upgrade.ErrNeeded):
+				return err
+			case !now:
+				return fmt.Errorf("%w; to keep that layout, run Distribution's own garbage-collect, and then this command with --now", err)
+			}
+			return local.WithStorage(cmd, settings, func(s *backend.Storage) error { return emptyDriverTrash(cmd, s, dry, &report) })
 		}),
 	}
 	flags.AddWithLookup(cmd)

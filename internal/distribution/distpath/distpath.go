@@ -136,6 +136,20 @@ func Parse(p string) Path {
 	return Path{}
 }
 
+// LinkDigest returns the digest in the path of a link of a layer, a manifest, or a tag's history.
+func LinkDigest(p string) (d Digest, ok bool) {
+	switch at := Parse(p); at.Kind {
+	case Layer, Manifest:
+		return at.Digest, at.File
+	case Tag:
+		rest, inIndex := strings.CutPrefix(p, TagIndex(at.Repository, at.Tag)+"/")
+		if c := strings.Split(rest, "/"); inIndex && len(c) == 3 && c[2] == Link {
+			return Digest{c[0], c[1]}, true
+		}
+	}
+	return Digest{}, false
+}
+
 // ending parses the end of a blob's or a link's path. rest holds the path components after the
 // digest. The result is:
 //   - p, if rest is empty, so that the path names the digest's directory;

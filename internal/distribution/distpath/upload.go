@@ -1,6 +1,8 @@
 package distpath
 
 import (
+	"path"
+	"regexp"
 	"strconv"
 	"strings"
 )
@@ -10,6 +12,7 @@ import (
 //	…/_uploads/<id>/startedat
 //	…/_uploads/<id>/data
 //	…/_uploads/<id>/hashstates/<algorithm>/<offset>
+//	…/_uploads/<id>/verified-<id of the copy>
 const (
 	StartedAt  = "startedat"
 	HashStates = "hashstates"
@@ -25,8 +28,8 @@ type Upload struct {
 // paths, ok is false.
 func ParseUpload(path string) (u Upload, ok bool) {
 	const sep = "/" + Uploads + "/"
-	i := strings.Index(path, sep)
-	if i < 0 {
+	i := strings.Index(path, "/_") // A later component, such as a tag, may have the same name.
+	if i < 0 || !strings.HasPrefix(path[i:], sep) {
 		return u, false
 	}
 	id, rest, _ := strings.Cut(path[i+len(sep):], "/")
@@ -53,3 +56,15 @@ func (u Upload) HashState() (algorithm string, offset int64, ok bool) {
 	offset, err := strconv.ParseInt(off, 10, 64)
 	return algorithm, offset, err == nil && offset >= 0
 }
+
+// VerifiedCopy parses u.Rest as verified-<id>, and returns the data of the separate upload with that
+// ID. Releases of Distribution after 3.1.5 copy an upload to such a file before they move it.
+func (u Upload) VerifiedCopy() (data Upload, ok bool) {
+	id, ok := strings.CutPrefix(u.Rest, "verified-")
+	if !ok || !uuidPattern.MatchString(id) {
+		return Upload{}, false
+	}
+	return Upload{Session: path.Join(path.Dir(u.Session), id), Rest: Data}, true
+}
+
+var uuidPattern = regexp.MustCompile(`^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`)

@@ -11,9 +11,12 @@ import (
 // CheckDir compares the journal of a directory with the records of its files. It returns the
 // entries of the directory.
 func (c *Checker) CheckDir(ctx context.Context, p string) (entries []Entry, findings []check.Finding, err error) {
-	findings, readable, err := check.RepairLog(ctx, c.Checker, logOf(p))
+	findings, readable, err := check.RepairLog(ctx, c.Checker, c.logOf(p))
 	if err != nil {
 		return nil, findings, err
+	}
+	if c.incomplete[p] {
+		findings = nil
 	}
 	if readable < len(c.fs.groups.IDs)/2+1 && !c.Repairs() {
 		return nil, findings, nil
@@ -38,12 +41,14 @@ func (c *Checker) CheckDir(ctx context.Context, p string) (entries []Entry, find
 	return entries, findings, nil
 }
 
-// logOf describes the journal of a directory for the repair functions of package check. If no group
-// can read the journal, a repair recreates it empty, and checkFile later adds the directory's files
-// to it again.
-func logOf(p string) check.Log[*format.LogState] {
+// logOf describes the journal of a directory for the repair functions of package check.
+func (c *Checker) logOf(p string) check.Log[*format.LogState] {
 	return check.Log[*format.LogState]{
-		Key: format.DirKey(p), Name: p, What: "directory log", Flags: format.FlagsDirLog, Empty: emptyDir, Lossy: true,
+		Key: format.DirKey(p), Name: p, What: "directory log", Flags: format.FlagsDirLog, Empty: emptyDir, Remedy: check.RemedyFsck,
+		MayLackEntries: func(ctx context.Context) bool {
+			_, err := c.fs.ReadJournal(ctx, p)
+			return err != nil
+		},
 	}
 }
 
@@ -60,8 +65,7 @@ func (c *Checker) checkEntry(ctx context.Context, d directory, e Entry) (*check.
 	var f check.Finding
 	switch {
 	case rec.Unknown():
-		f = check.Finding{Problem: check.UnreadableRecord, Path: p, Detail: "damaged in too many groups",
-			Remedy: "push the file again, or delete it"}
+		return c.checkUnreadable(ctx, p)
 	case !rec.Exists():
 		if !c.Old(e.Mtime) {
 			return nil, nil
@@ -83,6 +87,27 @@ func (c *Checker) checkEntry(ctx context.Context, d directory, e Entry) (*check.
 		f = c.Repair(f, func() error { return c.fs.relist(ctx, rec, e.Mtime) })
 	default:
 		return nil, nil
+	}
+	return &f, nil
+}
+
+// checkUnreadable reports a listed file whose record is damaged. It writes the file again if its
+// content can be derived.
+func (c *Checker) checkUnreadable(ctx context.Context, p string) (*check.Finding, error) {
+	f := check.Finding{
+		Problem: check.UnreadableRecord, Path: p, Detail: "damaged in too many groups",
+		Remedy: "push the file again, or delete it; if neither is possible, run repair --accept-loss",
+	}
+	if c.opt.Derive == nil {
+		return &f, nil
+	}
+	content, err := c.opt.Derive(ctx, p)
+	if err != nil {
+		return nil, err
+	}
+	if content != nil {
+		f.Remedy = check.RemedyFsck
+		f = c.Repair(f, func() error { return c.fs.Put(ctx, p, content) })
 	}
 	return &f, nil
 }

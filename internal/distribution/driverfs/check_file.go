@@ -19,6 +19,8 @@ type CheckOptions struct {
 	// Unique reports whether a path is never reused after its deletion. By default, any path may be
 	// reused.
 	Unique func(path string) bool
+	// Derive, if not nil, returns the content of a file whose path determines it, and otherwise nil.
+	Derive func(ctx context.Context, path string) ([]byte, error)
 }
 
 // Checker extends check.Checker with checks of files and directories.
@@ -26,6 +28,8 @@ type Checker struct {
 	*check.Checker
 	fs  *FS
 	opt CheckOptions
+
+	incomplete map[string]bool // the directories that CheckListings has reported, but not repaired
 
 	mu     sync.Mutex
 	linked map[string]bool // caches up to maxLinked directories that are known to be listed in their parents
@@ -35,7 +39,7 @@ const maxLinked = 100_000
 
 // NewChecker returns a Checker.
 func NewChecker(fs *FS, opt CheckOptions) *Checker {
-	c := &Checker{fs: fs, opt: opt, linked: make(map[string]bool)}
+	c := &Checker{fs: fs, opt: opt, incomplete: make(map[string]bool), linked: make(map[string]bool)}
 	opt.Overlay = fileOverlay{c}
 	c.Checker = check.NewChecker(fs.store, opt.Options)
 	return c
@@ -53,20 +57,20 @@ func (o fileOverlay) Bury(ctx context.Context, rec *format.Record, ts format.Tim
 }
 
 // Outdated reports whether rec was deleted or replaced, according to its directory: the directory
-// no longer lists the file, or has an entry that is newer than rec.
+// no longer lists the file, or may have an entry that is newer than rec.
 func (o fileOverlay) Outdated(ctx context.Context, rec *format.Record) (bool, error) {
 	d := o.c.fs.dir(path.Dir(rec.Name))
 	if err := d.Refresh(ctx); err != nil {
 		return false, err
 	}
 	e, visible, _ := d.lookup(path.Base(rec.Name))
-	return !visible || e.Timestamp > rec.Timestamp, nil
+	return !visible || e.Timestamp > rec.Timestamp || d.Damaged(), nil
 }
 
 func (o fileOverlay) Unique(name string) bool { return o.c.opt.Unique != nil && o.c.opt.Unique(name) }
 
 func (o fileOverlay) SyncLog(ctx context.Context, name string) ([]check.Finding, error) {
-	return check.SyncLog(ctx, o.c.Checker, logOf(name))
+	return check.SyncLog(ctx, o.c.Checker, o.c.logOf(name))
 }
 
 func (c *Checker) checkFile(ctx context.Context, rec *format.Record) (findings []check.Finding, done bool, err error) {

@@ -35,6 +35,8 @@ func inspect(t testing.TB, fs *FS, repair bool) (findings []check.Finding) {
 		},
 		Unique: func(p string) bool { return strings.Contains(p, "/_uploads/") },
 	})
+	findings, err := c.CheckListings(ctx, 3)
+	require.NoError(t, err)
 	var walk func(p string)
 	walk = func(p string) {
 		entries, f, err := c.CheckDir(ctx, p)

@@ -3,6 +3,7 @@ package driverfs
 import (
 	"cmp"
 	"context"
+	"errors"
 	"path"
 	"slices"
 	"strings"
@@ -28,6 +29,17 @@ func emptyDir(key string) *format.LogState {
 	return &format.LogState{Path: strings.TrimPrefix(key, format.DirKey(""))}
 }
 
+// refreshAll is like Refresh, but fails with ErrIncomplete if damage may hide an entry.
+func (d directory) refreshAll(ctx context.Context) error {
+	if err := d.Refresh(ctx); err != nil {
+		return err
+	}
+	if d.Damaged() {
+		return ErrIncomplete
+	}
+	return nil
+}
+
 // marks returns the timestamps of the newest FENCE, CLEAR, and UP entries.
 func (d directory) marks() (fence, clear, up format.Timestamp) {
 	store.View(d.Journal, func(s *format.LogState) {
@@ -39,10 +51,10 @@ func (d directory) marks() (fence, clear, up format.Timestamp) {
 }
 
 // isLinked reports whether the directory is known to be listed in its parent. An UP entry proves
-// that, unless a deletion of the directory (FENCE) has begun since.
+// that, unless a deletion of the directory (FENCE) has begun since, or damage may hide a FENCE.
 func (d directory) isLinked() bool {
 	fence, _, up := d.marks()
-	return d.path == "/" || up > fence
+	return d.path == "/" || (up > fence && !d.Damaged())
 }
 
 // lookup returns the cached state of a name. "visible" is true if the name appears in listings.
@@ -118,7 +130,8 @@ func (fs *FS) link(ctx context.Context, p string, kind format.Kind, size int64, 
 	entry := format.LogEntry{Type: format.EntryLink, Timestamp: ts, Kind: kind, Size: uint64(size), Name: name}
 	for {
 		entries := []format.LogEntry{entry}
-		if !d.isLinked() {
+		linksParent := !d.isLinked()
+		if linksParent {
 			if err := fs.link(ctx, d.path, format.KindDir, 0, ts); err != nil {
 				return err
 			}
@@ -134,7 +147,7 @@ func (fs *FS) link(ctx context.Context, p string, kind format.Kind, size int64, 
 		if err := fs.precede(fence, ts, d.path); err != nil {
 			return err
 		}
-		if d.isLinked() {
+		if linksParent || d.isLinked() {
 			break
 		}
 		// A concurrent deletion has appended a FENCE entry, and may remove the directory from its
@@ -200,16 +213,35 @@ func (fs *FS) unlink(ctx context.Context, p string, ts format.Timestamp) error {
 }
 
 // ReadJournal reads the journal of a directory from a majority of the groups. The result includes
-// deleted names, and is empty for a missing directory.
+// deleted names, and is empty for a missing directory. With ErrIncomplete, it has the valid entries.
 //
 // Unlike List, it bypasses the cache and starts no background repair. The caller can therefore
 // remove the journal afterwards without the risk that a repair recreates it.
-func (fs *FS) ReadJournal(ctx context.Context, dir string) (state format.LogState, err error) {
-	tails, err := fs.groups.ReadTails(ctx, format.DirKey(dir), format.FlagsDirLog, make([]quorum.Mark, len(fs.groups.IDs)), fs.groups.Need, quorum.Unlimited)
-	for _, tail := range tails {
-		state.Add(tail.Value.Data)
+func (fs *FS) ReadJournal(ctx context.Context, dir string) (format.LogState, error) {
+	groups := len(fs.groups.IDs)
+	state, err := fs.readJournal(ctx, dir, fs.groups.Need)
+	if errors.Is(err, ErrIncomplete) && fs.groups.Need < groups { // The other replicas may be intact.
+		if all, err := fs.readJournal(ctx, dir, groups); err == nil {
+			return all, nil
+		}
 	}
 	return state, err
+}
+
+func (fs *FS) readJournal(ctx context.Context, dir string, groups int) (state format.LogState, err error) {
+	tails, err := fs.groups.ReadTails(ctx, format.DirKey(dir), format.FlagsDirLog, make([]quorum.Mark, len(fs.groups.IDs)), groups, quorum.Unlimited)
+	if err != nil {
+		return state, err
+	}
+	isDamaged := make([]bool, len(fs.groups.IDs))
+	for _, tail := range tails {
+		used, _, hasGap := state.Add(tail.Value.Data)
+		isDamaged[tail.Index] = hasGap || used < len(tail.Value.Data)
+	}
+	if quorum.MayLackWrites(fs.groups, tails, func(t quorum.Answer[quorum.Tail]) bool { return isDamaged[t.Index] }) {
+		return state, pathError("list", dir, ErrIncomplete)
+	}
+	return state, nil
 }
 
 // Unlist removes p from its directory if it is listed. It is for callers that have removed the

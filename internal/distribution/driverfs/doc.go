@@ -18,9 +18,17 @@
 // # Link before record
 //
 // Creating X/y appends LINK y to the journal of X, reads the journal again, and writes the record
-// last. A crash in between leaves a name without a record, which is harmless. The opposite order
-// could leave an unlisted record, and Distribution's garbage collection would then delete the blobs
-// that it references. A writer that finds a newer entry for its name retries.
+// last. A crash in between leaves a name without a record, which every reader of a listing must
+// skip. The opposite order could leave an unlisted record, and Distribution's garbage collection
+// would then delete the blobs that it references. A writer that finds a newer entry for its name
+// retries.
+//
+// # Damaged journals
+//
+// If too many replicas of a journal have invalid bytes, any entry may be lost, and those bytes are
+// the only sign of it. Whatever needs all names then fails with ErrIncomplete, and writers trust no
+// UP entry. Only Checker.CheckListings removes the invalid bytes, in the same write that restores
+// the entries.
 //
 // # Timestamps
 //

@@ -12,6 +12,8 @@ var (
 	ErrNotDir     = errors.New("is not a directory")
 	ErrIsDir      = errors.New("is a directory")
 	ErrUnfinished = errors.New("is an unfinished upload")
+	// ErrIncomplete means that too many replicas of a directory's journal are damaged.
+	ErrIncomplete = errors.New(`has a damaged listing, which may lack names; run "elliptics-registry fsck --repair"`)
 	// ErrQuarantined means that every group answered, and none has an intact copy of the file. The
 	// file can still be overwritten or deleted.
 	ErrQuarantined = errors.New("is quarantined: no group has an undamaged copy")

@@ -8,8 +8,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// File is a snapshot of a finished file, taken when Open was called. Its content stays readable for
-// Options.TrashGrace after the file is replaced or deleted.
+// File is a snapshot of a file. Its content stays readable for Options.TrashGrace after the file is
+// replaced or deleted.
 type File struct {
 	fs  *FS
 	rec *format.Record
@@ -17,12 +17,21 @@ type File struct {
 
 // Open looks up a file. It fails with ErrUnfinished while the file is being written.
 func (fs *FS) Open(ctx context.Context, p string) (*File, error) {
+	f, err := fs.Lookup(ctx, p)
+	if err != nil {
+		return nil, err
+	}
+	if err := readable(f.rec); err != nil {
+		return nil, pathError("open", p, err)
+	}
+	return f, nil
+}
+
+// Lookup is like Open, but also returns a file whose content cannot be read; see Info.
+func (fs *FS) Lookup(ctx context.Context, p string) (*File, error) {
 	rec, err := fs.groups.ReadRecord(ctx, p)
 	if err == nil && !rec.Exists() {
 		err = ErrNotExist
-	}
-	if err == nil {
-		err = readable(rec)
 	}
 	if err != nil {
 		return nil, pathError("open", p, err)
@@ -44,6 +53,9 @@ func readable(r *format.Record) error {
 
 // Info describes the file.
 func (f *File) Info() Info { return infoOf(f.rec) }
+
+// Attrs returns the attributes of the file, which must not be modified.
+func (f *File) Attrs() map[string][]byte { return f.rec.Attrs }
 
 // Reader returns a reader of length bytes from offset; a negative length reads to the end. The
 // reader returns no data if offset is at or after the end.

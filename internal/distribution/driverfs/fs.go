@@ -88,20 +88,35 @@ func (fs *FS) isDir(ctx context.Context, p string) (bool, error) {
 	return visible && e.Kind == format.KindDir, nil
 }
 
-// List returns the names in a directory in byte order, including unfinished files.
+// List returns the names in a directory in byte order, including unfinished files. It omits the
+// names that damage hides.
 func (fs *FS) List(ctx context.Context, p string) ([]Entry, error) {
 	d := fs.dir(p)
 	if err := d.Refresh(ctx); err != nil {
 		return nil, pathError("list", p, err)
 	}
+	return fs.listed(ctx, d)
+}
+
+// ListAll is like List, but fails with ErrIncomplete if damage may hide a name.
+func (fs *FS) ListAll(ctx context.Context, p string) ([]Entry, error) {
+	d := fs.dir(p)
+	if err := d.refreshAll(ctx); err != nil {
+		return nil, pathError("list", p, err)
+	}
+	return fs.listed(ctx, d)
+}
+
+// listed returns the entries of a directory that the caller has refreshed.
+func (fs *FS) listed(ctx context.Context, d directory) ([]Entry, error) {
 	entries, _ := d.entries()
 	if len(entries) == 0 {
-		dir, err := fs.isDir(ctx, p)
+		dir, err := fs.isDir(ctx, d.path)
 		if err != nil {
-			return nil, pathError("list", p, err)
+			return nil, pathError("list", d.path, err)
 		}
 		if !dir {
-			return nil, pathError("list", p, ErrNotExist)
+			return nil, pathError("list", d.path, ErrNotExist)
 		}
 	}
 	return entries, nil

@@ -158,6 +158,9 @@ func TestOverwriteKeepsOldContentForReaders(t *testing.T) {
 	if reaped.Chunks != 3 || len(s.Keys(1, "chunk:")) != before-3 {
 		t.Fatalf("reaped %+v, %d of %d chunks left", reaped, len(s.Keys(1, "chunk:")), before)
 	}
+	now = now.Add(store.MinContentGrace) // The send intents expire.
+	_, err = fs.store.EmptyTrash(ctx)
+	require.NoError(t, err)
 	mustGet(t, fs, "/f", fresh)
 	require.Empty(t, s.Keys(1, "trash:"), "trash logs left")
 }
@@ -273,8 +276,9 @@ func TestSessionIsOneRecord(t *testing.T) {
 		t.Fatal("the open writer was not found")
 	}
 	require.NoError(t, w.Close())
-	attrs, info, err := fs.Attrs(ctx, "/up/1")
+	upload, err := fs.Lookup(ctx, "/up/1")
 	require.NoError(t, err)
+	attrs, info := upload.Attrs(), upload.Info()
 	if string(attrs["startedat"]) != "now" || string(attrs["hash"]) != "state" || !info.Open || info.Size != 200_000 {
 		t.Fatalf("attributes %q, info %+v", attrs, info)
 	}

@@ -16,6 +16,11 @@ import (
 // A crash can leave both paths with the same content. Move first adds both paths to the content's
 // owner log, so that deleting one path does not remove the content.
 func (fs *FS) Move(ctx context.Context, from, to string) error {
+	return fs.MoveIf(ctx, from, to, func(*File) error { return nil })
+}
+
+// MoveIf is like Move, but fails if check rejects the version that would be moved.
+func (fs *FS) MoveIf(ctx context.Context, from, to string, check func(*File) error) error {
 	ctx, cancel := fs.store.Detach(ctx)
 	defer cancel()
 	return fs.store.Retry(ctx, "move", from, func(ts format.Timestamp) error {
@@ -34,6 +39,9 @@ func (fs *FS) Move(ctx context.Context, from, to string) error {
 			return ErrIsDir
 		}
 		if err := readable(src); err != nil {
+			return err
+		}
+		if err := check(&File{fs, src}); err != nil {
 			return err
 		}
 		if from == to {
@@ -165,7 +173,8 @@ func (fs *FS) deleteDir(ctx context.Context, p string, ts format.Timestamp) (rem
 		return false, 0, err
 	}
 	d := fs.dir(p)
-	if err := d.Refresh(ctx); err != nil {
+	// Unlinking a damaged directory would hide both its lost files and its damage from all walks.
+	if err := d.refreshAll(ctx); err != nil {
 		return false, 0, err
 	}
 	done := []format.LogEntry{{Type: format.EntryClear, Timestamp: ts}}

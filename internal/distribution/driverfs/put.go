@@ -120,15 +120,3 @@ func (fs *FS) SetAttrs(ctx context.Context, p string, attrs map[string][]byte, m
 		return fs.writeListed(ctx, rec)
 	})
 }
-
-// Attrs returns the attributes and Info of a file, finished or not.
-func (fs *FS) Attrs(ctx context.Context, p string) (map[string][]byte, Info, error) {
-	rec, err := fs.groups.ReadRecord(ctx, p)
-	if err == nil && !rec.Exists() {
-		err = ErrNotExist
-	}
-	if err != nil {
-		return nil, Info{}, pathError("read attributes of", p, err)
-	}
-	return rec.Attrs, infoOf(rec), nil
-}

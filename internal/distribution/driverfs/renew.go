@@ -91,7 +91,7 @@ func (fs *FS) deleteOlder(ctx context.Context, p string, ts format.Timestamp) (g
 		return true, fs.writeTombstone(ctx, &format.Record{Name: p}, ts, format.Content{})
 	}
 	d := fs.dir(p)
-	if err := d.Refresh(ctx); err != nil {
+	if err := d.refreshAll(ctx); err != nil {
 		return false, err
 	}
 	entries, _ := d.entries()

@@ -28,6 +28,7 @@ type Writer struct {
 	base    *format.Record // the record that this writer continues; nil if there is none yet
 	data    format.Content // the chunks that the file already had when the writer was opened
 	sent    format.Extent  // the chunks that this writer has sent
+	covered int            // the number of chunks in sent that a send intent covers
 	buf     *buffer
 	tail    int64 // the length of buf's data when buf was returned to the pool; Size still counts it
 	attrs   map[string][]byte
@@ -101,18 +102,25 @@ func (fs *FS) Create(ctx context.Context, p string) (*Writer, error) {
 	return fs.newWriter(p, rec), nil
 }
 
-// Resume returns a Writer that continues a file from where the last Writer closed it. It fails with
-// ErrNotExist if there is no such file. A finished file becomes unfinished again if the new Writer
-// writes data and is closed without Commit.
+// Resume is like File.Resume. It fails with ErrNotExist if there is no such file.
 func (fs *FS) Resume(ctx context.Context, p string) (*Writer, error) {
-	rec, err := fs.groups.ReadRecord(ctx, p)
-	if err == nil && !rec.Exists() {
-		err = ErrNotExist
-	}
+	f, err := fs.Lookup(ctx, p)
 	if err != nil {
-		return nil, pathError("resume", p, err)
+		return nil, err
 	}
-	return fs.newWriter(p, rec), nil
+	return f.Resume(), nil
+}
+
+// Resume returns a Writer that continues the file from where the last Writer closed it. The Writer
+// stores nothing if the file has changed since the snapshot. A finished file becomes unfinished
+// again if the Writer writes data and is closed without Commit.
+func (f *File) Resume() *Writer { return f.fs.newWriter(f.rec.Name, f.rec) }
+
+// Committed returns the file that a successful Commit has stored.
+func (w *Writer) Committed() *File {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return &File{w.fs, w.base}
 }
 
 // StageAttrs passes attributes to the writers in this process that have the path p open, and
@@ -193,6 +201,9 @@ func (w *Writer) growOrSend(n int) error {
 
 // send sends the buffer as the next chunk, in the background.
 func (w *Writer) send() error {
+	if err := w.coverNextChunk(); err != nil {
+		return err
+	}
 	select {
 	case <-w.failed:
 		return w.err
@@ -214,6 +225,21 @@ func (w *Writer) send() error {
 		}
 	}()
 	return nil
+}
+
+// coverNextChunk logs a send intent if the next chunk needs one, so that the trash removes the chunk
+// after a crash.
+func (w *Writer) coverNextChunk() (err error) {
+	if w.sent.Chunks() < w.covered {
+		return nil
+	}
+	ctx, cancel := w.fs.store.Detach(context.Background())
+	defer cancel()
+	w.covered, err = w.fs.store.LogSendIntent(ctx, w.path, w.data.ID, w.sent.ID, w.covered)
+	if err != nil {
+		w.fail(err)
+	}
+	return err
 }
 
 func (w *Writer) fail(err error) {

@@ -14,6 +14,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/driverfs"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -33,12 +34,18 @@ const (
 	mirrorState = "scheduler-state.json"
 )
 
-// Check returns ErrNeeded if the storage contains images that must be converted. It costs one read,
-// and changes nothing.
+// Check returns ErrNeeded if the storage contains images that must be converted. It usually costs
+// one read, and changes nothing.
 func Check(ctx context.Context, s *store.Records) error {
-	names, err := newTree(s).list(ctx, "/")
-	if err == nil && slices.Contains(names, top) {
-		err = ErrNeeded
+	t := newTree(s)
+	names, err := t.list(ctx, "/")
+	found := slices.Contains(names, top)
+	if errors.Is(err, driverfs.ErrIncomplete) { // The damage may hide that name.
+		names, err = t.list(ctx, "/"+top)
+		found = len(names) > 0
+	}
+	if found {
+		return ErrNeeded
 	}
 	return err
 }
@@ -146,6 +153,9 @@ func (c *Converter) run(ctx context.Context) error {
 		if err := c.requireAllGroups(ctx); err != nil {
 			return err
 		}
+	}
+	if err := c.tree.checkListings(ctx, "/"); err != nil {
+		return err
 	}
 	names, err := c.tree.repositories(ctx)
 	if err != nil {

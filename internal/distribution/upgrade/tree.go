@@ -57,6 +57,21 @@ func (t *tree) list(ctx context.Context, dir string) (names []string, err error)
 	return names, err
 }
 
+// checkListings fails with driverfs.ErrIncomplete if damage may hide a name in a directory tree,
+// including its deleted directories, which the removal reads too.
+func (t *tree) checkListings(ctx context.Context, dir string) error {
+	state, err := t.directory(ctx, dir)
+	if err != nil {
+		return err
+	}
+	return each(ctx, slices.Collect(maps.Keys(state.Names)), func(ctx context.Context, name string) error {
+		if e := state.Names[name]; e.Kind == format.KindDir || e.Unlinked {
+			return t.checkListings(ctx, path.Join(dir, name))
+		}
+		return nil
+	})
+}
+
 // file reads the record of a file. It returns nil if the file does not exist.
 func (t *tree) file(ctx context.Context, p string) (rec *format.Record, err error) {
 	err = t.do(ctx, func() (err error) {

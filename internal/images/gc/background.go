@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"strings"
 	"sync"
 	"time"
 
@@ -29,7 +30,7 @@ func (c *Collector) EmptyTrash(ctx context.Context) (chunks int, err error) {
 // EmptyTrashNow removes the content in the trash without waiting for running downloads to finish.
 // It keeps the content of uploads, because they may be completing concurrently.
 func (c *Collector) EmptyTrashNow(ctx context.Context) (chunks int, err error) {
-	r, err := c.records.EmptyTrashNow(ctx, db.UploadKey(""))
+	r, err := c.records.EmptyTrashNow(ctx, func(name string) bool { return strings.HasPrefix(name, db.UploadKey("")) })
 	return r.Chunks, err
 }
 

@@ -327,8 +327,11 @@ func (c *Checker) revote(ctx context.Context, s *Copies) error {
 func (c *Checker) backfillLog(ctx context.Context, s *Copies, targets []uint32) error {
 	n, err := c.name(ctx, s)
 	switch {
-	case errors.Is(err, store.ErrForeign), errors.Is(err, format.ErrDamaged):
+	case errors.Is(err, store.ErrForeign):
 		return nil
+	case errors.Is(err, format.ErrDamaged):
+		// Once the targets are in sync, their missing replicas would outvote the damaged ones.
+		return fmt.Errorf("%s %s: %s: %w", DamagedDirectory, s.ID, RemedyFsck, err)
 	case err != nil:
 		return err
 	}

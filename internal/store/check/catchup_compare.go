@@ -174,7 +174,7 @@ func (c *catchUp) compareLog(ctx context.Context, n store.Name, flags uint64) (d
 // checkHealable fails unless the replicas outside the damaged groups have every acknowledged write,
 // which they do if they overlap every majority. hasSource says whether one of them exists.
 func (c *catchUp) checkHealable(damaged []uint32, hasSource bool) error {
-	hasEveryWrite := hasSource && 2*len(damaged) <= len(c.groups.IDs)
+	hasEveryWrite := hasSource && c.intactOverlapMajorities(len(damaged))
 	if len(damaged) == 0 || hasEveryWrite {
 		return nil
 	}

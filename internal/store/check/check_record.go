@@ -108,7 +108,9 @@ func (c *Checker) checkNamed(ctx context.Context, name string) (findings []Findi
 			return findings, nil
 		}
 	}
-	if rec.Content.Empty() || !c.Old(rec.Changed()) {
+	// A file needs its owner log at any age, because its send intent names only the upload.
+	mayBeChanging := overlay == nil && !c.Old(rec.Changed())
+	if rec.Content.Empty() || mayBeChanging {
 		return findings, nil
 	}
 	more, err := c.checkOwned(ctx, rec)
@@ -149,7 +151,7 @@ func (c *Checker) checkOwned(ctx context.Context, rec *format.Record) (findings 
 		if err != nil {
 			return findings, err
 		}
-		if !src.Exists() || src.Content.ID != rec.Content.ID || !c.Old(src.Changed()) {
+		if !src.Exists() || src.Content.ID != rec.Content.ID || !c.Old(max(src.Changed(), rec.Changed())) {
 			continue
 		}
 		f := Finding{Problem: "half-done move", Path: q, Detail: "to " + rec.Name, Remedy: RemedyRepair}

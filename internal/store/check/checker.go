@@ -138,6 +138,9 @@ func (f Finding) String() string {
 // RemedyRepair is the Remedy of the findings that a checker can repair.
 const RemedyRepair = "run repair"
 
+// RemedyFsck is the Remedy of the damage that keeps Distribution from collecting garbage.
+const RemedyFsck = "run fsck --repair"
+
 // Repair calls the function "repair" to fix the problem that f describes, and returns f with the
 // outcome filled in. If Options.Repair is not set, it returns f unchanged and repairs nothing.
 func (c *Checker) Repair(f Finding, repair func() error) Finding {
@@ -228,7 +231,9 @@ func (s *Copies) newest() (ts format.Timestamp) {
 type Census struct {
 	Records int
 	Chunks  int // the number of chunks, which are also counted in Records
-	Bytes   uint64
+	// Directories counts the journals of directories, which are also counted in Records.
+	Directories int
+	Bytes       uint64
 
 	foreign int // the number of records of other programs, which are not counted in Records
 }
@@ -282,6 +287,9 @@ func (c *Checker) countGroups(ctx context.Context, missing kv.MissingNodes, skip
 			if f.Kind() == format.RecordChunk {
 				counts[i].Chunks++
 			}
+			if f.Kind() == format.RecordDir {
+				counts[i].Directories++
+			}
 			counts[i].Bytes += f.Size
 			if counts[i].Records%1000 == 0 && seen != nil {
 				mu.Lock()
@@ -300,6 +308,11 @@ func (c *Checker) countGroups(ctx context.Context, missing kv.MissingNodes, skip
 // unreachable nodes are omitted, and so may be those of a group that Count has found unlistable.
 func (c *Checker) Slice(ctx context.Context, index, parts int) ([]*Copies, error) {
 	return c.list(ctx, Slices(index, parts), kv.SkipMissingNodes, c.unlistable)
+}
+
+// CompleteSlice is like Slice, but fails instead of omitting any record.
+func (c *Checker) CompleteSlice(ctx context.Context, index, parts int) ([]*Copies, error) {
+	return c.list(ctx, Slices(index, parts), kv.RequireAllNodes, nil)
 }
 
 // list returns the records in a range, in the order of their IDs. Of the groups in partial, it
@@ -353,6 +366,16 @@ func sliceRange(slice, n int) (first, last wire.ID) {
 // store.ErrForeign, so that every check skips a removed record just as it skips a record of another
 // namespace.
 var errRemoved = fmt.Errorf("the record was removed, or %w", store.ErrForeign)
+
+// Path returns the path of a file or a directory. It can fail with store.ErrForeign or
+// format.ErrDamaged.
+func (c *Checker) Path(ctx context.Context, s *Copies) (string, error) {
+	if err := c.Throttle(ctx, int(s.Size())); err != nil {
+		return "", err
+	}
+	n, err := c.name(ctx, s)
+	return n.Path, err
+}
 
 // name returns the key and the name of a record, which it reads from the first readable replica
 // (see store.Identify).

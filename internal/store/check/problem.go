@@ -30,6 +30,8 @@ const (
 	MissingLink Problem = "missing membership"
 	// DamagedList is a list that may have lost entries.
 	DamagedList Problem = "damaged list"
+	// DamagedDirectory is a damaged replica of the journal of a directory.
+	DamagedDirectory Problem = "damaged directory log"
 )
 
 func unreadableProblem(kind format.RecordKind) Problem { return Problem("unreadable " + kind.String()) }

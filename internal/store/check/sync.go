@@ -30,7 +30,7 @@ const remedyScrub = "scrub without --dry-run restores it"
 func (c *Checker) Sync(ctx context.Context, s *Copies) ([]Finding, error) {
 	if s.Kind() == format.RecordBallot {
 		if _, err := c.name(ctx, s); errors.Is(err, format.ErrDamaged) {
-			return []Finding{c.unreadable(ctx, s)}, nil
+			return []Finding{c.Unreadable(ctx, s)}, nil
 		}
 		return nil, nil
 	}
@@ -40,8 +40,11 @@ func (c *Checker) Sync(ctx context.Context, s *Copies) ([]Finding, error) {
 		return nil, nil
 	case errors.Is(err, format.ErrDamaged) && s.Kind() == format.RecordChunk:
 		return c.salvageChunk(ctx, s)
+	case errors.Is(err, format.ErrDamaged) && s.Kind() == format.RecordDir:
+		// Not even consent discards it here, because its directory would then look complete.
+		return []Finding{{Problem: DamagedDirectory, Key: s.ID.String(), Groups: c.holders(s), Remedy: RemedyFsck}}, nil
 	case errors.Is(err, format.ErrDamaged):
-		return []Finding{c.unreadable(ctx, s)}, nil
+		return []Finding{c.Unreadable(ctx, s)}, nil
 	case err != nil:
 		return nil, err
 	}
@@ -85,7 +88,7 @@ func (c *Checker) salvageChunk(ctx context.Context, s *Copies) ([]Finding, error
 			return c.writeReplica(ctx, g, key, kv.Write{Data: [][]byte{chunk}, Timestamp: s.newest(), Flags: format.FlagsChunk})
 		}), nil
 	}
-	return []Finding{c.unreadable(ctx, s)}, nil
+	return []Finding{c.Unreadable(ctx, s)}, nil
 }
 
 // IsUnreadable reports whether the replicas of a record are all so damaged that even its key is
@@ -101,9 +104,9 @@ func (c *Checker) IsUnreadable(ctx context.Context, s *Copies) (bool, error) {
 	return false, err
 }
 
-// unreadable returns the finding for an unreadable record. It discards the record if
+// Unreadable returns the finding for an unreadable record. It discards the record if
 // Options.Consent permits that.
-func (c *Checker) unreadable(ctx context.Context, s *Copies) Finding {
+func (c *Checker) Unreadable(ctx context.Context, s *Copies) Finding {
 	f := Finding{Problem: unreadableProblem(s.Kind()), Key: s.ID.String(), Groups: c.holders(s), Written: s.Written(),
 		Detail: "no group has a replica that identifies the record",
 		Remedy: "reconnect the disk that had it, or run repair, push the images that it names again, and discard the rest with repair --accept-loss"}

@@ -21,11 +21,11 @@ type Log[S store.State[S]] struct {
 	What  string // the kind of log, such as "list"
 	Flags uint64
 	Empty func(key string) S // returns the state of a log without entries
-	// Lossy permits repairing a log even if no group has an intact replica, although entries may
-	// then be lost. If Lossy is false, such a log stays damaged, so that readers know that entries
-	// may be missing. For example, garbage collection keeps an object whose log of back-references
-	// is damaged.
-	Lossy bool
+	// MayLackEntries, if not nil, is called before a damaged replica is replaced, and can forbid
+	// that. A log that may lack entries stays damaged, because that is how its readers know.
+	MayLackEntries func(context.Context) bool
+	// Remedy restores the entries of such a log. By default, package schema names it.
+	Remedy string
 }
 
 // logCopy is one group's copy of a log.
@@ -112,10 +112,20 @@ func RepairLog[S store.State[S]](ctx context.Context, c *Checker, l Log[S]) (fin
 
 func (l *Log[S]) repair(ctx context.Context, c *Checker, copies []logCopy[S]) (findings []Finding) {
 	var raws [][]byte
-	repairable := l.Lossy
+	damaged, hasSource := 0, false
 	for _, one := range copies {
 		raws = append(raws, one.raw)
-		repairable = repairable || one.valid && len(one.raw) > 0
+		hasSource = hasSource || one.valid && len(one.raw) > 0
+		if !one.valid {
+			damaged++
+		}
+	}
+	if damaged == 0 {
+		return nil
+	}
+	repairable := hasSource && c.intactOverlapMajorities(damaged)
+	if repairable && l.MayLackEntries != nil {
+		repairable = !l.MayLackEntries(ctx)
 	}
 	for _, one := range copies {
 		if one.valid {
@@ -123,9 +133,7 @@ func (l *Log[S]) repair(ctx context.Context, c *Checker, copies []logCopy[S]) (f
 		}
 		f := Finding{Problem: Problem("damaged " + l.What), Path: l.Name, Groups: []uint32{one.group}, Remedy: remedyScrub}
 		if !repairable {
-			c.store.Suspect(store.DamagedList, l.Key)
-			f.Remedy = "no group has an intact replica; run " + schema.Of(l.Key).Remedy()
-			findings = append(findings, f)
+			findings = append(findings, l.unrepairable(c, f, hasSource))
 			continue
 		}
 		findings = append(findings, c.Repair(f, func() error {
@@ -142,6 +150,60 @@ func (l *Log[S]) repair(ctx context.Context, c *Checker, copies []logCopy[S]) (f
 		}))
 	}
 	return findings
+}
+
+// intactOverlapMajorities reports whether the undamaged replicas of a value include a member of
+// every majority.
+func (c *Checker) intactOverlapMajorities(damaged int) bool { return 2*damaged <= len(c.groups.IDs) }
+
+func (l *Log[S]) unrepairable(c *Checker, f Finding, hasSource bool) Finding {
+	if l.Remedy != "" {
+		f.Remedy = l.Remedy
+		return f
+	}
+	c.store.Suspect(store.DamagedList, l.Key)
+	cause := "no group has an intact replica"
+	if hasSource {
+		cause = "too few groups have an intact replica"
+	}
+	f.Remedy = cause + "; run " + schema.Of(l.Key).Remedy()
+	return f
+}
+
+// RebuildLog replaces each damaged replica of a log with the valid entries of all replicas, and the
+// restored entries. A replica loses its damage and gains those entries in one write, so an
+// interruption is safe.
+func RebuildLog[S store.State[S]](ctx context.Context, c *Checker, l Log[S], restored []byte) (err error) {
+	for range maxHealAttempts {
+		err = l.rebuild(ctx, c, restored)
+		if !kv.IsConflict(err) {
+			return err
+		}
+	}
+	return errChanged
+}
+
+func (l *Log[S]) rebuild(ctx context.Context, c *Checker, restored []byte) error {
+	parts := [][]byte{restored}
+	sums := make(map[uint32]*[sha512.Size]byte) // of the damaged replicas
+	for _, g := range c.groups.IDs {
+		raw, isDamaged, err := c.salvageLog(ctx, g, l.Key, l.Flags)
+		if err != nil {
+			return fmt.Errorf("group %d: %w", g, err)
+		}
+		parts = append(parts, raw)
+		if isDamaged {
+			sums[g] = new(sha512.Sum512(raw))
+		}
+	}
+	log := store.Joined(l.Key, l.Empty, parts...)
+	for g, sum := range sums {
+		w := kv.Write{Data: [][]byte{log}, Timestamp: c.groups.Clock.Next(), Flags: l.Flags, IfSum: sum}
+		if err := c.writeReplica(ctx, g, l.Key, w); err != nil {
+			return fmt.Errorf("group %d: %w", g, err)
+		}
+	}
+	return nil
 }
 
 // SyncLog repairs a log like RepairLog, and also appends the entries that each group lacks.

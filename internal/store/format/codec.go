@@ -43,6 +43,9 @@ func openFrame(magic string, b []byte) (*fields, error) {
 	if string(b[:3]) != magic {
 		return nil, fmt.Errorf("%w: unexpected kind of record", ErrDamaged)
 	}
+	if b[3] < formatVersion { // The checksum does not cover the version.
+		return nil, fmt.Errorf("%w: no format version", ErrDamaged)
+	}
 	if b[3] != formatVersion && (magic != fileMagic || b[3] != evictedVersion) {
 		return nil, fmt.Errorf("record has format version %d, which this program does not support; upgrade the program", b[3])
 	}

@@ -1,0 +1,74 @@
+package storagecmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+)
+
+// emptyDriverTrash is "garbage-collect --now" for Distribution's layout. It never marks or sweeps.
+func emptyDriverTrash(cmd *cobra.Command, s *backend.Storage, dry bool, flags *cli.ReportFlags) (err error) {
+	report := CollectReport{DryRun: dry, Now: true, Begun: time.Now().UTC(), Retention: []gc.Expired{}, Items: []collectItem{}, Unfinished: []gc.UnfinishedUpload{}}
+	empty := func(records *store.Records) (err error) {
+		report.Chunks, err = emptyTrashNow(cmd.Context(), records)
+		return err
+	}
+	if dry {
+		err = s.Store().WithScratch(empty)
+	} else {
+		err = empty(s.Store())
+	}
+	report.Ended = time.Now().UTC()
+	report.Complete = err == nil
+	finished := err == nil || errors.Is(err, store.ErrSkipped)
+	if finished && !flags.Quiet {
+		printEmptied(flags.Text(cmd.OutOrStdout()), s, &report)
+	}
+	if finished && err != nil {
+		err = cli.ProblemsError{Err: err}
+	}
+	return errors.Join(err, flags.Write(cmd.OutOrStdout(), report))
+}
+
+func emptyTrashNow(ctx context.Context, records *store.Records) (chunks int, err error) {
+	var skips store.Skips
+	due, err := records.EmptyTrash(ctx)
+	if skips.Tolerate(err) != nil {
+		return due.Chunks, err
+	}
+	rest, err := records.EmptyTrashNow(ctx, distpath.IsUpload)
+	if skips.Tolerate(err) == nil {
+		err = skips.Err()
+	}
+	return due.Chunks + rest.Chunks, err
+}
+
+func printEmptied(w io.Writer, s *backend.Storage, r *CollectReport) {
+	verb := "removed"
+	if r.DryRun {
+		verb = "would remove"
+	}
+	fmt.Fprintf(w, "%s %s of content that Distribution has deleted\n", verb, cli.Plural(r.Chunks, "chunk"))
+	if r.DryRun || s.Parameters.Embedded != "" {
+		return
+	}
+	fmt.Fprintln(w, "the disk space returns after a defragmentation of each backend:")
+	for _, node := range s.Nodes() {
+		for _, b := range node.Backends {
+			if slices.Contains(s.Store().Groups().IDs, b.Group) {
+				fmt.Fprintf(w, "  elliptics-registry elliptics backends defrag --remote %[1]s %[1]s %d\n", node.Address, b.Backend)
+			}
+		}
+	}
+}
