@@ -13,6 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/rootfs"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/listings"
@@ -89,6 +90,9 @@ func (h *Handler) layerBlobs(r *route.Request, t *inspect.Target) (blobs []*imag
 	for _, l := range t.Image.Layers {
 		if strings.HasSuffix(l.MediaType, "+encrypted") {
 			return nil, unlisted("the layer %s is encrypted", display.Short(l.Digest))
+		}
+		if scans.IsEROFS(l) {
+			return nil, unlisted("the layer %s is an EROFS file system, which the registry cannot read", display.Short(l.Digest))
 		}
 		blob, err := h.opt.Images.Blob(r.Context(), t.Repository, l.Digest)
 		if errors.Is(err, images.ErrBlobUnknown) {

@@ -141,6 +141,7 @@ func TestUnlistedFilesAreExplained(t *testing.T) {
 		"is encrypted": s.blob("app", []byte("cipher"), v1.MediaTypeImageLayerGzip+"+encrypted"),
 		"is damaged":   s.blob("app", []byte("\x1f\x8b\x08 and nonsense"), v1.MediaTypeImageLayerGzip),
 		"is foreign":   foreign,
+		"is an EROFS":  s.blob("app", make([]byte, 2048), "application/vnd.erofs.layer.v1"),
 		"is missing":   imagestest.Describe([]byte("missing"), v1.MediaTypeImageLayer),
 	} {
 		s.putIncomplete("1", s.manifestWith("{}", good, layer))

@@ -28,6 +28,7 @@ type disguise string
 const (
 	ambiguous   disguise = "has a manifest that clients read in different ways, so it cannot be scanned"
 	mislabelled disguise = "has the media types of an artifact but the content of an image, so it cannot be scanned"
+	unreadable  disguise = "has an EROFS layer, so it cannot be scanned"
 	external    disguise = "has content that this registry does not store, so it cannot be scanned"
 )
 
@@ -71,6 +72,9 @@ func (k *check) disguiseOf(ctx context.Context, m *images.Manifest) (found disgu
 	doc := m.Document()
 	if db.IsAmbiguous(m.Content, doc) {
 		return ambiguous, nil, nil
+	}
+	if slices.ContainsFunc(doc.Layers, scans.IsEROFS) {
+		return unreadable, nil, nil
 	}
 	e := &examination{walk: attachmentWalk{images: k.images, repository: k.repository}}
 	isRunnable := e.isRunnable(ctx, m, doc)

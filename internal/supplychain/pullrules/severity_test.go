@@ -213,3 +213,22 @@ func TestReasonNamesThePlatform(t *testing.T) {
 	f.ahead = 8 * day
 	require.Contains(t, f.verdict(f.put(imagestest.Index(t, entry))), "refused: its linux/arm 64 image has fixable")
 }
+
+func TestEROFSLayerIsNeverClean(t *testing.T) {
+	f := newSeverityFixture(t)
+	root := registrytest.Tar("app", "")
+	image := f.put(f.manifest(nil, "", f.config(root, root), f.blob(v1.MediaTypeImageLayer, root), f.blob("application/vnd.erofs.layer.v1+zstd", make([]byte, 2048))))
+	const reason = "has an EROFS layer, so it cannot be scanned"
+	require.Equal(t, "refused: it "+reason, f.verdict(image), "although the rule accepts old images without a scan")
+	accepted, err := f.Unscanned(t.Context())
+	require.NoError(t, err)
+	require.Empty(t, accepted)
+	require.Equal(t, "refused: it "+reason, f.verdict(f.scanned(image)))
+	both := f.index(f.scanned(f.image()), image)
+	require.Contains(t, f.verdict(both), reason)
+
+	f.rule.Exceptions = []policy.Exception{{ID: string(both.Digest), Until: time.Now().Add(day)}}
+	f.reload()
+	require.Empty(t, f.verdict(both))
+	require.Empty(t, f.verdict(image))
+}

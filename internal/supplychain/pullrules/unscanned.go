@@ -12,7 +12,6 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 )
 
@@ -191,7 +190,7 @@ func (c *Checker) unscannedAmong(ctx context.Context, repository string, digests
 			complete = false
 		case err != nil:
 			return nil, false, err
-		case !db.IsIndex(m.MediaType) && scans.Scannable(m.Document()):
+		case isImage(m) && !slices.ContainsFunc(m.Document().Layers, scans.IsEROFS): // No scan would help.
 			list = append(list, unscannedImage{d, m.Pushed, predatesScans(m.Pushed, began)})
 		}
 	}
