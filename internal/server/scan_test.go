@@ -139,6 +139,9 @@ func TestSearchAndFindingsRevealNothingHidden(t *testing.T) {
 				if strings.HasPrefix(path, "repository/") && resp.StatusCode == http.StatusOK {
 					resp.Content = nil
 				}
+				if path == "scans" { // Each request changes the order for the next scanner.
+					resp.Content = []byte(strings.Join(slices.Sorted(strings.Lines(resp.Text())), ""))
+				}
 				all[accept+" "+path] = resp.Status + relativeTimes.ReplaceAllString(resp.Text(), "")
 			}
 		}

@@ -21,6 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/scanwait"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/plantedtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
 
@@ -41,8 +42,9 @@ func TestGateModelOfHeldPulls(t *testing.T) {
 			w.clients.Wait()
 			held := 0
 			for _, p := range w.pulls {
-				require.Equal(t, p.wantStatus, p.status, "%+v", p)
-				require.WithinRange(t, p.ended, p.wantEnd, p.wantEnd.Add(time.Second), "%+v", p)
+				require.False(t, p.ended.Before(p.wantEnd), "a pull has ended too early: %+v", p)
+				require.False(t, p.ended.After(p.wantEnd.Add(time.Second)), "a pull has ended too late: %+v", p)
+				require.Equal(t, p.wantStatus, p.status, "a pull has got the wrong verdict: %+v", p)
 				if p.wantEnd.After(p.arrived) {
 					held++
 				}
@@ -50,6 +52,37 @@ func TestGateModelOfHeldPulls(t *testing.T) {
 			require.NotZero(t, held)
 		})
 	})
+}
+
+// Without -planted, the test checks only that the edits apply.
+func TestGateModelOfHeldPullsFindsPlantedBugs(t *testing.T) {
+	const queue, urgent, activity = "../../supplychain/scanwait/queue.go", "../../supplychain/scanwait/urgent.go", "../../supplychain/scanwait/activity.go"
+	bugs := []struct{ name, file, old, new, symptom string }{
+		{"a woken pull is not judged again", "../../server/api/hold.go", "*c = call{", "if BUG { return nil }; OLD", "wrong verdict"},
+		{"a scan wakes nobody", queue, "h.wake()\n", "if !BUG { OLD }\n", "ended too late"},
+		{"a failed scan ends no wait", queue, "r.Failure == nil", "(OLD || BUG)", "ended too late|urgency makes no image due"},
+		{"each recheck restarts the deadline", queue, "ctx, cancel := context.WithDeadline(", "if BUG { p.Arrived = time.Now() }; OLD", "ended too late"},
+		{"a recheck ends the wait", queue, "case <-q.stopped:", "if BUG { return false }\nOLD", "ended too early|is not urgent"},
+		{"a shutdown ends no wait", queue, "func (q *Queue) Stop() {", "OLD if BUG { return };", "ended too late"},
+		{"a pull waits without a scanner", queue, "!q.isScannerActive(ctx)", "(OLD && !BUG)", "ended too late"},
+		{"only one machine knows the scanner", activity, "isStored || q.opt.ReadOnly", "OLD || BUG", "ended too early|is not urgent"},
+		{"only one machine knows the pull", urgent, "len(added) == 0", "OLD || BUG", "is not urgent"},
+		{"a scanned image stays urgent", urgent, "!isUnscanned(results[0])", "OLD && !BUG", "urgency makes no image due"},
+		{"an answer has only one image", urgent, "q.Handouts.Sort(offers)", "OLD; if BUG && len(offers) > 1 { offers = offers[:1] }", "is not urgent"},
+	}
+	sources := plantedtest.Sources{}
+	for _, bug := range bugs {
+		sources.Plant(t, bug.name, plantedtest.Edit{File: bug.file, Old: bug.old, New: bug.new})
+	}
+	if !seedtest.Planted() {
+		return
+	}
+	program := sources.Build(t)
+	for _, bug := range bugs {
+		t.Run(bug.name, func(t *testing.T) {
+			require.Regexp(t, bug.symptom, program.Run(t, bug.name, "-test.run=^TestGateModelOfHeldPulls$", "-seeds=50"))
+		})
+	}
 }
 
 type holdWorld struct {
@@ -113,7 +146,7 @@ func (w *holdWorld) scanUrgent(t *testing.T) {
 	urgent, err := w.scannerSide.Urgent(t.Context(), func(string) bool { return true }, 0)
 	require.NoError(t, err)
 	for _, p := range w.open() {
-		require.Contains(t, urgent.Images, search.DueImage{Repository: lostApp, Digest: p.digest})
+		require.Contains(t, urgent.Images, search.DueImage{Repository: lostApp, Digest: p.digest}, "a held pull is not urgent")
 	}
 	if len(urgent.Images) == 0 {
 		return

@@ -175,7 +175,7 @@ func New(ctx context.Context, s *config.Settings, parts Parts, opened *backend.S
 	h.startWebhooks(ctx)
 	h.ScanQueue = scanwait.New(h.Images, scanwait.Options{Mirrored: h.isMirrored, ReadOnly: options.ReadOnly(s.Config)})
 	h.closers = append(h.closers, loop.Start(context.Background(), h.ScanQueue.Run))
-	h.Search = search.New(h.Images, search.Options{Held: h.ScanQueue.Held, Mirrored: h.isMirrored})
+	h.Search = search.New(h.Images, search.Options{Held: h.ScanQueue.Held, Mirrored: h.isMirrored, Handouts: &h.ScanQueue.Handouts})
 	close(h.created)
 	return h, nil
 }

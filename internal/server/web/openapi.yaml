@@ -271,6 +271,7 @@ paths:
     get:
       operationId: listDueImages
       summary: List the images that the user should scan next
+      description: For 30 seconds, the first image of each answer, also of /ui/scans/urgent, is listed last among its equals. The copies of a digest that needs a rescan follow each other.
       parameters:
         - {name: max_age, in: query, schema: {type: integer, minimum: 1}, description: Also lists every image whose last scan is more than this many seconds old.}
         - {name: vex, in: query, schema: {type: string}, description: "The fingerprint of the scanner's VEX documents, if it has any. An image is due if its report has another one."}

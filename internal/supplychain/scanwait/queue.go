@@ -14,6 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
 )
 
 const (
@@ -47,6 +48,9 @@ type Options struct {
 
 // Queue holds the pulls of one process. It is safe for concurrent use.
 type Queue struct {
+	// Handouts orders the urgent images. The list of due images must share it.
+	Handouts search.Handouts
+
 	opt    Options
 	images *images.Store
 	scans  *scans.Store

@@ -123,3 +123,28 @@ func TestLongListOfUrgentImagesSaysSo(t *testing.T) {
 		require.Equal(t, i == maxListed, urgent.More)
 	}
 }
+
+func TestScannersGetDifferentUrgentImages(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := newStore(t)
+		q := New(store, Options{})
+		const pushed = maxListed + 5
+		for i := range pushed + 1 {
+			m := imagestest.PutImage(t, store, "app", uint64(i))
+			require.NoError(t, q.publish(t.Context(), []urgentImage{{Repository: "app", Digest: m.Digest, Pulled: time.Now().Unix(), IsCached: i == pushed}}))
+		}
+		first := func() search.DueImage {
+			urgent, err := q.Urgent(t.Context(), func(string) bool { return true }, 0)
+			require.NoError(t, err)
+			require.Len(t, urgent.Images, maxListed, "no image is hidden")
+			return urgent.Images[0]
+		}
+		stored, _, err := q.readUrgent(t.Context())
+		require.NoError(t, err)
+		for i := range 2*pushed + 1 {
+			require.Equal(t, stored[i%pushed].image(), first(), "the cached image stays last")
+		}
+		time.Sleep(30 * time.Second)
+		require.Equal(t, stored[0].image(), first())
+	})
+}

@@ -41,6 +41,14 @@ func (u urgentImage) image() search.DueImage {
 	return search.DueImage{Repository: u.Repository, Digest: u.Digest}
 }
 
+func (u urgentImage) offer() search.Offer {
+	offer := search.Offer{Copies: []search.DueImage{u.image()}}
+	if u.IsCached {
+		offer.Rank = 1
+	}
+	return offer
+}
+
 // byUrgency puts pushed images first. Then it prefers the newest pull, whose client has the most
 // time left.
 func byUrgency(a, b urgentImage) int {
@@ -129,16 +137,20 @@ func (q *Queue) Urgent(ctx context.Context, visible func(repository string) bool
 		published := q.published.Next()
 		current := kv.AsOf(ctx, time.Now())
 		list, state, err := q.readUrgent(current)
+		var offers []search.Offer
 		if err == nil && state.Timestamp() != examined {
 			examined = state.Timestamp()
-			result.Images, err = q.stillUnscanned(current, list, visible)
+			offers, err = q.stillUnscanned(current, list, visible)
 		}
 		if err != nil {
 			return nil, err
 		}
-		if len(result.Images) > 0 {
-			result.More = len(result.Images) > maxListed
-			result.Images = result.Images[:min(len(result.Images), maxListed)]
+		if len(offers) > 0 {
+			q.Handouts.HandOut(offers) // Other scanners may have been woken by the same pull.
+			result.More = len(offers) > maxListed
+			for _, o := range offers[:min(len(offers), maxListed)] {
+				result.Images = append(result.Images, o.Copies...)
+			}
 			return result, nil
 		}
 		select {
@@ -153,9 +165,14 @@ func (q *Queue) Urgent(ctx context.Context, visible func(repository string) bool
 }
 
 // stillUnscanned returns the first visible images that exist and were never scanned.
-func (q *Queue) stillUnscanned(ctx context.Context, list []urgentImage, visible func(repository string) bool) ([]search.DueImage, error) {
-	found := []search.DueImage{}
-	for _, u := range list {
+func (q *Queue) stillUnscanned(ctx context.Context, list []urgentImage, visible func(repository string) bool) (found []search.Offer, _ error) {
+	offers := make([]search.Offer, len(list))
+	for i, u := range list {
+		offers[i] = u.offer()
+	}
+	q.Handouts.Sort(offers)
+	for _, offer := range offers {
+		u := offer.Copies[0]
 		if len(found) > maxListed {
 			break
 		}
@@ -171,7 +188,7 @@ func (q *Queue) stillUnscanned(ctx context.Context, list []urgentImage, visible 
 		}
 		switch _, err := q.images.Manifest(ctx, u.Repository, u.Digest); {
 		case err == nil:
-			found = append(found, u.image())
+			found = append(found, offer)
 		case !errors.Is(err, images.ErrManifestUnknown) && !errors.Is(err, images.ErrNameUnknown):
 			return nil, err
 		}

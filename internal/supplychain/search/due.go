@@ -21,6 +21,8 @@ const (
 	// rescanInterval ago. The retry is early because a pull rule may block the image until it has a
 	// result.
 	retryInterval = time.Hour
+	// minCopyAge is how old a copy's scan must be for the copy to join the rescan of its digest.
+	minCopyAge = time.Hour
 	// activePeriod is how long an image keeps being rescanned daily after its last push or pull.
 	activePeriod = 30 * 24 * time.Hour
 )
@@ -29,6 +31,7 @@ const (
 type DueImages struct {
 	Images       []DueImage `json:"images"`
 	Count        int        `json:"count"`        // the number of all due images
+	Rescans      int        `json:"rescans"`      // the number of images at the end of the list that have had a scan before
 	Repositories int        `json:"repositories"` // the number of repositories that the user may scan
 	// The number of those repositories that are not indexed yet.
 	//
@@ -45,7 +48,7 @@ type DueImage struct {
 
 // Due returns up to limit images that need a scan, from the repositories for which visible returns
 // true. Images that were never scanned come first, ordered by their urgency. They are followed by
-// the images whose last attempt is oldest.
+// the images whose last attempt is oldest. Options.Handouts changes the order among equals.
 //
 // An image that has had a scan attempt is due again:
 //
@@ -55,6 +58,8 @@ type DueImage struct {
 //   - Before its result becomes too old for a pull rule (see expiresSoon).
 //   - When its last attempt is older than maxAge, unless maxAge is zero.
 //   - When its last attempt succeeded, but the result's scan.Report.VEX differs from vex.
+//   - When a copy of it needs a rescan, and it is in use and was last scanned over an hour ago. It
+//     then directly follows that copy, so that the two share one scan from now on.
 func (x *Index) Due(ctx context.Context, visible func(repository string) bool, maxAge time.Duration, vex string, limit int) (*DueImages, error) {
 	v, err := x.view(ctx, visible)
 	if err != nil {
@@ -65,14 +70,14 @@ func (x *Index) Due(ctx context.Context, visible func(repository string) bool, m
 		return nil, err
 	}
 	now := x.now()
-	type candidate struct {
-		found
-		urgency urgency
-	}
 	var due []candidate
+	var joiners []found
 	err = x.eachImage(ctx, v, func(f found, used activity) {
-		if f.manifest.isDue(now, maxAge, used) || x.expiresSoon(f, now) || f.manifest.scan.hasOtherVEX(vex) {
+		switch m := f.manifest; {
+		case m.isDue(now, maxAge, used) || x.expiresSoon(f, now) || m.scan.hasOtherVEX(vex):
 			due = append(due, candidate{f, x.urgencyOf(f, used, held)})
+		case now.Sub(m.scan.attempted.Time()) > minCopyAge && m.isInUse(now, used):
+			joiners = append(joiners, f)
 		}
 	})
 	if err != nil {
@@ -81,15 +86,59 @@ func (x *Index) Due(ctx context.Context, visible func(repository string) bool, m
 	slices.SortFunc(due, func(a, b candidate) int {
 		return cmp.Or(cmp.Compare(a.manifest.scan.attempted, b.manifest.scan.attempted), cmp.Compare(a.urgency, b.urgency), cmp.Compare(b.manifest.pushed, a.manifest.pushed))
 	})
-	result := &DueImages{Images: []DueImage{}, Count: len(due), Repositories: v.visible, PendingRepositories: v.pending}
-	for _, f := range due[:min(len(due), limit)] {
-		result.Images = append(result.Images, DueImage{f.repository.name, f.manifest.digest})
+	offers := groupCopies(due, joiners)
+	x.opt.Handouts.HandOut(offers)
+	result := &DueImages{Images: []DueImage{}, Repositories: v.visible, PendingRepositories: v.pending}
+	for _, o := range offers {
+		result.Count += len(o.Copies)
+		// Copies that did not fit would no longer be due after the scan of the others.
+		if result.Count <= limit || len(result.Images) == 0 {
+			listed := o.Copies[:min(len(o.Copies), limit)]
+			result.Images = append(result.Images, listed...)
+			if o.Rank == int(rescan) {
+				result.Rescans += len(listed)
+			}
+		}
 	}
 	return result, nil
 }
 
-// urgency orders the images that were never scanned. In each pair, pushed images come first, so
-// that anonymous pulls through the cache cannot starve production.
+type candidate struct {
+	found
+	urgency urgency
+}
+
+func (f found) dueImage() DueImage { return DueImage{f.repository.name, f.manifest.digest} }
+
+// groupCopies returns an offer for each image that was never scanned, and one for each digest that
+// needs a rescan. Joiners are the images that need none yet, but may share one.
+func groupCopies(due []candidate, joiners []found) (offers []Offer) {
+	positions := make(map[digest.Digest]int)
+	// The frequent retries of a failed scan must not cause rescans of its copies.
+	isJoinable := make(map[digest.Digest]bool)
+	for _, c := range due {
+		d := c.manifest.digest
+		i, exists := positions[d]
+		if !exists {
+			i = len(offers)
+			offers = append(offers, Offer{Rank: int(c.urgency)})
+		}
+		offers[i].Copies = append(offers[i].Copies, c.dueImage())
+		if c.urgency == rescan {
+			positions[d] = i
+			isJoinable[d] = isJoinable[d] || !c.manifest.scan.failed
+		}
+	}
+	for _, f := range joiners {
+		if d := f.manifest.digest; isJoinable[d] {
+			offers[positions[d]].Copies = append(offers[positions[d]].Copies, f.dueImage())
+		}
+	}
+	return offers
+}
+
+// urgency orders the due images. In each pair, pushed images come first, so that anonymous pulls
+// through the cache cannot starve production.
 type urgency int
 
 const (
@@ -99,17 +148,18 @@ const (
 	usedCached
 	unusedPushed
 	unusedCached
+	rescan
 )
 
 func (x *Index) urgencyOf(f found, used activity, held map[DueImage]bool) urgency {
 	m := f.manifest
 	if m.scan.attempted != 0 {
-		return unusedCached
+		return rescan
 	}
 	isUsed := func(m *manifest) bool { return used.runs(m) || used.pulled.Has(db.PackDigest(m.digest)) }
 	pushed, cached := unusedPushed, unusedCached
 	switch {
-	case held[DueImage{f.repository.name, m.digest}]:
+	case held[f.dueImage()]:
 		pushed, cached = heldPushed, heldCached
 	case isUsed(m) || slices.ContainsFunc(m.parents, isUsed):
 		pushed, cached = usedPushed, usedCached
@@ -193,9 +243,12 @@ func (m *manifest) isDue(now time.Time, maxAge time.Duration, used activity) boo
 		return true
 	case m.scan.failed, m.scan.succeeded == 0:
 		return waited > rescanInterval || waited > retryInterval && age(m.version) < rescanInterval
-	case waited <= rescanInterval:
-		return false
 	}
+	return waited > rescanInterval && m.isInUse(now, used)
+}
+
+func (m *manifest) isInUse(now time.Time, used activity) bool {
+	age := func(ts format.Timestamp) time.Duration { return now.Sub(ts.Time()) }
 	// An image also counts as in use if a multi-platform index that lists it is pulled, because a
 	// client that already has the image requests only that index.
 	isActive := func(m *manifest) bool {

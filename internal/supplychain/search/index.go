@@ -28,6 +28,8 @@ type Options struct {
 	// held or cached.
 	Held     func(context.Context) (map[DueImage]bool, error)
 	Mirrored func(repository string) bool
+	// Handouts gives separate scanners different images. If it is nil, Due has a fixed order.
+	Handouts *Handouts
 }
 
 const (

@@ -447,3 +447,33 @@ func TestOrderOfUnscannedImages(t *testing.T) {
 	}
 	require.Equal(t, want, got)
 }
+
+func TestCopiesJoinARescan(t *testing.T) {
+	f := newFixture(t, Options{})
+	add := func(repository string, seed uint64) DueImage {
+		d := imagestest.PutImage(t, f.images, repository, seed).Digest
+		f.scan(repository, d, nil)
+		return DueImage{repository, d}
+	}
+	unused := add("unused", 1)
+	f.advance(31 * 24 * time.Hour)
+	first, other := add("first", 1), add("other", 2)
+	f.advance(12 * time.Hour)
+	joiner := add("joiner", 1)
+	add("hidden", 1)
+	f.advance(13 * time.Hour)
+	add("recent", 1)
+	unscanned := DueImage{"new", f.push("new").Digest}
+	due := func(limit int) *DueImages {
+		due, err := f.Due(t.Context(), func(name string) bool { return name != "hidden" }, 0, "", limit)
+		require.NoError(t, err)
+		return due
+	}
+	require.Equal(t, &DueImages{Images: []DueImage{unscanned, first, joiner, other}, Count: 4, Rescans: 3, Repositories: 6}, due(10))
+	require.Equal(t, []DueImage{unscanned}, due(2).Images, "copies stay together")
+
+	require.NoError(t, f.scans.Fail(t.Context(), first.Repository, first.Digest, "crash"))
+	require.NoError(t, f.scans.Fail(t.Context(), unused.Repository, unused.Digest, "crash"))
+	f.advance(2 * time.Hour)
+	require.NotContains(t, due(10).Images, joiner)
+}
