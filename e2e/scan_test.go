@@ -3,9 +3,11 @@
 package e2e
 
 import (
+	"archive/zip"
 	"bytes"
 	"compress/gzip"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -13,6 +15,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
@@ -268,4 +271,48 @@ func TestScannersFindDespiteSettingsAndShapes(t *testing.T) {
 			require.Equal(t, 2, strings.Count(out, ": 1 package, 1 critical\n"), out)
 		})
 	}
+}
+
+// Trivy exits with 0 if its Java database is cut off, or is removed during a scan.
+func TestTrivyNeverPassesAnUnreadJAR(t *testing.T) {
+	t.Parallel()
+	jar := func(name, content string) string {
+		var b strings.Builder
+		archive := zip.NewWriter(&b)
+		file, err := archive.Create(name)
+		require.NoError(t, err)
+		_, err = io.WriteString(file, content)
+		require.NoError(t, errors.Join(err, archive.Close()))
+		return b.String()
+	}
+	p := serve(t, "--data", t.TempDir())
+	library := jar("META-INF/maven/org.example/core/pom.properties", "groupId=org.example\nartifactId=core\nversion=1.0\n")
+	java := p.api(t).Push("java", registrytest.ImageFor("arm64", registrytest.Layer(registrytest.Tar("app.jar", jar("core-1.0.jar", library)))), "1")
+	p.api(t).Push("node", registrytest.ImageFor("arm64", registrytest.Layer(npmLayer(t, "lodash", "4.17.4"))), "1")
+
+	cache := t.TempDir()
+	env := scannerDatabases["trivy"](t, cache)
+	database := filepath.Join(cache, "java-db", "trivy-java.db")
+	require.NoError(t, os.Mkdir(filepath.Dir(database), 0o700))
+	filetest.Write(t, filepath.Join(cache, "java-db", "metadata.json"), `{"Version":1,"UpdatedAt":"2026-12-01T00:00:00Z"}`)
+	must(t, nil, "sqlite3", database, `create table artifacts(id integer primary key, group_id text, artifact_id text);
+		create table indices(artifact_id integer, version text, sha1 blob, archive_type text);`)
+	complete := filetest.Read(t, database)
+
+	// The wrapper does the damage between the probe and the first scan of the Java image.
+	scan := func(before, after string, settings ...string) string {
+		filetest.Write(t, database, complete)
+		tool := filetest.Script(t, "trivy", fmt.Sprintf(`d=%q; grep -qs %s "$3/index.json" && mkdir "$0.done" 2>/dev/null || exec %q "$@"
+			%s; %[3]q "$@"; status=$?; %[5]s; exit $status`, database, java.Digest.Encoded(), offlineScanner(t, "trivy"), before, after))
+		time.Sleep(time.Second) // --all counts whole seconds.
+		out, _ := command(t, append(settings, env...), "elliptics-registry", "scan", p.url(""), "--with", tool, "--all", "--jobs", "2")
+		require.Regexp(t, `node@\S+: 1 package, 1 critical`, out)
+		return out
+	}
+	const read, refused = `java@\S+: 1 package, no findings`, `java@\S+: failed: the image has JAR files`
+	require.Regexp(t, read, scan(":", ":"))
+	require.Regexp(t, refused, scan(`truncate -s 4096 "$d"`, ":"))
+	require.Regexp(t, refused, scan(`rm "$d"`, ":"))
+	require.Regexp(t, read, scan(`cp "$d" "$0.db"; rm "$d"`, `cp "$0.db" "$d"`), "another process replaces the database")
+	require.NotContains(t, scan(":", ":", "TRIVY_SKIP_FILES=**/*.jar"), "warning", "the probe ignores the setting")
 }

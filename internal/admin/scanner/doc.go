@@ -9,4 +9,10 @@
 // attachments, so the tool cannot see the statements that a pusher has attached.
 //
 // Images are untrusted input for the tool, so each run has a deadline and a limit on its output.
+//
+// A dispatcher gives each digest to at most one job, which runs the tool with updates off. Only the
+// probe, a scan of a generated image at the start and then hourly, may update the databases. Trivy
+// exits with 0 even if its Java database is damaged or is being replaced, so each job repeats the
+// probe after its scan, and discards the report if the probe newly fails or a database file has
+// changed.
 package scanner

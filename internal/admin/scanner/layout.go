@@ -3,19 +3,18 @@ package scanner
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"io"
 	"io/fs"
 	"slices"
 
 	"github.com/opencontainers/go-digest"
-	"github.com/opencontainers/image-spec/specs-go"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/ocilayout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 )
 
 // Source reads images. remote.Client implements it. Both methods fail with fs.ErrNotExist if the
@@ -32,16 +31,21 @@ const layoutName = "image"
 // copy in memory is needed only by withoutForeignLayers.
 const maxConfigBytes = 4 << 20
 
+var errEROFS = errors.New("the image has an EROFS layer, which no scanner can read; push it with tar layers")
+
 // download copies an image from the source to an OCI layout. The layout's writer verifies all
-// digests.
-func download(ctx context.Context, w *ocilayout.Writer, source Source, repository string, d digest.Digest) error {
+// digests. isComplete is false if the layout lacks foreign layers.
+func download(ctx context.Context, w *ocilayout.Writer, source Source, repository string, d digest.Digest) (isComplete bool, _ error) {
 	content, mediaType, err := source.Manifest(ctx, repository, d, db.DefaultMaxManifest)
 	if err != nil {
-		return err
+		return false, err
 	}
 	doc, err := db.ParseDocument(content, mediaType)
 	if err != nil {
-		return err
+		return false, err
+	}
+	if slices.ContainsFunc(doc.Layers, scans.IsEROFS) {
+		return false, errEROFS
 	}
 	var config bytes.Buffer
 	var foreign []digest.Digest // layers that clients download from elsewhere
@@ -62,20 +66,20 @@ func download(ctx context.Context, w *ocilayout.Writer, source Source, repositor
 		if errors.Is(err, fs.ErrNotExist) && slices.ContainsFunc(doc.Layers, hasURLs) {
 			foreign = append(foreign, reference.Digest)
 		} else if err != nil {
-			return err
+			return false, err
 		}
 	}
 	if len(foreign) > 0 {
 		var newConfig []byte
 		if content, newConfig, err = withoutForeignLayers(content, config.Bytes(), foreign); err != nil {
-			return err
+			return false, err
 		}
 		if err := addBytes(w, digest.FromBytes(newConfig), newConfig); err != nil {
-			return err
+			return false, err
 		}
 		d = digest.FromBytes(content)
 	}
-	return finishLayout(w, v1.Descriptor{MediaType: doc.MediaType, Digest: d}, content)
+	return len(foreign) == 0, finishLayout(w, v1.Descriptor{MediaType: doc.MediaType, Digest: d}, content)
 }
 
 func finishLayout(w *ocilayout.Writer, manifest v1.Descriptor, content []byte) error {
@@ -90,30 +94,4 @@ func addBytes(w *ocilayout.Writer, d digest.Digest, content []byte) error {
 		_, err := out.Write(content)
 		return err
 	})
-}
-
-// writeEmptyImage writes an image with one empty layer, which every working scanner can scan.
-func writeEmptyImage(_ context.Context, w *ocilayout.Writer) error {
-	describe := func(mediaType string, content []byte) v1.Descriptor {
-		return v1.Descriptor{MediaType: mediaType, Digest: digest.FromBytes(content), Size: int64(len(content))}
-	}
-	layer := slices.Repeat([]byte{0}, 1024) // an empty tar archive
-	config, err := json.Marshal(v1.Image{
-		Platform: v1.Platform{OS: "linux", Architecture: "amd64"},
-		RootFS:   v1.RootFS{Type: "layers", DiffIDs: []digest.Digest{digest.FromBytes(layer)}},
-	})
-	if err != nil {
-		return err
-	}
-	manifest, err := json.Marshal(v1.Manifest{
-		Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageManifest,
-		Config: describe(v1.MediaTypeImageConfig, config), Layers: []v1.Descriptor{describe(v1.MediaTypeImageLayer, layer)},
-	})
-	if err != nil {
-		return err
-	}
-	if err := errors.Join(addBytes(w, digest.FromBytes(layer), layer), addBytes(w, digest.FromBytes(config), config)); err != nil {
-		return err
-	}
-	return finishLayout(w, describe(v1.MediaTypeImageManifest, manifest), manifest)
 }

@@ -75,6 +75,7 @@ func newScanner(t *testing.T, name, misbehave string) (*Scanner, *registry) {
 	path, temp := filepath.Join(t.TempDir(), name), t.TempDir()
 	require.NoError(t, os.WriteFile(path, []byte("#!/bin/sh\n"+script), 0o700))
 	t.Setenv("RECORDED", recorded)
+	t.Setenv("TRIVY_CACHE_DIR", t.TempDir())
 	t.Setenv("TMPDIR", temp)
 	t.Cleanup(func() {
 		left, err := os.ReadDir(temp)
@@ -238,4 +239,20 @@ func TestRefusedUploads(t *testing.T) {
 func TestAdvisoryWithSeveralCVEsKeepsItsName(t *testing.T) {
 	require.Equal(t, scan.Finding{ID: "ELSA-1", Aliases: []string{"CVE-1", "CVE-2", "ELSA-1"}, Severity: scan.Low},
 		newFinding("ELSA 1", []string{"CVE-2", "", "CVE-1"}, "Negligible"))
+}
+
+func TestEROFSLayerIsNotScanned(t *testing.T) {
+	s, r := newScanner(t, "trivy", "")
+	s.Source = oneManifest{r, strings.Replace(manifest, "[]", `[{"mediaType":"application/vnd.erofs.layer.v1+zstd","size":14,"digest":"`+string(digest.FromString(config))+`"}]`, 1)}
+	require.NoError(t, s.Run(t.Context(), false))
+	require.Equal(t, []scan.Upload{{Failure: errEROFS.Error()}}, r.uploads)
+}
+
+type oneManifest struct {
+	Source
+	content string
+}
+
+func (m oneManifest) Manifest(context.Context, string, digest.Digest, int64) ([]byte, string, error) {
+	return []byte(m.content), "", nil
 }

@@ -29,6 +29,7 @@ type Tool struct {
 	settingsVariable string
 	// knowsSubcomponents is true if the tool applies VEX statements to a product's dependencies.
 	knowsSubcomponents bool
+	isTrivy            bool
 }
 
 // FindTool returns the tool with the given program name or path. The file name must begin with
@@ -47,6 +48,7 @@ func FindTool(name string) (*Tool, error) {
 	case strings.HasPrefix(base, "trivy"):
 		t.scan = scanWithTrivy
 		t.knowsSubcomponents = true
+		t.isTrivy = true
 		t.settings = []string{"trivy.yaml"}
 		t.settingsVariable = "TRIVY_CONFIG"
 	default:
@@ -94,7 +96,9 @@ type run struct {
 	output string // the directory for the tool's output files, including its standard output
 	// temp is the tool's working directory and its TMPDIR. The scanner removes the directory,
 	// because a tool that is killed cannot delete its own temporary files.
-	temp string
+	temp  string
+	env   []string // overrides the user's environment
+	cache string   // if set, replaces Trivy's cache directory
 	// history holds the operator's OpenVEX statements, and otherVEX the arguments that pass the
 	// documents in other formats to the tool.
 	history  history
@@ -125,7 +129,7 @@ func (r *run) exec(ctx context.Context, args ...string) error {
 	cmd := exec.CommandContext(ctx, r.tool.path, args...)
 	cmd.Stdout = stdout
 	cmd.Stderr = stderr
-	cmd.Env = append(environment(), "TMPDIR="+r.temp)
+	cmd.Env = slices.Concat(environment(), r.env, []string{"TMPDIR=" + r.temp})
 	// Run the tool in an empty directory, because Trivy and Grype both read ignore lists and
 	// settings from their working directory.
 	cmd.Dir = r.temp

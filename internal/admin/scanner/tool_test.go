@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
 )
 
 func TestIgnoredSettingsCauseAWarning(t *testing.T) {
@@ -37,4 +39,14 @@ func TestAutoFindsTheInstalledScanner(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, path, tool.path)
 	}
+}
+
+func TestTrivysEnvironmentOverridesItsFile(t *testing.T) {
+	t.Setenv("TRIVY_CONFIG", filetest.Temp(t, "trivy.yaml", "cache: {dir: /file}\ndb: {skip-update: true, java-skip-update: true}"))
+	t.Setenv("TRIVY_CACHE_DIR", "")
+	t.Setenv("TRIVY_SKIP_DB_UPDATE", "")
+	t.Setenv("TRIVY_SKIP_JAVA_DB_UPDATE", "false")
+	want, err := filepath.Abs("/file")
+	require.NoError(t, err)
+	require.Equal(t, &trivyCache{dir: want, skipsUpdate: true}, findTrivyCache())
 }

@@ -2,6 +2,7 @@ package scanner
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -115,8 +116,11 @@ func runTrivy(ctx context.Context, r *run, statements []byte) (_ *scan.Report, s
 	if len(vex) > 0 {
 		args = slices.Concat(args, vex, []string{"--show-suppressed"})
 	}
+	if r.cache != "" {
+		args = slices.Insert(args, 3, "--cache-dir", r.cache)
+	}
 	if err := r.exec(ctx, args...); err != nil {
-		return nil, nil, err
+		return nil, nil, explainTrivy(err)
 	}
 	var out trivyOutput
 	if err := r.decode(resultFile, &out); err != nil {
@@ -154,6 +158,26 @@ func runTrivy(ctx context.Context, r *run, statements []byte) (_ *scan.Report, s
 		}
 	}
 	return report, suppressed, nil
+}
+
+// includeJava overrides the settings with which Trivy would ignore the probe's JAR file. Trivy takes
+// an empty variable for an unset one, so the patterns name a file that the probe lacks.
+var includeJava = []string{"TRIVY_PKG_TYPES=library", "TRIVY_PKG_RELATIONSHIPS=", "TRIVY_SKIP_DIRS=/none", "TRIVY_SKIP_FILES=/none"}
+
+// noJavaError is Trivy's failure on a JAR file if it has no Java database, or cannot download one.
+type noJavaError struct{ cause string }
+
+func (*noJavaError) Error() string {
+	return "the image has JAR files, but Trivy's Java database is missing or incomplete; install it in java-db, or let Trivy download it"
+}
+
+func lacksJava(err error) bool { return errors.As(err, new(*noJavaError)) }
+
+func explainTrivy(err error) error {
+	if _, cause, found := strings.Cut(err.Error(), "initialize the Java DB: "); found {
+		return &noJavaError{cause}
+	}
+	return err
 }
 
 // trivyVEXArguments writes all OpenVEX statements to one file, because Trivy ignores a retraction

@@ -11,7 +11,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/scanner"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/target"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
@@ -23,6 +22,7 @@ type scanFlags struct {
 	target         target.Registry
 	with           string
 	vex            []string
+	jobs           int
 	every, timeout time.Duration
 	all, json      bool
 }
@@ -39,8 +39,9 @@ runs, or was pushed or pulled in the last 30 days. The login needs the scan perm
 
 With --every, an image whose pull waits for its scan is taken at once, whatever the interval.
 
-Each image is downloaded to a temporary directory. The scanner's own environment
-variables, such as GRYPE_DB_CACHE_DIR, configure its database.
+Each image is downloaded to a temporary directory, and is scanned once for all of its
+copies. The scanner's own environment variables, such as GRYPE_DB_CACHE_DIR, configure its
+database, which is updated at the start, and then hourly.
 
 With --vex, the scanner omits the findings that your VEX documents declare harmless. All
 images are scanned again when the documents change. Statements that are attached to an image
@@ -55,6 +56,7 @@ Findings do not affect the exit status, but a failed scan counts as a problem.` 
 	cli.OfferValuesOrFiles(cmd, "with", "grype", "trivy", "auto")
 	cmd.Flags().StringArrayVar(&f.vex, "vex", nil, "a `file` with VEX statements for the scanner, such as OpenVEX; can be repeated")
 	cmd.Flags().DurationVar(&f.every, "every", 0, "keep running, and check for due images at this `interval`, such as 10s")
+	cmd.Flags().IntVar(&f.jobs, "jobs", 1, "scan this `number` of images at a time; use one job for each free core")
 	cmd.Flags().DurationVar(&f.timeout, "timeout", scanner.DefaultTimeout, "`time` limit for downloading and scanning one image")
 	cmd.Flags().BoolVar(&f.all, "all", false, "scan every image again, even if it is not due")
 	cmd.Flags().BoolVar(&f.json, "json", false, "print a line of JSON for each image")
@@ -65,6 +67,8 @@ func (f *scanFlags) run(cmd *cobra.Command, _ []string) error {
 	switch {
 	case f.with == "":
 		return cli.Usagef("--with is required; give grype or trivy")
+	case f.jobs < 1:
+		return cli.Usagef("--jobs must be at least 1; use one job for each free core")
 	case f.timeout <= 0:
 		return cli.Usagef("--timeout must be positive, such as 15m")
 	case cmd.Flags().Changed("every") && f.every < time.Second:
@@ -94,16 +98,16 @@ func (f *scanFlags) scan(cmd *cobra.Command, c *target.Connection, tool *scanner
 	}
 	defer source.Close()
 	scanned, failed := 0, 0
-	s := &scanner.Scanner{Tool: tool, Registry: c.Client, Source: source, VEXFiles: f.vex, Timeout: f.timeout, Done: func(o scanner.Outcome) {
+	s := &scanner.Scanner{Tool: tool, Registry: c.Client, Source: source, Jobs: f.jobs, VEXFiles: f.vex, Timeout: f.timeout, Done: func(o scanner.Outcome) {
 		scanned++
 		if o.Failure != "" {
 			failed++
 		}
 		f.print(cmd.OutOrStdout(), o)
 	}}
-	s.Warn = func(warning string) { cmd.PrintErrln("warning:", warning) }
+	s.Warn = func(warning string) { cmd.PrintErrln("warning:", cli.Printable(warning)) }
 	if f.every > 0 {
-		f.repeat(cmd, s)
+		f.watch(cmd, s)
 		return nil // A signal is the normal way to end the command.
 	}
 	switch err := s.Run(cmd.Context(), f.all); {
@@ -119,39 +123,21 @@ func (f *scanFlags) scan(cmd *cobra.Command, c *target.Connection, tool *scanner
 	return nil
 }
 
-// repeat periodically scans the images that are due, and the urgent ones in between, until the
-// command is stopped. It continues after an error, and prints the error only if it differs from the
-// previous error.
-func (f *scanFlags) repeat(cmd *cobra.Command, s *scanner.Scanner) {
-	ctx, previous := cmd.Context(), ""
-	errorPause := max(f.every, scanErrorPause)
-	report := func(err error) {
+// watch scans until the command is stopped. It prints an error only if it differs from the previous
+// error.
+func (f *scanFlags) watch(cmd *cobra.Command, s *scanner.Scanner) {
+	previous := ""
+	s.Watch(cmd.Context(), f.every, func(err error) {
 		message := ""
-		if err != nil && ctx.Err() == nil {
+		if err != nil {
 			message = f.target.Explain(err).Error()
 		}
 		if message != "" && message != previous {
-			fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s; trying again every %s\n", cli.Printable(message), errorPause)
+			fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s; trying again every %s\n", cli.Printable(message), max(f.every, scanner.ErrorPause))
 		}
 		previous = message
-	}
-	for ctx.Err() == nil {
-		pause, afterFailure := f.every, time.Second // Held pulls cannot outlast scanErrorPause.
-		err := s.Run(ctx, false)
-		if err != nil {
-			pause, afterFailure = errorPause, scanErrorPause
-		}
-		report(err)
-		if err := s.Idle(ctx, pause); err != nil {
-			report(err)
-			_ = sleep.For(ctx, afterFailure)
-		}
-	}
+	})
 }
-
-// scanErrorPause is the minimum pause before a failed scan is retried. It keeps retries infrequent,
-// because each attempt may download an image.
-const scanErrorPause = 30 * time.Second
 
 func (f *scanFlags) print(out io.Writer, o scanner.Outcome) {
 	if f.json {
