@@ -19,7 +19,7 @@ func TestExampleNginxForACluster(t *testing.T) {
 	t.Parallel()
 	var cutOff, full, frozen atomic.Bool
 	front := freePort(t)
-	replace := []string{"http://127.0.0.1:5000", "http://registry", "listen 443", "listen 127.0.0.1:" + front, "proxy_read_timeout 20s", "proxy_read_timeout 2s"}
+	replace := []string{"http://127.0.0.1:5000", "http://registry", "listen 443", "listen 127.0.0.1:" + front, "proxy_read_timeout 28s", "proxy_read_timeout 2s"}
 	machines := map[string]*httptest.Server{}
 	for _, name := range []string{"reg1", "reg2", "reg3"} {
 		machines[name] = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
