@@ -93,6 +93,11 @@ func TestExceptionCommands(t *testing.T) {
 		exception(cli.StatusUsage, lead, "add", mistake)
 	}
 	exception(cli.StatusProblems, lead, "add", "prod/app:2"+terms)
+	registrytest.New(t, s.Base).As("ci", clitest.WorldPassword).Push("docker.io/library/java", registrytest.ImageFor("amd64"), "17")
+	for _, name := range []string{"java", "docker.io/java", "java:17"} {
+		require.Contains(t, exception(cli.StatusUsage, lead, "add", name+" --vulnerability CVE-2026-1234"+terms), "docker.io/library/java")
+	}
+	require.NotContains(t, exception(cli.StatusUsage, lead, "add", "other --vulnerability CVE-2026-1234"+terms), "library")
 	require.Equal(t, http.StatusForbidden, s.Pull("node", "1"))
 
 	for args, token := range map[string]string{inApp: narrow, everywhere: lead, "prod/app:1" + terms: lead, "prod/app@" + string(image.Digest) + terms: lead} {

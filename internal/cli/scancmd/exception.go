@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net/http"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -74,17 +76,44 @@ func (f *exceptionAddFlags) run(cmd *cobra.Command, args []string) error {
 		return err
 	}
 	err = target.CallAndPrint(cmd, &f.CallFlags, func(client *apiclient.Client) (*exceptions.Exception, error) {
-		target, err := f.target(cmd.Context(), client, image)
-		if err != nil {
-			return nil, err
-		}
-		request := ops.AddExceptionRequest{Rule: f.rule, Repository: image.Repository, Target: target, Reason: f.reason, Expires: lifetime.String()}
-		return apiclient.Do(cmd.Context(), client, ops.AddException, request)
+		e, err := f.add(cmd.Context(), client, image, lifetime)
+		return e, suggestOfficialName(cmd.Context(), client, image.Repository, err)
 	}, printException("%s: the rule %q tolerates %s in %s until %s\n"))
 	if err == nil && f.vulnerability != "" && !f.JSON {
 		fmt.Fprintln(cmd.ErrOrStderr(), "note: a mistyped vulnerability is accepted too; pull the image, or open its web page, to check that it is no longer refused")
 	}
 	return err
+}
+
+func (f *exceptionAddFlags) add(ctx context.Context, client *apiclient.Client, image images.ImageRef, lifetime time.Duration) (*exceptions.Exception, error) {
+	target, err := f.target(ctx, client, image)
+	if err != nil {
+		return nil, err
+	}
+	request := ops.AddExceptionRequest{Rule: f.rule, Repository: image.Repository, Target: target, Reason: f.reason, Expires: lifetime.String()}
+	return apiclient.Do(ctx, client, ops.AddException, request)
+}
+
+// officialName returns the cache's name for an official image of Docker Hub, such as
+// docker.io/library/java for java or docker.io/java. It returns "" for other names.
+func officialName(repository string) string {
+	name := strings.TrimPrefix(repository, "docker.io/")
+	if strings.ContainsAny(name, "/*") {
+		return ""
+	}
+	return "docker.io/library/" + name
+}
+
+// suggestOfficialName extends an error about a repository if the cache has it under its full name.
+func suggestOfficialName(ctx context.Context, client *apiclient.Client, repository string, err error) error {
+	official, status := officialName(repository), apiclient.Status(err)
+	if official == "" || (status != http.StatusNotFound && status != http.StatusBadRequest) {
+		return err
+	}
+	if _, missing := target.ListImages(ctx, client.Commands(), images.ImageRef{Repository: official}); missing != nil {
+		return err
+	}
+	return fmt.Errorf("%w Did you mean %s?", err, official)
 }
 
 // parseImage parses the argument that names an image, or the repository for a vulnerability.
@@ -99,7 +128,11 @@ func (f *exceptionAddFlags) parseImage(argument string) (image images.ImageRef, 
 	case isRepository && f.vulnerability == "":
 		return image, cli.Usagef("name an image with its tag or digest, or add --vulnerability")
 	case !isRepository && f.vulnerability != "":
-		return image, cli.Usagef("an exception for a vulnerability covers all images of a repository; give only %s", image.Repository)
+		name := image.Repository
+		if official := officialName(name); official != "" {
+			name += ", or " + official + " for a cached official image"
+		}
+		return image, cli.Usagef("an exception for a vulnerability covers all images of a repository; give only %s", name)
 	}
 	return image, nil
 }
