@@ -5,8 +5,14 @@
 #
 # The image serves only with logins, which "init" sets up, or with REGISTRY_AUTH=none.
 #
-# tools/dist/image.go defines the same image, and TestCompose in e2e compares the two.
+# The target "scanner" adds the program to the official image of Grype or Trivy, and runs "scan":
+#
+#   docker build --target scanner -t elliptics-registry-scanner .
+#   docker build --target scanner --build-arg SCANNER_IMAGE=docker.io/aquasec/trivy:0.70.0 -t elliptics-registry-scanner .
+#
+# tools/dist/image.go defines the same server image, and TestCompose in e2e compares the two.
 ARG GO_IMAGE=docker.io/library/golang:1.27
+ARG SCANNER_IMAGE=docker.io/anchore/grype:v0.110.0
 
 FROM $GO_IMAGE AS build
 WORKDIR /src
@@ -34,7 +40,7 @@ RUN mkdir -p etc/elliptics-registry tmp var/lib/elliptics-registry var/lib/ellip
  && printf '%s\n' root:x:0:0:root:/:/sbin/nologin elliptics-registry:x:65532:65532::/var/lib/elliptics-registry:/sbin/nologin >etc/passwd \
  && printf '%s\n' root:x:0: elliptics-registry:x:65532: >etc/group
 
-FROM scratch
+FROM scratch AS server
 COPY --from=build /image /
 USER 65532:65532
 ENV PATH=/usr/bin
@@ -46,3 +52,16 @@ HEALTHCHECK --interval=30s --timeout=15s --start-period=30s --retries=3 \
   CMD ["/usr/bin/elliptics-registry", "health", "--config", "/etc/elliptics-registry/config.yml"]
 ENTRYPOINT ["/usr/bin/elliptics-registry"]
 CMD ["serve", "--config", "/etc/elliptics-registry/config.yml", "--remember", "/var/lib/elliptics-registry-known/registry"]
+
+FROM $SCANNER_IMAGE AS scanner
+COPY --from=server /usr /usr
+# This empty directory gets the scanner's database, and the images that are being scanned.
+COPY --from=server --chown=65532:65532 /tmp /var/cache/elliptics-registry-scan
+USER 65532:65532
+# Grype's image has its program in the root directory.
+ENV PATH=/usr/local/bin:/usr/bin:/bin:/ HOME=/var/cache/elliptics-registry-scan TMPDIR=/var/cache/elliptics-registry-scan
+ENTRYPOINT ["/usr/bin/elliptics-registry"]
+CMD ["scan", "--help"]
+
+# The last stage is the default target.
+FROM server

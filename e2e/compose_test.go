@@ -156,7 +156,7 @@ func TestCompose(t *testing.T) {
 	c.goesLive()
 	c.editsConfiguration()
 	c.keepsPrivateFiles()
-	c.addsProgramToScanner()
+	c.buildsScanner()
 	c.equalsRelease()
 }
 
@@ -258,12 +258,22 @@ func (c *clone) keepsPrivateFiles() {
 	}
 }
 
-// addsProgramToScanner builds the Dockerfile of the Kubernetes guide, with a stand-in for Trivy's
-// image.
-func (c *clone) addsProgramToScanner() {
-	helloImage(c.t, c.docker, "aquasec/trivy", 1)
-	out := c.run(`docker tag `+composeImage+` acme/elliptics-registry:1.0
-docker build -t scanner - <<<"$1"
-docker run --rm --entrypoint elliptics-registry scanner scan --help`, markedBlock(c.t, "guide/10-kubernetes.md", "scanner image"))
-	require.Contains(c.t, out, "Scan the images")
+// buildsScanner builds the image of the profile "scanner", and scans with it. The base has the real
+// Grype at the same path as the official image, and a database.
+func (c *clone) buildsScanner() {
+	t := c.t
+	root := t.TempDir()
+	env := scannerDatabases["grype"](t, filepath.Join(root, "database"))
+	c.run(`cp "$1" "$2/grype"; cp -L --parents /lib*/ld-linux* "$2" # conda-forge's build needs the loader.
+chmod -R a+rwX "$2"; tar -C "$2" -c . | docker import - local-grype
+SCANNER_IMAGE=local-grype docker compose --profile scanner build scanner`, program(t, "grype"), root)
+
+	p := serve(t, "--data", t.TempDir())
+	p.api(t).Push("app", registrytest.ImageFor(runtime.GOARCH, registrytest.Layer(npmLayer(t, "lodash", "4.17.4"))), "1")
+	var variables []string
+	for _, variable := range env {
+		variables = append(variables, "--env", strings.Replace(variable, root, "", 1))
+	}
+	out := c.run(`docker run --rm --network host --cap-drop ALL "$@" elliptics-registry-scanner scan `+p.url("")+" --with auto --jobs 2", variables...)
+	require.Contains(t, out, "1 package, 1 critical")
 }

@@ -52,6 +52,18 @@ jobs:
         run: |
           echo "$PASSWORD" | docker login "$REGISTRY" --username "$USERNAME" --password-stdin
           tools/publish.sh "$TAG" "$REGISTRY/${REPOSITORY,,}" >> "$GITHUB_OUTPUT"
+      - name: Build and push the scanners' images
+        env:
+          IMAGE: ${{ steps.push.outputs.image }}
+          DIGEST: ${{ steps.push.outputs.digest }}
+        run: |
+          docker buildx create --use
+          for base in docker.io/anchore/grype:v0.110.0 docker.io/aquasec/trivy:0.70.0; do
+            tool=$(basename "${base%:*}")
+            # The published image replaces the stage "server", so that both have the same program.
+            docker buildx build --target scanner --build-arg "SCANNER_IMAGE=$base" --build-context "server=docker-image://$IMAGE@$DIGEST" \
+              --platform linux/amd64,linux/arm64 --tag "$IMAGE:${TAG#v}-$tool" --push .
+          done
       - name: Attest the provenance of the image
         uses: actions/attest@1e69f48acb82d1966a394da916b4c1698aa569d6 # v4.2.2
         with:

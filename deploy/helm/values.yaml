@@ -141,8 +141,9 @@ probe:
 # A pod that scans images for vulnerabilities: docs/guide/08-scan-and-sign.md. It needs url.
 scanner:
   enabled: false
-  image: "" # your image with elliptics-registry and the scanner in its PATH
+  image: "" # default: the registry's image with the suffix -grype or -trivy
   with: grype # or trivy
+  jobs: 1 # the images that are scanned at a time; more than one raises the default requests to 1 core and 512Mi for each
   existingSecret: "" # a Secret whose key token holds the output of "token create --for robot:scanner --actions scan"
   env: [] # for the scanner, such as [{name: GRYPE_DB_AUTO_UPDATE, value: "false"}]
   resources:

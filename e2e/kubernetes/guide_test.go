@@ -97,8 +97,7 @@ func TestGuide(t *testing.T) {
 		l.run("kubectl delete pvc data-registry-1 data-registry-2")
 	})
 	l.restoreBackup()
-	delete(s.blocks, "render")        // TestRenderedManifests runs it.
-	delete(s.blocks, "scanner image") // TestCompose in e2e builds it.
+	delete(s.blocks, "render") // TestRenderedManifests runs it.
 	for _, name := range identityBlocks {
 		delete(s.blocks, name)
 	}

@@ -563,6 +563,24 @@ func TestChartScanner(t *testing.T) {
 	}
 }
 
+func TestChartScannerJobs(t *testing.T) {
+	for values, want := range map[string]struct{ requests, lastArgs string }{
+		"jobs: 1":  {"100m 512Mi", "/etc/scanner/token"},
+		"jobs: 4":  {"4 2Gi", "--jobs 4"},
+		"jobs: 16": {"16 4Gi", "--jobs 16"},
+		"jobs: 4, resources: {requests: {cpu: 2}, limits: {memory: 1Gi}}": {"2 512Mi", "--jobs 4"},
+	} {
+		m := render(t, "{url: 'https://a.example', image: {tag: '1.0'}, scanner: {enabled: true, existingSecret: token, "+values+"}}")
+		c := m.pod(t, "scanner").Spec.Containers[0]
+		if got := c.Resources.Requests.Cpu().String() + " " + c.Resources.Requests.Memory().String(); got != want.requests {
+			t.Errorf("%s: the requests are %s", values, got)
+		}
+		if !strings.HasSuffix(strings.Join(c.Args, " "), want.lastArgs) || !strings.HasSuffix(c.Image, ":1.0-grype") {
+			t.Errorf("%s: the scanner runs %v in %s", values, c.Args, c.Image)
+		}
+	}
+}
+
 func TestChartExistingClaim(t *testing.T) {
 	m := render(t, "{persistence: {existingClaim: old}}")
 	equal(t, "claims", claims(m.pod(t, "registry")), map[string]string{"data": "old"})
