@@ -23,6 +23,7 @@ type sample struct {
 	CPU           float64 // CPU time of the server, in seconds
 	Peak          int64   // peak RSS of the server, in bytes
 	Read, Written uint64  // bytes that the server read and wrote, on files and sockets
+	Requests      int64   `json:",omitempty"` // requests to the storage, if relays count them
 }
 
 // measurement holds all samples of one benchmark row on one registry.
@@ -129,7 +130,7 @@ func (c *comparison) measureRow(ctx context.Context, s *server, row load.Row) (s
 	defer client.Close()
 	bench := load.Bench{Client: client, Scale: c.scale, Unique: unique(), Meter: u}
 	result, err := bench.Run(limited, row)
-	got := sample{Result: result, CPU: u.after.cpu - u.before.cpu, Peak: u.after.peak,
+	got := sample{Result: result, CPU: u.after.cpu - u.before.cpu, Peak: u.after.peak, Requests: u.after.requests - u.before.requests,
 		Read: u.after.read - u.before.read, Written: u.after.written - u.before.written}
 	if err != nil {
 		got.Error = err.Error()

@@ -43,13 +43,14 @@ func main() {
 // options are the values of the flags.
 type options struct {
 	ours, old, distribution, fixture               string // absolute paths of programs
+	driver, minio                                  string // absolute paths of programs
 	rows, servers, dir, json, store, cache, bucket string
 	cgroup, builds, shape                          string
 	rounds, groups, cluster                        int
 	pushes, images, nodes, slow, teams             int
 	sizes                                          []int
 	counts                                         float64
-	reuse, login, nat, tls, pulls                  bool
+	reuse, login, nat, tls, pulls, requests        bool
 	settle, limit, period                          time.Duration
 	size, layer, rate                              byteSize
 	others                                         others
@@ -67,6 +68,8 @@ func (o *options) allFlags() *flag.FlagSet {
 	}
 	program(&o.ours, "ours", "elliptics-registry `program` to measure (default: built from this repository)")
 	program(&o.distribution, "distribution", "CNCF Distribution `program` to measure (default: built from ./distribution)")
+	program(&o.driver, "driver", "Distribution `program` with this project's driver (default: built from examples/distribution)")
+	program(&o.minio, "minio", "MinIO `program` (default: minio on the PATH)")
 	program(&o.fixture, "fixture", "`program` that fills the store and serves the bucket (default: built from ../fixture)")
 	program(&o.old, "old", "also measures this older `program`")
 	f.Func("zot", "also measures this zot `program`", o.others.addZot)
@@ -74,11 +77,12 @@ func (o *options) allFlags() *flag.FlagSet {
 	f.IntVar(&o.groups, "groups", 1, "measures this registry with this `number` of groups, each in a node process")
 	f.IntVar(&o.cluster, "cluster", 0, "measures this registry as a cluster of this `number` of members")
 	f.StringVar(&o.servers, "servers", "", "only registries whose name matches this `regexp`: "+
-		"elliptics, elliptics-N, leader, member (any other machine of a cluster), filesystem, memory, zot, or a name of -url")
+		"elliptics, elliptics-N, leader, member (any other machine of a cluster), filesystem, s3, driver, driver-N, memory, zot, or a name of -url")
 	f.StringVar(&o.rows, "rows", "", "only rows whose key matches this `regexp`; see load/rows.go, or the command's source file")
 	f.IntVar(&o.rounds, "rounds", 3, "rounds of each measurement; the median counts")
 	f.DurationVar(&o.limit, "limit", 9*time.Minute, "`time` for all rounds")
 	f.BoolVar(&o.reuse, "reuse", false, "start each registry only once, and run all rows on its growing store; much faster with -cluster")
+	f.BoolVar(&o.requests, "requests", false, "also counts the drivers' requests to their storage, in relays that lower the rates")
 	f.BoolVar(&o.tls, "tls", false, "the registries serve HTTP/1.1 over TLS")
 	f.Var(&o.size, "size", "`size` of a large blob, in bytes or with KiB, MiB or GiB")
 	f.Var(&o.layer, "layer", "`size` of the layer of each image")

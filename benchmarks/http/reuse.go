@@ -27,7 +27,7 @@ func reuse(kinds []kind, dir string) (reused []kind, stop func() error) {
 				}
 				started[i] = s
 			}
-			return &server{url: started[i].url, processes: started[i].processes, shared: true}, nil
+			return &server{url: started[i].url, processes: started[i].processes, relays: started[i].relays, shared: true}, nil
 		}})
 	}
 	return reused, func() (err error) {

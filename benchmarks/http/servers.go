@@ -59,6 +59,7 @@ type server struct {
 	program   string                                // the executable if the function ours has started the registry, and otherwise ""
 	config    string                                // the configuration file of the process that serves url
 	processes []*process                            // empty if this program has not started the registry
+	relays    []*relay                              // count the requests to the storage; usually empty
 	term      func(context.Context) (uint64, error) // returns the Raft term; nil without a cluster
 	// shared is true if several measurements reuse the processes, so that the method stop leaves
 	// them running. See the function reuse.
@@ -129,14 +130,18 @@ func (s *server) startNode(with setup, binary, group string) (string, error) {
 }
 
 // distribution describes how to start CNCF Distribution with its unmodified filesystem driver.
-// Tracing is off and blob descriptors are cached in memory, as in Distribution's official container
-// image.
 func distribution(binary string) kind {
 	return kind{"filesystem", func(ctx context.Context, with setup) (*server, error) {
 		s := &server{}
-		storage := "filesystem:\n    rootdirectory: " + filepath.Join(with.dir, "data") + "\n  cache: {blobdescriptor: inmemory}\n"
-		return s, s.serve(ctx, with, storage, []string{"OTEL_TRACES_EXPORTER=none"}, binary, "serve")
+		return s, s.serveDistribution(ctx, with, "filesystem:\n    rootdirectory: "+filepath.Join(with.dir, "data")+"\n", binary)
 	}}
+}
+
+// serveDistribution starts Distribution with the given section for its driver. Tracing is off and
+// blob descriptors are cached in memory, as in Distribution's official container image.
+func (s *server) serveDistribution(ctx context.Context, with setup, storage, binary string) error {
+	env := []string{"OTEL_TRACES_EXPORTER=none", "AWS_EC2_METADATA_DISABLED=true"}
+	return s.serve(ctx, with, storage+"  cache: {blobdescriptor: inmemory}\n", env, binary, "serve")
 }
 
 // zot describes how to start the zot registry with local storage. For a fair comparison, zot is
@@ -315,7 +320,11 @@ func (s *server) stop() error {
 	for i := len(s.processes) - 1; i >= 0; i-- {
 		errs = append(errs, s.processes[i].stop())
 	}
+	for _, r := range s.relays {
+		errs = append(errs, r.listener.Close())
+	}
 	s.processes = nil
+	s.relays = nil
 	return errors.Join(errs...)
 }
 

@@ -15,6 +15,7 @@ type table struct {
 	baseline string   // the registry that the others are compared with; "" for no comparison
 	rows     []load.Row
 	of       map[[2]string]measurement // the measurements, keyed by row and registry name
+	counted  []string                  // the registries whose requests to the storage were counted
 	notes    []string
 }
 
@@ -25,6 +26,9 @@ func newTable(servers []string, baseline string, rows []load.Row, all []measurem
 	}
 	for _, m := range all {
 		t.of[[2]string{m.Row, m.Server}] = m
+		if median(m.values(storageRequests)) > 0 && !slices.Contains(t.counted, m.Server) {
+			t.counted = append(t.counted, m.Server)
+		}
 	}
 	return t
 }
@@ -52,6 +56,9 @@ func rate(s sample) float64 { return s.Rate }
 
 // cpu returns the server's CPU time per operation, in milliseconds.
 func cpu(s sample) float64 { return s.CPU / s.Ops * 1000 }
+
+// storageRequests returns the requests to the storage per operation.
+func storageRequests(s sample) float64 { return float64(s.Requests) / s.Ops }
 
 func peak(s sample) float64 { return float64(s.Peak) / (1 << 20) }
 
@@ -137,6 +144,9 @@ func (t *table) print(w io.Writer) {
 	for _, s := range t.servers {
 		head = append(head, s+", MiB")
 	}
+	for _, s := range t.counted {
+		head = append(head, s+", requests")
+	}
 	printHead(w, "", head)
 	for _, row := range t.rows {
 		cells := []string{row.Title + ", " + row.Unit}
@@ -154,6 +164,9 @@ func (t *table) print(w io.Writer) {
 		}
 		for _, s := range t.servers {
 			cells = append(cells, number(median(t.of[[2]string{row.Key, s}].values(peak))))
+		}
+		for _, s := range t.counted {
+			cells = append(cells, number(median(t.of[[2]string{row.Key, s}].values(storageRequests))))
 		}
 		printRow(w, cells)
 	}

@@ -22,6 +22,7 @@ type usage struct {
 type counters struct {
 	cpu           float64 // seconds of user and system time
 	read, written uint64  // bytes read and written, on files and sockets
+	requests      int64   // requests to the storage, if relays count them
 	resident      int64   // current RSS, in bytes
 	peak          int64   // peak RSS, in bytes
 }
@@ -53,6 +54,9 @@ func (s *server) counters() (sum counters, err error) {
 		sum.written += c.written
 		sum.resident += c.resident
 		sum.peak = max(sum.peak, c.peak)
+	}
+	for _, r := range s.relays {
+		sum.requests += r.requests.Load()
 	}
 	return sum, err
 }

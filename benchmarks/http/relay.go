@@ -1,0 +1,74 @@
+package main
+
+import (
+	"bufio"
+	"encoding/binary"
+	"io"
+	"net"
+	"net/http"
+	"sync/atomic"
+)
+
+// relay forwards TCP connections to a storage server, and counts the requests in them.
+type relay struct {
+	listener net.Listener
+	requests atomic.Int64
+}
+
+// skipRequest reads one request of a protocol.
+type skipRequest func(*bufio.Reader) error
+
+func skipHTTPRequest(r *bufio.Reader) error {
+	request, err := http.ReadRequest(r)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(io.Discard, request.Body)
+	return err
+}
+
+// skipEllipticsRequest reads a header, which ends with the size of the payload, and the payload.
+func skipEllipticsRequest(r *bufio.Reader) error {
+	var header [120]byte
+	if _, err := io.ReadFull(r, header[:]); err != nil {
+		return err
+	}
+	_, err := r.Discard(int(binary.LittleEndian.Uint64(header[112:])))
+	return err
+}
+
+// startRelay starts a relay, which accepts connections until its listener is closed.
+func startRelay(target string, skip skipRequest) (*relay, error) {
+	listener, err := net.Listen("tcp4", "127.0.0.1:0")
+	if err != nil {
+		return nil, err
+	}
+	r := &relay{listener: listener}
+	go func() {
+		for {
+			client, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			go r.forward(client, target, skip)
+		}
+	}()
+	return r, nil
+}
+
+func (r *relay) forward(client net.Conn, target string, skip skipRequest) {
+	defer client.Close()
+	server, err := net.Dial("tcp4", target)
+	if err != nil {
+		return
+	}
+	defer server.Close()
+	go func() {
+		defer client.Close()
+		_, _ = io.Copy(client, server)
+	}()
+	sent := bufio.NewReaderSize(io.TeeReader(client, server), 256<<10)
+	for skip(sent) == nil {
+		r.requests.Add(1)
+	}
+}

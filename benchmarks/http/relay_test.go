@@ -1,0 +1,48 @@
+package main
+
+import (
+	"bytes"
+	"encoding/binary"
+	"io"
+	"net"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestRelayForwardsAndCountsRequests(t *testing.T) {
+	payload := bytes.Repeat([]byte("GET / HTTP/1.1\r\n\r\n"), 20_000)
+	header := binary.LittleEndian.AppendUint64(make([]byte, 112), uint64(len(payload)))
+	for name, c := range map[string]struct {
+		skip    skipRequest
+		request string
+	}{
+		"HTTP":      {skipHTTPRequest, "PUT /a HTTP/1.1\r\nHost: b\r\nContent-Length: 360000\r\n\r\n" + string(payload)},
+		"Elliptics": {skipEllipticsRequest, string(header) + string(payload)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			target, err := net.Listen("tcp4", "127.0.0.1:0")
+			require.NoError(t, err)
+			defer target.Close()
+			r, err := startRelay(target.Addr().String(), c.skip)
+			require.NoError(t, err)
+			defer r.listener.Close()
+
+			sent := strings.Repeat(c.request, 3)
+			client, err := net.Dial("tcp4", r.listener.Addr().String())
+			require.NoError(t, err)
+			go func() {
+				defer client.Close()
+				_, _ = io.WriteString(client, sent)
+			}()
+			server, err := target.Accept()
+			require.NoError(t, err)
+			defer server.Close()
+			received, err := io.ReadAll(server)
+			require.NoError(t, err)
+			require.True(t, sent == string(received), "the relay has changed the requests")
+			require.EqualValues(t, 3, r.requests.Load())
+		})
+	}
+}
