@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -58,9 +59,10 @@ func (p *manualPage) save(language, path string) {
 // run runs the commands of the next code block in dir. If the block shows output, the commands must
 // print that output. A command that ends with & keeps running until the test ends. For such a
 // command, the method waits until a line of output matches readyPattern.
-func (p *manualPage) run(dir string, env []string, readyPattern *regexp.Regexp) {
+func (p *manualPage) run(dir string, env []string, readyPattern *regexp.Regexp) blockResult {
 	p.t.Helper()
-	var got, want string
+	var got blockResult
+	var want string
 	for line := range strings.Lines(p.next("console")) {
 		script, isCommand := strings.CutPrefix(line, "$ ")
 		if !isCommand {
@@ -75,17 +77,34 @@ func (p *manualPage) run(dir string, env []string, readyPattern *regexp.Regexp) 
 		cmd.Dir = dir
 		cmd.Env = append(append(os.Environ(), env...), "PATH="+bin+":"+os.Getenv("PATH"))
 		if inBackground {
-			_, err := launch(p.t, readyPattern, cmd)
+			started, err := launch(p.t, readyPattern, cmd)
 			require.NoError(p.t, err)
+			got.processes = append(got.processes, started)
 			continue
 		}
 		out, err := cmd.CombinedOutput()
 		require.NoError(p.t, err, "%s%s", line, out)
-		got += string(out)
+		got.output += string(out)
 	}
 	if want != "" {
-		require.Equal(p.t, want, got)
+		require.Equal(p.t, want, got.output)
 	}
+	return got
+}
+
+// blockResult is the result of manualPage.run.
+type blockResult struct {
+	output    string     // of the commands that have ended
+	processes []*process // the commands that keep running
+}
+
+// moduleBesideClone returns an empty directory next to a link to this repository.
+func moduleBesideClone(t *testing.T) string {
+	clone, err := filepath.Abs("..")
+	require.NoError(t, err)
+	dir := t.TempDir()
+	require.NoError(t, os.Symlink(clone, filepath.Join(dir, "elliptics-registry")))
+	return filepath.Join(dir, "module")
 }
 
 // Every file and command of docs/elliptics/driver.md works as printed, with other ports. The
@@ -95,7 +114,7 @@ func TestEllipticsPage(t *testing.T) {
 	t.Parallel()
 	var replace []string
 	ports := make(map[string]string)
-	for _, printed := range []string{":1025", ":1026", ":1027", ":5000", ":5001"} {
+	for _, printed := range []string{":1025", ":1026", ":1027", ":5000"} {
 		ports[printed] = ":" + freePort(t)
 		replace = append(replace, printed, ports[printed])
 	}
@@ -120,18 +139,10 @@ func TestEllipticsPage(t *testing.T) {
 	require.Contains(t, filetest.Read(t, filepath.Join(dir, "elliptics.log")), "connected to an elliptics node")
 	page.run(dir, nil, nil) // convert-config
 
-	clone, err := filepath.Abs("..")
-	require.NoError(t, err)
-	require.NoError(t, os.Symlink(clone, filepath.Join(dir, "elliptics-registry")))
-	module := filepath.Join(dir, "module")
+	module := moduleBesideClone(t)
 	page.save("go", filepath.Join(module, "main.go"))
-	page.run(module, nil, nil)
-	page.save("yaml", filepath.Join(module, "distribution.yml"))
-	page.run(module, nil, regexp.MustCompile(`listening on (\S+)`))
-	pushAndPull("localhost" + ports[":5001"])
-
-	page.save("go", filepath.Join(module, "hello", "main.go"))
-	page.run(module, nil, nil)
+	page.run(module, nil, nil) // go mod
+	page.run(module, nil, nil) // go run
 
 	ioserv, err := os.ReadFile("../examples/ioserv/ioserv.json")
 	require.NoError(t, err)
@@ -139,8 +150,34 @@ func TestEllipticsPage(t *testing.T) {
 	require.Empty(t, page.blocks, "the page has blocks that this test does not run")
 }
 
+// Every file and command of docs/elliptics/distribution.md works as printed, with other ports, from
+// the first push until the image's chunks have left the nodes.
+func TestDistributionPage(t *testing.T) {
+	t.Parallel()
+	replace := []string{":5001", ":" + freePort(t), "image.tar", imageTar(t)}
+	for i, printed := range []string{"127.0.0.1:1025", "127.0.0.1:1026", "127.0.0.1:1027"} {
+		n := runNode(t, "--group", strconv.Itoa(i+1), "--data", t.TempDir(), "--listen", "127.0.0.1:0")
+		replace = append(replace, printed, strings.TrimSuffix(n.addr, ":2"))
+	}
+	page := readManualPage(t, "docs/elliptics/distribution.md", replace...)
+	module := moduleBesideClone(t)
+	page.save("go", filepath.Join(module, "main.go"))
+	page.run(module, nil, nil) // go build
+	page.save("yaml", filepath.Join(module, "distribution.yml"))
+	registry := page.run(module, nil, regexp.MustCompile(`listening on ([\d.:]+)`)).processes[0]
+	page.run(module, nil, nil) // skopeo copy
+	must(t, nil, "skopeo", "copy", "--src-tls-verify=false", "docker://"+registry.addr+"/my-image:1", "dir:"+t.TempDir())
+	page.run(module, nil, nil) // skopeo delete
+	registry.stop()
+
+	require.Contains(t, page.run(module, nil, nil).output, "0 blobs marked, 3 blobs and 0 manifests eligible for deletion")
+	require.Contains(t, page.run(module, nil, nil).output, "removed 2 chunks")
+	require.Equal(t, 2, strings.Count(page.run(module, nil, nil).output, "nothing found"), "fsck and scrub")
+	require.Empty(t, page.blocks, "the page has blocks that this test does not run")
+}
+
 // The README's configuration stores images in all three groups, and the README's Go import line is
-// the same as in the code that TestEllipticsPage compiles.
+// the same as in the code that TestDistributionPage compiles.
 func TestEllipticsInReadme(t *testing.T) {
 	t.Parallel()
 	var nodes []*process
@@ -159,7 +196,7 @@ func TestEllipticsInReadme(t *testing.T) {
 	nodes[0].kill()
 	must(t, nil, "skopeo", "copy", "--src-tls-verify=false", image, "dir:"+t.TempDir())
 
-	page := readManualPage(t, "docs/elliptics/driver.md")
+	page := readManualPage(t, "docs/elliptics/distribution.md")
 	page.skipTo("go")
 	require.Contains(t, page.next("go"), strings.TrimPrefix(readme.next("go"), "import "))
 }

@@ -1,6 +1,5 @@
 # An unmodified Distribution registry on an Elliptics cluster.
-# docs/elliptics/driver.md describes the keys of storage.elliptics; only
-# elliptics-registry supports embedded and sync.
+# docs/elliptics/distribution.md has a configuration for production.
 version: 0.1
 log:
   level: warn

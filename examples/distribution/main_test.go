@@ -107,7 +107,7 @@ func TestTokenLoginsAreLinked(t *testing.T) {
 func TestManualShowsThisProgram(t *testing.T) {
 	source, err := os.ReadFile("main.go")
 	require.NoError(t, err)
-	manual, err := os.ReadFile("../../docs/elliptics/driver.md")
+	manual, err := os.ReadFile("../../docs/elliptics/distribution.md")
 	require.NoError(t, err)
 	_, program, _ := strings.Cut(string(source), "\npackage main\n")
 	require.Contains(t, string(manual), "```go\npackage main\n"+program+"```")
