@@ -101,7 +101,7 @@ func (d *fileDriver) putUploadFile(ctx context.Context, path string, u distpath.
 		}
 		// The registry stores a hash state once more after it has closed the upload's data file.
 		upload, err := d.lookupUpload(ctx, u.Session)
-		if errors.Is(err, driverfs.ErrNotExist) || err == nil && !upload.Info().Open {
+		if errors.Is(err, driverfs.ErrNotExist) || (err == nil && !upload.Info().Open) {
 			return nil
 		}
 		if err != nil {
