@@ -188,6 +188,7 @@ func (p *put) check(ctx context.Context, references []db.Reference, announced bo
 			return nil, nil, fmt.Errorf("%w: layer %s is not here, and its URLs are not allowed by validation.manifests.urls.allow", db.ErrManifestInvalid, r.Digest)
 		default:
 			missing.Digests = append(missing.Digests, r.Digest)
+			missing.HasPlatform = missing.HasPlatform || r.Child
 		}
 	}
 	if len(missing.Digests) > 0 {

@@ -52,7 +52,10 @@ func (e *OffsetError) Error() string {
 
 // MissingError means that a manifest refers to blobs or children that the repository does not have.
 // The OCI specification requires one MANIFEST_BLOB_UNKNOWN error for each missing digest.
-type MissingError struct{ Digests []digest.Digest }
+type MissingError struct {
+	Digests     []digest.Digest
+	HasPlatform bool // one of them is a platform of an index
+}
 
 func (e *MissingError) Error() string {
 	return fmt.Sprintf("manifest refers to %d blobs or manifests missing in this repository, first %s", len(e.Digests), e.Digests[0])

@@ -48,6 +48,23 @@ func (r *running) events(query string) (list []string) {
 
 func (r *running) trailDir() string { return filepath.Join(r.Storage().Parameters.Embedded, "audit") }
 
+// Clients check a tag before they move it, which is not a pull of its old image.
+func TestPusherIsMarkedUntilItPulls(t *testing.T) {
+	t.Parallel()
+	clocktest.AvoidMidnight()
+	r := trailConfig(t).start(t)
+	clientAs(t, r.url, "lea").Push("app", registrytest.Image("old"), "1")
+	var issued struct{ Token string }
+	as(t, "lea").GetJSON(r.url+"/v2/token?scope=repository:app:pull,push", &issued)
+	for _, method := range []string{"HEAD", "GET"} {
+		anonymous(t).Expect(http.StatusOK, method, r.url+"/v2/app/manifests/1", nil, "Authorization", "Bearer "+issued.Token)
+		var v web.PulledBy
+		as(t, "lea").GetJSON(r.url+"/ui/pulled/app:1", &v)
+		require.Len(t, v.Pullers, 1)
+		require.Equal(t, method == "HEAD", v.Pullers[0].PushCheck)
+	}
+}
+
 func TestPulledBy(t *testing.T) {
 	t.Parallel()
 	clocktest.AvoidMidnight()

@@ -31,7 +31,7 @@ test("selected tags are copied with and without JavaScript", async (t) => {
       await page.getByText(`finished ${done} of 3`).waitFor();
       await page.getByRole("button", { name: "Continue" }).click();
     }
-    await page.getByRole("heading", { name: `Copied 3 tags to ${destination}` }).waitFor();
+    await page.getByText(`Copied 3 tags to ${destination}`).waitFor();
     await check();
 
     const { tags } = await (await fetch(`${registry.url}/v2/${destination}/tags/list`)).json();
@@ -63,6 +63,6 @@ policy:
   await page.getByRole("status").getByText("has not been scanned yet").waitFor();
   await page.waitForRequest(/\/ui\/copy$/); // the script checks again
   await page.getByRole("button", { name: "Move the tag anyway" }).click();
-  await page.getByText("not served", { exact: true }).waitFor();
+  await page.getByText("stable: not served").waitFor();
   await accessible(page);
 });

@@ -278,7 +278,7 @@ policy: {quotas: [{name: shop, prefix: shop, bytes: 750KB}]}
   await page.getByText("Deleted 6 untagged images.").waitFor();
   await page.getByRole("link", { name: "Free space" }).click();
   await page.getByRole("button", { name: "Remove permanently" }).click();
-  await page.getByRole("heading", { name: "Space was freed" }).waitFor();
+  await page.getByText(/Removed [1-9]\d* manifests? and/).waitFor();
   await push(7);
 });
 

@@ -131,11 +131,11 @@ func teamListCommand() *cobra.Command {
 	var flags target.CallFlags
 	var asYAML bool
 	cmd := &cobra.Command{
-		Use:         "list URL",
+		Use:         "list URL [TEAM]",
 		Short:       "List your teams with their members; administrators see all teams",
-		Args:        cobra.NoArgs,
+		Args:        cobra.MaximumNArgs(1),
 		Annotations: cli.ReadOnly(),
-		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
+		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			printList := printTeams
 			if asYAML {
 				printList = func(w io.Writer, list apiclient.TeamList) error { return teamfile.Write(w, list.Teams) }
@@ -145,6 +145,9 @@ func teamListCommand() *cobra.Command {
 			}
 			return target.CallAndPrint(cmd, &flags, func(client *apiclient.Client) (apiclient.TeamList, error) {
 				list, notices, err := client.Teams(cmd.Context())
+				if err == nil && len(args) == 1 {
+					list, err = onlyTeam(list, args[0])
+				}
 				warnOfEach(cmd, slices.Concat(notices, inactiveRoles(list)))
 				return list, err
 			}, printList)
@@ -153,6 +156,16 @@ func teamListCommand() *cobra.Command {
 	cmd.Flags().BoolVar(&asYAML, "yaml", false, `print a file for "team apply"`)
 	flags.Add(cmd)
 	return cmd
+}
+
+func onlyTeam(list apiclient.TeamList, name string) (apiclient.TeamList, error) {
+	for i, t := range list.Teams {
+		if t.Name == name {
+			list.Teams = list.Teams[i : i+1]
+			return list, nil
+		}
+	}
+	return apiclient.TeamList{}, cli.ProblemsError{Err: fmt.Errorf(`there is no team %q that you may see; "team list" shows yours`, name)}
 }
 
 // inactiveRoles describes the listed roles that grant nothing.

@@ -244,7 +244,9 @@ func whyUnmatched(pattern, part, noun string) string {
 		return "it is one pattern; write several as a list, such as [a, b]"
 	case part == "!":
 		return "exclusions are not supported; write patterns for the names to match, or use the key except if the rule has one"
-	case strings.Contains("^$+()|", part):
+	case part == "+":
+		return notRegular + `, and no name contains "+", which Helm stores as "_"`
+	case strings.Contains("^$()|", part):
 		return notRegular + ", as in v1.*"
 	case noun == "repository" && lower != part && strings.Contains(letters, lower):
 		return "repository names are in lower case; write " + strings.ToLower(pattern)

@@ -106,6 +106,7 @@ type Record struct {
 	Exception  *exceptions.Exception `json:"exception,omitempty"`
 	BuildCache bool                  `json:"build_cache,omitempty"` // the pushed manifest is a build cache
 	Scanner    bool                  `json:"scanner,omitempty"`     // the pull was a scan by a client with the scan permission
+	PushCheck  bool                  `json:"push_check,omitempty"`  // the pull was a HEAD request whose token also asked for push
 	Dropped    int                   `json:"dropped,omitempty"`     // the number of records that a gap in the trail stands for
 }
 

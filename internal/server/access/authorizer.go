@@ -376,6 +376,7 @@ func (a *Authorizer) Authorize(r *http.Request, access []api.Access) (api.Grant,
 	}
 	if isForRepository(access) && strings.Contains(r.URL.Path, "/manifests/") && !s.inProcess {
 		_, grant.Pusher = a.May(s.Identity, cmp.Or(access[0].FullName, access[0].Name), policy.Push)
+		grant.PushCheck = isPushCheck(r, s, access[0])
 	}
 	if r.Method == http.MethodPut || r.Method == http.MethodDelete {
 		_, grant.Admin = a.May(s.Identity, "", policy.Admin)
@@ -508,12 +509,16 @@ func requestedTags(r *http.Request) []string {
 	return []string{reference}
 }
 
-// intendedAction returns the action of a denied request for the audit log. A push begins with HEAD
-// requests, which differ from those of a pull only in the scope that the client has asked for.
+// isPushCheck reports whether a request is one of the HEAD requests with which a push begins. They
+// differ from those of a pull only in the scope that the client has asked for.
+func isPushCheck(r *http.Request, s authentication, want api.Access) bool {
+	want.Action = Push
+	return r.Method == http.MethodHead && covers(s.scopes, want)
+}
+
+// intendedAction returns the action of a denied request for the audit log.
 func intendedAction(r *http.Request, s authentication, want api.Access) string {
-	push := want
-	push.Action = Push
-	if r.Method == http.MethodHead && covers(s.scopes, push) {
+	if isPushCheck(r, s, want) {
 		return Push
 	}
 	return want.Action

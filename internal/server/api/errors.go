@@ -126,9 +126,13 @@ func (c *call) problem(err error) *Problem {
 		return c.failure(failure)
 	case errors.As(err, &missing):
 		p := &Problem{status: http.StatusBadRequest}
+		var remedy string
+		if missing.HasPlatform {
+			remedy = `; push all platforms, or allow partial indexes with "validation.manifests.indexes.platforms: none"`
+		}
 		for _, d := range missing.Digests[:min(len(missing.Digests), maxMissing)] {
 			p.items = append(p.items, item{codeManifestBlobUnknown,
-				"the manifest refers to a blob or manifest missing in this repository: " + d.String(), map[string]string{"digest": d.String()}})
+				"the manifest refers to a blob or manifest missing in this repository: " + d.String() + remedy, map[string]string{"digest": d.String()}})
 		}
 		return p
 	case errors.Is(err, images.ErrBeingDeleted), errors.As(err, &used) && used.User == images.UnfinishedPush:

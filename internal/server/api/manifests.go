@@ -78,6 +78,7 @@ func (c *call) getManifest() error {
 	}
 	c.recordPull(m)
 	e := Event{Action: ActionPull, Digest: m.Digest, MediaType: m.MediaType, Size: m.Size}
+	e.PushCheck = c.grant.PushCheck
 	e.Scanner = c.grant.OnlyScans || (c.grant.Scanner && c.r.Header.Get(scans.Header) != "")
 	if c.tag != "" {
 		e.Tags = []string{c.tag}

@@ -221,6 +221,8 @@ type Grant struct {
 	// manifests during a push, and Pusher lets Options.CheckPull exempt those reads from pull
 	// rules.
 	Pusher bool
+	// PushCheck is true for a HEAD of a manifest with a bearer token that also asked for push.
+	PushCheck bool
 	// Admin is true if the user has the admin permission. It is set only for PUT and DELETE.
 	Admin bool
 	// Groups lists the user's groups at an OIDC issuer.
@@ -280,5 +282,6 @@ type Event struct {
 	BuildCache bool           // the pushed manifest is a build cache
 	Follower   bool           // the client is a registry that follows this one
 	Scanner    bool           // the client has the scan permission, and pulls only to scan
+	PushCheck  bool           // see Grant.PushCheck
 	Findings   []scan.Finding // for ActionVulnerability: the new critical vulnerabilities
 }

@@ -40,6 +40,7 @@ type Event struct {
 	TokenName     string   `json:"token_name,omitempty"`     // the name of the token that was created or revoked
 	GroupsAdded   []string `json:"groups_added,omitempty"`   // the groups that a sign-in has added
 	GroupsRemoved []string `json:"groups_removed,omitempty"` // the groups that a sign-in has removed
+	PushCheck     bool     `json:"push_check,omitempty"`     // the pull was a HEAD request whose token also asked for push
 	// The machine that has recorded the event. A single server has no name.
 	Machine string `json:"machine,omitempty"`
 	Image   string `json:"-"` // REPOSITORY@DIGEST, or "" if the event has no valid one
@@ -51,7 +52,7 @@ func EventOf(r trail.Entry) Event {
 		Time: r.Time, User: r.User, Client: r.Client, Action: r.Action, Denied: r.Denied, Failed: !r.Denied && r.Reason != "",
 		What: r.Repository, From: r.From, Rule: r.Rule, Token: r.Token, Credential: r.Credential,
 		Machine: r.Machine, Tags: r.Tags, Digest: r.Digest, Request: r.Request,
-		TokenName: r.TokenName, GroupsAdded: r.GroupsAdded, GroupsRemoved: r.GroupsRemoved,
+		TokenName: r.TokenName, GroupsAdded: r.GroupsAdded, GroupsRemoved: r.GroupsRemoved, PushCheck: r.PushCheck,
 	}
 	if r.Denied {
 		e.Reason = r.Reason

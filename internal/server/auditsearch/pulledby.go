@@ -30,6 +30,8 @@ type Puller struct {
 	// The client has got only an index, and a request for the platform was refused.
 	Refused bool `json:"refused,omitempty"`
 	Scanner bool `json:"scanner,omitempty"` // all of these pulls were scans by a client with the scan permission
+	// All of these requests were HEAD requests whose token also asked for push, as before a push.
+	PushCheck bool `json:"push_check,omitempty"`
 }
 
 // PullQuery selects the pulls of some manifests.
@@ -62,7 +64,7 @@ func (s *Searcher) PulledBy(ctx context.Context, q PullQuery) ([]Puller, Found, 
 			return false
 		}
 		if pullers[k] == nil {
-			pullers[k] = &Puller{User: k.user, Client: k.address, Token: k.token, Repository: k.repository, IndexOnly: true, Scanner: true}
+			pullers[k] = &Puller{User: k.user, Client: k.address, Token: k.token, Repository: k.repository, IndexOnly: true, Scanner: true, PushCheck: true}
 		}
 		pullers[k].add(e.Record, isIndex)
 		return false // The search continues, because it has no entries.
@@ -98,6 +100,7 @@ func (p *Puller) add(r access.Record, isIndex bool) {
 	}
 	p.IndexOnly = p.IndexOnly && isIndex
 	p.Scanner = p.Scanner && r.Scanner
+	p.PushCheck = p.PushCheck && r.PushCheck
 }
 
 // withItem adds an item to a sorted set.

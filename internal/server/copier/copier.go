@@ -39,6 +39,9 @@ type Request struct {
 	// Replaces, if not nil, is the only other image from which the destination's tag may move, or
 	// "" if it may not move.
 	Replaces *digest.Digest
+	// TagChanged, if not nil, is the last change of the destination's tag that the caller has seen.
+	// After any later change, the copy does not set the tag.
+	TagChanged *time.Time
 	// IfAccepted sets the tag only if the verdict accepts the copy.
 	IfAccepted bool
 	DryRun     bool

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/opencontainers/go-digest"
 
@@ -258,8 +259,14 @@ func (p *plan) checkRequestedTag(ctx context.Context) (digest.Digest, error) {
 	if err != nil {
 		return "", err
 	}
-	if previous == "" || previous == p.result.Digest {
+	if previous == p.result.Digest {
 		return previous, nil
+	}
+	if err := p.checkTagVersion(ctx); err != nil {
+		return "", err
+	}
+	if previous == "" {
+		return "", nil
 	}
 	// The push would be refused too, but only after the other manifests were written.
 	if rule := p.store.Rules().ImmutableTag(to.Repository, to.Tag); rule != nil {
@@ -270,6 +277,33 @@ func (p *plan) checkRequestedTag(ctx context.Context) (digest.Digest, error) {
 	}
 	p.result.Previous = previous
 	return previous, nil
+}
+
+// checkTagVersion keeps a repeated request from undoing a rollback, which Replaces cannot see.
+func (p *plan) checkTagVersion(ctx context.Context) error {
+	if p.TagChanged == nil {
+		return nil
+	}
+	changed, err := TagChanged(ctx, p.store, p.Destination.Repository, p.Destination.Tag)
+	if err != nil {
+		return err
+	}
+	if !changed.Equal(*p.TagChanged) {
+		return errorf(http.StatusPreconditionFailed, "%s was changed meanwhile; to set it anyway, start the copy again", p.Destination)
+	}
+	return nil
+}
+
+// TagChanged returns when a tag was last set or deleted, or the zero time if it is unknown.
+func TagChanged(ctx context.Context, store *images.Store, repository, tag string) (time.Time, error) {
+	history, err := store.History(ctx, repository, tag)
+	if errors.Is(err, images.ErrTagUnknown) {
+		return time.Time{}, nil
+	}
+	if err != nil {
+		return time.Time{}, err
+	}
+	return history[0].Set, nil
 }
 
 // addRequestedTag plans the last push.

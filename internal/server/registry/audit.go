@@ -28,7 +28,8 @@ func (h *Registry) auditPull(r *http.Request, e api.Event) {
 		return
 	}
 	h.Trail.Record(observe.ExchangeOf(r).Attribute(access.Record{
-		Time: time.Now(), Action: e.Action, User: e.User, Repository: h.storedName(e.Repository), Tags: e.Tags, Digest: e.Digest, Rule: e.Rule, Scanner: e.Scanner,
+		Time: time.Now(), Action: e.Action, User: e.User, Repository: h.storedName(e.Repository), Tags: e.Tags, Digest: e.Digest, Rule: e.Rule,
+		Scanner: e.Scanner, PushCheck: e.PushCheck,
 	}))
 }
 

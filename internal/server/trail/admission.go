@@ -83,12 +83,13 @@ func (a *admission) admit(r *access.Record, c class, isFull func() bool) (ok boo
 }
 
 func (a *admission) keyOf(r *access.Record) uint64 {
-	key := [7]string{r.Repository, string(r.Digest), r.User, r.Token, r.Client}
-	if r.Scanner { // A scan must not hide that its login has also pulled the image for use.
-		key[6] = "scan"
-	}
+	// A scan or a check must not hide that its login has also pulled the image for use.
+	key := struct {
+		repository, digest, tag, user, token, client string
+		isScan, isPushCheck                          bool
+	}{repository: r.Repository, digest: string(r.Digest), user: r.User, token: r.Token, client: r.Client, isScan: r.Scanner, isPushCheck: r.PushCheck}
 	if len(r.Tags) > 0 {
-		key[5] = r.Tags[0]
+		key.tag = r.Tags[0]
 	}
 	return maphash.Comparable(a.seed, key)
 }

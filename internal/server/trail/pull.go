@@ -27,6 +27,9 @@ func appendPull(lines []byte, r *access.Record) []byte {
 	if r.Scanner {
 		lines = append(lines, `,"scanner":true`...)
 	}
+	if r.PushCheck {
+		lines = append(lines, `,"push_check":true`...)
+	}
 	return append(lines, "}\n"...)
 }
 

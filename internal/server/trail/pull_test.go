@@ -18,7 +18,7 @@ func FuzzPullIsEncodedLikeAnyRecord(f *testing.F) {
 	f.Fuzz(func(t *testing.T, a, b string, nanoseconds int64) {
 		r := access.Record{
 			Time: time.Unix(0, nanoseconds).In(time.FixedZone("", 3600)), Action: access.Pull,
-			User: a, Client: a + "1", Repository: b, Digest: digest.Digest(a + b), Token: b + "2", Rule: a + "3", Request: b + "4", Scanner: nanoseconds%2 == 0,
+			User: a, Client: a + "1", Repository: b, Digest: digest.Digest(a + b), Token: b + "2", Rule: a + "3", Request: b + "4", Scanner: nanoseconds%2 == 0, PushCheck: nanoseconds%3 == 0,
 		}
 		if a != "" {
 			r.Tags = []string{a + "5"}

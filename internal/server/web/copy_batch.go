@@ -6,14 +6,17 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/copier"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
@@ -50,8 +53,10 @@ type batchImage struct {
 	Digest digest.Digest
 	// Replaces is the other image that the destination's tag has. The viewer confirms its move.
 	Replaces digest.Digest `json:",omitempty"`
-	Status   copyStatus    `json:",omitempty"`
-	Contents string        `json:",omitempty"` // "" unless the destination has the image
+	// TagChanged is the version of the destination's tag that the viewer has confirmed.
+	TagChanged time.Time  `json:",omitzero"`
+	Status     copyStatus `json:",omitempty"`
+	Contents   string     `json:",omitempty"` // "" unless the destination has the image
 	// Unchanged means that the destination had everything already.
 	Unchanged bool   `json:",omitempty"`
 	Problem   string `json:",omitempty"` // why the copy is not finished, or its warnings
@@ -148,6 +153,7 @@ func (b *copyBatch) request(image batchImage) copier.Request {
 		Source:      images.ImageRef{Repository: b.Repository, Tag: image.Tag, Digest: image.Digest},
 		Destination: images.ImageRef{Repository: b.To.Repository, Tag: cmp.Or(b.To.Tag, image.Tag)},
 		Replaces:    &image.Replaces,
+		TagChanged:  &image.TagChanged,
 	}
 }
 
@@ -179,7 +185,50 @@ func (h *Handler) continueBatch(r *route.Request, request ops.CopyRequest) (*rou
 	if err != nil && hasForm && len(b.Images) == 1 {
 		return b.failForm(r, err)
 	}
+	if b.Done == len(b.Images) {
+		return h.finishBatch(r, b), nil
+	}
 	return b.page("Copy to "+b.To.Repository, "copy_result.html"), nil
+}
+
+// finishBatch redirects to the destination, or to the source if no image is there.
+func (h *Handler) finishBatch(r *route.Request, b *copyBatch) *route.Page {
+	repository, done := b.Repository, doneMessage
+	var details []string
+	for _, image := range b.Images {
+		if image.Contents != "" {
+			repository = b.To.Repository
+		}
+		if image.Status != copyDone && image.Status != copyUnchanged {
+			done = doneFailure
+		}
+		if image.Status != copyDone || image.Problem != "" {
+			details = append(details, image.outcome(b.To.Tag))
+		}
+	}
+	text := withWarnings(b.summary(), append(details, b.Notes...))
+	return h.redirect(r.Context(), link("repository/", repository), url.Values{"done": {done}, "text": {text}})
+}
+
+func (b *copyBatch) summary() string {
+	switch copied, total := b.Copied(), len(b.Images); {
+	case copied == 0:
+		return "Nothing was copied to " + b.To.Repository
+	case copied < total:
+		return fmt.Sprintf("Copied %d of %d tags to %s", copied, total, b.To.Repository)
+	case total > 1:
+		return fmt.Sprintf("Copied %d tags to %s", total, b.To.Repository)
+	}
+	return "Copied to " + b.To.Repository + ": " + b.Images[0].Contents
+}
+
+// outcome describes the image's result. tag is the destination's tag, if it differs.
+func (i batchImage) outcome(tag string) string {
+	text := cmp.Or(tag, i.Tag, display.Short(i.Digest)) + ": " + string(i.Status)
+	if i.Problem != "" {
+		text += " (" + strings.TrimSuffix(i.Problem, ".") + ")"
+	}
+	return text
 }
 
 // copyNext attempts the next image, and records the outcome in the batch, even if it is an error.

@@ -177,6 +177,11 @@ func (h *Handler) findTagEffects(r *route.Request, b *copyBatch) error {
 		if tag == "" {
 			continue
 		}
+		changed, err := copier.TagChanged(r.Context(), h.opt.Copier.Images, b.To.Repository, tag)
+		if err != nil {
+			return err
+		}
+		b.Images[i].TagChanged = changed
 		isImmutable := h.opt.Images.Immutable(b.To.Repository, tag)
 		t, err := h.opt.Images.Tag(r.Context(), b.To.Repository, tag)
 		switch {

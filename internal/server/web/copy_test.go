@@ -42,7 +42,11 @@ func (s *site) submitCopy(status int, page, destination string, changes ...strin
 		form.Set("destination", destination)
 	}
 	w := registrytest.Record(s.handler, http.MethodPost, "/ui/copy", strings.NewReader(form.Encode()), "Content-Type", route.FormType, "Accept", "text/html")
+	if w.Code == http.StatusSeeOther {
+		return s.expect(status, w.Header().Get("Location"))
+	}
 	require.Equal(s.t, status, w.Code, w.Body.String())
+	require.NotContains(s.t, w.Body.String(), "Copied ", "a finished copy redirects")
 	return w.Body.String()
 }
 
@@ -84,6 +88,31 @@ func TestBackAndReloadRepeatNoConfirmedCopy(t *testing.T) {
 	require.Contains(t, s.submitCopy(http.StatusOK, form, "other"), "Copied to other", "an edited form runs")
 }
 
+// Without the form's nonce, a repeat is like one after a restart, or on another machine.
+func TestRepeatedCopyUndoesNoLaterChange(t *testing.T) {
+	for name, change := range map[string]func(*site, digest.Digest) digest.Digest{
+		"a push of the former image": func(s *site, _ digest.Digest) digest.Digest { return s.pushVersion("release", "older", "1") },
+		"a rollback": func(s *site, older digest.Digest) digest.Digest {
+			_, err := s.images.Undelete(t.Context(), images.Undelete{Repository: "release", Tag: "1", Digest: older})
+			require.NoError(t, err)
+			return older
+		},
+		"a deletion": func(s *site, _ digest.Digest) digest.Digest {
+			require.NoError(t, s.images.DeleteTag(t.Context(), "release", "1", ""))
+			return ""
+		},
+	} {
+		s := newSite(t)
+		copied, older := s.pushVersion("staging", "one", "1"), s.pushVersion("release", "older", "1")
+		question := s.submitCopy(http.StatusOK, s.expect(http.StatusOK, "/ui/copy?repository=staging&tag=1"), "release")
+		s.submitCopy(http.StatusOK, question, "")
+		s.requireTag("release", "1", copied)
+		want := change(s, older)
+		require.Contains(t, s.submitCopy(http.StatusOK, question, "", route.OnceField, ""), "was changed meanwhile", name)
+		s.requireTag("release", "1", want)
+	}
+}
+
 func TestCopyThatChangesNothingSaysSoAndPushesNothing(t *testing.T) {
 	s := newFormSite(t)
 	d := s.pushVersion("app", "a", "1")
@@ -92,7 +121,7 @@ func TestCopyThatChangesNothingSaysSoAndPushesNothing(t *testing.T) {
 		return s.submitCopy(http.StatusOK, s.expect(http.StatusOK, "/ui/copy?repository=app&tag=1"), "copy")
 	}
 	require.Contains(t, copyAgain(), "Copied to copy")
-	require.Regexp(t, `(?s)Nothing was copied to copy.*>already there<`, copyAgain())
+	require.Regexp(t, `(?s)Nothing was copied to copy; 1: already there`, copyAgain())
 	require.Zero(t, s.changes)
 
 	signature := s.pushVersion("app", "signature", "sha256-"+d.Encoded()+".sig")
@@ -128,7 +157,7 @@ func TestPageCopiesSelectedTags(t *testing.T) {
 		require.Contains(t, page, fmt.Sprint("finished ", done, " of 4"))
 	}
 	page = s.submitCopy(http.StatusOK, page, "")
-	require.Regexp(t, `(?s)Copied 2 of 4 tags.*>new<.*>moved<.*replaced.*>frozen<.*is immutable.*>raced<.*meanwhile`, page)
+	require.Regexp(t, `(?s)Copied 2 of 4 tags.*frozen: failed.*raced: failed.*meanwhile`, page)
 	for tag, want := range map[string]digest.Digest{"new": digests["new"], "moved": digests["moved"], "frozen": older, "raced": older} {
 		s.requireTag("release", tag, want)
 	}
@@ -238,7 +267,7 @@ func TestPageMovesATagOnlyOnceItIsAccepted(t *testing.T) {
 	next("finished 2 of 4", "choice", "skip")
 	next("Move the tag anyway.*>waiting<")
 	next("finished 3 of 4", "choice", "move")
-	next("Copied 3 of 4.*>copied<.*>skipped<.*>not served<.*>not served<")
+	next("Copied 3 of 4.*vulnerable: skipped.*: not served.*: not served")
 	digests["vulnerable"] = older
 	for tag, want := range digests {
 		s.requireTag("prod", tag, want)
@@ -251,7 +280,7 @@ func TestPageWarnsIfTheTagsDoNotFitTogether(t *testing.T) {
 	s.images.SetRules(&policy.Rules{Quotas: []policy.Quota{{Name: "few", Repositories: policy.Patterns{"prod"}, Tags: 1}}})
 	page := s.submitCopy(http.StatusOK, s.expect(http.StatusOK, "/ui/copy?repository=staging&tag=1,latest"), "prod")
 	require.Regexp(t, "(?s)Nothing has been copied yet.*quota exceeded", page)
-	require.Regexp(t, "(?s)Copied 1 of 2.*>failed<.*quota exceeded", s.submitCopy(http.StatusOK, s.submitCopy(http.StatusOK, page, ""), ""))
+	require.Regexp(t, "(?s)Copied 1 of 2.*: failed.*quota exceeded", s.submitCopy(http.StatusOK, s.submitCopy(http.StatusOK, page, ""), ""))
 }
 
 func TestPreviewsOfACopyClaimNoQuota(t *testing.T) {
@@ -303,7 +332,7 @@ func TestNoRefusalOfACopyEndsOnABarePage(t *testing.T) {
 
 	confirmation := s.submitCopy(http.StatusOK, s.expect(http.StatusOK, "/ui/copy?repository=staging&tag=1"), "prod")
 	s.pushVersion("prod", "newer", "1")
-	require.Regexp(t, "(?s)"+back+".*>failed<.*meanwhile", s.submitCopy(http.StatusOK, confirmation, ""))
+	require.Regexp(t, "(?s)1: failed.*meanwhile.*<h1>staging</h1>", s.submitCopy(http.StatusOK, confirmation, ""))
 
 	halfway := s.submitCopy(http.StatusOK, s.expect(http.StatusOK, "/ui/copy?repository=staging&tag=1,2"), "other")
 	s.people.viewer.Why = "This registry is read-only."

@@ -166,12 +166,18 @@ func describeFiles(list []rootfs.File) []File {
 }
 
 func (v *FilesPage) addHidden(fs *rootfs.FS) {
+	rank := func(h rootfs.Hidden) int64 {
+		if v.Search != "" {
+			return h.Size + 1 // A filter also finds empty files.
+		}
+		return h.Size
+	}
 	var largest []rootfs.Hidden
 	for _, h := range fs.Hidden {
 		if v.selects(h.Path) {
 			v.HiddenFiles++
 			v.HiddenBytes += h.Size
-			largest = keepLargest(largest, h, func(h rootfs.Hidden) int64 { return h.Size })
+			largest = keepLargest(largest, h, rank)
 		}
 	}
 	v.Hidden = make([]HiddenFile, len(largest))

@@ -35,6 +35,7 @@ func TestFindingAFile(t *testing.T) {
 		"q=passwd":           {"/usr/bin/Passwd 4 0", "/etc/passwd 3 0", "/etc/passwd- 2 0"},
 		"q=PASS+etc/":        {"/etc/passwd 3 0", "/etc/passwd- 2 0"},
 		"q=bin":              {"/usr/bin 5 0", "/bin 0 1"},
+		"q=*ass*-":           {"/etc/passwd- 2 0"},
 		"q=nothing":          nil,
 		"path=/usr&q=passwd": {"/usr/bin/Passwd 4 0"},
 		"path=/bin":          {"/usr/bin/Passwd 4 0", "/usr/bin/sh 1 0"},

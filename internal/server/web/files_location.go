@@ -77,7 +77,8 @@ func (l *Location) resolve(images []*rootfs.FS) error {
 }
 
 // selects reports whether a path lies in the location, and passes the filter. Each word of the
-// filter must be a part of the file's name or, if the word has a slash, of its path.
+// filter must be a part of the file's name or, if the word has a slash, of its path. A * in a
+// word matches any characters.
 func (l *Location) selects(name string) bool {
 	if !strings.HasPrefix(name, l.directory) || (l.isFile && name != l.name) {
 		return false
@@ -87,8 +88,13 @@ func (l *Location) selects(name string) bool {
 		if !strings.Contains(word, "/") {
 			text = name[strings.LastIndexByte(name, '/')+1:]
 		}
-		if !strings.Contains(strings.ToLower(text), word) {
-			return false
+		text = strings.ToLower(text)
+		for part := range strings.SplitSeq(word, "*") {
+			_, after, isFound := strings.Cut(text, part)
+			if !isFound {
+				return false
+			}
+			text = after
 		}
 	}
 	return true

@@ -90,6 +90,9 @@ func (h *Handler) note(ctx context.Context, q url.Values) (n note) {
 		n.Text = q.Get("text")
 		n.IsError = q.Get("done") == doneFailure
 	case doneCleaned:
+		if _, err := h.opt.Images.Manifest(ctx, q.Get("repository"), digest.Digest(q.Get("digest"))); err == nil {
+			return n // The browser has gone back after "Undo".
+		}
 		n.Text = q.Get("text")
 		n.Undo, n.UndoPath = form("cleanup"), "untagged/restore"
 	case doneRevoked:

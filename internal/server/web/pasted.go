@@ -36,11 +36,17 @@ func (h *Handler) pasted(r *route.Request, text string) string {
 func (h *Handler) withoutOwnHost(r *route.Request, word string) string {
 	host, name, _ := strings.Cut(strings.TrimPrefix(word, "oci://"), "/")
 	isHost := func(own string) bool { return imagehost.AreSame("https", own, host) }
-	isOwn := isHost(h.host(r.Request)) || isHost(r.Host) || slices.ContainsFunc(h.opt.Running.Hosts, isHost)
+	isOwn := isSameLoopback(host, r.Host) || isHost(h.host(r.Request)) || isHost(r.Host) || slices.ContainsFunc(h.opt.Running.Hosts, isHost)
 	if !isOwn || name == "" {
 		return word
 	}
 	return name
+}
+
+// isSameLoopback reports whether two hosts are spellings of one port on this machine.
+func isSameLoopback(a, b string) bool {
+	spell := strings.NewReplacer("127.0.0.1:", "localhost:", "[::1]:", "localhost:").Replace
+	return spell(a) == spell(b)
 }
 
 // repositoryOf returns a reference without its tag and its digest.

@@ -139,5 +139,13 @@ func (h *Handler) free(r *route.Request) (*route.Page, error) {
 			return name == strings.TrimSuffix(q.Scope, "/") || strings.HasSuffix(q.Scope, "/") && strings.HasPrefix(name, q.Scope)
 		})
 	})
-	return &route.Page{Title: "Free space", Section: "space", Template: "freed.html", View: v, IsReloadable: true}, nil
+	return h.confirmed(r, "space", v.summary(), v), nil
+}
+
+func (v *Freed) summary() string {
+	text := "Removed " + many(v.Manifests, "manifest") + " and " + many(v.Blobs, "blob") + "."
+	if awaited := v.UnfinishedPushes; awaited.Bytes > 0 {
+		text += " Recently uploaded layers stay, because a push may still need them. To remove them, free space again after " + awaited.Until.UTC().Format("15:04 UTC") + "."
+	}
+	return text + " To free more, delete images first, including untagged ones."
 }

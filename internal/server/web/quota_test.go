@@ -45,9 +45,9 @@ func TestTeamFreesItsQuota(t *testing.T) {
 	s.expect(http.StatusNotFound, "/ui/free?scope=other/")
 	status, _, _ := s.post("/ui/free", url.Values{"repository": {"team/app", "other/app"}})
 	require.Equal(t, http.StatusForbidden, status)
-	status, _, body = s.post("/ui/free", url.Values{"repository": {"team/app"}})
-	require.Equal(t, http.StatusOK, status, body)
-	require.Contains(t, body, "Removed 1 manifest and 2 blobs")
+	status, next, body := s.post("/ui/free", url.Values{"repository": {"team/app"}})
+	require.Equal(t, http.StatusSeeOther, status, body)
+	require.Contains(t, s.expect(http.StatusOK, next), "Removed 1 manifest and 2 blobs")
 	require.Len(t, audit, 2)
 	require.Equal(t, access.Record{Action: "purge", User: "bob", Repository: "team/app"}, audit[1])
 

@@ -146,7 +146,11 @@ func (h *Handler) deleteUntagged(r *route.Request, request ops.CleanupRequest) (
 	if v.Done == 0 {
 		return confirm(h, r, next, message, v.Result), nil
 	}
-	page := h.redirect(r.Context(), next, url.Values{"done": {doneCleaned}, "text": {message}, "repository": {repository}, "cleanup": {v.Cleanup}})
+	query := url.Values{"done": {doneCleaned}, "text": {message}, "repository": {repository}, "cleanup": {v.Cleanup}}
+	if len(v.Digests) > 0 {
+		query.Set("digest", string(v.Digests[0]))
+	}
+	page := h.redirect(r.Context(), next, query)
 	return &route.Reply[untagged.Result]{Result: v.Result, Page: page}, nil
 }
 

@@ -32,6 +32,7 @@ var (
 	packageURL       = regexp.MustCompile(`^pkg:/*([a-z][a-z0-9.+-]*)/([^?#]+)`)
 	// nameAndVersion matches texts such as lodash:4.17.4 and log4j-core-2.14.1.jar.
 	nameAndVersion = regexp.MustCompile(`^([^/]+?)[:-](v?\d+\.\d[^/]*?)(?:\.jar)?$`)
+	versionStart   = regexp.MustCompile(`^v?[0-9]`)
 	nameWord       = regexp.MustCompile(`^[\w.*/-]+$`) // a part of a repository's name or of a tag
 	plainName      = regexp.MustCompile(`^[\w@.*/+-][\w.*/:+~-]*$`)
 )
@@ -224,13 +225,19 @@ func (q *Query) setVersions(p *packageQuery, words []string) (err error) {
 // parseWords parses several words, which may be a package with its versions, or parts of names.
 func parseWords(words []string) (Query, error) {
 	q, err := parsePackage(words[0], words[1:])
-	if slices.ContainsFunc(words, func(word string) bool { return !nameWord.MatchString(word) }) {
+	names := strings.FieldsFunc(strings.Join(words, " "), func(c rune) bool { return c == ' ' || c == ':' })
+	if slices.ContainsFunc(names, func(word string) bool { return !nameWord.MatchString(word) }) {
 		return q, err
 	}
 	if err != nil {
-		q = Query{ifEmpty: err}
+		q = Query{}
 	}
-	q.words = words
+	// An empty result must not pass for an all-clear if a range was not understood.
+	q.ifEmpty = nil
+	if i := slices.IndexFunc(words[1:], versionStart.MatchString); i >= 0 {
+		_, q.ifEmpty = parseVersions(words[1+i:])
+	}
+	q.words = names
 	return q, nil
 }
 

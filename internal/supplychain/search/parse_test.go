@@ -45,7 +45,7 @@ func TestNotationsOfAdvisories(t *testing.T) {
 		}
 		assert.Len(t, f.search("log4j-core <2.15 >=2.15").Hits, 2, "bounds that exclude each other are alternatives")
 		for _, text := range []string{
-			"", " , ", strings.Repeat("a", 501), "shop/app CVE-2021-44228", "Log4Shell (CVE-2021-44228)", "Apache Log4j", "Apache Log4j 2.14.1", "log4j-core log4j-api",
+			"", " , ", strings.Repeat("a", 501), "shop/app CVE-2021-44228", "Log4Shell (CVE-2021-44228)",
 			"log4j-core ^2.14", "log4j-core ~2.14", "log4j-core~=2.14", "log4j-core !=2.17", "log4j-core 2.14+", "log4j-core 2.0-2.14.1", "log4j-core <2.*.1",
 			"log4j-core 2.14 and earlier", "<2.15", ">=2.0 <2.15", "log4?", "log4j|zlib", "cpe:2.3:a:apache:log4j:2.14.1", "https://example.com/advisory", "pkg:oci/app",
 		} {
@@ -110,6 +110,8 @@ func TestSeveralWordsFindNames(t *testing.T) {
 		"shop 1.5":          {"shop/cart:1.5", "shop/checkout:1.5-RC"},
 		"checkout >=1.5":    {"bank:2"},
 		"checkout 1.6":      {},
+		"shop nothing":      {},
+		"shop checkout:1.5": {"shop/checkout:1.5-RC"},
 	} {
 		results := f.search(text)
 		found := results.Repositories
@@ -121,6 +123,7 @@ func TestSeveralWordsFindNames(t *testing.T) {
 
 	q, err := ParseQuery("shop checkout")
 	require.NoError(t, err)
-	_, err = f.Search(t.Context(), q, func(repository string) bool { return repository == "bank" }, 0, 10)
-	require.ErrorIs(t, err, ErrQuery, "a hidden repository looks like a missing one")
+	results, err := f.Search(t.Context(), q, func(repository string) bool { return repository == "bank" }, 0, 10)
+	require.NoError(t, err)
+	require.Zero(t, results.HitCount+results.RepositoryCount, "a hidden repository looks like a missing one")
 }

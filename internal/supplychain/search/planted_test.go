@@ -23,7 +23,7 @@ func TestPlantedBugsAreFound(t *testing.T) {
 		{"a cleanup ends the warning", "tags.go", "for _, child := range r.deleted[d].children {", "OLD; if BUG { break }", "missing moved tag|earlier build as a base"},
 		{"a base needs further layers", "lineage.go", "len(l.steps) > len(base.steps)", "(OLD && !BUG)", "missing base"},
 		{"the steps are ignored", "lineage.go", "l.steps.hasPrefix(base.steps)", "(OLD || BUG)", "false base"},
-		{"only one platform is covered", "derived.go", "bases.requested = append(bases.requested, &base)", "if i == 0 || !BUG { OLD }", "wrong tags built on"},
+		{"only one platform is covered", "derived.go", "bases.requested = append(bases.requested, &base)", "if i == 0 || !BUG { OLD }", "wrong tags built on|wrong base of a platform"},
 		{"a row has the farthest base", "derived.go", "nearest := slices.MinFunc(ancestors, nearerFirst)", "if BUG { ancestors = ancestors[:1] }; OLD", "wrong nearest base"},
 		{"one platform stands for an index", "derived.go", "isSameRelease(known.Base, base)", "(OLD || BUG)", "wrong base of a platform"},
 		{"a dropped layer is no move", "tags.go", "len(m.lineage.layers) < len(base.layers)", "OLD && !BUG", "missing moved tag"},

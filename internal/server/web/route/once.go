@@ -124,7 +124,7 @@ func (s *submissions) finish(key string, own *submission) {
 	}
 	later := &submission{user: own.user, session: own.session, done: own.done, first: outcome{page: own.first.page}}
 	if p := own.first.page; p.Template != "" && !p.IsReloadable {
-		later.first.page = alreadySubmitted
+		later.first.page = alreadyShown
 	}
 	time.AfterFunc(doubleClickTime, func() { s.replace(key, own, later) })
 	time.AfterFunc(submissionLifetime, func() { s.replace(key, later, nil) })
@@ -147,7 +147,11 @@ func (s *submissions) replace(key string, old, successor *submission) {
 	}
 }
 
-var alreadySubmitted = Page{Title: "Already submitted", Template: "submitted.html"}
+var (
+	alreadySubmitted = Page{Title: "Already submitted", Template: "submitted.html"}
+	// alreadyShown replaces a response that has a secret.
+	alreadyShown = Page{Title: alreadySubmitted.Title, Template: alreadySubmitted.Template, View: "secret"}
+)
 
 // repeat waits for the submission, and returns its outcome. Only the same session may see it.
 func (s *submission) repeat(r *Request, session string) (*Page, error) {
