@@ -24,6 +24,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
@@ -301,7 +302,9 @@ func (r *run) requireHealthy() {
 	if len(r.problems()) > 0 {
 		r.sync()
 	}
-	// The server reads the backup's status only every few seconds.
+	// The server reads the backup's status only every few seconds, so only its problems can lag.
+	isOfBackup := func(p problem.Problem) bool { return strings.HasPrefix(p.Code, "backup-") }
+	require.Empty(r.t, slices.DeleteFunc(r.problems(), isOfBackup), "the status still has problems")
 	require.EventuallyWithT(r.t, func(c *assert.CollectT) {
 		assert.Empty(c, r.problems(), "the status still has problems")
 	}, time.Minute, 100*time.Millisecond)

@@ -66,7 +66,7 @@ func TestRequestsOfUnsupportedVersionsAreRefused(t *testing.T) {
 			client.Dial = s.net.dialer("caller")
 			_, err := callJSON(t.Context(), client, s.names[0], helloPath, nil, &hello{})
 			client.Close()
-			if format < 3 {
+			if format < 4 {
 				require.ErrorContains(t, err, "stop all machines, and upgrade them together", "format %d", format)
 			} else {
 				require.NoError(t, err, "format %d", format)

@@ -24,8 +24,8 @@ const (
 type Comparison struct {
 	Finished time.Time `json:"finished"`
 	Records  int       `json:"records"` // number of records that were compared with at least one other member
-	// NotCompared names the members that were skipped because they were unreachable, were receiving
-	// a snapshot, or run an older release.
+	// NotCompared names the members that were skipped because they were unreachable, or were
+	// receiving a snapshot.
 	NotCompared []string `json:"notCompared,omitempty"`
 	// Differing names the members whose records differ from this member's.
 	Differing []string `json:"differing,omitempty"`

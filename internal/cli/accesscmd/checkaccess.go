@@ -177,7 +177,7 @@ func checkRemoteAccess(cmd *cobra.Command, c *target.Connection, user policy.Use
 	warnOfUnknownGroups(cmd, user, list)
 	if request.Reference != "" && len(list) > 0 && list[0].Allowed {
 		if result.Verdict == nil {
-			return errors.New("the registry is too old to check an image, so upgrade all of its machines, or open the image's web page")
+			return errors.New("the registry sent no verdict for the image; open the image's web page instead")
 		}
 		list[0].apply(result.Verdict)
 	}

@@ -123,12 +123,8 @@ func printImmutable(w io.Writer, own ops.TeamImmutable) error {
 	return new(cli.DigestTable).Print(w, rows)
 }
 
-// joinComplete joins the patterns of a team's repositories with their namespace, which a server of
-// the previous release does not send.
+// joinComplete joins the patterns of a team's repositories with their namespace.
 func joinComplete(namespace string, relative []string) string {
-	if namespace == "" {
-		return joinOr(relative, "**")
-	}
 	return strings.Join(policy.Selection{Repositories: relative}.Below(namespace), ",")
 }
 

@@ -86,7 +86,7 @@ func (f *checkConfigFlags) requestPlan(ctx context.Context, proposal *config.Pro
 	var refusal *apiclient.Error
 	switch status := apiclient.Status(err); {
 	case err == nil && result.Changes == nil, status == http.StatusNotFound, status == http.StatusMethodNotAllowed:
-		return nil, fmt.Errorf("%s cannot compute plans; check the URL, and upgrade the registry if it is older than this program", f.plan)
+		return nil, fmt.Errorf("%s cannot compute plans; check the URL", f.plan)
 	case errors.Is(err, apiclient.ErrPolicyTooLarge):
 		return nil, cli.Usagef("%s", proposal.InFile(err.Error()))
 	case status == http.StatusForbidden:

@@ -74,7 +74,7 @@ func compareMembers(ctx context.Context, s *backend.Storage, opt fsck.Options, r
 		report.Complete = false
 		return err
 	case len(c.NotCompared) > 0:
-		slog.Warn("records were not compared with machines that are unreachable, catching up, or of an earlier version", "machines", strings.Join(c.NotCompared, ", "))
+		slog.Warn("records were not compared with machines that are unreachable or catching up", "machines", strings.Join(c.NotCompared, ", "))
 	}
 	for _, f := range comparisonFindings(c) {
 		report.Findings = append(report.Findings, f)

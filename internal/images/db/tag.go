@@ -66,8 +66,7 @@ type tagValue struct {
 	TagChange
 	History []TagChange `json:"h,omitempty"`
 	// Rule is the version of the timestamp scheme that wrote the tag (see the constant rule), or 0
-	// in old records. ParseTagState expects it after the history. The previous release warns of an
-	// outdated registry if a new tag lacks it.
+	// in old records. ParseTagState expects it after the history.
 	Rule int `json:"r,omitempty"`
 }
 

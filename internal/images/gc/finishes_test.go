@@ -225,10 +225,10 @@ func TestScrubReportsRejectedRecord(t *testing.T) {
 	}
 }
 
-// requireCopied requires that group 3 has everything that group 1 has. Votes are never copied, and
-// the finding about the rejected record is written concurrently with the backfill.
+// requireCopied requires that group 3 has everything that group 1 has. Votes are never copied.
 func (s *faultySite) requireCopied(key string) {
-	require.Subset(s.t, append(s.groups.Keys(3, ""), db.BallotKey("live", "1"), "elliptics-registry:findings:replicas"), s.groups.Keys(1, ""), key)
+	synctest.Wait() // The finding about the rejected record is written in the background.
+	require.Subset(s.t, append(s.groups.Keys(3, ""), db.BallotKey("live", "1")), s.groups.Keys(1, ""), key)
 }
 
 func TestBackfillUsesOtherReplicaOfRejectedRecord(t *testing.T) {

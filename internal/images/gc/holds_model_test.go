@@ -203,7 +203,17 @@ func (m *holdsModel) retain(rule *policy.Retention) {
 			m.remove(x.Digest)
 		}
 	}
-	for d, x := range m.manifests {
+	examined := make(map[digest.Digest]bool)
+	var examine func(digest.Digest)
+	examine = func(d digest.Digest) {
+		x := m.manifests[d]
+		if x == nil || examined[d] {
+			return
+		}
+		examined[d] = true
+		for tag := range x.everTags { // A former attachment is judged after its image.
+			examine(imageOf(tag))
+		}
 		// Retention does not examine a recent manifest while the tag of its last push exists.
 		isSkipped := x.pushed == m.era && m.tags[x.lastTag] == d
 		if x.foundUntagged == 0 && m.isUntagged(x, rule) && !isSkipped {
@@ -216,6 +226,9 @@ func (m *holdsModel) retain(rule *policy.Retention) {
 		if rule.Untagged > 0 && !recent && m.isUntagged(x, rule) {
 			m.remove(d)
 		}
+	}
+	for d := range m.manifests {
+		examine(d)
 	}
 }
 
@@ -322,11 +335,7 @@ func (h *holdsHistory) push(content []byte, tag string) *modelManifest {
 // pushDigestTag spares a fallback tag. The deletion of x would schedule no review of the index that
 // the tag has left, so that this orphan would outlast a collection.
 func (h *holdsHistory) pushDigestTag(x *modelManifest) {
-	// If the rule deletes the image of a former attachment, the order within that pass decides
-	// whether the attachment is still a leftover, or already an orphan that its digest tag keeps.
-	wasAttached := slices.ContainsFunc(slices.Collect(maps.Keys(x.everTags)), func(tag string) bool { return imageOf(tag) != "" && imageOf(tag) != x.Digest })
-	dependsOnOrder := wasAttached && h.rule.DigestTagged && h.rule.Untagged > 0
-	if !x.hadFallbackTag && !dependsOnOrder {
+	if !x.hadFallbackTag {
 		h.push(x.Content, images.DigestTag(x.Digest))
 	}
 }

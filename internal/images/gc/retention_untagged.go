@@ -26,6 +26,8 @@ type untaggedPass struct {
 	rule      *policy.Retention
 	tagPushes map[format.Timestamp]bool // the pushes that set the existing tags
 	tagged    map[digest.Digest]bool    // the manifests that the tags older than the rule's period keep
+	manifests *store.List
+	examined  map[digest.Digest]bool
 	sightings *store.List
 	changes   []format.ListEntry // for sightings, oldest first
 }
@@ -45,7 +47,7 @@ func (r *retainer) deleteUntagged(ctx context.Context) error {
 	if err != nil && !kv.IsUnreadable(err) {
 		return err
 	}
-	p := &untaggedPass{retainer: r, rule: rule, sightings: sightings}
+	p := &untaggedPass{retainer: r, rule: rule, manifests: manifests, examined: make(map[digest.Digest]bool), sightings: sightings}
 	if err := p.readTags(ctx); err != nil {
 		return err
 	}
@@ -59,15 +61,50 @@ func (r *retainer) deleteUntagged(ctx context.Context) error {
 		if err != nil {
 			continue
 		}
-		skip, err := p.canSkip(ctx, d, e.Timestamp)
-		if err == nil && !skip {
-			err = p.examine(ctx, d)
-		}
-		if err != nil {
+		if err := p.visit(ctx, d); err != nil {
 			return err
 		}
 	}
 	return p.storeSightings(ctx)
+}
+
+// visit examines a manifest once, unless it can be skipped.
+func (p *untaggedPass) visit(ctx context.Context, d digest.Digest) error {
+	e, isListed := p.manifests.Get(db.PackDigest(d))
+	if !isListed || p.examined[d] {
+		return nil
+	}
+	skip, err := p.canSkip(ctx, d, e.Timestamp)
+	if err != nil {
+		return err
+	}
+	if skip {
+		return nil
+	}
+	p.examined[d] = true
+	if policy.DigestTagged(p.rules) {
+		if err := p.visitFormerImages(ctx, d); err != nil {
+			return err
+		}
+	}
+	return p.examine(ctx, d)
+}
+
+// visitFormerImages visits the images to which a tag has ever attached a manifest. A digest tag
+// keeps the former attachment of a deleted image, so these images must be judged first.
+func (p *untaggedPass) visitFormerImages(ctx context.Context, d digest.Digest) error {
+	users, err := p.db.Users(ctx, db.Majority, db.Object{Repository: p.repository, Digest: d})
+	if err != nil {
+		return err
+	}
+	for _, tag := range users.Names(db.TagUser) {
+		if image := images.AttachedTo(tag); image != "" {
+			if err := p.visit(ctx, image); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // readTags fills tagPushes and tagged. The tag list cannot prove that an old manifest is tagged,

@@ -12,7 +12,7 @@ type Format uint64
 
 const (
 	// OldestFormat is the format of the previous release.
-	OldestFormat Format = 3
+	OldestFormat Format = 4
 	// CurrentFormat is the format that this version announces.
 	CurrentFormat Format = 4
 )

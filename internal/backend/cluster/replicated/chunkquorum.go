@@ -27,9 +27,7 @@ const announcementKey = "cluster:next-voters"
 // before it changes the Raft configuration.
 type announcement struct {
 	// Term is the term of the leader that made the announcement. Once an entry of a later term is
-	// applied, the announced change can no longer be committed, so the announcement expires. It
-	// must expire by itself, because a new leader that runs an older release would never withdraw
-	// it.
+	// applied, the announced change can no longer be committed, so the announcement expires.
 	Term   uint64   `json:"term"`
 	Voters []uint64 `json:"voters"`
 }

@@ -47,8 +47,7 @@ type Comparison struct {
 	Finished time.Time // when the pass ended; zero while it is in progress
 	Records  int       // number of this member's records that were compared
 	// NotCompared lists the members that gave no digest for at least one range of IDs. Such a
-	// member was unreachable, was receiving a snapshot, or runs an older release that cannot
-	// compare records.
+	// member was unreachable, or was receiving a snapshot.
 	NotCompared []uint64
 	// Differing lists the members whose records differ from this member's.
 	Differing []uint64

@@ -23,8 +23,7 @@ const (
 	recordPath = "/records/"
 	missedPath = "/missed"
 
-	// digestPath and checkRangePath serve the comparison of records. A member that runs an older
-	// release answers them with 404, and is then listed in Comparison.NotCompared.
+	// digestPath and checkRangePath serve the comparison of records.
 	digestPath     = "/compare/digest/"
 	checkRangePath = "/compare/check/"
 
