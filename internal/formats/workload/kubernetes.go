@@ -14,6 +14,9 @@ import (
 // itself has a lower limit for an object.
 const maxValue = 8 << 20
 
+// volumePrefix keeps the names of volumes apart from those of containers.
+const volumePrefix = "volume/"
+
 // parser extracts the container images from Kubernetes objects in JSON. It finds containers at any
 // depth of an object, so it needs no knowledge of the kinds of workloads, and also understands
 // custom resources that have a pod template.
@@ -22,8 +25,9 @@ type parser struct {
 	in      *io.LimitedReader // the decoder's input, limited to maxValue bytes per object to bound memory
 	decoder *jsontext.Decoder
 
-	// specified and resolved hold the images of the current Kubernetes object, by container name.
-	// specified has the images from the object's spec, and resolved has those from its status.
+	// specified and resolved hold the images of the current Kubernetes object, by the name of the
+	// container, or by volumePrefix and the name of the volume. specified has the images from the
+	// object's spec, and resolved has those from its status.
 	specified, resolved map[string]Reference
 }
 
@@ -89,6 +93,10 @@ func (p *parser) member(name string) error {
 		return p.array(func() error { return p.container("image", p.specified) })
 	case "containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses":
 		return p.array(func() error { return p.container("imageID", p.resolved) })
+	case "volumes":
+		if p.decoder.PeekKind() == '[' {
+			return p.array(p.volume)
+		}
 	case "container", "script": // the steps of Argo Workflows
 		return p.search(p.stepMember)
 	case "image":
@@ -158,6 +166,8 @@ func (p *parser) container(key string, byName map[string]Reference) error {
 	var container, image, pinned string
 	err := p.object(func(name string) (err error) {
 		switch {
+		case name == "volumeMounts" && key == "imageID":
+			err = p.array(p.mountStatus)
 		case p.decoder.PeekKind() != '"':
 			err = p.skip()
 		case name == "name":
@@ -175,7 +185,8 @@ func (p *parser) container(key string, byName map[string]Reference) error {
 		return err
 	}
 	// Docker's IDs begin with docker:// or docker-pullable://.
-	if _, rest, hasScheme := strings.Cut(image, "://"); hasScheme && key == "imageID" {
+	isID := key == "imageID" || key == "imageRef"
+	if _, rest, hasScheme := strings.Cut(image, "://"); hasScheme && isID {
 		image = rest
 	}
 	r := p.add(strings.TrimSpace(image))
@@ -188,6 +199,45 @@ func (p *parser) container(key string, byName map[string]Reference) error {
 		byName[container] = r
 	}
 	return p.count()
+}
+
+// volume reads a volume of a pod's spec, which may mount an image.
+func (p *parser) volume() error {
+	return p.named(p.specified, func(member string, found map[string]Reference) error {
+		if member == "image" && p.decoder.PeekKind() == '{' {
+			return p.container("reference", found)
+		}
+		return p.member(member)
+	})
+}
+
+// mountStatus reads a volume mount of a container's status, which has the digest of a mounted image
+// if the feature gate ImageVolumeWithDigest is on.
+func (p *parser) mountStatus() error {
+	return p.named(p.resolved, func(member string, found map[string]Reference) error {
+		if member != "volumeStatus" {
+			return p.skip()
+		}
+		return p.object(func(string) error { return p.container("imageRef", found) })
+	})
+}
+
+// named reads an object with the name of a volume, and calls read for its other members. It stores
+// the image that read adds to found in byName.
+func (p *parser) named(byName map[string]Reference, read func(member string, found map[string]Reference) error) error {
+	var volume string
+	found := make(map[string]Reference)
+	err := p.object(func(member string) (err error) {
+		if member == "name" && p.decoder.PeekKind() == '"' {
+			volume, err = p.text()
+			return err
+		}
+		return read(member, found)
+	})
+	for _, r := range found {
+		byName[volumePrefix+volume] = r
+	}
+	return err
 }
 
 // object reads a JSON object, and calls the function member for each of its members. If the next

@@ -23,6 +23,12 @@ func pod(image, id string) string {
 		"status": {"containerStatuses": [{"image": "ignored", "imageID": %q, "name": "a"}]}}`, image, strings.ReplaceAll(id, "HASH", hash))
 }
 
+// mounting returns a pod with an image volume, as with the feature gate ImageVolumeWithDigest.
+func mounting(image, id string) string {
+	return fmt.Sprintf(`{"spec": {"volumes": [{"image": {"reference": %q}, "name": "a"}]},
+		"status": {"containerStatuses": [{"name": "a", "volumeMounts": [{"name": "b"}, {"volumeStatus": {"image": {"imageRef": %q}}, "name": "a"}]}]}}`, image, id)
+}
+
 func TestRead(t *testing.T) {
 	const tag = "r.test/app:1"
 	pinned := "r.test/app@sha256:" + hash
@@ -47,6 +53,8 @@ func TestRead(t *testing.T) {
 		"typo":                     {"[" + pod(tag, "") + "," + pod("r.test/App", "") + "]", List{References: []string{tag}, Invalid: []string{"r.test/App"}}},
 		"several commands":         {`{"items": []} {"items": [` + pod(tag, "") + "]}", List{References: []string{tag}}},
 		"image volume":             {`{"spec": {"volumes": [{"image": {"reference": "r.test/app:1"}}]}}`, List{References: []string{tag}}},
+		"mounted digest":           {mounting(tag, pinned), List{References: []string{tag, pinned}}},
+		"mounted by another name":  {mounting(tag, "s.test/copy@sha256:"+hash), List{References: []string{tag, pinned, "s.test/copy@sha256:" + hash}, Inferred: []string{pinned}}},
 		"custom resource":          {`{"spec": {"roles": [{"template": {"spec": {"initContainers": [{"image": "r.test/app:1"}]}}}]}}`, List{References: []string{tag}}},
 		"lines":                    {"\n r.test/app:1 \r\n0123456789ab\nr.test/app:1", List{References: []string{tag}, IDs: []string{"0123456789ab"}}},
 	} {
