@@ -9,6 +9,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
@@ -79,4 +80,24 @@ func TestImportOfCosignSaveGuessesNoSubject(t *testing.T) {
 	l.addSaved("image", "one")
 	l.addSaved("image", "two")
 	check()
+}
+
+func TestImportOfCosignSaveBringsItsBundles(t *testing.T) {
+	l := newLayout(t, t.TempDir())
+	unlisted := func(subject v1.Descriptor) v1.Descriptor {
+		m := image(l.blob("{}"), l.blob("a bundle"))
+		m.Subject = &subject
+		added := l.manifest(m, digest.SHA256)
+		l.entries = l.entries[:len(l.entries)-1]
+		l.write(v1.ImageIndexFile, encode(t, registrytest.IndexOf(l.entries...)))
+		return added
+	}
+	bundle := unlisted(l.addSaved("image", "layer"))
+	leftover := unlisted(l.blob("the image of an earlier save"))
+	s := registry(t)
+	require.Empty(t, runImport(t, openSource(t, l.dir), s, importer.Options{As: "app"}).Problems)
+	_, err := s.Manifest(t.Context(), "app", bundle.Digest)
+	require.NoError(t, err)
+	_, err = s.Manifest(t.Context(), "app", leftover.Digest)
+	require.ErrorIs(t, err, images.ErrManifestUnknown)
 }

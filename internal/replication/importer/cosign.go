@@ -3,6 +3,7 @@ package importer
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/opencontainers/go-digest"
 
@@ -12,11 +13,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
 )
 
-// tagCosignAttachments gives the entries from "cosign save" the tags at which cosign finds them.
-func tagCosignAttachments(ctx context.Context, layout *ocilayout.Reader, repository string, entries []tag) error {
+// withCosignAttachments gives the entries from "cosign save" the tags at which cosign finds them,
+// and adds the bundles.
+func withCosignAttachments(ctx context.Context, layout *ocilayout.Reader, repository string, entries []tag) ([]tag, error) {
 	saved, err := layout.CosignAttachments(ctx, repository)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	for i := range entries {
 		t := &entries[i]
@@ -25,7 +27,12 @@ func tagCosignAttachments(ctx context.Context, layout *ocilayout.Reader, reposit
 			t.onlyExtends = true
 		}
 	}
-	return nil
+	for _, d := range saved.Referrers {
+		if !slices.ContainsFunc(entries, func(t tag) bool { return t.digest == d }) {
+			entries = append(entries, tag{digest: d})
+		}
+	}
+	return entries, nil
 }
 
 // keepsEntries reports whether t has every signature or attestation of the tag's current manifest.

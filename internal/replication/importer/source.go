@@ -55,7 +55,7 @@ func (im *Importer) listFiles(ctx context.Context, source Source, repository str
 		return context.Cause(ctx)
 	})
 	if layout, ok := source.(*ocilayout.Reader); ok && err == nil {
-		err = tagCosignAttachments(ctx, layout, repository, entries)
+		return withCosignAttachments(ctx, layout, repository, entries)
 	}
 	return entries, err
 }
